@@ -76,6 +76,7 @@ unit_tests += {
              declare_dependency(link_args: '-Wl,--wrap=memcpy,--wrap=memmove')],
   'recovery': [files(
       'log/acceptor_log_test.cc',
+      'transfer/peer_test.cc',
       'transfer/value_log_test.cc',
       'directory_test.cc',
       'import/old_sessions_test.cc',

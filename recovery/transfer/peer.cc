@@ -19,6 +19,8 @@ constexpr Nanos kAskSoon = 2 * kMillisecond;  // a peer that said to wait
 constexpr Nanos kAskLater = 50 * kMillisecond;
 constexpr std::uint32_t kUnansweredMax = 5;
 constexpr std::size_t kPullsMax = 16;
+/// Only the tokens of probes have this bit.
+constexpr std::uint64_t kProbeBit = 1;
 
 }  // namespace
 
@@ -30,6 +32,9 @@ void Peer::forget(Nanos ask_at) {
   source_.catalog = nullptr;
   source_.damaged.clear();
   source_.unusable.clear();
+  probe_token_ = 0;
+  has_lost_chunks_ = false;
+  patience_ = options_.probe_after;
   offer_.reset();
   parts_.clear();
   reader_.reset();
@@ -42,6 +47,8 @@ void Peer::refuse(Nanos now) {
   forget(now + kAskLater);
 }
 
+std::uint64_t Peer::new_token() { return (options_.epoch << 32U) + 2 * ++tokens_used_; }
+
 void Peer::start(std::shared_ptr<Io> io) {
   if (!offer_) {
     io->state = Io::State::kLost;
@@ -53,11 +60,7 @@ void Peer::start(std::shared_ptr<Io> io) {
   for (std::uint64_t begin = 0; begin < io->bytes; begin += most) {
     const consensus::Pieces cut{static_cast<std::uint32_t>(std::min(most, io->bytes - begin)),
                                 offer_->chunk_bytes};
-    unsent_.push_back({io,
-                       begin,
-                       cut.bytes,
-                       {cut.count(), cut.piece_bytes},
-                       (options_.epoch << 32U) + next_token_++});
+    unsent_.push_back({io, begin, cut.bytes, {cut.count(), cut.piece_bytes}, new_token()});
   }
 }
 
@@ -86,24 +89,27 @@ void Peer::on_manifest(const consensus::StateManifest& manifest, Nanos now) {
   start(parts_.emplace_back(index, std::make_shared<Io>(index)).second);
 }
 
-/// A chunk that comes twice was not lost, but slow. Repeats occupy the link like any other chunk.
-void Peer::note_chunk(bool is_repeat, Nanos now) {
-  longest_gap_ = std::max(longest_gap_ - longest_gap_ / 16, now - heard_at_);
-  patience_ = is_repeat ? std::min(3 * longest_gap_, options_.peer_silent / 2)
-                        : std::min(patience_, 3 * longest_gap_);
-  heard_at_ = now;
-  pull_again_at_ = now + pull_again();
+/// This is no sign of life, because a peer that answers nothing but probes has to be replaced.
+void Peer::on_probe_answer(std::uint64_t token, Nanos now) {
+  if (token != probe_token_) return;
+  probe_token_ = 0;
+  has_lost_chunks_ = true;
+  probe_at_ = now + patience_;
 }
-
-Nanos Peer::pull_again() const { return std::max(options_.pull_again, patience_); }
 
 void Peer::on_chunk(const consensus::Received& in, Nanos now) {
   const auto& chunk = consensus::message<consensus::StateChunk>(in.frame);
+  if ((chunk.token & kProbeBit) != 0) return on_probe_answer(chunk.token, now);
+  if (offer_) {
+    heard_at_ = now;
+    probe_at_ = now + patience_;
+  }
   const auto pull = std::ranges::find(sent_, chunk.token.get(), &Pull::token);
-  const bool is_awaited = pull != sent_.end() && pull->chunks.awaits(chunk.index);
-  if (offer_) note_chunk(!is_awaited, now);
   if (pull == sent_.end()) return counters_[ReceiverCounter::kDropUnknownImage].add();
-  if (!is_awaited) return counters_[ReceiverCounter::kDropUnaskedChunk].add();
+  if (!pull->chunks.awaits(chunk.index)) return counters_[ReceiverCounter::kDropUnaskedChunk].add();
+  probe_token_ = 0;
+  has_lost_chunks_ = false;
+  patience_ = std::max(patience_ - patience_ / 16, options_.probe_after);
   const std::shared_ptr<Io> io = pull->io;
   if (chunk.bytes == 0) {
     io->state = Io::State::kFailed;
@@ -165,8 +171,15 @@ void Peer::send(const Pull& pull, const consensus::Endpoint& at,
                            static_cast<std::uint32_t>(pull.chunks.missing())});
 }
 
-/// Nothing is asked for again while anything arrives: on a slow link repeats would crowd out the
-/// rest.
+void Peer::probe(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects) {
+  if (probe_token_ == 0) probe_token_ = new_token() | kProbeBit;
+  effects.send_now(
+      at, MessageType::kStatePull,
+      consensus::StatePull{offer_->lease, probe_token_, sent_.front().io->offset, 1, 1});
+  patience_ = std::max(std::min(2 * patience_, options_.peer_silent / 4), options_.probe_after);
+  probe_at_ = now + patience_;
+}
+
 Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects,
                  bool heard) {
   if (offer_) read_catalog(now);
@@ -174,7 +187,7 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
   // If this replica has stood still, so may its peer have.
   if (sent_.empty() || consensus::stood_still(deadline_, now)) {
     heard_at_ = now;
-    pull_again_at_ = now + pull_again();
+    probe_at_ = now + patience_;
   }
   if (heard && now - heard_at_ >= options_.peer_silent) {
     counters_[ReceiverCounter::kPeersChanged].add();
@@ -183,21 +196,21 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
     forget(now);
     return now;
   }
-  const bool is_overdue = heard && now >= pull_again_at_ && effects.room() > 2 * kPullsMax;
-  if (is_overdue) pull_again_at_ = now + std::max(pull_again(), now - heard_at_);
+  if (heard && !sent_.empty() && now >= probe_at_ && effects.room() > 2) probe(at, now, effects);
+  const bool repeats = effects.room() > 2 * kPullsMax && std::exchange(has_lost_chunks_, false);
   std::uint32_t chunks = 0;
   for (const Pull& pull : sent_) {
     chunks += static_cast<std::uint32_t>(std::popcount(pull.chunks.missing()));
-    if (is_overdue) send(pull, at, effects);
+    if (repeats) send(pull, at, effects);
   }
-  if (is_overdue) counters_[ReceiverCounter::kChunksPulledAgain].add(chunks);
+  if (repeats) counters_[ReceiverCounter::kChunksPulledAgain].add(chunks);
   while (!unsent_.empty() && sent_.size() < kPullsMax && effects.room() > 2 &&
          chunks + consensus::kStatePullChunksMax <= consensus::kAskedMax) {
     send(sent_.emplace_back(std::move(unsent_.front())), at, effects);
     chunks += static_cast<std::uint32_t>(std::popcount(sent_.back().chunks.missing()));
     unsent_.pop_front();
   }
-  return deadline_ = sent_.empty() ? kNever : pull_again_at_;
+  return deadline_ = sent_.empty() ? kNever : probe_at_;
 }
 
 }  // namespace annulus::recovery

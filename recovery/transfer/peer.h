@@ -1,5 +1,11 @@
 // Another replica's store, as a source for the loader. It asks the peer for a root, reads that
 // root's catalog, and then reads extents as a disk would. The network stage's core owns it.
+//
+// Silence does not prove that chunks were lost, because they may wait in the queue of a slow link.
+// Repeats would lengthen that queue until nothing else gets through. So a silent peer first gets a
+// probe, which is a pull of one byte. Its answer takes the same queue as the chunks, and only what
+// is still missing when it arrives is pulled again. The answer may overtake a slow read of the
+// peer's disk, but the peer ignores the repeat of a pull that it has not sent yet.
 #pragma once
 
 #include <cstdint>
@@ -64,8 +70,9 @@ class Peer final : public ExtentSource {
   void send(const Pull& pull, const consensus::Endpoint& at, consensus::Effects& effects) const;
   void read_catalog(Nanos now);
   void refuse(Nanos now);
-  void note_chunk(bool is_repeat, Nanos now);
-  Nanos pull_again() const;
+  void probe(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects);
+  void on_probe_answer(std::uint64_t token, Nanos now);
+  std::uint64_t new_token();
 
   const statemachine::UnitTable& units_;
   const TransferOptions& options_;
@@ -84,11 +91,12 @@ class Peer final : public ExtentSource {
 
   std::deque<Pull> unsent_;
   std::list<Pull> sent_;
-  std::uint64_t next_token_ = 1;
+  std::uint64_t tokens_used_ = 0;
+  std::uint64_t probe_token_ = 0;  // It is 0 unless a probe was sent since the last awaited chunk.
+  bool has_lost_chunks_ = false;
   Nanos heard_at_ = 0;
-  Nanos longest_gap_ = 0;  // between recent chunks
-  Nanos patience_ = 0;     // replaces `pull_again` where that has proved too short
-  Nanos pull_again_at_ = kNever;
+  Nanos patience_ = options_.probe_after;  // It doubles with a probe and shrinks with a chunk.
+  Nanos probe_at_ = kNever;
   Nanos deadline_ = kNever;
 };
 

@@ -17,7 +17,7 @@ struct TransferOptions {
   std::uint64_t bytes_per_ms = 250'000;  // that a replica sends at most: the order comes first
   /// Differs with each start, so that nothing that was meant for an earlier one is taken.
   std::uint64_t epoch = 0;
-  Nanos pull_again = 20 * kMillisecond;  // when a peer has sent nothing for so long
+  Nanos probe_after = 20 * kMillisecond;  // A peer that sends nothing for so long is probed.
   Nanos peer_silent = 500 * kMillisecond;
   /// A root is kept for a peer that has read nothing for so long.
   Nanos lease = 2 * kSecond;

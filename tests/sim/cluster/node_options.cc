@@ -110,7 +110,7 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
   options.store.tell = plan.faulty_checkpoints ? judge_report_of_faulty_disk : judge_store_report;
   options.transfer.chunk_bytes = consensus::fragment_bytes(plan.frame_bytes_max);
   options.transfer.epoch = epoch;
-  options.transfer.pull_again = kMillisecond;
+  options.transfer.probe_after = kMillisecond;
   options.transfer.value_bytes_max = plan.value_bytes_max;
   options.transfer.log_bytes = kValueLogBytes;
   options.transfer.far_behind_bytes = 4 * engine.cut_bytes;

@@ -17,7 +17,7 @@ constexpr Nanos kRenewLeaseEvery = 500 * kMillisecond;
 
 SourceLink::SourceLink(BackupSource source, const statemachine::UnitTable& units, Nanos now)
     : source_(std::move(source)),
-      options_{.pull_again = 200 * kMillisecond, .peer_silent = kSourceSilentMax},
+      options_{.probe_after = 200 * kMillisecond, .peer_silent = kSourceSilentMax},
       peer_(units, options_, counters_),
       wanted_(std::max(source_.position, consensus::kFirstInstance)),
       unanswered_since_(now) {}
