@@ -112,8 +112,8 @@ Interpreter::Interpreter(Pricing pricing)
   sandbox_image_ = machine_.save();
 }
 
-const Script* Interpreter::compile(std::string_view text, Output& reply, std::string_view digest) {
-  const std::uint64_t hash = dataplane::hash_bytes(as_bytes(digest.empty() ? text : digest));
+const Script* Interpreter::compile(std::string_view text, Output& reply) {
+  const std::uint64_t hash = dataplane::hash_bytes(as_bytes(text));
   if (const auto found = scripts_.find(hash);
       found != scripts_.end() && found->second.text == text) {
     return &found->second;

@@ -46,8 +46,7 @@ class Interpreter {
   explicit Interpreter(Pricing pricing);
 
   // The result is valid until one of these is called again. If it is null, an error was written.
-  /// If the caller has the digest of the text, that saves hashing it.
-  const Script* compile(std::string_view text, Output& reply, std::string_view digest = {});
+  const Script* compile(std::string_view text, Output& reply);
   const Library* compile_library(std::string_view text, Output& reply);
 
   // These write the reply of `call`. The script's own error leaves its writes in place.
@@ -67,7 +66,7 @@ class Interpreter {
 
   Machine machine_;
   Image sandbox_image_;
-  /// By the hash of the text or of its digest. They are never iterated.
+  /// By the hash of the text. They are never iterated.
   std::unordered_map<std::uint64_t, Script> scripts_;
   std::unordered_map<std::uint64_t, Library> libraries_;
   std::size_t compiled_bytes_ = 0;

@@ -79,8 +79,7 @@ void evalsha(Call& call) {
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
   const auto text = lua::ScriptStore(call.keys()).find(digest.text());
   if (!text) return call.error(kNoScript);
-  const lua::Script* const script =
-      call.executor().interpreter().compile(*text, call.reply(), digest.text());
+  const lua::Script* const script = call.executor().interpreter().compile(*text, call.reply());
   if (script == nullptr) return;
   if (may_evict_scripts(call)) lua::ScriptStore(call.keys()).note_use(digest.text());
   run_script(call, *script, invocation);
