@@ -1,8 +1,8 @@
 // Replies of the key-value service, as its executor writes them.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
-#include <cstring>
 #include <span>
 
 #include "statemachine/kv/kv_codec.h"
@@ -14,7 +14,7 @@ namespace annulus::statemachine::kv {
 /// Answers with `bytes`.
 inline void answer(Replies& replies, CommandStatus status, Bytes bytes) {
   const std::span<std::byte> room = replies.reserve(static_cast<std::uint32_t>(bytes.size()));
-  std::memcpy(room.data(), bytes.data(), bytes.size());
+  std::ranges::copy(bytes, room.begin());
   replies.done(status, static_cast<std::uint32_t>(bytes.size()));
 }
 
