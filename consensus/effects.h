@@ -22,8 +22,9 @@ using dataplane::Slice;
 /// A message with room for its frame header in front, so that sealing copies nothing.
 struct Outgoing {
   Endpoint to;
-  bool to_all = false;  // every acceptor and learner, by the configured dissemination
-  bool direct = false;  // to_all, but not from one to the next: somebody may have failed
+  bool to_all = false;       // every acceptor and learner, by the configured dissemination
+  bool direct = false;       // to_all, but not from one to the next: somebody may have failed
+  bool is_datagram = false;  // It is repeated regularly, so no link queues or repairs it.
   MessageType type{};
   std::uint16_t message_bytes = 0;
   Slice payload;
@@ -58,6 +59,7 @@ class Effects {
     CHECK(size_ < kCapacity);
     Outgoing& out = (*out_)[size_++];
     out.to = to;
+    out.is_datagram = false;
     out.to_all = false;
     out.direct = false;
     out.type = type;

@@ -82,6 +82,14 @@ struct TlsOptions {
   std::string client_ca_file = {};  // if set, clients need a certificate that it has signed
 };
 
+/// A proxy's Sentinel port.
+struct SentinelConfig {
+  dataplane::Endpoint listen = {};  // Port 0 means that there is none.
+  std::string password_file = {};
+  std::string announce_host =
+      {};  // If it is empty, clients are told the address of the Redis port.
+};
+
 struct NodeConfig {
   NodeKind kind{};
   consensus::NodeId id{};
@@ -106,6 +114,9 @@ struct NodeConfig {
   TlsOptions tls = {};  // proxies only
   // Replicas only: a checkpoint follows at most so many MiB of commands, which a restart replays.
   std::uint32_t replay_mb = 64;
+  // Proxies only: commands are not refused while the proxy cannot get them ordered.
+  bool wait_while_unready = false;
+  SentinelConfig sentinel = {};  // proxies only
 };
 
 /// Nodes that run in one process and, with the dpdk transport, share one port.
@@ -132,6 +143,8 @@ struct ClusterConfig {
   /// `encrypt` may differ between processes.
   std::string secret_file = {};
   bool encrypt = false;
+  /// The master name by which clients ask the Sentinel ports for a proxy.
+  std::string sentinel_name = "annulus";
 
   std::uint32_t count(NodeKind kind) const;
   const NodeConfig* find(const std::string& name) const;

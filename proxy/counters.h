@@ -23,6 +23,7 @@ enum class ProxyCounter : std::uint8_t {
   kCloseKilled,            // CLIENT KILL
   kCloseSlowSubscriber,    // it has not read its messages
   kCloseSubscriptionLost,  // the proxy cannot deliver all of its messages
+  kCloseCutOff,            // it is to ask a Sentinel for another proxy
   kRefuseClientsMax,       // over the limit of connections
   kRefuseNoDescriptor,     // accept failed: no file descriptor, no kernel memory
   kBytesIn,
@@ -38,6 +39,10 @@ enum class ProxyCounter : std::uint8_t {
   kPausedOutput,        // a connection was not read because of its unread replies
   kPausedPublishers,    // a command had to wait until messages were delivered
   kNotAcceptedInTime,   // commands refused because the cluster did not take them in time
+  kRefusedUnready,      // commands refused at once because the proxy cannot get them ordered
+  kPopsUndone,          // blocking commands that popped elements after their client had left
+  kPopsLost,            // such commands whose elements could not be put back
+  kSwitchesPublished,   // on the Sentinel port
   kSessionsOpened,
   kConnectionsMoved,  // between threads, because of blocking commands
   kClockSkewSeconds,  // between this machine and the cluster; 0 while they agree
@@ -73,6 +78,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "close_killed",
                "close_slow_subscriber",
                "close_subscription_lost",
+               "close_cut_off",
                "refuse_clients_max",
                "refuse_no_descriptor",
                "bytes_in",
@@ -88,6 +94,10 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "paused_output",
                "paused_publishers",
                "not_accepted_in_time",
+               "refused_unready",
+               "pops_undone",
+               "pops_lost",
+               "switches_published",
                "sessions_opened",
                "connections_moved",
                "clock_skew_seconds",

@@ -16,6 +16,7 @@ foreach name, sources : {
     'connection/listener.cc',
     'connection/reply_memory.cc',
     'connection/reply_queue.cc',
+    'health/health_monitor.cc',
     'proxy.cc',
     'proxy_thread.cc',
     'resp/byte_chain.cc',
@@ -32,6 +33,7 @@ foreach name, sources : {
     'administration/thread_pause.cc',
   ),
   'requests': files(
+    'commands/command_errors.cc',
     'commands/command_introspection.cc',
     'commands/parallel_scripts.cc',
     'commands/password.cc',
@@ -41,11 +43,17 @@ foreach name, sources : {
   ),
   'waiting': files(
     'blocking/blocked_commands.cc',
+    'blocking/undelivered_elements.cc',
     'cluster/dedicated_sessions.cc',
     'pubsub/hub_client.cc',
     'pubsub/hub_commands.cc',
     'pubsub/publish_throttle.cc',
     'pubsub/subscribers.cc',
+  ),
+  'sentinel': files(
+    'sentinel/proxy_directory.cc',
+    'sentinel/sentinel.cc',
+    'sentinel/sentinel_queries.cc',
   ),
   'tls': files(
     'tls/tls_context.cc',
@@ -74,6 +82,7 @@ unit_tests += {
       'resp/resp_parser_test.cc',
     ), [proxy]],
   'proxy_administration': [files('administration/administration_test.cc'), [proxy], [], release],
+  'proxy_failover': [files('health/health_test.cc', 'sentinel/sentinel_test.cc'), [proxy]],
   'proxy_threads': [files('threads_test.cc'), [proxy]],
   'proxy_waiting': [files('blocking_and_pubsub_test.cc'), [proxy]],
   'tls': [files('tls/tls_test.cc'), [proxy], [libssl, libcrypto]],

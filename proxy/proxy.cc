@@ -63,4 +63,15 @@ Result<std::unique_ptr<Proxy>> Proxy::create(const ProxyOptions& options,
   return proxy;
 }
 
+void Proxy::begin_stop() {
+  shared_.is_stopping.store(true, std::memory_order_relaxed);
+  for (ThreadState& state : states_) state.connections->wake();
+}
+
+bool Proxy::is_drained() const {
+  return std::ranges::all_of(states_, [](const ThreadState& state) {
+    return state.is_drained.load(std::memory_order_relaxed);
+  });
+}
+
 }  // namespace annulus::proxy

@@ -23,6 +23,15 @@ class Proxy {
   /// Different cores may poll these stages.
   std::span<const std::unique_ptr<ProxyThread>> threads() const { return threads_; }
   std::uint16_t port() const { return shared_.port; }
+  std::uint16_t sentinel_port() const { return shared_.sentinel_port; }
+
+  // Any thread may call these three.
+  Health health() const { return proxy_health(shared_); }
+  /// Makes the proxy unready. It finishes the commands in flight, and closes its connections.
+  void begin_stop();
+  /// Returns whether it has done so, or has found that the cluster will not let it.
+  bool is_drained() const;
+
   /// Returns the sum over all threads.
   std::uint64_t count(ProxyCounter counter) const { return total_count(shared_, counter); }
   /// These are the same sums for a registry. With several threads they are some milliseconds old.

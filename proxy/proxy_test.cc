@@ -23,8 +23,9 @@ TEST_F(ProxyTest, AnswersInOrderWhateverTheClusterDoes) {
 }
 
 TEST_F(ProxyTest, WithoutAClusterSaysSoInTimeAndRecovers) {
-  start();
+  options_.waits_while_unready = true;
   alive_ = false;
+  start();
   Socket socket(proxy_->port());
   // Each thread finds out by itself that the cluster is silent, so `other` must be on the same.
   std::deque<Socket> on_other_threads;
@@ -36,7 +37,7 @@ TEST_F(ProxyTest, WithoutAClusterSaysSoInTimeAndRecovers) {
       {&socket}, [&] { return !socket.received.empty(); }, 20'000, kMillisecond));
   EXPECT_EQ(socket.received.substr(0, 22), "-LOADING not executed:");
   EXPECT_LE(now_ - before, options_.deadline + kSecond);
-  expect_answer(socket, encode({"PING"}), "+PONG\r\n");
+  expect_answer(socket, encode({"ECHO", "x"}), "$1\r\nx\r\n");
   // Others do not each wait their time out.
   const Nanos asked = now_;
   EXPECT_EQ(ask(other, encode({"GET", "k"}), 22).substr(0, 22), "-LOADING not executed:");
@@ -77,6 +78,7 @@ TEST_F(ProxyTest, AClusterThatStopsLeavesTheOutcomeUnknown) {
       {&socket}, [&] { return socket.received.ends_with("+PONG\r\n"); }, 20'000, kMillisecond));
   EXPECT_EQ(socket.received.substr(0, 20), "-ERR outcome unknown");
   alive_ = true;
+  ASSERT_TRUE(run_until({}, [&] { return proxy_->health() == Health::kReady; }));
   // Executed late or never, but at most once.
   const std::string late = ask(socket, encode({"INCR", "n"}), 4);
   EXPECT_TRUE(late == ":2\r\n" || late == ":3\r\n") << late;

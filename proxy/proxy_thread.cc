@@ -64,7 +64,14 @@ ProxyThread::~ProxyThread() {
 Status ProxyThread::open() {
   if (Status opened = connections_.open(); !opened) return opened;
   if (transport_descriptor_ >= 0) connections_.watch(transport_descriptor_);
-  if (listener_ != nullptr) listener_->attach();
+  if (listener_ == nullptr) return {};
+  listener_->attach();
+  if (state_.options.sentinel) {
+    sentinel_ = std::make_unique<Sentinel>(*state_.options.sentinel,
+                                           client_.lanes().front()->peer_beacons(), state_,
+                                           connections_, replies_);
+    state_.sentinel = sentinel_.get();
+  }
   return {};
 }
 
@@ -94,6 +101,8 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   submitter_.probe_level(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
+  health_.poll(now);
+  if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed());
   work += client.work + connections_.dirty().size();
   // A connection that becomes dirty in this loop, or has more to send, waits for the next turn.
   for (std::uint32_t count = connections_.dirty().size(); count > 0; --count) {
@@ -121,9 +130,9 @@ void ProxyThread::maintain(Nanos now) {
 
 Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
   if (connections_.has_work()) return now;
-  Nanos deadline =
-      std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
-                subscribers_.deadline(now), publishers_.deadline(now), memory_.deadline()});
+  Nanos deadline = std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
+                             subscribers_.deadline(now), publishers_.deadline(now),
+                             memory_.deadline(), health_.deadline(now)});
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
@@ -244,8 +253,13 @@ void ProxyThread::flush(Connection& connection, Nanos now) {
     }
   }
   if (connection.closing) {
-    if (connection.pending == 0 && !connection.parked && connection.out.empty())
+    // The client of a stopping proxy may still be sending. Closing a socket with unread input
+    // discards the replies that the kernel has not delivered yet.
+    const bool must_deliver = connection.close_reason == ProxyCounter::kCloseShutdown;
+    if (connection.pending == 0 && !connection.parked && connection.out.empty() &&
+        (!must_deliver || connection.bytes_delivered() == connection.bytes_sent)) {
       destroy(connection);
+    }
   } else if (connection.flushes_until_move != 0 && move_if_due(connection)) {
     return;
   } else if (!connection.queued.waiting &&
@@ -276,6 +290,7 @@ void ProxyThread::destroy(Connection& connection) {
   state_.shared.connection_budget.give_back(1);
   connection.close_socket();
   if (connection.waiter != 0) blocked_.forget(connection);
+  if (connection.is_sentinel) sentinel_->forget(connection);
   subscribers_.forget(connection);
   replies_.forget(connection);
   connection.discard_transaction(memory_.chunks());

@@ -5,12 +5,15 @@
 
 #include <array>
 #include <cstdint>
+#include <memory>
 #include <span>
 #include <string>
 
 #include "dataplane/stage.h"
 #include "proxy/commands/dispatcher.h"
 #include "proxy/connection/listener.h"
+#include "proxy/health/health_monitor.h"
+#include "proxy/sentinel/sentinel.h"
 
 namespace annulus::proxy {
 
@@ -79,6 +82,8 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
   Submitter submitter_;
   Dispatcher dispatcher_{state_, connections_, memory_,  replies_,
                          clock_, submitter_,   blocked_, subscribers_};
+  HealthMonitor health_{state_, client_, sessions_, clock_, connections_, blocked_};
+  std::unique_ptr<Sentinel> sentinel_;
 
   // These connections have stopped at a command that the cluster did not take. Long commands have
   // their own queue, so that the others need not wait for them.

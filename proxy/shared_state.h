@@ -5,12 +5,14 @@
 #include <atomic>
 #include <cstdint>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "proxy/administration/settings.h"
 #include "proxy/commands/request.h"
 #include "proxy/counters.h"
+#include "proxy/sentinel/sentinel_options.h"
 #include "proxy/shared_budget.h"
 #include "proxy/tls/tls_context.h"
 
@@ -30,6 +32,8 @@ struct ProxyOptions {
   std::uint32_t session_window = 512;  // commands in flight in each session
   /// A command may wait this long until the cluster takes it, and as long again for its reply.
   Nanos deadline = 5 * kSecond;
+  /// Commands wait for their deadline, instead of being refused, while none can be ordered.
+  bool waits_while_unready = false;
   /// A client that has read nothing for this long is closed if reply memory is short.
   Nanos output_stall = 30 * kSecond;
   /// Reply memory of all connections, in Chunks of 2 KiB that are touched on first use. Half is for
@@ -41,7 +45,8 @@ struct ProxyOptions {
   std::uint64_t long_input_bytes = std::uint64_t{1} << 30;
   ServiceIds services;
   std::string password;  // for AUTH; if it is empty, anybody may do everything
-  TlsFiles tls;          // If any file is named, the port accepts only TLS.
+  TlsFiles tls;          // If any file is named, both ports accept only TLS.
+  std::optional<SentinelOptions> sentinel;
 };
 
 struct SharedState {
@@ -52,7 +57,8 @@ struct SharedState {
   const bool is_replicated = true;  // false in the client-server mode
   const std::string run_id{};       // It differs after every start, so tools notice a restart.
   const std::int64_t started_unix_seconds = 0;
-  std::uint16_t port = 0;  // on which the proxy listens
+  std::uint16_t port = 0;           // on which the proxy listens
+  std::uint16_t sentinel_port = 0;  // 0 if it has none
   std::vector<ThreadState*> threads{};
 
   // These change only under a ThreadPause.
@@ -63,6 +69,11 @@ struct SharedState {
   /// ProxyThread::poll() pairs with ThreadPause's changes, and the locks order everything else.
   std::atomic<std::uint32_t> pauses_wanted{0};
   std::mutex pause_mutex{};
+  /// Proxy::begin_stop() sets it, and every thread loads it in each turn. It publishes nothing.
+  std::atomic<bool> is_stopping{false};
+  /// Whether clients may find another proxy through a Sentinel. Sentinel::poll() stores it, and
+  /// HealthMonitor loads it. It publishes nothing.
+  std::atomic<bool> has_alternative{false};
   /// Each ReplyMemory adds what it uses in coarse steps, and reads the sum. It publishes nothing.
   std::atomic<std::uint32_t> reply_chunks_used{0};
 

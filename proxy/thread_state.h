@@ -3,6 +3,8 @@
 // counters and ConnectionTable's functions for any thread.
 #pragma once
 
+#include <algorithm>
+#include <atomic>
 #include <cstdint>
 #include <ctime>
 #include <mutex>
@@ -10,12 +12,14 @@
 #include "proxy/administration/command_statistics.h"
 #include "proxy/administration/slow_log.h"
 #include "proxy/counters.h"
+#include "proxy/health/health.h"
 #include "proxy/shared_state.h"
 
 namespace annulus::proxy {
 
 class BlockedCommands;
 class ConnectionTable;
+class Sentinel;
 
 struct ThreadState {
   /// Adds itself to the threads of `proxy`.
@@ -49,8 +53,15 @@ struct ThreadState {
   std::mutex turn_mutex;                        // The thread holds it during each of its turns.
   ConnectionTable* connections = nullptr;
   BlockedCommands* blocked = nullptr;
+  Sentinel* sentinel = nullptr;  // Only the first thread can have one.
 
-  Nanos started_at = kNever;
+  bool refuses_commands = false;  // that must be ordered
+  /// HealthMonitor stores these two. proxy_health() and Proxy::is_drained() load them on any
+  /// thread. They publish nothing.
+  alignas(64) std::atomic<Health> health{Health::kStarting};
+  std::atomic<bool> is_drained{false};
+
+  alignas(64) Nanos started_at = kNever;
   CommandStatistics statistics{counters};
   SlowLog slow_log;
 
@@ -66,6 +77,16 @@ inline std::uint64_t total_count(const SharedState& shared, ProxyCounter counter
   std::uint64_t sum = 0;
   for (const ThreadState* thread : shared.threads) sum += thread->counters[counter].get();
   return sum;
+}
+
+/// Any thread may call it.
+inline Health proxy_health(const SharedState& shared) {
+  if (shared.is_stopping.load(std::memory_order_relaxed)) return Health::kStopping;
+  Health worst = Health::kReady;
+  for (const ThreadState* thread : shared.threads) {
+    worst = std::max(worst, thread->health.load(std::memory_order_relaxed));
+  }
+  return worst;
 }
 
 }  // namespace annulus::proxy

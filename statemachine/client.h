@@ -27,8 +27,10 @@
 #include "statemachine/batch.h"
 
 namespace annulus::consensus {
+class OrderWatch;
+class PeerBeacons;
 class VersionHandshake;
-}
+}  // namespace annulus::consensus
 
 namespace annulus::statemachine {
 
@@ -200,6 +202,10 @@ class Client final : public dataplane::Stage {
   /// unlisten().
   void listen(std::uint64_t topic);
   void unlisten(std::uint64_t topic);
+
+  /// Proxies use these two, and each begins its work when it is first asked for.
+  const consensus::OrderWatch& order_watch();
+  consensus::PeerBeacons& peer_beacons();
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "client"; }

@@ -12,7 +12,7 @@ test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench,
 # These also run under ThreadSanitizer.
 on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel', 'proxy_threads']
 # These run a second time against a proxy with several threads; see support/proxy_fixture.h.
-with_proxy = ['proxy', 'proxy_administration', 'proxy_waiting', 'tls']
+with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'chaos', 'node', 'tools']
 foreach name, parts : unit_tests

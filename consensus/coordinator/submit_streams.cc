@@ -108,7 +108,8 @@ void SubmitStreams::on_probe(const Received& in, Nanos now) {
   const auto& m = message<SubmitProbe>(in.frame);
   Stream* stream = hear_from({NodeId{m.proposer.get()}, m.epoch, 0}, m.oldest, in.from, now);
   if (stream == nullptr) return;
-  stream->probed_below = m.delivered_below;
+  // An idle probe must not hide the question of a probe in the same burst.
+  if (m.delivered_below != 0) stream->probed_below = m.delivered_below;
   want_ack(*stream);
 }
 

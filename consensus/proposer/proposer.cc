@@ -120,7 +120,8 @@ bool Proposer::follow_ballot(NodeId from, Ballot ballot, Nanos now) {
   // memory. Then the target names another again and again, or others do while it is silent.
   const bool forgotten = ballot != ballot_ && unheard_ > (from == target() ? 0 : kUnheardMax);
   if (ballot <= highest_ && !forgotten && !known) {
-    counters_[ProposerCounter::kDropAckStale].add();
+    // Every acceptor answers a probe, and usually confirms the present ballot.
+    if (ballot != ballot_) counters_[ProposerCounter::kDropAckStale].add();
     return false;
   }
   if (coordinator != target() || (!known && ballot_ != kNoBallot)) {

@@ -103,6 +103,9 @@ class Proposer {
   /// answer that is already here stops a timer. Returns when to call again.
   Nanos poll(Nanos now, Effects& effects);
 
+  /// Returns a probe that only asks how the acceptors stand, and so has no value sent again.
+  SubmitProbe idle_probe() const { return {raw(options_.node), options_.epoch, oldest_, 0}; }
+
   /// Whom values go to.
   NodeId target() const;
   const dataplane::Counters<ProposerCounter>& counters() const { return counters_; }

@@ -177,7 +177,7 @@ TEST_F(ProposerTest, AckFromAnotherEpochOrAcceptorIsIgnored) {
   told(1, 0, 1, 5, 50, 1);  // of an earlier round
   EXPECT_FALSE(proposer().can_propose());
   EXPECT_EQ(proposer().target(), NodeId{10});
-  EXPECT_EQ(count(ProposerCounter::kDropAckStale), 3u);
+  EXPECT_EQ(count(ProposerCounter::kDropAckStale), 2u);
 }
 
 TEST_F(ProposerTest, BallotThatWhoeverToldOfItForgotIsForgotten) {

@@ -220,6 +220,8 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
              message<ReplyChunk>(frame).bytes == frame.payload.size();
     case MessageType::kQueryDone:
       return bare<QueryDone>(frame);
+    case MessageType::kBeacon:
+      return bare<Beacon>(frame) && message<Beacon>(frame).is_ready <= 1;
     default:
       return false;
   }

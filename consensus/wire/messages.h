@@ -96,6 +96,8 @@ enum class MessageType : std::uint8_t {
   kReplyPull = 44,      // client -> replica: send chunks of a long reply (long_reply_messages.h)
   kReplyChunk = 45,     // and back
   kQueryDone = 46,      // replica -> proposer: I have dealt with your query
+  // No member of the cluster takes the types from here on up to 198.
+  kBeacon = 128,             // proxy -> proxies: am I ready? (peer_beacons.h)
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
 constexpr std::uint8_t kMessageTypeLast = 46;
@@ -164,6 +166,10 @@ struct SubmitProbe {
   u64le epoch;
   u64le oldest;           // as in Submit
   u64le delivered_below;  // no value below this is still on its way: what is missing is lost
+};
+
+struct Beacon {
+  std::uint8_t is_ready;
 };
 
 struct Phase1A {

@@ -242,7 +242,7 @@ void Port::queue(Nanos now, const Endpoint& to, Outgoing& out) {
   tx.to = to;
   tx.head = {out.head.data(), sizeof(dataplane::FrameHeader) + out.message_bytes};
   tx.payload = out.payload;
-  tx.priority = priority_of(out.type);
+  tx.priority = out.is_datagram ? dataplane::Priority::kDatagram : priority_of(out.type);
 }
 
 void Port::flush(Nanos now) {

@@ -17,6 +17,7 @@
 #include "node/assembly/member_addresses.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/node_log.h"
+#include "node/assembly/proxy_options.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/replica_settings.h"
 #include "node/assembly/restore.h"
@@ -24,7 +25,6 @@
 #include "node/assembly/slow_command_watch.h"
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
-#include "proxy/commands/password.h"
 #include "proxy/proxy.h"
 #include "recovery/recovery_roles.h"
 
@@ -326,8 +326,12 @@ class ProxyHost final : public Node {
     for (const auto& thread : proxy_->threads()) stages.push_back(thread.get());
     return stages;
   }
+  void begin_stop() override { proxy_->begin_stop(); }
+  bool is_drained() const override { return proxy_->is_drained(); }
   void add_counters(dataplane::Registry& registry) override {
     registry.add(name(), "proxy", proxy_->counters());
+    registry.add({name(), "proxy", "ready",
+                  [this] { return std::uint64_t{proxy_->health() == proxy::Health::kReady}; }});
     if (const auto* tls = proxy_->tls_reloader()) registry.add(name(), "tls", tls->counters());
     for (std::size_t i = 0; i < clients_.size(); ++i) {
       const proxy::ProxyThread& thread = *proxy_->threads()[i];
@@ -356,20 +360,10 @@ std::vector<proxy::ThreadClient> thread_clients(const NodeSetup& setup) {
 }
 
 Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
-  proxy::ProxyOptions options;
-  const std::string listen = dataplane::to_string(setup.node.listen);
-  options.address = listen.substr(0, listen.rfind(':'));
-  options.port = setup.node.listen.port;
-  options.deadline = setup.node.command_deadline_ms * kMillisecond;
-  options.services = {.kv = service_id(setup.cluster.services, "kv"),
-                      .btree = service_id(setup.cluster.services, "btree")};
-  auto password = proxy::read_password(setup.node.password_file);
-  if (!password) return password.error();
-  options.password = std::move(password).value();
-  const TlsOptions& tls = setup.node.tls;
-  options.tls = {tls.cert_file, tls.key_file, tls.client_ca_file};
+  const auto options = proxy_options(setup.cluster, setup.node);
+  if (!options) return options.error();
   std::vector<proxy::ThreadClient> clients = thread_clients(setup);
-  auto made = proxy::Proxy::create(options, clients, setup.ring);
+  auto made = proxy::Proxy::create(*options, clients, setup.ring);
   if (!made) return made.error();
   const bool alone = setup.cluster.transport == TransportKind::kLocal;
   if (alone && setup.bootstrap && touches(clients.size() * clients.front().options.buffer_bytes)) {

@@ -69,6 +69,9 @@ class Node {
   /// It has stopped for good and says nothing any more, because its log has failed or because it
   /// holds another history than the cluster. It has printed why.
   virtual bool failed() const { return false; }
+  /// Makes a proxy finish its commands and close its connections. It must still be polled.
+  virtual void begin_stop() {}
+  virtual bool is_drained() const { return true; }
   /// Its place among the members. One that is removed takes no part any more.
   virtual consensus::Standing standing() const { return consensus::Standing::kMember; }
   /// The members as a replica last heard of them; null of others. Only while it is not polled.

@@ -76,6 +76,25 @@ TEST(Server, SurvivesBeingWrittenAndRead) {
   EXPECT_EQ(again->cluster.find("proxy1")->command_deadline_ms, 250u);
 }
 
+TEST(Server, SentinelKeysAreCheckedAndWritten) {
+  const std::string line = "command_deadline_ms = 250";
+  const std::string port = "sentinel_listen = \"0.0.0.0:26379\"\n";
+  EXPECT_SAYS(mistake_with(line, "announce_host = \"a\""), "no meaning without 'sentinel_listen'");
+  EXPECT_SAYS(mistake_with(line, port + "announce_host = \"a:1\""), "without a port");
+  EXPECT_SAYS(mistake_with(line, port + "sentinel_password_file = \"\""), "names no file");
+  EXPECT_SAYS(mistake_with(line, "sentinel_listen = \"127.0.0.1:6379\""), "the same port");
+  EXPECT_SAYS(mistake_with(line, "sentinel_listen = \"10.1.0.1:26379\""), "announce_host");
+  std::string text = kTwoServers;
+  text.insert(text.find(line),
+              port + "announce_host = \"one.example\"\nwait_while_unready = true\n");
+  const Config written = parse_config(to_toml(parse_config(text, "c").value()), "c").value();
+  const NodeConfig& proxy = *written.cluster.find("proxy1");
+  EXPECT_EQ(proxy.sentinel.listen.port, 26'379);
+  EXPECT_EQ(proxy.sentinel.announce_host, "one.example");
+  EXPECT_TRUE(proxy.wait_while_unready);
+  EXPECT_EQ(shared_settings(written.cluster), shared_settings(two_servers().cluster));
+}
+
 TEST(Server, IsNoSettingThatNodesMustShare) {
   ClusterConfig without = two_servers().cluster;
   without.servers.clear();

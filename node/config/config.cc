@@ -87,6 +87,9 @@ class Writer {
       out_ << "secret_file = " << std::quoted(cluster.secret_file)
            << "\nencrypt = " << cluster.encrypt << "\n";
     }
+    if (!shared && cluster.sentinel_name != ClusterConfig{}.sentinel_name) {
+      out_ << "sentinel_name = " << std::quoted(cluster.sentinel_name) << "\n";
+    }
     out_ << "\n[limits]\n";
     const Limits& limits = cluster.limits;
     out_ << "window = " << limits.window << "\nretain = " << limits.retain
@@ -133,10 +136,15 @@ class Writer {
     if (node.kind == NodeKind::kProxy) {
       out_ << "listen = \"" << to_string(node.listen) << "\"\n";
       out_ << "command_deadline_ms = " << node.command_deadline_ms << "\n";
-      if (!node.password_file.empty()) {
-        out_ << "password_file = " << std::quoted(node.password_file) << "\n";
+      if (node.wait_while_unready) out_ << "wait_while_unready = true\n";
+      const SentinelConfig& sentinel = node.sentinel;
+      if (sentinel.listen.port != 0) {
+        out_ << "sentinel_listen = \"" << to_string(sentinel.listen) << "\"\n";
       }
-      for (const auto& [key, path] : {std::pair{"tls_cert_file", node.tls.cert_file},
+      for (const auto& [key, path] : {std::pair{"password_file", node.password_file},
+                                      std::pair{"sentinel_password_file", sentinel.password_file},
+                                      std::pair{"announce_host", sentinel.announce_host},
+                                      std::pair{"tls_cert_file", node.tls.cert_file},
                                       std::pair{"tls_key_file", node.tls.key_file},
                                       std::pair{"tls_client_ca_file", node.tls.client_ca_file}}) {
         if (!path.empty()) out_ << key << " = " << std::quoted(path) << "\n";

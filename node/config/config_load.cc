@@ -17,6 +17,7 @@
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
+#include "node/config/sentinel_keys.h"
 #include "node/config/server_tables.h"
 #include "node/config/toml_reader.h"
 #include "node/services.h"
@@ -35,14 +36,14 @@ constexpr std::uint64_t kPartitionLast = 63;
 
 std::string quoted(const std::string& text, char mark = '\'') { return mark + text + mark; }
 
-/// Proxies of different machines may all listen on their own loopback or wildcard address.
-bool share_listen_address(const NodeConfig& a, const NodeConfig& b) {
-  if (a.kind != NodeKind::kProxy || b.kind != NodeKind::kProxy) return false;
-  if (a.listen != b.listen || a.listen.port == 0) return false;
+/// Returns whether an address of proxy `a` is in use by proxy `b`. Proxies of different machines
+/// may all listen on their own loopback or wildcard address.
+bool is_listened_at(const Endpoint& address, const NodeConfig& a, const NodeConfig& b) {
+  if (address.port == 0 || (address != b.listen && address != b.sentinel.listen)) return false;
   const auto loopback = [](const Endpoint& endpoint) { return endpoint.address >> 24 == 127; };
   const bool one_machine =
       a.address.address == b.address.address || (loopback(a.address) && loopback(b.address));
-  return one_machine || (a.listen.address != 0 && !loopback(a.listen));
+  return one_machine || (address.address != 0 && !loopback(address));
 }
 
 /// Reads one file's tables into a Config. Order of the calls is the order of the file's sections.
@@ -113,6 +114,12 @@ class Loader {
                   "it");
     }
     secret(reader);
+    reader.text("sentinel_name", out.sentinel_name);
+    if (!is_plain_name(out.sentinel_name)) {
+      reader.note("sentinel_name",
+                  "'sentinel_name' must have 1 to 64 letters, digits, '-' and '_', such as "
+                  "\"mymaster\"");
+    }
     reader.finish();
   }
 
@@ -248,6 +255,8 @@ class Loader {
         reader.text("password_file", node.password_file);
         tls(reader, node.tls);
         reader.number("command_deadline_ms", 100, 600'000, node.command_deadline_ms);
+        reader.boolean("wait_while_unready", node.wait_while_unready);
+        read_sentinel_keys(reader, node);
       }
       if (kind != NodeKind::kProxy) storage(reader, node);
       if (kind != NodeKind::kProxy) reader.boolean("joins", node.joins);
@@ -330,9 +339,11 @@ class Loader {
         reader.note("directory", "directory " + quoted(node.directory) + by +
                                      "give each node its own directory");
       }
-      if (share_listen_address(node, other)) {
-        reader.note("listen", "address " + dataplane::to_string(node.listen) + by +
-                                  "give each proxy its own");
+      for (const auto& [key, address] :
+           {std::pair{"listen", node.listen}, std::pair{"sentinel_listen", node.sentinel.listen}}) {
+        if (!is_listened_at(address, node, other)) continue;
+        reader.note(key,
+                    "address " + dataplane::to_string(address) + by + "give each proxy its own");
       }
     }
   }

@@ -116,7 +116,9 @@ struct KillFilter {
     return {};
   }
   bool matches(const Connection& connection, const Connection& caller) const {
-    if (!connection.open() || connection.aborted || other_listener) return false;
+    if (!connection.open() || connection.aborted || connection.is_sentinel || other_listener) {
+      return false;
+    }
     if (skips_caller && &connection == &caller) return false;
     if (id != 0 && connection.id != static_cast<std::uint64_t>(id)) return false;
     if (!type.empty() && !has_type(connection, type)) return false;

@@ -117,6 +117,16 @@ void describe_persistence(const SharedState& shared, Text& text) {
   text.field("aof_rewrite_scheduled", 0);
 }
 
+/// Load balancers and Sentinel's clients look for a master. To them, an unready proxy is a replica
+/// that has lost its master.
+void describe_replication(Health health, Text& text) {
+  text.section("Replication");
+  text.field("role", health == Health::kReady ? "master" : "slave");
+  if (health != Health::kReady) text.field("master_link_status", "down");
+  text.field("connected_slaves", 0);
+  text.field("master_repl_offset", 0);
+}
+
 void describe_clients(const ThreadPause& pause, const SharedState& shared, Text& text) {
   std::uint64_t connected = 0;
   std::uint64_t blocked = 0;
@@ -251,12 +261,8 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
   if (wanted(arguments, "memory")) describe_memory(store, text);
   if (wanted(arguments, "persistence")) describe_persistence(state.shared, text);
   if (wanted(arguments, "stats")) describe_stats(pause, store, now, text);
-  if (wanted(arguments, "replication")) {
-    text.section("Replication");
-    text.field("role", "master");
-    text.field("connected_slaves", 0);
-    text.field("master_repl_offset", 0);
-  }
+  const Health health = proxy_health(state.shared);
+  if (wanted(arguments, "replication")) describe_replication(health, text);
   if (wanted(arguments, "cpu")) describe_cpu(text);
   if (wanted(arguments, "commandstats")) describe_commands(pause, text);
   if (wanted(arguments, "errorstats")) describe_errors(pause, text);
@@ -266,6 +272,7 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
   }
   if (wanted(arguments, "annulus")) {
     text.section("Annulus");
+    text.field("health", name_of(health));
     text.field("partitions", state.partitions);
     text.field("proxy_threads", state.shared.threads.size());
     const auto names = dataplane::Counters<ProxyCounter>::names();

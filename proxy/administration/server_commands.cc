@@ -9,15 +9,17 @@
 namespace annulus::proxy {
 namespace {
 
+/// Every ready proxy takes writes, and none feeds a replication stream of Redis. An unready one is
+/// a replica that has lost its master, as in INFO.
+void write_role(Health health, RespWriter& writer) {
+  writer.raw(health == Health::kReady
+                 ? "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"
+                 : "*5\r\n$5\r\nslave\r\n$1\r\n?\r\n:0\r\n$7\r\nconnect\r\n:-1\r\n");
+}
+
 /// Answers the commands whose reply depends on no state.
 void answer_constant(std::string_view name, RespWriter& writer) {
-  if (name == "role") {
-    // Every proxy takes writes, and none feeds a replication stream of Redis.
-    writer.array(3);
-    writer.bulk("master");
-    writer.integer(0);
-    writer.array(0);
-  } else if (name == "latency|latest" || name == "module|list") {
+  if (name == "latency|latest" || name == "module|list") {
     writer.array(0);
   } else if (name == "latency|histogram") {
     writer.map(0);
@@ -70,6 +72,8 @@ void execute_server_command(ThreadState& state, const CommandInfo& command,
   if (name == "lastsave") {
     // A Redis that has never written an RDB file answers the same.
     writer.integer(state.shared.started_unix_seconds);
+  } else if (name == "role") {
+    write_role(proxy_health(state.shared), writer);
   } else if (name.starts_with("slowlog|")) {
     execute_slow_log(state, name, arguments, now, writer);
   } else if (name == "config|resetstat") {

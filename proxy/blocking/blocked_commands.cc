@@ -23,6 +23,8 @@ constexpr Nanos kDeferredMax = 10 * kMillisecond;
 constexpr Nanos kExpiryDelay = 20 * kMillisecond;
 /// A failover gives many hints for every topic, and each costs an attempt for every line.
 constexpr Nanos kWakeAllInterval = 100 * kMillisecond;
+/// After a pause of this process, an answer may be read before the event that its client has left.
+constexpr Nanos kLateAnswer = 100 * kMillisecond;
 constexpr std::uint32_t kWokenTogetherMax = 32;
 /// Longer timeouts are as good as none, and would overflow.
 constexpr std::uint64_t kTimeoutMsMax = std::uint64_t{1} << 40U;
@@ -122,6 +124,7 @@ void BlockedCommands::join_lines(Waiter& waiter) {
   const kv::redis::ParsedBody parsed(waiter.body);
   const kv::redis::CommandInfo& command = parsed.command();
   waiter.flags = command.has(kv::redis::kWrites) ? 0 : statemachine::kReadOnly;
+  waiter.removes_elements = UndeliveredElements::removes_elements(command);
   waiter.reads_group = command.name == "xreadgroup";
   const std::uint64_t demand = demand_of(parsed, waiter.ticket);
   const bool has_destination = command.name == "blmove" || command.name == "brpoplpush";
@@ -150,7 +153,13 @@ void BlockedCommands::end_early(Connection& connection, Ending ending) {
   if (waiter.state != State::kInFlight) end_unserved(waiter);
 }
 
-void BlockedCommands::forget(Connection& connection) { remove(waiters_.at(connection.waiter)); }
+void BlockedCommands::forget(Connection& connection) {
+  Waiter& waiter = waiters_.at(connection.waiter);
+  if (waiter.state == State::kInFlight && waiter.removes_elements) {
+    undelivered_.adopt(kTagBit | waiter.ticket, waiter.place, std::move(waiter.body));
+  }
+  remove(waiter);
+}
 
 void BlockedCommands::on_hint(std::uint64_t topic, Nanos now) {
   if (topic == consensus::kEveryTopic && !lines_.empty()) {
@@ -180,13 +189,15 @@ void BlockedCommands::poll(Nanos now) {
     if (const auto line = lines_.find(key); line != lines_.end()) wake(line->second, now);
   }
   lines_to_wake_.clear();
+  if (undelivered_.has_unsent()) undelivered_.send(sessions_, now);
   send_queued(now);
 }
 
 Nanos BlockedCommands::deadline(Nanos now) const {
   if (!lines_to_wake_.empty()) return now;
   const Nanos timer = timers_.empty() ? kNever : timers_.begin()->first;
-  return std::min({timer, wake_all_at_, queued_.empty() ? kNever : now + kMillisecond});
+  const bool has_unsent = !queued_.empty() || undelivered_.has_unsent();
+  return std::min({timer, wake_all_at_, has_unsent ? now + kMillisecond : kNever});
 }
 
 /// Nobody overtakes a waiter whose attempt may have come too early. Its answer wakes the line
@@ -237,10 +248,18 @@ void BlockedCommands::send_queued(Nanos now) {
 void BlockedCommands::on_answer(const statemachine::Completion& completion, Nanos now) {
   using statemachine::CommandStatus;
   const auto found = waiters_.find(completion.tag & ~(kTagBit | kExpiryTagBit));
-  if (found == waiters_.end()) return;
+  if (found == waiters_.end()) return undelivered_.on_answer(completion);
   Waiter& waiter = found->second;
   if ((completion.tag & kExpiryTagBit) != 0) {
     return learn_expiry(waiter, kv::as_text(completion.reply), now);
+  }
+  Connection& client = *waiter.connection;
+  if (waiter.removes_elements && completion.latency > kLateAnswer && client.has_hung_up()) {
+    connections_.abort(client, ProxyCounter::kCloseByClient);
+  }
+  if (waiter.removes_elements && (client.hung_up || client.ended || client.aborted)) {
+    forget(client);
+    return undelivered_.on_answer(completion);
   }
   if (completion.status == CommandStatus::kNoSuchSession) {  // It was not executed.
     return now >= waiter.ends_at ? end_unserved(waiter) : queue(waiter);

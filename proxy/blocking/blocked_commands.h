@@ -16,6 +16,7 @@
 #include <utility>
 #include <vector>
 
+#include "proxy/blocking/undelivered_elements.h"
 #include "proxy/cluster/clock_sync.h"
 #include "proxy/cluster/dedicated_sessions.h"
 #include "proxy/connection/reply_queue.h"
@@ -54,6 +55,8 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
   /// Call it before new commands are read, so that those who were woken come first.
   void poll(Nanos now);
   Nanos deadline(Nanos now) const;
+  /// Returns whether elements may have to be put back for a client that has left.
+  bool has_undelivered() const { return !undelivered_.empty(); }
 
  private:
   /// Tickets rise in the order in which commands arrive.
@@ -87,6 +90,7 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
     std::uint32_t place = 0;
     std::uint8_t flags = 0;
     bool muted = false;
+    bool removes_elements = false;
     State state = State::kDeferred;
     Ending ending = Ending::kTimeout;
     Nanos arrived_at = 0;
@@ -121,6 +125,7 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
   ConnectionTable& connections_;
   ReplyQueue& replies_;
   DedicatedSessions sessions_{client_, state_.options.services.kv, kSessions};
+  UndeliveredElements undelivered_{state_};
   Ticket ticket_last_ = 0;
   std::unordered_map<Ticket, Waiter> waiters_;
   Lines lines_;

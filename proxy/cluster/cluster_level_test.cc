@@ -138,8 +138,8 @@ TEST_F(ProxyLevelTest, WatchSeesCollectionsOfItsOwnDatabase) {
 }
 
 TEST_F(ProxyLevelTest, WithoutAClusterAWaitingCommandIsNotExecuted) {
-  start();
   alive_ = false;
+  start();
   Socket socket(proxy_->port());
   socket.queue("HSET h f v\r\n");
   ASSERT_TRUE(run_until(

@@ -33,6 +33,9 @@ template std::uint32_t Submitter::place_of(const Request&);
 template <typename Command>
 Submitter::Outcome Submitter::submit(Connection& connection, const Command& command,
                                      std::uint8_t flags, ReplyShape shape, Nanos now) {
+  if (state_.refuses_commands && flags != statemachine::kStaleRead) [[unlikely]] {
+    return Outcome::kUnready;
+  }
   const std::uint32_t place = place_of(command);
   if (place == statemachine::PartitionMap::kNowhere) return Outcome::kUnroutable;
   const std::uint8_t service = command.service();
@@ -136,6 +139,12 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
 
 void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes) {
   if (outcome == Outcome::kUnroutable) return replies_.answer_error(connection, kCrossSlot);
+  if (outcome == Outcome::kUnready) {
+    state_.counters[ProxyCounter::kRefusedUnready].add();
+    connection.refuse_next = false;
+    const std::string_view why = explain(state_.health.load(std::memory_order_relaxed));
+    return replies_.answer_error(connection, "LOADING not executed: the proxy " + std::string(why));
+  }
   if (outcome == Outcome::kNoSpace) {
     return replies_.answer_error(connection, error_text(statemachine::CommandStatus::kNoSpace));
   }
@@ -150,6 +159,10 @@ void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t bo
 Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return Gate::kWait;
+  if (state_.refuses_commands) {
+    refuse(connection, Outcome::kUnready, 0);
+    return Gate::kRefused;
+  }
   const Gate level = pass_level(connection, redis::LevelUse::kRequires, now);
   if (level != Gate::kOpen) return level;
   if (clock_.is_settled()) {
@@ -165,10 +178,12 @@ Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
 /// An error makes the open transaction fail, because its client counts on all or nothing.
 Gate Submitter::ask_level(Connection& connection, redis::LevelUse use, Nanos now) {
   if (state_.options.services.kv != 0 && !level_.is_known_below(now)) {
-    if (wait_or_time_out(connection, false) == Outcome::kWait) return Gate::kWait;
+    const Outcome outcome =
+        state_.refuses_commands ? Outcome::kUnready : wait_or_time_out(connection, false);
+    if (outcome == Outcome::kWait) return Gate::kWait;
     // INFO answers without a cluster, too.
     if (connection.last_command->id == CommandId::kInfo) return Gate::kOpen;
-    refuse(connection, Outcome::kTimedOut, 0);
+    refuse(connection, outcome, 0);
     if (connection.transaction.open()) connection.transaction.fail();
     return Gate::kRefused;
   }

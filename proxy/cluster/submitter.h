@@ -24,7 +24,15 @@ enum class Gate : std::uint8_t {
 
 class Submitter {
  public:
-  enum class Outcome : std::uint8_t { kSent, kWait, kUnroutable, kNoSpace, kTooLarge, kTimedOut };
+  enum class Outcome : std::uint8_t {
+    kSent,
+    kWait,
+    kUnroutable,
+    kNoSpace,
+    kTooLarge,
+    kTimedOut,
+    kUnready
+  };
 
   /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
   Submitter(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,

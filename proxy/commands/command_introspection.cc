@@ -199,12 +199,6 @@ std::string_view operands_of(CommandId id) {
 
 }  // namespace
 
-std::string upper_case(std::string_view text) {
-  std::string result(text);
-  for (char& c : result) c = c >= 'a' && c <= 'z' ? static_cast<char>(c - 32) : c;
-  return result;
-}
-
 void command_help(std::string_view container, RespWriter& writer) {
   std::vector<std::string> lines = {upper_case(container) +
                                     " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"};

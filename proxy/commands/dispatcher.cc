@@ -8,6 +8,7 @@
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/config.h"
 #include "proxy/resp/reply.h"
+#include "proxy/sentinel/sentinel.h"
 #include "statemachine/services/kv/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
@@ -22,19 +23,6 @@ constexpr std::string_view kCommandTooLarge =
     "ERR command is too large: an argument has at most 16842752 bytes, a command 33554432 bytes "
     "and 1048576 arguments, and less while the proxy is short of memory; keep a long value in "
     "several keys, and name fewer keys at a time";
-
-/// Redis shows an argument as a C string.
-std::string shown(std::string_view argument, std::size_t bytes_max = 128) {
-  return std::string(argument.substr(0, std::min(argument.find('\0'), bytes_max)));
-}
-
-std::string unknown_command_error(redis::Arguments arguments) {
-  std::string list;
-  for (std::size_t i = 1; i < arguments.size() && list.size() < 128; ++i) {
-    list += "'" + shown(arguments[i], 128 - list.size()) + "' ";
-  }
-  return "ERR unknown command '" + shown(arguments[0]) + "', with args beginning with: " + list;
-}
 
 }  // namespace
 
@@ -92,8 +80,7 @@ const CommandInfo* Dispatcher::look_up(Connection& connection) {
   const std::string_view name = arguments_[0];
   const CommandInfo* const command = find_command(name);
   if (command == nullptr || command->has(redis::kInternal)) {
-    // Any web page can make a browser post to this port, with commands as the lines of the body.
-    if (equals_ignoring_case(name, "POST") || equals_ignoring_case(name, "Host:")) {
+    if (is_http(name)) {
       connections_.abort(connection, ProxyCounter::kCloseHttp);
     } else {
       replies_.reject(connection, unknown_command_error(arguments_.all()));
@@ -103,21 +90,24 @@ const CommandInfo* Dispatcher::look_up(Connection& connection) {
   if (!command->is_container() || arguments_.size() == 1) return command;
   const CommandInfo* const subcommand = find_subcommand(*command, arguments_[1]);
   if (subcommand == nullptr) {
-    replies_.reject(connection, "ERR unknown subcommand '" + shown(arguments_[1]) + "'. Try " +
-                                    upper_case(command->name) + " HELP.");
+    replies_.reject(connection, unknown_subcommand_error(command->name, arguments_[1]));
   }
   return subcommand;
 }
 
 void Dispatcher::reject_arity(Connection& connection, const CommandInfo& command) {
-  const std::string error =
-      "wrong number of arguments for '" + std::string(command.name) + "' command";
-  if (command.id != CommandId::kExec) return replies_.reject(connection, "ERR " + error);
+  const std::string error = arity_error(command.name);
+  if (command.id != CommandId::kExec) return replies_.reject(connection, error);
   connection.discard_transaction(memory_.chunks());  // EXEC ends it, whatever is wrong.
-  replies_.answer_error(connection, "EXECABORT Transaction discarded because of: " + error);
+  replies_.answer_error(connection, "EXECABORT Transaction discarded because of: " +
+                                        error.substr(error.find(' ') + 1));
 }
 
 bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
+  if (connection.is_sentinel) [[unlikely]] {
+    state_.sentinel->execute(connection, arguments_.all(), now);
+    return true;
+  }
   const CommandInfo* const command = look_up(connection);
   if (command == nullptr) return true;
   connection.last_command = command;
@@ -129,7 +119,7 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   }
   if (!state_.options.password.empty() && !connection.logged_in && !command->has(redis::kNoAuth)) {
     statistics.count_rejected(*command);
-    replies_.reject(connection, "NOAUTH Authentication required.");
+    replies_.reject(connection, kAuthenticationRequired);
     return true;
   }
   if (connection.subscribes() && !connection.resp3 &&
@@ -287,18 +277,12 @@ bool Dispatcher::answer_in_subscriber_mode(Connection& connection, const Command
   constexpr std::array kAllowed = {CommandId::kSubscribe, CommandId::kUnsubscribe, CommandId::kQuit,
                                    CommandId::kReset, CommandId::kPing};
   if (std::ranges::find(kAllowed, command.id) == kAllowed.end()) {
-    replies_.reject(connection,
-                    "ERR Can't execute '" + std::string(command.name) +
-                        "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
-                        "allowed in this context");
+    replies_.reject(connection, subscriber_mode_error(command.name));
     return true;
   }
   if (command.id != CommandId::kPing || arguments_.size() > 2) return false;
-  replies_.answer(connection, [this](RespWriter& writer) {
-    writer.array(2);
-    writer.bulk("pong");
-    writer.bulk(arguments_.size() == 2 ? arguments_[1] : "");
-  });
+  replies_.answer(connection,
+                  [this](RespWriter& writer) { ping_as_subscriber(arguments_.all(), writer); });
   return true;
 }
 

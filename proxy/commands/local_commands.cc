@@ -11,16 +11,6 @@ namespace {
 constexpr std::string_view kWrongPassword =
     "WRONGPASS invalid username-password pair or user is disabled.";
 
-void ping(redis::Arguments arguments, RespWriter& writer) {
-  if (arguments.size() > 2) {
-    writer.error("ERR wrong number of arguments for 'ping' command");
-  } else if (arguments.size() == 2) {
-    writer.bulk(arguments[1]);
-  } else {
-    writer.raw("+PONG\r\n");
-  }
-}
-
 void select(std::string_view index, Connection& connection, RespWriter& writer) {
   const std::string_view error = redis::parse_database(index, connection.database);
   error.empty() ? writer.ok() : writer.error(error);
@@ -35,9 +25,38 @@ redis::LevelUse LocalCommands::level_use(const CommandInfo& command, redis::Argu
   return reports_keys(command, arguments) ? redis::LevelUse::kDepends : redis::LevelUse::kNone;
 }
 
+void ping_as_subscriber(redis::Arguments arguments, RespWriter& writer) {
+  if (arguments.size() > 2) return writer.error(arity_error("ping"));
+  writer.array(2);
+  writer.bulk("pong");
+  writer.bulk(arguments.size() == 2 ? arguments[1] : "");
+}
+
+/// Load balancers check a server with PING. A READONLY connection is served whatever the health.
+void LocalCommands::ping(redis::Arguments arguments, const Connection& connection,
+                         RespWriter& writer) const {
+  const bool needs_order = !connection.stale_reads && !connection.is_sentinel;
+  const Health health = needs_order ? proxy_health(state_.shared) : Health::kReady;
+  if (arguments.size() > 2) {
+    writer.error(arity_error("ping"));
+  } else if (health != Health::kReady) {
+    writer.error("LOADING the proxy " + std::string(explain(health)));
+  } else if (arguments.size() == 2) {
+    writer.bulk(arguments[1]);
+  } else {
+    writer.raw("+PONG\r\n");
+  }
+}
+
+const std::string& LocalCommands::password_for(const Connection& connection) const {
+  const ProxyOptions& options = state_.options;
+  return connection.is_sentinel && options.sentinel ? options.sentinel->password : options.password;
+}
+
 /// There is one user. Without a password, it logs in with any.
-bool LocalCommands::accepts_login(std::string_view user, std::string_view password) const {
-  const std::string& wanted = state_.options.password;
+bool LocalCommands::accepts_login(const Connection& connection, std::string_view user,
+                                  std::string_view password) const {
+  const std::string& wanted = password_for(connection);
   if (user != "default") return false;
   if (wanted.empty()) return true;
   // The comparison takes equally long wherever the first difference is.
@@ -52,12 +71,12 @@ void LocalCommands::auth(redis::Arguments arguments, Connection& connection,
                          RespWriter& writer) const {
   const bool named = arguments.size() == 3;
   if (arguments.size() > 3) return writer.error(redis::kSyntaxError);
-  if (!named && state_.options.password.empty()) {
+  if (!named && password_for(connection).empty()) {
     return writer.error(
         "ERR AUTH <password> called without any password configured for the default user. Are you "
         "sure your configuration is correct?");
   }
-  if (!accepts_login(named ? arguments[1] : "default", arguments.back())) {
+  if (!accepts_login(connection, named ? arguments[1] : "default", arguments.back())) {
     return writer.error(kWrongPassword);
   }
   connection.logged_in = true;
@@ -84,7 +103,7 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
                             const StoreFacts& store) {
   switch (command.id) {
     case CommandId::kPing:
-      return ping(arguments, writer);
+      return ping(arguments, connection, writer);
     case CommandId::kEcho:
       return writer.bulk(arguments[1]);
     case CommandId::kHello:
@@ -138,7 +157,9 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
   for (std::size_t i = 2; i < arguments.size(); ++i) {
     const std::size_t more = arguments.size() - 1 - i;
     if (equals_ignoring_case(arguments[i], "AUTH") && more >= 2) {
-      if (!accepts_login(arguments[i + 1], arguments[i + 2])) return writer.error(kWrongPassword);
+      if (!accepts_login(connection, arguments[i + 1], arguments[i + 2])) {
+        return writer.error(kWrongPassword);
+      }
       connection.logged_in = true;
       i += 2;
     } else if (equals_ignoring_case(arguments[i], "SETNAME") && more >= 1) {
@@ -148,7 +169,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
       return writer.error("ERR Syntax error in HELLO option " + in_quotes(arguments[i]));
     }
   }
-  if (!state_.options.password.empty() && !connection.logged_in) {
+  if (!password_for(connection).empty() && !connection.logged_in) {
     return writer.error(
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
         "<proto> AUTH <user> <pass> option can be used to authenticate the client and select the "
@@ -157,7 +178,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
   if (name.data() != nullptr) connection.name = name;
   connection.resp3 = resp3;
   writer.set_resp3(resp3);
-  writer.map(7);
+  writer.map(connection.is_sentinel ? 6 : 7);
   writer.bulk("server");
   writer.bulk("redis");
   writer.bulk("version");
@@ -167,9 +188,11 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
   writer.bulk("id");
   writer.integer(static_cast<std::int64_t>(connection.id));
   writer.bulk("mode");
-  writer.bulk("standalone");
-  writer.bulk("role");
-  writer.bulk("master");
+  writer.bulk(connection.is_sentinel ? "sentinel" : "standalone");
+  if (!connection.is_sentinel) {
+    writer.bulk("role");
+    writer.bulk(proxy_health(state_.shared) == Health::kReady ? "master" : "replica");
+  }
   writer.bulk("modules");
   writer.array(0);
 }

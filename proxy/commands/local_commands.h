@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "proxy/administration/info.h"
+#include "proxy/commands/command_errors.h"
 
 namespace annulus::proxy {
 
@@ -21,7 +22,10 @@ class LocalCommands {
   static redis::LevelUse level_use(const CommandInfo& command, redis::Arguments arguments);
 
  private:
-  bool accepts_login(std::string_view user, std::string_view password) const;
+  const std::string& password_for(const Connection& connection) const;
+  bool accepts_login(const Connection& connection, std::string_view user,
+                     std::string_view password) const;
+  void ping(redis::Arguments arguments, const Connection& connection, RespWriter& writer) const;
   void auth(redis::Arguments arguments, Connection& connection, RespWriter& writer) const;
   void wait(redis::Arguments arguments, RespWriter& writer) const;
   void hello(redis::Arguments arguments, Connection& connection, RespWriter& writer) const;
@@ -34,6 +38,7 @@ void command_introspection(const CommandInfo& command, redis::Arguments argument
                            RespWriter& writer);
 /// Answers the HELP of a command with subcommands.
 void command_help(std::string_view container, RespWriter& writer);
-std::string upper_case(std::string_view text);
+/// Answers the PING of a RESP2 client that has subscriptions.
+void ping_as_subscriber(redis::Arguments arguments, RespWriter& writer);
 
 }  // namespace annulus::proxy

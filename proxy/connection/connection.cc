@@ -1,6 +1,7 @@
 #include "proxy/connection/connection.h"
 
 #include <linux/sockios.h>
+#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -77,6 +78,11 @@ std::uint64_t Connection::bytes_delivered() const {
   int held = 0;
   if (ioctl(descriptor, SIOCOUTQ, &held) != 0) held = 0;
   return bytes_sent - static_cast<std::uint64_t>(held);
+}
+
+bool Connection::has_hung_up() const {
+  pollfd waiting{descriptor, POLLRDHUP, 0};
+  return poll(&waiting, 1, 0) > 0;
 }
 
 void Connection::close_socket() {

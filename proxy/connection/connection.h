@@ -36,7 +36,9 @@ struct Connection {
   bool open() const { return descriptor >= 0; }
   bool takes_commands() const { return open() && !closing; }
   /// A killed client is gone for CLIENT LIST and INFO at once, although its thread closes it later.
-  bool is_listed() const { return open() && close_reason != ProxyCounter::kCloseKilled; }
+  bool is_listed() const {
+    return open() && !is_sentinel && close_reason != ProxyCounter::kCloseKilled;
+  }
   bool muted() const { return reply_off || reply_skip; }
   bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
   /// Returns whether another thread could take it over once its replies are sent. Subscriptions,
@@ -53,6 +55,8 @@ struct Connection {
   std::optional<std::size_t> write();
   /// Returns how many bytes have left the kernel's send queue.
   std::uint64_t bytes_delivered() const;
+  /// Returns whether the peer has ended its side, also if no event has reported that yet.
+  bool has_hung_up() const;
   void close_socket();
 
   /// Returns true, and sets `settling`, if a write must wait for an earlier read; see ReadMarks.
@@ -87,8 +91,9 @@ struct Connection {
   bool wants_long = false;       // The waiting command is sent in pieces.
   bool settling = false;         // It takes no command until the pending ones are answered.
   bool keep_unread = false;      // CLIENT NO-EVICT: it is not closed to free reply memory.
-  bool parked = false;   // by a blocking command, a change of subscriptions, or PublishThrottle
-  bool blocked = false;  // Its blocking command has found nothing.
+  bool parked = false;       // by a blocking command, a change of subscriptions, or PublishThrottle
+  bool blocked = false;      // Its blocking command has found nothing.
+  bool is_sentinel = false;  // It came to the Sentinel port.
   bool logged_in = false;
   bool resp3 = false;
   bool stale_reads = false;              // READONLY

@@ -21,6 +21,13 @@ void set_option(int descriptor, int level, int option, int value) {
   setsockopt(descriptor, level, option, &value, sizeof(value));
 }
 
+std::uint16_t local_port(int descriptor) {
+  sockaddr_in address{};
+  socklen_t length = sizeof(address);
+  getsockname(descriptor, reinterpret_cast<sockaddr*>(&address), &length);
+  return ntohs(address.sin_port);
+}
+
 }  // namespace
 
 Status Listener::open() {
@@ -30,55 +37,79 @@ Status Listener::open() {
     if (!handshakes) return handshakes.error();
     handshakes_ = std::move(handshakes).value();
   }
-  sockaddr_in address{.sin_family = AF_INET, .sin_port = htons(options.port)};
-  if (inet_pton(AF_INET, options.address.c_str(), &address.sin_addr) != 1) {
-    return Error{"proxy: '" + options.address +
+  SharedState& shared = state_.shared;
+  shared.port = options.port;
+  if (Status listening = listen_at(options.address, shared.port); !listening) return listening;
+  if (!options.sentinel) return {};
+  shared.sentinel_port = options.sentinel->self.sentinel_port;
+  return listen_at(options.sentinel->address, shared.sentinel_port);
+}
+
+/// If `port` is 0, it is set to a free one.
+Status Listener::listen_at(const std::string& host, std::uint16_t& port) {
+  sockaddr_in address{.sin_family = AF_INET, .sin_port = htons(port)};
+  if (inet_pton(AF_INET, host.c_str(), &address.sin_addr) != 1) {
+    return Error{"proxy: '" + host +
                  "' is not an IPv4 address; write one such as 127.0.0.1 or 0.0.0.0"};
   }
   const int descriptor = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (descriptor < 0)
     return system_error("cannot create a socket", "raise the limit of open files");
-  socket_ = dataplane::Descriptor(descriptor);
+  sockets_.emplace_back(descriptor);
   set_option(descriptor, SOL_SOCKET, SO_REUSEADDR, 1);
-  if (options.share_port) set_option(descriptor, SOL_SOCKET, SO_REUSEPORT, 1);
-  socklen_t length = sizeof(address);
-  if (bind(descriptor, reinterpret_cast<sockaddr*>(&address), length) != 0 ||
+  if (state_.options.share_port) set_option(descriptor, SOL_SOCKET, SO_REUSEPORT, 1);
+  if (bind(descriptor, reinterpret_cast<sockaddr*>(&address), sizeof(address)) != 0 ||
       listen(descriptor, 1'024) != 0) {
-    return system_error("cannot listen on " + options.address + ":" + std::to_string(options.port),
+    return system_error("cannot listen on " + host + ":" + std::to_string(port),
                         "choose another port, or stop the program that holds it");
   }
-  getsockname(descriptor, reinterpret_cast<sockaddr*>(&address), &length);
-  state_.shared.port = ntohs(address.sin_port);
+  port = local_port(descriptor);
   return {};
 }
 
 void Listener::attach() {
-  state_.connections->watch(socket_.get(), true);
+  watch_sockets(true);
   if (handshakes_ != nullptr) state_.connections->watch(handshakes_->wait_descriptor());
+}
+
+void Listener::watch_sockets(bool is_watched) {
+  ConnectionTable& table = *state_.connections;
+  for (const dataplane::Descriptor& socket : sockets_) {
+    is_watched ? table.watch(socket.get(), true) : table.unwatch(socket.get());
+  }
 }
 
 void Listener::poll(bool can_accept, Nanos now) {
   if (now >= accept_again_at_) {
     accept_again_at_ = kNever;
-    state_.connections->watch(socket_.get(), true);
+    watch_sockets(true);
   }
-  if (can_accept) accept_some(now);
+  // A refused connection makes a load balancer try another proxy at once.
+  const bool closes = state_.shared.is_stopping.load(std::memory_order_relaxed) &&
+                      sockets_.size() > (state_.options.sentinel ? 1 : 0);
+  for (std::size_t i = 0; (can_accept || closes) && i < sockets_.size(); ++i) {
+    accept_some(sockets_[i].get(), now);
+  }
+  if (closes) {
+    state_.connections->unwatch(sockets_.front().get());
+    sockets_.erase(sockets_.begin());
+  }
   if (handshakes_ != nullptr) continue_handshakes(now);
 }
 
-void Listener::accept_some(Nanos now) {
+void Listener::accept_some(int socket, Nanos now) {
   SharedBudget& budget = state_.shared.connection_budget;
   const bool uses_tls = handshakes_ != nullptr;
   // While handshakes queue up, new clients wait in the kernel, where their time does not run yet.
   const std::uint32_t accepts = uses_tls && handshakes_->busy() ? 1 : kAcceptsPerTurn;
   for (std::uint32_t i = 0; i < accepts; ++i) {
-    const int descriptor = accept4(socket_.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    const int descriptor = accept4(socket, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (descriptor < 0) {
       if (errno == EAGAIN || errno == EWOULDBLOCK) return;
       if (errno == EINTR || errno == ECONNABORTED) continue;
       // Descriptors or kernel memory have run out. The socket stays readable, so it is ignored.
       state_.counters[ProxyCounter::kRefuseNoDescriptor].add();
-      state_.connections->unwatch(socket_.get());
+      watch_sockets(false);
       accept_again_at_ = now + kAcceptPause;
       return;
     }
@@ -127,7 +158,10 @@ void Listener::admit(int descriptor, std::unique_ptr<TlsStream> tls, Nanos now) 
   set_option(descriptor, IPPROTO_TCP, TCP_KEEPCNT, 3);
   state_.counters[ProxyCounter::kConnectionsAccepted].add();
   ConnectionTable& own = *state_.connections;
-  own.hand_over({std::move(connection)}, own.least_loaded(), now);
+  connection.is_sentinel =
+      state_.options.sentinel && local_port(descriptor) == state_.shared.sentinel_port;
+  ConnectionTable& target = connection.is_sentinel ? own : own.least_loaded();
+  own.hand_over({std::move(connection)}, target, now);
 }
 
 }  // namespace annulus::proxy

@@ -1,9 +1,12 @@
-// The proxy's listening socket, which the first thread polls. It gives each client to the thread
+// The proxy's listening sockets, which the first thread polls. It gives each client to the thread
 // with the fewest connections, on a TLS port after its handshake, or refuses it if the proxy is
-// full.
+// full. Clients of the Sentinel port stay on the first thread.
 #pragma once
 
+#include <cstdint>
 #include <memory>
+#include <string>
+#include <vector>
 
 #include "proxy/connection/connection_table.h"
 #include "proxy/tls/tls_handshakes.h"
@@ -14,7 +17,7 @@ class Listener {
  public:
   explicit Listener(ThreadState& state) : state_(state) {}
 
-  /// Loads the TLS files, listens, and sets SharedState::port.
+  /// Loads the TLS files, listens, and sets the ports of SharedState.
   Status open();
   /// Makes new clients and their handshakes wake the thread.
   void attach();
@@ -27,13 +30,15 @@ class Listener {
   }
 
  private:
-  void accept_some(Nanos now);
+  Status listen_at(const std::string& host, std::uint16_t& port);
+  void watch_sockets(bool is_watched);
+  void accept_some(int socket, Nanos now);
   void continue_handshakes(Nanos now);
   void admit(int descriptor, std::unique_ptr<TlsStream> tls, Nanos now);
 
   ThreadState& state_;
-  dataplane::Descriptor socket_;
-  std::unique_ptr<TlsHandshakes> handshakes_;  // null without TLS
+  std::vector<dataplane::Descriptor> sockets_;  // That of the Redis port is the first.
+  std::unique_ptr<TlsHandshakes> handshakes_;   // null without TLS
   Nanos accept_again_at_ = kNever;
   std::uint64_t connection_id_last_ = 0;
 };

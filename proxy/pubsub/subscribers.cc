@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "proxy/resp/string_writer.h"
 #include "statemachine/services/kv/kv_glob.h"
-#include "statemachine/services/kv/redis/resp_encoder.h"
 
 namespace annulus::proxy {
 namespace {
@@ -12,12 +12,6 @@ namespace {
 constexpr std::size_t kOrdinaryOutputBytes = 256U << 10U;
 
 std::size_t index_of(ChannelKind kind) { return static_cast<std::size_t>(kind); }
-
-struct StringWriter : redis::RespEncoder<StringWriter> {
-  StringWriter(std::string& to, bool resp3) : RespEncoder(resp3), text(to) {}
-  void raw(std::string_view bytes) { text.append(bytes); }
-  std::string& text;
-};
 
 /// Whether much output waits for the proxy, and not for a slow client.
 bool is_sending(const Connection& connection) {
@@ -205,9 +199,7 @@ void Subscribers::on_missed(ChannelKind kind, std::string_view channel) {
 
 void Subscribers::deliver(const Channel& channel, std::initializer_list<std::string_view> words) {
   message_.clear();
-  StringWriter writer(message_, false);
-  writer.push(words.size());
-  for (const std::string_view word : words) writer.bulk(word);
+  StringWriter(message_, false).message(words);
   for (Connection* const connection : channel.receivers) {
     if (connection->closing) continue;
     if (memory_.is_too_slow(*connection, message_.size())) {

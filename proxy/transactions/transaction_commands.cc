@@ -10,6 +10,11 @@ namespace {
 
 using Outcome = Submitter::Outcome;
 
+bool was_not_taken(Outcome outcome) {
+  return outcome == Outcome::kTooLarge || outcome == Outcome::kTimedOut ||
+         outcome == Outcome::kUnready;
+}
+
 std::string too_large() {
   return "the transaction is too large: it has at most " +
          std::to_string(statemachine::kAtomicPartsMax) + " commands, of " +
@@ -189,7 +194,7 @@ bool TransactionCommands::exec(Connection& connection, Nanos now) {
   if (outcome == Outcome::kWait) return false;
   transaction.clear(chunks_);
   if (outcome != Outcome::kSent) refuse(connection, outcome, bytes, now);
-  if (outcome == Outcome::kTooLarge || outcome == Outcome::kTimedOut) return true;
+  if (was_not_taken(outcome)) return true;
   // HELLO and CLIENT SETNAME take effect when the cluster has answered, so later commands wait.
   if (any_local) connection.settling = true;
   if (reads) connection.note_read(nullptr, {});
@@ -215,7 +220,7 @@ bool TransactionCommands::report(Connection& connection, const CommandInfo& comm
           : Outcome::kTooLarge;
   parts.clear(chunks_);
   if (outcome == Outcome::kWait) return false;
-  if (outcome == Outcome::kTooLarge || outcome == Outcome::kTimedOut) {
+  if (was_not_taken(outcome)) {
     replies_.answer(connection, [&](RespWriter& writer) {
       local_.execute(command, arguments, connection, now, writer);
     });

@@ -1,12 +1,15 @@
 #include "statemachine/client.h"
 
 #include <algorithm>
+#include <optional>
 #include <string>
 #include <utility>
 
 #include "consensus/latency.h"
 #include "consensus/membership/membership.h"
 #include "consensus/proposer/hint_listener.h"
+#include "consensus/proposer/order_watch.h"
+#include "consensus/proposer/peer_beacons.h"
 #include "dataplane/counter_names.h"
 #include "dataplane/random_epoch.h"
 #include "statemachine/client/batch_timeouts.h"
@@ -64,14 +67,25 @@ class Client::Impl {
       sender.proposer().on_configuration(other, now);
       sender.reads().reader().on_configuration();
     } else if (in.type == MessageType::kSubmitAck) {
-      sender.proposer().on_submit_ack(from, consensus::message<consensus::SubmitAck>(in.frame),
-                                      now);
+      const auto& ack = consensus::message<consensus::SubmitAck>(in.frame);
+      sender.proposer().on_submit_ack(from, ack, now);
+      if (order_watch && ack.epoch == context.options.epoch) order_watch->on_ack(from, ack);
+    } else if (in.type == MessageType::kBeacon) {
+      if (beacons) beacons->on_beacon(from, consensus::message<consensus::Beacon>(in.frame));
     } else if (in.type == MessageType::kHints && listener != nullptr) {
       const auto& hints = consensus::message<consensus::Hints>(in.frame);
       context.sink.on_hints(listener->on_hints(from, hints), now);
     } else {
       context.count(ClientCounter::kMessageDropUnwanted);
     }
+  }
+
+  /// Returns when to call it again.
+  Nanos poll_watches(Nanos now) {
+    context.reserve_effects(now);
+    Nanos due = kNever;
+    if (order_watch) due = order_watch->poll(sender.proposer().idle_probe(), now, context.effects);
+    return beacons ? std::min(due, beacons->poll(now, context.effects)) : due;
   }
 
   consensus::HintListener& hint_listener() {
@@ -91,6 +105,8 @@ class Client::Impl {
   ReplyCollector replies{context, sender, completions, long_commands, fetcher};
   BatchTimeouts timeouts{context, sender, completions, replies};
   std::unique_ptr<consensus::HintListener> listener{};  // It is null until the first listen().
+  std::optional<consensus::OrderWatch> order_watch{};
+  std::optional<consensus::PeerBeacons> beacons{};
   consensus::ConfigurationNews news{};
   std::string refusal{};
   Nanos wake_by = kNever;   // as poll() returned last
@@ -168,6 +184,7 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
     self.timeouts.retry_unanswered(now);
     self.sessions.send_keep_alives(self.sender, now);
   }
+  due = std::min(due, self.poll_watches(now));
   if (self.listener != nullptr) {
     context.reserve_effects(now);
     due = std::min(due, self.listener->poll(now, context.effects));
@@ -217,6 +234,13 @@ SessionState Client::session_state(SessionHandle session) const {
 void Client::close_session(SessionHandle session, Nanos) { impl_->sessions.close(session); }
 void Client::listen(std::uint64_t topic) { impl_->hint_listener().listen(topic); }
 void Client::unlisten(std::uint64_t topic) { impl_->hint_listener().unlisten(topic); }
+const consensus::OrderWatch& Client::order_watch() {
+  auto& watch = impl_->order_watch;
+  return watch ? *watch : watch.emplace(impl_->context.configuration);
+}
+consensus::PeerBeacons& Client::peer_beacons() {
+  return impl_->beacons ? *impl_->beacons : impl_->beacons.emplace();
+}
 int Client::wait_descriptor() const { return impl_->context.transport.wait_descriptor(); }
 std::uint32_t Client::outstanding() const { return impl_->completions.outstanding(); }
 std::uint32_t Client::acceptors() const {

@@ -37,12 +37,12 @@ def skip(reason):
     sys.exit(SKIPPED)
 
 
-def settings(containing, port):
+def settings(containing, port, name="applications.md"):
     """The one code block of the page that has these words, for this port and password."""
-    page = (HERE.parent.parent / "docs/redis/applications.md").read_text()
+    page = (HERE.parent.parent / "docs/redis" / name).read_text()
     blocks = re.findall(r"(?:^(?: {4}.*)?\n)+", page, re.M)
     found = [block for block in blocks if containing in block]
-    assert len(found) == 1, f"applications.md has {len(found)} code blocks with {containing!r}"
+    assert len(found) == 1, f"{name} has {len(found)} code blocks with {containing!r}"
     block = re.sub(r"^ {4}", "", found[0], flags=re.M)
     quoted = urllib.parse.quote(PASSWORD, safe="")
     for typed, meant in ((":secret@", f":{quoted}@"), ("auth=secret", f"auth={quoted}"),

@@ -11,7 +11,7 @@ from redis import RedisError
 app = Celery("workload")
 app.config_from_object("celeryconfig")  # the settings of docs/redis/applications.md
 # By default, the jobs of a broken connection return only after an hour.
-app.conf.broker_transport_options = {"visibility_timeout": 5}
+app.conf.broker_transport_options = {**app.conf.broker_transport_options, "visibility_timeout": 5}
 
 
 def note(file, number):
@@ -28,9 +28,10 @@ def double(number):
     return 2 * number
 
 
-def produce():
+def produce(pause=0.02):
     # Without a backend it does not subscribe to the results, which are read at the end.
-    sender = Celery(broker=app.conf.broker_url, set_as_current=False)
+    sender = Celery(broker=app.conf.broker_url, set_as_current=False,
+                    broker_transport_options=app.conf.broker_transport_options)
     accepted = []
     for number in itertools.takewhile(lambda _: not Path("stop").exists(), itertools.count()):
         try:
@@ -39,7 +40,7 @@ def produce():
             note("celery.accepted", number)
         except (OperationalError, RedisError) as error:
             print(error, flush=True)
-        time.sleep(0.02)
+        time.sleep(pause)
     for number in accepted:
         while (job := app.backend.get_task_meta(f"job{number}"))["status"] == "PENDING":
             time.sleep(0.2)

@@ -149,6 +149,12 @@ endforeach
 
 # Real processes over real and virtual devices.
 netns = find_program('netns.sh')
+foreach way, transport : {'sentinel': 'af_packet', 'haproxy': 'udp'}
+  test('application_failover_' + way, netns,
+       args: ['--kernel', transport == 'udp' ? '1 2 3' : '4', '4', '1500',
+              files('../apps/failover.py'), annulus, way, transport],
+       suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
+endforeach
 test('blocked_multicast', netns,
      args: ['6', '1500', python.full_path(), files('network/blocked_multicast.py'), annulus],
      suite: 'cluster', timeout: 300, env: python_env)

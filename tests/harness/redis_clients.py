@@ -4,6 +4,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 
 SKIP = 77
 # These come to the same when they are executed twice.
@@ -41,10 +42,20 @@ class RedisClients:
         """The output of redis-cli for one command, or for commands from stdin. As a careful
         application does, it sends a command again whose outcome is unknown, if it may."""
         for _ in range(TRIES if words and words[0] in REPEATABLE else 1):
-            told = self.run("redis-cli", *words, input=stdin, timeout=60)
+            told = self.cli_once_taken(words, stdin)
             if not told.startswith("ERR outcome unknown"):
                 break
         return told
+
+    def cli_once_taken(self, words, stdin):
+        """A proxy refuses commands while a disk or this machine stalls for a second. One that was
+        refused is sent again for as long as it could have waited."""
+        deadline = time.monotonic() + 5
+        while True:
+            told = self.run("redis-cli", *words, input=stdin, timeout=60)
+            if not words or not told.startswith("LOADING") or time.monotonic() > deadline:
+                return told
+            time.sleep(0.1)
 
     def commands_work(self):
         expect(self.cli("SET", "k", "v"), "OK")

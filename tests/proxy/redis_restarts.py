@@ -32,7 +32,8 @@ class ComparedCluster(DataCluster):
             for name in group:
                 self.edit(f'name = "{name}"\n', f'name = "{name}"\npartitions = [{partition}]\n')
         # No command may end with an unknown outcome, because redis-server has executed it.
-        self.edit('name = "proxy1"\n', 'name = "proxy1"\ncommand_deadline_ms = 150000\n')
+        self.edit('name = "proxy1"\n',
+                  'name = "proxy1"\ncommand_deadline_ms = 150000\nwait_while_unready = true\n')
         self.edit("[process]\n", f'[cores]\nworker = "{cpus[0]},{cpus[1]}"\n[process]\n')
 
     def telemetry(self, *names):

@@ -128,6 +128,7 @@ class ProxyTest : public testing::Test {
     ring_.fabric.clear();
   }
 
+  /// Returns once the proxy is ready, unless the cluster is not alive.
   void start() {
     std::vector<ThreadClient> clients;
     for (std::uint32_t i = 0; i < threads_; ++i) {
@@ -137,6 +138,8 @@ class ProxyTest : public testing::Test {
     auto proxy = Proxy::create(options_, clients, ring_.configuration);
     ASSERT_TRUE(proxy.ok()) << proxy.error().message;
     proxy_ = std::move(proxy).value();
+    const auto is_ready = [this] { return proxy_->health() == Health::kReady; };
+    ASSERT_TRUE(!alive_ || run_until({}, is_ready));
   }
   void turn(Nanos step = 10 * kMicrosecond) {
     now_ += step;

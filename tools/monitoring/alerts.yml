@@ -24,6 +24,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is running but not serving"
+      - alert: AnnulusProxyUnready
+        expr: annulus_proxy_ready == 0
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.job }} cannot get commands ordered"
       - alert: AnnulusNoMajority
         expr: >
           count by (job) (up{job=~"annulus.*"}) unless on (job) (annulus_majority == 1)

@@ -8,6 +8,7 @@ tests:
     input_series:
       - {series: 'up{job="annulus-good",instance="g"}', values: 1x9}
       - {series: 'annulus_serving{job="annulus-good",node="replica1"}', values: 1x9}
+      - {series: 'annulus_proxy_ready{job="annulus-good",node="proxy1"}', values: 1x9}
       - {series: 'annulus_majority{job="annulus-good",node="replica1"}', values: 1x9}
       - {series: 'annulus_coordinating{job="annulus-good",node="acceptor1"}', values: 1x9}
       - {series: 'annulus_recovering{job="annulus-good",node="replica1"}', values: 0x9}
@@ -24,6 +25,7 @@ tests:
 
       - {series: 'up{job="annulus-ill",instance="i"}', values: 1x9}
       - {series: 'annulus_serving{job="annulus-ill",node="replica1"}', values: 0x9}
+      - {series: 'annulus_proxy_ready{job="annulus-ill",node="proxy1"}', values: 0x9}
       - {series: 'annulus_majority{job="annulus-ill",node="replica1"}', values: 0x9}
       - {series: 'annulus_coordinating{job="annulus-ill",node="acceptor1"}', values: 0x9}
       - {series: 'annulus_recovering{job="annulus-ill",node="replica1"}', values: 1x9}
@@ -58,6 +60,7 @@ tests:
           - {labels: '{job="annulus-lost",alertname="AnnulusNoCoordinator"}', value: 1}
           - {labels: '{job="annulus-lost",alertname="AnnulusNoReplica"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusNotServing"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusProxyUnready"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusNoMajority"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusNoCoordinator"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusNoReplica"}', value: 1}

@@ -54,7 +54,8 @@ class Network(SecretCluster):
         text = text.replace("0000:01:00.0", DEVICES["af_packet", 1500])
         text = text.replace('"/etc/annulus/cluster.key"',
                             f'"cluster.key"\nencrypt = {str(self.encrypted).lower()}')
-        text = text.replace("[[proxies]]\n", "[[proxies]]\ncommand_deadline_ms = 60000\n")
+        text = text.replace('password_file = "/etc/annulus/redis-password"',
+                            "command_deadline_ms = 60000\nwait_while_unready = true")
         super().__init__(annulus, text)
         self.clients = RedisClients(6379, self.on("server1"))
 

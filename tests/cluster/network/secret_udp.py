@@ -28,7 +28,8 @@ class Loopback(SecretCluster):
     def __init__(self, annulus, kv_client):
         text, port = small_example_in_memory()
         self.kv_client, self.clients = kv_client, RedisClients(port)
-        super().__init__(annulus, text + 'command_deadline_ms = 60000\n[[services]]\nname = "kv"')
+        super().__init__(annulus, text + "command_deadline_ms = 60000\nwait_while_unready = true\n"
+                         '[[services]]\nname = "kv"')
 
     def connect(self):
         return socket.create_connection(("127.0.0.1", int(self.clients.port)), timeout=100)

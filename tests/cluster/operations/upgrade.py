@@ -64,7 +64,8 @@ class Releases(Servers):
         lines = [line for line in lines
                  if not line.startswith(("secret_file", "password_file", "tls_"))]
         self.file.write_text("".join(
-            line + "command_deadline_ms = 60000\n" * line.startswith("listen") for line in lines
+            line + "command_deadline_ms = 60000\nwait_while_unready = true\n"
+            * line.startswith("listen") for line in lines
             if self.disk or not line.startswith(("directory", "log_mb"))) +
             '[[services]]\nname = "kv"\n[[services]]\nname = "counter"\n')
 

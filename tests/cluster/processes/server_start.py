@@ -24,6 +24,7 @@ class Example(Nodes):
         text, port = small_example_in_memory()
         self.clients = RedisClients(port)
         self.file.write_text(f"{text}command_deadline_ms = {DEADLINE_MS}\n"
+                             "wait_while_unready = true\n"
                              f'[process]\nruntime = "{self.directory}"\n')
         self.run("keygen", self.directory / "cluster.key")
 

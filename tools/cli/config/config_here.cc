@@ -52,9 +52,12 @@ std::vector<std::string> faults_of(const Config& config, const NodeConfig& node)
     const std::string fault = directory_fault(node.directory);
     if (!fault.empty()) found.push_back("'directory': " + fault);
   }
-  if (!node.password_file.empty()) {
-    const auto password = proxy::password_of_file(node.password_file);
-    if (!password) found.push_back("'password_file': " + password.error().message);
+  for (const auto& [key, file] :
+       {std::pair{"'password_file': ", node.password_file},
+        std::pair{"'sentinel_password_file': ", node.sentinel.password_file}}) {
+    if (file.empty()) continue;
+    const auto password = proxy::password_of_file(file);
+    if (!password) found.push_back(key + password.error().message);
   }
   if (!node.tls.cert_file.empty()) {
     if (const auto tls = load_tls(node.tls); !tls) found.push_back(tls.error().message);

@@ -69,18 +69,14 @@ Result<bool> reply_arrives(const RedisLink& link, const std::function<Status()>&
   return false;
 }
 
-/// A TLS port may require a client certificate, so this asks the proxy's counters instead of the
-/// port. The proxy opens its sessions with commands, and serves once a replica has answered one.
+/// This asks the proxy's gauge, because a TLS port may require a client certificate.
 Status wait_for_proxy_sessions(Cluster& cluster, const StopSignals& signals) {
-  const auto answered = [](const dataplane::Registry::Group& group) {
-    for (std::size_t i = 0; group.stage == "client" && i < group.names.size(); ++i) {
-      if (std::string_view(group.names[i]) == "reply_streams") return group.values[i].get() != 0;
-    }
-    return false;
+  const auto is_ready = [](const dataplane::Registry::Gauge& gauge) {
+    return gauge.stage == "proxy" && gauge.name == "ready" && gauge.read() != 0;
   };
   const int within_s = served_within_s(cluster.config());
   for (int attempt = 0; attempt < 50 * within_s; ++attempt) {
-    if (std::ranges::any_of(cluster.registry().groups(), answered)) return {};
+    if (std::ranges::any_of(cluster.registry().gauges(), is_ready)) return {};
     if (Status goes_on = watch_embedded_start(cluster); !goes_on) return goes_on;
     if (signals.wait(20)) return Error{"interrupted before the cluster served"};
   }

@@ -61,7 +61,10 @@ Status RedisPort::flush() {
 Result<FlatReply> RedisPort::receive() {
   FlatReply reply;
   const Status read = read_reply(reply);
-  if (!read || reply.error.starts_with("ERR outcome unknown")) is_settled_ = false;
+  if (!read || reply.error.starts_with("ERR outcome unknown") ||
+      reply.error.starts_with("LOADING")) {
+    is_settled_ = false;
+  }
   if (!read) return read.error();
   return reply;
 }

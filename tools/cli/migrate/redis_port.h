@@ -33,7 +33,8 @@ class RedisPort {
   static Result<RedisPort> connect(const RedisPortOptions& options);
 
   const std::string& address() const { return address_; }
-  /// False once the connection has failed, or a command may still be executed after its reply.
+  /// False once the connection or the cluster has failed, or a command may still be executed after
+  /// its reply.
   bool is_settled() const { return is_settled_; }
   /// Afterwards the object may only be assigned to or destroyed.
   void disconnect() { connection_.reset(); }

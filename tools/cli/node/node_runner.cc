@@ -25,6 +25,8 @@ constexpr milliseconds kStepWhileStopping{50};
 constexpr milliseconds kLeavingTakes{2'000};
 /// Less than a service manager waits.
 constexpr milliseconds kGivingTakesMax{60'000};
+/// A client that does not read its replies must not keep a proxy from stopping.
+constexpr milliseconds kDrainingTakesMax{10'000};
 
 /// What the operator should know of how the node runs.
 void print_start(const NodeContext& context) {
@@ -126,7 +128,8 @@ void NodeRunner::begin_start() {
 NodeRunner::~NodeRunner() { CHECK(phase_ == Phase::kEnded); }
 
 milliseconds NodeRunner::next_step_in() const {
-  if (phase_ == Phase::kStopping) return kStepWhileStopping;
+  if (phase_ == Phase::kStopping && kind_ != NodeKind::kProxy) return kStepWhileStopping;
+  if (phase_ == Phase::kStopping) return kStepUntilReady;
   return ready() || phase_ == Phase::kEnded ? kStepWhileServing : kStepUntilReady;
 }
 
@@ -147,7 +150,7 @@ void NodeRunner::step() {
       if (context_->cancelled || Clock::now() - phase_began_ >= kLeavingTakes) leave();
       break;
     case Phase::kStopping:
-      finish_giving();
+      kind_ == NodeKind::kProxy ? finish_draining() : finish_giving();
       break;
     case Phase::kEnded:
       break;
@@ -160,6 +163,7 @@ void NodeRunner::stop() {
   if (phase_ != Phase::kServing) return;
   phase_ = Phase::kStopping;
   phase_began_ = Clock::now();
+  node_->begin_stop();
 }
 
 void NodeRunner::finish_start() {
@@ -253,6 +257,10 @@ void NodeRunner::leave() {
       dataplane::to_string(context_->node.address) +
       ". If it was removed or replaced, do not start it any more; otherwise check its table in " +
       context_->config.path + " against `" + program_name() + " cluster status`"});
+}
+
+void NodeRunner::finish_draining() {
+  if (node_->is_drained() || Clock::now() - phase_began_ >= kDrainingTakesMax) end({});
 }
 
 /// A replica that is to stop may be the last with the state that another one is fetching.

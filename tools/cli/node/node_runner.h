@@ -29,7 +29,7 @@ class NodeRunner {
     kStarting,  // start_node() runs on another thread
     kServing,
     kLeaving,   // an acceptor that was removed stays until the others have learned of that
-    kStopping,  // a replica that is to stop stays while another one fetches its state
+    kStopping,  // a proxy finishes its commands; a replica stays while its state is fetched
     kEnded,     // its stages are not polled any more; see outcome()
   };
 
@@ -71,6 +71,7 @@ class NodeRunner {
   void watch();
   void on_removed();
   void leave();
+  void finish_draining();
   void finish_giving();
   void close_node();
   void end(Status outcome);

@@ -354,7 +354,8 @@ std::string NodeStatus::missing() const {
       return ordered ? replica_misses() : "";
     case NodeKind::kProxy:
       // It has opened its sessions by commands, which were executed once they are answered.
-      return figure("client", "reply_streams") == 0 ? "waits for a replica's answer" : "";
+      if (figure("client", "reply_streams") == 0) return "waits for a replica's answer";
+      return figure("proxy", "ready") == 0 ? "waits until it can get commands ordered" : "";
   }
   return "";
 }

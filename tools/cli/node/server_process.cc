@@ -244,6 +244,7 @@ void ServerProcess::step() {
   if (relay_ != nullptr) relay_->poll();
   if (tunnel_ != nullptr) tunnel_->poll();
   for (const auto& runner : runners_) step(*runner);
+  if (stopping_) stop();
   if (!stopping_ && runners_.size() == server_.nodes.size()) announce();
   std::fflush(stdout);
 }
@@ -290,9 +291,16 @@ void ServerProcess::announce() {
   if (running && ready && !std::exchange(told_all_ready_, true)) std::printf("ready\n");
 }
 
+/// The proxies stop first, because their last commands may need the other nodes. Each step calls
+/// this again.
 void ServerProcess::stop() {
-  if (std::exchange(stopping_, true)) return;
-  for (const auto& runner : runners_) runner->stop();
+  stopping_ = true;
+  const bool has_proxy = std::ranges::any_of(runners_, [](const auto& runner) {
+    return runner->kind() == NodeKind::kProxy && runner->phase() != NodeRunner::Phase::kEnded;
+  });
+  for (const auto& runner : runners_) {
+    if (!has_proxy || runner->kind() == NodeKind::kProxy) runner->stop();
+  }
 }
 
 }  // namespace

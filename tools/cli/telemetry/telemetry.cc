@@ -37,6 +37,19 @@ Result<sockaddr_un> unix_address(const std::string& path) {
   return address;
 }
 
+void answer_readiness(const Registry& registry, TelemetryReply& reply) {
+  bool has_proxy = false;
+  std::string faults;
+  for (const Registry::Gauge& gauge : registry.gauges()) {
+    if (gauge.stage != "proxy" || gauge.name != "ready") continue;
+    has_proxy = true;
+    if (gauge.read() == 0) faults += gauge.node + " is not ready; its answer to PING says why\n";
+  }
+  if (!has_proxy) faults = "no proxy runs in this process\n";
+  if (faults.empty()) return reply.send("ready\n", "text/plain");
+  reply.send(faults, "text/plain", "503 Service Unavailable");
+}
+
 /// The metrics port has no password, so this function is given only the registry, and only to read.
 /// It cannot reach the handlers of the telemetry sockets, which change the membership, pause a
 /// worker or send packets.
@@ -47,9 +60,12 @@ void answer_metrics_request(int listener, const Registry& registry, const std::s
     request->reply.send(prometheus_text(registry), kPrometheusContentType);
   } else if (request->path == "/json") {
     request->reply.send(snapshot_json(registry, process));
+  } else if (request->path == "/ready") {
+    answer_readiness(registry, request->reply);
   } else {
-    request->reply.send("This port is read-only. It serves /metrics (Prometheus) and /json.\n",
-                        "text/plain", "404 Not Found");
+    request->reply.send(
+        "This port is read-only. It serves /metrics (Prometheus), /json and /ready.\n",
+        "text/plain", "404 Not Found");
   }
 }
 

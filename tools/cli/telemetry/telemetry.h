@@ -53,7 +53,7 @@ std::string default_runtime_directory();
 
 /// Answers `GET /json`, `GET /metrics` and each node's own paths on that node's unix socket, which
 /// only the process's user can open. `/json` leaves the other nodes out; `/metrics` has all of
-/// them. The metrics port answers only `/json` and `/metrics`.
+/// them. The metrics port answers only `/json`, `/metrics` and `/ready`.
 class TelemetryServer {
  public:
   /// Answers `GET PATH?QUERY` by what it returns for QUERY, on the thread that serves.

@@ -1,0 +1,48 @@
+#include "consensus/proposer/order_watch.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace annulus::consensus {
+
+Nanos OrderWatch::poll(const SubmitProbe& probe, Nanos now, Effects& effects) {
+  if (now < round_at_) return round_at_;
+  round_at_ = now + kInterval;
+  heard_ = {};
+  highest_ = kNoBallot;
+  coordinator_heard_ = false;
+  rounds_since_success_ = std::min(rounds_since_success_, kFailedRoundsMax) + 1;
+  if (values_wait_) rounds_since_proposal_ = std::min(rounds_since_proposal_, kFailedRoundsMax) + 1;
+  for (const Member& acceptor : configuration_.acceptors) {
+    effects.send_now(acceptor.endpoint, MessageType::kSubmitProbe, probe).is_datagram = true;
+  }
+  return round_at_;
+}
+
+/// The coordinator's answer alone is not enough, because an idle coordinator does not notice that
+/// it is cut off from the others.
+void OrderWatch::on_ack(NodeId from, const SubmitAck& ack) {
+  const auto acceptor = configuration_.acceptor_index(from);
+  if (!acceptor) return;
+  heard_ = heard_ | just(*acceptor);
+  const Ballot ballot{ack.ballot.get()};
+  if (ballot > highest_) coordinator_heard_ = false;  // The one that was heard has been replaced.
+  highest_ = std::max(highest_, ballot);
+  if (ballot == highest_ && coordinator_of(ballot) == from) {
+    coordinator_heard_ = true;
+    values_wait_ = ack.received_below > ack.ordered_below;
+    const bool has_proposed = std::exchange(ordered_below_, ack.ordered_below) != ack.ordered_below;
+    if (has_proposed || !values_wait_) rounds_since_proposal_ = 0;
+  }
+  if (!coordinator_heard_ || size(heard_) < configuration_.majority()) return;
+  has_succeeded_ = true;
+  rounds_since_success_ = 0;
+}
+
+OrderState OrderWatch::state() const {
+  if (rounds_since_success_ > kFailedRoundsMax) return OrderState::kCutOff;
+  if (rounds_since_proposal_ > kFailedRoundsMax) return OrderState::kStalled;
+  return has_succeeded_ ? OrderState::kWorking : OrderState::kUnknown;
+}
+
+}  // namespace annulus::consensus

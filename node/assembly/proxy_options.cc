@@ -1,0 +1,63 @@
+#include "node/assembly/proxy_options.h"
+
+#include <string>
+#include <utility>
+
+#include "node/services.h"
+#include "proxy/commands/password.h"
+
+namespace annulus::tools {
+namespace {
+
+std::string address_text(const dataplane::Endpoint& endpoint) {
+  const std::string text = dataplane::to_string(endpoint);
+  return text.substr(0, text.rfind(':'));
+}
+
+proxy::AnnouncedProxy announced(const NodeConfig& node) {
+  const std::string& host = node.sentinel.announce_host;
+  return {.member = {node.id, node.address},
+          .host = host.empty() ? address_text(node.listen) : host,
+          .redis_port = node.listen.port,
+          .sentinel_port = node.sentinel.listen.port};
+}
+
+Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
+                                                const NodeConfig& node) {
+  proxy::SentinelOptions options{.address = address_text(node.sentinel.listen),
+                                 .master_name = cluster.sentinel_name,
+                                 .self = announced(node)};
+  if (!node.sentinel.password_file.empty()) {
+    auto password = proxy::password_of_file(node.sentinel.password_file);
+    if (!password) return password.error();
+    options.password = std::move(password).value();
+  }
+  for (const NodeConfig& other : cluster.nodes) {
+    if (other.sentinel.listen.port == 0 || other.id == node.id) continue;
+    options.others.push_back(announced(other));
+  }
+  return options;
+}
+
+}  // namespace
+
+Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const NodeConfig& node) {
+  proxy::ProxyOptions options;
+  options.address = address_text(node.listen);
+  options.port = node.listen.port;
+  options.deadline = node.command_deadline_ms * kMillisecond;
+  options.waits_while_unready = node.wait_while_unready;
+  options.services = {.kv = service_id(cluster.services, "kv"),
+                      .btree = service_id(cluster.services, "btree")};
+  auto password = proxy::read_password(node.password_file);
+  if (!password) return password.error();
+  options.password = std::move(password).value();
+  options.tls = {node.tls.cert_file, node.tls.key_file, node.tls.client_ca_file};
+  if (node.sentinel.listen.port == 0) return options;
+  auto sentinel = sentinel_options(cluster, node);
+  if (!sentinel) return sentinel.error();
+  options.sentinel = std::move(sentinel).value();
+  return options;
+}
+
+}  // namespace annulus::tools

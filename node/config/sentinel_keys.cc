@@ -1,0 +1,55 @@
+#include "node/config/sentinel_keys.h"
+
+#include <algorithm>
+#include <cctype>
+
+namespace annulus::tools {
+namespace {
+
+bool is_host_name(const std::string& name) {
+  constexpr std::size_t kHostNameBytesMax = 253;
+  return !name.empty() && name.size() <= kHostNameBytesMax &&
+         std::ranges::all_of(name, [](unsigned char c) {
+           return std::isalnum(c) != 0 || c == '-' || c == '.' || c == '_';
+         });
+}
+
+}  // namespace
+
+void read_sentinel_keys(TomlReader& reader, NodeConfig& proxy) {
+  SentinelConfig& out = proxy.sentinel;
+  reader.endpoint("sentinel_listen", out.listen);
+  reader.text("sentinel_password_file", out.password_file);
+  reader.text("announce_host", out.announce_host);
+  if (!reader.has("sentinel_listen")) {
+    for (const char* key : {"sentinel_password_file", "announce_host"}) {
+      if (!reader.has(key)) continue;
+      reader.note(key, "'" + std::string(key) +
+                           "' has no meaning without 'sentinel_listen'; add that, or remove it");
+    }
+    return;
+  }
+  if (out.listen.port != 0 && out.listen.port == proxy.listen.port) {
+    reader.note("sentinel_listen",
+                "'sentinel_listen' has the same port as 'listen'; choose another, such as 26379");
+  }
+  // An unset variable in a template must not turn the protection off.
+  if (reader.has("sentinel_password_file") && out.password_file.empty()) {
+    reader.note("sentinel_password_file",
+                "'sentinel_password_file' names no file; name one, or remove the key");
+  }
+  if (reader.has("announce_host") && !is_host_name(out.announce_host)) {
+    reader.note("announce_host",
+                "'announce_host' must be a host name or an IPv4 address without a port, such as "
+                "\"server1.example.com\"");
+  }
+  // Clients are told one host for both ports.
+  const bool is_announceable =
+      proxy.listen.address != 0 &&
+      (out.listen.address == 0 || out.listen.address == proxy.listen.address);
+  if (!is_announceable) {
+    reader.require("announce_host", "\"server1.example.com\" (where clients reach both ports)");
+  }
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,235 @@
+#include <gtest/gtest.h>
+
+#include "tests/support/proxy_fixture.h"
+
+namespace annulus::proxy {
+namespace {
+
+class HealthTest : public ProxyTest {
+ protected:
+  HealthTest() {
+    consensus::AcceptorNodeOptions options{.coordinate = true};
+    options.coordinator.founding_versions = consensus::Versions::at_level(consensus::kNewestLevel);
+    ring_.acceptors[0] = ring_.make_acceptor(0, options);
+  }
+
+  /// The other proxy never sends a beacon.
+  void add_sentinel() {
+    options_.sentinel = {.others = {{.member = {consensus::NodeId{99}, {0x0a000063, 4'002}}}}};
+  }
+  bool becomes(Health health, Nanos within = kSecond) {
+    return run_until(
+        {}, [&] { return proxy_->health() == health; }, static_cast<int>(within / kMillisecond),
+        kMillisecond);
+  }
+  /// The acceptors and replicas are not polled from here on.
+  void cut_off() {
+    alive_ = false;
+    ASSERT_TRUE(becomes(Health::kCutOff));
+    for (int i = 0; i < 200; ++i) turn(kMillisecond);  // Other threads find out a little later.
+  }
+  /// Returns the reply, which is complete because it is short.
+  std::string call(Socket& socket, const std::vector<std::string>& command) {
+    return ask(socket, encode(command), 1);
+  }
+};
+
+TEST_F(HealthTest, IsNotReadyBeforeTheClusterHasAnswered) {
+  alive_ = false;
+  start();
+  Socket socket(proxy_->port());
+  EXPECT_TRUE(call(socket, {"PING"}).starts_with("-LOADING the proxy has had no answer"));
+  alive_ = true;
+  ASSERT_TRUE(becomes(Health::kReady));
+  EXPECT_EQ(call(socket, {"PING"}), "+PONG\r\n");
+}
+
+TEST_F(HealthTest, AnIdleProxyThatIsCutOffSaysSoToEveryCheck) {
+  start();
+  Socket socket(proxy_->port());
+  cut_off();
+  EXPECT_TRUE(call(socket, {"PING"}).starts_with("-LOADING the proxy cannot get commands"));
+  EXPECT_TRUE(call(socket, {"ROLE"}).starts_with("*5\r\n$5\r\nslave"));
+  const std::string info = call(socket, {"INFO", "replication", "annulus", "keyspace"});
+  EXPECT_NE(info.find("role:slave"), std::string::npos) << info;
+  EXPECT_NE(info.find("health:cut_off"), std::string::npos) << info;
+  alive_ = true;
+  ASSERT_TRUE(becomes(Health::kReady));
+  EXPECT_EQ(call(socket, {"SET", "k", "v"}), "+OK\r\n");
+}
+
+TEST_F(HealthTest, RefusesEveryKindOfCommandAtOnce) {
+  start();
+  Socket socket(proxy_->port());
+  cut_off();
+  const Nanos before = now_;
+  EXPECT_EQ(call(socket, {"MULTI"}), "+OK\r\n");
+  EXPECT_EQ(call(socket, {"SET", "k", "v"}), "+QUEUED\r\n");
+  for (const std::vector<std::string>& command : {std::vector<std::string>{"EXEC"},
+                                                  {"GET", "k"},
+                                                  {"LPUSH", "k", "v"},
+                                                  {"BLPOP", "k", "0"},
+                                                  {"SUBSCRIBE", "c"}}) {
+    EXPECT_TRUE(call(socket, command).starts_with("-LOADING not executed:")) << command[0];
+  }
+  EXPECT_LT(now_ - before, 10 * kMillisecond);
+}
+
+TEST_F(HealthTest, CommandsCanWaitInstead) {
+  options_.waits_while_unready = true;
+  add_sentinel();
+  start();
+  Socket socket(proxy_->port());
+  cut_off();
+  socket.queue(encode({"SET", "k", "v"}));
+  EXPECT_FALSE(run_until(
+      {&socket}, [&] { return !socket.received.empty(); }, 1'000, kMillisecond));
+  alive_ = true;
+  expect_answer(socket, "", "+OK\r\n");
+}
+
+TEST_F(HealthTest, SlowReplicasDoNotMakeItUnready) {
+  start();
+  Socket socket(proxy_->port());
+  socket.queue(encode({"SET", "k", "v"}));
+  socket.send_some();
+  alive_ = false;
+  for (int i = 0; i < 3'000; ++i) {
+    turn(kMillisecond);
+    for (auto& acceptor : ring_.acceptors) acceptor->poll(now_, 64);
+    ASSERT_EQ(proxy_->health(), Health::kReady);
+  }
+  alive_ = true;
+  expect_answer(socket, "", "+OK\r\n");
+}
+
+TEST_F(HealthTest, WithASentinelOnlyReadOnlyConnectionsStayAndRead) {
+  add_sentinel();
+  start();
+  Socket writer(proxy_->port());
+  Socket reader(proxy_->port());
+  EXPECT_EQ(call(writer, {"SET", "k", "v"}), "+OK\r\n");
+  EXPECT_EQ(call(reader, {"READONLY"}), "+OK\r\n");
+  cut_off();
+  EXPECT_TRUE(run_until({&writer}, [&] { return writer.closed; }));
+  EXPECT_EQ(call(reader, {"PING"}), "+PONG\r\n");
+  reader.received.clear();
+  reader.queue(encode({"GET", "k"}));
+  run_until({&reader}, [&] {
+    for (auto& replica : replicas_) replica->poll(now_);
+    return !reader.received.empty();
+  });
+  EXPECT_EQ(reader.received, "$1\r\nv\r\n");
+}
+
+TEST_F(HealthTest, ConnectionsStayWhileNoOtherProxyIsReadyEither) {
+  add_sentinel();
+  start();
+  Socket socket(proxy_->port());
+  alive_ = false;
+  auto& beacons = proxy_->threads().front()->client().lanes().front()->peer_beacons();
+  for (int i = 0; i < 2'000; ++i) {
+    beacons.on_beacon(consensus::NodeId{99}, {0});
+    turn(kMillisecond);
+  }
+  EXPECT_TRUE(call(socket, {"GET", "k"}).starts_with("-LOADING"));
+}
+
+TEST_F(HealthTest, StopDeliversEveryReplyToAClientThatKeepsSending) {
+  start();
+  Socket socket(proxy_->port(), 4'096);
+  const std::string command = encode({"ECHO", std::string(1'000, 'x')});
+  for (int i = 0; i < 100; ++i) socket.queue(command);
+  socket.queue("*2\r\n");  // The connection is never quiet.
+  socket.send_some();
+  turn();
+  proxy_->begin_stop();
+  for (int i = 0; i < 1'100; ++i) turn(kMillisecond);
+  socket.queue("$4\r\nECHO\r\n");
+  ASSERT_TRUE(run_until(
+      {&socket}, [&] { return socket.closed; }, 10'000'000));
+  EXPECT_EQ(socket.received.size(), 100 * 1'009U);
+}
+
+TEST_F(HealthTest, StopFinishesCommandsAndTransactionsThenCloses) {
+  start();
+  Socket busy(proxy_->port());
+  Socket in_multi(proxy_->port());
+  Socket blocked(proxy_->port());
+  blocked.queue(encode({"BLPOP", "list", "0"}));
+  blocked.send_some();
+  expect_answer(in_multi, encode({"MULTI"}) + encode({"INCR", "m"}), "+OK\r\n+QUEUED\r\n");
+  alive_ = false;
+  busy.queue(encode({"INCR", "k"}) + encode({"INCR", "k"}));
+  busy.send_some();
+  for (int i = 0; i < 10; ++i) turn();
+  proxy_->begin_stop();
+  EXPECT_EQ(proxy_->health(), Health::kStopping);
+  for (int i = 0; i < 10; ++i) turn(kMillisecond);
+  EXPECT_FALSE(proxy_->is_drained());
+  alive_ = true;
+  ASSERT_TRUE(run_until({&busy, &blocked}, [&] { return busy.closed && blocked.closed; }));
+  EXPECT_EQ(busy.received, ":1\r\n:2\r\n");
+  EXPECT_EQ(blocked.received, "");
+  expect_answer(in_multi, encode({"EXEC"}), "*1\r\n:1\r\n");
+  EXPECT_TRUE(run_until({&in_multi}, [&] { return in_multi.closed && proxy_->is_drained(); }));
+}
+
+TEST_F(HealthTest, StopDoesNotWaitForAClusterThatIsGone) {
+  start();
+  Socket socket(proxy_->port());
+  alive_ = false;
+  socket.queue(encode({"INCR", "k"}));
+  socket.send_some();
+  for (int i = 0; i < 10; ++i) turn();
+  proxy_->begin_stop();
+  EXPECT_TRUE(run_until(
+      {}, [&] { return proxy_->is_drained(); }, 1'000, kMillisecond));
+}
+
+/// The pop is executed after its client has left: by itself, or because the proxy has closed it.
+TEST_F(HealthTest, ElementsPoppedForAClientThatHasLeftArePutBack) {
+  add_sentinel();
+  start();
+  const std::vector<std::vector<std::string>> pops = {
+      {"BLPOP", "none", "l", "0"},
+      {"BRPOP", "l", "0"},
+      {"BLMPOP", "0", "1", "l", "LEFT", "COUNT", "2"},
+      {"BLMPOP", "0", "3", "l", "LEFT", "COUNT", "RIGHT"},
+      {"BZPOPMAX", "z", "0"},
+      {"BZMPOP", "0", "1", "z", "MIN", "COUNT", "9"}};
+  const std::string fill =
+      encode({"RPUSH", "l", "a", "", "$1\r\n"}) + encode({"ZADD", "z", "0.1", "x", "inf", "y"});
+  const std::string look =
+      encode({"LRANGE", "l", "0", "-1"}) + encode({"ZRANGE", "z", "0", "-1", "WITHSCORES"});
+  std::string before;
+  std::uint64_t undone = 0;
+  for (const bool is_closed_by_proxy : {false, true}) {
+    for (const std::vector<std::string>& pop : pops) {
+      auto leaving = std::make_unique<Socket>(proxy_->port());
+      call(*leaving, {"BLPOP", "none", "0.001"});  // Its session for blocking commands is open.
+      if (before.empty()) {
+        ask(*leaving, fill, 8);
+        before = ask(*leaving, look, 60);
+      }
+      call(*leaving, {"HELLO", is_closed_by_proxy ? "3" : "2"});
+      alive_ = false;
+      leaving->queue(encode(pop));
+      leaving->send_some();
+      for (int i = 0; i < 10; ++i) turn(kMillisecond);
+      is_closed_by_proxy ? cut_off() : leaving.reset();
+      turn();
+      alive_ = true;
+      ++undone;
+      ASSERT_TRUE(run_until(
+          {}, [&] { return count(ProxyCounter::kPopsUndone) == undone; }, 5'000, kMillisecond))
+          << pop[0];
+      ASSERT_TRUE(becomes(Health::kReady));
+      Socket checker(proxy_->port());
+      expect_answer(checker, look, before);
+    }
+  }
+}
+
+}  // namespace
+}  // namespace annulus::proxy

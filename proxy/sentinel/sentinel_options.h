@@ -1,0 +1,29 @@
+// What a proxy needs to know to answer as a Redis Sentinel.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "consensus/ring.h"
+
+namespace annulus::proxy {
+
+/// A proxy with a Sentinel port.
+struct AnnouncedProxy {
+  consensus::Member member;  // Its beacons come from there.
+  std::string host;          // Clients reach both of its ports at this name or address.
+  std::uint16_t redis_port = 0;
+  std::uint16_t sentinel_port = 0;
+};
+
+struct SentinelOptions {
+  std::string address = "127.0.0.1";
+  std::string password;  // If it is empty, anybody may ask.
+  std::string master_name = "annulus";
+  /// The proxy listens at `self.sentinel_port`. If that is 0, it chooses a free port.
+  AnnouncedProxy self;
+  std::vector<AnnouncedProxy> others;
+};
+
+}  // namespace annulus::proxy

@@ -1,0 +1,168 @@
+#include "proxy/sentinel/sentinel_queries.h"
+
+#include <algorithm>
+#include <array>
+#include <cstdio>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "proxy/administration/info.h"
+#include "proxy/commands/command_errors.h"
+
+namespace annulus::proxy {
+namespace {
+
+using SentinelFields = std::vector<std::pair<std::string_view, std::string>>;
+
+struct SentinelSubcommand {
+  std::string_view name;
+  bool names_master;
+  std::string_view summary;
+};
+constexpr std::array<SentinelSubcommand, 8> kSentinelSubcommands = {{
+    {"get-master-addr-by-name", true, "Return the address of a proxy that is ready"},
+    {"master", true, "Describe that proxy"},
+    {"masters", false, "Describe that proxy, in a list"},
+    {"replicas", true, "Describe the other proxies"},
+    {"slaves", true, "Describe the other proxies"},
+    {"sentinels", true, "Describe the Sentinel ports of the other proxies"},
+    {"myid", false, "Return the id of this Sentinel"},
+    {"help", false, "List the subcommands of SENTINEL"},
+}};
+
+/// Redis's ids have 40 hexadecimal digits.
+std::string sentinel_id(const AnnouncedProxy& proxy) {
+  std::array<char, 41> text{};
+  (void)std::snprintf(text.data(), text.size(), "%040x", consensus::raw(proxy.member.id));
+  return text.data();
+}
+
+std::string redis_address(const AnnouncedProxy& proxy) {
+  return proxy.host + ":" + std::to_string(proxy.redis_port);
+}
+
+SentinelFields common_fields(const AnnouncedProxy& proxy, std::string name, std::uint16_t port,
+                             std::string flags) {
+  return {{"name", std::move(name)},
+          {"ip", proxy.host},
+          {"port", std::to_string(port)},
+          {"runid", sentinel_id(proxy)},
+          {"flags", std::move(flags)}};
+}
+
+void write_fields(const SentinelFields& fields, RespWriter& writer) {
+  writer.map(fields.size());
+  for (const auto& [name, value] : fields) {
+    writer.bulk(name);
+    writer.bulk(value);
+  }
+}
+
+void write_sentinel_help(RespWriter& writer) {
+  writer.array(1 + 2 * kSentinelSubcommands.size());
+  writer.simple("SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
+  for (const SentinelSubcommand& each : kSentinelSubcommands) {
+    writer.simple(upper_case(each.name) + (each.names_master ? " <master-name>" : ""));
+    writer.simple("    " + std::string(each.summary));
+  }
+}
+
+}  // namespace
+
+void SentinelQueries::answer(redis::Arguments arguments, RespWriter& writer) const {
+  if (arguments.size() == 1) return writer.error(arity_error("sentinel"));
+  const auto* const found = std::ranges::find_if(kSentinelSubcommands, [&](const auto& each) {
+    return equals_ignoring_case(each.name, arguments[1]);
+  });
+  if (found == kSentinelSubcommands.end()) {
+    return writer.error(unknown_subcommand_error("sentinel", arguments[1]));
+  }
+  const std::string_view name = found->name;
+  if (arguments.size() != (found->names_master ? 3 : 2)) {
+    return writer.error(arity_error("sentinel|" + std::string(name)));
+  }
+  const bool is_unknown = found->names_master && arguments[2] != master_name_;
+  if (name == "get-master-addr-by-name") {
+    return is_unknown ? writer.null_array() : write_address(writer);
+  }
+  if (is_unknown) return writer.error("ERR No such master with that name");
+  if (name == "masters") writer.array(1);
+  if (name == "masters" || name == "master") return write_master(writer);
+  if (name == "sentinels") return write_sentinels(writer);
+  if (name == "myid") return writer.bulk(sentinel_id(directory_.all().front().proxy));
+  name == "help" ? write_sentinel_help(writer) : write_replicas(writer);
+}
+
+/// Without a ready proxy, this one is shown as a master that is down.
+const SentinelQueries::Entry& SentinelQueries::shown_master() const {
+  const Entry* const master = directory_.master();
+  return master != nullptr ? *master : directory_.all().front();
+}
+
+/// Clients ask the next Sentinel after a null, whereas some give up after an error.
+void SentinelQueries::write_address(RespWriter& writer) const {
+  const Entry* const master = directory_.master();
+  if (master == nullptr) return writer.null_array();
+  writer.array(2);
+  writer.bulk(master->proxy.host);
+  writer.bulk(std::to_string(master->proxy.redis_port));
+}
+
+void SentinelQueries::write_master(RespWriter& writer) const {
+  const Entry& master = shown_master();
+  const std::string others = std::to_string(directory_.all().size() - 1);
+  SentinelFields fields =
+      common_fields(master.proxy, std::string(master_name_), master.proxy.redis_port,
+                    master.is_ready ? "master" : "s_down,o_down,master");
+  fields.insert(fields.end(), {{"role-reported", "master"},
+                               {"config-epoch", "0"},
+                               {"num-slaves", others},
+                               {"num-other-sentinels", others},
+                               {"quorum", "1"}});
+  write_fields(fields, writer);
+}
+
+void SentinelQueries::write_replicas(RespWriter& writer) const {
+  const Entry& master = shown_master();
+  writer.array(directory_.all().size() - 1);
+  for (const Entry& entry : directory_.all()) {
+    if (&entry == &master) continue;
+    SentinelFields fields =
+        common_fields(entry.proxy, redis_address(entry.proxy), entry.proxy.redis_port,
+                      entry.is_ready ? "slave" : "s_down,slave");
+    fields.insert(fields.end(), {{"master-link-status", entry.is_ready ? "ok" : "err"},
+                                 {"master-host", master.proxy.host},
+                                 {"master-port", std::to_string(master.proxy.redis_port)}});
+    write_fields(fields, writer);
+  }
+}
+
+void SentinelQueries::write_sentinels(RespWriter& writer) const {
+  writer.array(directory_.all().size() - 1);
+  for (const Entry& entry : directory_.all().subspan(1)) {
+    write_fields(common_fields(entry.proxy, sentinel_id(entry.proxy), entry.proxy.sentinel_port,
+                               entry.is_ready ? "sentinel" : "s_down,sentinel"),
+                 writer);
+  }
+}
+
+void SentinelQueries::write_role(RespWriter& writer) const {
+  writer.array(2);
+  writer.bulk("sentinel");
+  writer.array(1);
+  writer.bulk(master_name_);
+}
+
+void SentinelQueries::write_info(RespWriter& writer) const {
+  const Entry& master = shown_master();
+  const std::size_t proxies = directory_.all().size();
+  writer.verbatim("# Server\r\nredis_version:" + std::string(kRedisVersion) +
+                  "\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n"
+                  "master0:name=" +
+                  std::string(master_name_) + ",status=" + (master.is_ready ? "ok" : "odown") +
+                  ",address=" + redis_address(master.proxy) + ",slaves=" +
+                  std::to_string(proxies - 1) + ",sentinels=" + std::to_string(proxies) + "\r\n");
+}
+
+}  // namespace annulus::proxy

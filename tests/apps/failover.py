@@ -1,0 +1,242 @@
+#!/usr/bin/env python3
+"""BullMQ, Celery and Sidekiq go on by themselves and lose no job while each server in turn is
+killed, frozen, cut off from the others, and restarted. They and the servers are set up as
+docs/redis/failover.md says. job_failures.py describes the files of the workloads.
+
+The servers are the first three namespaces. The applications are in the fourth, and reach the
+servers over a second network, which a partition leaves intact.
+
+usage: netns.sh [--kernel 4] 4 1500 failover.py ANNULUS sentinel|haproxy udp|af_packet
+"""
+
+import os
+import re
+import shutil
+import signal
+import sys
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from applications import HERE, PASSWORD, install_node_packages, node_command, settings, skip
+from harness import ROOT
+from harness.namespaces import DEVICES, in_namespace
+from harness.nodes import Nodes, perform
+from harness.process import run
+from harness.waiting import eventually
+from libraries import PACKAGES, PYTHON, Program, require_python_package
+
+SERVERS = {"server1": 1, "server2": 2, "server3": 3}
+CLIENT_NETWORK = "10.78.0."
+WORKLOADS = ("bullmq", "celery", "sidekiq")
+SIDEKIQ_THREADS = 3
+CELERY_PREFETCH = 8  # Two processes reserve four jobs each.
+
+
+def ip(where, *words):
+    run("ip", "-n", f"{os.environ['ANNULUS_NETNS']}-{where}", *words)
+
+
+def add_client_network():
+    bridge = f"{os.environ['ANNULUS_NETNS']}-bridge"
+    ip("bridge", "link", "add", "bridge1", "up", "type", "bridge")
+    for k in range(1, 5):
+        ip(k, "link", "add", "e1", "up", "type", "veth", "peer", "name", f"clients{k}", "netns",
+           bridge)
+        ip("bridge", "link", "set", f"clients{k}", "master", "bridge1", "up")
+        ip(k, "address", "add", f"{CLIENT_NETWORK}{k}/24", "dev", "e1")
+
+
+class Cluster(Nodes):
+    def __init__(self, annulus, way, transport):
+        super().__init__(annulus)
+        text = (ROOT / "docs/examples/servers-udp.toml").read_text()
+        text = re.sub(r'(?<=listen = ")10\.0\.0\.', CLIENT_NETWORK, text)
+        text = text.replace("10.0.0.", "10.77.0.")
+        text = re.sub("/var/lib/annulus|/etc/annulus", str(self.directory), text)
+        text = text.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 32\n")
+        if way == "haproxy":
+            text = re.sub(r"(?m)^sentinel_listen.*\n", "", text)
+        if transport != "udp":
+            text = text.replace('"udp"', '"dpdk"').replace(
+                "[[servers]]\n", f'[[servers]]\ndevice = "{DEVICES[transport, 1500]}"\n')
+        self.file.write_text(f'{text}[process]\nruntime = "{self.directory}"\nidle = "sleep"\n'
+                             'metrics = "0.0.0.0:9464"\n')
+        self.run("keygen", self.directory / "cluster.key")
+        (self.directory / "redis-password").touch(0o600)
+        (self.directory / "redis-password").write_text(PASSWORD)
+
+    def on(self, name):
+        return in_namespace(SERVERS.get(name, 1))
+
+    def redis(self, name, *words):
+        return run(*in_namespace(4), "redis-cli", "-h", f"{CLIENT_NETWORK}{SERVERS[name]}",
+                   "--no-auth-warning", "-a", PASSWORD, *words, code=None).strip()
+
+    def wait_until_healthy(self):
+        run(*self.on("server1"), self.annulus, "cluster", "wait", "--config", self.file)
+        for name in SERVERS:
+            eventually(f"{name} is ready", lambda name=name: self.redis(name, "PING") == "PONG", 60)
+
+
+class Applications:
+    def __init__(self, directory, way):
+        self.directory = directory
+        page = "failover.md" if way == "sentinel" else "applications.md"
+
+        def setting(containing):
+            return settings(containing, 6379, page).replace("10.0.0.", CLIENT_NETWORK)
+
+        def program(name, *command):
+            return Program(directory, name, [*in_namespace(4), *command])
+
+        install_node_packages(directory, PACKAGES)
+        Path(directory, "celeryconfig.py").write_text(setting("broker_url"))
+        Path(directory, "sidekiq_settings.rb").write_text(setting("Sidekiq.configure_server"))
+        sidekiq = HERE / "sidekiq_workload.rb"
+        self.producers = [
+            program("bullmq", *node_command(directory, "bullmq_workload.mjs",
+                                            setting("const connection ="))),
+            program("celery", PYTHON, "-c", "import celery_workload; celery_workload.produce(0.1)"),
+            program("sidekiq", "ruby", sidekiq)]
+        self.others = [
+            program("celery_worker", PYTHON, "-m", "celery", "--app", "celery_workload", "worker",
+                    "--concurrency", "2", "--without-heartbeat", "--without-gossip",
+                    "--without-mingle"),
+            program("sidekiq_worker", "sidekiq", "--require", sidekiq, "--concurrency",
+                    SIDEKIQ_THREADS)]
+        if way == "haproxy":
+            example = (ROOT / "docs/examples/haproxy.cfg").read_text()
+            Path(directory, "haproxy.cfg").write_text(example.replace("10.0.0.", CLIENT_NETWORK))
+            self.others.insert(0, program("haproxy", "haproxy", "-db", "-f", "haproxy.cfg"))
+
+    def numbers(self, name, kind):
+        file = Path(self.directory, f"{name}.{kind}")
+        return file.read_text().split() if file.exists() else []
+
+    def wait(self, what, condition):
+        def look():
+            for each in self.producers:
+                assert each.process.poll() in (None, 0), f"{each.name} failed"
+            for each in self.others:
+                assert each.process.poll() is None, f"{each.name} ended"
+            return condition()
+        # Celery looks for abandoned jobs, and notices a frozen server, only every 100 s.
+        eventually(what, look, 300)
+
+    def make_progress(self, when):
+        """Waits until each application has accepted and run new jobs, and prints for how long each
+        had accepted none."""
+        before = {name: len(self.numbers(name, "accepted")) for name in WORKLOADS}
+        last = {name: (before[name], time.monotonic()) for name in WORKLOADS}
+        pauses = dict.fromkeys(WORKLOADS, 0.0)
+
+        def goes_on(name):
+            accepted = self.numbers(name, "accepted")
+            pauses[name] = max(pauses[name], time.monotonic() - last[name][1])
+            if len(accepted) != last[name][0]:
+                last[name] = (len(accepted), time.monotonic())
+            return len(set(accepted[before[name]:]) & set(self.numbers(name, "done"))) >= 10
+        self.wait(f"jobs are accepted and done {when}",
+                  lambda: [goes_on(name) for name in WORKLOADS] == [True] * len(WORKLOADS))
+        print(f"{when}: longest pauses in seconds:",
+              ", ".join(f"{name} {pause:.1f}" for name, pause in pauses.items()), flush=True)
+
+    @contextmanager
+    def held(self, cluster):
+        """Celery and Sidekiq lose a job if its connection breaks just after it was popped, with any
+        server. Workers that have their share of jobs pop no more."""
+        Path(self.directory, "hold").touch()
+        looks = []
+
+        def is_still():
+            done = [len(self.numbers(name, "done")) for name in ("celery", "sidekiq")]
+            looks.append((len(self.numbers("sidekiq", "begun")) - done[1], done,
+                          cluster.redis("server1", "HLEN", "unacked")))
+            return (looks[-5:] == [looks[-1]] * 5 and looks[-1][0] == SIDEKIQ_THREADS and
+                    int(looks[-1][2]) >= CELERY_PREFETCH)
+        self.wait("the workers hold their jobs", is_still)
+        yield
+        Path(self.directory, "hold").unlink()
+
+    def finish(self):
+        Path(self.directory, "stop").touch()
+
+        def not_run(name):
+            return set(self.numbers(name, "accepted")) - set(self.numbers(name, "done"))
+        try:
+            self.wait("every accepted job has run",
+                      lambda: all(each.process.poll() == 0 and not not_run(each.name)
+                                  for each in self.producers))
+        finally:
+            for name in WORKLOADS:
+                done = self.numbers(name, "done")
+                print(f"{name}: {len(self.numbers(name, 'accepted'))} jobs accepted, "
+                      f"{len(done) - len(set(done))} repeated, not run: {sorted(not_run(name))}")
+        for producer in self.producers:
+            assert "all checks passed" in producer.log.read_text(), f"{producer.name} ended early"
+
+
+def restart_in_turn(cluster, applications):
+    """The runbook's rolling restart, during which every job must be accepted."""
+    for name in SERVERS:
+        assert cluster.running.pop(name).stop() == 0
+        applications.make_progress(f"{name} is stopped")
+        cluster.start(name)
+        cluster.wait_until_healthy()
+    for name in WORKLOADS:
+        accepted = [int(number) for number in applications.numbers(name, "accepted")]
+        assert accepted == list(range(accepted[0], accepted[-1] + 1)), f"{name} saw an error"
+
+
+def fail_in_turn(cluster, applications, state, begin, end):
+    for name in SERVERS:
+        with applications.held(cluster):
+            begin(name)
+        applications.make_progress(f"{name} is {state}")
+        end(name)
+        cluster.wait_until_healthy()
+
+
+def exercise(cluster, way):
+    for name in SERVERS:
+        cluster.start(name, "--bootstrap")
+    cluster.wait_until_healthy()
+    applications = Applications(cluster.directory, way)
+
+    def send(number):
+        return lambda name: cluster.running[name].send_signal(number)
+
+    def plug(*words):
+        return lambda name: ip("bridge", "link", "set", f"port{SERVERS[name]}", *words)
+
+    with ExitStack() as stack:
+        stack.callback(lambda: [send(signal.SIGCONT)(name) for name in cluster.running])
+        for program in applications.others + applications.producers:
+            stack.enter_context(program)
+        applications.make_progress("all servers run")
+        restart_in_turn(cluster, applications)
+        fail_in_turn(cluster, applications, "killed", cluster.kill, cluster.start)
+        fail_in_turn(cluster, applications, "cut off", plug("nomaster"), plug("master", "bridge0"))
+        fail_in_turn(cluster, applications, "frozen", send(signal.SIGSTOP), send(signal.SIGCONT))
+        applications.finish()
+
+
+def main():
+    if len(sys.argv) != 4:
+        sys.exit(__doc__)
+    annulus, way, transport = sys.argv[1:]
+    require_python_package("celery")
+    for program, package in (("sidekiq", "ruby-sidekiq"), ("haproxy", "haproxy")):
+        if shutil.which(program) is None:
+            skip(f"{program} is missing: apt-get install {package}")
+    add_client_network()
+
+    def applications_survive(cluster):
+        """The applications have gone on by themselves, and have lost no job."""
+        exercise(cluster, way)
+    return perform(Cluster(annulus, way, transport), applications_survive)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
