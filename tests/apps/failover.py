@@ -121,7 +121,7 @@ class Applications:
             for each in self.others:
                 assert each.process.poll() is None, f"{each.name} ended"
             return condition()
-        # Celery looks for abandoned jobs, and notices a frozen server, only every 100 s.
+        # Celery looks for abandoned jobs only every 100 s.
         eventually(what, look, 300)
 
     def make_progress(self, when):
