@@ -40,6 +40,7 @@ FOREIGN_OPTIONS = {"--resume", "--status-dev", "--system", "--user-group", "--re
 ELSEWHERE = {
     ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/network/readme_dpdk.py",
     ("docs/redis/applications.md", "Job queues"): "settings, used by tests/apps/libraries.py",
+    ("docs/redis/failover.md", "Sentinel"): "settings, used by tests/apps/failover.py",
     ("docs/redis/applications.md", "Messaging and rate limits"): "settings, used by libraries.py",
     ("docs/redis/applications.md", "Sessions and caches"): "settings, used by applications.py",
     ("docs/operating/install.md", "Installing"): "what is tested was built so",

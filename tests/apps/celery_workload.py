@@ -28,7 +28,7 @@ def double(number):
     return 2 * number
 
 
-def produce(pause=0.02):
+def submit(pause):
     # Without a backend it does not subscribe to the results, which are read at the end.
     sender = Celery(broker=app.conf.broker_url, set_as_current=False,
                     broker_transport_options=app.conf.broker_transport_options)
@@ -41,7 +41,11 @@ def produce(pause=0.02):
         except (OperationalError, RedisError) as error:
             print(error, flush=True)
         time.sleep(pause)
-    for number in accepted:
+    return accepted
+
+
+def produce():
+    for number in submit(0.02):
         while (job := app.backend.get_task_meta(f"job{number}"))["status"] == "PENDING":
             time.sleep(0.2)
         assert (job["status"], job["result"]) == ("SUCCESS", 2 * number), job

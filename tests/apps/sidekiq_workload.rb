@@ -25,10 +25,9 @@ if $PROGRAM_NAME == __FILE__
     begin
       Note.perform_async(number)
       note('sidekiq.accepted', number)
-    rescue Redis::BaseError => e
+    rescue Redis::BaseError, SystemCallError => e
       warn "not accepted: #{e.message}"
     end
     sleep 0.05
   end
-  puts 'all checks passed'
 end
