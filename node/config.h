@@ -117,6 +117,8 @@ struct NodeConfig {
   // Proxies only: commands are not refused while the proxy cannot get them ordered.
   bool wait_while_unready = false;
   SentinelConfig sentinel = {};  // proxies only
+  // Proxies only: the default user has all rights and this proxy's password, whatever is stored.
+  bool override_default_user = false;
 };
 
 /// Nodes that run in one process and, with the dpdk transport, share one port.

@@ -20,7 +20,7 @@ enum class ProxyCounter : std::uint8_t {
   kCloseOutputStalled,     // did not read its replies, and others needed the memory
   kCloseNoMemory,          // the pool of reply memory ran empty
   kCloseShutdown,          // the proxy ended
-  kCloseKilled,            // CLIENT KILL
+  kCloseKilled,            // by CLIENT KILL, or by a change of its user
   kCloseSlowSubscriber,    // it has not read its messages
   kCloseSubscriptionLost,  // the proxy cannot deliver all of its messages
   kCloseCutOff,            // it is to ask a Sentinel for another proxy
@@ -43,6 +43,7 @@ enum class ProxyCounter : std::uint8_t {
   kPopsUndone,          // blocking commands that popped elements after their client had left
   kPopsLost,            // such commands whose elements could not be put back
   kSwitchesPublished,   // on the Sentinel port
+  kAccessDenied,        // commands and logins that ACL LOG has recorded
   kSessionsOpened,
   kConnectionsMoved,  // between threads, because of blocking commands
   kClockSkewSeconds,  // between this machine and the cluster; 0 while they agree
@@ -98,6 +99,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "pops_undone",
                "pops_lost",
                "switches_published",
+               "access_denied",
                "sessions_opened",
                "connections_moved",
                "clock_skew_seconds",

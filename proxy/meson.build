@@ -32,6 +32,17 @@ foreach name, sources : {
     'administration/slow_log.cc',
     'administration/thread_pause.cc',
   ),
+  'access': files(
+    'access/access_control.cc',
+    'access/acl_commands.cc',
+    'access/acl_log.cc',
+    'access/logins.cc',
+    'access/user.cc',
+    'access/user_rules.cc',
+    'notifications/expiry_sweeper.cc',
+    'settings/cluster_settings.cc',
+    'settings/settings_sync.cc',
+  ),
   'requests': files(
     'commands/command_errors.cc',
     'commands/command_introspection.cc',

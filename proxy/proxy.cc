@@ -42,6 +42,10 @@ Proxy::Proxy(const ProxyOptions& options, std::span<const ThreadClient> clients,
               .is_replicated = !clients.front().options.client_server,
               .run_id = random_run_id(),
               .started_unix_seconds = std::time(nullptr)} {
+  shared_.cluster_settings = std::make_shared<const ClusterSettings>(ClusterSettings{
+      .own_default_user = std::make_shared<const User>(User::with_all_rights(options.password)),
+      .overrides_default_user = options.overrides_default_user,
+      .is_known = options.services.kv == 0});
   // The parts of a thread ask how many threads there are when they are made.
   while (states_.size() < clients.size()) states_.emplace_back(shared_);
   listener_ = std::make_unique<Listener>(states_.front());

@@ -51,6 +51,7 @@ ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadCli
                  statemachine::whole_body_bytes_max(client.options.value_bytes_max)) {
   state.connections = &connections_;
   state.blocked = &blocked_;
+  state.subscribers = &subscribers_;
   if (client_.map() != nullptr) state.partitions = client_.map()->partitions();
 }
 
@@ -99,6 +100,8 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   work += serve_ready(now);
   clock_.poll(submitter_.partition_budget().wants_status(), now);
   submitter_.probe_level(now);
+  settings_.poll(now);
+  sweeper_.poll(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
   health_.poll(now);
@@ -130,9 +133,10 @@ void ProxyThread::maintain(Nanos now) {
 
 Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
   if (connections_.has_work()) return now;
-  Nanos deadline = std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
-                             subscribers_.deadline(now), publishers_.deadline(now),
-                             memory_.deadline(), health_.deadline(now)});
+  Nanos deadline =
+      std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
+                subscribers_.deadline(now), publishers_.deadline(now), memory_.deadline(),
+                health_.deadline(now), settings_.deadline(now), sweeper_.deadline()});
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
@@ -324,6 +328,8 @@ void ProxyThread::complete_own(const Completion& completion, Nanos now) {
   if ((tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
   if ((tag & HubClient::kTagBit) != 0) return subscribers_.hub_client().on_answer(completion, now);
   if ((tag & PublishThrottle::kTagBit) != 0) return publishers_.on_answer(completion, now);
+  if (tag == SettingsSync::kTag) return settings_.on_answer(completion, now);
+  if (tag == ExpirySweeper::kTag) return sweeper_.on_answer(completion, now);
   if (tag == ClusterLevel::kTag) return submitter_.on_level_answer(completion.status, now);
   if (const auto status = clock_.on_answer(completion, now)) {
     submitter_.partition_budget().learn(*status, clock_.status_asked_at());
@@ -350,6 +356,7 @@ bool ProxyThread::has_room_for(std::uint64_t tag, std::uint64_t bytes) {
 void ProxyThread::on_hints(std::span<const std::uint64_t> topics, Nanos now) {
   for (const std::uint64_t topic : topics) {
     blocked_.on_hint(topic, now);
+    settings_.on_hint(topic, now);
     subscribers_.hub_client().on_hint(topic);
   }
 }

@@ -13,6 +13,7 @@
 #include "proxy/commands/dispatcher.h"
 #include "proxy/connection/listener.h"
 #include "proxy/health/health_monitor.h"
+#include "proxy/notifications/expiry_sweeper.h"
 #include "proxy/sentinel/sentinel.h"
 
 namespace annulus::proxy {
@@ -79,9 +80,11 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
   BlockedCommands blocked_{state_, client_, clock_, connections_, replies_};
   Subscribers subscribers_{state_, client_, clock_.time(), connections_, memory_, replies_};
   PublishThrottle publishers_{state_, client_, clock_.time(), sessions_, replies_.slot_count()};
+  SettingsSync settings_{state_, client_, sessions_, connections_, replies_};
+  ExpirySweeper sweeper_{state_, sessions_, clock_};
   Submitter submitter_;
-  Dispatcher dispatcher_{state_, connections_, memory_,  replies_,
-                         clock_, submitter_,   blocked_, subscribers_};
+  Dispatcher dispatcher_{state_,     connections_, memory_,      replies_, clock_,
+                         submitter_, blocked_,     subscribers_, settings_};
   HealthMonitor health_{state_, client_, sessions_, clock_, connections_, blocked_};
   std::unique_ptr<Sentinel> sentinel_;
 

@@ -4,15 +4,18 @@
 
 #include <atomic>
 #include <cstdint>
+#include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "proxy/access/acl_log.h"
 #include "proxy/administration/settings.h"
 #include "proxy/commands/request.h"
 #include "proxy/counters.h"
 #include "proxy/sentinel/sentinel_options.h"
+#include "proxy/settings/cluster_settings.h"
 #include "proxy/shared_budget.h"
 #include "proxy/tls/tls_context.h"
 
@@ -44,8 +47,12 @@ struct ProxyOptions {
   /// while they wait. A command that does not fit is refused.
   std::uint64_t long_input_bytes = std::uint64_t{1} << 30;
   ServiceIds services;
-  std::string password;  // for AUTH; if it is empty, anybody may do everything
-  TlsFiles tls;          // If any file is named, both ports accept only TLS.
+  bool is_durable = false;  // The acceptors write their votes to disk.
+  /// The default user has this password, or none if it is empty, until ACL SETUSER changes that
+  /// user.
+  std::string password;
+  bool overrides_default_user = false;  // The password holds even then, with all rights.
+  TlsFiles tls;                         // If any file is named, both ports accept only TLS.
   std::optional<SentinelOptions> sentinel;
 };
 
@@ -63,6 +70,7 @@ struct SharedState {
 
   // These change only under a ThreadPause.
   Settings settings{};
+  std::shared_ptr<const ClusterSettings> cluster_settings{};
   std::int64_t slow_log_id_first = 0;  // Older entries count as deleted.
 
   /// A thread begins no turn while this is not 0, so that ThreadPause gets its lock. The load in
@@ -85,6 +93,10 @@ struct SharedState {
   std::atomic<std::uint64_t> store_limit_bytes{0};
   /// ThreadState::record() increments it, and SLOWLOG reads it under a ThreadPause.
   std::atomic<std::int64_t> slow_log_id_next{0};
+
+  /// SettingsSync stores and loads it on any thread. It publishes nothing.
+  std::atomic<Nanos> settings_read_at{0};
+  AclLog acl_log{};
 
   /// The first thread copies the sums of all threads' counters here.
   dataplane::Counters<ProxyCounter> totals{};

@@ -20,6 +20,7 @@ namespace annulus::proxy {
 class BlockedCommands;
 class ConnectionTable;
 class Sentinel;
+class Subscribers;
 
 struct ThreadState {
   /// Adds itself to the threads of `proxy`.
@@ -53,8 +54,10 @@ struct ThreadState {
   std::mutex turn_mutex;                        // The thread holds it during each of its turns.
   ConnectionTable* connections = nullptr;
   BlockedCommands* blocked = nullptr;
+  Subscribers* subscribers = nullptr;
   Sentinel* sentinel = nullptr;  // Only the first thread can have one.
 
+  redis::EventMask events = 0;    // that writes publish; it changes only under a ThreadPause
   bool refuses_commands = false;  // that must be ordered
   /// HealthMonitor stores these two. proxy_health() and Proxy::is_drained() load them on any
   /// thread. They publish nothing.

@@ -150,6 +150,13 @@ statemachine_sources = {
     'services/kv/redis/streams/streams.cc',
   ),
   'redis_pubsub': files(
+    'services/kv/redis/acl/categories.cc',
+    'services/kv/redis/acl/permissions.cc',
+    'services/kv/redis/acl/refusal.cc',
+    'services/kv/redis/notifications/events.cc',
+    'services/kv/redis/notifications/expired_keys.cc',
+    'services/kv/redis/notifications/key_events.cc',
+    'services/kv/redis/settings/settings_commands.cc',
     'services/kv/redis/pubsub/pubsub.cc',
     'services/kv/redis/pubsub/pubsub_hub.cc',
   ),
@@ -387,7 +394,10 @@ unit_tests += {
       'services/kv/redis/sorted_sets/sorted_sets_test.cc',
     ), [statemachine]],
   'redis_streams': [files('services/kv/redis/streams/streams_test.cc'), [statemachine]],
-  'redis_pubsub': [files('services/kv/redis/pubsub/pubsub_test.cc'), [statemachine]],
+  'redis_pubsub': [files(
+      'services/kv/redis/notifications/notifications_test.cc',
+      'services/kv/redis/pubsub/pubsub_test.cc',
+    ), [statemachine]],
   'redis_keys': [files(
       'services/kv/redis/keys/keys_test.cc',
       'services/kv/redis/strings/strings_test.cc',

@@ -22,6 +22,7 @@ TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/cluster/network/secret_cluster.py",
            ROOT / "tests/proxy/redis_migration.py",
            ROOT / "tests/proxy/redis_tls.py",
+           ROOT / "tests/proxy/redis_users.py",
            ROOT / "tests/cluster/operations/runbooks.py",
            ROOT / "tests/cluster/operations/upgrade.py"]
 FOLLOWED = ["services.md"]  # from its first command to its last, by tests/install/install.py
@@ -35,6 +36,7 @@ FOREIGN_FILES = {"celeryconfig.py", "dpdk-devbind.py", "dpdk-telemetry.py"}
 FOREIGN_OPTIONS = {"--resume", "--status-dev", "--system", "--user-group", "--reference", "--rdb",
                    "--cflags", "--libs", "--define-variable", "--singledb", "--ignore-encoding",
                    "--ignore-digest", "--without-heartbeat", "--without-gossip", "--without-mingle",
+                   "--broker",
                    "--strict", "--case", "--profiles", "--after"}
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {

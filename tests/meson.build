@@ -91,6 +91,10 @@ foreach name, options : {
 endforeach
 test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus],
      suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
+foreach name : ['redis_notifications', 'redis_permissions', 'redis_users']
+  test(name, python, args: [files('proxy' / name + '.py'), annulus], suite: 'cluster', timeout: 300,
+       env: python_env)
+endforeach
 test('redis_migration', python, args: [files('proxy/redis_migration.py'), annulus],
      suite: 'cluster', timeout: 600, env: python_env)
 test('redis_full_store', find_program('/usr/bin/python3', 'python3'),

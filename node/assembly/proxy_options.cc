@@ -47,6 +47,8 @@ Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const No
   options.port = node.listen.port;
   options.deadline = node.command_deadline_ms * kMillisecond;
   options.waits_while_unready = node.wait_while_unready;
+  options.overrides_default_user = node.override_default_user;
+  options.is_durable = cluster.durability == Durability::kDisk;
   options.services = {.kv = service_id(cluster.services, "kv"),
                       .btree = service_id(cluster.services, "btree")};
   auto password = proxy::read_password(node.password_file);

@@ -137,6 +137,7 @@ class Writer {
       out_ << "listen = \"" << to_string(node.listen) << "\"\n";
       out_ << "command_deadline_ms = " << node.command_deadline_ms << "\n";
       if (node.wait_while_unready) out_ << "wait_while_unready = true\n";
+      if (node.override_default_user) out_ << "override_default_user = true\n";
       const SentinelConfig& sentinel = node.sentinel;
       if (sentinel.listen.port != 0) {
         out_ << "sentinel_listen = \"" << to_string(sentinel.listen) << "\"\n";

@@ -256,6 +256,7 @@ class Loader {
         tls(reader, node.tls);
         reader.number("command_deadline_ms", 100, 600'000, node.command_deadline_ms);
         reader.boolean("wait_while_unready", node.wait_while_unready);
+        reader.boolean("override_default_user", node.override_default_user);
         read_sentinel_keys(reader, node);
       }
       if (kind != NodeKind::kProxy) storage(reader, node);

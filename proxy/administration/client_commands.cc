@@ -24,41 +24,6 @@ bool has_type(const Connection& connection, std::string_view type) {
   return equals_ignoring_case(type, connection.subscribes() ? "pubsub" : "normal");
 }
 
-std::string client_line(const SharedState& shared, const Connection& connection, Nanos now) {
-  std::string line = "id=" + std::to_string(connection.id);
-  const auto field = [&line](const char* name, const std::string& value) {
-    line.append(" ").append(name).append("=").append(value);
-  };
-  const auto seconds = [now](Nanos since) { return std::to_string((now - since) / kSecond); };
-  field("addr", peer_text(connection.peer));
-  field("laddr", shared.listen_address());
-  field("fd", std::to_string(connection.descriptor));
-  field("name", connection.name);
-  field("age", seconds(connection.opened_at));
-  field("idle", seconds(connection.active_at));
-  const std::string flags = std::string(connection.subscribes() ? "P" : "") +
-                            (connection.transaction.open() ? "x" : "") +
-                            (connection.blocked ? "b" : "") + (connection.stale_reads ? "r" : "") +
-                            (connection.keep_unread ? "e" : "");
-  field("flags", flags.empty() ? "N" : flags);
-  field("db", std::to_string(connection.database));
-  field("sub", std::to_string(connection.subscriptions[0]));
-  field("psub", std::to_string(connection.subscriptions[1]));
-  field("ssub", std::to_string(connection.subscriptions[2]));
-  field("multi", connection.transaction.open() ? std::to_string(connection.transaction.count())
-                                               : std::string("-1"));
-  field("qbuf", std::to_string(connection.input.stored().size()));
-  field("oll", std::to_string(connection.pending));
-  field("omem", std::to_string(connection.out.bytes()));
-  field("cmd",
-        connection.last_command == nullptr ? "NULL" : std::string(connection.last_command->name));
-  field("user", "default");
-  field("resp", connection.resp3 ? "3" : "2");
-  field("lib-name", connection.lib_name);
-  field("lib-ver", connection.lib_version);
-  return line + '\n';
-}
-
 /// CLIENT LIST [TYPE type | ID id ...]
 void list_clients(ThreadState& state, redis::Arguments arguments, Nanos now, RespWriter& writer) {
   const bool all = arguments.size() == 2;
@@ -95,7 +60,7 @@ void list_clients(ThreadState& state, redis::Arguments arguments, Nanos now, Res
 /// Says which connections a CLIENT KILL names.
 struct KillFilter {
   /// Returns the error for the client, or nothing.
-  std::string add(std::string_view name, std::string_view value, std::string_view listen_address) {
+  std::string add(std::string_view name, std::string_view value, const SharedState& shared) {
     if (equals_ignoring_case(name, "ID")) {
       if (!parse_integer(value, id) || id < 1) return "ERR client-id should be greater than 0";
     } else if (equals_ignoring_case(name, "TYPE")) {
@@ -104,9 +69,10 @@ struct KillFilter {
     } else if (equals_ignoring_case(name, "ADDR")) {
       peer = value;
     } else if (equals_ignoring_case(name, "LADDR")) {
-      other_listener = value != listen_address;
+      other_listener = value != shared.listen_address();
     } else if (equals_ignoring_case(name, "USER")) {
-      if (value != "default") return "ERR No such user " + in_quotes(value);
+      if (!shared.cluster_settings->find_user(value)) return "ERR No such user " + in_quotes(value);
+      user = value;
     } else if (equals_ignoring_case(name, "SKIPME")) {
       skips_caller = equals_ignoring_case(value, "yes");
       if (!skips_caller && !equals_ignoring_case(value, "no")) return "ERR syntax error";
@@ -122,6 +88,7 @@ struct KillFilter {
     if (skips_caller && &connection == &caller) return false;
     if (id != 0 && connection.id != static_cast<std::uint64_t>(id)) return false;
     if (!type.empty() && !has_type(connection, type)) return false;
+    if (user && *user != connection.user_name()) return false;
     return !peer || *peer == peer_text(connection.peer);
   }
 
@@ -129,6 +96,7 @@ struct KillFilter {
   bool other_listener = false;
   std::int64_t id = 0;  // 0 matches any
   std::optional<std::string_view> peer;
+  std::optional<std::string_view> user;
   std::string_view type;  // empty matches any
 };
 
@@ -156,6 +124,41 @@ std::int64_t kill_matching(ConnectionTable& connections, const KillFilter& filte
 bool is_valid_client_name(std::string_view name) {
   return name.size() <= kNameBytesMax &&
          std::ranges::all_of(name, [](char c) { return c >= '!' && c <= '~'; });
+}
+
+std::string client_line(const SharedState& shared, const Connection& connection, Nanos now) {
+  std::string line = "id=" + std::to_string(connection.id);
+  const auto field = [&line](const char* name, const std::string& value) {
+    line.append(" ").append(name).append("=").append(value);
+  };
+  const auto seconds = [now](Nanos since) { return std::to_string((now - since) / kSecond); };
+  field("addr", peer_text(connection.peer));
+  field("laddr", shared.listen_address());
+  field("fd", std::to_string(connection.descriptor));
+  field("name", connection.name);
+  field("age", seconds(connection.opened_at));
+  field("idle", seconds(connection.active_at));
+  const std::string flags = std::string(connection.subscribes() ? "P" : "") +
+                            (connection.transaction.open() ? "x" : "") +
+                            (connection.blocked ? "b" : "") + (connection.stale_reads ? "r" : "") +
+                            (connection.keep_unread ? "e" : "");
+  field("flags", flags.empty() ? "N" : flags);
+  field("db", std::to_string(connection.database));
+  field("sub", std::to_string(connection.subscriptions[0]));
+  field("psub", std::to_string(connection.subscriptions[1]));
+  field("ssub", std::to_string(connection.subscriptions[2]));
+  field("multi", connection.transaction.open() ? std::to_string(connection.transaction.count())
+                                               : std::string("-1"));
+  field("qbuf", std::to_string(connection.input.stored().size()));
+  field("oll", std::to_string(connection.pending));
+  field("omem", std::to_string(connection.out.bytes()));
+  field("cmd",
+        connection.last_command == nullptr ? "NULL" : std::string(connection.last_command->name));
+  field("user", std::string(connection.user_name()));
+  field("resp", connection.resp3 ? "3" : "2");
+  field("lib-name", connection.lib_name);
+  field("lib-ver", connection.lib_version);
+  return line + '\n';
 }
 
 std::string peer_text(const sockaddr_in& peer) {
@@ -209,8 +212,7 @@ void kill_clients(ThreadState& state, redis::Arguments arguments, const Connecti
   if (is_old_form) filter = {.skips_caller = false, .peer = arguments[2]};
   for (std::size_t i = 2; !is_old_form && i < arguments.size(); i += 2) {
     if (i + 1 == arguments.size()) return writer.error(redis::kSyntaxError);
-    const std::string error =
-        filter.add(arguments[i], arguments[i + 1], state.shared.listen_address());
+    const std::string error = filter.add(arguments[i], arguments[i + 1], state.shared);
     if (!error.empty()) return writer.error(error);
   }
   const ThreadPause pause(state, now);

@@ -14,6 +14,8 @@ constexpr std::string_view kBadClientName =
 bool is_valid_client_name(std::string_view name);
 /// Returns a client's address as CLIENT LIST shows it: "127.0.0.1:50000".
 std::string peer_text(const sockaddr_in& peer);
+/// Returns the line of a connection in CLIENT LIST, with its line end.
+std::string client_line(const SharedState& shared, const Connection& connection, Nanos now);
 
 /// Answers the subcommands that change no other connection, and so may be part of a transaction.
 void execute_client_command(ThreadState& state, const CommandInfo& command,

@@ -12,7 +12,11 @@ namespace {
 
 std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
                                                   const StoreFacts& store) {
+  const ClusterSettings& settings = *shared.cluster_settings;
+  const bool has_own_password = settings.find_user(kDefaultUser) == settings.own_default_user;
   return {
+      {"acl-pubsub-default", "resetchannels"},
+      {"aclfile", ""},
       {"appendonly", "no"},
       {"bind", shared.options.address},
       // Only a subscriber is closed merely for the size of its unread output.
@@ -26,10 +30,10 @@ std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
        std::to_string(std::uint64_t{shared.options.output_chunks} * Chunk::kBytes)},
       {"maxmemory-policy", "noeviction"},
       {"min-replicas-to-write", "0"},
-      {"notify-keyspace-events", ""},
+      {kEventsParameter, redis::describe_events(settings.events)},
       {"port", std::to_string(shared.port)},
       {"proto-max-bulk-len", std::to_string(statemachine::kv::kValueBytesMax)},
-      {"requirepass", shared.options.password},
+      {"requirepass", has_own_password ? shared.options.password : ""},
       {"save", ""},
       {"tcp-keepalive", "60"},
       {"timeout", "0"},
@@ -62,6 +66,19 @@ void config_get(const SharedState& shared, redis::Arguments arguments, const Sto
 
 Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arguments) {
   return shared.settings.plan(arguments, fixed_parameters(shared, {}));
+}
+
+SettingsSync::Edit events_edit(const ThreadState& state, std::string_view letters) {
+  const redis::EventMask events = redis::parse_events(letters).value_or(0);
+  return [events, partitions = state.partitions](ClusterSettings& settings) {
+    settings.events = events;
+    SettingsSync::Outcome outcome;
+    // A write with events runs in one partition, so a DEL or MSET across them would fail.
+    if (events != 0 && partitions > 1) {
+      outcome.error = "ERR a cluster with partitions has no keyspace notifications";
+    }
+    return outcome;
+  };
 }
 
 }  // namespace annulus::proxy

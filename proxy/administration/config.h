@@ -2,6 +2,7 @@
 #pragma once
 
 #include "proxy/administration/info.h"
+#include "proxy/settings/settings_sync.h"
 
 namespace annulus::proxy {
 
@@ -10,5 +11,7 @@ bool asks_for(redis::Arguments arguments, const char* parameter);
 void config_get(const SharedState& shared, redis::Arguments arguments, const StoreFacts& store,
                 RespWriter& writer);
 Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arguments);
+/// Returns the change of notify-keyspace-events to `letters`, which plan_config_set() has accepted.
+SettingsSync::Edit events_edit(const ThreadState& state, std::string_view letters);
 
 }  // namespace annulus::proxy

@@ -3,9 +3,11 @@
 #include <algorithm>
 #include <charconv>
 
+#include "proxy/access/acl_log.h"
 #include "proxy/administration/slow_log.h"
 #include "proxy/commands/command_table.h"
 #include "proxy/resp/resp_parser.h"
+#include "statemachine/services/kv/redis/notifications/events.h"
 
 namespace annulus::proxy {
 namespace {
@@ -23,10 +25,12 @@ struct KeptParameter {
 
 constexpr std::string_view kChoices[] = {"no", "yes", "clients"};
 
-// Settings reads the first two by position. The others tune how Redis lays out or frees its memory.
+// Settings reads the first three by position. The others tune how Redis lays out or frees its
+// memory.
 constexpr KeptParameter kKeptParameters[] = {
     {"slowlog-log-slower-than", "", ValueForm::kInteger, 10'000, -1},
     {"slowlog-max-len", "", ValueForm::kInteger, 128, 0, SlowLog::kEntriesMax},
+    {"acllog-max-len", "", ValueForm::kInteger, 128, 0, AclLog::kEntriesMax},
     {"hash-max-listpack-entries", "hash-max-ziplist-entries", ValueForm::kInteger, 512},
     {"hash-max-listpack-value", "hash-max-ziplist-value", ValueForm::kMemory, 64},
     {"list-max-listpack-size", "list-max-ziplist-size", ValueForm::kInteger, -2, INT32_MIN,
@@ -62,8 +66,7 @@ constexpr std::pair<std::string_view, std::string_view> kRefusalReasons[] = {
     {"lua-time-limit", kScriptTimeReason},
     {"maxmemory-policy", "keys are never evicted, so the only policy is noeviction"},
     {"min-replicas-to-write", "every write already waits for a majority of the acceptors"},
-    {"notify-keyspace-events", "keyspace notifications are not supported"},
-    {"requirepass", "set password_file in [[proxies]] and restart the proxy"},
+    {"requirepass", "use ACL SETUSER default resetpass >password, which changes all proxies"},
     {"script-instruction-budget", kScriptBudgetReason},
     {"script-memory-budget", kScriptBudgetReason},
 };
@@ -100,6 +103,15 @@ bool is_cluster_parameter(std::string_view name) {
          equals_ignoring_case(name, "cluster-time");
 }
 
+/// Returns why `letters` are not a value of notify-keyspace-events, or nothing.
+std::string_view check_events(std::string_view letters) {
+  if (redis::parse_events(letters)) return {};
+  return letters.find('m') != std::string_view::npos
+             ? "there are no key-miss events, because a read would have to be a write; leave out "
+               "'m'"
+             : "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
+}
+
 std::string config_set_failure(std::string_view name, std::string_view reason) {
   return "ERR CONFIG SET failed (possibly related to argument '" + std::string(name) + "') - " +
          std::string(reason);
@@ -111,8 +123,7 @@ std::string refuse_fixed(std::string_view name, std::string_view value,
   const auto named = [name](const auto& each) { return equals_ignoring_case(name, each.first); };
   const auto present = std::ranges::find_if(fixed, named);
   if (present != fixed.end()) {
-    // Only a password differs by case.
-    const bool same = present->first == "requirepass"
+    const bool same = present->first == "requirepass" || present->first == kEventsParameter
                           ? value == present->second
                           : equals_ignoring_case(value, present->second);
     if (same) return {};
@@ -163,6 +174,11 @@ Settings::Change Settings::plan(std::span<const std::string_view> arguments,
       if (equals_ignoring_case(name, "maxmemory") && !parse_memory_value(value, bytes)) {
         reason = "argument must be a memory value";
       }
+    } else if (equals_ignoring_case(name, kEventsParameter) &&
+               !refuse_fixed(name, value, fixed).empty()) {
+      change.cluster_argument = i;
+      ++cluster_parameters;
+      reason = check_events(value);
     } else if (std::string error = refuse_fixed(name, value, fixed); !error.empty()) {
       return {.error = std::move(error)};
     }

@@ -1,5 +1,5 @@
 // The parameters of CONFIG GET and CONFIG SET. A proxy keeps some until it restarts: those of its
-// slow log, and tuning knobs of Redis that have no effect here. Others are fixed and accept only
+// logs, and tuning knobs of Redis that have no effect here. Others are fixed and accept only
 // the value that they have. The cluster's own are checked here and set through the order.
 #pragma once
 
@@ -11,6 +11,8 @@
 #include <vector>
 
 namespace annulus::proxy {
+
+constexpr std::string_view kEventsParameter = "notify-keyspace-events";
 
 /// Parses a size as Redis writes it: "1000", "64mb" or "1G".
 bool parse_memory_value(std::string_view text, std::int64_t& bytes);
@@ -41,6 +43,7 @@ class Settings {
 
   std::int64_t slow_log_threshold_us() const { return values_[0]; }
   std::size_t slow_log_entries_max() const { return static_cast<std::size_t>(values_[1]); }
+  std::size_t acl_log_entries_max() const { return static_cast<std::size_t>(values_[2]); }
 
  private:
   std::vector<std::int64_t> values_;

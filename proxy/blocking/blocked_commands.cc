@@ -232,6 +232,7 @@ void BlockedCommands::send_queued(Nanos now) {
       continue;
     }
     head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
+    if (waiter.flags != statemachine::kReadOnly) set_events(head_of(waiter.body), state_.events);
     const statemachine::SubmitOutcome outcome =
         sessions_.submit({waiter.place, waiter.flags, waiter.connection->index,
                           kTagBit | waiter.ticket, waiter.body},

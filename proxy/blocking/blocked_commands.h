@@ -47,6 +47,10 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
                          Nanos now);
   /// Ends the wait as a timeout does, or with an error. An attempt in flight may still succeed.
   void unblock(Connection& connection, bool with_error);
+  /// Returns the command for which a connection waits.
+  std::span<const std::byte> body_of(const Connection& connection) const {
+    return waiters_.at(connection.waiter).body;
+  }
   /// The connection is being freed.
   void forget(Connection& connection);
 

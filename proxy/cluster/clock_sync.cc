@@ -44,7 +44,13 @@ bool ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
                           std::uint32_t stream, Nanos now) {
   SessionPool::Group& group = sessions_.group(false);
   if (!time_.known()) return false;
-  const statemachine::kv::KvRequest request{.op = KvOp::kTime, .first = time_.now_ms()};
+  const statemachine::kv::KvRequest request{
+      .op = KvOp::kTime,
+      // ExpirySweeper then removes the keys, with their events.
+      .flags = (state_.events & redis::kExpiredEvents) != 0
+                   ? std::uint8_t{statemachine::kv::kNoSweep}
+                   : std::uint8_t{0},
+      .first = time_.now_ms()};
   for (std::size_t tried = 0; tried < group.handles.size(); ++tried, group.advance()) {
     std::span<std::byte> body;
     const auto outcome = client_.submit(place, session != nullptr ? *session : group.current(),

@@ -1,17 +1,21 @@
 // What the proxy sends before and after the cluster reaches the level of the Redis types.
+#include "statemachine/services/kv/redis/settings/settings_protocol.h"
 #include "tests/support/proxy_fixture.h"
 
 namespace annulus::proxy {
 namespace {
 
-/// The key-value store at a level that the test sets. It counts the Redis bodies that it gets.
+/// The key-value store at a level that the test sets. It counts the Redis bodies that it gets,
+/// apart from the readings of the settings.
 class StoreAtLevel final : public statemachine::Service {
  public:
   void execute(std::span<const statemachine::Command> commands,
                statemachine::Replies& replies) override {
     for (const statemachine::Command& command : commands) {
       if (!redis::is_redis_body(command.body)) continue;
-      const bool writes = redis::ParsedBody(command.body).command().has(redis::kWrites);
+      const CommandInfo& row = redis::ParsedBody(command.body).command();
+      if (row.name == redis::kReadSettingsCommand) continue;
+      const bool writes = row.has(redis::kWrites);
       EXPECT_FALSE(writes && level < redis::kRedisLevel);
       ++redis_bodies;
     }
@@ -85,6 +89,19 @@ TEST_F(ProxyLevelTest, RefusesWhatIsNewUntilTheClusterIsUpgraded) {
   upgrade();
   pass(kSecond);
   expect_answer(socket, "HSET h f v\r\nTYPE h\r\n", ":1\r\n+hash\r\n");
+}
+
+TEST_F(ProxyLevelTest, UsersAndNotificationsNeedLevelThree) {
+  upgrade();
+  start();
+  Socket socket(proxy_->port());
+  for (const char* line : {"ACL SETUSER u\r\n", "CONFIG SET notify-keyspace-events KA\r\n"}) {
+    EXPECT_TRUE(ask(socket, line, 64).starts_with("-ERR users and keyspace notifications need"));
+  }
+  expect_answer(socket, "ACL USERS\r\nACL DELUSER u\r\nCONFIG SET notify-keyspace-events ''\r\n",
+                "*1\r\n$7\r\ndefault\r\n:0\r\n+OK\r\n");
+  for (const auto& store : stores_) store->level = redis::kSettingsLevel;
+  expect_answer(socket, "ACL SETUSER u\r\n", "+OK\r\n");
 }
 
 TEST_F(ProxyLevelTest, FlushesThatWereMadeForLevelOneKeepTheirMeaningAtLevelTwo) {

@@ -176,16 +176,24 @@ Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
 }
 
 /// An error makes the open transaction fail, because its client counts on all or nothing.
+Gate Submitter::wait_or_refuse(Connection& connection) {
+  const Outcome outcome =
+      state_.refuses_commands ? Outcome::kUnready : wait_or_time_out(connection, false);
+  if (outcome == Outcome::kWait) return Gate::kWait;
+  // INFO answers without a cluster, too.
+  if (connection.last_command->id == CommandId::kInfo) return Gate::kOpen;
+  refuse(connection, outcome, 0);
+  if (connection.transaction.open()) connection.transaction.fail();
+  if (connection.last_command->id == CommandId::kWatch) connection.watched.fail();
+  if (connection.last_command->id == CommandId::kExec) {
+    connection.discard_transaction(memory_.chunks());
+  }
+  return Gate::kRefused;
+}
+
 Gate Submitter::ask_level(Connection& connection, redis::LevelUse use, Nanos now) {
   if (state_.options.services.kv != 0 && !level_.is_known_below(now)) {
-    const Outcome outcome =
-        state_.refuses_commands ? Outcome::kUnready : wait_or_time_out(connection, false);
-    if (outcome == Outcome::kWait) return Gate::kWait;
-    // INFO answers without a cluster, too.
-    if (connection.last_command->id == CommandId::kInfo) return Gate::kOpen;
-    refuse(connection, outcome, 0);
-    if (connection.transaction.open()) connection.transaction.fail();
-    return Gate::kRefused;
+    return wait_or_refuse(connection);
   }
   if (use != redis::LevelUse::kRequires) return Gate::kOpen;
   replies_.reject(connection, kUpgradeNeeded);

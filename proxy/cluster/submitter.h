@@ -57,6 +57,8 @@ class Submitter {
     return use == redis::LevelUse::kNone || level_.is_reached() ? Gate::kOpen
                                                                 : ask_level(connection, use, now);
   }
+  /// For a command that needs an answer which the cluster has not given yet.
+  Gate wait_or_refuse(Connection& connection);
   /// Admits a command that parks its connection, and that another part then sends.
   Gate prepare_to_park(Connection& connection, Nanos now);
 

@@ -20,5 +20,7 @@ std::string arity_error(std::string_view command);
 std::string subscriber_mode_error(std::string_view command);
 
 std::string upper_case(std::string_view text);
+std::string lower_case(std::string_view text);
+bool has_space_or_null(std::string_view text);
 
 }  // namespace annulus::proxy

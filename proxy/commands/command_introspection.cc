@@ -25,37 +25,13 @@ std::uint64_t count_commands() {
   return count;
 }
 
-/// What a command is about, as Redis' access categories name it; empty where they name nothing.
-std::string_view subject_of(const CommandInfo& command) {
-  if (command.name.starts_with("command")) return "connection";
-  if (command.is_container()) return {};
-  if (command.group == "transactions") return "transaction";
-  if (command.group == "cluster" || command.id == CommandId::kWait) return "connection";
-  if (command.group == "sorted-set" || command.group == "sorted_set") return "sortedset";
-  if (command.group == "generic") return command.name.starts_with("sort") ? "list" : "keyspace";
-  if (command.group == "server") {
-    return command.has(redis::kAnyKey) || command.name == "restore-asking" ? "keyspace" : "";
+std::vector<std::string_view> category_names_of(const CommandInfo& command) {
+  const acl::CategoryMask categories = acl::categories_of(command);
+  std::vector<std::string_view> names;
+  for (const std::string_view name : acl::kCategoryNames) {
+    if ((categories & acl::find_category(name)) != 0) names.push_back(name);
   }
-  return command.group;
-}
-
-std::vector<std::string_view> categories_of(const CommandInfo& command) {
-  std::vector<std::string_view> categories;
-  if (!subject_of(command).empty()) categories.push_back(subject_of(command));
-  // Redis judges a script by the commands that it calls.
-  const bool is_about_scripts =
-      command.group == "scripting" && is_replicated(command) &&
-      !(command.name.starts_with("function|") && command.has(redis::kWrites));
-  if (command.has(redis::kReads) && !is_about_scripts) categories.push_back("read");
-  if (command.has(redis::kWrites) && !is_about_scripts && command.group != "pubsub") {
-    categories.push_back("write");
-  }
-  if (command.has(redis::kAdmin)) categories.push_back("admin");
-  if (command.has(redis::kAdmin) || command.has(redis::kDangerous))
-    categories.push_back("dangerous");
-  categories.push_back(command.has(redis::kFast) ? "fast" : "slow");
-  if (command.has(redis::kBlocking)) categories.push_back("blocking");
-  return categories;
+  return names;
 }
 
 /// Some commands have `find_keys` only to name another database or an internal key.
@@ -84,7 +60,7 @@ void write_command_info(const CommandInfo& command, RespWriter& writer) {
   writer.integer(command.keys.first);
   writer.integer(command.keys.last);
   writer.integer(command.keys.step);
-  const auto categories = categories_of(command);
+  const auto categories = category_names_of(command);
   writer.set(categories.size());
   for (std::string_view category : categories) {
     writer.simple("@" + std::string(category));
@@ -140,7 +116,7 @@ void write_list(redis::Arguments options, RespWriter& writer) {
   std::vector<std::string_view> names;
   for (const CommandInfo* row : all_commands()) {
     const CommandInfo& command = *row;
-    const auto categories = categories_of(command);
+    const auto categories = category_names_of(command);
     const bool listed =
         by_category ? std::any_of(categories.begin(), categories.end(),
                                   [&](auto each) { return equals_ignoring_case(each, pattern); })

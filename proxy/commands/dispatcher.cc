@@ -5,6 +5,8 @@
 #include <string>
 #include <utility>
 
+#include "proxy/access/acl_commands.h"
+#include "proxy/access/logins.h"
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/config.h"
 #include "proxy/resp/reply.h"
@@ -28,7 +30,7 @@ constexpr std::string_view kCommandTooLarge =
 
 Dispatcher::Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
                        ReplyQueue& replies, ClockSync& clock, Submitter& submitter,
-                       BlockedCommands& blocked, Subscribers& subscribers)
+                       BlockedCommands& blocked, Subscribers& subscribers, SettingsSync& settings)
     : state_(state),
       connections_(connections),
       memory_(memory),
@@ -36,7 +38,8 @@ Dispatcher::Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMe
       clock_(clock),
       submitter_(submitter),
       blocked_(blocked),
-      subscribers_(subscribers) {}
+      subscribers_(subscribers),
+      settings_(settings) {}
 
 Progress Dispatcher::run(Connection& connection, std::string_view& input, Nanos now) {
   for (std::uint32_t commands = 0;; ++commands) {
@@ -95,12 +98,21 @@ const CommandInfo* Dispatcher::look_up(Connection& connection) {
   return subcommand;
 }
 
-void Dispatcher::reject_arity(Connection& connection, const CommandInfo& command) {
-  const std::string error = arity_error(command.name);
+void Dispatcher::reject(Connection& connection, const CommandInfo& command,
+                        std::string_view error) {
+  state_.statistics.count_rejected(command);
   if (command.id != CommandId::kExec) return replies_.reject(connection, error);
   connection.discard_transaction(memory_.chunks());  // EXEC ends it, whatever is wrong.
-  replies_.answer_error(connection, "EXECABORT Transaction discarded because of: " +
-                                        error.substr(error.find(' ') + 1));
+  if (error.starts_with("ERR ")) error.remove_prefix(4);
+  replies_.answer_error(connection,
+                        "EXECABORT Transaction discarded because of: " + std::string(error));
+}
+
+Gate Dispatcher::check_access(Connection& connection, const CommandInfo& command, Nanos now) {
+  std::string error;
+  const Gate gate = access_.admit(connection, command, arguments_.all(), now, error);
+  if (!error.empty()) reject(connection, command, error);
+  return gate;
 }
 
 bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
@@ -113,14 +125,12 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   connection.last_command = command;
   CommandStatistics& statistics = state_.statistics;
   if (!command->accepts(arguments_.size())) {
-    statistics.count_rejected(*command);
-    reject_arity(connection, *command);
+    reject(connection, *command, arity_error(command->name));
     return true;
   }
-  if (!state_.options.password.empty() && !connection.logged_in && !command->has(redis::kNoAuth)) {
-    statistics.count_rejected(*command);
-    replies_.reject(connection, kAuthenticationRequired);
-    return true;
+  if (!connection.is_unrestricted || command->has(redis::kAboutUsers)) [[unlikely]] {
+    const Gate gate = check_access(connection, *command, now);
+    if (gate != Gate::kOpen) return gate == Gate::kRefused;
   }
   if (connection.subscribes() && !connection.resp3 &&
       answer_in_subscriber_mode(connection, *command)) {
@@ -153,7 +163,8 @@ bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nan
     connections_.close_after_replies(connection, ProxyCounter::kCloseQuit);
     return true;
   }
-  submitter_.request().set_resp3(connection.resp3);
+  submitter_.request().set_client(connection.resp3, connection.user.get());
+  submitter_.request().set_events(state_.events);
   if (connection.transaction.open())
     return transactions_.queue(connection, command, arguments_.all(), now);
   return is_replicated(command) || configures_script_budget(command, arguments_.all())
@@ -198,6 +209,11 @@ bool Dispatcher::execute_local(Connection& connection, const CommandInfo& comman
   if (command.id == CommandId::kSubscribe || command.id == CommandId::kUnsubscribe) {
     return change_subscriptions(connection, command, now);
   }
+  if (command.id == CommandId::kAcl) {
+    if (SettingsSync::Edit edit = acl_edit(command, arguments)) {
+      return change_settings(connection, std::move(edit), now);
+    }
+  }
   if (command.id == CommandId::kUnwatch) connection.watched.clear(memory_.chunks());
   if (reports_keys(command, arguments) || reports_memory(command, arguments)) {
     return transactions_.report(connection, command, arguments, now);
@@ -218,6 +234,9 @@ bool Dispatcher::execute_local(Connection& connection, const CommandInfo& comman
 bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo& command,
                                        std::size_t argument, Nanos now) {
   const redis::Arguments all = arguments_.all();
+  if (!connection.transaction.open() && equals_ignoring_case(all[argument], kEventsParameter)) {
+    return change_settings(connection, events_edit(state_, all[argument + 1]), now);
+  }
   const std::array alone{all[0], all[1], all[argument], all[argument + 1]};
   const std::string_view error = connection.transaction.open()
                                      ? kNotInTransaction
@@ -227,6 +246,17 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
     return true;
   }
   return !connection.defer_write(&command, all) && submitter_.submit_request(connection, now);
+}
+
+bool Dispatcher::change_settings(Connection& connection, SettingsSync::Edit edit, Nanos now) {
+  connection.settling = connection.pending != 0;
+  if (connection.settling) return false;
+  if (state_.refuses_commands) {
+    submitter_.refuse(connection, Submitter::Outcome::kUnready, 0);
+  } else {
+    settings_.change_for(connection, std::move(edit), now);
+  }
+  return true;
 }
 
 /// Clients are woken in their order only if they wait on the same thread. Returns true if the
@@ -293,7 +323,8 @@ bool Dispatcher::reset(Connection& connection) {
   connection.discard_transaction(memory_.chunks());
   connection.database = 0;
   connection.name.clear();
-  connection.resp3 = connection.logged_in = connection.stale_reads = false;
+  connection.set_user(nullptr);
+  connection.resp3 = connection.stale_reads = false;
   connection.reply_off = connection.reply_skip_next = false;
   replies_.answer(connection, [](RespWriter& writer) { writer.simple("RESET"); });
   return true;
@@ -330,7 +361,11 @@ void Dispatcher::render(Connection& connection, Slot& slot,
   } else if (slot.shape == ReplyShape::kTransaction || slot.shape == ReplyShape::kParts) {
     transactions_.render(connection, slot.shape, slot.bytes, completion, now, writer);
   } else {
-    render_reply(slot.shape, completion.status, completion.reply, writer);
+    std::span<const std::byte> reply = completion.reply;
+    if (const auto refusal = take_refusal(slot.shape, reply)) [[unlikely]] {
+      log_refusal(state_, connection, *refusal, true, now);
+    }
+    render_reply(slot.shape, completion.status, reply, writer);
   }
 }
 

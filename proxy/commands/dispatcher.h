@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <string_view>
 
+#include "proxy/access/access_control.h"
 #include "proxy/blocking/blocked_commands.h"
 #include "proxy/pubsub/subscribers.h"
 #include "proxy/transactions/transaction_commands.h"
@@ -25,7 +26,7 @@ class Dispatcher {
  public:
   Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
              ReplyQueue& replies, ClockSync& clock, Submitter& submitter, BlockedCommands& blocked,
-             Subscribers& subscribers);
+             Subscribers& subscribers, SettingsSync& settings);
 
   /// Executes the commands at the start of `input`, and removes them from it.
   Progress run(Connection& connection, std::string_view& input, Nanos now);
@@ -42,13 +43,15 @@ class Dispatcher {
   bool execute_local(Connection& connection, const CommandInfo& command, Nanos now);
   bool set_cluster_parameter(Connection& connection, const CommandInfo& command,
                              std::size_t argument, Nanos now);
+  bool change_settings(Connection& connection, SettingsSync::Edit edit, Nanos now);
   bool start_blocking(Connection& connection, Nanos now);
   bool change_subscriptions(Connection& connection, const CommandInfo& command, Nanos now);
   bool reset(Connection& connection);
 
   bool moves_to_block(Connection& connection);
   const CommandInfo* look_up(Connection& connection);
-  void reject_arity(Connection& connection, const CommandInfo& command);
+  Gate check_access(Connection& connection, const CommandInfo& command, Nanos now);
+  void reject(Connection& connection, const CommandInfo& command, std::string_view error);
   bool answer_in_subscriber_mode(Connection& connection, const CommandInfo& command);
   void choose_replies(Connection& connection, std::string_view mode);
 
@@ -60,6 +63,8 @@ class Dispatcher {
   Submitter& submitter_;
   BlockedCommands& blocked_;
   Subscribers& subscribers_;
+  SettingsSync& settings_;
+  AccessControl access_{state_, submitter_, settings_};
   Arguments arguments_;  // of the present command
   LocalCommands local_{state_};
   TransactionCommands transactions_{state_, memory_, replies_, clock_, submitter_, local_};

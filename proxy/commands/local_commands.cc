@@ -1,5 +1,6 @@
 #include "proxy/commands/local_commands.h"
 
+#include "proxy/access/acl_commands.h"
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/config.h"
 #include "proxy/administration/server_commands.h"
@@ -7,9 +8,6 @@
 
 namespace annulus::proxy {
 namespace {
-
-constexpr std::string_view kWrongPassword =
-    "WRONGPASS invalid username-password pair or user is disabled.";
 
 void select(std::string_view index, Connection& connection, RespWriter& writer) {
   const std::string_view error = redis::parse_database(index, connection.database);
@@ -48,54 +46,73 @@ void LocalCommands::ping(redis::Arguments arguments, const Connection& connectio
   }
 }
 
-const std::string& LocalCommands::password_for(const Connection& connection) const {
-  const ProxyOptions& options = state_.options;
-  return connection.is_sentinel && options.sentinel ? options.sentinel->password : options.password;
-}
-
-/// There is one user. Without a password, it logs in with any.
-bool LocalCommands::accepts_login(const Connection& connection, std::string_view user,
-                                  std::string_view password) const {
-  const std::string& wanted = password_for(connection);
-  if (user != "default") return false;
-  if (wanted.empty()) return true;
-  // The comparison takes equally long wherever the first difference is.
-  std::size_t difference = password.size() ^ wanted.size();
-  for (std::size_t i = 0; i < password.size(); ++i) {
-    difference |= static_cast<std::size_t>(password[i] ^ wanted[i % wanted.size()]);
+/// Returns whether the default user of the connection's port has a password.
+bool LocalCommands::has_password(const Connection& connection) const {
+  if (connection.is_sentinel && state_.options.sentinel) {
+    return !state_.options.sentinel->password.empty();
   }
-  return difference == 0;
+  return !state_.shared.cluster_settings->find_user(kDefaultUser)->needs_no_password;
 }
 
-void LocalCommands::auth(redis::Arguments arguments, Connection& connection,
-                         RespWriter& writer) const {
+/// Returns the error for the client, or nothing. The Sentinel port has one user of its own.
+std::string_view LocalCommands::authenticate(Connection& connection, const Credentials& credentials,
+                                             Nanos now) {
+  if (!connection.is_sentinel || !state_.options.sentinel) {
+    return log_in(state_, connection, credentials, now);
+  }
+  auto user =
+      std::make_shared<const User>(User::with_all_rights(state_.options.sentinel->password));
+  if (credentials.user != kDefaultUser || !user->accepts(credentials.password)) {
+    return kWrongPassword;
+  }
+  connection.set_user(std::move(user));
+  return {};
+}
+
+void LocalCommands::auth(redis::Arguments arguments, Connection& connection, Nanos now,
+                         RespWriter& writer) {
   const bool named = arguments.size() == 3;
   if (arguments.size() > 3) return writer.error(redis::kSyntaxError);
-  if (!named && password_for(connection).empty()) {
+  const bool is_known = connection.is_sentinel || state_.shared.cluster_settings->is_known;
+  if (!named && is_known && !has_password(connection)) {
     return writer.error(
         "ERR AUTH <password> called without any password configured for the default user. Are you "
         "sure your configuration is correct?");
   }
-  if (!accepts_login(connection, named ? arguments[1] : "default", arguments.back())) {
-    return writer.error(kWrongPassword);
-  }
-  connection.logged_in = true;
-  writer.ok();
+  const std::string_view error =
+      authenticate(connection, {named ? arguments[1] : kDefaultUser, arguments.back()}, now);
+  error.empty() ? writer.ok() : writer.error(error);
 }
 
-/// Every answered write is in the memory, or on the disks, of a majority of the acceptors. One of
-/// them stands for Redis' master, and WAIT counts the others as its replicas.
+/// Executes WAIT and WAITAOF. Every answered write is in the memory, or on the disks, of a majority
+/// of the acceptors. One of them stands for Redis' master, and the others count as its replicas.
 void LocalCommands::wait(redis::Arguments arguments, RespWriter& writer) const {
+  const bool is_about_disks = arguments.size() == 4;
+  std::int64_t local = 0;
   std::int64_t number = 0;
-  if (!parse_integer(arguments[1], number)) {
-    writer.error(redis::kNotInteger);
-  } else if (!parse_integer(arguments[2], number)) {
-    writer.error("ERR timeout is not an integer or out of range");
-  } else if (number < 0) {
-    writer.error("ERR timeout is negative");
-  } else {
-    writer.integer(state_.shared.is_replicated ? state_.acceptors / 2 : 0);
+  if ((is_about_disks && !parse_integer(arguments[1], local)) ||
+      !parse_integer(arguments[arguments.size() - 2], number)) {
+    return writer.error(redis::kNotInteger);
   }
+  if (local < 0 || local > 1) {
+    return writer.error("ERR value is out of range, value must between 0 and 1");
+  }
+  if (is_about_disks && number < 0)
+    return writer.error("ERR value is out of range, must be positive");
+  if (!parse_integer(arguments.back(), number)) {
+    return writer.error("ERR timeout is not an integer or out of range");
+  }
+  if (number < 0) return writer.error("ERR timeout is negative");
+  const std::int64_t replicas = state_.shared.is_replicated ? state_.acceptors / 2 : 0;
+  if (!is_about_disks) return writer.integer(replicas);
+  const bool is_durable = state_.options.is_durable && state_.shared.is_replicated;
+  if (local != 0 && !is_durable) {
+    return writer.error(
+        "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
+  }
+  writer.array(2);
+  writer.integer(is_durable ? 1 : 0);
+  writer.integer(is_durable ? replicas : 0);
 }
 
 void LocalCommands::execute(const CommandInfo& command, redis::Arguments arguments,
@@ -107,9 +124,11 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
     case CommandId::kEcho:
       return writer.bulk(arguments[1]);
     case CommandId::kHello:
-      return hello(arguments, connection, writer);
+      return hello(arguments, connection, now, writer);
     case CommandId::kAuth:
-      return auth(arguments, connection, writer);
+      return auth(arguments, connection, now, writer);
+    case CommandId::kAcl:
+      return execute_acl_command(state_, command, arguments, connection, now, writer);
     case CommandId::kReadOnly:
     case CommandId::kReadWrite:
       connection.stale_reads = command.id == CommandId::kReadOnly;
@@ -142,8 +161,8 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
   }
 }
 
-void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
-                          RespWriter& writer) const {
+void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Nanos now,
+                          RespWriter& writer) {
   bool resp3 = connection.resp3;
   if (arguments.size() > 1) {
     std::int64_t version = 0;
@@ -157,10 +176,9 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
   for (std::size_t i = 2; i < arguments.size(); ++i) {
     const std::size_t more = arguments.size() - 1 - i;
     if (equals_ignoring_case(arguments[i], "AUTH") && more >= 2) {
-      if (!accepts_login(connection, arguments[i + 1], arguments[i + 2])) {
-        return writer.error(kWrongPassword);
-      }
-      connection.logged_in = true;
+      const std::string_view error =
+          authenticate(connection, {arguments[i + 1], arguments[i + 2]}, now);
+      if (!error.empty()) return writer.error(error);
       i += 2;
     } else if (equals_ignoring_case(arguments[i], "SETNAME") && more >= 1) {
       name = arguments[++i];
@@ -169,7 +187,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection,
       return writer.error("ERR Syntax error in HELLO option " + in_quotes(arguments[i]));
     }
   }
-  if (!password_for(connection).empty() && !connection.logged_in) {
+  if (connection.user == nullptr && has_password(connection)) {
     return writer.error(
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
         "<proto> AUTH <user> <pass> option can be used to authenticate the client and select the "

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "proxy/access/logins.h"
 #include "proxy/administration/info.h"
 #include "proxy/commands/command_errors.h"
 
@@ -22,13 +23,12 @@ class LocalCommands {
   static redis::LevelUse level_use(const CommandInfo& command, redis::Arguments arguments);
 
  private:
-  const std::string& password_for(const Connection& connection) const;
-  bool accepts_login(const Connection& connection, std::string_view user,
-                     std::string_view password) const;
+  bool has_password(const Connection& connection) const;
+  std::string_view authenticate(Connection& connection, const Credentials& credentials, Nanos now);
   void ping(redis::Arguments arguments, const Connection& connection, RespWriter& writer) const;
-  void auth(redis::Arguments arguments, Connection& connection, RespWriter& writer) const;
+  void auth(redis::Arguments arguments, Connection& connection, Nanos now, RespWriter& writer);
   void wait(redis::Arguments arguments, RespWriter& writer) const;
-  void hello(redis::Arguments arguments, Connection& connection, RespWriter& writer) const;
+  void hello(redis::Arguments arguments, Connection& connection, Nanos now, RespWriter& writer);
 
   ThreadState& state_;
 };

@@ -100,6 +100,9 @@ void Request::prepare_redis(const CommandInfo& command, redis::Arguments argumen
   level_use_ = redis::LevelUse::kRequires;
   redis_.seed = redis_.seed + 1;
   redis_.time = static_cast<std::uint64_t>(time_.now_ms());
+  redis_.flags = resp3_ ? redis::kResp3 : 0;
+  redis_.event_classes = 0;
+  if (events_ != 0 && redis::raises_events(command)) redis::set_events(redis_, events_);
   shape_ = ReplyShape::kResp;
   flags_ = command.has(redis::kWrites) ? 0 : statemachine::kReadOnly;
   body_bytes_ = static_cast<std::uint32_t>(redis::body_bytes(arguments));
@@ -111,15 +114,30 @@ std::string_view Request::prepare(const CommandInfo& command, redis::Arguments a
     if (command.execute != nullptr) level_use_ = redis::LevelUse::kDepends;
     const std::string_view error = finish_kv(command.translate(native_));
     if (native_.request.op == KvOp::kClear && command.name == "flushall") add_btree_clear();
+    // A native request cannot publish, so the replicas translate the command again.
+    if (events_ != 0 && error.empty() && redis::raises_events(command)) [[unlikely]] {
+      prepare_redis(command, arguments);
+    }
     return error;
   }
   if (command.id != CommandId::kNone) return prepare_own(command, arguments);
-  if (command.group == "scripting") {
-    const redis::Arguments sent = scripts_.rewrite(command, arguments);
-    begin(*redis::find_command(sent), sent);
-  }
-  prepare_redis(native_.command(), native_.arguments());
+  command.group == "scripting" ? prepare_script(command, arguments)
+                               : prepare_redis(command, arguments);
   return {};
+}
+
+void Request::prepare_script(const CommandInfo& command, redis::Arguments arguments) {
+  redis::Arguments sent = scripts_.rewrite(command, arguments);
+  const bool is_restricted =
+      user_ != nullptr && !user_->is_unrestricted && command.find_keys != nullptr;
+  if (is_restricted) {
+    restricted_arguments_.assign(sent.begin(), sent.end());
+    restricted_arguments_.emplace_back(user_->encoded_permissions);
+    sent = restricted_arguments_;
+  }
+  begin(*redis::find_command(sent), sent);
+  prepare_redis(native_.command(), sent);
+  if (is_restricted) redis_.flags |= redis::kRestricted;
 }
 
 /// For the commands with redis::kOrdered, and a CONFIG SET for the cluster.
@@ -138,7 +156,7 @@ void Request::add_btree_clear() {
 }
 
 bool Request::sets_expiry() const {
-  if (shape_ == ReplyShape::kResp) return native_.command().group == "scripting";
+  if (shape_ == ReplyShape::kResp && native_.command().group == "scripting") return true;
   const KvOp op = native_.request.op;
   return op == KvOp::kPutTimed || op == KvOp::kExpire || op == KvOp::kReadAndExpire;
 }
@@ -150,7 +168,10 @@ PublishLoad Request::redis_publish_load() const {
   if (command.group == "pubsub") return {.bytes = body_bytes_};
   const bool is_script =
       command.name == "eval" || command.name == "evalsha" || command.name == "fcall";
-  return is_script ? PublishLoad{.bytes = body_bytes_, .scripts = 1} : PublishLoad{};
+  if (is_script) return {.bytes = body_bytes_, .scripts = 1};
+  // Each key has a few events, in two channels whose names are longer than the key.
+  constexpr std::uint32_t kEventBytes = 256;
+  return {.bytes = (redis_.flags & redis::kNotifies) != 0 ? body_bytes_ + kEventBytes : 0};
 }
 
 std::string_view Request::prepare_btree(CommandId id, redis::Arguments arguments) {

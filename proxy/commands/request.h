@@ -7,7 +7,9 @@
 #include <cstdint>
 #include <span>
 #include <string_view>
+#include <vector>
 
+#include "proxy/access/user.h"
 #include "proxy/cluster/cluster_time.h"
 #include "proxy/commands/command_table.h"
 #include "proxy/commands/parallel_scripts.h"
@@ -16,6 +18,7 @@
 #include "statemachine/kv/kv_codec.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/lua/script_usage.h"
+#include "statemachine/services/kv/redis/notifications/events.h"
 #include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::proxy {
@@ -68,8 +71,13 @@ class Request final : private redis::SenderClock {
   /// otherwise the error for the client, valid until the next call.
   std::string_view prepare(const CommandInfo& command, redis::Arguments arguments);
 
-  /// The following commands are of a client that speaks this protocol.
-  void set_resp3(bool resp3) { redis_.flags = resp3 ? statemachine::kv::redis::kResp3 : 0; }
+  /// The next command is of a client with this protocol and user. Null may do everything.
+  void set_client(bool resp3, const User* user) {
+    resp3_ = resp3;
+    user_ = user;
+  }
+  /// The following writes publish these effective keyspace events.
+  void set_events(redis::EventMask events) { events_ = events; }
 
   /// The following commands are for this database.
   void set_database(std::uint8_t database) {
@@ -121,6 +129,7 @@ class Request final : private redis::SenderClock {
 
   void begin(const CommandInfo& command, redis::Arguments arguments);
   void prepare_redis(const CommandInfo& command, redis::Arguments arguments);
+  void prepare_script(const CommandInfo& command, redis::Arguments arguments);
   std::string_view prepare_own(const CommandInfo& command, redis::Arguments arguments);
   std::string_view prepare_config_set(redis::Arguments arguments);
   std::string_view prepare_script_budget(redis::Arguments arguments);
@@ -135,6 +144,10 @@ class Request final : private redis::SenderClock {
   ParallelScripts scripts_;
   std::array<std::string_view, 4> budget_arguments_;
   std::string budget_value_;
+  std::vector<std::string_view> restricted_arguments_;
+  const User* user_ = nullptr;
+  redis::EventMask events_ = 0;
+  bool resp3_ = false;
   bool unsupported_ = false;
   std::uint8_t service_ = 0;
   std::uint8_t flags_ = 0;

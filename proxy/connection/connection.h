@@ -10,8 +10,10 @@
 #include <optional>
 #include <span>
 #include <string>
+#include <utility>
 
 #include "dataplane/clock.h"
+#include "proxy/access/user.h"
 #include "proxy/connection/input_buffer.h"
 #include "proxy/connection/read_marks.h"
 #include "proxy/counters.h"
@@ -38,6 +40,11 @@ struct Connection {
   /// A killed client is gone for CLIENT LIST and INFO at once, although its thread closes it later.
   bool is_listed() const {
     return open() && !is_sentinel && close_reason != ProxyCounter::kCloseKilled;
+  }
+  std::string_view user_name() const { return user != nullptr ? user->name : kDefaultUser; }
+  void set_user(std::shared_ptr<const User> new_user) {
+    user = std::move(new_user);
+    is_unrestricted = false;
   }
   bool muted() const { return reply_off || reply_skip; }
   bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
@@ -91,10 +98,13 @@ struct Connection {
   bool wants_long = false;       // The waiting command is sent in pieces.
   bool settling = false;         // It takes no command until the pending ones are answered.
   bool keep_unread = false;      // CLIENT NO-EVICT: it is not closed to free reply memory.
-  bool parked = false;       // by a blocking command, a change of subscriptions, or PublishThrottle
-  bool blocked = false;      // Its blocking command has found nothing.
-  bool is_sentinel = false;  // It came to the Sentinel port.
-  bool logged_in = false;
+  bool parked = false;           // It takes no command until ConnectionTable::resume().
+  bool blocked = false;          // Its blocking command has found nothing.
+  bool is_sentinel = false;      // It came to the Sentinel port.
+  /// Its user may do everything, so AccessControl need not look at its commands. Only that class
+  /// sets it.
+  bool is_unrestricted = false;
+  bool has_read_settings = false;  // for the command that waits; see SettingsSync::read_for()
   bool resp3 = false;
   bool stale_reads = false;              // READONLY
   bool has_moved = false;                // from another thread, whose client knows what it has seen
@@ -129,6 +139,7 @@ struct Connection {
 
   std::uint64_t waiter = 0;                      // its ticket in BlockedCommands, or 0
   std::array<std::uint32_t, 3> subscriptions{};  // by ChannelKind
+  std::shared_ptr<const User> user;              // null until it has logged in
   Transaction transaction;
   WatchedKeys watched;
 

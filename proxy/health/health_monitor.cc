@@ -54,8 +54,8 @@ Health HealthMonitor::judge() {
   if (order == OrderState::kStalled) return Health::kStalled;
   if (!has_started_) {
     const auto is_open = [this](auto session) { return client_.session_ready(session); };
-    has_started_ =
-        clock_.is_settled() && std::ranges::any_of(sessions_.group(false).handles, is_open);
+    has_started_ = clock_.is_settled() && state_.shared.cluster_settings->is_known &&
+                   std::ranges::any_of(sessions_.group(false).handles, is_open);
   }
   return has_started_ ? Health::kReady : Health::kStarting;
 }

@@ -150,6 +150,18 @@ void Subscribers::forget(Connection& connection) {
   clients_.erase(client);
 }
 
+bool Subscribers::has_only(
+    const Connection& connection,
+    const std::function<bool(ChannelKind, std::string_view)>& is_wanted) const {
+  const auto client = clients_.find(&connection);
+  for (std::size_t i = 0; client != clients_.end() && i < channels_.size(); ++i) {
+    for (const std::string& name : client->second.names[i]) {
+      if (!is_wanted(static_cast<ChannelKind>(i), name)) return false;
+    }
+  }
+  return true;
+}
+
 void Subscribers::poll(Nanos now) {
   if (!lowered_.empty()) {
     std::vector<HubClient::Count> counts;

@@ -33,6 +33,9 @@ class Subscribers final : private HubClient::Sink {
                    std::span<const std::string_view> names, Nanos now);
   /// Ends all subscriptions of a connection at once, without a reply.
   void forget(Connection& connection);
+  /// Returns whether all subscriptions of a connection are wanted.
+  bool has_only(const Connection& connection,
+                const std::function<bool(ChannelKind, std::string_view)>& is_wanted) const;
 
   HubClient& hub_client() { return hub_client_; }
   void poll(Nanos now);
@@ -78,7 +81,7 @@ class Subscribers final : private HubClient::Sink {
   ReplyQueue& replies_;
   HubClient hub_client_;
   ByKind<std::map<std::string, Channel, std::less<>>> channels_;
-  std::map<Connection*, Client> clients_;
+  std::map<Connection*, Client, std::less<>> clients_;
   std::map<HubClient::Ticket, Change> changes_;
   /// Names that have lost clients of which the cluster has not been told.
   std::set<std::pair<ChannelKind, std::string>> lowered_;

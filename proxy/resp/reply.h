@@ -28,4 +28,14 @@ constexpr std::string_view kNotExecuted =
 /// The error text of a status that no shape has a better answer for.
 std::string_view error_text(statemachine::CommandStatus status);
 
+/// Takes the note of a refusal off the reply of a script, if it has one.
+inline std::optional<acl::Refusal> take_refusal(ReplyShape shape,
+                                                std::span<const std::byte>& reply) {
+  std::string_view text = statemachine::kv::as_text(reply);
+  if (shape != ReplyShape::kResp || !text.starts_with(acl::kNoteMark)) return std::nullopt;
+  const std::optional<acl::Refusal> refusal = acl::take_note(text);
+  reply = statemachine::kv::as_bytes(text);
+  return refusal;
+}
+
 }  // namespace annulus::proxy

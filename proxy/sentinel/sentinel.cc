@@ -54,7 +54,7 @@ void Sentinel::execute(Connection& connection, redis::Arguments arguments, Nanos
     return replies_.answer_error(connection, arity_error(command->name));
   }
   const bool needs_login = command == nullptr || !command->has(redis::kNoAuth);
-  if (needs_login && !options_.password.empty() && !connection.logged_in) {
+  if (needs_login && !options_.password.empty() && connection.user == nullptr) {
     return replies_.answer_error(connection, kAuthenticationRequired);
   }
   replies_.answer(connection,

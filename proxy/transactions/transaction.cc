@@ -254,7 +254,9 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
         local.learn(static_cast<ReplyShape>(note.shape), answer);
       }
     } else if (next_replies(reply, note.replies, one, answer)) {
-      render_reply(static_cast<ReplyShape>(note.shape), one, answer, writer);
+      const auto shape = static_cast<ReplyShape>(note.shape);
+      if (const auto refusal = take_refusal(shape, answer)) local.on_refusal(*refusal);
+      render_reply(shape, one, answer, writer);
     } else {
       writer.error(error_text(CommandStatus::kReplyDropped));
     }

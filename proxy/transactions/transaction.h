@@ -2,6 +2,7 @@
 // the proxy's own as their arguments, and for each a note of how to answer it.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <span>
 #include <string_view>
@@ -17,14 +18,14 @@ constexpr std::string_view kNotInTransaction = "ERR Command not allowed inside a
 
 class Transaction {
  public:
+  enum class Failure : std::uint8_t { kNone, kEarlierError, kTooLarge, kPermissionsChanged };
+
   bool open() const { return open_; }
   /// A command could not be queued: EXEC will refuse.
-  bool failed() const { return failed_; }
+  bool failed() const { return failure_ != Failure::kNone; }
+  Failure failure() const { return failure_; }
   void begin() { open_ = true; }
-  void fail() { failed_ = true; }
-  /// It failed because of its size, which EXEC then says.
-  bool too_large() const { return too_large_; }
-  void fail_too_large() { failed_ = too_large_ = true; }
+  void fail(Failure failure = Failure::kEarlierError) { failure_ = std::max(failure_, failure); }
   std::uint32_t count() const { return count_; }
   bool any_replicated() const { return replicated_ > 0; }
   bool any_local() const { return locals_ > 0; }
@@ -59,8 +60,7 @@ class Transaction {
   static constexpr std::uint32_t kNotesBytesMax = 1u << 20;
 
   bool open_ = false;
-  bool failed_ = false;
-  bool too_large_ = false;
+  Failure failure_ = Failure::kNone;
   bool writes_ = false;
   bool conditional_ = false;
   std::uint32_t count_ = 0;
@@ -80,6 +80,8 @@ class LocalExecutor {
   virtual void execute(std::span<const std::string_view> arguments, RespWriter& writer) = 0;
   /// Takes a reply that the client does not see, for the local command that is executed next.
   virtual void learn(ReplyShape /*shape*/, std::span<const std::byte> /*reply*/) {}
+  /// A script has called a command that its user may not run.
+  virtual void on_refusal(const acl::Refusal& /*refusal*/) {}
 };
 
 /// Writes the reply to EXEC. `notes` as taken (read from `flat`, into which they are copied, and

@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "proxy/access/logins.h"
 #include "proxy/resp/reply.h"
 #include "statemachine/services/kv/redis/databases.h"
 
@@ -26,11 +27,18 @@ std::string too_large() {
          "transactions, or a pipeline without one (redis-py: pipeline(transaction=False))";
 }
 
+std::string explain_failure(Transaction::Failure failure) {
+  if (failure == Transaction::Failure::kTooLarge) return "because " + too_large();
+  return failure == Transaction::Failure::kPermissionsChanged
+             ? "because of: NOPERM the permissions of this user have changed since MULTI"
+             : "because of previous errors.";
+}
+
 /// Executes the proxy's own commands when their transaction is answered.
 class QueuedCommands final : public LocalExecutor {
  public:
-  QueuedCommands(LocalCommands& local, Connection& connection, Nanos now)
-      : local_(local), connection_(connection), now_(now) {}
+  QueuedCommands(ThreadState& state, LocalCommands& local, Connection& connection, Nanos now)
+      : state_(state), local_(local), connection_(connection), now_(now) {}
   void execute(redis::Arguments arguments, RespWriter& writer) override {
     local_.execute(*find_command(arguments), arguments, connection_, now_, writer, store_);
   }
@@ -46,8 +54,12 @@ class QueuedCommands final : public LocalExecutor {
       store_.scripts = kv::decode_as<redis::lua::ScriptUsage>(reply);
     }
   }
+  void on_refusal(const acl::Refusal& refusal) override {
+    log_refusal(state_, connection_, refusal, true, now_);
+  }
 
  private:
+  ThreadState& state_;
   LocalCommands& local_;
   Connection& connection_;
   Nanos now_;
@@ -74,8 +86,7 @@ bool TransactionCommands::control(Connection& connection, const CommandInfo& com
     replies_.answer_ok(connection);
   } else if (transaction.failed()) {
     // Many libraries show only the reply to EXEC.
-    const std::string why =
-        transaction.too_large() ? "because " + too_large() : "because of previous errors.";
+    const std::string why = explain_failure(transaction.failure());
     connection.discard_transaction(chunks_);
     replies_.answer_error(connection, "EXECABORT Transaction discarded " + why);
   } else {
@@ -144,7 +155,7 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
   if (queued) {
     replies_.answer(connection, [](RespWriter& writer) { writer.raw("+QUEUED\r\n"); });
   } else {
-    transaction.fail_too_large();
+    transaction.fail(Transaction::Failure::kTooLarge);
     replies_.answer_error(connection, "ERR " + too_large());
   }
   return true;
@@ -205,7 +216,7 @@ bool TransactionCommands::exec(Connection& connection, Nanos now) {
 void TransactionCommands::refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes,
                                  Nanos now) {
   if (outcome != Outcome::kNoSpace) return submitter_.refuse(connection, outcome, body_bytes);
-  QueuedCommands queued(local_, connection, now);
+  QueuedCommands queued(state_, local_, connection, now);
   replies_.answer(connection, [&](RespWriter& writer) {
     render_transaction({}, statemachine::CommandStatus::kNoSpace, {}, queued, writer);
   });
@@ -238,7 +249,7 @@ void TransactionCommands::render(Connection& connection, ReplyShape shape, ByteC
   notes_.resize(notes.bytes());
   notes.copy_to(notes_.data());
   notes.clear(chunks_);
-  QueuedCommands queued(local_, connection, now);
+  QueuedCommands queued(state_, local_, connection, now);
   if (shape == ReplyShape::kTransaction) {
     return render_transaction(notes_, completion.status, completion.reply, queued, writer);
   }

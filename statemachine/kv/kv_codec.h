@@ -114,6 +114,7 @@ enum KvFlag : std::uint8_t {
   kProlong = 1,  // kCompareAndExpire: `last` counts from the present end; without one: kRefused
   kForever = 1,  // kCompareAndSet
   kWatch = 1,    // kTime: changes are counted for a minute from now on, for kVersions
+  kNoSweep = 2,  // kTime, from feature level 3 on and without kWatch: it removes no expired key
 
   kUsesHeadroom = 128,  // any op: it is refused at with_headroom() instead of at the limit
 };

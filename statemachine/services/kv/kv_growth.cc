@@ -136,7 +136,11 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
     const redis::ParsedBody parsed(part.body);
     if (!parsed.valid()) continue;
     // What a command with unbounded growth needs shows only when it runs.
-    const std::uint32_t growth = parsed.growth();
+    // A string command comes in this form only for its events, and grows by about its size.
+    const bool is_by_size = parsed.notifies() && parsed.command().execute == nullptr &&
+                            parsed.command().has(redis::kDenyOom);
+    const std::uint32_t growth =
+        is_by_size ? redis::growth_by_size(parsed.arguments()) : parsed.growth();
     if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
     redis_sum += growth;
     uses_headroom &= parsed.command().may_use_headroom(feature_level);

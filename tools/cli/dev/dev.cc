@@ -340,6 +340,11 @@ void add_process_options(CLI::App& dev, Arguments& arguments) {
   for (CLI::Option* option : {per_node, transport, mtu, secret}) option->needs(processes);
 }
 
+/// The proxy refuses its own password only after it has read the users from the cluster.
+bool comes_from_stored_users(const std::string& error) {
+  return error.starts_with("-NOAUTH") || error.starts_with("-NOPERM");
+}
+
 }  // namespace
 
 int served_within_s(const ClusterConfig& cluster) {
@@ -376,6 +381,7 @@ Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& si
     const auto replies = link.value().receive();
     if (replies && replies->front()[0] != '-') return {};
     last = replies ? replies->front() : replies.error().message;
+    if (comes_from_stored_users(last)) return {};
   }
   return Error{"the cluster does not serve at " + dataplane::to_string(proxy) + ": " + last +
                "; see the nodes' logs, and 'annulus top' for what they wait for"};

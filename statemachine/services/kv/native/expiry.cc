@@ -3,7 +3,9 @@
 
 #include "statemachine/services/kv/collections/collection.h"
 #include "statemachine/services/kv/native/families.h"
+#include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/table/kv_expiry.h"
+#include "statemachine/services/kv/table/kv_garbage.h"
 
 namespace annulus::statemachine::kv::native {
 namespace {
@@ -116,9 +118,12 @@ void read_expiry(const Operation& op) {
 
 /// The clocks of classes that are not held advance too.
 void set_time(const Operation& op) {
+  if (op.has(kNoSweep) && op.replies.feature_level() < redis::kSettingsLevel) {
+    return op.done(CommandStatus::kMalformed);
+  }
   op.table.advance(static_cast<std::uint64_t>(op.command.first),
                    op.context.part.value_or(KeyClasses{}), op.has(kWatch));
-  sweep_expired(op.table, op.owner, op.context.classes);
+  (op.has(kNoSweep) ? collect_garbage : sweep_expired)(op.table, op.owner, op.context.classes);
   answer_integer(op.replies, reported_clock(op).now);
 }
 

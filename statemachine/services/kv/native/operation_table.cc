@@ -69,7 +69,7 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kCompareAndRemove, kHasExpected, 0, compare_and_end},
     {KvOp::kCompareAndExpire, kHasExpected, kProlong, compare_and_end, kGranuleBytes},
     {KvOp::kExpiry, kAnyType, 0, read_expiry},
-    {KvOp::kTime, kDivides | kNoInverse, kWatch, set_time, 0, nullptr, merge_times},
+    {KvOp::kTime, kDivides | kNoInverse, kWatch | kNoSweep, set_time, 0, nullptr, merge_times},
     {KvOp::kSetOffset, kDivides | kNoInverse, 0, set_offset, 0, nullptr, take_first_answer},
     {KvOp::kReadClock, kAnyType, 0, read_clock},
     {KvOp::kStatus, kDivides, 0, report_status, 0, nullptr, merge_status},

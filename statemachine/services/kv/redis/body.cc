@@ -58,15 +58,26 @@ std::uint32_t ParsedBody::growth() const {
 void ParsedBody::parse(Bytes body) {
   body_ = body;
   command_ = nullptr;
-  if (body.size() < sizeof(BodyHead) || head().op != kRedisOp ||
-      (head().flags & ~(kResp3 | kMayBlock | kHasWaited)) != 0 || head().database >= kDatabases ||
-      head().zero != 0 || head().time > kTimeMax || !split(body.subspan(sizeof(BodyHead)))) {
+  if (body.size() < sizeof(BodyHead) || head().op != kRedisOp || head().database >= kDatabases ||
+      head().time > kTimeMax || !split(body.subspan(sizeof(BodyHead)))) {
     return;
   }
+  const bool has_settings =
+      head().flags > (kResp3 | kMayBlock | kHasWaited) || head().event_classes != 0;
+  if (has_settings && !accept_settings()) return;
   const CommandInfo* const command = find_command(arguments_);
   if (command != nullptr && command->runs_on_replicas() && command->accepts(arguments_.size())) {
     command_ = command;
   }
+}
+
+/// Takes the permissions off the arguments. Returns false if the body is malformed.
+[[gnu::noinline]] bool ParsedBody::accept_settings() {
+  if ((head().flags & kRestricted) != 0) arguments_ = arguments_.first(arguments_.size() - 1);
+  if (head().flags >= 2 * kRestricted) return false;
+  if (!notifies()) return head().event_classes == 0;
+  const CommandInfo* const command = find_command(arguments_);
+  return command != nullptr && command->has(kWrites);
 }
 
 inline bool ParsedBody::split(Bytes rest) {

@@ -5,6 +5,7 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -24,13 +25,23 @@ enum BodyFlag : std::uint8_t {
   kMayBlock = 2,
   /// The sender repeats a command that has blocked. See Call::has_waited().
   kHasWaited = 4,
+  // The following ones need kSettingsLevel.
+  /// With either of these two bits, a write publishes keyspace events. It then writes to the
+  /// pub/sub hub too, so it is routed and stored as if it had kAnyKey. See notifications/events.h.
+  kNotifies = 8 | 16,
+  kEventFlags = kNotifies | 32,
+  /// The encoded acl::Permissions of a script's user follow its last argument.
+  kRestricted = 64,
 };
+
+/// Users and keyspace notifications begin with this feature level.
+constexpr std::uint16_t kSettingsLevel = 3;
 
 struct BodyHead {
   std::uint8_t op = kRedisOp;
   std::uint8_t flags = 0;
   std::uint8_t database = 0;
-  std::uint8_t zero = 0;
+  std::uint8_t event_classes = 0;  // It is 0 without kNotifies.
   u32le seed{};
   u64le time{};  // on the ordered clock; see KvOp
 };
@@ -66,6 +77,17 @@ class ParsedBody {
   std::size_t bytes() const { return body_.size(); }
   const CommandInfo& command() const { return *command_; }
   Arguments arguments() const { return arguments_; }
+  bool notifies() const { return (head().flags & kNotifies) != 0; }
+  bool needs_settings_level() const {
+    return head().flags > (kResp3 | kMayBlock | kHasWaited) ||
+           (command_->has(kSinceLevel3) && command_->has(kWrites));
+  }
+  /// Returns nothing if the user of a script may do everything.
+  std::optional<std::string_view> permissions() const {
+    if ((head().flags & kRestricted) == 0) return std::nullopt;
+    return arguments_.data()[arguments_.size()];
+  }
+  bool may_touch_any_key() const { return notifies() || command_->may_touch_any_key(arguments_); }
   /// Gives what growth_of() gives.
   std::uint32_t growth() const;
   /// Whether the command touches the key in argument 1 and no other, as nearly all do.
@@ -73,12 +95,13 @@ class ParsedBody {
     const CommandInfo& row = *command_;
     return row.keys.first == 1 && (row.keys.last == 1 || arguments_.size() == 2) &&
            arguments_.size() > 1 && row.find_keys == nullptr && row.needs_any_key == nullptr &&
-           !row.has(kAnyKey) && row.keys.last >= -1;
+           !row.has(kAnyKey) && row.keys.last >= -1 && !notifies();
   }
 
  private:
   static constexpr std::size_t kRetainedArguments = 1'024;
 
+  bool accept_settings();
   bool split(Bytes rest);
   bool split_many(Bytes rest);
 

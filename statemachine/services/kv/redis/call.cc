@@ -4,6 +4,7 @@
 #include <string>
 
 #include "statemachine/services/kv/redis/executor.h"
+#include "statemachine/services/kv/redis/notifications/key_events.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -78,6 +79,10 @@ bool Call::block(std::uint64_t timeout_ms, Arguments retry) {
 }
 
 bool Call::has_waited() const { return may_block_ && executor_.has_waited(); }
+
+void Call::add_event(EventFlag kind, std::string_view name, Key key, EventStyle style) {
+  events_->add(kind, name, key, style);
+}
 
 std::uint64_t Call::random(std::uint64_t bound) {
   return static_cast<std::uint64_t>(Uint128{executor_.next_random()} * bound >> 64U);

@@ -8,12 +8,14 @@
 #include "statemachine/services/kv/redis/command.h"
 #include "statemachine/services/kv/redis/errors.h"
 #include "statemachine/services/kv/redis/keyspace.h"
+#include "statemachine/services/kv/redis/notifications/events.h"
 #include "statemachine/services/kv/redis/numbers.h"
 #include "statemachine/services/kv/redis/output.h"
 
 namespace annulus::statemachine::kv::redis {
 
 class Executor;
+class KeyEvents;
 
 /// What a sender that waits gets under kNotFound. The body of a command without its BodyHead
 /// follows, if the sender is to repeat that one in place of its own.
@@ -73,15 +75,29 @@ class Call {
     return has_waited() && keys_.type_of(arguments_[index]).value_or(type) != type;
   }
 
+  /// It is null while keyspace notifications are off.
+  KeyEvents* events() const { return events_; }
+  void set_events(KeyEvents* events) { events_ = events; }
+  /// Says that the command changes a key. The event is published when the command has ended.
+  void notify(EventFlag kind, std::string_view name, const Key& key,
+              EventStyle style = EventStyle::kChange) {
+    if (events_ != nullptr) [[unlikely]] {
+      add_event(kind, name, key, style);
+    }
+  }
+
   /// A number below `bound`, which is the same on all replicas.
   std::uint64_t random(std::uint64_t bound);
 
  private:
+  void add_event(EventFlag kind, std::string_view name, Key key, EventStyle style);
+
   Executor& executor_;
   const CommandInfo& command_;
   Arguments arguments_;
   Keyspace& keys_;
   Output& reply_;
+  KeyEvents* events_ = nullptr;
   bool may_block_;
   Outcome outcome_ = Outcome::kReplied;
 };

@@ -44,6 +44,18 @@ enum Trait : std::uint32_t {
   kForConsumers = 1U << 8U,
   /// It can remove any number of items without returning them, and its inverse has them all.
   kRemovesRanges = 1U << 9U,
+  // These four say which rights a user needs for the keys. Without them, a read needs the right to
+  // read and a write the right to write.
+  /// It shows only whether a key exists, or its type or size, so either right will do.
+  kHidesContent = 1U << 10U,
+  /// It is a write that also shows or moves what its keys held, so it needs both rights.
+  kRevealsContent = 1U << 11U,
+  /// It only reads the keys after the first.
+  kStoresInFirstKey = 1U << 12U,
+  /// It only reads the first key, unless it has kRevealsContent, and only writes the second.
+  kStoresInLastKey = 1U << 13U,
+  /// Below feature level 3, scripts do not know it and nobody may send it as a write.
+  kSinceLevel3 = 1U << 14U,
   /// Only proxies send it. To clients it is unknown.
   kInternal = 1U << 15U,
   kNotInMulti = 1U << 16U,
@@ -58,6 +70,8 @@ enum Trait : std::uint32_t {
   kOrdered = 1U << 21U,
   /// It executes the command at once, also after MULTI.
   kControlsTransaction = 1U << 22U,
+  /// Its answer depends on the users, so the proxy may have to read them first.
+  kAboutUsers = 1U << 23U,
 };
 
 constexpr std::uint16_t kConsumerHeadroomLevel = 3;
@@ -76,6 +90,10 @@ constexpr KeyRange kNoKeys{};
 constexpr KeyRange kFirstKey{1, 1, 1};
 constexpr KeyRange kFirstTwoKeys{1, 2, 1};
 constexpr KeyRange kOnlyKeys{1, -1, 1};
+
+using KeyRights = std::uint8_t;
+constexpr KeyRights kReadRight = 1;
+constexpr KeyRights kWriteRight = 2;
 
 /// Returns the error for the client, or nothing. See translation.h.
 using Translate = std::string_view (*)(Translation& translation);
@@ -104,6 +122,8 @@ struct CommandInfo {
   Translate translate = nullptr;
   /// If it is set, a proxy implements the command itself, and `execute` is for scripts.
   CommandId id{};
+  /// For a command whose traits cannot say which rights it needs for its keys.
+  KeyRights (*key_rights)(Arguments arguments) = nullptr;
 
   bool runs_on_replicas() const { return execute != nullptr || translate != nullptr; }
   bool is_container() const {
@@ -125,6 +145,11 @@ struct CommandInfo {
 
 constexpr CommandInfo translated(Translate translate, CommandInfo row) {
   row.translate = translate;
+  return row;
+}
+
+constexpr CommandInfo with_rights(KeyRights (*key_rights)(Arguments), CommandInfo row) {
+  row.key_rights = key_rights;
   return row;
 }
 

@@ -50,6 +50,7 @@ enum class CommandId : std::uint8_t {
   kConfigGet,
   kConfigSet,
   kClientKill,
+  kAcl,
   kServer,  // proxy::ServerCommands tells these apart by name.
 };
 

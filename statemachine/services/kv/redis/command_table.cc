@@ -42,6 +42,8 @@ constexpr std::array kFamilies = {
     stream_info_commands,
     sort_commands,
     pubsub_commands,
+    notification_commands,
+    settings_commands,
 };
 // clang-format on
 

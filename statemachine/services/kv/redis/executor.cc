@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <string>
+#include <utility>
 
+#include "statemachine/services/kv/redis/notifications/key_events.h"
 #include "statemachine/services/kv/redis/routing.h"
 #include "statemachine/services/kv/table/kv_garbage.h"
 #include "statemachine/services/kv/work_meter.h"
@@ -14,7 +16,9 @@ static_assert(sizeof(BodyHead) >= kMarkedPrefixBytes, "a short body has no key t
 void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
                        const KeyClasses& held, std::int64_t weight_max, Replies& replies) {
   journal_.clear();
-  if (!parsed.valid() || replies.feature_level() < kRedisLevel) {
+  const std::uint16_t level = replies.feature_level();
+  if (!parsed.valid() ||
+      (level < kSettingsLevel && (level < kRedisLevel || parsed.needs_settings_level()))) {
     return replies.done(CommandStatus::kMalformed);
   }
   const BodyHead& head = parsed.head();
@@ -26,12 +30,12 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   } else if (!begin(parsed, held)) {
     return replies.done(CommandStatus::kOtherPartition);
   }
-  has_waited_ = (head.flags & kHasWaited) != 0;
+  outer_ = &parsed;
   random_ = head.time * 0x100000001b3 + head.seed;
   const std::uint32_t growth = parsed.growth();
   native_.begin(replies);
   weight_max_ = weight_max;
-  declared_weight_max_ = owner_.weight + growth;
+  declared_weight_max_ = owner_.weight + (parsed.notifies() ? kUnboundedGrowth : growth);
   occupied_before_ = owner_.occupied();
   const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
   const std::uint8_t flags = head.flags;
@@ -39,6 +43,9 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
   if (parsed.bytes() <= kKeyBytesMax || accepts_keys(call)) run(call, growth);
   owner_.journal = nullptr;
+  if (!refusal_note_.empty()) [[unlikely]] {
+    reply.prepend_if_room(std::exchange(refusal_note_, {}));
+  }
   DCHECK(owner_.weight <= declared_weight_max_);
   if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
   if (reply.overflowed()) return replies.done(CommandStatus::kTooLarge);
@@ -56,7 +63,7 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
     classes.set(key_class);
     range = {std::min(range.first, key_class), std::max(range.last, key_class)};
   };
-  const bool has_any_key = command.may_touch_any_key(parsed.arguments());
+  const bool has_any_key = parsed.may_touch_any_key();
   if (!has_any_key || !held.has({0, kKeyClasses - 1})) {
     for_each_key_hash(table_, parsed, [&](std::uint64_t hash) { add(class_of(hash)); });
   }
@@ -97,9 +104,29 @@ bool Executor::accepts_keys(Call& call) {
 
 void Executor::run(Call& call, std::uint32_t growth) {
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
+  outer_->notifies() ? call_and_notify(call) : call_function(call);
+  if (garbage_weight(table_) != 0) reclaim_what_was_added();
+}
+
+inline void Executor::call_function(Call& call) {
   call.command().execute != nullptr ? call.command().execute(call) : native_.run(call);
   keys_.commit();
-  if (garbage_weight(table_) != 0) reclaim_what_was_added();
+}
+
+/// Each command of a script has its own events. One that another command uses as a step has none.
+[[gnu::noinline]] void Executor::call_and_notify(Call& call) {
+  const CommandInfo& command = call.command();
+  if (is_collecting_events_ || !command.has(kWrites) || command.group == "scripting" ||
+      command.group == "pubsub") {
+    return call_function(call);
+  }
+  KeyEvents events(call, events_of(outer_->head()));
+  call.set_events(&events);
+  is_collecting_events_ = true;
+  call_function(call);
+  is_collecting_events_ = false;
+  call.set_events(nullptr);
+  events.publish_all();
 }
 
 /// Frees garbage for what the outer command has added so far, so that a script that keeps writing

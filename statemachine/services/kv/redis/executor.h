@@ -3,10 +3,13 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
+#include <string>
 
 #include "statemachine/owned_service.h"
 #include "statemachine/services/kv/kv_journal.h"
 #include "statemachine/services/kv/native/operation.h"
+#include "statemachine/services/kv/redis/acl/refusal.h"
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/keyspace.h"
@@ -39,13 +42,20 @@ class Executor {
   Call::Outcome execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
   Savepoint& savepoint() { return savepoint_; }
 
+  /// See ParsedBody::permissions().
+  std::optional<std::string_view> permissions() const { return outer_->permissions(); }
+  /// Reports the first such refusal of a script to its sender.
+  void note_refusal(const acl::Refusal& refusal) {
+    if (refusal_note_.empty()) refusal_note_ = acl::encode_note(refusal);
+  }
+
   lua::Interpreter& interpreter() { return interpreter_.get(feature_level()); }
 
   // These are for Call.
   Keyspace& keys() { return keys_; }
   /// The level at the instance of the command that is being executed.
   std::uint16_t feature_level() const { return keys_.feature_level(); }
-  bool has_waited() const { return has_waited_; }
+  bool has_waited() const { return (outer_->head().flags & kHasWaited) != 0; }
   bool has_room(const CommandInfo& command, std::uint64_t bytes);
   std::uint64_t next_random();
 
@@ -54,6 +64,8 @@ class Executor {
   bool accepts_keys(Call& call);
   bool accepts_long_keys(Call& call);
   void run(Call& call, std::uint32_t growth);
+  void call_function(Call& call);
+  void call_and_notify(Call& call);
   void reclaim_what_was_added();
 
   KvTable& table_;
@@ -63,8 +75,10 @@ class Executor {
   KvJournal journal_;
   Savepoint savepoint_;
   lua::LazyInterpreter interpreter_;
-  bool owns_partition_ = false;  // The outer command has kAnyKey.
-  bool has_waited_ = false;
+  const ParsedBody* outer_ = nullptr;
+  bool owns_partition_ = false;  // The outer command may touch any key.
+  bool is_collecting_events_ = false;
+  std::string refusal_note_;
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
   std::int64_t occupied_before_ = 0;      // by the owner, when the outer command began

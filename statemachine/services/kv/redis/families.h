@@ -35,5 +35,7 @@ std::span<const CommandInfo> stream_claim_commands();
 std::span<const CommandInfo> stream_info_commands();
 std::span<const CommandInfo> sort_commands();
 std::span<const CommandInfo> pubsub_commands();
+std::span<const CommandInfo> notification_commands();
+std::span<const CommandInfo> settings_commands();
 
 }  // namespace annulus::statemachine::kv::redis

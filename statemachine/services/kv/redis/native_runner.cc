@@ -9,6 +9,7 @@
 #include "statemachine/services/kv/redis/body.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/executor.h"
+#include "statemachine/services/kv/redis/notifications/key_events.h"
 #include "statemachine/services/kv/redis/translation.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -125,6 +126,7 @@ void NativeRunner::run(Call& call) {
     const std::uint32_t key_class = class_of(call.keys().table().place_hash(command.key));
     if (status == CommandStatus::kOk) journal->write(key_class, body);
   }
+  if (status == CommandStatus::kOk && call.events() != nullptr) call.events()->add_native(command);
   if (status == CommandStatus::kWrongType) {
     call.error(kWrongTypeError);
   } else if (!write_native_reply(translation.shape, status, replies.bytes(entry[0]),

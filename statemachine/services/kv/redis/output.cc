@@ -77,6 +77,12 @@ void Output::set_at(std::size_t mark, std::uint64_t count) {
   move_to_mark(mark, header_begin);
 }
 
+void Output::prepend_if_room(std::string_view bytes) {
+  if (overflowed_ || bytes.size() > memory_.size() - used_) return;
+  std::memmove(memory_.data() + bytes.size(), memory_.data(), used_);
+  used_ += bytes.copy(memory_.data(), bytes.size());
+}
+
 void Output::move_to_mark(std::size_t mark, std::size_t header_begin) {
   if (overflowed_) return;
   std::array<char, kHeaderBytesMax> text{};

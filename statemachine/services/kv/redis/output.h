@@ -39,6 +39,7 @@ class Output : public RespEncoder<Output> {
   void array_at(std::size_t mark, std::uint64_t count);
   void map_at(std::size_t mark, std::uint64_t count);
   void set_at(std::size_t mark, std::uint64_t count);
+  void prepend_if_room(std::string_view bytes);
   /// Takes back what was written since `mark`.
   void rewind(std::size_t mark) { used_ = mark; }
 

@@ -10,10 +10,6 @@ namespace {
 
 constexpr KeyClasses kAllClasses{0, kKeyClasses - 1};
 
-bool may_touch_any_key(const ParsedBody& parsed) {
-  return parsed.command().may_touch_any_key(parsed.arguments());
-}
-
 [[gnu::noinline]] KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
   KeyClasses classes{kKeyClasses, 0};
   for_each_key_hash(table, parsed, [&classes](std::uint64_t hash) {
@@ -47,15 +43,15 @@ Route route_of(const KvTable& table, Bytes body) {
     return {key_class, key_class, parsed.growth()};
   }
   const KeyClasses classes =
-      may_touch_any_key(parsed) ? kAllClasses : classes_of_keys(table, parsed);
-  return {classes.first, classes.last, parsed.growth()};
+      parsed.may_touch_any_key() ? kAllClasses : classes_of_keys(table, parsed);
+  return {classes.first, classes.last, parsed.notifies() ? kUnboundedGrowth : parsed.growth()};
 }
 
 void add_footprint(const KvTable& table, Bytes body, Footprint& footprint) {
   const ParsedBody parsed(body);
   if (!parsed.valid()) return;
   const bool writes = parsed.command().has(kWrites);
-  if (may_touch_any_key(parsed)) return footprint.add({0, ~std::uint64_t{0}, writes});
+  if (parsed.may_touch_any_key()) return footprint.add({0, ~std::uint64_t{0}, writes});
   bool has_keys = false;
   for_each_key_hash(table, parsed, [&](std::uint64_t hash) {
     footprint.add({hash, hash, writes});
@@ -66,7 +62,7 @@ void add_footprint(const KvTable& table, Bytes body, Footprint& footprint) {
 
 bool list_classes(const KvTable& table, Bytes body, std::vector<std::uint32_t>& classes) {
   const ParsedBody parsed(body);
-  if (!parsed.valid() || may_touch_any_key(parsed)) return false;
+  if (!parsed.valid() || parsed.may_touch_any_key()) return false;
   for_each_key_hash(table, parsed, [&](std::uint64_t hash) { classes.push_back(class_of(hash)); });
   return true;
 }

@@ -17,15 +17,16 @@ namespace {
 
 /// The first byte of an effect. A number is little-endian, without its high zero bytes.
 enum class EffectKind : std::uint8_t {
-  kTick = 1,          // the time, as a number
-  kTickAndWatch = 2,  // the time, as a number
-  kSetOffset = 3,     // the offset, as a number
-  kClear = 4,         // nothing, or the u32 SpaceMask of what is kept
-  kPut = 5,           // u16 length of the key, the key, the value
-  kPutTimed = 6,      // u64 expiry time, then what kPut has
-  kRemove = 7,        // the key
-  kWatch = 8,         // the key
-  kSetCounts = 9,     // u32 shared count, u32 exact count, the key
+  kTick = 1,               // the time, as a number
+  kTickAndWatch = 2,       // the time, as a number
+  kSetOffset = 3,          // the offset, as a number
+  kClear = 4,              // nothing, or the u32 SpaceMask of what is kept
+  kPut = 5,                // u16 length of the key, the key, the value
+  kPutTimed = 6,           // u64 expiry time, then what kPut has
+  kRemove = 7,             // the key
+  kWatch = 8,              // the key
+  kSetCounts = 9,          // u32 shared count, u32 exact count, the key
+  kTickWithoutSweep = 10,  // the time, as a number
 };
 static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
 
@@ -86,6 +87,9 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status) {
   if (status != CommandStatus::kOk) return;
   switch (command.op) {
     case KvOp::kTime:
+      if ((command.flags & kNoSweep) != 0) {
+        return add_to_all(EffectKind::kTickWithoutSweep, command.first);
+      }
       return add_to_all(
           (command.flags & kWatch) != 0 ? EffectKind::kTickAndWatch : EffectKind::kTick,
           command.first);
@@ -180,6 +184,7 @@ bool EffectApplier::apply(Bytes effect) {
   switch (kind) {
     case EffectKind::kTick:
     case EffectKind::kTickAndWatch:
+    case EffectKind::kTickWithoutSweep:
     case EffectKind::kSetOffset:
       return set_clock(kind, effect);
     case EffectKind::kClear: {
@@ -229,7 +234,7 @@ bool EffectApplier::set_clock(EffectKind kind, Bytes digits) {
     table_.clocks().set_offset(number, class_);
   } else {
     table_.advance(wire, class_, kind == EffectKind::kTickAndWatch);
-    sweep_expired(table_, owner_, class_);
+    if (kind != EffectKind::kTickWithoutSweep) sweep_expired(table_, owner_, class_);
   }
   return true;
 }

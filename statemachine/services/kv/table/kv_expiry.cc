@@ -1,5 +1,9 @@
 #include "statemachine/services/kv/table/kv_expiry.h"
 
+#include <algorithm>
+#include <utility>
+
+#include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/table/kv_garbage.h"
 
 namespace annulus::statemachine::kv {
@@ -66,6 +70,32 @@ void sweep_expired(KvTable& table, KvTable::Owner& owner, const KeyClasses& clas
     sweep_range(table, owner, c, static_cast<std::uint32_t>(part * width),
                 static_cast<std::uint32_t>(end - 1));
   }
+}
+
+std::vector<std::string> find_expired(KvTable& table, std::uint32_t key_class,
+                                      std::size_t count_max) {
+  if (table.directory().state(key_class).expiring == 0) return {};
+  const std::uint64_t now = table.clocks()[key_class].now;
+  const std::span<const Place> places = table.directory().places(key_class);
+  std::vector<std::pair<std::uint32_t, std::string_view>> found;
+  for (std::size_t i = 0; i < places.size(); ++i) {
+    if (found.size() >= count_max && i > 0 && start_of(places[i]) != start_of(places[i - 1])) break;
+    KvSegment& segment = table.index().at(places[i]);
+    if (!may_have_expired(segment, now)) continue;
+    table.segments().before_write(&segment);
+    segment.expiry_first = kNoExpiry;
+    segment.for_each_slot([&](const KvSegment::Slot& /*slot*/, const KvEntry& entry) {
+      if (segment.is_flushed(entry)) return;
+      segment.note_expiry(entry.expiry());
+      if (entry.expired(now)) found.emplace_back(entry.position, as_text(entry.key_span()));
+    });
+  }
+  std::ranges::sort(found);
+  std::vector<std::string> keys;
+  for (std::size_t i = 0; i < std::min(found.size(), count_max); ++i) {
+    keys.emplace_back(found[i].second);
+  }
+  return keys;
 }
 
 }  // namespace annulus::statemachine::kv

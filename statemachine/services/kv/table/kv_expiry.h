@@ -6,6 +6,9 @@
 // each advance takes the next range.
 #pragma once
 
+#include <string>
+#include <vector>
+
 #include "statemachine/services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
@@ -13,5 +16,10 @@ namespace annulus::statemachine::kv {
 /// Removes enough that the state does not fill with expired entries, and so few that no command
 /// waits long.
 void sweep_expired(KvTable& table, KvTable::Owner& owner, const KeyClasses& classes);
+
+/// Returns the stored keys of the first `count_max` expired entries of a class, in the order of
+/// their positions. They are the same on all replicas.
+std::vector<std::string> find_expired(KvTable& table, std::uint32_t key_class,
+                                      std::size_t count_max);
 
 }  // namespace annulus::statemachine::kv

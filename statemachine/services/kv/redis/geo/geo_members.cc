@@ -46,11 +46,14 @@ void geoadd(Call& call) {
   std::optional<SortedSet> set = open_sorted_set(call, 1);
   if (!set) return;
   std::uint64_t counted = 0;
+  bool has_changed = false;
   for (const auto& [member, score] : places) {
     const std::optional<double> old = set->score_of(member);
     if (old == score || (old ? options.only_new : options.only_existing)) continue;
     if (set->put(member, score) || options.counts_changes) ++counted;
+    has_changed = true;
   }
+  if (has_changed) call.notify(kSortedSetEvents, "zadd", call[1]);
   call.reply().count(counted);
 }
 

@@ -23,6 +23,7 @@ std::optional<std::uint64_t> set_fields(Call& call) {
   for (std::size_t i = 2; i < call.size(); i += 2) {
     added += fields.put(call[i], call[i + 1]) ? 1 : 0;
   }
+  call.notify(kHashEvents, "hset", call[1]);
   return added;
 }
 
@@ -37,7 +38,9 @@ void hmset(Call& call) {
 void hsetnx(Call& call) {
   Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  call.reply().integer(Fields(*hash).add(call[2], call[3]) ? 1 : 0);
+  const bool is_added = Fields(*hash).add(call[2], call[3]);
+  if (is_added) call.notify(kHashEvents, "hset", call[1]);
+  call.reply().integer(is_added ? 1 : 0);
 }
 
 void write_fields(Call& call, Collection& hash) {
@@ -65,6 +68,7 @@ void hdel(Call& call) {
   Fields fields(*hash);
   std::uint64_t removed = 0;
   for (std::size_t i = 2; i < call.size(); ++i) removed += fields.remove(call[i]) ? 1 : 0;
+  if (removed != 0) call.notify(kHashEvents, "hdel", call[1]);
   call.reply().count(removed);
 }
 
@@ -119,6 +123,7 @@ void hincrby(Call& call) {
     return call.error("ERR increment or decrement would overflow");
   }
   fields.put(call[2], NumberText(sum).view());
+  call.notify(kHashEvents, "hincrby", call[1]);
   call.reply().integer(sum);
 }
 
@@ -137,7 +142,9 @@ void hincrbyfloat(Call& call) {
   if (!std::isfinite(sum)) return call.error("ERR increment would produce NaN or Infinity");
   const std::string text = format_long_double(sum);
   call.reply().bulk(text);
-  if (!call.reply().overflowed()) fields.put(call[2], text);
+  if (call.reply().overflowed()) return;
+  fields.put(call[2], text);
+  call.notify(kHashEvents, "hincrbyfloat", call[1]);
 }
 
 /// A short number with an exponent can give a sum of nearly 5,000 digits.
@@ -181,11 +188,11 @@ constexpr auto kHashCommands = std::to_array<CommandInfo>({
      "Return the values of several fields"},
     {"hdel", -3, kWrites | kFast, kFirstKey, hdel, "2.0.0", "hash",
      "Remove fields, and return how many existed"},
-    {"hlen", 2, kReads | kFast, kFirstKey, hlen, "2.0.0", "hash",
+    {"hlen", 2, kReads | kFast | kHidesContent, kFirstKey, hlen, "2.0.0", "hash",
      "Count the fields of a hash"},
-    {"hstrlen", 3, kReads | kFast, kFirstKey, hstrlen, "3.2.0", "hash",
+    {"hstrlen", 3, kReads | kFast | kHidesContent, kFirstKey, hstrlen, "3.2.0", "hash",
      "Return the size of a field's value in bytes"},
-    {"hexists", 3, kReads | kFast, kFirstKey, hexists, "2.0.0", "hash",
+    {"hexists", 3, kReads | kFast | kHidesContent, kFirstKey, hexists, "2.0.0", "hash",
      "Tell whether a hash has a field"},
     {"hkeys", 2, kReads, kFirstKey, hkeys, "2.0.0", "hash",
      "List the fields of a hash"},
@@ -193,10 +200,10 @@ constexpr auto kHashCommands = std::to_array<CommandInfo>({
      "List the values of a hash"},
     {"hgetall", 2, kReads, kFirstKey, hgetall, "2.0.0", "hash",
      "List the fields of a hash with their values"},
-    {"hincrby", 4, kWrites | kDenyOom | kFast, kFirstKey, hincrby, "2.0.0", "hash",
-     "Add a number to the integer in a field"},
-    {"hincrbyfloat", 4, kWrites | kDenyOom | kFast, kFirstKey, hincrbyfloat, "2.6.0", "hash",
-     "Add a number to the floating-point number in a field", hincrbyfloat_growth},
+    {"hincrby", 4, kWrites | kDenyOom | kFast | kRevealsContent, kFirstKey, hincrby, "2.0.0",
+     "hash", "Add a number to the integer in a field"},
+    {"hincrbyfloat", 4, kWrites | kDenyOom | kFast | kRevealsContent, kFirstKey, hincrbyfloat,
+     "2.6.0", "hash", "Add a number to the floating-point number in a field", hincrbyfloat_growth},
     {"hrandfield", -2, kReads, kFirstKey, hrandfield, "6.2.0", "hash",
      "Return fields that are chosen at random"},
     {"hscan", -3, kReads, kFirstKey, hscan, "2.8.0", "hash",

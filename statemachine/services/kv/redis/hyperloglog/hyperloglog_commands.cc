@@ -42,6 +42,7 @@ std::optional<HyperLogLog> merge_hyperloglogs(Call& call) {
 
 void write_hyperloglog(Call& call, HyperLogLog& counter) {
   call.keys().set_string(call[1], counter.encode(), call.keys().expiry_of(call[1]));
+  call.notify(kStringEvents, "pfadd", call[1]);
 }
 
 void pfadd(Call& call) {
@@ -75,8 +76,8 @@ constexpr auto kHyperLogLogCommands = std::to_array<CommandInfo>({
      "Add elements to a HyperLogLog, and tell whether it has changed", hyperloglog_growth},
     {"pfcount", -2, kReads, kOnlyKeys, pfcount, "2.8.9", "hyperloglog",
      "Estimate how many different elements were added to some HyperLogLogs"},
-    {"pfmerge", -2, kWrites | kDenyOom, kOnlyKeys, pfmerge, "2.8.9", "hyperloglog",
-     "Merge HyperLogLogs into the first one", hyperloglog_growth},
+    {"pfmerge", -2, kWrites | kDenyOom | kRevealsContent | kStoresInFirstKey, kOnlyKeys, pfmerge,
+     "2.8.9", "hyperloglog", "Merge HyperLogLogs into the first one", hyperloglog_growth},
 });
 // clang-format on
 

@@ -38,16 +38,25 @@ std::string_view translate_rename(Translation& t) {
   return t.finish_items(KvOp::kMove, kShape, t.arguments().subspan(1));
 }
 
+/// Moves the key in argument 1, which exists.
+void move_and_notify(Call& call, const Key& target) {
+  move_key(call.keys(), call[1], target);
+  const bool renames = target.space == Key::kSelectedDatabase;
+  call.notify(kGenericEvents, renames ? "rename_from" : "move_from", call[1],
+              EventStyle::kDeparture);
+  call.notify(kGenericEvents, renames ? "rename_to" : "move_to", target, EventStyle::kArrival);
+}
+
 void rename_command(Call& call) {
   if (!call.keys().type_of(call[1])) return call.error(kNoSuchKey);
-  if (call[1] != call[2]) move_key(call.keys(), call[1], call[2]);
+  if (call[1] != call[2]) move_and_notify(call, call[2]);
   call.reply().ok();
 }
 
 /// Moves the key in argument 1, unless `target` exists.
 void move_to_absent_key(Call& call, const Key& target) {
   const bool moves = call.keys().type_of(call[1]) && !call.keys().type_of(target);
-  if (moves) move_key(call.keys(), call[1], target);
+  if (moves) move_and_notify(call, target);
   call.reply().integer(moves ? 1 : 0);
 }
 
@@ -117,6 +126,7 @@ void copy_command(Call& call) {
   const auto weight = static_cast<std::uint64_t>(entry_weight(*source));
   if (!call.reserve(weight + rename_growth(call.arguments()))) return;
   copy_key(keys, call[1], target);
+  call.notify(kGenericEvents, "copy_to", target, EventStyle::kArrival);
   call.reply().integer(1);
 }
 
@@ -135,24 +145,25 @@ constexpr auto kKeyCommands = std::to_array<CommandInfo>({
      {"unlink", -2, kWrites | kFast, kOnlyKeys, nullptr, "4.0.0", "generic",
      "Remove keys, as DEL does"}),
     translated(translate_exists,
-     {"exists", -2, kReads | kFast, kOnlyKeys, nullptr, "1.0.0", "generic",
+     {"exists", -2, kReads | kFast | kHidesContent, kOnlyKeys, nullptr, "1.0.0", "generic",
      "Count how many of the keys exist"}),
     translated(translate_exists,
-     {"touch", -2, kReads | kFast, kOnlyKeys, nullptr, "3.2.1", "generic",
+     {"touch", -2, kReads | kFast | kHidesContent, kOnlyKeys, nullptr, "3.2.1", "generic",
      "Count how many of the keys exist, as EXISTS does"}),
     translated(translate_type,
-     {"type", 2, kReads | kFast, kFirstKey, type_command, "1.0.0", "generic",
+     {"type", 2, kReads | kFast | kHidesContent, kFirstKey, type_command, "1.0.0", "generic",
      "Return the type of a key's value, or 'none'"}),
     translated(translate_rename<NativeShape::kRename, 0>,
-     {"rename", 3, kWrites, kFirstTwoKeys, rename_command, "1.0.0", "generic",
-     "Move a value to another key, replacing what that key held", rename_growth}),
+     {"rename", 3, kWrites | kRevealsContent | kStoresInLastKey, kFirstTwoKeys, rename_command,
+     "1.0.0", "generic", "Move a value to another key, replacing what that key held",
+     rename_growth}),
     translated(translate_rename<NativeShape::kRenameNx, kNotExists>,
-     {"renamenx", 3, kWrites | kFast, kFirstTwoKeys, renamenx, "1.0.0", "generic",
-     "Move a value to another key, unless that key exists", rename_growth}),
+     {"renamenx", 3, kWrites | kFast | kRevealsContent | kStoresInLastKey, kFirstTwoKeys, renamenx,
+     "1.0.0", "generic", "Move a value to another key, unless that key exists", rename_growth}),
     translated(translate_copy,
-     {"copy", -3, kWrites | kDenyOom, kFirstTwoKeys, copy_command, "6.2.0", "generic",
-     "Store a key's value under a second key too", unbounded_growth, keys_of_copy}),
-    {"move", 3, kWrites | kFast, kFirstKey, move_command, "1.0.0", "generic",
+     {"copy", -3, kWrites | kDenyOom | kStoresInLastKey, kFirstTwoKeys, copy_command, "6.2.0",
+     "generic", "Store a key's value under a second key too", unbounded_growth, keys_of_copy}),
+    {"move", 3, kWrites | kFast | kRevealsContent, kFirstKey, move_command, "1.0.0", "generic",
      "Move a key to another database, unless it exists there", move_growth, keys_of_move},
 });
 // clang-format on

@@ -262,6 +262,7 @@ void restore(Call& call) {
   if (ttl == 0 || origin + ttl > now) {
     store_payload(call, payload, ttl == 0 ? kNoExpiry : static_cast<Expiry>(origin + ttl));
   }
+  call.notify(kGenericEvents, "restore", call[1], EventStyle::kArrival);
   call.reply().ok();
 }
 
@@ -278,6 +279,7 @@ void restore_piece(Call& call) {
   }
   if (!call.reserve(scale->growth())) return;
   store_payload(call, payload, call.keys().expiry_of(call[1]));
+  call.notify(kGenericEvents, "restore", call[1]);
   call.reply().ok();
 }
 

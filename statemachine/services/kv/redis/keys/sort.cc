@@ -267,6 +267,7 @@ class Sorter {
       list.insert(list.size(), {{}, rest.substr(0, bytes)});
       rest.remove_prefix(bytes);
     }
+    call_.notify(kListEvents, "sortstore", *options_.destination, EventStyle::kResult);
     call_.reply().count(list.size());
   }
 
@@ -298,8 +299,8 @@ bool sort_has_key_patterns(Arguments arguments) {
 
 // clang-format off
 constexpr auto kSortCommands = std::to_array<CommandInfo>({
-    {"sort", -2, kWrites | kDenyOom | kDangerous, kFirstKey, sort_key, "1.0.0", "generic",
-     "Return or store the elements of a list, set or sorted set in a chosen order",
+    {"sort", -2, kWrites | kDenyOom | kDangerous | kStoresInLastKey, kFirstKey, sort_key, "1.0.0",
+     "generic", "Return or store the elements of a list, set or sorted set in a chosen order",
      sort_growth, sort_keys, sort_has_key_patterns},
     {"sort_ro", -2, kReads | kDangerous, kFirstKey, sort_key, "7.0.0", "generic",
      "Return the elements of a list, set or sorted set in a chosen order",

@@ -64,18 +64,27 @@ void push_element(Collection& list, ListEnd end, std::string_view element) {
   list.insert(end == ListEnd::kLeft ? 0 : list.size(), {{}, element});
 }
 
-/// Moves `count` elements, which the list has, into the reply. They stay if they do not fit.
-void pop_elements(Output& reply, Collection& list, ListEnd end, std::uint64_t count) {
+void notify_push(Call& call, std::size_t index, ListEnd end) {
+  call.notify(kListEvents, end == ListEnd::kLeft ? "lpush" : "rpush", call[index]);
+}
+
+void notify_pop(Call& call, std::size_t index, ListEnd end) {
+  call.notify(kListEvents, end == ListEnd::kLeft ? "lpop" : "rpop", call[index]);
+}
+
+/// Moves elements of the list in argument `index`, which is not empty, into the reply. They stay if
+/// they do not fit. With `count_max` they form an array.
+void pop_elements(Call& call, std::size_t index, Collection& list, ListEnd end,
+                  std::optional<std::uint64_t> count_max) {
+  Output& reply = call.reply();
+  const std::uint64_t count = count_max ? std::min(*count_max, list.size()) : 1;
+  if (count_max) reply.array(count);
   for (std::uint64_t i = 0; i < count && !reply.overflowed(); ++i) {
     reply.bulk(list.at(rank_from(list, end, i)).value);
   }
-  if (!reply.overflowed()) list.erase(end == ListEnd::kLeft ? 0 : list.size() - count, count);
-}
-
-void pop_array(Output& reply, Collection& list, ListEnd end, std::uint64_t count_max) {
-  const std::uint64_t count = std::min(count_max, list.size());
-  reply.array(count);
-  pop_elements(reply, list, end, count);
+  if (reply.overflowed() || count == 0) return;
+  list.erase(end == ListEnd::kLeft ? 0 : list.size() - count, count);
+  notify_pop(call, index, end);
 }
 
 void push_arguments(Call& call, ListEnd end, bool may_create) {
@@ -85,6 +94,7 @@ void push_arguments(Call& call, ListEnd end, bool may_create) {
     for (const std::string_view element : call.arguments().subspan(2)) {
       push_element(*list, end, element);
     }
+    notify_push(call, 1, end);
   }
   call.reply().count(list->size());
 }
@@ -103,7 +113,7 @@ void pop_from_list(Call& call, ListEnd end) {
   if (list == nullptr) return;
   Output& reply = call.reply();
   if (list->empty()) return has_count ? reply.null_array() : reply.null();
-  has_count ? pop_array(reply, *list, end, count) : pop_elements(reply, *list, end, 1);
+  pop_elements(call, 1, *list, end, has_count ? std::optional(count) : std::nullopt);
 }
 
 void lpop(Call& call) { pop_from_list(call, ListEnd::kLeft); }
@@ -120,7 +130,7 @@ struct FirstListPop {
       if (list == nullptr) return;
       reply.array(2);
       reply.bulk(call[i]);
-      return count ? pop_array(reply, *list, end, *count) : pop_elements(reply, *list, end, 1);
+      return pop_elements(call, i, *list, end, count);
     }
     if (!timeout_ms || !call.block(*timeout_ms)) reply.null_array();
   }
@@ -193,6 +203,8 @@ void move_element(Call& call, ListEnd from, ListEnd to) {
   const std::string_view element = source->at(rank).value;
   call.reply().bulk(element);
   if (call.reply().overflowed() || DEFECT(kMovedElementStays)) return;
+  notify_push(call, 2, to);
+  notify_pop(call, 1, from);
   if (source == destination) {
     const std::string copy(element);
     source->erase(rank);
@@ -231,6 +243,7 @@ void lset(Call& call) {
   const std::optional<std::uint64_t> rank = rank_of_index(*list, index);
   if (!rank) return call.error("ERR index out of range");
   list->replace(*rank, {{}, call[3]});
+  call.notify(kListEvents, "lset", call[1]);
   call.reply().ok();
 }
 
@@ -242,6 +255,7 @@ void linsert(Call& call) {
   for (std::uint64_t rank = 0; rank < list->size(); ++rank) {
     if (list->at(rank).value != call[3]) continue;
     list->insert(is_after ? rank + 1 : rank, {{}, call[4]});
+    call.notify(kListEvents, "linsert", call[1]);
     return call.reply().count(list->size());
   }
   call.reply().integer(list->empty() ? 0 : -1);
@@ -267,6 +281,7 @@ void ltrim(Call& call) {
   if (!call.integer(2, start) || !call.integer(3, stop)) return;
   Collection* const list = call.open(1, KvType::kList);
   if (list == nullptr) return;
+  if (!list->empty()) call.notify(kListEvents, "ltrim", call[1]);
   const ListRange kept(*list, start, stop);
   if (kept.count != 0) {
     list->erase(0, kept.first);
@@ -294,6 +309,7 @@ void lrem(Call& call) {
     list->erase(wanted.end == ListEnd::kLeft ? kept : list->size() - kept - adjacent, adjacent);
     removed += adjacent;
   }
+  if (removed != 0) call.notify(kListEvents, "lrem", call[1]);
   call.reply().count(removed);
 }
 
@@ -354,7 +370,8 @@ void lpos(Call& call) {
 
 constexpr KeyRange kKeysBeforeTimeout{1, -2, 1};
 
-constexpr std::uint32_t kMovesElement = kWrites | kDenyOom | kForConsumers;
+constexpr std::uint32_t kMovesElement =
+    kWrites | kDenyOom | kForConsumers | kRevealsContent | kStoresInLastKey;
 
 // clang-format off
 constexpr auto kListCommands = std::to_array<CommandInfo>({
@@ -366,17 +383,17 @@ constexpr auto kListCommands = std::to_array<CommandInfo>({
      "Add elements at the left end of a list that exists"},
     {"rpushx", -3, kWrites | kDenyOom | kFast, kFirstKey, rpushx, "2.2.0", "list",
      "Add elements at the right end of a list that exists"},
-    {"lpop", -2, kWrites | kFast, kFirstKey, lpop, "1.0.0", "list",
+    {"lpop", -2, kWrites | kFast | kRevealsContent, kFirstKey, lpop, "1.0.0", "list",
      "Take elements from the left end of a list"},
-    {"rpop", -2, kWrites | kFast, kFirstKey, rpop, "1.0.0", "list",
+    {"rpop", -2, kWrites | kFast | kRevealsContent, kFirstKey, rpop, "1.0.0", "list",
      "Take elements from the right end of a list"},
-    {"blpop", -3, kWrites | kBlocking | kNotInScripts, kKeysBeforeTimeout, blpop, "2.0.0", "list",
-     "Take the leftmost element of the first list that has one, or wait for it"},
-    {"brpop", -3, kWrites | kBlocking | kNotInScripts, kKeysBeforeTimeout, brpop, "2.0.0", "list",
-     "Take the rightmost element of the first list that has one, or wait for it"},
-    {"lmpop", -4, kWrites, kNoKeys, lmpop, "7.0.0", "list",
+    {"blpop", -3, kWrites | kBlocking | kNotInScripts | kRevealsContent, kKeysBeforeTimeout, blpop,
+     "2.0.0", "list", "Take the leftmost element of the first list that has one, or wait for it"},
+    {"brpop", -3, kWrites | kBlocking | kNotInScripts | kRevealsContent, kKeysBeforeTimeout, brpop,
+     "2.0.0", "list", "Take the rightmost element of the first list that has one, or wait for it"},
+    {"lmpop", -4, kWrites | kRevealsContent, kNoKeys, lmpop, "7.0.0", "list",
      "Take elements from the first list that has any", nullptr, lmpop_keys},
-    {"blmpop", -5, kWrites | kBlocking, kNoKeys, blmpop, "7.0.0", "list",
+    {"blmpop", -5, kWrites | kBlocking | kRevealsContent, kNoKeys, blmpop, "7.0.0", "list",
      "Take elements from the first list that has any, or wait for them", nullptr, blmpop_keys},
     {"lmove", 5, kMovesElement, kFirstTwoKeys, lmove, "6.2.0", "list",
      "Move an element from an end of one list to an end of another", move_growth},
@@ -387,7 +404,7 @@ constexpr auto kListCommands = std::to_array<CommandInfo>({
     {"brpoplpush", 4, kMovesElement | kBlocking | kNotInScripts, kFirstTwoKeys, rpoplpush,
      "2.2.0", "list", "Move the rightmost element to the left end of a list, or wait for it",
      move_growth},
-    {"llen", 2, kReads | kFast, kFirstKey, llen, "1.0.0", "list",
+    {"llen", 2, kReads | kFast | kHidesContent, kFirstKey, llen, "1.0.0", "list",
      "Count the elements of a list"},
     {"lindex", 3, kReads, kFirstKey, lindex, "1.0.0", "list",
      "Return the element at an index"},

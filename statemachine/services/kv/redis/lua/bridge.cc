@@ -34,6 +34,7 @@ Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, con
   constexpr std::size_t kUsualArguments = 8;
   arguments_.reserve(kUsualArguments);
   if (!is_level2_) script.executor().savepoint().begin();
+  if (const auto text = script.executor().permissions()) user_ = acl::Permissions::decode(*text);
   if (!permissions.has_declared_keys) return;
   sorted_keys_.assign(keys.begin(), keys.end());
   std::sort(sorted_keys_.begin(), sorted_keys_.end());
@@ -48,9 +49,20 @@ bool Bridge::roll_back() {
   return !is_level2_;
 }
 
+const CommandInfo* Bridge::find() const {
+  const CommandInfo* const command = find_command(arguments_);
+  return is_level2_ && command != nullptr && command->has(kSinceLevel3) ? nullptr : command;
+}
+
+std::optional<acl::Refusal> Bridge::check_user(const CommandInfo& command) const {
+  if (!user_) return std::nullopt;
+  if (command.accepts(arguments_.size())) return user_->check(command, arguments_);
+  return acl::Refusal{acl::Refusal::Reason::kCommand, command.name};
+}
+
 Bridge::Executed Bridge::execute() {
   Output reply(memory_, resp3_);
-  const CommandInfo* const command = find_command(arguments_);
+  const CommandInfo* const command = find();
   if (const std::string_view error = refusal(command); !error.empty()) {
     reply.error(error);
     return {reply.written(), Level2CommandPrice::kBase};
@@ -91,13 +103,17 @@ Ending Bridge::settle_budgets() {
 }
 
 /// Returns nothing if the script may call the command.
-std::string_view Bridge::refusal(const CommandInfo* command) const {
+std::string_view Bridge::refusal(const CommandInfo* command) {
   if (command == nullptr) return "ERR Unknown Redis command called from script";
   if (!command->accepts(arguments_.size())) {
     return "ERR Wrong number of args calling Redis command from script";
   }
   if (command->has(kNotInScripts) || !command->runs_on_replicas()) {
     return "ERR This Redis command is not allowed from script";
+  }
+  if (const std::optional<acl::Refusal> refused = check_user(*command)) {
+    script_.executor().note_refusal(*refused);
+    return user_error_ = acl::error_of(*refused, true);
   }
   if (command->has(kWrites) && !permissions_.may_write) {
     return "ERR Write commands are not allowed from read-only scripts.";

@@ -4,10 +4,12 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string_view>
 #include <vector>
 
+#include "statemachine/services/kv/redis/acl/permissions.h"
 #include "statemachine/services/kv/redis/call.h"
 #include "statemachine/services/kv/redis/lua/budgets.h"
 
@@ -47,6 +49,10 @@ class Bridge {
   /// The caller fills these before execute().
   std::vector<std::string_view>& arguments() { return arguments_; }
   Executed execute();
+  /// Returns null if the arguments name no command.
+  const CommandInfo* find() const;
+  /// Returns why the script's user may not run the command with these arguments.
+  std::optional<acl::Refusal> check_user(const CommandInfo& command) const;
 
   /// The protocol in which commands answer the script.
   bool resp3() const { return resp3_; }
@@ -54,13 +60,15 @@ class Bridge {
   std::uint64_t random(std::uint64_t bound) { return script_.random(bound); }
 
  private:
-  std::string_view refusal(const CommandInfo* command) const;
+  std::string_view refusal(const CommandInfo* command);
   bool stays_within_keys(const CommandInfo& command) const;
   Call::Outcome run(const CommandInfo& command, Output& reply);
   Ending settle_budgets();
 
   Call& script_;
   Permissions permissions_;
+  std::optional<acl::Permissions> user_;  // unless the user may do everything
+  std::string user_error_;
   Budgets budgets_;
   const bool is_level2_;
   std::span<char> memory_;

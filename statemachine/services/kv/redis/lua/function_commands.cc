@@ -171,7 +171,7 @@ constexpr std::uint32_t kAllCopies = kAnyFunction | kAllPartitions;
 
 // clang-format off
 constexpr auto kFunctionCommands = std::to_array<CommandInfo>({
-    {"fcall", -3, kWrites | kAnyFunction, kNoKeys, fcall, "7.0.0", "scripting",
+    {"fcall", -3, kWrites | kAnyFunction | kRevealsContent, kNoKeys, fcall, "7.0.0", "scripting",
      "Call a function of a library", unbounded_growth, lua::script_keys},
     {"fcall_ro", -3, kReads | kAnyFunction, kNoKeys, fcall, "7.0.0", "scripting",
      "Call a function that has the flag no-writes", nullptr, lua::script_keys},

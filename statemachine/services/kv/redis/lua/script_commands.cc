@@ -179,17 +179,17 @@ constexpr std::uint32_t kEverywhere = kAnyScript | kAllPartitions;
 
 // clang-format off
 constexpr auto kScriptCommands = std::to_array<CommandInfo>({
-    {"eval", -3, kWrites | kAnyScript, kNoKeys, eval, "2.6.0", "scripting",
+    {"eval", -3, kWrites | kAnyScript | kRevealsContent, kNoKeys, eval, "2.6.0", "scripting",
      "Run a Lua script", unbounded_growth, lua::script_keys},
-    {"evalsha", -3, kWrites | kAnyScript, kNoKeys, evalsha, "2.6.0", "scripting",
+    {"evalsha", -3, kWrites | kAnyScript | kRevealsContent, kNoKeys, evalsha, "2.6.0", "scripting",
      "Run a stored script, named by its SHA-1 digest", unbounded_growth, lua::script_keys},
     {"eval_ro", -3, kReads | kAnyScript, kNoKeys, eval, "7.0.0", "scripting",
      "Run a Lua script that only reads", nullptr, lua::script_keys},
     {"evalsha_ro", -3, kReads | kAnyScript, kNoKeys, evalsha, "7.0.0", "scripting",
      "Run a stored script that only reads", nullptr, lua::script_keys},
     // With kDenyOom, no command in the script can meet the memory limit, which a replay lacks.
-    {"eval_keys", -3, kWrites | kDenyOom | kNotInScripts | kRemovesRanges, kNoKeys, eval, "7.0.0",
-     "scripting",
+    {"eval_keys", -3, kWrites | kDenyOom | kNotInScripts | kRemovesRanges | kRevealsContent,
+     kNoKeys, eval, "7.0.0", "scripting",
      "Run a Lua script that touches only its keys", declared_script_growth, lua::script_keys},
     {"eval_keys_ro", -3, kReads | kNotInScripts, kNoKeys, eval, "7.0.0", "scripting",
      "Run a Lua script that only reads its keys", nullptr, lua::script_keys},

@@ -34,6 +34,7 @@ void sadd(Call& call) {
   for (std::size_t i = 2; i < call.size(); ++i) {
     added += add_set_item(*set, key.of(call[i])) ? 1 : 0;
   }
+  if (added != 0) call.notify(kSetEvents, "sadd", call[1]);
   call.reply().count(added);
 }
 
@@ -43,6 +44,7 @@ void srem(Call& call) {
   ElementKey key;
   std::uint64_t removed = 0;
   for (std::size_t i = 2; i < call.size(); ++i) removed += set->remove(key.of(call[i])) ? 1 : 0;
+  if (removed != 0) call.notify(kSetEvents, "srem", call[1]);
   call.reply().count(removed);
 }
 
@@ -57,7 +59,8 @@ void smove(Call& call) {
   const Position position = source->search(member);
   if (position.found && source != destination) {
     source->erase(position.rank);
-    add_set_item(*destination, member);
+    call.notify(kSetEvents, "srem", call[1]);
+    if (add_set_item(*destination, member)) call.notify(kSetEvents, "sadd", call[2]);
   }
   call.reply().integer(position.found ? 1 : 0);
 }
@@ -117,11 +120,17 @@ void spop(Call& call) {
   if (call.size() == 3 && !read_count(call, 2, 0, count, kNegativeCountError)) return;
   Collection* const set = call.open(1, KvType::kSet);
   if (set == nullptr) return;
-  if (call.size() == 3) return pop_set_members(call, *set, count);
-  if (set->empty()) return call.reply().null();
-  const std::uint64_t rank = call.random(set->size());
-  write_set_member(call.reply(), *set, rank);
-  if (!call.reply().overflowed()) set->erase(rank);
+  const std::uint64_t old_size = set->size();
+  if (call.size() == 3) {
+    pop_set_members(call, *set, count);
+  } else if (set->empty()) {
+    call.reply().null();
+  } else {
+    const std::uint64_t rank = call.random(set->size());
+    write_set_member(call.reply(), *set, rank);
+    if (!call.reply().overflowed()) set->erase(rank);
+  }
+  if (set->size() != old_size) call.notify(kSetEvents, "spop", call[1]);
 }
 
 void srandmember(Call& call) {
@@ -266,6 +275,7 @@ void store_set_result(Call& call, SetOperation operation) {
     destination.insert(destination.size(), {rest.substr(0, bytes), {}});
     rest.remove_prefix(bytes);
   }
+  call.notify(kSetEvents, call.command().name, call[1], EventStyle::kResult);
   call.reply().count(destination.size());
 }
 
@@ -301,17 +311,17 @@ constexpr auto kSetCommands = std::to_array<CommandInfo>({
      "Add members to a set, and return how many were new"},
     {"srem", -3, kWrites | kFast, kFirstKey, srem, "1.0.0", "set",
      "Remove members, and return how many existed"},
-    {"smove", 4, kWrites | kFast, kFirstTwoKeys, smove, "1.0.0", "set",
-     "Take a member out of one set and add it to another", move_growth},
-    {"scard", 2, kReads | kFast, kFirstKey, scard, "1.0.0", "set",
+    {"smove", 4, kWrites | kFast | kRevealsContent | kStoresInLastKey, kFirstTwoKeys, smove,
+     "1.0.0", "set", "Take a member out of one set and add it to another", move_growth},
+    {"scard", 2, kReads | kFast | kHidesContent, kFirstKey, scard, "1.0.0", "set",
      "Count the members of a set"},
-    {"sismember", 3, kReads | kFast, kFirstKey, sismember, "1.0.0", "set",
+    {"sismember", 3, kReads | kFast | kHidesContent, kFirstKey, sismember, "1.0.0", "set",
      "Tell whether a set has a member"},
     {"smismember", -3, kReads | kFast, kFirstKey, smismember, "6.2.0", "set",
      "Tell for each of several members whether a set has it"},
     {"smembers", 2, kReads, kFirstKey, smembers, "1.0.0", "set",
      "List the members of a set"},
-    {"spop", -2, kWrites | kFast, kFirstKey, spop, "1.0.0", "set",
+    {"spop", -2, kWrites | kFast | kRevealsContent, kFirstKey, spop, "1.0.0", "set",
      "Take members that are chosen at random"},
     {"srandmember", -2, kReads, kFirstKey, srandmember, "1.0.0", "set",
      "Return members that are chosen at random"},
@@ -323,12 +333,12 @@ constexpr auto kSetCommands = std::to_array<CommandInfo>({
      "set", "List the members that any of the sets has"},
     {"sdiff", -2, kReads, kOnlyKeys, write_combination<SetOperation::kDifference>, "1.0.0",
      "set", "List the members that only the first of the sets has"},
-    {"sinterstore", -3, kWrites | kDenyOom, kOnlyKeys, sinterstore, "1.0.0", "set",
-     "Store the members that all of the sets have", unbounded_growth},
-    {"sunionstore", -3, kWrites | kDenyOom, kOnlyKeys, sunionstore, "1.0.0", "set",
-     "Store the members that any of the sets has", unbounded_growth},
-    {"sdiffstore", -3, kWrites | kDenyOom, kOnlyKeys, sdiffstore, "1.0.0", "set",
-     "Store the members that only the first of the sets has", unbounded_growth},
+    {"sinterstore", -3, kWrites | kDenyOom | kStoresInFirstKey, kOnlyKeys, sinterstore, "1.0.0",
+     "set", "Store the members that all of the sets have", unbounded_growth},
+    {"sunionstore", -3, kWrites | kDenyOom | kStoresInFirstKey, kOnlyKeys, sunionstore, "1.0.0",
+     "set", "Store the members that any of the sets has", unbounded_growth},
+    {"sdiffstore", -3, kWrites | kDenyOom | kStoresInFirstKey, kOnlyKeys, sdiffstore, "1.0.0",
+     "set", "Store the members that only the first of the sets has", unbounded_growth},
     {"sintercard", -3, kReads, kNoKeys, sintercard, "7.0.0", "set",
      "Count the members that all of the sets have", nullptr, sintercard_keys},
 });

@@ -232,18 +232,20 @@ void target_and_operand_keys(Arguments arguments, std::vector<Key>& keys) {
 constexpr auto kSortedSetAlgebraCommands = std::to_array<CommandInfo>({
     {"zunion", -3, kReads, kNoKeys, kZunion, "6.2.0", "sorted-set",
      "List the members that are in any of several sorted sets", nullptr, operand_keys},
-    {"zunionstore", -4, kWrites | kDenyOom, kFirstKey, kZunionstore, "2.0.0", "sorted-set",
-     "Store the union of sorted sets", unbounded_growth, target_and_operand_keys},
+    {"zunionstore", -4, kWrites | kDenyOom | kStoresInFirstKey, kFirstKey, kZunionstore, "2.0.0",
+     "sorted-set", "Store the union of sorted sets", unbounded_growth, target_and_operand_keys},
     {"zinter", -3, kReads, kNoKeys, kZinter, "6.2.0", "sorted-set",
      "List the members that are in all of several sorted sets", nullptr, operand_keys},
-    {"zinterstore", -4, kWrites | kDenyOom, kFirstKey, kZinterstore, "2.0.0", "sorted-set",
-     "Store the intersection of sorted sets", unbounded_growth, target_and_operand_keys},
+    {"zinterstore", -4, kWrites | kDenyOom | kStoresInFirstKey, kFirstKey, kZinterstore, "2.0.0",
+     "sorted-set", "Store the intersection of sorted sets", unbounded_growth,
+     target_and_operand_keys},
     {"zintercard", -3, kReads, kNoKeys, kZintercard, "7.0.0", "sorted-set",
      "Count the members that are in all of several sorted sets", nullptr, operand_keys},
     {"zdiff", -3, kReads, kNoKeys, kZdiff, "6.2.0", "sorted-set",
      "List the members that are only in the first of several sorted sets", nullptr, operand_keys},
-    {"zdiffstore", -4, kWrites | kDenyOom, kFirstKey, kZdiffstore, "6.2.0", "sorted-set",
-     "Store the difference of sorted sets", unbounded_growth, target_and_operand_keys},
+    {"zdiffstore", -4, kWrites | kDenyOom | kStoresInFirstKey, kFirstKey, kZdiffstore, "6.2.0",
+     "sorted-set", "Store the difference of sorted sets", unbounded_growth,
+     target_and_operand_keys},
 });
 // clang-format on
 

@@ -44,6 +44,9 @@ void store_members(Call& call, std::size_t index, const std::vector<CopiedMember
   if (!call.reserve(growth)) return;
   SortedSet set(call.keys().overwrite(call[index], KvType::kSortedSet));
   for (const CopiedMember& copy : members) set.insert(copy.member, copy.score);
+  const std::string_view name = call.command().name;
+  call.notify(kSortedSetEvents, name.starts_with("georadius") ? "georadiusstore" : name,
+              call[index], EventStyle::kResult);
   call.reply().count(members.size());
 }
 

@@ -85,6 +85,7 @@ void add_scored_members(Call& call, const ZaddOptions& options) {
   std::optional<SortedSet> set = open_sorted_set(call, 1);
   if (!set) return;
   std::uint64_t counted = 0;
+  bool has_changed = false;
   ZaddOutcome outcome{};
   for (std::size_t i = options.first_score; i < call.size(); i += 2) {
     if (i != options.first_score) parse_double(call[i], score);
@@ -93,7 +94,9 @@ void add_scored_members(Call& call, const ZaddOptions& options) {
         (outcome == ZaddOutcome::kChanged && options.counts_changes)) {
       ++counted;
     }
+    has_changed |= outcome == ZaddOutcome::kAdded || outcome == ZaddOutcome::kChanged;
   }
+  if (has_changed) call.notify(kSortedSetEvents, options.increments ? "zincr" : "zadd", call[1]);
   if (!options.increments) return call.reply().count(counted);
   if (outcome == ZaddOutcome::kNotANumber) {
     return call.error("ERR resulting score is not a number (NaN)");
@@ -120,6 +123,7 @@ void zrem(Call& call) {
   for (std::size_t i = 2; i < call.size(); ++i) {
     if (const std::optional<std::uint64_t> rank = set->rank_of(call[i])) set->erase(*rank);
   }
+  if (set->size() != old_size) call.notify(kSortedSetEvents, "zrem", call[1]);
   call.reply().count(old_size - set->size());
 }
 
@@ -204,11 +208,11 @@ void zscan(Call& call) {
 constexpr auto kSortedSetMemberCommands = std::to_array<CommandInfo>({
     {"zadd", -4, kWrites | kDenyOom | kFast, kFirstKey, zadd, "1.2.0", "sorted-set",
      "Add members to a sorted set, or change their scores", zadd_growth},
-    {"zincrby", 4, kWrites | kDenyOom | kFast, kFirstKey, zincrby, "1.2.0", "sorted-set",
-     "Add a number to the score of a member", zadd_growth},
+    {"zincrby", 4, kWrites | kDenyOom | kFast | kRevealsContent, kFirstKey, zincrby, "1.2.0",
+     "sorted-set", "Add a number to the score of a member", zadd_growth},
     {"zrem", -3, kWrites | kFast, kFirstKey, zrem, "1.2.0", "sorted-set",
      "Remove members, and return how many existed"},
-    {"zcard", 2, kReads | kFast, kFirstKey, zcard, "1.2.0", "sorted-set",
+    {"zcard", 2, kReads | kFast | kHidesContent, kFirstKey, zcard, "1.2.0", "sorted-set",
      "Count the members of a sorted set"},
     {"zscore", 3, kReads | kFast, kFirstKey, zscore, "1.2.0", "sorted-set",
      "Return the score of a member"},

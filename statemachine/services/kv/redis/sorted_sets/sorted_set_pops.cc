@@ -14,9 +14,16 @@ RankSpan span_at_end(const SortedSet& set, bool is_highest, std::int64_t wanted)
   return {is_highest ? set.size() - count : 0, count, is_highest};
 }
 
-void pop_members(Output& reply, SortedSet& set, const RankSpan& span, ScoreStyle style) {
-  write_members(reply, set, span, style);
-  if (!reply.overflowed()) set.erase(span.first, span.count);
+void notify_popped(Call& call, std::string_view key, bool is_highest) {
+  call.notify(kSortedSetEvents, is_highest ? "zpopmax" : "zpopmin", key);
+}
+
+void pop_members(Call& call, std::string_view key, SortedSet& set, const RankSpan& span,
+                 ScoreStyle style) {
+  write_members(call.reply(), set, span, style);
+  if (call.reply().overflowed()) return;
+  set.erase(span.first, span.count);
+  if (span.count != 0) notify_popped(call, key, span.is_reversed);
 }
 
 bool parse_at_least(Call& call, std::size_t index, std::int64_t least, std::int64_t& value,
@@ -36,7 +43,7 @@ void zpop(Call& call, bool is_highest) {
   }
   std::optional<SortedSet> set = open_sorted_set(call, 1);
   if (!set) return;
-  pop_members(call.reply(), *set, span_at_end(*set, is_highest, count),
+  pop_members(call, call[1], *set, span_at_end(*set, is_highest, count),
               has_count ? usual_score_style(call.reply(), true) : ScoreStyle::kFlat);
 }
 
@@ -66,7 +73,9 @@ void bzpop(Call& call, bool is_highest) {
     reply.array(3);
     reply.bulk(key);
     write_member(reply, set.at(rank), ScoreStyle::kFlat);
-    if (!reply.overflowed()) set.erase(rank);
+    if (reply.overflowed()) return;
+    set.erase(rank);
+    notify_popped(call, key, is_highest);
   };
   pop_from_first_sorted_set(call, 1, call.size() - 1, timeout_ms, pop);
 }
@@ -95,7 +104,7 @@ void zmpop(Call& call) {
   const auto pop = [&](std::string_view key, SortedSet& set) {
     call.reply().array(2);
     call.reply().bulk(key);
-    pop_members(call.reply(), set, span_at_end(set, is_highest, count), ScoreStyle::kPaired);
+    pop_members(call, key, set, span_at_end(set, is_highest, count), ScoreStyle::kPaired);
   };
   pop_from_first_sorted_set(call, first_key, side, timeout_ms, pop);
 }
@@ -109,17 +118,19 @@ void bzmpop_keys(Arguments arguments, std::vector<Key>& keys) {
 
 // clang-format off
 constexpr auto kSortedSetPopCommands = std::to_array<CommandInfo>({
-    {"zpopmin", -2, kWrites | kFast, kFirstKey, zpopmin, "5.0.0", "sorted-set",
+    {"zpopmin", -2, kWrites | kFast | kRevealsContent, kFirstKey, zpopmin, "5.0.0", "sorted-set",
      "Remove and return the members with the lowest scores"},
-    {"zpopmax", -2, kWrites | kFast, kFirstKey, zpopmax, "5.0.0", "sorted-set",
+    {"zpopmax", -2, kWrites | kFast | kRevealsContent, kFirstKey, zpopmax, "5.0.0", "sorted-set",
      "Remove and return the members with the highest scores"},
-    {"bzpopmin", -3, kWrites | kFast | kBlocking | kNotInScripts, {1, -2, 1}, bzpopmin, "5.0.0",
-     "sorted-set", "Remove and return the member with the lowest score, or wait for one"},
-    {"bzpopmax", -3, kWrites | kFast | kBlocking | kNotInScripts, {1, -2, 1}, bzpopmax, "5.0.0",
-     "sorted-set", "Remove and return the member with the highest score, or wait for one"},
-    {"zmpop", -4, kWrites, kNoKeys, zmpop, "7.0.0", "sorted-set",
+    {"bzpopmin", -3, kWrites | kFast | kBlocking | kNotInScripts | kRevealsContent, {1, -2, 1},
+     bzpopmin, "5.0.0", "sorted-set",
+     "Remove and return the member with the lowest score, or wait for one"},
+    {"bzpopmax", -3, kWrites | kFast | kBlocking | kNotInScripts | kRevealsContent, {1, -2, 1},
+     bzpopmax, "5.0.0", "sorted-set",
+     "Remove and return the member with the highest score, or wait for one"},
+    {"zmpop", -4, kWrites | kRevealsContent, kNoKeys, zmpop, "7.0.0", "sorted-set",
      "Remove and return members of the first sorted set that has any", nullptr, zmpop_keys},
-    {"bzmpop", -5, kWrites | kBlocking, kNoKeys, zmpop, "7.0.0", "sorted-set",
+    {"bzmpop", -5, kWrites | kBlocking | kRevealsContent, kNoKeys, zmpop, "7.0.0", "sorted-set",
      "Remove and return members of the first sorted set that has any, or wait for one", nullptr,
      bzmpop_keys},
 });

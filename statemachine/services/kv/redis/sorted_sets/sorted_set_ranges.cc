@@ -210,6 +210,7 @@ void count_sorted_range(Call& call, RangeBy by, bool removes) {
   if (!set) return;
   const RankSpan span = range.in(*set);
   if (removes) set->erase(span.first, span.count);
+  if (removes && span.count != 0) call.notify(kSortedSetEvents, call.command().name, call[1]);
   call.reply().count(span.count);
 }
 
@@ -223,8 +224,8 @@ void zremrangebylex(Call& call) { count_sorted_range(call, RangeBy::kMember, tru
 constexpr auto kSortedSetRangeCommands = std::to_array<CommandInfo>({
     {"zrange", -4, kReads, kFirstKey, zrange, "1.2.0", "sorted-set",
      "List the members in a range of ranks, scores or members"},
-    {"zrangestore", -5, kWrites | kDenyOom, kFirstTwoKeys, zrangestore, "6.2.0", "sorted-set",
-     "Copy a range of a sorted set to a key", unbounded_growth},
+    {"zrangestore", -5, kWrites | kDenyOom | kStoresInFirstKey, kFirstTwoKeys, zrangestore, "6.2.0",
+     "sorted-set", "Copy a range of a sorted set to a key", unbounded_growth},
     {"zrevrange", -4, kReads, kFirstKey, zrevrange, "1.2.0", "sorted-set",
      "List the members in a range of ranks, counted from the highest score"},
     {"zrangebyscore", -4, kReads, kFirstKey, zrangebyscore, "1.0.5", "sorted-set",

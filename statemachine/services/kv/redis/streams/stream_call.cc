@@ -74,6 +74,14 @@ std::optional<StreamGroup> group_of_subcommand(Call& call, Stream& stream) {
   return group;
 }
 
+std::uint64_t touch_consumer(Call& call, std::string_view key, StreamGroup& group,
+                             std::string_view name) {
+  if (call.events() != nullptr && !group.find_consumer(name)) {
+    call.notify(kStreamEvents, "xgroup-createconsumer", key);
+  }
+  return group.touch_consumer(name, call.keys().calendar_time());
+}
+
 void stream_subcommand_error(Call& call, std::string_view container) {
   call.error("ERR unknown subcommand or wrong number of arguments for '" + std::string(call[1]) +
              "'. Try " + std::string(container) + " HELP.");

@@ -31,6 +31,9 @@ std::optional<Stream> open_stream(Call& call, std::size_t index);
 std::optional<StreamGroup> group_of_command(Call& call, Stream& stream);
 /// Finds the group of a subcommand, whose arguments 2 and 3 are the key and the group.
 std::optional<StreamGroup> group_of_subcommand(Call& call, Stream& stream);
+/// Returns the number of a consumer of the stream in `key`, which it creates if necessary.
+std::uint64_t touch_consumer(Call& call, std::string_view key, StreamGroup& group,
+                             std::string_view name);
 void stream_subcommand_error(Call& call, std::string_view container);
 
 /// The growth of a command that adds an entry or a group, and may create the stream for it.

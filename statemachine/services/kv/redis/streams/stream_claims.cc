@@ -71,7 +71,7 @@ class Claim {
     if (call_.reply().overflowed()) return;
     if (!changed_.empty()) {
       if (!call_.reserve(delivery_weight_max(name, changed_.size()))) return;
-      const std::uint64_t consumer = group_.touch_consumer(name, call_.keys().calendar_time());
+      const std::uint64_t consumer = touch_consumer(call_, call_[1], group_, name);
       for (auto& [id, entry] : changed_) {
         entry.consumer = consumer;
         group_.put_pending(entry);

@@ -58,6 +58,7 @@ void xgroup_create(Call& call) {
   if (!StreamGroup::create(*stream, call[3], {*id, options.entries_read})) {
     return call.error("BUSYGROUP Consumer Group name already exists");
   }
+  call.notify(kStreamEvents, "xgroup-create", call[2]);
   call.reply().ok();
 }
 
@@ -74,6 +75,7 @@ void xgroup_setid(Call& call) {
       call[4] == "$" ? stream->counters().last_id : stream_interval_start(call, 4);
   if (!id) return;
   group->set_position({*id, options.entries_read});
+  call.notify(kStreamEvents, "xgroup-setid", call[2]);
   call.reply().ok();
 }
 
@@ -81,8 +83,10 @@ void xgroup_destroy(Call& call) {
   std::optional<Stream> stream = open_for_xgroup(call);
   if (!stream) return;
   std::optional<StreamGroup> group = StreamGroup::find(*stream, call[3]);
-  if (group) group->destroy();
-  call.reply().integer(group ? 1 : 0);
+  if (!group) return call.reply().integer(0);
+  group->destroy();
+  call.notify(kStreamEvents, "xgroup-destroy", call[2]);
+  call.reply().integer(1);
 }
 
 void xgroup_createconsumer(Call& call) {
@@ -91,7 +95,7 @@ void xgroup_createconsumer(Call& call) {
   std::optional<StreamGroup> group = group_of_subcommand(call, *stream);
   if (!group) return;
   const bool is_new = !group->find_consumer(call[4]);
-  if (is_new) group->touch_consumer(call[4], call.keys().calendar_time());
+  if (is_new) touch_consumer(call, call[2], *group, call[4]);
   call.reply().integer(is_new ? 1 : 0);
 }
 
@@ -105,6 +109,7 @@ void xgroup_delconsumer(Call& call) {
   std::optional<StreamGroup> group = group_of_subcommand(call, *stream);
   if (!group) return;
   const std::optional<StreamConsumer> consumer = group->find_consumer(call[4]);
+  if (consumer) call.notify(kStreamEvents, "xgroup-delconsumer", call[2]);
   call.reply().count(consumer ? group->remove_consumer(*consumer) : 0);
 }
 

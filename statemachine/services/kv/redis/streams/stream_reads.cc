@@ -201,10 +201,11 @@ bool write_sources(Output& reply, const ReadRequest& request, std::span<ReadSour
   return true;
 }
 
-void record_delivery(const ReadRequest& request, const ReadSource& source, std::uint64_t now) {
+void record_delivery(Call& call, const ReadRequest& request, const ReadSource& source) {
   Stream stream(*source.items);
   StreamGroup group = *StreamGroup::find(stream, *request.group);
-  const std::uint64_t consumer = group.touch_consumer(request.consumer, now);
+  const std::uint64_t now = call.keys().calendar_time();
+  const std::uint64_t consumer = touch_consumer(call, source.key, group, request.consumer);
   for (const PendingEntry& entry : source.redelivered) {
     group.put_pending({entry.id, consumer, now, entry.delivery_count + 1});
   }
@@ -227,7 +228,7 @@ void record_deliveries(Call& call, const ReadRequest& request,
   }
   if (!call.reserve(weight)) return;
   for (const ReadSource& source : sources) {
-    if (source.is_in_reply) record_delivery(request, source, call.keys().calendar_time());
+    if (source.is_in_reply) record_delivery(call, request, source);
   }
 }
 
@@ -274,13 +275,17 @@ std::uint32_t xreadgroup_growth(Arguments arguments) {
   return delivery_growth(request.consumer, request.count, request.keys.size());
 }
 
+/// As in Redis, a consumer needs only the right to read, although it changes its group.
+KeyRights group_read_rights(Arguments /*arguments*/) { return kReadRight; }
+
 // clang-format off
 constexpr auto kStreamReadCommands = std::to_array<CommandInfo>({
     {"xread", -4, kReads | kBlocking, kNoKeys, read_streams, "5.0.0", "stream",
      "Return the entries after given ids, or wait for some", nullptr, find_read_keys},
-    {"xreadgroup", -7, kWrites | kBlocking, kNoKeys, read_streams, "5.0.0", "stream",
+    with_rights(group_read_rights,
+     {"xreadgroup", -7, kWrites | kBlocking, kNoKeys, read_streams, "5.0.0", "stream",
      "Deliver new or pending entries to a consumer of a group, or wait for some",
-     xreadgroup_growth, find_read_keys},
+     xreadgroup_growth, find_read_keys}),
 });
 // clang-format on
 

@@ -52,7 +52,7 @@ class TrimOptions {
   }
 
   /// Returns how many entries were removed.
-  std::uint64_t apply(Stream& stream) const {
+  std::uint64_t apply(Call& call, Stream& stream) const {
     std::uint64_t count = 0;
     if (length_max_) count = stream.length() - std::min(stream.length(), *length_max_);
     if (id_min_) count = stream.between(*id_min_, kHighestStreamId).first;
@@ -61,6 +61,7 @@ class TrimOptions {
       count = stream.round_down_to_blocks(allowed.size);
     }
     stream.remove_oldest(count);
+    if (count != 0) call.notify(kStreamEvents, "xtrim", call[1]);
     return count;
   }
 
@@ -144,7 +145,8 @@ void xadd(Call& call) {
   if (call.reply().overflowed()) return;
   stream->create();
   stream->append(id, fields);
-  trim.apply(*stream);
+  call.notify(kStreamEvents, "xadd", call[1]);
+  trim.apply(call, *stream);
 }
 
 void xtrim(Call& call) {
@@ -154,7 +156,9 @@ void xtrim(Call& call) {
     if (!trim.parse(call, index)) return;
   }
   if (!trim.check(call, true)) return;
-  if (std::optional<Stream> stream = open_stream(call, 1)) call.reply().count(trim.apply(*stream));
+  if (std::optional<Stream> stream = open_stream(call, 1)) {
+    call.reply().count(trim.apply(call, *stream));
+  }
 }
 
 void xlen(Call& call) {
@@ -196,6 +200,7 @@ void xdel(Call& call) {
   if (!ids) return;
   std::uint64_t removed = 0;
   for (const StreamId id : *ids) removed += stream->remove(id) ? 1 : 0;
+  if (removed != 0) call.notify(kStreamEvents, "xdel", call[1]);
   call.reply().count(removed);
 }
 
@@ -235,6 +240,7 @@ void xsetid(Call& call) {
   if (added >= 0) counters.entries_added = static_cast<std::uint64_t>(added);
   if (deleted != kLowestStreamId) counters.max_deleted_id = deleted;
   stream->set_counters(counters);
+  call.notify(kStreamEvents, "xsetid", call[1]);
   call.reply().ok();
 }
 
@@ -244,7 +250,7 @@ constexpr auto kStreamCommands = std::to_array<CommandInfo>({
      "Append an entry to a stream, and return its id", new_stream_growth},
     {"xtrim", -4, kWrites | kRemovesRanges, kFirstKey, xtrim, "5.0.0", "stream",
      "Remove the oldest entries of a stream"},
-    {"xlen", 2, kReads | kFast, kFirstKey, xlen, "5.0.0", "stream",
+    {"xlen", 2, kReads | kFast | kHidesContent, kFirstKey, xlen, "5.0.0", "stream",
      "Count the entries of a stream"},
     {"xrange", -4, kReads, kFirstKey, xrange, "5.0.0", "stream",
      "List the entries between two ids, the oldest first"},

@@ -203,6 +203,7 @@ void write_ranges_back(Call& call, const EditedBits::Ranges& ranges) {
   for (auto range = ranges.begin(); range != last; ++range) {
     call.keys().amend_string(call[1], static_cast<std::uint32_t>(range->first), range->second);
   }
+  call.notify(kStringEvents, "setbit", call[1]);
 }
 
 }  // namespace
@@ -228,6 +229,12 @@ void bitfield(Call& call) {
     run_field_operation(operation, bits, call.reply());
   }
   if (bits.is_changed() && !call.reply().overflowed()) write_ranges_back(call, bits.ranges());
+}
+
+KeyRights bitfield_rights(Arguments arguments) {
+  FieldProgram program;
+  const bool only_reads = program.parse(arguments).empty() && program.written_end == 0;
+  return only_reads ? kReadRight : kReadRight | kWriteRight;
 }
 
 std::uint32_t bitfield_growth(Arguments arguments) {

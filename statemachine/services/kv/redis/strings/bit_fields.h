@@ -15,5 +15,6 @@ constexpr std::string_view kBadBitOffset = "ERR bit offset is not an integer or 
 
 void bitfield(Call& call);
 std::uint32_t bitfield_growth(Arguments arguments);
+KeyRights bitfield_rights(Arguments arguments);
 
 }  // namespace annulus::statemachine::kv::redis

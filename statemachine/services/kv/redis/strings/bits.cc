@@ -128,6 +128,7 @@ void bitop(Call& call) {
   }
   if (bytes == 0) {
     keys.remove(call[2]);
+    call.notify(kStringEvents, "set", call[2], EventStyle::kResult);
     return call.reply().integer(0);
   }
   if (!call.reserve(bytes + Call::kNewKeyGrowth)) return;
@@ -136,13 +137,14 @@ void bitop(Call& call) {
                                           : combine_sources(call, bytes, std::bit_xor<char>());
   if (inverts) std::ranges::transform(result, result.begin(), std::bit_not<char>());
   keys.set_string(call[2], result);
+  call.notify(kStringEvents, "set", call[2]);
   call.reply().count(bytes);
 }
 
 // clang-format off
 constexpr auto kBitCommands = std::to_array<CommandInfo>({
     translated(translate_setbit,
-     {"setbit", 4, kWrites | kDenyOom, kFirstKey, nullptr, "2.2.0", "bitmap",
+     {"setbit", 4, kWrites | kDenyOom | kRevealsContent, kFirstKey, nullptr, "2.2.0", "bitmap",
      "Write one bit of a key's value, and return the previous bit"}),
     translated(translate_getbit,
      {"getbit", 3, kReads | kFast, kFirstKey, nullptr, "2.2.0", "bitmap",
@@ -151,10 +153,11 @@ constexpr auto kBitCommands = std::to_array<CommandInfo>({
      "Return how many bits of a key's value are 1"}),
     {"bitpos", -3, kReads, kFirstKey, bitpos, "2.8.7", "bitmap",
      "Return the offset of the first bit that is 1, or that is 0"},
-    {"bitop", -4, kWrites | kDenyOom, {2, -1, 1}, bitop, "2.6.0", "bitmap",
+    {"bitop", -4, kWrites | kDenyOom | kStoresInFirstKey, {2, -1, 1}, bitop, "2.6.0", "bitmap",
      "Combine values bit by bit, and store the result", unbounded_growth},
-    {"bitfield", -2, kWrites | kDenyOom, kFirstKey, bitfield, "3.2.0", "bitmap",
-     "Read, write and add to integers at bit offsets of a value", bitfield_growth},
+    with_rights(bitfield_rights,
+     {"bitfield", -2, kWrites | kDenyOom, kFirstKey, bitfield, "3.2.0", "bitmap",
+     "Read, write and add to integers at bit offsets of a value", bitfield_growth}),
     {"bitfield_ro", -2, kReads | kFast, kFirstKey, bitfield, "6.0.0", "bitmap",
      "Read integers at bit offsets of a value"},
 });

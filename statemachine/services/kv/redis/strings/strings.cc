@@ -82,6 +82,11 @@ std::string_view translate_set(Translation& t) {
   return t.size() == 3 ? t.finish(KvOp::kPut, NativeShape::kOk) : set_with_options(t);
 }
 
+KeyRights set_rights(Arguments arguments) {
+  const auto is_get = [](std::string_view option) { return equals_ignoring_case(option, "GET"); };
+  return kWriteRight | (std::ranges::any_of(arguments.subspan(3), is_get) ? kReadRight : 0);
+}
+
 template <bool kInSeconds>
 std::string_view translate_setex(Translation& t) {
   t.request.value = as_bytes(t[3]);
@@ -177,7 +182,9 @@ void incrbyfloat(Call& call) {
   if (!std::isfinite(sum)) return call.error("ERR increment would produce NaN or Infinity");
   const std::string text = format_long_double(sum);
   call.reply().bulk(text);
-  if (!call.reply().overflowed()) keys.set_string(call[1], text, keys.expiry_of(call[1]));
+  if (call.reply().overflowed()) return;
+  keys.set_string(call[1], text, keys.expiry_of(call[1]));
+  call.notify(kStringEvents, "incrbyfloat", call[1]);
 }
 
 /// A short number with an exponent can give a sum of nearly 5,000 digits.
@@ -192,8 +199,9 @@ constexpr KeyRange kKeysAndValues{1, -1, 2};
 constexpr auto kStringCommands = std::to_array<CommandInfo>({
     translated(translate_get, {"get", 2, kReads | kFast, kFirstKey, nullptr, "1.0.0", "string",
      "Return a key's value"}),
-    translated(translate_set, {"set", -3, kStores, kFirstKey, nullptr, "1.0.0", "string",
-     "Store a value under a key, optionally with a condition and an expiry time"}),
+    translated(translate_set, with_rights(set_rights,
+     {"set", -3, kStores, kFirstKey, nullptr, "1.0.0", "string",
+     "Store a value under a key, optionally with a condition and an expiry time"})),
     translated(translate_write<KvOp::kPut, NativeShape::kOneOrZero, kNotExists>,
      {"setnx", 3, kStores | kFast, kFirstKey, nullptr, "1.0.0", "string",
      "Store a value unless the key exists"}),
@@ -202,13 +210,13 @@ constexpr auto kStringCommands = std::to_array<CommandInfo>({
     translated(translate_setex<false>, {"psetex", 4, kStores, kFirstKey, nullptr, "2.6.0", "string",
      "Store a value that expires after a number of milliseconds"}),
     translated(translate_write<KvOp::kPut, NativeShape::kOldValue, kReturnOld>,
-     {"getset", 3, kStores | kFast, kFirstKey, nullptr, "1.0.0", "string",
+     {"getset", 3, kStores | kFast | kRevealsContent, kFirstKey, nullptr, "1.0.0", "string",
      "Replace a key's value, and return the previous one"}),
     translated(translate_getdel,
-     {"getdel", 2, kWrites | kFast, kFirstKey, nullptr, "6.2.0", "string",
+     {"getdel", 2, kWrites | kFast | kRevealsContent, kFirstKey, nullptr, "6.2.0", "string",
      "Remove a key, and return the value that it had"}),
     translated(translate_getex,
-     {"getex", -2, kWrites | kFast, kFirstKey, nullptr, "6.2.0", "string",
+     {"getex", -2, kWrites | kFast | kRevealsContent, kFirstKey, nullptr, "6.2.0", "string",
      "Return a key's value, and optionally change when it expires"}),
     translated(translate_mget, {"mget", -2, kReads | kFast, kOnlyKeys, nullptr, "1.0.0", "string",
      "Return the values of several keys"}),
@@ -219,25 +227,25 @@ constexpr auto kStringCommands = std::to_array<CommandInfo>({
      {"msetnx", -3, kStores, kKeysAndValues, nullptr, "1.0.1", "string",
      "Store several keys and values, unless any of the keys exists"}),
     translated(translate_incr<false>,
-     {"incr", 2, kStores | kFast, kFirstKey, nullptr, "1.0.0", "string",
+     {"incr", 2, kStores | kFast | kRevealsContent, kFirstKey, nullptr, "1.0.0", "string",
      "Add 1 to the integer in a key"}),
     translated(translate_incr<true>,
-     {"decr", 2, kStores | kFast, kFirstKey, nullptr, "1.0.0", "string",
+     {"decr", 2, kStores | kFast | kRevealsContent, kFirstKey, nullptr, "1.0.0", "string",
      "Subtract 1 from the integer in a key"}),
     translated(translate_incr<false>,
-     {"incrby", 3, kStores | kFast, kFirstKey, nullptr, "1.0.0", "string",
+     {"incrby", 3, kStores | kFast | kRevealsContent, kFirstKey, nullptr, "1.0.0", "string",
      "Add a number to the integer in a key"}),
     translated(translate_incr<true>,
-     {"decrby", 3, kStores | kFast, kFirstKey, nullptr, "1.0.0", "string",
+     {"decrby", 3, kStores | kFast | kRevealsContent, kFirstKey, nullptr, "1.0.0", "string",
      "Subtract a number from the integer in a key"}),
     translated(translate_write<KvOp::kAddDecimal, NativeShape::kDecimal>,
-     {"incrbyfloat", 3, kStores | kFast, kFirstKey, incrbyfloat, "2.6.0", "string",
-     "Add a floating-point number to the number in a key", incrbyfloat_growth}),
+     {"incrbyfloat", 3, kStores | kFast | kRevealsContent, kFirstKey, incrbyfloat, "2.6.0",
+     "string", "Add a floating-point number to the number in a key", incrbyfloat_growth}),
     translated(translate_write<KvOp::kAppend, NativeShape::kInteger>,
      {"append", 3, kStores | kFast, kFirstKey, nullptr, "2.0.0", "string",
      "Add bytes to the end of a key's value"}),
     translated(translate_strlen,
-     {"strlen", 2, kReads | kFast, kFirstKey, nullptr, "2.2.0", "string",
+     {"strlen", 2, kReads | kFast | kHidesContent, kFirstKey, nullptr, "2.2.0", "string",
      "Return the size of a key's value in bytes"}),
     translated(translate_setrange, {"setrange", 4, kStores, kFirstKey, nullptr, "2.2.0", "string",
      "Write bytes into a key's value at an offset"}),

@@ -64,16 +64,16 @@ int redis_call(lua_State* state) {
   return kRaisesErrors && has_failed ? lua_error(state) : 1;
 }
 
-/// There is one user, who may do everything.
 int redis_acl_check_cmd(lua_State* state) {
   Bridge& bridge = bridge_of(state);
   if (const std::string_view error = collect_arguments(state, bridge); !error.empty()) {
     return raise_error(state, error);
   }
-  if (find_command(bridge.arguments()) == nullptr) {
+  const CommandInfo* const command = bridge.find();
+  if (command == nullptr) {
     return raise_error(state, "ERR Invalid command passed to redis.acl_check_cmd()");
   }
-  lua_pushboolean(state, 1);
+  lua_pushboolean(state, bridge.check_user(*command) ? 0 : 1);
   return 1;
 }
 

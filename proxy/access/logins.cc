@@ -1,0 +1,103 @@
+#include "proxy/access/logins.h"
+
+#include <utility>
+
+#include "proxy/administration/client_commands.h"
+#include "proxy/pubsub/subscribers.h"
+
+namespace annulus::proxy {
+namespace {
+
+/// Clients choose the names that the log keeps, so it cuts them.
+constexpr std::size_t kLoggedBytesMax = 1'024;
+
+void add_to_log(ThreadState& state, const Connection& connection, AclLog::Entry entry) {
+  state.counters[ProxyCounter::kAccessDenied].add();
+  if (entry.context.empty()) entry.context = connection.transaction.open() ? "multi" : "toplevel";
+  entry.client = client_line(state.shared, connection, entry.at);
+  entry.client.pop_back();  // its line end
+  state.shared.acl_log.add(std::move(entry), state.shared.settings.acl_log_entries_max());
+}
+
+bool may_go_on(const ThreadState& thread, const Connection& connection, const User& user) {
+  if (connection.waiter != 0) {
+    const redis::ParsedBody blocked(thread.blocked->body_of(connection));
+    if (user.permissions.check(blocked.command(), blocked.arguments())) return false;
+  }
+  return thread.subscribers->has_only(connection, [&user](ChannelKind kind, std::string_view name) {
+    return user.permissions.may_receive(name, kind == ChannelKind::kPattern);
+  });
+}
+
+}  // namespace
+
+std::optional<Credentials> credentials_in(const CommandInfo& command, redis::Arguments arguments) {
+  if (command.id == CommandId::kAuth) {
+    return Credentials{arguments.size() == 2 ? kDefaultUser : arguments[1], arguments.back()};
+  }
+  for (std::size_t i = 2; command.id == CommandId::kHello && i + 2 < arguments.size(); i += 2) {
+    if (equals_ignoring_case(arguments[i], "AUTH")) return {{arguments[i + 1], arguments[i + 2]}};
+  }
+  return std::nullopt;
+}
+
+bool are_valid(const ClusterSettings& settings, const Credentials& credentials) {
+  const std::shared_ptr<const User> user = settings.find_user(credentials.user);
+  return user != nullptr && user->accepts(credentials.password);
+}
+
+std::string_view log_in(ThreadState& state, Connection& connection, const Credentials& credentials,
+                        Nanos now) {
+  const ClusterSettings& settings = *state.shared.cluster_settings;
+  if (are_valid(settings, credentials)) {
+    connection.set_user(settings.find_user(credentials.user));
+    return {};
+  }
+  if (!settings.is_known && credentials.user != kDefaultUser) {
+    return "LOADING the proxy has not read the users from the cluster yet";
+  }
+  add_to_log(state, connection,
+             {.reason = "auth",
+              .object = connection.last_command->id == CommandId::kHello ? "HELLO" : "AUTH",
+              .user = std::string(credentials.user.substr(0, kLoggedBytesMax)),
+              .at = now});
+  return kWrongPassword;
+}
+
+void log_refusal(ThreadState& state, const Connection& connection, const acl::Refusal& refusal,
+                 bool is_in_script, Nanos now) {
+  using Reason = acl::Refusal::Reason;
+  add_to_log(state, connection,
+             {.reason = refusal.reason == Reason::kCommand   ? "command"
+                        : refusal.reason == Reason::kChannel ? "channel"
+                                                             : "key",
+              .context = is_in_script ? "lua" : "",
+              .object = std::string(refusal.object.substr(0, kLoggedBytesMax)),
+              .user = std::string(connection.user_name()),
+              .at = now});
+}
+
+void review_logins(ThreadState& thread, const ClusterSettings& before,
+                   const ClusterSettings& after) {
+  // Until the users are known, clients log in with the proxy's own password.
+  const bool were_wrongly_admitted =
+      !before.is_known && !are_valid(after, {kDefaultUser, thread.options.password});
+  for (Connection& connection : thread.connections->all()) {
+    if (!connection.open() || connection.is_sentinel || connection.user == nullptr) continue;
+    const std::shared_ptr<const User> user = after.find_user(connection.user->name);
+    const bool is_gone = user == nullptr || user->id != connection.user->id;
+    const bool is_narrowed = !is_gone && !user->is_unrestricted &&
+                             user->encoded_permissions != connection.user->encoded_permissions;
+    if (is_gone || (is_narrowed && !may_go_on(thread, connection, *user))) {
+      thread.connections->close_after_replies(connection, ProxyCounter::kCloseKilled);
+      continue;
+    }
+    // The queued commands are encoded, and cannot be checked again.
+    if ((is_narrowed || were_wrongly_admitted) && connection.transaction.count() != 0) {
+      connection.transaction.fail(Transaction::Failure::kPermissionsChanged);
+    }
+    connection.set_user(were_wrongly_admitted ? nullptr : user);
+  }
+}
+
+}  // namespace annulus::proxy

@@ -1,0 +1,35 @@
+// Decides which user a connection is, and keeps that true when the users change.
+#pragma once
+
+#include <optional>
+#include <string_view>
+
+#include "proxy/connection/connection.h"
+#include "proxy/settings/cluster_settings.h"
+#include "proxy/thread_state.h"
+
+namespace annulus::proxy {
+
+constexpr std::string_view kWrongPassword =
+    "WRONGPASS invalid username-password pair or user is disabled.";
+
+struct Credentials {
+  std::string_view user;
+  std::string_view password;
+};
+
+/// Returns those of an AUTH or a HELLO, and nothing for any other command.
+std::optional<Credentials> credentials_in(const CommandInfo& command, redis::Arguments arguments);
+bool are_valid(const ClusterSettings& settings, const Credentials& credentials);
+/// Returns the error for the client, or nothing. After an error the connection is as it was.
+std::string_view log_in(ThreadState& state, Connection& connection, const Credentials& credentials,
+                        Nanos now);
+void log_refusal(ThreadState& state, const Connection& connection, const acl::Refusal& refusal,
+                 bool is_in_script, Nanos now);
+
+/// Applies new settings to the connections of a paused thread. It closes those whose user is gone,
+/// or may no longer do what they are waiting for.
+void review_logins(ThreadState& thread, const ClusterSettings& before,
+                   const ClusterSettings& after);
+
+}  // namespace annulus::proxy

@@ -1,0 +1,221 @@
+#include "proxy/access/user_rules.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "proxy/commands/command_errors.h"
+
+namespace annulus::proxy {
+namespace {
+
+using acl::Selector;
+
+// The functions that apply one rule return one of these reasons, or nothing.
+constexpr std::string_view kBadRule = "Syntax error";
+constexpr std::string_view kUnknownName = "Unknown command or category name in ACL";
+
+/// Rules that were written for Redis often forbid these commands, which Annulus does not have.
+constexpr std::string_view kAbsentCommands =
+    "asking client|caching client|getredir client|pause client|tracking client|trackinginfo "
+    "client|unpause command|getkeysandflags debug failover latency|doctor latency|graph "
+    "latency|history latency|reset lolwut memory|doctor memory|malloc-stats memory|purge "
+    "memory|stats migrate module|load module|loadex module|unload monitor pfdebug pfselftest psync "
+    "replconf replicaof slaveof sync";
+
+bool is_known_command(std::string_view name) {
+  for (std::string_view rest = kAbsentCommands; !rest.empty();) {
+    if (acl::take_field(rest, ' ') == name) return true;
+  }
+  return std::ranges::any_of(all_commands(), [name](auto* row) { return row->name == name; });
+}
+
+/// A rule may also allow a command without subcommands for one first argument: "+select|0".
+std::string_view check_command_name(std::string_view name, bool allows) {
+  if (is_known_command(name)) return {};
+  const std::size_t bar = name.rfind('|');
+  const std::string_view before = name.substr(0, bar);
+  // CLUSTER has subcommands in Redis, and none here.
+  if (!is_known_command(before) || (!allows && before != "cluster")) return kUnknownName;
+  if (before.find('|') != std::string_view::npos) {
+    return "Allowing first-arg of a subcommand is not supported";
+  }
+  if (bar + 1 == name.size()) return kBadRule;
+  const CommandInfo* const command = find_command(before);
+  return command != nullptr && command->is_container() ? kUnknownName : "";
+}
+
+std::string_view add_command_rule(Selector& selector, bool allows, const std::string& name) {
+  if (name == "@all") {
+    selector.allows_other_commands = allows;
+    selector.commands.clear();
+    return {};
+  }
+  const bool is_category = name.starts_with('@');
+  const acl::CategoryMask category = is_category ? acl::find_category(name.substr(1)) : 0;
+  if (is_category && category == 0) return kUnknownName;
+  if (const auto error = is_category ? "" : check_command_name(name, allows); !error.empty()) {
+    return error;
+  }
+  std::erase_if(selector.commands, [&name](const Selector::CommandRule& earlier) {
+    return earlier.name == name || earlier.name.starts_with(name + "|");
+  });
+  if (!selector.commands.empty() || allows != selector.allows_other_commands) {
+    selector.commands.push_back({allows, name, category});
+  }
+  return {};
+}
+
+/// `rule` is "~pattern", or has rights first: "%R~pattern".
+std::string_view add_key_rule(Selector& selector, std::string_view rule) {
+  constexpr redis::KeyRights kBoth = redis::kReadRight | redis::kWriteRight;
+  const std::size_t tilde = rule.find('~');
+  const std::string letters = lower_case(rule.substr(0, tilde));
+  const std::string pattern(rule.substr(tilde + 1));
+  const bool is_all = tilde == 0 && pattern == "*";
+  if (!is_all && selector.covers_all_keys(kBoth)) {
+    return "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not "
+           "have any effect. Try 'resetkeys' to start with an empty list of patterns";
+  }
+  if (tilde == std::string_view::npos || letters == "%" ||
+      letters.find_first_not_of("rw", 1) != std::string::npos) {
+    return kBadRule;
+  }
+  redis::KeyRights rights = tilde == 0 ? kBoth : 0;
+  for (const char letter : letters) {
+    rights |= letter == 'r' ? redis::kReadRight : letter == 'w' ? redis::kWriteRight : 0;
+  }
+  if (is_all) selector.keys.clear();
+  const auto same = std::ranges::find(selector.keys, pattern, &Selector::KeyPattern::pattern);
+  (same != selector.keys.end() ? *same : selector.keys.emplace_back(Selector::KeyPattern{pattern}))
+      .rights |= rights;
+  return {};
+}
+
+std::string_view add_channel_rule(Selector& selector, std::string_view pattern) {
+  if (pattern == "*") selector.channels.clear();
+  if (selector.covers_all_channels()) {
+    return "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does "
+           "not have any effect. Try 'resetchannels' to start with an empty list of channels";
+  }
+  if (std::ranges::find(selector.channels, pattern) == selector.channels.end()) {
+    selector.channels.emplace_back(pattern);
+  }
+  return {};
+}
+
+std::string_view apply_to_selector(Selector& selector, std::string_view rule) {
+  if (has_space_or_null(rule)) return kBadRule;
+  const std::string lower = lower_case(rule);
+  if (lower == "allcommands" || lower == "nocommands") {
+    return add_command_rule(selector, lower == "allcommands", "@all");
+  }
+  if (lower == "allkeys") return add_key_rule(selector, "~*");
+  if (lower == "allchannels") return add_channel_rule(selector, "*");
+  if (rule[0] == '+' || rule[0] == '-') {
+    return add_command_rule(selector, rule[0] == '+', lower.substr(1));
+  }
+  if (rule[0] == '~' || rule[0] == '%') return add_key_rule(selector, rule);
+  if (rule[0] == '&') return add_channel_rule(selector, rule.substr(1));
+  if (lower == "resetkeys") selector.keys.clear();
+  if (lower == "resetchannels") selector.channels.clear();
+  return lower == "resetkeys" || lower == "resetchannels" ? "" : kBadRule;
+}
+
+/// `rules` are what stands between the parentheses.
+std::string_view add_selector(User& user, std::string_view rules) {
+  Selector& selector = user.permissions.selectors.emplace_back();
+  while (!rules.empty()) {
+    const std::string_view rule = acl::take_field(rules, ' ');
+    const std::string_view error = rule.empty() ? "" : apply_to_selector(selector, rule);
+    if (!error.empty()) return error;
+  }
+  return {};
+}
+
+/// The rule begins with > or < for a password, and with # or ! for its hash.
+std::string_view apply_password_rule(User& user, std::string_view rule) {
+  const bool is_hashed = rule[0] == '#' || rule[0] == '!';
+  const std::string hash = is_hashed ? std::string(rule.substr(1)) : hash_password(rule.substr(1));
+  if (hash.size() != 64 || hash.find_first_not_of("0123456789abcdef") != std::string::npos) {
+    return "The password hash must be exactly 64 characters and contain only lowercase "
+           "hexadecimal characters";
+  }
+  std::vector<std::string>& hashes = user.password_hashes;
+  if (rule[0] == '<' || rule[0] == '!') {
+    return std::erase(hashes, hash) != 0
+               ? ""
+               : "The password you are trying to remove from the user does not exist";
+  }
+  if (std::ranges::find(hashes, hash) == hashes.end()) hashes.push_back(hash);
+  user.needs_no_password = false;
+  return {};
+}
+
+std::string_view apply_rule(User& user, std::string_view rule) {
+  const std::string lower = lower_case(rule);
+  if (lower == "on" || lower == "off") {
+    user.is_enabled = lower == "on";
+  } else if (lower == "nopass" || lower == "resetpass") {
+    user.needs_no_password = lower == "nopass";
+    user.password_hashes.clear();
+  } else if (lower == "reset") {
+    user = {.name = user.name, .id = user.id};
+  } else if (lower == "clearselectors") {
+    user.permissions.selectors.resize(1);
+  } else if (rule.empty() || lower == "sanitize-payload" || lower == "skip-sanitize-payload") {
+    return {};  // RESTORE always checks its payload.
+  } else if (rule.find_first_of("><#!") == 0) {
+    return apply_password_rule(user, rule);
+  } else if (rule.starts_with('(')) {
+    return add_selector(user, rule.substr(1, rule.size() - 2));
+  } else {
+    return apply_to_selector(user.permissions.selectors.front(), rule);
+  }
+  return {};
+}
+
+std::string describe_selector(const Selector& selector) {
+  std::string text;
+  for (const std::string& part :
+       {selector.describe_keys(),
+        std::string(selector.covers_all_channels() ? "" : "resetchannels"),
+        selector.describe_channels()}) {
+    if (!part.empty()) text.append(part).append(" ");
+  }
+  return text + selector.describe_commands();
+}
+
+}  // namespace
+
+std::string apply_rules(User& user, redis::Arguments rules) {
+  for (std::size_t i = 0; i < rules.size(); ++i) {
+    const std::string_view first = rules[i];
+    std::string rule(first);
+    // A selector may be spread over several arguments.
+    while (rule.starts_with('(') && !rule.ends_with(')')) {
+      if (++i == rules.size()) {
+        return "ERR Unmatched parenthesis in acl selector starting at " + in_quotes(first) + ".";
+      }
+      rule.append(" ").append(rules[i]);
+    }
+    if (const std::string_view error = apply_rule(user, rule); !error.empty()) {
+      return "ERR Error in ACL SETUSER modifier " + in_quotes(rule) + ": " + std::string(error);
+    }
+  }
+  user.set_permissions(user.permissions);
+  return {};
+}
+
+std::string describe_user(const User& user) {
+  std::string text = "user " + user.name + (user.is_enabled ? " on " : " off ");
+  if (user.needs_no_password) text += "nopass ";
+  for (const std::string& hash : user.password_hashes) text.append("#").append(hash).append(" ");
+  const std::vector<Selector>& selectors = user.permissions.selectors;
+  text += describe_selector(selectors.front());
+  for (std::size_t i = 1; i < selectors.size(); ++i) {
+    text.append(" (").append(describe_selector(selectors[i])).append(")");
+  }
+  return text;
+}
+
+}  // namespace annulus::proxy

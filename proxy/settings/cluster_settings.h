@@ -1,0 +1,44 @@
+// The settings that all proxies of a cluster share, as one proxy last read them: the users, and
+// notify-keyspace-events. They are stored as lines whose fields are separated by tabs:
+//
+//   events  <letters>
+//   user    <name>  <id>  on|off  nopass|<hashes, separated by spaces>  <encoded permissions>
+//
+// None of the fields can contain a line end, and only the last can contain tabs.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "proxy/access/user.h"
+#include "statemachine/services/kv/redis/notifications/events.h"
+
+namespace annulus::proxy {
+
+struct ClusterSettings {
+  using Users = std::map<std::string, std::shared_ptr<const User>, std::less<>>;
+
+  /// Replaces `events` and `users`. It ignores lines that it does not understand.
+  void decode(std::string_view text);
+  std::string encode() const;
+
+  /// Returns null if there is no such user.
+  std::shared_ptr<const User> find_user(std::string_view name) const;
+  /// It differs from find_user() only with `overrides_default_user`.
+  std::shared_ptr<const User> find_stored_user(std::string_view name) const;
+
+  /// This is the default user until ACL SETUSER has stored one. It has this proxy's password.
+  std::shared_ptr<const User> own_default_user;
+  bool overrides_default_user = false;  // Clients get `own_default_user` in any case.
+
+  bool is_known = false;  // The cluster has answered. Until then, there are no stored settings.
+  std::uint64_t version = 0;
+  statemachine::kv::redis::EventMask events = 0;
+  Users users{};
+};
+
+}  // namespace annulus::proxy

@@ -1,0 +1,97 @@
+// Keeps SharedState::cluster_settings up to date, and changes them for clients. Each thread has
+// one, and whichever reads a new version applies it to all threads. The first thread also reads
+// when a hint says so, and once a second. A proxy without clients in a cluster without settings
+// reads nothing, so that the cluster stays idle.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <string>
+
+#include "proxy/cluster/session_pool.h"
+#include "proxy/connection/reply_queue.h"
+#include "proxy/settings/cluster_settings.h"
+
+namespace annulus::proxy {
+
+class SettingsSync {
+ public:
+  /// Its commands have this tag, which no slot and no other command has.
+  static constexpr std::uint64_t kTag = std::uint64_t{17} << 32U | UINT32_MAX;
+
+  struct Outcome {
+    std::string error{};  // If there is one, the edit is discarded.
+    std::string reply = "+OK\r\n";
+  };
+  /// It is called with a copy of the newest settings, and again if another change came first.
+  using Edit = std::function<Outcome(ClusterSettings& settings)>;
+
+  SettingsSync(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
+               ConnectionTable& connections, ReplyQueue& replies)
+      : state_(state),
+        client_(client),
+        sessions_(sessions),
+        connections_(connections),
+        replies_(replies) {}
+
+  /// Returns whether the proxy has not tried to read the settings lately, or has never read them.
+  bool is_outdated(Nanos now) const;
+  /// Parks a connection until the settings were read again, for a second at most, and then sets
+  /// Connection::has_read_settings. Returns false if the cluster cannot be asked now.
+  bool read_for(Connection& connection, Nanos now);
+  /// Parks a connection that has no pending commands until the change is made, and answers it.
+  void change_for(Connection& connection, Edit edit, Nanos now);
+
+  void poll(Nanos now) {
+    if (now >= read_at_ || !readers_.empty() || !changes_.empty()) advance(now);
+  }
+  Nanos deadline(Nanos now) const {
+    if (!readers_.empty() || !changes_.empty()) return now + kMillisecond;
+    return read_at_ > now ? read_at_ : kNever;
+  }
+  void on_hint(std::uint64_t topic, Nanos now);
+  void on_answer(const statemachine::Completion& completion, Nanos now);
+
+ private:
+  enum class Step : std::uint8_t { kIdle, kReading, kWriting, kSpreading };
+  struct Waiter {
+    Connection* connection = nullptr;
+    std::uint64_t connection_id = 0;  // The connection is gone if its id has changed.
+    Nanos ends_at = 0;
+    bool is_covered = false;  // A reading was sent after it had come.
+    bool is_muted = false;
+    Edit edit{};
+    std::string reply{};
+  };
+
+  bool can_ask() const;
+  void advance(Nanos now);
+  bool is_reading_due(Nanos now) const;
+  void read(Nanos now);
+  void write(Nanos now);
+  bool submit(redis::Arguments arguments, std::uint8_t flags, Nanos now);
+  void take_reading(const statemachine::Completion& completion, Nanos now);
+  void take_writing(const statemachine::Completion& completion, Nanos now);
+  void install(std::uint64_t version, std::string_view text, Nanos now);
+  void resume_reader();
+  void finish_change(std::string_view error = {});
+
+  ThreadState& state_;
+  statemachine::PartitionedClient& client_;
+  SessionPool& sessions_;
+  ConnectionTable& connections_;
+  ReplyQueue& replies_;
+  std::deque<Waiter> readers_;
+  std::deque<Waiter> changes_;  // Only the first is under way.
+  Step step_ = Step::kIdle;
+  Nanos read_at_ = state_.is_first() ? 0 : kNever;
+  Nanos spread_at_ = 0;
+  std::uint64_t version_sent_ = 0;
+  std::string text_sent_;
+  std::uint16_t feature_level_ = 0;
+  bool is_listening_ = false;
+  bool is_hinted_ = false;
+};
+
+}  // namespace annulus::proxy
