@@ -38,10 +38,9 @@ Gate AccessControl::admit(Connection& connection, const CommandInfo& command,
   // The default user may have got a password meanwhile, so outdated settings log nobody in.
   const bool can_stay_anonymous =
       !needs_users && command.id != CommandId::kMulti && !connection.transaction.open();
-  const bool wants_reading =
-      refusal || (credentials && !are_valid(settings, *credentials)) ||
-      (command.id == CommandId::kAcl && command.has(redis::kAdmin)) ||
-      (is_outdated && settings.is_known && (credentials || !can_stay_anonymous));
+  const bool wants_reading = refusal || (credentials && !are_valid(settings, *credentials)) ||
+                             (command.id == CommandId::kAcl && command.has(redis::kAdmin)) ||
+                             (is_outdated && settings.is_known);
   const bool has_just_read = std::exchange(connection.has_read_settings, false);
   if (wants_reading && !has_just_read && sync_.read_for(connection, now)) return Gate::kWait;
 

@@ -187,7 +187,9 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
       return writer.error("ERR Syntax error in HELLO option " + in_quotes(arguments[i]));
     }
   }
-  if (connection.user == nullptr && has_password(connection)) {
+  const bool is_off = !connection.is_sentinel &&
+                      !state_.shared.cluster_settings->find_user(kDefaultUser)->is_enabled;
+  if (connection.user == nullptr && (is_off || has_password(connection))) {
     return writer.error(
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
         "<proto> AUTH <user> <pass> option can be used to authenticate the client and select the "

@@ -118,6 +118,37 @@ def ended_script_publishes_nothing(cluster):
     assert events_so_far(writer, subscriber) == [[]]
 
 
+def full_store_refuses_the_same(cluster):
+    """A full store takes the same writes with events as without, and no half of a transaction."""
+    def transaction(*commands):
+        client.ok("MULTI")
+        assert all(client(*command.split()) == "QUEUED" for command in commands)
+        return client("EXEC")
+
+    with Server([cluster.annulus, "dev", "--replicas", "1", "--port", "{port}"]) as server:
+        client = Client(server.port)
+        client.ok("CONFIG", "SET", "maxmemory", "4mb")
+        client.ok("CONFIG", "SET", "notify-keyspace-events", "KEA")
+        for too_large in ("SETRANGE b 8000000 x", "SETBIT b 64000000 1"):
+            assert transaction("SET a 1", too_large).startswith("-EXECABORT")
+        assert client("EXISTS", "a") == 0
+        client.ok("SET", "counter", 5)
+        client.ok("SET", "lock", "aaaa", "PX", 100_000)
+        for size in (100_000, 1_000, 1):
+            number = 0
+            while client("SET", f"{size}.{number}", "x" * size) == "OK":
+                number += 1
+        assert client("INCR", "counter") == 6
+        assert client("SET", "missing", 1, "XX") is None
+        assert transaction("SET lock cccc PX 100000", "SET counter 7") == ["OK", "OK"]
+
+        # The events of the first writes must not take the room of the last ones.
+        with listen(server.port):
+            assert client("DEL", "100000.0") == 1
+            replies = transaction(*(f"SET {'k' * 200}{number} v" for number in range(250)))
+            assert str(replies).startswith("-EXECABORT") or replies == ["OK"] * 250, replies[-1]
+
+
 def waitaof_counts_disks(cluster):
     """WAITAOF counts the disks of a majority, and none in a cluster without disks."""
     client = Client(cluster.redis_ports[0])
@@ -136,7 +167,8 @@ def main():
         sys.exit(__doc__)
     compare_with_redis(sys.argv[1])
     return perform(ThreeProxies(sys.argv[1]), setting_is_shared, each_expiry_is_published_once,
-                   ended_script_publishes_nothing, waitaof_counts_disks)
+                   ended_script_publishes_nothing, full_store_refuses_the_same,
+                   waitaof_counts_disks)
 
 
 if __name__ == "__main__":

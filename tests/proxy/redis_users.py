@@ -9,6 +9,7 @@ import re
 import shlex
 import shutil
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import ROOT
@@ -37,6 +38,7 @@ def grant_holds_everywhere(cluster):
     shop = Client(cluster.redis_ports[1], "shop", "second-password")
     shop.fails("WRONGPASS", "AUTH", "shop", "first-password")
     shop.ok("SET", "shop:k", 1)
+    shop.fails("NOPERM", "SCRIPT", "BUDGET", "INSTRUCTIONS", 1_000_000)
     for number in range(20):
         shop.fails("NOPERM", "GET", f"other{number}")
         admin.ok("ACL", "SETUSER", "shop", f"%R~other{number}")
@@ -153,9 +155,19 @@ def partitions_have_users(cluster):
         assert user("EVAL", "return redis.call('incr', KEYS[1])", 1, "a") == 1
 
 
+def idle_proxy_learns_of_first_change(cluster):
+    """A proxy without clients reads the users before it answers its next one."""
+    cluster.start_all("--bootstrap")
+    Client(cluster.redis_ports[0]).ok("ACL", "SETUSER", "default", "off")
+    time.sleep(2)  # A reading stays valid for that long.
+    Client(cluster.redis_ports[1]).fails("NOAUTH", "SLOWLOG", "GET")
+    Client(cluster.redis_ports[2]).fails("NOAUTH", "HELLO", 2)
+
+
 def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__)
+    perform(ThreeProxies(sys.argv[1]), idle_proxy_learns_of_first_change)
     return perform(ThreeProxies(sys.argv[1], PASSWORD), grant_holds_everywhere,
                    concurrent_changes_are_all_kept, connections_end_with_their_rights,
                    limit_is_stated, restart_keeps_users, backup_has_users, lockout_can_be_undone,

@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <map>
 #include <string_view>
+#include <vector>
 
 #include "statemachine/services/kv/kv_command.h"
 #include "statemachine/services/kv/kv_decimal.h"
 #include "statemachine/services/kv/redis/body.h"
+#include "statemachine/services/kv/redis/notifications/group_needs.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -103,18 +105,33 @@ void GrowthBound::add(const KvCommand& command) {
   }
 }
 
-/// Calls `visit` with each command of the group that may let this service's state grow.
-template <typename Visit>
-void for_each_growing(std::uint8_t service, std::span<const AtomicCommand> group,
-                      std::uint32_t value_bytes_max, Visit&& visit) {
+/// What the Redis commands of a group need.
+struct RedisNeeds {
+  std::int64_t growth = 0;
+  std::int64_t events = 0;
+  bool uses_headroom = true;
+  /// The native requests of the string commands that came as Redis commands for their events.
+  std::vector<std::vector<std::byte>> native_bodies;
+};
+
+RedisNeeds redis_needs_of(std::uint8_t service, std::span<const AtomicCommand> group,
+                          std::uint16_t feature_level) {
+  RedisNeeds needs;
   for (const AtomicCommand& part : group) {
-    KvCommand command;
-    if (part.service != service ||
-        decode(part.body, command, value_bytes_max) != CommandStatus::kOk)
-      continue;
-    if (const std::uint32_t growth = growth_of(command, value_bytes_max); growth != 0)
-      visit(command, growth);
+    if (part.service != service) continue;
+    const redis::ParsedBody parsed(part.body);
+    if (!parsed.valid()) continue;
+    if (parsed.notifies()) needs.events += redis::growth_of_events(parsed);
+    if (parsed.notifies() && parsed.command().execute == nullptr) {
+      needs.native_bodies.push_back(redis::native_body_of(parsed));
+    }
+    // What a command with unbounded growth needs shows only when it runs.
+    const std::uint32_t growth = parsed.growth();
+    if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
+    needs.growth += growth;
+    needs.uses_headroom &= parsed.command().may_use_headroom(feature_level);
   }
+  return needs;
 }
 
 }  // namespace
@@ -123,36 +140,36 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
                 std::uint8_t service, std::span<const AtomicCommand> group,
                 std::uint16_t feature_level) {
   const std::uint32_t value_bytes_max = value_bytes_max_at(feature_level);
+  const RedisNeeds redis = redis_needs_of(service, group, feature_level);
+  const auto for_each_growing = [&](const auto& visit) {
+    const auto visit_body = [&](Bytes body) {
+      KvCommand command;
+      if (decode(body, command, value_bytes_max) != CommandStatus::kOk) return;
+      if (const std::uint32_t growth = growth_of(command, value_bytes_max); growth != 0) {
+        visit(command, growth);
+      }
+    };
+    for (const AtomicCommand& part : group) {
+      if (part.service == service) visit_body(part.body);
+    }
+    for (const std::vector<std::byte>& body : redis.native_bodies) visit_body(body);
+  };
   std::int64_t sum = 0;
-  bool uses_headroom = true;
-  for_each_growing(service, group, value_bytes_max,
-                   [&](const KvCommand& command, std::uint32_t growth) {
-                     sum += growth;
-                     uses_headroom &= command.uses_headroom;
-                   });
-  std::int64_t redis_sum = 0;
-  for (const AtomicCommand& part : group) {
-    if (part.service != service) continue;
-    const redis::ParsedBody parsed(part.body);
-    if (!parsed.valid()) continue;
-    // What a command with unbounded growth needs shows only when it runs.
-    // A string command comes in this form only for its events, and grows by about its size.
-    const bool is_by_size = parsed.notifies() && parsed.command().execute == nullptr &&
-                            parsed.command().has(redis::kDenyOom);
-    const std::uint32_t growth =
-        is_by_size ? redis::growth_by_size(parsed.arguments()) : parsed.growth();
-    if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
-    redis_sum += growth;
-    uses_headroom &= parsed.command().may_use_headroom(feature_level);
-  }
-  const std::int64_t room =
-      (uses_headroom ? with_headroom(table.limit()) : table.limit()) - weight - redis_sum;
-  if (sum + redis_sum == 0 || sum <= room) return true;
+  bool uses_headroom = redis.uses_headroom;
+  for_each_growing([&](const KvCommand& command, std::uint32_t growth) {
+    sum += growth;
+    uses_headroom &= command.uses_headroom;
+  });
+  const std::int64_t room = (uses_headroom ? with_headroom(table.limit()) : table.limit()) - weight;
+  // The events of one command can take the room of the next, but only if that one needs any.
+  const auto fits = [&](std::int64_t growth) {
+    return growth + (growth > 0 ? redis.events : 0) <= room;
+  };
+  if (sum + redis.growth == 0 || fits(sum + redis.growth)) return true;
   // This allocates, but only close to the limit or for groups with very large commands.
   GrowthBound bound(table, held, value_bytes_max);
-  for_each_growing(service, group, value_bytes_max,
-                   [&](const KvCommand& command, auto) { bound.add(command); });
-  return bound.bytes() <= room;
+  for_each_growing([&](const KvCommand& command, auto) { bound.add(command); });
+  return fits(bound.bytes() + redis.growth);
 }
 
 }  // namespace annulus::statemachine::kv

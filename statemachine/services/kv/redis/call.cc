@@ -57,10 +57,14 @@ Collection* Call::open(std::size_t index, KvType type) {
 
 bool Call::reserve(std::uint64_t bytes) {
   if (executor_.has_room(command_, bytes)) return true;
+  refuse_for_memory();
+  return false;
+}
+
+void Call::refuse_for_memory() {
   outcome_ = Outcome::kNoSpace;
   reply_.clear();
   error("OOM command not allowed when used memory > 'maxmemory'.");
-  return false;
 }
 
 bool Call::block(std::uint64_t timeout_ms, Arguments retry) {

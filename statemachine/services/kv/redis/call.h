@@ -61,6 +61,8 @@ class Call {
   /// A command with kUnboundedGrowth calls this before it changes anything, with the sum of
   /// item_weight() over the items that it adds and kNewKeyGrowth for each key that it writes.
   bool reserve(std::uint64_t bytes);
+  /// Answers that the store is full. The command must have changed nothing.
+  void refuse_for_memory();
   static constexpr std::uint64_t kNewKeyGrowth = kKeyBytesMax + 96;
 
   /// For a blocking command that has found nothing and changed nothing. If the sender can wait,

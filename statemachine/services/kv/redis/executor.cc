@@ -175,6 +175,11 @@ bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
   return false;
 }
 
+std::optional<std::int64_t> Executor::native_limit(const Call& call) const {
+  if (!outer_->notifies() || &call.command() != &outer_->command()) return std::nullopt;
+  return weight_max_;
+}
+
 /// This is SplitMix64.
 std::uint64_t Executor::next_random() {
   std::uint64_t bits = random_ += 0x9e3779b97f4a7c15;

@@ -58,6 +58,9 @@ class Executor {
   bool has_waited() const { return (outer_->head().flags & kHasWaited) != 0; }
   bool has_room(const CommandInfo& command, std::uint64_t bytes);
   std::uint64_t next_random();
+  /// Returns the memory limit if a client has sent this translated command itself. It is then
+  /// refused exactly when its native request would be, whereas a script's command reserves room.
+  std::optional<std::int64_t> native_limit(const Call& call) const;
 
  private:
   bool begin(const ParsedBody& parsed, const KeyClasses& held);

@@ -53,13 +53,15 @@ bool fits_in_place(Call& call, const KvCommand& command, std::uint32_t weight) {
   return entry != nullptr && entry_weight(*entry) >= weight;
 }
 
-/// The outer command has checked the keys and the memory limit.
-void execute_nested(native::Context& context, const KvCommand& command, Replies& replies) {
+/// The outer command has checked the keys.
+void execute_nested(native::Context& context, const KvCommand& command, std::int64_t weight_max,
+                    Replies& replies) {
   const std::optional<KeyClasses> outer_part = std::exchange(context.part, context.classes);
   const KvTable& table = context.table;
   const KvTable::Probe probe =
       command.key.empty() ? KvTable::Probe{} : table.locate(table.place_hash(command.key));
-  context.owner.weight_max = KvTable::kNoLimit;
+  const bool has_headroom = command.uses_headroom && weight_max != KvTable::kNoLimit;
+  context.owner.weight_max = has_headroom ? with_headroom(weight_max) : weight_max;
   native::execute(context, command, probe, nullptr, replies);
   context.part = outer_part;
 }
@@ -110,7 +112,8 @@ void NativeRunner::run(Call& call) {
     return translation.is_beyond_limits() ? call.limit_error(error) : call.error(error);
   std::vector<std::byte>& body = workspace_->body;
   const KvCommand command = command_of(translation.request, body);
-  const std::uint32_t growth = kv::growth_of(command);
+  const std::optional<std::int64_t> limit = call.executor().native_limit(call);
+  const std::uint32_t growth = limit ? 0 : kv::growth_of(command);
   if (growth != 0 && !fits_in_place(call, command, growth) && !call.reserve(growth)) return;
 
   std::array<Replies::Entry, 1> entry{};
@@ -119,7 +122,7 @@ void NativeRunner::run(Call& call) {
   KvTable::Owner& owner = context_.owner;
   KvJournal* const journal =
       edits_in_place(command.op) ? std::exchange(owner.journal, nullptr) : nullptr;
-  execute_nested(context_, command, replies);
+  execute_nested(context_, command, limit.value_or(KvTable::kNoLimit), replies);
   const CommandStatus status = entry[0].status;
   if (journal != nullptr) {
     owner.journal = journal;
@@ -129,6 +132,8 @@ void NativeRunner::run(Call& call) {
   if (status == CommandStatus::kOk && call.events() != nullptr) call.events()->add_native(command);
   if (status == CommandStatus::kWrongType) {
     call.error(kWrongTypeError);
+  } else if (status == CommandStatus::kNoSpace) {
+    call.refuse_for_memory();
   } else if (!write_native_reply(translation.shape, status, replies.bytes(entry[0]),
                                  call.reply())) {
     call.limit_error("ERR value or reply is too large: a value has at most " +

@@ -205,8 +205,9 @@ constexpr auto kScriptCommands = std::to_array<CommandInfo>({
      "Report that no script is running; budgets end scripts instead"},
     {"script|debug", 3, kReads | kNotInScripts, kNoKeys, script_debug, "3.2.0", "scripting",
      "Accept NO; there is no debugger"},
-    {"script|budget", -2, kWrites | kEverywhere, kNoKeys, script_budget, "7.0.0", "scripting",
-     "Show or set how many instructions and bytes a script may use", unbounded_growth},
+    {"script|budget", -2, kWrites | kEverywhere | kAdmin, kNoKeys, script_budget, "7.0.0",
+     "scripting", "Show or set how many instructions and bytes a script may use",
+     unbounded_growth},
     {lua::kScriptUsageCommand, 1, kReads | kInternal | kEverywhere, kNoKeys, script_usage, "0.4.0",
      "scripting", "Return the number and the size of the stored scripts"},
 });
