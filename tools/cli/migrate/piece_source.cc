@@ -1,11 +1,13 @@
 #include "tools/cli/migrate/piece_source.h"
 
+#include <algorithm>
 #include <optional>
 
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/table/kv_table.h"
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/migrate/piece_cutter.h"
+#include "tools/cli/migrate/redis_port.h"
 
 namespace annulus::tools {
 namespace {
@@ -32,6 +34,17 @@ std::uint64_t weight_min(const rdb::FileKey& key, std::uint64_t value_bytes) {
 }
 
 }  // namespace
+
+std::string FileSummary::unsupported_text() const {
+  constexpr std::size_t kListedKeysMax = 20;
+  const std::size_t count = unsupported_keys.size();
+  std::string text = "Annulus cannot hold " + keys_text(count) + " of it:\n";
+  for (std::size_t i = 0; i < std::min(count, kListedKeysMax); ++i) {
+    text += "  " + unsupported_keys[i] + "\n";
+  }
+  if (count <= kListedKeysMax) return text;
+  return text + "  and " + std::to_string(count - kListedKeysMax) + " more\n";
+}
 
 Result<FileSummary> PieceSource::check(const OnProperty& on_property) {
   return scan(

@@ -22,6 +22,9 @@ struct FileSummary {
   /// Names each key that Annulus cannot hold, with the reason. `keys` does not count them.
   std::vector<std::string> unsupported_keys;
   std::set<std::string> skipped_module_data;
+
+  /// Lists the first of the unsupported keys, in whole lines.
+  std::string unsupported_text() const;
 };
 
 class PieceSource {

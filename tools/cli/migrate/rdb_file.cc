@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 
 namespace annulus::tools {
@@ -44,6 +45,14 @@ Result<RdbFile> RdbFile::create_draft(const std::string& path) {
   return file;
 }
 
+Result<RdbFile> RdbFile::create_unnamed(const std::string& directory) {
+  std::string path = directory + "/annulus-XXXXXX";
+  RdbFile file("a file in " + directory, -1);
+  file.descriptor_ = mkostemp(path.data(), O_CLOEXEC);
+  if (file.descriptor_ < 0 || unlink(path.c_str()) != 0) return file.failure("create it");
+  return file;
+}
+
 RdbFile::RdbFile(RdbFile&& other) noexcept
     : path_(std::move(other.path_)),
       final_path_(std::exchange(other.final_path_, {})),
@@ -65,17 +74,21 @@ Error RdbFile::failure(std::string_view action) const {
 }
 
 rdb::Input RdbFile::input() const {
-  const auto source = [this, offset = off_t{0}](std::span<char> to) mutable -> Status {
-    while (!to.empty()) {
-      const ssize_t bytes = pread(descriptor_, to.data(), to.size(), offset);
-      if (bytes < 0) return failure("read it");
-      if (bytes == 0) return Error{"the file became shorter while it was read"};
-      offset += bytes;
-      to = to.subspan(static_cast<std::size_t>(bytes));
-    }
-    return {};
+  const auto source = [this, offset = std::uint64_t{0}](std::span<char> to) mutable {
+    return read_at(std::exchange(offset, offset + to.size()), to);
   };
   return {source, size_};
+}
+
+Status RdbFile::read_at(std::uint64_t offset, std::span<char> to) const {
+  while (!to.empty()) {
+    const ssize_t bytes = pread(descriptor_, to.data(), to.size(), static_cast<off_t>(offset));
+    if (bytes < 0) return failure("read it");
+    if (bytes == 0) return Error{"the file became shorter while it was read"};
+    offset += static_cast<std::uint64_t>(bytes);
+    to = to.subspan(static_cast<std::size_t>(bytes));
+  }
+  return {};
 }
 
 Status RdbFile::write_at(std::uint64_t offset, std::string_view bytes) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -18,6 +19,8 @@ class RdbFile {
   static Result<RdbFile> open(const std::string& path);
   /// Creates an empty file beside `path`, which is removed again unless publish() succeeds.
   static Result<RdbFile> create_draft(const std::string& path);
+  /// Creates an empty file without a name, which takes space only until it is closed.
+  static Result<RdbFile> create_unnamed(const std::string& directory);
   RdbFile(RdbFile&& other) noexcept;
   RdbFile& operator=(RdbFile&&) = delete;
   ~RdbFile();
@@ -25,15 +28,17 @@ class RdbFile {
   std::uint64_t size() const { return size_; }
   /// It must not outlive the file.
   rdb::Input input() const;
+  /// Fills all of `to`.
+  Status read_at(std::uint64_t offset, std::span<char> to) const;
 
   /// Returns false if another process has the lock. A draft has it from its creation on.
   bool try_lock() const;
 
-  // These are for a draft.
+  // These are for a file that this process has created.
   Status append(std::string_view bytes) { return write_at(size_, bytes); }
   Status write_at(std::uint64_t offset, std::string_view bytes);
   Status truncate(std::uint64_t size);
-  /// Makes the file durable, and gives it its name in one step.
+  /// Makes a draft durable, and gives it its name in one step.
   Status publish();
 
  private:

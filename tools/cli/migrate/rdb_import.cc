@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <cstdio>
 #include <filesystem>
 #include <numeric>
 #include <thread>
@@ -20,17 +19,11 @@
 namespace annulus::tools {
 namespace {
 
-constexpr std::size_t kListedKeysMax = 20;
 constexpr std::chrono::seconds kReconnectTime{60};
 constexpr int kReconnectPauseMs = 200;
 /// A proxy may still be passing on commands of the lost connection when it serves a new one.
 constexpr std::chrono::seconds kSettlingTime{1};
 constexpr int kUndoAttemptsMax = 5;
-
-void say(const std::string& line) {
-  std::puts(line.c_str());
-  std::fflush(stdout);
-}
 
 /// The address is part of the name, so that one cluster's file is never applied to another.
 std::string undo_path_of(const ImportOptions& options) {
@@ -43,14 +36,8 @@ std::string undo_path_of(const ImportOptions& options) {
 }
 
 Status expect_supported(const FileSummary& summary) {
-  const std::vector<std::string>& keys = summary.unsupported_keys;
-  if (keys.empty()) return {};
-  std::string text = "Annulus cannot hold " + keys_text(keys.size()) + " of it:\n";
-  for (std::size_t i = 0; i < std::min(keys.size(), kListedKeysMax); ++i)
-    text += "  " + keys[i] + "\n";
-  if (keys.size() > kListedKeysMax)
-    text += "  and " + std::to_string(keys.size() - kListedKeysMax) + " more\n";
-  return Error{text +
+  if (summary.unsupported_keys.empty()) return {};
+  return Error{summary.unsupported_text() +
                "Add --skip-unsupported to import all other keys, or change these on the server and "
                "save again"};
 }

@@ -1,6 +1,10 @@
 #include "tools/cli/migrate/redis_port.h"
 
+#include <algorithm>
+#include <csignal>
+#include <cstdio>
 #include <cstdlib>
+#include <thread>
 #include <utility>
 
 #include "proxy/commands/password.h"
@@ -8,6 +12,22 @@
 #include "tools/cli/demo/redis_link.h"
 
 namespace annulus::tools {
+namespace {
+
+constexpr std::chrono::milliseconds kRepeatPause{100};
+
+bool was_not_executed(const FlatReply& reply) {
+  return reply.error.starts_with("LOADING not executed");
+}
+
+/// The callers block these signals, and look for them between two commands.
+bool is_stop_pending() {
+  sigset_t pending;
+  return sigpending(&pending) == 0 &&
+         (sigismember(&pending, SIGINT) == 1 || sigismember(&pending, SIGTERM) == 1);
+}
+
+}  // namespace
 
 std::uint64_t FlatReply::number(std::size_t index) const {
   return index >= values.size() ? 0 : std::strtoull(values[index].c_str(), nullptr, 10);
@@ -16,26 +36,40 @@ std::uint64_t FlatReply::number(std::size_t index) const {
 Result<RedisPort> RedisPort::connect(const RedisPortOptions& options) {
   const Result<std::string> password = proxy::read_password(options.password_file);
   if (!password) return password.error();
-  auto connection = ServerConnection::open(options.server);
-  if (!connection) return connection.error();
-  RedisPort port(std::move(*connection), options.server.address());
-  if (Status usable = port.log_in(*password, options.server.tls); !usable) return usable.error();
+  Result<RedisPort> port = open(options.server);
+  if (!port) return port;
+  port->ready_wait_ = options.ready_wait;
+  if (Status usable = port->log_in(*password, options); !usable) return usable.error();
   return port;
 }
 
-/// A refused password is no failure by itself, because the proxy may need none.
-Status RedisPort::log_in(const std::string& password, const TlsClientOptions& tls) {
+Result<RedisPort> RedisPort::open(const ServerOptions& server) {
+  auto connection = ServerConnection::open(server);
+  if (!connection) return connection.error();
+  return RedisPort(std::move(*connection), server.address());
+}
+
+/// Without a user, a refused password is no failure by itself, because the proxy may need none.
+Status RedisPort::log_in(const std::string& password, const RedisPortOptions& options) {
   const auto wants_tls = [](const FlatReply& reply) {
     return reply.error.starts_with("ERR this port requires TLS");
   };
-  Result<FlatReply> reply = password.empty() ? FlatReply{} : ask({"AUTH", password});
+  Result<FlatReply> reply = !options.user.empty() ? ask({"AUTH", options.user, password})
+                            : password.empty()    ? FlatReply{}
+                                                  : ask({"AUTH", password});
+  if (reply && !options.user.empty() && reply->error.starts_with("WRONGPASS")) {
+    return Error{address_ +
+                 ": the user or the password is wrong; check --user, and give the password with "
+                 "--password-file or in ANNULUS_PASSWORD"};
+  }
   if (reply && !wants_tls(*reply)) reply = ask({"DUMP.PIECE", "annulus:probe", "0"});
   // With TLS 1.3, a client learns only after the handshake that its certificate was refused.
   if (!reply) {
     return Error{reply.error().message +
-                 (tls.is_enabled ? "; if it requires a client certificate, give one that its "
-                                   "authority has signed with --cert and --key"
-                                 : "; check --port, and add --tls if the port has TLS")};
+                 (options.server.tls.is_enabled
+                      ? "; if it requires a client certificate, give one that its "
+                        "authority has signed with --cert and --key"
+                      : "; check --port, and add --tls if the port has TLS")};
   }
   if (reply->error.empty()) return {};
   if (wants_tls(*reply)) return Error{address_ + ": this port requires TLS; add --tls"};
@@ -50,7 +84,16 @@ Status RedisPort::log_in(const std::string& password, const TlsClientOptions& tl
   return Error{address_ + ": " + reply->error};
 }
 
-void RedisPort::queue(const Words& words) { append_command(words, queued_); }
+void RedisPort::queue(const Words& words) {
+  const std::size_t begin = queued_.size();
+  append_command(words, queued_);
+  if (ready_wait_.count() != 0) requests_.push_back({.command = queued_.substr(begin)});
+}
+
+void RedisPort::queue_encoded(std::string_view commands) {
+  CHECK(ready_wait_.count() == 0);
+  queued_ += commands;
+}
 
 Status RedisPort::flush() {
   Status sent = connection_->send(std::exchange(queued_, {}));
@@ -59,17 +102,49 @@ Status RedisPort::flush() {
 }
 
 Result<FlatReply> RedisPort::receive() {
-  FlatReply reply;
-  const Status read = read_reply(reply);
-  if (!read || reply.error.starts_with("ERR outcome unknown") ||
-      reply.error.starts_with("LOADING")) {
+  const bool is_read = !requests_.empty() && requests_.front().reply;
+  Result<FlatReply> reply = is_read ? std::move(*requests_.front().reply) : read_reply();
+  if (reply && !is_read && !requests_.empty() && was_not_executed(*reply)) {
+    requests_.front().reply = std::move(*reply);
+    const Status repeated = repeat_refused();
+    reply = repeated ? Result<FlatReply>(std::move(*requests_.front().reply)) : repeated.error();
+  }
+  if (!requests_.empty()) requests_.pop_front();
+  if (!reply || reply->error.starts_with("ERR outcome unknown") ||
+      reply->error.starts_with("LOADING")) {
     is_settled_ = false;
   }
-  if (!read) return read.error();
   return reply;
 }
 
-Status RedisPort::read_reply(FlatReply& reply) {
+/// Afterwards every request has a reply, which is a refusal only if the wait has ended.
+Status RedisPort::repeat_refused() {
+  say(address_ + " is not ready. Waiting for up to " + std::to_string(ready_wait_.count()) + " s.");
+  const auto deadline = std::chrono::steady_clock::now() + ready_wait_;
+  const auto is_refused = [](const Request& request) { return was_not_executed(*request.reply); };
+  for (;;) {
+    for (Request& request : requests_) {
+      if (request.reply) continue;
+      Result<FlatReply> reply = read_reply();
+      if (!reply) return reply.error();
+      request.reply = std::move(*reply);
+    }
+    if (std::ranges::none_of(requests_, is_refused) ||
+        std::chrono::steady_clock::now() > deadline || is_stop_pending()) {
+      return {};
+    }
+    std::this_thread::sleep_for(kRepeatPause);
+    for (Request& request : requests_) {
+      if (!is_refused(request)) continue;
+      queued_ += request.command;
+      request.reply.reset();
+    }
+    if (Status sent = flush(); !sent) return sent;
+  }
+}
+
+Result<FlatReply> RedisPort::read_reply(bool reads_elements) {
+  FlatReply reply;
   for (std::uint64_t left = 1; left > 0; --left) {
     const Result<std::string> line = take(std::string::npos);
     if (!line) return line.error();
@@ -80,13 +155,14 @@ Status RedisPort::read_reply(FlatReply& reply) {
     if (type == '-') reply.error = line->substr(1);
     if (type == '+' || type == ':') reply.values.push_back(line->substr(1));
     const std::int64_t count = std::strtoll(line->c_str() + 1, nullptr, 10);
-    if (type == '*' && count > 0) left += static_cast<std::uint64_t>(count);
+    if (type == '*' && count > 0 && reads_elements) left += static_cast<std::uint64_t>(count);
+    if (type == '*' && count >= 0 && !reads_elements) reply.values.push_back(line->substr(1));
     if (type != '$' || count < 0) continue;
     Result<std::string> bulk = take(static_cast<std::size_t>(count));
     if (!bulk) return bulk.error();
     reply.values.push_back(std::move(*bulk));
   }
-  return {};
+  return reply;
 }
 
 Result<std::string> RedisPort::take(std::size_t bytes) {
@@ -143,13 +219,25 @@ Result<std::vector<std::uint64_t>> RedisPort::key_counts() {
   return counts;
 }
 
-Result<std::uint64_t> RedisPort::info_number(std::string_view section, std::string_view field) {
+Result<std::string> RedisPort::info_text(std::string_view section, std::string_view field) {
   const Result<FlatReply> reply = call({"INFO", section});
   if (!reply) return reply.error();
   const std::string label = "\n" + std::string(field) + ":";
   const std::size_t at = reply->values.empty() ? std::string::npos : reply->values[0].find(label);
-  if (at == std::string::npos) return 0;
-  return std::strtoull(&reply->values[0][at + label.size()], nullptr, 10);
+  if (at == std::string::npos) return std::string();
+  const std::string rest = reply->values[0].substr(at + label.size());
+  return rest.substr(0, rest.find('\r'));
+}
+
+Result<std::uint64_t> RedisPort::info_number(std::string_view section, std::string_view field) {
+  const Result<std::string> text = info_text(section, field);
+  if (!text) return text.error();
+  return std::strtoull(text->c_str(), nullptr, 10);
+}
+
+void say(const std::string& line) {
+  std::puts(line.c_str());
+  std::fflush(stdout);
 }
 
 std::string keys_text(std::uint64_t count) {

@@ -5,6 +5,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -21,8 +22,6 @@ namespace annulus::tools {
 namespace {
 
 constexpr int kConnectSeconds = 10;
-/// A proxy answers every command by its own deadline, which is far shorter.
-constexpr int kSilenceSecondsMax = 60;
 constexpr std::size_t kTransferBytesMax = 64U << 10U;
 
 using ClientContext = std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)>;
@@ -33,7 +32,8 @@ Error unusable_file(const std::string& path, const std::string& purpose) {
   return Error{path + ": cannot be used as " + purpose + " (" + reason + ")"};
 }
 
-Result<ClientContext> make_client_context(const TlsClientOptions& options) {
+Result<ClientContext> make_client_context(const TlsClientOptions& options,
+                                          const std::string& prefix) {
   ClientContext context(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);
   SSL_CTX* const handle = context.get();
   if (handle == nullptr) return Error{"cannot set up TLS (" + proxy::take_openssl_error() + ")"};
@@ -44,14 +44,14 @@ Result<ClientContext> make_client_context(const TlsClientOptions& options) {
   const auto& [is_enabled, ca_file, ca_directory, certificate, key, name] = options;
   if (ca_file.empty() && ca_directory.empty()) SSL_CTX_set_default_verify_paths(handle);
   if (!ca_file.empty() && SSL_CTX_load_verify_file(handle, ca_file.c_str()) != 1) {
-    return unusable_file(ca_file, "the PEM certificates for --cacert");
+    return unusable_file(ca_file, "the PEM certificates for " + prefix + "cacert");
   }
   if (!ca_directory.empty() && SSL_CTX_load_verify_dir(handle, ca_directory.c_str()) != 1) {
-    return unusable_file(ca_directory, "the directory for --cacertdir");
+    return unusable_file(ca_directory, "the directory for " + prefix + "cacertdir");
   }
   if (certificate.empty()) return context;
   if (SSL_CTX_use_certificate_chain_file(handle, certificate.c_str()) != 1) {
-    return unusable_file(certificate, "the PEM certificate for --cert");
+    return unusable_file(certificate, "the PEM certificate for " + prefix + "cert");
   }
   if (SSL_CTX_use_PrivateKey_file(handle, key.c_str(), SSL_FILETYPE_PEM) != 1 ||
       SSL_CTX_check_private_key(handle) != 1) {
@@ -60,33 +60,36 @@ Result<ClientContext> make_client_context(const TlsClientOptions& options) {
   return context;
 }
 
-std::string handshake_problem(const SSL* tls, const std::string& name) {
+std::string handshake_problem(const SSL* tls, const std::string& name, const OptionNames& names) {
+  const std::string& prefix = names.tls_prefix;
   const long verdict = SSL_get_verify_result(tls);
   if (verdict == X509_V_OK) {
     return "the TLS handshake failed (" +
            (ERR_peek_error() != 0 ? proxy::take_openssl_error() : "the server did not answer") +
-           "); omit --tls if the port has no TLS, or check --cert and --key";
+           "); " + names.without_tls + " if the port has no TLS, or check " + prefix + "cert and " +
+           prefix + "key";
   }
   if (verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH) {
-    return "its certificate is not for '" + name +
-           "'; give a name that it has with --host or --sni";
+    return "its certificate is not for '" + name + "'; give a name that it has with " + names.host +
+           " or " + prefix + "sni";
   }
   const bool is_outdated =
       verdict == X509_V_ERR_CERT_HAS_EXPIRED || verdict == X509_V_ERR_CERT_NOT_YET_VALID;
   return std::string("its certificate is not trusted (") + X509_verify_cert_error_string(verdict) +
          (is_outdated ? "); renew it, or correct this machine's clock"
-                      : "); name the certificate of the authority that signed it with --cacert");
+                      : "); name the certificate of the authority that signed it with " + prefix +
+                            "cacert");
 }
 
 }  // namespace
 
 Result<std::unique_ptr<ServerConnection>> ServerConnection::open(const ServerOptions& options) {
   (void)std::signal(SIGPIPE, SIG_IGN);
-  std::unique_ptr<ServerConnection> connection(new ServerConnection(options.address()));
+  std::unique_ptr<ServerConnection> connection(new ServerConnection(options));
   Status opened = connection->connect(options);
   if (opened && options.tls.is_enabled) opened = connection->start_tls(options);
   if (!opened) return opened.error();
-  set_timeouts(connection->descriptor_, std::chrono::seconds(kSilenceSecondsMax));
+  set_timeouts(connection->descriptor_, options.silence_max);
   return connection;
 }
 
@@ -104,8 +107,8 @@ Status ServerConnection::connect(const ServerOptions& options) {
   addrinfo* found = nullptr;
   const std::string port = std::to_string(options.port);
   if (const int error = getaddrinfo(options.host.c_str(), port.c_str(), &wanted, &found)) {
-    return Error{address_ + ": the host has no address (" + gai_strerror(error) +
-                 "); check --host"};
+    return Error{address_ + ": the host has no address (" + gai_strerror(error) + "); check " +
+                 options.names.host};
   }
   int error = 0;
   for (const addrinfo* each = found; each != nullptr && descriptor_ < 0; each = each->ai_next) {
@@ -118,8 +121,8 @@ Status ServerConnection::connect(const ServerOptions& options) {
   }
   freeaddrinfo(found);
   if (descriptor_ < 0) {
-    return Error{address_ + ": cannot connect (" + std::strerror(error) +
-                 "); check --host and --port"};
+    return Error{address_ + ": cannot connect (" + std::strerror(error) + "); check " +
+                 options.names.address};
   }
   const int on = 1;
   setsockopt(descriptor_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
@@ -128,7 +131,7 @@ Status ServerConnection::connect(const ServerOptions& options) {
 
 Status ServerConnection::start_tls(const ServerOptions& options) {
   ERR_clear_error();
-  const Result<ClientContext> context = make_client_context(options.tls);
+  const Result<ClientContext> context = make_client_context(options.tls, options.names.tls_prefix);
   if (!context) return context.error();
   std::string name = options.tls.server_name.empty() ? options.host : options.tls.server_name;
   tls_ = SSL_new(context->get());
@@ -142,8 +145,8 @@ Status ServerConnection::start_tls(const ServerOptions& options) {
     return Error{address_ + ": cannot set up TLS (" + proxy::take_openssl_error() + ")"};
   }
   ERR_clear_error();
-  if (SSL_connect(tls_) != 1) return Error{address_ + ": " + handshake_problem(tls_, name)};
-  return {};
+  if (SSL_connect(tls_) == 1) return {};
+  return Error{address_ + ": " + handshake_problem(tls_, name, options.names)};
 }
 
 // With a timeout, a call fails with EINTR when the process is resumed after Ctrl-Z.
@@ -172,10 +175,16 @@ Status ServerConnection::receive(std::string& to) {
   return {};
 }
 
+bool ServerConnection::wait_for_input(std::chrono::milliseconds timeout) const {
+  if (tls_ != nullptr && SSL_pending(tls_) > 0) return true;
+  pollfd waiting{descriptor_, POLLIN, 0};
+  return poll(&waiting, 1, static_cast<int>(timeout.count())) > 0;
+}
+
 Error ServerConnection::lost() const {
   if (errno == EAGAIN) {
     return Error{address_ + ": the server did not answer for " +
-                 std::to_string(kSilenceSecondsMax) + " s"};
+                 std::to_string(silence_max_.count()) + " s"};
   }
   const bool has_reason = tls_ != nullptr && ERR_peek_error() != 0;
   return Error{address_ + ": the server closed the connection" +

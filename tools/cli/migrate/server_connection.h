@@ -2,6 +2,7 @@
 // of the Redis protocol.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -25,10 +26,22 @@ struct TlsClientOptions {
   std::string server_name;
 };
 
+/// How error messages refer to the options that describe a server.
+struct OptionNames {
+  std::string host = "--host";
+  std::string address = "--host and --port";
+  std::string without_tls = "omit --tls";
+  /// What precedes "cacert", "cert", "key" and "sni".
+  std::string tls_prefix = "--";
+};
+
 struct ServerOptions {
   std::string host = "127.0.0.1";
   std::uint16_t port = 6379;
   TlsClientOptions tls;
+  /// A proxy answers every command by its own deadline, which is far shorter.
+  std::chrono::seconds silence_max{60};
+  OptionNames names;
 
   /// "host:port"
   std::string address() const { return host + ":" + std::to_string(port); }
@@ -47,15 +60,19 @@ class ServerConnection {
   Status send(std::string_view bytes);
   /// Waits for at least one byte, and appends what has arrived.
   Status receive(std::string& to);
+  /// Returns whether something, which may be the end of the connection, arrives within the time.
+  bool wait_for_input(std::chrono::milliseconds timeout) const;
 
  private:
-  explicit ServerConnection(std::string address) : address_(std::move(address)) {}
+  explicit ServerConnection(const ServerOptions& options)
+      : address_(options.address()), silence_max_(options.silence_max) {}
 
   Status connect(const ServerOptions& options);
   Status start_tls(const ServerOptions& options);
   Error lost() const;
 
   std::string address_;
+  std::chrono::seconds silence_max_;
   int descriptor_ = -1;
   ssl_st* tls_ = nullptr;
 };
