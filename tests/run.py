@@ -63,7 +63,7 @@ TIERS = {
         "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
         "release/servers_memif", "release/sim_throughput",
         # Faults that must not pass silently.
-        "release/history", "release/divergence", "release/backup_disk",
+        "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
         # The simulator covers every layer up to recovery. The others handle bytes from the network.
         "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",
     ],

@@ -49,6 +49,22 @@ foreach name, sources : {
     'cli/migrate/snapshot_writer.cc',
     'cli/migrate/undo_file.cc',
   ),
+  'follow': files(
+    'cli/follow/bookmark.cc',
+    'cli/follow/command_batch.cc',
+    'cli/follow/comparison.cc',
+    'cli/follow/cut_over.cc',
+    'cli/follow/expiry_release.cc',
+    'cli/follow/fenced_writer.cc',
+    'cli/follow/follow_command.cc',
+    'cli/follow/follow_options.cc',
+    'cli/follow/follower.cc',
+    'cli/follow/snapshot_loader.cc',
+    'cli/follow/source_connection.cc',
+    'cli/follow/stream_receiver.cc',
+    'cli/follow/stream_translator.cc',
+    'cli/follow/value_digest.cc',
+  ),
   'development': files(
     'cli/dev/dev.cc',
     'cli/doctor/doctor_command.cc',
@@ -126,6 +142,7 @@ public_headers += {'tools': files(
 )}
 
 unit_tests += {
+  'follow': [files('cli/follow/follow_test.cc'), [tools]],
   'recovery_plan': [files('cli/recover/recovery_plan_test.cc'), [tools]],
   'tools': [files(
       'cli/config/config_test.cc',

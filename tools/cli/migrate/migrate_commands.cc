@@ -4,6 +4,7 @@
 #include <memory>
 
 #include "tools/cli/commands.h"
+#include "tools/cli/follow/follow_command.h"
 #include "tools/cli/migrate/rdb_export.h"
 #include "tools/cli/migrate/rdb_import.h"
 
@@ -33,6 +34,7 @@ void add_port_options(CLI::App& command, RedisPortOptions& options) {
   command.add_option("--port", options.server.port, "Its Redis port")
       ->check(CLI::Range(1, 65'535))
       ->capture_default_str();
+  command.add_option("--user", options.user, "User to log in as; by default, the default user");
   command.add_option("--password-file", options.password_file,
                      "File with its password; by default, ANNULUS_PASSWORD is used");
   add_tls_options(command, options.server.tls);
@@ -49,12 +51,57 @@ CLI::App* add_unless_taken(CLI::App& app, const std::string& name, const std::st
   return app.get_subcommands(has_name).empty() ? app.add_subcommand(name, summary) : nullptr;
 }
 
+void add_follow_options(CLI::App& command, FollowArguments& arguments) {
+  constexpr const char* kGroup = "Following a running server";
+  CLI::Option* const follow =
+      command
+          .add_option("--follow", arguments.url,
+                      "Instead of a file, copy the server at redis://[USER@]HOST[:PORT] and then "
+                      "its writes; rediss:// uses TLS")
+          ->group(kGroup);
+  for (const char* other : {"file", "--merge", "--skip-unsupported", "--undo", "--undo-file"}) {
+    follow->excludes(other);
+  }
+  const auto add = [&](const char* name, auto& value, const char* help) {
+    return command.add_option(name, value, help)->needs(follow)->group(kGroup);
+  };
+  add("--proxies", arguments.proxies, "Proxies to fail over between, as HOST:PORT,HOST:PORT,...")
+      ->delimiter(',')
+      ->excludes("--host")
+      ->excludes("--port");
+  add("--source-password-file", arguments.password_file,
+      "File with the source's password; by default, ANNULUS_SOURCE_PASSWORD is used");
+  add("--source-cacert", arguments.tls.ca_file,
+      "PEM file of the authorities to trust for the source; by default, the system's");
+  CLI::Option* const certificate =
+      add("--source-cert", arguments.tls.certificate_file, "PEM client certificate for the source");
+  certificate->needs(add("--source-key", arguments.tls.key_file, "PEM key of that certificate")
+                         ->needs(certificate));
+  add("--source-sni", arguments.tls.server_name,
+      "Name that the source's certificate must have; by default, its host");
+  add("--spool-dir", arguments.spool_directory,
+      "Directory for the snapshot and for the writes that wait to be applied")
+      ->capture_default_str();
+  CLI::Option* const cut_over =
+      command
+          .add_flag("--cut-over", arguments.cuts_over,
+                    "Confirm that the cluster equals the source, and end the running follower")
+          ->needs(follow)
+          ->excludes("--replace")
+          ->group(kGroup);
+  command
+      .add_flag("--skip-comparison", arguments.skips_comparison,
+                "Cut over without asking the source, for example because it is lost")
+      ->needs(cut_over)
+      ->group(kGroup);
+}
+
 void add_import_command(CLI::App& app, int& status) {
   CLI::App* const command = add_unless_taken(
-      app, "import", "Write the keys of an RDB file of Redis or Valkey to a cluster");
+      app, "import", "Copy an RDB file, or a running Redis or Valkey, to a cluster");
   if (command == nullptr) return;
   auto options = std::make_shared<ImportOptions>();
-  command->add_option("file", options->file, "The RDB file")->required();
+  command->add_option("file", options->file, "The RDB file; required without --follow");
   add_port_options(*command, options->port);
   CLI::Option* const replace = command->add_flag(
       "--replace", options->replaces, "Delete all keys of the cluster once the file is checked");
@@ -70,7 +117,15 @@ void add_import_command(CLI::App& app, int& status) {
   command->add_option(
       "--undo-file", options->undo_file,
       "Where to save what the import changes until it has ended; by default, beside the file");
-  command->callback([options, &status] { status = report_migration(import_rdb(*options)); });
+  auto follow = std::make_shared<FollowArguments>();
+  add_follow_options(*command, *follow);
+  command->callback([command, options, follow, &status] {
+    status = report_migration(
+        command->count("--follow") != 0 ? run_follow_command(*follow, *options)
+        : command->count("file") != 0
+            ? import_rdb(*options)
+            : Error{"name the RDB file to import, or a running server with --follow"});
+  });
 }
 
 void add_export_command(CLI::App& app, int& status) {

@@ -1,0 +1,44 @@
+// How far a cluster has followed its source. The bookmark is a key of the cluster, which is written
+// in the same transaction as the commands that it accounts for.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+namespace annulus::tools {
+
+/// It lies in database 0.
+constexpr std::string_view kBookmarkKey = "annulus:follow:bookmark";
+
+/// A place in a source's replication stream.
+struct StreamPosition {
+  static constexpr std::string_view kNoId = "?";
+
+  std::string replication_id{kNoId};
+  std::uint64_t offset = 0;  // how many bytes precede it
+};
+
+struct Bookmark {
+  enum class Phase : char {
+    kLoading = 'L',  // The cluster needs a snapshot, or is being loaded with one.
+    kFollowing = 'F',
+    kCuttingOver = 'C',
+  };
+
+  /// Returns nothing unless text() could have returned this.
+  static std::optional<Bookmark> parse(const std::string& text);
+  std::string text() const;
+
+  /// A random number of the one process that may write.
+  std::uint64_t owner = 0;
+  /// How many steps the owner has written.
+  std::uint64_t steps = 0;
+  Phase phase = Phase::kLoading;
+  StreamPosition position;
+  /// The database that is selected at `position`.
+  std::uint64_t database = 0;
+};
+
+}  // namespace annulus::tools

@@ -1,0 +1,147 @@
+#include "tools/cli/follow/cut_over.h"
+
+#include <thread>
+
+#include "tools/cli/follow/comparison.h"
+#include "tools/cli/follow/expiry_release.h"
+#include "tools/cli/follow/source_connection.h"
+
+namespace annulus::tools {
+namespace {
+
+/// This is longer than a follower needs to leave a frozen proxy.
+constexpr std::chrono::seconds kFollowerStallMax{30};
+constexpr std::chrono::milliseconds kCatchUpPause{10};
+constexpr std::chrono::milliseconds kQuietTimeMin{200};
+/// From this release on, a source sends every expiry time as an absolute one.
+constexpr std::uint64_t kExactTimesVersion = 7;
+
+struct SourceState {
+  StreamPosition position;
+  /// Writes of clients raise this count, and expiry does not. Saving a file lowers it.
+  std::uint64_t changes = 0;
+  std::uint64_t major_version = 0;
+  std::int64_t time_ms = 0;
+};
+
+/// It connects each time, because the source may close idle connections.
+Result<SourceState> read_source_state(const SourceOptions& source) {
+  Result<RedisPort> port = log_in_to_source(source);
+  if (!port) return port.error();
+  const auto changes = port->info_number("persistence", "rdb_changes_since_last_save");
+  const auto version = changes ? port->info_number("server", "redis_version") : changes;
+  const auto offset = version ? port->info_number("replication", "master_repl_offset") : version;
+  if (!offset) return offset.error();
+  const Result<std::string> id = port->info_text("replication", "master_replid");
+  const Result<FlatReply> time = id ? port->call({"TIME"}) : id.error();
+  if (!time) return time.error();
+  return SourceState{{*id, *offset},
+                     *changes,
+                     *version,
+                     static_cast<std::int64_t>(time->number(0) * 1'000 + time->number(1) / 1'000)};
+}
+
+Status expect_no_writes_since(const SourceState& before, const SourceOptions& source) {
+  const Result<SourceState> now = read_source_state(source);
+  if (!now) return now.error();
+  if (now->changes <= before.changes) return {};
+  return Error{source.server.address() +
+               ": clients are still writing to the source; stop them (CLIENT LIST shows them)"};
+}
+
+Status expect_loaded(const std::optional<Bookmark>& bookmark) {
+  if (!bookmark) {
+    return Error{
+        "the cluster follows no source; either the cut-over is complete, or this command has to "
+        "run without --cut-over first"};
+  }
+  if (bookmark->phase != Bookmark::Phase::kLoading) return {};
+  return Error{"the cluster lacks a complete snapshot; let the follower load one first"};
+}
+
+/// Returns the state of the source that the cluster has reached.
+Result<SourceState> wait_for_follower(const SourceOptions& source, FencedWriter& writer) {
+  Result<SourceState> state = read_source_state(source);
+  if (!state) return state;
+  auto advanced_at = std::chrono::steady_clock::now();
+  for (std::uint64_t offset = 0;; std::this_thread::sleep_for(kCatchUpPause)) {
+    if (Status read = writer.read_bookmark(); !read) return read.error();
+    if (Status loaded = expect_loaded(writer.bookmark()); !loaded) return loaded.error();
+    const StreamPosition& reached = writer.bookmark()->position;
+    const bool is_same_stream = reached.replication_id == state->position.replication_id;
+    if (is_same_stream && reached.offset >= state->position.offset) return state;
+    const auto now = std::chrono::steady_clock::now();
+    if (std::exchange(offset, reached.offset) != reached.offset && is_same_stream)
+      advanced_at = now;
+    if (now - advanced_at > kFollowerStallMax) {
+      return Error{"the cluster is not catching up with " + source.server.address() +
+                   "; see that a follower of that server runs"};
+    }
+  }
+}
+
+/// Returns the snapshot that the cluster equals. A snapshot shows one instant, and takes the source
+/// less time than a command for each key would.
+Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& writer) {
+  const SourceOptions& source = options.source;
+  Result<SourceState> state = wait_for_follower(source, writer);
+  if (!state) return state.error();
+  std::this_thread::sleep_for(kQuietTimeMin);
+  if (Status quiet = expect_no_writes_since(*state, source); !quiet) return quiet.error();
+  say("The follower has caught up. Receiving a snapshot to compare the cluster with.");
+  Result<RdbFile> snapshot = [&]() -> Result<RdbFile> {
+    Result<SourceConnection> connection = SourceConnection::open(source, {});
+    return connection ? connection->receive_snapshot(options) : connection.error();
+  }();
+  if (!snapshot) return snapshot;
+  state = wait_for_follower(source, writer);
+  Result<RedisPort> port = state ? writer.open_port() : state.error();
+  if (!port) return port.error();
+  const auto clock = [&source]() -> Result<std::int64_t> {
+    const Result<SourceState> now = read_source_state(source);
+    return now ? Result<std::int64_t>(now->time_ms) : now.error();
+  };
+  Comparison comparison(*port, clock, state->major_version >= kExactTimesVersion);
+  if (Status compared = comparison.run(*snapshot); !compared) return compared.error();
+  if (Status quiet = expect_no_writes_since(*state, source); !quiet) return quiet.error();
+  if (const std::uint64_t count = comparison.differences(); count != 0) {
+    return Error{"the source and the cluster have " + std::to_string(count) +
+                 (count == 1 ? " difference" : " differences") +
+                 "; see \"If the two sides differ\" in the manual"};
+  }
+  say("Both sides are equal, with " + keys_text(comparison.keys()) + ".");
+  return snapshot;
+}
+
+Status finish_cut_over(FencedWriter& writer, const RdbFile* snapshot) {
+  Status done = snapshot != nullptr ? release_expiry(*snapshot, writer) : release_expiry(writer);
+  if (!done) return done;
+  Result<RedisPort> port = writer.open_port();
+  const Result<FlatReply> deleted = port ? port->call({"DEL", kBookmarkKey}) : port.error();
+  return deleted ? Status() : deleted.error();
+}
+
+}  // namespace
+
+Status cut_over(const FollowOptions& options, FencedWriter& writer) {
+  if (Status loaded = expect_loaded(writer.bookmark()); !loaded) return loaded;
+  std::optional<RdbFile> snapshot;
+  if (writer.bookmark()->phase == Bookmark::Phase::kCuttingOver) {
+    say("Finishing a cut-over that was interrupted.");
+  } else if (!options.skips_comparison) {
+    Result<RdbFile> equal = confirm_equality(options, writer);
+    if (!equal) return Error{equal.error().message + ". The cut-over has not begun."};
+    snapshot.emplace(std::move(*equal));
+  }
+  Status done = writer.take_over([](const auto& found) -> Result<Bookmark> {
+    if (Status loaded = expect_loaded(found); !loaded) return loaded.error();
+    return Bookmark{.phase = Bookmark::Phase::kCuttingOver};
+  });
+  if (done) done = finish_cut_over(writer, snapshot ? &*snapshot : nullptr);
+  if (!done)
+    return Error{done.error().message + ". Run this command again to finish the cut-over."};
+  say("The cut-over is complete. Applications may use the cluster now.");
+  return {};
+}
+
+}  // namespace annulus::tools

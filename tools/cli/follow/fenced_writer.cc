@@ -1,0 +1,230 @@
+#include "tools/cli/follow/fenced_writer.h"
+
+#include <algorithm>
+#include <random>
+#include <thread>
+
+#include "tools/cli/follow/follow_options.h"
+#include "tools/cli/migrate/key_uploader.h"
+
+namespace annulus::tools {
+namespace {
+
+/// The commands that a transaction has before and after those of its steps.
+constexpr std::size_t kLeadingCommands = 2;
+constexpr std::size_t kTrailingCommands = 2;
+constexpr std::chrono::seconds kTakeOverTimeMax{10};
+
+/// Whether the error is about the proxy's state, and not about the command.
+bool is_transient(std::string_view error) {
+  return error.starts_with("LOADING") || error.starts_with("ERR outcome unknown") ||
+         error.starts_with("ERR executed, but");
+}
+
+}  // namespace
+
+FencedWriter::FencedWriter(std::vector<RedisPortOptions> proxies)
+    : proxies_(std::move(proxies)), proxy_(proxies_.size() - 1) {
+  std::random_device random;
+  owner_ = std::uniform_int_distribution<std::uint64_t>()(random);
+}
+
+Result<FencedWriter> FencedWriter::connect(std::vector<RedisPortOptions> proxies) {
+  FencedWriter writer(std::move(proxies));
+  std::string problems;
+  Status connected = Error{};
+  for (std::size_t i = 0; i < writer.proxies_.size() && !connected; ++i) {
+    connected = writer.connect_to_next_proxy();
+    if (!connected) problems += (i == 0 ? "" : "\n") + connected.error().message;
+  }
+  if (!connected && problems.find(": LOADING") == std::string::npos) return Error{problems};
+  if (!connected) connected = writer.reconnect(Error{problems});
+  if (!connected) return connected.error();
+  const Result<std::uint64_t> partitions = writer.port_->info_number("annulus", "partitions");
+  if (!partitions) return partitions.error();
+  if (*partitions > 1) {
+    return Error{writer.port_->address() +
+                 ": --follow needs a cluster without partitions, because WATCH cannot guard a "
+                 "transaction across them; import a file instead, or repartition after the move"};
+  }
+  if (writer.is_bookmark_foreign_) {
+    return Error{writer.port_->address() + ": the key " + std::string(kBookmarkKey) +
+                 " was not written by this program; delete it"};
+  }
+  return writer;
+}
+
+Status FencedWriter::connect_to_next_proxy() {
+  port_.reset();
+  proxy_ = (proxy_ + 1) % proxies_.size();
+  RedisPortOptions options = proxies_[proxy_];
+  options.ready_wait = {};
+  Result<RedisPort> port = RedisPort::connect(options);
+  if (!port) return port.error();
+  port_.emplace(std::move(*port));
+  port_->queue({"WATCH", kBookmarkKey});
+  port_->queue({"GET", kBookmarkKey});
+  const Status sent = port_->flush();
+  return sent ? receive_bookmark() : sent;
+}
+
+Status FencedWriter::reconnect(Error reason) {
+  say(reason.message + ". Connecting to the cluster again.");
+  const auto deadline = std::chrono::steady_clock::now() + kOutageTimeMax;
+  while (std::chrono::steady_clock::now() < deadline) {
+    std::this_thread::sleep_for(kOutagePause);
+    const Status connected = connect_to_next_proxy();
+    if (connected) {
+      say("Connected to the cluster at " + port_->address() + ".");
+      return {};
+    }
+    reason = connected.error();
+  }
+  return Error{"no proxy has been ready for " + std::to_string(kOutageTimeMax.count()) + " s (" +
+               reason.message + "); repair the cluster, and run this command again"};
+}
+
+/// Receives the replies to WATCH and GET.
+Status FencedWriter::receive_bookmark() {
+  Result<FlatReply> reply = port_->receive();
+  if (reply && reply->error.empty()) reply = port_->receive();
+  if (!reply) return reply.error();
+  if (!reply->error.empty()) return Error{port_->address() + ": " + reply->error};
+  bookmark_ = reply->values.empty() ? std::nullopt : Bookmark::parse(reply->values[0]);
+  is_bookmark_foreign_ = !reply->values.empty() && !bookmark_;
+  return {};
+}
+
+Status FencedWriter::read_bookmark() {
+  port_->queue({"UNWATCH"});
+  port_->queue({"WATCH", kBookmarkKey});
+  port_->queue({"GET", kBookmarkKey});
+  Status read = port_->flush();
+  if (read) {
+    const Result<FlatReply> unwatched = port_->receive();
+    read = unwatched ? receive_bookmark() : unwatched.error();
+  }
+  return read ? read : reconnect(read.error());
+}
+
+Status FencedWriter::take_over(const Decide& decide) {
+  if (Status read = read_bookmark(); !read) return read;
+  const auto deadline = std::chrono::steady_clock::now() + kTakeOverTimeMax;
+  while (!is_owner()) {
+    Result<Bookmark> wanted = decide(bookmark_);
+    if (!wanted) return wanted.error();
+    wanted->owner = owner_;
+    wanted->steps = 0;
+    const Result<Objection> objection = transact(CommandBatch(), 0, 0, *wanted);
+    if (!objection) return objection.error();
+    if (!objection->text.empty()) return Error{objection->text};
+    if (!is_owner() && std::chrono::steady_clock::now() > deadline) {
+      return Error{
+          "another follower keeps writing to the cluster; stop it, or the source's writes"};
+    }
+  }
+  return {};
+}
+
+Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
+                           std::string_view replication_id) {
+  const Error replaced{"another process has taken over from this one, or has deleted the key " +
+                       std::string(kBookmarkKey)};
+  if (!is_owner()) return replaced;
+  const std::uint64_t steps_before = bookmark_->steps;
+  std::size_t steps_max = batch.steps();
+  // Only the bookmark says which steps were executed.
+  for (std::size_t first = 0; first < batch.steps(); first = bookmark_->steps - steps_before) {
+    const std::size_t next = std::min(first + steps_max, batch.steps());
+    const CommandBatch::Boundary& end = batch.boundary(next);
+    const Result<Objection> objection = transact(batch, first, next,
+                                                 {owner_,
+                                                  steps_before + next,
+                                                  phase,
+                                                  {std::string(replication_id), end.offset},
+                                                  end.database});
+    if (!objection) return objection.error();
+    if (!is_owner()) return replaced;
+    if (objection->text.empty()) continue;
+    if (!objection->was_executed && next - first > 1) {
+      // Memory is granted by an upper bound, so smaller transactions may still fit.
+      steps_max = (next - first) / 2;
+      continue;
+    }
+    const bool can_resume = objection->is_out_of_memory && !objection->was_executed;
+    const Error failure{objection->text};
+    return phase != Bookmark::Phase::kFollowing || can_resume ? failure : abandon(failure);
+  }
+  batch.drop_steps();
+  return {};
+}
+
+Error FencedWriter::abandon(const Error& reason) {
+  CommandBatch nothing;
+  nothing.end_step();
+  const Status written = write(nothing, Bookmark::Phase::kLoading);
+  return Error{reason.message + ".\nThe cluster no longer equals the source. " +
+               (written ? "Remove the cause, and run this command again to load a new snapshot."
+                        : "Delete the key " + std::string(kBookmarkKey) +
+                              ", and run this command again with --replace.")};
+}
+
+/// Tries once to execute the steps from `first` to before `next`, and reads the bookmark again.
+Result<FencedWriter::Objection> FencedWriter::transact(const CommandBatch& batch, std::size_t first,
+                                                       std::size_t next, const Bookmark& bookmark) {
+  port_->queue({"MULTI"});
+  // A SWAPDB among the steps would carry the bookmark to another database.
+  port_->queue({"DEL", kBookmarkKey});
+  port_->queue({"SELECT", std::to_string(batch.boundary(first).database)});
+  port_->queue_encoded(batch.encoded(batch.boundary(first), batch.boundary(next)));
+  port_->queue({"SELECT", "0"});
+  port_->queue({"SET", kBookmarkKey, bookmark.text()});
+  port_->queue({"EXEC"});
+  port_->queue({"WATCH", kBookmarkKey});
+  port_->queue({"GET", kBookmarkKey});
+  Objection objection;
+  Status answered = port_->flush();
+  if (answered) answered = receive_outcome(batch, first, next, objection);
+  if (answered) answered = receive_bookmark();
+  if (!answered) answered = reconnect(answered.error());
+  if (!answered) return answered.error();
+  return objection;
+}
+
+/// Receives the replies from MULTI to EXEC. It fails if another proxy should be tried.
+Status FencedWriter::receive_outcome(const CommandBatch& batch, std::size_t first, std::size_t next,
+                                     Objection& objection) {
+  const std::size_t command_first = batch.boundary(first).commands;
+  const std::size_t commands = batch.boundary(next).commands - command_first;
+  const std::size_t queued = kLeadingCommands + commands + kTrailingCommands;
+  const auto note = [&](const std::string& error, std::size_t index, bool was_executed) {
+    if (error.empty() || !objection.text.empty()) return;
+    const bool is_of_a_step = index >= kLeadingCommands && index < kLeadingCommands + commands;
+    const std::string subject = is_of_a_step
+                                    ? batch.describe(command_first + index - kLeadingCommands)
+                                : commands == 1 ? batch.describe(command_first)
+                                                : "a transaction";
+    const bool is_full = error.starts_with("OOM") ||
+                         error.starts_with("EXECABORT Transaction discarded because of: OOM");
+    objection = {is_full
+                     ? "the store is full at " + subject + "; " + std::string(kRaiseMemoryAdvice)
+                     : "the cluster has refused " + subject + ": " + error,
+                 was_executed, is_full};
+  };
+  Result<FlatReply> reply = FlatReply{};
+  // MULTI has the first of these replies, and EXEC the last.
+  for (std::size_t i = 0; i < queued + 2; ++i) {
+    reply = port_->receive_head();
+    if (!reply) return reply.error();
+    if (is_transient(reply->error)) return Error{port_->address() + ": " + reply->error};
+    note(reply->error, i == 0 ? 0 : i - 1, false);
+  }
+  for (std::size_t i = 0, executed = reply->number(0); i < executed; ++i) {
+    const Result<FlatReply> result = port_->receive();
+    if (!result) return result.error();
+    if (!is_transient(result->error)) note(result->error, i, true);
+  }
+  return {};
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,29 @@
+// Replaces a cluster's keys and function libraries by those of a source's snapshot.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+
+#include "tools/cli/follow/fenced_writer.h"
+#include "tools/cli/migrate/piece_source.h"
+
+namespace annulus::tools {
+
+class SnapshotLoader {
+ public:
+  /// Keys whose time has passed are loaded too, because the stream may still prolong them.
+  explicit SnapshotLoader(const RdbFile& snapshot) : pieces_(snapshot, INT64_MIN) {}
+
+  /// Reads the whole snapshot, and fails if Annulus cannot hold all of it.
+  Status check();
+  /// Afterwards the bookmark is at `start`. It gives up as soon as `is_wanted` returns false.
+  Status load(FencedWriter& writer, const StreamPosition& start,
+              const std::function<bool()>& is_wanted);
+
+ private:
+  PieceSource pieces_;
+  FileSummary summary_;
+  std::uint64_t stream_database_ = 0;
+};
+
+}  // namespace annulus::tools

@@ -1,0 +1,123 @@
+#include "tools/cli/follow/stream_translator.h"
+
+#include "statemachine/services/kv/kv_key_space.h"
+#include "statemachine/services/kv/redis/command.h"
+#include "tools/cli/follow/held_expiry.h"
+#include "tools/cli/migrate/rdb_file.h"
+
+namespace annulus::tools {
+
+Status StreamTranslator::feed(std::string_view bytes) {
+  input_ += bytes;
+  std::string_view rest = input_;
+  for (;;) {
+    std::size_t used = 0;
+    const proxy::ParseOutcome outcome = parser_.next(rest, *arguments_, used);
+    if (outcome == proxy::ParseOutcome::kBroken) {
+      return Error{"the source's stream is damaged (" + std::string(parser_.error()) + ")"};
+    }
+    if (outcome == proxy::ParseOutcome::kIncomplete && used == 0) break;
+    // The parser consumes a part of a command only in order to skip it.
+    if (outcome != proxy::ParseOutcome::kCommand) {
+      return Error{"the source has executed a command that is too large for Annulus"};
+    }
+    words_.assign(arguments_->all().begin(), arguments_->all().end());
+    if (!words_.empty()) {
+      if (Status added = translate(rest.substr(0, used)); !added) return added;
+    }
+    rest.remove_prefix(used);
+    offset_ += used;
+    if (!is_in_transaction_) batch_.end_step(offset_);
+  }
+  input_.erase(0, input_.size() - rest.size());
+  return {};
+}
+
+Status StreamTranslator::translate(std::string_view encoded) {
+  // Redis 6 sends SCRIPT LOAD, but the stream has only the effects of scripts.
+  if (is(0, "PING") || is(0, "REPLCONF") || is(0, "SCRIPT")) return {};
+  if (is(0, "MULTI") || is(0, "EXEC")) {
+    is_in_transaction_ = is(0, "MULTI");
+    return {};
+  }
+  if (is(0, "SELECT")) {
+    std::int64_t database = -1;
+    if (words_.size() != 2 || !proxy::parse_integer(words_[1], database) || database < 0 ||
+        database >= statemachine::kv::kDatabases) {
+      return Error{"the source has written to database " + rdb::quoted_name(words_.back()) +
+                   ", and Annulus has only the databases 0 to 15"};
+    }
+    batch_.select(static_cast<std::uint64_t>(database));
+    return {};
+  }
+  if (is(0, "EVAL") || is(0, "EVALSHA")) {
+    return Error{
+        "the source sends scripts instead of their effects; run CONFIG SET lua-replicate-commands "
+        "yes there"};
+  }
+  split_long_transaction(encoded.size());
+  ++writes_;
+  return translate_write(encoded);
+}
+
+/// Redis 7 sends only absolute times in milliseconds. Redis 6 sends what its client has written.
+Status StreamTranslator::translate_write(std::string_view encoded) {
+  if (is(0, "SET") && words_.size() > 3) return add_set();
+  if (words_.size() > 2) {
+    if (is(0, "PEXPIREAT") || is(0, "PEXPIRE") || is(0, "PSETEX")) return add_with_held_time(2, 1);
+    if (is(0, "EXPIREAT") || is(0, "EXPIRE") || is(0, "SETEX")) return add_with_held_time(2, 1'000);
+    if ((is(0, "RESTORE") || is(0, "RESTORE-ASKING")) && words_[2] != "0") {
+      return add_with_held_time(2, 1);
+    }
+  }
+  if (is(0, "FLUSHALL")) {
+    batch_.add_flush_of_all_databases();
+  } else {
+    batch_.add_encoded(encoded);
+  }
+  return {};
+}
+
+Status StreamTranslator::add_set() {
+  // The source sends a SET only if its condition held, so Valkey's IFEQ is not needed.
+  for (auto word = words_.begin() + 3; word + 1 < words_.end(); ++word) {
+    if (!statemachine::kv::redis::equals_ignoring_case(*word, "IFEQ")) continue;
+    words_.erase(word, word + 2);
+    break;
+  }
+  for (std::size_t i = 3; i + 1 < words_.size(); ++i) {
+    if (is(i, "PXAT") || is(i, "PX")) return add_with_held_time(i + 1, 1);
+    if (is(i, "EXAT") || is(i, "EX")) return add_with_held_time(i + 1, 1'000);
+  }
+  batch_.add(words_);
+  return {};
+}
+
+Status StreamTranslator::add_with_held_time(std::size_t index, std::int64_t unit_ms) {
+  std::int64_t time = 0;
+  if (!proxy::parse_integer(words_[index], time) || time >= kExpiryHoldMs / unit_ms) {
+    return Error{"the source has given the key " + rdb::quoted_name(words_[1]) +
+                 " an expiry time that is not within 300,000 years; use PERSIST instead"};
+  }
+  const std::string held =
+      std::to_string(held_expiry(std::max<std::int64_t>(time, 0) * unit_ms) / unit_ms);
+  words_[index] = held;
+  batch_.add(words_);
+  return {};
+}
+
+void StreamTranslator::split_long_transaction(std::size_t next_bytes) {
+  const CommandBatch::Boundary& begin = batch_.boundary(batch_.steps());
+  const std::size_t commands = batch_.end().commands - begin.commands;
+  const std::size_t bytes = batch_.end().bytes - begin.bytes + next_bytes;
+  if (commands == 0 || (commands < kStepCommandsMax && bytes <= kStepBytesMax)) return;
+  say("A transaction or script of the source is too long for one transaction, and is split.");
+  batch_.end_step(offset_);
+}
+
+bool StreamTranslator::is(std::size_t index, std::string_view word) const {
+  return words_[index].size() == word.size() &&
+         statemachine::kv::redis::equals_ignoring_case(words_[index], word);
+}
+
+}  // namespace annulus::tools

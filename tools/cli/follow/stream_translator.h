@@ -1,0 +1,50 @@
+// Turns the bytes of a source's replication stream into steps for the cluster. A step is a command
+// or a transaction. Most commands pass unchanged; expiry times are held back (see held_expiry.h).
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "proxy/resp/resp_parser.h"
+#include "tools/cli/follow/command_batch.h"
+
+namespace annulus::tools {
+
+/// It must not be used after a failure.
+class StreamTranslator {
+ public:
+  /// A longer transaction of the source is split, because the cluster might refuse it.
+  static constexpr std::size_t kStepCommandsMax = 30'000;
+  static constexpr std::size_t kStepBytesMax = 24U << 20U;
+
+  /// The stream continues after `offset`, where `database` is selected.
+  StreamTranslator(std::uint64_t offset, std::uint64_t database)
+      : batch_(offset, database), offset_(offset) {}
+
+  /// `bytes` may end anywhere.
+  Status feed(std::string_view bytes);
+  CommandBatch& batch() { return batch_; }
+  /// How many of the source's writes it has translated.
+  std::uint64_t writes() const { return writes_; }
+
+ private:
+  Status translate(std::string_view encoded);
+  Status translate_write(std::string_view encoded);
+  Status add_set();
+  Status add_with_held_time(std::size_t index, std::int64_t unit_ms);
+  void split_long_transaction(std::size_t next_bytes);
+  bool is(std::size_t index, std::string_view word) const;
+
+  CommandBatch batch_;
+  std::uint64_t offset_;
+  std::uint64_t writes_ = 0;
+  bool is_in_transaction_ = false;
+  std::string input_;
+  proxy::RespParser parser_;
+  std::unique_ptr<proxy::Arguments> arguments_ = std::make_unique<proxy::Arguments>();
+  RedisPort::Words words_;  // the command that is being translated
+};
+
+}  // namespace annulus::tools

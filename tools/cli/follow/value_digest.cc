@@ -1,0 +1,78 @@
+#include "tools/cli/follow/value_digest.h"
+
+#include <bit>
+#include <numeric>
+
+#include "dataplane/hash.h"
+#include "statemachine/services/kv/redis/hyperloglog/hyperloglog.h"
+
+namespace annulus::tools {
+namespace {
+
+std::uint64_t hash_stream_id(ValueDigest::StreamId id, std::uint64_t seed) {
+  return hash_text(statemachine::kv::redis::StreamIdText(id).view(), seed);
+}
+
+std::uint64_t hash_string_value(std::string_view text) {
+  using statemachine::kv::redis::HyperLogLog;
+  const std::optional<HyperLogLog> counter =
+      HyperLogLog::is_recognized(text) ? HyperLogLog::decode(std::string(text)) : std::nullopt;
+  if (!counter) return hash_text(text, 0);
+  std::string zeros = "HYLL";
+  zeros.resize(HyperLogLog::kDenseBytes);
+  HyperLogLog dense = *HyperLogLog::decode(std::move(zeros));
+  dense.merge(*counter);
+  return hash_text(dense.encode().substr(HyperLogLog::kHeadBytes), 1);
+}
+
+}  // namespace
+
+std::uint64_t hash_text(std::string_view text, std::uint64_t seed) {
+  return dataplane::hash_bytes(std::as_bytes(std::span(text)), seed);
+}
+
+std::uint64_t ValueDigest::result() const {
+  return hash_stream_id(last_id_, std::accumulate(groups_.begin(), groups_.end(), sum_));
+}
+
+Status ValueDigest::on_element(std::string_view element) {
+  using statemachine::kv::KvType;
+  if (type_ == KvType::kList) ++list_length_;
+  sum_ += type_ == KvType::kString ? hash_string_value(element)
+                                   : hash_text(element, hash_text({}, list_length_));
+  return {};
+}
+
+Status ValueDigest::on_field(std::string_view field, std::string_view value) {
+  sum_ += hash_text(value, hash_text(field, 0));
+  return {};
+}
+
+Status ValueDigest::on_member(std::string_view member, double score) {
+  // Redis's compact encoding drops the sign of a zero.
+  sum_ += hash_text(member, hash_text({}, score == 0 ? 0 : std::bit_cast<std::uint64_t>(score)));
+  return {};
+}
+
+Status ValueDigest::on_entry(StreamId id, std::span<const std::string_view> fields) {
+  std::uint64_t hash = hash_stream_id(id, 0);
+  for (const std::string_view field : fields) hash = hash_text(field, hash);
+  sum_ += hash;
+  return {};
+}
+
+Status ValueDigest::on_counters(const rdb::Counters& counters) {
+  last_id_ = counters.last_id;
+  return {};
+}
+
+Status ValueDigest::on_group(const rdb::Group& group) {
+  const std::uint64_t name = hash_text(group.name, 0);
+  groups_.insert(hash_stream_id(group.last_delivered, name));
+  for (const rdb::Group::Pending& entry : group.pending) {
+    sum_ += hash_text(group.consumers[entry.consumer].name, hash_stream_id(entry.id, name));
+  }
+  return {};
+}
+
+}  // namespace annulus::tools

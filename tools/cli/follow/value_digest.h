@@ -1,0 +1,40 @@
+// A hash of a value that does not depend on its encoding, nor on how it was cut into pieces.
+#pragma once
+
+#include <cstdint>
+#include <set>
+
+#include "statemachine/services/kv/collections/collection_head.h"
+#include "statemachine/services/kv/redis/rdb/value_sink.h"
+#include "tools/cli/migrate/rdb_file.h"
+
+namespace annulus::tools {
+
+/// It leaves out what Redis does not send to its replicas: a HyperLogLog's form and cached
+/// estimate, and of a consumer group the times, the counts, and the consumers without entries.
+class ValueDigest final : public rdb::ValueSink {
+ public:
+  using StreamId = statemachine::kv::redis::StreamId;
+
+  explicit ValueDigest(statemachine::kv::KvType type) : type_(type) {}
+
+  std::uint64_t result() const;
+
+  Status on_element(std::string_view element) override;
+  Status on_field(std::string_view field, std::string_view value) override;
+  Status on_member(std::string_view member, double score) override;
+  Status on_entry(StreamId id, std::span<const std::string_view> fields) override;
+  Status on_counters(const rdb::Counters& counters) override;
+  Status on_group(const rdb::Group& group) override;
+
+ private:
+  statemachine::kv::KvType type_;
+  std::uint64_t sum_ = 0;
+  std::uint64_t list_length_ = 0;
+  StreamId last_id_;
+  std::set<std::uint64_t> groups_;  // Several pieces may have the same group.
+};
+
+std::uint64_t hash_text(std::string_view text, std::uint64_t seed);
+
+}  // namespace annulus::tools
