@@ -109,7 +109,8 @@ class Applications:
             self.others.append(program(
                 f"celery_worker{k}", PYTHON, "-m", "celery", "--app", "celery_workload", "--broker",
                 ";".join(brokers[k:] + brokers[:k]), "worker", "--hostname", f"worker{k}",
-                "--concurrency", "1", "--without-heartbeat", "--without-gossip", "--without-mingle"))
+                "--concurrency", "1", "--without-heartbeat", "--without-gossip",
+                "--without-mingle"))
         if way == "haproxy":
             example = (ROOT / "docs/examples/haproxy.cfg").read_text()
             Path(directory, "haproxy.cfg").write_text(example.replace("10.0.0.", CLIENT_NETWORK))
@@ -192,7 +193,8 @@ def restart_in_turn(cluster, applications):
         accepted = [int(number) for number in applications.numbers(name, "accepted")]
         assert accepted == list(range(accepted[0], accepted[-1] + 1)), f"{name} saw an error"
     # Celery marks a job as failed if a connection breaks while it stores the result.
-    keys = [f"celery-task-meta-job{number}" for number in applications.numbers("celery", "accepted")]
+    keys = [f"celery-task-meta-job{number}"
+            for number in applications.numbers("celery", "accepted")]
 
     def results():
         return cluster.redis("server1", "-n", applications.celery_results, "MGET", *keys)

@@ -159,7 +159,8 @@ def waitaof_counts_disks(cluster):
         client = Client(in_memory.port)
         assert client("WAITAOF", 0, 1, 0) == [0, 0]
         client.fails("ERR WAITAOF cannot be used when numlocal is set", "WAITAOF", 1, 0, 0)
-        client.fails("ERR a cluster with partitions", "CONFIG", "SET", "notify-keyspace-events", "KA")
+        client.fails("ERR a cluster with partitions",
+                     "CONFIG", "SET", "notify-keyspace-events", "KA")
 
 
 def main():

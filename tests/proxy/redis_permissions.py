@@ -19,10 +19,11 @@ SECRET = "classified"
 # These commands take no key, and are governed only by the permission to run them, as in Redis.
 WHOLE_DATABASE = {"flushall", "flushdb", "swapdb"}
 # These would end the walk, or give its user more rights.
-SESSION = {"quit", "reset", "hello", "multi", "select", "client|kill", "client|reply", "acl|setuser",
-           "acl|deluser", "config|set", "script|budget"}
-FILLERS = ["own", "own", "0", "1", "1", "2", "-1", "left", "store", "by", "get", "streams", "*", "-",
-           "+", "0-0", ">", "group", "g", "count", "min", "km", "and", "secret:*", "secret:*->f"]
+SESSION = {"quit", "reset", "hello", "multi", "select", "client|kill", "client|reply",
+           "acl|setuser", "acl|deluser", "config|set", "script|budget"}
+FILLERS = ["own", "own", "0", "1", "1", "2", "-1", "left", "store", "by", "get", "streams", "*",
+           "-", "+", "0-0", ">", "group", "g", "count", "min", "km", "and", "secret:*",
+           "secret:*->f"]
 CALL = "return redis.pcall(unpack(ARGV))"
 # The families do not make up these commands.
 EMPTY_SCRIPT = "da39a3ee5e6b4b0d3255bfef95601890afd80709"
@@ -35,7 +36,8 @@ CONVERSATION = """
     ACL SETUSER u on >p >q ~a* %R~b %W~c %R~c +@all -get &c (+get ~g*); ACL GETUSER u; ACL LIST
     ACL SETUSER u <q <q; ACL SETUSER u '#a'; ACL SETUSER u +nope; ACL SETUSER u -get|x
     ACL SETUSER u +get|; ACL SETUSER u %X~a; ACL SETUSER u %~a; ACL SETUSER u '~a b'
-    ACL SETUSER u +config|get|x; ACL SETUSER u +config|nope; ACL SETUSER u (on); ACL SETUSER u ( +get
+    ACL SETUSER u +config|get|x; ACL SETUSER u +config|nope; ACL SETUSER u (on)
+    ACL SETUSER u ( +get
     ACL SETUSER u ~* ~a; ACL SETUSER u &* &a; ACL SETUSER u +@nope; ACL SETUSER u nonsense; ACL LIST
     ACL SETUSER v +@all -debug -monitor -cluster|reset +select|0; ACL USERS; ACL DELUSER v w
     ACL DELUSER u default; ACL CAT nope; ACL CAT a b; ACL GENPASS 0; ACL GENPASS x; ACL LOG x
@@ -59,7 +61,8 @@ def compare_answers(redis, annulus):
         wanted, got = (client(*shlex.split(line)) for client in (redis, annulus))
         assert wanted == got, (line, wanted, got)
     # Redis does not log a pattern of SORT, and the descriptions of clients differ.
-    wanted, got = ([entry[:10] for entry in client("ACL", "LOG", 99) if entry[3:8:4] != ["key", "a"]]
+    wanted, got = ([entry[:10] for entry in client("ACL", "LOG", 99)
+                    if entry[3:8:4] != ["key", "a"]]
                    for client in (redis, annulus))
     assert wanted == got and len(got) >= 10, (wanted, got)
 
@@ -101,8 +104,9 @@ def compare_rights(redis, annulus, commands):
     for name, samples in commands.items():
         for words in samples:
             wanted, got = (client("ACL", "DRYRUN", "mixed", *words) for client in (redis, annulus))
-            # Redis refuses a pattern of SORT only when it runs, and overlooks a lone key of PFMERGE.
-            if wanted != got and "pattern of SORT" not in got and (name, len(words)) != ("pfmerge", 2):
+            # Redis refuses a pattern of SORT only as it runs, and misses a lone key of PFMERGE.
+            is_stricter = "pattern of SORT" in got or (name, len(words)) == ("pfmerge", 2)
+            if wanted != got and not is_stricter:
                 differences.append((name, words, wanted, got))
     assert not differences, "\n".join(map(str, differences))
 
@@ -118,13 +122,13 @@ def hide_secrets(admin):
 
 
 def attempts(name, row, samples, secrets, draw):
-    """Yields the command with a secret in each place: among valid arguments, and among random ones."""
+    """Yields the command with a secret in each place, among valid and among random arguments."""
     words = name.split("|")
     arity = max(abs(row[1]), len(words))
     made_up = [words + [draw.choice(FILLERS) for _ in range(size - len(words))]
                for size in range(arity, arity + (4 if row[1] < 0 else 1)) for _ in range(4)]
-    own = [["own" if str(word)[-1:].isdigit() and str(word)[:1].isalpha() else word for word in each]
-           for each in samples[:4]]
+    own = [["own" if str(word)[-1:].isdigit() and str(word)[:1].isalpha() else word
+            for word in each] for each in samples[:4]]
     for each in made_up + own:
         yield each
         for place in range(len(words), len(each)):
@@ -150,7 +154,8 @@ def walk(annulus, port, commands):
             ways = [[["MULTI"], words, ["EXEC"]], [["EVAL", CALL, 0, *words]]]
             may_wait = "blocking" in row[2] or name.endswith("subscribe")
             sent = [["DEL", "own"], ["RPUSH", "own", 1, 2],
-                    *draw.choice(ways if may_wait else [*ways, [words]]), ["UNWATCH"], ["DUMP", "own"]]
+                    *draw.choice(ways if may_wait else [*ways, [words]]),
+                    ["UNWATCH"], ["DUMP", "own"]]
             walker.send(b"".join(encode(*each) for each in sent))
             replies = b"".join(walker.reply() for _ in sent)
             assert SECRET.encode() not in replies, (sent, replies)

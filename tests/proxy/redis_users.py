@@ -87,7 +87,8 @@ def limit_is_stated(cluster):
     admin = admins(cluster)[0]
     admin.fails("ERR the users may take", "ACL", "SETUSER", "huge", "~" + "x" * 1_000_000)
     admin.ok("ACL", "SETUSER", "huge", "on", "nopass", "+@all", "~k", "~" + "x" * 900_000)
-    assert Client(cluster.redis_ports[1], "huge", "")("EVAL", "return redis.call('incr', 'k')", 0) == 1
+    huge = Client(cluster.redis_ports[1], "huge", "")
+    assert huge("EVAL", "return redis.call('incr', 'k')", 0) == 1
     assert admin("ACL", "DELUSER", "huge") == 1
 
 
@@ -125,8 +126,8 @@ def backup_has_users(cluster):
     cluster.stop()
     for name in cluster.config.nodes:
         shutil.rmtree(cluster.directory / name, ignore_errors=True)
-    refusal = cluster.run("restore", "--config", cluster.file, "--name", "server1", "--from", backup,
-                          code=1)
+    refusal = cluster.run("restore", "--config", cluster.file, "--name", "server1",
+                          "--from", backup, code=1)
     cluster.config.cluster["id"] = Literal(re.search(r"set id = (\w+)", refusal)[1])
     cluster.write_file()
     for server in SERVERS:
@@ -149,7 +150,8 @@ def lockout_can_be_undone(cluster):
 def partitions_have_users(cluster):
     """Users work in a cluster with partitions."""
     with Server([cluster.annulus, "dev", "--partitions", "4", "--port", "{port}"]) as server:
-        Client(server.port).ok("ACL", "SETUSER", "u", "on", "nopass", "+@all", "~a", "~" + "x" * 99_000)
+        Client(server.port).ok("ACL", "SETUSER", "u", "on", "nopass", "+@all",
+                               "~a", "~" + "x" * 99_000)
         user = Client(server.port, "u", "")
         user.fails("NOPERM", "MSET", "a", 1, "b", 2)
         assert user("EVAL", "return redis.call('incr', KEYS[1])", 1, "a") == 1

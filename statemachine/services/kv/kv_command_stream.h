@@ -109,9 +109,11 @@ class CommandStream {
 };
 
 /// One number for all answers and hashes that a stream of the ops up to kSetOffset gives.
-inline std::uint64_t digest_of_stream(Service& service, std::uint64_t seed) {
+inline std::uint64_t digest_of_stream(Service& service, std::uint64_t seed,
+                                      std::uint16_t feature_level) {
   CommandStream stream(seed, KvOp::kSetOffset);
   ServiceHarness harness;
+  harness.set_feature_level(feature_level);
   std::vector<ContentHash> hashes(service.key_classes());
   std::uint64_t digest = 0;
   for (int i = 0; i < 30'000; ++i) {

@@ -231,10 +231,12 @@ TEST(KvInverse, IsDeclinedForClocksWatchesAndFlushes) {
 
 // The digests are those of the releases that had one clock for all classes.
 TEST(KvEarlierReleases, TheirLogsGiveTheSameAnswersAndHashes) {
-  KvService roomy(kRoomy);
-  EXPECT_EQ(digest_of_stream(roomy, 1), 5556929416631377356u);
-  KvService full(KvOptions{.limit_bytes = 60'000});
-  EXPECT_EQ(digest_of_stream(full, 2), 7517055696777368352u);
+  for (const std::uint16_t level : {std::uint16_t{1}, std::uint16_t{2}}) {
+    KvService roomy(kRoomy);
+    EXPECT_EQ(digest_of_stream(roomy, 1, level), 5556929416631377356u) << "level " << level;
+    KvService full(KvOptions{.limit_bytes = 60'000});
+    EXPECT_EQ(digest_of_stream(full, 2, level), 7517055696777368352u) << "level " << level;
+  }
 }
 
 TEST(KvEarlierReleases, ATickForNoClassesAdvancesAllClocksAndRemovesNothing) {

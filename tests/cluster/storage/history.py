@@ -24,6 +24,9 @@ class DurableNodes(ConfiguredNodes):
 
     def __init__(self, annulus):
         super().__init__(annulus, WITH_PROXY, named=False, log_mb=16, durability="disk")
+        # The scenarios send commands as soon as a majority of the acceptors is back.
+        self.config.nodes["proxy1"]["wait_while_unready"] = True
+        self.configure_all()
 
     def bring_up(self, *names):
         self.restart(*names)
