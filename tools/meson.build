@@ -64,6 +64,7 @@ foreach name, sources : {
     'cli/follow/stream_receiver.cc',
     'cli/follow/stream_translator.cc',
     'cli/follow/value_digest.cc',
+    'cli/follow/write_watch.cc',
   ),
   'development': files(
     'cli/dev/dev.cc',

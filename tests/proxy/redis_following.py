@@ -438,6 +438,40 @@ def refused_commands(cluster):
         assert annulus("BT.COUNT", 0, 9) == b"1"
 
 
+def mistakes_around_the_cut_over(cluster):
+    """No late write passes a cut-over, and no mistaken follower replaces a running one."""
+    with source() as redis, source() as other, cluster.client() as annulus:
+        annulus("FLUSHALL")
+        follow = follow_command(redis, annulus.port)
+        redis.run_all([["SET", "key:delayed", "v", "EX", 10_000], *[["INCR", "count"]] * 20,
+                       ["ACL", "SETUSER", "weak", "on", ">w", "+@all", "-replconf"]])
+        follower = Process(follow, Path("follower.log"))
+        catch_up(redis, annulus)
+        expect(run(*follow_command(other, annulus.port), code=1), "followed another server")
+        expect(run(*(str(word).replace("//", "//weak:w@") for word in follow), code=1), "NOPERM")
+        redis.run_all([["PUBLISH", "c" * 2_000, "m"]])
+        catch_up(redis, annulus)
+
+        # A save resets the source's count of changes.
+        link = UnreliableLink(annulus.port)
+        cut_over = Process(follow_command(redis, link.port, "--cut-over"), Path("cut-over.log"))
+        eventually("the comparison is stalled", lambda: b"key:delayed" not in link.keys)
+        redis.run_all([["SET", "late", "v", "EX", 10_000], ["DEL", "late"]])
+        eventually("the source has saved", lambda: redis("SAVE") == b"OK")
+        link.may_resume.set()
+        assert cut_over.wait(60) == 1
+        expect(cut_over.output(), "still writing", "has not begun")
+
+        redis.run_all([["PFADD", "visitors", 1], ["PFDEBUG", "TODENSE", "visitors"]])
+        assert follower.wait(60) == 1
+        expect(run(*follow, "--cut-over", code=1), "could not apply")
+        expect(run(*follow, "--cut-over", "--skip-comparison"), "The cut-over is complete")
+        assert int(annulus("TTL", "key:delayed")) <= 10_000
+        annulus("SET", BOOKMARK, "1 0 C ? 0 0")
+        expect(run(*follow, "--cut-over", code=1), "was interrupted", "--skip-comparison")
+        expect(run(*follow, "--cut-over", "--skip-comparison"), "The cut-over is complete")
+
+
 def wrong_input(cluster):
     """Wrong options and servers are refused with advice, and leave the cluster as it is."""
     with source() as redis, cluster.client() as annulus:
@@ -518,7 +552,8 @@ def main():
     cluster = Cluster()
     os.chdir(cluster.directory)
     return perform(cluster, move_under_load, import_and_export_while_unready, unknown_outcomes,
-                   refused_commands, wrong_input, tls_and_a_second_snapshot)
+                   refused_commands, mistakes_around_the_cut_over, wrong_input,
+                   tls_and_a_second_snapshot)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ std::optional<Bookmark> Bookmark::parse(const std::string& text) {
       bookmark.position.replication_id >> bookmark.position.offset >> bookmark.database;
   bookmark.phase = Phase{phase};
   const bool is_known = bookmark.phase == Phase::kLoading || bookmark.phase == Phase::kFollowing ||
-                        bookmark.phase == Phase::kCuttingOver;
+                        bookmark.phase == Phase::kDiverged || bookmark.phase == Phase::kCuttingOver;
   if (!is_known || bookmark.database >= statemachine::kv::kDatabases || bookmark.text() != text) {
     return std::nullopt;
   }

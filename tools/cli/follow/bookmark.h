@@ -24,6 +24,7 @@ struct Bookmark {
   enum class Phase : char {
     kLoading = 'L',  // The cluster needs a snapshot, or is being loaded with one.
     kFollowing = 'F',
+    kDiverged = 'D',  // It has a whole snapshot, but could not apply a later command.
     kCuttingOver = 'C',
   };
 

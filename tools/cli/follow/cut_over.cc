@@ -5,6 +5,7 @@
 #include "tools/cli/follow/comparison.h"
 #include "tools/cli/follow/expiry_release.h"
 #include "tools/cli/follow/source_connection.h"
+#include "tools/cli/follow/write_watch.h"
 
 namespace annulus::tools {
 namespace {
@@ -15,10 +16,14 @@ constexpr std::chrono::milliseconds kCatchUpPause{10};
 constexpr std::chrono::milliseconds kQuietTimeMin{200};
 /// From this release on, a source sends every expiry time as an absolute one.
 constexpr std::uint64_t kExactTimesVersion = 7;
+constexpr std::string_view kResumeAdvice =
+    "If no client has written to the source since it began, finish it with --cut-over "
+    "--skip-comparison. Otherwise follow again with --replace";
 
 struct SourceState {
   StreamPosition position;
-  /// Writes of clients raise this count, and expiry does not. Saving a file lowers it.
+  /// Writes of clients raise this count, and expiry does not. Saving a file lowers it, so it serves
+  /// only to spare a busy source the snapshot.
   std::uint64_t changes = 0;
   std::uint64_t major_version = 0;
   std::int64_t time_ms = 0;
@@ -41,12 +46,16 @@ Result<SourceState> read_source_state(const SourceOptions& source) {
                      static_cast<std::int64_t>(time->number(0) * 1'000 + time->number(1) / 1'000)};
 }
 
-Status expect_no_writes_since(const SourceState& before, const SourceOptions& source) {
-  const Result<SourceState> now = read_source_state(source);
-  if (!now) return now.error();
-  if (now->changes <= before.changes) return {};
+Error still_writing(const SourceOptions& source) {
   return Error{source.server.address() +
                ": clients are still writing to the source; stop them (CLIENT LIST shows them)"};
+}
+
+Status expect_no_writes(WriteWatch& watch, const SourceOptions& source) {
+  const Result<SourceState> now = read_source_state(source);
+  const Result<bool> has_writes = now ? watch.has_writes_before(now->position.offset) : now.error();
+  if (!has_writes) return has_writes.error();
+  return *has_writes ? still_writing(source) : Status();
 }
 
 Status expect_loaded(const std::optional<Bookmark>& bookmark) {
@@ -59,6 +68,14 @@ Status expect_loaded(const std::optional<Bookmark>& bookmark) {
   return Error{"the cluster lacks a complete snapshot; let the follower load one first"};
 }
 
+Status expect_following(const std::optional<Bookmark>& bookmark) {
+  if (!bookmark || bookmark->phase == Bookmark::Phase::kLoading) return expect_loaded(bookmark);
+  if (bookmark->phase == Bookmark::Phase::kFollowing) return {};
+  return Error{bookmark->phase == Bookmark::Phase::kDiverged
+                   ? "the follower has ended at a command that it could not apply; start it again"
+                   : "an earlier cut-over was interrupted. " + std::string(kResumeAdvice)};
+}
+
 /// Returns the state of the source that the cluster has reached.
 Result<SourceState> wait_for_follower(const SourceOptions& source, FencedWriter& writer) {
   Result<SourceState> state = read_source_state(source);
@@ -66,7 +83,9 @@ Result<SourceState> wait_for_follower(const SourceOptions& source, FencedWriter&
   auto advanced_at = std::chrono::steady_clock::now();
   for (std::uint64_t offset = 0;; std::this_thread::sleep_for(kCatchUpPause)) {
     if (Status read = writer.read_bookmark(); !read) return read.error();
-    if (Status loaded = expect_loaded(writer.bookmark()); !loaded) return loaded.error();
+    if (Status following = expect_following(writer.bookmark()); !following) {
+      return following.error();
+    }
     const StreamPosition& reached = writer.bookmark()->position;
     const bool is_same_stream = reached.replication_id == state->position.replication_id;
     if (is_same_stream && reached.offset >= state->position.offset) return state;
@@ -80,20 +99,25 @@ Result<SourceState> wait_for_follower(const SourceOptions& source, FencedWriter&
   }
 }
 
-/// Returns the snapshot that the cluster equals. A snapshot shows one instant, and takes the source
-/// less time than a command for each key would.
-Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& writer) {
+/// Returns the snapshot that the cluster equals, and leaves `watch` on the writes after it. A
+/// snapshot shows one instant, and takes the source less time than a command for each key would.
+Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& writer,
+                                 std::optional<WriteWatch>& watch) {
   const SourceOptions& source = options.source;
-  Result<SourceState> state = wait_for_follower(source, writer);
-  if (!state) return state.error();
+  const Result<SourceState> before = wait_for_follower(source, writer);
+  if (!before) return before.error();
   std::this_thread::sleep_for(kQuietTimeMin);
-  if (Status quiet = expect_no_writes_since(*state, source); !quiet) return quiet.error();
+  Result<SourceState> state = read_source_state(source);
+  if (!state) return state.error();
+  if (state->changes > before->changes) return still_writing(source);
   say("The follower has caught up. Receiving a snapshot to compare the cluster with.");
-  Result<RdbFile> snapshot = [&]() -> Result<RdbFile> {
-    Result<SourceConnection> connection = SourceConnection::open(source, {});
-    return connection ? connection->receive_snapshot(options) : connection.error();
-  }();
-  if (!snapshot) return snapshot;
+  Result<SourceConnection> connection = SourceConnection::open(source, {});
+  Result<RdbFile> snapshot =
+      connection ? connection->receive_snapshot(options) : connection.error();
+  Result<RdbFile> spool = snapshot ? options.create_spool_file() : snapshot.error();
+  if (!spool) return spool;
+  watch.emplace(source, std::move(*connection), std::move(*spool));
+  if (Status started = watch->start(); !started) return started.error();
   state = wait_for_follower(source, writer);
   Result<RedisPort> port = state ? writer.open_port() : state.error();
   if (!port) return port.error();
@@ -103,12 +127,14 @@ Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& wri
   };
   Comparison comparison(*port, clock, state->major_version >= kExactTimesVersion);
   if (Status compared = comparison.run(*snapshot); !compared) return compared.error();
-  if (Status quiet = expect_no_writes_since(*state, source); !quiet) return quiet.error();
+  if (Status quiet = expect_no_writes(*watch, source); !quiet) return quiet.error();
   if (const std::uint64_t count = comparison.differences(); count != 0) {
     return Error{"the source and the cluster have " + std::to_string(count) +
                  (count == 1 ? " difference" : " differences") +
                  "; see \"If the two sides differ\" in the manual"};
   }
+  // The watch overlooks deletions, so the cluster must get those.
+  if (state = wait_for_follower(source, writer); !state) return state.error();
   say("Both sides are equal, with " + keys_text(comparison.keys()) + ".");
   return snapshot;
 }
@@ -124,22 +150,27 @@ Status finish_cut_over(FencedWriter& writer, const RdbFile* snapshot) {
 }  // namespace
 
 Status cut_over(const FollowOptions& options, FencedWriter& writer) {
-  if (Status loaded = expect_loaded(writer.bookmark()); !loaded) return loaded;
+  const auto expect_ready = options.skips_comparison ? expect_loaded : expect_following;
+  if (Status ready = expect_ready(writer.bookmark()); !ready) return ready;
   std::optional<RdbFile> snapshot;
-  if (writer.bookmark()->phase == Bookmark::Phase::kCuttingOver) {
-    say("Finishing a cut-over that was interrupted.");
-  } else if (!options.skips_comparison) {
-    Result<RdbFile> equal = confirm_equality(options, writer);
+  std::optional<WriteWatch> watch;
+  if (!options.skips_comparison) {
+    Result<RdbFile> equal = confirm_equality(options, writer, watch);
     if (!equal) return Error{equal.error().message + ". The cut-over has not begun."};
     snapshot.emplace(std::move(*equal));
   }
-  Status done = writer.take_over([](const auto& found) -> Result<Bookmark> {
-    if (Status loaded = expect_loaded(found); !loaded) return loaded.error();
+  Status done = writer.take_over([&](const auto& found) -> Result<Bookmark> {
+    if (Status ready = expect_ready(found); !ready) return ready.error();
     return Bookmark{.phase = Bookmark::Phase::kCuttingOver};
   });
+  // The follower may have applied writes until now, and the snapshot has no times for those.
+  if (done && watch) done = expect_no_writes(*watch, options.source);
+  watch.reset();
   if (done) done = finish_cut_over(writer, snapshot ? &*snapshot : nullptr);
-  if (!done)
-    return Error{done.error().message + ". Run this command again to finish the cut-over."};
+  if (!done) {
+    return Error{done.error().message + ". The cut-over is not complete. " +
+                 std::string(kResumeAdvice) + "."};
+  }
   say("The cut-over is complete. Applications may use the cluster now.");
   return {};
 }

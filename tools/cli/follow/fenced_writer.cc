@@ -162,7 +162,7 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
 Error FencedWriter::abandon(const Error& reason) {
   CommandBatch nothing;
   nothing.end_step();
-  const Status written = write(nothing, Bookmark::Phase::kLoading);
+  const Status written = write(nothing, Bookmark::Phase::kDiverged);
   return Error{reason.message + ".\nThe cluster no longer equals the source. " +
                (written ? "Remove the cause, and run this command again to load a new snapshot."
                         : "Delete the key " + std::string(kBookmarkKey) +

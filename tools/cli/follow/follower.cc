@@ -64,10 +64,9 @@ class Follower {
   }
 
  private:
-  /// A wrong URL or password must not stop a follower that is running, so the login comes first.
+  /// A wrong URL or user must not stop a follower that is running, so those checks come first.
   Result<SourceConnection> attach() {
-    if (const Result<RedisPort> port = log_in_to_source(options_.source); !port)
-      return port.error();
+    if (Status same = expect_same_source(); !same) return same.error();
     const Status usable = belongs_to_follower(writer_.bookmark()) ? take_over() : expect_unused();
     if (!usable) return usable.error();
     const bool resumes = has_begun_ && writer_.bookmark()->phase == Bookmark::Phase::kFollowing;
@@ -77,6 +76,21 @@ class Follower {
       say("The source has resumed its stream at offset " + std::to_string(wanted.offset) + ".");
     }
     return connection;
+  }
+
+  Status expect_same_source() const {
+    Result<RedisPort> port = log_in_as_replica(options_.source);
+    if (!port) return port.error();
+    const std::optional<Bookmark>& bookmark = writer_.bookmark();
+    if (options_.replaces || !bookmark || bookmark->phase != Bookmark::Phase::kFollowing) return {};
+    for (const char* const field : {"master_replid", "master_replid2"}) {
+      const Result<std::string> id = port->info_text("replication", field);
+      if (!id) return id.error();
+      if (*id == bookmark->position.replication_id) return {};
+    }
+    return Error{port->address() +
+                 ": the cluster has followed another server, or this one has restarted; check the "
+                 "URL, or add --replace to delete the cluster's keys and start again"};
   }
 
   Status take_over() {
@@ -93,8 +107,8 @@ class Follower {
     if (options_.replaces) return {};
     if (writer_.bookmark()) {
       return Error{
-          "a cut-over has begun; run --cut-over again to finish it, or add --replace to delete "
-          "the cluster's keys and start again"};
+          "a cut-over has begun; run --cut-over to learn how to finish it, or add --replace to "
+          "delete the cluster's keys and start again"};
     }
     Result<RedisPort> port = writer_.open_port();
     if (!port) return port.error();

@@ -33,7 +33,8 @@ Result<RedisPort> log_in_to_source(const SourceOptions& source) {
   if (!reply) {
     return Error{reply.error().message +
                  (source.server.tls.is_enabled
-                      ? "; if it requires a client certificate, give --source-cert and --source-key"
+                      ? "; it may require a certificate that it trusts, in --source-cert and "
+                        "--source-key"
                       : "; check the URL of --follow, and use rediss:// if the port has TLS")};
   }
   if (reply->error.empty()) return port;
@@ -47,16 +48,22 @@ Result<RedisPort> log_in_to_source(const SourceOptions& source) {
                "--source-password-file or in ANNULUS_SOURCE_PASSWORD"};
 }
 
-Result<SourceConnection> SourceConnection::open(const SourceOptions& source,
-                                                const StreamPosition& wanted) {
+Result<RedisPort> log_in_as_replica(const SourceOptions& source) {
   Result<RedisPort> port = log_in_to_source(source);
-  if (!port) return port.error();
+  if (!port) return port;
   // No listening port is announced, so that no Sentinel can promote this process. Valkey 9 sends
   // its own snapshot format only to a replica that names such a version.
   Result<FlatReply> reply = port->ask({"REPLCONF", "capa", "eof", "capa", "psync2"});
   if (reply && !reply->error.empty()) return replication_refused(port->address(), reply->error);
   if (reply) reply = port->ask({"REPLCONF", "version", "9.0.0"});
   if (!reply) return reply.error();
+  return port;
+}
+
+Result<SourceConnection> SourceConnection::open(const SourceOptions& source,
+                                                const StreamPosition& wanted) {
+  Result<RedisPort> port = log_in_as_replica(source);
+  if (!port) return port.error();
   SourceConnection connection(port->disconnect(), source.server);
   if (Status begun = connection.synchronize(wanted); !begun) return begun.error();
   return connection;

@@ -16,6 +16,8 @@ namespace annulus::tools {
 
 /// Connects as an ordinary client, and logs in.
 Result<RedisPort> log_in_to_source(const SourceOptions& source);
+/// Also tells the source what this program can do as a replica, which needs the right to be one.
+Result<RedisPort> log_in_as_replica(const SourceOptions& source);
 
 class SourceConnection {
  public:

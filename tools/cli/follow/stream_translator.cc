@@ -2,6 +2,7 @@
 
 #include "statemachine/services/kv/kv_key_space.h"
 #include "statemachine/services/kv/redis/command.h"
+#include "statemachine/services/kv/redis/pubsub/pubsub_protocol.h"
 #include "tools/cli/follow/held_expiry.h"
 #include "tools/cli/migrate/rdb_file.h"
 
@@ -55,8 +56,15 @@ Status StreamTranslator::translate(std::string_view encoded) {
         "the source sends scripts instead of their effects; run CONFIG SET lua-replicate-commands "
         "yes there"};
   }
+  const bool is_message = is(0, "PUBLISH") || is(0, "SPUBLISH");
+  // The cluster would refuse it, and can have no subscriber of such a channel.
+  if (is_message && words_.size() > 1 &&
+      words_[1].size() > statemachine::kv::redis::kChannelBytesMax) {
+    return {};
+  }
   split_long_transaction(encoded.size());
   ++writes_;
+  if (!is_message && !is(0, "DEL") && !is(0, "UNLINK") && !is(0, "PFCOUNT")) ++updates_;
   return translate_write(encoded);
 }
 

@@ -28,6 +28,8 @@ class StreamTranslator {
   CommandBatch& batch() { return batch_; }
   /// How many of the source's writes it has translated.
   std::uint64_t writes() const { return writes_; }
+  /// How many of those were neither deletions nor messages, nor caused by a read.
+  std::uint64_t updates() const { return updates_; }
 
  private:
   Status translate(std::string_view encoded);
@@ -40,6 +42,7 @@ class StreamTranslator {
   CommandBatch batch_;
   std::uint64_t offset_;
   std::uint64_t writes_ = 0;
+  std::uint64_t updates_ = 0;
   bool is_in_transaction_ = false;
   std::string input_;
   proxy::RespParser parser_;
