@@ -151,7 +151,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     return in.type == MessageType::kStatePull || in.type == MessageType::kStateAsk;
   }
   bool is_importing() const {
-    return link_.phase.load(std::memory_order_relaxed) ==
+    return link_.phase.load(std::memory_order_acquire) ==
            statemachine::StorageLink::Phase::kImporting;
   }
   /// A merge is reported once a root has it, because the givers are removed then.

@@ -26,6 +26,11 @@ class BurstGuard {
         // was written before that call.
         held_(before_ % 2 == 0 && turn_.compare_exchange_strong(before_, before_ + 1)) {
     if (held_) ++held_by_thread_;
+#if !defined(__x86_64__)
+    // The driver reads its state with plain loads. On x86-64 they cannot overtake the exchange, but
+    // on aarch64 they can overtake its store. This pairs with the fence in await_bursts().
+    std::atomic_thread_fence(std::memory_order_seq_cst);
+#endif
   }
   BurstGuard(const BurstGuard&) = delete;
   BurstGuard& operator=(const BurstGuard&) = delete;

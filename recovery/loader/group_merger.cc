@@ -45,7 +45,7 @@ void GroupMerger::offer(const Catalog& root) {
 }
 
 Nanos GroupMerger::load(std::vector<Source*> sources, Nanos now) {
-  const StorageLink::Phase phase = link_.phase.load(std::memory_order_relaxed);
+  const StorageLink::Phase phase = link_.phase.load(std::memory_order_acquire);
   if (phase == StorageLink::Phase::kRefused) {
     failure_ = "its state does not fit this replica with the partitions that it is to take: " +
                link_.refusal;

@@ -203,7 +203,7 @@ std::vector<Source*> Recoverer::own_sources() {
 
 void Recoverer::begin_load(Nanos now) {
   if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
-  if (link_.phase.load(std::memory_order_relaxed) == Phase::kRefused) {
+  if (link_.phase.load(std::memory_order_acquire) == Phase::kRefused) {
     failure_ = "the state of " + origin_->name + " does not fit this replica: " + link_.refusal;
     return counters_[ReceiverCounter::kRefused].add();
   }
@@ -239,7 +239,7 @@ void Recoverer::load(Nanos now) {
     return root != nullptr && root->through + 1 >= reached_ ? choose(*origin_) : begin_asking(now);
   }
   if (!loader_.stuck_units().empty()) return find_stuck_units(now);
-  if (!loader_.is_complete() || link_.phase.load(std::memory_order_relaxed) == Phase::kLoading)
+  if (!loader_.is_complete() || link_.phase.load(std::memory_order_acquire) == Phase::kLoading)
     return;
   loader_.stop();
   loader_.counters()[LoaderCounter::kClassesMissing].set(0);

@@ -48,7 +48,7 @@ Nanos Shrinker::poll(Nanos now) {
   if (now < check_at_) return check_at_;
   // What a reader's root names cannot be freed, and a reader that keeps too much loses its root.
   const bool is_running =
-      link_.phase.load(std::memory_order_relaxed) == statemachine::StorageLink::Phase::kRunning;
+      link_.phase.load(std::memory_order_acquire) == statemachine::StorageLink::Phase::kRunning;
   if (is_running && !store_.has_readers()) check(now);
   live_bytes_peak_ = 0;
   return check_at_ = now + kCheckInterval;

@@ -45,7 +45,7 @@ class Engine::OtherWorker final : public dataplane::Stage {
         name_("worker" + std::to_string(number + 1)) {}
 
   dataplane::PollResult poll(Nanos now, std::uint32_t /*budget*/) override {
-    if (storage_.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kLoading) {
+    if (storage_.phase.load(std::memory_order_acquire) == StorageLink::Phase::kLoading) {
       const std::uint32_t steps = builder_.poll();
       return after_loading_turn(steps + parallelizer_.poll(number_, now).work, now);
     }
@@ -246,8 +246,8 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
 Nanos Engine::do_own_work(Nanos now) {
   const bool is_importing = sequencer_.is_importing();
   if (!is_importing &&
-      storage().phase.load(std::memory_order_relaxed) == StorageLink::Phase::kImporting) {
-    storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_relaxed);
+      storage().phase.load(std::memory_order_acquire) == StorageLink::Phase::kImporting) {
+    storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_release);
   }
   // The services may be asked for their size only while no worker executes them.
   if (context_.ring.empty()) limits_.publish();

@@ -132,6 +132,8 @@ class StorageLink {
   std::atomic<std::uint64_t> loads_announced{0};
   /// The engine sets `phase`, and then increments this with a release store.
   std::atomic<std::uint64_t> loads_begun{0};
+  /// The engine's release stores pair with the acquire loads of the loader and the other workers.
+  /// They publish `refusal` and the progress of a load, and that the engine is done with `root`.
   std::atomic<Phase> phase{Phase::kRunning};
   std::string refusal;
   /// Each store publishes what its side has written of `root`, `phase`, `refusal` and `merged_at`.

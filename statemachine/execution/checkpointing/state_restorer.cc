@@ -46,7 +46,7 @@ void StateRestorer::begin_load(const Status& prepared) {
   drops_deliveries_ = !prepared;
   link_.refusal = prepared ? "" : prepared.error().message;
   link_.phase.store(prepared ? StorageLink::Phase::kLoading : StorageLink::Phase::kRefused,
-                    std::memory_order_relaxed);
+                    std::memory_order_release);
   waiting_.reset();
   if (prepared) waiting_.emplace(context_, executor_, progress_);
   sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr, budget_at_root());
@@ -153,7 +153,7 @@ std::uint32_t StateRestorer::advance() {
   waiting_.reset();
   progress_.dependencies.clear();
   counters[WorkerCounter::kStatesInstalled].add();
-  link_.phase.store(StorageLink::Phase::kRunning, std::memory_order_relaxed);
+  link_.phase.store(StorageLink::Phase::kRunning, std::memory_order_release);
   return work + 1;
 }
 

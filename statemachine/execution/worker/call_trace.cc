@@ -14,7 +14,10 @@ namespace {
 bool copy_from_worker(void* to, const void* from, std::size_t bytes) {
   const iovec local{to, bytes};
   const iovec remote{const_cast<void*>(from), bytes};
-  return process_vm_readv(getpid(), &local, 1, &remote, 1, 0) == static_cast<ssize_t>(bytes);
+  const ssize_t copied = process_vm_readv(getpid(), &local, 1, &remote, 1, 0);
+  // This pairs with CallTrace::finish(), and keeps the caller's check behind the copy.
+  std::atomic_thread_fence(std::memory_order_acquire);
+  return copied == static_cast<ssize_t>(bytes);
 }
 
 template <typename T>

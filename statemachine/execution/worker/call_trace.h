@@ -49,9 +49,9 @@ class CallTrace {
     count_.store(commands.size(), std::memory_order_release);
     advance(calls_);
   }
-  void end_call() { advance(calls_); }
+  void end_call() { finish(calls_); }
   void begin_group() { advance(groups_); }
-  void end_group() { advance(groups_); }
+  void end_group() { finish(groups_); }
 
   // Any thread may call these.
 
@@ -63,6 +63,12 @@ class CallTrace {
  private:
   static void advance(std::atomic<std::uint64_t>& count) {
     count.store(count.load(std::memory_order_relaxed) + 1, std::memory_order_release);
+  }
+  /// A release store does not hold back later stores. The fence pairs with that of the copying
+  /// thread: if that has copied what the worker overwrites next, it also sees the new count.
+  static void finish(std::atomic<std::uint64_t>& count) {
+    advance(count);
+    std::atomic_thread_fence(std::memory_order_release);
   }
   void set_instances(const consensus::Instance* first, std::uint32_t stride) {
     instances_.store(first, std::memory_order_release);
