@@ -64,7 +64,7 @@ TEST(BufferPool, TouchesTheBeginningOfEachBufferIfThatIsAllThereIsMemoryFor) {
     const auto begin = reinterpret_cast<std::uintptr_t>(buffer.data()) / page * page;
     std::vector<unsigned char> resident(kBytes / page);
     ASSERT_EQ(mincore(reinterpret_cast<void*>(begin), kBytes, resident.data()), 0);
-    EXPECT_TRUE((resident[0] & 1) != 0 && (resident[1] & 1) != 0);
+    EXPECT_TRUE((resident[0] & 1) != 0 && (resident[4'096 / page] & 1) != 0);
     const auto pages = std::count_if(resident.begin(), resident.end(),
                                      [](unsigned char each) { return (each & 1) != 0; });
     EXPECT_LE(pages, 5);  // one perhaps of the next buffer

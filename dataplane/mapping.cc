@@ -7,6 +7,7 @@
 #include <cstdio>
 #include <cstdlib>
 
+#include "dataplane/pages.h"
 #include "dataplane/result.h"
 
 namespace annulus::dataplane {
@@ -42,8 +43,7 @@ Mapping::Mapping(std::size_t bytes) : size_(bytes) {
   mapped_ = map_memory(mapped_bytes_);
   const auto address = reinterpret_cast<std::uintptr_t>(mapped_);
   data_ = mapped_ + ((address + kGrain - 1) / kGrain * kGrain - address);
-  // Refused where the kernel has no huge pages: slower, not wrong.
-  (void)madvise(data_, mapped_bytes_ - kGrain, MADV_HUGEPAGE);
+  prefer_huge_pages({data_, size_});
 }
 
 Mapping::~Mapping() { munmap(mapped_, mapped_bytes_); }

@@ -40,7 +40,7 @@ struct DpdkConfig {
   EalConfig eal;
   /// A PCI address ("0000:01:00.0" or "01:00.0"), or a virtual device with its arguments:
   ///   net_memif0,role=client,id=0,socket=/DIR/1.sock
-  ///   net_af_packet0,iface=eth1          (MTU 9000: blocksz=16384,framesz=16384,framecnt=256)
+  ///   net_af_packet0,iface=eth1          (MTU 9000: blocksz=65536,framesz=16384,framecnt=256)
   ///   net_af_xdp0,iface=eth1
   std::string device;
   /// Our address on the port's segment, and the UDP port of the transport. All peers are on the

@@ -128,6 +128,7 @@ std::vector<std::string> memory_arguments(const EalConfig& config, std::uint32_t
   const std::string sizes = sys + "/devices/system/node/node" + std::to_string(node) + "/hugepages";
   const std::int64_t free_mib =
       2 * number_in_file(sizes + "/hugepages-2048kB/free_hugepages", 0) +
+      512 * number_in_file(sizes + "/hugepages-524288kB/free_hugepages", 0) +
       1024 * number_in_file(sizes + "/hugepages-1048576kB/free_hugepages", 0);
   if (free_mib < memory_mib) return {"-m", amount};
   std::string option = "--socket-mem=";

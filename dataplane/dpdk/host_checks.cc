@@ -203,9 +203,14 @@ Status check_hugepages(const std::string& sys, std::uint64_t mib) {
   // The figure is that of the whole pool, with the pages that others have.
   const std::uint64_t pages =
       number_in(sizes / "hugepages-2048kB/nr_hugepages") + (mib - free_mib + 1) / 2;
+  // The sysctl counts hugepages of the default size, which is 512 MiB with pages of 64 KiB.
+  const std::string command = fs::exists(sizes / "hugepages-524288kB", failure)
+                                  ? "echo " + std::to_string(pages) + " > " +
+                                        (sizes / "hugepages-2048kB/nr_hugepages").string()
+                                  : "sysctl -w vm.nr_hugepages=" + std::to_string(pages);
   return Error{
       "hugepages: " + std::to_string(free_mib) + " MiB are free and " + std::to_string(mib) +
-      " MiB are needed; 'sysctl -w vm.nr_hugepages=" + std::to_string(pages) +
+      " MiB are needed; '" + command +
       "' reserves enough 2 MiB pages; a virtual device can run with hugepages = false instead"};
 }
 
@@ -266,9 +271,10 @@ Status check_frame_room(const std::string& device, std::uint32_t mtu) {
   const std::uint64_t frame =
       given.empty() ? kAfPacketFrameDefault : std::strtoull(given.c_str(), nullptr, 10);
   if (frame >= mtu + kEthernetBytes + kAfPacketOverhead) return {};
+  // A block must consist of whole pages, whatever their size is.
   return Error{"device '" + device + "': frames of " + std::to_string(frame) +
                " bytes cannot carry an MTU of " + std::to_string(mtu) +
-               "; add blocksz=16384,framesz=16384,framecnt=256 to its arguments"};
+               "; add blocksz=65536,framesz=16384,framecnt=256 to its arguments"};
 }
 
 }  // namespace annulus::dataplane

@@ -165,6 +165,11 @@ TEST_F(HostChecks, HugepagesOfOthersAreLeftToThem) {
   expect_error(check_hugepages(sys_, 96), {"80 MiB are free", "vm.nr_hugepages=520'"});
 }
 
+TEST_F(HostChecks, WithPagesOf64KibThePoolOf2MibIsNamed) {
+  add_hugepages("524288kB", "nr_hugepages", 0);
+  expect_error(check_hugepages(sys_, 96), {"'echo 48 > ", "hugepages-2048kB/nr_hugepages'"});
+}
+
 TEST_F(HostChecks, Interfaces) {
   EXPECT_TRUE(check_interface("lo", 1500).ok());
   expect_error(check_interface("nosuch0", 1500), {"'nosuch0'", "no such interface", "ip link"});

@@ -8,6 +8,8 @@
 #include <cerrno>
 #include <cstring>
 
+#include "dataplane/pages.h"
+
 namespace annulus::proxy {
 namespace {
 
@@ -29,6 +31,7 @@ ConnectionTable::~ConnectionTable() {
 }
 
 Status ConnectionTable::open() {
+  static_assert(InputBuffer::kBlockBytes % dataplane::kPageBytesMax == 0);
   // A page of a connection's block is touched only when a command arrives in pieces.
   const std::size_t bytes = std::size_t{state_.options.clients_max} * InputBuffer::kBlockBytes;
   void* const blocks = mmap(nullptr, bytes, PROT_READ | PROT_WRITE,

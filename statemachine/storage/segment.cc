@@ -8,6 +8,7 @@
 
 #include "dataplane/mapping.h"
 #include "dataplane/page_toucher.h"
+#include "dataplane/pages.h"
 
 namespace annulus::statemachine {
 
@@ -45,8 +46,7 @@ SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
   mapped_ = dataplane::map_memory(mapped_bytes_);
   const auto address = reinterpret_cast<std::uintptr_t>(mapped_);
   base_ = mapped_ + ((address + kHugePageBytes - 1) / kHugePageBytes * kHugePageBytes - address);
-  // Refused where the kernel has no huge pages: slower, not wrong.
-  (void)madvise(base_, mapped_bytes_ - kHugePageBytes, MADV_HUGEPAGE);
+  dataplane::prefer_huge_pages({base_, mapped_bytes_ - kHugePageBytes});
 }
 
 SegmentStore::~SegmentStore() { munmap(mapped_, mapped_bytes_); }

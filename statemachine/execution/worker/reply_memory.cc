@@ -1,9 +1,8 @@
 #include "statemachine/execution/worker/reply_memory.h"
 
-#include <sys/mman.h>
-
 #include <algorithm>
 
+#include "dataplane/pages.h"
 #include "statemachine/batch.h"
 
 namespace annulus::statemachine {
@@ -11,16 +10,8 @@ namespace {
 
 /// A piece that held more gives its memory back.
 constexpr std::uint32_t kBytesKept = 8u << 20;
-constexpr std::uintptr_t kPageBytes = 4'096;
 
-/// Whole pages only. It is no fault if they stay: they are written to again.
-void give_back(const dataplane::Slice& piece) {
-  const auto begin = reinterpret_cast<std::uintptr_t>(piece.data()) + kPageBytes - 1;
-  const auto end = reinterpret_cast<std::uintptr_t>(piece.data()) + piece.size();
-  const std::uintptr_t first = begin / kPageBytes * kPageBytes;
-  (void)madvise(reinterpret_cast<void*>(first), end / kPageBytes * kPageBytes - first,
-                MADV_DONTNEED);
-}
+void give_back(const dataplane::Slice& piece) { dataplane::give_back_whole_pages(piece.bytes()); }
 
 }  // namespace
 

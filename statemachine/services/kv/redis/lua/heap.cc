@@ -6,6 +6,7 @@
 #include <bit>
 #include <cstring>
 
+#include "dataplane/pages.h"
 #include "dataplane/result.h"
 #include "statemachine/services/kv/redis/lua/budgets.h"
 
@@ -17,6 +18,7 @@ constexpr std::size_t kHeapAlignment = std::size_t{1} << 32U;
 constexpr std::size_t kHeapBytes = kLargestBudgets.memory_bytes + Budgets{}.memory_bytes;
 constexpr std::size_t kCommitStepBytes = 1U << 20U;
 constexpr std::size_t kRetainedBytes = 8U << 20U;
+static_assert((kHeapBytes | kCommitStepBytes | kRetainedBytes) % dataplane::kPageBytesMax == 0);
 constexpr int kReservation = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
 
 constexpr std::size_t round_up(std::size_t bytes, std::size_t unit) {
