@@ -81,6 +81,7 @@ statemachine_sources = {
     'services/kv/redis/output.cc',
     'services/kv/redis/routing.cc',
   ),
+  'redis_extended_precision': files('services/kv/redis/extended_precision.cc'),
   'redis_lists': files(
     'services/kv/redis/lists/lists.cc',
     'services/kv/redis/sets/sets.cc',
@@ -400,6 +401,7 @@ unit_tests += {
       'services/kv/redis/pubsub/pubsub_test.cc',
     ), [statemachine]],
   'redis_keys': [files(
+      'services/kv/redis/extended_precision_test.cc',
       'services/kv/redis/keys/keys_test.cc',
       'services/kv/redis/strings/strings_test.cc',
     ), [statemachine]],

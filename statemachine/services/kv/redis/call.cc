@@ -4,6 +4,7 @@
 #include <string>
 
 #include "statemachine/services/kv/redis/executor.h"
+#include "statemachine/services/kv/redis/extended_precision.h"
 #include "statemachine/services/kv/redis/notifications/key_events.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -39,7 +40,7 @@ bool Call::timeout(std::size_t index, std::uint64_t& milliseconds) {
     error("ERR timeout is not a float or out of range");
     return false;
   }
-  const long double rounded = std::ceil(seconds * 1'000);
+  const long double rounded = std::ceil(multiply_extended(seconds, 1'000));
   const auto most = static_cast<long double>(INT64_MAX - static_cast<std::int64_t>(keys_.now()));
   if (rounded < 0 || rounded > most) {
     error(rounded < 0 ? "ERR timeout is negative" : "ERR timeout is out of range");

@@ -9,6 +9,7 @@
 #include <limits>
 #include "dataplane/wire_int.h"
 
+#include "statemachine/services/kv/redis/extended_precision.h"
 #include "statemachine/services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -81,7 +82,7 @@ bool parse_double(std::string_view text, double& value) {
 }
 
 bool parse_long_double(std::string_view text, long double& value) {
-  return text.size() < kLongDoubleBytesMax && parse_real(text, strtold_l, value);
+  return text.size() < kLongDoubleBytesMax && parse_real(text, parse_extended, value);
 }
 
 std::string format_long_double(long double value) {

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "statemachine/services/kv/redis/elements.h"
+#include "statemachine/services/kv/redis/extended_precision.h"
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/hashes/fields.h"
 
@@ -138,7 +139,7 @@ void hincrbyfloat(Call& call) {
   if (!parse_long_double(fields.find(call[2]).value_or("0"), sum)) {
     return call.error("ERR hash value is not a float");
   }
-  sum += summand;
+  sum = add_extended(sum, summand);
   if (!std::isfinite(sum)) return call.error("ERR increment would produce NaN or Infinity");
   const std::string text = format_long_double(sum);
   call.reply().bulk(text);

@@ -83,7 +83,11 @@ void move_key(Keyspace& keys, const Key& from, const Key& to) {
     keys.set_string(to, value, expiry);
   } else {
     keys.remove(to);
-    if (!hand_over_tree(keys, from, to)) move_items(*keys.open(from, type), *keys.open(to, type));
+    if (!hand_over_tree(keys, from, to)) {
+      // Collections are committed in the order of opening, which must not be the compiler's choice.
+      Collection& target = *keys.open(to, type);
+      move_items(*keys.open(from, type), target);
+    }
   }
   keys.commit();
 }

@@ -304,8 +304,9 @@ void SortedSet::move_index_border(std::uint64_t border) {
   for (std::uint64_t rank = std::min(border, wanted); rank < std::max(border, wanted); ++rank) {
     ItemKey old_key;
     ItemKey new_key;
-    replace_entry(entry_key(rank, rank >= border, old_key),
-                  entry_key(rank, rank >= wanted, new_key));
+    // Reading moves the collection's cursor, so the order must not be the compiler's choice.
+    const std::string_view replacement = entry_key(rank, rank >= wanted, new_key);
+    replace_entry(entry_key(rank, rank >= border, old_key), replacement);
   }
 }
 

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "statemachine/services/kv/redis/call.h"
+#include "statemachine/services/kv/redis/extended_precision.h"
 #include "statemachine/services/kv/redis/families.h"
 #include "statemachine/services/kv/redis/strings/lcs.h"
 #include "statemachine/services/kv/redis/translation.h"
@@ -178,7 +179,7 @@ void incrbyfloat(Call& call) {
       !parse_long_double(call[2], summand)) {
     return call.error(kNotFloat);
   }
-  sum += summand;
+  sum = add_extended(sum, summand);
   if (!std::isfinite(sum)) return call.error("ERR increment would produce NaN or Infinity");
   const std::string text = format_long_double(sum);
   call.reply().bulk(text);

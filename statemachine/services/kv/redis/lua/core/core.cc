@@ -63,6 +63,18 @@ unsigned long truncate_to_unsigned(double number) {
   return static_cast<unsigned long>(truncate_number<long>(number));
 }
 
+/// Scripts can see the sign and the payload of a NaN. x86-64 returns the first operand that is one,
+/// or else a negative one. aarch64 prefers a signalling operand, and its own NaN is positive.
+double with_x86_nan(double result, [[maybe_unused]] double a, [[maybe_unused]] double b) {
+#if !defined(__x86_64__)
+  if (std::isnan(result)) [[unlikely]] {
+    if (std::isnan(a)) return a + a;  // The addition makes a signalling NaN quiet.
+    return std::isnan(b) ? b + b : -std::numeric_limits<double>::quiet_NaN();
+  }
+#endif
+  return result;
+}
+
 /// The C library takes one step for each bit by which the exponents differ.
 double charged_remainder(double dividend, double divisor) {
   int high = 0;
@@ -70,22 +82,32 @@ double charged_remainder(double dividend, double divisor) {
   if (std::isfinite(dividend)) std::frexp(dividend, &high);
   if (std::isfinite(divisor)) std::frexp(divisor, &low);
   spend(static_cast<std::uint64_t>(std::max(high - low, 0)) * kSlotWork);
-  return std::fmod(dividend, divisor);
+  return with_x86_nan(std::fmod(dividend, divisor), dividend, divisor);
 }
 
 // Of two NaNs the processor returns the first, and a compiler may swap the operands of these two.
-double add_numbers(double a, double b) { return std::isnan(a) ? a + a : a + b; }
-double multiply_numbers(double a, double b) { return std::isnan(a) ? a * a : a * b; }
+double add_numbers(double a, double b) { return std::isnan(a) ? a + a : with_x86_nan(a + b, a, b); }
+double multiply_numbers(double a, double b) {
+  return std::isnan(a) ? a * a : with_x86_nan(a * b, a, b);
+}
+
+double square_root(double number) { return with_x86_nan(std::sqrt(number), number, number); }
 
 }  // namespace
 
 #undef luai_numadd
+#undef luai_numsub
 #undef luai_nummul
+#undef luai_numdiv
+#undef luai_nummod
 #undef luai_numpow
 #undef lua_number2int
 #undef lua_number2integer
 #define luai_numadd(a, b) add_numbers(a, b)
+#define luai_numsub(a, b) with_x86_nan((a) - (b), a, b)
 #define luai_nummul(a, b) multiply_numbers(a, b)
+#define luai_numdiv(a, b) with_x86_nan((a) / (b), a, b)
+#define luai_nummod(a, b) with_x86_nan((a)-floor((a) / (b)) * (b), a, b)
 #define luai_numpow(a, b) rounded_power(Machine::running(), a, b)
 #define lua_number2int(to, number) ((to) = truncate_number<int>(number))
 #define lua_number2integer(to, number) ((to) = truncate_number<lua_Integer>(number))
