@@ -1,5 +1,6 @@
 #include "dataplane/link/congestion.h"
 
+#include <cmath>
 #include <utility>
 
 namespace annulus::dataplane::links {
@@ -64,7 +65,8 @@ bool CongestionWindow::on_delay(Nanos queueing, const RoundTrip& round_trip, Nan
   } else if (delay > target) {
     const double excess =
         static_cast<double>(delay - target) / static_cast<double>(delay + round_trip.lowest());
-    shrink(std::max(0.5, 1 - 0.8 * excess),
+    // Compilers may or may not fuse 1 - 0.8 * excess, and a simulated run must not depend on that.
+    shrink(std::max(0.5, std::fma(-0.8, excess, 1)),
            std::min(room_ / kRoomPerLeastWindow, kFirstPackets * packet_cost_));
   } else if (limited && bytes_ < bytes_max) {
     // Equal steps near the target let competing links converge on equal shares.

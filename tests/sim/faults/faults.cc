@@ -344,7 +344,9 @@ void plan_changes(Plan& plan, Nanos end) {
   Rng& rng = plan.rng;
   for (std::uint64_t left = rng.between(2, 5); left > 0; --left) {
     const FaultKind kind = kKinds[rng.below(std::size(kKinds))];
-    plan.add(kind, rng.between(0, end), static_cast<std::uint32_t>(rng.below(16)));
+    // Drawn first, because the order in which arguments are evaluated depends on the architecture.
+    const auto member = static_cast<std::uint32_t>(rng.below(16));
+    plan.add(kind, rng.between(0, end), member);
   }
 }
 
