@@ -2,8 +2,19 @@ project('annulus', 'cpp', version: '0.4.0', license: 'Apache-2.0', meson_version
         default_options: ['cpp_std=c++20', 'buildtype=release', 'warning_level=2',
                           'b_ndebug=if-release'])
 
+cpu = host_machine.cpu_family()
+default_targets = {'x86_64': 'x86-64-v3', 'aarch64': 'armv8-a+crc'}
+if cpu not in default_targets or host_machine.endian() != 'little'
+  error('Annulus runs only on x86-64 and little-endian aarch64, but this build is for ' + cpu)
+endif
 # One -march for every object file. Packages that name their own (libdpdk) come before ours.
-march = get_option('march') == '' ? [] : ['-march=' + get_option('march')]
+target = get_option('march') == 'auto' ? default_targets[cpu] : get_option('march')
+march = target == '' ? [] : ['-march=' + target]
+if cpu == 'aarch64'
+  # Replicas must compute what they do on x86-64, where `char` is signed. Every aarch64 processor
+  # can fuse a multiplication with an addition, which rounds differently.
+  add_project_arguments('-fsigned-char', '-ffp-contract=off', language: 'cpp')
+endif
 # GCC 12 warns of overlapping copies in `"text" + std::string` where there are none.
 compiler = meson.get_compiler('cpp')
 quiet = compiler.get_supported_arguments('-Wno-restrict')
@@ -35,7 +46,12 @@ endif
 alone = not meson.is_subproject()
 threads = dependency('threads')
 libcrypto = dependency('libcrypto', version: '>=3.0')
-ciphers = [libcrypto, compiler.find_library('IPSec_MB', has_headers: 'intel-ipsec-mb.h')]
+# intel-ipsec-mb seals packets faster than OpenSSL, but exists only for x86-64.
+has_ipsec_mb = cpu == 'x86_64'
+ciphers = [libcrypto]
+if has_ipsec_mb
+  ciphers += compiler.find_library('IPSec_MB', has_headers: 'intel-ipsec-mb.h')
+endif
 libssl = dependency('libssl', version: '>=3.0')
 # The sanitizers bring allocators of their own.
 jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : '',
@@ -102,8 +118,8 @@ import('pkgconfig').generate(
   requires: ['libcrypto', 'liblz4', 'liblzf', 'libssl', 'liburing', 'libzstd', 'mpfr',
              'ncurses', 'tomlplusplus'],
   variables: {'allocator': jemalloc.found() ? '-ljemalloc' : '-lc'},
-  libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}', '-lIPSec_MB'] +
-             (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],
+  libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}'] +
+             (has_ipsec_mb ? ['-lIPSec_MB'] : []) + (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],
   extra_cflags: '-pthread')
 install_data('tools/annulus-config.cmake', install_dir: get_option('libdir') / 'cmake/annulus')
 

@@ -6,6 +6,7 @@ dataplane_sources = {
     'auth/envelope.cc',
     'auth/key_schedule.cc',
     'auth/keyring.cc',
+    'auth/packet_key.cc',
     'auth/refusals.cc',
     'auth/sealer.cc',
     'auth/sender_table.cc',

@@ -115,7 +115,7 @@ bool AuthenticatedTransport::unwrap(const auth::PacketKey& key, const auth::Enve
   const auth::ByteSpan head = datagram.head.bytes();
   const std::uint32_t body_bytes = datagram.head.size() - kEnvelopeBytes;
   Slice body;
-  auth::Tag tag;
+  bool is_genuine = false;
   if (envelope.type == auth::kEncryptedType) {
     if (datagram.payload || body_bytes > decrypted_.capacity()) {
       return drop(AuthCounter::kDropMalformed);
@@ -123,13 +123,15 @@ bool AuthenticatedTransport::unwrap(const auth::PacketKey& key, const auth::Enve
     body = decrypted_.allocate();
     if (!body) return drop(AuthCounter::kDropNoBuffer);
     body.truncate(body_bytes);
-    tag = key.decrypt(envelope.nonce(), head.first(kEnvelopeBytes).subspan(auth::kTaggedFrom),
-                      head.subspan(kEnvelopeBytes), body.mutable_data());
+    is_genuine =
+        key.decrypt(envelope.nonce(), head.first(kEnvelopeBytes).subspan(auth::kTaggedFrom),
+                    head.subspan(kEnvelopeBytes), envelope.tag, body.mutable_data());
   } else {
-    tag = key.authenticate(envelope.nonce(), head.subspan(auth::kTaggedFrom),
-                           datagram.payload.bytes());
+    const auth::Tag tag = key.authenticate(envelope.nonce(), head.subspan(auth::kTaggedFrom),
+                                           datagram.payload.bytes());
+    is_genuine = auth::equal_in_constant_time(tag, envelope.tag);
   }
-  if (!auth::equal_in_constant_time(tag, envelope.tag) && !DEFECT(kTagIgnored)) {
+  if (!is_genuine && !DEFECT(kTagIgnored)) {
     refusals_.on_mismatch(datagram, auth::Mismatch::kBadTag, envelope.key, now);
     return false;
   }

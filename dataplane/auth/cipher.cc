@@ -1,38 +1,16 @@
 #include "dataplane/auth/cipher.h"
 
-#include <intel-ipsec-mb.h>
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <sys/random.h>
 
-#include <cstdint>
 #include <string_view>
+
+#include "dataplane/auth/octets.h"
 
 namespace annulus::dataplane::auth {
 namespace {
-
-const std::uint8_t* octets(const std::byte* bytes) {
-  return reinterpret_cast<const std::uint8_t*>(bytes);
-}
-std::uint8_t* octets(std::byte* bytes) { return reinterpret_cast<std::uint8_t*>(bytes); }
-
-/// The library's functions for this CPU, or null. They keep no state, so all threads share them.
-IMB_MGR* gcm_functions() {
-  static IMB_MGR* const kManager = []() -> IMB_MGR* {
-    if (!__builtin_cpu_supports("aes") || !__builtin_cpu_supports("pclmul")) return nullptr;
-    IMB_MGR* const manager = alloc_mb_mgr(0);
-    CHECK(manager != nullptr);
-    init_mb_mgr_auto(manager, nullptr);
-    CHECK(imb_get_errno(manager) == 0);
-    return manager;
-  }();
-  return kManager;
-}
-
-const gcm_key_data* key_data(ByteSpan tables) {
-  return reinterpret_cast<const gcm_key_data*>(tables.data());
-}
 
 /// The first vector of RFC 5869. Every key after the first reuses the context, so it is derived
 /// twice.
@@ -60,11 +38,7 @@ bool seals_known_packet() {
 }  // namespace
 
 Status check_cipher() {
-  if (gcm_functions() == nullptr) {
-    return Error{
-        "this CPU lacks the AES-NI and PCLMULQDQ instructions, which a cluster secret needs; in a "
-        "virtual machine, choose a CPU model that has them"};
-  }
+  if (Status supported = PacketKey::check_support(); !supported) return supported;
   const std::string openssl = OpenSSL_version(OPENSSL_VERSION);
   EVP_MAC* const algorithm = EVP_MAC_fetch(nullptr, "HMAC", nullptr);
   if (algorithm == nullptr) {
@@ -81,7 +55,8 @@ Status check_cipher() {
   if (!seals_known_packet()) {
     return Error{
         "AES-GCM gives a wrong result for a test vector, so this process could not talk to the "
-        "others; update the library libIPSec_MB"};
+        "others; update the library " +
+        std::string(PacketKey::library())};
   }
   return {};
 }
@@ -133,46 +108,6 @@ Digest Hmac::of(ByteSpan first, ByteSpan second) {
 Digest Hkdf::derive(ByteSpan info) {
   constexpr std::array kFirstBlock = {std::byte{1}};
   return expander_.of(info, kFirstBlock);
-}
-
-void PacketKey::set(const Digest& key) {
-  static_assert(sizeof(gcm_key_data) <= sizeof tables_ && alignof(gcm_key_data) <= 64);
-  CHECK(gcm_functions() != nullptr);
-  IMB_AES256_GCM_PRE(gcm_functions(), key.data(), reinterpret_cast<gcm_key_data*>(tables_.data()));
-}
-
-Tag PacketKey::authenticate(const Nonce& nonce, ByteSpan first, ByteSpan second) const {
-  // One call is a fifth faster than the four below, and gives the same tag.
-  if (second.empty()) return encrypt(nonce, first, {});
-  IMB_MGR* const gcm = gcm_functions();
-  const gcm_key_data* const key = key_data(tables_);
-  gcm_context_data context;
-  Tag tag{};
-  IMB_AES256_GMAC_INIT(gcm, key, &context, octets(nonce.data()), nonce.size());
-  IMB_AES256_GMAC_UPDATE(gcm, key, &context, octets(first.data()), first.size());
-  IMB_AES256_GMAC_UPDATE(gcm, key, &context, octets(second.data()), second.size());
-  IMB_AES256_GMAC_FINALIZE(gcm, key, &context, octets(tag.data()), tag.size());
-  return tag;
-}
-
-Tag PacketKey::encrypt(const Nonce& nonce, ByteSpan header, std::span<std::byte> text) const {
-  gcm_context_data context;
-  Tag tag{};
-  IMB_AES256_GCM_ENC(gcm_functions(), key_data(tables_), &context, octets(text.data()),
-                     octets(text.data()), text.size(), octets(nonce.data()), octets(header.data()),
-                     header.size(), octets(tag.data()), tag.size());
-  return tag;
-}
-
-Tag PacketKey::decrypt(const Nonce& nonce, ByteSpan header, ByteSpan text, std::byte* out) const {
-  // The library writes no tag if it refuses an argument, and a forged packet may carry zeros.
-  CHECK(out != nullptr);
-  gcm_context_data context;
-  Tag tag{};
-  IMB_AES256_GCM_DEC(gcm_functions(), key_data(tables_), &context, octets(out), octets(text.data()),
-                     text.size(), octets(nonce.data()), octets(header.data()), header.size(),
-                     octets(tag.data()), tag.size());
-  return tag;
 }
 
 }  // namespace annulus::dataplane::auth

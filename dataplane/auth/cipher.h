@@ -1,5 +1,6 @@
-// The cryptographic primitives, as thin wrappers: AES-256-GCM of intel-ipsec-mb for packets, and
-// HMAC-SHA-256 of OpenSSL for everything else. No other file of the data plane calls them directly.
+// The cryptographic primitives, as thin wrappers: AES-256-GCM for packets, and HMAC-SHA-256 for
+// everything else. They are OpenSSL's, except that x86-64 takes AES-GCM from intel-ipsec-mb. No
+// other file of the data plane calls those libraries directly.
 #pragma once
 
 #include <array>
@@ -11,6 +12,7 @@
 
 #include "dataplane/result.h"
 
+struct evp_cipher_ctx_st;
 struct evp_mac_ctx_st;
 
 namespace annulus::dataplane::auth {
@@ -57,20 +59,32 @@ class Hkdf {
 };
 
 /// An AES-256-GCM key with its precomputed tables. A nonce must never seal two different packets.
+/// One thread.
 class PacketKey {
  public:
+  /// Fails if this machine cannot compute AES-GCM.
+  static Status check_support();
+  /// The name of the library that does the work.
+  static const char* library();
+
   void set(const Digest& key);
 
   /// The tag of `first` followed by `second`, which stay readable (GMAC).
   Tag authenticate(const Nonce& nonce, ByteSpan first, ByteSpan second) const;
   /// Encrypts `text` in place, and returns the tag of `header` and the result.
   Tag encrypt(const Nonce& nonce, ByteSpan header, std::span<std::byte> text) const;
-  /// Decrypts `text` into `out`. The caller may use that only if the returned tag is the right one.
-  Tag decrypt(const Nonce& nonce, ByteSpan header, ByteSpan text, std::byte* out) const;
+  /// Decrypts `text` into `out`. Returns whether `tag` is the right one; if not, `out` is forged.
+  [[nodiscard]] bool decrypt(const Nonce& nonce, ByteSpan header, ByteSpan text, const Tag& tag,
+                             std::byte* out) const;
 
  private:
+#if defined(__x86_64__)
   // The library's gcm_key_data, whose header takes long to compile.
   alignas(64) std::array<std::byte, 1'280> tables_{};
+#else
+  // The first call of set() allocates it.
+  std::unique_ptr<evp_cipher_ctx_st, void (*)(evp_cipher_ctx_st*)> context_{nullptr, nullptr};
+#endif
 };
 
 }  // namespace annulus::dataplane::auth

@@ -65,8 +65,26 @@ TEST(Cipher, GcmGivesTheVectorsOfItsSpecification) {
   EXPECT_EQ(to_hex(text), "cea7403d4d606b6e074ec5d3baf39d18");
   EXPECT_EQ(to_hex(tag), "d0d1c8a799996bf0265b98b5d48ab919");
   std::array<std::byte, 16> decrypted{std::byte{1}};
-  EXPECT_EQ(key.decrypt({}, {}, text, decrypted.data()), tag);
+  EXPECT_TRUE(key.decrypt({}, {}, text, tag, decrypted.data()));
   EXPECT_EQ(to_hex(decrypted), std::string(32, '0'));
+}
+
+TEST(Cipher, AnAlteredPacketIsRefusedAndTheKeyStaysUsable) {
+  PacketKey key;
+  key.set({std::byte{1}});
+  key.set({std::byte{7}});
+  const std::vector<std::byte> header = counting(9, 21);
+  std::vector<std::byte> text = counting(3, 1'001);
+  const Tag tag = key.encrypt({}, header, text);
+  Tag wrong = tag;
+  wrong.back() ^= std::byte{1};
+  std::vector<std::byte> out(text.size());
+  EXPECT_FALSE(key.decrypt({}, header, text, wrong, out.data()));
+  EXPECT_FALSE(key.decrypt({}, counting(8, 21), text, tag, out.data()));
+  EXPECT_FALSE(key.decrypt({std::byte{1}}, header, text, tag, out.data()));
+  EXPECT_TRUE(key.decrypt({}, header, text, tag, out.data()));
+  EXPECT_EQ(out, counting(3, 1'001));
+  EXPECT_EQ(key.encrypt({}, header, out), tag);
 }
 
 TEST(Cipher, ATagDoesNotDependOnWhereTheBytesAreSplit) {

@@ -87,7 +87,10 @@ Finding check_io_uring(bool needed) {
 Finding check_clock_source(const Machine& machine) {
   const std::string source =
       first_line(machine.sys + "/devices/system/clocksource/clocksource0/current_clocksource");
-  if (source == "tsc") return {"clock source", Health::kGood, source, "", ""};
+  // The second is the generic timer of aarch64, whose rate is always constant.
+  if (source == "tsc" || source == "arch_sys_counter") {
+    return {"clock source", Health::kGood, source, "", ""};
+  }
   std::ifstream processors(machine.proc + "/cpuinfo");
   std::string flags;
   while (std::getline(processors, flags) && !flags.starts_with("flags")) {

@@ -70,6 +70,8 @@ TEST_F(MachineTest, AClockThatMayChangeItsPaceIsWeak) {
   put(source, "tsc");
   put("/proc/cpuinfo", "");
   EXPECT_EQ(check_clock_source(machine_).health, Health::kGood);
+  put(source, "arch_sys_counter");
+  EXPECT_EQ(check_clock_source(machine_).health, Health::kGood);
 }
 
 TEST_F(MachineTest, FrequencyQuotaAndStrictMemoryAreTold) {
