@@ -37,8 +37,7 @@ FOREIGN_FILES = {"celeryconfig.py", "dpdk-devbind.py", "dpdk-telemetry.py"}
 FOREIGN_OPTIONS = {"--resume", "--status-dev", "--system", "--user-group", "--reference", "--rdb",
                    "--cflags", "--libs", "--define-variable", "--singledb", "--ignore-encoding",
                    "--ignore-digest", "--without-heartbeat", "--without-gossip", "--without-mingle",
-                   "--broker",
-                   "--strict", "--case", "--profiles", "--after"}
+                   "--broker", "--strict", "--case", "--profiles", "--after", "--cross-file"}
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
     ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/network/readme_dpdk.py",

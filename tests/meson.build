@@ -15,6 +15,7 @@ on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel', 'proxy_thre
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'chaos', 'node', 'tools']
+unit_programs = {}
 foreach name, parts : unit_tests
   if gtest.found() and parts[0].length() > 0
     program = executable(name + '_test', parts[0], link_with: parts[1],
@@ -23,6 +24,7 @@ foreach name, parts : unit_tests
                            'override_options': together + ['unity_size=12',
                              'optimization=0'],  # of the tests themselves
                            'cpp_args': parts.get(3, [])})
+    unit_programs += {name: program}
     test(name, program,
          # `pauses` counts the calls of memcpy(), which AddressSanitizer replaces by its own.
          suite: ['unit'] + (name in for_people + ['pauses'] ? [] : ['asan']) +
@@ -124,3 +126,6 @@ test('application_job_failures', python, args: [files('apps/job_failures.py'), a
 subdir('install')
 subdir('qemu')
 subdir('fuzz')
+if meson.is_cross_build() and cpu == 'aarch64'
+  subdir('arm')
+endif

@@ -12,6 +12,8 @@ The meson suites of a test say in which builds it can run:
            AddressSanitizer and UndefinedBehaviorSanitizer; and `fuzz`, each target for a few
            seconds, with clang's libFuzzer
   tsan     `tsan`: rings, stages on threads, the embedded cluster, under ThreadSanitizer
+  arm      `arm`: unit tests, simulation, old data and a cluster of both architectures, compiled
+           for aarch64 and run by qemu-user
 
 While the tests of one build run, the next is compiled with what processors they leave idle. A table
 says what took how long. The last line is `N passed, N failed, N skipped`; the exit status is
@@ -22,6 +24,8 @@ import argparse
 import ctypes
 import json
 import os
+import platform
+import shutil
 import signal
 import subprocess
 import sys
@@ -42,6 +46,10 @@ SANITIZED = ["-Dwerror=false", "-Dbuildtype=plain", "-Doptimization=1",
              "-Db_lundef=false", "-Ddpdk=disabled"]
 JOBS = f"-j{len(os.sched_getaffinity(0))}"
 CONFIGURE = 'source tools/setup; setup_configure "$@"; ninja -C "$1" build.ninja'
+SYSROOT = "build-arm/sysroot"
+CROSS_TOOLS = ("aarch64-linux-gnu-g++", "qemu-aarch64")
+# The tests of the cross build compare its programs with these of the release build.
+NATIVE_PROGRAMS = ("annulus", "annulus-sim")
 SHOWN = 25  # of the longest, in the table of times
 PR_SET_PDEATHSIG = 1
 MEMORY = "/dev/shm"
@@ -79,6 +87,7 @@ class Build:
     suites: list
     timeout_multiplier: int = 1
     environment: dict = field(default_factory=dict)
+    is_cross: bool = False
 
 
 @dataclass
@@ -108,6 +117,9 @@ BUILDS = [
           {"CXX": "clang++", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}),
     Build("tsan", "build-tsan", ["-Db_sanitize=thread", *SANITIZED], ["tsan"], 8,
           {"TSAN_OPTIONS": "halt_on_error=1"}),
+    # More optimization would cost more time in the compiler than it saves in the emulator.
+    Build("arm", "build-arm", ["-Dwerror=true", "-Doptimization=1",
+                               f"--cross-file={SYSROOT}/cross.ini"], ["arm"], is_cross=True),
 ]
 
 
@@ -207,7 +219,8 @@ def tests_of(build, selection):
 def configure(build):
     """As tools/demo does it, so that either may come first; but nothing that tests need is
     optional. What went wrong, if anything did."""
-    setup = run(["bash", "-ec", CONFIGURE, "configure", build.directory, "-Dtests=enabled",
+    script = f"tools/arm-sysroot {SYSROOT}; {CONFIGURE}" if build.is_cross else CONFIGURE
+    setup = run(["bash", "-ec", script, "configure", build.directory, "-Dtests=enabled",
                  *build.options], build.environment, stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT)
     return "" if setup.returncode == 0 else setup.stdout.decode(errors="replace")
@@ -224,6 +237,24 @@ def compile_targets(build, tests, selection):
                      for test in tests for id in test["depends"] for name in files[id]})
     ninja = ["ninja", "-C", build.directory, JOBS, *wanted]  # which builds all if none are wanted
     return not wanted or run(ninja, build.environment).returncode == 0
+
+
+def compile_native_programs():
+    release = BUILDS[0]
+    wrong = configure(release)
+    print(wrong, end="")
+    return not wrong and run(["ninja", "-C", release.directory, JOBS, *NATIVE_PROGRAMS],
+                             release.environment).returncode == 0
+
+
+def why_impossible(build):
+    """Why this machine cannot make the build; empty if it can."""
+    if not build.is_cross:
+        return ""
+    if platform.machine() != "x86_64":
+        return "it is compared with x86-64, which this machine is not"
+    missing = [tool for tool in CROSS_TOOLS if shutil.which(tool) is None]
+    return f"{', '.join(missing)} missing; 'tools/test full' installs them" if missing else ""
 
 
 class Ahead:
@@ -394,6 +425,8 @@ def compile_build(build, selection, counts):
         counts.fail(f"{pattern}: TIERS in tests/run.py lists it, but there is no such test")
     tests = tests_of(build, selection)
     compiled = not tests or compile_targets(build, tests, selection)
+    if compiled and tests and build.is_cross:
+        compiled = compile_native_programs()
     used = os.times()
     counts.times.append((time.monotonic() - begun, used.children_user - before.children_user +
                          used.children_system - before.children_system, f"{build.name}: compiled"))
@@ -433,12 +466,17 @@ def list_tests(builds, selection):
 
 def main():
     selection = Selection(sys.argv[1:])
-    builds = [build for build in BUILDS if selection.has_build(build)]
+    chosen = [build for build in BUILDS if selection.has_build(build)]
+    builds = [build for build in chosen if not why_impossible(build)]
     if selection.lists:
         return list_tests(builds, selection)
     if selection.starts_over:
         VERDICTS.unlink(missing_ok=True)
     counts = Counts()
+    for build in chosen:
+        if reason := why_impossible(build):
+            counts.skipped += 1
+            counts.notes.append(f"skipped the build {build.name}: {reason}")
     begun = time.monotonic()
     while builds:
         build = builds.pop(0)
