@@ -89,14 +89,8 @@ void Request::prepare_status() {
   shape_ = ReplyShape::kStatus;
 }
 
-void Request::prepare_script_usage() {
-  static constexpr std::array kArguments = {redis::lua::kScriptUsageCommand};
-  begin(*find_command(kArguments[0]), kArguments);
-  prepare_redis(native_.command(), kArguments);
-  shape_ = ReplyShape::kScriptUsage;
-}
-
-void Request::prepare_redis(const CommandInfo& command, redis::Arguments arguments) {
+[[gnu::always_inline]] inline void Request::prepare_redis(const CommandInfo& command,
+                                                          redis::Arguments arguments) {
   level_use_ = redis::LevelUse::kRequires;
   redis_.seed = redis_.seed + 1;
   redis_.time = static_cast<std::uint64_t>(time_.now_ms());
@@ -106,6 +100,13 @@ void Request::prepare_redis(const CommandInfo& command, redis::Arguments argumen
   shape_ = ReplyShape::kResp;
   flags_ = command.has(redis::kWrites) ? 0 : statemachine::kReadOnly;
   body_bytes_ = static_cast<std::uint32_t>(redis::body_bytes(arguments));
+}
+
+void Request::prepare_script_usage() {
+  static constexpr std::array kArguments = {redis::lua::kScriptUsageCommand};
+  begin(*find_command(kArguments[0]), kArguments);
+  prepare_redis(native_.command(), kArguments);
+  shape_ = ReplyShape::kScriptUsage;
 }
 
 std::string_view Request::prepare(const CommandInfo& command, redis::Arguments arguments) {
@@ -165,10 +166,13 @@ bool Request::sets_expiry() const {
 PublishLoad Request::redis_publish_load() const {
   const CommandInfo& command = native_.command();
   if (!command.has(redis::kWrites)) return {};
-  if (command.group == "pubsub") return {.bytes = body_bytes_};
-  const bool is_script =
-      command.name == "eval" || command.name == "evalsha" || command.name == "fcall";
-  if (is_script) return {.bytes = body_bytes_, .scripts = 1};
+  // Few rows need a function to find their keys, so this spares most commands the comparisons.
+  if (command.find_keys != nullptr || command.keys.first == 0) [[unlikely]] {
+    if (command.group == "pubsub") return {.bytes = body_bytes_};
+    const bool is_script =
+        command.name == "eval" || command.name == "evalsha" || command.name == "fcall";
+    if (is_script) return {.bytes = body_bytes_, .scripts = 1};
+  }
   // Each key has a few events, in two channels whose names are longer than the key.
   constexpr std::uint32_t kEventBytes = 256;
   return {.bytes = (redis_.flags & redis::kNotifies) != 0 ? body_bytes_ + kEventBytes : 0};
