@@ -10,22 +10,21 @@ constexpr std::size_t kNotedBytesMax = 255;
 }  // namespace
 
 std::string error_of(const Refusal& refusal, bool is_in_script) {
-  using Reason = Refusal::Reason;
   const std::string begin = is_in_script ? "ERR The user executing the script can't "
                                          : "NOPERM this user has no permissions to ";
   switch (refusal.reason) {
-    case Reason::kCommand:
+    case Refusal::Reason::kCommand:
       return begin + (is_in_script ? "run this command or subcommand"
                                    : "run the '" + std::string(refusal.object) + "' command");
-    case Reason::kKey:
+    case Refusal::Reason::kKey:
       return begin + (is_in_script
                           ? "access at least one of the keys mentioned in the command arguments"
                           : "access one of the keys used as arguments");
-    case Reason::kChannel:
+    case Refusal::Reason::kChannel:
       return begin + (is_in_script ? "publish to the channel mentioned in the command"
                                    : "access one of the channels used as arguments");
     default:
-      return std::string(refusal.reason == Reason::kSortBy ? "ERR BY" : "ERR GET") +
+      return std::string(refusal.reason == Refusal::Reason::kSortBy ? "ERR BY" : "ERR GET") +
              " option of SORT denied due to insufficient ACL permissions.";
   }
 }
