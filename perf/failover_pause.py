@@ -203,7 +203,7 @@ def measure(name: str, servers: Servers, masters: int, rounds: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("annulus", type=os.path.abspath)
+    parser.add_argument("annulus")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--is-client", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
