@@ -43,7 +43,9 @@ Bytes object_bytes(const Object& object) {
 }
 
 inline bool is_marked(std::string_view stored) {
-  return stored.size() >= kMarkedPrefixBytes && stored.starts_with(kSpaceMark) &&
+  // The first byte decides for nearly all keys, which saves a call of memcmp().
+  return stored.size() >= kMarkedPrefixBytes && stored[0] == kSpaceMark[0] &&
+         stored.starts_with(kSpaceMark) &&
          static_cast<std::uint8_t>(stored[kSpaceMark.size()]) < kKeySpaces;
 }
 inline std::uint8_t space_of(std::string_view stored) {
