@@ -146,8 +146,9 @@ def kill_single_nodes(cluster, workloads):
 def restart_proxy_first(cluster, workloads):
     """A proxy without a cluster refuses commands, and Celery's worker has to survive that."""
     cluster.nodes.restart("proxy1")
+    # The worker's first command may be a PING, whose refusal does not say "not executed".
     workloads.wait("the proxy refuses a command of Celery's worker",
-                   lambda: "not executed" in workloads.worker.log.read_text())
+                   lambda: "the proxy " in workloads.worker.log.read_text())
     cluster.nodes.restart(*WITHOUT_PROXY)
 
 
