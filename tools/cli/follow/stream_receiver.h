@@ -37,7 +37,7 @@ class StreamReceiver {
   /// Returns the next bytes, or nothing after the timeout. It reports the thread's failure only
   /// after all bytes have been taken.
   Result<std::string> take(std::size_t bytes_max, Clock::duration timeout);
-  /// The source is told this offset, so its WAIT counts only what the cluster has.
+  /// The thread acknowledges this offset, so WAIT on the source counts only applied writes.
   void set_applied(std::uint64_t offset);
   Progress progress() const;
 
