@@ -11,7 +11,6 @@ import argparse
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -19,6 +18,8 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+
+from redis_link import Link
 
 ROOT = Path(__file__).resolve().parent.parent
 NETWORK = "10.77.0."
@@ -34,29 +35,6 @@ def in_namespace(node: int) -> list[str]:
     return ["ip", "netns", "exec", f"{os.environ['ANNULUS_NETNS']}-{node}"]
 
 
-class Link:
-    """A connection that raises OSError for an error reply too."""
-
-    def __init__(self, host: str, port: int) -> None:
-        self.host = host
-        self.file = socket.create_connection((host, port), TIMEOUT_S).makefile("rwb")
-
-    def call(self, command: str) -> list[str]:
-        """Returns the strings and numbers of the reply, without its nesting."""
-        self.file.write(command.encode() + b"\r\n")
-        self.file.flush()
-        words, missing = [], 1
-        while missing:
-            line = self.file.readline().decode()
-            if line[:1] in ("", "-"):
-                raise OSError(line or "the connection was closed")
-            missing += (max(int(line[1:]), 0) if line[0] == "*" else 0) - 1
-            if line[0] != "*":
-                word = self.file.readline().decode() if line[0] == "$" else line[1:]
-                words.append(word.strip())
-        return words
-
-
 class Writer:
     """Adds numbers to a set, and finds its server again after any error, as Sentinel clients do."""
 
@@ -69,9 +47,10 @@ class Writer:
     def connect(self) -> Link:
         for sentinel in list(self.sentinels):
             with suppress(OSError, ValueError):
-                host, port = Link(sentinel, 26379).call("SENTINEL get-master-addr-by-name annulus")
+                asked = Link(sentinel, 26379, TIMEOUT_S)
+                host, port = asked.call("SENTINEL get-master-addr-by-name annulus")
                 self.sentinels.sort(key=sentinel.__ne__)
-                link = Link(host, int(port))
+                link = Link(host, int(port), TIMEOUT_S)
                 if link.call("ROLE")[0] == "master":
                     return link
         raise OSError("no Sentinel names a master")
@@ -160,7 +139,8 @@ def redis_servers(directory: Path) -> Servers:
 
 
 def count_masters() -> int:
-    return sum(Link(f"{NETWORK}{k}", 6379).call("ROLE")[0] == "master" for k in SERVERS)
+    roles = [Link(f"{NETWORK}{k}", 6379, TIMEOUT_S).call("ROLE")[0] for k in SERVERS]
+    return roles.count("master")
 
 
 def measure(name: str, servers: Servers, masters: int, rounds: int) -> None:

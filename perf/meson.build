@@ -37,6 +37,9 @@ if find_program('redis-server', required: get_option('tests')).found()
 endif
 test('bench_jobs', python, args: [files('../tests/apps/bench_jobs.py'), annulus],
      depends: annulus_bench, suite: 'perf', timeout: 450, env: python_env)
+test('following_lag', python, suite: 'perf', timeout: 450,
+     args: [files('following_lag.py'), annulus, '--rounds', '1', '--seconds', '1', '--rate', '2000',
+            '--transport', dpdk.found() ? 'memif' : 'udp'])
 # An experiment waits 300 s for a silent server, and needs time after that to say which one it was.
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,
