@@ -1,11 +1,19 @@
 #include "dataplane/pages.h"
 
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include <cstdint>
 
 namespace annulus::dataplane {
+namespace {
+
+/// With larger pages a huge one has 32 or 512 MiB. The first touch of each mapping would take that
+/// much memory, and stop its core while the kernel clears it.
+bool has_useful_huge_pages(std::size_t page) { return page == 4'096; }
+
+}  // namespace
 
 std::size_t page_bytes() { return static_cast<std::size_t>(getpagesize()); }
 
@@ -19,12 +27,13 @@ void give_back_whole_pages(std::span<const std::byte> memory) {
 }
 
 void prefer_huge_pages(std::span<std::byte> memory) {
-  // With larger pages a huge one has 32 or 512 MiB. The first touch of each mapping would take that
-  // much memory, and stop its core while the kernel clears it.
-  constexpr std::size_t kSmallPageBytes = 4'096;
   // A kernel without huge pages refuses either advice, which only costs speed.
   (void)madvise(memory.data(), memory.size(),
-                page_bytes() == kSmallPageBytes ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
+                has_useful_huge_pages(page_bytes()) ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
+}
+
+void decline_large_huge_pages(std::size_t page) {
+  if (!has_useful_huge_pages(page)) (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
 }
 
 }  // namespace annulus::dataplane

@@ -20,4 +20,7 @@ void give_back_whole_pages(std::span<const std::byte> memory);
 /// `memory` begins at a page.
 void prefer_huge_pages(std::span<std::byte> memory);
 
+/// Declines those larger ones for all memory of the process, also for that of its allocator.
+void decline_large_huge_pages(std::size_t page = page_bytes());
+
 }  // namespace annulus::dataplane

@@ -1,6 +1,7 @@
 #include "dataplane/pages.h"
 
 #include <gtest/gtest.h>
+#include <sys/prctl.h>
 
 #include <algorithm>
 
@@ -30,6 +31,17 @@ TEST(Pages, GivingBackSparesThePagesThatAreSharedWithNeighbours) {
   EXPECT_EQ(zeros_after(1, 3 * page + 1), 2 * page);
   EXPECT_EQ(zeros_after(1, 2 * page - 1), 0U);
   EXPECT_EQ(zeros_after(1, 2), 0U);
+}
+
+TEST(Pages, AProcessDeclinesHugePagesOnlyIfTheyAreLargerThan2Mib) {
+  const int before = prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0);
+  if (before < 0) GTEST_SKIP() << "this kernel or emulator lacks PR_GET_THP_DISABLE";
+  for (const std::size_t page : {4'096, 16'384, 65'536}) {
+    ASSERT_EQ(prctl(PR_SET_THP_DISABLE, 0, 0, 0, 0), 0);
+    decline_large_huge_pages(page);
+    EXPECT_EQ(prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0), page == 4'096 ? 0 : 1) << page;
+  }
+  prctl(PR_SET_THP_DISABLE, before, 0, 0, 0);
 }
 
 }  // namespace

@@ -13,6 +13,7 @@
 #include "annulus/main.h"
 #include "dataplane/frame.h"
 #include "dataplane/mapping.h"
+#include "dataplane/pages.h"
 #include "node/assembly/version_support.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -57,6 +58,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   open_closed_streams();
   tools::report_fatal_signals();
   std::set_new_handler([] { dataplane::memory_refused(0); });
+  dataplane::decline_large_huge_pages();
   tools::name_program(argv[0]);
   const std::string release = ANNULUS_RELEASE ", commit " + std::string(kCommit);
   tools::name_release(release);
