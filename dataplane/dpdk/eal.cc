@@ -126,10 +126,11 @@ std::vector<std::string> memory_arguments(const EalConfig& config, std::uint32_t
   const std::int64_t node = number_in_file(sys + "/bus/pci/devices/" + address + "/numa_node", -1);
   if (node < 0 || node >= RTE_MAX_NUMA_NODES) return {"-m", amount};
   const std::string sizes = sys + "/devices/system/node/node" + std::to_string(node) + "/hugepages";
-  const std::int64_t free_mib =
-      2 * number_in_file(sizes + "/hugepages-2048kB/free_hugepages", 0) +
-      512 * number_in_file(sizes + "/hugepages-524288kB/free_hugepages", 0) +
-      1024 * number_in_file(sizes + "/hugepages-1048576kB/free_hugepages", 0);
+  std::int64_t free_mib = 0;
+  for (const std::int64_t page_mib : {2, 32, 512, 1'024}) {
+    const std::string pool = sizes + "/hugepages-" + std::to_string(page_mib * 1'024) + "kB";
+    free_mib += page_mib * number_in_file(pool + "/free_hugepages", 0);
+  }
   if (free_mib < memory_mib) return {"-m", amount};
   std::string option = "--socket-mem=";
   for (std::int64_t earlier = 0; earlier < node; ++earlier) option += "0,";

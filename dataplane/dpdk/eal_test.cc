@@ -37,6 +37,13 @@ TEST_F(EalArgumentsTest, MemoryIsReservedOnThePortsNumaNodeIfItFitsThere) {
   EXPECT_TRUE(has(201, "-m"));
 }
 
+TEST_F(EalArgumentsTest, TheLargerHugepagesOfAarch64CountToo) {
+  write("devices/system/node/node1/hugepages/hugepages-32768kB/free_hugepages", 1);
+  write("devices/system/node/node1/hugepages/hugepages-524288kB/free_hugepages", 1);
+  EXPECT_TRUE(has(744, "--socket-mem=0,744"));
+  EXPECT_TRUE(has(745, "-m"));
+}
+
 TEST_F(EalArgumentsTest, TheUsersMemoryOptionReplacesOurs) {
   eal.arguments = {"--socket-mem", "0,512"};
   EXPECT_FALSE(has(200, "--socket-mem=0,200"));

@@ -203,8 +203,10 @@ Status check_hugepages(const std::string& sys, std::uint64_t mib) {
   // The figure is that of the whole pool, with the pages that others have.
   const std::uint64_t pages =
       number_in(sizes / "hugepages-2048kB/nr_hugepages") + (mib - free_mib + 1) / 2;
-  // The sysctl counts hugepages of the default size, which is 512 MiB with pages of 64 KiB.
-  const std::string command = fs::exists(sizes / "hugepages-524288kB", failure)
+  // The sysctl counts hugepages of the default size, which may be one of these on aarch64.
+  const bool may_count_others = fs::exists(sizes / "hugepages-32768kB", failure) ||
+                                fs::exists(sizes / "hugepages-524288kB", failure);
+  const std::string command = may_count_others
                                   ? "echo " + std::to_string(pages) + " > " +
                                         (sizes / "hugepages-2048kB/nr_hugepages").string()
                                   : "sysctl -w vm.nr_hugepages=" + std::to_string(pages);

@@ -170,6 +170,11 @@ TEST_F(HostChecks, WithPagesOf64KibThePoolOf2MibIsNamed) {
   expect_error(check_hugepages(sys_, 96), {"'echo 48 > ", "hugepages-2048kB/nr_hugepages'"});
 }
 
+TEST_F(HostChecks, WithPagesOf16KibThePoolOf2MibIsNamed) {
+  add_hugepages("32768kB", "nr_hugepages", 0);
+  expect_error(check_hugepages(sys_, 96), {"'echo 48 > ", "hugepages-2048kB/nr_hugepages'"});
+}
+
 TEST_F(HostChecks, Interfaces) {
   EXPECT_TRUE(check_interface("lo", 1500).ok());
   expect_error(check_interface("nosuch0", 1500), {"'nosuch0'", "no such interface", "ip link"});

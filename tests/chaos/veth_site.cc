@@ -22,7 +22,7 @@ using tools::NodeKind;
 constexpr std::uint32_t kNetwork = 0x0a4d0000;  // 10.77.0.0
 constexpr std::uint16_t kPort = 4'000;
 constexpr std::uint32_t kHere = 6;  // the namespace of the proxy and this process
-constexpr const char* kDevice = "net_af_packet0,iface=e0,blocksz=4096,framesz=2048,framecnt=512";
+constexpr const char* kDevice = "net_af_packet0,iface=e0,blocksz=65536,framesz=2048,framecnt=512";
 
 /// Runs a program until it ends well.
 Status run_program(const std::vector<std::string>& words) {

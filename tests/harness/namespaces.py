@@ -5,8 +5,8 @@ import socket
 
 # Device of node K's e0 by driver and MTU.
 DEVICES = {
-    ("af_packet", 1500): "net_af_packet0,iface=e0,blocksz=4096,framesz=2048,framecnt=512",
-    ("af_packet", 9000): "net_af_packet0,iface=e0,blocksz=16384,framesz=16384,framecnt=256",
+    ("af_packet", 1500): "net_af_packet0,iface=e0,blocksz=65536,framesz=2048,framecnt=512",
+    ("af_packet", 9000): "net_af_packet0,iface=e0,blocksz=65536,framesz=16384,framecnt=256",
     ("af_xdp", 1500): "net_af_xdp0,iface=e0",
 }
 
