@@ -143,8 +143,11 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
     }
   }
   if (member()) adopt_chosen(now);
-  if (!member())
-    return port_.finish_turn(now, {work, std::min(poll_nonmember(now), submit_log(now))});
+  if (!member()) {
+    // Both calls have effects, and compilers evaluate arguments in different orders.
+    const Nanos log_deadline = submit_log(now);
+    return port_.finish_turn(now, {work, std::min(poll_nonmember(now), log_deadline)});
+  }
   if (!check_history(now)) {
     return port_.finish_turn(now, {work, std::min(history_check_.deadline(), submit_log(now))});
   }

@@ -182,7 +182,7 @@ void Recoverer::deliver_root(Nanos now) {
   if (origin_->catalog == nullptr || origin_->catalog->through != target_) return begin_asking(now);
   if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
   if (!std::exchange(is_announced_, true))
-    link_.loads_announced.fetch_add(1, std::memory_order_relaxed);
+    link_.loads_announced.fetch_add(1, std::memory_order_release);
   if (merger_.is_offered() || !loader_.is_idle() || setting_.deliveries.room() == 0) return;
   const Catalog& root = *origin_->catalog;
   link_.root = root.to_load(mode_.uses_dependency_log);
