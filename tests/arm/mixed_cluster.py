@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Clusters with nodes of both architectures, which encrypt their packets, pass the comparisons with
-redis-server. Afterwards, their replicas have the same state.
+redis-server, and serve a restricted user with keyspace events. Afterwards, their replicas have the
+same state.
 
 usage: mixed_cluster.py ARM_ANNULUS X86_ANNULUS
 """
@@ -12,7 +13,8 @@ from harness import ROOT
 from harness.config import ACCEPTORS, REPLICAS, WITHOUT_PROXY
 from harness.nodes import ConfiguredNodes, perform
 from harness.process import run
-from harness.redis_clients import require_clients
+from harness.redis_clients import expect, require_clients
+from harness.servers import Connection, Server, encode
 from harness.telemetry import counter, replicas_agree, snapshots
 from harness.waiting import eventually
 
@@ -47,9 +49,30 @@ class MixedCluster(ConfiguredNodes):
         self.bootstrap(*ACCEPTORS, *replicas)
         self.wait_until_ready(*ACCEPTORS, *replicas)
 
+    def proxy_command(self):
+        return ["sh", "-c", START_PROXY, self.program("proxy1"), str(self.path("proxy1")),
+                self.config.text()]
+
     def compare_with_redis(self, comparison):
-        print(run(sys.executable, *comparison, "sh", "-c", START_PROXY, self.program("proxy1"),
-                  self.path("proxy1"), self.config.text(), timeout=500), end="", flush=True)
+        print(run(sys.executable, *comparison, *self.proxy_command(), timeout=500), end="",
+              flush=True)
+
+    def check_users_and_events(self):
+        """Replicas check the commands of a script, and keep the events in their state."""
+        with (Server(self.proxy_command()) as proxy, Connection(proxy.port, 120) as client,
+              Connection(proxy.port, 120) as subscriber):
+            for words in (["ACL", "SETUSER", "app", "on", ">pw", "~café:*", "+@all"],
+                          ["CONFIG", "SET", "notify-keyspace-events", "EA"], ["AUTH", "app", "pw"]):
+                expect(client.call(*words), b"+OK\r\n")
+            subscriber.call("PSUBSCRIBE", "__keyevent@*")
+            script = "return redis.call('SET', ARGV[1], 1, 'PX', 50)"
+            refusal = client.call("EVAL", script, 0, "tea:a")
+            assert b"can't access at least one of the keys" in refusal, refusal
+            key = "café:a"
+            expect(client.call("EVAL", script, 0, key), b"+OK\r\n")
+            for event in ("set", "expire", "expired"):
+                expect(subscriber.reply(),
+                       encode("pmessage", "__keyevent@*", f"__keyevent@0__:{event}", key))
 
     def count(self, stage, name):
         found = snapshots(self.annulus, self.directory, *REPLICAS)
@@ -76,6 +99,7 @@ def both_replicas(cluster):
     cluster.start_all(REPLICAS)
     for comparison in (DIFFERENTIAL, FAMILIES):
         cluster.compare_with_redis(comparison)
+    cluster.check_users_and_events()
     cluster.expect_equal_replicas()
 
 
@@ -83,6 +107,7 @@ def arm_replica_alone(cluster):
     """An x86-64 proxy gets the right replies if only an aarch64 replica can give them."""
     cluster.start_all(["replica2"])
     cluster.compare_with_redis(DIFFERENTIAL)
+    cluster.check_users_and_events()
 
 
 def main():
