@@ -79,6 +79,17 @@ class Cluster(Nodes):
             eventually(f"{name} is ready", lambda name=name: self.redis(name, "PING") == "PONG", 60)
 
 
+def run_readme_example(cluster):
+    """The README's client for three servers writes a key with redis-py."""
+    example = re.search(r"^```python\n(.*?)^```", (ROOT / "README.md").read_text(), re.M | re.S)[1]
+    example = example.replace("10.0.0.", CLIENT_NETWORK).replace('"secret"', repr(PASSWORD))
+
+    def writes():  # On a busy machine, the example's timeout may pass.
+        print(run(*in_namespace(4), PYTHON, "-c", f"import redis\n{example}", code=None), end="")
+        return cluster.redis("server2", "GET", "k") == "v"
+    eventually("the README's example has written its key", writes, 60)
+
+
 class Applications:
     def __init__(self, directory, way):
         self.directory = directory
@@ -215,6 +226,8 @@ def exercise(cluster, way):
     for name in SERVERS:
         cluster.start(name, "--bootstrap")
     cluster.wait_until_healthy()
+    if way == "sentinel":
+        run_readme_example(cluster)
     applications = Applications(cluster.directory, way)
 
     def send(number):
