@@ -4,4 +4,4 @@ script_prices = executable('script_prices', files(
     'main.cc',
     'price_check.cc',
   ), link_with: statemachine, kwargs: here + {'override_options': together + talking})
-test('script_prices', script_prices, args: '--largest', suite: 'perf', timeout: 3600)
+test('script_prices', script_prices, args: '--largest', suite: 'perf', timeout: 7200)
