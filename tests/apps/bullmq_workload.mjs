@@ -1,4 +1,5 @@
 // A BullMQ producer and worker for job_failures.py, which describes the files that they share.
+// An argument sets the worker's concurrency.
 import assert from 'node:assert/strict'
 import {appendFileSync, existsSync} from 'node:fs'
 import {setTimeout as sleep} from 'node:timers/promises'
@@ -13,7 +14,7 @@ new Worker('work', async (job) => {
   await sleep(100)
   appendFileSync('bullmq.done', `${job.data.number}\n`)
   return 2 * job.data.number
-}, {connection, concurrency: 4}).on('error', report)
+}, {connection, concurrency: Number(process.argv[2] ?? 4)}).on('error', report)
 
 const accepted = []
 for (let number = 0; !existsSync('stop'); ++number) {

@@ -29,6 +29,8 @@ from libraries import PACKAGES, PYTHON, Program, require_python_package
 SERVERS = {"server1": 1, "server2": 2, "server3": 3}
 CLIENT_NETWORK = "10.78.0."
 WORKLOADS = ("bullmq", "celery", "sidekiq")
+# The worker keeps up with the producer, so a fault usually finds it in a blocking command.
+BULLMQ_CONCURRENCY = 16
 SIDEKIQ_THREADS = 3
 CELERY_PREFETCH = 12  # Three workers reserve four jobs each.
 
@@ -111,7 +113,7 @@ class Applications:
         sidekiq = HERE / "sidekiq_workload.rb"
         self.producers = [
             program("bullmq", *node_command(directory, "bullmq_workload.mjs",
-                                            setting("const connection ="))),
+                                            setting("const connection =")), BULLMQ_CONCURRENCY),
             program("celery", PYTHON, "-c", "import celery_workload; celery_workload.submit(0.1)"),
             program("sidekiq", "ruby", sidekiq)]
         self.others = [program("sidekiq_worker", "sidekiq", "--require", sidekiq, "--concurrency",
