@@ -21,7 +21,7 @@ from itertools import cycle
 from pathlib import Path
 from statistics import median
 
-from redis_link import Link
+from redis_link import Link, encode
 
 SKIPPED = 77
 HOST = "127.0.0.1"
@@ -92,7 +92,7 @@ def make_pipelines(keys: int, length: int) -> list[bytes]:
     """Together the pipelines write every key, in a random order."""
     order = cycle(random.Random(1).sample(range(keys), keys))
     value = STAMP.ljust(VALUE_BYTES, b"v")
-    return [b"".join(b"SET key:%d %s\r\n" % (next(order), value) for _ in range(length))
+    return [b"".join(encode(b"SET", b"key:%d" % next(order), value) for _ in range(length))
             for _ in range(keys // length + 1)]
 
 

@@ -3,6 +3,12 @@
 import socket
 
 
+def encode(*words: bytes) -> bytes:
+    """Redis parses this form, which libraries send, much faster than a line of text."""
+    strings = (b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
+    return b"*%d\r\n" % len(words) + b"".join(strings)
+
+
 class Link:
     """A connection that raises OSError for an error reply too."""
 
