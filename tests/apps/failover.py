@@ -213,7 +213,8 @@ def restart_in_turn(cluster, applications):
         return cluster.redis("server1", "-n", applications.celery_results, "MGET", *keys)
     applications.wait("Celery has stored every result",
                       lambda: results().count('"status"') == len(keys))
-    assert results().count('"SUCCESS"') == len(keys), "a Celery job has failed"
+    failed = [result for result in results().splitlines() if '"SUCCESS"' not in result]
+    assert not failed, f"Celery jobs have failed: {failed}"
 
 
 def fail_in_turn(cluster, applications, state, begin, end):
