@@ -20,7 +20,8 @@ void give_back_whole_pages(std::span<const std::byte> memory);
 /// `memory` begins at a page.
 void prefer_huge_pages(std::span<std::byte> memory);
 
-/// Declines those larger ones for all memory of the process, also for that of its allocator.
+/// Turns transparent huge pages off for the whole process if they are larger than 2 MiB. Unlike
+/// prefer_huge_pages(), this also covers the memory of the allocator.
 void decline_large_huge_pages(std::size_t page = page_bytes());
 
 }  // namespace annulus::dataplane
