@@ -104,7 +104,8 @@ class Applications:
             return Program(directory, name, [*in_namespace(4), *command])
 
         install_node_packages(directory, PACKAGES)
-        Path(directory, "celeryconfig.py").write_text(setting("broker_url"))
+        Path(directory, "celeryconfig.py").write_text(
+            setting("broker_url") + settings("result_backend_always_retry", 6379, "failover.md"))
         celery = {}
         exec(setting("broker_url"), celery)
         brokers = celery["broker_url"].split(";")
@@ -178,6 +179,17 @@ class Applications:
         yield
         Path(self.directory, "hold").unlink()
 
+    def check_celery_results(self, cluster):
+        """Celery marks a job that has run as failed if it gives up storing the result."""
+        keys = [f"celery-task-meta-job{number}" for number in self.numbers("celery", "accepted")]
+
+        def results():
+            return cluster.redis("server1", "-n", self.celery_results, "MGET", *keys)
+        self.wait("Celery has stored every result",
+                  lambda: results().count('"status"') == len(keys))
+        failed = [result for result in results().splitlines() if '"SUCCESS"' not in result]
+        assert not failed, f"Celery jobs have failed: {failed}"
+
     def finish(self):
         Path(self.directory, "stop").touch()
 
@@ -205,16 +217,7 @@ def restart_in_turn(cluster, applications):
     for name in WORKLOADS:
         accepted = [int(number) for number in applications.numbers(name, "accepted")]
         assert accepted == list(range(accepted[0], accepted[-1] + 1)), f"{name} saw an error"
-    # Celery marks a job as failed if a connection breaks while it stores the result.
-    keys = [f"celery-task-meta-job{number}"
-            for number in applications.numbers("celery", "accepted")]
-
-    def results():
-        return cluster.redis("server1", "-n", applications.celery_results, "MGET", *keys)
-    applications.wait("Celery has stored every result",
-                      lambda: results().count('"status"') == len(keys))
-    failed = [result for result in results().splitlines() if '"SUCCESS"' not in result]
-    assert not failed, f"Celery jobs have failed: {failed}"
+    applications.check_celery_results(cluster)
 
 
 def fail_in_turn(cluster, applications, state, begin, end):
@@ -253,6 +256,7 @@ def exercise(cluster, way):
         fail_in_turn(cluster, applications, "cut off", plug("nomaster"), plug("master", "bridge0"))
         fail_in_turn(cluster, applications, "frozen", send(signal.SIGSTOP), send(signal.SIGCONT))
         applications.finish()
+        applications.check_celery_results(cluster)
 
 
 def main():
