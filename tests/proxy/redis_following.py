@@ -390,6 +390,23 @@ def unknown_outcomes(cluster):
         annulus("FLUSHALL")
 
 
+def backlog_of_short_commands(cluster):
+    """A backlog with more commands than a transaction may have is applied exactly once."""
+    with source() as redis, cluster.client() as annulus:
+        follower = Process(follow_command(redis, annulus.port), Path("follower.log"))
+        catch_up(redis, annulus)
+        follower.send_signal(signal.SIGSTOP)
+        try:
+            redis.run_all([["EVAL", "for i = 1, 1000 do redis.call('INCR', 'n') end", 0]] * 300)
+        finally:
+            follower.send_signal(signal.SIGCONT)
+        catch_up(redis, annulus)
+        assert annulus("GET", "n") == b"300000"
+        assert info(redis, "stats")["sync_full"] == "1"
+        kill(follower)
+        annulus("FLUSHALL")
+
+
 def refused_commands(cluster):
     """A command that the cluster refuses stops the follower, and the next one recovers."""
     with source("--databases", "32") as redis, cluster.client() as annulus:
@@ -552,8 +569,8 @@ def main():
     cluster = Cluster()
     os.chdir(cluster.directory)
     return perform(cluster, move_under_load, import_and_export_while_unready, unknown_outcomes,
-                   refused_commands, mistakes_around_the_cut_over, wrong_input,
-                   tls_and_a_second_snapshot)
+                   backlog_of_short_commands, refused_commands, mistakes_around_the_cut_over,
+                   wrong_input, tls_and_a_second_snapshot)
 
 
 if __name__ == "__main__":

@@ -147,7 +147,7 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
     if (!is_owner()) return replaced;
     if (objection->text.empty()) continue;
     if (!objection->was_executed && next - first > 1) {
-      // Memory is granted by an upper bound, so smaller transactions may still fit.
+      // Smaller transactions may fit the limit on commands, or the upper bound on memory.
       steps_max = (next - first) / 2;
       continue;
     }

@@ -12,6 +12,9 @@ namespace {
 
 constexpr std::chrono::seconds kReportInterval{1};
 constexpr int kSnapshotAttemptsMax = 5;
+/// How much of a backlog goes into one transaction. The cluster is idle for some round trips
+/// between two transactions, so a follower catches up sooner with large ones.
+constexpr std::size_t kBacklogBytesMax = 2U << 20U;
 
 /// Prints a line about the lag once a second, unless it would repeat the last one.
 class LagReport {
@@ -177,7 +180,7 @@ class Follower {
       const Bookmark applied = *writer_.bookmark();
       receiver.set_applied(applied.position.offset);
       report.update(receiver, applied.position.offset, translator.writes());
-      const Result<std::string> bytes = receiver.take(CommandBatch::kUsualBytes, kReportInterval);
+      const Result<std::string> bytes = receiver.take(kBacklogBytesMax, kReportInterval);
       if (!bytes) return bytes.error();
       if (Status fed = translator.feed(*bytes); !fed) return writer_.abandon(fed.error());
       // An idle follower writes an empty step, to notice a cut-over and to record a new id.
