@@ -11,18 +11,20 @@ import sys
 from harness.process import run
 
 
-def results(*simulator, seeds):
-    """Returns the line of each seed, which has its verdict and its trace hash."""
-    output = run(*simulator, "--seeds", seeds, timeout=3_400)
-    return re.findall(r"^seed \d+: ok, trace [0-9a-f]{16}.*", output, flags=re.M)
+def result(*simulator, seed):
+    """Returns the seed's line, which has its verdict and its trace hash. Each seed has a process,
+    because qemu-user never frees its records of mappings, which take about 500 MiB for a seed."""
+    output = run(*simulator, "--seeds", f"{seed}..{seed}", timeout=3_400)
+    line = re.search(rf"^seed {seed}: ok, trace [0-9a-f]{{16}}.*", output, flags=re.M)
+    assert line, output
+    return line[0]
 
 
 def main():
     emulate, arm, x86, seeds = sys.argv[1:]
     first, last = map(int, seeds.split(".."))
-    wanted = results(x86, seeds=seeds)
-    found = results(emulate, arm, seeds=seeds)
-    assert len(wanted) == len(found) == last - first + 1, (wanted, found)
+    wanted = [result(x86, seed=seed) for seed in range(first, last + 1)]
+    found = [result(emulate, arm, seed=seed) for seed in range(first, last + 1)]
     differing = [f"x86-64:  {theirs}\naarch64: {ours}"
                  for theirs, ours in zip(wanted, found) if theirs != ours]
     assert not differing, "\n".join(["compare their runs with --seed S --verbose:", *differing])
