@@ -15,13 +15,11 @@ from harness.nodes import ConfiguredNodes, perform
 from harness.process import run
 from harness.redis_clients import expect, require_clients
 from harness.servers import Connection, Server, encode
-from harness.telemetry import counter, replicas_agree, snapshots
+from harness.telemetry import COMPARISON_SECONDS, counter, replicas_agree, snapshots
 from harness.waiting import eventually
 
 DIFFERENTIAL = [ROOT / "tests/proxy/redis_differential.py"]
 FAMILIES = [ROOT / "tests/proxy/redis_families.py", "--commands", 300, "--"]
-# A replica that was slow to hash its state waits in proportion, for 20 minutes at most.
-COMPARISON_SECONDS = 1_260
 # The comparisons start the proxy themselves, and put its port into the arguments.
 START_PROXY = 'printf %s "$2" >"$1"; exec "$0" node --config "$1" --name proxy1'
 

@@ -8,6 +8,9 @@ from contextlib import suppress
 
 from harness.waiting import eventually
 
+# A replica that was slow to hash its state waits in proportion, for 20 minutes at most.
+COMPARISON_SECONDS = 1_260
+
 
 def snapshots(annulus, directory, *names):
     """By process, once any and all of `names` answer: `top` leaves out who does so late."""

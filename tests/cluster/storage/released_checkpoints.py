@@ -20,7 +20,7 @@ from harness.dev import Dev
 from harness.process import workspace
 from harness.redis_clients import expect, require_clients
 from harness.servers import Connection, encode
-from harness.telemetry import counter, snapshots
+from harness.telemetry import COMPARISON_SECONDS, counter, snapshots
 from harness.waiting import eventually
 from lost_files import write_megabytes
 
@@ -48,7 +48,7 @@ def expect_equal_replicas(annulus, directory):
                    for each in snapshots(annulus, directory).values())
     matches = count("comparison", "matches")
     eventually("the replicas compare their states", lambda: count("comparison", "mismatches")
-               or count("comparison", "matches") > matches)
+               or count("comparison", "matches") > matches, COMPARISON_SECONDS)
     expect(count("comparison", "mismatches"), 0)
     expect(count("state_receiver", "installed"), 0)
 
