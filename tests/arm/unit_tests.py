@@ -8,9 +8,12 @@ usage: unit_tests.py EMULATE PROGRAM
 import os
 import subprocess
 import sys
+import tempfile
 import xml.etree.ElementTree as xml
 from pathlib import Path
 
+# qemu-user never frees its records of mappings, and the cases of a large program would fill memory.
+CASES_PER_PROCESS = 40
 # By program, the cases that cannot run, each with its reason.
 SKIPPED = {
     "dataplane": {
@@ -40,26 +43,48 @@ SKIPPED = {
 }
 
 
-def report_skipped(results, skipped):
-    """Adds the cases to GoogleTest's own report, from which tests/run.py counts."""
-    report = xml.parse(results)
-    suite = xml.SubElement(report.getroot(), "testsuite", name="NotEmulated")
+def skipped_suite(skipped):
+    suite = xml.Element("testsuite", name="NotEmulated")
     for name, reason in skipped.items():
         group, case = name.split(".")
         element = xml.SubElement(suite, "testcase", classname=group, name=case, status="run")
         xml.SubElement(element, "skipped", message=reason)
-    report.write(results)
+    return suite
+
+
+def count_shards(command):
+    listed = subprocess.check_output([*command, "--gtest_list_tests", "--gtest_output="], text=True)
+    cases = sum(line.startswith("  ") for line in listed.splitlines())
+    return 1 + cases // CASES_PER_PROCESS
+
+
+def run_shard(command, shard, shards, report):
+    """Adds the shard's cases to the report, and returns its exit status."""
+    sharding = {"GTEST_SHARD_INDEX": str(shard), "GTEST_TOTAL_SHARDS": str(shards)}
+    with tempfile.TemporaryDirectory() as directory:
+        results = Path(directory, "results.xml")
+        code = subprocess.call([*command, f"--gtest_output=xml:{results}"],
+                               env=os.environ | sharding)
+        if results.is_file():
+            report.extend(xml.parse(results).getroot())
+    return code
 
 
 def main():
-    command = sys.argv[1:]
-    skipped = SKIPPED.get(Path(command[1]).name.removesuffix("_test"), {})
-    code = subprocess.call([*command, f"--gtest_filter=-{':'.join(skipped)}"])
+    skipped = SKIPPED.get(Path(sys.argv[2]).name.removesuffix("_test"), {})
+    command = [*sys.argv[1:], f"--gtest_filter=-{':'.join(skipped)}"]
+    report = xml.Element("testsuites")
+    report.append(skipped_suite(skipped))
     for name, reason in skipped.items():
-        print(f"skipped {name}: {reason}")
-    results = Path(os.environ.get("GTEST_OUTPUT", "").removeprefix("xml:"))
-    if results.is_file():
-        report_skipped(results, skipped)
+        print(f"skipped {name}: {reason}", flush=True)
+    shards = count_shards(command)
+    code = 0
+    # It stops at a failure, so that the end of the output shows it.
+    for shard in range(shards):
+        code = code or run_shard(command, shard, shards, report)
+    # tests/run.py counts the cases in this file.
+    if results := os.environ.get("GTEST_OUTPUT", "").removeprefix("xml:"):
+        xml.ElementTree(report).write(results)
     return code
 
 
