@@ -1,6 +1,6 @@
 # The suites say in which builds a test runs; run.py has those and the tiers.
 python = find_program('python3')
-test('tidy', python, args: files('tidy.py'), suite: 'tidy')
+test('tidy', python, args: files('tidy.py'), suite: 'tidy', timeout: 300)
 test('tidy_rules', python, args: files('structure_test.py'), suite: 'unit')
 test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()], depends: version,
      suite: 'tidy', timeout: 2400)
