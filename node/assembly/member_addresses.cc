@@ -101,7 +101,8 @@ bool warn_if_misplaced(const NodeConfig& node, const consensus::Configuration& m
   std::optional<dataplane::Endpoint> elsewhere;
   bool is_here = false;
   const auto look = [&](const auto& each) {
-    if (consensus::table_of(each.incarnation) != node.id) return;
+    const bool is_initial_member = !node.joins && each.id == node.id;
+    if (!is_initial_member && consensus::table_of(each.incarnation) != node.id) return;
     is_here |= each.endpoint == node.address;
     elsewhere = each.endpoint;
   };

@@ -99,6 +99,11 @@ def a_node_at_a_wrong_address_says_so(cluster):
         cluster.file.write_text(with_ports(cluster, {name: free_port()}))
         cluster.start(name)
         cluster.said(name, f"{name} runs at", HOW)
+        if name == "replica2":
+            # The file no longer has the table of replica1, so replica2 cannot find its place.
+            cluster.said(name, "replica2 is not a member")
+            told = cluster.log(name).read_text()
+            assert "was removed from" not in told and "joins = true" not in told, told
         if witness:
             cluster.said(witness, "expects at another address", HOW)
         cluster.file.write_text(right)

@@ -6,6 +6,7 @@
 
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/threads.h"
+#include "node/assembly/member_addresses.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
 #include "tools/cli/commands.h"
@@ -239,6 +240,8 @@ void NodeRunner::on_removed() {
       close_node();
       return begin_start();
     }
+    // A member with a wrong address must not be advised to join again.
+    if (warn_if_misplaced(context_->node, *node_->members())) return leave();
   }
   tell_standing(name_, consensus::Standing::kRemoved, standing_);
   tell_way_back(context_->config, context_->node);
