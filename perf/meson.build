@@ -99,6 +99,9 @@ if compiler.has_header('valgrind/callgrind.h') and dpdk.found()
        timeout: 900, args: [files('instructions.py'), '--build', meson.project_build_root(),
                             '--case', 'cluster', '--case', 'cluster-8', '--smoke'])
 endif
-test('collection_growth',
-     executable('collection_growth', 'collection_growth.cc', link_with: statemachine, kwargs: here),
-     suite: 'perf', timeout: 1800)
+# It reads the registers of x86-64, and its limits are counts of that architecture's instructions.
+if cpu == 'x86_64'
+  test('collection_growth',
+       executable('collection_growth', 'collection_growth.cc', link_with: statemachine, kwargs: here),
+       suite: 'perf', timeout: 1800)
+endif

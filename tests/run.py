@@ -227,8 +227,9 @@ def configure(build):
 
 
 def compile_targets(build, tests, selection):
-    """Builds what the tests need; for all tests of the release build, all of the project."""
-    if not build.suites and selection.is_everything():
+    """Builds what the tests need. The whole tier `full` builds all of the project for both
+    architectures, as an installation does."""
+    if (build.is_cross or not build.suites) and selection.is_everything():
         return run(["ninja", "-C", build.directory, JOBS], build.environment).returncode == 0
     told = run(["meson", "introspect", build.directory, "--targets"], {}, check=True,
                capture_output=True).stdout
