@@ -358,6 +358,7 @@ unit_tests += {
       'sessions/session_directory_test.cc',
       'storage/copy_check_test.cc',
       'storage/segment_test.cc',
+      'storage/state_auditor_test.cc',
     ), [statemachine]],
   'examples': [files(
       'examples/order_book.cc',  # not in the library: it shows how to stand outside

@@ -31,7 +31,11 @@ StateAuditor::StateAuditor(Nanos period, EngineState& engine, const std::vector<
 void StateAuditor::on_turn(Nanos now) {
   if (measured_ == nullptr) return;
   Job& job = *std::exchange(measured_, nullptr);
-  job.pause = std::clamp(kPauseFactor * (now - job.begun_at), period_, kPauseMax);
+  Nanos duration = now - job.begun_at;
+  // Consecutive samples do the same work, so a single long one means that the thread was stalled.
+  // Verification steps differ, and a long one must be paid for.
+  if (&job == &sample_) duration = std::min(std::exchange(sample_duration_, duration), duration);
+  job.pause = std::clamp(kPauseFactor * duration, period_, kPauseMax);
   job.due_at = now + job.pause * (&job == &sample_ ? kPausesAtRest : 1);
   if (&job == &sample_) return;
   const std::uint32_t classes =

@@ -75,7 +75,8 @@ class StateAuditor {
   std::vector<ContentHash> recomputed_;
   Job sample_;
   Job verify_;
-  Job* measured_ = nullptr;  // whose step ended the last turn
+  Job* measured_ = nullptr;    // whose step ended the last turn
+  Nanos sample_duration_ = 0;  // of the last sample
   // Samples are taken at multiples of the spacing, a power of two that follows the load. Replicas
   // with different spacings therefore still meet at the multiples of the larger one.
   std::uint64_t spacing_ = 1;

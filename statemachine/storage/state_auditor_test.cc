@@ -1,0 +1,63 @@
+#include "statemachine/storage/state_auditor.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <vector>
+
+namespace annulus::statemachine {
+namespace {
+
+/// An auditor of a replica at rest, with a clock that the test moves.
+class StateAuditorTest : public testing::Test {
+ protected:
+  /// Runs until the auditor takes a sample, which then lasts `duration`. Other steps take no time.
+  /// Returns how long the auditor has waited for that sample.
+  Nanos take_sample(Nanos duration) {
+    const Nanos begin = now_;
+    const std::uint64_t samples_before = samples();
+    for (;;) {
+      now_ = std::max(now_, auditor_.deadline());
+      auditor_.step({}, {}, now_);
+      if (samples() != samples_before) break;
+      auditor_.on_turn(now_);
+    }
+    const Nanos waited = now_ - begin;
+    now_ += duration;
+    auditor_.on_turn(now_);
+    return waited;
+  }
+
+ private:
+  std::uint64_t samples() { return auditor_.counters()[AuditCounter::kSamples].get(); }
+
+  EngineState state_{{.sessions_max = 64, .segment_bytes = 4'096, .segments_max = 8}, {}};
+  std::vector<Service*> services_;
+  consensus::StateExchange exchange_;
+  StateAuditor auditor_{kAuditPeriod, state_, services_, exchange_};
+  Nanos now_ = 0;
+};
+
+TEST_F(StateAuditorTest, AStallDuringOneSampleDoesNotDelayTheNext) {
+  take_sample(kMicrosecond);
+  const Nanos usual = take_sample(2 * kSecond);
+  EXPECT_EQ(take_sample(kMicrosecond), usual);
+}
+
+TEST_F(StateAuditorTest, AStallDuringTheFirstSampleDoesNotDelayTheNext) {
+  take_sample(2 * kSecond);
+  EXPECT_LT(take_sample(kMicrosecond), kSecond);
+}
+
+TEST_F(StateAuditorTest, SamplesThatAreAlwaysSlowAreTakenRarely) {
+  constexpr Nanos kDuration = 50 * kMillisecond;
+  take_sample(kDuration);
+  take_sample(kDuration);
+  for (int i = 0; i < 3; ++i) {
+    EXPECT_GE(take_sample(kDuration), StateAuditor::kPauseFactor * kDuration);
+  }
+}
+
+}  // namespace
+}  // namespace annulus::statemachine
