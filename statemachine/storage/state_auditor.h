@@ -27,8 +27,9 @@ constexpr Nanos kAuditPeriod = 100 * kMillisecond;
 
 class StateAuditor {
  public:
-  /// Each of the two jobs pauses for so many times as long as its last step took. Hashing a service
-  /// may mean serializing all of it, and must not take more than a small share of the worker.
+  /// Verification pauses for this many times as long as its last step took, and sampling for this
+  /// many times the shorter of its last two steps. Hashing a service may mean serializing all of
+  /// it, and must not take more than a small share of the worker.
   static constexpr Nanos kPauseFactor = 200;
   static constexpr Nanos kPauseMax = 300 * kSecond;
 
