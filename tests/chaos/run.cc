@@ -11,8 +11,8 @@
 #include "node/assembly/transports.h"
 #include "tests/chaos/injector.h"
 #include "tests/chaos/load.h"
-#include "tools/cli/demo/redis_link.h"
 #include "tools/cli/node/state_answer.h"
+#include "tools/cli/process/reserved_ports.h"
 #include "tools/cli/process/signals.h"
 #include "tools/cli/telemetry/telemetry.h"
 
@@ -59,7 +59,7 @@ class Run {
   dataplane::TscClock clock_;
   RunReport report_;
   std::uint32_t log_mb_ = 0;
-  std::uint16_t port_ = 0;
+  const tools::ReservedPorts port_;
   // In the order in which they depend on each other.
   std::unique_ptr<SmallDiskOf> small_;
   std::unique_ptr<Site> site_;
@@ -82,7 +82,6 @@ Status Run::add_small_disk() {
 
 Status Run::make_site() {
   log_mb_ = static_cast<std::uint32_t>(kLogMb * std::max(1.0, options_.rate / 400));
-  port_ = tools::free_tcp_port();
   if (Status added = add_small_disk(); !added) return added;
   const SiteOptions options{.medium = options_.medium,
                             .directory = options_.directory,
@@ -90,7 +89,7 @@ Status Run::make_site() {
                             .disk = options_.disk,
                             .log_mb = log_mb_,
                             .partitions = options_.partitions,
-                            .port = port_};
+                            .port = port_.first()};
   auto made = options_.medium == Medium::kVeth ? make_veth_site(options) : make_local_site(options);
   if (!made) return made.error();
   site_ = std::move(made).value();
@@ -106,7 +105,8 @@ Status Run::start_load() {
   transport_ = std::move(opened).value();
   ring_ = tools::ring_configuration(config.cluster);
   load_ = std::make_unique<Load>(
-      LoadOptions{.rate = options_.rate, .seed = options_.seed, .proxy = {0x7f000001, port_}},
+      LoadOptions{
+          .rate = options_.rate, .seed = options_.seed, .proxy = {0x7f000001, port_.first()}},
       tools::client_options(config.cluster, consensus::kNoNode), ring_, *transport_);
   auto cores = tools::Cores::plan({{"client", load_.get()}}, config.process,
                                   tools::host_of(config.cluster, config.cluster.nodes.back()));
@@ -242,7 +242,8 @@ Result<RunReport> Run::go() {
     Injector injector(options_, *site_, *family_, small_.get(), report_);
     report_.begun = clock_.now();
     std::printf("seed %llu, proxy at 127.0.0.1:%u, directory %s\n",
-                static_cast<unsigned long long>(options_.seed), port_, options_.directory.c_str());
+                static_cast<unsigned long long>(options_.seed), port_.first(),
+                options_.directory.c_str());
     std::fflush(stdout);
     wreak(injector);
     if (!report_.interrupted) recover(injector);

@@ -45,12 +45,12 @@ Status RedisServers::start_server(const std::string& program, const std::string&
                                   bool is_durable) {
   std::error_code ignored;  // The server then reports the missing directory.
   std::filesystem::create_directory(directory, ignored);
-  ports_.push_back(tools::free_tcp_port());
+  ports_.emplace_back();
   std::vector<std::string> command = {program};
   const auto set = [&](const char* option, const std::string& value) {
     command.insert(command.end(), {option, value});
   };
-  set("--port", std::to_string(ports_.back()));
+  set("--port", std::to_string(ports_.back().first()));
   set("--bind", "127.0.0.1");
   set("--dir", directory);
   set("--save", "");
@@ -60,7 +60,8 @@ Status RedisServers::start_server(const std::string& program, const std::string&
   // With the default limit, a replica that falls behind is dropped and no longer costs anything.
   command.insert(command.end(), {"--client-output-buffer-limit", "replica", "0", "0", "0"});
   if (!servers_.empty()) {
-    command.insert(command.end(), {"--replicaof", "127.0.0.1", std::to_string(ports_.front())});
+    command.insert(command.end(),
+                   {"--replicaof", "127.0.0.1", std::to_string(ports_.front().first())});
   }
   servers_.push_back(std::make_unique<Child>(std::move(command)));
   return servers_.back()->await("Ready to accept connections", kRedisPatienceSeconds);
@@ -68,7 +69,7 @@ Status RedisServers::start_server(const std::string& program, const std::string&
 
 annulus::Result<std::vector<std::string>> RedisServers::call_primary(
     const std::vector<std::vector<std::string>>& commands) const {
-  auto link = tools::RedisLink::connect({dataplane::kLoopback, ports_.front()});
+  auto link = tools::RedisLink::connect({dataplane::kLoopback, ports_.front().first()});
   if (!link) return link.error();
   link->set_patience(2 * kRedisPatienceSeconds);
   return link->call(commands);
@@ -106,8 +107,8 @@ annulus::Result<std::vector<ServerWork>> RedisServers::work() const {
 
 Status RedisServers::verify(RedisLoad& load) const {
   if (Status following = wait_for_replicas(); !following) return following;
-  for (const std::uint16_t port : ports_) {
-    if (Status connected = load.connect({port}); !connected) return connected;
+  for (const tools::ReservedPorts& port : ports_) {
+    if (Status connected = load.connect({port.first()}); !connected) return connected;
     if (const auto read = load.read_all(); !read) return read.error();
   }
   return {};

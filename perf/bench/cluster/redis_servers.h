@@ -6,6 +6,7 @@
 
 #include "perf/bench/cluster/measured_system.h"
 #include "perf/bench/harness/child.h"
+#include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {
 
@@ -23,7 +24,7 @@ class RedisServers final : public MeasuredSystem {
                                                                 const std::string& directory,
                                                                 bool is_durable = true);
 
-  std::vector<std::uint16_t> ports() const override { return {ports_.front()}; }
+  std::vector<std::uint16_t> ports() const override { return {ports_.front().first()}; }
   std::vector<pid_t> pids() const override;
   annulus::Result<std::vector<ServerWork>> work() const override;
   Status verify(RedisLoad& load) const override;
@@ -36,7 +37,7 @@ class RedisServers final : public MeasuredSystem {
 
   // The primary is the first of both lists.
   std::vector<std::unique_ptr<Child>> servers_;
-  std::vector<std::uint16_t> ports_;
+  std::vector<tools::ReservedPorts> ports_;
 };
 
 }  // namespace annulus::bench

@@ -10,6 +10,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/redis_benchmark.h"
 #include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {
 namespace {
@@ -62,7 +63,8 @@ annulus::Result<Rates> test_redis(std::uint32_t replicas, const TypesOptions& op
 }
 
 annulus::Result<Rates> test_one_replica(const TypesOptions& options) {
-  const std::uint16_t port = tools::free_tcp_port();
+  const tools::ReservedPorts reserved;
+  const std::uint16_t port = reserved.first();
   Child server({"annulus", "dev", "--replicas", "1", "--port", std::to_string(port)});
   if (Status ready = server.await("\nready\n", kTypesTimeoutSeconds); !ready) return ready.error();
   return run_all_tests(port, options);

@@ -7,6 +7,7 @@
 #include "perf/bench/harness/child.h"
 #include "perf/bench/load/collection_load.h"
 #include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {
 namespace {
@@ -76,7 +77,8 @@ Status compare_memory(tools::RedisLink& link, std::string_view type, std::uint64
 
 Status run_elements(const ElementsOptions& options, Report& report) {
   if (Status found = require_program("redis-server", "redis-server"); !found) return found;
-  const std::uint16_t port = tools::free_tcp_port();
+  const tools::ReservedPorts reserved;
+  const std::uint16_t port = reserved.first();
   Child server({"redis-server", "--port", std::to_string(port), "--bind", "127.0.0.1", "--save", "",
                 "--appendonly", "no", "--dir", "/"});
   if (Status serves = server.await("Ready to accept connections", 60); !serves) return serves;

@@ -14,6 +14,7 @@
 #include "perf/bench/harness/child.h"
 #include "perf/bench/harness/redis_benchmark.h"
 #include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {
 namespace {
@@ -90,7 +91,8 @@ Status check_value(const std::string& port, const Setting& setting) {
 
 /// The tests of one round against one server, setting by setting.
 annulus::Result<std::vector<Tests>> run_round(Contestant& contestant, const RedisOptions& options) {
-  const std::string port = std::to_string(tools::free_tcp_port());
+  const tools::ReservedPorts reserved;
+  const std::string port = std::to_string(reserved.first());
   Child server(contestant.command(port));
   if (Status serves = server.await(contestant.ready, kServerPatienceSeconds); !serves) {
     return serves.error();

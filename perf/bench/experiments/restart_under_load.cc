@@ -6,6 +6,7 @@
 #include "perf/bench/experiments/restart_series.h"
 #include "tools/cli/dev/process_cluster.h"
 #include "tools/cli/node/state_answer.h"
+#include "tools/cli/process/reserved_ports.h"
 #include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
@@ -78,7 +79,7 @@ class ReplicaRestarts final : public RestartSeries {
  private:
   static constexpr const char* kRestarted = "replica1";
 
-  std::uint16_t port() const override { return port_; }
+  std::uint16_t port() const override { return port_.first(); }
 
   /// Kills the node if it runs, and starts it with a configuration file of its own.
   Status start_node(const std::string& name, const std::string& mode, bool bootstrap) {
@@ -101,7 +102,7 @@ class ReplicaRestarts final : public RestartSeries {
       if (directory_.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
       auto prepared = tools::ProcessCluster::prepare({.directory = directory_.path(),
                                                       .disk = true,
-                                                      .port = port_,
+                                                      .port = port_.first(),
                                                       .log_mb = cluster_.log_mb,
                                                       .memory_mb = cluster_.memory_mb(),
                                                       .idle = "doze"});
@@ -115,7 +116,7 @@ class ReplicaRestarts final : public RestartSeries {
     for (const auto& [name, node] : nodes_) {
       if (Status ready = node->await("ready\n", RedisLoad::kPatienceSeconds); !ready) return ready;
     }
-    return load_.connect({port_});
+    return load_.connect({port_.first()});
   }
 
   /// The metrics of both replicas. Waits for one that does not serve them yet.
@@ -172,7 +173,7 @@ class ReplicaRestarts final : public RestartSeries {
   }
 
   const ScratchDirectory directory_;
-  const std::uint16_t port_ = tools::free_tcp_port();
+  const tools::ReservedPorts port_;
   std::optional<tools::ProcessCluster> processes_;
   std::map<std::string, std::unique_ptr<Child>> nodes_;
 };

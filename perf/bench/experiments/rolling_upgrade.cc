@@ -9,8 +9,9 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/child.h"
 #include "perf/bench/load/open_loop.h"
-#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/dev/dev_directory.h"
 #include "tools/cli/dev/process_cluster.h"
+#include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {
 namespace {
@@ -32,7 +33,7 @@ class UpgradedServers {
   const std::vector<tools::ServerConfig>& servers() const { return config_.cluster.servers; }
   /// The Redis port of a proxy that is not on this server.
   std::uint16_t port_avoiding(const std::string& server) const {
-    return server == servers().front().name ? ports_[0] : ports_[1];
+    return server == servers().front().name ? ports_[0].first() : ports_[1].first();
   }
   /// Stops the server, starts it with `program`, and waits until the cluster is healthy.
   Status restart(const std::string& server, const std::string& program);
@@ -43,7 +44,7 @@ class UpgradedServers {
 
   ScratchDirectory directory_;
   tools::Config config_;
-  const std::array<std::uint16_t, 2> ports_ = {tools::free_tcp_port(), tools::free_tcp_port()};
+  std::array<tools::ReservedPorts, 2> ports_;
   std::unique_ptr<Child> hub_;
   std::map<std::string, std::unique_ptr<Child>> running_;
 };
@@ -55,8 +56,8 @@ void UpgradedServers::add_second_proxy() {
   proxy.name = "proxy2";
   proxy.id = consensus::NodeId{99};
   proxy.directory.clear();
-  proxy.address.port = tools::free_tcp_port();
-  proxy.listen = {dataplane::kLoopback, ports_[1]};
+  proxy.address.port = tools::free_ports(1).front();
+  proxy.listen = {dataplane::kLoopback, ports_[1].first()};
   cluster.servers.front().nodes.push_back(proxy.name);
   cluster.nodes.push_back(std::move(proxy));
 }
@@ -66,7 +67,7 @@ Status UpgradedServers::start(const std::string& transport) {
   const auto prepared = tools::ProcessCluster::prepare({.directory = directory_.path(),
                                                         .disk = true,
                                                         .memif = transport == "memif",
-                                                        .port = ports_[0],
+                                                        .port = ports_[0].first(),
                                                         .log_mb = 32,
                                                         .servers = true,
                                                         .mtu = kUpgradeMtu});

@@ -16,7 +16,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/child.h"
 #include "perf/bench/load/open_loop.h"
-#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/reserved_ports.h"
 #include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
@@ -93,7 +93,8 @@ struct TakeoverSeen {
 Status one_fault(const std::string& transport, const TakeoverOptions& options, TakeoverSeen& seen) {
   const ScratchDirectory directory;
   if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
-  const std::uint16_t port = tools::free_tcp_port();
+  const tools::ReservedPorts reserved;
+  const std::uint16_t port = reserved.first();
   Child cluster({"annulus", "dev", "--processes", "--per-node", "--transport", transport, "--dir",
                  directory.path(), "--port", std::to_string(port)});
   if (Status serves = cluster.await("ready\n", kTakeoverPatienceSeconds); !serves) return serves;

@@ -40,12 +40,12 @@ Result DurableCluster::result(const std::string& label) const {
 
 annulus::Result<double> DurableServer::start(std::vector<std::string> command, RedisLoad& load) {
   if (directory_.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
-  command.insert(command.end(), {"--port", std::to_string(port_), "--dir", directory_.path()});
+  command.insert(command.end(), {"--port", std::to_string(port()), "--dir", directory_.path()});
   if (process_ != nullptr) process_->end_at_once();
   const Stopwatch watch;
   since_start_ = {};
   process_ = std::make_unique<Child>(command);
-  while (!tools::RedisLink::connect({dataplane::kLoopback, port_})) {
+  while (!tools::RedisLink::connect({dataplane::kLoopback, port()})) {
     const bool late = watch.seconds() > RedisLoad::kPatienceSeconds;
     if (process_->ended() || late) {
       // What was killed holds its files until the disk is done with them.
@@ -58,7 +58,7 @@ annulus::Result<double> DurableServer::start(std::vector<std::string> command, R
     std::this_thread::sleep_for(std::chrono::microseconds(500));
   }
   const double port_s = since_start_.seconds();
-  if (Status connected = load.connect({port_}); !connected) return connected.error();
+  if (Status connected = load.connect({port()}); !connected) return connected.error();
   return port_s;
 }
 
@@ -80,7 +80,7 @@ Status DurableServer::read_last_key() const {
 }
 
 annulus::Result<std::string> DurableServer::call(const std::vector<std::string>& command) const {
-  auto link = tools::RedisLink::connect({dataplane::kLoopback, port_});
+  auto link = tools::RedisLink::connect({dataplane::kLoopback, port()});
   if (!link) return link.error();
   link->set_patience(RedisLoad::kPatienceSeconds);
   for (const Stopwatch watch;; std::this_thread::sleep_for(std::chrono::milliseconds(1))) {
@@ -92,7 +92,7 @@ annulus::Result<std::string> DurableServer::call(const std::vector<std::string>&
 }
 
 annulus::Result<std::string> DurableServer::telemetry() const {
-  return await_telemetry(tools::telemetry_path("", "dev-" + std::to_string(port_)), *process_);
+  return await_telemetry(tools::telemetry_path("", "dev-" + std::to_string(port())), *process_);
 }
 
 annulus::Result<std::string> await_telemetry(const std::string& path, Child& process) {

@@ -10,6 +10,7 @@
 #include "perf/bench/harness/child.h"
 #include "perf/bench/harness/counter_values.h"
 #include "perf/bench/load/redis_load.h"
+#include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {
 
@@ -48,7 +49,7 @@ class DurableServer {
   /// Returns the seconds from the start until the port is open.
   annulus::Result<double> start(std::vector<std::string> command, RedisLoad& load);
   const Stopwatch& since_start() const { return since_start_; }
-  std::uint16_t port() const { return port_; }
+  std::uint16_t port() const { return port_.first(); }
   /// Writes a new key. Call it just before a restart, and read_last_key() after it.
   Status write_last_key();
   /// Fails unless the key has the value that was written.
@@ -65,7 +66,7 @@ class DurableServer {
   annulus::Result<std::string> telemetry() const;
 
   const ScratchDirectory directory_;
-  const std::uint16_t port_ = tools::free_tcp_port();
+  const tools::ReservedPorts port_;
   std::unique_ptr<Child> process_;
   Stopwatch since_start_;
   std::uint32_t last_key_ = 0;

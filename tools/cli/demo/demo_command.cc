@@ -11,6 +11,7 @@
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/demo/traffic.h"
 #include "tools/cli/dev/local_servers.h"
+#include "tools/cli/process/reserved_ports.h"
 #include "tools/cli/process/scratch_directory.h"
 #include "tools/cli/process/signals.h"
 #include "tools/cli/process/stopwatch.h"
@@ -98,7 +99,6 @@ class Demo {
     kv_traffic_ = add_client("kv-client", *kv_);
     btree_ = std::make_unique<BtreeWorkload>(service_id(options.service_names, "btree"));
     btree_traffic_ = add_client("btree-client", *btree_);
-    listen_ = {dataplane::kLoopback, free_tcp_port()};
     if (Status added = cluster_->add_proxy(listen_); !added) return added;
     if (Status started = cluster_->start(); !started) return started;
     if (!arguments_.json) {
@@ -322,7 +322,8 @@ class Demo {
   std::unique_ptr<Traffic> kv_traffic_;
   std::unique_ptr<Traffic> btree_traffic_;
   std::unique_ptr<Cluster> cluster_;  // its threads end before what they poll goes
-  dataplane::Endpoint listen_;
+  const ReservedPorts port_;
+  const dataplane::Endpoint listen_{dataplane::kLoopback, port_.first()};
   std::unique_ptr<RedisLink> link_;
   std::string before_;
   std::vector<Done> done_;

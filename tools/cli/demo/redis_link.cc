@@ -10,10 +10,6 @@
 
 namespace annulus::tools {
 
-std::uint16_t free_tcp_port() {
-  return bind_to_free_port(dataplane::Descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)));
-}
-
 void append_command(const std::vector<std::string_view>& words, std::string& to) {
   to.append("*").append(std::to_string(words.size())).append("\r\n");
   for (const std::string_view word : words) {

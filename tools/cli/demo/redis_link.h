@@ -13,8 +13,6 @@
 
 namespace annulus::tools {
 
-/// A port of 127.0.0.1 that nobody listens on now.
-std::uint16_t free_tcp_port();
 /// Appends a command in its wire form.
 void append_command(const std::vector<std::string_view>& words, std::string& to);
 

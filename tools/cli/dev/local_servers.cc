@@ -7,43 +7,26 @@
 
 #include "node/assembly/transports.h"
 #include "tools/cli/node/state_answer.h"
-#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
-namespace {
 
-/// Returns the first of as many consecutive free TCP ports as a cluster can have proxies.
-std::uint16_t free_proxy_ports() {
-  const auto new_socket = [] {
-    return dataplane::Descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  };
-  while (true) {
-    const std::uint16_t first = bind_to_free_port(new_socket());
-    bool free = first + kDevServers - 1 <= UINT16_MAX;
-    for (std::uint32_t i = 1; free && i < kDevServers; ++i) {
-      const auto port = static_cast<std::uint16_t>(first + i);
-      free = bind_to(new_socket(), to_sockaddr({dataplane::kLoopback, port}));
-    }
-    if (free) return first;
-  }
-}
-
-}  // namespace
-
-LocalServers::LocalServers(ProcessCluster cluster)
-    : cluster_(std::move(cluster)),
+LocalServers::LocalServers(ReservedPorts ports, ProcessCluster cluster)
+    : ports_(std::move(ports)),
+      cluster_(std::move(cluster)),
       ring_(ring_configuration(config())),
       client_node_(extra_client(config(), directory())),
       family_(directory(), SIGKILL) {}
 
 Result<std::unique_ptr<LocalServers>> LocalServers::start(ProcessClusterOptions options,
                                                           const StopSignals& signals) {
+  ReservedPorts ports(kDevServers);
   options.servers = true;
-  options.port = free_proxy_ports();
+  options.port = ports.first();
   options.hub_ports_more = 1;
   auto prepared = ProcessCluster::prepare(options);
   if (!prepared) return prepared.error();
-  std::unique_ptr<LocalServers> servers(new LocalServers(std::move(prepared).value()));
+  std::unique_ptr<LocalServers> servers(
+      new LocalServers(std::move(ports), std::move(prepared).value()));
   if (Status started = servers->cluster_.start(servers->family_, signals); !started) {
     return started.error();
   }

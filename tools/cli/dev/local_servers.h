@@ -13,6 +13,7 @@
 #include "node/assembly/node.h"
 #include "statemachine/partitioned_client.h"
 #include "tools/cli/dev/process_cluster.h"
+#include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::tools {
 
@@ -50,8 +51,9 @@ class LocalServers {
   std::vector<std::uint16_t> redis_ports() const;
 
  private:
-  explicit LocalServers(ProcessCluster cluster);
+  LocalServers(ReservedPorts ports, ProcessCluster cluster);
 
+  const ReservedPorts ports_;
   const ProcessCluster cluster_;
   const consensus::Configuration ring_;
   const NodeConfig client_node_;
