@@ -30,7 +30,7 @@ if find_program('redis-server', required: get_option('tests')).found()
   experiments += {'redis': ['--rounds', '1', '--run-seconds', '0.02'],
                   'cluster': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.1',
                               '--warmup', '0.02', '--plot', 'cluster.png'],
-                  'types': ['--rounds', '1', '--pipelines', '40', '--keys', '100'],
+                  'types': ['--rounds', '1', '--pipelines', '1000', '--keys', '100'],
                   'elements': ['--elements', '2000'],
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
                                '--old-batches', '200', '--dependent', '5']}

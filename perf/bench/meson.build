@@ -94,6 +94,7 @@ unit_tests += {
       'cluster/capacity_model_test.cc',
       'confidence_test.cc',
       'harness/child_test.cc',
+      'harness/redis_benchmark_test.cc',
       'load/key_chooser_test.cc',
       'harness/udp_loss_test.cc',
     ), [bench]],

@@ -105,8 +105,9 @@ annulus::Result<std::vector<Tests>> run_round(Contestant& contestant, const Redi
       if (!trial) return trial.error();
       const double rate =
           1 / (1 / trial.value()["SET"].per_second + 1 / trial.value()["GET"].per_second);
+      // The minimum grows with the pipeline, because redis-benchmark counts whole milliseconds.
       setting.requests =
-          std::max<std::uint64_t>(1'000, static_cast<std::uint64_t>(options.seconds * rate));
+          std::max(setting.requests / 4, static_cast<std::uint64_t>(options.seconds * rate));
     }
     auto tests = run_benchmark(port, setting);
     if (!tests) return tests.error();
