@@ -22,7 +22,7 @@ constexpr Nanos kPromise = 50 * kMillisecond;
 constexpr Nanos kBlockMax = 500 * kMillisecond;
 constexpr Nanos kRetryEvery = 2 * kMillisecond;
 constexpr Nanos kRefreshAfter = 50 * kMillisecond;
-/// If no peer gives a damaged unit for so long, the acceptors' logs are tried.
+/// If no peer gives a root or a missing unit for so long, the acceptors' logs are tried.
 constexpr Nanos kStuckMax = 5 * kSecond;
 /// Acceptors give what their logs hold before they have a coordinator, and all of that is old.
 constexpr std::uint64_t kAllOld = ~std::uint64_t{0};
@@ -98,6 +98,7 @@ Nanos Recoverer::follow_merge(Nanos now, consensus::Effects& effects, bool heard
   const Nanos deadline = merger_.tick(now, effects, heard);
   if (merger_.failure()) failure_ = merger_.failure();
   if (merger_.is_hopeless() || link_.need.load() == statemachine::StorageLink::Need::kLaterRoot) {
+    has_missed_merge_ = true;
     begin_asking(now);
   }
   return deadline;
@@ -236,7 +237,9 @@ void Recoverer::load(Nanos now) {
   if (loader_.must_begin_again()) {
     // A peer that has restarted may offer an older root than before.
     const Catalog* const root = origin_->catalog;
-    return root != nullptr && root->through + 1 >= reached_ ? choose(*origin_) : begin_asking(now);
+    const bool is_usable =
+        root != nullptr && (is_origin_on_own_disk() || root->through + 1 >= reached_);
+    return is_usable ? choose(*origin_) : begin_asking(now);
   }
   if (!loader_.stuck_units().empty()) return find_stuck_units(now);
   if (!loader_.is_complete() || link_.phase.load(std::memory_order_acquire) == Phase::kLoading)
@@ -250,6 +253,7 @@ void Recoverer::load(Nanos now) {
   previous_.catalog = nullptr;
   previous_root_.reset();
   if (std::exchange(restored_, nullptr) != nullptr) own_ = {};
+  has_missed_merge_ = false;
   stage_ = Stage::kWhole;
 }
 
@@ -260,6 +264,7 @@ void Recoverer::find_stuck_units(Nanos now) {
   retry_at_ = now + kRetryEvery;
   find_root(Instance{~std::uint64_t{0}}, now);
   const std::uint32_t unit = loader_.stuck_units()[0];
+  stuck_unit_ = unit;
   std::vector<Source*> sources = own_sources();
   for (Peer& peer : peers_.all()) sources.push_back(&peer.source());
   const bool may_mix = link_.root.units[unit].summary && !mode_.uses_dependency_log;
@@ -278,18 +283,19 @@ void Recoverer::find_stuck_units(Nanos now) {
     }
     peer.forget(now + kRefreshAfter);
   }
-  if (peers_.empty() || now - blocked_since_ > kStuckMax) go_back(unit);
+  if (peers_.empty() || now - blocked_since_ > kStuckMax) go_back();
 }
 
 /// An earlier state of its own will do if the acceptors' logs continue from it. That also holds if
 /// it was fetching a later one, whose source is gone.
-void Recoverer::go_back(std::uint32_t unit) {
+void Recoverer::go_back() {
   if (!checkpointer_.has_disk() || origin_ == &nothing_) return;
+  const Instance least = has_missed_merge_ ? least_root() : setting_.learner.trimmed_below() - 1;
   const bool is_own_intact = own_.damaged.empty() && own_.unusable.empty();
-  if (origin_ != &own_ && origin_ != &previous_ && is_own_intact) {
+  if ((stage_ == Stage::kAsking || !is_origin_on_own_disk()) && is_own_intact) {
     const bool has_root = checkpointer_.store()->has_root() && own_.catalog != nullptr;
-    if (has_root && own_.catalog->through >= least_root()) return choose(own_);
-    if (least_root() == Instance{}) choose(nothing_);
+    if (has_root && own_.catalog->through >= least) return choose(own_);
+    if (least == Instance{}) choose(nothing_);
     return;
   }
   if (previous_.reader == nullptr) {
@@ -297,13 +303,13 @@ void Recoverer::go_back(std::uint32_t unit) {
     previous_ = {own_.reader, previous_root_ ? &*previous_root_ : nullptr, false, own_.name,
                  own_.damaged};
     Source* const source = &previous_;
-    if (previous_root_ && previous_root_->through >= least_root() &&
-        (!previous_root_->units[unit].is_stored ||
-         plan_load(unit, previous_root_->through, {&source, 1}, false))) {
+    if (previous_root_ && previous_root_->through >= least &&
+        (!previous_root_->units[stuck_unit_].is_stored ||
+         plan_load(stuck_unit_, previous_root_->through, {&source, 1}, false))) {
       return choose(previous_);
     }
   }
-  if (least_root() == Instance{}) choose(nothing_);
+  if (least == Instance{}) choose(nothing_);
 }
 
 Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
@@ -334,7 +340,11 @@ Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
       buffer_.hold_from(
           std::max(setting_.learner.decided_below(), setting_.learner.delivered_below()));
     }
-    if (Source* const root = find_root(least_root(), now)) choose(*root);
+    if (Source* const root = find_root(least_root(), now)) {
+      choose(*root);
+    } else if (!has_missed_merge_ && (peers_.empty() || now - asking_since_ > kStuckMax)) {
+      go_back();
+    }
   } else if (wanted && wanted->order_bytes_least != 0 && !is_switching) {
     if (Source* const root = find_root(wanted->least, now)) choose(*root);
   }

@@ -6,7 +6,9 @@
 // - A replica begins with its own root. It changes to a peer's if the acceptors no longer have what
 //   follows, if the peer is far ahead, or if some unit can be had only as of a later instance.
 // - First it learns, then it asks for a root that reaches what it has learned.
-// - No root takes a replica back behind a state that it has had whole.
+// - No peer's root takes a replica back behind a state that it has had whole.
+// - If no peer completes a load, the replica continues from its own disk and the acceptors' logs,
+//   as a restart would. Clients do not notice, because a read waits for what its client has seen.
 // - What is ordered during a load waits in memory. Half of the room for that is given at once, and
 //   the rest as the load proceeds, so a load that would be outrun slows the order down instead.
 #pragma once
@@ -74,9 +76,10 @@ class Recoverer {
   void begin_load(Nanos now);
   void load(Nanos now);
   void find_stuck_units(Nanos now);
-  void go_back(std::uint32_t unit);
+  void go_back();
   std::vector<Source*> own_sources();
   consensus::Instance least_root() const;
+  bool is_origin_on_own_disk() const { return origin_ == &own_ || origin_ == &previous_; }
 
   const consensus::ReplicaRecovery::Setting setting_;
   statemachine::StorageLink& link_;
@@ -97,9 +100,11 @@ class Recoverer {
   Stage stage_ = Stage::kWhole;
   Source* origin_ = nullptr;  // of the root that is chosen or being loaded
   consensus::Instance target_{};
-  bool is_fetching_ = false;  // some of the state comes from peers
+  bool is_fetching_ = false;       // some of the state comes from peers
+  bool has_missed_merge_ = false;  // Replaying the logs would end at that merge again.
   bool is_announced_ = false;
   bool has_asked_ = false;
+  std::uint32_t stuck_unit_ = 0;  // the last one that no source could give
   std::uint64_t roots_delivered_ = 0;
   std::uint64_t order_bytes_at_root_ = 0;
   std::uint64_t waiting_bytes_max_ = 0;

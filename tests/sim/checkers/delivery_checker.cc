@@ -26,9 +26,9 @@ void DeliveryChecker::set_restarted_learner(std::uint32_t learner) {
 }
 
 /// A replica that could not read back all of its own state may load one of the same age.
-void DeliveryChecker::on_root_delivered(std::uint32_t learner, Instance instance,
-                                        Instance executed) {
-  if (instance < executed || instance > proposals_.majority_last()) {
+void DeliveryChecker::on_root_delivered(std::uint32_t learner, Instance instance, Instance executed,
+                                        bool falls_back) {
+  if ((instance < executed && !falls_back) || instance > proposals_.majority_last()) {
     failure_.set("state: learner " + std::to_string(learner) + " loads one as of " +
                  text(instance) + "; it had executed up to " + std::to_string(raw(executed)) +
                  ", and " + std::to_string(raw(proposals_.majority_last())) +

@@ -6,6 +6,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
@@ -32,7 +33,7 @@ class DeliveryTap final : public dataplane::Stage {
   using Ring = dataplane::SpscRing<consensus::Delivery>;
   DeliveryTap(std::uint32_t learner, Ring& from, Ring* to, DeliveryChecker& checker,
               std::function<void(const consensus::Value&)> first_delivered, World& world,
-              const statemachine::Engine& engine)
+              statemachine::Engine& engine)
       : learner_(learner),
         from_(from),
         to_(to),
@@ -51,7 +52,10 @@ class DeliveryTap final : public dataplane::Stage {
   DeliveryChecker& checker_;
   std::function<void(const consensus::Value&)> first_delivered_;
   World& world_;
-  const statemachine::Engine& engine_;
+  statemachine::Engine& engine_;
+  /// The replica's own checkpoints are at its cuts, or no later than the one that it started from.
+  std::set<consensus::Instance> cuts_;
+  std::optional<consensus::Instance> started_from_;
 };
 
 /// The services, and the engine that calls them.
