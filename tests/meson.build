@@ -54,7 +54,8 @@ foreach name, seed : {'dead_replier': '100212830', 'power_cut_after_skip': '2059
                       'refused_log': '950736443', 'empty_root': '1843687963',
                       'merge_that_divides': '4281145870', 'stale_read_after_merge': '2258114969',
                       'source_removed': '2175500255', 'refused_rename': '3722391398',
-                      'pausing_link': '2493542171', 'source_removed_after_progress': '273334655'}
+                      'pausing_link': '2493542171', 'source_removed_after_progress': '273334655',
+                      'sessions_with_equal_writes': '3790802347'}
   test('sim_' + name, annulus_sim, args: ['--mix', '--seed', seed], suite: 'sim', timeout: 300)
 endforeach
 test('sim_determinism', annulus_sim, args: ['--twice', '7'], suite: 'sim', timeout: 300)

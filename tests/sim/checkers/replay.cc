@@ -281,7 +281,14 @@ void Replay::match_unnamed_sessions(const std::vector<DeliveryChecker::Chosen>& 
                     [&](std::uint64_t log) { return !matches(log, client->second, command); });
     }
   }
-  for (const auto& [session, logs] : candidates) {
+  // Of several such logs, only one with an acknowledged write must have been ordered.
+  const auto has_no_acknowledged_write = [this](std::uint64_t log) {
+    return std::ranges::all_of(history_.sessions[log].writes, [this](std::uint64_t id) {
+      return operations_[id - 1].returned == kNever;
+    });
+  };
+  for (auto& [session, logs] : candidates) {
+    if (logs.size() > 1) std::erase_if(logs, has_no_acknowledged_write);
     if (logs.size() == 1) sessions_[session].log = *logs.begin();
   }
 }
