@@ -23,7 +23,9 @@ class DurableNodes(ConfiguredNodes):
     """Three acceptors and two replicas with directories, and a proxy."""
 
     def __init__(self, annulus):
-        super().__init__(annulus, WITH_PROXY, named=False, log_mb=16, durability="disk")
+        # Logs are trimmed when a fifth is full, and then cannot be compared. The 700 commands of a
+        # fork must stay well below that, and the large values of take_backups() must exceed it.
+        super().__init__(annulus, WITH_PROXY, named=False, log_mb=24, durability="disk")
         # The scenarios send commands as soon as a majority of the acceptors is back.
         self.config.nodes["proxy1"]["wait_while_unready"] = True
         self.configure_all()
