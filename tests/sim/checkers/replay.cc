@@ -281,7 +281,8 @@ void Replay::match_unnamed_sessions(const std::vector<DeliveryChecker::Chosen>& 
                     [&](std::uint64_t log) { return !matches(log, client->second, command); });
     }
   }
-  // Of several such logs, only one with an acknowledged write must have been ordered.
+  // If several session logs match, choose the one with an acknowledged write. That write must be
+  // in the order, while the writes of the other sessions may have been lost.
   const auto has_no_acknowledged_write = [this](std::uint64_t log) {
     return std::ranges::all_of(history_.sessions[log].writes, [this](std::uint64_t id) {
       return operations_[id - 1].returned == kNever;
