@@ -163,7 +163,7 @@ bool Request::sets_expiry() const {
 }
 
 /// Scripts with declared keys have other names here, and cannot publish.
-PublishLoad Request::redis_publish_load() const {
+[[gnu::flatten]] PublishLoad Request::redis_publish_load() const {
   const CommandInfo& command = native_.command();
   if (!command.has(redis::kWrites)) return {};
   // Few rows need a function to find their keys, so this spares most commands the comparisons.

@@ -10,7 +10,8 @@ namespace {
 
 constexpr KeyClasses kAllClasses{0, kKeyClasses - 1};
 
-[[gnu::noinline]] KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
+[[gnu::noinline]] [[gnu::noinline]] KeyClasses classes_of_keys(const KvTable& table,
+                                                               const ParsedBody& parsed) {
   KeyClasses classes{kKeyClasses, 0};
   for_each_key_hash(table, parsed, [&classes](std::uint64_t hash) {
     classes = {std::min(classes.first, class_of(hash)), std::max(classes.last, class_of(hash))};
@@ -34,7 +35,8 @@ lua::ScriptUsage sum_of_script_usage(std::span<const PartAnswer> parts) {
   return table.place_hash(StoredKey(space, name).bytes());
 }
 
-Route route_of(const KvTable& table, Bytes body) {
+/// The sender and each replica route every command, so the helpers are inlined.
+[[gnu::flatten]] Route route_of(const KvTable& table, Bytes body) {
   const ParsedBody parsed(body);
   if (!parsed.valid()) return {};
   if (parsed.has_one_key()) [[likely]] {
