@@ -333,6 +333,7 @@ unit_tests += {
       'execution/worker/reply_writer_test.cc',
       'execution/sequencer/publisher_test.cc',
       'execution/query_test.cc',
+      'execution/checkpointing/state_restorer_test.cc',
       'execution/sequencer/replicated_limits_test.cc',
       'execution/speculation/speculation_test.cc',
       'execution/speculation/speculation_trial_test.cc',

@@ -30,7 +30,15 @@ StateRestorer::StateRestorer(ExecutionContext& context, Sequencer& sequencer,
       sequencer_(sequencer),
       executor_(first_executor),
       on_replaced_(std::move(on_replaced)),
-      progress_(link_.units.count()) {}
+      progress_(link_.units.count()),
+      initial_(context.services.size()) {
+  for (std::size_t id = 1; id < initial_.size(); ++id) {
+    Service* const service = context.services[id];
+    if (service != nullptr && link_.units.storage(static_cast<std::uint8_t>(id)) == nullptr) {
+      initial_[id] = InitialState(service->segments());
+    }
+  }
+}
 
 void StateRestorer::load_root(Instance instance) {
   announced_ = link_.loads_announced.load(std::memory_order_relaxed);
@@ -81,8 +89,8 @@ bool StateRestorer::meet_need(Division& division) {
   return true;
 }
 
-/// A whole service stays as it is until its image comes. If the root has none, it is emptied,
-/// unless it still has the state that it was constructed with.
+/// A whole service stays as it is until its image comes. If the root has none, it gets the
+/// state that it was constructed with.
 Status StateRestorer::replace_state() {
   const consensus::Versions versions = EngineState::versions_in(link_.root.directory);
   if (!context_.options.support.newest.covers(versions)) {
@@ -90,16 +98,15 @@ Status StateRestorer::replace_state() {
   }
   for (ImageCopy& image : link_.images) image.cancel();
   context_.state.clear();
+  const bool is_untouched = link_.loads_begun.load(std::memory_order_relaxed) == 0 &&
+                            sequencer_.sequenced() == Instance{};
   for (std::size_t id = 1; id < context_.services.size(); ++id) {
     const auto service = static_cast<std::uint8_t>(id);
-    const bool is_replaced_later =
+    const bool stays =
         link_.units.storage(service) == nullptr &&
-        (link_.root.units[link_.units.unit_of(class_id(service, 0))].is_stored ||
-         link_.loads_begun.load(std::memory_order_relaxed) == 0);
-    if (context_.services[id] == nullptr || is_replaced_later) continue;
-    Service& emptied = *context_.services[id];
-    emptied.segments().clear();
-    CHECK(emptied.on_segments_installed().ok());
+        (link_.root.units[link_.units.unit_of(class_id(service, 0))].is_stored || is_untouched);
+    if (context_.services[id] == nullptr || stays) continue;
+    if (Status reset = initial_[id].restore(*context_.services[id]); !reset) return reset;
   }
   if (Status fits = check_fit(); !fits) return fits;
   return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);

@@ -6,7 +6,9 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <vector>
 
+#include "statemachine/execution/checkpointing/initial_state.h"
 #include "statemachine/execution/checkpointing/waiting_commands.h"
 #include "statemachine/execution/sequencer/division.h"
 #include "statemachine/execution/sequencer/sequencer.h"
@@ -46,6 +48,7 @@ class StateRestorer {
   Executor& executor_;
   const std::function<void(consensus::Instance)> on_replaced_;
   LoadProgress progress_;
+  std::vector<InitialState> initial_;  // by service; it is empty for one with a ClassStorage
   std::optional<WaitingCommands> waiting_;
   std::uint64_t announced_ = 0;  // StorageLink::loads_announced at the last root
   bool drops_deliveries_ = false;
