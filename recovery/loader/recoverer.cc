@@ -286,30 +286,35 @@ void Recoverer::find_stuck_units(Nanos now) {
   if (peers_.empty() || now - blocked_since_ > kStuckMax) go_back();
 }
 
-/// An earlier state of its own will do if the acceptors' logs continue from it. That also holds if
-/// it was fetching a later one, whose source is gone.
+/// Chooses the newest local state from which the acceptors' logs continue, if there is one.
 void Recoverer::go_back() {
   if (!checkpointer_.has_disk() || origin_ == &nothing_) return;
   const Instance least = has_missed_merge_ ? least_root() : setting_.learner.trimmed_below() - 1;
-  const bool is_own_intact = own_.damaged.empty() && own_.unusable.empty();
-  if ((stage_ == Stage::kAsking || !is_origin_on_own_disk()) && is_own_intact) {
-    const bool has_root = checkpointer_.store()->has_root() && own_.catalog != nullptr;
-    if (has_root && own_.catalog->through >= least) return choose(own_);
-    if (least == Instance{}) choose(nothing_);
-    return;
-  }
-  if (previous_.reader == nullptr) {
-    previous_root_ = read_previous_root(*checkpointer_.store(), link_.units);
-    previous_ = {own_.reader, previous_root_ ? &*previous_root_ : nullptr, false, own_.name,
-                 own_.damaged};
-    Source* const source = &previous_;
-    if (previous_root_ && previous_root_->through >= least &&
-        (!previous_root_->units[stuck_unit_].is_stored ||
-         plan_load(stuck_unit_, previous_root_->through, {&source, 1}, false))) {
-      return choose(previous_);
-    }
-  }
+  Source* const local = has_own_root_failed() ? open_previous_root() : own_root();
+  if (local != nullptr && local->catalog->through >= least) return choose(*local);
   if (least == Instance{}) choose(nothing_);
+}
+
+bool Recoverer::has_own_root_failed() const {
+  const bool is_stuck_on_own_disk = stage_ == Stage::kLoading && is_origin_on_own_disk();
+  return is_stuck_on_own_disk || !own_.damaged.empty() || !own_.unusable.empty();
+}
+
+Source* Recoverer::own_root() {
+  return checkpointer_.store()->has_root() && own_.catalog != nullptr ? &own_ : nullptr;
+}
+
+/// Returns null if that root was tried before, or cannot give the unit that is stuck either.
+Source* Recoverer::open_previous_root() {
+  if (previous_.reader != nullptr) return nullptr;
+  previous_root_ = read_previous_root(*checkpointer_.store(), link_.units);
+  previous_ = {own_.reader, previous_root_ ? &*previous_root_ : nullptr, false, own_.name,
+               own_.damaged};
+  if (!previous_root_) return nullptr;
+  Source* const source = &previous_;
+  const bool has_unit = !previous_root_->units[stuck_unit_].is_stored ||
+                        plan_load(stuck_unit_, previous_root_->through, {&source, 1}, false);
+  return has_unit ? source : nullptr;
 }
 
 Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {

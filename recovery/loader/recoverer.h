@@ -8,7 +8,7 @@
 // - First it learns, then it asks for a root that reaches what it has learned.
 // - No peer's root takes a replica back behind a state that it has had whole.
 // - If no peer completes a load, the replica continues from its own disk and the acceptors' logs,
-//   as a restart would. Clients do not notice, because a read waits for what its client has seen.
+//   as a restart would. So nothing may assume that the executed instance only grows.
 // - What is ordered during a load waits in memory. Half of the room for that is given at once, and
 //   the rest as the load proceeds, so a load that would be outrun slows the order down instead.
 #pragma once
@@ -77,6 +77,9 @@ class Recoverer {
   void load(Nanos now);
   void find_stuck_units(Nanos now);
   void go_back();
+  bool has_own_root_failed() const;
+  Source* own_root();
+  Source* open_previous_root();
   std::vector<Source*> own_sources();
   consensus::Instance least_root() const;
   bool is_origin_on_own_disk() const { return origin_ == &own_ || origin_ == &previous_; }
