@@ -319,9 +319,11 @@ void LearnerNode::on_query(const Received& in, Nanos now) {
   if (outcome == AssemblyOutcome::kNoMemory) counters_[NodeCounter::kDropQueryNoMemory].add();
   if (outcome != AssemblyOutcome::kComplete) return;
   if (in.type == MessageType::kStaleRead) {
-    // A replica that has just started would answer from a very old state.
+    // A replica that has just started, or gone back to a checkpoint, may have a very old state.
     const Instance from{message<StaleRead>(in.frame).from.get()};
-    if (from == kLatest || !was_level_) {
+    const bool has_caught_up =
+        caught_up_below_ != Instance{} && learner_.delivered_below() >= caught_up_below_;
+    if (from == kLatest || !has_caught_up) {
       reads_.add(value, query.assembly.bytes(), now, true);
     } else {
       reads_.add_stale(value, query.assembly.bytes(), from, now);
@@ -341,8 +343,10 @@ Nanos LearnerNode::serve_reads(Nanos now) {
   if (effects_.room() < kAcceptorsMax) port_.send(now, effects_);
   reads_.tick(now, effects_);
   if (!current()) return reads_.deadline();
-  was_level_ = was_level_ || (learner_.decided_below() > kFirstInstance &&
-                              learner_.delivered_below() >= learner_.decided_below());
+  if (learner_.decided_below() > kFirstInstance &&
+      learner_.delivered_below() >= learner_.decided_below()) {
+    caught_up_below_ = std::max(caught_up_below_, learner_.delivered_below());
+  }
   Delivery delivery;
   while (rings_.deliveries.room() > 0) {
     if (!reads_.next(learner_.delivered_below(), delivery)) return reads_.deadline();

@@ -128,7 +128,8 @@ class LearnerNode final : public dataplane::Stage {
   PendingQueries queries_;
   OfferedReplies offered_;
   ReadIndex reads_;
-  bool was_level_ = false;  // since its start, with as much of the order as it had heard of
+  /// How far it had delivered when it last had all of the order that it had heard of, or 0.
+  Instance caught_up_below_{};
   const Rings rings_;
   HintSender hints_{rings_.replies.hints()};
   std::unique_ptr<ReplicaRecovery> recovery_;  // may be null

@@ -4,8 +4,6 @@
 #include <gtest/gtest.h>
 
 #include <cstdio>
-#include <cstring>
-#include <deque>
 #include <string>
 #include <vector>
 
@@ -14,6 +12,7 @@
 #include "statemachine/services/kv/kv.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/workloads/names.h"
+#include "tests/sim/workloads/scripted_client.h"
 #include "tests/sim/workloads/workload.h"
 
 namespace annulus::sim {
@@ -23,45 +22,6 @@ using statemachine::btree::BtreeOp;
 using statemachine::btree::BtreeRequest;
 using statemachine::kv::KvOp;
 using statemachine::kv::KvRequest;
-
-/// Sends the commands that it is given in one session, and keeps their outcomes.
-class ScriptedClient final : public dataplane::Stage, public statemachine::CompletionSink {
- public:
-  ScriptedClient(const statemachine::ClientOptions& options,
-                 const consensus::Configuration& configuration, dataplane::Transport& transport)
-      : client_(options, configuration, transport, *this),
-        session_(client_.open_session(64).value()) {}
-
-  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override {
-    const bool had_unsent = !unsent.empty();
-    for (std::span<std::byte> body; !unsent.empty(); unsent.pop_front()) {
-      const Draw& next = unsent.front();
-      const auto outcome =
-          client_.submit(session_, next.service, next.read_only ? statemachine::kReadOnly : 0,
-                         static_cast<std::uint32_t>(next.body.size()), 0, now, body, 60 * kSecond);
-      if (outcome != statemachine::SubmitOutcome::kAccepted) break;
-      std::memcpy(body.data(), next.body.data(), body.size());
-    }
-    dataplane::PollResult result = client_.poll(now, budget);
-    if (had_unsent) result.deadline = std::min(result.deadline, now + 20 * kMicrosecond);
-    return result;
-  }
-  const char* name() const override { return "script"; }
-  void on_completions(std::span<const statemachine::Completion> completions, Nanos) override {
-    for (const statemachine::Completion& completion : completions) {
-      EXPECT_EQ(completion.status, CommandStatus::kOk);
-      last_reply = as_string(completion.reply);
-    }
-  }
-  bool is_idle() const { return unsent.empty() && client_.outstanding() == 0; }
-
-  std::deque<Draw> unsent;
-  std::string last_reply;
-
- private:
-  statemachine::Client client_;
-  statemachine::SessionHandle session_;
-};
 
 /// A key of the key-value store in this class. A hash tag would move it to another one.
 std::string key_of_class(std::uint64_t key_class, std::uint64_t number = 0) {

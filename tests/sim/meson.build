@@ -105,6 +105,7 @@ unit_tests += {
       'world/disk_test.cc',
       'faults/faults_test.cc',
       'first_read_test.cc',
+      'lost_source_test.cc',
       'checkers/linearizability_test.cc',
       'world/network_test.cc',
     ), [simulation], [], sim_args],

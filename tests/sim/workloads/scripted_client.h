@@ -1,0 +1,55 @@
+// A client for tests that sends given commands in one session, and expects each to succeed.
+#pragma once
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstring>
+#include <deque>
+#include <string>
+
+#include "statemachine/client.h"
+#include "tests/sim/workloads/workload.h"
+
+namespace annulus::sim {
+
+class ScriptedClient final : public dataplane::Stage, public statemachine::CompletionSink {
+ public:
+  ScriptedClient(const statemachine::ClientOptions& options,
+                 const consensus::Configuration& configuration, dataplane::Transport& transport)
+      : client_(options, configuration, transport, *this),
+        session_(client_.open_session(64).value()) {}
+
+  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override {
+    const bool had_unsent = !unsent.empty();
+    for (std::span<std::byte> body; !unsent.empty(); unsent.pop_front()) {
+      const Draw& next = unsent.front();
+      const auto outcome =
+          client_.submit(session_, next.service, next.read_only ? read_flags : 0,
+                         static_cast<std::uint32_t>(next.body.size()), 0, now, body, 60 * kSecond);
+      if (outcome != statemachine::SubmitOutcome::kAccepted) break;
+      std::memcpy(body.data(), next.body.data(), body.size());
+    }
+    dataplane::PollResult result = client_.poll(now, budget);
+    if (had_unsent) result.deadline = std::min(result.deadline, now + 20 * kMicrosecond);
+    return result;
+  }
+  const char* name() const override { return "script"; }
+  void on_completions(std::span<const statemachine::Completion> completions, Nanos) override {
+    for (const statemachine::Completion& completion : completions) {
+      EXPECT_EQ(completion.status, CommandStatus::kOk);
+      last_reply = as_string(completion.reply);
+    }
+  }
+  bool is_idle() const { return unsent.empty() && client_.outstanding() == 0; }
+
+  std::uint8_t read_flags = statemachine::kReadOnly;
+  std::deque<Draw> unsent;
+  std::string last_reply;
+
+ private:
+  statemachine::Client client_;
+  statemachine::SessionHandle session_;
+};
+
+}  // namespace annulus::sim
