@@ -128,7 +128,7 @@ class LearnerNode final : public dataplane::Stage {
   PendingQueries queries_;
   OfferedReplies offered_;
   ReadIndex reads_;
-  /// How far it had delivered when it last had all of the order that it had heard of, or 0.
+  /// The next instance to deliver when the replica was last caught up. It is 0 until then.
   Instance caught_up_below_{};
   const Rings rings_;
   HintSender hints_{rings_.replies.hints()};

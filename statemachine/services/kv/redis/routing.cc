@@ -10,8 +10,7 @@ namespace {
 
 constexpr KeyClasses kAllClasses{0, kKeyClasses - 1};
 
-[[gnu::noinline]] [[gnu::noinline]] KeyClasses classes_of_keys(const KvTable& table,
-                                                               const ParsedBody& parsed) {
+[[gnu::noinline]] KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
   KeyClasses classes{kKeyClasses, 0};
   for_each_key_hash(table, parsed, [&classes](std::uint64_t hash) {
     classes = {std::min(classes.first, class_of(hash)), std::max(classes.last, class_of(hash))};
