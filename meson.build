@@ -88,6 +88,7 @@ subdir('dataplane')
 subdir('consensus')
 subdir('statemachine')
 subdir('recovery')
+subdir('services')
 subdir('proxy')
 subdir('node')
 subdir('tools')
@@ -95,7 +96,8 @@ subdir('tools')
 # What others build with: headers and one archive, found by meson (as a subproject, too), pkg-config
 # and CMake.
 libannulus = static_library('annulus', link_whole: [dataplane, dataplane_dpdk, consensus, statemachine,
-                                                    recovery, proxy, embed, remote, tools, program],
+                                                    recovery, services, proxy, embed, remote, tools,
+                                                    program],
                             install: alone)
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
                                  link_with: libannulus, dependencies: [jemalloc, threads])

@@ -30,8 +30,8 @@
 // No part of this, but they use the macros, and may be included after it.
 #include "dataplane/buffer.h"
 #include "dataplane/counters.h"
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 
 #pragma pop_macro("DCHECK")
 #pragma pop_macro("CHECK")

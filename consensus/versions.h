@@ -11,7 +11,7 @@
 //   configuration and the start of a root stay as they are, and later levels only append to them.
 //
 // Level 1 is what release 0.2 does. Level 2 adds the Redis commands that replicas execute
-// (statemachine/services/kv/redis/), with their data types, and longer values and replies. Level 3
+// (services/redis/), with their data types, and longer values and replies. Level 3
 // changes what scripts pay for, and several limits; docs/operating/upgrading.md lists the changes.
 #pragma once
 

@@ -57,14 +57,14 @@ test('bench_workload_workers', annulus, depends: annulus_bench, suite: 'perf', t
 # Microbenchmarks; each runs briefly as a test, against rot.
 google_benchmark = dependency('benchmark', required: get_option('tests'))
 foreach name, parts : {
-  'btree': [files('micro/btree_bench.cc'), [statemachine],
+  'btree': [files('micro/btree_bench.cc'), [services],
             ['--benchmark_filter=keys:100000(/|$)']],
-  'kv': [files('micro/kv_bench.cc'), [statemachine], ['--benchmark_filter=keys:100000/']],
+  'kv': [files('micro/kv_bench.cc'), [services], ['--benchmark_filter=keys:100000/']],
   'disk': [files('micro/disk_bench.cc'), [recovery]],
   'frame': [files('micro/frame_bench.cc'), [consensus]],
   'local': [files('micro/local_bench.cc'), [dataplane]],
   'ordering': [files('micro/ordering_bench.cc'), [consensus]],
-  'worker': [files('micro/worker_bench.cc'), [statemachine], ['--benchmark_filter=sessions:64|keys:10000/|client']],
+  'worker': [files('micro/worker_bench.cc'), [services], ['--benchmark_filter=sessions:64|keys:10000/|client']],
 }
   if google_benchmark.found() and absl[0].found() and absl[1].found()
     micro = executable(name + '_bench', parts[0], link_with: parts[1],
@@ -102,6 +102,6 @@ endif
 # It reads the registers of x86-64, and its limits are counts of that architecture's instructions.
 if cpu == 'x86_64'
   test('collection_growth',
-       executable('collection_growth', 'collection_growth.cc', link_with: statemachine, kwargs: here),
+       executable('collection_growth', 'collection_growth.cc', link_with: services, kwargs: here),
        suite: 'perf', timeout: 1800)
 endif

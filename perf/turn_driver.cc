@@ -14,8 +14,8 @@
 #include "dataplane/core_loop.h"
 #include "node/assembly/node.h"
 #include "node/embedding/cluster_layout.h"
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/kv/redis/body.h"
+#include "services/kv/kv_codec.h"
+#include "services/redis/body.h"
 
 namespace annulus::perf {
 namespace {

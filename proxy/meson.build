@@ -76,7 +76,7 @@ foreach name, sources : {
   proxy_parts += static_library(name, sources,
                                 kwargs: library + {'cpp_args': library['cpp_args'] + release})
 endforeach
-proxy = static_library('proxy', link_whole: proxy_parts, link_with: statemachine,
+proxy = static_library('proxy', link_whole: proxy_parts, link_with: services,
                        dependencies: [libssl, libcrypto], kwargs: library)
 
 unit_tests += {

@@ -1,11 +1,4 @@
 statemachine_sources = {
-  'btree': files(
-    'services/btree/btree.cc',
-    'services/btree/btree_directory.cc',
-    'services/btree/btree_segment.cc',
-    'services/btree/btree_storage.cc',
-    'services/btree/btree_tree.cc',
-  ),
   'client': files(
     'client/batch_sender.cc',
     'client/batch_timeouts.cc',
@@ -23,178 +16,6 @@ statemachine_sources = {
     'batch/packed_batch.cc',
   ),
   'blocking_client': files('client/blocking_client.cc'),
-  'kv': files(
-    'services/kv/kv.cc',
-    'services/kv/table/kv_class_storage.cc',
-    'services/kv/table/kv_clocks.cc',
-    'services/kv/kv_command.cc',
-    'services/kv/kv_decimal.cc',
-    'services/kv/kv_description.cc',
-    'services/kv/table/kv_audit.cc',
-    'services/kv/table/kv_directory.cc',
-    'services/kv/kv_executor.cc',
-    'services/kv/native/databases.cc',
-    'services/kv/native/expiry.cc',
-    'services/kv/native/keys.cc',
-    'services/kv/native/operation_table.cc',
-    'services/kv/native/strings.cc',
-    'services/kv/table/kv_expiry.cc',
-    'services/kv/table/kv_garbage.cc',
-    'services/kv/kv_growth.cc',
-    'services/kv/table/kv_index.cc',
-    'services/kv/kv_journal.cc',
-    'services/kv/kv_pieces.cc',
-    'services/kv/table/kv_rebuild.cc',
-    'services/kv/table/kv_scan.cc',
-    'services/kv/table/kv_segment.cc',
-    'services/kv/table/kv_segment_store.cc',
-    'services/kv/table/kv_table.cc',
-    'services/kv/table/kv_watch_table.cc',
-    'services/kv/table/kv_watches.cc',
-    'services/kv/undo/savepoint.cc',
-    'services/kv/undo/undo_log.cc',
-  ),
-  'kv_collections': files(
-    'services/kv/collections/class_trees.cc',
-    'services/kv/collections/collection.cc',
-    'services/kv/collections/item_run.cc',
-    'services/kv/collections/page_directory.cc',
-    'services/kv/collections/page_heap.cc',
-    'services/kv/collections/page_tree.cc',
-    'services/kv/collections/table_trees.cc',
-    'services/kv/collections/tree_check.cc',
-    'services/kv/collections/tree_move.cc',
-    'services/kv/collections/tree_pages.cc',
-    # A sorted set makes many short calls of its collection, which can be inlined within one part.
-    'services/kv/redis/sorted_sets/score_code.cc',
-    'services/kv/redis/sorted_sets/sorted_set.cc',
-  ),
-  'redis': files(
-    'services/kv/redis/body.cc',
-    'services/kv/redis/call.cc',
-    'services/kv/redis/command.cc',
-    'services/kv/redis/command_table.cc',
-    'services/kv/redis/executor.cc',
-    'services/kv/redis/keyspace.cc',
-    'services/kv/redis/native_runner.cc',
-    'services/kv/redis/numbers.cc',
-    'services/kv/redis/output.cc',
-    'services/kv/redis/routing.cc',
-  ),
-  'redis_extended_precision': files('services/kv/redis/extended_precision.cc'),
-  'redis_lists': files(
-    'services/kv/redis/lists/lists.cc',
-    'services/kv/redis/sets/sets.cc',
-    'services/kv/redis/keys/sort.cc',
-  ),
-  'redis_keys': files(
-    'services/kv/redis/strings/bit_fields.cc',
-    'services/kv/redis/strings/bits.cc',
-    'services/kv/redis/databases.cc',
-    'services/kv/redis/keys/expiry.cc',
-    'services/kv/redis/keys/key_transfer.cc',
-    'services/kv/redis/keys/keys.cc',
-    'services/kv/redis/strings/lcs.cc',
-    'services/kv/redis/keys/objects.cc',
-    'services/kv/redis/strings/strings.cc',
-    'services/kv/redis/keys/tag_placement.cc',
-    'services/kv/redis/translation.cc',
-  ),
-  'redis_proxy_rows': files('services/kv/redis/proxy_rows.cc'),
-  'redis_hashes': files(
-    'services/kv/redis/elements.cc',
-    'services/kv/redis/hashes/fields.cc',
-    'services/kv/redis/hashes/hashes.cc',
-  ),
-  'redis_dump': files(
-    'services/kv/redis/keys/dump.cc',
-    'services/kv/redis/keys/restore.cc',
-  ),
-  'redis_rdb': files(
-    'services/kv/redis/rdb/crc64.cc',
-    'services/kv/redis/rdb/encoder.cc',
-    'services/kv/redis/rdb/extensions.cc',
-    'services/kv/redis/rdb/file_reader.cc',
-    'services/kv/redis/rdb/input.cc',
-    'services/kv/redis/rdb/packed_reader.cc',
-    'services/kv/redis/rdb/stream_reader.cc',
-    'services/kv/redis/rdb/value_reader.cc',
-    'services/kv/redis/rdb/value_writer.cc',
-  ),
-  'redis_geo': files(
-    'services/kv/redis/geo/geo_calls.cc',
-    'services/kv/redis/geo/geo_members.cc',
-    'services/kv/redis/geo/geo_point.cc',
-    'services/kv/redis/geo/geo_search.cc',
-    'services/kv/redis/geo/trigonometry.cc',
-  ),
-  'redis_hyperloglog': files(
-    'services/kv/redis/hyperloglog/hyperloglog.cc',
-    'services/kv/redis/hyperloglog/hyperloglog_commands.cc',
-  ),
-  'redis_sorted_sets': files(
-    'services/kv/redis/sorted_sets/sorted_set_algebra.cc',
-    'services/kv/redis/sorted_sets/sorted_set_calls.cc',
-    'services/kv/redis/sorted_sets/sorted_set_members.cc',
-    'services/kv/redis/sorted_sets/sorted_set_pops.cc',
-    'services/kv/redis/sorted_sets/sorted_set_ranges.cc',
-  ),
-  'redis_streams': files(
-    'services/kv/redis/streams/stream.cc',
-    'services/kv/redis/streams/stream_call.cc',
-    'services/kv/redis/streams/stream_claims.cc',
-    'services/kv/redis/streams/stream_group.cc',
-    'services/kv/redis/streams/stream_groups.cc',
-    'services/kv/redis/streams/stream_id.cc',
-    'services/kv/redis/streams/stream_info.cc',
-    'services/kv/redis/streams/stream_reads.cc',
-    'services/kv/redis/streams/streams.cc',
-  ),
-  'redis_pubsub': files(
-    'services/kv/redis/acl/categories.cc',
-    'services/kv/redis/acl/permissions.cc',
-    'services/kv/redis/acl/refusal.cc',
-    'services/kv/redis/notifications/events.cc',
-    'services/kv/redis/notifications/expired_keys.cc',
-    'services/kv/redis/notifications/group_needs.cc',
-  'services/kv/redis/notifications/key_events.cc',
-    'services/kv/redis/settings/settings_commands.cc',
-    'services/kv/redis/pubsub/pubsub.cc',
-    'services/kv/redis/pubsub/pubsub_hub.cc',
-  ),
-  'redis_lua': files(
-    'services/kv/redis/lua/libraries/bit_library.cc',
-    'services/kv/redis/lua/conversions.cc',
-    'services/kv/redis/lua/heap.cc',
-    'services/kv/redis/lua/libraries/json_decoder.cc',
-    'services/kv/redis/lua/libraries/json_encoder.cc',
-    'services/kv/redis/lua/libraries/json_library.cc',
-    'services/kv/redis/lua/libraries/library.cc',
-    'services/kv/redis/lua/machine.cc',
-    'services/kv/redis/lua/libraries/msgpack_library.cc',
-    'services/kv/redis/lua/libraries/pattern.cc',
-    'services/kv/redis/lua/libraries/rounded_math.cc',
-    'services/kv/redis/lua/sandbox.cc',
-    'services/kv/redis/lua/sha1.cc',
-    'services/kv/redis/lua/shebang.cc',
-    'services/kv/redis/lua/libraries/string_library.cc',
-    'services/kv/redis/lua/libraries/struct_library.cc',
-    'services/kv/redis/lua/libraries/table_library.cc',
-  ),
-  'redis_scripts': files(
-    'services/kv/redis/lua/bridge.cc',
-    'services/kv/redis/lua/function_commands.cc',
-    'services/kv/redis/lua/function_registry.cc',
-    'services/kv/redis/lua/function_store.cc',
-    'services/kv/redis/lua/interpreter.cc',
-    'services/kv/redis/lua/lazy_interpreter.cc',
-    'services/kv/redis/lua/level2_command_price.cc',
-    'services/kv/redis/lua/libraries/math_library.cc',
-    'services/kv/redis/lua/libraries/redis_library.cc',
-    'services/kv/redis/lua/script_call.cc',
-    'services/kv/redis/lua/script_commands.cc',
-    'services/kv/redis/lua/script_store.cc',
-  ),
   'partitions': files(
     'client/reply_merger.cc',
     'client/lane_transports.cc',
@@ -256,7 +77,7 @@ statemachine_sources = {
     'sessions/session_memory.cc',
   ),
   'state': files(
-    'services/state_machine.cc',
+    'state_machine.cc',
     'storage/copy_check.cc',
     'storage/engine_state.cc',
     'storage/segment.cc',
@@ -269,29 +90,13 @@ statemachine_sources = {
     'storage/storage_check.cc',
   ),
 }
-# These parts compute with floating-point numbers. All replicas must get the same results, whether or
-# not their processors can fuse a multiplication with an addition.
-exact_arithmetic = ['-ffp-contract=off']
-subdir('services/kv/redis/lua/core')
-part_args = {
-  'redis_geo': exact_arithmetic,
-  'redis_hyperloglog': exact_arithmetic,
-  'redis_keys': lua_headers,
-  'redis_lua': exact_arithmetic + lua_headers,
-  'redis_scripts': exact_arithmetic + lua_headers,
-  'redis_sorted_sets': exact_arithmetic,
-}
-statemachine_parts = [lua_core]
-statemachine_part_by_name = {}
+statemachine_parts = []
 foreach name, sources : statemachine_sources
-  part = library + {'cpp_args': library['cpp_args'] + part_args.get(name, [])}
-  statemachine_part_by_name += {name: static_library(name, sources, kwargs: part)}
-  statemachine_parts += statemachine_part_by_name[name]
+  statemachine_parts += static_library(name, sources, kwargs: library)
 endforeach
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
-mpfr = dependency('mpfr')
 statemachine = static_library('statemachine', link_whole: statemachine_parts, link_with: consensus,
-                              dependencies: [codecs, libcrypto, mpfr], kwargs: library)
+                              dependencies: codecs, kwargs: library)
 
 public_headers += {'statemachine': files(
   'batch.h',
@@ -319,6 +124,7 @@ public_headers += {'statemachine': files(
 unit_tests += {
   'clients': [files(
       'batch/batch_test.cc',
+      'client/blocking_client_test.cc',
       'client/client_fetches_test.cc',
       'client/client_long_test.cc',
       'client/client_reads_test.cc',
@@ -340,12 +146,8 @@ unit_tests += {
       'execution/worker/worker_test.cc',
       'sessions/long_commands_test.cc',
     ), [statemachine]],
-  'kv_garbage': [files('services/kv/collections/table_trees_test.cc'), [statemachine]],
   'engine_hints': [files('execution/worker/hint_writer_test.cc'), [statemachine]],
-  'parallel': [files(
-      'execution/parallelizers/parallelizer_test.cc',
-      'services/kv/collections/table_trees_threads_test.cc',
-    ), [statemachine]],
+  'parallel': [files('execution/parallelizers/parallelizer_test.cc'), [statemachine]],
   'storage_check': [files('storage/storage_check_test.cc'), [statemachine]],
   'reply_merger': [files('client/reply_merger_test.cc'), [statemachine]],
   'statemachine': [files(
@@ -353,75 +155,12 @@ unit_tests += {
       'client/client_refusal_test.cc',
       'execution/ownership_test.cc',
       'execution/worker/reply_writer_test.cc',
-      'services/state_machine_test.cc',
+      'state_machine_test.cc',
       'sessions/answer_cache_test.cc',
       'sessions/idle_sessions_test.cc',
       'sessions/session_directory_test.cc',
       'storage/copy_check_test.cc',
       'storage/segment_test.cc',
       'storage/state_auditor_test.cc',
-    ), [statemachine]],
-  'examples': [files(
-      'examples/order_book.cc',  # not in the library: it shows how to stand outside
-      'examples/order_book_test.cc',
-    ), [statemachine]],
-  'services': [files(
-      'client/blocking_client_test.cc',
-      'services/btree/btree_test.cc',
-      'services/kv/kv_expiry_test.cc',
-      'services/kv/kv_keys_test.cc',
-      'services/kv/kv_long_test.cc',
-      'services/kv/kv_random_test.cc',
-      'services/kv/kv_test.cc',
-      'services/kv/table/kv_audit_test.cc',
-      'services/kv/table/kv_garbage_test.cc',
-      'services/kv/table/kv_index_test.cc',
-    ), [statemachine]],
-  'owners': [files(
-      'services/btree/btree_owners_test.cc',
-      'services/btree/btree_storage_test.cc',
-      'services/kv/kv_owners_test.cc',
-    ), [statemachine]],
-  'redis_lists': [files(
-      'services/kv/redis/lists/lists_test.cc',
-      'services/kv/redis/sets/sets_test.cc',
-      'services/kv/redis/keys/sort_test.cc',
-    ), [statemachine]],
-  'collections': [files(
-      'services/kv/collections/collection_test.cc',
-      'services/kv/collections/page_directory_test.cc',
-      'services/kv/redis/hashes/hashes_test.cc',
-    ), [statemachine]],
-  'sorted_sets': [files(
-      'services/kv/redis/geo/geo_test.cc',
-      'services/kv/redis/hyperloglog/hyperloglog_test.cc',
-      'services/kv/redis/sorted_sets/sorted_sets_test.cc',
-    ), [statemachine]],
-  'redis_streams': [files('services/kv/redis/streams/streams_test.cc'), [statemachine]],
-  'redis_pubsub': [files(
-      'services/kv/redis/notifications/notifications_test.cc',
-      'services/kv/redis/pubsub/pubsub_test.cc',
-    ), [statemachine]],
-  'redis_keys': [files(
-      'services/kv/redis/extended_precision_test.cc',
-      'services/kv/redis/keys/keys_test.cc',
-      'services/kv/redis/strings/strings_test.cc',
-    ), [statemachine]],
-  'scripts': [files(
-      'services/kv/redis/lua/ended_scripts_test.cc',
-      'services/kv/redis/lua/function_commands_test.cc',
-      'services/kv/redis/lua/interpreter_test.cc',
-      'services/kv/redis/lua/libraries/rounded_math_test.cc',
-      'services/kv/redis/lua/script_commands_test.cc',
-    ), [statemachine], [dependency('lua5.1', required: get_option('tests'), disabler: true)]],
-  'lua_machine': [files('services/kv/redis/lua/machine_test.cc'), [statemachine], [], lua_headers],
-  'redis_dump': [files(
-      'services/kv/redis/rdb/reader_test.cc',
-      'services/kv/redis/keys/restore_test.cc',
-    ), [statemachine]],
-  'kv_storage': [files('services/kv/table/kv_class_storage_test.cc'), [statemachine]],
-  'kv_classes': [files(
-      'services/kv/kv_parallel_test.cc',
-      'services/kv/table/kv_watch_table_test.cc',
     ), [statemachine]],
 }

@@ -30,7 +30,8 @@ FOLLOWED = ["services.md"]  # from its first command to its last, by tests/insta
 CODE = r"^ {4}(?: {3})?"  # A code block is indented by three more inside a numbered list.
 COMMAND = CODE + r"(?:build/)?annulus (.*)$"
 OPTION = r"--[a-z][\w-]*"
-LAYERS = ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node", "tools"]
+LAYERS = ["dataplane", "consensus", "statemachine", "recovery", "services", "proxy", "node",
+          "tools"]
 README_LINES_MAX = 100
 # What the manual names of other programs: the test runner, DPDK, redis-cli, Celery and so on.
 FOREIGN_FILES = {"celeryconfig.py", "dpdk-devbind.py", "dpdk-telemetry.py"}
@@ -210,7 +211,8 @@ def uncompiled(page):
 
 def uncited(page):
     """Rules that the code cites, as T5b, and the page of the protocol lacks; and the other way."""
-    cited = {rule for folder in ("consensus", "dataplane", "recovery", "statemachine", "tests")
+    cited = {rule for folder in ("consensus", "dataplane", "recovery", "services", "statemachine",
+                                 "tests")
              for path in (ROOT / folder).rglob("*.[ch]*")
              for rule in re.findall(r"\b(T\d+b?)\b", path.read_text())}
     for rule in sorted(cited ^ set(re.findall(r"^\| (T\d+b?) ", page.read_text(), re.M))):

@@ -15,10 +15,14 @@ on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel', 'proxy_thre
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'chaos', 'node', 'tools']
+with_services = ['clients', 'engine', 'engine_hints', 'parallel', 'pauses', 'reply_merger',
+                 'statemachine', 'storage_check']
 unit_programs = {}
 foreach name, parts : unit_tests
   if gtest.found() and parts[0].length() > 0
-    program = executable(name + '_test', parts[0], link_with: parts[1],
+    # The engine's tests drive it with the services, which are built on top of it.
+    libraries = parts[1] + (name in with_services ? [services] : [])
+    program = executable(name + '_test', parts[0], link_with: libraries,
                          dependencies: [gtest, parts.get(2, [])],
                          kwargs: here + {
                            'override_options': together + ['unity_size=12',

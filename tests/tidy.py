@@ -21,9 +21,13 @@ LAYERS = {
     "consensus": ["dataplane", "consensus"],
     "statemachine": ["dataplane", "consensus", "statemachine"],
     "recovery": ["dataplane", "consensus", "statemachine", "recovery"],
-    "proxy": ["dataplane", "consensus", "statemachine", "proxy"],
-    "node": ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node"],
+    "services": ["dataplane", "consensus", "statemachine", "services"],
+    "proxy": ["dataplane", "consensus", "statemachine", "services", "proxy"],
+    "node": ["dataplane", "consensus", "statemachine", "recovery", "services", "proxy", "node"],
 }
+# Programs know two headers of the services by these paths. Each only includes the real header, and
+# no layer may use it.
+FORWARDING = {"statemachine/btree/btree_codec.h", "statemachine/kv/kv_codec.h"}
 # The headers that programs are offered: those that the manual or an example has ever named for
 # them, and the earlier paths of some. docs/embedding/services.md says what is promised.
 OFFERED = {
@@ -40,6 +44,7 @@ SUPPORTING = {
     "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
                  "transport wire_int",
     "node": "cluster config gate remote_cluster services",
+    "services": "btree/btree_codec kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "
                     "partition_map partitioned_client segment service_harness state_hash "
                     "state_machine state_stream storage_check",
@@ -90,10 +95,12 @@ def complaints(path):
     folder = name.split("/")[0]
     test = path.stem.endswith("_test")
     for number, line in enumerate(lines, 1):
-        include = re.match(r'#include ["<]([a-z]+)/', line)
-        if include and folder in LAYERS and not test and (ROOT / include[1]).is_dir() \
-                and include[1] not in LAYERS[folder]:
-            yield f"{name}:{number}: {folder} may not include {include[1]}"
+        include = re.match(r'#include ["<](([a-z]+)/[^">]+)', line)
+        if include and folder in LAYERS and not test and name not in FORWARDING:
+            if (ROOT / include[2]).is_dir() and include[2] not in LAYERS[folder]:
+                yield f"{name}:{number}: {folder} may not include {include[2]}"
+            if include[1] in FORWARDING:
+                yield f"{name}:{number}: include this header from services/"
         if re.match(r"#include [\"<]rte_", line) and not name.startswith("dataplane/dpdk/"):
             yield f"{name}:{number}: DPDK headers belong in dataplane/dpdk only"
         if re.search(r"UdpTransport::open|open_dpdk_transports?\(", line) and not test \

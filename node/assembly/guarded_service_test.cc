@@ -7,11 +7,11 @@
 #include <array>
 #include <csignal>
 
+#include "services/btree/btree.h"
+#include "services/btree/btree_command_stream.h"
 #include "statemachine/class_storage.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/service_harness.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/btree/btree_command_stream.h"
 #include "statemachine/storage_check.h"
 #include "tests/support/fragile_service.h"
 #include "tests/support/tally_service.h"

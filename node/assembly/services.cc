@@ -7,9 +7,9 @@
 #include "node/assembly/guarded_service.h"
 #include "node/assembly/version_support.h"
 #include "node/config.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/btree/btree_classes.h"
-#include "statemachine/services/kv/kv.h"
+#include "services/btree/btree.h"
+#include "services/btree/btree_classes.h"
+#include "services/kv/kv.h"
 
 namespace annulus::tools {
 namespace {

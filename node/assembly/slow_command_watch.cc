@@ -5,8 +5,8 @@
 
 #include "dataplane/threads.h"
 #include "node/assembly/guarded_service.h"
+#include "services/kv/kv_description.h"
 #include "statemachine/batch/router.h"
-#include "statemachine/services/kv/kv_description.h"
 
 namespace annulus::tools {
 namespace {

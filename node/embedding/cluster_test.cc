@@ -11,7 +11,7 @@
 #include <thread>
 
 #include "dataplane/core_map.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tools/cli/demo/traffic.h"
 
 namespace annulus::tools {

@@ -10,9 +10,9 @@
 
 #include "node/cluster.h"
 #include "node/services.h"
-#include "statemachine/btree/btree_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 #include "statemachine/execution/engine.h"
-#include "statemachine/kv/kv_codec.h"
 
 namespace annulus::tools {
 namespace {

@@ -2,8 +2,8 @@
 
 #include <gtest/gtest.h>
 
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/kv/kv.h"
+#include "services/kv/kv.h"
+#include "services/kv/kv_codec.h"
 
 namespace annulus::tools {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "dataplane/core_map.h"
 #include "node/cluster.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tests/support/batch_client.h"
 
 namespace annulus::tools {

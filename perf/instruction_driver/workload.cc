@@ -2,8 +2,8 @@
 
 #include <span>
 
+#include "services/kv/kv_codec.h"
 #include "statemachine/batch.h"
-#include "statemachine/kv/kv_codec.h"
 
 namespace annulus::perf {
 namespace {

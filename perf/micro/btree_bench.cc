@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/services/btree/btree.h"
+#include "services/btree/btree.h"
 
 namespace annulus::statemachine::btree {
 namespace {

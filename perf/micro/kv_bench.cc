@@ -11,7 +11,7 @@
 #include <memory>
 #include <vector>
 
-#include "statemachine/services/kv/kv.h"
+#include "services/kv/kv.h"
 
 namespace annulus::statemachine::kv {
 namespace {

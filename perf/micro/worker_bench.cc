@@ -11,11 +11,11 @@
 #include <vector>
 
 #include "dataplane/hash.h"
+#include "services/kv/kv.h"
+#include "services/kv/kv_codec.h"
 #include "statemachine/batch/batch_indexer.h"
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/kv/kv.h"
 
 namespace annulus::statemachine {
 namespace {

@@ -8,7 +8,7 @@
 #include <sstream>
 
 #include "perf/script_prices/price_check.h"
-#include "statemachine/services/kv/redis/command_table.h"
+#include "services/redis/command_table.h"
 
 namespace annulus::bench {
 namespace {

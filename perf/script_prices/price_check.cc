@@ -7,8 +7,8 @@
 #include <fstream>
 #include <utility>
 
-#include "statemachine/services/kv/redis/lua/budgets.h"
-#include "statemachine/services/kv/work_meter.h"
+#include "services/kv/work_meter.h"
+#include "services/lua/budgets.h"
 
 namespace annulus::bench {
 namespace {

@@ -10,7 +10,7 @@
 #include "dataplane/random_epoch.h"
 #include "proxy/access/user_rules.h"
 #include "proxy/commands/command_errors.h"
-#include "statemachine/services/kv/redis/errors.h"
+#include "services/redis/errors.h"
 
 namespace annulus::proxy {
 namespace {

@@ -4,7 +4,7 @@
 #include <tuple>
 #include <utility>
 
-#include "statemachine/services/kv/redis/numbers.h"
+#include "services/redis/numbers.h"
 
 namespace annulus::proxy {
 namespace {

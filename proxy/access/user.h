@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "statemachine/services/kv/redis/acl/permissions.h"
+#include "services/redis/acl/permissions.h"
 
 namespace annulus::proxy {
 

@@ -7,7 +7,7 @@
 #include "proxy/administration/slow_log.h"
 #include "proxy/commands/command_table.h"
 #include "proxy/resp/resp_parser.h"
-#include "statemachine/services/kv/redis/notifications/events.h"
+#include "services/redis/notifications/events.h"
 
 namespace annulus::proxy {
 namespace {

@@ -6,10 +6,10 @@
 #include <cstring>
 
 #include "proxy/resp/reply.h"
-#include "statemachine/services/kv/kv_topics.h"
-#include "statemachine/services/kv/redis/body.h"
-#include "statemachine/services/kv/redis/call.h"
-#include "statemachine/services/kv/redis/streams/stream_reads.h"
+#include "services/kv/kv_topics.h"
+#include "services/redis/body.h"
+#include "services/redis/call.h"
+#include "services/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
 namespace {

@@ -1,5 +1,5 @@
 // What the proxy sends before and after the cluster reaches the level of the Redis types.
-#include "statemachine/services/kv/redis/settings/settings_protocol.h"
+#include "services/redis/settings/settings_protocol.h"
 #include "tests/support/proxy_fixture.h"
 
 namespace annulus::proxy {

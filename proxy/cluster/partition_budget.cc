@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstddef>
 
-#include "statemachine/services/kv/kv_command.h"
+#include "services/kv/kv_command.h"
 
 namespace annulus::proxy {
 namespace {

@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "dataplane/stage.h"
+#include "services/kv/kv_codec.h"
 #include "statemachine/batch.h"
-#include "statemachine/kv/kv_codec.h"
 
 namespace annulus::proxy {
 

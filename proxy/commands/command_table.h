@@ -1,12 +1,12 @@
-// The command table (statemachine/services/kv/redis/command_table.h) as the proxy uses it. The rows
+// The command table (services/redis/command_table.h) as the proxy uses it. The rows
 // of the proxy's own commands are in proxy_rows.cc beside it, and their ids in command_id.h.
 #pragma once
 
 #include <string>
 #include <string_view>
 
-#include "statemachine/services/kv/redis/command_id.h"
-#include "statemachine/services/kv/redis/command_table.h"
+#include "services/redis/command_id.h"
+#include "services/redis/command_table.h"
 
 namespace annulus::proxy {
 

@@ -12,7 +12,7 @@
 #include "proxy/resp/reply.h"
 #include "proxy/resp/resp_writer.h"
 #include "proxy/transactions/transaction.h"
-#include "statemachine/services/kv/redis/lua/sha1.h"
+#include "services/lua/sha1.h"
 
 namespace annulus::proxy {
 namespace {

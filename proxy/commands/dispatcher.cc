@@ -11,7 +11,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/resp/reply.h"
 #include "proxy/sentinel/sentinel.h"
-#include "statemachine/services/kv/redis/streams/stream_reads.h"
+#include "services/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
 namespace {

@@ -4,7 +4,7 @@
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/config.h"
 #include "proxy/administration/server_commands.h"
-#include "statemachine/services/kv/redis/databases.h"
+#include "services/redis/databases.h"
 
 namespace annulus::proxy {
 namespace {

@@ -1,8 +1,8 @@
 #include "proxy/commands/parallel_scripts.h"
 
-#include "statemachine/services/kv/redis/lua/budgets.h"
-#include "statemachine/services/kv/redis/lua/sha1.h"
-#include "statemachine/services/kv/redis/lua/shebang.h"
+#include "services/lua/budgets.h"
+#include "services/lua/sha1.h"
+#include "services/lua/shebang.h"
 
 namespace annulus::proxy {
 namespace {

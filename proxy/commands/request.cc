@@ -6,7 +6,7 @@
 #include <random>
 
 #include "proxy/administration/settings.h"
-#include "statemachine/services/kv/redis/lua/budgets.h"
+#include "services/lua/budgets.h"
 
 namespace annulus::proxy {
 namespace {

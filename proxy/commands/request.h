@@ -14,12 +14,12 @@
 #include "proxy/commands/command_table.h"
 #include "proxy/commands/parallel_scripts.h"
 #include "proxy/resp/resp_parser.h"
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/kv/redis/body.h"
-#include "statemachine/services/kv/redis/lua/script_usage.h"
-#include "statemachine/services/kv/redis/notifications/events.h"
-#include "statemachine/services/kv/redis/translation.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
+#include "services/lua/script_usage.h"
+#include "services/redis/body.h"
+#include "services/redis/notifications/events.h"
+#include "services/redis/translation.h"
 
 namespace annulus::proxy {
 

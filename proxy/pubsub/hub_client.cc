@@ -4,7 +4,7 @@
 #include <charconv>
 
 #include "dataplane/random_epoch.h"
-#include "statemachine/services/kv/kv_topics.h"
+#include "services/kv/kv_topics.h"
 
 namespace annulus::proxy {
 namespace {

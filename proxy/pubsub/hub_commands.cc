@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "statemachine/services/kv/redis/body.h"
-#include "statemachine/services/kv/table/kv_directory.h"
+#include "services/kv/table/kv_directory.h"
+#include "services/redis/body.h"
 
 namespace annulus::proxy {
 

@@ -9,8 +9,8 @@
 #include <string_view>
 #include <vector>
 
+#include "services/redis/pubsub/pubsub_protocol.h"
 #include "statemachine/partitioned_client.h"
-#include "statemachine/services/kv/redis/pubsub/pubsub_protocol.h"
 
 namespace annulus::proxy {
 

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <vector>
 
-#include "statemachine/services/kv/redis/numbers.h"
+#include "services/redis/numbers.h"
 
 namespace annulus::proxy {
 

@@ -7,7 +7,7 @@
 
 #include "proxy/administration/error_counts.h"
 #include "proxy/resp/byte_chain.h"
-#include "statemachine/services/kv/redis/resp_encoder.h"
+#include "services/redis/resp_encoder.h"
 
 namespace annulus::proxy {
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "statemachine/services/kv/redis/resp_encoder.h"
+#include "services/redis/resp_encoder.h"
 
 namespace annulus::proxy {
 

@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "proxy/resp/string_writer.h"
-#include "statemachine/services/kv/kv_glob.h"
+#include "services/kv/kv_glob.h"
 
 namespace annulus::proxy {
 namespace {

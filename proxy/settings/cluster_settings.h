@@ -15,7 +15,7 @@
 #include <string_view>
 
 #include "proxy/access/user.h"
-#include "statemachine/services/kv/redis/notifications/events.h"
+#include "services/redis/notifications/events.h"
 
 namespace annulus::proxy {
 

@@ -10,9 +10,9 @@
 #include "proxy/administration/thread_pause.h"
 #include "proxy/resp/reply.h"
 #include "proxy/resp/string_writer.h"
-#include "statemachine/services/kv/kv_topics.h"
-#include "statemachine/services/kv/redis/pubsub/pubsub_protocol.h"
-#include "statemachine/services/kv/redis/settings/settings_protocol.h"
+#include "services/kv/kv_topics.h"
+#include "services/redis/pubsub/pubsub_protocol.h"
+#include "services/redis/settings/settings_protocol.h"
 
 namespace annulus::proxy {
 namespace {

@@ -4,7 +4,7 @@
 
 #include "proxy/access/logins.h"
 #include "proxy/resp/reply.h"
-#include "statemachine/services/kv/redis/databases.h"
+#include "services/redis/databases.h"
 
 namespace annulus::proxy {
 namespace {

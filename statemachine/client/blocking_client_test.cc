@@ -10,9 +10,9 @@
 
 #include "consensus/stages/learner_node.h"
 #include "dataplane/local/local_transport.h"
+#include "services/kv/kv.h"
+#include "services/kv/kv_codec.h"
 #include "statemachine/execution/engine.h"
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/kv/kv.h"
 
 namespace annulus::statemachine {
 namespace {

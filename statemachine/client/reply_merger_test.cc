@@ -5,9 +5,9 @@
 #include <optional>
 #include <string>
 
+#include "services/kv/kv.h"
+#include "services/kv/kv_bodies.h"
 #include "statemachine/conditional_group.h"
-#include "statemachine/services/kv/kv.h"
-#include "statemachine/services/kv/kv_bodies.h"
 
 namespace annulus::statemachine {
 namespace {

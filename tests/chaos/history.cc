@@ -5,8 +5,8 @@
 #include <cstdio>
 #include <cstring>
 
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 
 namespace annulus::chaos {
 namespace {

@@ -1,5 +1,5 @@
 // The B-tree service reads bodies by anyone.
-#include "statemachine/services/btree/btree.h"
+#include "services/btree/btree.h"
 #include "tests/fuzz/service_bodies.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {

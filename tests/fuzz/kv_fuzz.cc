@@ -1,5 +1,5 @@
 // The key-value service reads bodies by anyone.
-#include "statemachine/services/kv/kv.h"
+#include "services/kv/kv.h"
 #include "tests/fuzz/service_bodies.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {

@@ -3,10 +3,10 @@
 #include <array>
 #include <string>
 
+#include "services/kv/kv.h"
+#include "services/kv/kv_key_space.h"
+#include "services/redis/body.h"
 #include "statemachine/service_harness.h"
-#include "statemachine/services/kv/kv.h"
-#include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/redis/body.h"
 
 namespace {
 

@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <string>
 
-#include "statemachine/services/kv/redis/rdb/file_reader.h"
-#include "statemachine/services/kv/redis/rdb/value_writer.h"
+#include "services/rdb/file_reader.h"
+#include "services/rdb/value_writer.h"
 
 namespace {
 

@@ -7,4 +7,4 @@ history_sources = files(
   'redis_streams.cc',
   'watch_model.cc',
 )
-history = static_library('history', history_sources, link_with: statemachine, kwargs: library)
+history = static_library('history', history_sources, link_with: services, kwargs: library)

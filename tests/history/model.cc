@@ -8,8 +8,8 @@
 #include "consensus/test_level.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tests/history/body_reader.h"
 
 namespace annulus::history {

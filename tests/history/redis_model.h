@@ -9,8 +9,8 @@
 #include <string_view>
 #include <vector>
 
+#include "services/kv/kv_codec.h"
 #include "statemachine/batch.h"
-#include "statemachine/kv/kv_codec.h"
 #include "tests/history/redis_state.h"
 
 namespace annulus::history {

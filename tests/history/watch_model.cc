@@ -3,7 +3,7 @@
 #include <span>
 
 #include "dataplane/hash.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tests/history/body_reader.h"
 
 namespace annulus::history {

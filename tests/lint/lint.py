@@ -20,8 +20,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-FOLDERS = ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node", "tools", "tests",
-           "perf", ".ci"]
+FOLDERS = ["dataplane", "consensus", "statemachine", "recovery", "services", "proxy", "node",
+           "tools", "tests", "perf", ".ci"]
 # Each finds bugs that compilers and sanitizers miss, and is cheap: half the time goes to parsing.
 CHECKS = ["bugprone-assert-side-effect", "bugprone-dangling-handle", "bugprone-infinite-loop",
           "bugprone-integer-division", "bugprone-sizeof-expression", "bugprone-unused-raii",

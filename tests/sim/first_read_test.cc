@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
+#include "services/btree/btree_classes.h"
+#include "services/kv/kv.h"
 #include "statemachine/conditional_group.h"
-#include "statemachine/services/btree/btree_classes.h"
-#include "statemachine/services/kv/kv.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/workloads/names.h"
 #include "tests/sim/workloads/scripted_client.h"

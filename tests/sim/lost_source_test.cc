@@ -9,7 +9,7 @@
 #include <random>
 #include <string>
 
-#include "statemachine/services/kv/kv.h"
+#include "services/kv/kv.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/workloads/scripted_client.h"
 

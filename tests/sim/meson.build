@@ -9,7 +9,8 @@ compiled_once = ['redis_dump', 'redis_extended_precision', 'redis_geo', 'redis_h
 simulation_parts = []
 if not sanitized
   simulation_parts += [lua_core, thread_starter]
-  foreach name, sources : dataplane_sources + consensus_sources + statemachine_sources + recovery_sources
+  foreach name, sources : (dataplane_sources + consensus_sources + statemachine_sources +
+                           recovery_sources + services_sources)
     if name not in compiled_once
       part = simulated + {'cpp_args': simulated['cpp_args'] + part_args.get(name, [])}
       simulation_parts += static_library(name, sources, kwargs: part)
@@ -17,7 +18,7 @@ if not sanitized
   endforeach
   # They come last, so that the linker takes the simulator's copy of each inline function.
   foreach name : compiled_once
-    simulation_parts += statemachine_part_by_name[name]
+    simulation_parts += services_part_by_name[name]
   endforeach
 endif
 simulated_engine = simulation_parts
@@ -69,7 +70,7 @@ foreach name, sources : {
   simulation_parts += static_library(name, sources, kwargs: simulated)
 endforeach
 simulation = static_library('annulus_sim', link_whole: simulation_parts,
-                            link_with: sanitized ? [recovery] : [],
+                            link_with: sanitized ? [recovery, services] : [],
                             dependencies: [ciphers, codecs, mpfr, threads], kwargs: simulated)
 
 # The throughput gates run production's own objects, and are optimized like them.
@@ -85,7 +86,7 @@ if gtest.found() and not sanitized
       'throughput_test.cc',
       'world/worker_turns.cc',
       'world/world.cc',
-    ), link_with: recovery, dependencies: gtest, kwargs: here)
+    ), link_with: [recovery, services], dependencies: gtest, kwargs: here)
   test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)
 endif
 

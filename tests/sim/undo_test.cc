@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "dataplane/defect.h"
+#include "services/lua/sha1.h"
 #include "statemachine/conditional_group.h"
-#include "statemachine/services/kv/redis/lua/sha1.h"
 #include "tests/sim/workloads/redis_commands.h"
 #include "tests/support/redis_body.h"
 #include "tests/support/store_fixture.h"

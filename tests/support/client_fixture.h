@@ -15,10 +15,10 @@
 #include "consensus/stages/acceptor_node.h"
 #include "consensus/stages/learner_node.h"
 #include "dataplane/local/local_transport.h"
+#include "services/kv/kv.h"
+#include "services/kv/kv_codec.h"
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/kv/kv.h"
 #include "tests/lossy_transport.h"
 
 namespace annulus::statemachine {

@@ -8,9 +8,9 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/kv_command_stream.h"
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/conditional_group.h"
-#include "statemachine/services/kv/kv_command_stream.h"
 #include "tests/support/engine_replica.h"
 
 namespace annulus::statemachine {

@@ -15,8 +15,8 @@
 #include <vector>
 
 #include "proxy/proxy.h"
+#include "services/kv/kv.h"
 #include "statemachine/execution/engine.h"
-#include "statemachine/services/kv/kv.h"
 #include "tests/support/local_ring.h"
 
 namespace annulus::proxy {

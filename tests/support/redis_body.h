@@ -4,7 +4,7 @@
 #include <string_view>
 #include <vector>
 
-#include "statemachine/services/kv/redis/body.h"
+#include "services/redis/body.h"
 #include "tests/support/test_batches.h"
 
 namespace annulus::statemachine {

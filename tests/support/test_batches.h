@@ -10,11 +10,11 @@
 #include <vector>
 
 #include "dataplane/hash.h"
+#include "services/btree/btree.h"
+#include "services/btree/btree_bodies.h"
+#include "services/kv/kv.h"
+#include "services/kv/kv_bodies.h"
 #include "statemachine/batch/batch_indexer.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/btree/btree_bodies.h"
-#include "statemachine/services/kv/kv.h"
-#include "statemachine/services/kv/kv_bodies.h"
 #include "statemachine/state_machine.h"
 #include "tests/support/ledger.h"
 

@@ -12,8 +12,8 @@
 #include "perf/bench/experiments/workload.h"
 #include "perf/bench/harness/ordered_batches.h"
 #include "perf/bench/load/content.h"
+#include "services/kv/kv_codec.h"
 #include "statemachine/batch/packed_batch.h"
-#include "statemachine/kv/kv_codec.h"
 
 namespace annulus::bench {
 namespace {

@@ -9,10 +9,10 @@
 #include "perf/bench/harness/ordered_batches.h"
 #include "perf/bench/harness/timed_service.h"
 #include "perf/bench/report.h"
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/kv/kv.h"
+#include "services/btree/btree.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv.h"
+#include "services/kv/kv_codec.h"
 
 namespace annulus::bench {
 

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "perf/bench/load/load.h"
+#include "services/btree/btree.h"
+#include "services/kv/kv.h"
 #include "statemachine/client.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/kv/kv.h"
 
 namespace annulus::bench {
 

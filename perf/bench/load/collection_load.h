@@ -7,9 +7,9 @@
 #include <string_view>
 #include <vector>
 
+#include "services/kv/kv.h"
+#include "services/redis/body.h"
 #include "statemachine/service_harness.h"
-#include "statemachine/services/kv/kv.h"
-#include "statemachine/services/kv/redis/body.h"
 
 namespace annulus::bench {
 

@@ -7,8 +7,8 @@
 #include <utility>
 
 #include "dataplane/counter_names.h"
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 
 namespace annulus::bench {
 namespace {

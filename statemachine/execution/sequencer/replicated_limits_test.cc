@@ -1,8 +1,8 @@
 // The memory limit as replicated state, and atomic groups at that limit.
 #include "statemachine/execution/sequencer/replicated_limits.h"
 
+#include "services/btree/btree.h"
 #include "statemachine/conditional_group.h"
-#include "statemachine/services/btree/btree.h"
 #include "tests/support/engine_fixture.h"
 
 namespace annulus::statemachine {

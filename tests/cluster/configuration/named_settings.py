@@ -13,7 +13,8 @@ import tempfile
 from configuration import SMALL, TABLES, config
 from harness import ROOT
 
-FOLDERS = ["dataplane", "consensus", "statemachine", "recovery", "proxy", "node", "tools"]
+FOLDERS = ["dataplane", "consensus", "statemachine", "recovery", "services", "proxy", "node",
+           "tools"]
 STRING = r'"((?:\\.|[^"\\\n])*)"'
 TOKEN = re.compile(rf"//[^\n]*|/\*.*?\*/|'(?:\\.|[^'\\\n])'|((?:{STRING}\s*)+)", re.S)
 # Flags of dpdk-devbind.py, DPDK's EAL, meson, docker and redis-cli.

@@ -5,8 +5,8 @@
 
 #include <algorithm>
 
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tests/sim/world/rng.h"
 
 namespace annulus::history {

@@ -5,9 +5,9 @@
 #include <algorithm>
 
 #include "recovery/loader/loader.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/btree/btree_classes.h"
-#include "statemachine/services/kv/kv.h"
+#include "services/btree/btree.h"
+#include "services/btree/btree_classes.h"
+#include "services/kv/kv.h"
 #include "tests/sim/workloads/workload.h"
 
 namespace annulus::sim {

@@ -8,9 +8,9 @@
 #include "recovery/log/acceptor_log.h"
 #include "recovery/recovery_roles.h"
 #include "recovery/store/state_file.h"
+#include "services/btree/btree.h"
+#include "services/kv/kv.h"
 #include "statemachine/execution/engine.h"
-#include "statemachine/services/btree/btree.h"
-#include "statemachine/services/kv/kv.h"
 #include "tests/sim/world/worker_turns.h"
 
 namespace annulus::sim {

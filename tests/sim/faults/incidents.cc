@@ -5,7 +5,7 @@
 #include <set>
 #include <vector>
 
-#include "statemachine/kv/kv_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tests/sim/cluster/testbed.h"
 
 namespace annulus::sim {

@@ -1,6 +1,6 @@
 #include "tests/sim/workloads/key_generator.h"
 
-#include "statemachine/services/btree/btree_classes.h"
+#include "services/btree/btree_classes.h"
 #include "tests/sim/workloads/names.h"
 
 namespace annulus::sim {

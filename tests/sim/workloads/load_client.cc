@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "statemachine/kv/kv_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tests/sim/world/rng.h"
 
 namespace annulus::sim {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "statemachine/services/kv/redis/command_table.h"
+#include "services/redis/command_table.h"
 
 namespace annulus::sim {
 namespace {

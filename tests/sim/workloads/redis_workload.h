@@ -7,7 +7,7 @@
 #include <map>
 #include <string>
 
-#include "statemachine/services/kv/redis/body.h"
+#include "services/redis/body.h"
 #include "tests/sim/workloads/redis_commands.h"
 #include "tests/sim/workloads/workload.h"
 

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 #include "tests/history/linearizability.h"
 #include "tests/sim/workloads/key_generator.h"
 #include "tests/sim/world/rng.h"

@@ -2,8 +2,8 @@
 
 #include <cstring>
 
-#include "statemachine/btree/btree_codec.h"
-#include "statemachine/kv/kv_codec.h"
+#include "services/btree/btree_codec.h"
+#include "services/kv/kv_codec.h"
 
 namespace annulus::tools {
 namespace {

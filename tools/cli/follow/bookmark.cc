@@ -2,7 +2,7 @@
 
 #include <sstream>
 
-#include "statemachine/services/kv/kv_key_space.h"
+#include "services/kv/kv_key_space.h"
 
 namespace annulus::tools {
 

@@ -3,7 +3,7 @@
 #include <memory>
 
 #include "proxy/resp/resp_parser.h"
-#include "statemachine/services/kv/kv_key_space.h"
+#include "services/kv/kv_key_space.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/migrate/rdb_file.h"
 

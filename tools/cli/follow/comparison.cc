@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "statemachine/services/kv/kv_key_space.h"
+#include "services/kv/kv_key_space.h"
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/follow/bookmark.h"
 #include "tools/cli/follow/held_expiry.h"

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "statemachine/kv/kv_codec.h"
+#include "services/kv/kv_codec.h"
 
 namespace annulus::tools {
 

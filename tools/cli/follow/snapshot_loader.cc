@@ -2,7 +2,7 @@
 
 #include <cstdlib>
 
-#include "statemachine/services/kv/kv_key_space.h"
+#include "services/kv/kv_key_space.h"
 #include "tools/cli/follow/held_expiry.h"
 
 namespace annulus::tools {

@@ -4,7 +4,7 @@
 #include <sstream>
 #include <thread>
 
-#include "statemachine/services/kv/redis/numbers.h"
+#include "services/redis/numbers.h"
 #include "tools/cli/demo/redis_link.h"
 
 namespace annulus::tools {

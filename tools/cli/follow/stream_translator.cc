@@ -1,8 +1,8 @@
 #include "tools/cli/follow/stream_translator.h"
 
-#include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/redis/command.h"
-#include "statemachine/services/kv/redis/pubsub/pubsub_protocol.h"
+#include "services/kv/kv_key_space.h"
+#include "services/redis/command.h"
+#include "services/redis/pubsub/pubsub_protocol.h"
 #include "tools/cli/follow/held_expiry.h"
 #include "tools/cli/migrate/rdb_file.h"
 

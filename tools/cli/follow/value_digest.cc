@@ -4,7 +4,7 @@
 #include <numeric>
 
 #include "dataplane/hash.h"
-#include "statemachine/services/kv/redis/hyperloglog/hyperloglog.h"
+#include "services/redis/hyperloglog/hyperloglog.h"
 
 namespace annulus::tools {
 namespace {

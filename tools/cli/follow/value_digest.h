@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <set>
 
-#include "statemachine/services/kv/collections/collection_head.h"
-#include "statemachine/services/kv/redis/rdb/value_sink.h"
+#include "services/kv/collections/collection_head.h"
+#include "services/rdb/value_sink.h"
 #include "tools/cli/migrate/rdb_file.h"
 
 namespace annulus::tools {

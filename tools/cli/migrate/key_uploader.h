@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/services/kv/redis/rdb/file_reader.h"
+#include "services/rdb/file_reader.h"
 #include "tools/cli/migrate/rdb_file.h"
 #include "tools/cli/migrate/redis_port.h"
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "proxy/resp/resp_parser.h"
-#include "statemachine/kv/kv_codec.h"
-#include "statemachine/services/kv/collections/item_run.h"
+#include "services/kv/collections/item_run.h"
+#include "services/kv/kv_codec.h"
 
 namespace annulus::tools {
 namespace {

@@ -5,7 +5,7 @@
 #include <optional>
 #include <string>
 
-#include "statemachine/services/kv/redis/rdb/value_writer.h"
+#include "services/rdb/value_writer.h"
 #include "tools/cli/migrate/rdb_file.h"
 
 namespace annulus::tools {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <optional>
 
-#include "statemachine/services/kv/kv_key_space.h"
-#include "statemachine/services/kv/table/kv_table.h"
+#include "services/kv/kv_key_space.h"
+#include "services/kv/table/kv_table.h"
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/migrate/piece_cutter.h"
 #include "tools/cli/migrate/redis_port.h"

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "statemachine/services/kv/redis/rdb/file_reader.h"
+#include "services/rdb/file_reader.h"
 #include "tools/cli/migrate/rdb_file.h"
 
 namespace annulus::tools {

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "dataplane/result.h"
-#include "statemachine/services/kv/redis/rdb/input.h"
+#include "services/rdb/input.h"
 
 namespace annulus::tools {
 

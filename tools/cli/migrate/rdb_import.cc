@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "proxy/resp/resp_parser.h"
-#include "statemachine/services/kv/kv_key_space.h"
+#include "services/kv/kv_key_space.h"
 #include "tools/cli/migrate/key_uploader.h"
 #include "tools/cli/migrate/snapshot_writer.h"
 #include "tools/cli/migrate/undo_file.h"

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "proxy/commands/password.h"
-#include "statemachine/services/kv/kv_key_space.h"
+#include "services/kv/kv_key_space.h"
 #include "tools/cli/demo/redis_link.h"
 
 namespace annulus::tools {

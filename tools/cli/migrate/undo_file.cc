@@ -6,8 +6,8 @@
 #include <cerrno>
 #include <cstring>
 
-#include "statemachine/services/kv/redis/lua/shebang.h"
-#include "statemachine/services/kv/redis/rdb/encoder.h"
+#include "services/lua/shebang.h"
+#include "services/rdb/encoder.h"
 #include "tools/cli/migrate/key_uploader.h"
 #include "tools/cli/migrate/snapshot_writer.h"
 

@@ -1,0 +1,109 @@
+#include "services/kv/collections/tree_move.h"
+
+#include <cstring>
+#include <vector>
+
+#include "services/kv/collections/tree_pages.h"
+#include "services/kv/kv_journal.h"
+#include "services/kv/undo/undo_log.h"
+#include "services/kv/work_meter.h"
+
+namespace annulus::statemachine::kv {
+namespace {
+
+/// Lists all pages of a tree, and where the number of each is written.
+class TreeOutline {
+ public:
+  TreeOutline(const PageHeap& heap, const TreeHead& head) : heap_(heap) {
+    pages_.push_back(head.root);
+    std::uint64_t weight_in_leaves = 0;
+    std::uint32_t first_leaf = 0;
+    for (std::uint32_t i = 0; i < pages_.size(); ++i) {
+      const Page& page = heap_.read(pages_[i]);
+      if (page.kind == PageKind::kLeaf) {
+        weight_in_leaves += run_of(page).bytes() - sizeof(u16le);
+        continue;
+      }
+      first_leaf = i + 1;
+      const Branch& branch = branch_of(page);
+      for (std::uint32_t slot = 0; slot < branch.size; ++slot) add(i, page, &branch.children[slot]);
+    }
+    add_chains(first_leaf, head.weight - weight_in_leaves);
+  }
+
+  /// The root comes first.
+  std::vector<PageNumber>& pages() { return pages_; }
+  /// Makes the pages refer to each other by the numbers that pages() has now.
+  void relink(PageHeap& heap) const {
+    for (std::size_t i = 1; i < pages_.size(); ++i) {
+      const Reference& reference = references_[i - 1];
+      auto* const page = reinterpret_cast<char*>(&heap.write(pages_[reference.page]));
+      std::memcpy(page + reference.offset, &pages_[i], sizeof(PageNumber));
+    }
+  }
+
+ private:
+  struct Reference {
+    std::uint32_t page;  // an index into `pages_`
+    std::uint32_t offset;
+  };
+
+  /// `field` lies in `page`, which has this index.
+  void add(std::uint32_t index, const Page& page, const void* field) {
+    const auto offset = static_cast<const char*>(field) - reinterpret_cast<const char*>(&page);
+    references_.push_back({index, static_cast<std::uint32_t>(offset)});
+    std::memcpy(&pages_.emplace_back(), field, sizeof(PageNumber));
+  }
+
+  /// `weight` is what the leaves do not hold, so no item is read if there is no long one.
+  void add_chains(std::uint32_t first_leaf, std::uint64_t weight) {
+    const std::size_t first_chain = pages_.size();
+    for (std::uint32_t i = first_leaf; i < first_chain && weight != 0; ++i) {
+      const Page& leaf = heap_.read(pages_[i]);
+      const RunView run = run_of(leaf);
+      for (std::uint32_t item = 0; item < run.count(); ++item) {
+        if (!is_stub(run[item])) continue;
+        weight -= weight_of_encoded(run[item]) - sizeof(u16le) - sizeof(ItemStub);
+        add(i, leaf, &stub_of(run[item]).first_page);
+      }
+    }
+    for (auto i = static_cast<std::uint32_t>(first_chain); i < pages_.size(); ++i) {
+      const Page& page = heap_.read(pages_[i]);
+      if (page.next != kNoPage) add(i, page, &page.next);
+    }
+  }
+
+  const PageHeap& heap_;
+  std::vector<PageNumber> pages_;
+  std::vector<Reference> references_;  // to all pages but the root
+};
+
+}  // namespace
+
+void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
+  const std::uint64_t from_hash = table.place_hash(from);
+  const std::uint64_t to_hash = table.place_hash(to);
+  const KvEntry& entry = *table.find_even_expired(table.locate(from_hash), from);
+  TreeHead head = *entry.tree();
+  const KvType type = entry.type();
+  const Expiry expiry = entry.expiry();
+  if (owner.undo != nullptr) owner.undo->before_tree_move(from, to);
+  if (owner.journal != nullptr) {
+    owner.journal->remove(class_of(from_hash), from);
+    owner.journal->copy_class(class_of(to_hash));
+  }
+  table.store_collection(owner, table.locate(from_hash), from, type, {}, kNoExpiry);
+  if (class_of(from_hash) != class_of(to_hash)) {
+    count_work(head.weight.get());
+    PageHeap& source = table.trees()[class_of(from_hash)].heap();
+    PageHeap& target = table.trees()[class_of(to_hash)].heap();
+    TreeOutline outline(source, head);
+    source.hand_over(outline.pages(), target);
+    outline.relink(target);
+    target.tidy();
+    head.root = outline.pages()[0];
+  }
+  table.store_collection(owner, table.locate(to_hash), to, type, object_bytes(head), expiry);
+}
+
+}  // namespace annulus::statemachine::kv

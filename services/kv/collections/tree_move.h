@@ -1,0 +1,13 @@
+// Gives the tree of one key to another key, without reading its items. Between key classes, whole
+// segments change their class and the pages get new numbers; see PageHeap::hand_over().
+#pragma once
+
+#include "services/kv/table/kv_table.h"
+
+namespace annulus::statemachine::kv {
+
+/// `from` is a collection that is not packed, and `to` has no entry. A journal has no record for
+/// this, so the class of `to` is copied instead.
+void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to);
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,115 @@
+// Reads the body of a key-value command, from anyone: the other side of kv_codec.h.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+
+#include "services/kv/kv_codec.h"
+#include "services/kv/kv_key_space.h"
+#include "services/kv/table/kv_segment.h"
+
+namespace annulus::statemachine::kv {
+
+constexpr std::size_t kIntegerBytesMax = 20;  // of a signed 64-bit integer in decimal
+
+/// Which keys kCount, kClear and kScan are about. From feature level 2 on they may have this in
+/// `expected`. Without it they are about database 0, as is kCountExpiring.
+struct KvScope {
+  static constexpr std::uint8_t kEvery = 0xff;
+
+  std::uint8_t database = 0;   // kEvery is not for kScan
+  std::uint8_t type = kEvery;  // a KvType, for kScan only
+  bool operator==(const KvScope&) const = default;
+};
+
+/// The reply of kCount for every database.
+struct KvDatabaseCounts {
+  std::array<u64le, kDatabases> keys;
+  std::array<u64le, kDatabases> expiring;
+};
+
+/// A checked command. Its spans refer to the body.
+struct KvCommand {
+  KvOp op{};
+  std::uint8_t flags = 0;  // without kUsesHeadroom
+  bool uses_headroom = false;
+  Bytes key;
+  Bytes value;
+  Bytes expected;
+  std::int64_t first = 0;
+  std::int64_t last = 0;
+  Bytes items;
+  std::uint32_t item_count = 0;
+  bool wide_items = false;
+};
+
+/// Fills all of `command`. kOk, or kMalformed or kTooLarge for a body that is no command, whatever
+/// its bytes.
+CommandStatus decode(Bytes body, KvCommand& command,
+                     std::uint32_t value_bytes_max = kValueBytesMax);
+
+/// `command.op` has no key.
+inline KvScope scope_of(const KvCommand& command) {
+  if (command.expected.size() != sizeof(KvScope)) return {};
+  return {std::to_integer<std::uint8_t>(command.expected[0]),
+          std::to_integer<std::uint8_t>(command.expected[1])};
+}
+
+/// By how much a command lets the state weigh more at most, whatever that holds.
+std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max = kValueBytesMax);
+
+/// The key class at which a scan begins.
+inline std::uint32_t class_of_scan(const KvCommand& scan) {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(static_cast<std::uint64_t>(scan.first) >> 32, kKeyClasses - 1));
+}
+
+/// A scan that does not end where one of several replicas has no more keys.
+inline bool of_all_keys(const KvCommand& scan) {
+  return scan.last == kAllKeys || (scan.flags & kAround) != 0;
+}
+
+/// Where an item's key and value lie in the bytes that begin with it.
+struct ItemLengths {
+  std::size_t head_bytes;
+  std::size_t key_bytes;
+  std::size_t value_bytes;
+};
+inline ItemLengths lengths_of(const std::byte* item, bool wide) {
+  if (wide) {
+    const auto& head = *reinterpret_cast<const KvWideItem*>(item);
+    return {sizeof(head), head.key_bytes, head.value_bytes};
+  }
+  const auto& head = *reinterpret_cast<const KvItem*>(item);
+  return {sizeof(head), head.key_bytes, head.value_bytes};
+}
+
+/// Walks the items of a checked command.
+class ItemReader {
+ public:
+  explicit ItemReader(const KvCommand& command) : rest_(command.items), wide_(command.wide_items) {}
+  bool next(Bytes& key, Bytes& value) {
+    if (rest_.empty()) return false;
+    const ItemLengths lengths = lengths_of(rest_.data(), wide_);
+    key = rest_.subspan(lengths.head_bytes, lengths.key_bytes);
+    value = rest_.subspan(lengths.head_bytes + lengths.key_bytes, lengths.value_bytes);
+    rest_ = rest_.subspan(lengths.head_bytes + key.size() + value.size());
+    return true;
+  }
+
+ private:
+  Bytes rest_;
+  bool wide_;
+};
+
+/// The two keys of a kMove or a kCopy.
+inline std::array<Bytes, 2> source_and_target(const KvCommand& command) {
+  ItemReader items(command);
+  std::array<Bytes, 2> keys;
+  Bytes no_value;
+  for (Bytes& key : keys) items.next(key, no_value);
+  return keys;
+}
+
+}  // namespace annulus::statemachine::kv

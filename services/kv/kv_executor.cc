@@ -1,0 +1,114 @@
+#include "services/kv/kv_executor.h"
+
+#include <algorithm>
+
+#include "services/kv/native/operation_table.h"
+#include "services/redis/routing.h"
+
+namespace annulus::statemachine::kv {
+
+void KvExecutor::stage_redis(Bytes body, Staged& staged) {
+  redis::ParsedBody& parsed = parsed_[static_cast<std::size_t>(&staged - staged_.data())];
+  parsed.parse(body);
+  staged.redis = &parsed;
+  staged.status = CommandStatus::kMalformed;  // as a native command
+  staged.single_key = parsed.valid() && parsed.has_one_key();
+  if (!staged.single_key) return;
+  staged.command.key = as_bytes(parsed.arguments()[1]);
+  staged.command.value = {};
+  staged.probe.hash = redis::hash_of_key(table_, parsed.head().database, parsed.arguments()[1]);
+  staged.single_key = context_.held.has(class_of(staged.probe.hash));
+}
+
+inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged) {
+  staged.redis = nullptr;
+  if (const native::PlainCommand plain(body); plain.valid()) [[likely]] {
+    plain.decode(staged.command);
+    staged.status = CommandStatus::kOk;
+    staged.single_key = true;
+  } else if (redis::is_redis_body(body)) {
+    return stage_redis(body, staged);
+  } else {
+    staged.status = decode(body, staged.command, value_bytes_max_at(owner_.feature_level));
+    if (!holds_all_classes && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
+      staged.status = CommandStatus::kOtherPartition;
+    }
+    staged.single_key = staged.status == CommandStatus::kOk && !staged.command.key.empty();
+    if (!staged.single_key) return;
+  }
+  staged.probe.hash = table_.place_hash(staged.command.key);
+  if (holds_all_classes || context_.held.has(class_of(staged.probe.hash))) return;
+  staged.status = CommandStatus::kOtherPartition;
+  staged.single_key = false;
+}
+
+void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
+                         std::int64_t weight_max) {
+  const std::int64_t headroom_max =
+      weight_max == KvTable::kNoLimit ? weight_max : with_headroom(weight_max);
+  owner_.feature_level = replies.feature_level();
+  const bool whole = context_.held.has({0, kKeyClasses - 1});
+  // A script's commands come here with replies of their own.
+  HintSink* const outer_hints = owner_.hints;
+  if (outer_hints == nullptr) owner_.hints = replies.hints();
+  for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
+    const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
+    // Loop by loop over all commands, so that each loop's cache misses overlap.
+    for (std::size_t i = 0; i < size; ++i) stage(commands[begin + i].body, whole, staged_[i]);
+    for (std::size_t i = 0; i < size; ++i) {
+      Staged& staged = staged_[i];
+      if (staged.single_key) staged.probe = table_.locate(staged.probe.hash);
+    }
+    for (std::size_t i = 0; i < size; ++i) {
+      if (staged_[i].single_key) KvIndex::prefetch_bucket(staged_[i].probe);
+    }
+    for (std::size_t i = 0; i < size; ++i) {
+      if (!staged_[i].single_key) continue;
+      const KvCommand& command = staged_[i].command;
+      KvIndex::prefetch_entry(staged_[i].probe,
+                              entry_bytes(command.key.size(), command.value.size(), 0));
+    }
+    const std::uint64_t version = owner_.version;
+    for (std::size_t i = 0; i < size; ++i) {
+      Staged& staged = staged_[i];
+      // Segments have split or merged since: what was found for the rest may have moved.
+      if (version != owner_.version && staged.single_key) {
+        staged.probe = table_.locate(staged.probe.hash);
+      }
+      if (staged.status != CommandStatus::kOk) {
+        if (staged.redis == nullptr) {
+          replies.done(staged.status);
+          continue;
+        }
+        redis_.execute(*staged.redis, staged.single_key ? &staged.probe : nullptr, context_.held,
+                       weight_max, replies);
+        staged.redis->trim();
+        continue;
+      }
+      owner_.weight_max = staged.command.uses_headroom ? headroom_max : weight_max;
+      if (staged.command.op == KvOp::kPut && staged.command.flags == 0) {
+        const bool stored =
+            table_.store(owner_, staged.probe, staged.command.key, staged.command.value);
+        replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
+        continue;
+      }
+      native::execute(context_, staged.command, staged.probe, commands[begin + i].header, replies);
+    }
+  }
+  owner_.hints = outer_hints;
+  undo_.stop();
+  context_.trim();
+}
+
+/// It is also true of a command whose other keys are left to other partitions.
+bool KvExecutor::holds_all(const KvCommand& command) const {
+  if (!has_items(command.op) || native::info_of(command.op).divides(command.flags)) return true;
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(command); items.next(key, value);) {
+    if (!context_.held.has(class_of(table_.place_hash(key)))) return false;
+  }
+  return true;
+}
+
+}  // namespace annulus::statemachine::kv

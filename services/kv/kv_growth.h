@@ -1,0 +1,17 @@
+// Decides before an atomic group runs whether the key-value store has room for all of it.
+#pragma once
+
+#include <cstdint>
+#include <span>
+
+#include "services/kv/table/kv_table.h"
+
+namespace annulus::statemachine::kv {
+
+/// True if no command of `group` for this table can be refused for lack of memory. `weight` is
+/// that of the present state, and keys outside `held` belong to other partitions.
+bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& held,
+                std::uint8_t service, std::span<const AtomicCommand> group,
+                std::uint16_t feature_level);
+
+}  // namespace annulus::statemachine::kv

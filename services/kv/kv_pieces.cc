@@ -1,0 +1,185 @@
+#include "services/kv/kv_pieces.h"
+
+#include <algorithm>
+
+#include "services/kv/collections/page_heap.h"
+#include "services/kv/kv_clock.h"
+#include "services/kv/kv_tag.h"
+#include "services/kv/table/kv_watch_table.h"
+
+namespace annulus::statemachine::kv {
+
+void KvPieces::resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& first,
+                      std::uint32_t count) {
+  PieceRef last = kNoPiece;
+  PieceRef next = first;
+  std::uint32_t index = 0;
+  for (; index < count && next != kNoPiece; ++index) {
+    last = next;
+    next = at(next).next;
+  }
+  const auto hang = [&](PieceRef piece) {
+    (last == kNoPiece ? first : mutable_at(last).next) = piece;
+  };
+  if (next != kNoPiece) hang(kNoPiece);
+  while (next != kNoPiece) {
+    const PieceRef given = next;
+    next = at(given).next;
+    give_back(room, given);
+  }
+  for (; index < count; ++index) {
+    const PieceRef fresh = take(room, key_class);
+    KvPiece& piece = mutable_at(fresh);
+    piece.next = kNoPiece;
+    piece.key_bytes = static_cast<std::uint16_t>(key.size());
+    piece.index = static_cast<std::uint16_t>(index);
+    std::memcpy(piece.key.data(), key.data(), key.size());
+    hang(fresh);
+    last = fresh;
+  }
+}
+
+void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
+  for (; first != kNoPiece; first = at(first).next) {
+    if (at(first).index < index) continue;
+    KvPiece& piece = mutable_at(first);
+    std::memcpy(piece.data.data(), bytes.data(), kPieceBytes);
+    piece.hash = piece.computed_hash();
+    bytes = bytes.subspan(kPieceBytes);
+  }
+}
+
+void KvPieces::patch(PieceRef first, std::size_t offset, Bytes bytes) {
+  count_work(kPieceBytes / 2);  // for the hash of a piece
+  count_bytes(bytes.size());
+  for (; offset >= kPieceBytes; offset -= kPieceBytes) first = at(first).next;
+  for (; !bytes.empty(); first = at(first).next, offset = 0) {
+    KvPiece& piece = mutable_at(first);
+    const std::size_t count = std::min(kPieceBytes - offset, bytes.size());
+    std::memcpy(&piece.data[offset], bytes.data(), count);
+    piece.hash = piece.computed_hash();
+    bytes = bytes.subspan(count);
+  }
+}
+
+namespace {
+std::uint64_t add_hash(std::uint64_t sum, std::uint64_t hash) {
+  return dataplane::hash_bytes(std::as_bytes(std::span{&hash, 1}), sum);
+}
+}  // namespace
+
+std::uint64_t KvPieces::hash(PieceRef first) const {
+  std::uint64_t sum = 0;
+  for (; first != kNoPiece; first = at(first).next) sum = add_hash(sum, at(first).hash);
+  return sum;
+}
+
+std::uint64_t KvPieces::computed_hash(PieceRef first) const {
+  std::uint64_t sum = 0;
+  for (; first != kNoPiece; first = at(first).next) sum = add_hash(sum, at(first).computed_hash());
+  return sum;
+}
+
+PieceRef KvPieces::take(Room& room, std::uint32_t key_class) {
+  if (room.first == 0) {
+    const auto id = static_cast<std::uint32_t>(segments_.allocate(key_class));
+    KvPieceSegment& fresh = mutable_segment(id);
+    fresh.kind = KvSegmentKind::kPieces;
+    fresh.free = static_cast<std::uint32_t>(fresh.pieces.size());
+    push(room, id);
+  }
+  const std::uint32_t id = room.first - 1;
+  KvPieceSegment& from = mutable_segment(id);
+  std::uint32_t slot = 0;
+  while (from.pieces[slot].key_bytes != 0) ++slot;
+  const auto end = static_cast<std::uint32_t>(reinterpret_cast<std::byte*>(&from.pieces[slot] + 1) -
+                                              reinterpret_cast<std::byte*>(&from));
+  from.common.used_bytes = std::max(from.common.used_bytes.get(), end);
+  if (--from.free == 0) unlink(room, id);
+  return ref_of(id, slot);
+}
+
+void KvPieces::give_back(Room& room, PieceRef piece) {
+  const std::uint32_t id = raw(piece) / kSlots - 1;
+  KvPieceSegment& to = mutable_segment(id);
+  mutable_at(piece).key_bytes = 0;
+  if (to.free++ == 0) push(room, id);
+  if (to.free < to.pieces.size()) return;
+  unlink(room, id);
+  segments_.destroy(SegmentId{id});
+}
+
+void KvPieces::push(Room& room, std::uint32_t id) {
+  mutable_segment(id).before = 0;
+  mutable_segment(id).after = room.first;
+  if (room.first != 0) mutable_segment(room.first - 1).before = id + 1;
+  room.first = id + 1;
+}
+
+void KvPieces::unlink(Room& room, std::uint32_t id) {
+  const KvPieceSegment& gone = segment(id);
+  (gone.before == 0 ? room.first : mutable_segment(gone.before - 1).after) = gone.after;
+  if (gone.after != 0) mutable_segment(gone.after - 1).before = gone.before;
+}
+
+bool KvPieceSegment::sound(bool by_tag) const {
+  if (kind != KvSegmentKind::kPieces || zero != decltype(zero){}) return false;
+  std::uint32_t free_pieces = 0;
+  for (const KvPiece& piece : pieces) {
+    if (piece.key_bytes == 0) {
+      ++free_pieces;
+      continue;
+    }
+    if (piece.key_bytes > kKeyBytesMax || piece.index >= kValueBytesMax / kPieceBytes ||
+        class_of(place_hash(piece.key_span(), by_tag)) != common.key_class ||
+        piece.hash != piece.computed_hash()) {
+      return false;
+    }
+  }
+  return free_pieces == free && free < pieces.size();
+}
+
+void KvValue::copy_long(std::size_t first, std::span<std::byte> to) const {
+  count_work(first / kPieceBytes * 32);  // for the way to the first piece
+  for (PieceRef ref = entry_->first_piece(); ref != kNoPiece; ref = pieces_.at(ref).next) {
+    const KvPiece& piece = pieces_.at(ref);
+    if (first >= kPieceBytes) {
+      first -= kPieceBytes;
+      continue;
+    }
+    const std::size_t bytes = std::min(kPieceBytes - first, to.size());
+    std::memcpy(to.data(), piece.data.data() + first, bytes);
+    to = to.subspan(bytes);
+    if (to.empty()) return;
+    first = 0;
+  }
+  std::memcpy(to.data(), entry_->tail() + first, to.size());
+}
+
+bool KvValue::operator==(Bytes other) const {
+  count_bytes(other.size());
+  if (other.size() != size()) return false;
+  if (other.empty()) return true;
+  for (PieceRef ref = entry_->first_piece(); ref != kNoPiece; ref = pieces_.at(ref).next) {
+    if (std::memcmp(pieces_.at(ref).data.data(), other.data(), kPieceBytes) != 0) return false;
+    other = other.subspan(kPieceBytes);
+  }
+  return other.empty() || std::memcmp(entry_->tail(), other.data(), other.size()) == 0;
+}
+
+bool sound_segment(const std::byte* segment, bool by_tag) {
+  const auto* entries = reinterpret_cast<const KvSegment*>(segment);
+  if (entries->kind == KvSegmentKind::kEntries) return entries->sound(by_tag);
+  if (entries->kind == KvSegmentKind::kClock) {
+    return reinterpret_cast<const KvClock*>(segment)->sound();
+  }
+  if (entries->kind == KvSegmentKind::kWatches) {
+    return reinterpret_cast<const KvWatchTable*>(segment)->sound();
+  }
+  if (entries->kind == KvSegmentKind::kPages) {
+    return reinterpret_cast<const PageSegment*>(segment)->sound();
+  }
+  return reinterpret_cast<const KvPieceSegment*>(segment)->sound(by_tag);
+}
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,145 @@
+// The pieces of long values: five in a segment, which holds nothing else, and all of one key class.
+// Workers that own different classes use them at a time.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <cstring>
+#include <span>
+
+#include "services/kv/table/kv_entry.h"
+#include "services/kv/table/kv_segment_store.h"
+#include "services/kv/work_meter.h"
+
+namespace annulus::statemachine::kv {
+
+/// A piece says whose it is: by that its value finds it again where segments have other ids.
+struct KvPiece {
+  std::uint64_t hash;       // of the data
+  PieceRef next;            // of the same value; has a meaning in this process only
+  std::uint16_t key_bytes;  // 0: free
+  u16le index;              // in the value
+  std::array<std::byte, 1'136> key;
+  std::array<std::byte, kPieceBytes> data;
+
+  Bytes key_span() const { return {key.data(), key_bytes}; }
+  std::uint64_t computed_hash() const { return dataplane::hash_bytes(data); }
+};
+static_assert(sizeof(KvPiece) % 64 == 0 && sizeof(KvPiece::key) >= kKeyBytesMax);
+
+/// One segment of them.
+struct KvPieceSegment {
+  SegmentHeader common;
+  KvSegmentKind kind;
+  std::uint32_t free;  // pieces
+  // The class's segments with free pieces are a list. Ids + 1, 0 at its ends; in this process only.
+  std::uint32_t before;
+  std::uint32_t after;
+  std::array<std::uint32_t, 12> zero;
+  std::array<KvPiece, 5> pieces;
+
+  /// Whether foreign bytes are one: free pieces counted, keys of this class, every hash right.
+  bool sound(bool by_tag) const;
+};
+static_assert(sizeof(KvPieceSegment) <= kSegmentBytes);
+
+class KvPieces {
+ public:
+  explicit KvPieces(KvSegmentStore& segments) : segments_(segments) {}
+
+  /// What is kept for each key class. Zero: it has no segments of pieces, or rebuild() is to come.
+  struct Room {
+    std::uint32_t first = 0;  // of the list
+    bool operator==(const Room&) const = default;
+  };
+
+  const KvPiece& at(PieceRef ref) const {
+    return segment(raw(ref) / kSlots - 1).pieces[raw(ref) % kSlots];
+  }
+
+  /// Makes `count` pieces of those of a key's value that start at `first`: the first ones stay, new
+  /// ones are to be written.
+  void resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& first, std::uint32_t count);
+  /// Writes the pieces of a value from number `index` on: whole ones of `bytes`, which may be more.
+  void write(PieceRef first, std::uint32_t index, Bytes bytes);
+  /// Overwrites bytes that lie in the pieces of a value, and changes no other piece.
+  void patch(PieceRef first, std::size_t offset, Bytes bytes);
+
+  std::uint32_t count(PieceRef first) const {
+    std::uint32_t pieces = 0;
+    for (; first != kNoPiece; first = at(first).next) ++pieces;
+    return pieces;
+  }
+  /// One hash of all pieces from `first` on, 0 without any: from the hashes kept with them, or from
+  /// their data.
+  std::uint64_t hash(PieceRef first) const;
+  std::uint64_t computed_hash(PieceRef first) const;
+
+  /// Takes in a segment that was installed, and is sound(): visits its pieces, not yet linked, by
+  /// `visit(ref, piece)`.
+  template <typename Visit>
+  void adopt(Room& room, SegmentId id, Visit&& visit) {
+    const auto index = static_cast<std::uint32_t>(id);
+    KvPieceSegment& installed = mutable_segment(index);
+    installed.before = installed.after = 0;
+    if (installed.free > 0) push(room, index);
+    for (std::uint32_t i = 0; i < installed.pieces.size(); ++i) {
+      installed.pieces[i].next = kNoPiece;
+      if (installed.pieces[i].key_bytes != 0) visit(ref_of(index, i), installed.pieces[i]);
+    }
+  }
+  void link(PieceRef piece, PieceRef next) { mutable_at(piece).next = next; }
+
+ private:
+  static constexpr std::uint32_t kSlots = 8;  // for each segment in a PieceRef
+  static std::uint32_t raw(PieceRef ref) { return static_cast<std::uint32_t>(ref); }
+  static PieceRef ref_of(std::uint32_t id, std::uint32_t slot) {
+    return PieceRef{(id + 1) * kSlots + slot};
+  }
+  const KvPieceSegment& segment(std::uint32_t id) const {
+    return *reinterpret_cast<const KvPieceSegment*>(segments_.at(SegmentId{id}));
+  }
+  /// Every change of a segment goes through this, so that a checkpoint can copy it first.
+  KvPieceSegment& mutable_segment(std::uint32_t id) {
+    segments_.before_change(SegmentId{id});
+    return *reinterpret_cast<KvPieceSegment*>(segments_.at(SegmentId{id}));
+  }
+  KvPiece& mutable_at(PieceRef ref) {
+    return mutable_segment(raw(ref) / kSlots - 1).pieces[raw(ref) % kSlots];
+  }
+  PieceRef take(Room& room, std::uint32_t key_class);
+  void give_back(Room& room, PieceRef piece);
+  void push(Room& room, std::uint32_t id);
+  void unlink(Room& room, std::uint32_t id);
+
+  KvSegmentStore& segments_;
+};
+
+/// The value of an entry, where it lies. Of no entry: empty.
+class KvValue {
+ public:
+  KvValue(const KvPieces& pieces, const KvEntry* entry) : pieces_(pieces), entry_(entry) {}
+
+  std::uint32_t size() const { return entry_ == nullptr ? 0 : entry_->value_bytes(); }
+  /// Copies as many bytes as `to` has, from `first` on. The value has them.
+  void copy(std::size_t first, std::span<std::byte> to) const {
+    if (to.empty()) return;
+    count_bytes(to.size());
+    if (entry_->pieces() != 0) return copy_long(first, to);
+    std::memcpy(to.data(), entry_->tail() + first, to.size());
+  }
+  bool operator==(Bytes other) const;
+
+ private:
+  void copy_long(std::size_t first, std::span<std::byte> to) const;
+
+  const KvPieces& pieces_;
+  const KvEntry* entry_;
+};
+
+/// Whether foreign bytes are a sound segment, of any kind. That entries and pieces belong
+/// together shows when all segments are there.
+bool sound_segment(const std::byte* segment, bool by_tag = false);
+
+}  // namespace annulus::statemachine::kv

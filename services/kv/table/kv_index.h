@@ -1,0 +1,128 @@
+// Finds the slot of a key, and keeps the segments of entries well filled. KvTable writes the
+// entries themselves.
+//
+// Each class holds its keys in segments, sorted by the range of hash positions they hold. A full
+// segment is compacted or splits at its median, and one with many entries splits a little earlier
+// when no other has split for a while; neighbours that together fill less than half of one
+// merge. So segments are at least a quarter full on average, and a limit on what all entries may
+// weigh (which depends on the content alone, and is the same on every replica) bounds the segments.
+// Flushed entries count as weight for that until they are freed; see kv_garbage.h.
+#pragma once
+
+#include <bit>
+#include <cstdint>
+#include <span>
+
+#include "dataplane/prefetch.h"
+#include "services/kv/table/kv_directory.h"
+#include "services/kv/table/kv_segment_store.h"
+#include "statemachine/storage/segment_changes.h"
+
+namespace annulus::statemachine::kv {
+
+class KvIndex {
+ public:
+  /// What one worker has done to the layout of its classes.
+  struct Edits {
+    std::uint64_t version = 0;  // changes whenever an entry's segment or bucket may have
+    SegmentChanges changes;
+    std::uint64_t allocations_since_split = 0;
+  };
+  /// Where a key is or would be. Stale as soon as its owner's version has changed.
+  struct Probe {
+    std::uint64_t hash = 0;
+    KvSegment* segment = nullptr;  // null: the class is empty
+    std::uint32_t home = 0;        // bucket
+    std::uint32_t index = 0;       // of the segment in its class
+  };
+
+  explicit KvIndex(KvSegmentStore& segments)
+      : segments_(segments), directory_(segments.count_max()) {}
+
+  KvDirectory& directory() { return directory_; }
+  const KvDirectory& directory() const { return directory_; }
+  KvSegment& at(Place place) const { return segments_.get(id_of(place)); }
+
+  Probe locate(std::uint64_t hash) const {
+    std::uint32_t index = 0;
+    const Place place = directory_.find(hash, index);
+    return probe_of(hash, place, index);
+  }
+  Probe locate(std::uint32_t key_class, std::uint32_t position) const {
+    return locate(std::uint64_t{key_class} << 56 | std::uint64_t{position} << 24);
+  }
+  /// Moves `probe` to where the key is, if it is anywhere.
+  KvSegment::Slot find_slot(Probe& probe, Bytes key) const {
+    const KvSegment::Slot slot = find_even_flushed(probe, key);
+    if (directory_.has_flushed(class_of(probe.hash))) [[unlikely]] {
+      if (slot && probe.segment->is_flushed(*probe.segment->entry(slot))) return {};
+    }
+    return slot;
+  }
+  /// A key has at most one entry, flushed or not.
+  KvSegment::Slot find_even_flushed(Probe& probe, Bytes key) const {
+    if (probe.segment == nullptr) return {};
+    // A key that exists is nearly always the first one in its home bucket that has its tag.
+    KvBucket& bucket = probe.segment->buckets()[probe.home];
+    if (const std::uint32_t mask = bucket.match(tag_of(probe.hash)); mask != 0) {
+      const KvSegment::Slot first{&bucket, static_cast<std::uint32_t>(std::countr_zero(mask))};
+      if (probe.segment->entry(first)->has_key(key)) [[likely]] {
+        return first;
+      }
+    }
+    return find_slot_fully(probe, key);
+  }
+
+  /// Prefetching takes two steps: first the bucket, and once that is in the cache, the entry's
+  /// first line, or for a write as many lines as `entry_bytes` has.
+  static void prefetch_bucket(const Probe& probe) {
+    if (probe.segment != nullptr)
+      dataplane::prefetch_to_write(&probe.segment->buckets()[probe.home]);
+  }
+  static void prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) {
+    if (probe.segment == nullptr) return;
+    const KvBucket& bucket = probe.segment->buckets()[probe.home];
+    const std::uint32_t mask = bucket.match(tag_of(probe.hash));
+    if (mask == 0) return;
+    const auto* entry = reinterpret_cast<const std::byte*>(
+        probe.segment->entry(bucket.offset[std::countr_zero(mask)]));
+    const auto* const end = entry + entry_bytes;
+    dataplane::prefetch_to_write(entry);
+    entry -= reinterpret_cast<std::uintptr_t>(entry) % 64;
+    while ((entry += 64) < end) dataplane::prefetch_to_write(entry);
+  }
+
+  /// Returns a block for the entry of a key, whose present slot, if any, is `slot`. It creates,
+  /// compacts or splits a segment if it must, and updates `probe` and `slot`. A segment with
+  /// FlushMarks is left as it is, and the result is then 0 if it has no room.
+  SlabOffset allocate(Edits& edits, Probe& probe, KvSegment::Slot& slot, Bytes key, SlabSize size);
+  /// Merges the segment of `probe`, which has shrunk, with a neighbour if they are empty enough.
+  void merge_around(Edits& edits, const Probe& probe);
+  /// Merges segment `index` of a class with the next one if they fill half a segment at most, and
+  /// neither has FlushMarks.
+  bool merge_with_next(Edits& edits, std::uint32_t key_class, std::uint32_t index);
+  /// Makes an installed segment the last of its class. Returns false if its range does not follow.
+  bool append(SegmentId id);
+
+ private:
+  [[gnu::noinline]] KvSegment::Slot find_slot_fully(Probe& probe, Bytes key) const;
+  Probe probe_of(std::uint64_t hash, Place place, std::uint32_t index) const {
+    if (place == kNoPlace) return {hash, nullptr, 0, 0};
+    return {hash, &at(place),
+            KvSegment::home_of(position_of(hash), tag_of(hash), buckets_of(place)), index};
+  }
+  KvSegment& at(SegmentId id) const { return segments_.get(id); }
+  std::span<const Place> places(std::uint32_t key_class) const {
+    return directory_.places(key_class);
+  }
+  SegmentId create(std::uint32_t key_class, std::uint32_t first, std::uint32_t last,
+                   std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max);
+  void compact(std::uint32_t key_class, std::uint32_t index, SlabSize wanted);
+  void split(std::uint32_t key_class, std::uint32_t index);
+  bool merge(std::uint32_t key_class, std::uint32_t index);
+
+  KvSegmentStore& segments_;
+  KvDirectory directory_;
+};
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,372 @@
+#include "services/kv/table/kv_table.h"
+
+#include <cstring>
+
+#include "services/kv/kv_journal.h"
+#include "services/kv/kv_topics.h"
+#include "services/kv/table/kv_garbage.h"
+#include "services/kv/undo/undo_log.h"
+#include "services/kv/work_meter.h"
+
+namespace annulus::statemachine::kv {
+
+namespace {
+void raise_hint(const KvTable::Owner& owner, std::uint64_t hash) {
+  if (owner.hints != nullptr) owner.hints->raise(topic_of_hash(hash));
+}
+
+/// The sums over the entries of one key class that every change of an entry has to update.
+struct ClassSums {
+  ClassSums(KvDirectory& its_directory, KvAudit& its_audit, std::uint32_t its_class)
+      : directory(its_directory),
+        audit(its_audit),
+        state(directory.state(its_class)),
+        key_class(its_class) {}
+
+  void add(const KvEntry& entry) const {
+    state.hash.add(entry.hash);
+    audit.on_added(state, entry);
+    directory.count_in_space(key_class, entry, 1);
+  }
+  void remove(const KvEntry& entry) const {
+    state.hash.remove(entry.hash);
+    audit.on_removed(state, entry);
+    directory.count_in_space(key_class, entry, -1);
+  }
+
+  KvDirectory& directory;
+  KvAudit& audit;
+  KvClass& state;
+  std::uint32_t key_class;
+};
+
+/// Writes what follows the key of an entry, and its hash. The pieces are written already.
+void write_value(const ClassSums& sums, KvPieces& pieces, KvEntry& entry, std::uint16_t shape,
+                 Bytes tail, Extension extension, PieceRef first_piece) {
+  entry.tail_bytes = static_cast<std::uint16_t>(tail.size());
+  entry.shape = shape;
+  if (tail.size() == 8) {
+    std::memcpy(entry.tail(), tail.data(), 8);
+  } else if (!tail.empty()) {
+    std::memcpy(entry.tail(), tail.data(), tail.size());
+  }
+  if (extension != 0) entry.set_extension(extension);
+  std::uint64_t pieces_hash = 0;
+  if (first_piece != kNoPiece) {
+    entry.set_first_piece(first_piece);
+    entry.set_pieces(pieces.count(first_piece));
+    pieces_hash = pieces.hash(first_piece);
+  }
+  entry.hash = entry.computed_hash(pieces_hash);
+  sums.add(entry);
+}
+
+void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_class,
+                  const TreeHead& tree) {
+  if (owner.undo != nullptr) return owner.undo->retain(key_class, tree);
+  if (!owner.is_undoing) owner.discarded += trees[key_class].discard(tree);
+}
+
+[[gnu::noinline]] void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash,
+                                     Bytes key) {
+  const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
+  journal.put(class_of(hash), *entry, table.value_of(entry));
+}
+
+}  // namespace
+
+[[gnu::flatten]] bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value,
+                                     Expiry expiry, std::uint32_t pieces_kept) {
+  if (owner.undo != nullptr) owner.undo->before_store(probe, key, value, pieces_kept);
+  if (!write_entry(owner, probe, key, value, expiry, pieces_kept)) return false;
+  if (owner.journal != nullptr) [[unlikely]] {
+    record_stored(*this, *owner.journal, probe.hash, key);
+  }
+  return true;
+}
+
+void KvTable::patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::size_t offset,
+                           Bytes bytes) {
+  Probe probe = locate(hash);
+  const KvSegment::Slot slot = index_.find_slot(probe, key);
+  KvEntry& entry = *probe.segment->entry(slot);
+  CHECK(offset + bytes.size() <= std::size_t{entry.pieces()} * kPieceBytes);
+  if (owner.undo != nullptr) owner.undo->before_patch(entry, offset, bytes.size());
+  pieces_.patch(entry.first_piece(), offset, bytes);
+  count_work(std::uint64_t{entry.pieces()} * 128);
+  segments_.before_write(probe.segment);
+  const ClassSums sums(index_.directory(), audit_, class_of(hash));
+  sums.remove(entry);
+  entry.hash = entry.computed_hash(pieces_.hash(entry.first_piece()));
+  sums.add(entry);
+}
+
+void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, KvType type,
+                               Bytes value, Expiry expiry) {
+  owner.weight_max = kNoLimit;
+  const std::uint64_t hash = probe.hash;
+  if (value.empty()) {
+    erase(owner, probe, key, true);
+    return;
+  }
+  const Extension extension = extension_of(type, expiry);
+  Probe found = probe;
+  const KvSegment::Slot slot = index_.find_slot(found, key);
+  KvEntry* const present = slot ? found.segment->entry(slot) : nullptr;
+  const std::uint32_t class_index = class_of(hash);
+  count_work(key.size() + value.size());
+  if (present == nullptr || present->extension() != extension ||
+      present->tail_bytes != value.size() || clocks_.has_expired(*present, class_index)) {
+    resize_entry(owner, found, slot, key, value, extension, 0);
+    return;
+  }
+  // This is every change of a tree, whose head keeps its size.
+  const std::int64_t growth =
+      tree_weight(tree_in(value.data())) - tree_weight(tree_in(present->tail()));
+  owner.weight += growth;
+  index_.directory().weight(class_index) += growth;
+  watches_.note_change(hash);
+  raise_hint(owner, hash);
+  segments_.before_write(found.segment);
+  const ClassSums sums(index_.directory(), audit_, class_index);
+  sums.remove(*present);
+  write_value(sums, pieces_, *present, present->shape, value, extension, kNoPiece);
+}
+
+/// Counts the change from `present`, which may be null, to an entry of `weight`. Returns false,
+/// with nothing changed, if the owner's weight may not grow so far.
+inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* present,
+                             std::int64_t weight, Extension extension) {
+  const std::uint32_t class_index = class_of(hash);
+  const std::int64_t growth = weight - (present == nullptr ? 0 : entry_weight(*present));
+  if (growth > 0 && owner.weight + growth > owner.weight_max) {
+    ++owner.refusals;
+    return false;
+  }
+  owner.weight += growth;
+  index_.directory().weight(class_index) += growth;
+  watches_.note_change(hash);
+  KvClass& key_class = index_.directory().state(class_index);
+  key_class.expiring += (extension & kExpiryMax) != kNoExpiry ? 1 : 0;
+  if (extension > kExpiryMax) raise_hint(owner, hash);
+  if (present == nullptr || !present->extended()) return true;
+  if (present->is_collection()) raise_hint(owner, hash);
+  key_class.expiring -= present->expires() ? 1 : 0;
+  // A collection has taken over the key's tree, unless it could not see it.
+  if (present->tree() != nullptr &&
+      (extension <= kExpiryMax || clocks_.has_expired(*present, class_index))) {
+    discard_tree(trees_, owner, class_index, *present->tree());
+  }
+  return true;
+}
+
+bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
+                          std::uint32_t pieces_kept) {
+  const KvSegment::Slot slot = index_.find_slot(probe, key);
+  KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
+  count_work(key.size() + value.size() + std::size_t{pieces_kept} * 128);
+  const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
+  const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
+  const bool keeps_size = present != nullptr && present->shape == shape &&
+                          present->tail_bytes == value.size() && present->pieces() == pieces_kept &&
+                          (extension | present->extension()) <= kExpiryMax;
+  if (!keeps_size) return resize_entry(owner, probe, slot, key, value, extension, pieces_kept);
+  const ClassSums sums(index_.directory(), audit_, class_of(probe.hash));
+  segments_.before_write(probe.segment);
+  watches_.note_change(probe.hash);
+  sums.remove(*present);
+  write_value(sums, pieces_, *present, shape, value, extension, present->first_piece());
+  probe.segment->note_expiry(extension);
+  return true;
+}
+
+/// Does what write_entry() does for a new key, or one whose weight or pieces may change.
+bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key, Bytes value,
+                           Extension extension, std::uint32_t pieces_kept) {
+  const Expiry expiry = extension & kExpiryMax;
+  const std::uint32_t class_index = class_of(probe.hash);
+  const ClassSums sums(index_.directory(), audit_, class_index);
+  KvClass& key_class = sums.state;
+  KvEntry* const present = slot ? probe.segment->entry(slot) : nullptr;
+  const std::size_t value_bytes = std::size_t{pieces_kept} * kPieceBytes + value.size();
+  const std::uint16_t shape = KvEntry::shape_of(key.size(), value_bytes, extension);
+  const std::uint32_t extension_bytes = extension == 0 ? 0 : KvEntry::kExtensionBytes;
+  std::int64_t weight = entry_weight(key.size(), value_bytes + extension_bytes);
+  if (extension > kExpiryMax) weight += tree_weight(tree_in(value.data()));
+  if (!account(owner, probe.hash, present, weight, extension)) return false;
+  if (!slot && directory().has_flushed(class_index)) free_flushed_key(*this, probe, key);
+  const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
+  const SlabSize old_size = present == nullptr ? SlabSize{} : entry_size(*present);
+  PieceRef first_piece = present == nullptr ? kNoPiece : present->first_piece();
+  if (first_piece != kNoPiece || value_bytes >= kPieceBytes) {
+    pieces_.resize(key_class.pieces, class_index, key, first_piece,
+                   static_cast<std::uint32_t>(value_bytes / kPieceBytes));
+    count_bytes(value.size() / kPieceBytes * kPieceBytes);  // New pieces cause page faults.
+    pieces_.write(first_piece, pieces_kept, value);
+  }
+  const Bytes tail = value.last(tail_bytes_of(value_bytes));
+  if (old_size.index == size.index) {
+    segments_.before_write(probe.segment);
+    sums.remove(*present);
+    write_value(sums, pieces_, *present, shape, tail, extension, first_piece);
+    if (expiry != kNoExpiry) probe.segment->note_expiry(expiry);
+    return true;
+  }
+  SlabOffset offset = 0;
+  bool has_shrunk = size.granules < old_size.granules;
+  while ((offset = index_.allocate(owner, probe, slot, key, size)) == 0) {
+    free_flushed_entries(*this, *probe.segment);
+    has_shrunk = true;
+  }
+  KvSegment& segment = *probe.segment;
+  KvEntry& entry = *segment.entry(offset);
+  entry.position = position_of(probe.hash);
+  std::memcpy(entry.key(), key.data(), key.size());
+  write_value(sums, pieces_, entry, shape, tail, extension, first_piece);
+  segment.note_expiry(expiry);
+  if (!slot) {
+    segment.insert(offset, position_of(probe.hash), tag_of(probe.hash));
+    ++key_class.entries;
+    ++owner.keys;
+  } else {
+    sums.remove(*segment.entry(slot));
+    segment.heap.release(segment.base(), slot.bucket->offset[slot.index], old_size);
+    slot.bucket->offset[slot.index] = offset;
+  }
+  if (has_shrunk) index_.merge_around(owner, probe);
+  return true;
+}
+
+bool KvTable::remove(Owner& owner, Probe probe, Bytes key) {
+  if (owner.journal != nullptr || owner.undo != nullptr) {
+    const KvEntry* const entry = find_even_expired(probe, key);
+    if (entry == nullptr) return false;
+    if (owner.journal != nullptr) owner.journal->remove(class_of(probe.hash), key);
+    if (owner.undo != nullptr) owner.undo->before_remove(probe.hash, *entry);
+  }
+  return erase(owner, probe, key, false);
+}
+
+/// With `keeps_tree`, a collection has taken over the key's tree, unless it could not see it.
+bool KvTable::erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree) {
+  const KvSegment::Slot slot = index_.find_slot(probe, key);
+  if (!slot) return false;
+  const std::uint32_t class_index = class_of(probe.hash);
+  const bool visible = !clocks_.has_expired(*probe.segment->entry(slot), class_index);
+  watches_.note_change(probe.hash, visible);
+  if (probe.segment->entry(slot)->is_collection()) raise_hint(owner, probe.hash);
+  remove_slot(owner, *probe.segment, slot, keeps_tree && visible);
+  index_.merge_around(owner, probe);
+  return visible;
+}
+
+void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slot& slot,
+                          bool keeps_tree) {
+  const std::uint32_t class_index = segment.common.key_class;
+  const ClassSums sums(index_.directory(), audit_, class_index);
+  KvClass& key_class = sums.state;
+  segments_.before_write(&segment);
+  const KvEntry& entry = *segment.entry(slot);
+  sums.remove(entry);
+  owner.weight -= entry_weight(entry);
+  index_.directory().weight(class_index) -= entry_weight(entry);
+  --key_class.entries;
+  --owner.keys;
+  key_class.expiring -= entry.expires() ? 1 : 0;
+  if (entry.tree() != nullptr && !keeps_tree)
+    discard_tree(trees_, owner, class_index, *entry.tree());
+  PieceRef first_piece = entry.first_piece();
+  count_work(300 + std::uint64_t{entry.pieces()} * 128);
+  if (first_piece != kNoPiece) {
+    pieces_.resize(key_class.pieces, class_index, entry.key_span(), first_piece, 0);
+  }
+  segment.remove(slot, slot.bucket->tag[slot.index], entry_size(entry));
+}
+
+void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
+  if (owner.hints != nullptr) owner.hints->raise(consensus::kEveryTopic);
+  ++owner.version;
+  const std::int64_t weight = directory().total_weight(classes);
+  count_work(static_cast<std::uint64_t>(weight) / 32);  // for freeing the segments
+  const bool is_final = owner.undo == nullptr;
+  if (is_final && classes.has({0, kKeyClasses - 1}) && directory().count(classes, kept) == 0) {
+    owner.weight -= weight;
+    index_.directory().clear();  // it also shortens its searches
+  }
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    if (owner.journal != nullptr) owner.journal->clear_class(c, kept);
+    const std::uint64_t entries = index_.directory().state(c).entries;
+    count_work(entries == 0 ? 1'000 : kSegmentWalkWork + 32 * entries);
+    const SpaceMask used = directory().used_spaces(c);
+    if (is_final && (used & kept) == 0) {
+      empty_class(owner, c);
+    } else if ((used & ~kept) != 0 && is_final && owner.feature_level >= kLazyFlushLevel) {
+      flush_entries(*this, owner, c, kept);
+      audit_.on_flushed(directory().state(c), kept);
+    } else if ((used & ~kept) != 0) {
+      remove_entries(owner, c, kept);
+    }
+    if (clocks_[c].watched_until == 0) continue;
+    if (!is_final) owner.undo->before_counts_restart(c);
+    clocks_.restart_shared_counts(c);
+  }
+  clocks_.store(classes);
+}
+
+void KvTable::empty_class(Owner& owner, std::uint32_t key_class) {
+  owner.weight -= forget_class(key_class);
+  segments_.before_class_emptied(key_class);
+  for (const SegmentId id : segments_.segments_of(key_class)) {
+    if (segments_.get(id).kind == KvSegmentKind::kWatches) {
+      CHECK(watches_.adopt(id));
+    } else {
+      segments_.destroy(id);
+    }
+  }
+}
+
+void KvTable::remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept) {
+  for (auto i = static_cast<std::uint32_t>(directory().places(key_class).size()); i-- > 0;) {
+    KvSegment& segment = index_.at(directory().places(key_class)[i]);
+    segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
+      if ((kept & mask_of_space(space_of(as_text(entry.key_span())))) != 0) return;
+      if (segment.is_flushed(entry)) return;
+      if (owner.undo != nullptr) owner.undo->before_remove(place_hash(entry.key_span()), entry);
+      remove_slot(owner, segment, slot);
+    });
+    index_.merge_with_next(owner, key_class, i);
+  }
+}
+
+std::int64_t KvTable::remove(const KeyClasses& classes) {
+  std::int64_t weight = 0;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    segments_.before_class_emptied(c);
+    for (const SegmentId id : segments_.segments_of(c)) {
+      segments_.summary(id).reset();
+      segments_.destroy(id);
+    }
+    weight += forget_class(c);
+  }
+  return weight;
+}
+
+std::int64_t KvTable::forget_class(std::uint32_t key_class) {
+  const std::int64_t weight = index_.directory().weight(key_class);
+  index_.directory().clear(key_class);
+  audit_.on_emptied(index_.directory().state(key_class));
+  trees_[key_class].clear();
+  watches_.forget(key_class);
+  return weight;
+}
+
+void KvTable::advance(std::uint64_t now, const KeyClasses& classes, bool watch) {
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    const std::uint64_t before = clocks_[c].now;
+    clocks_.advance(c, now, watch);
+    watches_.on_tick(c, before, watch);
+  }
+  clocks_.store(classes);
+}
+
+}  // namespace annulus::statemachine::kv

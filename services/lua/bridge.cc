@@ -1,0 +1,163 @@
+#include "services/lua/bridge.h"
+
+#include <algorithm>
+#include <optional>
+
+#include "services/kv/work_meter.h"
+#include "services/lua/level2_command_price.h"
+#include "services/redis/body.h"
+#include "services/redis/command_table.h"
+#include "services/redis/executor.h"
+
+namespace annulus::statemachine::kv::redis::lua {
+namespace {
+
+/// Whether XREAD or XREADGROUP has the option BLOCK.
+bool asks_to_block(Arguments arguments) {
+  for (std::size_t i = 1; i + 1 < arguments.size(); ++i) {
+    if (equals_ignoring_case(arguments[i], "streams")) break;
+    if (equals_ignoring_case(arguments[i], "block")) return true;
+    if (equals_ignoring_case(arguments[i], "group")) i += 2;
+  }
+  return false;
+}
+
+}  // namespace
+
+Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, const Budgets& budgets,
+               std::span<char> memory)
+    : script_(script),
+      permissions_(permissions),
+      budgets_(budgets),
+      is_level2_(script.executor().feature_level() < kMeteredLevel),
+      memory_(memory) {
+  constexpr std::size_t kUsualArguments = 8;
+  arguments_.reserve(kUsualArguments);
+  if (!is_level2_) script.executor().savepoint().begin();
+  if (const auto text = script.executor().permissions()) user_ = acl::Permissions::decode(*text);
+  if (!permissions.has_declared_keys) return;
+  sorted_keys_.assign(keys.begin(), keys.end());
+  std::sort(sorted_keys_.begin(), sorted_keys_.end());
+}
+
+Bridge::~Bridge() {
+  if (!is_level2_) script_.executor().savepoint().end();
+}
+
+bool Bridge::roll_back() {
+  if (!is_level2_) script_.executor().savepoint().roll_back();
+  return !is_level2_;
+}
+
+const CommandInfo* Bridge::find() const {
+  const CommandInfo* const command = find_command(arguments_);
+  return is_level2_ && command != nullptr && command->has(kSinceLevel3) ? nullptr : command;
+}
+
+std::optional<acl::Refusal> Bridge::check_user(const CommandInfo& command) const {
+  if (!user_) return std::nullopt;
+  if (command.accepts(arguments_.size())) return user_->check(command, arguments_);
+  return acl::Refusal{acl::Refusal::Reason::kCommand, command.name};
+}
+
+Bridge::Executed Bridge::execute() {
+  Output reply(memory_, resp3_);
+  const CommandInfo* const command = find();
+  if (const std::string_view error = refusal(command); !error.empty()) {
+    reply.error(error);
+    return {reply.written(), Level2CommandPrice::kBase};
+  }
+  if (!is_level2_ && command->has(kAnyKey) && command->name.starts_with("flush") &&
+      script_.keys().table().directory().total_weight({}) >
+          kRemovedBudgetsMax * static_cast<std::int64_t>(budgets_.memory_bytes)) {
+    return {.ending = Ending::kOutOfMemory};  // It would copy every key before that is checked.
+  }
+  std::optional<Level2CommandPrice> level2_price;
+  if (is_level2_) level2_price.emplace(script_.keys(), *command, arguments_);
+  const bool had_written = has_written_;
+  const bool meets_limit = run(*command, reply) != Call::Outcome::kReplied || reply.overflowed();
+  const std::uint64_t price = is_level2_ ? level2_price->total(reply.written().size()) : 0;
+  if (reply.overflowed()) {
+    reply.clear();
+    reply.error("ERR the reply of a command that a script calls may have at most 64 MiB");
+  }
+  const std::string_view text = reply.written();
+  if (is_level2_) return {text, price};
+  if (!meets_limit || !had_written) return {text, 0, settle_budgets()};
+  limit_error_ = text.substr(1, text.find_last_not_of(".\r\n"));
+  return {text, 0, Ending::kBeyondLimits};
+}
+
+/// Pays the script for the keys that it has removed, and checks the size of its undo records.
+Ending Bridge::settle_budgets() {
+  const Savepoint& savepoint = script_.executor().savepoint();
+  const std::int64_t unpaid_keys = savepoint.keys_removed() - keys_paid_for_;
+  if (unpaid_keys > 0 && budgets_.instructions >= Budgets{}.instructions) {
+    keys_paid_for_ += unpaid_keys;
+    work_left += unpaid_keys * std::int64_t{kInstructionsPerRemovedKey * kInstructionWork};
+  }
+  const auto budget = static_cast<std::int64_t>(budgets_.memory_bytes);
+  const bool fits = savepoint.record_bytes() <=
+                    budget + std::clamp(savepoint.freed_weight(), {}, kRemovedBudgetsMax * budget);
+  return fits ? Ending::kFinished : Ending::kOutOfMemory;
+}
+
+/// Returns nothing if the script may call the command.
+std::string_view Bridge::refusal(const CommandInfo* command) {
+  if (command == nullptr) return "ERR Unknown Redis command called from script";
+  if (!command->accepts(arguments_.size())) {
+    return "ERR Wrong number of args calling Redis command from script";
+  }
+  if (command->has(kNotInScripts) || !command->runs_on_replicas()) {
+    return "ERR This Redis command is not allowed from script";
+  }
+  if (const std::optional<acl::Refusal> refused = check_user(*command)) {
+    script_.executor().note_refusal(*refused);
+    return user_error_ = acl::error_of(*refused, true);
+  }
+  if (command->has(kWrites) && !permissions_.may_write) {
+    return "ERR Write commands are not allowed from read-only scripts.";
+  }
+  if (command->name.starts_with("xread") && asks_to_block(arguments_)) {
+    return command->has(kWrites)
+               ? "ERR xreadgroup command is not allowed with BLOCK option from scripts"
+               : "ERR xread command is not allowed with BLOCK option from scripts";
+  }
+  if (permissions_.has_declared_keys && !stays_within_keys(*command)) {
+    return "ERR a script with the flag declared-keys may touch only its KEYS; pass the key there, "
+           "or remove the flag";
+  }
+  return {};
+}
+
+bool Bridge::stays_within_keys(const CommandInfo& command) const {
+  bool stays = !command.may_touch_any_key(arguments_) && command.name != "select";
+  for_each_key(command, arguments_, [&](const Key& key) {
+    stays &= (key.space == Key::kSelectedDatabase || key.space == script_.keys().database()) &&
+             std::binary_search(sorted_keys_.begin(), sorted_keys_.end(), key.name);
+  });
+  return stays;
+}
+
+Call::Outcome Bridge::run(const CommandInfo& command, Output& reply) {
+  Call::Outcome outcome{};
+  if (command.has(kDenyOom) && (has_written_ || permissions_.may_exceed_limit)) {
+    // Redis lets a script that has written finish in a full store, so it may use the headroom.
+    CommandInfo lenient = command;
+    lenient.traits &= ~kDenyOom;
+    if (lenient.growth == nullptr) lenient.growth = growth_by_size;
+    outcome = script_.executor().execute_nested(lenient, arguments_, reply);
+  } else {
+    outcome = script_.executor().execute_nested(command, arguments_, reply);
+  }
+  has_written_ |= command.has(kWrites) && !reply.written().starts_with('-');
+  if (!script_.command().has(kAnyKey) && reply.written().starts_with("-OOM")) {
+    reply.clear();
+    reply.error(
+        "ERR a script with the flag declared-keys may add at most 64 KiB and four times the size "
+        "of its text and arguments; remove the flag");
+  }
+  return outcome;
+}
+
+}  // namespace annulus::statemachine::kv::redis::lua

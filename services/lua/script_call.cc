@@ -1,0 +1,51 @@
+#include "services/lua/script_call.h"
+
+#include "services/redis/executor.h"
+
+namespace annulus::statemachine::kv::redis::lua {
+namespace {
+
+constexpr std::size_t kFirstScriptKey = 3;
+
+}  // namespace
+
+void script_keys(Arguments arguments, std::vector<Key>& keys) {
+  add_counted_keys(arguments, kFirstScriptKey - 1, keys);
+}
+
+bool fits_below_limit(Call& call, std::uint64_t bytes) {
+  CommandInfo strict = call.command();
+  strict.traits |= kDenyOom;
+  return call.executor().has_room(strict, bytes);
+}
+
+bool split_arguments(Call& call, Invocation& invocation, std::string_view not_a_number) {
+  std::int64_t count = 0;
+  if (!call.integer(kFirstScriptKey - 1, count, not_a_number)) return false;
+  const Arguments rest = call.arguments().subspan(kFirstScriptKey);
+  if (count < 0 || count > std::ssize(rest)) {
+    call.error(count < 0 ? "ERR Number of keys can't be negative"
+                         : "ERR Number of keys can't be greater than number of args");
+    return false;
+  }
+  invocation.keys = rest.first(static_cast<std::size_t>(count));
+  invocation.values = rest.subspan(static_cast<std::size_t>(count));
+  return true;
+}
+
+bool admit_writer(Call& call, bool allow_oom) {
+  if (!call.command().has(kWrites)) {
+    call.error("ERR Can not execute a script with write flag using *_ro command.");
+    return false;
+  }
+  // A store that has no room for one more key counts as full.
+  if (call.command().has(kAnyKey) && !allow_oom && !fits_below_limit(call, Call::kNewKeyGrowth)) {
+    call.error(
+        "OOM allow-oom flag is not set on the script, can not run it when used "
+        "memory > 'maxmemory'");
+    return false;
+  }
+  return true;
+}
+
+}  // namespace annulus::statemachine::kv::redis::lua

@@ -1,0 +1,54 @@
+// The replicated state of scripts, as keys of kInternalSpace: the hash "{N}scripts" from digests to
+// texts, the hash "{N}script-uses" that orders those which may be evicted, and the string
+// "{N}budgets" of two u64. A partition uses the lowest N whose key it holds. Budgets are written,
+// and scripts are removed, under the lowest N of every class, so that neither depends on where the
+// borders of partitions are. It serves commands with kAnyKey.
+#pragma once
+
+#include <optional>
+#include <string_view>
+
+#include "services/lua/budgets.h"
+#include "services/lua/script_usage.h"
+#include "services/redis/call.h"
+
+namespace annulus::statemachine::kv::redis::lua {
+
+class ScriptStore {
+ public:
+  /// From this feature level on, the texts that EVAL stores are evicted.
+  static constexpr std::uint16_t kEvictionLevel = 3;
+  static constexpr std::uint64_t kEvictableScriptsMax = 500;
+  /// They also take at most this share of the memory limit, unless there is only one.
+  static constexpr std::uint64_t kEvictableShareOfLimit = 16;
+
+  explicit ScriptStore(Keyspace& keys) : keys_(keys) {}
+
+  bool has(std::string_view digest);
+  /// The text is valid until any key is written.
+  std::optional<std::string_view> find(std::string_view digest);
+  /// By how much add() can let the state grow.
+  static std::uint64_t growth_of(std::string_view digest, std::string_view text);
+  /// The script is new. It stays until clear().
+  void add(std::string_view digest, std::string_view text);
+  void clear();
+  ScriptUsage usage();
+
+  /// Evicts the least recently used scripts, until one with this text is within the bounds.
+  void evict_for(std::string_view text);
+  static std::uint64_t evictable_growth_of(std::string_view digest, std::string_view text);
+  /// The script is new, and evict_for() has been called for it.
+  void add_evictable(std::string_view digest, std::string_view text);
+  /// These do nothing unless the script may be evicted, and never let the state grow.
+  void note_use(std::string_view digest);
+  void keep(std::string_view digest);
+
+  Budgets budgets();
+  static constexpr std::uint64_t kBudgetsGrowth = kKeyClasses * 128;
+  void set_budgets(const Budgets& budgets);
+
+ private:
+  Keyspace& keys_;
+};
+
+}  // namespace annulus::statemachine::kv::redis::lua

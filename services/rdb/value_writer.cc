@@ -1,0 +1,136 @@
+#include "services/rdb/value_writer.h"
+
+#include <algorithm>
+#include <array>
+#include <bit>
+
+#include "services/rdb/crc64.h"
+
+namespace annulus::statemachine::kv::redis::rdb {
+namespace {
+
+/// Redis keeps the nodes as they are written, so they have its default sizes.
+constexpr std::uint64_t kNodeEntriesMax = 100;
+constexpr std::size_t kNodeBytesMax = 4'096;
+constexpr std::size_t kRawIdBytes = 16;
+
+void append_raw_id(std::string& to, StreamId id) {
+  append_big_endian(to, id.ms, 8);
+  append_big_endian(to, id.sequence, 8);
+}
+
+void append_id(std::string& to, StreamId id) {
+  append_length(to, id.ms);
+  append_length(to, id.sequence);
+}
+
+}  // namespace
+
+Encoding ValueWriter::encoding() const {
+  constexpr std::array kByType = {Encoding::kString,    Encoding::kList, Encoding::kSet,
+                                  Encoding::kSortedSet, Encoding::kHash, Encoding::kStream2};
+  static_assert(kByType.size() == static_cast<std::size_t>(kLastType) + 1);
+  return kByType[static_cast<std::size_t>(type_)];
+}
+
+void ValueWriter::add_element(std::string_view element) {
+  append_string(body_, element);
+  ++count_;
+}
+
+void ValueWriter::add_field(std::string_view field, std::string_view value) {
+  add_element(field);
+  append_string(body_, value);
+}
+
+void ValueWriter::add_member(std::string_view member, double score) {
+  add_element(member);
+  append_little_endian(body_, std::bit_cast<std::uint64_t>(score), 8);
+}
+
+void ValueWriter::add_entry(StreamId id, std::span<const std::string_view> fields) {
+  if (node_length_++ == 0) {
+    node_id_ = id;
+    for (std::size_t i = 0; i < fields.size(); i += 2) node_names_.emplace_back(fields[i]);
+  }
+  if (length_++ == 0) oldest_ = id;
+  newest_ = id;
+  const std::size_t count = fields.size() / 2;
+  bool has_node_names = count == node_names_.size();
+  for (std::size_t i = 0; i < count && has_node_names; ++i) {
+    has_node_names = fields[2 * i] == node_names_[i];
+  }
+  node_.add_integer(has_node_names ? kEntryHasNodeFields : 0);
+  node_.add_integer(id.ms - node_id_.ms);
+  node_.add_integer(id.sequence - node_id_.sequence);
+  if (!has_node_names) node_.add_integer(count);
+  for (std::size_t i = 0; i < fields.size(); i += 2) {
+    if (!has_node_names) node_.add(fields[i]);
+    node_.add(fields[i + 1]);
+  }
+  node_.add_integer(has_node_names ? count + 3 : 2 * count + 4);  // the elements above
+  std::size_t name_bytes = 0;
+  for (const std::string& name : node_names_) name_bytes += name.size() + 1;
+  if (node_length_ == kNodeEntriesMax || name_bytes + node_.bytes() >= kNodeBytesMax) finish_node();
+}
+
+void ValueWriter::finish_node() {
+  if (node_length_ == 0) return;
+  ListpackWriter node;
+  node.add_integer(std::exchange(node_length_, 0));
+  node.add_integer(0);  // deleted entries
+  node.add_integer(node_names_.size());
+  for (const std::string& name : std::exchange(node_names_, {})) node.add(name);
+  node.add_integer(0);
+  node.add_all(std::exchange(node_, {}));
+  append_length(body_, kRawIdBytes);
+  append_raw_id(body_, node_id_);
+  add_element(node.finish());
+}
+
+void ValueWriter::add_group(const Group& group) {
+  ++group_count_;
+  append_string(groups_, group.name);
+  append_id(groups_, group.last_delivered);
+  append_length(groups_, group.entries_read);
+  append_length(groups_, group.pending.size());
+  std::vector<std::string> owned_ids(group.consumers.size());
+  for (const Group::Pending& pending : group.pending) {
+    append_raw_id(groups_, pending.id);
+    append_little_endian(groups_, pending.delivery_time_ms, 8);
+    append_length(groups_, pending.delivery_count);
+    append_raw_id(owned_ids[pending.consumer], pending.id);
+  }
+  append_length(groups_, group.consumers.size());
+  for (std::size_t i = 0; i < group.consumers.size(); ++i) {
+    append_string(groups_, group.consumers[i].name);
+    append_little_endian(groups_, group.consumers[i].seen_time_ms, 8);
+    append_length(groups_, owned_ids[i].size() / kRawIdBytes);
+    groups_ += owned_ids[i];
+  }
+}
+
+void ValueWriter::finish() {
+  if (type_ != KvType::kStream) return;
+  finish_node();
+  append_length(body_, length_);
+  append_id(body_, std::max(counters_.last_id, newest_));
+  append_id(body_, oldest_);
+  append_id(body_, counters_.max_deleted_id);
+  append_length(body_, std::clamp<std::uint64_t>(counters_.entries_added, length_, INT64_MAX));
+  append_length(body_, group_count_);
+  body_ += std::exchange(groups_, {});
+}
+
+std::string ValueWriter::finish_payload() {
+  finish();
+  std::string head(1, static_cast<char>(encoding()));
+  if (type_ != KvType::kString) append_length(head, count_);
+  std::string payload = take_body();
+  payload.insert(0, head);
+  append_little_endian(payload, kWrittenVersion, 2);
+  append_little_endian(payload, crc64(payload), kChecksumBytes);
+  return payload;
+}
+
+}  // namespace annulus::statemachine::kv::redis::rdb

@@ -1,0 +1,118 @@
+// The body of a Redis command that replicas execute: a BodyHead, and then each argument behind its
+// length as a u32. It carries the sender's time and a random seed, so that the result depends on
+// nothing but the body and the keys. The reply under kOk is RESP, errors included.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "services/kv/kv_codec.h"
+#include "services/redis/command.h"
+
+namespace annulus::statemachine::kv::redis {
+
+/// Below this feature level these bodies are malformed, and nobody may send one that writes.
+constexpr std::uint16_t kRedisLevel = 2;
+/// It stands where other bodies of the service have their KvOp.
+constexpr std::uint8_t kRedisOp = 0x80;
+
+enum BodyFlag : std::uint8_t {
+  kResp3 = 1,
+  /// The sender can wait. See Call::block().
+  kMayBlock = 2,
+  /// The sender repeats a command that has blocked. See Call::has_waited().
+  kHasWaited = 4,
+  // The following ones need kSettingsLevel.
+  /// With either of these two bits, a write publishes keyspace events. It then writes to the
+  /// pub/sub hub too, so it is routed and stored as if it had kAnyKey. See notifications/events.h.
+  kNotifies = 8 | 16,
+  kEventFlags = kNotifies | 32,
+  /// The encoded acl::Permissions of a script's user follow its last argument.
+  kRestricted = 64,
+};
+
+/// Users and keyspace notifications begin with this feature level.
+constexpr std::uint16_t kSettingsLevel = 3;
+
+struct BodyHead {
+  std::uint8_t op = kRedisOp;
+  std::uint8_t flags = 0;
+  std::uint8_t database = 0;
+  std::uint8_t event_classes = 0;  // It is 0 without kNotifies.
+  u32le seed{};
+  u64le time{};  // on the ordered clock; see KvOp
+};
+static_assert(sizeof(BodyHead) == 16);
+
+inline bool is_redis_body(Bytes body) { return !body.empty() && body[0] == std::byte{kRedisOp}; }
+
+std::size_t body_bytes(Arguments arguments);
+/// `body` has body_bytes() bytes.
+void encode(const BodyHead& head, Arguments arguments, std::span<std::byte> body);
+
+/// See CommandInfo::growth. A command that is only translated reserves its growth when it runs.
+std::uint32_t growth_of(const CommandInfo& command, Arguments arguments);
+std::uint32_t growth_by_size(Arguments arguments);
+
+/// Reads a body from anyone. It refers to the body.
+class ParsedBody {
+ public:
+  ParsedBody() {}  // NOLINT(modernize-use-equals-default): the union has no default
+  explicit ParsedBody(Bytes body) { parse(body); }
+  ParsedBody(const ParsedBody&) = delete;
+  ParsedBody& operator=(const ParsedBody&) = delete;
+
+  void parse(Bytes body);
+  /// Gives back the memory of very many arguments. It is no longer valid.
+  void trim() {
+    if (many_.capacity() > kRetainedArguments) many_ = std::vector<std::string_view>();
+  }
+  /// Whether it is a command that replicas execute, with the right number of arguments. Only then
+  /// may the following methods be called.
+  bool valid() const { return command_ != nullptr; }
+  const BodyHead& head() const { return *reinterpret_cast<const BodyHead*>(body_.data()); }
+  std::size_t bytes() const { return body_.size(); }
+  const CommandInfo& command() const { return *command_; }
+  Arguments arguments() const { return arguments_; }
+  bool notifies() const { return (head().flags & kNotifies) != 0; }
+  bool needs_settings_level() const {
+    return head().flags > (kResp3 | kMayBlock | kHasWaited) ||
+           (command_->has(kSinceLevel3) && command_->has(kWrites));
+  }
+  /// Returns nothing if the user of a script may do everything.
+  std::optional<std::string_view> permissions() const {
+    if ((head().flags & kRestricted) == 0) return std::nullopt;
+    return arguments_.data()[arguments_.size()];
+  }
+  bool may_touch_any_key() const { return notifies() || command_->may_touch_any_key(arguments_); }
+  /// Gives what growth_of() gives.
+  std::uint32_t growth() const;
+  /// Whether the command touches the key in argument 1 and no other, as nearly all do.
+  bool has_one_key() const {
+    const CommandInfo& row = *command_;
+    return row.keys.first == 1 && (row.keys.last == 1 || arguments_.size() == 2) &&
+           arguments_.size() > 1 && row.find_keys == nullptr && row.needs_any_key == nullptr &&
+           !row.has(kAnyKey) && row.keys.last >= -1 && !notifies();
+  }
+
+ private:
+  static constexpr std::size_t kRetainedArguments = 1'024;
+
+  bool accept_settings();
+  bool split(Bytes rest);
+  bool split_many(Bytes rest);
+
+  Bytes body_;
+  const CommandInfo* command_ = nullptr;
+  Arguments arguments_;
+  /// The union saves clearing them for every command.
+  union {
+    std::array<std::string_view, 12> few_;
+  };
+  std::vector<std::string_view> many_;
+};
+
+}  // namespace annulus::statemachine::kv::redis

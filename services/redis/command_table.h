@@ -1,0 +1,20 @@
+// All Redis commands, gathered from the files of their families, and found by name.
+#pragma once
+
+#include <span>
+#include <string_view>
+
+#include "services/redis/command.h"
+
+namespace annulus::statemachine::kv::redis {
+
+/// Subcommands are rows of their own.
+std::span<const CommandInfo* const> all_commands();
+
+/// The command of that name in any case, or null. It finds no subcommand.
+const CommandInfo* find_command(std::string_view name);
+const CommandInfo* find_subcommand(const CommandInfo& container, std::string_view name);
+/// The command or subcommand that the arguments name, or null. It does not check the arity.
+const CommandInfo* find_command(Arguments arguments);
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,97 @@
+// What hashes, sets and sorted sets share. They find an element under a key that begins with its
+// hash. That hash is also the cursor of their SCAN commands, which therefore return every element
+// that is there all the time, however the collection changes in between.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "services/redis/call.h"
+#include "services/redis/item_key.h"
+
+namespace annulus::statemachine::kv::redis {
+
+constexpr std::size_t kElementHashBytes = 4;
+
+std::uint32_t element_hash(std::string_view element);
+/// Writes a hash with its high byte first, and returns its end.
+inline char* write_element_hash(char* to, std::uint32_t hash) {
+  const u32le swapped = __builtin_bswap32(hash);
+  std::memcpy(to, &swapped, kElementHashBytes);
+  return to + kElementHashBytes;
+}
+void append_element_hash(std::string& key, std::uint32_t hash);
+std::uint32_t element_hash_in(std::string_view key, std::size_t prefix_bytes);
+
+/// The key of an element's item: the element's hash with its high byte first, and the element. One
+/// object serves for several elements in turn.
+class ElementKey {
+ public:
+  /// The result is valid until the next call.
+  std::string_view of(std::string_view element);
+
+ private:
+  ItemKey key_;
+};
+
+inline std::string_view element_in(std::string_view key, std::size_t prefix_bytes = 0) {
+  return key.substr(prefix_bytes + kElementHashBytes);
+}
+
+/// The arguments of HSCAN and its like.
+struct ElementScan {
+  std::uint64_t cursor = 0;
+  std::int64_t count = 10;
+  std::optional<std::string_view> pattern;
+
+  // Each of these replies with an error if it returns false.
+  bool parse_cursor(Call& call);
+  bool parse_options(Call& call);
+
+  bool matches(std::string_view element) const;
+};
+
+/// Executes HSCAN and its like on the key in argument 1. The elements are the items whose keys
+/// begin with `prefix`. `write_value` writes what follows an element in the reply; it is null for
+/// sets.
+void scan_elements(Call& call, KvType type, std::string_view prefix,
+                   void (*write_value)(Output& reply, std::string_view value));
+
+/// Up to `count` different ranks below `size`, chosen at random, in ascending order.
+std::vector<std::uint64_t> distinct_random_ranks(Call& call, std::uint64_t size,
+                                                 std::uint64_t count);
+
+/// The count of HRANDFIELD and its like. A negative one allows an element to be repeated.
+struct RandomCount {
+  std::int64_t count = 0;
+  bool with_values = false;
+
+  /// Reads arguments 2 and 3. `option` is the word that asks for values, or empty if there is none.
+  /// Replies with an error if it returns nothing.
+  static std::optional<RandomCount> parse(Call& call, std::string_view option);
+
+  /// Writes the header of the reply, and calls `write(rank)` for each element that is chosen.
+  template <typename Write>
+  void reply(Call& call, std::uint64_t size, const Write& write) const {
+    Output& out = call.reply();
+    const auto wanted = static_cast<std::uint64_t>(count < 0 ? -count : count);
+    const std::uint64_t chosen = count < 0 && size != 0 ? wanted : std::min(wanted, size);
+    const auto write_one = [&](std::uint64_t rank) {
+      if (with_values && out.resp3()) out.array(2);
+      write(rank);
+    };
+    out.array(with_values && !out.resp3() ? 2 * chosen : chosen);
+    if (count < 0) {
+      for (std::uint64_t i = 0; i < chosen && !out.overflowed(); ++i) write_one(call.random(size));
+      return;
+    }
+    for (const std::uint64_t rank : distinct_random_ranks(call, size, chosen)) {
+      if (!out.overflowed()) write_one(rank);
+    }
+  }
+};
+
+}  // namespace annulus::statemachine::kv::redis

@@ -1,0 +1,191 @@
+#include "services/redis/executor.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "services/kv/table/kv_garbage.h"
+#include "services/kv/work_meter.h"
+#include "services/redis/notifications/key_events.h"
+#include "services/redis/routing.h"
+
+namespace annulus::statemachine::kv::redis {
+
+static_assert(sizeof(BodyHead) >= kMarkedPrefixBytes, "a short body has no key that is too long");
+
+void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
+                       const KeyClasses& held, std::int64_t weight_max, Replies& replies) {
+  journal_.clear();
+  const std::uint16_t level = replies.feature_level();
+  if (!parsed.valid() ||
+      (level < kSettingsLevel && (level < kRedisLevel || parsed.needs_settings_level()))) {
+    return replies.done(CommandStatus::kMalformed);
+  }
+  const BodyHead& head = parsed.head();
+  if (probe != nullptr) [[likely]] {
+    const std::uint32_t key_class = class_of(probe->hash);
+    keys_.begin(ClassSet().set(key_class), key_class, head.database, head.time);
+    keys_.expect(parsed.arguments()[1], *probe);
+    owns_partition_ = false;
+  } else if (!begin(parsed, held)) {
+    return replies.done(CommandStatus::kOtherPartition);
+  }
+  outer_ = &parsed;
+  random_ = head.time * 0x100000001b3 + head.seed;
+  const std::uint32_t growth = parsed.growth();
+  native_.begin(replies);
+  weight_max_ = weight_max;
+  declared_weight_max_ = owner_.weight + (parsed.notifies() ? kUnboundedGrowth : growth);
+  occupied_before_ = owner_.occupied();
+  const std::span<std::byte> room = replies.reserve(replies.reply_bytes_max());
+  const std::uint8_t flags = head.flags;
+  Output reply({reinterpret_cast<char*>(room.data()), room.size()}, (flags & kResp3) != 0);
+  Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
+  if (parsed.bytes() <= kKeyBytesMax || accepts_keys(call)) run(call, growth);
+  owner_.journal = nullptr;
+  if (!refusal_note_.empty()) [[unlikely]] {
+    reply.prepend_if_room(std::exchange(refusal_note_, {}));
+  }
+  DCHECK(owner_.weight <= declared_weight_max_);
+  if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
+  if (reply.overflowed()) return replies.done(CommandStatus::kTooLarge);
+  const bool is_blocked = call.outcome() == Call::Outcome::kBlocked;
+  replies.done(is_blocked ? CommandStatus::kNotFound : CommandStatus::kOk,
+               static_cast<std::uint32_t>(reply.written().size()));
+}
+
+/// Returns false if the command needs a class that this replica does not hold.
+bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
+  const CommandInfo& command = parsed.command();
+  ClassSet classes;
+  KeyClasses range{kKeyClasses, 0};
+  const auto add = [&](std::uint32_t key_class) {
+    classes.set(key_class);
+    range = {std::min(range.first, key_class), std::max(range.last, key_class)};
+  };
+  const bool has_any_key = parsed.may_touch_any_key();
+  if (!has_any_key || !held.has({0, kKeyClasses - 1})) {
+    for_each_key_hash(table_, parsed, [&](std::uint64_t hash) { add(class_of(hash)); });
+  }
+  if (classes.none() && !command.has(kAllPartitions)) add(0);
+  if (has_any_key && held.first < kKeyClasses && held.first <= held.last) {
+    const std::uint32_t last = std::min(held.last, kKeyClasses - 1);
+    add(held.first);
+    add(last);
+    classes = ~ClassSet() >> (kKeyClasses - 1 - (last - held.first)) << held.first;
+  }
+  if (classes.none() || !held.has(range)) return false;
+  const BodyHead& head = parsed.head();
+  keys_.begin(classes, range.first, head.database, head.time);
+  owns_partition_ = has_any_key;
+  if (command.has(kWrites) && (has_any_key || range.first != range.last)) {
+    owner_.journal = &journal_;
+  }
+  return true;
+}
+
+/// Replies with an error if it returns false.
+bool Executor::accepts_keys(Call& call) {
+  const auto is_short = [](std::string_view argument) {
+    return argument.size() + kMarkedPrefixBytes <= kKeyBytesMax;
+  };
+  return std::all_of(call.arguments().begin(), call.arguments().end(), is_short) ||
+         accepts_long_keys(call);
+}
+
+[[gnu::noinline]] bool Executor::accepts_long_keys(Call& call) {
+  std::string error;
+  for_each_key(call.command(), call.arguments(), [&](const Key& key) {
+    if (keys_.is_too_long(key)) error = long_key_error(space_for(key, keys_.database()), key.name);
+  });
+  if (!error.empty()) call.limit_error(error);
+  return error.empty();
+}
+
+void Executor::run(Call& call, std::uint32_t growth) {
+  if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
+  outer_->notifies() ? call_and_notify(call) : call_function(call);
+  if (garbage_weight(table_) != 0) reclaim_what_was_added();
+}
+
+inline void Executor::call_function(Call& call) {
+  call.command().execute != nullptr ? call.command().execute(call) : native_.run(call);
+  keys_.commit();
+}
+
+/// Each command of a script has its own events. One that another command uses as a step has none.
+[[gnu::noinline]] void Executor::call_and_notify(Call& call) {
+  const CommandInfo& command = call.command();
+  if (is_collecting_events_ || !command.has(kWrites) || command.group == "scripting" ||
+      command.group == "pubsub") {
+    return call_function(call);
+  }
+  KeyEvents events(call, events_of(outer_->head()));
+  call.set_events(&events);
+  is_collecting_events_ = true;
+  call_function(call);
+  is_collecting_events_ = false;
+  call.set_events(nullptr);
+  events.publish_all();
+}
+
+/// Frees garbage for what the outer command has added so far, so that a script that keeps writing
+/// and deleting cannot pile it up. The owner has a limit only while no other owner executes.
+void Executor::reclaim_what_was_added() {
+  const std::int64_t added = owner_.occupied() - occupied_before_;
+  if (added <= 0) return;
+  const bool is_alone = weight_max_ != KvTable::kNoLimit;
+  owner_.discarded -=
+      reclaim_garbage(table_, owner_, is_alone ? ~ClassSet() : keys_.classes(), added);
+}
+
+Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arguments,
+                                       Output& reply) {
+  count_work(3'000 + 300 * arguments.size());
+  bool is_outside = command.has(kAnyKey) && !owns_partition_;
+  for_each_key(command, arguments, [&](const Key& key) {
+    // Every partition has a pub/sub hub, which stands in for the one that the row names.
+    if (owns_partition_ && command.group == "pubsub") return;
+    is_outside |= !keys_.is_too_long(key) && !keys_.may_access(key);
+  });
+  Call call(*this, command, arguments, reply, false);
+  if (is_outside) {
+    call.error("ERR Script attempted to access a non local key");
+  } else if (accepts_keys(call)) {
+    // A script cannot be charged for walking over flushed entries, so it may do that only once.
+    if (command.has(kAnyKey)) free_all_flushed(table_, owner_, keys_.classes());
+    run(call, growth_of(command, arguments));
+  }
+  return call.outcome();
+}
+
+/// Without a limit the engine has made sure that the declared growth fits, so the result is the
+/// same as with one.
+bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
+  if (bytes > kUnboundedGrowth) return false;
+  const std::int64_t wanted =
+      owner_.weight + savepoint_.retained_weight() + static_cast<std::int64_t>(bytes);
+  if (wanted > declared_weight_max_) return false;
+  if (weight_max_ == KvTable::kNoLimit ||
+      wanted <=
+          (command.may_use_headroom(feature_level()) ? with_headroom(weight_max_) : weight_max_)) {
+    return true;
+  }
+  ++owner_.refusals;
+  return false;
+}
+
+std::optional<std::int64_t> Executor::native_limit(const Call& call) const {
+  if (!outer_->notifies() || &call.command() != &outer_->command()) return std::nullopt;
+  return weight_max_;
+}
+
+/// This is SplitMix64.
+std::uint64_t Executor::next_random() {
+  std::uint64_t bits = random_ += 0x9e3779b97f4a7c15;
+  bits = (bits ^ bits >> 30U) * 0xbf58476d1ce4e5b9;
+  bits = (bits ^ bits >> 27U) * 0x94d049bb133111eb;
+  return bits ^ bits >> 31U;
+}
+
+}  // namespace annulus::statemachine::kv::redis

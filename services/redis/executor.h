@@ -1,0 +1,91 @@
+// Executes the bodies of Redis commands (body.h) for one owner: it checks their keys and the memory
+// limit, calls their function in the command table, and keeps the journal of what they changed.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "services/kv/kv_journal.h"
+#include "services/kv/native/operation.h"
+#include "services/kv/undo/savepoint.h"
+#include "services/lua/lazy_interpreter.h"
+#include "services/redis/acl/refusal.h"
+#include "services/redis/body.h"
+#include "services/redis/call.h"
+#include "services/redis/keyspace.h"
+#include "services/redis/native_runner.h"
+#include "statemachine/owned_service.h"
+
+namespace annulus::statemachine::kv::redis {
+
+class Executor {
+ public:
+  Executor(native::Context& context, UndoLog& undo)
+      : table_(context.table),
+        owner_(context.owner),
+        keys_(table_, owner_),
+        native_(context),
+        savepoint_(owner_, undo) {}
+
+  /// `probe` is null, or locates the key of a command that has_one_key() in a held class. `held`
+  /// are the classes of this replica. The owner's weight stays within `weight_max`, or within its
+  /// headroom for commands that may use that.
+  void execute(const ParsedBody& parsed, const KvTable::Probe* probe, const KeyClasses& held,
+               std::int64_t weight_max, Replies& replies);
+  /// What the last command changed, if its route spans several classes.
+  const KvJournal& journal() const { return journal_; }
+
+  /// Executes a command within the one that is being executed, as scripts do. It
+  /// runs_on_replicas(), and its number of arguments fits its arity. If it names a key that the
+  /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
+  Call::Outcome execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
+  Savepoint& savepoint() { return savepoint_; }
+
+  /// See ParsedBody::permissions().
+  std::optional<std::string_view> permissions() const { return outer_->permissions(); }
+  /// Reports the first such refusal of a script to its sender.
+  void note_refusal(const acl::Refusal& refusal) {
+    if (refusal_note_.empty()) refusal_note_ = acl::encode_note(refusal);
+  }
+
+  lua::Interpreter& interpreter() { return interpreter_.get(feature_level()); }
+
+  // These are for Call.
+  Keyspace& keys() { return keys_; }
+  /// The level at the instance of the command that is being executed.
+  std::uint16_t feature_level() const { return keys_.feature_level(); }
+  bool has_waited() const { return (outer_->head().flags & kHasWaited) != 0; }
+  bool has_room(const CommandInfo& command, std::uint64_t bytes);
+  std::uint64_t next_random();
+  /// Returns the memory limit if a client has sent this translated command itself. It is then
+  /// refused exactly when its native request would be, whereas a script's command reserves room.
+  std::optional<std::int64_t> native_limit(const Call& call) const;
+
+ private:
+  bool begin(const ParsedBody& parsed, const KeyClasses& held);
+  bool accepts_keys(Call& call);
+  bool accepts_long_keys(Call& call);
+  void run(Call& call, std::uint32_t growth);
+  void call_function(Call& call);
+  void call_and_notify(Call& call);
+  void reclaim_what_was_added();
+
+  KvTable& table_;
+  KvTable::Owner& owner_;
+  Keyspace keys_;
+  NativeRunner native_;
+  KvJournal journal_;
+  Savepoint savepoint_;
+  lua::LazyInterpreter interpreter_;
+  const ParsedBody* outer_ = nullptr;
+  bool owns_partition_ = false;  // The outer command may touch any key.
+  bool is_collecting_events_ = false;
+  std::string refusal_note_;
+  std::int64_t weight_max_ = 0;
+  std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
+  std::int64_t occupied_before_ = 0;      // by the owner, when the outer command began
+  std::uint64_t random_ = 0;
+};
+
+}  // namespace annulus::statemachine::kv::redis

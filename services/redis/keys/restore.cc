@@ -1,0 +1,301 @@
+// RESTORE, and RESTORE.PIECE, with which `annulus import` extends a key beyond what one command can
+// carry. Both read their payload twice: first to check and weigh it, and then to store it.
+#include <algorithm>
+#include <array>
+#include <string>
+#include <vector>
+
+#include "services/rdb/value_reader.h"
+#include "services/redis/elements.h"
+#include "services/redis/executor.h"
+#include "services/redis/families.h"
+#include "services/redis/hashes/fields.h"
+#include "services/redis/sorted_sets/sorted_set.h"
+#include "services/redis/streams/stream_group.h"
+#include "statemachine/batch.h"
+
+namespace annulus::statemachine::kv::redis {
+namespace {
+
+static_assert(rdb::Group::kUnknownCount == Stream::kUnknownCount);
+
+constexpr std::string_view kBadPayload = "ERR Bad data format";
+/// From this feature level on, the payloads of Valkey 9 are accepted.
+constexpr std::uint16_t kValkeyPayloadLevel = 3;
+/// Compression lets a payload stand for far more than its size. These bound the work of a command.
+constexpr std::uint64_t kRestoredBytesMax = 256U << 20U;
+constexpr std::uint64_t kRestoredElementsMax = 8U << 20U;
+/// A longer payload is not read for routing, which would delay all other commands.
+constexpr std::size_t kRoutedPayloadBytesMax = 2'048;
+
+/// Finds by how much a value lets the state grow at most, and whether it is within the limits.
+class ValueScale final : public rdb::ValueSink {
+ public:
+  explicit ValueScale(std::optional<KvType> type) : type_(type) {}
+
+  std::uint64_t growth() const {
+    return Call::kNewKeyGrowth + weight_ +
+           (type_ == KvType::kSortedSet ? SortedSet::index_growth_max(elements_) : 0);
+  }
+  bool is_empty() const { return elements_ == 0; }
+  /// Whether the value can follow a stream with this last id.
+  bool follows(StreamId id) const { return first_id_ ? *first_id_ > id : last_id_ >= id; }
+
+  Status on_element(std::string_view element) override {
+    if (type_ == KvType::kString && element.size() > kValueBytesMax) {
+      return Error{"it is a string of " + std::to_string(element.size()) +
+                   " bytes, and the limit is " + std::to_string(kValueBytesMax)};
+    }
+    return add(element.size(), type_ == KvType::kSet
+                                   ? item_weight(kElementHashBytes + element.size(), 0)
+                                   : item_weight(0, element.size()));
+  }
+
+  Status on_field(std::string_view field, std::string_view value) override {
+    return add(field.size() + value.size(),
+               item_weight(kElementHashBytes + field.size(), value.size()));
+  }
+
+  Status on_member(std::string_view member, double /*score*/) override {
+    return add(member.size(), SortedSet::put_growth_max(member.size()));
+  }
+
+  Status on_entry(StreamId id, std::span<const std::string_view> fields) override {
+    constexpr std::size_t kLengthBytesMax = 5;
+    if (!first_id_) first_id_ = id;
+    std::size_t bytes = 0;
+    for (const std::string_view field : fields) bytes += field.size();
+    return add(bytes, item_weight(2 * stream_items::kNumberBytesMax,
+                                  bytes + (fields.size() + 2) * kLengthBytesMax));
+  }
+
+  Status on_counters(const rdb::Counters& counters) override {
+    constexpr std::size_t kHeadAndTemplatesWeightMax = 1'024;
+    last_id_ = counters.last_id;
+    return add(0, kHeadAndTemplatesWeightMax);
+  }
+
+  Status on_group(const rdb::Group& group) override {
+    constexpr std::size_t kGroupRecordBytes = 32;
+    std::uint64_t name_bytes = group.name.size();
+    std::uint64_t weight = item_weight(1 + group.name.size(), kGroupRecordBytes) +
+                           group.pending.size() * StreamGroup::kPendingWeightMax;
+    for (const rdb::Group::Consumer& consumer : group.consumers) {
+      name_bytes += consumer.name.size();
+      weight += StreamGroup::consumer_weight_max(consumer.name);
+    }
+    return add(name_bytes, weight);
+  }
+
+ private:
+  Status add(std::uint64_t bytes, std::uint64_t weight) {
+    weight_ += weight;
+    if (bytes > kBodyBytesMax) {
+      return Error{"an element has more than " + std::to_string(kBodyBytesMax) + " bytes"};
+    }
+    if (++elements_ <= kRestoredElementsMax && weight_ <= kRestoredBytesMax) return {};
+    return Error{"it has more than " + std::to_string(kRestoredElementsMax) + " elements or " +
+                 std::to_string(kRestoredBytesMax) + " bytes; use 'annulus import'"};
+  }
+
+  std::optional<KvType> type_;
+  std::uint64_t weight_ = 0;
+  std::uint64_t elements_ = 0;
+  std::optional<StreamId> first_id_;
+  StreamId last_id_;
+};
+
+/// Adds a value that ValueScale has accepted to a key that is absent or has the value's type.
+class ValueStorer final : public rdb::ValueSink {
+ public:
+  ValueStorer(Keyspace& keys, std::string_view key, KvType type, Expiry expiry)
+      : keys_(keys), key_(key), type_(type), expiry_(expiry) {
+    if (type == KvType::kString) return;
+    items_ = keys.open(key, type);
+    items_->set_expiry(expiry);
+    if (type == KvType::kSortedSet) sorted_set_.emplace(*items_);
+    if (type == KvType::kStream) stream_.emplace(*items_).create();
+  }
+
+  Status on_element(std::string_view element) override {
+    if (type_ == KvType::kString) keys_.set_string(key_, element, expiry_);
+    if (type_ == KvType::kList) items_->insert(items_->size(), {{}, element});
+    if (type_ == KvType::kSet) items_->put(element_key_.of(element), {});
+    return {};
+  }
+
+  Status on_field(std::string_view field, std::string_view value) override {
+    Fields(*items_).put(field, value);
+    return {};
+  }
+
+  Status on_member(std::string_view member, double score) override {
+    sorted_set_->put(member, score);
+    return {};
+  }
+
+  Status on_entry(StreamId id, std::span<const std::string_view> fields) override {
+    stream_->append(id, fields);
+    return {};
+  }
+
+  Status on_counters(const rdb::Counters& counters) override {
+    stream_->set_counters({counters.last_id, counters.max_deleted_id,
+                           std::max(counters.entries_added, stream_->length())});
+    return {};
+  }
+
+  Status on_group(const rdb::Group& from) override {
+    const GroupPosition position{from.last_delivered, from.entries_read};
+    std::optional<StreamGroup> group = StreamGroup::find(*stream_, from.name);
+    if (!group) group = StreamGroup::create(*stream_, from.name, position);
+    group->set_position(position);
+    std::vector<std::uint64_t> numbers;
+    numbers.reserve(from.consumers.size());
+    for (const rdb::Group::Consumer& consumer : from.consumers) {
+      numbers.push_back(group->touch_consumer(consumer.name, consumer.seen_time_ms));
+    }
+    for (const rdb::Group::Pending& entry : from.pending) {
+      group->put_pending(
+          {entry.id, numbers[entry.consumer], entry.delivery_time_ms, entry.delivery_count});
+    }
+    return {};
+  }
+
+ private:
+  Keyspace& keys_;
+  std::string_view key_;
+  KvType type_;
+  Expiry expiry_;
+  Collection* items_ = nullptr;
+  ElementKey element_key_;
+  std::optional<SortedSet> sorted_set_;
+  std::optional<Stream> stream_;
+};
+
+/// Replies with an error if it returns nothing.
+std::optional<ValueScale> weigh_payload(Call& call, rdb::Payload& payload) {
+  const bool is_known_dialect = payload.dialect() == rdb::Dialect::kRedis ||
+                                call.executor().feature_level() >= kValkeyPayloadLevel;
+  if (!is_known_dialect || !payload.has_valid_footer()) {
+    call.error("ERR DUMP payload version or checksum are wrong");
+    return std::nullopt;
+  }
+  ValueScale scale(payload.type());
+  Status read = payload.check_dialect();
+  if (read) read = payload.read(scale);
+  if (read && !scale.is_empty()) return scale;
+  call.error(read || payload.is_malformed()
+                 ? std::string(kBadPayload)
+                 : "ERR cannot restore " + rdb::quoted_name(call[1]) + ": " + read.error().message);
+  return std::nullopt;
+}
+
+void store_payload(Call& call, rdb::Payload& payload, Expiry expiry) {
+  ValueStorer storer(call.keys(), call[1], *payload.type(), expiry);
+  const Status stored = payload.read(storer);
+  CHECK(stored.ok());
+}
+
+/// Routing does not know the feature level, so the result must be the same in every release.
+template <std::size_t kPayloadIndex>
+std::uint32_t payload_growth(Arguments arguments) {
+  if (arguments[kPayloadIndex].size() > kRoutedPayloadBytesMax) return kUnboundedGrowth;
+  rdb::Payload payload(arguments[kPayloadIndex]);
+  ValueScale scale(payload.type());
+  return payload.read(scale) ? static_cast<std::uint32_t>(scale.growth()) : 0;
+}
+
+struct RestoreOptions {
+  bool replaces = false;
+  bool is_absolute = false;
+
+  /// IDLETIME and FREQ are only checked, because nothing is evicted.
+  bool parse(Call& call) {
+    std::int64_t idle_time = -1;
+    std::int64_t frequency = -1;
+    const auto fail = [&call](std::string_view error) {
+      call.error(error);
+      return false;
+    };
+    for (std::size_t i = 4; i < call.size(); ++i) {
+      const bool has_value = i + 1 < call.size();
+      if (call.is(i, "replace")) {
+        replaces = true;
+      } else if (call.is(i, "absttl")) {
+        is_absolute = true;
+      } else if (call.is(i, "idletime") && has_value && frequency < 0) {
+        if (!call.integer(++i, idle_time)) return false;
+        if (idle_time < 0) return fail("ERR Invalid IDLETIME value, must be >= 0");
+      } else if (call.is(i, "freq") && has_value && idle_time < 0) {
+        if (!call.integer(++i, frequency)) return false;
+        if (frequency < 0 || frequency > 255) {
+          return fail("ERR Invalid FREQ value, must be >= 0 and <= 255");
+        }
+      } else {
+        return fail(kSyntaxError);
+      }
+    }
+    return true;
+  }
+};
+
+void restore(Call& call) {
+  Keyspace& keys = call.keys();
+  RestoreOptions options;
+  if (!options.parse(call)) return;
+  if (!options.replaces && keys.type_of(call[1])) {
+    return call.error("BUSYKEY Target key name already exists.");
+  }
+  std::int64_t ttl = 0;
+  if (!call.integer(2, ttl)) return;
+  if (ttl < 0) return call.error("ERR Invalid TTL value, must be >= 0");
+  const auto now = static_cast<std::int64_t>(keys.now());
+  const std::int64_t origin = options.is_absolute ? keys.clock_offset() : now;
+  if (ttl > kTimeMax - std::max<std::int64_t>(origin, 0)) {
+    return call.error("ERR invalid expire time in 'restore' command");
+  }
+  rdb::Payload payload(call[3]);
+  const std::optional<ValueScale> scale = weigh_payload(call, payload);
+  if (!scale || !call.reserve(scale->growth())) return;
+  keys.remove(call[1]);
+  if (ttl == 0 || origin + ttl > now) {
+    store_payload(call, payload, ttl == 0 ? kNoExpiry : static_cast<Expiry>(origin + ttl));
+  }
+  call.notify(kGenericEvents, "restore", call[1], EventStyle::kArrival);
+  call.reply().ok();
+}
+
+void restore_piece(Call& call) {
+  rdb::Payload payload(call[2]);
+  const std::optional<ValueScale> scale = weigh_payload(call, payload);
+  if (!scale) return;
+  const std::optional<KvType> type = call.keys().type_of(call[1]);
+  if (!type) return call.error(kNoSuchKey);
+  if (type != payload.type() || type == KvType::kString) return call.error(kWrongTypeError);
+  if (type == KvType::kStream &&
+      !scale->follows(Stream(*call.open(1, KvType::kStream)).counters().last_id)) {
+    return call.error("ERR the ids of the piece are not above the last id of the stream");
+  }
+  if (!call.reserve(scale->growth())) return;
+  store_payload(call, payload, call.keys().expiry_of(call[1]));
+  call.notify(kGenericEvents, "restore", call[1]);
+  call.reply().ok();
+}
+
+// clang-format off
+constexpr auto kRestoreCommands = std::to_array<CommandInfo>({
+    {"restore", -4, kWrites | kDenyOom | kDangerous, kFirstKey, restore, "2.6.0", "generic",
+     "Create a key from what DUMP has returned", payload_growth<3>},
+    {"restore-asking", -4, kWrites | kDenyOom | kDangerous, kFirstKey, restore, "3.0.0", "server",
+     "Do as RESTORE does, for MIGRATE on a node of Redis Cluster", payload_growth<3>},
+    {"restore.piece", 3, kWrites | kDenyOom | kDangerous, kFirstKey, restore_piece, "7.0.0",
+     "generic", "Add the content of a payload to a key of the same type", payload_growth<2>},
+});
+// clang-format on
+
+}  // namespace
+
+std::span<const CommandInfo> restore_commands() { return kRestoreCommands; }
+
+}  // namespace annulus::statemachine::kv::redis
