@@ -42,7 +42,7 @@ bool Admission::on_datagram(Sender* sender, const Origin& origin, RxFrame& datag
   return false;
 }
 
-[[gnu::noinline]] void Admission::hold(const Origin& origin, RxFrame& datagram, Nanos now) {
+void Admission::hold(const Origin& origin, RxFrame& datagram, Nanos now) {
   const bool asks = std::ranges::none_of(waiting_, [&](const Waiting& each) {
     return each.asked && each.origin.sender == origin.sender && now - each.since < kAskAgainAfter;
   });
@@ -51,8 +51,8 @@ bool Admission::on_datagram(Sender* sender, const Origin& origin, RxFrame& datag
   if (asks) send(origin.sender.endpoint, true, nullptr, nullptr, now);
 }
 
-[[gnu::noinline]] void Admission::on_challenge(Sender* sender, const Origin& origin,
-                                               const Challenge& challenge, Nanos now) {
+void Admission::on_challenge(Sender* sender, const Origin& origin, const Challenge& challenge,
+                             Nanos now) {
   if (sender == nullptr && challenge.answers != 0) {
     if (challenge.asker == sealer_.salt() &&
         static_cast<Nanos>(challenge.echoed_at.get()) > senders_.complete_after()) {

@@ -27,8 +27,7 @@ AuthenticatedTransport::AuthenticatedTransport(std::unique_ptr<Transport> device
   ready_.reserve(2 * auth::Admission::kWaitingMax + auth::Refusals::kSourcesMax);
 }
 
-[[gnu::flatten]] std::uint32_t AuthenticatedTransport::receive(Nanos now,
-                                                               std::span<RxFrame> frames) {
+std::uint32_t AuthenticatedTransport::receive(Nanos now, std::span<RxFrame> frames) {
   keys_.refresh();
   admission_.begin_turn(now);
   std::uint32_t count = take_ready(frames);

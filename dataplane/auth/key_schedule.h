@@ -59,8 +59,8 @@ class KeySchedule {
     Hkdf hkdf;
   };
 
-  [[gnu::noinline]] void reload();
-  [[gnu::noinline]] void derive(std::size_t slot, const SenderName& sender, DerivedKey& cache);
+  void reload();
+  void derive(std::size_t slot, const SenderName& sender, DerivedKey& cache);
 
   const std::shared_ptr<const SharedKeyring> keyring_;
   const u64le cluster_;

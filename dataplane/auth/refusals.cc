@@ -22,7 +22,7 @@ AuthCounter counter_of(Mismatch mismatch) {
 
 }  // namespace
 
-[[gnu::noinline]] void Refusals::on_no_envelope(const RxFrame& datagram, Nanos now) {
+void Refusals::on_no_envelope(const RxFrame& datagram, Nanos now) {
   const ByteSpan bytes = datagram.head.bytes();
   if (const Notice* const notice = parse_notice(bytes);
       notice != nullptr && notice->type == kNoticeType) {
@@ -40,8 +40,8 @@ AuthCounter counter_of(Mismatch mismatch) {
   }
 }
 
-[[gnu::noinline]] void Refusals::on_mismatch(const RxFrame& datagram, Mismatch mismatch,
-                                             std::uint16_t detail, Nanos now) {
+void Refusals::on_mismatch(const RxFrame& datagram, Mismatch mismatch, std::uint16_t detail,
+                           Nanos now) {
   counters_[counter_of(mismatch)].add();
   if (!is_due(datagram.from, now)) return;
   Notice notice{kFrameMagic, kWireVersion, kReportType, kNeedsSecret, cluster_, detail, mismatch};

@@ -19,7 +19,7 @@ Sealer::Sealer(Transport& device, KeySchedule& keys, const Salt& salt, AuthCount
       body_bytes_max_(device.frame_bytes_max() - kEnvelopeBytes),
       heads_(kHeadsBytes) {}
 
-[[gnu::flatten]] void Sealer::transmit(Nanos now, std::uint8_t type, std::span<TxFrame> datagrams) {
+void Sealer::transmit(Nanos now, std::uint8_t type, std::span<TxFrame> datagrams) {
   if (newer_.number == 0 || now - newer_.at >= kMarkEvery) {
     older_ = std::exchange(newer_, {now, next_number_});
   }

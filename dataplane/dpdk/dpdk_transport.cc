@@ -89,7 +89,7 @@ std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> f
   return own->receive(now, poller, frames);
 }
 
-[[gnu::flatten]] void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
+void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   register_dpdk_thread();
   std::uint32_t routed = 0;
   for (TxFrame& frame : frames) {
@@ -197,7 +197,7 @@ void DpdkTransport::enqueue(rte_mbuf* mbuf, TransmitQueue::Amount amount) {
   if (!queue_.push(mbuf, amount)) counters_[TransportCounter::kTxDropFull].add();
 }
 
-[[gnu::noinline]] void DpdkTransport::drain() {
+void DpdkTransport::drain() {
   if (queue_.empty()) return;
   const TransmitQueue::Amount sent = queue_.drain();
   counters_[TransportCounter::kTxFrames].add(sent.frames);

@@ -23,8 +23,8 @@ PacketDistributor::PacketDistributor(EthernetDevice& device, std::uint16_t queue
       inboxes_(inboxes),
       filter_{.mac = mac, .own = {inboxes.front()->endpoint().address, 0}} {}
 
-[[gnu::flatten]] std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
-                                                          std::span<RxFrame> frames) {
+std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
+                                         std::span<RxFrame> frames) {
   const BurstGuard claim = device_.claim_receive_queue(queue_);
   // With the claim held, the inbox gets no frames of this queue, so those in it are the older ones.
   std::uint32_t count = RoleInbox::take(poller.inbox.from_device(), frames);
@@ -46,7 +46,7 @@ PacketDistributor::PacketDistributor(EthernetDevice& device, std::uint16_t queue
   return count;
 }
 
-[[gnu::noinline]] void PacketDistributor::run_timers(Nanos now, const Poller& poller) {
+void PacketDistributor::run_timers(Nanos now, const Poller& poller) {
   constexpr Nanos kTimersEvery = 10 * kMillisecond;
   timers_at_ = now + kTimersEvery;
   const std::uint64_t recoveries = monitor_.counters()[DeviceCounter::kLinkRecoveries].get();
@@ -122,7 +122,7 @@ void PacketDistributor::count_fault(const Poller& poller, PacketFault fault) {
   poller.counters[kind].add();
 }
 
-[[gnu::noinline]] rte_mbuf* PacketDistributor::in_one_piece(const Poller& poller, rte_mbuf* mbuf) {
+rte_mbuf* PacketDistributor::in_one_piece(const Poller& poller, rte_mbuf* mbuf) {
   rte_mbuf* whole = rte_pktmbuf_alloc(rx_pool_);
   const std::uint32_t bytes = rte_pktmbuf_pkt_len(mbuf);
   if (whole == nullptr || bytes > rte_pktmbuf_tailroom(whole)) {

@@ -19,10 +19,9 @@ class SharedNetStack final : private PacketSink {
 
   bool join(std::uint32_t group);
   void announce_again();
-  [[gnu::noinline]] void on_packet(Nanos now, const Packet& packet, PacketSink& sink);
+  void on_packet(Nanos now, const Packet& packet, PacketSink& sink);
   void tick(Nanos now, PacketSink& sink);
-  [[gnu::noinline]] std::optional<MacAddress> resolve(Nanos now, std::uint32_t address,
-                                                      PacketSink& sink);
+  std::optional<MacAddress> resolve(Nanos now, std::uint32_t address, PacketSink& sink);
 
   /// Changes whenever a neighbour's hardware address may have changed.
   std::uint32_t generation() const { return generation_.load(std::memory_order_relaxed); }

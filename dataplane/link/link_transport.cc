@@ -32,7 +32,7 @@ LinkTransport::LinkTransport(std::unique_ptr<Transport> device, const LinkOption
 }
 
 /// Returns whether the device's queue is empty now.
-[[gnu::flatten]] bool LinkTransport::receive_burst(Nanos now) {
+bool LinkTransport::receive_burst(Nanos now) {
   const std::uint32_t count = device_.receive(now, burst_);
   counters_[TransportCounter::kRxFrames].add(count);
   const bool is_authentic = count != 0 && device_.authenticates();

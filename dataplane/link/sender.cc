@@ -80,7 +80,7 @@ bool LinkSender::send(std::uint32_t budget, Nanos now) {
 }
 
 /// Returns true if only the budget stopped it.
-[[gnu::flatten]] bool LinkSender::send_lane(Lane lane, std::uint32_t& budget, Nanos now) {
+bool LinkSender::send_lane(Lane lane, std::uint32_t& budget, Nanos now) {
   // Without multicast each receiver gets a packet of its own, and the device has to queue them all.
   // A group is empty if its only replica is fed.
   const auto members = static_cast<std::uint32_t>(receivers_.members().size());
@@ -167,8 +167,7 @@ void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, N
   member.recipient.on_resent(sequence, context_.writer.send_data(to, packet, inbound_, now), now);
 }
 
-[[gnu::noinline]] void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now,
-                                          Nanos unpolled) {
+void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled) {
   Member* const member = receivers_.find(from);
   const bool ours = ack.header->incarnation == context_.writer.incarnation() &&
                     ack.header->newest_number < context_.writer.next_number();

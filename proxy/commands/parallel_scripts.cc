@@ -14,9 +14,7 @@ constexpr std::size_t kKnownTextBytesMax = 8U << 20U;
 
 }  // namespace
 
-/// Inlining turns each comparison of the name into a few instructions.
-[[gnu::flatten]] redis::Arguments ParallelScripts::rewrite(const CommandInfo& command,
-                                                           redis::Arguments arguments) {
+redis::Arguments ParallelScripts::rewrite(const CommandInfo& command, redis::Arguments arguments) {
   const std::string_view name = command.name;
   if (name == "script|flush" || text_bytes_ > kKnownTextBytesMax) {
     by_digest_.clear();

@@ -89,8 +89,7 @@ void Request::prepare_status() {
   shape_ = ReplyShape::kStatus;
 }
 
-[[gnu::always_inline]] inline void Request::prepare_redis(const CommandInfo& command,
-                                                          redis::Arguments arguments) {
+void Request::prepare_redis(const CommandInfo& command, redis::Arguments arguments) {
   level_use_ = redis::LevelUse::kRequires;
   redis_.seed = redis_.seed + 1;
   redis_.time = static_cast<std::uint64_t>(time_.now_ms());
@@ -163,7 +162,7 @@ bool Request::sets_expiry() const {
 }
 
 /// Scripts with declared keys have other names here, and cannot publish.
-[[gnu::flatten]] PublishLoad Request::redis_publish_load() const {
+PublishLoad Request::redis_publish_load() const {
   const CommandInfo& command = native_.command();
   if (!command.has(redis::kWrites)) return {};
   // Few rows need a function to find their keys, so this spares most commands the comparisons.

@@ -136,8 +136,7 @@ ParseOutcome RespParser::incomplete(std::size_t position, std::size_t needed) {
   return ParseOutcome::kIncomplete;
 }
 
-[[gnu::flatten]] ParseOutcome RespParser::next(std::string_view input, Arguments& arguments,
-                                               std::size_t& consumed) {
+ParseOutcome RespParser::next(std::string_view input, Arguments& arguments, std::size_t& consumed) {
   needed_ = 0;
   arguments.items_.clear();
   consumed = skipping_ || walked_ != 0 ? 0 : parse_whole_array(input, arguments.items_);

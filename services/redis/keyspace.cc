@@ -96,8 +96,7 @@ Collection* Keyspace::settle(const Located& located) {
   return collection;
 }
 
-/// Nearly every command on a collection begins here, so the steps of the lookup are inlined.
-[[gnu::flatten]] Collection* Keyspace::open(const Key& key, KvType type) {
+Collection* Keyspace::open(const Key& key, KvType type) {
   const Located located = locate(key);
   Collection* collection = find_open(located);
   if (collection != nullptr && collection->type() == type && !collection->empty())
@@ -119,7 +118,7 @@ Collection& Keyspace::overwrite(const Key& key, KvType type) {
   return *open(key, type);
 }
 
-[[gnu::flatten]] std::optional<KvType> Keyspace::type_of(const Key& key) {
+std::optional<KvType> Keyspace::type_of(const Key& key) {
   const Located located = locate(key);
   settle(located);
   const KvEntry* const entry = entry_of(located);

@@ -10,7 +10,7 @@ namespace {
 
 constexpr KeyClasses kAllClasses{0, kKeyClasses - 1};
 
-[[gnu::noinline]] KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
+KeyClasses classes_of_keys(const KvTable& table, const ParsedBody& parsed) {
   KeyClasses classes{kKeyClasses, 0};
   for_each_key_hash(table, parsed, [&classes](std::uint64_t hash) {
     classes = {std::min(classes.first, class_of(hash)), std::max(classes.last, class_of(hash))};
@@ -29,13 +29,11 @@ lua::ScriptUsage sum_of_script_usage(std::span<const PartAnswer> parts) {
 
 }  // namespace
 
-[[gnu::noinline]] std::uint64_t hash_of_marked_key(const KvTable& table, std::uint8_t space,
-                                                   std::string_view name) {
+std::uint64_t hash_of_marked_key(const KvTable& table, std::uint8_t space, std::string_view name) {
   return table.place_hash(StoredKey(space, name).bytes());
 }
 
-/// The sender and each replica route every command, so the helpers are inlined.
-[[gnu::flatten]] Route route_of(const KvTable& table, Bytes body) {
+Route route_of(const KvTable& table, Bytes body) {
   const ParsedBody parsed(body);
   if (!parsed.valid()) return {};
   if (parsed.has_one_key()) [[likely]] {

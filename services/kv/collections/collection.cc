@@ -100,7 +100,7 @@ RunEditor Collection::edit_packed() {
   return RunEditor(&value_[sizeof(u32le)]);
 }
 
-[[gnu::noinline]] void Collection::unpack() {
+void Collection::unpack() {
   tree_.emplace(table_->trees()[class_of(hash_)].heap(), TreeHead{}, type_ == KvType::kList,
                 feature_level());
   const RunView run = packed();
@@ -108,7 +108,7 @@ RunEditor Collection::edit_packed() {
   for (std::uint32_t i = 0; i < run.count(); ++i) tree_->insert(i, decode_item(run[i]));
 }
 
-[[gnu::noinline]] void Collection::pack() {
+void Collection::pack() {
   std::memset(value_.data(), 0, kEmptyPackedBytes);
   std::string scratch;
   const auto count = static_cast<std::uint32_t>(size());
@@ -131,8 +131,7 @@ inline void Collection::note(std::uint64_t rank, std::uint64_t erased, const Ite
   if (owner_->undo != nullptr) save_for_undo(rank, erased, inserted != nullptr);
 }
 
-[[gnu::noinline]] void Collection::save_for_undo(std::uint64_t rank, std::uint64_t erased,
-                                                 bool inserts) {
+void Collection::save_for_undo(std::uint64_t rank, std::uint64_t erased, bool inserts) {
   if (erased == 0) return inverse_splices_.before_insert(rank);
   std::string scratch;
   if (inserts) return inverse_splices_.before_replace(rank, peek(rank, scratch));
@@ -141,7 +140,7 @@ inline void Collection::note(std::uint64_t rank, std::uint64_t erased, const Ite
   }
 }
 
-[[gnu::noinline]] Item Collection::at(std::uint64_t rank) const {
+Item Collection::at(std::uint64_t rank) const {
   ++owner_->item_accesses;
   CHECK(rank < size());
   const Item item = peek(rank, long_items_[long_items_read_ % long_items_.size()]);
@@ -164,8 +163,7 @@ std::string_view Collection::key_at(std::uint64_t rank, std::size_t bytes_max) c
   return key;
 }
 
-[[gnu::noinline]] std::string_view Collection::read_key(std::uint64_t rank,
-                                                        std::size_t bytes_max) const {
+std::string_view Collection::read_key(std::uint64_t rank, std::size_t bytes_max) const {
   if (!tree_) return at(rank).key.substr(0, bytes_max);
   const std::string_view key =
       tree_->key_at(rank, bytes_max, long_items_[long_items_read_ % long_items_.size()]);
@@ -235,7 +233,7 @@ std::optional<std::string_view> Collection::find(std::string_view key) const {
   return at(position.rank).value;
 }
 
-[[gnu::noinline]] bool Collection::put(std::string_view key, std::string_view value) {
+bool Collection::put(std::string_view key, std::string_view value) {
   const Position position = search(key);
   if (position.found) {
     replace(position.rank, {key, value});

@@ -70,7 +70,7 @@ void PageHeap::release(Page& page) {
   freed_bytes_ += page.bytes;
 }
 
-[[gnu::noinline]] Page& PageHeap::allocate(PageKind kind, std::size_t content_bytes) {
+Page& PageHeap::allocate(PageKind kind, std::size_t content_bytes) {
   const std::uint32_t bytes = page_bytes_for(content_bytes);
   Page& page = place(bytes);
   page = {.number = pages_.add(page), .bytes = bytes, .kind = kind, .next = kNoPage};
@@ -82,7 +82,7 @@ void PageHeap::free(PageNumber number) {
   pages_.remove(number);
 }
 
-[[gnu::noinline]] Page& PageHeap::resize(PageNumber number, std::size_t content_bytes) {
+Page& PageHeap::resize(PageNumber number, std::size_t content_bytes) {
   Page& old = write(number);
   const std::uint32_t bytes = page_bytes_for(content_bytes);
   DCHECK(bytes >= old.bytes);

@@ -30,9 +30,8 @@ bool begins_above(const PageHeap& heap, const Branch& branch, std::size_t slot,
 }
 
 /// Does what child_for() does, if the last candidate has the same leading word as `key`.
-[[gnu::noinline]] std::uint32_t child_among_similar(const PageHeap& heap, const Branch& branch,
-                                                    std::size_t last, std::string_view key,
-                                                    std::uint64_t word) {
+std::uint32_t child_among_similar(const PageHeap& heap, const Branch& branch, std::size_t last,
+                                  std::string_view key, std::uint64_t word) {
   std::size_t low = 0;
   for (std::size_t high = last + 1; high - low > 1;) {
     const std::size_t middle = (low + high) / 2;
@@ -91,7 +90,7 @@ Page& new_leaf(PageHeap& heap, std::size_t bytes) {
 
 }  // namespace
 
-[[gnu::noinline]] Position PageTree::search(std::string_view key) const {
+Position PageTree::search(std::string_view key) const {
   if (head_.root == kNoPage) return {};
   const std::uint64_t word = leading_word_of(key);
   std::uint64_t first = 0;
@@ -118,7 +117,7 @@ Page& new_leaf(PageHeap& heap, std::size_t bytes) {
 }
 
 /// `rank` may be the number of items, which leads to the last leaf.
-[[gnu::noinline]] void PageTree::descend(std::uint64_t rank) const {
+void PageTree::descend(std::uint64_t rank) const {
   std::uint64_t rest = rank;
   std::uint32_t depth = 0;
   const Page* page = &heap_->read(head_.root);
@@ -166,7 +165,7 @@ RunEditor PageTree::edit_leaf(PageNumber leaf, std::size_t bytes) {
   return {{page->content(), page->capacity()}, page->run_offset};
 }
 
-[[gnu::noinline, gnu::flatten]] void PageTree::insert(std::uint64_t rank, const Item& item) {
+void PageTree::insert(std::uint64_t rank, const Item& item) {
   const std::size_t whole_bytes = encoded_bytes(item.key.size(), item.value.size());
   const bool is_long = whole_bytes > kLeafItemBytesMax;
   const ItemStub stub = is_long ? write_chain(*heap_, item) : ItemStub{};
@@ -198,7 +197,7 @@ RunEditor PageTree::edit_leaf(PageNumber leaf, std::size_t bytes) {
 }
 
 /// Puts an empty leaf in the place of the first one, and returns that as its right neighbour.
-[[gnu::noinline]] PageNumber PageTree::add_first_leaf() {
+PageNumber PageTree::add_first_leaf() {
   Page& leaf = new_leaf(*heap_, kNodeBytes);
   if (may_slide_) {
     leaf.run_offset = kNodeBytes - sizeof(u16le);
@@ -214,8 +213,7 @@ RunEditor PageTree::edit_leaf(PageNumber leaf, std::size_t bytes) {
 
 /// Returns the new right leaf, and moves the path and `index` to the side that is to take the new
 /// item.
-[[gnu::noinline]] PageNumber PageTree::split_leaf(std::uint64_t rank, std::uint32_t& index,
-                                                  std::size_t added_bytes) {
+PageNumber PageTree::split_leaf(std::uint64_t rank, std::uint32_t& index, std::size_t added_bytes) {
   RunEditor left = edit_leaf(path_.leaf, 0);
   // At the end of the tree the full leaf stays whole, so that queues and logs fill their pages.
   std::uint32_t cut = index;
@@ -277,7 +275,7 @@ void PageTree::add_to_counts(std::uint64_t items) {
 }
 
 /// `sibling` is the new right neighbour of the path's leaf, if that has split.
-[[gnu::noinline]] void PageTree::update_after_growth(PageNumber sibling) {
+void PageTree::update_after_growth(PageNumber sibling) {
   path_.count = 0;
   for (std::uint32_t level = path_.depth; level > 0; --level) {
     const Step& step = path_.steps[level - 1];
@@ -292,7 +290,7 @@ void PageTree::add_to_counts(std::uint64_t items) {
   head_.root = root;
 }
 
-[[gnu::noinline, gnu::flatten]] void PageTree::replace(std::uint64_t rank, const Item& item) {
+void PageTree::replace(std::uint64_t rank, const Item& item) {
   const std::uint64_t before = hash_before(rank);
   const std::uint32_t index = seek(rank);
   const RunView run = run_of(heap_->read(path_.leaf));
@@ -313,7 +311,7 @@ void PageTree::add_to_counts(std::uint64_t items) {
   relink(rank + 1, old_hash, hash);
 }
 
-[[gnu::noinline, gnu::flatten]] void PageTree::erase(std::uint64_t first, std::uint64_t count) {
+void PageTree::erase(std::uint64_t first, std::uint64_t count) {
   const std::uint64_t before = hash_before(first);
   while (count > 0) {
     const std::uint32_t index = seek(first);
@@ -350,7 +348,7 @@ void PageTree::update_after_change(std::uint32_t index, std::uint32_t erased,
   if (erased != 0) add_to_counts(-std::uint64_t{erased});
 }
 
-[[gnu::noinline]] void PageTree::update_after_shrinking() {
+void PageTree::update_after_shrinking() {
   path_.count = 0;
   for (std::uint32_t level = path_.depth; level > 0; --level) {
     const auto [number, slot] = path_.steps[level - 1];

@@ -91,7 +91,7 @@ std::uint64_t hash_in_sequence(std::uint64_t before, std::uint64_t hash) {
   return dataplane::hash_bytes(std::as_bytes(std::span{&wire, 1}), before);
 }
 
-[[gnu::noinline]] ItemStub write_chain(PageHeap& heap, const Item& item) {
+ItemStub write_chain(PageHeap& heap, const Item& item) {
   ItemStub stub{.key_bytes = static_cast<std::uint32_t>(item.key.size()),
                 .value_bytes = static_cast<std::uint32_t>(item.value.size()),
                 .hash = hash_of_item(item)};
@@ -113,7 +113,7 @@ std::uint64_t hash_in_sequence(std::uint64_t before, std::uint64_t hash) {
   return stub;
 }
 
-[[gnu::noinline]] void free_chain(PageHeap& heap, const ItemStub& stub) {
+void free_chain(PageHeap& heap, const ItemStub& stub) {
   for (PageNumber number = stub.first_page; number != kNoPage;) {
     heap.free(std::exchange(number, heap.read(number).next));
   }
@@ -140,8 +140,7 @@ Item read_item(const PageHeap& heap, std::string_view encoded, std::string& scra
   return {all.substr(0, stub.key_bytes), all.substr(stub.key_bytes)};
 }
 
-[[gnu::noinline]] int compare_key(const PageHeap& heap, std::string_view encoded,
-                                  std::string_view key) {
+int compare_key(const PageHeap& heap, std::string_view encoded, std::string_view key) {
   const std::string_view known = known_key(encoded);
   if (!is_stub(encoded) || known.size() == stub_of(encoded).key_bytes || !key.starts_with(known)) {
     return known.compare(key);

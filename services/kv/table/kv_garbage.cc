@@ -112,7 +112,7 @@ std::int64_t reclaim_garbage(KvTable& table, KvTable::Owner& owner, const ClassS
   return weight - std::max<std::int64_t>(budget, 0) / 2;
 }
 
-[[gnu::noinline]] void free_flushed_key(KvTable& table, KvTable::Probe probe, Bytes key) {
+void free_flushed_key(KvTable& table, KvTable::Probe probe, Bytes key) {
   const KvSegment::Slot slot = table.index().find_even_flushed(probe, key);
   if (!slot) return;
   table.segments().before_write(probe.segment);
@@ -121,7 +121,7 @@ std::int64_t reclaim_garbage(KvTable& table, KvTable::Owner& owner, const ClassS
   table.index().directory().add_flushed_weight(class_of(probe.hash), -freed.weight);
 }
 
-[[gnu::noinline]] std::int64_t free_flushed_entries(KvTable& table, KvSegment& segment) {
+std::int64_t free_flushed_entries(KvTable& table, KvSegment& segment) {
   table.segments().before_write(&segment);
   Freed freed;
   bool is_complete = true;

@@ -110,8 +110,7 @@ std::optional<std::uint64_t> SortedSet::rank_of(std::string_view member) const {
   return place ? std::optional(place->rank) : std::nullopt;
 }
 
-[[gnu::flatten]] std::optional<SortedSet::Place> SortedSet::search_index(
-    std::string_view member) const {
+std::optional<SortedSet::Place> SortedSet::search_index(std::string_view member) const {
   if (items_->size() == size_) return std::nullopt;
   ItemKey head_key;
   ItemKey key;
@@ -130,7 +129,7 @@ std::optional<std::uint64_t> SortedSet::rank_of(std::string_view member) const {
   return std::nullopt;
 }
 
-[[gnu::noinline]] double SortedSet::score_at(const Place& place) const {
+double SortedSet::score_at(const Place& place) const {
   if (!place.score) place.score = at(place.rank).score;
   return *place.score;
 }
@@ -149,7 +148,7 @@ std::uint64_t SortedSet::upper_bound(double score) const {
   return score == HUGE_VAL ? size() : lower_bound(std::nextafter(score, HUGE_VAL));
 }
 
-[[gnu::noinline]] void SortedSet::insert(std::string_view member, double score) {
+void SortedSet::insert(std::string_view member, double score) {
   ItemKey room;
   std::uint64_t border = index_border(size());
   const std::string_view key = member_key(score, member, room);
@@ -176,8 +175,7 @@ std::uint64_t SortedSet::upper_bound(double score) const {
 
 /// In a large set the entries stay where they are, because they are in the order of their members'
 /// hashes. A member may get the entry that the next one had, so that one is rewritten first.
-[[gnu::flatten]] bool SortedSet::rescore(const Place& place, std::string_view member,
-                                         double score) {
+bool SortedSet::rescore(const Place& place, std::string_view member, double score) {
   const auto erase_and_insert = [&] {
     erase(place.rank);
     insert(member, score);
@@ -250,7 +248,7 @@ bool SortedSet::put(std::string_view member, double score) {
   return !rank;
 }
 
-[[gnu::noinline]] void SortedSet::erase(std::uint64_t first, std::uint64_t count) {
+void SortedSet::erase(std::uint64_t first, std::uint64_t count) {
   if (count == 0) return;
   if (count == size()) {
     size_ = 0;
