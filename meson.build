@@ -57,8 +57,6 @@ libssl = dependency('libssl', version: '>=3.0')
 jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : '',
                       required: get_option('jemalloc') and not sanitized)
 gtest = dependency('gtest_main', main: true, required: get_option('tests'))
-version = vcs_tag(command: ['git', 'describe', '--always', '--dirty'], fallback: meson.project_version(),
-                  input: 'tools/version.h.in', output: 'version.h', replace_string: '@COMMIT@')
 release = ['-DANNULUS_RELEASE="' + meson.project_version() + '"']
 
 # Headers take longer to compile than what includes them, so the files of a target share them, and names
@@ -96,8 +94,7 @@ subdir('tools')
 # What others build with: headers and one archive, found by meson (as a subproject, too), pkg-config
 # and CMake.
 libannulus = static_library('annulus', link_whole: [dataplane, dataplane_dpdk, consensus, statemachine,
-                                                    recovery, services, proxy, embed, remote, tools,
-                                                    program],
+                                                    recovery, services, proxy, embed, remote, tools],
                             install: alone)
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
                                  link_with: libannulus, dependencies: [jemalloc, threads])
@@ -132,9 +129,9 @@ subdir('tests/chaos')
 subdir('tests/sim')
 allocator = declare_dependency(dependencies: jemalloc,
                                sources: jemalloc.found() ? files('tools/cli/faketime_fallback.cc') : [])
-annulus = executable('annulus', 'tools/cli/main.cc', link_with: program, dependencies: allocator,
+annulus = executable('annulus', 'tools/cli/main.cc', link_with: tools, dependencies: allocator,
                      install: true, kwargs: here)
-annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [program, bench, chaos],
+annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [tools, bench, chaos],
                            link_depends: copy_counter, dependencies: [allocator, absl], install: true,
                            kwargs: here)
 annulus_sim = executable('annulus-sim', 'tests/sim/main.cc', link_with: simulation, install: true,

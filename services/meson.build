@@ -63,13 +63,11 @@ services_sources = {
     'redis/numbers.cc',
     'redis/output.cc',
     'redis/routing.cc',
-  ),
-  'redis_extended_precision': files('redis/extended_precision.cc'),
-  'redis_lists': files(
     'redis/lists/lists.cc',
     'redis/sets/sets.cc',
     'redis/keys/sort.cc',
   ),
+  'redis_extended_precision': files('redis/extended_precision.cc'),
   'redis_keys': files(
     'redis/strings/bit_fields.cc',
     'redis/strings/bits.cc',
@@ -82,18 +80,11 @@ services_sources = {
     'redis/strings/strings.cc',
     'redis/keys/tag_placement.cc',
     'redis/translation.cc',
-  ),
-  'redis_proxy_rows': files('redis/proxy_rows.cc'),
-  'redis_hashes': files(
     'redis/elements.cc',
     'redis/hashes/fields.cc',
     'redis/hashes/hashes.cc',
   ),
-  'redis_dump': files(
-    'redis/keys/dump.cc',
-    'redis/keys/restore.cc',
-  ),
-  'redis_rdb': files(
+  'rdb': files(
     'rdb/crc64.cc',
     'rdb/encoder.cc',
     'rdb/extensions.cc',
@@ -103,17 +94,8 @@ services_sources = {
     'rdb/stream_reader.cc',
     'rdb/value_reader.cc',
     'rdb/value_writer.cc',
-  ),
-  'redis_geo': files(
-    'redis/geo/geo_calls.cc',
-    'redis/geo/geo_members.cc',
-    'redis/geo/geo_point.cc',
-    'redis/geo/geo_search.cc',
-    'redis/geo/trigonometry.cc',
-  ),
-  'redis_hyperloglog': files(
-    'redis/hyperloglog/hyperloglog.cc',
-    'redis/hyperloglog/hyperloglog_commands.cc',
+    'redis/keys/dump.cc',
+    'redis/keys/restore.cc',
   ),
   'redis_sorted_sets': files(
     'redis/sorted_sets/sorted_set_algebra.cc',
@@ -121,6 +103,13 @@ services_sources = {
     'redis/sorted_sets/sorted_set_members.cc',
     'redis/sorted_sets/sorted_set_pops.cc',
     'redis/sorted_sets/sorted_set_ranges.cc',
+    'redis/geo/geo_calls.cc',
+    'redis/geo/geo_members.cc',
+    'redis/geo/geo_point.cc',
+    'redis/geo/geo_search.cc',
+    'redis/geo/trigonometry.cc',
+    'redis/hyperloglog/hyperloglog.cc',
+    'redis/hyperloglog/hyperloglog_commands.cc',
   ),
   'redis_streams': files(
     'redis/streams/stream.cc',
@@ -144,8 +133,9 @@ services_sources = {
     'redis/settings/settings_commands.cc',
     'redis/pubsub/pubsub.cc',
     'redis/pubsub/pubsub_hub.cc',
+    'redis/proxy_rows.cc',
   ),
-  'redis_lua': files(
+  'lua': files(
     'lua/libraries/bit_library.cc',
     'lua/conversions.cc',
     'lua/heap.cc',
@@ -163,8 +153,6 @@ services_sources = {
     'lua/libraries/string_library.cc',
     'lua/libraries/struct_library.cc',
     'lua/libraries/table_library.cc',
-  ),
-  'redis_scripts': files(
     'lua/bridge.cc',
     'lua/function_commands.cc',
     'lua/function_registry.cc',
@@ -184,11 +172,8 @@ services_sources = {
 exact_arithmetic = ['-ffp-contract=off']
 subdir('lua/core')
 part_args = {
-  'redis_geo': exact_arithmetic,
-  'redis_hyperloglog': exact_arithmetic,
   'redis_keys': lua_headers,
-  'redis_lua': exact_arithmetic + lua_headers,
-  'redis_scripts': exact_arithmetic + lua_headers,
+  'lua': exact_arithmetic + lua_headers,
   'redis_sorted_sets': exact_arithmetic,
 }
 services_parts = [lua_core]

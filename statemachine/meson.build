@@ -14,14 +14,12 @@ statemachine_sources = {
     'batch/router.cc',
     'batch/batch.cc',
     'batch/packed_batch.cc',
-  ),
-  'blocking_client': files('client/blocking_client.cc'),
-  'partitions': files(
     'client/reply_merger.cc',
     'client/lane_transports.cc',
     'client/partition_map.cc',
     'client/partitioned_client.cc',
   ),
+  'blocking_client': files('client/blocking_client.cc'),
   'sequencer': files(
     'execution/sequencer/batch_classifier.cc',
     'execution/sequencer/command_placer.cc',
@@ -67,8 +65,6 @@ statemachine_sources = {
     'storage/dependency_log.cc',
     'storage/image_copy.cc',
     'storage/unit_table.cc',
-  ),
-  'sessions': files(
     'sessions/answer_cache.cc',
     'sessions/answer_log.cc',
     'sessions/idle_sessions.cc',

@@ -2,7 +2,7 @@
 python = find_program('python3')
 test('tidy', python, args: files('tidy.py'), suite: 'tidy', timeout: 300)
 test('tidy_rules', python, args: files('structure_test.py'), suite: 'unit')
-test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()], depends: version,
+test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()],
      suite: 'tidy', timeout: 2400)
 test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench, annulus_sim],
      suite: 'tidy')
@@ -15,7 +15,7 @@ on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel', 'proxy_thre
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'chaos', 'node', 'tools']
-with_services = ['clients', 'engine', 'engine_hints', 'parallel', 'pauses', 'reply_merger',
+with_services = ['backup', 'clients', 'engine', 'engine_hints', 'parallel', 'pauses', 'reply_merger',
                  'statemachine', 'storage_check']
 unit_programs = {}
 foreach name, parts : unit_tests

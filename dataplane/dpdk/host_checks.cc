@@ -1,5 +1,6 @@
 #include "dataplane/dpdk/host_checks.h"
 
+#include <fnmatch.h>
 #include <net/if.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
@@ -13,7 +14,6 @@
 #include <cstring>
 #include <filesystem>
 #include <fstream>
-#include <regex>
 
 namespace annulus::dataplane {
 namespace {
@@ -100,9 +100,13 @@ Status check_memif_buffers(const std::string& device, std::uint32_t mtu) {
 }  // namespace
 
 bool is_pci_device(const std::string& device) {
-  static const std::regex kAddress(
-      "([0-9a-fA-F]{4,8}:)?[0-9a-fA-F]{2}:[0-9a-fA-F]{2}\\.[0-7](,.*)?");
-  return std::regex_match(device, kAddress);
+  std::string address = device.substr(0, device.find(','));
+  const std::size_t domain_digits = address.find_first_not_of("0123456789abcdefABCDEF");
+  if (domain_digits >= 4 && domain_digits <= 8 && address[domain_digits] == ':') {
+    address.erase(0, domain_digits + 1);
+  }
+  constexpr const char* kPattern = "[[:xdigit:]][[:xdigit:]]:[[:xdigit:]][[:xdigit:]].[0-7]";
+  return fnmatch(kPattern, address.c_str(), 0) == 0;
 }
 
 Status check_device_name(const std::string& device) {

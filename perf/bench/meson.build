@@ -78,7 +78,7 @@ foreach name, sources : {
 }
   # These parts set experiments up and report them; the loops that are measured are in the others.
   effort = name in ['cluster', 'experiments', 'faults', 'network'] ? talking : []
-  bench_parts += static_library(name, sources, version, dependencies: [absl, cli11, json],
+  bench_parts += static_library(name, sources, dependencies: [absl, cli11, json],
                                 kwargs: here + {
                                   'override_options': together + effort,
                                   'cpp_args': absl[1].found() ? ['-DANNULUS_ABSL'] : []})

@@ -10,7 +10,7 @@
 #include <thread>
 
 #include "dataplane/clock.h"
-#include "version.h"
+#include "tools/commit.h"
 
 namespace annulus::bench {
 namespace {
@@ -138,7 +138,7 @@ nlohmann::json machine() {
     return nlohmann::json{{"cpu", cpu_model()},
                           {"cores", std::thread::hardware_concurrency()},
                           {"kernel", name.release},
-                          {"commit", kCommit},
+                          {"commit", tools::kCommit},
                           {"core_round_trip_ns", std::round(core_round_trip_ns())}};
   }();
   return instance;

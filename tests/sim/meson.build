@@ -3,9 +3,8 @@
 simulated = library + {'cpp_args': library['cpp_args'] + sim_args}
 # The sources of these parts contain neither DEFECT nor DCHECK, so the simulator links their
 # production objects. A DCHECK that they inline from a header runs only in the sanitizer builds.
-compiled_once = ['redis_dump', 'redis_extended_precision', 'redis_geo', 'redis_hashes',
-                 'redis_hyperloglog', 'redis_keys', 'redis_lua', 'redis_proxy_rows', 'redis_pubsub',
-                 'redis_rdb', 'redis_scripts', 'redis_sorted_sets', 'redis_streams']
+compiled_once = ['lua', 'rdb', 'redis_extended_precision', 'redis_keys', 'redis_pubsub',
+                 'redis_sorted_sets', 'redis_streams']
 simulation_parts = []
 if not sanitized
   simulation_parts += [lua_core, thread_starter]

@@ -19,7 +19,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/node/node_status.h"
 #include "tools/cli/process/signals.h"
-#include "version.h"
+#include "tools/commit.h"
 
 namespace annulus {
 namespace {
@@ -60,7 +60,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   std::set_new_handler([] { dataplane::memory_refused(0); });
   dataplane::decline_large_huge_pages();
   tools::name_program(argv[0]);
-  const std::string release = ANNULUS_RELEASE ", commit " + std::string(kCommit);
+  const std::string release = ANNULUS_RELEASE ", commit " + std::string(tools::kCommit);
   tools::name_release(release);
   if (Status offered = tools::offer_services(std::move(services)); !offered) {
     return tools::exit_status(offered.error());

@@ -14,7 +14,7 @@
 namespace annulus::tools {
 namespace {
 
-struct Arguments {
+struct ConfigArguments {
   std::string file;
   std::string name;
   bool json = false;
@@ -49,7 +49,7 @@ std::string faults(const Result<Config>& config, const std::string& name) {
   return text;
 }
 
-int check(const Arguments& arguments) {
+int check(const ConfigArguments& arguments) {
   const Result<Config> config = load_config(arguments.file);
   std::vector<std::string> warnings;
   if (config) {
@@ -88,7 +88,7 @@ Config narrowed(const Config& config, const std::vector<Server>& servers) {
 }
 
 /// The effective configuration, each process's core plan, and each node's memory.
-int show(const Arguments& arguments) {
+int show(const ConfigArguments& arguments) {
   const Result<Config> config = load_config(arguments.file);
   if (!config) return exit_status(config.error());
   print_warnings(config->warnings);
@@ -120,7 +120,7 @@ int show(const Arguments& arguments) {
 void add_config_command(CLI::App& app, int& status) {
   CLI::App* config = app.add_subcommand("config", "Validate and explain a configuration file");
   config->require_subcommand(1);
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<ConfigArguments>();
 
   CLI::App* check_command =
       config->add_subcommand("check",

@@ -26,7 +26,7 @@ namespace annulus::tools {
 namespace {
 
 /// A cluster within this process uses those options of a ProcessCluster that apply to it.
-struct Arguments : ProcessClusterOptions {
+struct DevArguments : ProcessClusterOptions {
   bool processes = false;
   bool per_node = false;
   std::string transport = "udp";
@@ -84,7 +84,7 @@ Status wait_for_proxy_sessions(Cluster& cluster, const StopSignals& signals) {
                " s; 'annulus top' shows what its nodes wait for"};
 }
 
-Status run_embedded(const Arguments& arguments, const StopSignals& signals) {
+Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
   const std::uint16_t port = arguments.port;
   ClusterOptions options;
   options.durability = arguments.durability == "disk" ? Durability::kDisk : Durability::kMemory;
@@ -249,7 +249,7 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
   return {};
 }
 
-int run(Arguments arguments) {
+int run(DevArguments arguments) {
   const StopSignals signals;
   Status status;
   const bool disk = arguments.durability == "disk";
@@ -282,7 +282,7 @@ int run(Arguments arguments) {
 }
 
 /// Of a cluster that Redis clients can reach within one process.
-void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* processes) {
+void add_redis_options(CLI::App& dev, DevArguments& arguments, CLI::Option* processes) {
   dev.add_option("--port", arguments.port, "Redis protocol, on 127.0.0.1")
       ->check(CLI::Range(1, 65'535))
       ->capture_default_str();
@@ -313,7 +313,7 @@ void add_redis_options(CLI::App& dev, Arguments& arguments, CLI::Option* process
       ->check(CLI::Range(1u, kProxyThreadsMax));
 }
 
-void add_process_options(CLI::App& dev, Arguments& arguments) {
+void add_process_options(CLI::App& dev, DevArguments& arguments) {
   CLI::Option* processes = dev.add_flag(
       "--processes", arguments.processes,
       (offers_redis()
@@ -388,7 +388,7 @@ Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& si
 }
 
 void add_dev_command(CLI::App& app, int& status) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<DevArguments>();
   arguments->idle = "doze";
   CLI::App* dev = app.add_subcommand(
       "dev", "Run a cluster on this machine until interrupted, and print `ready` when it serves");

@@ -30,7 +30,7 @@ constexpr Nanos kAnswersWithin = 100 * kMillisecond;
 /// Before it is worth a word that a node does not serve yet.
 constexpr Nanos kServesWithin = kSecond;
 /// So many instances behind, a replica that is fed all the time answers as fast as any.
-constexpr std::uint64_t kNear = 1'024;
+constexpr std::uint64_t kCaughtUpLagMax = 1'024;
 /// A replica that lacks its state asks all others within it.
 constexpr std::chrono::seconds kGivenWithin{5};
 /// Under load checkpoints follow each other within seconds, which no reader of a log wants to know.
@@ -383,7 +383,7 @@ std::string NodeStatus::replica_misses() const {
   const std::uint64_t decided = figure("order", "decided_instance");
   const std::uint64_t position = replay_.is_done() ? figure("order", "delivered_instance")
                                                    : figure("worker", "executed_instance");
-  if (replay_.is_done() && decided <= position + kNear) return "";
+  if (replay_.is_done() && decided <= position + kCaughtUpLagMax) return "";
   return "catches up: " + std::to_string(decided - std::min(position, decided)) +
          " instances are left";
 }

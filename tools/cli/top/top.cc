@@ -208,24 +208,24 @@ void render_drops(const Interval& interval, std::vector<std::string>& out) {
   }
 }
 
-Histogram::Snapshot histogram_of(const Json& json) {
+Histogram::Snapshot histogram_of(const Json& entry) {
   Histogram::Snapshot snapshot;
   snapshot.buckets.resize(Histogram::kBuckets);
-  for (const Json& bucket : json["buckets"]) {
+  for (const Json& bucket : entry["buckets"]) {
     const auto index = bucket[0].get<std::size_t>();
     if (index < snapshot.buckets.size()) snapshot.buckets[index] = bucket[1];
   }
-  snapshot.count = json["count"];
-  snapshot.max = json["max"];
+  snapshot.count = entry["count"];
+  snapshot.max = entry["max"];
   return snapshot;
 }
 
 void render_latencies(const Interval& interval, std::vector<std::string>& out) {
-  for (const Json& json : interval.now["histograms"]) {
-    Histogram::Snapshot snapshot = histogram_of(json);
+  for (const Json& entry : interval.now["histograms"]) {
+    Histogram::Snapshot snapshot = histogram_of(entry);
     if (!interval.before.is_null()) {
       for (const Json& earlier : interval.before["histograms"]) {
-        if (earlier["node"] != json["node"] || earlier["name"] != json["name"]) continue;
+        if (earlier["node"] != entry["node"] || earlier["name"] != entry["name"]) continue;
         snapshot = snapshot.since(histogram_of(earlier));
       }
     }
@@ -234,8 +234,8 @@ void render_latencies(const Interval& interval, std::vector<std::string>& out) {
       return static_cast<double>(snapshot.at(quantile)) / 1e3;
     };
     out.push_back(line(
-        "%-14s %-20s %12llu %9.1f %9.1f %9.1f %9.1f", json["node"].get<std::string>().c_str(),
-        json["name"].get<std::string>().c_str(), static_cast<unsigned long long>(snapshot.count),
+        "%-14s %-20s %12llu %9.1f %9.1f %9.1f %9.1f", entry["node"].get<std::string>().c_str(),
+        entry["name"].get<std::string>().c_str(), static_cast<unsigned long long>(snapshot.count),
         us(0.5), us(0.99), us(0.999), static_cast<double>(snapshot.max) / 1e3));
   }
 }
