@@ -132,7 +132,7 @@ unit_tests += {
       'execution/sequencer/division_test.cc',
       'execution/engine_test.cc',
       'execution/worker/executor_test.cc',
-      'execution/worker/reply_writer_test.cc',
+      'execution/worker/reply_rings_test.cc',
       'execution/sequencer/publisher_test.cc',
       'execution/query_test.cc',
       'execution/checkpointing/state_restorer_test.cc',
