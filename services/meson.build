@@ -193,7 +193,6 @@ public_headers += {'services': files(
 )}
 
 unit_tests += {
-  'kv_garbage': [files('kv/collections/table_trees_test.cc'), [services]],
   'examples': [files(
       'examples/order_book.cc',  # not in the library: it shows how to stand outside
       'examples/order_book_test.cc',
@@ -215,29 +214,25 @@ unit_tests += {
       'kv/collections/table_trees_threads_test.cc',
       'kv/kv_owners_test.cc',
     ), [services]],
-  'redis_lists': [files(
-      'redis/lists/lists_test.cc',
-      'redis/sets/sets_test.cc',
-      'redis/keys/sort_test.cc',
-    ), [services]],
   'collections': [files(
       'kv/collections/collection_test.cc',
       'kv/collections/page_directory_test.cc',
-      'redis/hashes/hashes_test.cc',
-    ), [services]],
-  'sorted_sets': [files(
       'redis/geo/geo_test.cc',
+      'redis/hashes/hashes_test.cc',
       'redis/hyperloglog/hyperloglog_test.cc',
+      'redis/keys/sort_test.cc',
+      'redis/lists/lists_test.cc',
+      'redis/sets/sets_test.cc',
       'redis/sorted_sets/sorted_sets_test.cc',
-    ), [services]],
-  'redis_streams': [files('redis/streams/streams_test.cc'), [services]],
-  'redis_pubsub': [files(
-      'redis/notifications/notifications_test.cc',
-      'redis/pubsub/pubsub_test.cc',
+      'redis/streams/streams_test.cc',
     ), [services]],
   'redis_keys': [files(
+      'rdb/reader_test.cc',
       'redis/extended_precision_test.cc',
       'redis/keys/keys_test.cc',
+      'redis/keys/restore_test.cc',
+      'redis/notifications/notifications_test.cc',
+      'redis/pubsub/pubsub_test.cc',
       'redis/strings/strings_test.cc',
     ), [services]],
   'scripts': [files(
@@ -248,13 +243,10 @@ unit_tests += {
       'lua/script_commands_test.cc',
     ), [services], [dependency('lua5.1', required: get_option('tests'), disabler: true)]],
   'lua_machine': [files('lua/machine_test.cc'), [services], [], lua_headers],
-  'redis_dump': [files(
-      'rdb/reader_test.cc',
-      'redis/keys/restore_test.cc',
-    ), [services]],
-  'kv_storage': [files('kv/table/kv_class_storage_test.cc'), [services]],
   'kv_classes': [files(
+      'kv/collections/table_trees_test.cc',
       'kv/kv_parallel_test.cc',
+      'kv/table/kv_class_storage_test.cc',
       'kv/table/kv_watch_table_test.cc',
     ), [services]],
 }

@@ -17,16 +17,17 @@
 namespace annulus::statemachine {
 namespace {
 
-constexpr std::uint64_t kCluster = 12;
-constexpr std::uint8_t kKv = 1;
+constexpr std::uint64_t kClusterId = 12;
+constexpr std::uint8_t kKvId = 1;
 constexpr std::array<dataplane::Endpoint, 2> kEndpoints{{{0x0a000001, 1}, {0x0a000002, 1}}};
 
 class BlockingClientTest : public testing::Test {
  protected:
-  BlockingClientTest() : switch_(kEndpoints, {}), kv_({.service = kKv, .limit_bytes = 64u << 20}) {
+  BlockingClientTest()
+      : switch_(kEndpoints, {}), kv_({.service = kKvId, .limit_bytes = 64u << 20}) {
     configuration_.learners.push_back(
         {consensus::NodeId{4}, kEndpoints[0], consensus::kAllPartitions});
-    options_.cluster = kCluster;
+    options_.cluster = kClusterId;
     options_.client_server = true;
   }
   ~BlockingClientTest() override {
@@ -39,7 +40,7 @@ class BlockingClientTest : public testing::Test {
   void serve() {
     server_ = std::thread([this] {
       consensus::LearnerNodeOptions network;
-      network.identity = {kCluster, 0, consensus::NodeId{4}, 1};
+      network.identity = {kClusterId, 0, consensus::NodeId{4}, 1};
       network.client_server = true;
       consensus::LearnerNode node(network, configuration_, switch_.transport(0),
                                   consensus::LearnerNode::Rings{deliveries_, replies_, proposals_});
@@ -81,15 +82,15 @@ TEST_F(BlockingClientTest, CallsAreAnsweredInTurn) {
   serve();
   for (int i = 0; i < 20; ++i) {
     const std::string value = std::to_string(i);
-    const auto put = client.call(kKv, 0, body(kv::KvOp::kPut, "k", value), 30 * kSecond);
+    const auto put = client.call(kKvId, 0, body(kv::KvOp::kPut, "k", value), 30 * kSecond);
     ASSERT_TRUE(put.ok()) << put.error().message;
     EXPECT_EQ(put.value().status, CommandStatus::kOk);
-    const auto read = client.call(kKv, kReadOnly, body(kv::KvOp::kRead, "k"), 30 * kSecond);
+    const auto read = client.call(kKvId, kReadOnly, body(kv::KvOp::kRead, "k"), 30 * kSecond);
     ASSERT_TRUE(read.ok()) << read.error().message;
     const auto& bytes = read.value().bytes;
     EXPECT_EQ(std::string(reinterpret_cast<const char*>(bytes.data()), bytes.size()), value);
   }
-  const auto absent = client.call(kKv, kReadOnly, body(kv::KvOp::kRead, "none"), 30 * kSecond);
+  const auto absent = client.call(kKvId, kReadOnly, body(kv::KvOp::kRead, "none"), 30 * kSecond);
   ASSERT_TRUE(absent.ok());
   EXPECT_EQ(absent.value().status, CommandStatus::kNotFound);
   stop_ = true;
@@ -98,7 +99,7 @@ TEST_F(BlockingClientTest, CallsAreAnsweredInTurn) {
 
 TEST_F(BlockingClientTest, ClusterThatDoesNotAnswerIsAnErrorThatSaysWhatToCheck) {
   BlockingClient client(options_, configuration_, switch_.transport(1), clock_);
-  const auto reply = client.call(kKv, 0, body(kv::KvOp::kPut, "k", "v"), 50 * kMillisecond);
+  const auto reply = client.call(kKvId, 0, body(kv::KvOp::kPut, "k", "v"), 50 * kMillisecond);
   ASSERT_FALSE(reply.ok());
   EXPECT_NE(reply.error().message.find("check that the cluster runs"), std::string::npos);
   switch_.clear();

@@ -12,11 +12,11 @@
 namespace annulus::statemachine {
 namespace {
 
-constexpr std::uint8_t kKv = 1;
+constexpr std::uint8_t kStoreService = 1;
 
 std::vector<std::unique_ptr<Service>> services() {
   std::vector<std::unique_ptr<Service>> all(2);
-  all[kKv] = std::make_unique<kv::KvService>(kv::KvOptions{.limit_bytes = 1u << 20});
+  all[kStoreService] = std::make_unique<kv::KvService>(kv::KvOptions{.limit_bytes = 1u << 20});
   return all;
 }
 
@@ -29,7 +29,7 @@ class ReplyMergerTest : public testing::Test {
     const std::string counted = kv::integer(count);
     const kv::Bytes reply = kv::bytes(counted);
     const auto answer = merger_.add(
-        {7, 0}, kKv, kv::bytes(body), consensus::Instance{as_of},
+        {7, 0}, kStoreService, kv::bytes(body), consensus::Instance{as_of},
         {consensus::PartitionMask{partition}, CommandStatus::kOk, {reply.begin(), reply.end()}});
     if (!answer) return {};
     return kv::decode_integer(answer->bytes);
@@ -59,7 +59,7 @@ TEST_F(ReplyMergerTest, PartThatIsTooShortForItsKeysIsMalformed) {
     const std::vector<PartitionMap::Part> parts{
         {consensus::PartitionMask{1}, CommandStatus::kOk, reply},
         {consensus::PartitionMask{2}, CommandStatus::kOk, reply}};
-    EXPECT_EQ(map_.merge(kKv, kv::bytes(body), parts).status, CommandStatus::kMalformed);
+    EXPECT_EQ(map_.merge(kStoreService, kv::bytes(body), parts).status, CommandStatus::kMalformed);
   }
 }
 
@@ -70,7 +70,7 @@ TEST_F(ReplyMergerTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys
   head.count = 1;
   make_conditional(head);
   AtomicPart part{};
-  part.service = kKv;
+  part.service = kStoreService;
   part.bytes = static_cast<std::uint32_t>(read.size());
   std::string group = kv::text(std::as_bytes(std::span{&head, 1})) +
                       kv::text(std::as_bytes(std::span{&part, 1})) + read;
@@ -80,7 +80,7 @@ TEST_F(ReplyMergerTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys
   std::vector<PartitionMap::Part> parts{{consensus::PartitionMask{1}, CommandStatus::kRefused, {}},
                                         {consensus::PartitionMask{2}, CommandStatus::kRefused, {}}};
   EXPECT_EQ(map_.merge(kSystemService, kv::bytes(group), parts).status, CommandStatus::kRefused);
-  PartitionMap::Part& home = parts.at(map_.place(kKv, kv::bytes(read)));
+  PartitionMap::Part& home = parts.at(map_.place(kStoreService, kv::bytes(read)));
   home.status = CommandStatus::kOk;
   home.bytes.resize(sizeof(ReplyEntry));
   const PartitionMap::Answer answer = map_.merge(kSystemService, kv::bytes(group), parts);

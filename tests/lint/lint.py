@@ -97,7 +97,8 @@ def may_have_unused_using(name):
     for using in re.finditer(r"\busing\s+(?!namespace\b|enum\b)[^=;]*?(\w*);", code):
         within = code[using.start() - 1] != "\n"
         after = code[using.end():].partition("\n}")[0] if within else code[using.end():]
-        if not re.match("k?[A-Z]", using[1]) or not re.search(rf"(?<![\w:.>]){using[1]}\b", after):
+        is_type_or_constant = re.match("k?[A-Z]|json$", using[1])
+        if not is_type_or_constant or not re.search(rf"(?<![\w:.>]){using[1]}\b", after):
             return True
     return False
 
