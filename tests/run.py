@@ -1,7 +1,12 @@
 #!/usr/bin/env python3
 """Builds and runs one tier of the tests, and counts test cases.
 
-The tier `full` has every test. A test is in `quick` or in the default tier only if TIERS lists it.
+  quick    the unit tests and a few more
+  default  also the linters, and one test of each kind with real processes
+  long     also all tests of clusters and applications, and all under the sanitizers
+  compat   the data, the programs and the servers of earlier releases
+  full     every test
+
 Patterns such as 'release/bench_*' and '*/consensus' choose among all tests, or among those of a
 tier if one is named. Only what the chosen tests need is compiled.
 
@@ -62,19 +67,22 @@ VERDICTS = ROOT / "build" / "test-verdicts.txt"
 # The tests of each tier, as patterns of BUILD/NAME or BUILD/suite:SUITE.
 QUICK = ["release/suite:unit", "release/tidy", "release/sim_few_seeds",
          "release/redis_differential"]
+DEFAULT = [
+    *QUICK, "release/lint", "release/docs", "release/redis_families", "release/redis_large",
+    "release/suite:threads",
+    # One test each of failover, chaos, restart from disk, old data and DPDK.
+    "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
+    "release/servers_memif", "release/sim_throughput",
+    # Faults that must not pass silently.
+    "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
+    # The simulator covers every layer up to recovery. The others handle bytes from the network.
+    "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",
+]
 TIERS = {
     "quick": QUICK,
-    "default": [
-        *QUICK, "release/lint", "release/docs", "release/redis_families", "release/redis_large",
-        "release/suite:threads",
-        # One test each of failover, chaos, restart from disk, old data and DPDK.
-        "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
-        "release/servers_memif", "release/sim_throughput",
-        # Faults that must not pass silently.
-        "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
-        # The simulator covers every layer up to recovery. The others handle bytes from the network.
-        "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",
-    ],
+    "default": DEFAULT,
+    "long": [*DEFAULT, "release/suite:cluster", "asan/*", "tsan/*"],
+    "compat": ["release/suite:compat"],
     "full": ["*/*"],
 }
 
@@ -145,7 +153,7 @@ class Selection:
     def __init__(self, arguments):
         parser = argparse.ArgumentParser(
             prog="tools/test", description=__doc__, allow_abbrev=False,
-            usage="%(prog)s [quick | full] [PATTERN ...] [--skip PATTERN] [--resume] [--list]",
+            usage="%(prog)s [TIER] [PATTERN ...] [--skip PATTERN] [--resume] [--list]",
             formatter_class=argparse.RawDescriptionHelpFormatter)
         parser.add_argument("patterns", nargs="*", help=argparse.SUPPRESS)
         parser.add_argument("--skip", action="append", default=[], metavar="PATTERN",
@@ -162,8 +170,8 @@ class Selection:
             self.tier = TIERS["full" if self.patterns else "default"]
         for pattern in self.patterns + self.skipped:
             if "/" not in pattern and pattern != "*":
-                parser.error(f"'{pattern}' is neither quick, full nor a pattern of BUILD/NAME; "
-                             f"for a test of that name, write '*/{pattern}'")
+                parser.error(f"'{pattern}' is neither a tier ({', '.join(TIERS)}) nor a pattern "
+                             f"of BUILD/NAME; for a test of that name, write '*/{pattern}'")
         self.starts_over = not (self.patterns or options.resume or options.list)
         self.passed_before = passed_tests() if options.resume else set()
 
