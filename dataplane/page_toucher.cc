@@ -25,7 +25,7 @@ void wake_touchers() {
 
 PageToucher::PageToucher() {
   ++touchers;
-  (void)start_background_thread(thread_, "to touch new memory", [this] { run(); });
+  (void)start_background_thread(thread_, "page-toucher", "to touch new memory", [this] { run(); });
 }
 
 PageToucher::~PageToucher() {

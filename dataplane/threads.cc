@@ -1,7 +1,9 @@
 #include "dataplane/threads.h"
 
 #include <pthread.h>
+#include <sys/prctl.h>
 
+#include <array>
 #include <csignal>
 #include <cstring>
 #include <system_error>
@@ -14,22 +16,34 @@ Error thread_refused(const std::string& purpose, int error) {
                kRaiseThreadLimit + ", or check that there is memory for its stack (ulimit -v)"};
 }
 
-Status start_thread(std::thread& thread, const std::string& purpose, std::function<void()> body) {
+std::string this_thread_name() {
+  std::array<char, kThreadNameBytesMax + 1> name{};
+  prctl(PR_GET_NAME, name.data());
+  return name.data();
+}
+
+void name_this_thread(const std::string& name) { prctl(PR_SET_NAME, name.c_str()); }
+
+Status start_thread(std::thread& thread, const std::string& name, const std::string& purpose,
+                    std::function<void()> body) {
   try {
-    thread = std::thread(std::move(body));
+    thread = std::thread([name, body = std::move(body)] {
+      name_this_thread(name);
+      body();
+    });
   } catch (const std::system_error& refusal) {
     return thread_refused(purpose, refusal.code().value());
   }
   return {};
 }
 
-Status start_background_thread(std::thread& thread, const std::string& purpose,
-                               std::function<void()> body) {
+Status start_background_thread(std::thread& thread, const std::string& name,
+                               const std::string& purpose, std::function<void()> body) {
   sigset_t all;
   sigset_t before;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &before);
-  Status started = start_thread(thread, purpose, std::move(body));
+  Status started = start_thread(thread, name, purpose, std::move(body));
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
   return started;
 }

@@ -175,7 +175,8 @@ class WatchedDisk final : public SwappableDisk {
   }
 
   Status start_watching() {
-    return dataplane::start_thread(thread_, "to watch " + name(), [this] { watch(); });
+    return dataplane::start_thread(thread_, "disk-watch", "to watch " + name(),
+                                   [this] { watch(); });
   }
 
   void add_counters(dataplane::Registry& registry, const std::string& node) override {

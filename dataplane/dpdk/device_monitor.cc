@@ -1,6 +1,5 @@
 #include "dataplane/dpdk/device_monitor.h"
 
-#include <pthread.h>
 #include <rte_timer.h>
 
 #include <cstdio>
@@ -43,14 +42,13 @@ Status DeviceMonitor::start() {
   std::promise<Status> started;
   std::future<Status> outcome = started.get_future();
   const auto body = [this, promise = std::make_shared<std::promise<Status>>(std::move(started))] {
-    pthread_setname_np(pthread_self(), "dpdk-monitor");
     register_dpdk_thread();
     const Status status = device_.start();
     promise->set_value(status);
     if (status) run();
   };
-  const Status running =
-      start_background_thread(thread_, "to watch device '" + device_.name() + "'", body);
+  const Status running = start_background_thread(thread_, "dpdk-monitor",
+                                                 "to watch device '" + device_.name() + "'", body);
   return running ? outcome.get() : running;
 }
 

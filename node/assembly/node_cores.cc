@@ -157,7 +157,8 @@ class Cores::Core {
   Status start(std::shared_ptr<dataplane::SharedActivity> activity) {
     loop_.enable_idle_backoff(std::move(activity));
     ending_ = false;
-    return dataplane::start_thread(thread_, "for the stages of " + name(), [this] { run(); });
+    return dataplane::start_thread(thread_, thread_name(), "for the stages of " + name(),
+                                   [this] { run(); });
   }
   void request_stop() {
     const std::lock_guard lock(mutex_);
@@ -170,6 +171,15 @@ class Cores::Core {
   }
 
  private:
+  /// A thread has the name of its only stage. Several stages would not fit, so it is then named
+  /// after the process and the CPU, as in "server1/cpu0".
+  std::string thread_name() const {
+    if (slots_.size() == 1) return slots_.front().placement.stage;
+    const std::string suffix = "/" + name();
+    const std::size_t room = dataplane::kThreadNameBytesMax - suffix.size();
+    return dataplane::this_thread_name().substr(0, room) + suffix;
+  }
+
   void run() {
     // Without its own CPU a core still works, only slower: say so and go on.
     const Status placed =

@@ -46,8 +46,8 @@ SlowCommandWatch::~SlowCommandWatch() {
 }
 
 Status SlowCommandWatch::start() {
-  return dataplane::start_background_thread(thread_, "to watch the workers of " + node_,
-                                            [this] { run(); });
+  return dataplane::start_background_thread(thread_, "command-watch",
+                                            "to watch the workers of " + node_, [this] { run(); });
 }
 
 void SlowCommandWatch::run() {

@@ -53,7 +53,8 @@ class SecretWatcher {
   }
 
   Status start() {
-    return dataplane::start_background_thread(thread_, "to watch " + path_, [this] { run(); });
+    return dataplane::start_background_thread(thread_, "secret-watch", "to watch " + path_,
+                                              [this] { run(); });
   }
   const dataplane::auth::SharedKeyring& keyring() const { return keyring_; }
 

@@ -120,8 +120,9 @@ Status Cluster::Impl::make_nodes() {
     const auto make_one = [this, &made, i, &its_services = services_by_node[i]] {
       made[i].emplace(make(i, [&] { return std::move(its_services); }));
     };
-    const bool has_thread = config.durability == Durability::kDisk &&
-                            dataplane::start_thread(threads[i], "to open a node", make_one).ok();
+    const bool has_thread =
+        config.durability == Durability::kDisk &&
+        dataplane::start_thread(threads[i], "node-start", "to open a node", make_one).ok();
     if (!has_thread) make_one();
   }
   for (std::thread& thread : threads) {

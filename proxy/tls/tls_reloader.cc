@@ -21,8 +21,9 @@ Result<std::unique_ptr<TlsReloader>> TlsReloader::start(const TlsFiles& files) {
   if (!context) return context.error();
   std::unique_ptr<TlsReloader> reloader(
       new TlsReloader(files, std::move(contents).value(), std::move(context).value()));
-  const Status started = dataplane::start_background_thread(
-      reloader->thread_, "to watch the TLS files", [self = reloader.get()] { self->watch(); });
+  const Status started =
+      dataplane::start_background_thread(reloader->thread_, "tls-watch", "to watch the TLS files",
+                                         [self = reloader.get()] { self->watch(); });
   if (!started) return started.error();
   return reloader;
 }

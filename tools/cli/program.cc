@@ -17,6 +17,7 @@
 #include "node/assembly/version_support.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/dev/process_family.h"
 #include "tools/cli/node/node_status.h"
 #include "tools/cli/process/signals.h"
 #include "tools/commit.h"
@@ -60,6 +61,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   std::set_new_handler([] { dataplane::memory_refused(0); });
   dataplane::decline_large_huge_pages();
   tools::name_program(argv[0]);
+  tools::adopt_process_name();
   const std::string release = ANNULUS_RELEASE ", commit " + std::string(tools::kCommit);
   tools::name_release(release);
   if (Status offered = tools::offer_services(std::move(services)); !offered) {

@@ -5,9 +5,11 @@ a replica and a proxy, and restarts them from a directory that has been moved.
 usage: reference_cluster.py ANNULUS udp|memif
 """
 
+import re
 import socket
 import sys
 import tomllib
+from pathlib import Path
 
 from harness.dev import Dev
 from harness.ports import free_port
@@ -26,6 +28,22 @@ def every_server_has_every_node(annulus, dev):
     for i in SERVERS:
         expect([found[f"{kind}{i}"]["pid"] for kind in KINDS], [pids[f"server{i}"]] * len(KINDS))
         dev.said(f"proxy{i} listens on 127.0.0.1:{dev.port + i - 1}\n")
+
+
+def thread_names(pid):
+    try:
+        return [path.read_text().strip() for path in Path(f"/proc/{pid}/task").glob("*/comm")]
+    except (FileNotFoundError, ProcessLookupError):
+        return thread_names(pid)  # A thread has just ended.
+
+
+def processes_and_threads_have_names(annulus, dev):
+    for name, pid in {Path(annulus).name: dev.pid, **dev.pids()}.items():
+        expect(Path(f"/proc/{pid}/comm").read_text().strip(), name)
+        # A thread without a name of its own has that of the process.
+        eventually(f"the threads of {name} have names", lambda: thread_names(pid).count(name) == 1)
+    names = thread_names(dev.pids()["server1"])
+    assert any(re.fullmatch(r"acceptor|server1/cpu\d+", name) for name in names), names
 
 
 def every_proxy_serves(annulus, dev, count_before):
@@ -68,6 +86,7 @@ def main():
         with Dev(annulus, *words, "--replicas", "3", "--secret", directory=first) as dev:
             every_server_has_every_node(annulus, dev.wait_until_ready())
             every_proxy_serves(annulus, dev, 0)
+            processes_and_threads_have_names(annulus, dev)
         secret = secret_of(first)
         first.rename(moved)
         with Dev(annulus, *words, directory=moved) as dev:

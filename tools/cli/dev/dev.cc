@@ -137,7 +137,8 @@ Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
   });
   std::future<Status> awaited = wait.get_future();
   std::thread waiter;
-  if (Status started = dataplane::start_thread(waiter, "to wait for the cluster", std::ref(wait));
+  if (Status started = dataplane::start_thread(waiter, "cluster-wait", "to wait for the cluster",
+                                               std::ref(wait));
       !started) {
     return started;
   }

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <chrono>
+#include <cstdlib>
 #include <cstring>
 #include <filesystem>
 #include <fstream>
@@ -21,6 +22,20 @@
 #include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
+namespace {
+
+constexpr const char* kProcessNameVariable = "ANNULUS_PROCESS_NAME";
+
+}  // namespace
+
+void adopt_process_name() {
+  if (const char* const name = std::getenv(kProcessNameVariable); name != nullptr) {
+    dataplane::name_this_thread(name);
+    unsetenv(kProcessNameVariable);
+  } else if (dataplane::this_thread_name() == "exe") {
+    dataplane::name_this_thread(program_name());
+  }
+}
 
 pid_t telemetry_pid(const std::string& directory, const std::string& node) {
   const Result<std::string> text = fetch_telemetry(telemetry_path(directory, node));
@@ -49,6 +64,10 @@ void ProcessFamily::start(const std::string& name, std::vector<std::string> argu
   std::vector<char*> raw;
   for (std::string& argument : arguments) raw.push_back(argument.data());
   raw.push_back(nullptr);
+  std::string naming = std::string(kProcessNameVariable) + "=" + name;
+  std::vector<char*> environment = {naming.data()};
+  for (char** entry = environ; *entry != nullptr; ++entry) environment.push_back(*entry);
+  environment.push_back(nullptr);
   const auto earlier = std::find_if(children_.begin(), children_.end(),
                                     [&](const Child& child) { return child.name == name; });
   CHECK(earlier == children_.end() || !earlier->runs);
@@ -63,7 +82,8 @@ void ProcessFamily::start(const std::string& name, std::vector<std::string> argu
     std::quick_exit(1);
   }
   if (child == 0) {
-    exec(prefix.empty() ? self : raw[0], raw.data(), log.c_str(), parent, death_signal_);
+    exec(prefix.empty() ? self : raw[0], raw.data(), environment.data(), log.c_str(), parent,
+         death_signal_);
   }
   if (earlier == children_.end()) {
     children_.push_back({name, child, true});
@@ -105,8 +125,9 @@ std::string ProcessFamily::reap() {
       --*left;
     };
     std::thread thread;
-    dataplane::start_thread(thread, "to wait for a child", free_child) ? thread.detach()
-                                                                       : free_child();
+    dataplane::start_thread(thread, "child-wait", "to wait for a child", free_child)
+        ? thread.detach()
+        : free_child();
     return child.name;
   }
   return "";
@@ -148,8 +169,8 @@ void ProcessFamily::stop() {
   nodes_.clear();
 }
 
-void ProcessFamily::exec(const char* program, char** arguments, const char* log, pid_t parent,
-                         int death_signal) {
+void ProcessFamily::exec(const char* program, char** arguments, char** environment, const char* log,
+                         pid_t parent, int death_signal) {
   // Ctrl-C is for the parent, which ends its children in order; if it dies, so do they.
   setpgid(0, 0);
   prctl(PR_SET_PDEATHSIG, death_signal);
@@ -162,7 +183,7 @@ void ProcessFamily::exec(const char* program, char** arguments, const char* log,
   dup2(output, STDOUT_FILENO);
   dup2(output, STDERR_FILENO);
   close(output);
-  execvp(program, arguments);
+  execvpe(program, arguments, environment);
   _exit(127);
 }
 

@@ -20,6 +20,11 @@ pid_t telemetry_pid(const std::string& directory, const std::string& node);
 /// The last line of a file that is not empty, or "".
 std::string last_line(const std::string& path);
 
+/// Gives this process the name that it has in its parent's family. Linux would call a program that
+/// has started itself "exe". A process that a user has started keeps the name of its file, by which
+/// scripts find it. The main thread calls this before it starts any other.
+void adopt_process_name();
+
 /// One thread, which outlives the family: children die with it.
 class ProcessFamily {
  public:
@@ -58,8 +63,8 @@ class ProcessFamily {
     bool runs;
   };
 
-  [[noreturn]] static void exec(const char* program, char** arguments, const char* log,
-                                pid_t parent, int death_signal);
+  [[noreturn]] static void exec(const char* program, char** arguments, char** environment,
+                                const char* log, pid_t parent, int death_signal);
 
   std::string directory_;
   int death_signal_;

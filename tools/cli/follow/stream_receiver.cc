@@ -32,7 +32,7 @@ StreamReceiver::~StreamReceiver() {
 }
 
 Status StreamReceiver::start() {
-  return dataplane::start_background_thread(thread_, "to receive from the source",
+  return dataplane::start_background_thread(thread_, "source-reader", "to receive from the source",
                                             [this] { run(); });
 }
 

@@ -58,7 +58,7 @@ int serve(const HubArguments& arguments) {
     loop.enable_idle_backoff(std::move(activity).value());
   }
   std::thread core;
-  const Status started = dataplane::start_thread(core, "for the hub", [&] {
+  const Status started = dataplane::start_thread(core, "hub-switch", "for the hub", [&] {
     dataplane::register_dpdk_thread();
     loop.run();
   });

@@ -39,7 +39,8 @@ Status LogChannel::start() {
     // With signals blocked, writing to a closed pipe or from a background job raises neither
     // SIGPIPE nor SIGTTOU.
     std::thread thread;
-    Status started = dataplane::start_background_thread(thread, "for the log",
+    const char* const name = body == &LogChannel::read_lines ? "log-reader" : "log-writer";
+    Status started = dataplane::start_background_thread(thread, name, "for the log",
                                                         [this, body] { (this->*body)(); });
     if (!started) return started;
     thread.detach();
