@@ -41,6 +41,8 @@ foreach name, sources : {
     'cli/cluster/merge_plan.cc',
     'cli/cluster/survey.cc',
     'cli/cluster/survey_relay.cc',
+    'cli/demo/demo_report.cc',
+    'cli/demo/servers_demo.cc',
     'cli/dev/process_family.cc',
     'cli/doctor/dpdk_drivers.cc',
     'cli/doctor/multicast.cc',
@@ -95,6 +97,8 @@ foreach name, sources : {
   'server': files(
     'cli/cluster/order_probe.cc',
     'cli/config/config_here.cc',
+    'cli/demo/embedded_demo.cc',
+    'cli/demo/failover_load.cc',
     'cli/demo/pipelined_load.cc',
     'cli/demo/redis_link.cc',
     'cli/dev/dev_directory.cc',

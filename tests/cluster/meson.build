@@ -3,6 +3,8 @@ typed = meson.project_build_root() == meson.project_source_root() / 'build'
 test('demo', typed ? find_program('../../tools/demo') : annulus,
      args: [typed ? [] : 'demo', '--seconds', '1'], depends: annulus, suite: 'cluster',
      is_parallel: false, timeout: 600)
+test('demo_report', python, args: [files('processes/demo.py'), annulus], suite: 'cluster',
+     is_parallel: false, timeout: 600, env: python_env)
 fragile = executable('fragile', 'faults/fragile.cc', dependencies: annulus_dep)
 # Only the simulator's objects of the engine have the test level, so they replace the library's.
 two_releases = executable('two_releases', 'operations/two_releases.cc', cpp_args: sim_args,

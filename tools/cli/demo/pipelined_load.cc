@@ -2,7 +2,21 @@
 
 #include <string>
 
+#include "tools/cli/process/stopwatch.h"
+
 namespace annulus::tools {
+
+Result<double> PipelinedLoad::run(const std::vector<std::uint16_t>& ports,
+                                  std::uint32_t connections, double seconds,
+                                  const StopSignals& signals) {
+  if (const Status connected = connect(ports, connections); !connected) return connected.error();
+  const Stopwatch watch;
+  do {
+    if (signals.wait(0)) return Error{"interrupted"};
+    if (const Status answered = run_round(); !answered) return answered.error();
+  } while (watch.seconds() < seconds);
+  return watch.seconds();
+}
 
 Status PipelinedLoad::connect(const std::vector<std::uint16_t>& ports, std::uint32_t connections) {
   constexpr int kPatienceSeconds = 60;  // A laptop's disk may stall.

@@ -6,7 +6,9 @@
 #include <thread>
 
 #include "node/assembly/transports.h"
+#include "tools/cli/dev/dev.h"
 #include "tools/cli/node/state_answer.h"
+#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 
@@ -55,6 +57,20 @@ Status LocalServers::run_client(dataplane::Stage& stage) {
   registry_.add(kClient, std::string("stage.") + stage.name(), stage.stage_counters());
   cores_->add_counters(registry_);
   return cores_->start();
+}
+
+Status LocalServers::restart(const Server& server, const StopSignals& signals) {
+  while (family_.pid(server.name) != 0) {
+    if (family_.reap().empty() && signals.wait(10)) return Error{"interrupted"};
+  }
+  family_.start(server.name, cluster_.arguments(server, /*bootstrap=*/false));
+  const auto watch = [this] { return watch_start(family_, config()); };
+  for (const NodeConfig& node : server.nodes) {
+    if (node.kind != NodeKind::kProxy) continue;
+    Status served = wait_until_served(node.listen, signals, served_within_s(config()), watch);
+    if (!served) return served;
+  }
+  return family_.write_pids();
 }
 
 Result<bool> LocalServers::replicas_agree() const {

@@ -37,6 +37,11 @@ class LocalServers {
   /// Starts a thread that polls `stage`, which polls the client and outlives this object.
   Status run_client(dataplane::Stage& stage);
 
+  /// Sends SIGKILL, and does not wait for the process to end.
+  void kill(const Server& server) const { family_.signal(server.name, SIGKILL); }
+  /// Starts a killed server again, and returns when its proxy serves.
+  Status restart(const Server& server, const StopSignals& signals);
+
   /// Whether the replicas have the same state. Fails if they do not reach the same instance.
   Result<bool> replicas_agree() const;
 
