@@ -127,6 +127,7 @@ test('application_bullmq_threads', python,
 test('application_job_failures', python, args: [files('apps/job_failures.py'), annulus],
      suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 
+subdir('compat')
 subdir('install')
 subdir('qemu')
 subdir('fuzz')

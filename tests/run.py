@@ -377,7 +377,8 @@ def memory_takes_files():
 def place_for_files(test):
     """The environment by which a test with real processes has its files in memory. A shared disk
     may stall for longer than a command may take, and what is killed loses the same on both."""
-    processes = {"annulus:cluster", "annulus:perf", "annulus:install"} & set(test["suite"])
+    processes = any(f"annulus:{suite}" in test["suite"]
+                    for suite in ("cluster", "compat", "install", "perf"))
     if (not processes or test["name"] in ON_DISK or "ANNULUS_TESTS_ON_DISK" in os.environ
             or not memory_takes_files()):
         yield {}

@@ -6,6 +6,7 @@ import subprocess
 import time
 from contextlib import suppress
 
+from harness.redis_clients import expect
 from harness.waiting import eventually
 
 # A replica that was slow to hash its state waits in proportion, for 20 minutes at most.
@@ -90,6 +91,18 @@ def states_agree(annulus, directory, names):
         return False
     assert told[0]["kept"] == told[0]["recomputed"] and all(one == told[0] for one in told), told
     return True
+
+
+def expect_equal_replicas(annulus, directory):
+    """The replicas compare the hashes of their states, which include sessions and answers."""
+    def count(stage, name):
+        return sum(counter(each, stage, name, required=True)
+                   for each in snapshots(annulus, directory).values())
+    matches = count("comparison", "matches")
+    eventually("the replicas compare their states", lambda: count("comparison", "mismatches")
+               or count("comparison", "matches") > matches, COMPARISON_SECONDS)
+    expect(count("comparison", "mismatches"), 0)
+    expect(count("state_receiver", "installed"), 0)
 
 
 def coordinator(annulus, directory):

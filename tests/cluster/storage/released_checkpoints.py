@@ -20,7 +20,7 @@ from harness.dev import Dev
 from harness.process import workspace
 from harness.redis_clients import expect, require_clients
 from harness.servers import Connection, encode
-from harness.telemetry import COMPARISON_SECONDS, counter, snapshots
+from harness.telemetry import expect_equal_replicas
 from harness.waiting import eventually
 from lost_files import write_megabytes
 
@@ -39,18 +39,6 @@ def expect_data(dev, expected):
             expect((key, client.reply(), client.reply()), (key, bulk(value), b":%d\r\n" % expiry))
     expect(dev.cli("DBSIZE"), str(len(expected["strings"])))
     expect(dev.cli("BT.RANGE", "0", "1000000000").split("\n"), expected["tree"])
-
-
-def expect_equal_replicas(annulus, directory):
-    """The replicas compare the hashes of their states, which include sessions and answers."""
-    def count(stage, name):
-        return sum(counter(each, stage, name, required=True)
-                   for each in snapshots(annulus, directory).values())
-    matches = count("comparison", "matches")
-    eventually("the replicas compare their states", lambda: count("comparison", "mismatches")
-               or count("comparison", "matches") > matches, COMPARISON_SECONDS)
-    expect(count("comparison", "mismatches"), 0)
-    expect(count("state_receiver", "installed"), 0)
 
 
 def newest(annulus, replica):

@@ -1,0 +1,9 @@
+test('compat_samples', python, args: [files('samples.py'), annulus], suite: 'compat',
+     timeout: 1800, env: python_env)
+test('compat_examples', python, args: [files('examples.py'), meson.project_build_root()],
+     depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'compat',
+     timeout: 900, env: python_env)
+# Its first run also compiles the last release.
+test('compat_rolling_upgrade', python,
+     args: [files('rolling_upgrade.py'), annulus, dpdk.found() ? 'memif' : 'udp'],
+     suite: 'compat', is_parallel: false, timeout: 3600, env: python_env)

@@ -1,0 +1,74 @@
+"""The released commits, and their programs, which are built from git once and then kept.
+
+After a release, append it to RELEASES, and store its examples with their page of the manual:
+
+    git archive COMMIT docs/embedding/services.md services/examples 'tools/example/*.cc' |
+        xz >tests/compat/released/examples_COMMIT.tar.xz
+"""
+
+import fcntl
+import os
+import shutil
+import subprocess
+import sys
+
+from harness import ROOT
+from harness.servers import SKIPPED
+
+# The commits, oldest first. Each has the scripts of the samples' folder that check its samples.
+RELEASES = {
+    "4893782": [],
+    "06c1935": ["samples.py"],
+    "bf9661c": ["samples.py", "samples_types.py"],
+    "c91cf31": ["samples.py", "samples_types.py", "samples_users.py"],
+}
+FIRST_RELEASE, *_, LAST_RELEASE = RELEASES
+KEPT = ROOT / "build-releases"
+
+
+def require_commit(commit):
+    """Skips the test if the history is incomplete. A complete history must have the commit."""
+    def git(*words):
+        return subprocess.run(["git", "-C", ROOT, *words], capture_output=True, text=True)
+    if not (ROOT / ".git").exists():
+        print(f"the release {commit} is built from git, but {ROOT} is not a git clone")
+        sys.exit(SKIPPED)
+    found = git("cat-file", "-e", f"{commit}^{{commit}}")
+    if found.returncode != 0 and git("rev-parse", "--is-shallow-repository").stdout == "true\n":
+        print(f"this shallow clone lacks the release {commit}; run 'git fetch --unshallow'")
+        sys.exit(SKIPPED)
+    assert found.returncode == 0, f"git cannot find the release {commit}: {found.stderr}"
+
+
+def build(commit, program, lock):
+    """Creates `program` in one step at the end, so an interrupted build is never used."""
+    def step(*command):
+        # Compilers that outlive a killed test inherit the lock, so the next build waits for them.
+        subprocess.run(command, check=True, pass_fds=[lock.fileno()])
+    print(f"building the release {commit}, which will be kept as {program}", flush=True)
+    source = program.parent / "source"
+    if source.exists():
+        shutil.rmtree(source)
+    # The build asks git for its version, so it needs a clone of its own, without tags.
+    step("git", "clone", "--quiet", "--shared", "--no-checkout", "--no-tags", ROOT, source)
+    step("git", "-C", source, "checkout", "--quiet", "--detach", commit)
+    step("meson", "setup", "-Dtests=disabled", source / "build", source)
+    step("ninja", "-C", source / "build", f"-j{len(os.sched_getaffinity(0))}", "annulus")
+    step("sync", source / "build/annulus")
+    (source / "build/annulus").rename(program)
+    shutil.rmtree(source)
+
+
+def released_program(commit):
+    """Returns the path of that commit's `annulus`, and builds it if necessary."""
+    program = KEPT / commit / "annulus"
+    program.parent.mkdir(parents=True, exist_ok=True)
+    with open(program.parent / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not program.exists():
+            require_commit(commit)
+            build(commit, program, lock)
+    version = subprocess.run([program, "--version"], capture_output=True, text=True)
+    assert commit in version.stdout, \
+        f"{program} is not a working build of {commit}; remove it to have it rebuilt: {version}"
+    return program
