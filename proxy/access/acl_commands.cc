@@ -20,7 +20,7 @@ constexpr std::int64_t kPasswordBitsMax = 4'096;
 using Words = std::vector<std::string>;
 
 /// `words` are the name and the rules.
-SettingsSync::Outcome set_user(ClusterSettings& settings, const Words& words) {
+SettingsSync::Outcome set_user(ClusterSettings& settings, std::span<const std::string> words) {
   const std::string& name = words.front();
   if (has_space_or_null(name)) {
     return {.error = "ERR Usernames can't contain spaces or null characters"};
@@ -31,6 +31,17 @@ SettingsSync::Outcome set_user(ClusterSettings& settings, const Words& words) {
   if (std::string error = apply_rules(user, rules); !error.empty()) return {.error = error};
   settings.users[name] = std::make_shared<const User>(std::move(user));
   return {};
+}
+
+/// As in an ACL file, the word "user" and a name begin the rules of another user.
+SettingsSync::Outcome set_users(ClusterSettings& settings, const Words& words) {
+  for (auto name = words.begin();;) {
+    auto next = std::find(name + 1, words.end(), "user");
+    if (next == words.end() - 1) ++next;  // Without a name, the word is a wrong rule.
+    SettingsSync::Outcome outcome = set_user(settings, {name, next});
+    if (!outcome.error.empty() || next == words.end()) return outcome;
+    name = next + 1;
+  }
 }
 
 SettingsSync::Outcome delete_users(ClusterSettings& settings, const Words& names) {
@@ -149,7 +160,7 @@ void dry_run(const User* user, redis::Arguments options, RespWriter& writer) {
 
 SettingsSync::Edit acl_edit(const CommandInfo& command, redis::Arguments arguments) {
   if (command.name != "acl|setuser" && command.name != "acl|deluser") return nullptr;
-  return [edit = command.name == "acl|setuser" ? set_user : delete_users,
+  return [edit = command.name == "acl|setuser" ? set_users : delete_users,
           words = Words(arguments.begin() + 2, arguments.end())](ClusterSettings& settings) {
     return edit(settings, words);
   };

@@ -14,13 +14,26 @@ using acl::Selector;
 constexpr std::string_view kBadRule = "Syntax error";
 constexpr std::string_view kUnknownName = "Unknown command or category name in ACL";
 
-/// Rules that were written for Redis often forbid these commands, which Annulus does not have.
+/// Rules that were written for Redis may name these commands and categories, which Annulus lacks.
 constexpr std::string_view kAbsentCommands =
     "asking client|caching client|getredir client|pause client|tracking client|trackinginfo "
     "client|unpause command|getkeysandflags debug failover latency|doctor latency|graph "
     "latency|history latency|reset lolwut memory|doctor memory|malloc-stats memory|purge "
     "memory|stats migrate module|load module|loadex module|unload monitor pfdebug pfselftest psync "
-    "replconf replicaof slaveof sync";
+    "replconf replicaof slaveof sync "
+    // Redis 6
+    "host: post stralgo "
+    // Redis 7.4 to 8.8
+    "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk arcount ardel ardelrange "
+    "arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring "
+    "arscan arseek arset delex digest hexpire hexpireat hexpiretime hgetdel hgetex hotkeys "
+    "hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop hpersist hpexpire "
+    "hpexpireat hpexpiretime hpttl hsetex httl increx msetex trimslots vadd vcard vdim vemb "
+    "vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex "
+    "xidmprecord xnack "
+    // Valkey 8 to 9.1
+    "client|capa client|import-source clusterscan commandlog commandlog|get commandlog|help "
+    "commandlog|len commandlog|reset delifeq script|show";
 
 bool is_known_command(std::string_view name) {
   for (std::string_view rest = kAbsentCommands; !rest.empty();) {
@@ -52,7 +65,7 @@ std::string_view add_command_rule(Selector& selector, bool allows, const std::st
   }
   const bool is_category = name.starts_with('@');
   const acl::CategoryMask category = is_category ? acl::find_category(name.substr(1)) : 0;
-  if (is_category && category == 0) return kUnknownName;
+  if (is_category && category == 0 && !is_known_command(name)) return kUnknownName;
   if (const auto error = is_category ? "" : check_command_name(name, allows); !error.empty()) {
     return error;
   }
@@ -108,6 +121,11 @@ std::string_view apply_to_selector(Selector& selector, std::string_view rule) {
   const std::string lower = lower_case(rule);
   if (lower == "allcommands" || lower == "nocommands") {
     return add_command_rule(selector, lower == "allcommands", "@all");
+  }
+  // Valkey 9.1 can limit a user to some databases. Ignoring that would widen the user's rights.
+  if (lower == "alldbs") return {};
+  if (lower == "resetdbs" || lower.starts_with("db=")) {
+    return "Annulus cannot limit a user to some databases";
   }
   if (lower == "allkeys") return add_key_rule(selector, "~*");
   if (lower == "allchannels") return add_channel_rule(selector, "*");
