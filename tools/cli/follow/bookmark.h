@@ -40,6 +40,8 @@ struct Bookmark {
   StreamPosition position;
   /// The database that is selected at `position`.
   std::uint64_t database = 0;
+  /// How many Sentinels have announced themselves in the stream. The text omits a count of 0.
+  std::uint64_t sentinels = 0;
 };
 
 }  // namespace annulus::tools

@@ -4,6 +4,7 @@
 
 #include "tools/cli/follow/comparison.h"
 #include "tools/cli/follow/expiry_release.h"
+#include "tools/cli/follow/source_checks.h"
 #include "tools/cli/follow/source_connection.h"
 #include "tools/cli/follow/write_watch.h"
 
@@ -29,7 +30,8 @@ struct SourceState {
   std::int64_t time_ms = 0;
 };
 
-/// It connects each time, because the source may close idle connections.
+/// It connects each time, because the source may close idle connections. It checks the source's
+/// role each time, because a failover may come at any moment.
 Result<SourceState> read_source_state(const SourceOptions& source) {
   Result<RedisPort> port = log_in_to_source(source);
   if (!port) return port.error();
@@ -40,6 +42,8 @@ Result<SourceState> read_source_state(const SourceOptions& source) {
   const Result<std::string> id = port->info_text("replication", "master_replid");
   const Result<FlatReply> time = id ? port->call({"TIME"}) : id.error();
   if (!time) return time.error();
+  if (Status primary = expect_primary(*port); !primary) return primary.error();
+  if (Status whole = expect_only_shard(*port); !whole) return whole.error();
   return SourceState{{*id, *offset},
                      *changes,
                      *version,
@@ -118,6 +122,13 @@ Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& wri
   if (!spool) return spool;
   watch.emplace(source, std::move(*connection), std::move(*spool));
   if (Status started = watch->start(); !started) return started.error();
+  const auto expect_named = [&] {
+    return options.ignores_sentinels
+               ? Status()
+               : expect_named_by_sentinels(source, *watch, writer.bookmark()->sentinels);
+  };
+  // One round is not enough, because the end of a pause releases outdated announcements.
+  if (Status named = expect_named(); !named) return named.error();
   state = wait_for_follower(source, writer);
   Result<RedisPort> port = state ? writer.open_port() : state.error();
   if (!port) return port.error();
@@ -127,6 +138,7 @@ Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& wri
   };
   Comparison comparison(*port, clock, state->major_version >= kExactTimesVersion);
   if (Status compared = comparison.run(*snapshot); !compared) return compared.error();
+  if (Status named = expect_named(); !named) return named.error();
   if (Status quiet = expect_no_writes(*watch, source); !quiet) return quiet.error();
   if (const std::uint64_t count = comparison.differences(); count != 0) {
     return Error{"the source and the cluster have " + std::to_string(count) +

@@ -127,7 +127,7 @@ Status FencedWriter::take_over(const Decide& decide) {
 }
 
 Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
-                           std::string_view replication_id) {
+                           std::string_view replication_id, std::uint64_t sentinels) {
   const Error replaced{"another process has taken over from this one, or has deleted the key " +
                        std::string(kBookmarkKey)};
   if (!is_owner()) return replaced;
@@ -142,7 +142,8 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
                                                   steps_before + next,
                                                   phase,
                                                   {std::string(replication_id), end.offset},
-                                                  end.database});
+                                                  end.database,
+                                                  std::max(sentinels, bookmark_->sentinels)});
     if (!objection) return objection.error();
     if (!is_owner()) return replaced;
     if (objection->text.empty()) continue;

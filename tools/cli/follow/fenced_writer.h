@@ -34,9 +34,11 @@ class FencedWriter {
   /// Becomes the owner, which ends the writes of the previous one.
   Status take_over(const Decide& decide);
   /// Writes the complete steps of the batch, and drops them from it. If a command fails, the
-  /// bookmark of a follower becomes kDiverged, because the stream cannot be resumed.
+  /// bookmark of a follower becomes kDiverged, because the stream cannot be resumed. The
+  /// bookmark's count of Sentinels never falls.
   Status write(CommandBatch& batch, Bookmark::Phase phase,
-               std::string_view replication_id = StreamPosition::kNoId);
+               std::string_view replication_id = StreamPosition::kNoId,
+               std::uint64_t sentinels = 0);
   /// Makes the next follower begin with a snapshot. Returns `reason`, with that advice.
   Error abandon(const Error& reason);
 

@@ -48,7 +48,7 @@ std::optional<std::string> percent_decoded(std::string_view text) {
 
 Status parse_source_url(std::string_view url, SourceOptions& source) {
   const Error malformed{
-      "--follow: the URL must be redis://[USER[:PASSWORD]@]HOST[:PORT], or rediss:// for TLS; "
+      "the URL must be redis://[USER[:PASSWORD]@]HOST[:PORT], or rediss:// for TLS; "
       "write special characters as %XX, and name no database, because all are copied"};
   source.server.tls.is_enabled = url.starts_with("rediss://");
   if (!source.server.tls.is_enabled && !url.starts_with("redis://")) return malformed;
@@ -69,17 +69,22 @@ Status parse_source_url(std::string_view url, SourceOptions& source) {
   return parse_host_and_port(url, source.server) ? Status() : malformed;
 }
 
-Result<SourceOptions> source_options(const FollowArguments& arguments) {
+}  // namespace
+
+Result<SourceOptions> SourceOptions::from(const FollowArguments& arguments,
+                                          const std::string& option) {
   SourceOptions source;
   const TlsClientOptions& tls = source.server.tls = arguments.tls;
   source.server.names = {.host = "the URL",
-                         .address = "the URL of --follow",
+                         .address = "the URL of " + option,
                          .without_tls = "use redis://",
                          .tls_prefix = "--source-"};
-  if (Status parsed = parse_source_url(arguments.url, source); !parsed) return parsed.error();
+  if (Status parsed = parse_source_url(arguments.url, source); !parsed) {
+    return Error{option + ": " + parsed.error().message};
+  }
   if (!tls.is_enabled && !(tls.ca_file + tls.certificate_file + tls.server_name).empty()) {
-    return Error{
-        "--follow: the options for the source's TLS need a URL that begins with rediss://"};
+    return Error{option +
+                 ": the options for the source's TLS need a URL that begins with rediss://"};
   }
   if (!arguments.password_file.empty()) {
     const Result<std::string> password = proxy::password_of_file(arguments.password_file);
@@ -91,15 +96,14 @@ Result<SourceOptions> source_options(const FollowArguments& arguments) {
   return source;
 }
 
-}  // namespace
-
 Result<FollowOptions> FollowOptions::from(const FollowArguments& arguments,
                                           const ImportOptions& import) {
-  Result<SourceOptions> source = source_options(arguments);
+  Result<SourceOptions> source = SourceOptions::from(arguments, "--follow");
   if (!source) return source.error();
   FollowOptions options{.source = std::move(*source),
                         .spool_directory = arguments.spool_directory,
                         .replaces = import.replaces,
+                        .ignores_sentinels = arguments.ignores_sentinels,
                         .skips_comparison = arguments.skips_comparison};
   // A wrong directory is found before the source is asked for a snapshot.
   if (!options.skips_comparison) {

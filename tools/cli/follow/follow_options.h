@@ -21,10 +21,14 @@ struct FollowArguments {
   std::vector<std::string> proxies;
   std::string spool_directory = ".";
   bool cuts_over = false;
+  bool ignores_sentinels = false;
   bool skips_comparison = false;
 };
 
 struct SourceOptions {
+  /// Errors name `option` as the one that has the URL.
+  static Result<SourceOptions> from(const FollowArguments& arguments, const std::string& option);
+
   ServerOptions server;
   std::string user;  // empty for the default user
   std::string password;
@@ -41,6 +45,7 @@ struct FollowOptions {
   std::vector<RedisPortOptions> proxies;  // at least one
   std::string spool_directory;
   bool replaces = false;
+  bool ignores_sentinels = false;
   bool skips_comparison = false;
 };
 

@@ -59,6 +59,31 @@ TEST(StreamTranslator, GivesNoExpiryTimeToOtherWrites) {
   EXPECT_EQ(translated(wire({{"SET", "k", "v", "IFEQ", "EX"}})), wire({{"SET", "k", "v"}}));
 }
 
+TEST(StreamTranslator, RewritesFormsThatTheClusterWouldRefuse) {
+  const std::pair<RedisPort::Words, RedisPort::Words> cases[] = {
+      {{"XTRIM", "k", "MINID", "=", "5-0", "limit", "9", "KEEPREF"},
+       {"XTRIM", "k", "MINID", "=", "5-0"}},
+      {{"XADD", "LIMIT", "NOMKSTREAM", "LIMIT", "9", "MAXLEN", "=", "5", "1-1", "LIMIT", "3"},
+       {"XADD", "LIMIT", "NOMKSTREAM", "MAXLEN", "=", "5", "1-1", "LIMIT", "3"}},
+      {{"HSETEX", "k", "KEEPTTL", "FIELDS", "1", "PX", "1.5"}, {"HSET", "k", "PX", "1.5"}},
+      {{"LSET", "k", "9223372036854775807", "v"}, {"LSET", "k", "-1", "v"}},
+      {{"SET", "k", "v", "IFNE", "EX"}, {"SET", "k", "v"}}};
+  for (const auto& [sent, wanted] : cases) EXPECT_EQ(translated(wire({sent})), wire({wanted}));
+}
+
+TEST(StreamTranslator, KeepsTheLatestAnnouncementOfEachSentinel) {
+  const std::string earlier = wire({{"PUBLISH", kSentinelChannel, "moved,1,id,0,name,old,2,0"},
+                                    {"PUBLISH", kSentinelChannel, "not,an,announcement"}});
+  StreamTranslator translator(0, 0);
+  ASSERT_TRUE(
+      translator.feed(earlier + wire({{"PUBLISH", kSentinelChannel, "s,1,id,1,name,new,3,1"}}))
+          .ok());
+  ASSERT_EQ(translator.sentinels().size(), 1U);
+  EXPECT_EQ(translator.sentinels().at("s:1").primary, "new:3");
+  EXPECT_EQ(translator.sentinels().at("s:1").offset, earlier.size());
+  EXPECT_EQ(complete_steps(translator.batch()), "");
+}
+
 TEST(StreamTranslator, EndsAStepOnlyAfterAWholeTransaction) {
   const std::string before = wire({{"PING"}, {"SELECT", "3"}, {"REPLCONF", "GETACK", "*"}});
   const std::string stream =
@@ -95,6 +120,8 @@ TEST(StreamTranslator, StopsAtWhatItCannotTranslate) {
   const std::pair<std::string, std::string> cases[] = {
       {wire({{"SELECT", "16"}}), "databases 0 to 15"},
       {wire({{"SELECT"}}), "databases 0 to 15"},
+      {wire({{"HSETEX", "k", "PXAT", "7", "FIELDS", "1", "f", "v"}}), "HPERSIST"},
+      {wire({{"HSETEX", "k", "FIELDS", "1", "f", "v", "PXAT", "7"}}), "HPERSIST"},
       {wire({{"EVALSHA", "abc", "0"}}), "lua-replicate-commands"},
       {wire({{"EXPIRE", "k", "10000000000000"}}), "300,000 years"},
       {"*1\r\n+OK\r\n", "damaged"},
@@ -107,7 +134,9 @@ TEST(StreamTranslator, StopsAtWhatItCannotTranslate) {
 TEST(Bookmark, ReadsOnlyWhatItHasWritten) {
   const Bookmark written{UINT64_MAX, 2, Bookmark::Phase::kFollowing, {"abc", 4}, 15};
   EXPECT_EQ(Bookmark::parse(written.text()).value_or(Bookmark{}).text(), written.text());
-  for (const char* text : {"", "1 2 X abc 4 5", "1 2 F abc 4 16", "1 2 F abc 4", "1 2 F a 4 5 6"}) {
+  EXPECT_EQ(Bookmark::parse("1 2 F a 4 5 6").value_or(Bookmark{}).sentinels, 6U);
+  for (const char* text :
+       {"", "1 2 X abc 4 5", "1 2 F abc 4 16", "1 2 F abc 4", "1 2 F a 4 5 6 7"}) {
     EXPECT_FALSE(Bookmark::parse(text)) << text;
   }
 }

@@ -4,6 +4,7 @@
 #include <numeric>
 
 #include "tools/cli/follow/snapshot_loader.h"
+#include "tools/cli/follow/source_checks.h"
 #include "tools/cli/follow/stream_receiver.h"
 #include "tools/cli/follow/stream_translator.h"
 
@@ -44,6 +45,16 @@ class LagReport {
   std::string line_;
 };
 
+/// Tells the operator which address the cut-over will need, before the writes are stopped for it.
+void report_named_primary(const SentinelAnnouncements& sentinels, std::string& reported) {
+  const auto latest =
+      std::ranges::max_element(sentinels, {}, [](const auto& each) { return each.second.offset; });
+  if (latest == sentinels.end() || latest->second.primary == reported) return;
+  reported = latest->second.primary;
+  say("A Sentinel names " + rdb::quoted_name(reported) +
+      " as the primary. Give that address to --cut-over, and do not use CLIENT PAUSE.");
+}
+
 bool belongs_to_follower(const std::optional<Bookmark>& bookmark) {
   return bookmark && bookmark->phase != Bookmark::Phase::kCuttingOver;
 }
@@ -69,7 +80,7 @@ class Follower {
  private:
   /// A wrong URL or user must not stop a follower that is running, so those checks come first.
   Result<SourceConnection> attach() {
-    if (Status same = expect_same_source(); !same) return same.error();
+    if (Status right = expect_right_source(); !right) return right.error();
     const Status usable = belongs_to_follower(writer_.bookmark()) ? take_over() : expect_unused();
     if (!usable) return usable.error();
     const bool resumes = has_begun_ && writer_.bookmark()->phase == Bookmark::Phase::kFollowing;
@@ -81,9 +92,10 @@ class Follower {
     return connection;
   }
 
-  Status expect_same_source() const {
+  Status expect_right_source() const {
     Result<RedisPort> port = log_in_as_replica(options_.source);
     if (!port) return port.error();
+    if (Status whole = expect_only_shard(*port); !whole) return whole;
     const std::optional<Bookmark>& bookmark = writer_.bookmark();
     if (options_.replaces || !bookmark || bookmark->phase != Bookmark::Phase::kFollowing) return {};
     for (const char* const field : {"master_replid", "master_replid2"}) {
@@ -176,6 +188,7 @@ class Follower {
   Status apply(StreamReceiver& receiver) {
     StreamTranslator translator(writer_.bookmark()->position.offset, writer_.bookmark()->database);
     LagReport report;
+    std::string named_primary;
     while (!receiver.needs_snapshot()) {
       const Bookmark applied = *writer_.bookmark();
       receiver.set_applied(applied.position.offset);
@@ -183,12 +196,13 @@ class Follower {
       const Result<std::string> bytes = receiver.take(kBacklogBytesMax, kReportInterval);
       if (!bytes) return bytes.error();
       if (Status fed = translator.feed(*bytes); !fed) return writer_.abandon(fed.error());
+      report_named_primary(translator.sentinels(), named_primary);
       // An idle follower writes an empty step, to notice a cut-over and to record a new id.
       CommandBatch idle(applied.position.offset, applied.database);
       idle.end_step(applied.position.offset);
       Status written =
           writer_.write(bytes->empty() ? idle : translator.batch(), Bookmark::Phase::kFollowing,
-                        receiver.progress().received.replication_id);
+                        receiver.progress().received.replication_id, translator.sentinels().size());
       if (!written) return written;
     }
     return {};

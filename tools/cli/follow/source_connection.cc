@@ -35,7 +35,8 @@ Result<RedisPort> log_in_to_source(const SourceOptions& source) {
                  (source.server.tls.is_enabled
                       ? "; it may require a certificate that it trusts, in --source-cert and "
                         "--source-key"
-                      : "; check the URL of --follow, and use rediss:// if the port has TLS")};
+                      : "; check " + source.server.names.address +
+                            ", and use rediss:// if the port has TLS")};
   }
   if (reply->error.empty()) return port;
   // Only the error's code is shown, because the reply to an unknown command quotes the password.
@@ -60,10 +61,17 @@ Result<RedisPort> log_in_as_replica(const SourceOptions& source) {
   return port;
 }
 
+Status expect_no_shutdown(RedisPort& source) {
+  const Result<std::string> time_left = source.info_text("server", "shutdown_in_milliseconds");
+  if (!time_left || time_left->empty()) return {};
+  return Error{source.address() + ": the source is shutting down"};
+}
+
 Result<SourceConnection> SourceConnection::open(const SourceOptions& source,
                                                 const StreamPosition& wanted) {
   Result<RedisPort> port = log_in_as_replica(source);
   if (!port) return port.error();
+  if (Status running = expect_no_shutdown(*port); !running) return running.error();
   SourceConnection connection(port->disconnect(), source.server);
   if (Status begun = connection.synchronize(wanted); !begun) return begun.error();
   return connection;
@@ -161,7 +169,10 @@ Result<std::string> SourceConnection::receive(std::chrono::milliseconds timeout)
 }
 
 Status SourceConnection::acknowledge(std::uint64_t offset) {
-  return send({"REPLCONF", "ACK", std::to_string(offset)});
+  // FAILOVER promotes the first replica whose offset equals the source's, while WAIT counts those
+  // that have at least the offset of a write. No command ends one byte after another one, so this
+  // offset never equals the source's, and confirms no further write.
+  return send({"REPLCONF", "ACK", std::to_string(offset + 1)});
 }
 
 Status SourceConnection::send(const RedisPort::Words& words) {

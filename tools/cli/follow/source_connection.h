@@ -18,6 +18,8 @@ namespace annulus::tools {
 Result<RedisPort> log_in_to_source(const SourceOptions& source);
 /// Also tells the source what this program can do as a replica, which needs the right to be one.
 Result<RedisPort> log_in_as_replica(const SourceOptions& source);
+/// Fails if the source says that it waits for its replicas in order to shut down.
+Status expect_no_shutdown(RedisPort& source);
 
 class SourceConnection {
  public:
@@ -38,6 +40,7 @@ class SourceConnection {
   Result<RdbFile> receive_snapshot(const FollowOptions& options);
   /// Returns what has arrived within the time, which may be nothing.
   Result<std::string> receive(std::chrono::milliseconds timeout);
+  /// `offset` is the end of a command. It counts for WAIT, but not for FAILOVER or SHUTDOWN.
   Status acknowledge(std::uint64_t offset);
 
  private:

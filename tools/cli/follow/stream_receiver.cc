@@ -95,8 +95,18 @@ void StreamReceiver::run() {
 Result<std::string> StreamReceiver::exchange() {
   std::unique_lock lock(mutex_);
   const std::uint64_t applied = applied_;
+  const bool has_caught_up = acknowledged_ == progress_.received.offset;
   lock.unlock();
-  if (applied != acknowledged_ || Clock::now() - acknowledged_at_ >= kAcknowledgeInterval) {
+  const bool is_due = Clock::now() - acknowledged_at_ >= kAcknowledgeInterval;
+  // A source that shuts down sends GETACK and falls silent. It then waits for the exact offset,
+  // which acknowledge() never sends, or for the end of the connection.
+  if (is_due && has_caught_up && std::exchange(may_be_shutting_down_, false)) {
+    Result<RedisPort> port = log_in_to_source(source_);
+    if (Status running = port ? expect_no_shutdown(*port) : Status(); !running) {
+      return running.error();
+    }
+  }
+  if (applied != acknowledged_ || is_due) {
     if (Status sent = connection_->acknowledge(applied); !sent) return sent.error();
     acknowledged_ = applied;
     acknowledged_at_ = Clock::now();
@@ -106,6 +116,7 @@ Result<std::string> StreamReceiver::exchange() {
 
 Status StreamReceiver::store(std::string_view bytes) {
   if (bytes.empty()) return {};
+  may_be_shutting_down_ = may_be_shutting_down_ || bytes.find("GETACK") != std::string_view::npos;
   const std::scoped_lock lock(mutex_);
   if (Status written = spool_.append(bytes); !written) return with_spool_advice(written.error());
   progress_.received.offset += bytes.size();

@@ -65,6 +65,7 @@ class StreamReceiver {
   std::optional<SourceConnection> connection_;
   std::uint64_t acknowledged_ = 0;
   Clock::time_point acknowledged_at_;
+  bool may_be_shutting_down_ = false;
 
   mutable std::mutex mutex_;  // It guards all of the following.
   std::condition_variable has_news_;

@@ -1,12 +1,24 @@
 #include "tools/cli/follow/stream_translator.h"
 
+#include <array>
+
 #include "services/kv/kv_key_space.h"
+#include "services/redis/acl/permissions.h"
 #include "services/redis/command.h"
 #include "services/redis/pubsub/pubsub_protocol.h"
 #include "tools/cli/follow/held_expiry.h"
 #include "tools/cli/migrate/rdb_file.h"
 
 namespace annulus::tools {
+namespace {
+
+void erase_words(RedisPort::Words& words, std::size_t first, std::size_t count) {
+  const std::size_t next = std::min(first + count, words.size());
+  words.erase(words.begin() + static_cast<std::ptrdiff_t>(first),
+              words.begin() + static_cast<std::ptrdiff_t>(next));
+}
+
+}  // namespace
 
 Status StreamTranslator::feed(std::string_view bytes) {
   input_ += bytes;
@@ -57,6 +69,10 @@ Status StreamTranslator::translate(std::string_view encoded) {
         "yes there"};
   }
   const bool is_message = is(0, "PUBLISH") || is(0, "SPUBLISH");
+  if (is_message && words_.size() == 3 && words_[1] == kSentinelChannel) {
+    note_sentinel(words_[2]);
+    return {};
+  }
   // The cluster would refuse it, and can have no subscriber of such a channel.
   if (is_message && words_.size() > 1 &&
       words_[1].size() > statemachine::kv::redis::kChannelBytesMax) {
@@ -72,6 +88,7 @@ Status StreamTranslator::translate(std::string_view encoded) {
 Status StreamTranslator::translate_write(std::string_view encoded) {
   if (is(0, "SET") && words_.size() > 3) return add_set();
   if (words_.size() > 2) {
+    if (is(0, "HSETEX")) return add_hash_fields();
     if (is(0, "PEXPIREAT") || is(0, "PEXPIRE") || is(0, "PSETEX")) return add_with_held_time(2, 1);
     if (is(0, "EXPIREAT") || is(0, "EXPIRE") || is(0, "SETEX")) return add_with_held_time(2, 1'000);
     if ((is(0, "RESTORE") || is(0, "RESTORE-ASKING")) && words_[2] != "0") {
@@ -80,25 +97,81 @@ Status StreamTranslator::translate_write(std::string_view encoded) {
   }
   if (is(0, "FLUSHALL")) {
     batch_.add_flush_of_all_databases();
+  } else if (is(0, "XADD") || is(0, "XTRIM")) {
+    add_with_exact_trimming();
+  } else if (std::int64_t index = 0;
+             is(0, "LSET") && words_.size() == 4 && proxy::parse_integer(words_[2], index)) {
+    // Since Redis 7.2, a source uses only the low 32 bits of the index.
+    batch_.add({"LSET", words_[1], std::to_string(static_cast<std::int32_t>(index)), words_[3]});
   } else {
     batch_.add_encoded(encoded);
   }
   return {};
 }
 
+/// The fields are the Sentinel's host, port, id and epoch, and the primary's name, host, port and
+/// epoch.
+void StreamTranslator::note_sentinel(std::string_view message) {
+  constexpr std::size_t kSentinelsMax = 1'000;
+  constexpr std::size_t kMessageBytesMax = 2'000;
+  if (message.size() > kMessageBytesMax || sentinels_.size() == kSentinelsMax) return;
+  std::array<std::string, 8> fields;
+  for (std::string& field : fields) field = statemachine::kv::redis::acl::take_field(message, ',');
+  if (fields.back().empty()) return;
+  // A Sentinel that restarts may change its address or its id.
+  std::erase_if(sentinels_,
+                [&](const auto& known) { return known.second.sentinel_id == fields[2]; });
+  sentinels_[fields[0] + ":" + fields[1]] = {fields[2], fields[5] + ":" + fields[6], offset_};
+}
+
 Status StreamTranslator::add_set() {
-  // The source sends a SET only if its condition held, so Valkey's IFEQ is not needed.
-  for (auto word = words_.begin() + 3; word + 1 < words_.end(); ++word) {
-    if (!statemachine::kv::redis::equals_ignoring_case(*word, "IFEQ")) continue;
-    words_.erase(word, word + 2);
+  // The source sends a SET only if its condition held, so a comparison is not needed.
+  for (std::size_t i = 3; i + 1 < words_.size(); ++i) {
+    if (!is(i, "IFEQ") && !is(i, "IFNE") && !is(i, "IFDEQ") && !is(i, "IFDNE")) continue;
+    erase_words(words_, i, 2);
     break;
   }
-  for (std::size_t i = 3; i + 1 < words_.size(); ++i) {
+  // If the option is repeated, the last one counts.
+  for (std::size_t i = words_.size() - 2; i >= 3; --i) {
     if (is(i, "PXAT") || is(i, "PX")) return add_with_held_time(i + 1, 1);
     if (is(i, "EXAT") || is(i, "EX")) return add_with_held_time(i + 1, 1'000);
   }
   batch_.add(words_);
   return {};
+}
+
+/// Redis 8 sends HINCRBYFLOAT as "HSETEX key KEEPTTL FIELDS 1 field value".
+Status StreamTranslator::add_hash_fields() {
+  std::size_t i = 2;
+  while (is(i, "KEEPTTL") || is(i, "FNX") || is(i, "FXX") || is(i, "NX") || is(i, "XX")) ++i;
+  std::int64_t fields = 0;
+  if (!is(i, "FIELDS") || i + 1 == words_.size() || !proxy::parse_integer(words_[i + 1], fields) ||
+      static_cast<std::size_t>(fields) != (words_.size() - i - 2) / 2) {
+    return Error{"the source has given a field of the hash " + rdb::quoted_name(words_[1]) +
+                 " an expiry time, which Annulus does not support; remove it with HPERSIST"};
+  }
+  words_[0] = "HSET";
+  erase_words(words_, 2, i);
+  words_.resize(2 + 2 * static_cast<std::size_t>(fields));
+  batch_.add(words_);
+  return {};
+}
+
+/// The source replaces "~" in XADD and XTRIM by the exact outcome, but leaves the LIMIT, which a
+/// replica ignores. KEEPREF is Redis 8's name for the default behaviour.
+void StreamTranslator::add_with_exact_trimming() {
+  for (std::size_t i = 2; i < words_.size();) {
+    if (is(i, "LIMIT") || is(i, "KEEPREF")) {
+      erase_words(words_, i, is(i, "LIMIT") ? 2 : 1);
+    } else if (is(i, "MAXLEN") || is(i, "MINID")) {
+      i += is(i + 1, "=") ? 3 : 2;
+    } else if (is(i, "NOMKSTREAM")) {
+      ++i;
+    } else {
+      break;
+    }
+  }
+  batch_.add(words_);
 }
 
 Status StreamTranslator::add_with_held_time(std::size_t index, std::int64_t unit_ms) {
@@ -124,7 +197,7 @@ void StreamTranslator::split_long_transaction(std::size_t next_bytes) {
 }
 
 bool StreamTranslator::is(std::size_t index, std::string_view word) const {
-  return words_[index].size() == word.size() &&
+  return index < words_.size() && words_[index].size() == word.size() &&
          statemachine::kv::redis::equals_ignoring_case(words_[index], word);
 }
 

@@ -1,8 +1,10 @@
 // Turns the bytes of a source's replication stream into steps for the cluster. A step is a command
-// or a transaction. Most commands pass unchanged; expiry times are held back (see held_expiry.h).
+// or a transaction. Most commands pass unchanged. Expiry times are held back (see held_expiry.h),
+// and forms that only a replica or a later release of Redis accepts are rewritten.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -11,6 +13,17 @@
 #include "tools/cli/follow/command_batch.h"
 
 namespace annulus::tools {
+
+/// Sentinels announce themselves on this channel of the servers that they watch.
+constexpr std::string_view kSentinelChannel = "__sentinel__:hello";
+
+struct SentinelAnnouncement {
+  std::string sentinel_id;
+  std::string primary;       // "host:port"
+  std::uint64_t offset = 0;  // where it begins in the stream
+};
+/// The latest announcement of each Sentinel, by the Sentinel's address.
+using SentinelAnnouncements = std::map<std::string, SentinelAnnouncement>;
 
 /// It must not be used after a failure.
 class StreamTranslator {
@@ -30,11 +43,15 @@ class StreamTranslator {
   std::uint64_t writes() const { return writes_; }
   /// How many of those were neither deletions nor messages, nor caused by a read.
   std::uint64_t updates() const { return updates_; }
+  const SentinelAnnouncements& sentinels() const { return sentinels_; }
 
  private:
   Status translate(std::string_view encoded);
   Status translate_write(std::string_view encoded);
+  void note_sentinel(std::string_view message);
   Status add_set();
+  Status add_hash_fields();
+  void add_with_exact_trimming();
   Status add_with_held_time(std::size_t index, std::int64_t unit_ms);
   void split_long_transaction(std::size_t next_bytes);
   bool is(std::size_t index, std::string_view word) const;
@@ -43,6 +60,7 @@ class StreamTranslator {
   std::uint64_t offset_;
   std::uint64_t writes_ = 0;
   std::uint64_t updates_ = 0;
+  SentinelAnnouncements sentinels_;
   bool is_in_transaction_ = false;
   std::string input_;
   proxy::RespParser parser_;

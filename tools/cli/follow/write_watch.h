@@ -17,6 +17,9 @@ class WriteWatch {
 
   /// Reads the stream up to `offset`. Deletions do not count, because expiry looks the same.
   Result<bool> has_writes_before(std::uint64_t offset);
+  /// Returns whether more of the stream has arrived within the time.
+  Result<bool> read_more(StreamReceiver::Clock::duration timeout);
+  const SentinelAnnouncements& sentinels() const { return translator_.sentinels(); }
 
  private:
   std::uint64_t offset_;

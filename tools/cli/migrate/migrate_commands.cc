@@ -5,6 +5,7 @@
 
 #include "tools/cli/commands.h"
 #include "tools/cli/follow/follow_command.h"
+#include "tools/cli/follow/user_import.h"
 #include "tools/cli/migrate/rdb_export.h"
 #include "tools/cli/migrate/rdb_import.h"
 
@@ -69,16 +70,6 @@ void add_follow_options(CLI::App& command, FollowArguments& arguments) {
       ->delimiter(',')
       ->excludes("--host")
       ->excludes("--port");
-  add("--source-password-file", arguments.password_file,
-      "File with the source's password; by default, ANNULUS_SOURCE_PASSWORD is used");
-  add("--source-cacert", arguments.tls.ca_file,
-      "PEM file of the authorities to trust for the source; by default, the system's");
-  CLI::Option* const certificate =
-      add("--source-cert", arguments.tls.certificate_file, "PEM client certificate for the source");
-  certificate->needs(add("--source-key", arguments.tls.key_file, "PEM key of that certificate")
-                         ->needs(certificate));
-  add("--source-sni", arguments.tls.server_name,
-      "Name that the source's certificate must have; by default, its host");
   add("--spool-dir", arguments.spool_directory,
       "Directory for the snapshot and for the writes that wait to be applied")
       ->capture_default_str();
@@ -94,6 +85,48 @@ void add_follow_options(CLI::App& command, FollowArguments& arguments) {
                 "Cut over without asking the source, for example because it is lost")
       ->needs(cut_over)
       ->group(kGroup);
+  command
+      .add_flag("--ignore-sentinels", arguments.ignores_sentinels,
+                "Cut over although the source's Sentinels do not confirm that it is the primary")
+      ->needs(cut_over)
+      ->group(kGroup);
+}
+
+void add_user_options(CLI::App& command, std::string& source, bool& is_forced) {
+  constexpr const char* kGroup = "Importing users";
+  CLI::Option* const users =
+      command
+          .add_option("--users", source,
+                      "Instead of keys, copy the users of an ACL file, or of the server at "
+                      "redis://[USER@]HOST[:PORT]; rediss:// uses TLS")
+          ->group(kGroup);
+  for (const char* other : {"file", "--follow", "--replace", "--merge", "--skip-unsupported",
+                            "--undo", "--undo-file"}) {
+    users->excludes(other);
+  }
+  command
+      .add_flag("--force", is_forced,
+                "Import them even if that lets clients in without a password, or locks you out")
+      ->needs(users)
+      ->group(kGroup);
+}
+
+void add_source_options(CLI::App& command, FollowArguments& arguments) {
+  const auto add = [&](const char* name, std::string& value, const char* help) {
+    return command.add_option(name, value, help)
+        ->excludes("file")
+        ->group("Logging in to the server of --follow or --users");
+  };
+  add("--source-password-file", arguments.password_file,
+      "File with the source's password; by default, ANNULUS_SOURCE_PASSWORD is used");
+  add("--source-cacert", arguments.tls.ca_file,
+      "PEM file of the authorities to trust for the source; by default, the system's");
+  CLI::Option* const certificate =
+      add("--source-cert", arguments.tls.certificate_file, "PEM client certificate for the source");
+  certificate->needs(add("--source-key", arguments.tls.key_file, "PEM key of that certificate")
+                         ->needs(certificate));
+  add("--source-sni", arguments.tls.server_name,
+      "Name that the source's certificate must have; by default, its host");
 }
 
 void add_import_command(CLI::App& app, int& status) {
@@ -101,7 +134,7 @@ void add_import_command(CLI::App& app, int& status) {
       app, "import", "Copy an RDB file, or a running Redis or Valkey, to a cluster");
   if (command == nullptr) return;
   auto options = std::make_shared<ImportOptions>();
-  command->add_option("file", options->file, "The RDB file; required without --follow");
+  command->add_option("file", options->file, "The RDB file; required without --follow or --users");
   add_port_options(*command, options->port);
   CLI::Option* const replace = command->add_flag(
       "--replace", options->replaces, "Delete all keys of the cluster once the file is checked");
@@ -119,9 +152,13 @@ void add_import_command(CLI::App& app, int& status) {
       "Where to save what the import changes until it has ended; by default, beside the file");
   auto follow = std::make_shared<FollowArguments>();
   add_follow_options(*command, *follow);
-  command->callback([command, options, follow, &status] {
+  auto is_forced = std::make_shared<bool>(false);
+  add_user_options(*command, follow->url, *is_forced);
+  add_source_options(*command, *follow);
+  command->callback([command, options, follow, is_forced, &status] {
     status = report_migration(
-        command->count("--follow") != 0 ? run_follow_command(*follow, *options)
+        command->count("--follow") != 0  ? run_follow_command(*follow, *options)
+        : command->count("--users") != 0 ? import_users(*follow, options->port, *is_forced)
         : command->count("file") != 0
             ? import_rdb(*options)
             : Error{"name the RDB file to import, or a running server with --follow"});

@@ -181,6 +181,17 @@ bool ServerConnection::wait_for_input(std::chrono::milliseconds timeout) const {
   return poll(&waiting, 1, static_cast<int>(timeout.count())) > 0;
 }
 
+std::string ServerConnection::numeric_host() const {
+  sockaddr_storage storage{};
+  auto* const peer = reinterpret_cast<sockaddr*>(&storage);
+  socklen_t size = sizeof(storage);
+  std::array<char, NI_MAXHOST> host{};
+  const bool is_known =
+      ::getpeername(descriptor_, peer, &size) == 0 &&
+      ::getnameinfo(peer, size, host.data(), host.size(), nullptr, 0, NI_NUMERICHOST) == 0;
+  return is_known ? host.data() : "";
+}
+
 Error ServerConnection::lost() const {
   if (errno == EAGAIN) {
     return Error{address_ + ": the server did not answer for " +

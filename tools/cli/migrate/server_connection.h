@@ -62,6 +62,8 @@ class ServerConnection {
   Status receive(std::string& to);
   /// Returns whether something, which may be the end of the connection, arrives within the time.
   bool wait_for_input(std::chrono::milliseconds timeout) const;
+  /// Returns the server's IP address, or an empty text if the connection is lost.
+  std::string numeric_host() const;
 
  private:
   explicit ServerConnection(const ServerOptions& options)
