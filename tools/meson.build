@@ -109,6 +109,7 @@ foreach name, sources : {
     'cli/doctor/nodes.cc',
     'cli/doctor/pci_port.cc',
     'cli/hub/hub_control.cc',
+    'cli/node/founding_check.cc',
     'cli/node/node_faults.cc',
     'cli/node/node_members.cc',
     'cli/node/node_runner.cc',

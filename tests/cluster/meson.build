@@ -31,6 +31,7 @@ foreach name, command : {
   'history': [files('storage/history.py'), annulus],
   'identity': [files('configuration/identity.py'), annulus],
   'kv_client': [files('clients/kv_client.py'), annulus, kv_client],
+  'lost_disk': [files('membership/lost_disk.py'), annulus],
   'lost_files': [files('storage/lost_files.py'), annulus],
   'lost_majority': [files('membership/lost_majority.py'), annulus],
   'members_disk': [files('membership/members.py'), annulus, 'disk'],

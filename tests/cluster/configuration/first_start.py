@@ -40,7 +40,7 @@ def recorded_setting_is_corrected(cluster):
 
 
 def configuration_is_corrected(cluster):
-    """An acceptor that was started alone has promised, but has no data to protect."""
+    """An acceptor that was started alone has a log, but no data to protect."""
     for _ in range(2):
         cluster.bootstrap("acceptor1")
         cluster.said("acceptor1", "creates the cluster", "waits for a majority")

@@ -71,7 +71,7 @@ def standing(told, name):
 
 
 def ready_is_served(cluster):
-    """An acceptor votes as soon as it runs, and says what it waits for; a replica needs others."""
+    """An acceptor is ready by itself, and says what it waits for; a replica needs others."""
     cluster.start("acceptor1", "--bootstrap")
     told = cluster.said("acceptor1", "waits for a majority of the acceptors: it hears 1 of 3")
     assert "\nready\n" in told, told

@@ -48,9 +48,9 @@ void print_start(const NodeContext& context) {
         name);
   }
   if (node.kind == NodeKind::kAcceptor && bootstrap) {
-    std::printf("%s: creates the cluster%s from now on\n", name,
-                context.flags.restore.empty() ? ", empty; leave out --bootstrap"
-                                              : " from a backup; leave out --restore");
+    std::printf("%s: creates the cluster%s, unless it exists already; leave out %s from now on\n",
+                name, context.flags.restore.empty() ? ", empty" : " from a backup",
+                context.flags.restore.empty() ? "--bootstrap" : "--restore");
     if (has_joiners(config.cluster)) {
       std::printf(
           "%s: nodes with joins = true are not part of the new cluster; it begins with %u of the "
@@ -86,8 +86,8 @@ void tell_in_vain(const NodeConfig& node, const consensus::AcceptorNode* accepto
               (memory
                    ? "With durability memory the cluster's data is gone, unless a replica is still "
                      "running; then save it with `backup --without-quorum`. "
-                   : "Restore the directories with their logs. If these are lost, continue from "
-                     "the remaining ones with `cluster recover`. ") +
+                   : "Start them with their own, current logs, and never with old copies. If these "
+                     "are lost, continue from the remaining ones with `cluster recover`. ") +
               "To start over, stop all nodes and start the acceptors with --bootstrap");
 }
 
@@ -130,7 +130,7 @@ NodeRunner::~NodeRunner() { CHECK(phase_ == Phase::kEnded); }
 
 milliseconds NodeRunner::next_step_in() const {
   if (phase_ == Phase::kStopping && kind_ != NodeKind::kProxy) return kStepWhileStopping;
-  if (phase_ == Phase::kStopping) return kStepUntilReady;
+  if (phase_ == Phase::kStopping || phase_ == Phase::kFounding) return kStepUntilReady;
   return ready() || phase_ == Phase::kEnded ? kStepWhileServing : kStepUntilReady;
 }
 
@@ -143,6 +143,9 @@ void NodeRunner::step() {
   switch (phase_) {
     case Phase::kStarting:
       if (start_.wait_for(milliseconds(0)) == std::future_status::ready) finish_start();
+      break;
+    case Phase::kFounding:
+      check_founding();
       break;
     case Phase::kServing:
       watch();
@@ -184,9 +187,35 @@ void NodeRunner::finish_start() {
   }
   standing_ = node_->standing();
   status_->renew();
-  shared_.cores.attach(*node_);
   print_start(*context_);
   readiness_.emplace(name_, kind_, context_->peers, *status_);
+  if (!context_->needs_founding_check) return serve();
+  founding_ = std::make_unique<FoundingCheck>(*context_);
+  phase_ = Phase::kFounding;
+}
+
+void NodeRunner::check_founding() {
+  if (context_->cancelled) return end({});
+  status_->renew();
+  switch (founding_->poll()) {
+    case FoundingCheck::Verdict::kPending:
+      return;
+    case FoundingCheck::Verdict::kNoQuorum:
+      // Whoever starts the acceptors one after another must not be held up by the first.
+      return readiness_->look();
+    case FoundingCheck::Verdict::kFound:
+      founding_.reset();
+      return serve();
+    case FoundingCheck::Verdict::kJoin:
+      close_node();
+      if (Status prepared = prepare_to_join(*context_); !prepared) return end(prepared);
+      return begin_start();
+  }
+}
+
+void NodeRunner::serve() {
+  context_->handshake.serve();
+  shared_.cores.attach(*node_);
   phase_ = Phase::kServing;
 }
 
@@ -282,6 +311,7 @@ void NodeRunner::close_node() {
   shared_.cores.detach(name_);
   shared_.telemetry.remove_socket(name_);
   remove_counters(shared_.registry, context_->config, name_);
+  founding_.reset();
   readiness_.reset();
   status_.reset();
   node_.reset();

@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 
+#include "tools/cli/node/founding_check.h"
 #include "tools/cli/node/node_start.h"
 #include "tools/cli/node/node_status.h"
 #include "tools/cli/telemetry/request_guard.h"
@@ -27,6 +28,7 @@ class NodeRunner {
  public:
   enum class Phase : std::uint8_t {
     kStarting,  // start_node() runs on another thread
+    kFounding,  // an empty acceptor reports its status, but waits for its FoundingCheck
     kServing,
     kLeaving,   // an acceptor that was removed stays until the others have learned of that
     kStopping,  // a proxy finishes its commands; a replica stays while its state is fetched
@@ -68,6 +70,8 @@ class NodeRunner {
   void begin_start();
   void finish_start();
   Status open_telemetry();
+  void check_founding();
+  void serve();
   void watch();
   void on_removed();
   void leave();
@@ -82,6 +86,7 @@ class NodeRunner {
   std::unique_ptr<NodeContext> context_;
   std::future<Result<std::unique_ptr<Node>>> start_;
   std::unique_ptr<Node> node_;
+  std::unique_ptr<FoundingCheck> founding_;
   std::optional<NodeStatus> status_;
   std::optional<Readiness> readiness_;
   Phase phase_ = Phase::kStarting;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <filesystem>
 #include <thread>
 
 #include "consensus/membership/candidate.h"
@@ -18,45 +19,32 @@
 namespace annulus::tools {
 namespace {
 
-/// Others that run answer within it.
-constexpr Nanos kAnswersWithin = 100 * kMillisecond;
-/// For so long a bootstrap waits for others that are being started, too.
-constexpr Nanos kBootstrapWaits = 500 * kMillisecond;
-
 /// Sleeps between two polls. Returns false if the start is to be given up.
 bool pause_unless_cancelled(const NodeContext& context) {
   std::this_thread::sleep_for(std::chrono::milliseconds(1));
   return !context.cancelled.load(std::memory_order_relaxed);
 }
 
-/// Whether an acceptor without a log that is started with --bootstrap is one for the first time. If
-/// not, others remember it, and its votes are lost: it must not speak as who it was. No proof, for
-/// they may be down; who hears of it later ends at once.
-bool first_start(NodeContext& context) {
-  const consensus::Configuration& ring = context.ring;
-  consensus::Port port(*context.transport,
-                       {.cluster = context.config.cluster.id,
-                        .node = context.node.id,
-                        .epoch = dataplane::random_epoch(),
-                        .handshake = &context.handshake},
-                       ring, context.config.cluster.limits.value_bytes);
-  const auto others = static_cast<std::uint32_t>(ring.acceptors.size() + ring.learners.size() - 1);
-  dataplane::TscClock clock;
-  Nanos until = clock.now() + kBootstrapWaits;
-  for (bool enough = false; clock.now() < until && pause_unless_cancelled(context);) {
-    for (int i = 0; i < 8; ++i) consensus::Port::release(port.receive(clock.now()));
-    context.transport->flush(clock.now());
-    context.peers.hear();
-    if (context.peers.remember()) return false;
-    if (context.peers.answered(false) == others) break;
-    const bool majority =
-        context.peers.answered(true) + 1 >= static_cast<std::uint32_t>(ring.majority());
-    // Those that remember may be among the rest.
-    if (majority && !std::exchange(enough, true)) {
-      until = std::min(until, clock.now() + kAnswersWithin);
-    }
+/// Whether the node would vote as an initial member without a record of having done so before. With
+/// a log the flags do not matter, because the start that made it may have ended during the check.
+bool is_empty_founder(const NodeContext& context, Node& node) {
+  const consensus::AcceptorNode* const stage = node.acceptor();
+  if (stage == nullptr) return false;
+  if (context.config.cluster.durability == Durability::kMemory) return context.flags.bootstrap;
+  return stage->acceptor().promised() == consensus::kNoBallot && log_is_unused(context.node);
+}
+
+/// A command with --bootstrap may be repeated after it has made the acceptor join.
+void resume_joining(NodeContext& context) {
+  if (!context.flags.bootstrap || context.node.kind != NodeKind::kAcceptor || context.node.joins ||
+      context.config.cluster.durability != Durability::kDisk) {
+    return;
   }
-  return true;
+  const std::optional<recovery::Superblock> log = read_superblock(context.node);
+  if (!log || log->incarnation == 0) return;
+  context.flags.bootstrap = false;
+  std::printf("%s: its log was made to join an existing cluster, so --bootstrap is ignored\n",
+              context.node.name.c_str());
 }
 
 /// Waits until the cluster has a place for a replica that is new to it: then `ring` are the
@@ -167,6 +155,7 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (!first) return first.error();
     if (context.node.kind == NodeKind::kAcceptor) context.ring = std::move(first).value();
   }
+  resume_joining(context);
   choose_members(context);
   if (context.node.kind == NodeKind::kReplica && context.node.joins) {
     const Result<bool> is_admitted = find_place(context);
@@ -176,20 +165,31 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
       return std::unique_ptr<Node>();
     }
   }
+  const bool has_never_run = !context.node.directory.empty() && log_expected(context.node);
   auto made = make_from(context, services);
   if (!made) return made;
-  const bool forgets = context.config.cluster.durability == Durability::kMemory;
-  // Only now, for the memory that it touched had to be that of no frame yet.
-  if (context.flags.bootstrap && forgets && !first_start(context)) {
-    print_error(context.node.name + ": took part in this cluster before, so " +
-                (context.flags.restore.empty() ? "--bootstrap" : "--restore") +
-                " is ignored: remove it from the command that starts this node");
-    context.flags.bootstrap = false;
-    made.value().reset();
-    made = make_from(context, services);
-  }
-  context.handshake.serve();
+  context.needs_founding_check = !has_never_run && is_empty_founder(context, **made);
   return made;
+}
+
+Status prepare_to_join(NodeContext& context) {
+  const StartFlags given = std::exchange(context.flags, {.join = true});
+  context.ring = ring_configuration(context.config.cluster);
+  context.initial_members_unknown = false;
+  if (context.config.cluster.durability == Durability::kMemory) {
+    print_error(context.node.name + ": took part in this cluster before, so " +
+                (given.restore.empty() ? "--bootstrap" : "--restore") +
+                " is ignored: remove it from the command that starts this node");
+    return {};
+  }
+  std::printf("%s: its log is empty but the cluster exists, so %sit joins as a new member\n",
+              context.node.name.c_str(), given.bootstrap ? "--bootstrap is ignored and " : "");
+  const std::string path = log_path(context.node);
+  std::error_code failure;
+  std::filesystem::remove(path, failure);
+  if (!failure) return {};
+  return Error{path + ": holds no votes, but cannot be deleted (" + failure.message() +
+               "); move it away, and start the acceptor with --join"};
 }
 
 void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told) {

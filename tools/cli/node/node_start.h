@@ -1,5 +1,5 @@
-// The part of a node's start that may take long: waiting to be admitted, reading its disk, and
-// asking whether a bootstrap really is the first. NodeRunner runs it on a thread of its own.
+// The part of a node's start that may take long: waiting to be admitted, and reading its disk.
+// NodeRunner runs it on a thread of its own.
 #pragma once
 
 #include <atomic>
@@ -42,6 +42,8 @@ struct NodeContext {
   consensus::LocalReplies* local_replies = nullptr;  // see NodeSetup
   consensus::Configuration ring;
   bool initial_members_unknown = false;  // see NodeSetup
+  /// Set by start_node() if the node must not be polled before it has passed a FoundingCheck.
+  bool needs_founding_check = false;
   consensus::VersionHandshake handshake;
   Peers peers;
   /// Set by any thread to make start_node() give up waiting. Publishes nothing.
@@ -53,6 +55,10 @@ struct NodeContext {
 /// Makes the node, whose stages are not polled yet. `services` are those of a replica. Returns null
 /// if the start was cancelled.
 Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services);
+
+/// Makes the next start_node() ask for admission, and deletes the acceptor's empty log. Call it
+/// after a FoundingCheck has said so, once the node has been destroyed.
+Status prepare_to_join(NodeContext& context);
 
 /// Prints the node's place among the members, unless that is what was `told` last.
 void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told);

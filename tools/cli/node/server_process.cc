@@ -252,7 +252,9 @@ void ServerProcess::step() {
 void ServerProcess::step(NodeRunner& runner) {
   if (runner.phase() == NodeRunner::Phase::kEnded) return;
   runner.step();
-  if (runner.phase() == NodeRunner::Phase::kServing && !std::exchange(told_plan_, true)) {
+  const bool is_open = runner.phase() == NodeRunner::Phase::kFounding ||
+                       runner.phase() == NodeRunner::Phase::kServing;
+  if (is_open && !std::exchange(told_plan_, true)) {
     std::printf("%s", cores_->text().c_str());
     if (telemetry_->metrics().port != 0) {
       std::printf("metrics http://%s/metrics\n", to_string(telemetry_->metrics()).c_str());
