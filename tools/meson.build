@@ -36,6 +36,7 @@ foreach name, sources : {
     'cli/backup/source_link.cc',
     'cli/cluster/cluster_answers.cc',
     'cli/cluster/cluster_report.cc',
+    'cli/cluster/stop_risks.cc',
     'cli/cluster/cluster_report_text.cc',
     'cli/cluster/member_changes.cc',
     'cli/cluster/merge_plan.cc',

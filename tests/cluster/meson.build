@@ -53,6 +53,7 @@ foreach name, command : {
   'replica_disks': [files('storage/replica_disks.py'), annulus],
   'replica_gone': [files('storage/replica_gone.py'), annulus],
   'runbooks': [files('operations/runbooks.py'), annulus],
+  'safe_to_stop': [files('monitoring/safe_to_stop.py'), annulus],
   'secret_udp': [files('network/secret_udp.py'), annulus, kv_client],
   'server_start': [files('processes/server_start.py'), annulus],
   'servers_udp': [files('processes/three_servers.py'), annulus, 'udp'],

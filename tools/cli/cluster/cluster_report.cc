@@ -4,7 +4,9 @@
 #include <ctime>
 #include <thread>
 
+#include "node/assembly/server.h"
 #include "node/config/partitions.h"
+#include "tools/cli/cluster/stop_risks.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/node/members_answer.h"
 #include "tools/cli/node/node_faults.h"
@@ -187,6 +189,22 @@ std::string delay(const json& node, bool cluster_serves) {
          " s; see its log, and " + program_name() + " top on its machine";
 }
 
+/// Two members may both reach the coordinator but not each other, which shows only when it stops.
+void add_unheard_acceptors(const json& node, const json& nodes, json& problems) {
+  const json silent = node["told"].value("silent", json::object());
+  const json never_heard = node["told"].value("never_heard", json::array());
+  for (const json& other : nodes) {
+    if (other["standing"] != "member" && other["standing"] != "coordinates") continue;
+    const json& address = other["address"];
+    if (!silent.contains(address.get<std::string>()) &&
+        std::find(never_heard.begin(), never_heard.end(), address) == never_heard.end()) {
+      continue;
+    }
+    problems.push_back(display_name(node) + " does not hear " + display_name(other) +
+                       ", which is running; check the network and the firewall between them");
+  }
+}
+
 json problems_of(const json& node, const json& report, bool ordered) {
   json problems = json::array();
   const std::string name = display_name(node);
@@ -201,6 +219,7 @@ json problems_of(const json& node, const json& report, bool ordered) {
   if (const std::string text = delay(node, report["serves"]); !text.empty()) {
     problems.push_back(name + " " + text);
   }
+  if (node["member"].get<bool>()) add_unheard_acceptors(node, report["nodes"], problems);
   for (const json& key : told.value("faults", json::array())) {
     problems.push_back(name + ": " + fault_sentence(key));
   }
@@ -307,6 +326,21 @@ std::string advice_without_majority(const ClusterConfig& cluster) {
          program_name() + " cluster recover; " + section;
 }
 
+/// A single server, acceptor or replica is a choice. Several acceptors are meant to survive a
+/// failure, so the cluster is degraded if they cannot.
+void add_stop_risks(json& report, const ClusterConfig& cluster) {
+  const bool wants_redundancy =
+      servers_of(cluster).size() > 1 &&
+      (cluster.count(NodeKind::kAcceptor) > 1 || report["members"]["acceptors"].size() > 1);
+  report["stop_risks"] = json::array();
+  for (const StopRisk& risk : stop_risks(cluster, report["nodes"])) {
+    report["stop_risks"].push_back(risk.sentence);
+    if (wants_redundancy && risk.cause == StopRisk::Cause::kTooFewAcceptors) {
+      report["waits"].push_back(risk.sentence);
+    }
+  }
+}
+
 /// A proxy cannot serve if the cluster does not, whatever it says about itself.
 void correct_proxies(json& nodes) {
   for (json& node : nodes) {
@@ -370,6 +404,7 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   }
   if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);
   if (answers.probed && !report["serves"].get<bool>()) correct_proxies(report["nodes"]);
+  add_stop_risks(report, config.cluster);
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();
   return report;
 }

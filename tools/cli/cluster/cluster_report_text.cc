@@ -110,6 +110,13 @@ void print_groups(const json& groups) {
   for (const auto& each : lines) std::printf("%s\n", each.second.c_str());
 }
 
+void print_stop_risks(const json& report) {
+  if (!report["healthy"].get<bool>()) return;
+  for (const json& risk : report["stop_risks"]) {
+    std::printf("note: %s\n", risk.get<std::string>().c_str());
+  }
+}
+
 void print_report(const json& report) {
   std::printf("%s\n", report_summary(report).c_str());
   std::printf("configuration %u, in force from instance %llu\n",
@@ -122,6 +129,7 @@ void print_report(const json& report) {
   }
   if (report.contains("partitions")) print_groups(report["partitions"]);
   for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());
+  print_stop_risks(report);
   for (const auto& [name, answer] : report["by_node"].items()) {
     if (!answer.value("majority_lost", false)) continue;
     std::printf(

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
-#include <map>
 #include <thread>
 
 #include "node/assembly/server.h"
@@ -40,31 +39,6 @@ Result<AwaitedServers> resolve_names(const Config& config, const std::vector<std
   return servers;
 }
 
-/// Whether the cluster would stop serving without `server` because other members are unhealthy. A
-/// cluster that would stop anyway, such as one with a single replica, has nothing to wait for.
-bool depends_on(const json& report, const Server& server) {
-  struct Group {
-    std::size_t members = 0;
-    std::size_t remaining = 0;
-    std::size_t healthy = 0;  // of the remaining ones
-  };
-  Group acceptors;
-  std::map<std::string, Group> replicas;  // by partitions
-  for (const json& node : report["nodes"]) {
-    if (!node["member"].get<bool>()) continue;
-    Group& group = node["kind"] == "acceptor" ? acceptors : replicas[node.value("partitions", "")];
-    ++group.members;
-    if (server.has(node["name"].get<std::string>())) continue;
-    ++group.remaining;
-    if (node["problems"].empty()) ++group.healthy;
-  }
-  const auto lacks = [](const Group& group, std::size_t needed) {
-    return group.healthy < std::min(needed, group.remaining);
-  };
-  return lacks(acceptors, acceptors.members / 2 + 1) ||
-         std::ranges::any_of(replicas, [&](const auto& each) { return lacks(each.second, 1); });
-}
-
 /// What is still in the way, as sentences. `awaited` is empty if all nodes are awaited.
 std::vector<std::string> obstacles(const Config& config, const json& report,
                                    const AwaitedServers& awaited) {
@@ -73,7 +47,7 @@ std::vector<std::string> obstacles(const Config& config, const json& report,
     all.insert(all.begin(), report_summary(report));
     return all;
   }
-  if (awaited.empty()) return all;
+  if (awaited.empty() && !all.empty()) return all;
   std::vector<std::string> own;
   for (const Server& server : awaited) {
     // A node that was removed may still be in the file, but the report does not list it.
@@ -86,12 +60,12 @@ std::vector<std::string> obstacles(const Config& config, const json& report,
     if (!listed) own.push_back(server.name + " is neither running nor a member");
   }
   if (!own.empty()) return own;
-  for (const Server& server : servers_of(config.cluster)) {
-    if (!depends_on(report, server)) continue;
-    all.insert(all.begin(), "stopping " + server.name + " now would stop the cluster");
-    return all;
-  }
-  return {};
+  // With a single server there is no rolling restart, so its caller only waits for it to serve.
+  if (report["stop_risks"].empty() || servers_of(config.cluster).size() == 1) return {};
+  const std::string risk = report["stop_risks"].front();
+  std::erase(all, risk);
+  all.insert(all.begin(), risk);
+  return all;
 }
 
 int print_outcome(const WaitArguments& arguments, const json& report,
@@ -103,6 +77,7 @@ int print_outcome(const WaitArguments& arguments, const json& report,
     for (const json& other : report["waits"]) {
       std::printf("warning: %s\n", other.get<std::string>().c_str());
     }
+    print_stop_risks(report);
   }
   if (left.empty()) return 0;
   std::string text = "the --timeout has passed; do not stop another server yet";
@@ -143,7 +118,7 @@ int run_wait(const WaitArguments& arguments) {
 void add_wait_command(CLI::App& cluster, int& status) {
   auto arguments = std::make_shared<WaitArguments>();
   CLI::App* wait = cluster.add_subcommand(
-      "wait", "Wait until the cluster is healthy, so that it is safe to stop the next server");
+      "wait", "Wait until the cluster is healthy, and would keep serving without any one server");
   wait->add_option("--config", arguments->file, "Configuration file")->required();
   wait->add_option("--name", arguments->names,
                    "Wait only for these servers or nodes. Other nodes may be down, as long as the "

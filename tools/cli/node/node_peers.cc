@@ -292,6 +292,16 @@ std::map<std::string, std::uint64_t> Peers::silent() const {
   return all;
 }
 
+std::vector<std::string> Peers::never_heard() const {
+  std::vector<std::string> all;
+  for (std::size_t i = 0; i < std::min<std::size_t>(acceptors_, members_.size()); ++i) {
+    const consensus::Endpoint& acceptor = members_[i];
+    if (acceptor.port == 0 || acceptor == node_.address || peers_.contains(acceptor)) continue;
+    all.push_back(dataplane::to_string(acceptor));
+  }
+  return all;
+}
+
 bool Peers::present(const Peer& peer) const {
   return Clock::now() - peer.heard <
          std::chrono::nanoseconds(consensus::VersionHandshake::kForgottenAfter);

@@ -7,6 +7,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "consensus/wire/version_handshake.h"
 #include "node/config.h"
@@ -40,6 +41,8 @@ class Peers {
   bool majority() const { return 2 * acceptors_heard() > acceptors_; }
   /// For how many seconds nodes have been silent that were heard before, by address.
   std::map<std::string, std::uint64_t> silent() const;
+  /// The addresses of the cluster's other acceptors that this node has not heard since its start.
+  std::vector<std::string> never_heard() const;
   /// One remembers that this node took part before, under this id.
   bool remember() const { return remember_; }
   /// At some time since the start, an acceptor went by members that include this node.

@@ -175,6 +175,7 @@ void NodeStatus::renew() {
                {"waits", waits_},
                {"silent", peers_.silent()}};
   if (!slow_command.empty()) told["slow_command"] = true;
+  if (const auto unheard = peers_.never_heard(); !unheard.empty()) told["never_heard"] = unheard;
   follow_faults();
   if (!faults_.empty()) told["faults"] = faults_;
   if (consensus::AcceptorNode* const acceptor = runs_.acceptor(); acceptor != nullptr) {

@@ -48,11 +48,11 @@ class NodeStatus {
 
   /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds},
   /// "supports": {"oldest_feature_level", "feature_level", "service_versions"}, "faults":
-  /// [NodeFault::key()...] if there are any}, and of an acceptor {"standing", "epoch", "settled",
-  /// "majority_lost", "coordinator", "coordinates", "decided", "floor", "log": {"free_bytes",
-  /// "full_percent", "full"}}, of a replica {"decided", "position", "recovering", "gets_nothing",
-  /// "cannot_write", "slow_command", "checkpoint": {"instance", "bytes", "age_seconds"},
-  /// "stores": {service: {"used_bytes", "limit_bytes"}}}.
+  /// [NodeFault::key()...] and "never_heard": [address...] if there are any}, and of an acceptor
+  /// {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates", "decided",
+  /// "floor", "log": {"free_bytes", "full_percent", "full"}}, of a replica {"decided", "position",
+  /// "recovering", "gets_nothing", "cannot_write", "slow_command", "checkpoint": {"instance",
+  /// "bytes", "age_seconds"}, "stores": {service: {"used_bytes", "limit_bytes"}}}.
   const std::string& text() const { return text_; }
 
  private:
