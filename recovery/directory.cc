@@ -8,11 +8,13 @@
 #include <cstring>
 #include <filesystem>
 
+#include "recovery/file_calls.h"
+
 namespace annulus::recovery {
 
 Status sync_directory(const std::string& path) {
   const int directory = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  const int error = directory < 0 || fsync(directory) != 0 ? errno : 0;
+  const int error = directory < 0 || !fsync_retrying(directory) ? errno : 0;
   if (directory >= 0) close(directory);
   if (error == 0) return {};
   return Error{path + ": cannot be made durable: " + std::strerror(error) +

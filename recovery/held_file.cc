@@ -13,6 +13,7 @@
 #include <filesystem>
 
 #include "recovery/directory.h"
+#include "recovery/file_calls.h"
 
 namespace annulus::recovery {
 namespace {
@@ -27,14 +28,18 @@ Error file_error(const std::string& path, const char* what, int error) {
 int copy_durably(int from, int to) {
   struct stat source {};
   if (fstat(from, &source) != 0) return errno;
+  if (!is_copy_on_write(from)) disable_copy_on_write(to);
   // A full disk is found before it has been filled.
-  if (source.st_size != 0 && fallocate(to, 0, 0, source.st_size) != 0 && errno != EOPNOTSUPP) {
+  if (source.st_size != 0 &&
+      retry_transient([&] { return fallocate(to, 0, 0, source.st_size); }) != 0 &&
+      errno != EOPNOTSUPP) {
     return errno;
   }
   for (off_t at = 0; at < source.st_size;) {
-    const ssize_t sent = sendfile(to, from, &at, static_cast<std::size_t>(source.st_size - at));
+    const ssize_t sent = retry_transient(
+        [&] { return sendfile(to, from, &at, static_cast<std::size_t>(source.st_size - at)); });
     if (sent == 0) return EIO;
-    if (sent < 0 && errno != EINTR) return errno;
+    if (sent < 0) return errno;
   }
   if (fchmod(to, source.st_mode & ACCESSPERMS) != 0 || fsync(to) != 0) return errno;
   // Both files are otherwise used with O_DIRECT, so cached pages would only take memory.

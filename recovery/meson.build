@@ -56,6 +56,7 @@ recovery_parts += static_library('backup', files(
   ), kwargs: library)
 recovery = static_library('recovery', files(
     'directory.cc',
+    'file_calls.cc',
     'held_file.cc',
     'uring_disk.cc',
     'watched_disk.cc',

@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "dataplane/threads.h"
+#include "recovery/file_calls.h"
 #include "recovery/log/shared_sync.h"
 
 namespace annulus::recovery {
@@ -52,18 +53,36 @@ std::string ring_remedy(int error) {
   }
 }
 
-/// Writes all of it; the error that stopped it, or 0.
-int write_all(int file, const std::byte* from, std::size_t bytes, std::uint64_t offset) {
-  while (bytes > 0) {
-    const ssize_t put = pwrite(file, from, bytes, static_cast<off_t>(offset));
-    if (put < 0 && errno == EINTR) continue;
-    if (put <= 0) return put < 0 ? errno : EIO;
-    from += put;
-    offset += static_cast<std::uint64_t>(put);
-    bytes -= static_cast<std::size_t>(put);
-  }
-  return 0;
+/// What follows the first `moved` bytes of a transfer, up to the end of the part that they end in.
+Transfer remainder_of(const Transfer& whole, std::uint32_t moved) {
+  if (moved == 0) return whole;
+  const iovec only{whole.data, whole.bytes};
+  const iovec* part = whole.parts.empty() ? &only : whole.parts.data();
+  std::size_t skipped = moved;
+  CHECK(moved < whole.bytes);
+  for (; !whole.parts.empty() && skipped >= part->iov_len; ++part) skipped -= part->iov_len;
+  return {whole.write, whole.token, whole.offset + moved,
+          static_cast<std::byte*>(part->iov_base) + skipped,
+          static_cast<std::uint32_t>(part->iov_len - skipped)};
 }
+
+/// Limits the repetitions of an operation, so that a lasting error is reported.
+class Retries {
+ public:
+  /// Takes the result of every attempt, and returns whether to repeat it.
+  bool allow(std::int64_t result) {
+    if (!is_transient_error(-result)) {
+      deadline_.reset();
+      return false;
+    }
+    const auto now = std::chrono::steady_clock::now();
+    if (!deadline_) deadline_ = now + std::chrono::seconds(10);
+    return now < *deadline_;
+  }
+
+ private:
+  std::optional<std::chrono::steady_clock::time_point> deadline_;
+};
 
 class FileDisk final : public Disk {
  public:
@@ -105,9 +124,9 @@ class FileDisk final : public Disk {
     const Aligned memory = direct ? Aligned() : aligned(into.size());
     std::byte* const place = direct ? into.data() : memory.get();
     for (std::size_t have = 0; have < into.size();) {
-      const ssize_t got =
-          pread(file_, place + have, into.size() - have, static_cast<off_t>(offset + have));
-      if (got < 0 && errno == EINTR) continue;
+      const ssize_t got = retry_transient([&] {
+        return pread(file_, place + have, into.size() - have, static_cast<off_t>(offset + have));
+      });
       if (got <= 0) {
         return failed(path_, "cannot be read at byte " + std::to_string(offset + have),
                       got == 0 ? ENODATA : errno, "see the kernel's log for the disk's state");
@@ -121,9 +140,10 @@ class FileDisk final : public Disk {
   Status write(std::uint64_t offset, std::span<const std::byte> from) override {
     const Aligned memory = aligned(from.size());
     std::memcpy(memory.get(), from.data(), from.size());
-    int error = write_all(file_, memory.get(), from.size(), offset);
-    if (error == 0 && fdatasync(file_) != 0) error = errno;
-    if (error == 0) return {};
+    if (write_fully(file_, {memory.get(), from.size()}, offset) && fdatasync_retrying(file_)) {
+      return {};
+    }
+    const int error = errno;
     return failed(path_, "cannot be written at byte " + std::to_string(offset), error,
                   "see the kernel's log for the disk's state");
   }
@@ -153,25 +173,11 @@ class FileDisk final : public Disk {
 
   void start(const Transfer& transfer) override {
     if (transfer.write && length_) grow_ahead(transfer.offset + transfer.bytes);
-    io_uring_sqe* entry = next_entry();
-    if (!transfer.parts.empty()) {
-      io_uring_prep_writev(entry, 0, transfer.parts.data(),
-                           static_cast<unsigned>(transfer.parts.size()), transfer.offset);
-    } else if (transfer.write && registered_) {
-      io_uring_prep_write_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
-    } else if (transfer.write) {
-      io_uring_prep_write(entry, 0, transfer.data, transfer.bytes, transfer.offset);
-    } else if (registered_) {
-      io_uring_prep_read_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
-    } else {
-      io_uring_prep_read(entry, 0, transfer.data, transfer.bytes, transfer.offset);
-    }
     CHECK(!free_slots_.empty());
     const std::uint32_t slot = free_slots_.back();
     free_slots_.pop_back();
     Request& request = requests_[slot] = {.transfer = transfer};
-    entry->flags |= IOSQE_FIXED_FILE;
-    io_uring_sqe_set_data64(entry, slot);
+    io_uring_sqe* const entry = start_remainder(slot);
     if (!transfer.write) return;
     if (sync_ == SyncMethod::kWriteThrough) {
       entry->rw_flags = RWF_DSYNC;
@@ -206,6 +212,8 @@ class FileDisk final : public Disk {
       const std::uint64_t data = io_uring_cqe_get_data64(entry);
       if ((data & kGrowth) != 0) {
         growing_ = false;  // if it has failed, the write that finds no room tells
+      } else if ((data & kSharedFsync) != 0 && sync_retries_.allow(entry->res)) {
+        start_sync(kSharedFsync);
       } else if ((data & kSharedFsync) != 0) {
         if (into.size() - count < shared_.covered()) break;
         count +=
@@ -214,7 +222,7 @@ class FileDisk final : public Disk {
         const auto slot = static_cast<std::uint32_t>(data & ~kLinkedFsync);
         Request& request = requests_[slot];
         ((data & kLinkedFsync) != 0 ? request.sync_result : request.result) = entry->res;
-        if (--request.completions_left == 0) {
+        if (--request.completions_left == 0 && !resume(slot)) {
           if (const std::optional<TransferDone> ended = finish(request)) into[count++] = *ended;
           free_slots_.push_back(slot);
         }
@@ -235,15 +243,64 @@ class FileDisk final : public Disk {
     Transfer transfer;
     std::optional<SyncMethod> sync;  // how a write becomes durable
     std::uint32_t completions_left = 1;
-    std::int64_t result = 0;
+    std::uint32_t moved = 0;       // bytes, over all attempts
+    std::int64_t result = 0;       // of the last attempt
     std::int64_t sync_result = 0;  // of a linked sync
+    Retries retries = {};
   };
+
+  io_uring_sqe* start_remainder(std::uint32_t slot) {
+    const Request& request = requests_[slot];
+    const Transfer transfer = remainder_of(request.transfer, request.moved);
+    const bool is_registered = registered_ && request.transfer.parts.empty();
+    io_uring_sqe* entry = next_entry();
+    if (!transfer.parts.empty()) {
+      io_uring_prep_writev(entry, 0, transfer.parts.data(),
+                           static_cast<unsigned>(transfer.parts.size()), transfer.offset);
+    } else if (transfer.write && is_registered) {
+      io_uring_prep_write_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
+    } else if (transfer.write) {
+      io_uring_prep_write(entry, 0, transfer.data, transfer.bytes, transfer.offset);
+    } else if (is_registered) {
+      io_uring_prep_read_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
+    } else {
+      io_uring_prep_read(entry, 0, transfer.data, transfer.bytes, transfer.offset);
+    }
+    entry->flags |= IOSQE_FIXED_FILE;
+    io_uring_sqe_set_data64(entry, slot);
+    return entry;
+  }
+
+  /// Accounts for an attempt that has ended. Returns true if it has started another one, because
+  /// that attempt was short or had a transient error.
+  bool resume(std::uint32_t slot) {
+    Request& request = requests_[slot];
+    if (request.result == -ECANCELED) {
+      request.result = transfer_now(remainder_of(request.transfer, request.moved));
+      request.sync_result = -ECANCELED;
+    }
+    if (request.result > 0) request.moved += static_cast<std::uint32_t>(request.result);
+    const bool is_unfinished = request.retries.allow(request.result) ||
+                               (request.result > 0 && request.moved < request.transfer.bytes);
+    if (is_unfinished || is_transient_error(-request.sync_result)) use_shared_sync(request);
+    if (!is_unfinished) return false;
+    request.completions_left = 1;
+    start_remainder(slot);
+    return true;
+  }
+
+  /// A write's own sync covers only its first attempt.
+  void use_shared_sync(Request& request) {
+    if (!request.sync || request.sync == SyncMethod::kSharedSync) return;
+    if (request.sync == SyncMethod::kLinkedSync) --linked_;
+    request.sync = SyncMethod::kSharedSync;
+    shared_.write_begun();
+  }
 
   /// Returns nothing for a write that still has to wait for a shared sync.
   std::optional<TransferDone> finish(const Request& request) {
-    const bool cancelled = request.result == -ECANCELED;
     const TransferDone ended{request.transfer.token,
-                             cancelled ? transfer_now(request.transfer) : request.result};
+                             request.result < 0 ? request.result : std::int64_t{request.moved}};
     if (!request.sync) return ended;
     if (request.sync == SyncMethod::kLinkedSync) --linked_;
     if (ended.result != request.transfer.bytes) {
@@ -255,7 +312,7 @@ class FileDisk final : public Disk {
       return std::nullopt;
     }
     const std::int64_t synced =
-        cancelled || request.sync_result == -ECANCELED ? sync_now() : request.sync_result;
+        request.sync_result == -ECANCELED ? sync_now() : request.sync_result;
     return synced == 0 ? ended : TransferDone{ended.token, synced};
   }
 
@@ -275,7 +332,7 @@ class FileDisk final : public Disk {
   }
   std::int64_t sync_now() {
     warn_of_thread_limit();
-    return fdatasync(file_) == 0 ? 0 : -errno;
+    return fdatasync_retrying(file_) ? 0 : -errno;
   }
   void warn_of_thread_limit() {
     const auto now = std::chrono::steady_clock::now();
@@ -320,6 +377,7 @@ class FileDisk final : public Disk {
   bool registered_ = false;
   std::uint32_t linked_ = 0;  // writes under way, each with a sync of its own
   SharedSync shared_;
+  Retries sync_retries_;
   std::optional<std::uint64_t> length_;  // of a file that grows, as last asked for
   bool growing_ = false;
   std::array<Request, kTransfersMax> requests_;
@@ -341,11 +399,10 @@ Result<int> open_file(const std::string& path, int flags) {
 /// Takes the space at once, so that a disk that is too small is found before it is written to; 0 or
 /// the error. A file system that cannot do that shows when it is filled.
 int take_space(int file, std::uint64_t from, std::uint64_t below) {
-  while (fallocate(file, 0, static_cast<off_t>(from), static_cast<off_t>(below - from)) != 0) {
-    if (errno == EOPNOTSUPP || errno == ENOSYS) return 0;
-    if (errno != EINTR) return errno;
-  }
-  return 0;
+  const std::int64_t result = retry_transient([&] {
+    return fallocate(file, 0, static_cast<off_t>(from), static_cast<off_t>(below - from));
+  });
+  return result == 0 || errno == EOPNOTSUPP || errno == ENOSYS ? 0 : errno;
 }
 
 /// Writes zeros to [from, below), so that the blocks are allocated and marked as written.
@@ -354,9 +411,10 @@ Status fill(const std::string& path, int file, std::uint64_t from, std::uint64_t
   const Aligned zeros = aligned(kFillBytes);
   std::memset(zeros.get(), 0, kFillBytes);
   for (std::uint64_t at = from; at < below && error == 0; at += kFillBytes) {
-    error = write_all(file, zeros.get(), std::min<std::uint64_t>(kFillBytes, below - at), at);
+    const std::size_t bytes = std::min<std::uint64_t>(kFillBytes, below - at);
+    if (!write_fully(file, {zeros.get(), bytes}, at)) error = errno;
   }
-  if (error == 0 && fsync(file) != 0) error = errno;
+  if (error == 0 && !fsync_retrying(file)) error = errno;
   if (error == 0) return {};
   const std::string room = std::to_string((below - from) >> 20) + " MiB";
   std::string remedy = "see the kernel's log for the disk's state";
@@ -382,7 +440,7 @@ Status lock(const std::string& path, int file) {
 /// What a killed process wrote last may be only in the drive's cache. Who starts after it vouches
 /// for all that it reads.
 Status sync_found(const std::string& path, int file) {
-  if (fdatasync(file) == 0) return {};
+  if (fdatasync_retrying(file)) return {};
   return failed(path, "cannot be synced", errno, "see the kernel's log for the disk's state");
 }
 
@@ -394,6 +452,7 @@ Result<std::unique_ptr<Disk>> UringDisk::create(const std::string& path, std::ui
   if (!file) return file.error();
   auto disk = std::make_unique<FileDisk>(path, *file, bytes, sync);
   if (Status locked = lock(path, *file); !locked) return locked.error();
+  disable_copy_on_write(*file);
   if (Status filled = fill(path, *file, 0, bytes); !filled) {
     unlink(path.c_str());
     return filled.error();

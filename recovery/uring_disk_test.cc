@@ -266,6 +266,37 @@ TEST_F(UringDiskTest, WritesSucceedWhenTheKernelGetsNoThreadForThem) {
   }
 }
 
+TEST_F(UringDiskTest, AShortWriteIsContinuedWhereItEnded) {
+  constexpr std::size_t kBlock = kBlockBytes;
+  const std::string outcome = in_child([&] {
+    const auto disk = UringDisk::open_growing(path_, 0, 1u << 20).value();
+    const Aligned memory = aligned(5 * kBlock);
+    for (int i = 0; i < 5; ++i) std::memset(memory.get() + i * kBlock, 'a' + i, kBlock);
+    const iovec parts[] = {{memory.get() + 4 * kBlock, kBlock},
+                           {memory.get() + 2 * kBlock, 2 * kBlock},
+                           {memory.get(), 2 * kBlock}};
+    // The limit cuts the first attempt short, in the middle of the second part.
+    rlimit limit{2 * kBlock, 1u << 20};
+    CHECK(signal(SIGXFSZ, SIG_IGN) != SIG_ERR && setrlimit(RLIMIT_FSIZE, &limit) == 0);
+    CHECK(disk->attach({}).ok());
+    alarm(30);
+    disk->start({.write = true, .bytes = 5 * kBlockBytes, .parts = parts});
+    disk->submit();
+    while (std::filesystem::file_size(path_) == 0) usleep(1'000);
+    usleep(100'000);
+    limit.rlim_cur = limit.rlim_max;
+    CHECK(setrlimit(RLIMIT_FSIZE, &limit) == 0);
+    std::array<TransferDone, Disk::kTransfersMax> done;
+    for (; disk->done(done) == 0; usleep(1'000)) disk->submit();
+    std::string text = std::to_string(done[0].result / kBlockBytes);
+    for (int i = 0; disk->read(i * kBlock, {memory.get(), kBlock}).ok(); ++i) {
+      text += static_cast<char>(*memory);
+    }
+    return text;
+  });
+  EXPECT_EQ(outcome, "5ecdab");
+}
+
 TEST_F(UringDiskTest, MissingDirectoryIsExplained) {
   const auto disk = UringDisk::create(directory_ + "/none/log", 1u << 20);
   ASSERT_FALSE(disk.ok());

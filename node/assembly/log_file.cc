@@ -14,6 +14,7 @@
 #include "dataplane/random_epoch.h"
 #include "node/assembly/recorded_settings.h"
 #include "recovery/directory.h"
+#include "recovery/file_calls.h"
 #include "recovery/log/log_scan.h"
 #include "recovery/uring_disk.h"
 #include "recovery/watched_disk.h"
@@ -104,6 +105,19 @@ Status reuse_for_bootstrap(const std::string& path, const recovery::LogIdentity&
   std::printf("%s was made for another configuration and holds no data; it is now %s.unused\n",
               path.c_str(), path.c_str());
   return {};
+}
+
+/// A log of an earlier release, or one that was copied, may lack the attribute that new ones get.
+void warn_if_copy_on_write(const std::string& path) {
+  const int file = open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (file < 0) return;
+  if (recovery::is_copy_on_write(file)) {
+    std::fprintf(stderr,
+                 "warning: %s: is copy-on-write, so the acceptor stops if its disk fills up; see "
+                 "\"Disks\" in the manual for how to convert it\n",
+                 path.c_str());
+  }
+  close(file);
 }
 
 }  // namespace
@@ -197,6 +211,7 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
   if (!disk) return disk.error();
   auto log = AcceptorLog::open(std::move(disk).value(), identity, options(cluster));
   if (!log) return log.error();
+  warn_if_copy_on_write(path);
   if (!(*log)->findings().empty()) {
     std::fprintf(stderr, "warning: %s: %sexamine it with: annulus inspect log %s\n", path.c_str(),
                  (*log)->findings().c_str(), path.c_str());

@@ -15,6 +15,7 @@
 #include "node/assembly/node_checkpoint.h"
 #include "node/services.h"
 #include "recovery/directory.h"
+#include "recovery/file_calls.h"
 
 namespace annulus::tools {
 namespace {
@@ -96,7 +97,8 @@ Error changed_setting(const std::string& path, const std::string& recorded,
 Status write_durably(const std::string& path, const std::string& text) {
   const std::string draft = path + ".new";
   const int file = open(draft.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  const bool written = file >= 0 && ::write(file, text.data(), text.size()) == std::ssize(text) &&
+  const bool written = file >= 0 &&
+                       recovery::write_fully(file, std::as_bytes(std::span(text)), 0) &&
                        fsync(file) == 0 && std::rename(draft.c_str(), path.c_str()) == 0;
   const int error = errno;
   if (file >= 0) close(file);

@@ -10,6 +10,7 @@
 
 #include "dataplane/hash.h"
 #include "recovery/backup/group_root.h"
+#include "recovery/file_calls.h"
 
 namespace annulus::recovery {
 namespace {
@@ -44,8 +45,9 @@ Result<FileToRead> open_for_reading(const std::string& path) {
 Status read_at(const FileToRead& opened, const std::string& path, std::uint64_t offset,
                std::span<std::byte> into) {
   while (!into.empty()) {
-    const ssize_t count =
-        pread(opened.file.get(), into.data(), into.size(), static_cast<off_t>(offset));
+    const ssize_t count = retry_transient([&] {
+      return pread(opened.file.get(), into.data(), into.size(), static_cast<off_t>(offset));
+    });
     if (count < 0) return cannot_read(path);
     if (count == 0) return Error{path + ": is cut short"};
     into = into.subspan(count);
@@ -123,7 +125,8 @@ Status FileAppender::write_block() {
   if (block_.empty()) return {};
   checksum_ = dataplane::hash_bytes(block_, checksum_);
   for (std::span<const std::byte> left = block_; !left.empty();) {
-    const ssize_t count = write(file_.get(), left.data(), left.size());
+    const ssize_t count =
+        retry_transient([&] { return write(file_.get(), left.data(), left.size()); });
     if (count < 0) return cannot_write(path_);
     left = left.subspan(count);
   }

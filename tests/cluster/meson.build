@@ -25,6 +25,8 @@ foreach name, command : {
   'dev_idle_disk': [files('processes/dev_idle.py'), annulus, '--durability', 'disk'],
   'dev_idle_udp': [files('processes/dev_idle.py'), annulus, '--processes'],
   'durable': [files('storage/durable.py'), annulus],
+  'file_systems_btrfs': [files('storage/file_systems.py'), annulus, 'btrfs'],
+  'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse'],
   'first_start': [files('configuration/first_start.py'), annulus],
   'fragile_service': [files('faults/fragile.py'), fragile],
   'health': [files('monitoring/health.py'), annulus],

@@ -1,0 +1,93 @@
+#!/usr/bin/env python3
+"""An acceptor's log on a file system that misbehaves. There is only one acceptor, so no other can
+make up for it. The test needs root.
+
+usage: file_systems.py ANNULUS fuse|btrfs
+"""
+
+import random
+import shutil
+import sys
+from pathlib import Path
+
+from harness.faulty_file import FaultyFile, skip, use_private_mounts
+from harness.nodes import ConfiguredNodes, perform, wait_for_files
+from harness.process import run
+from harness.redis_clients import expect
+from harness.redis_nodes import Client
+
+NODES = ("acceptor1", "replica1", "proxy1")
+VALUES = {f"k{i}": random.Random(i).randbytes(500 * i).hex() for i in range(100)}
+
+
+class OneServer(ConfiguredNodes):
+    def __init__(self, annulus):
+        super().__init__(annulus, NODES, log_mb=64, durability="disk", process={"idle": "sleep"})
+        self.config.add_server("server1", NODES)
+        self.configure_all()
+        self.log_file = self.directory / "acceptor1/acceptor.log"
+
+    def path(self, name):
+        return self.file
+
+    def connect(self, *words):
+        """Starts the server."""
+        self.start("server1", *words)
+        self.wait_until_ready("server1")
+        return Client(self.port, timeout=60)
+
+
+def write_values(client):
+    commands = [("SET", *pair) for pair in VALUES.items()]
+    expect([client(*words) for words in commands[::2]] + client.pipeline(commands[1::2]),
+           ["OK"] * len(commands))
+
+
+def transient_errors_are_repeated(cluster):
+    """Every write succeeds, and is read back from the log after a crash."""
+    with cluster.connect("--bootstrap"):
+        cluster.kill("server1")
+    wait_for_files(cluster.directory, NODES)
+    with FaultyFile(cluster.log_file) as log:
+        log.is_flaky = True
+        with cluster.connect() as client:
+            write_values(client)
+        cluster.kill("server1")
+        shutil.rmtree(cluster.directory / "replica1")
+        with cluster.connect() as client:
+            assert all(client("GET", key) == value for key, value in VALUES.items())
+        cluster.kill("server1")
+        assert len(log.faults) == 6, log.faults
+
+
+def btrfs_fills_up(cluster):
+    """A new log needs no further space. An acceptor warns of a log that would."""
+    if not shutil.which("mkfs.btrfs") or "btrfs" not in Path("/proc/filesystems").read_text():
+        skip("this needs btrfs-progs, and a kernel with btrfs")
+    image, disk = cluster.directory / "image", cluster.log_file.parent
+    disk.mkdir()
+    run("truncate", "-s", "300M", image)
+    run("mkfs.btrfs", "-q", image)
+    run("mount", "-o", "loop", image, disk)
+    try:
+        run("chattr", "+c", disk)
+        with cluster.connect("--bootstrap") as client:
+            run("dd", "if=/dev/urandom", f"of={disk}/filler", "bs=1M", code=1)
+            run("sync", "-f", disk)
+            write_values(client)
+        assert "copy-on-write" not in cluster.said("server1")
+        cluster.stop()
+        (disk / "filler").unlink()
+        run("sync", "-f", disk)
+        run("cp", "--reflink=never", cluster.log_file, disk / "copy")
+        (disk / "copy").rename(cluster.log_file)
+        with cluster.connect():
+            cluster.said("server1", "acceptor.log: is copy-on-write")
+    finally:
+        run("umount", "--lazy", disk)
+
+
+if __name__ == "__main__":
+    use_private_mounts()
+    SCENARIOS = {"fuse": [transient_errors_are_repeated], "btrfs": [btrfs_fills_up]}
+    sys.exit(perform(OneServer(sys.argv[1]), *SCENARIOS[sys.argv[2]]))
