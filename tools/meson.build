@@ -153,6 +153,7 @@ unit_tests += {
       'cli/doctor/machine_test.cc',
       'cli/doctor/pci_port_test.cc',
       'cli/node/replay_watch_test.cc',
+      'cli/node/slow_disk_watch_test.cc',
       'cli/process/reserved_ports_test.cc',
       'cli/telemetry/request_guard_test.cc',
       'cli/telemetry/telemetry_test.cc',

@@ -151,7 +151,22 @@ void LinkTable::run_timers(Nanos now) {
       return !link->in_busy;
     });
   }
-  if (now >= expire_at_) expire_idle_peers(now);
+  if (now < expire_at_) return;
+  expire_idle_peers(now);
+  report_black_hole(now);
+}
+
+void LinkTable::report_black_hole(Nanos now) {
+  Endpoint found;
+  const auto check = [&](const Outbound& link) {
+    if (!link.sender) return;
+    for (const ReceiverSet::Member& member : link.sender->receivers().members()) {
+      if (member.recipient.loses_large_packets(now)) found = member.endpoint;
+    }
+  };
+  for (const std::unique_ptr<Peer>& peer : peers_) check(peer->outbound);
+  check(group_);
+  inbound_.counters[LinkCounter::kLargePacketsLostTo].set(pack_endpoint(found));
 }
 
 void LinkTable::expire_idle_peers(Nanos now) {

@@ -58,6 +58,7 @@ class LinkTable {
   void send_ready(Nanos now);
   void send_due_acks(Nanos now);
   void expire_idle_peers(Nanos now);
+  void report_black_hole(Nanos now);
 
   Transport& device_;
   const std::uint32_t peers_max_;

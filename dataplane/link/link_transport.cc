@@ -115,4 +115,4 @@ COUNTER_NAMES(dataplane::LinkCounter, "frames_sent", "frames_received", "frames_
               "ack_packets", "acks_piggybacked", "repairs", "probes", "duplicates", "window_cuts",
               "receivers_left_behind", "receivers_rejoined", "gave_up", "gaps_skipped",
               "drop_queue_full", "drop_too_long", "drop_no_buffer", "drop_malformed",
-              "drop_too_many_peers");
+              "drop_too_many_peers", "large_packets_lost_to");

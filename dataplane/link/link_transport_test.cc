@@ -58,6 +58,29 @@ TEST_F(LinkTest, EveryFrameArrivesOnceDespiteLossDuplicatesAndReordering) {
   }
 }
 
+TEST_F(LinkTest, OnlyAPathThatDropsLargePacketsIsReported) {
+  const auto reported_after_traffic = [&] {
+    for (int i = 0; i < 100; ++i) {
+      send(0, address(1), 5'000);
+      send(0, address(1), 100, Priority::kControl);
+      run(25 * kMillisecond);
+    }
+    return unpack_endpoint(count(0, LinkCounter::kLargePacketsLostTo));
+  };
+  lose_ = [](const Packet& packet) { return packet.bytes.size() > 1'400; };
+  EXPECT_EQ(reported_after_traffic(), address(1));
+  std::mt19937 random(1);
+  lose_ = [&](const Packet&) { return random() % 4 == 0; };
+  EXPECT_EQ(reported_after_traffic(), Endpoint{});
+  lose_ = [](const Packet&) { return true; };
+  EXPECT_EQ(reported_after_traffic(), Endpoint{});
+  lose_ = nullptr;
+  restart(1, {.reassembly_buffers = 1});
+  host(1).keeps_frames = true;
+  EXPECT_EQ(reported_after_traffic(), Endpoint{});
+  EXPECT_GT(count(1, LinkCounter::kDropNoBuffer), 0U);
+}
+
 TEST_F(LinkTest, OnlyTheLostPacketIsSentAgain) {
   warm_up(0, address(1));
   int packets = 0;

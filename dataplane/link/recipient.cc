@@ -108,13 +108,19 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkC
   for (std::uint64_t sequence = acked_below_; sequence < next_; ++sequence) {
     Transmission& packet = at(sequence);
     if (packet.state == State::kAcked) continue;
-    if (ack.covers(sequence)) {
+    const bool is_covered = ack.covers(sequence);
+    // A receiver without a buffer for a packet does not acknowledge it, but echoes its number.
+    if (is_covered || packet.number == header.newest_number) {
+      black_hole_.on_arrived(packet.body_bytes);
+    }
+    if (is_covered) {
       leave_flight(packet, State::kAcked);
       window_.on_delivered();
       progress = true;
     } else if (is_overtaken(packet, header)) {
       leave_flight(packet, State::kLost);
       window_.on_lost();
+      black_hole_.on_lost(packet.body_bytes, now);
       if (sequence == acked_below_) {
         if (oldest_losses_++ == 0) oldest_lost_at_ = now;
         stuck_for_ = now - oldest_lost_at_;

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <memory>
 
+#include "dataplane/link/black_hole_detector.h"
 #include "dataplane/link/congestion.h"
 #include "dataplane/link/link_counters.h"
 #include "dataplane/link/packet.h"
@@ -63,6 +64,7 @@ class Recipient {
   bool stuck(Nanos duration) const {
     return oldest_losses_ >= kLossesUntilStuck && stuck_for_ >= duration;
   }
+  bool loses_large_packets(Nanos now) const { return black_hole_.is_suspected(now); }
 
  private:
   static constexpr std::uint32_t kLossesUntilStuck = 8;
@@ -90,6 +92,7 @@ class Recipient {
   RoundTrip round_trip_;
   ForwardDelay forward_delay_;
   CongestionWindow window_;
+  BlackHoleDetector black_hole_;
 
   Nanos waiting_since_ = 0;
   Nanos probed_at_ = 0;

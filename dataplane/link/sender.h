@@ -44,6 +44,7 @@ class LinkSender {
   /// Whether the link holds nothing, so that it needs no timer.
   bool idle() const { return base_ == next_ && !queue_.has_data() && control_waiting() == 0; }
   LinkState state() const;
+  const ReceiverSet& receivers() const { return receivers_; }
 
  private:
   using Lane = SendQueue::Lane;

@@ -161,6 +161,9 @@ foreach way, transport : {'sentinel': 'af_packet', 'haproxy': 'udp'}
               files('../apps/failover.py'), annulus, way, transport],
        suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 endforeach
+test('faulty_paths', netns,
+     args: ['3', '1500', python.full_path(), files('network/faulty_paths.py'), annulus],
+     suite: 'cluster', timeout: 300, env: python_env)
 test('blocked_multicast', netns,
      args: ['6', '1500', python.full_path(), files('network/blocked_multicast.py'), annulus],
      suite: 'cluster', timeout: 300, env: python_env)

@@ -60,6 +60,17 @@ def transient_errors_are_repeated(cluster):
         assert len(log.faults) == 6, log.faults
 
 
+def slow_disk_is_named(cluster):
+    """The status names it for as long as it is slow."""
+    with FaultyFile(cluster.log_file) as log, cluster.connect():
+        log.sync_seconds = 0.15
+        cluster.status_says("acceptor1: the acceptor's disk is slow", "writes take ")
+        assert not cluster.healthy()
+        log.sync_seconds = 0
+        cluster.wait_until_healthy()
+        cluster.kill("server1")
+
+
 def btrfs_fills_up(cluster):
     """A new log needs no further space. An acceptor warns of a log that would."""
     if not shutil.which("mkfs.btrfs") or "btrfs" not in Path("/proc/filesystems").read_text():
@@ -89,5 +100,6 @@ def btrfs_fills_up(cluster):
 
 if __name__ == "__main__":
     use_private_mounts()
-    SCENARIOS = {"fuse": [transient_errors_are_repeated], "btrfs": [btrfs_fills_up]}
+    SCENARIOS = {"fuse": [transient_errors_are_repeated, slow_disk_is_named],
+                 "btrfs": [btrfs_fills_up]}
     sys.exit(perform(OneServer(sys.argv[1]), *SCENARIOS[sys.argv[2]]))

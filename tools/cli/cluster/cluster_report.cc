@@ -223,6 +223,11 @@ json problems_of(const json& node, const json& report, bool ordered) {
   for (const json& key : told.value("faults", json::array())) {
     problems.push_back(name + ": " + fault_sentence(key));
   }
+  if (told.contains("large_packets_lost_to")) {
+    problems.push_back(name + ": the path that drops large packets leads from " +
+                       node["address"].get<std::string>() + " to " +
+                       told["large_packets_lost_to"].get<std::string>());
+  }
   if (told.contains("log") && told["log"]["full_percent"] >= kNearlyFullPercent) {
     const std::string replicas = held_back_by(report["nodes"], told["floor"]);
     problems.push_back(

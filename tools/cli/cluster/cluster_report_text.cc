@@ -19,6 +19,11 @@ std::string mebibytes_text(const json& bytes) {
   return text.data();
 }
 
+/// Is 0 unless the node has a log on a slow disk.
+std::uint64_t slow_write_ms(const json& told) {
+  return told.contains("log") ? told["log"].value("slow_write_ms", std::uint64_t{0}) : 0;
+}
+
 /// What a node has in memory and on its disk.
 std::string storage_text(const json& told) {
   std::string text;
@@ -27,6 +32,8 @@ std::string storage_text(const json& told) {
     add("log " + told["log"]["full_percent"].dump() + " % full, " +
         mebibytes_text(told["log"]["free_bytes"]) + " free");
   }
+  if (const auto ms = slow_write_ms(told); ms != 0)
+    add("writes take " + std::to_string(ms) + " ms");
   if (told.contains("stores")) {
     for (const auto& [service, store] : told["stores"].items()) {
       const auto limit = store.value("limit_bytes", std::uint64_t{0});
@@ -50,6 +57,15 @@ std::string reason_for_not_serving(const json& report) {
   if (!report["majority"].get<bool>()) return "there is no majority of acceptors";
   if (replicas_running(nodes) == 0) return "there is no replica";
   if (report["logs_full"].get<bool>()) return "the acceptors' logs are full";
+  std::size_t slow_disks = 0;
+  for (const json& node : nodes) {
+    if (node["told"].contains("large_packets_lost_to")) return "a path drops large packets (MTU)";
+    slow_disks += slow_write_ms(node["told"]) != 0 ? 1 : 0;
+  }
+  if (slow_disks != 0 &&
+      2 * acceptors_running(nodes) <= report["members"]["acceptors"].size() + 2 * slow_disks) {
+    return "the acceptors' disks are slow";
+  }
   if (some_execute && report.contains("partition_missing")) {
     return "there is no replica for partition " + report["partition_missing"].dump();
   }

@@ -33,6 +33,14 @@ std::map<MemberAddresses, std::string> failure_domains(const ClusterConfig& clus
   return domains;
 }
 
+/// A slow disk is listed as a problem, but its acceptor still votes.
+bool is_working(const json& node) {
+  const json& told = node["told"];
+  const bool is_slow =
+      told.contains("log") && told["log"].value("slow_write_ms", std::uint64_t{0}) != 0;
+  return node["problems"].size() == (is_slow ? 1U : 0U);
+}
+
 std::optional<StopRisk> risk_of_stopping(const MemberAddresses& stopped, const std::string& name,
                                          const json& nodes) {
   struct Group {
@@ -48,7 +56,7 @@ std::optional<StopRisk> risk_of_stopping(const MemberAddresses& stopped, const s
     ++group.members;
     if (stopped.contains(node["address"].get<std::string>())) continue;
     ++group.remaining;
-    if (node["problems"].empty()) ++group.healthy;
+    if (is_working(node)) ++group.healthy;
   }
   const std::string text = "stopping " + name + " now would stop the cluster";
   const std::size_t majority = acceptors.members == 0 ? 0 : acceptors.members / 2 + 1;

@@ -10,6 +10,12 @@ constexpr NodeFault kNodeFaults[] = {
     {"order", "log_stalled_seconds",
      "a write to the acceptor's log has not completed for seconds, so the acceptor does not vote; "
      "stop no other acceptor, and check its disk and the kernel's log (dmesg)"},
+    {"cluster", "slow_log_write_ms",
+     "the acceptor's disk is slow: most writes to its log take more than 100 ms; check what else "
+     "uses the disk, the limits of its volume, and the kernel's log (dmesg)"},
+    {"link", "large_packets_lost_to",
+     "a peer gets this node's small packets but not its large ones, so the path's MTU is too "
+     "small; raise it, or lower 'mtu' in [cluster] for all nodes and clients"},
     {"history", "conflicts",
      "an acceptor holds other commands than this node, so logs were restored from an old copy; "
      "start all acceptors, and the node that differs from the majority stops and says what to do"},

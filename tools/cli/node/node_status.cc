@@ -7,6 +7,7 @@
 
 #include "consensus/acceptor/log.h"
 #include "consensus/membership/membership.h"
+#include "dataplane/link/link_counters.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/slow_command_watch.h"
 #include "node/assembly/version_support.h"
@@ -35,6 +36,7 @@ constexpr std::uint64_t kCaughtUpLagMax = 1'024;
 constexpr std::chrono::seconds kGivenWithin{5};
 /// Under load checkpoints follow each other within seconds, which no reader of a log wants to know.
 constexpr std::chrono::minutes kDiskToldEvery{1};
+constexpr const char* kLargePacketsLostTo = "large_packets_lost_to";
 
 std::string& release() {
   static std::string name = "of an unknown release";
@@ -118,6 +120,9 @@ NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
   add("majority", [this] { return std::uint64_t{peers_.majority()}; });
   add("silent_nodes", [this] { return std::uint64_t{peers_.silent().size()}; });
   add("output_lines_dropped", log_lines_dropped);
+  if (node.kind == NodeKind::kAcceptor) {
+    add("slow_log_write_ms", [this] { return slow_disk_.slow_write_ms(); });
+  }
   if (node.kind != NodeKind::kReplica) return;
   // Dashboards name this gauge, but nothing estimates the time.
   add("recovery_seconds_left", [] { return std::uint64_t{0}; });
@@ -136,7 +141,10 @@ void NodeStatus::read_figures() {
   for (const dataplane::Registry::Group& group : registry_.groups()) {
     if (node_of_label(group.node) != node_.name) continue;
     for (std::size_t i = 0; i < group.values.size(); ++i) {
-      figures_[{group.stage, group.names[i]}] += group.values[i].get();
+      std::uint64_t& figure = figures_[{group.stage, group.names[i]}];
+      const std::uint64_t value = group.values[i].get();
+      const bool is_address = std::string_view(group.names[i]) == kLargePacketsLostTo;
+      figure = is_address ? std::max(figure, value) : figure + value;
     }
   }
   for (const dataplane::Registry::Gauge& gauge : registry_.gauges()) {
@@ -162,6 +170,7 @@ void NodeStatus::renew() {
   const Clock::time_point now = Clock::now();
   if (now < renew_at_) return;
   renew_at_ = now + kRenewEvery;
+  note_log_writes(now);
   read_figures();
   note_motions();
   // A slow command can silence the node's core, and would then be mistaken for missing peers.
@@ -176,6 +185,9 @@ void NodeStatus::renew() {
                {"silent", peers_.silent()}};
   if (!slow_command.empty()) told["slow_command"] = true;
   if (const auto unheard = peers_.never_heard(); !unheard.empty()) told["never_heard"] = unheard;
+  if (const std::uint64_t peer = figure("link", kLargePacketsLostTo); peer != 0) {
+    told[kLargePacketsLostTo] = dataplane::to_string(dataplane::unpack_endpoint(peer));
+  }
   follow_faults();
   if (!faults_.empty()) told["faults"] = faults_;
   if (consensus::AcceptorNode* const acceptor = runs_.acceptor(); acceptor != nullptr) {
@@ -193,7 +205,8 @@ void NodeStatus::renew() {
     if (config_.cluster.durability == Durability::kDisk) {
       told["log"] = {{"free_bytes", figure("order", "log_free_bytes")},
                      {"full_percent", figure("order", "log_full_percent")},
-                     {"full", log_stays_full()}};
+                     {"full", log_stays_full()},
+                     {"slow_write_ms", slow_disk_.slow_write_ms()}};
     }
   } else if (node_.kind == NodeKind::kReplica) {
     note_checkpoint();
@@ -260,6 +273,14 @@ void NodeStatus::tell_checkpoint(Clock::time_point now) {
               static_cast<unsigned long long>(checkpoint_age()),
               static_cast<unsigned long long>(checkpoint_));
   std::fflush(stdout);
+}
+
+void NodeStatus::note_log_writes(Clock::time_point now) {
+  if (now < note_log_writes_at_) return;
+  note_log_writes_at_ = now + std::chrono::seconds(1);
+  for (const auto& [node, name, histogram] : registry_.histograms()) {
+    if (node == node_.name && name == "log_write_ns") slow_disk_.note(histogram->snapshot());
+  }
 }
 
 void NodeStatus::note_motions() {

@@ -17,6 +17,7 @@
 #include "node/config.h"
 #include "tools/cli/node/node_peers.h"
 #include "tools/cli/node/replay_watch.h"
+#include "tools/cli/node/slow_disk_watch.h"
 
 namespace annulus::tools {
 
@@ -47,12 +48,14 @@ class NodeStatus {
   bool gives_state() const { return given_.within(std::chrono::seconds(2)); }
 
   /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds},
-  /// "supports": {"oldest_feature_level", "feature_level", "service_versions"}, "faults":
-  /// [NodeFault::key()...] and "never_heard": [address...] if there are any}, and of an acceptor
+  /// "large_packets_lost_to": address, "supports": {"oldest_feature_level", "feature_level",
+  /// "service_versions"}, "faults": [NodeFault::key()...] and "never_heard": [address...] if there
+  /// are any}, and of an acceptor
   /// {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates", "decided",
-  /// "floor", "log": {"free_bytes", "full_percent", "full"}}, of a replica {"decided", "position",
-  /// "recovering", "gets_nothing", "cannot_write", "slow_command", "checkpoint": {"instance",
-  /// "bytes", "age_seconds"}, "stores": {service: {"used_bytes", "limit_bytes"}}}.
+  /// "floor", "log": {"free_bytes", "full_percent", "full", "slow_write_ms"}}, of a replica
+  /// {"decided", "position", "recovering", "gets_nothing", "cannot_write", "slow_command",
+  /// "checkpoint": {"instance", "bytes", "age_seconds"}, "stores": {service: {"used_bytes",
+  /// "limit_bytes"}}}.
   const std::string& text() const { return text_; }
 
  private:
@@ -87,6 +90,7 @@ class NodeStatus {
   void log_coordinator(const consensus::Configuration& members);
   void tell_floor(const consensus::Configuration& members, Clock::time_point now);
   void tell_checkpoint(Clock::time_point now);
+  void note_log_writes(Clock::time_point now);
   void note_motions();
   void note_checkpoint();
   std::uint64_t checkpoint_age() const;
@@ -103,6 +107,8 @@ class NodeStatus {
   std::string text_;
   Clock::time_point renew_at_;
   ReplayWatch replay_;
+  SlowDiskWatch slow_disk_;
+  Clock::time_point note_log_writes_at_;
   Motion elections_won_;
   bool coordinates_ = false;
   consensus::NodeId coordinator_ = consensus::kNoNode;  // the last one that was logged
