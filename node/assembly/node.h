@@ -14,6 +14,7 @@
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/counters.h"
+#include "dataplane/memory_releaser.h"
 #include "dataplane/page_toucher.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
@@ -165,7 +166,8 @@ class Cores {
 
   dataplane::TscClock clock_;
   std::vector<std::unique_ptr<Core>> cores_;
-  std::optional<dataplane::PageToucher> page_toucher_;  // while the cores run
+  std::optional<dataplane::PageToucher> page_toucher_;        // while the cores run
+  std::optional<dataplane::MemoryReleaser> memory_releaser_;  // while the cores run
   std::string text_;
   /// Set with idle backoff: the directory that the cluster's processes share, or "" in a single
   /// process.

@@ -292,6 +292,7 @@ Status Cores::start() {
     }
   }
   page_toucher_.emplace();
+  memory_releaser_.emplace();
   return {};
 }
 
@@ -299,6 +300,7 @@ void Cores::stop() {
   for (const auto& core : cores_) core->request_stop();
   for (const auto& core : cores_) core->join();
   page_toucher_.reset();
+  memory_releaser_.reset();
 }
 
 void Cores::attach(Node& node) {

@@ -4,9 +4,11 @@
 
 #include <algorithm>
 #include <cstring>
+#include <new>
 #include <string>
 
 #include "dataplane/mapping.h"
+#include "dataplane/memory_releaser.h"
 #include "dataplane/page_toucher.h"
 #include "dataplane/pages.h"
 
@@ -28,6 +30,11 @@ void touch_ahead(std::span<std::byte> memory, std::size_t from, std::size_t to) 
   }
 }
 
+/// It lies at the start of a store's mapping, which keeps it out of the public header.
+dataplane::ReleasableBlocks& releasable_in(std::byte* mapping) {
+  return *std::launder(reinterpret_cast<dataplane::ReleasableBlocks*>(mapping));
+}
+
 }  // namespace
 
 SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
@@ -41,15 +48,20 @@ SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
       copiers_(count_max),
       below_(count_max) {
   CHECK(segment_bytes % 4096 == 0 && segment_bytes > 0 && count_max > 0);
-  // One huge page more than needed, so that the first segment can start on a huge page.
+  // One huge page more than needed, so that the first segment can start on a huge page. At
+  // least one small page remains in front of it.
   mapped_bytes_ = std::size_t{segment_bytes} * count_max + kHugePageBytes;
   mapped_ = dataplane::map_memory(mapped_bytes_);
   const auto address = reinterpret_cast<std::uintptr_t>(mapped_);
-  base_ = mapped_ + ((address + kHugePageBytes - 1) / kHugePageBytes * kHugePageBytes - address);
+  base_ = mapped_ + ((address + kHugePageBytes) / kHugePageBytes * kHugePageBytes - address);
   dataplane::prefer_huge_pages({base_, mapped_bytes_ - kHugePageBytes});
+  new (mapped_) dataplane::ReleasableBlocks(base_, segment_bytes, count_max);
 }
 
-SegmentStore::~SegmentStore() { munmap(mapped_, mapped_bytes_); }
+SegmentStore::~SegmentStore() {
+  std::destroy_at(&releasable_in(mapped_));
+  munmap(mapped_, mapped_bytes_);
+}
 
 std::optional<std::uint32_t> SegmentStore::take_freed() {
   std::uint64_t top = freed_.load(std::memory_order_acquire);  // pairs with destroy's release
@@ -67,6 +79,7 @@ std::optional<std::uint32_t> SegmentStore::take_freed() {
 std::optional<SegmentId> SegmentStore::take() {
   std::optional<std::uint32_t> id = take_freed();
   if (id) {
+    releasable_in(mapped_).mark_used(*id);
     std::memset(at(SegmentId{*id}), 0, segment_bytes_);
   } else {
     std::uint32_t next = next_.load(std::memory_order_relaxed);
@@ -136,6 +149,7 @@ void SegmentStore::destroy(SegmentId id) {
   class_tags_[index].store(0, std::memory_order_relaxed);
   live_[index] = 0;
   count_.fetch_sub(1, std::memory_order_relaxed);
+  releasable_in(mapped_).mark_free(index);
   std::uint64_t top = freed_.load(std::memory_order_relaxed);
   do {
     below_[index].store(static_cast<std::uint32_t>(top), std::memory_order_relaxed);

@@ -39,6 +39,7 @@ foreach name, command : {
   'members_disk': [files('membership/members.py'), annulus, 'disk'],
   'members_memory': [files('membership/members.py'), annulus, 'memory'],
   'memory_limit': [files('configuration/memory_limit.py'), annulus],
+  'memory_returned': [files('processes/memory_returned.py'), annulus],
   'metrics_port': [files('monitoring/metrics_port.py'), annulus],
   'monitoring': [files('monitoring/monitoring.py'), annulus],
   'named_settings': [files('configuration/named_settings.py'), annulus],

@@ -1,0 +1,40 @@
+#!/usr/bin/env python3
+"""The memory of deleted keys goes back to the operating system, and can be used again.
+
+usage: memory_returned.py ANNULUS
+"""
+
+import os
+import sys
+from pathlib import Path
+
+from harness.dev import Dev
+from harness.process import workspace
+from harness.redis_clients import expect
+from harness.redis_nodes import Client
+from harness.waiting import eventually
+
+KEYS, VALUE_BYTES = 2_000, 100_000
+
+
+def resident_bytes(process):
+    pages = int(Path(f"/proc/{process.pid}/statm").read_text().split()[1])
+    return pages * os.sysconf("SC_PAGE_SIZE")
+
+
+def main():
+    with workspace() as home, Dev(sys.argv[1], "--replicas", 1, "--runtime", home) as dev:
+        with Client(dev.wait_until_ready().port, timeout=60) as client:
+            for deletion in (["FLUSHALL"], ["DEL", *(f"k{i}" for i in range(1, KEYS))]):
+                # Copies take no memory in the buffers of the proxy and the acceptors.
+                expect(client("SET", "k0", "v" * VALUE_BYTES), "OK")
+                expect({client("COPY", "k0", f"k{i}") for i in range(1, KEYS)}, {1})
+                wanted = resident_bytes(dev) - KEYS * VALUE_BYTES * 3 // 4
+                assert client(*deletion) in ("OK", KEYS - 1)
+                eventually(f"{deletion[0]} frees memory", lambda: resident_bytes(dev) < wanted, 30)
+            assert client("GET", "k0") == "v" * VALUE_BYTES
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
