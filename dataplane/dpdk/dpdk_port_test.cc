@@ -78,6 +78,17 @@ class SharedPortTest : public testing::Test {
   Registry registry;
 };
 
+TEST_F(SharedPortTest, FewerReceiveQueuesThanAskedForAreLogged) {
+  start_test_eal();
+  DpdkConfig config = test_config(joined_ports(1).first, {});
+  config.rx_queues = 3;
+  testing::internal::CaptureStderr();
+  const auto opened = open_dpdk_transports(config, kRoles, &receiver);
+  const std::string log = testing::internal::GetCapturedStderr();
+  ASSERT_TRUE(opened) << opened.error().message;
+  EXPECT_NE(log.find("grants 1 of 3 receive queues"), std::string::npos) << log;
+}
+
 TEST_F(SharedPortTest, FramesReachTheRoleOfTheirUdpPortInOrderWhoeverPolls) {
   open();
   for (std::uint32_t i = 0; i < 40; ++i) send(*remote, kRoles[1], i);

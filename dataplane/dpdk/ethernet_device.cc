@@ -13,8 +13,10 @@
 #include <cstring>
 #include <string_view>
 #include <thread>
+#include <utility>
 #include <vector>
 
+#include "dataplane/dpdk/driver_quirks.h"
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/host_checks.h"
 #include "dataplane/dpdk/port_steering.h"
@@ -91,6 +93,15 @@ Error step_error(const DeviceConfig& config, const char* step, int result, const
                           : "; 'annulus doctor' checks this machine";
   return {"device '" + config.device + "': " + step + " failed (" + reason(result) + ")" + remedy +
           said.quoted()};
+}
+
+void warn_of_fewer_queues(const DeviceConfig& config, const char* kind, unsigned granted,
+                          unsigned wanted) {
+  if (granted >= wanted) return;
+  std::fprintf(stderr,
+               "warning: device '%s': it grants %u of %u %s queues, so nodes share them, which is "
+               "slower; check how many queues it may have, and that it has RSS for UDP\n",
+               config.device.c_str(), granted, wanted, kind);
 }
 
 /// A server blocks SIGINT and SIGTERM to read them from a descriptor, which it polls only after the
@@ -238,6 +249,7 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   if (int r = rte_eth_dev_adjust_nb_rx_tx_desc(id_, &rx_descriptors_, &tx_descriptors_); r != 0) {
     return step_error(config_, "sizing its queues", r, said);
   }
+  info.reta_size = rss_table_entries(driver_, info.reta_size);
   rx_queues_ = rx_queues_for(info, config_.rx_queues_wanted);
   tx_queues_ = tx_queues_for(info, config_.tx_queues_wanted, rx_queues_);
   if (rx_queues_ > 1) {
@@ -249,8 +261,9 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   Status status = set_up_queues();
   if (!status && rx_queues_ > 1) status = set_up_single_rx_queue();
   if (!status && tx_queues_ > 1) {
-    tx_queues_ = 1;
+    const unsigned refused = std::exchange(tx_queues_, 1);
     status = set_up_queues();
+    if (status) warn_of_fewer_queues(config_, "transmit", tx_queues_, refused);
   }
   if (!status) return status;
   rte_ether_addr mac;
@@ -280,6 +293,16 @@ Status EthernetDevice::set_up_queues() {
   if (driver_ == "net_ena") {
     if (int r = rte_eth_dev_set_mtu(id_, static_cast<std::uint16_t>(config_.mtu)); r != 0) {
       return step_error(config_, "setting its MTU", r, said);
+    }
+  }
+  if (needs_promiscuous_mode(driver_, RTE_VER_YEAR)) {
+    // A virtual function may refuse, but works without it.
+    if (const int r = rte_eth_promiscuous_enable(id_); r != 0) {
+      std::fprintf(
+          stderr,
+          "warning: device '%s': it refuses promiscuous mode (%s); if it receives nothing, "
+          "give this process CAP_NET_ADMIN\n",
+          config_.device.c_str(), reason(r).c_str());
     }
   }
   // The descriptors go where the frames are, which is the port's NUMA node if that had memory.
@@ -340,7 +363,10 @@ Status EthernetDevice::start() {
     const ControlLock control;
     const bool was_running = running_;
     const int result = was_running ? 0 : try_start();
-    if (result == 0 && !was_running) steer_ports();
+    if (result == 0 && !was_running) {
+      steer_ports();
+      warn_of_fewer_queues(config_, "receive", rx_queues_, config_.rx_queues_wanted);
+    }
     // Some drivers program the steering only now, and may refuse it.
     if (result != 0 && rx_queues_ > 1 && set_up_single_rx_queue()) continue;
     // A memif client starts only once its peer listens; for all others, one failure is final.

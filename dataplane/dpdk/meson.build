@@ -44,6 +44,7 @@ unit_tests += {
       'net_stack_test.cc',
       'packet_test.cc',
       'port_steering_test.cc',
+      'driver_quirks_test.cc',
     ), [dataplane_dpdk]],
 }
 if dpdk.found() and alone
