@@ -119,6 +119,9 @@ struct NodeConfig {
   SentinelConfig sentinel = {};  // proxies only
   // Proxies only: the default user has all rights and this proxy's password, whatever is stored.
   bool override_default_user = false;
+  // Proxies only: the limit of Redis clients, and how long one may be idle (0 is no limit).
+  std::uint32_t maxclients = 10'000;
+  std::uint32_t timeout_seconds = 0;
 };
 
 /// Nodes that run in one process and, with the dpdk transport, share one port.
@@ -147,6 +150,8 @@ struct ClusterConfig {
   bool encrypt = false;
   /// The master name by which clients ask the Sentinel ports for a proxy.
   std::string sentinel_name = "annulus";
+  bool sentinel_spread = false;        // Each Sentinel port prefers its own proxy.
+  bool sentinel_replica_role = false;  // The proxies other than the master report that role.
 
   std::uint32_t count(NodeKind kind) const;
   const NodeConfig* find(const std::string& name) const;

@@ -24,6 +24,7 @@ enum class ProxyCounter : std::uint8_t {
   kCloseSlowSubscriber,    // it has not read its messages
   kCloseSubscriptionLost,  // the proxy cannot deliver all of its messages
   kCloseCutOff,            // it is to ask a Sentinel for another proxy
+  kCloseIdle,              // it was idle for longer than the setting `timeout`
   kRefuseClientsMax,       // over the limit of connections
   kRefuseNoDescriptor,     // accept failed: no file descriptor, no kernel memory
   kBytesIn,
@@ -80,6 +81,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "close_slow_subscriber",
                "close_subscription_lost",
                "close_cut_off",
+               "close_idle",
                "refuse_clients_max",
                "refuse_no_descriptor",
                "bytes_in",

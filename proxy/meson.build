@@ -62,6 +62,7 @@ foreach name, sources : {
   'sentinel': files(
     'sentinel/proxy_directory.cc',
     'sentinel/sentinel.cc',
+    'sentinel/sentinel_events.cc',
     'sentinel/sentinel_queries.cc',
   ),
   'tls': files(
@@ -91,7 +92,11 @@ unit_tests += {
       'resp/resp_parser_test.cc',
     ), [proxy]],
   'proxy_administration': [files('administration/administration_test.cc'), [proxy], [], release],
-  'proxy_failover': [files('health/health_test.cc', 'sentinel/sentinel_test.cc'), [proxy]],
+  'proxy_failover': [files(
+      'health/health_test.cc',
+      'sentinel/proxy_directory_test.cc',
+      'sentinel/sentinel_test.cc',
+    ), [proxy]],
   'proxy_threads': [files('threads_test.cc'), [proxy]],
   'proxy_waiting': [files('blocking_and_pubsub_test.cc'), [proxy]],
   'tls': [files('tls/tls_test.cc'), [proxy], [libssl, libcrypto]],

@@ -3,6 +3,7 @@
 #include <sys/resource.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <ctime>
 #include <random>
 
@@ -12,18 +13,29 @@ namespace {
 constexpr std::uint32_t kOtherDescriptors = 64;  // for log files, transports and epoll
 constexpr std::uint32_t kDescriptorsPerThread = 4;
 
-/// Raises the limit on open files for `clients_max` connections. If that fails, it lowers
-/// `clients_max`.
+/// Raises the limit on open files for the connections of both ports. If that fails, it lowers their
+/// limits, first that of the Sentinel port, which keeps an eighth of the files.
 ProxyOptions fit_descriptor_limit(ProxyOptions options, std::size_t threads) {
   const rlim_t others = kOtherDescriptors + kDescriptorsPerThread * (threads - 1);
   options.clients_max = std::max(options.clients_max, 1u);
-  const rlim_t wanted = options.clients_max + others;
+  const rlim_t wanted = options.connections_max() + others;
   rlimit limit{};
   if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted) return options;
   limit.rlim_cur = std::min(wanted, limit.rlim_max);
   if (setrlimit(RLIMIT_NOFILE, &limit) != 0) getrlimit(RLIMIT_NOFILE, &limit);
-  const rlim_t usable = std::max<rlim_t>(limit.rlim_cur, others + 1);
-  options.clients_max = static_cast<std::uint32_t>(usable - others);
+  auto usable = static_cast<std::uint32_t>(std::max(limit.rlim_cur, others + 2) - others);
+  if (options.sentinel) {
+    const std::uint32_t spare = usable - std::min(usable, options.clients_max);
+    std::uint32_t& sentinel_max = options.sentinel->clients_max;
+    sentinel_max = std::min(sentinel_max, std::max({spare, usable / 8, 1U}));
+    usable -= sentinel_max;
+  }
+  if (usable >= options.clients_max) return options;
+  std::fprintf(stderr,
+               "warning: the proxy lowers maxclients from %u to %u; raise the limit of open files "
+               "(ulimit -Hn) to %s\n",
+               options.clients_max, usable, std::to_string(wanted).c_str());
+  options.clients_max = usable;
   return options;
 }
 

@@ -28,7 +28,7 @@ statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
   client.sessions_max = std::max(client.sessions_max, 2 * sessions);
   client.session_window_max =
       std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
-  client.streams = options.clients_max + 1;  // one for each connection, and the proxy's own
+  client.streams = options.connections_max() + 1;  // one for each connection, and the proxy's own
   return client;
 }
 
@@ -105,7 +105,8 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
   health_.poll(now);
-  if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed());
+  if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
+  connections_.close_idle(now);
   work += client.work + connections_.dirty().size();
   // A connection that becomes dirty in this loop, or has more to send, waits for the next turn.
   for (std::uint32_t count = connections_.dirty().size(); count > 0; --count) {
@@ -138,6 +139,7 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
                 subscribers_.deadline(now), publishers_.deadline(now), memory_.deadline(),
                 health_.deadline(now), settings_.deadline(now), sweeper_.deadline()});
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
+  if (sentinel_ != nullptr) deadline = std::min(deadline, sentinel_->deadline(now));
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
     deadline = std::min(deadline, waiting->front().waiting_since + state_.options.deadline);
@@ -250,6 +252,7 @@ void ProxyThread::flush(Connection& connection, Nanos now) {
     if (!taken) return destroy(connection);
     connection.out.consume(memory_.chunks(), *taken);
     state_.counters[ProxyCounter::kBytesOut].add(*taken);
+    connection.active_at = now;
     if (connection.write_blocked) {
       memory_.note_stall(connection, now);
     } else if (!connection.out.empty()) {
@@ -291,7 +294,7 @@ bool ProxyThread::move_if_due(Connection& connection) {
 
 void ProxyThread::destroy(Connection& connection) {
   // The client may connect again as soon as it sees the close, and the first thread must have room.
-  state_.shared.connection_budget.give_back(1);
+  --state_.shared.clients_open(connection.is_sentinel);
   connection.close_socket();
   if (connection.waiter != 0) blocked_.forget(connection);
   if (connection.is_sentinel) sentinel_->forget(connection);

@@ -90,8 +90,8 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
 
   // These connections have stopped at a command that the cluster did not take. Long commands have
   // their own queue, so that the others need not wait for them.
-  WaitQueue waiting_{state_.options.clients_max};
-  WaitQueue waiting_long_{state_.options.clients_max};
+  WaitQueue waiting_{state_.options.connections_max()};
+  WaitQueue waiting_long_{state_.options.connections_max()};
   Nanos maintained_at_ = 0;
   Nanos memory_trimmed_at_ = 0;
   InputBuffer::ReadBuffer read_buffer_;

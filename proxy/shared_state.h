@@ -2,6 +2,7 @@
 // limits that all connections share. Proxy owns it. An ordinary command writes nothing here.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <memory>
@@ -14,6 +15,7 @@
 #include "proxy/administration/settings.h"
 #include "proxy/commands/request.h"
 #include "proxy/counters.h"
+#include "proxy/sentinel/reported_role.h"
 #include "proxy/sentinel/sentinel_options.h"
 #include "proxy/settings/cluster_settings.h"
 #include "proxy/shared_budget.h"
@@ -27,12 +29,18 @@ struct ThreadState;
 constexpr std::uint64_t kSubscriptionsMax = 1'000'000;
 
 struct ProxyOptions {
+  /// Returns the limit of both ports together. Every Connection::index is below it.
+  std::uint32_t connections_max() const {
+    return clients_max + (sentinel ? sentinel->clients_max : 0);
+  }
+
   std::string address = "127.0.0.1";
   std::uint16_t port = 6379;  // 0 chooses a free one; see Proxy::port()
   bool share_port = false;    // lets several proxies of one machine use the port (SO_REUSEPORT)
-  std::uint32_t clients_max = 10'000;
-  std::uint32_t sessions = 8;          // of each thread, shared by its connections
-  std::uint32_t session_window = 512;  // commands in flight in each session
+  std::uint32_t clients_max = 10'000;      // of the Redis port; CONFIG SET can lower it
+  std::uint32_t idle_timeout_seconds = 0;  // 0 keeps idle clients; CONFIG SET can change it
+  std::uint32_t sessions = 8;              // of each thread, shared by its connections
+  std::uint32_t session_window = 512;      // commands in flight in each session
   /// A command may wait this long until the cluster takes it, and as long again for its reply.
   Nanos deadline = 5 * kSecond;
   /// Commands wait for their deadline, instead of being refused, while none can be ordered.
@@ -58,6 +66,15 @@ struct ProxyOptions {
 
 struct SharedState {
   std::string listen_address() const { return options.address + ":" + std::to_string(port); }
+  std::atomic<std::uint32_t>& clients_open(bool is_sentinel) {
+    return is_sentinel ? sentinel_clients_open : redis_clients_open;
+  }
+  /// Returns how many more clients the Sentinel port or the Redis port takes.
+  std::uint32_t room_for_clients(bool is_sentinel) {
+    const std::uint32_t limit =
+        is_sentinel ? options.connections_max() - options.clients_max : settings.clients_max();
+    return limit - std::min(limit, clients_open(is_sentinel).load());
+  }
 
   // These are constant once the threads run.
   const ProxyOptions options;
@@ -69,7 +86,8 @@ struct SharedState {
   std::vector<ThreadState*> threads{};
 
   // These change only under a ThreadPause.
-  Settings settings{};
+  Settings settings{options.clients_max, options.idle_timeout_seconds};
+  ReportedRole role_while_ready{.is_master = true};
   std::shared_ptr<const ClusterSettings> cluster_settings{};
   std::int64_t slow_log_id_first = 0;  // Older entries count as deleted.
 
@@ -82,10 +100,16 @@ struct SharedState {
   /// Whether clients may find another proxy through a Sentinel. Sentinel::poll() stores it, and
   /// HealthMonitor loads it. It publishes nothing.
   std::atomic<bool> has_alternative{false};
+  /// Whether another Sentinel takes this proxy for the master. Sentinel::poll() stores it, and
+  /// HealthMonitor loads it. It publishes nothing.
+  std::atomic<bool> is_named_by_peer{false};
   /// Each ReplyMemory adds what it uses in coarse steps, and reads the sum. It publishes nothing.
   std::atomic<std::uint32_t> reply_chunks_used{0};
 
-  alignas(64) SharedBudget connection_budget{options.clients_max};
+  /// Only the Listener increments these two, and ProxyThread::destroy() decrements them on any
+  /// thread. They publish nothing.
+  alignas(64) std::atomic<std::uint32_t> redis_clients_open{0};
+  std::atomic<std::uint32_t> sentinel_clients_open{0};
   SharedBudget long_input_budget{options.long_input_bytes};
   SharedBudget subscription_budget{kSubscriptionsMax};
   /// The store's limit as any thread has last heard it, or 0. ProxyThread::complete_own() stores it

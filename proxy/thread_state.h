@@ -55,7 +55,8 @@ struct ThreadState {
   ConnectionTable* connections = nullptr;
   BlockedCommands* blocked = nullptr;
   Subscribers* subscribers = nullptr;
-  Sentinel* sentinel = nullptr;  // Only the first thread can have one.
+  Sentinel* sentinel = nullptr;       // Only the first thread can have one.
+  bool closes_sentinel_port = false;  // The Sentinel sets it, and the Listener follows.
 
   redis::EventMask events = 0;    // that writes publish; it changes only under a ThreadPause
   bool refuses_commands = false;  // that must be ordered
@@ -90,6 +91,12 @@ inline Health proxy_health(const SharedState& shared) {
     worst = std::max(worst, thread->health.load(std::memory_order_relaxed));
   }
   return worst;
+}
+
+/// Load balancers and Sentinel's clients look for a master. To them, an unready proxy is a replica
+/// that has lost its master.
+inline ReportedRole reported_role(const SharedState& shared) {
+  return proxy_health(shared) == Health::kReady ? shared.role_while_ready : ReportedRole{};
 }
 
 }  // namespace annulus::proxy

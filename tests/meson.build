@@ -97,7 +97,7 @@ foreach name, options : {
 endforeach
 test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus],
      suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
-foreach name : ['redis_notifications', 'redis_permissions', 'redis_users']
+foreach name : ['redis_notifications', 'redis_permissions', 'redis_sentinel', 'redis_users']
   test(name, python, args: [files('proxy' / name + '.py'), annulus], suite: 'cluster', timeout: 300,
        env: python_env)
 endforeach

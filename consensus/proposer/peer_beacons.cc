@@ -5,42 +5,73 @@
 
 namespace annulus::consensus {
 
-void PeerBeacons::set_ready(bool is_ready) {
-  if (std::exchange(is_ready_, is_ready) != is_ready) told_ = 0;
+void PeerBeacons::set_own_state(const PeerState& state) {
+  if (std::exchange(own_, state) != state) told_ = 0;
 }
 
-bool PeerBeacons::is_ready(NodeId peer) const {
-  return std::ranges::any_of(peers_, [peer](const Peer& each) {
-    return each.member.id == peer && each.rounds_left != 0 && each.says_ready;
-  });
+const PeerState* PeerBeacons::state_of(NodeId peer) const {
+  for (const Peer& each : peers_) {
+    if (each.member.id == peer && round_ < each.silent_round) return &each.state;
+  }
+  return nullptr;
 }
 
 bool PeerBeacons::may_any_be_ready() const {
-  return std::ranges::any_of(
-      peers_, [](const Peer& each) { return each.rounds_left == 0 || each.says_ready; });
+  return std::ranges::any_of(peers_, [this](const Peer& each) {
+    return round_ >= each.silent_round || each.state.is_ready;
+  });
 }
 
 Nanos PeerBeacons::poll(Nanos now, Effects& effects) {
   if (now >= round_at_) {
     round_at_ = now + kInterval;
+    ++round_;
     told_ = 0;
-    for (Peer& peer : peers_) peer.rounds_left -= std::min(peer.rounds_left, 1U);
+    for (Peer& peer : peers_) {
+      if (round_ >= peer.long_silent_round) peer.state = {.is_ready = peer.state.is_ready};
+    }
   }
-  const Beacon beacon{static_cast<std::uint8_t>(is_ready_)};
-  for (; told_ < peers_.size(); ++told_) {
-    if (effects.room() == 0) return now;
-    effects.send_now(peers_[told_].member.endpoint, MessageType::kBeacon, beacon).is_datagram =
-        true;
+  for (; has_unsent(); ++told_) {
+    if (effects.room() < 2) return now;
+    const LongBeacon beacon{own_.epoch, raw(own_.master), own_.is_ready, own_.is_full,
+                            own_.hears_master};
+    const Endpoint& to = peers_[told_].member.endpoint;
+    effects.send_now(to, MessageType::kBeacon, beacon).is_datagram = true;
+    effects.send_now(to, MessageType::kBeacon, Beacon{beacon.is_ready}).is_datagram = true;
   }
   return round_at_;
 }
 
+void PeerBeacons::on_frame(NodeId from, const dataplane::Frame& frame) {
+  if (frame.message.size() == sizeof(Beacon)) return on_beacon(from, message<Beacon>(frame));
+  on_long_beacon(from, message<LongBeacon>(frame));
+}
+
 void PeerBeacons::on_beacon(NodeId from, const Beacon& beacon) {
+  if (Peer* const peer = note_heard(from)) peer->state.is_ready = beacon.is_ready != 0;
+}
+
+void PeerBeacons::on_long_beacon(NodeId from, const LongBeacon& beacon) {
+  Peer* const peer = note_heard(from);
+  if (peer == nullptr) return;
+  peer->long_silent_round = peer->silent_round;
+  peer->state = {.epoch = beacon.epoch,
+                 .master = NodeId{beacon.master.get()},
+                 .is_ready = beacon.is_ready != 0,
+                 .is_full = beacon.is_full != 0,
+                 .hears_master = beacon.hears_master != 0};
+}
+
+/// Returns null if the sender is not a peer.
+PeerBeacons::Peer* PeerBeacons::note_heard(NodeId from) {
   for (Peer& peer : peers_) {
     if (peer.member.id != from) continue;
-    peer.rounds_left = kSilentRoundsMax + 1;
-    peer.says_ready = beacon.is_ready != 0;
+    if (round_ >= peer.silent_round) told_ = 0;  // It is back, and needs to learn the master.
+    peer.silent_round = round_ + kSilentRoundsMax + 1;
+    ++received_;
+    return &peer;
   }
+  return nullptr;
 }
 
 }  // namespace annulus::consensus

@@ -1,6 +1,6 @@
-// Lets some clients of a cluster tell each other whether they are ready to serve. Each sends a
-// Beacon to the others in every round, and at once when its state changes. Like OrderWatch it is
-// pure, and counts rounds instead of time.
+// Lets the proxies of a cluster tell each other whether they are ready, and which of them they take
+// for the master. Each sends beacons to the others in every round, and at once when its state
+// changes. Like OrderWatch it is pure, and counts rounds instead of time.
 #pragma once
 
 #include <cstdint>
@@ -8,36 +8,62 @@
 
 #include "consensus/effects.h"
 #include "consensus/ring.h"
+#include "consensus/wire/long_beacon.h"
 
 namespace annulus::consensus {
+
+/// What a proxy says about itself. LongBeacon explains the fields.
+struct PeerState {
+  bool operator==(const PeerState&) const = default;
+
+  std::uint64_t epoch = 0;
+  NodeId master = kNoNode;  // kNoNode if the peer is silent, or sends only short beacons
+  bool is_ready = false;
+  bool is_full = false;
+  bool hears_master = false;
+};
 
 class PeerBeacons {
  public:
   static constexpr Nanos kInterval = 100 * kMillisecond;
-  /// A peer that is silent for this many whole rounds is not ready.
+  /// A peer is silent once it has sent nothing for this many whole rounds.
   static constexpr std::uint32_t kSilentRoundsMax = 5;
 
   void add_peer(const Member& member) { peers_.push_back({member}); }
-  void set_ready(bool is_ready);
-  bool is_ready(NodeId peer) const;
+  void set_own_state(const PeerState& state);
+  /// Returns null if the peer is silent.
+  const PeerState* state_of(NodeId peer) const;
   /// Returns false only if every peer is heard, and says that it is not ready.
   bool may_any_be_ready() const;
+  std::uint64_t round() const { return round_; }
+  /// It rises with each round and each beacon, so nothing has changed while it stays the same.
+  std::uint64_t version() const { return round_ + received_; }
+  bool has_unsent() const { return told_ < peers_.size(); }
 
   /// Sends as many beacons as `effects` has room for. Returns when to call it again.
   Nanos poll(Nanos now, Effects& effects);
+  /// `frame` is a valid beacon of either form.
+  void on_frame(NodeId from, const dataplane::Frame& frame);
   void on_beacon(NodeId from, const Beacon& beacon);
+  void on_long_beacon(NodeId from, const LongBeacon& beacon);
 
  private:
   struct Peer {
     Member member;
-    std::uint32_t rounds_left = 0;  // It is silent once this is 0.
-    bool says_ready = false;
+    PeerState state{};
+    // The last beacon of any form, and the last long one, expire when these rounds begin.
+    std::uint64_t silent_round = 0;
+    std::uint64_t long_silent_round = 0;
   };
 
+  Peer* note_heard(NodeId from);
+
   std::vector<Peer> peers_;
-  bool is_ready_ = false;
+  PeerState own_;
+  std::uint64_t round_ = 0;
+  std::uint64_t received_ = 0;
   Nanos round_at_ = 0;
-  std::size_t told_ = 0;  // So many peers have been sent the present beacon.
+  std::size_t told_ = 0;  // So many peers have been sent the present state in this round.
 };
 
 }  // namespace annulus::consensus

@@ -6,6 +6,7 @@
 #include "consensus/membership/membership.h"
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/hint_messages.h"
+#include "consensus/wire/long_beacon.h"
 #include "consensus/wire/long_reply_messages.h"
 
 namespace annulus::consensus {
@@ -221,6 +222,10 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kQueryDone:
       return bare<QueryDone>(frame);
     case MessageType::kBeacon:
+      if (bare<LongBeacon>(frame)) {
+        const auto& m = message<LongBeacon>(frame);
+        return (m.is_ready | m.is_full | m.hears_master) <= 1;
+      }
       return bare<Beacon>(frame) && message<Beacon>(frame).is_ready <= 1;
     default:
       return false;

@@ -1,5 +1,6 @@
 #include "node/assembly/proxy_options.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 
@@ -26,7 +27,10 @@ Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
                                                 const NodeConfig& node) {
   proxy::SentinelOptions options{.address = address_text(node.sentinel.listen),
                                  .master_name = cluster.sentinel_name,
-                                 .self = announced(node)};
+                                 .self = announced(node),
+                                 .spreads_clients = cluster.sentinel_spread,
+                                 .reports_replicas = cluster.sentinel_replica_role};
+  options.clients_max = std::max(options.clients_max, node.maxclients);
   if (!node.sentinel.password_file.empty()) {
     auto password = proxy::password_of_file(node.sentinel.password_file);
     if (!password) return password.error();
@@ -45,6 +49,8 @@ Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const No
   proxy::ProxyOptions options;
   options.address = address_text(node.listen);
   options.port = node.listen.port;
+  options.clients_max = node.maxclients;
+  options.idle_timeout_seconds = node.timeout_seconds;
   options.deadline = node.command_deadline_ms * kMillisecond;
   options.waits_while_unready = node.wait_while_unready;
   options.overrides_default_user = node.override_default_user;

@@ -95,6 +95,21 @@ TEST(Server, SentinelKeysAreCheckedAndWritten) {
   EXPECT_EQ(shared_settings(written.cluster), shared_settings(two_servers().cluster));
 }
 
+TEST(Server, SentinelPolicyAndClientLimitsAreCheckedAndWritten) {
+  const std::string role = "sentinel_replica_role = true\n";
+  const std::string spread = "sentinel_spread = true\n";
+  EXPECT_SAYS(mistake_with("group", role + spread + "group"), "remove one of them");
+  EXPECT_SAYS(mistake_with("group", role + "group"), "sentinel_listen");
+  EXPECT_SAYS(mistake_with("listen", "maxclients = 0\nlisten"), "maxclients");
+  std::string text = std::string(kTwoServers) + "maxclients = 7\ntimeout = 9\n";
+  text.insert(text.find("group"), spread);
+  const Config written = parse_config(to_toml(parse_config(text, "c").value()), "c").value();
+  EXPECT_TRUE(written.cluster.sentinel_spread);
+  EXPECT_EQ(written.cluster.find("proxy2")->maxclients, 7U);
+  EXPECT_EQ(written.cluster.find("proxy2")->timeout_seconds, 9U);
+  EXPECT_EQ(shared_settings(written.cluster), shared_settings(two_servers().cluster));
+}
+
 TEST(Server, IsNoSettingThatNodesMustShare) {
   ClusterConfig without = two_servers().cluster;
   without.servers.clear();

@@ -90,6 +90,8 @@ class Writer {
     if (!shared && cluster.sentinel_name != ClusterConfig{}.sentinel_name) {
       out_ << "sentinel_name = " << std::quoted(cluster.sentinel_name) << "\n";
     }
+    if (!shared && cluster.sentinel_spread) out_ << "sentinel_spread = true\n";
+    if (!shared && cluster.sentinel_replica_role) out_ << "sentinel_replica_role = true\n";
     out_ << "\n[limits]\n";
     const Limits& limits = cluster.limits;
     out_ << "window = " << limits.window << "\nretain = " << limits.retain
@@ -138,6 +140,10 @@ class Writer {
       out_ << "command_deadline_ms = " << node.command_deadline_ms << "\n";
       if (node.wait_while_unready) out_ << "wait_while_unready = true\n";
       if (node.override_default_user) out_ << "override_default_user = true\n";
+      if (node.maxclients != NodeConfig{}.maxclients) {
+        out_ << "maxclients = " << node.maxclients << "\n";
+      }
+      if (node.timeout_seconds != 0) out_ << "timeout = " << node.timeout_seconds << "\n";
       const SentinelConfig& sentinel = node.sentinel;
       if (sentinel.listen.port != 0) {
         out_ << "sentinel_listen = \"" << to_string(sentinel.listen) << "\"\n";

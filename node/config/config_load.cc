@@ -114,6 +114,7 @@ class Loader {
                   "it");
     }
     secret(reader);
+    read_sentinel_policy(reader, out);
     reader.text("sentinel_name", out.sentinel_name);
     if (!is_plain_name(out.sentinel_name)) {
       reader.note("sentinel_name",
@@ -257,7 +258,12 @@ class Loader {
         reader.number("command_deadline_ms", 100, 600'000, node.command_deadline_ms);
         reader.boolean("wait_while_unready", node.wait_while_unready);
         reader.boolean("override_default_user", node.override_default_user);
+        reader.number("maxclients", 1, 1'000'000, node.maxclients);
+        reader.number("timeout", 0, INT32_MAX, node.timeout_seconds);
         read_sentinel_keys(reader, node);
+        if (config_.cluster.sentinel_replica_role) {
+          reader.require("sentinel_listen", "\"10.0.0.1:26379\" (for 'sentinel_replica_role')");
+        }
       }
       if (kind != NodeKind::kProxy) storage(reader, node);
       if (kind != NodeKind::kProxy) reader.boolean("joins", node.joins);

@@ -16,6 +16,16 @@ bool is_host_name(const std::string& name) {
 
 }  // namespace
 
+void read_sentinel_policy(TomlReader& reader, ClusterConfig& cluster) {
+  reader.boolean("sentinel_spread", cluster.sentinel_spread);
+  reader.boolean("sentinel_replica_role", cluster.sentinel_replica_role);
+  if (cluster.sentinel_spread && cluster.sentinel_replica_role) {
+    reader.note("sentinel_replica_role",
+                "'sentinel_replica_role' needs a single master, and 'sentinel_spread' makes every "
+                "proxy one; remove one of them");
+  }
+}
+
 void read_sentinel_keys(TomlReader& reader, NodeConfig& proxy) {
   SentinelConfig& out = proxy.sentinel;
   reader.endpoint("sentinel_listen", out.listen);

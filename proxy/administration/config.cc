@@ -24,7 +24,6 @@ std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
        "normal 0 0 0 slave 0 0 0 pubsub " + std::to_string(kSubscriberOutputBytesMax) + " 0 0"},
       {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
       {"databases", std::to_string(statemachine::kv::kDatabases)},
-      {"maxclients", std::to_string(shared.options.clients_max)},
       {"maxmemory", store.status ? std::to_string(store.status->limit_bytes.get()) : ""},
       {"maxmemory-clients",
        std::to_string(std::uint64_t{shared.options.output_chunks} * Chunk::kBytes)},
@@ -36,7 +35,6 @@ std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
       {"requirepass", has_own_password ? shared.options.password : ""},
       {"save", ""},
       {"tcp-keepalive", "60"},
-      {"timeout", "0"},
   };
 }
 

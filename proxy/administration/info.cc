@@ -117,13 +117,23 @@ void describe_persistence(const SharedState& shared, Text& text) {
   text.field("aof_rewrite_scheduled", 0);
 }
 
-/// Load balancers and Sentinel's clients look for a master. To them, an unready proxy is a replica
-/// that has lost its master.
-void describe_replication(Health health, Text& text) {
+void describe_replication(const ReportedRole& role, Text& text) {
   text.section("Replication");
-  text.field("role", health == Health::kReady ? "master" : "slave");
-  if (health != Health::kReady) text.field("master_link_status", "down");
-  text.field("connected_slaves", 0);
+  text.field("role", role.is_master ? "master" : "slave");
+  if (role.master != nullptr) {
+    text.field("master_host", role.master->host);
+    text.field("master_port", role.master->redis_port);
+    text.field("master_sync_in_progress", 0);
+    text.field("slave_repl_offset", 0);
+  }
+  if (!role.is_master) text.field("master_link_status", role.master != nullptr ? "up" : "down");
+  text.field("connected_slaves", role.replicas.size());
+  for (std::size_t i = 0; i < role.replicas.size(); ++i) {
+    const AnnouncedProxy& replica = *role.replicas[i];
+    text.field("slave" + std::to_string(i), "ip=" + replica.host +
+                                                ",port=" + std::to_string(replica.redis_port) +
+                                                ",state=online,offset=0,lag=0");
+  }
   text.field("master_repl_offset", 0);
 }
 
@@ -138,7 +148,7 @@ void describe_clients(const ThreadPause& pause, const SharedState& shared, Text&
   }
   text.section("Clients");
   text.field("connected_clients", connected);
-  text.field("maxclients", shared.options.clients_max);
+  text.field("maxclients", shared.settings.clients_max());
   text.field("blocked_clients", blocked);
 }
 
@@ -261,8 +271,7 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
   if (wanted(arguments, "memory")) describe_memory(store, text);
   if (wanted(arguments, "persistence")) describe_persistence(state.shared, text);
   if (wanted(arguments, "stats")) describe_stats(pause, store, now, text);
-  const Health health = proxy_health(state.shared);
-  if (wanted(arguments, "replication")) describe_replication(health, text);
+  if (wanted(arguments, "replication")) describe_replication(reported_role(state.shared), text);
   if (wanted(arguments, "cpu")) describe_cpu(text);
   if (wanted(arguments, "commandstats")) describe_commands(pause, text);
   if (wanted(arguments, "errorstats")) describe_errors(pause, text);
@@ -272,7 +281,7 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
   }
   if (wanted(arguments, "annulus")) {
     text.section("Annulus");
-    text.field("health", name_of(health));
+    text.field("health", name_of(proxy_health(state.shared)));
     text.field("partitions", state.partitions);
     text.field("proxy_threads", state.shared.threads.size());
     const auto names = dataplane::Counters<ProxyCounter>::names();

@@ -9,12 +9,27 @@
 namespace annulus::proxy {
 namespace {
 
-/// Every ready proxy takes writes, and none feeds a replication stream of Redis. An unready one is
-/// a replica that has lost its master, as in INFO.
-void write_role(Health health, RespWriter& writer) {
-  writer.raw(health == Health::kReady
-                 ? "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"
-                 : "*5\r\n$5\r\nslave\r\n$1\r\n?\r\n:0\r\n$7\r\nconnect\r\n:-1\r\n");
+/// No proxy feeds a replication stream of Redis, so the offsets stay 0.
+void write_role(const ReportedRole& role, RespWriter& writer) {
+  if (!role.is_master) {
+    const bool is_linked = role.master != nullptr;
+    writer.array(5);
+    writer.bulk("slave");
+    writer.bulk(is_linked ? role.master->host : "?");
+    writer.integer(is_linked ? role.master->redis_port : 0);
+    writer.bulk(is_linked ? "connected" : "connect");
+    return writer.integer(is_linked ? 0 : -1);
+  }
+  writer.array(3);
+  writer.bulk("master");
+  writer.integer(0);
+  writer.array(role.replicas.size());
+  for (const AnnouncedProxy* replica : role.replicas) {
+    writer.array(3);
+    writer.bulk(replica->host);
+    writer.bulk(std::to_string(replica->redis_port));
+    writer.bulk("0");
+  }
 }
 
 /// Answers the commands whose reply depends on no state.
@@ -73,7 +88,7 @@ void execute_server_command(ThreadState& state, const CommandInfo& command,
     // A Redis that has never written an RDB file answers the same.
     writer.integer(state.shared.started_unix_seconds);
   } else if (name == "role") {
-    write_role(proxy_health(state.shared), writer);
+    write_role(reported_role(state.shared), writer);
   } else if (name.starts_with("slowlog|")) {
     execute_slow_log(state, name, arguments, now, writer);
   } else if (name == "config|resetstat") {

@@ -25,12 +25,14 @@ struct KeptParameter {
 
 constexpr std::string_view kChoices[] = {"no", "yes", "clients"};
 
-// Settings reads the first three by position. The others tune how Redis lays out or frees its
+// Settings reads the first five by position. The others tune how Redis lays out or frees its
 // memory.
 constexpr KeptParameter kKeptParameters[] = {
     {"slowlog-log-slower-than", "", ValueForm::kInteger, 10'000, -1},
     {"slowlog-max-len", "", ValueForm::kInteger, 128, 0, SlowLog::kEntriesMax},
     {"acllog-max-len", "", ValueForm::kInteger, 128, 0, AclLog::kEntriesMax},
+    {"maxclients", "", ValueForm::kInteger, 0, 1, UINT32_MAX},
+    {"timeout", "", ValueForm::kInteger, 0, 0, INT32_MAX},
     {"hash-max-listpack-entries", "hash-max-ziplist-entries", ValueForm::kInteger, 512},
     {"hash-max-listpack-value", "hash-max-ziplist-value", ValueForm::kMemory, 64},
     {"list-max-listpack-size", "list-max-ziplist-size", ValueForm::kInteger, -2, INT32_MIN,
@@ -150,8 +152,13 @@ bool parse_memory_value(std::string_view text, std::int64_t& bytes) {
   return known != std::end(kUnits) && !__builtin_mul_overflow(bytes, known->second, &bytes);
 }
 
-Settings::Settings() {
-  for (const KeptParameter& kept : kKeptParameters) values_.push_back(kept.initial);
+Settings::Settings(std::uint32_t clients_max, std::uint32_t idle_timeout_seconds) {
+  static_assert(kKeptParameters[kMaxClients].name == "maxclients" &&
+                kKeptParameters[kTimeout].name == "timeout");
+  for (const KeptParameter& kept : kKeptParameters) initial_.push_back(kept.initial);
+  initial_[kMaxClients] = clients_max;
+  initial_[kTimeout] = idle_timeout_seconds;
+  values_ = initial_;
 }
 
 Settings::Change Settings::plan(std::span<const std::string_view> arguments,
@@ -167,6 +174,10 @@ Settings::Change Settings::plan(std::span<const std::string_view> arguments,
     if (kept != nullptr) {
       const auto index = static_cast<std::size_t>(kept - kKeptParameters);
       reason = parse_kept(*kept, value, change.values[index]);
+      if (reason.empty() && change.values[kMaxClients] > initial_[kMaxClients]) {
+        reason = "this proxy has started with room for " + std::to_string(initial_[kMaxClients]) +
+                 " clients; raise 'maxclients' in its configuration, and restart it";
+      }
     } else if (is_cluster_parameter(name)) {
       change.cluster_argument = i;
       ++cluster_parameters;
@@ -209,7 +220,7 @@ void Settings::list(std::vector<Parameter>& parameters) const {
 
 std::string_view Settings::first_changed() const {
   for (std::size_t i = 0; i < values_.size(); ++i) {
-    if (values_[i] != kKeptParameters[i].initial) return kKeptParameters[i].name;
+    if (values_[i] != initial_[i]) return kKeptParameters[i].name;
   }
   return {};
 }

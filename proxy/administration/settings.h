@@ -1,6 +1,7 @@
 // The parameters of CONFIG GET and CONFIG SET. A proxy keeps some until it restarts: those of its
-// logs, and tuning knobs of Redis that have no effect here. Others are fixed and accept only
-// the value that they have. The cluster's own are checked here and set through the order.
+// logs and connections, and tuning knobs of Redis that have no effect here. Others are fixed and
+// accept only the value that they have. The cluster's own are checked here and set through the
+// order.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +31,8 @@ class Settings {
     std::vector<std::int64_t> values;
   };
 
-  Settings();
+  /// The proxy has reserved memory for `clients_max` connections, so maxclients cannot exceed it.
+  Settings(std::uint32_t clients_max, std::uint32_t idle_timeout_seconds);
 
   /// `fixed` has the parameters that describe the proxy and cannot be changed.
   Change plan(std::span<const std::string_view> arguments, std::span<const Parameter> fixed) const;
@@ -44,8 +46,14 @@ class Settings {
   std::int64_t slow_log_threshold_us() const { return values_[0]; }
   std::size_t slow_log_entries_max() const { return static_cast<std::size_t>(values_[1]); }
   std::size_t acl_log_entries_max() const { return static_cast<std::size_t>(values_[2]); }
+  std::uint32_t clients_max() const { return static_cast<std::uint32_t>(values_[kMaxClients]); }
+  std::int64_t idle_timeout_seconds() const { return values_[kTimeout]; }
 
  private:
+  static constexpr std::size_t kMaxClients = 3;
+  static constexpr std::size_t kTimeout = 4;
+
+  std::vector<std::int64_t> initial_;
   std::vector<std::int64_t> values_;
 };
 

@@ -98,7 +98,7 @@ void UndeliveredElements::send(DedicatedSessions& sessions, Nanos now) {
     const std::uint64_t tag = unsent_.front();
     const Command& undo = commands_.at(tag);
     const SubmitOutcome outcome =
-        sessions.submit({undo.place, 0, state_.options.clients_max, tag, undo.body}, now);
+        sessions.submit({undo.place, 0, state_.options.connections_max(), tag, undo.body}, now);
     if (outcome == SubmitOutcome::kBusy) return;
     if (outcome == SubmitOutcome::kTooLarge) {
       on_answer({.tag = tag, .status = statemachine::CommandStatus::kTooLarge});

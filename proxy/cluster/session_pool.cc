@@ -35,7 +35,7 @@ bool SessionPool::submit_own(std::uint32_t place, std::uint8_t flags,
     std::span<std::byte> to;
     const auto outcome = client_.submit(place, session, options.services.kv, flags,
                                         static_cast<std::uint32_t>(body.size()), tag, now, to,
-                                        options.deadline, options.clients_max);
+                                        options.deadline, options.connections_max());
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
     std::ranges::copy(body, to.begin());
     return true;

@@ -44,7 +44,7 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
     const bool stale = flags == statemachine::kStaleRead;
     if (!stale && !clock_.is_settled()) return wait_or_time_out(connection, false);
     clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place,
-                     stale ? state_.options.clients_max : connection.index, now);
+                     stale ? state_.options.connections_max() : connection.index, now);
   }
   const bool in_pieces = is_long(command.body_bytes());
   const bool several = place == statemachine::PartitionMap::kSeveral;

@@ -211,7 +211,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
   writer.bulk(connection.is_sentinel ? "sentinel" : "standalone");
   if (!connection.is_sentinel) {
     writer.bulk("role");
-    writer.bulk(proxy_health(state_.shared) == Health::kReady ? "master" : "replica");
+    writer.bulk(reported_role(state_.shared).is_master ? "master" : "replica");
   }
   writer.bulk("modules");
   writer.array(0);

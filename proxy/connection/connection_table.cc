@@ -33,12 +33,13 @@ ConnectionTable::~ConnectionTable() {
 Status ConnectionTable::open() {
   static_assert(InputBuffer::kBlockBytes % dataplane::kPageBytesMax == 0);
   // A page of a connection's block is touched only when a command arrives in pieces.
-  const std::size_t bytes = std::size_t{state_.options.clients_max} * InputBuffer::kBlockBytes;
+  const std::size_t bytes =
+      std::size_t{state_.options.connections_max()} * InputBuffer::kBlockBytes;
   void* const blocks = mmap(nullptr, bytes, PROT_READ | PROT_WRITE,
                             MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (blocks == MAP_FAILED) {
     return system_error("cannot reserve input memory for " +
-                            std::to_string(state_.options.clients_max) + " connections",
+                            std::to_string(state_.options.connections_max()) + " connections",
                         "lift the limit on address space (ulimit -v unlimited), or allow "
                         "overcommit (sysctl -w vm.overcommit_memory=1)");
   }
@@ -140,7 +141,7 @@ void ConnectionTable::admit_arrivals(Nanos now) {
 
 void ConnectionTable::admit(Arrival arrival, Nanos now) {
   if (free_.empty()) {
-    CHECK(connections_.size() < state_.options.clients_max);
+    CHECK(connections_.size() < state_.options.connections_max());
     const auto index = static_cast<std::uint32_t>(connections_.size());
     connections_.push_back(
         {.index = index,
@@ -192,6 +193,22 @@ void ConnectionTable::abort(Connection& connection, ProxyCounter reason) {
   connection.aborted = connection.closing = true;
   connection.close_reason = reason;
   dirty_.push(connection);
+}
+
+void ConnectionTable::close_idle(Nanos now) {
+  if (now < close_idle_at_) return;
+  close_idle_at_ = now + kSecond;
+  const Nanos timeout = state_.shared.settings.idle_timeout_seconds() * kSecond;
+  if (timeout == 0) return;
+  for (Connection& connection : connections_) {
+    if (!connection.open() || connection.is_sentinel || connection.subscribes()) continue;
+    const bool waits_for_proxy = connection.pending != 0 || connection.parked ||
+                                 connection.queued.waiting || connection.queued.ready ||
+                                 connection.queued.dirty;
+    if (waits_for_proxy || now <= connection.active_at + timeout) continue;
+    connection.out.empty() ? close_after_replies(connection, ProxyCounter::kCloseIdle)
+                           : abort(connection, ProxyCounter::kCloseIdle);
+  }
 }
 
 }  // namespace annulus::proxy

@@ -42,7 +42,7 @@ class ConnectionTable {
   };
 
   explicit ConnectionTable(ThreadState& state) : state_(state) {
-    connections_.reserve(state.options.clients_max);
+    connections_.reserve(state.options.connections_max());
   }
   ~ConnectionTable();
   Status open();
@@ -58,14 +58,14 @@ class ConnectionTable {
   std::span<Connection> all() { return connections_; }
   /// Returns the table of this proxy with the fewest connections. Equal ones take turns.
   ConnectionTable& least_loaded();
-  /// Gives a connection to `target`, which may be this table. It has its part of
-  /// SharedState::connection_budget already.
+  /// Gives a connection to `target`, which may be this table. It is counted in
+  /// SharedState::clients_open() already.
   void hand_over(Arrival arrival, ConnectionTable& target, Nanos now);
   /// Gives another table a connection that can_move(), and has nothing pending or unsent.
   void move(Connection& connection, ConnectionTable& target);
   /// Admits the connections that other threads have handed over.
   void admit_arrivals(Nanos now);
-  /// Frees a connection whose socket is closed, and whose memory and budget are given back.
+  /// Frees a connection whose socket is closed, and whose memory is given back.
   void release(Connection& connection);
   /// Ends the sleep of the table's thread. Any thread may call it.
   void wake();
@@ -84,6 +84,8 @@ class ConnectionTable {
   void close_after_replies(Connection& connection, ProxyCounter reason);
   /// Closes the connection at the end of the turn, without sending what is left.
   void abort(Connection& connection, ProxyCounter reason);
+  /// Applies the setting `timeout`, once a second. Call it after poll_events().
+  void close_idle(Nanos now);
 
  private:
   void post(Arrival arrival);
@@ -93,12 +95,13 @@ class ConnectionTable {
   ThreadState& state_;
   std::vector<Connection> connections_;
   std::vector<Connection*> free_;
-  ConnectionQueue<&QueueFlags::ready> ready_{state_.options.clients_max};
-  ConnectionQueue<&QueueFlags::dirty> dirty_{state_.options.clients_max};
+  ConnectionQueue<&QueueFlags::ready> ready_{state_.options.connections_max()};
+  ConnectionQueue<&QueueFlags::dirty> dirty_{state_.options.connections_max()};
   dataplane::Descriptor epoll_;
   std::span<char> input_blocks_;
   CloseObserver* observer_ = nullptr;
   std::size_t chosen_next_ = 0;  // the thread at which least_loaded() begins
+  Nanos close_idle_at_ = 0;
 
   // Other threads use these.
   alignas(64) std::mutex mailbox_mutex_;

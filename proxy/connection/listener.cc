@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdio>
 #include <utility>
 
 namespace annulus::proxy {
@@ -12,6 +13,7 @@ namespace {
 
 constexpr std::uint32_t kAcceptsPerTurn = 64;
 constexpr Nanos kAcceptPause = 100 * kMillisecond;
+constexpr Nanos kListenPause = 5 * kSecond;
 /// A client can be told that the proxy is full only after its handshake, so this many handshakes
 /// may go beyond the limit of connections.
 constexpr std::uint32_t kHandshakesOverLimit = 8;
@@ -39,14 +41,17 @@ Status Listener::open() {
   }
   SharedState& shared = state_.shared;
   shared.port = options.port;
-  if (Status listening = listen_at(options.address, shared.port); !listening) return listening;
+  if (Status listening = listen_at(options.address, shared.port, redis_socket_); !listening) {
+    return listening;
+  }
   if (!options.sentinel) return {};
   shared.sentinel_port = options.sentinel->self.sentinel_port;
-  return listen_at(options.sentinel->address, shared.sentinel_port);
+  return listen_at(options.sentinel->address, shared.sentinel_port, sentinel_socket_);
 }
 
 /// If `port` is 0, it is set to a free one.
-Status Listener::listen_at(const std::string& host, std::uint16_t& port) {
+Status Listener::listen_at(const std::string& host, std::uint16_t& port,
+                           dataplane::Descriptor& listening) {
   sockaddr_in address{.sin_family = AF_INET, .sin_port = htons(port)};
   if (inet_pton(AF_INET, host.c_str(), &address.sin_addr) != 1) {
     return Error{"proxy: '" + host +
@@ -55,7 +60,7 @@ Status Listener::listen_at(const std::string& host, std::uint16_t& port) {
   const int descriptor = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (descriptor < 0)
     return system_error("cannot create a socket", "raise the limit of open files");
-  sockets_.emplace_back(descriptor);
+  dataplane::Descriptor owned(descriptor);
   set_option(descriptor, SOL_SOCKET, SO_REUSEADDR, 1);
   if (state_.options.share_port) set_option(descriptor, SOL_SOCKET, SO_REUSEPORT, 1);
   if (bind(descriptor, reinterpret_cast<sockaddr*>(&address), sizeof(address)) != 0 ||
@@ -64,7 +69,14 @@ Status Listener::listen_at(const std::string& host, std::uint16_t& port) {
                         "choose another port, or stop the program that holds it");
   }
   port = local_port(descriptor);
+  listening = std::move(owned);
   return {};
+}
+
+void Listener::stop_listening(dataplane::Descriptor& socket) {
+  if (socket.get() < 0) return;
+  state_.connections->unwatch(socket.get());
+  socket = {};
 }
 
 void Listener::attach() {
@@ -74,8 +86,8 @@ void Listener::attach() {
 
 void Listener::watch_sockets(bool is_watched) {
   ConnectionTable& table = *state_.connections;
-  for (const dataplane::Descriptor& socket : sockets_) {
-    is_watched ? table.watch(socket.get(), true) : table.unwatch(socket.get());
+  for (const int socket : {redis_socket_.get(), sentinel_socket_.get()}) {
+    if (socket >= 0) is_watched ? table.watch(socket, true) : table.unwatch(socket);
   }
 }
 
@@ -84,26 +96,34 @@ void Listener::poll(bool can_accept, Nanos now) {
     accept_again_at_ = kNever;
     watch_sockets(true);
   }
+  const bool is_stopping = state_.shared.is_stopping.load(std::memory_order_relaxed);
+  if (can_accept || is_stopping) accept_some(redis_socket_, now);
   // A refused connection makes a load balancer try another proxy at once.
-  const bool closes = state_.shared.is_stopping.load(std::memory_order_relaxed) &&
-                      sockets_.size() > (state_.options.sentinel ? 1 : 0);
-  for (std::size_t i = 0; (can_accept || closes) && i < sockets_.size(); ++i) {
-    accept_some(sockets_[i].get(), now);
-  }
-  if (closes) {
-    state_.connections->unwatch(sockets_.front().get());
-    sockets_.erase(sockets_.begin());
-  }
+  if (is_stopping) stop_listening(redis_socket_);
+  if (state_.options.sentinel) follow_sentinel(*state_.options.sentinel, now);
+  if (can_accept) accept_some(sentinel_socket_, now);
   if (handshakes_ != nullptr) continue_handshakes(now);
 }
 
-void Listener::accept_some(int socket, Nanos now) {
-  SharedBudget& budget = state_.shared.connection_budget;
+void Listener::follow_sentinel(const SentinelOptions& options, Nanos now) {
+  if (state_.closes_sentinel_port) return stop_listening(sentinel_socket_);
+  if (sentinel_socket_.get() >= 0 || now < listen_again_at_) return;
+  std::uint16_t port = state_.shared.sentinel_port;
+  const Status listening = listen_at(options.address, port, sentinel_socket_);
+  if (listening) return state_.connections->watch(sentinel_socket_.get(), true);
+  std::fprintf(stderr, "warning: %s\n", listening.error().message.c_str());
+  listen_again_at_ = now + kListenPause;
+}
+
+void Listener::accept_some(const dataplane::Descriptor& socket, Nanos now) {
+  if (socket.get() < 0) return;
+  SharedState& shared = state_.shared;
+  const bool is_sentinel = &socket == &sentinel_socket_;
   const bool uses_tls = handshakes_ != nullptr;
   // While handshakes queue up, new clients wait in the kernel, where their time does not run yet.
   const std::uint32_t accepts = uses_tls && handshakes_->busy() ? 1 : kAcceptsPerTurn;
   for (std::uint32_t i = 0; i < accepts; ++i) {
-    const int descriptor = accept4(socket, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    const int descriptor = accept4(socket.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (descriptor < 0) {
       if (errno == EAGAIN || errno == EWOULDBLOCK) return;
       if (errno == EINTR || errno == ECONNABORTED) continue;
@@ -113,10 +133,11 @@ void Listener::accept_some(int socket, Nanos now) {
       accept_again_at_ = now + kAcceptPause;
       return;
     }
-    if (uses_tls && handshakes_->size() < budget.left() + kHandshakesOverLimit) {
+    const std::uint32_t room = shared.room_for_clients(false) + shared.room_for_clients(true);
+    if (uses_tls && handshakes_->size() < room + kHandshakesOverLimit) {
       handshakes_->add(descriptor, now);
-    } else if (!uses_tls && budget.take(1)) {
-      admit(descriptor, nullptr, now);
+    } else if (!uses_tls && shared.room_for_clients(is_sentinel) != 0) {
+      admit(descriptor, is_sentinel, nullptr, now);
     } else {
       state_.counters[ProxyCounter::kRefuseClientsMax].add();
       if (!uses_tls)
@@ -128,23 +149,25 @@ void Listener::accept_some(int socket, Nanos now) {
 
 void Listener::continue_handshakes(Nanos now) {
   for (TlsHandshakes::Established& established : handshakes_->poll(now)) {
-    if (!state_.shared.connection_budget.take(1)) {
+    const bool is_sentinel = local_port(established.descriptor) == state_.shared.sentinel_port;
+    if (state_.shared.room_for_clients(is_sentinel) == 0) {
       state_.counters[ProxyCounter::kRefuseClientsMax].add();
       established.stream->finish(kClientsMaxReply);
       close_after_refusal(established.descriptor);
       continue;
     }
-    admit(established.descriptor, std::move(established.stream), now);
+    admit(established.descriptor, is_sentinel, std::move(established.stream), now);
   }
 }
 
-void Listener::admit(int descriptor, std::unique_ptr<TlsStream> tls, Nanos now) {
+void Listener::admit(int descriptor, bool is_sentinel, std::unique_ptr<TlsStream> tls, Nanos now) {
   // The first commands may have been read together with the end of the handshake.
   const bool readable = tls != nullptr;
   Connection connection{.descriptor = descriptor,
                         .id = ++connection_id_last_,
                         .tls = std::move(tls),
                         .readable = readable,
+                        .is_sentinel = is_sentinel,
                         .input = InputBuffer(),
                         .opened_at = now,
                         .active_at = now};
@@ -158,8 +181,7 @@ void Listener::admit(int descriptor, std::unique_ptr<TlsStream> tls, Nanos now) 
   set_option(descriptor, IPPROTO_TCP, TCP_KEEPCNT, 3);
   state_.counters[ProxyCounter::kConnectionsAccepted].add();
   ConnectionTable& own = *state_.connections;
-  connection.is_sentinel =
-      state_.options.sentinel && local_port(descriptor) == state_.shared.sentinel_port;
+  ++state_.shared.clients_open(is_sentinel);
   ConnectionTable& target = connection.is_sentinel ? own : own.least_loaded();
   own.hand_over({std::move(connection)}, target, now);
 }

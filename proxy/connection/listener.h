@@ -1,12 +1,11 @@
 // The proxy's listening sockets, which the first thread polls. It gives each client to the thread
-// with the fewest connections, on a TLS port after its handshake, or refuses it if the proxy is
+// with the fewest connections, on a TLS port after its handshake, or refuses it if its port is
 // full. Clients of the Sentinel port stay on the first thread.
 #pragma once
 
 #include <cstdint>
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "proxy/connection/connection_table.h"
 #include "proxy/tls/tls_handshakes.h"
@@ -30,16 +29,21 @@ class Listener {
   }
 
  private:
-  Status listen_at(const std::string& host, std::uint16_t& port);
+  Status listen_at(const std::string& host, std::uint16_t& port, dataplane::Descriptor& listening);
+  void stop_listening(dataplane::Descriptor& socket);
   void watch_sockets(bool is_watched);
-  void accept_some(int socket, Nanos now);
+  void follow_sentinel(const SentinelOptions& options, Nanos now);
+  void accept_some(const dataplane::Descriptor& socket, Nanos now);
   void continue_handshakes(Nanos now);
-  void admit(int descriptor, std::unique_ptr<TlsStream> tls, Nanos now);
+  void admit(int descriptor, bool is_sentinel, std::unique_ptr<TlsStream> tls, Nanos now);
 
   ThreadState& state_;
-  std::vector<dataplane::Descriptor> sockets_;  // That of the Redis port is the first.
-  std::unique_ptr<TlsHandshakes> handshakes_;   // null without TLS
+  // A socket is closed while its port refuses connections.
+  dataplane::Descriptor redis_socket_;
+  dataplane::Descriptor sentinel_socket_;
+  std::unique_ptr<TlsHandshakes> handshakes_;  // null without TLS
   Nanos accept_again_at_ = kNever;
+  Nanos listen_again_at_ = 0;
   std::uint64_t connection_id_last_ = 0;
 };
 

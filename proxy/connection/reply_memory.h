@@ -71,9 +71,9 @@ class ReplyMemory {
   std::uint32_t reported_chunks_ = 0;  // its part of SharedState::reply_chunks_used
   std::uint32_t used_by_others_ = 0;
   std::uint32_t longest_value_ = kOrdinaryValueBytes;  // that was ever sent or received, roughly
-  ConnectionQueue<&QueueFlags::stalled> stalled_{state_.options.clients_max};
-  std::vector<Stall> stalls_{state_.options.clients_max};  // by Connection::index
-  ConnectionQueue<&QueueFlags::paused> paused_{state_.options.clients_max};
+  ConnectionQueue<&QueueFlags::stalled> stalled_{state_.options.connections_max()};
+  std::vector<Stall> stalls_{state_.options.connections_max()};  // by Connection::index
+  ConnectionQueue<&QueueFlags::paused> paused_{state_.options.connections_max()};
   std::uint32_t paused_free_ = 0;  // the fewest free chunks since connections were last resumed
 };
 

@@ -9,6 +9,8 @@ namespace {
 
 /// For this long a stopping proxy waits for a moment at which a connection has no request open.
 constexpr Nanos kQuietMomentWait = kSecond;
+/// A stopping master keeps its clients at most this long while other Sentinels still name it.
+constexpr Nanos kHandoverWait = 200 * kMillisecond;
 /// A new connection has this long for READONLY or INFO before a proxy that is cut off closes it.
 constexpr Nanos kStrandedGrace = 500 * kMillisecond;
 constexpr Nanos kStrandedInterval = 50 * kMillisecond;
@@ -74,13 +76,17 @@ void HealthMonitor::log(Health health) {
 /// the next one to another proxy, whereas it would report an error to its application.
 void HealthMonitor::drain(Nanos now) {
   stopping_since_ = std::min(stopping_since_, now);
+  if (now - stopping_since_ < kHandoverWait &&
+      state_.shared.is_named_by_peer.load(std::memory_order_relaxed)) {
+    return;
+  }
   const bool is_overdue = now - stopping_since_ >= kQuietMomentWait;
   // The first turn tells Sentinel's clients and the other proxies, and the next one sends that.
   bool has_work = now == stopping_since_ || blocked_.has_undelivered();
   for (Connection& connection : connections_.all()) {
     if (!connection.open() || connection.is_sentinel) continue;
     has_work = true;
-    if (is_overdue || is_quiet(connection)) {
+    if (is_overdue || connection.closing || is_quiet(connection)) {
       connections_.close_after_replies(connection, ProxyCounter::kCloseShutdown);
       connections_.dirty().push(connection);  // No event says that its replies have arrived.
     }

@@ -151,6 +151,18 @@ TEST_F(HealthTest, StopDeliversEveryReplyToAClientThatKeepsSending) {
   EXPECT_EQ(socket.received.size(), 100 * 1'009U);
 }
 
+TEST_F(HealthTest, StopDoesNotLeaveALateCommandWaiting) {
+  start();
+  Socket socket(proxy_->port());
+  socket.delay_acknowledgement();
+  EXPECT_EQ(call(socket, {"PING"}), "+PONG\r\n");
+  proxy_->begin_stop();
+  turn();
+  socket.queue(encode({"INCR", "k"}));
+  EXPECT_TRUE(run_until(
+      {&socket}, [&] { return socket.closed; }, 10'000));
+}
+
 TEST_F(HealthTest, StopFinishesCommandsAndTransactionsThenCloses) {
   start();
   Socket busy(proxy_->port());
@@ -185,6 +197,40 @@ TEST_F(HealthTest, StopDoesNotWaitForAClusterThatIsGone) {
   proxy_->begin_stop();
   EXPECT_TRUE(run_until(
       {}, [&] { return proxy_->is_drained(); }, 1'000, kMillisecond));
+}
+
+TEST_F(HealthTest, TimeoutClosesOnlyClientsThatWaitForNothing) {
+  add_sentinel();
+  start();
+  Socket idle(proxy_->port());
+  Socket active(proxy_->port());
+  Socket blocked(proxy_->port());
+  Socket subscriber(proxy_->port());
+  Socket sentinel(proxy_->sentinel_port());
+  call(subscriber, {"SUBSCRIBE", "c"});
+  blocked.queue(encode({"BLPOP", "list", "3"}));
+  EXPECT_EQ(call(active, {"CONFIG", "SET", "timeout", "2"}), "+OK\r\n");
+  for (int i = 1; i <= 3; ++i) {
+    run_until(
+        {&idle, &blocked}, [] { return false; }, 1'600, kMillisecond);
+    EXPECT_EQ(call(active, {"PING"}), "+PONG\r\n");
+    EXPECT_EQ(idle.closed, i > 1);
+  }
+  EXPECT_EQ(blocked.received, "*-1\r\n");
+  EXPECT_EQ(count(ProxyCounter::kCloseIdle), 1U);
+}
+
+TEST_F(HealthTest, MaxclientsCanBeSetUpToItsValueAtTheStart) {
+  start();
+  Socket socket(proxy_->port());
+  EXPECT_NE(call(socket, {"CONFIG", "SET", "maxclients", "65"}).find("room for 64 clients"),
+            std::string::npos);
+  EXPECT_EQ(call(socket, {"CONFIG", "SET", "maxclients", "1"}), "+OK\r\n");
+  Socket refused(proxy_->port());
+  expect_answer(refused, "", "-ERR max number of clients reached\r\n");
+  EXPECT_EQ(call(socket, {"CONFIG", "SET", "maxclients", "64"}), "+OK\r\n");
+  Socket admitted(proxy_->port());
+  EXPECT_EQ(call(admitted, {"CONFIG", "REWRITE"}), "+OK\r\n");
 }
 
 /// The pop is executed after its client has left: by itself, or because the proxy has closed it.

@@ -1,39 +1,130 @@
 #include "proxy/sentinel/proxy_directory.h"
 
 #include <algorithm>
-#include <utility>
 
 namespace annulus::proxy {
 
 ProxyDirectory::ProxyDirectory(const SentinelOptions& options, consensus::PeerBeacons& beacons)
-    : beacons_(beacons), entries_{{options.self}} {
+    : beacons_(beacons), spreads_clients_(options.spreads_clients), entries_{{options.self}} {
   for (const AnnouncedProxy& other : options.others) {
     entries_.push_back({other});
     beacons.add_peer(other.member);
   }
+  std::ranges::sort(entries_, {}, [](const Entry& entry) { return entry.proxy.member.id; });
+  self_ = find(options.self.member.id);
+  chosen_ = &entries_.front();
 }
 
-void ProxyDirectory::update(bool is_ready) {
-  beacons_.set_ready(is_ready);
-  for (Entry& entry : entries_) {
-    const bool is_self = &entry == &entries_.front();
-    entry.is_ready = is_self ? is_ready : beacons_.is_ready(entry.proxy.member.id);
-    entry.may_have_clients |= entry.is_ready;
-  }
+ProxyDirectory::Entry* ProxyDirectory::find(consensus::NodeId id) {
+  const auto found =
+      std::ranges::find(entries_, id, [](const Entry& entry) { return entry.proxy.member.id; });
+  return found == entries_.end() ? nullptr : &*found;
 }
 
-const ProxyDirectory::Entry* ProxyDirectory::take_failure(bool is_connected) {
-  const Entry* const successor = master();
-  if (successor == nullptr || (successor == &entries_.front() && !is_connected)) return nullptr;
-  for (Entry& entry : entries_) {
-    if (!entry.is_ready && std::exchange(entry.may_have_clients, false)) return &entry;
+bool ProxyDirectory::update(const OwnState& own) {
+  if (own == own_ && beacons_.version() == beacons_version_ && self_->state.epoch == epoch_) {
+    return false;
   }
-  return nullptr;
+  own_ = own;
+  beacons_version_ = beacons_.version();
+  const std::uint64_t round = beacons_.round();
+  if (own.health != Health::kReady && own.health != Health::kStopping) unready_round_last_ = round;
+  if (!own.is_connected) disconnected_round_last_ = round;
+  self_->state.is_ready = own.health == Health::kReady;
+  self_->state.is_full = own.is_full;
+  read_beacons();
+
+  // A proxy that does not hear the acceptors may itself be the one that is cut off.
+  const bool may_choose =
+      own.is_connected && round >= unready_round_last_ + kGraceRounds && is_informed();
+  if (may_choose && !chosen_->takes_clients()) {
+    const Entry* const next = successor_of(*chosen_);
+    // A full master steps down by itself. If others replaced it by a proxy that it does not hear,
+    // it might take over again.
+    if (next != nullptr && (!chosen_->is_up || chosen_ == self_)) choose(*next);
+  }
+  self_->state.epoch = epoch_;
+  self_->state.master = chosen_->proxy.member.id;
+  self_->state.hears_master = chosen_->state.is_ready;
+  beacons_.set_own_state(self_->state);
+  return true;
+}
+
+void ProxyDirectory::read_beacons() {
+  for (Entry& entry : entries_) {
+    if (&entry != self_) {
+      const consensus::PeerState* const heard = beacons_.state_of(entry.proxy.member.id);
+      entry.state = heard != nullptr ? *heard : consensus::PeerState{};
+    }
+    entry.is_up = entry.state.is_ready;
+    // Of two choices with the same epoch, the lower id wins.
+    const Entry* const named = find(entry.state.master);
+    const std::uint64_t epoch = entry.state.epoch;
+    if (named != nullptr && (epoch > epoch_ || (epoch == epoch_ && named < chosen_))) {
+      epoch_ = epoch;
+      chosen_ = named;
+    }
+  }
+  const consensus::NodeId id = chosen_->proxy.member.id;
+  if (chosen_ == self_ || beacons_.state_of(id) != nullptr) return;
+  // Otherwise two proxies that cannot hear each other would keep replacing each other.
+  find(id)->is_up = std::ranges::any_of(entries_, [&](const Entry& entry) {
+    const consensus::PeerState& state = entry.state;
+    return &entry != self_ && state.master == id && state.hears_master;
+  });
+}
+
+/// After a start or a partition, this proxy's choice may be outdated. It is trusted once another
+/// proxy is heard, or once the network has worked for so long that the others must be down.
+bool ProxyDirectory::is_informed() const {
+  const auto tells_choice = [this](const Entry& entry) {
+    return &entry != self_ && entry.state.master != consensus::kNoNode;
+  };
+  return entries_.size() == 1 || std::ranges::any_of(entries_, tells_choice) ||
+         beacons_.round() > disconnected_round_last_ + consensus::PeerBeacons::kSilentRoundsMax;
+}
+
+/// Returns the next proxy that takes clients, or null. A full one only replaces one that is down.
+/// All Sentinels search in the same order, so those that choose at the same time choose alike.
+const ProxyDirectory::Entry* ProxyDirectory::successor_of(const Entry& entry) const {
+  const auto index = static_cast<std::size_t>(&entry - entries_.data());
+  const Entry* full = nullptr;
+  for (std::size_t step = 1; step < entries_.size(); ++step) {
+    const Entry& next = entries_[(index + step) % entries_.size()];
+    if (next.takes_clients()) return &next;
+    if (next.is_up && full == nullptr) full = &next;
+  }
+  return entry.is_up ? nullptr : full;
+}
+
+void ProxyDirectory::choose(const Entry& master) {
+  CHECK(master.is_up && &master != chosen_);
+  chosen_ = &master;
+  ++epoch_;
+}
+
+bool ProxyDirectory::fail_over() {
+  const Entry* const next = is_informed() ? successor_of(*chosen_) : nullptr;
+  if (next != nullptr) choose(*next);
+  return next != nullptr;
 }
 
 const ProxyDirectory::Entry* ProxyDirectory::master() const {
-  const auto found = std::ranges::find_if(entries_, &Entry::is_ready);
-  return found == entries_.end() ? nullptr : &*found;
+  if (!spreads_clients_) return chosen_->is_up && is_informed() ? chosen_ : nullptr;
+  const Entry* const other = self_->takes_clients() ? nullptr : successor_of(*self_);
+  return other == nullptr && self_->is_up ? self_ : other;
+}
+
+const ProxyDirectory::Entry& ProxyDirectory::shown_master() const {
+  if (!spreads_clients_) return *chosen_;
+  const Entry* const named = master();
+  return named != nullptr ? *named : *self_;
+}
+
+bool ProxyDirectory::is_named_by_peer() const {
+  return std::ranges::any_of(entries_, [this](const Entry& entry) {
+    return &entry != self_ && entry.state.is_ready && entry.state.master == self_->proxy.member.id;
+  });
 }
 
 }  // namespace annulus::proxy

@@ -1,42 +1,79 @@
-// Knows which of the proxies with a Sentinel port are ready, chooses the one that this Sentinel
-// names as the master, and decides when clients must be told that another one has failed. Every
-// ready proxy takes writes, so the Sentinels need not agree. It belongs to the first thread.
+// Knows the state of the proxies with a Sentinel port, and chooses the master. A choice has an
+// epoch, travels in the beacons, and replaces any older one. Every ready proxy takes writes, so a
+// disagreement costs only reconnections, and a choice needs no vote. It belongs to the first
+// thread.
 #pragma once
 
-#include <optional>
+#include <cstdint>
 #include <span>
 #include <vector>
 
 #include "consensus/proposer/peer_beacons.h"
+#include "proxy/health/health.h"
 #include "proxy/sentinel/sentinel_options.h"
 
 namespace annulus::proxy {
 
 class ProxyDirectory {
  public:
+  /// After an outage the proxies become ready at slightly different times, so one that is back
+  /// gives the master this many rounds to follow.
+  static constexpr std::uint32_t kGraceRounds = 3;
+
   struct Entry {
+    bool takes_clients() const { return is_up && !state.is_full; }
+
     AnnouncedProxy proxy;
-    bool is_ready = false;
-    bool may_have_clients = false;  // It has been ready since its last failure was announced.
+    consensus::PeerState state{};
+    /// It says that it is ready, or it is a silent master that another proxy still hears.
+    bool is_up = false;
+  };
+  struct OwnState {
+    bool operator==(const OwnState&) const = default;
+
+    Health health = Health::kStarting;
+    bool is_connected = false;  // The acceptors have answered just now.
+    bool is_full = false;
   };
 
   /// `beacons` outlives it.
   ProxyDirectory(const SentinelOptions& options, consensus::PeerBeacons& beacons);
+  ProxyDirectory(const ProxyDirectory&) = delete;
+  ProxyDirectory& operator=(const ProxyDirectory&) = delete;
 
-  /// Takes this proxy's state, and the latest beacons of the others.
-  void update(bool is_ready);
-  /// Returns a proxy whose failure is to be announced now, and only once. `is_connected` says that
-  /// this proxy has just heard the cluster. Without that, it may be the one that is cut off.
-  const Entry* take_failure(bool is_connected);
+  /// Takes this proxy's state and the latest beacons. Returns false if there was nothing new.
+  bool update(const OwnState& own);
+  /// Makes the next proxy the master. Returns false if no other one is known to take clients.
+  bool fail_over();
 
-  /// Returns this proxy if it is ready, and otherwise another ready one, or null.
+  /// Returns the proxy that this Sentinel names, which is up, or null.
   const Entry* master() const;
-  /// This proxy is the first.
+  /// Returns master(), or else the proxy that is presented as a master that is down.
+  const Entry& shown_master() const;
+  std::uint64_t epoch() const { return epoch_; }
+  bool is_named_by_peer() const;
+  const Entry& self() const { return *self_; }
+  /// They are in the order of their ids, and keep their addresses.
   std::span<const Entry> all() const { return entries_; }
 
  private:
+  Entry* find(consensus::NodeId id);
+  void read_beacons();
+  bool is_informed() const;
+  const Entry* successor_of(const Entry& entry) const;
+  void choose(const Entry& master);
+
   consensus::PeerBeacons& beacons_;
+  const bool spreads_clients_;
   std::vector<Entry> entries_;
+  Entry* self_ = nullptr;
+  const Entry* chosen_ = nullptr;
+  std::uint64_t epoch_ = 0;
+
+  OwnState own_;
+  std::uint64_t beacons_version_ = 0;
+  std::uint64_t unready_round_last_ = 0;
+  std::uint64_t disconnected_round_last_ = 0;
 };
 
 }  // namespace annulus::proxy

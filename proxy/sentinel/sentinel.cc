@@ -1,15 +1,20 @@
 #include "proxy/sentinel/sentinel.h"
 
 #include <algorithm>
+#include <cstdio>
 #include <vector>
 
+#include "proxy/administration/thread_pause.h"
 #include "proxy/resp/string_writer.h"
 #include "services/kv/kv_glob.h"
 
 namespace annulus::proxy {
 namespace {
 
-constexpr std::string_view kSwitchChannel = "+switch-master";
+/// ioredis never connects again if +switch-master arrives while it asks for the master, which it
+/// keeps doing once its connection has broken. After an outage the message therefore waits until
+/// such clients have found the new master, including those that a cut-off proxy is about to close.
+constexpr Nanos kSwitchDelay = 450 * kMillisecond;
 // Redis's Sentinel has about 40 channels, and all of their names are short.
 constexpr std::size_t kSentinelSubscriptionsMax = 128;
 constexpr std::size_t kSentinelChannelBytesMax = 128;
@@ -109,33 +114,69 @@ void Sentinel::change_subscriptions(Connection& connection, const CommandInfo& c
   if (all.size() == 0) forget(connection);
 }
 
-void Sentinel::poll(bool is_connected) {
-  directory_.update(proxy_health(state_.shared) == Health::kReady);
-  std::atomic<bool>& has_alternative = state_.shared.has_alternative;
-  // Other threads read this line of memory for their commands, so it is rarely written.
-  if (has_alternative.load(std::memory_order_relaxed) != beacons_.may_any_be_ready()) {
-    has_alternative.store(beacons_.may_any_be_ready(), std::memory_order_relaxed);
+void Sentinel::poll(bool is_connected, Nanos now) {
+  SharedState& shared = state_.shared;
+  // Without a margin, proxies near their limits would pass the master on with every connection.
+  is_full_ = shared.room_for_clients(false) <= (is_full_ ? shared.settings.clients_max() / 10 : 0);
+  const Health health = proxy_health(shared);
+  if (!directory_.update({health, is_connected, is_full_})) return;
+  const bool has_alternative = beacons_.may_any_be_ready();
+  shared.has_alternative.store(has_alternative, std::memory_order_relaxed);
+  shared.is_named_by_peer.store(directory_.is_named_by_peer(), std::memory_order_relaxed);
+  // Lettuce asks the next Sentinel only if it cannot connect to this one.
+  state_.closes_sentinel_port =
+      health >= Health::kStalled && has_alternative && directory_.master() == nullptr;
+  if (options_.reports_replicas) update_role(now);
+  publish_events(is_connected, now);
+}
+
+void Sentinel::update_role(Nanos now) {
+  const ProxyDirectory::Entry* const master = directory_.master();
+  role_.is_master = master == &directory_.self();
+  role_.master = master == nullptr || role_.is_master ? nullptr : &master->proxy;
+  role_.replicas.clear();
+  for (const ProxyDirectory::Entry& entry : directory_.all()) {
+    if (role_.is_master && &entry != master && entry.is_up) role_.replicas.push_back(&entry.proxy);
   }
-  while (const ProxyDirectory::Entry* const failed = directory_.take_failure(is_connected)) {
-    publish_switch(failed->proxy, directory_.master()->proxy);
+  if (role_ == state_.shared.role_while_ready) return;
+  const ThreadPause pause(state_, now);
+  state_.shared.role_while_ready = role_;
+}
+
+void Sentinel::publish_events(bool is_connected, Nanos now) {
+  if (now >= switched_at_ + kSwitchDelay) publish_delayed_switch();
+  for (const SentinelEvents::Event& event : events_.take(is_connected)) {
+    if (event.channel == kSwitchChannel) {
+      publish_delayed_switch();  // Clients take the last switch for the present one.
+      switched_at_ = now;
+      state_.counters[ProxyCounter::kSwitchesPublished].add();
+      std::fprintf(stderr, "the proxy at %s announces +switch-master %s\n",
+                   state_.shared.listen_address().c_str(), event.text.c_str());
+    }
+    if (event.follows_outage) {
+      delayed_switch_ = event;
+    } else {
+      publish(event, now);
+    }
   }
 }
 
-void Sentinel::publish_switch(const AnnouncedProxy& from, const AnnouncedProxy& to) {
-  state_.counters[ProxyCounter::kSwitchesPublished].add();
-  std::string text = options_.master_name;
-  for (const AnnouncedProxy* proxy : {&from, &to}) {
-    text += " " + proxy->host + " " + std::to_string(proxy->redis_port);
-  }
+void Sentinel::publish_delayed_switch() {
+  if (delayed_switch_) publish(*delayed_switch_, switched_at_);
+  delayed_switch_.reset();
+}
+
+void Sentinel::publish(const SentinelEvents::Event& event, Nanos happened_at) {
   for (const auto& [connection, subscribed] : subscriptions_) {
+    if (connection->opened_at > happened_at) continue;
     std::string messages;
     StringWriter writer(messages, connection->resp3);
-    if (subscribed.channels.contains(kSwitchChannel)) {
-      writer.message({"message", kSwitchChannel, text});
+    if (subscribed.channels.contains(event.channel)) {
+      writer.message({"message", event.channel, event.text});
     }
     for (const std::string& pattern : subscribed.patterns) {
-      if (!statemachine::kv::matches_glob(pattern, kSwitchChannel)) continue;
-      writer.message({"pmessage", pattern, kSwitchChannel, text});
+      if (!statemachine::kv::matches_glob(pattern, event.channel)) continue;
+      writer.message({"pmessage", pattern, event.channel, event.text});
     }
     if (!connection->closing) replies_.send(*connection, messages);
   }

@@ -1,16 +1,18 @@
 // Serves the connections of a proxy's Sentinel port, which all stay on the first thread. It needs
 // no answer from the cluster. Its subscriptions are its own, and have nothing to do with those of
-// the Redis port. The only channel with messages is +switch-master.
+// the Redis port.
 #pragma once
 
 #include <array>
 #include <functional>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 
 #include "proxy/commands/local_commands.h"
 #include "proxy/connection/reply_queue.h"
+#include "proxy/sentinel/sentinel_events.h"
 #include "proxy/sentinel/sentinel_queries.h"
 
 namespace annulus::proxy {
@@ -22,8 +24,10 @@ class Sentinel {
            ConnectionTable& connections, ReplyQueue& replies);
 
   void execute(Connection& connection, redis::Arguments arguments, Nanos now);
-  /// Announces failures. See ProxyDirectory::take_failure() for `is_connected`.
-  void poll(bool is_connected);
+  /// Follows the other proxies, and announces changes. `is_connected` says that the acceptors have
+  /// answered just now.
+  void poll(bool is_connected, Nanos now);
+  Nanos deadline(Nanos now) const { return beacons_.has_unsent() ? now : kNever; }
   /// The connection is being freed.
   void forget(Connection& connection) { subscriptions_.erase(&connection); }
 
@@ -39,7 +43,10 @@ class Sentinel {
               Nanos now, RespWriter& writer);
   void change_subscriptions(Connection& connection, const CommandInfo& command,
                             redis::Arguments names, RespWriter& writer);
-  void publish_switch(const AnnouncedProxy& from, const AnnouncedProxy& to);
+  void update_role(Nanos now);
+  void publish_events(bool is_connected, Nanos now);
+  void publish_delayed_switch();
+  void publish(const SentinelEvents::Event& event, Nanos happened_at);
 
   const SentinelOptions& options_;
   ThreadState& state_;
@@ -47,7 +54,12 @@ class Sentinel {
   ReplyQueue& replies_;
   const consensus::PeerBeacons& beacons_;
   ProxyDirectory directory_;
-  const SentinelQueries queries_{directory_, options_.master_name};
+  SentinelQueries queries_{options_, directory_};
+  SentinelEvents events_{options_, directory_};
+  ReportedRole role_;  // update_role() reuses its memory.
+  bool is_full_ = false;
+  std::optional<SentinelEvents::Event> delayed_switch_;
+  Nanos switched_at_ = 0;
   LocalCommands local_{state_};
   std::map<Connection*, Subscriptions> subscriptions_;  // None of them is empty.
 };

@@ -11,6 +11,10 @@ namespace annulus::proxy {
 
 /// A proxy with a Sentinel port.
 struct AnnouncedProxy {
+  std::string redis_address(char separator) const {
+    return host + separator + std::to_string(redis_port);
+  }
+
   consensus::Member member;  // Its beacons come from there.
   std::string host;          // Clients reach both of its ports at this name or address.
   std::uint16_t redis_port = 0;
@@ -24,6 +28,9 @@ struct SentinelOptions {
   /// The proxy listens at `self.sentinel_port`. If that is 0, it chooses a free port.
   AnnouncedProxy self;
   std::vector<AnnouncedProxy> others;
+  bool spreads_clients = false;        // Each Sentinel prefers its own proxy.
+  bool reports_replicas = false;       // The proxies other than the master report that role.
+  std::uint32_t clients_max = 10'000;  // of the Sentinel port
 };
 
 }  // namespace annulus::proxy

@@ -13,25 +13,26 @@ namespace annulus::proxy {
 class SentinelQueries {
  public:
   /// Both outlive it.
-  SentinelQueries(const ProxyDirectory& directory, std::string_view master_name)
-      : directory_(directory), master_name_(master_name) {}
+  SentinelQueries(const SentinelOptions& options, ProxyDirectory& directory)
+      : options_(options), directory_(directory) {}
 
   /// Answers the command SENTINEL.
-  void answer(redis::Arguments arguments, RespWriter& writer) const;
+  void answer(redis::Arguments arguments, RespWriter& writer);
   void write_role(RespWriter& writer) const;
   void write_info(RespWriter& writer) const;
 
  private:
   using Entry = ProxyDirectory::Entry;
 
-  const Entry& shown_master() const;
+  void fail_over(RespWriter& writer);
+  void check_quorum(RespWriter& writer) const;
   void write_address(RespWriter& writer) const;
   void write_master(RespWriter& writer) const;
   void write_replicas(RespWriter& writer) const;
   void write_sentinels(RespWriter& writer) const;
 
-  const ProxyDirectory& directory_;
-  const std::string_view master_name_;
+  const SentinelOptions& options_;
+  ProxyDirectory& directory_;
 };
 
 }  // namespace annulus::proxy

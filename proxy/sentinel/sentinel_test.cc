@@ -1,70 +1,14 @@
 #include <gtest/gtest.h>
 
-#include "proxy/sentinel/proxy_directory.h"
 #include "tests/support/proxy_fixture.h"
 
 namespace annulus::proxy {
 namespace {
 
 using consensus::NodeId;
-using consensus::PeerBeacons;
 
 AnnouncedProxy announced_proxy(std::uint32_t id) {
   return {{NodeId{id}, {0x0a000000 + id, 4'002}}, "host" + std::to_string(id), 6'379, 26'379};
-}
-
-class ProxyDirectoryTest : public testing::Test {
- protected:
-  /// In each round, the proxies with these ids are ready. This one has the id 1.
-  void rounds(std::uint32_t count, const std::set<std::uint32_t>& ready) {
-    for (; count > 0; --count) {
-      consensus::Effects effects;
-      now_ = beacons_.poll(now_, effects);
-      for (const std::uint32_t id : ready) beacons_.on_beacon(NodeId{id}, {1});
-      directory_.update(ready.contains(1));
-    }
-  }
-  static std::string host(const ProxyDirectory::Entry* entry) {
-    return entry == nullptr ? "none" : entry->proxy.host;
-  }
-
-  Nanos now_ = 0;
-  PeerBeacons beacons_;
-  ProxyDirectory directory_{
-      {.self = announced_proxy(1), .others = {announced_proxy(2), announced_proxy(3)}}, beacons_};
-};
-
-TEST_F(ProxyDirectoryTest, NamesItselfOrElseAReadyProxyOrElseNone) {
-  rounds(1, {1, 2, 3});
-  EXPECT_EQ(host(directory_.master()), "host1");
-  beacons_.on_beacon(NodeId{2}, {0});
-  rounds(1, {3});
-  EXPECT_EQ(host(directory_.master()), "host3");
-  rounds(PeerBeacons::kSilentRoundsMax + 1, {});
-  EXPECT_EQ(host(directory_.master()), "none");
-}
-
-TEST_F(ProxyDirectoryTest, AnnouncesAFailureOnceAndNoReturn) {
-  rounds(1, {1, 2});
-  rounds(PeerBeacons::kSilentRoundsMax, {1});
-  EXPECT_EQ(host(directory_.take_failure(true)), "none");
-  rounds(1, {1});
-  EXPECT_EQ(host(directory_.take_failure(true)), "host2");
-  rounds(1, {1});
-  EXPECT_EQ(host(directory_.take_failure(true)), "none");
-  rounds(1, {1, 2, 3});
-  EXPECT_EQ(host(directory_.take_failure(true)), "none");
-}
-
-TEST_F(ProxyDirectoryTest, OneThatMayBeCutOffCallsNoClientsToItself) {
-  rounds(1, {1, 2, 3});
-  rounds(PeerBeacons::kSilentRoundsMax + 1, {1});
-  EXPECT_EQ(host(directory_.take_failure(false)), "none");
-  rounds(1, {});
-  EXPECT_EQ(host(directory_.take_failure(false)), "none");
-  // The majority is back, but without the third server, to which clients may still hold on.
-  rounds(1, {1, 2});
-  EXPECT_EQ(host(directory_.take_failure(true)), "host3");
 }
 
 class SentinelTest : public ProxyTest {
@@ -74,15 +18,17 @@ class SentinelTest : public ProxyTest {
     options_.sentinel = {.password = password, .self = announced_proxy(1)};
     options_.sentinel->self.sentinel_port = 0;
     options_.sentinel->others = {announced_proxy(2)};
+    options_.sentinel->clients_max = 2;
     start();
+    for (int i = 0; i < 800; ++i) turn(kMillisecond);  // It waits for the other proxy.
   }
   std::string call(Socket& socket, const std::vector<std::string>& command) {
     return ask(socket, encode(command), 1);
   }
   /// Does what a beacon of the other proxy does.
-  void hear_other(bool is_ready) {
-    proxy_->threads().front()->client().lanes().front()->peer_beacons().on_beacon(
-        NodeId{2}, {static_cast<std::uint8_t>(is_ready)});
+  void hear_other(std::uint64_t epoch, std::uint32_t master) {
+    proxy_->threads().front()->client().lanes().front()->peer_beacons().on_long_beacon(
+        NodeId{2}, {.epoch = epoch, .master = master, .is_ready = 1});
     turn();
   }
 };
@@ -131,22 +77,63 @@ TEST_F(SentinelTest, NamesNoProxyWhileItIsCutOff) {
   EXPECT_EQ(call(socket, {"PING"}), "+PONG\r\n");
 }
 
-TEST_F(SentinelTest, PublishesTheFailureOfAnotherProxyAndItsOwnStop) {
+TEST_F(SentinelTest, PublishesAFailoverByNameAndByPattern) {
   start_ready();
   Socket by_name(proxy_->sentinel_port());
   Socket by_pattern(proxy_->sentinel_port());
   call(by_name, {"SUBSCRIBE", "+switch-master", "+sdown"});
-  call(by_pattern, {"PSUBSCRIBE", "*"});
+  call(by_pattern, {"PSUBSCRIBE", "*master"});
   EXPECT_EQ(call(by_name, {"PING"}), encode({"pong", ""}));
-  hear_other(true);
-  hear_other(false);
-  const std::string text = "annulus host2 6379 host1 6379";
+  hear_other(1, 2);
+  const std::string text = "annulus host1 6379 host2 6379";
   expect_answer(by_name, "", encode({"message", "+switch-master", text}));
-  expect_answer(by_pattern, "", encode({"pmessage", "*", "+switch-master", text}));
-  hear_other(true);
+  expect_answer(by_pattern, "", encode({"pmessage", "*master", "+switch-master", text}));
+}
+
+TEST_F(SentinelTest, AfterAFailureItNamesTheNewMasterBeforeItPublishesTheSwitch) {
+  start_ready();
+  hear_other(1, 2);
+  Socket early(proxy_->sentinel_port());
+  call(early, {"SUBSCRIBE", "+switch-master"});
+  early.received.clear();
+  const auto is_told = [&] { return !early.received.empty(); };
+  EXPECT_FALSE(run_until({&early}, is_told, 800, kMillisecond));
+  Socket late(proxy_->sentinel_port());
+  EXPECT_EQ(call(late, {"SENTINEL", "GET-MASTER-ADDR-BY-NAME", "annulus"}),
+            encode({"host1", "6379"}));
+  call(late, {"SUBSCRIBE", "+switch-master"});
+  expect_answer(early, "", encode({"message", "+switch-master", "annulus host2 6379 host1 6379"}));
+  EXPECT_EQ(call(late, {"PING"}), encode({"pong", ""}));
+}
+
+TEST_F(SentinelTest, AStoppingMasterKeepsItsClientsUntilTheOthersNameItsSuccessor) {
+  start_ready();
+  Socket subscriber(proxy_->sentinel_port());
+  Socket client(proxy_->port());
+  call(subscriber, {"SUBSCRIBE", "+switch-master"});
+  hear_other(0, 1);
   proxy_->begin_stop();
-  expect_answer(by_name, "",
+  expect_answer(subscriber, "",
                 encode({"message", "+switch-master", "annulus host1 6379 host2 6379"}));
+  const auto is_closed = [&] { return client.closed; };
+  EXPECT_FALSE(run_until({&client}, is_closed, 50, kMillisecond));
+  hear_other(1, 2);
+  EXPECT_TRUE(run_until({&client}, is_closed, 5'000));
+}
+
+TEST_F(SentinelTest, EachPortHasItsOwnLimit) {
+  options_.clients_max = 1;
+  start_ready();
+  Socket first(proxy_->sentinel_port());
+  EXPECT_EQ(call(first, {"PING"}), "+PONG\r\n");
+  Socket data(proxy_->port());
+  EXPECT_EQ(call(data, {"AUTH", "redis"}), "+OK\r\n");
+  Socket second(proxy_->sentinel_port());
+  EXPECT_EQ(call(second, {"PING"}), "+PONG\r\n");
+  for (const std::uint16_t port : {proxy_->port(), proxy_->sentinel_port()}) {
+    Socket refused(port);
+    expect_answer(refused, "", "-ERR max number of clients reached\r\n");
+  }
 }
 
 }  // namespace

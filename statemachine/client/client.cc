@@ -71,7 +71,7 @@ class Client::Impl {
       sender.proposer().on_submit_ack(from, ack, now);
       if (order_watch && ack.epoch == context.options.epoch) order_watch->on_ack(from, ack);
     } else if (in.type == MessageType::kBeacon) {
-      if (beacons) beacons->on_beacon(from, consensus::message<consensus::Beacon>(in.frame));
+      if (beacons) beacons->on_frame(from, in.frame);
     } else if (in.type == MessageType::kHints && listener != nullptr) {
       const auto& hints = consensus::message<consensus::Hints>(in.frame);
       context.sink.on_hints(listener->on_hints(from, hints), now);

@@ -6,7 +6,7 @@ docs/redis/failover.md says. job_failures.py describes the files of the workload
 The servers are the first three namespaces. The applications are in the fourth, and reach the
 servers over a second network, which a partition leaves intact.
 
-usage: netns.sh [--kernel 4] 4 1500 failover.py ANNULUS sentinel|haproxy udp|af_packet
+usage: netns.sh [--kernel 4] 4 1500 failover.py ANNULUS sentinel|spread|haproxy udp|af_packet
 """
 
 import os
@@ -59,6 +59,8 @@ class Cluster(Nodes):
         text = text.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 32\n")
         if way == "haproxy":
             text = re.sub(r"(?m)^sentinel_listen.*\n", "", text)
+        if way == "spread":
+            text = text.replace("[cluster]\n", "[cluster]\nsentinel_spread = true\n")
         if transport != "udp":
             text = text.replace('"udp"', '"dpdk"').replace(
                 "[[servers]]\n", f'[[servers]]\ndevice = "{DEVICES[transport, 1500]}"\n')
@@ -95,7 +97,7 @@ def run_readme_example(cluster):
 class Applications:
     def __init__(self, directory, way):
         self.directory = directory
-        page = "failover.md" if way == "sentinel" else "applications.md"
+        page = "failover.md" if way != "haproxy" else "applications.md"
 
         def setting(containing):
             return settings(containing, 6379, page).replace("10.0.0.", CLIENT_NETWORK)
@@ -144,12 +146,12 @@ class Applications:
         # Celery looks for abandoned jobs only every 100 s.
         eventually(what, look, 300)
 
-    def make_progress(self, when):
+    def make_progress(self, when, workloads=WORKLOADS):
         """Waits until each application has accepted and run new jobs, and prints for how long each
         had accepted none."""
         before = {name: len(self.numbers(name, "accepted")) for name in WORKLOADS}
         last = {name: (before[name], time.monotonic()) for name in WORKLOADS}
-        pauses = dict.fromkeys(WORKLOADS, 0.0)
+        pauses = dict.fromkeys(workloads, 0.0)
 
         def goes_on(name):
             accepted = self.numbers(name, "accepted")
@@ -158,7 +160,7 @@ class Applications:
                 last[name] = (len(accepted), time.monotonic())
             return len(set(accepted[before[name]:]) & set(self.numbers(name, "done"))) >= 10
         self.wait(f"jobs are accepted and done {when}",
-                  lambda: [goes_on(name) for name in WORKLOADS] == [True] * len(WORKLOADS))
+                  lambda: [goes_on(name) for name in workloads] == [True] * len(workloads))
         print(f"{when}: longest pauses in seconds:",
               ", ".join(f"{name} {pause:.1f}" for name, pause in pauses.items()), flush=True)
 
@@ -220,10 +222,11 @@ def restart_in_turn(cluster, applications):
     applications.check_celery_results(cluster)
 
 
-def fail_in_turn(cluster, applications, state, begin, end):
+def fail_in_turn(cluster, applications, state, begin, end, workloads=WORKLOADS):
+    """A single master passes to the next server, so the faults follow it."""
     for name in SERVERS:
         begin(name)
-        applications.make_progress(f"{name} is {state}")
+        applications.make_progress(f"{name} is {state}", workloads)
         end(name)
         cluster.wait_until_healthy()
 
@@ -232,7 +235,7 @@ def exercise(cluster, way):
     for name in SERVERS:
         cluster.start(name, "--bootstrap")
     cluster.wait_until_healthy()
-    if way == "sentinel":
+    if way != "haproxy":
         run_readme_example(cluster)
     applications = Applications(cluster.directory, way)
 
@@ -254,7 +257,10 @@ def exercise(cluster, way):
         restart_in_turn(cluster, applications)
         fail_in_turn(cluster, applications, "killed", kill, cluster.start)
         fail_in_turn(cluster, applications, "cut off", plug("nomaster"), plug("master", "bridge0"))
-        fail_in_turn(cluster, applications, "frozen", send(signal.SIGSTOP), send(signal.SIGCONT))
+        # As the manual says, Celery's workers wait for a frozen server unless they are spread.
+        fail_in_turn(cluster, applications, "frozen", send(signal.SIGSTOP), send(signal.SIGCONT),
+                     ("bullmq", "sidekiq") if way == "sentinel" else WORKLOADS)
+        applications.make_progress("all servers run again")
         applications.finish()
         applications.check_celery_results(cluster)
 

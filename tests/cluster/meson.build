@@ -156,7 +156,7 @@ endforeach
 
 # Real processes over real and virtual devices.
 netns = find_program('netns.sh')
-foreach way, transport : {'sentinel': 'af_packet', 'haproxy': 'udp'}
+foreach way, transport : {'sentinel': 'af_packet', 'spread': 'udp', 'haproxy': 'udp'}
   test('application_failover_' + way, netns,
        args: ['--kernel', transport == 'udp' ? '1 2 3' : '4', '4', '1500',
               files('../apps/failover.py'), annulus, way, transport],

@@ -5,6 +5,7 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <gtest/gtest.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -94,6 +95,11 @@ class Socket {
     if (unsent_.empty()) return;
     const ssize_t sent = send(descriptor_, unsent_.data(), unsent_.size(), MSG_NOSIGNAL);
     if (sent > 0) unsent_.erase(0, static_cast<std::size_t>(sent));
+  }
+  /// The kernel acknowledges the next reply late, as it does for a client that is busy.
+  void delay_acknowledgement() {
+    const int off = 0;
+    setsockopt(descriptor_, IPPROTO_TCP, TCP_QUICKACK, &off, sizeof(off));
   }
   void end_sending() { shutdown(descriptor_, SHUT_WR); }
   void receive_some() {
