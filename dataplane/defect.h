@@ -121,6 +121,9 @@ enum class Defect : std::uint8_t {
   kPageNotProtected,      // a page of a collection changes while an image of its class is written
   kCollectionNotUndone,   // a rollback takes back only the last change of a collection's items
   kRemovalNotUndone,      // a rollback does not bring back a string that was removed
+  kLaggardCoordinates,  // a coordinator whose acceptor is far behind neither catches up nor yields
+  kDeafCoordinatorStays,  // an idle coordinator does not notice that nobody answers
+  kTimeoutsIgnoreDisks,   // coordinators and candidates get no time for slow disks
   kCount,
 };
 
@@ -235,6 +238,9 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "page-not-protected",
     "collection-not-undone",
     "removal-not-undone",
+    "laggard-coordinates",
+    "deaf-coordinator-stays",
+    "timeouts-ignore-disks",
 };
 
 #ifdef ANNULUS_SIMULATION

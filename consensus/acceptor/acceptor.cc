@@ -86,6 +86,7 @@ void Acceptor::on_phase1a(const Received& in, Effects& effects) {
 void Acceptor::answer_phase1a(Effects& effects) {
   const Answer asked = std::exchange(answer_, {});
   if (asked.ballot != promised_) return;  // The coordinator is rejected when it asks again.
+  CHECK(promise_durable());
   // The answer includes chosen values, as far as they are in memory and fit.
   const std::uint64_t room = std::min<std::uint64_t>(kUndecidedMax, raw(accepted_below()));
   const Instance below = std::min(
@@ -237,6 +238,7 @@ bool Acceptor::accept(Instance instance, Ballot ballot, const Value& value, cons
 /// Accepts the value in `slot.held`, and gives it to the log.
 void Acceptor::record_accept(Slot& slot, Ballot ballot, const Route& route, Nanos now,
                              Effects& effects) {
+  DCHECK(slot.instance < chosen_below() + kUndecidedMax);
   counters_[AcceptorCounter::kPhase2AAccepted].add();
   slot.incoming.reset();
   slot.incoming_ballot = kNoBallot;

@@ -72,6 +72,9 @@ class Acceptor {
   bool settled() const {
     return chosen_below() >= configuration_.from && writes_.is_durable(settled_at_);
   }
+  /// Whether it has to fetch decided values before it can accept new ones. That is never true of a
+  /// whole majority, because one of them has accepted the last decided instance.
+  bool is_far_behind() const { return chosen_below() + kUndecidedMax < decided_.below; }
 
   void on_phase1a(const Received& in, Effects& effects);
   void on_phase2a(const Received& in, Nanos now, Effects& effects);

@@ -76,7 +76,12 @@ struct LogProgress {
   bool busy = false;          // transfers are under way: poll again soon
   bool failed = false;        // nothing that was not durable will ever be
   std::uint32_t full = 0;     // of the whole log, in percent, what was not given up
+  Nanos flush_time = 0;       // how long the last completed write took
 };
+
+/// A promise or a configuration is durable after this many flushes in a row. The log stores it
+/// twice, and may first have to finish both copies of an earlier one.
+constexpr Nanos kFlushesPerPromiseMax = 4;
 
 class AcceptorLog {
  public:

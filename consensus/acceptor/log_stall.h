@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <utility>
 
-#include "consensus/types.h"
+#include "consensus/acceptor/log.h"
 #include "dataplane/clock.h"
 
 namespace annulus::consensus {
@@ -29,7 +29,10 @@ class LogStall {
   /// Whether the acceptor must leave the coordinator's role to another one. A coordinator cannot
   /// propose more than its own log takes, but its heartbeats would prevent an election. Time counts
   /// only while other logs are ahead, because an election does not help if all disks are slow.
-  bool must_yield() const { return now_ - level_at_ >= kYieldAfter; }
+  /// `quorum_time` is how long a majority takes for a write, or 0 if that is unknown.
+  bool must_yield(Nanos quorum_time) const {
+    return now_ - level_at_ >= kYieldAfter + kFlushesPerPromiseMax * quorum_time;
+  }
   /// For how long no write has completed, or 0 if that is too short to tell the operator.
   Nanos duration() const { return now_ - moved_at_ >= kReportAfter ? now_ - moved_at_ : 0; }
 

@@ -30,6 +30,11 @@ constexpr Nanos kRepeatRefused = kSecond;
 constexpr Nanos kStayMax = 600 * kSecond;
 /// How long a refusal counts. The next one or two may be lost.
 constexpr Nanos kRefusedFor = 4 * kRepeatRefused;
+/// Proposals are repeated this often while their votes wait for slow disks.
+constexpr Nanos kRepeatSlow = 250 * kMillisecond;
+/// An election cannot help if too many disks are slow. It is still tried after this time, beyond
+/// what the disks were measured to take, in case the votes are missing for another reason.
+constexpr Nanos kStayForDisks = 10 * kSecond;
 
 bool replica_goes(const Change& change) {
   return change.kind == JoinKind::kReplica &&
@@ -70,6 +75,7 @@ void Coordinator::end_term() {
   deadline_ = kNever;
   blocked_ = false;
   crowded_since_ = 0;
+  quorum_time_ = 0;
   streams_.clear();
   wanted_.reset();
   for (Slot& place : slots_) place.bytes.reset();
@@ -92,6 +98,7 @@ void Coordinator::begin_phase1(Nanos now, Effects& effects) {
   counters_[CoordinatorCounter::kElectionsStarted].add();
   CHECK(acceptor_.promise(ballot_, effects));
   state_ = State::kPhase1;
+  phase1_began_at_ = now;
   route_ = Route(configuration_, self_);
   silent_ = {};
   refused_at_ = {};
@@ -143,6 +150,8 @@ void Coordinator::send_phase1a(Nanos now, Effects& effects) {
 
 /// The own acceptor's log may have been repaired, too.
 void Coordinator::retry_phase1(Nanos now, Effects& effects) {
+  // Time without a majority says nothing about the disks.
+  if (size(present_) < configuration_.majority()) phase1_began_at_ = now;
   send_phase1a(now, effects);
   if (promises_.has_promised(self_) && promises_.has_unknown(self_))
     count_promise(self_, now, effects);
@@ -172,11 +181,24 @@ void Coordinator::count_promise(std::uint32_t acceptor, Nanos now, Effects& effe
 }
 
 void Coordinator::finish_phase1(Nanos now, Effects& effects) {
+  CHECK(state_ == State::kPhase1 && promises_.has_majority());
   promises_.extend_to(from_);
   if (promises_.below() - from_ > kUndecidedMax) {
     counters_[CoordinatorCounter::kDropTooFarBehind].add();
-    state_ = State::kIdle;
-    return;
+    return end_term();
+  }
+  // Its own promise and those of the others were written one after the other.
+  quorum_time_ = (now - phase1_began_at_) / 2;
+  // The other acceptors learn from heartbeats what they have missed, but its own gets none.
+  if (acceptor_.chosen_below() < from_ && !DEFECT(kLaggardCoordinates)) {
+    const Decided earlier{ballot_, from_, from_};
+    acceptor_.on_decided(earlier, now);
+    if (acceptor_.is_far_behind()) {
+      // The node now has it resign. After one heartbeat, the others no longer wait for its disk.
+      const Decision last{to_wire(earlier),
+                          static_cast<std::uint32_t>(kBusySilence / kMicrosecond)};
+      effects.send_to_all_now(MessageType::kDecision, last).direct = true;
+    }
   }
   for (Instance i = from_; i < promises_.below(); ++i) {
     Recovered& place = promises_.at(i);
@@ -200,7 +222,9 @@ void Coordinator::finish_phase1(Nanos now, Effects& effects) {
 }
 
 void Coordinator::collect(Nanos now, Effects& effects) {
-  if (collect_rounds_++ == kCollectRoundsMax) return start(now, effects);
+  // The values may have to be read from a disk that is as slow as its own.
+  if (collect_rounds_++ >= kCollectRoundsMax + 2 * flush_time_ / kPhase1Retry)
+    return start(now, effects);
   bool missing = false;
   for (Instance i = from_; i < promises_.below(); ++i) {
     Recovered& place = promises_.at(i);
@@ -346,6 +370,7 @@ bool Coordinator::yields(Nanos now) {
 
 bool Coordinator::propose(const Value& value, const Slice& bytes, Nanos received, Nanos now,
                           Effects& effects) {
+  CHECK(active() && next_ - decided_below_ < slots_.size());
   const Instance instance = next_;
   if (!acceptor_.accept(instance, ballot_, value, bytes, route_, now, effects)) {
     // Its log is full, or full of undecided instances, or it promised to another coordinator.
@@ -445,9 +470,11 @@ void Coordinator::on_reject(const Received& in, Nanos now) {
 }
 
 void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
+  DCHECK(decided_below_ <= instance && instance < next_);
   Slot& place = slot(instance);
   if (place.decided) return;
   const std::uint32_t members = (1u << configuration_.acceptors.size()) - 1;
+  if ((place.votes | votes) != place.votes) place.slowest_vote = now - place.proposed;
   place.votes = AcceptorSet{(raw(place.votes) | raw(votes)) & members};
   const bool half = DEFECT(kHalfEnough) && configuration_.acceptors.size() % 2 == 0;
   const int needed = configuration_.majority() - (DEFECT(kQuorumOneTooFew) || half ? 1 : 0);
@@ -463,6 +490,7 @@ void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
 void Coordinator::note_decided(const Slot& place, Nanos now) {
   in_vain_since_ = 0;
   stay_ = kStayFirst;
+  quorum_time_ = place.slowest_vote;
   vote_delay_ +=
       (std::min({now - place.proposed, 8 * vote_delay_, kStandstill}) - vote_delay_) / 64;
   ordered_ns_.record(static_cast<std::uint64_t>(now - place.received));
@@ -568,13 +596,13 @@ void Coordinator::restart_retry(Nanos now) {
 void Coordinator::retry_undecided(Nanos now, Effects& effects) {
   if (now < retry_at_) return schedule(retry_at_);
   const bool in_vain = retries_ == kRetriesMax;
-  const Nanos wait =
-      in_vain ? kRepeatRefused : std::max(retry_again_after(retries_), 2 * vote_delay_);
+  const Nanos repeat = size(refusing(now)) != 0 ? kRepeatRefused : kRepeatSlow;
+  const Nanos wait = in_vain ? repeat : std::max(retry_again_after(retries_), 2 * vote_delay_);
   retry_at_ = now + wait;
   schedule(retry_at_);
   const bool on_link = link_.holds(std::max(slot(decided_below_).proposed, repeated_at_));
   if (on_link && !link_.silent) return;
-  if (in_vain && !stays(slot(decided_below_), now)) return resign();
+  if (in_vain && !stays(slot(decided_below_), !on_link, now)) return resign();
   if (!in_vain && ++retries_ == 1 && route_.size() > 1) return pull_votes(effects);
   if (on_link) return;
   relays_.on_broken(now);
@@ -594,20 +622,44 @@ void Coordinator::repeat_proposals(Nanos now, Effects& effects) {
   }
 }
 
-/// Whether to stay although a proposal was repeated in vain. It does if a majority has accepted or
-/// refused it, which shows that this coordinator is not cut off.
-bool Coordinator::stays(const Slot& place, Nanos now) {
-  AcceptorSet heard = place.votes;
-  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
-    const Nanos at = refused_at_[i];
-    if (at != 0 && own_time(now) - at < kRefusedFor) heard = heard | just(i);
-  }
-  if (size(heard) < configuration_.majority()) return false;
+/// Whether to stay although a proposal was repeated in vain. It does for a while if a majority has
+/// accepted it, refused it or is writing it, which shows that this coordinator is not cut off.
+bool Coordinator::stays(const Slot& place, bool is_delivered, Nanos now) {
+  const int majority = configuration_.majority();
   const Nanos awake = own_time(now);
   if (in_vain_since_ == 0) in_vain_since_ = awake;
-  if (awake - in_vain_since_ < stay_) return true;
-  stay_ = std::min(2 * stay_, kStayMax);
-  return false;
+  const Nanos overdue = awake - in_vain_since_ - 2 * std::max(quorum_time_, place.slowest_vote);
+  const AcceptorSet refused = refusing(now);
+  if (size(place.votes | refused) >= majority) {
+    if (overdue < stay_) return true;
+    stay_ = std::min(2 * stay_, kStayMax);
+    return false;
+  }
+  if (!acceptor_.keeps_all() || !is_delivered || DEFECT(kTimeoutsIgnoreDisks)) return false;
+  const AcceptorSet writing{raw(present_) & ~raw(place.votes | refused)};
+  if (size(place.votes | writing) < majority) return false;
+  // Absent acceptors count here. They may be dead, but they may also be cut off only from this
+  // coordinator, and form a majority with those that have voted.
+  const int others =
+      static_cast<int>(configuration_.acceptors.size()) - size(writing | refused | just(self_));
+  return overdue < (others >= majority ? 0 : kStayForDisks);
+}
+
+/// The acceptors that have said lately that their logs are full.
+AcceptorSet Coordinator::refusing(Nanos now) const {
+  AcceptorSet refused{};
+  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
+    const Nanos at = refused_at_[i];
+    if (at != 0 && own_time(now) - at < kRefusedFor) refused = refused | just(i);
+  }
+  return refused;
+}
+
+bool Coordinator::waits_for_disks(Nanos now) const {
+  const AcceptorSet usable{raw(present_) & ~raw(refusing(now))};
+  if (!acceptor_.keeps_all() || size(usable) < configuration_.majority()) return false;
+  if (state_ == State::kPhase1) return !promises_.has_majority();
+  return active() && !link_.silent && (decided_below_ < next_ || barrier_ != kNoBarrier);
 }
 
 void Coordinator::pull_votes(Effects& effects) {
@@ -646,6 +698,7 @@ void Coordinator::await_learners(Nanos now) {
 }
 
 void Coordinator::on_log(const LogProgress& progress, Nanos now) {
+  flush_time_ = progress.flush_time;
   pace_.update(progress, acceptor_.trimmed_below(), now);
   if (state_ != State::kActive || !pace_.short_of_room() || wanted_ || barrier_ != kNoBarrier) {
     return;

@@ -22,6 +22,8 @@
 //   majority answers, though it is perhaps heard. That an acceptor's log is full is an answer:
 //   mostly another coordinator would get no other, and each new ballot fills the logs that are not.
 //   So it stays, for twice as long each time.
+// - It waits for the votes of acceptors that answer its roll call, since only their disks are slow.
+//   It resigns only if the remaining acceptors could form a majority without it.
 #pragma once
 
 #include <cstdint>
@@ -116,6 +118,12 @@ class Coordinator {
   void on_submit(const Received& in, Nanos now) { streams_.take(in, now); }
   /// The state of the link to acceptors and learners; call it before tick() and flush().
   void on_link(const dataplane::LinkState& link) { link_ = link; }
+  /// Takes RollCall::present(); call it before tick().
+  void set_present(AcceptorSet present) { present_ = present; }
+  /// How long a majority took for the last write of this term; 0 if there was none.
+  Nanos quorum_time() const { return quorum_time_; }
+  /// Whether it waits for promises or votes that a connected majority is writing to its logs.
+  bool waits_for_disks(Nanos now) const;
   /// Whether the last flush() stopped because that link had no room.
   bool waits_for_link() const { return active() && link_.room_bytes == 0; }
   /// Counts the promise and the votes of the node's own acceptor that have become durable.
@@ -169,6 +177,7 @@ class Coordinator {
     Nanos received = 0;
     Nanos proposed = 0;
     bool decided = false;
+    Nanos slowest_vote = 0;  // the delay of the last of `votes`
   };
   using Recovered = PromiseTracker::Recovered;
 
@@ -199,7 +208,8 @@ class Coordinator {
   void restart_retry(Nanos now);
   void retry_undecided(Nanos now, Effects& effects);
   void repeat_proposals(Nanos now, Effects& effects);
-  bool stays(const Slot& slot, Nanos now);
+  bool stays(const Slot& slot, bool is_delivered, Nanos now);
+  AcceptorSet refusing(Nanos now) const;
   void pull_votes(Effects& effects);
   Credit::Front front() const { return {next_, decided_below_, next_ < promises_.below()}; }
   Instance credit_below() const { return credit_.below(front(), leaving()); }
@@ -230,6 +240,9 @@ class Coordinator {
   Ballot highest_seen_{};
   Route route_;
   std::array<std::uint32_t, kAcceptorsMax> silent_{};  // decided in a row without its vote
+  AcceptorSet present_{};
+  Nanos quorum_time_ = 0;
+  Nanos flush_time_ = 0;  // of its own log
   // Times are by own_time(), 0 for never.
   std::array<Nanos, kAcceptorsMax> refused_at_{};
   Nanos in_vain_since_ = 0;  // in this term
@@ -249,6 +262,7 @@ class Coordinator {
 
   // Phase 1.
   PromiseTracker promises_{configuration_};
+  Nanos phase1_began_at_ = 0;
   Nanos phase1_retry_at_ = kNever;
   std::uint32_t collect_rounds_ = 0;
 

@@ -70,6 +70,52 @@ TEST_F(DurableCoordinatorTest, SlowDiskOfTheCoordinatorIsNotWaitedFor) {
   EXPECT_EQ(coordinator_->decided_below(), at(2));
 }
 
+/// One value is proposed to three acceptors, and no log has stored it yet.
+class SlowDisksTest : public DurableCoordinatorTest {
+ protected:
+  void SetUp() override {
+    start_durable(3);
+    coordinator_->start(now_, effects_);
+    written(1);
+    promise(1, {});
+    coordinator_->set_present(just(0) | just(1));
+    submit(1, 1);
+    turn();
+  }
+};
+
+TEST_F(SlowDisksTest, TheCoordinatorWaitsForAcceptorsThatAnswer) {
+  written(2);
+  pass(8 * kSecond);
+  EXPECT_TRUE(coordinator_->waits_for_disks(now_));
+  vote_for(1, 1);
+  EXPECT_EQ(coordinator_->decided_below(), at(2));
+  EXPECT_EQ(coordinator_->quorum_time(), 8 * kSecond);
+  EXPECT_FALSE(coordinator_->waits_for_disks(now_));
+}
+
+TEST_F(SlowDisksTest, ItResignsIfTheOthersMayDecideWithoutItsDisk) {
+  vote_for(1, 1);
+  pass(kSecond);
+  EXPECT_TRUE(coordinator_->idle());
+}
+
+TEST_F(SlowDisksTest, ItsOwnDiskMayTakeTwiceAsLongAsTheOthers) {
+  pass(3 * kSecond);
+  vote_for(1, 1);
+  pass(3 * kSecond);
+  EXPECT_TRUE(coordinator_->active());
+  pass(kSecond);
+  EXPECT_TRUE(coordinator_->idle());
+}
+
+TEST_F(SlowDisksTest, AnswersDoNotCountIfTheLinkCannotDeliverTheProposal) {
+  coordinator_->on_link({.oldest_frame_at = now_, .silent = true});
+  EXPECT_FALSE(coordinator_->waits_for_disks(now_));
+  pass(kSecond);
+  EXPECT_TRUE(coordinator_->idle());
+}
+
 class RefusedCoordinatorTest : public CoordinatorTest {
  protected:
   /// Proposes one value, which nobody votes for.

@@ -320,5 +320,17 @@ TEST_F(Phase1Test, OwnAcceptorThatLagsBlocksProposalsButLosesNone) {
   EXPECT_EQ(proposal(1).value.id.sequence, 1u);
 }
 
+TEST_F(Phase1Test, OwnAcceptorFetchesWhatWasDecidedWithoutIt) {
+  for (const std::uint64_t lag : {1U, kUndecidedMax, kUndecidedMax + 1}) {
+    start(3);
+    coordinator_->start(now_, effects_);
+    promise(1, {}, kFirstInstance + lag);
+    effects_.clear();
+    acceptor_->tick(now_, effects_);
+    EXPECT_FALSE(sent(effects_, MessageType::kPull).empty()) << lag;
+    EXPECT_EQ(acceptor_->is_far_behind(), lag > kUndecidedMax);
+  }
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -63,13 +63,15 @@ void Election::expect(Nanos within, Nanos now) {
   within_ = within;
   questions_ = 0;
   ask_from_ = 0;
+  rival_since_ = kNever;
+  awaits_candidate_ = has_deferred_ = false;
   deadline_ = std::min(deadline_, now + within + slack());
 }
 
 void Election::on_coordinator(NodeId sender, Ballot ballot, Nanos within, Nanos now) {
   if (coordinator_of(ballot) != sender || within == 0) return;
   lateness_.fade(now);
-  if (ballot == ballot_) lateness_.note(own_time(now) - heard_ - within_, now);
+  if (ballot == ballot_) lateness_.note(own_time(now) - expected_by(), now);
   if (ballot == deposed_) {
     lateness_.note(own_time(now) - deposed_due_, now);
     counters_[ElectionCounter::kHeardAgain].add();
@@ -102,6 +104,23 @@ void Election::on_promised(Ballot ballot, Nanos now) {
   ++attempts_;
   ballot_ = ballot;
   expect(phase1_time(), now);
+  awaits_candidate_ = true;
+}
+
+void Election::announce(Ballot ballot, Effects& effects) {
+  if (ballot <= announced_) return;
+  announced_ = ballot;
+  ballot_ = std::max(ballot_, ballot);
+  send_to_others(kNoQuestion, effects);
+}
+
+void Election::on_log(bool is_promise_pending, Nanos flush_time, Nanos now) {
+  const Nanos promise_time = kFlushesPerPromiseMax * flush_time;
+  if (awaits_candidate_ && is_promise_pending_) within_ = own_time(now) - heard_ + phase1_time();
+  const bool waits_for_disks = awaits_candidate_ || rival_since_ != kNever;
+  if (waits_for_disks && promise_time < promise_time_) deadline_ = std::min(deadline_, now);
+  is_promise_pending_ = is_promise_pending;
+  promise_time_ = promise_time;
 }
 
 /// Its coordinator may have taken over long ago: nothing is measured by it.
@@ -110,16 +129,18 @@ void Election::on_told(Ballot ballot, Nanos now) {
   taking_over_ = false;
   ballot_ = ballot;
   expect(phase1_time(), now);
+  awaits_candidate_ = true;
 }
 
 bool Election::tick(bool leads, Nanos now, Effects& effects, bool able) {
   leads_ = leads;
+  able &= !is_promise_pending_;
   if (leads || !able) start_ = false;
   if (leads) taking_over_ = false;  // that of its own is for the others to measure
   if (std::exchange(start_, false)) {
     counters_[ElectionCounter::kStarted].add();
     deposed_ = ballot_;
-    deposed_due_ = heard_ + within_;
+    deposed_due_ = expected_by();
     return true;
   }
   if (now < deadline_) return false;
@@ -132,15 +153,15 @@ bool Election::tick(bool leads, Nanos now, Effects& effects, bool able) {
     return false;
   }
   const Nanos awake = own_time(now);
-  const Nanos turn = slack() * (1 + rank());
-  const Nanos due = std::max(heard_ + within_ + turn, ask_from_);
+  const Nanos rival_by = rival_since_ == kNever ? 0 : rival_since_ + phase1_time() + promise_time_;
+  const Nanos due = std::max(std::max(expected_by(), rival_by) + turn(), ask_from_);
   if (awake < due) {
     deadline_ = now + (due - awake);
     return false;
   }
   ask(effects);
   // Whoever is not believed asks again, but less and less often.
-  const Nanos wait = std::max(turn, std::min(turn << std::min(questions_++, 5u), kAskAgainMax));
+  const Nanos wait = std::max(turn(), std::min(turn() << std::min(questions_++, 5u), kAskAgainMax));
   ask_from_ = awake + wait;
   deadline_ = start_ ? now : now + wait;
   return false;
@@ -151,10 +172,14 @@ void Election::ask(Effects& effects) {
   ++question_;
   missed_by_ = just(self_);
   start_ = size(missed_by_) >= configuration_.majority();
+  send_to_others(question_, effects);
+}
+
+void Election::send_to_others(std::uint32_t question, Effects& effects) const {
   for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
     if (i == self_) continue;
     effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kPreVote,
-                     PreVote{raw(ballot_), question_});
+                     PreVote{raw(ballot_), question});
   }
 }
 
@@ -172,11 +197,17 @@ void Election::on_pre_vote(const Received& in, Nanos now, Effects& effects) {
     return;
   }
   const Nanos awake = own_time(now);
-  const bool missed = !leads_ && m.ballot >= raw(ballot_) && awake > heard_ + within_;
+  if (m.question == kNoQuestion && m.ballot > raw(ballot_)) {
+    // The ballot is not adopted, because its node may crash before it is durable.
+    rival_since_ = awake;
+    ++question_;  // Answers to its own question no longer count.
+  }
+  const bool missed =
+      m.question != kNoQuestion && !leads_ && m.ballot >= raw(ballot_) && misses_coordinator(now);
   if (missed) {
     counters_[ElectionCounter::kPreVotes].add();
-    // Whoever asked first is let try first.
-    ask_from_ = std::max(ask_from_, awake + slack() * (1 + rank()));
+    // The node that asked may try first, but only once: one that hears no answer asks for ever.
+    if (!std::exchange(has_deferred_, true)) ask_from_ = std::max(ask_from_, awake + turn());
   }
   effects.send_now(
       in.from, MessageType::kPreVoteAnswer,
@@ -197,8 +228,7 @@ void Election::on_pre_vote_answer(const Received& in, Nanos now) {
   }
   missed_by_ = missed_by_ | just(*sender);
   // Not once it was heard after all.
-  const bool overdue = own_time(now) > heard_ + within_;
-  if (size(missed_by_) >= configuration_.majority() && overdue) start_ = true;
+  if (size(missed_by_) >= configuration_.majority() && misses_coordinator(now)) start_ = true;
 }
 
 }  // namespace annulus::consensus

@@ -18,7 +18,11 @@
 // - Nodes that follow the coordinator in the configuration's circular order suspect it one after
 //   another, a slack apart: the first has settled it before the second would begin.
 // - Who asks for promises is waited for once, as long as an idle coordinator may be silent.
-//   Where several in a row come to nothing, each is given twice as long: promises wait for disks.
+//   Where several in a row come to nothing, each is given twice as long.
+// - Promises wait for disks, so a candidate also gets the time that a promise may take on this
+//   node's disk. That time starts again when the node's own promise is durable, and until then the
+//   node misses nobody. Only a majority with faster disks can therefore replace a working
+//   candidate.
 #pragma once
 
 #include <cstdint>
@@ -51,6 +55,11 @@ class Election {
   void on_coordinator(NodeId sender, Ballot ballot, Nanos within, Nanos now);
   /// The acceptor promised to `ballot`, whose coordinator runs Phase 1.
   void on_promised(Ballot ballot, Nanos now);
+  /// Tells the others, once for each ballot, that this node is logging it, so that they do not
+  /// compete.
+  void announce(Ballot ballot, Effects& effects);
+  /// Takes the state of the acceptor's log in every turn; see LogProgress::flush_time.
+  void on_log(bool is_promise_pending, Nanos flush_time, Nanos now);
   void on_pre_vote(const Received& in, Nanos now, Effects& effects);
   void on_pre_vote_answer(const Received& in, Nanos now);
   /// The node's configuration has changed; `self` is its place there.
@@ -60,6 +69,8 @@ class Election {
   /// it could. True: it should run Phase 1 now.
   bool tick(bool leads, Nanos now, Effects& effects, bool able = true);
   Nanos deadline() const { return deadline_; }
+  /// The highest ballot heard of. The others ignore the heartbeats of a lower one.
+  Ballot ballot() const { return ballot_; }
 
   /// Who was heard to coordinate lately, for people to know: a takeover that goes well is no loss.
   NodeId coordinator(Nanos now) const;
@@ -75,6 +86,13 @@ class Election {
   }
   std::uint32_t rank() const;
   Nanos phase1_time() const;
+  Nanos turn() const { return slack() * (1 + rank()); }
+  /// When the coordinator or candidate should have been heard.
+  Nanos expected_by() const { return heard_ + within_ + (awaits_candidate_ ? promise_time_ : 0); }
+  bool misses_coordinator(Nanos now) const {
+    return !is_promise_pending_ && own_time(now) > expected_by();
+  }
+  void send_to_others(std::uint32_t question, Effects& effects) const;
   void on_told(Ballot ballot, Nanos now);
   void expect(Nanos within, Nanos now);
   void note_takeover(Nanos took);
@@ -85,8 +103,13 @@ class Election {
   Attention attention_;
   Ballot ballot_;     // the highest heard of; its coordinator is watched
   Ballot deposed_{};  // the one missed last
+  Ballot announced_{};
   bool leads_ = false;
   bool start_ = false;
+  bool awaits_candidate_ = false;  // The node of ballot_ has not been heard to coordinate yet.
+  bool has_deferred_ = false;      // It has let another node try first during the present silence.
+  bool is_promise_pending_ = false;
+  Nanos promise_time_ = 0;  // the longest that a promise takes on this node's disk
   // Times are by own_time() from here on.
   Nanos heard_ = 0;
   Nanos spoke_ = 0;  // as heard_, but only of its own words
@@ -97,6 +120,7 @@ class Election {
   bool taking_over_ = false;  // that word is to come
   std::uint32_t attempts_ = 0;  // ballots promised since a coordinator was heard
   Nanos ask_from_ = 0;
+  Nanos rival_since_ = kNever;   // when another node announced a ballot during the present silence
   std::uint32_t questions_ = 0;  // asked in a row
   std::uint32_t question_ = 0;   // the last
   AcceptorSet missed_by_{};      // the answers to it

@@ -410,5 +410,52 @@ TEST_F(ElectionTest, WhoIsBelievedByNobodyAsksOnceASecondAtLeast) {
   EXPECT_FALSE(questions().empty());
 }
 
+TEST_F(ElectionTest, ACandidateGetsTheTimeThatPromisesTakeOnThisDisk) {
+  start(3, 1);
+  election_->on_promised(ballot(2, 2), now_);
+  election_->on_log(true, kMillisecond, now_);
+  pass(6 * kSecond);
+  EXPECT_TRUE(questions().empty());
+  EXPECT_FALSE(grants(0, ballot(2, 2)));
+  election_->on_log(false, 3 * kSecond, now_);
+  pass(kFlushesPerPromiseMax * 3 * kSecond);
+  EXPECT_TRUE(questions().empty());
+  EXPECT_FALSE(grants(0, ballot(2, 2)));
+  pass(50 * kMillisecond);
+  EXPECT_FALSE(questions().empty());
+  EXPECT_TRUE(grants(0, ballot(2, 2)));
+}
+
+TEST_F(ElectionTest, SlowDisksDoNotDelayTheSuspicionOfACoordinator) {
+  start(3, 1);
+  election_->on_promised(ballot(1), now_);
+  election_->on_log(false, 3 * kSecond, now_);
+  settle();
+  pass(3 * kMillisecond);
+  EXPECT_FALSE(questions().empty());
+}
+
+TEST_F(ElectionTest, AnAnnouncedCandidateGetsTheTimeToLogItsBallot) {
+  start(3, 2);
+  election_->on_log(false, kSecond, now_);
+  const PreVote announcement{raw(ballot(2, 1)), kNoQuestion};
+  election_->on_pre_vote(frames_.frame(acceptor_id(1), MessageType::kPreVote, announcement), now_,
+                         effects_);
+  pass(kFlushesPerPromiseMax * kSecond);
+  EXPECT_TRUE(questions().empty());
+  pass(50 * kMillisecond);
+  EXPECT_FALSE(questions().empty());
+}
+
+TEST_F(ElectionTest, ADeafNodeThatKeepsAskingDelaysOthersOnlyOnce) {
+  start(3, 2);
+  settle();
+  for (int i = 0; i < 4; ++i) {
+    pass(1'100 * kMicrosecond);
+    EXPECT_TRUE(grants(0));
+  }
+  EXPECT_EQ(count(ElectionCounter::kSuspected), 1U);
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -11,19 +11,30 @@ Nanos OrderWatch::poll(const SubmitProbe& probe, Nanos now, Effects& effects) {
   heard_ = {};
   highest_ = kNoBallot;
   coordinator_heard_ = false;
-  rounds_since_success_ = std::min(rounds_since_success_, kFailedRoundsMax) + 1;
-  if (values_wait_) rounds_since_proposal_ = std::min(rounds_since_proposal_, kFailedRoundsMax) + 1;
+  if (rounds_since_success_ == 0 && rounds_since_proposal_ == 0) disk_rounds_ = 0;
+  const bool is_excused = std::exchange(waits_for_disks_, false) && disk_rounds_ < kDiskRoundsMax;
+  if (is_excused) ++disk_rounds_;
+  // The counts include the round that begins now.
+  const auto count = [is_excused](std::uint32_t& rounds) {
+    if (rounds == 0 || !is_excused) rounds = std::min(rounds, kFailedRoundsMax) + 1;
+  };
+  count(rounds_since_success_);
+  if (values_wait_) count(rounds_since_proposal_);
   for (const Member& acceptor : configuration_.acceptors) {
     effects.send_now(acceptor.endpoint, MessageType::kSubmitProbe, probe).is_datagram = true;
   }
   return round_at_;
 }
 
-/// The coordinator's answer alone is not enough, because an idle coordinator does not notice that
+/// The coordinator's answer alone is not enough, because a coordinator takes a while to notice that
 /// it is cut off from the others.
 void OrderWatch::on_ack(NodeId from, const SubmitAck& ack) {
   const auto acceptor = configuration_.acceptor_index(from);
   if (!acceptor) return;
+  if (ack.is_disk_notice()) {
+    waits_for_disks_ = true;
+    return;
+  }
   heard_ = heard_ | just(*acceptor);
   const Ballot ballot{ack.ballot.get()};
   if (ballot > highest_) coordinator_heard_ = false;  // The one that was heard has been replaced.

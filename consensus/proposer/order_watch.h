@@ -23,6 +23,9 @@ class OrderWatch {
   static constexpr Nanos kInterval = 100 * kMillisecond;
   /// A fault counts once it has lasted for this many whole rounds.
   static constexpr std::uint32_t kFailedRoundsMax = 7;
+  /// A round does not fail if the coordinator or a candidate says that it waits for disks. After
+  /// this many such rounds without progress, the disks count as stalled.
+  static constexpr std::uint32_t kDiskRoundsMax = 300;
 
   /// `configuration` outlives it.
   explicit OrderWatch(const Configuration& configuration) : configuration_(configuration) {}
@@ -39,10 +42,11 @@ class OrderWatch {
  private:
   const Configuration& configuration_;
   Nanos round_at_ = 0;
-  // These three describe the present round.
+  // These four describe the present round.
   AcceptorSet heard_{};
   Ballot highest_{};
   bool coordinator_heard_ = false;
+  bool waits_for_disks_ = false;
 
   bool has_succeeded_ = false;
   std::uint32_t rounds_since_success_ = 0;
@@ -50,6 +54,7 @@ class OrderWatch {
   bool values_wait_ = false;  // at the coordinator, by its last acknowledgement
   std::uint64_t ordered_below_ = 0;
   std::uint32_t rounds_since_proposal_ = 0;
+  std::uint32_t disk_rounds_ = 0;
 };
 
 }  // namespace annulus::consensus

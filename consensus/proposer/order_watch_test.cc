@@ -85,5 +85,31 @@ TEST_F(OrderWatchTest, ValuesThatAreNotProposedAreAStall) {
   EXPECT_EQ(watch_.state(), OrderState::kWorking);
 }
 
+TEST_F(OrderWatchTest, AnElectionThatWaitsForDisksIsNoFault) {
+  rounds(1, {10, 11});
+  ack_ = {};
+  rounds(OrderWatch::kDiskRoundsMax, {11});
+  EXPECT_EQ(watch_.state(), OrderState::kWorking);
+  rounds(kTolerated + 1, {});
+  EXPECT_EQ(watch_.state(), OrderState::kCutOff);
+}
+
+TEST_F(OrderWatchTest, ValuesThatWaitForDisksAreAStallOnlyIfTheDisksHang) {
+  const auto wait_for_disks = [&](std::uint32_t count) {
+    for (; count > 0; --count) {
+      rounds(1, {10, 11});
+      watch_.on_ack(kCoordinator, {});
+    }
+  };
+  ack_.received_below = 900;
+  for (std::uint64_t ordered = 1; ordered < 4; ++ordered) {
+    ack_.ordered_below = ordered;
+    wait_for_disks(OrderWatch::kDiskRoundsMax);
+    EXPECT_EQ(watch_.state(), OrderState::kWorking);
+  }
+  wait_for_disks(kTolerated + 1);
+  EXPECT_EQ(watch_.state(), OrderState::kStalled);
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -149,7 +149,7 @@ void Proposer::switch_target(std::uint32_t acceptor, Nanos now) {
 
 void Proposer::on_submit_ack(NodeId from, const SubmitAck& ack, Nanos now) {
   if (ack.epoch != options_.epoch) return counters_[ProposerCounter::kDropAckStale].add();
-  if (!follow_ballot(from, Ballot{ack.ballot.get()}, now)) return;
+  if (ack.is_disk_notice() || !follow_ballot(from, Ballot{ack.ballot.get()}, now)) return;
   const std::uint64_t told = std::clamp<std::uint64_t>(ack.received_below, oldest_, next_);
   const std::uint64_t lost_below = std::min<std::uint64_t>(ack.probed_below, next_);
   limit_ = std::max<std::uint64_t>(limit_, ack.limit);

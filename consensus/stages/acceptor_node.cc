@@ -46,16 +46,19 @@ bool has(const Configuration& members, std::uint64_t incarnation) {
          std::ranges::any_of(members.learners, is_it);
 }
 
-bool concerns_votes(MessageType type) {
-  switch (type) {
+bool concerns_votes(const Received& in) {
+  switch (in.type) {
+    // Roll calls and announcements also count while slow disks store a change of members.
+    case MessageType::kPreVote:
+      return message<PreVote>(in.frame).question != kNoQuestion;
+    case MessageType::kPreVoteAnswer:
+      return message<PreVoteAnswer>(in.frame).question != kNoQuestion;
     case MessageType::kPhase1A:
     case MessageType::kPhase1B:
     case MessageType::kPhase2A:
     case MessageType::kPhase2B:
     case MessageType::kReject:
     case MessageType::kTrimmed:
-    case MessageType::kPreVote:
-    case MessageType::kPreVoteAnswer:
     case MessageType::kIndexAsk:
       return true;
     default:
@@ -207,7 +210,7 @@ void AcceptorNode::drain(Nanos now) {
 
 Nanos AcceptorNode::deadline() const {
   return std::min({acceptor_.deadline(), coordinator_.deadline(), election_.deadline(), change_at_,
-                   history_check_.deadline()});
+                   roll_call_.deadline(), history_check_.deadline()});
 }
 
 // --- The log
@@ -239,6 +242,9 @@ bool AcceptorNode::poll_log(Nanos now) {
   keep_adopted(now);
   const bool is_overtaken = adopting_ || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
   log_stall_.update({progress_.durable, acceptor_.awaits_log(), is_overtaken}, now);
+  if (!DEFECT(kTimeoutsIgnoreDisks)) {
+    election_.on_log(!acceptor_.promise_durable(), progress_.flush_time, now);
+  }
   LogValue value;
   while (true) {
     if (effects_.room() < Effects::kPerStepMax) drain(now);
@@ -319,14 +325,29 @@ void AcceptorNode::run_timers(bool heard, Nanos now) {
   if (now >= figures_at_) refresh_figures(now);
 }
 
+bool AcceptorNode::can_coordinate(Nanos now) const {
+  // A candidate sends no heartbeats, so the others replace it if its disk is slower than theirs.
+  const bool is_candidate = !coordinator_.idle() && !coordinator_.active();
+  if (!is_candidate && log_stall_.must_yield(coordinator_.quorum_time())) return false;
+  if (acceptor_.is_far_behind() && !DEFECT(kLaggardCoordinates)) return false;
+  return !log_full() && acceptor_.settled() && now >= coordinator_.yields_until();
+}
+
 void AcceptorNode::elect(Nanos now) {
-  const bool able = !log_full() && !log_stall_.must_yield() && acceptor_.settled() &&
-                    now >= coordinator_.yields_until();
+  const bool able = can_coordinate(now);
   if (!able && !coordinator_.idle()) coordinator_.resign();
   const bool missed = election_.tick(!coordinator_.idle(), now, effects_, able);
-  if ((!std::exchange(start_election_, false) && !missed) || !able) return;
-  coordinator_.start(now, effects_);
-  election_.on_promised(coordinator_.ballot(), now);
+  if ((std::exchange(start_election_, false) || missed) && able) {
+    coordinator_.observe(election_.ballot());
+    coordinator_.start(now, effects_);
+    election_.on_promised(coordinator_.ballot(), now);
+  }
+  const Ballot ballot = coordinator_.idle() ? kNoBallot : coordinator_.ballot();
+  if (log_ != nullptr) election_.announce(ballot, effects_);
+  roll_call_.tick({ballot, coordinator_.active(), coordinator_.decided_below()}, self_, now,
+                  effects_);
+  coordinator_.set_present(roll_call_.present());
+  if (roll_call_.is_cut_off() && !DEFECT(kDeafCoordinatorStays)) coordinator_.resign();
 }
 
 void AcceptorNode::refresh_figures(Nanos now) {
@@ -388,7 +409,7 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
   if (!history_check_.confirmed() || in.type == MessageType::kHistoryAsk ||
       in.type == MessageType::kHistoryAnswer)
     return;
-  if (!concerns_votes(in.type) || may_vote(in, now)) take(in, now);
+  if (!concerns_votes(in) || may_vote(in, now)) take(in, now);
 }
 
 /// Whether a frame of Phase 1, of Phase 2, or before an election counts for this node.
@@ -476,7 +497,11 @@ void AcceptorNode::take(const Received& in, Nanos now) {
       election_.on_pre_vote(in, now, effects_);
       break;
     case MessageType::kPreVoteAnswer:
-      election_.on_pre_vote_answer(in, now);
+      if (message<PreVoteAnswer>(in.frame).question == kNoQuestion) {
+        roll_call_.on_answer(in.sender());
+      } else {
+        election_.on_pre_vote_answer(in, now);
+      }
       break;
     default:
       if (!take_request(in, now)) counters_[NodeCounter::kDropNotForUs].add();
@@ -516,6 +541,11 @@ void AcceptorNode::on_pull(const Received& in, Nanos now) {
 void AcceptorNode::on_submit(const Received& in, Nanos now) {
   if (!coordinator_.idle()) {
     coordinator_.on_submit(in, now);
+    if (in.type != MessageType::kSubmitProbe) return;
+    const auto& probe = message<SubmitProbe>(in.frame);
+    if (probe.delivered_below == 0 && coordinator_.waits_for_disks(now)) {
+      effects_.send_now(in.from, MessageType::kSubmitAck, SubmitAck{.epoch = probe.epoch});
+    }
     return;
   }
   const Ballot highest = std::max(acceptor_.promised(), coordinator_.highest_seen());

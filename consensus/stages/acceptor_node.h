@@ -11,6 +11,7 @@
 #include "consensus/acceptor/log_stall.h"
 #include "consensus/coordinator/coordinator.h"
 #include "consensus/coordinator/election.h"
+#include "consensus/coordinator/roll_call.h"
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/address_book.h"
 #include "consensus/membership/join_requests.h"
@@ -139,6 +140,7 @@ class AcceptorNode final : public dataplane::Stage {
   bool majority_left(Nanos now) const;
   void on_change(Change change, Nanos now);
   void forward_change(Nanos now);
+  bool can_coordinate(Nanos now) const;
   void elect(Nanos now);
   void on_phase1a(const Received& in, Nanos now);
   void on_decision(const Received& in, Nanos now);
@@ -158,6 +160,7 @@ class AcceptorNode final : public dataplane::Stage {
   Acceptor acceptor_;
   Coordinator coordinator_;
   Election election_;
+  RollCall roll_call_{configuration_};
   AnchorLookup anchors_{acceptor_};
   HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
   Effects effects_;

@@ -158,9 +158,13 @@ struct SubmitAck {
   u64le ballot;          // the highest known; its coordinator, if not the sender, is to be sent to
   u64le ordered_below;   // every value below has been proposed
   u64le probed_below;    // SubmitProbe::delivered_below, if this answers a probe; otherwise 0
+
+  /// Every other acknowledgement has a ballot or grants credit.
+  bool is_disk_notice() const { return ballot == 0 && limit == 0; }
 };
 
-/// Answered with a SubmitAck.
+/// Answered with a SubmitAck. A coordinator or candidate that waits for disks tells a probe without
+/// `delivered_below` so, by a separate SubmitAck that has only the epoch (order_watch.h).
 struct SubmitProbe {
   u32le proposer;
   u64le epoch;
@@ -232,6 +236,10 @@ struct Decision {
 /// After a proposal the coordinator is heard again within this time.
 constexpr Nanos kBusySilence = kMillisecond;
 
+/// A PreVote with this question asks for no vote. With ballot 0 it is a roll call (roll_call.h).
+/// Otherwise it announces that its sender is logging that ballot, and will then run Phase 1. Every
+/// release answers it, so it needs no feature level.
+constexpr std::uint32_t kNoQuestion = 0;
 struct PreVote {
   u64le ballot;    // of the coordinator that is missed
   u32le question;  // to be repeated in the answer

@@ -365,10 +365,11 @@ void AcceptorLog::start_superblock(Nanos now) {
   seal_superblock();
   superblock_copies_left_ = 2;
   counters_[LogCounter::kSuperblocks].add();
-  write_superblock(0);
+  write_superblock(0, now);
 }
 
-void AcceptorLog::write_superblock(std::uint32_t copy) {
+void AcceptorLog::write_superblock(std::uint32_t copy, Nanos now) {
+  superblock_copy_begun_ = now;
   disk_->start({.write = true,
                 .token = kSuperblockToken,
                 .offset = kSuperblockAt[copy] * kBlockBytes,
@@ -377,10 +378,11 @@ void AcceptorLog::write_superblock(std::uint32_t copy) {
 }
 
 /// The second copy only once the first is durable: one of the two is whole at any time.
-void AcceptorLog::superblock_done() {
+void AcceptorLog::superblock_done(Nanos now) {
+  flush_time_ = now - superblock_copy_begun_;
   if (--superblock_copies_left_ == 1) {
     seal_superblock_copy(1);
-    return write_superblock(1);
+    return write_superblock(1, now);
   }
   covered_ = superblock_covers_;
   writes_extents_ = superblock_.header.version == kExtentFormat;
@@ -400,7 +402,8 @@ void AcceptorLog::group_done(std::uint32_t index, Nanos now) {
       groups_[i % options_.depth].done = true;
     }
   }
-  write_ns_.record(static_cast<std::uint64_t>(now - group.begun));
+  flush_time_ = now - group.begun;
+  write_ns_.record(static_cast<std::uint64_t>(flush_time_));
   while (groups_head_ != groups_tail_ && groups_[groups_head_ % options_.depth].done) {
     const Group& first = groups_[groups_head_++ % options_.depth];
     durable_block_ = first.block + first.blocks;
@@ -439,7 +442,7 @@ LogProgress AcceptorLog::poll(Nanos now) {
         break;
       }
       if (group) group_done(done.token, now);
-      if (superblock) superblock_done();
+      if (superblock) superblock_done(now);
     }
   }
   if (failure_.empty()) continue_scan();
@@ -452,7 +455,8 @@ LogProgress AcceptorLog::poll(Nanos now) {
           .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reader_.busy() ||
                   covered_ != next_block_,
           .failed = false,
-          .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks)};
+          .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks),
+          .flush_time = flush_time_};
 }
 
 std::uint64_t AcceptorLog::durable_number() const {

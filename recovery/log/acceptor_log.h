@@ -99,8 +99,8 @@ class AcceptorLog final : public consensus::AcceptorLog {
   consensus::Keep& first_waiting() { return waiting_[waiting_head_ & (waiting_.size() - 1)]; }
   void move_first_waiting_to(Group& group);
   void start_superblock(Nanos now);
-  void write_superblock(std::uint32_t copy);
-  void superblock_done();
+  void write_superblock(std::uint32_t copy, Nanos now);
+  void superblock_done(Nanos now);
   void continue_scan();
   void note_damage(const std::vector<DamagedBlocks>& damage, std::uint64_t missing);
   void group_done(std::uint32_t index, Nanos now);
@@ -148,6 +148,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   Instance accepted_below_{};  // one past the highest instance written
   std::uint64_t last_number_ = 0;
   Nanos last_write_ = 0;
+  Nanos flush_time_ = 0;
 
   // What is kept: from this block on, and as the superblocks on disk say, before which nothing may
   // be written over.
@@ -158,6 +159,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
 
   // The superblock: what the next one says, and the write of one.
   Superblock superblock_{};
+  Nanos superblock_copy_begun_ = 0;
   consensus::OrderMark mark_ = recovered_.mark;
   std::vector<std::byte> configuration_;
   std::uint64_t promise_number_ = 0;          // of the last promise

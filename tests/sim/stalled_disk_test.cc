@@ -3,6 +3,7 @@
 
 #include <string>
 
+#include "consensus/proposer/order_watch.h"
 #include "tests/sim/cluster/testbed.h"
 
 namespace annulus::sim {
@@ -99,6 +100,24 @@ TEST(StalledDisk, NobodyIsElectedIfAllDisksAreSlow) {
   }
   expect_answers(bed, 3);
   EXPECT_EQ(bed.counter(Testbed::kCoordinator, "coordinator", "resigned"), 0U);
+}
+
+/// The election takes longer than a proxy tolerates the lack of a coordinator.
+TEST(StalledDisk, AFailoverOnSlowDisksTakesOneElectionAndProxiesStayReady) {
+  Testbed bed({.clients = 1, .log_blocks = kLargeLogBlocks});
+  const consensus::OrderWatch& watch = bed.client(0).client().order_watch();
+  start_writing(bed);
+  for (std::uint32_t host = 0; host < Testbed::kFirstReplica; ++host) {
+    set_disk_latency(bed, host, 300 * kMillisecond);
+  }
+  expect_answers(bed, 2);
+  bed.crash(Testbed::kCoordinator);
+  const std::uint64_t wanted = bed.client(0).answered() + 2;
+  const auto is_working = [&] { return watch.state() == consensus::OrderState::kWorking; };
+  EXPECT_TRUE(bed.run_until([&] { return bed.client(0).answered() >= wanted || !is_working(); },
+                            4 * kSecond));
+  EXPECT_TRUE(is_working());
+  EXPECT_EQ(bed.counter(1, "election", "started") + bed.counter(2, "election", "started"), 1U);
 }
 
 }  // namespace
