@@ -46,6 +46,8 @@ test('sim_seeds', sanitized ? annulus_sim : annulus,
      suite: ['sim', 'asan'], timeout: 600)
 test('sim_few_seeds', annulus_sim, args: ['--seeds', sanitized ? '41..43' : '41..48'],
      suite: ['sim', 'asan'], timeout: 600)
+test('sim_liveness', annulus_sim, args: ['--liveness', '--seeds', '1..30'], suite: 'sim',
+     timeout: 600)
 foreach part : ['1', '2']
   test('sim_planted_' + part, annulus_sim, args: ['--replay-planted', part + '/2'], suite: 'sim',
        timeout: 1800)

@@ -72,7 +72,7 @@ DEFAULT = [
     "release/suite:threads",
     # One test each of failover, chaos, restart from disk, old data and DPDK.
     "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
-    "release/servers_memif", "release/sim_throughput",
+    "release/servers_memif", "release/sim_throughput", "release/sim_liveness",
     # Faults that must not pass silently.
     "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
     # The simulator covers every layer up to recovery. The others handle bytes from the network.

@@ -39,6 +39,7 @@ foreach name, sources : {
     'faults/faults_apply.cc',
     'faults/foreigner.cc',
     'faults/intruder.cc',
+    'faults/liveness_scenario.cc',
     'world/network.cc',
     'world/node_transport.cc',
     'workloads/raw_client.cc',

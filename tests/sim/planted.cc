@@ -139,7 +139,18 @@ constexpr Found kRecorded[] = {
     {Defect::kPageNotProtected, 56},
     {Defect::kCollectionNotUndone, 19},
     {Defect::kRemovalNotUndone, 71},
+    {Defect::kLaggardCoordinates, 25},
+    {Defect::kDeafCoordinatorStays, 7},
+    {Defect::kTimeoutsIgnoreDisks, 11},
 };
+
+/// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
+RunOptions run_for(Defect defect, std::uint64_t seed) {
+  return {.seed = seed,
+          .liveness = defect == Defect::kLaggardCoordinates ||
+                      defect == Defect::kDeafCoordinatorStays ||
+                      defect == Defect::kTimeoutsIgnoreDisks};
+}
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
   std::printf("%-30s seed %-4llu %s\n", kDefectNames[static_cast<std::size_t>(defect)],
@@ -159,13 +170,13 @@ double seconds_of_runs() {
 class CleanRuns {
  public:
   const std::string& outcome(const RunOptions& options) {
-    const auto [at, fresh] = outcomes_.try_emplace({options.seed, options.schedule});
+    const auto [at, fresh] = outcomes_.try_emplace(replay_command(options));
     if (fresh) at->second = run_in_child(options).failure;
     return at->second;
   }
 
  private:
-  std::map<std::pair<std::uint64_t, std::uint64_t>, std::string> outcomes_;
+  std::map<std::string, std::string> outcomes_;  // by command
 };
 
 /// Found by this run, and only because of the defect.
@@ -318,7 +329,7 @@ std::uint64_t search(Defect defect, std::uint64_t seeds_max, CleanRuns& clean, s
   for (std::uint64_t seed = 1, tried = 0; tried < seeds_max; ++seed) {
     if (!may_show(defect, seed)) continue;
     ++tried;
-    RunOptions run{.seed = seed};
+    RunOptions run = run_for(defect, seed);
     std::string again;
     if (finds(run, defect, clean, how) && find_neighbour(run, defect, clean, again)) return seed;
   }
@@ -330,7 +341,7 @@ std::uint64_t search(Defect defect, std::uint64_t seeds_max, CleanRuns& clean, s
 bool replay_one(const Found& one, CleanRuns& clean) {
   std::string how;
   std::string again;
-  RunOptions run{.seed = one.seed};
+  RunOptions run = run_for(one.defect, one.seed);
   if (finds(run, one.defect, clean, how) && find_neighbour(run, one.defect, clean, again)) {
     print(one.defect, one.seed, how);
     std::printf("%-30s neighbour %llu %s\n", "", static_cast<unsigned long long>(run.schedule),

@@ -5,6 +5,7 @@
 
 #include "tests/sim/checkers/rare_paths.h"
 #include "tests/sim/faults/incidents.h"
+#include "tests/sim/faults/liveness_scenario.h"
 
 namespace annulus::sim {
 namespace {
@@ -57,9 +58,10 @@ namespace {
 struct Scene {
   explicit Scene(const RunOptions& options)
       : rng(options.seed),
-        plan(draw_plan(rng)),
+        plan(options.liveness ? draw_liveness_plan(rng) : draw_plan(rng)),
         world(rng.next() ^ options.schedule * 0x9e3779b97f4a7c15ull, plan.packet_bytes_max),
-        cluster(world, plan, load(options), rng.fork()) {
+        cluster(world, plan, options.liveness ? liveness_load(plan) : load(options), rng.fork()) {
+    if (options.liveness) return;
     FaultOptions wanted;
     wanted.durable = plan.durable;
     wanted.damaged = plan.damaged;
@@ -104,7 +106,11 @@ Nanos run_phases(Scene& scene, const RunOptions& options) {
   Cluster& cluster = scene.cluster;
   world.set_faults(scene.chosen(options.only));
   world.set_fault_handler([&](const Fault& fault) { cluster.on_fault(fault); });
-  world.run([&] { return world.faults_over(); }, kFaultsLimit);
+  if (options.liveness) {
+    LivenessScenario(world, cluster, scene.plan, scene.rng.fork()).run();
+  } else {
+    world.run([&] { return world.faults_over(); }, kFaultsLimit);
+  }
   world.heal();
   cluster.restart_all();
   const Nanos healed = world.now();
@@ -151,7 +157,9 @@ RunReport run_seed(const RunOptions& options) {
 
   collect(cluster.hosts().registry(), report);
   report.failure = world.failure().what();
-  if (report.failure.empty()) report.failure = run_incident(options.seed, options.schedule);
+  if (report.failure.empty() && !options.liveness) {
+    report.failure = run_incident(options.seed, options.schedule);
+  }
   report.trace_hash = world.trace().hash();
   report.trace_events = world.trace().events();
   report.simulated = world.now();

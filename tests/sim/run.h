@@ -20,6 +20,8 @@ struct RunOptions {
   std::uint32_t faults = 60;
   /// Which kinds of fault occur, and how often, is drawn from the seed too; nodes may crash.
   bool mix = false;
+  /// The faults and the load are those of faults/liveness_scenario.h instead.
+  bool liveness = false;
   /// If not empty, only these of the planned faults happen, by number; what else the seed decides
   /// stays as it is.
   std::vector<std::uint32_t> only;

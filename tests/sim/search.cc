@@ -24,13 +24,14 @@ std::string replay_command(const RunOptions& options) {
   std::string text = "annulus sim --seed " + std::to_string(options.seed);
   if (options.schedule != 0) text += " --schedule " + std::to_string(options.schedule);
   if (options.mix) text += " --mix";
+  if (options.liveness) text += " --liveness";
   for (std::size_t i = 0; i < options.only.size(); ++i) {
     text += (i == 0 ? " --only " : ",") + std::to_string(options.only[i]);
   }
   return text;
 }
 
-bool swarm(double minutes) {
+bool swarm(double minutes, bool liveness) {
   const auto started = SteadyClock::now();
   const auto seconds = [&] {
     return std::chrono::duration<double>(SteadyClock::now() - started).count();
@@ -43,7 +44,8 @@ bool swarm(double minutes) {
     CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
     RunOptions options;
     options.seed = seed;
-    options.mix = true;
+    options.mix = !liveness;
+    options.liveness = liveness;
     const auto [failure, has_rolled_back] = run_in_child(options);
     ++seeds;
     rolled_back += has_rolled_back;
@@ -53,7 +55,7 @@ bool swarm(double minutes) {
                 replay_command(options).c_str());
     std::fflush(stdout);
   }
-  const bool rolls_back = report_rollbacks(rolled_back, seeds);
+  const bool rolls_back = liveness || report_rollbacks(rolled_back, seeds);
   std::printf("%llu seeds, %llu failed, %.0f s, %.0f seeds an hour\n",
               static_cast<unsigned long long>(seeds), static_cast<unsigned long long>(failed),
               seconds(), static_cast<double>(seeds) * 3'600 / seconds());

@@ -8,8 +8,9 @@
 
 namespace annulus::sim {
 
-/// Random seeds, each with a random mix of faults, for so long. True if none failed.
-bool swarm(double minutes);
+/// Runs random seeds for so long, in the liveness mode or each with a random mix of faults. Returns
+/// true if none failed.
+bool swarm(double minutes, bool liveness);
 
 /// Leaves out faults of a failing run as long as it still fails in the same way, and tells what
 /// happens in what is left. False if the run does not fail.

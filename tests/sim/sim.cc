@@ -25,12 +25,15 @@ constexpr const char* kUsage =
     "usage: annulus sim [--seed S | --seeds A..B] [--mix] [--only LIST] [--verbose]\n"
     "       annulus sim --swarm MINUTES | [--mix] --shrink S\n"
     "       annulus sim --planted [NAME] | --replay-planted [I/N] | [--mix] --twice S\n"
+    "       annulus sim --liveness [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --light SECONDS\n"
     "\n"
     "  --seed S          one simulated run; the same seed gives the same trace hash\n"
     "  --seeds A..B      a range; fails if a rare path was never taken in 40 seeds or more\n"
     "  --mix             draw from the seed which kinds of fault occur and how often; nodes may\n"
     "                    crash. Before --seed, --seeds, --shrink or --twice\n"
+    "  --liveness        heal only a majority, leave all other faults in place, and require that\n"
+    "                    writes succeed in time. Before --swarm or --twice\n"
     "  --schedule K      the seed's cluster, load and faults under another order of polls\n"
     "  --only LIST       of the planned faults only these happen: numbers, separated by commas.\n"
     "                    Before --seed or --shrink\n"
@@ -73,6 +76,11 @@ void print_faults(const Counts& faults) {
   std::printf("\n");
 }
 
+void print_counters(const Counts& counters) {
+  for (const auto& [name, value] : counters)
+    std::printf("  %-48s %llu\n", name.c_str(), ull(value));
+}
+
 /// False if one stayed at zero.
 bool print_rare_paths(const Counts& counters) {
   bool all = true;
@@ -109,16 +117,17 @@ int run_range(const Options& options) {
     }
   }
   const std::uint64_t seeds = options.last - options.first + 1;
+  if (options.run.liveness) {
+    if (options.verbose) print_counters(counters);
+    std::printf("%llu seeds, %llu failed\n", ull(seeds), ull(failed));
+    return failed != 0 ? 1 : 0;
+  }
   print_faults(faults);
   std::printf("slowest to finish after the last fault: %lld ms\n",
               static_cast<long long>(slowest / kMillisecond));
   bool all = print_rare_paths(counters);
   all &= report_rollbacks(rolled_back, seeds);
-  if (options.verbose) {
-    for (const auto& [name, value] : counters) {
-      std::printf("  %-48s %llu\n", name.c_str(), ull(value));
-    }
-  }
+  if (options.verbose) print_counters(counters);
   const double seconds =
       std::chrono::duration<double>(std::chrono::steady_clock::now() - started).count();
   const bool judged = seeds >= kSeedsForRarePaths;
@@ -205,6 +214,10 @@ int run_sim(int argc, char** argv) {
       (option == "--mix" ? options.run.mix : options.verbose) = true;
       continue;
     }
+    if (option == "--liveness") {
+      options.run.liveness = true;
+      continue;
+    }
     ++i;
     if (option == "--only") {
       if (parse_list(value, options.run.only)) continue;
@@ -220,7 +233,8 @@ int run_sim(int argc, char** argv) {
       if (end == value || *end != '\0' || !(length > 0)) {
         return usage_error(option + " '" + value + "' is not a length of time");
       }
-      return (option == "--swarm" ? swarm(length) : run_light(length)) ? 0 : 1;
+      return (option == "--swarm" ? swarm(length, options.run.liveness) : run_light(length)) ? 0
+                                                                                             : 1;
     }
     if (option != "--seed" && option != "--seeds" && option != "--twice" && option != "--shrink") {
       return usage_error("'" + option + "' is not an option");
@@ -230,7 +244,12 @@ int run_sim(int argc, char** argv) {
     }
     options.run.seed = options.first;
     if (option == "--twice") return run_twice(options.run);
-    if (option == "--shrink") return shrink(options.run) ? 0 : 1;
+    if (option != "--shrink") continue;
+    if (options.run.liveness) return usage_error("--liveness has no list of faults to shrink");
+    return shrink(options.run) ? 0 : 1;
+  }
+  if (options.run.liveness && (options.run.mix || !options.run.only.empty())) {
+    return usage_error("--liveness draws its own faults, so it takes neither --mix nor --only");
   }
   return run_range(options);
 }

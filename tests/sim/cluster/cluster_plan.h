@@ -142,6 +142,7 @@ struct LoadPlan {
   std::uint32_t clients = 4;
   std::uint32_t raw_values = 0;  // in all, over all raw clients
   Nanos duration = 0;            // over which the load is spread
+  bool only_writes = false;      // Every client sends one write at a time, and waits for its reply.
 };
 
 }  // namespace annulus::sim

@@ -224,6 +224,8 @@ void Hosts::add_clients(const LoadPlan& load) {
     SimClientOptions options = client_options(plan_, i, load, rng_);
     options.kind =
         static_cast<ClientKind>((i + shift) % static_cast<std::uint32_t>(ClientKind::kCount));
+    options.only_writes = load.only_writes;
+    if (load.only_writes) options.kind = ClientKind::kSingle;
     options.has_redis_level = [this] {
       return machines_.members().versions.level() >= kRedisLevel;
     };

@@ -85,7 +85,7 @@ void SimClient::draw_next() {
   // A session's first command writes its writer's name, so that the session can be told.
   do {
     next_ = draw_any(writer);
-  } while (!may_submit(next_) ||
+  } while (!may_submit(next_) || (options_.only_writes && next_.read_only) ||
            (!sessions_[next_session_].used &&
             (next_.read_only || next_.body.find(writer) == std::string::npos)));
   has_next_ = true;

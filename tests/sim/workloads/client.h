@@ -83,6 +83,7 @@ struct SimClientOptions {
   bool crosses_borders = true;  // with commands that need keys of several partitions at once
   std::uint32_t commands = 0;   // to submit before it rests
   std::uint32_t session_commands_max = 200;  // of a client that closes its sessions
+  bool only_writes = false;
   Nanos think_max = kMillisecond;
   std::uint32_t stale_ppm = 0;  // of the reads: they may be stale
   WorkloadOptions workload;
@@ -106,6 +107,8 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
   void end_after(std::uint32_t commands) {
     options_.commands = std::min(options_.commands, submitted_ + commands);
   }
+  /// It submits one more command than it was going to.
+  void add_command() { ++options_.commands; }
   std::uint32_t submitted() const { return submitted_; }
   statemachine::Client& client() { return client_; }
   const SimClientOptions& options() const { return options_; }

@@ -136,6 +136,7 @@ void SimDisk::start(const Transfer& transfer) {
   const DiskQuality& quality = platter_->quality;
   Nanos takes = rng.between(quality.latency_min, quality.latency_max);
   if (rng.chance(quality.slow_ppm)) takes *= rng.between(2, 100);
+  if (transfer.write) takes += quality.flush;
   Pending begun{transfer, {}, world_.now() + takes};
   if (transfer.write) begun.data = support::written_bytes(transfer);
   pending_.push_back(std::move(begun));
@@ -146,7 +147,7 @@ void SimDisk::start(const Transfer& transfer) {
 
 std::uint32_t SimDisk::done(std::span<TransferDone> into) {
   std::uint32_t count = 0;
-  while (count < into.size()) {
+  while (count < into.size() && !platter_->is_stalled) {
     const auto first =
         std::min_element(pending_.begin(), pending_.end(),
                          [](const Pending& a, const Pending& b) { return a.due < b.due; });

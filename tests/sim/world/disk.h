@@ -20,6 +20,7 @@ struct DiskQuality {
   Nanos latency_min = 20 * kMicrosecond;
   Nanos latency_max = 100 * kMicrosecond;
   std::uint32_t slow_ppm = 0;  // of transfers, taking up to a hundred times as long
+  Nanos flush = 0;             // Every write takes this much longer.
 };
 
 /// What happened to transfers and blocks, over the life of a platter.
@@ -72,6 +73,7 @@ class Platter {
   DiskQuality quality;
   /// The disk calls this for each asynchronous write. The callback may stop the disk.
   std::function<void(SimDisk&, const recovery::Transfer&, WriteMoment)> on_write;
+  bool is_stalled = false;  // No transfer completes while this is set.
   std::uint64_t bytes_read = 0;
   std::uint64_t blocking_reads = 0;  // They take no simulated time.
   std::uint32_t fail_after = 0;      // counts down to the write that fails; 0: none does

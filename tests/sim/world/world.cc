@@ -49,7 +49,7 @@ void World::poll(Scheduled& stage) {
   if (stage.last_turn) return bury(stage.node);
   // A stage whose deadline has passed is polled again, but time goes on meanwhile.
   stage.wake = result.deadline == kNever ? kNever : std::max(result.deadline - ahead, now_ + 1);
-  if (stage.disk && stage.wake == now_ + 1) stage.wake += rng_.between(200, 6'000);
+  if (stage.disk && stage.wake == now_ + 1) stage.wake += rng_.between(200, disk_pause_max_);
   if (result.work != 0) {
     trace_.mix(TraceEvent::kPoll, static_cast<std::uint64_t>(now_), stage.node, result.work);
     for (Scheduled& sibling : stages_) {

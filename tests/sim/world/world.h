@@ -40,6 +40,8 @@ class World {
   void set_disk(std::uint32_t node) {
     for (Scheduled& stage : stages_) stage.disk |= stage.node == node;
   }
+  /// Sets the longest pause between those polls. Seconds of slow disks would take too many polls.
+  void set_disk_pause_max(Nanos pause) { disk_pause_max_ = pause; }
   /// The node's stages are polled once more at most, and of what that turn sends only
   /// `frames_left` frames leave. Nobody is told.
   void crash(std::uint32_t node, std::uint32_t frames_left);
@@ -115,6 +117,7 @@ class World {
   Nanos active_until_ = 0;
   Nanos next_change_ = kNever;  // when a fault begins or ends
   bool healed_ = false;
+  Nanos disk_pause_max_ = 6 * kMicrosecond;
   Nanos now_ = 0;
   std::uint64_t polls_ = 0;
   std::array<std::uint64_t, static_cast<std::size_t>(FaultKind::kCount)> begun_{};
