@@ -57,6 +57,8 @@ struct ThreadState {
   Subscribers* subscribers = nullptr;
   Sentinel* sentinel = nullptr;       // Only the first thread can have one.
   bool closes_sentinel_port = false;  // The Sentinel sets it, and the Listener follows.
+  /// The proxy is stopping, and no longer waits for the Sentinels to name its successor.
+  bool is_draining = false;
 
   redis::EventMask events = 0;    // that writes publish; it changes only under a ThreadPause
   bool refuses_commands = false;  // that must be ordered

@@ -96,10 +96,9 @@ void Listener::poll(bool can_accept, Nanos now) {
     accept_again_at_ = kNever;
     watch_sockets(true);
   }
-  const bool is_stopping = state_.shared.is_stopping.load(std::memory_order_relaxed);
-  if (can_accept || is_stopping) accept_some(redis_socket_, now);
+  if (can_accept || state_.is_draining) accept_some(redis_socket_, now);
   // A refused connection makes a load balancer try another proxy at once.
-  if (is_stopping) stop_listening(redis_socket_);
+  if (state_.is_draining) stop_listening(redis_socket_);
   if (state_.options.sentinel) follow_sentinel(*state_.options.sentinel, now);
   if (can_accept) accept_some(sentinel_socket_, now);
   if (handshakes_ != nullptr) continue_handshakes(now);

@@ -9,7 +9,7 @@ namespace {
 
 /// For this long a stopping proxy waits for a moment at which a connection has no request open.
 constexpr Nanos kQuietMomentWait = kSecond;
-/// A stopping master keeps its clients at most this long while other Sentinels still name it.
+/// A stopping master serves as usual at most this long while other Sentinels still name it.
 constexpr Nanos kHandoverWait = 200 * kMillisecond;
 /// A new connection has this long for READONLY or INFO before a proxy that is cut off closes it.
 constexpr Nanos kStrandedGrace = 500 * kMillisecond;
@@ -81,8 +81,9 @@ void HealthMonitor::drain(Nanos now) {
     return;
   }
   const bool is_overdue = now - stopping_since_ >= kQuietMomentWait;
-  // The first turn tells Sentinel's clients and the other proxies, and the next one sends that.
-  bool has_work = now == stopping_since_ || blocked_.has_undelivered();
+  // The first turn tells Sentinel's clients and the other proxies, and the next one sends that and
+  // closes the Redis port.
+  bool has_work = !std::exchange(state_.is_draining, true) || blocked_.has_undelivered();
   for (Connection& connection : connections_.all()) {
     if (!connection.open() || connection.is_sentinel) continue;
     has_work = true;

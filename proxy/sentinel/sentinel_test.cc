@@ -117,6 +117,8 @@ TEST_F(SentinelTest, AStoppingMasterKeepsItsClientsUntilTheOthersNameItsSuccesso
                 encode({"message", "+switch-master", "annulus host1 6379 host2 6379"}));
   const auto is_closed = [&] { return client.closed; };
   EXPECT_FALSE(run_until({&client}, is_closed, 50, kMillisecond));
+  Socket late(proxy_->port());
+  EXPECT_EQ(call(late, {"AUTH", "redis"}), "+OK\r\n");
   hear_other(1, 2);
   EXPECT_TRUE(run_until({&client}, is_closed, 5'000));
 }
