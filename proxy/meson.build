@@ -60,6 +60,7 @@ foreach name, sources : {
     'pubsub/subscribers.cc',
   ),
   'sentinel': files(
+    'sentinel/peer_probes.cc',
     'sentinel/proxy_directory.cc',
     'sentinel/sentinel.cc',
     'sentinel/sentinel_events.cc',
@@ -94,6 +95,7 @@ unit_tests += {
   'proxy_administration': [files('administration/administration_test.cc'), [proxy], [], release],
   'proxy_failover': [files(
       'health/health_test.cc',
+      'sentinel/peer_probes_test.cc',
       'sentinel/proxy_directory_test.cc',
       'sentinel/sentinel_test.cc',
     ), [proxy]],

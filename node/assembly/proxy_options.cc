@@ -15,12 +15,22 @@ std::string address_text(const dataplane::Endpoint& endpoint) {
   return text.substr(0, text.rfind(':'));
 }
 
+/// `announce_host` is never probed, because it may be a name, or belong to another machine.
+std::uint32_t probe_address(const NodeConfig& node) {
+  const std::uint32_t address = node.listen.address;
+  const std::uint32_t sentinel = node.sentinel.listen.address;
+  const bool has_both_ports = sentinel == address || sentinel == 0;
+  const bool is_loopback = address >> 24 == 127;
+  return has_both_ports && !is_loopback && address != node.address.address ? address : 0;
+}
+
 proxy::AnnouncedProxy announced(const NodeConfig& node) {
   const std::string& host = node.sentinel.announce_host;
   return {.member = {node.id, node.address},
           .host = host.empty() ? address_text(node.listen) : host,
           .redis_port = node.listen.port,
-          .sentinel_port = node.sentinel.listen.port};
+          .sentinel_port = node.sentinel.listen.port,
+          .probe_address = probe_address(node)};
 }
 
 Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,

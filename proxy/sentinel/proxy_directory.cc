@@ -28,11 +28,15 @@ bool ProxyDirectory::update(const OwnState& own) {
   own_ = own;
   beacons_version_ = beacons_.version();
   const std::uint64_t round = beacons_.round();
-  if (own.health != Health::kReady && own.health != Health::kStopping) unready_round_last_ = round;
+  const bool serves = own.health == Health::kReady || own.health == Health::kStopping;
+  if (!serves) unready_round_last_ = round;
   if (!own.is_connected) disconnected_round_last_ = round;
   self_->state.is_ready = own.health == Health::kReady;
-  self_->state.is_full = own.is_full;
+  // The loss may be only a firewall between the servers, so the proxy does not count as down. Like
+  // a full one, it is named if there is no better one.
+  self_->state.is_full = own.is_full || own.has_lost_client_network;
   read_beacons();
+  trusts_choice_ = is_informed() || (trusts_choice_ && serves);
 
   // A proxy that does not hear the acceptors may itself be the one that is cut off.
   const bool may_choose =
@@ -110,7 +114,7 @@ bool ProxyDirectory::fail_over() {
 }
 
 const ProxyDirectory::Entry* ProxyDirectory::master() const {
-  if (!spreads_clients_) return chosen_->is_up && is_informed() ? chosen_ : nullptr;
+  if (!spreads_clients_) return chosen_->is_up && trusts_choice_ ? chosen_ : nullptr;
   const Entry* const other = self_->takes_clients() ? nullptr : successor_of(*self_);
   return other == nullptr && self_->is_up ? self_ : other;
 }

@@ -34,6 +34,7 @@ class ProxyDirectory {
     Health health = Health::kStarting;
     bool is_connected = false;  // The acceptors have answered just now.
     bool is_full = false;
+    bool has_lost_client_network = false;
   };
 
   /// `beacons` outlives it.
@@ -71,6 +72,8 @@ class ProxyDirectory {
   std::uint64_t epoch_ = 0;
 
   OwnState own_;
+  /// It outlasts is_informed() while the proxy stays ready, as it does during an election.
+  bool trusts_choice_ = false;
   std::uint64_t beacons_version_ = 0;
   std::uint64_t unready_round_last_ = 0;
   std::uint64_t disconnected_round_last_ = 0;

@@ -6,6 +6,7 @@
 #include <random>
 #include <set>
 
+#include "proxy/sentinel/client_network.h"
 #include "proxy/sentinel/sentinel_events.h"
 
 namespace annulus::proxy {
@@ -21,6 +22,8 @@ class ProxyDirectoryTest : public testing::Test {
     SentinelEvents events{options, directory};
     ProxyDirectory::OwnState own = kHealthy;
     std::string published{};
+    ClientNetwork network{};
+    ProbeCounts probes{.reached = 2};
   };
   static constexpr ProxyDirectory::OwnState kHealthy{Health::kReady, true};
 
@@ -45,6 +48,10 @@ class ProxyDirectoryTest : public testing::Test {
     for (std::uint32_t step = 0; step < 4 * count; ++step) {
       now_ += consensus::PeerBeacons::kInterval / 4;
       for (auto& [id, peer] : peers_) {
+        if (step % 4 == 0) {
+          peer->network.on_round(peer->probes, peer->directory.master() == &peer->directory.self());
+          peer->own.has_lost_client_network = peer->network.is_lost();
+        }
         if (!peer->directory.update(peer->own)) continue;
         for (const auto& event : peer->events.take(peer->own.is_connected)) {
           peer->published += std::string(event.channel) + " " + event.text + "\n";
@@ -141,6 +148,54 @@ TEST_F(ProxyDirectoryTest, TheLastProxyNamesItself) {
   EXPECT_EQ(named_after(7), "3");
 }
 
+TEST_F(ProxyDirectoryTest, TheLastProxyNamesItselfDuringAnElectionButNotRightAfterAPartition) {
+  start(3);
+  rounds(10);
+  peers_[3]->own.is_connected = false;
+  EXPECT_EQ(named_after(2), "3");
+  peers_[3]->own = {Health::kCutOff};
+  rounds(1);
+  peers_[3]->own = kHealthy;
+  EXPECT_EQ(named_after(2), "-");
+  EXPECT_EQ(named_after(5), "3");
+}
+
+TEST_F(ProxyDirectoryTest, AMasterStepsDownOnceAfterALastingLossOfTheClientNetwork) {
+  start_all();
+  for (const std::uint32_t length : {12U, 12U, 16U, 30U, 30U}) {
+    peers_[1]->probes = {.lost = 2};
+    EXPECT_EQ(named_after(length), length == 12 ? "111" : "222");
+    peers_[1]->probes = {.reached = 2};
+    rounds(length);
+  }
+  EXPECT_EQ(peers_[1]->directory.epoch(), 1U);
+}
+
+TEST_F(ProxyDirectoryTest, AProxyWithoutTheClientNetworkIsNotTheSuccessor) {
+  start_all();
+  peers_[2]->probes = {.lost = 2};
+  peers_[1]->probes = peers_[3]->probes = {.reached = 1, .lost = 1};
+  EXPECT_EQ(named_after(30), "111");
+  peers_.erase(1);
+  peers_[2]->probes = peers_[3]->probes = {.lost = 1};
+  EXPECT_EQ(named_after(30), "33");
+  EXPECT_TRUE(peers_[2]->network.is_lost());
+  EXPECT_FALSE(peers_[3]->network.is_lost());
+}
+
+TEST_F(ProxyDirectoryTest, TheMasterStaysWhenAFirewallBetweenAllServersComesAndGoes) {
+  start_all();
+  peers_[1]->probes = {.lost = 2};
+  rounds(3);
+  peers_[2]->probes = peers_[3]->probes = {.lost = 2};
+  EXPECT_EQ(named_after(30), "111");
+  peers_[2]->probes = peers_[3]->probes = {.reached = 1, .lost = 1};
+  rounds(3);
+  peers_[1]->probes = {.reached = 2};
+  EXPECT_EQ(named_after(30), "111");
+  EXPECT_EQ(published(2), "");
+}
+
 TEST_F(ProxyDirectoryTest, AFullProxyIsNamedOnlyIfAllAreFull) {
   start_all();
   peers_[2]->own.is_full = true;
@@ -183,15 +238,16 @@ TEST_F(ProxyDirectoryTest, SwitchesEndUnderAnyFaultsAndAllAgreeAfterThem) {
     start_all();
     for (int i = 0; i < 8; ++i) {
       Peer& peer = *peers_[any()];
-      const auto fault = random() % 8;
+      const auto fault = random() % 9;
       if (fault == 0) peer.own = {Health::kCutOff};
       if (fault == 1) peer.own.is_full = true;
       if (fault == 2) peer.directory.fail_over();
       if (fault == 3) start(any());
-      if (fault >= 4) cuts_.insert({any(), any()});
+      if (fault == 4) peer.probes = {.lost = 2};
+      if (fault >= 5) cuts_.insert({any(), any()});
       rounds(any() - 1);
     }
-    rounds(20);
+    rounds(20 + ClientNetwork::kRounds);
     const auto epochs = [this] {
       return peers_[1]->directory.epoch() + peers_[2]->directory.epoch() +
              peers_[3]->directory.epoch();

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <utility>
 #include <vector>
 
 #include "proxy/administration/thread_pause.h"
@@ -119,7 +120,8 @@ void Sentinel::poll(bool is_connected, Nanos now) {
   // Without a margin, proxies near their limits would pass the master on with every connection.
   is_full_ = shared.room_for_clients(false) <= (is_full_ ? shared.settings.clients_max() / 10 : 0);
   const Health health = proxy_health(shared);
-  if (!directory_.update({health, is_connected, is_full_})) return;
+  if (std::exchange(probed_round_, beacons_.round()) != beacons_.round()) check_client_network();
+  if (!directory_.update({health, is_connected, is_full_, client_network_.is_lost()})) return;
   const bool has_alternative = beacons_.may_any_be_ready();
   shared.has_alternative.store(has_alternative, std::memory_order_relaxed);
   shared.is_named_by_peer.store(directory_.is_named_by_peer(), std::memory_order_relaxed);
@@ -128,6 +130,20 @@ void Sentinel::poll(bool is_connected, Nanos now) {
       health >= Health::kStalled && has_alternative && directory_.master() == nullptr;
   if (options_.reports_replicas) update_role(now);
   publish_events(is_connected, now);
+}
+
+void Sentinel::check_client_network() {
+  const bool is_master = &directory_.shown_master() == &directory_.self();
+  if (!client_network_.on_round(probes_.next_round(), is_master)) return;
+  const std::string address = state_.shared.listen_address();
+  if (client_network_.is_lost()) {
+    std::fprintf(stderr,
+                 "warning: the proxy at %s has lost the clients' network: it reaches no other "
+                 "Sentinel port, so Sentinels prefer other proxies; check its link and firewalls\n",
+                 address.c_str());
+  } else {
+    std::fprintf(stderr, "the proxy at %s is back on the clients' network\n", address.c_str());
+  }
 }
 
 void Sentinel::update_role(Nanos now) {

@@ -12,6 +12,7 @@
 
 #include "proxy/commands/local_commands.h"
 #include "proxy/connection/reply_queue.h"
+#include "proxy/sentinel/peer_probes.h"
 #include "proxy/sentinel/sentinel_events.h"
 #include "proxy/sentinel/sentinel_queries.h"
 
@@ -43,6 +44,7 @@ class Sentinel {
               Nanos now, RespWriter& writer);
   void change_subscriptions(Connection& connection, const CommandInfo& command,
                             redis::Arguments names, RespWriter& writer);
+  void check_client_network();
   void update_role(Nanos now);
   void publish_events(bool is_connected, Nanos now);
   void publish_delayed_switch();
@@ -56,6 +58,9 @@ class Sentinel {
   ProxyDirectory directory_;
   SentinelQueries queries_{options_, directory_};
   SentinelEvents events_{options_, directory_};
+  PeerProbes probes_{options_, beacons_};
+  std::uint64_t probed_round_ = 0;
+  ClientNetwork client_network_;
   ReportedRole role_;  // update_role() reuses its memory.
   bool is_full_ = false;
   std::optional<SentinelEvents::Event> delayed_switch_;

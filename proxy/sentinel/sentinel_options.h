@@ -19,6 +19,9 @@ struct AnnouncedProxy {
   std::string host;          // Clients reach both of its ports at this name or address.
   std::uint16_t redis_port = 0;
   std::uint16_t sentinel_port = 0;
+  /// Both ports listen at this IPv4 address, which the beacons do not use. It is 0 if there is
+  /// none.
+  std::uint32_t probe_address = 0;
 };
 
 struct SentinelOptions {

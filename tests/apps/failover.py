@@ -9,7 +9,6 @@ servers over a second network, which a partition leaves intact.
 usage: netns.sh [--kernel 4] 4 1500 failover.py ANNULUS sentinel|spread|haproxy udp|af_packet
 """
 
-import os
 import re
 import shutil
 import signal
@@ -20,33 +19,18 @@ from pathlib import Path
 
 from applications import HERE, PASSWORD, install_node_packages, node_command, settings, skip
 from harness import ROOT
-from harness.namespaces import DEVICES, in_namespace
+from harness.namespaces import CLIENT_NETWORK, DEVICES, add_client_network, in_namespace, ip
 from harness.nodes import Nodes, perform
 from harness.process import run
 from harness.waiting import eventually
 from libraries import PACKAGES, PYTHON, Program, require_python_package
 
 SERVERS = {"server1": 1, "server2": 2, "server3": 3}
-CLIENT_NETWORK = "10.78.0."
 WORKLOADS = ("bullmq", "celery", "sidekiq")
 # The worker keeps up with the producer, so a fault usually finds it in a blocking command.
 BULLMQ_CONCURRENCY = 16
 SIDEKIQ_THREADS = 3
 CELERY_PREFETCH = 12  # Three workers reserve four jobs each.
-
-
-def ip(where, *words):
-    run("ip", "-n", f"{os.environ['ANNULUS_NETNS']}-{where}", *words)
-
-
-def add_client_network():
-    bridge = f"{os.environ['ANNULUS_NETNS']}-bridge"
-    ip("bridge", "link", "add", "bridge1", "up", "type", "bridge")
-    for k in range(1, 5):
-        ip(k, "link", "add", "e1", "up", "type", "veth", "peer", "name", f"clients{k}", "netns",
-           bridge)
-        ip("bridge", "link", "set", f"clients{k}", "master", "bridge1", "up")
-        ip(k, "address", "add", f"{CLIENT_NETWORK}{k}/24", "dev", "e1")
 
 
 class Cluster(Nodes):

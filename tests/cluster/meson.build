@@ -156,6 +156,9 @@ endforeach
 
 # Real processes over real and virtual devices.
 netns = find_program('netns.sh')
+test('client_network', netns,
+     args: ['4', '1500', python.full_path(), files('network/client_network.py'), annulus],
+     suite: 'cluster', timeout: 300, env: python_env)
 foreach way, transport : {'sentinel': 'af_packet', 'spread': 'udp', 'haproxy': 'udp'}
   test('application_failover_' + way, netns,
        args: ['--kernel', transport == 'udp' ? '1 2 3' : '4', '4', '1500',

@@ -3,6 +3,9 @@
 import os
 import socket
 
+from harness.process import run
+
+CLIENT_NETWORK = "10.78.0."
 # Device of node K's e0 by driver and MTU.
 DEVICES = {
     ("af_packet", 1500): "net_af_packet0,iface=e0,blocksz=65536,framesz=2048,framecnt=512",
@@ -23,3 +26,18 @@ def kernel_has_xdp():
 def in_namespace(k):
     """Starts a program on node k."""
     return ["ip", "netns", "exec", f"{os.environ['ANNULUS_NETNS']}-{k}"]
+
+
+def ip(where, *words):
+    run("ip", "-n", f"{os.environ['ANNULUS_NETNS']}-{where}", *words)
+
+
+def add_client_network():
+    """Joins four nodes by a second bridge, at which node K's e1 has the port clientsK."""
+    bridge = f"{os.environ['ANNULUS_NETNS']}-bridge"
+    ip("bridge", "link", "add", "bridge1", "up", "type", "bridge")
+    for k in range(1, 5):
+        ip(k, "link", "add", "e1", "up", "type", "veth", "peer", "name", f"clients{k}", "netns",
+           bridge)
+        ip("bridge", "link", "set", f"clients{k}", "master", "bridge1", "up")
+        ip(k, "address", "add", f"{CLIENT_NETWORK}{k}/24", "dev", "e1")

@@ -76,7 +76,7 @@ class Servers:
         devices, listens = iter(SERVERS), iter(PORTS.values())
         text = re.sub(pci_address(1), lambda _: pci_address(next(devices)), text)
         text = re.sub("^device = ", "rx_queues = 3\ndevice = ", text, flags=re.M)
-        text = re.sub("0.0.0.0:6379", lambda _: f"{CLIENT_ADDRESS}:{next(listens)}", text)
+        text = re.sub(r"10\.1\.0\.\d:6379", lambda _: f"{CLIENT_ADDRESS}:{next(listens)}", text)
         text = re.sub("^(sentinel_listen|announce_host).*\n", "", text, flags=re.M)
         text = re.sub("^password_file.*", "wait_while_unready = true", text, flags=re.M)
         self.guest.run(f"cat >{CONFIG} <<'END'\n{text}\n[process]\nidle = \"sleep\"\nEND")

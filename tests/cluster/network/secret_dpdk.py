@@ -51,6 +51,8 @@ class Network(SecretCluster):
     def __init__(self, annulus, mode):
         self.encrypted, self.recorded = mode == "encrypted", []
         text = (ROOT / "docs/examples/servers-dpdk.toml").read_text().replace("10.0.0.", "10.77.0.")
+        for k in (1, 2, 3):
+            text = text.replace(f"10.1.0.{k}:", "0.0.0.0:")
         text = text.replace("0000:01:00.0", DEVICES["af_packet", 1500])
         text = text.replace('"/etc/annulus/cluster.key"',
                             f'"cluster.key"\nencrypt = {str(self.encrypted).lower()}')

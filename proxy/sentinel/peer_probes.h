@@ -1,0 +1,36 @@
+// Finds out which other proxies this one reaches on the clients' network. A probe begins a TCP
+// handshake with a Sentinel port, and resets it a round later without having completed it. Only the
+// peer's kernel takes part, so a busy proxy answers too, and it sees no client. No call blocks.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "consensus/proposer/peer_beacons.h"
+#include "dataplane/udp/udp_socket.h"
+#include "proxy/sentinel/client_network.h"
+#include "proxy/sentinel/sentinel_options.h"
+
+namespace annulus::proxy {
+
+class PeerProbes {
+ public:
+  /// `options` and `beacons` outlive it.
+  PeerProbes(const SentinelOptions& options, const consensus::PeerBeacons& beacons);
+
+  /// Returns the outcome of the previous call's probes, and probes each peer that says it is ready.
+  ProbeCounts next_round();
+
+ private:
+  struct Target {
+    const AnnouncedProxy* proxy = nullptr;
+    dataplane::Descriptor socket{};
+    bool was_reached = false;
+  };
+
+  const consensus::PeerBeacons& beacons_;
+  const std::uint32_t own_address_;
+  std::vector<Target> targets_;
+};
+
+}  // namespace annulus::proxy
