@@ -66,7 +66,7 @@ void DemoReport::print_next_steps() const {
   const std::string program = program_invocation_name;  // It may not be in the user's PATH.
   say("\nTry next (the manual begins at docs/README.md)");
   say("  Start a cluster:       " + program + " dev --port 6379");
-  say("  Then write to it:      redis-cli -p 6379 SET k v");
+  say("  In another terminal:   redis-cli -p 6379 SET k v   (package redis-tools)");
   if (format_ == Format::kSummary) say("  See where time goes:   " + program + " demo --details");
 }
 

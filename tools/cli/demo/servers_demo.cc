@@ -69,8 +69,8 @@ Result<FailoverResult> kill_coordinator(LocalServers& servers, double seconds,
              std::to_string(FailoverLoad::kClients) + " clients were writing.");
   const Result<double> pause = load.run(phase_seconds, signals);
   if (!pause) return pause.error();
-  report.say("  The others took over. The longest pause was " + milliseconds_text(*pause) + " (" +
-             milliseconds_text(*before) + " before the kill).");
+  report.say("  The others took over. The longest pause was " + milliseconds_text(*pause) +
+             " (without a kill: " + milliseconds_text(*before) + ").");
   const Result<WriteCounts> writes = load.verify();
   if (!writes) return writes.error();
 

@@ -64,7 +64,11 @@ Status LocalServers::restart(const Server& server, const StopSignals& signals) {
     if (family_.reap().empty() && signals.wait(10)) return Error{"interrupted"};
   }
   family_.start(server.name, cluster_.arguments(server, /*bootstrap=*/false));
-  const auto watch = [this] { return watch_start(family_, config()); };
+  const auto watch = [&]() -> Status {
+    Status watched = watch_start(family_, config());
+    if (!watched || family_.pid(server.name) != 0) return watched;
+    return Error{server.name + " exited after its restart"};
+  };
   for (const NodeConfig& node : server.nodes) {
     if (node.kind != NodeKind::kProxy) continue;
     Status served = wait_until_served(node.listen, signals, served_within_s(config()), watch);
