@@ -8,15 +8,32 @@
 namespace annulus::dataplane {
 namespace {
 
-/// Shorter input gains nothing from wide vectors.
+/// XXH3 has a method of its own for input up to each of these sizes.
+constexpr std::size_t kShortBytes = 16;
+constexpr std::size_t kMediumBytes = 128;
+/// Shorter ones gain nothing.
 constexpr std::size_t kWideFrom = 2'048;
 
 const bool wide = hash_wide_supported();
 
+[[gnu::noinline]] std::uint64_t hash_any_length(std::span<const std::byte> bytes,
+                                                std::uint64_t seed) {
+  if (bytes.size() >= kWideFrom && wide) return hash_wide(bytes.data(), bytes.size(), seed);
+  return XXH3_64bits_withSeed(bytes.data(), bytes.size(), seed);
+}
+
+[[gnu::noinline, gnu::flatten]] std::uint64_t hash_medium(std::span<const std::byte> bytes,
+                                                          std::uint64_t seed) {
+  if (bytes.size() <= kShortBytes || bytes.size() > kMediumBytes) __builtin_unreachable();
+  return XXH3_64bits_withSeed(bytes.data(), bytes.size(), seed);
+}
+
 }  // namespace
 
-std::uint64_t hash_bytes(std::span<const std::byte> bytes, std::uint64_t seed) {
-  if (bytes.size() >= kWideFrom && wide) return hash_wide(bytes.data(), bytes.size(), seed);
+/// Most keys are short. Knowing that, the compiler leaves out the setup that longer input needs.
+[[gnu::flatten]] std::uint64_t hash_bytes(std::span<const std::byte> bytes, std::uint64_t seed) {
+  if (bytes.size() > kMediumBytes) return hash_any_length(bytes, seed);
+  if (bytes.size() > kShortBytes) return hash_medium(bytes, seed);
   return XXH3_64bits_withSeed(bytes.data(), bytes.size(), seed);
 }
 

@@ -108,7 +108,8 @@ std::int64_t KvDirectory::total_weight(const KeyClasses& classes) const {
   return sum;
 }
 
-void KvDirectory::count_if_marked(std::uint32_t key_class, const KvEntry& entry, int sign) {
+[[gnu::noinline]] void KvDirectory::count_if_marked(std::uint32_t key_class, const KvEntry& entry,
+                                                    int sign) {
   const std::uint8_t space = space_of(as_text(entry.key_span()));
   if (space == 0) return;
   KvSpaceTotals& totals = weights_[key_class].spaces[space];

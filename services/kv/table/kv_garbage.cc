@@ -112,7 +112,7 @@ std::int64_t reclaim_garbage(KvTable& table, KvTable::Owner& owner, const ClassS
   return weight - std::max<std::int64_t>(budget, 0) / 2;
 }
 
-void free_flushed_key(KvTable& table, KvTable::Probe probe, Bytes key) {
+[[gnu::noinline]] void free_flushed_key(KvTable& table, KvTable::Probe probe, Bytes key) {
   const KvSegment::Slot slot = table.index().find_even_flushed(probe, key);
   if (!slot) return;
   table.segments().before_write(probe.segment);
@@ -121,7 +121,7 @@ void free_flushed_key(KvTable& table, KvTable::Probe probe, Bytes key) {
   table.index().directory().add_flushed_weight(class_of(probe.hash), -freed.weight);
 }
 
-std::int64_t free_flushed_entries(KvTable& table, KvSegment& segment) {
+[[gnu::noinline]] std::int64_t free_flushed_entries(KvTable& table, KvSegment& segment) {
   table.segments().before_write(&segment);
   Freed freed;
   bool is_complete = true;

@@ -105,7 +105,7 @@ class KvIndex {
   bool append(SegmentId id);
 
  private:
-  KvSegment::Slot find_slot_fully(Probe& probe, Bytes key) const;
+  [[gnu::noinline]] KvSegment::Slot find_slot_fully(Probe& probe, Bytes key) const;
   Probe probe_of(std::uint64_t hash, Place place, std::uint32_t index) const {
     if (place == kNoPlace) return {hash, nullptr, 0, 0};
     return {hash, &at(place),

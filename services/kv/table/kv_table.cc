@@ -67,15 +67,17 @@ void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_cl
   if (!owner.is_undoing) owner.discarded += trees[key_class].discard(tree);
 }
 
-void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash, Bytes key) {
+[[gnu::noinline]] void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash,
+                                     Bytes key) {
   const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
   journal.put(class_of(hash), *entry, table.value_of(entry));
 }
 
 }  // namespace
 
-bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value, Expiry expiry,
-                    std::uint32_t pieces_kept) {
+/// Inlining makes a worker about 5 % faster on small updates (perf/micro/worker_bench.cc).
+[[gnu::flatten]] bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value,
+                                     Expiry expiry, std::uint32_t pieces_kept) {
   if (owner.undo != nullptr) owner.undo->before_store(probe, key, value, pieces_kept);
   if (!write_entry(owner, probe, key, value, expiry, pieces_kept)) return false;
   if (owner.journal != nullptr) [[unlikely]] {

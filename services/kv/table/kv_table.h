@@ -138,8 +138,8 @@ class KvTable {
                Extension extension);
   bool write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
                    std::uint32_t pieces_kept);
-  bool resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key, Bytes value,
-                    Extension extension, std::uint32_t pieces_kept);
+  [[gnu::noinline]] bool resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key,
+                                      Bytes value, Extension extension, std::uint32_t pieces_kept);
   bool erase(Owner& owner, Probe probe, Bytes key, bool keeps_tree);
   void empty_class(Owner& owner, std::uint32_t key_class);
   void remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);

@@ -145,8 +145,8 @@ void UndoLog::save_entry(std::uint64_t hash, const KvEntry& entry, std::uint32_t
 
 /// An expired entry still counts towards the hash and the weight, so it is saved too. Saving only
 /// what differs keeps the records short for a loop over one bitmap or HyperLogLog.
-void UndoLog::before_store(const KvTable::Probe& probe, Bytes key, Bytes value,
-                           std::uint32_t pieces_kept) {
+[[gnu::noinline]] void UndoLog::before_store(const KvTable::Probe& probe, Bytes key, Bytes value,
+                                             std::uint32_t pieces_kept) {
   const KvEntry* const entry = table_.find_even_expired(probe, key);
   if (entry == nullptr) {
     add({.kind = Kind::kAbsent, .counts = table_.watches().counts(probe.hash)}, key, 0);
@@ -200,7 +200,7 @@ void UndoLog::before_counts_restart(std::uint32_t key_class) {
   copy_bytes(object_bytes(saved), add({.kind = Kind::kClock}, {}, sizeof(saved)));
 }
 
-void UndoLog::retain(std::uint32_t key_class, const TreeHead& tree) {
+[[gnu::noinline]] void UndoLog::retain(std::uint32_t key_class, const TreeHead& tree) {
   // Freeing it will cost this, after the script that is charged for it has ended.
   count_work(std::min<std::uint64_t>(tree.weight.get(), 2 * kSegmentBytes));
   const RetainedTree retained{key_class, tree};
