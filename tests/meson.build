@@ -15,7 +15,7 @@ on_threads = ['dataplane', 'embedded', 'feed', 'owners', 'parallel', 'proxy_thre
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'chaos', 'node', 'tools']
-with_services = ['backup', 'clients', 'engine', 'parallel', 'pauses', 'statemachine']
+with_services = ['backup', 'clients', 'engine', 'parallel', 'pauses', 'statemachine', 'store']
 unit_programs = {}
 foreach name, parts : unit_tests
   if gtest.found() and parts[0].length() > 0
