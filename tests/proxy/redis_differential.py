@@ -493,7 +493,8 @@ def conversation_of_two(port):
                                                        ["MULTI"], ["GET", "{t}k"], ["EXEC"])]
         one.call("FLUSHALL")
         for at in range(0, 3000, 500):
-            one.call("MSET", *[w for i in range(at, at + 500) for w in (f"key:{i}", "v")])
+            pairs = [word for i in range(at, at + 500) for word in (f"key:{i}", "v")]
+            answers.append(one.call("MSET", *pairs))
         for options in ([], ["COUNT", "1000"], ["MATCH", "key:1*"],
                         ["MATCH", "*[05]", "COUNT", "7"]):
             answers.append(scanned(other, *options))
