@@ -3,7 +3,7 @@
 
   quick    the unit tests and a few more
   default  also the linters, and one test of each kind with real processes
-  long     also all tests of clusters and applications, and all under the sanitizers
+  long     also all tests of clusters and applications, and the sanitizers
   compat   the data, the programs and the servers of earlier releases
   full     every test
 
@@ -82,7 +82,7 @@ DEFAULT = [
 TIERS = {
     "quick": QUICK,
     "default": DEFAULT,
-    "long": [*DEFAULT, "release/suite:cluster", "asan/*", "tsan/*"],
+    "long": [*DEFAULT, "release/suite:cluster", "asan/suite:asan", "tsan/suite:tsan"],
     "compat": ["release/suite:compat"],
     "full": ["*/*"],
 }
