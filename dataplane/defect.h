@@ -124,6 +124,12 @@ enum class Defect : std::uint8_t {
   kLaggardCoordinates,  // a coordinator whose acceptor is far behind neither catches up nor yields
   kDeafCoordinatorStays,  // an idle coordinator does not notice that nobody answers
   kTimeoutsIgnoreDisks,   // coordinators and candidates get no time for slow disks
+  kIndexIgnoresBallots,   // a coordinator's read index counts although a quorum has moved on
+  kIndexIgnoresRecovery,  // a new coordinator's read index leaves out what Phase 1 recovered
+  kIndexWithoutQuorum,    // a coordinator's read index counts without the answers of a quorum
+  kReadAtRepeatedWrite,   // a positioned read runs at a write that is skipped or repeated
+  kReadSeesSpeculation,   // a read is served from a class that an undecided write has changed
+  kFallbackMixesRoots,    // a recovery uses a class of another root without its missing commands
   kCount,
 };
 
@@ -241,6 +247,12 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "laggard-coordinates",
     "deaf-coordinator-stays",
     "timeouts-ignore-disks",
+    "index-ignores-ballots",
+    "index-ignores-recovery",
+    "index-without-quorum",
+    "read-at-repeated-write",
+    "read-sees-speculation",
+    "fallback-mixes-roots",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -31,7 +31,7 @@ from runbooks import Servers
 
 WAIT, START, UPGRADE = Page(ROOT, "docs/operating/upgrading.md").commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
-OLD, NEW = 3, 4  # kNewestLevel and kTestLevel; see consensus/test_level.h
+OLD, NEW = 4, 5  # kNewestLevel and kTestLevel; see consensus/test_level.h
 
 
 class Writer(threading.Thread):
