@@ -734,24 +734,13 @@ void Acceptor::on_configuration(const Configuration& before, std::uint32_t self,
 
 // --- Questions of other nodes
 
-void Acceptor::on_index_ask(const Received& in, Effects& effects) {
-  if (!knows_all_accepts(in)) {
-    counters_[AcceptorCounter::kIndexWithheld].add();
-    return;
-  }
-  counters_[AcceptorCounter::kIndexAnswers].add();
-  const auto& m = message<IndexAsk>(in.frame);
-  effects.send_now(in.from, MessageType::kIndexAnswer,
-                   IndexAnswer{m.epoch, m.question, raw(accepted_below())});
-}
-
 HistoryAnswer Acceptor::history_answer(const Received& in) const {
   const OrderMark mark = window_.history().mark();
   return {.asked_below = message<HistoryAsk>(in.frame).below,
           .below = raw(mark.below),
           .hash = raw(mark.hash),
           .accepted_below = raw(accepted_below()),
-          .complete = knows_all_accepts(in)};
+          .complete = takes_part_with(in) && knows_all_accepts()};
 }
 
 bool Acceptor::contradicted_by(const Received& in) const {

@@ -85,8 +85,12 @@ class Acceptor {
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   /// A replica has the outcome of every instance before `below` on its disk.
   void on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now);
-  /// Tells a replica how far this acceptor has accepted; see read_index.h.
-  void on_index_ask(const Received& in, Effects& effects);
+  /// Whether it may speak for a quorum about what is decided. After a change of members that it
+  /// does not act under, the others may have gone on without it.
+  bool knows_all_accepts() const {
+    return (settled() || DEFECT(kUnsettledVotes)) && unknown().empty() &&
+           !window_.has_pending_change();
+  }
   /// The answer for a node that compares its history with this one's; see history_check.h.
   HistoryAnswer history_answer(const Received& in) const;
   /// Whether the message has a decided value where this acceptor holds another one at a ballot no
@@ -193,10 +197,6 @@ class Acceptor {
   bool takes_part_with(const Received& in) const {
     return (settled() || DEFECT(kUnsettledVotes)) &&
            (in.frame.header->config_epoch == configuration_.epoch || DEFECT(kOtherEpochVotes));
-  }
-  /// After a change of members that it does not act under, the others may have gone on without it.
-  bool knows_all_accepts(const Received& in) const {
-    return takes_part_with(in) && unknown().empty() && !window_.has_pending_change();
   }
   /// Everything below is decided, whether or not this acceptor knows the values.
   Instance known_decided() const {

@@ -161,6 +161,9 @@ class Coordinator {
   Nanos deadline() const { return deadline_; }
 
   Instance decided_below() const { return decided_below_; }
+  Decided decided() const { return {ballot_, from_, decided_below_}; }
+  /// While it is active, no lower ballot can decide an instance from here on.
+  Instance recovered_below() const { return promises_.below(); }
   Instance next_instance() const { return next_; }
   dataplane::Counters<CoordinatorCounter>& counters() { return counters_; }
   dataplane::Counters<SubmitCounter>& submit_counters() { return streams_.counters(); }
@@ -216,7 +219,6 @@ class Coordinator {
   Instance change_below() const;
   NodeId leaving() const;
   void await_learners(Nanos now);
-  Decided decided() const { return {ballot_, from_, decided_below_}; }
   bool may_merge(const GroupMerge& merge, Nanos now) const;
   bool has_merged(Nanos now) const;
   bool may_go(const Change& change, Nanos now) const;

@@ -61,6 +61,7 @@ class Learner {
 
   void on_phase2a(const Received& in, Nanos now);
   void on_decision(const Received& in, Nanos now);
+  void on_decided(const Decided& decided);
   void on_value(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed);
 
@@ -132,7 +133,6 @@ class Learner {
   Slot* admit(Instance instance, Nanos now);
   void add_fragment(Slot& slot, const Value& value, const Fragment& fragment, const Received& in,
                     Nanos now);
-  void on_decided(const Decided& decided);
   void mark_chosen(Slot& slot);
   bool needs_bytes(const Slot& slot) const {
     const bool is_narrowed = slot.instance > held_.since && held_.since >= widened_after_;

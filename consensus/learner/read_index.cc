@@ -8,8 +8,11 @@
 namespace annulus::consensus {
 namespace {
 
-/// An answer takes a round trip, and longer on a busy host: a late one counts as much.
-constexpr Nanos kAskAgain = 2 * kMillisecond;
+/// A read is late after twice the usual wait, within these bounds. Earlier answers still count
+/// then, so asking too soon costs only a few frames. In an outage the interval grows with the
+/// read's age.
+constexpr Nanos kAskAgainMin = kMillisecond;
+constexpr Nanos kAskAgainMax = 10 * kMillisecond;
 
 }  // namespace
 
@@ -19,10 +22,9 @@ void ReadIndex::add(const Value& value, const Slice& bytes, Nanos now, bool tell
     counters_[ReadIndexCounter::kDropFull].add();
     return;
   }
-  at(next_++) = {value, bytes, now, {}, tells};
-  if (DEFECT(kIndexBeforeRead) && !asking() && question_ != 0) {
-    at(next_ - 1).below = highest_;
-    indexed_ = asked_ = next_;
+  at(next_++) = {value, bytes, now, kNoIndex, tells, questions_.last() + 1};
+  if (DEFECT(kIndexBeforeRead) && questions_.last() != 0) {
+    at(next_ - 1).below = questions_.index_for(questions_.last()).below;
   }
 }
 
@@ -37,42 +39,61 @@ void ReadIndex::add_stale(const Value& value, const Slice& bytes, Instance from,
 }
 
 void ReadIndex::on_configuration() {
-  asked_ = indexed_;
-  deadline_ = kNever;
+  questions_.on_configuration();
+  answered_last_ = questions_.last();
+  for (std::uint64_t i = decided_next_; i < next_; ++i) at(i).question = questions_.last() + 1;
 }
 
-void ReadIndex::tick(Nanos now, Effects& effects) {
-  if (!asking()) {
-    if (next_ == indexed_) return;
-    asked_ = next_;
-    ++question_;
-    answered_ = {};
-    highest_ = {};
-    counters_[ReadIndexCounter::kQuestions].add();
-  } else if (now < deadline_) {
+void ReadIndex::tick(const View& view, Nanos now, Effects& effects) {
+  // An index that is not decided may never be, so its read goes on asking for a lower one.
+  while (decided_next_ < next_ && at(decided_next_).below <= view.decided_below) {
+    usual_wait_ += (std::min(now - at(decided_next_++).received, kAskAgainMax) - usual_wait_) / 16;
+  }
+  if (decided_next_ == next_) {
+    answered_last_ = questions_.last();
+    deadline_ = kNever;
     return;
-  } else {
+  }
+  const auto late_at = [this, received = at(decided_next_).received] {
+    const Nanos since = std::max(received, repeated_at_);
+    const Nanos wait = std::max(2 * usual_wait_, (since - received) / 4);
+    return since + std::clamp(wait, kAskAgainMin, kAskAgainMax);
+  };
+  deadline_ = late_at();
+  if (now >= deadline_) {
     counters_[ReadIndexCounter::kRepeated].add();
+    questions_.forget_responders();
+    repeated_at_ = now;
+    deadline_ = late_at();
+  } else if (at(next_ - 1).question > questions_.last() &&
+             questions_.last() - answered_last_ < kQuestionsMax) {
+    counters_[ReadIndexCounter::kQuestions].add();
+  } else {
+    return;
   }
-  deadline_ = now + kAskAgain;
-  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
-    if (contains(answered_, i)) continue;
-    effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kIndexAsk,
-                     IndexAsk{epoch_, question_});
-  }
+  questions_.ask(view.ballot, view.local, effects);
+  lower_indexes();
 }
 
 void ReadIndex::on_answer(const Received& in) {
-  const auto& m = message<IndexAnswer>(in.frame);
-  const auto acceptor = configuration_.acceptor_index(in.sender());
-  const bool present = in.frame.header->config_epoch == configuration_.epoch;
-  if (!asking() || m.epoch != epoch_ || m.question != question_ || !present || !acceptor) return;
-  if (DEFECT(kIndexOfMinority) && *acceptor + 1 != configuration_.acceptors.size()) return;
-  answered_ = answered_ | just(*acceptor);
-  highest_ = std::max(highest_, Instance{m.accepted_below.get()});
-  if (size(answered_) < configuration_.majority() && !DEFECT(kIndexOfMinority)) return;
-  for (; indexed_ != asked_; ++indexed_) at(indexed_).below = highest_;
-  deadline_ = kNever;
+  if (questions_.on_answer(in)) lower_indexes();
+}
+
+/// Every valid index stays valid, so each batch keeps the lowest that it has had.
+void ReadIndex::lower_indexes() {
+  std::uint64_t question = 0;
+  IndexQuestions::Index index;
+  for (std::uint64_t i = decided_next_; i < next_; ++i) {
+    Read& read = at(i);
+    if (read.question != question) index = questions_.index_for(read.question);
+    if (index.below == kNoIndex) return;
+    question = read.question;
+    if (index.skips_accepts && index.below < read.below) {
+      counters_[ReadIndexCounter::kSkippedAccepts].add();
+    }
+    read.below = std::min(read.below, index.below);
+    answered_last_ = std::max(answered_last_, question);
+  }
 }
 
 Delivery ReadIndex::release(Read& read) {
@@ -93,11 +114,12 @@ bool ReadIndex::next(Instance delivered_below, Delivery& delivery) {
     --stale_count_;
     return true;
   }
-  if (first_ == indexed_) return false;
+  if (first_ == next_ || at(first_).below == kNoIndex) return false;
   Read& read = at(first_);
   if (read.below > delivered_below && !DEFECT(kReadBeforeIndex)) return false;
   delivery = release(read);
   ++first_;
+  decided_next_ = std::max(decided_next_, first_);
   counters_[ReadIndexCounter::kReleased].add();
   return true;
 }
@@ -105,4 +127,4 @@ bool ReadIndex::next(Instance delivered_below, Delivery& delivery) {
 }  // namespace annulus::consensus
 
 COUNTER_NAMES(consensus::ReadIndexCounter, "batches", "questions", "repeated", "released",
-              "drop_full", "stale");
+              "drop_full", "stale", "skipped_accepts");

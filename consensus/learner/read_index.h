@@ -1,21 +1,7 @@
-// How a replica executes reads that take no place in the order: gathers them, asks a majority of
-// the acceptors how far they have accepted, and lets the reads go once all up to there is with the
-// worker. Those that may be stale wait for what their client has seen, and for no acceptor. Pure;
-// part of a replica's network stage.
-//
-// Why they are linearizable (protocol.md T20). Whatever was answered before a read came was decided
-// before, so a majority had accepted it. Any other majority that is asked after the read came has a
-// member in common with that one, which names this instance or a later one. No clock is needed, and
-// no coordinator: one that was deposed has no say in it.
-//
-// - One question is out at a time. It serves all reads that were here when it was first sent; those
-//   that come later wait for the next. So acceptors pay for questions, however many reads there
-//   are.
-// - Who has lost its votes, or does not know yet what was decided before its configuration, gives
-// no
-//   answer. Nor does one that has accepted a change of members which it does not act under: what
-//   was decided after that change may be known to the new members alone.
-// - With other members the question is asked anew, of a majority of these.
+// Holds a replica's batches of reads that take no place in the order. A batch is released, in order
+// of arrival, once all instances below its index are with the workers (protocol.md, section 7).
+// Batches that may be stale wait only for what their client has seen. The replica's network stage
+// owns it.
 #pragma once
 
 #include <array>
@@ -23,6 +9,7 @@
 
 #include "consensus/effects.h"
 #include "consensus/learner/delivery.h"
+#include "consensus/learner/index_questions.h"
 #include "consensus/ring.h"
 #include "consensus/wire/port.h"
 #include "dataplane/counters.h"
@@ -30,12 +17,13 @@
 namespace annulus::consensus {
 
 enum class ReadIndexCounter : std::uint8_t {
-  kBatches,    // of reads, received
-  kQuestions,  // asked
-  kRepeated,   // questions whose answers were late
-  kReleased,   // batches handed to the worker
-  kDropFull,   // too many wait: the client asks another replica
-  kStale,      // batches that may be stale, received
+  kBatches,         // of reads, received
+  kQuestions,       // asked
+  kRepeated,        // further questions, because a read was late
+  kReleased,        // batches handed to the worker
+  kDropFull,        // too many wait: the client asks another replica
+  kStale,           // batches that may be stale, received
+  kSkippedAccepts,  // batches that a coordinator's index spared the wait for undecided writes
   kCount,
 };
 
@@ -43,10 +31,19 @@ class ReadIndex {
  public:
   static constexpr std::uint32_t kBatchesMax = 64;
   static constexpr std::uint32_t kStaleMax = 64;  // and further ones, which may be stale
+  /// While so many questions are unanswered, further batches gather for the next one.
+  static constexpr std::uint32_t kQuestionsMax = 4;
+
+  /// What the replica knows in this turn.
+  struct View {
+    Ballot ballot{};  // of the latest coordinator
+    Instance decided_below{};
+    const IndexBoard* local = nullptr;  // of the acceptor of its process, if it has one
+  };
 
   /// `epoch`: of the node's start.
   ReadIndex(const Configuration& configuration, std::uint64_t epoch)
-      : configuration_(configuration), epoch_(epoch) {}
+      : questions_(configuration, epoch) {}
 
   /// A whole batch of reads has come. `tells`: its answer is to say as of which instance it is.
   void add(const Value& value, const Slice& bytes, Nanos now, bool tells = false);
@@ -57,7 +54,7 @@ class ReadIndex {
   void on_configuration();
 
   /// Asks what is to be asked. Once a turn, with room for a frame to each acceptor.
-  void tick(Nanos now, Effects& effects);
+  void tick(const View& view, Nanos now, Effects& effects);
   Nanos deadline() const { return deadline_; }
 
   /// The next batch to execute, if all below its index is among what lies before
@@ -72,24 +69,24 @@ class ReadIndex {
     Nanos received = 0;
     Instance below{};  // all instances before it come first
     bool tells = false;
+    std::uint64_t question = 0;  // the first that is sent after its arrival
   };
   static Delivery release(Read& read);
   Read& at(std::uint64_t number) { return reads_[number % kBatchesMax]; }
-  bool asking() const { return asked_ != indexed_; }
+  void lower_indexes();
 
-  const Configuration& configuration_;
-  const std::uint64_t epoch_;
-  // Batches by number: of those from first_ on, some have their index, and some more are asked for.
+  IndexQuestions questions_;
+  // Batches by number. Those from first_ to decided_next_ have an index that is known to be
+  // decided, and need no further answer.
   std::array<Read, kBatchesMax> reads_;
   std::uint64_t first_ = 0;
-  std::uint64_t indexed_ = 0;
-  std::uint64_t asked_ = 0;
+  std::uint64_t decided_next_ = 0;
   std::uint64_t next_ = 0;
   std::array<Read, kStaleMax> stale_;  // oldest first
   std::uint32_t stale_count_ = 0;
-  std::uint64_t question_ = 0;
-  AcceptorSet answered_{};
-  Instance highest_{};
+  std::uint64_t answered_last_ = 0;  // The questions up to this one do not count as unanswered.
+  Nanos repeated_at_ = 0;
+  Nanos usual_wait_ = 0;  // the running mean of the time until a batch has a decided index
   Nanos deadline_ = kNever;
   dataplane::Counters<ReadIndexCounter> counters_;
 };

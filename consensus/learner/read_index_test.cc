@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-#include "tests/support/acceptor_fixture.h"
+#include "tests/support/frames.h"
 
 namespace annulus::consensus {
 namespace {
@@ -13,6 +13,7 @@ using namespace support;
 class ReadIndexTest : public testing::Test {
  protected:
   static constexpr std::uint64_t kEpoch = 9;
+  static constexpr std::uint64_t kAccepted = 50;
 
   void read(std::uint64_t sequence) {
     const Content content = frames_.content(sequence);
@@ -24,11 +25,12 @@ class ReadIndexTest : public testing::Test {
   }
   /// The acceptors that are asked now.
   std::vector<NodeId> asked() {
-    reads_.tick(now_, effects_);
+    reads_.tick(view_, now_, effects_);
     std::vector<NodeId> whom;
     for (Outgoing* out : sent(effects_, MessageType::kIndexAsk)) {
       question_ = message_of<IndexAsk>(*out).question;
       EXPECT_EQ(message_of<IndexAsk>(*out).epoch, kEpoch);
+      EXPECT_TRUE(out->is_datagram);
       whom.push_back(NodeId{out->to.address - 0x0a000000});
     }
     effects_.clear();
@@ -40,6 +42,29 @@ class ReadIndexTest : public testing::Test {
   }
   void answer(std::uint32_t acceptor, std::uint64_t accepted_below) {
     answer(acceptor, accepted_below, question_);
+  }
+  /// Answers in the long form, as an acceptor that has accepted up to kAccepted.
+  void report(std::uint32_t acceptor, Ballot promised, Instance index = kNoIndex) {
+    const Decided decided{index == kNoIndex ? kNoBallot : promised};
+    const LongIndexAnswer m{
+        {kEpoch, question_, kAccepted}, raw(promised), raw(index), to_wire(decided)};
+    reads_.on_answer(frames_.frame(acceptor_id(acceptor), MessageType::kIndexAnswer, m));
+  }
+  void set_local(std::uint32_t acceptor, Ballot promised, Instance index = kNoIndex) {
+    board_.publish({acceptor_id(acceptor), 1, at(kAccepted), promised, index});
+    view_.local = &board_;
+  }
+  /// Serves a first read, for which the acceptors answer in this order. Acceptor 0 coordinates.
+  void meet(std::initializer_list<std::uint32_t> acceptors) {
+    read(100);
+    asked();
+    for (const std::uint32_t i : acceptors) report(i, ballot(1), i == 0 ? at(5) : kNoIndex);
+    ASSERT_EQ(released(kAccepted).size(), 1u);
+  }
+  static std::vector<NodeId> ids(std::initializer_list<std::uint32_t> acceptors) {
+    std::vector<NodeId> all;
+    for (const std::uint32_t i : acceptors) all.push_back(acceptor_id(i));
+    return all;
   }
   std::vector<std::uint64_t> released(std::uint64_t delivered_below) {
     std::vector<std::uint64_t> sequences;
@@ -57,6 +82,8 @@ class ReadIndexTest : public testing::Test {
   Frames frames_;
   Configuration configuration_ = configuration(3);
   ReadIndex reads_{configuration_, kEpoch};
+  IndexBoard board_;
+  ReadIndex::View view_{ballot(1), kFirstInstance};
   Effects effects_;
   Nanos now_ = kSecond;
   std::uint64_t question_ = 0;
@@ -78,12 +105,11 @@ TEST_F(ReadIndexTest, OneQuestionServesAllThatCameBeforeItAndNoneThatCameAfter) 
   for (std::uint64_t i = 1; i <= 20; ++i) read(i);
   EXPECT_EQ(asked().size(), 3u);
   read(21);
-  EXPECT_TRUE(asked().empty()) << "one is out";
   const std::uint64_t first = question_;
   answer(0, 5);
   answer(1, 5);
   EXPECT_EQ(released(5).size(), 20u);
-  EXPECT_EQ(asked().size(), 3u);
+  EXPECT_EQ(asked(), ids({0, 1}));
   answer(0, 5, first);
   answer(1, 5, first);
   EXPECT_EQ(released(5), Sequences{}) << "what was said before the read came";
@@ -93,15 +119,16 @@ TEST_F(ReadIndexTest, OneQuestionServesAllThatCameBeforeItAndNoneThatCameAfter) 
   EXPECT_EQ(count(ReadIndexCounter::kQuestions), 2u);
 }
 
-TEST_F(ReadIndexTest, LateAnswersAreAskedForAgainOfThoseThatGaveNone) {
+TEST_F(ReadIndexTest, AnswersToAQuestionAndItsRepetitionAddUp) {
   read(1);
   asked();
   answer(1, 5);
   EXPECT_TRUE(asked().empty());
   now_ = reads_.deadline();
-  EXPECT_EQ(asked(), (std::vector<NodeId>{acceptor_id(0), acceptor_id(2)}));
+  EXPECT_EQ(asked(), ids({0, 1, 2}));
   answer(0, 4);
   EXPECT_EQ(released(5), Sequences{1});
+  EXPECT_TRUE(asked().empty());
   EXPECT_EQ(reads_.deadline(), kNever);
 }
 
@@ -144,6 +171,144 @@ TEST_F(ReadIndexTest, MoreThanItHasRoomForAreLeftToOtherReplicas) {
   EXPECT_EQ(count(ReadIndexCounter::kDropFull), 1u);
 }
 
+TEST_F(ReadIndexTest, AnswerToAQuestionThatWasNotAskedDoesNotCount) {
+  read(1);
+  asked();
+  answer(0, 5);
+  answer(1, 5, question_ + 1);
+  reads_.on_answer(frames_.frame(acceptor_id(1), MessageType::kIndexAnswer,
+                                 IndexAnswer{kEpoch + 1, question_, 5ull}));
+  EXPECT_EQ(released(100), Sequences{});
+}
+
+TEST_F(ReadIndexTest, SeveralQuestionsAreOutAndAnAnswerServesTheEarlierOnes) {
+  for (std::uint64_t i = 1; i <= ReadIndex::kQuestionsMax + 1; ++i) {
+    read(i);
+    EXPECT_EQ(asked().empty(), i > ReadIndex::kQuestionsMax);
+  }
+  answer(0, 5, 3);
+  answer(1, 5, 2);
+  EXPECT_EQ(released(100), (Sequences{1, 2}));
+  EXPECT_FALSE(asked().empty());
+}
+
+// --- The coordinator's index
+
+TEST_F(ReadIndexTest, CoordinatorsIndexCountsOnceAQuorumHasNoHigherBallot) {
+  read(1);
+  asked();
+  report(0, ballot(2), at(5));
+  EXPECT_EQ(released(100), Sequences{}) << "there is no quorum";
+  report(1, ballot(3, 1));
+  EXPECT_EQ(released(kAccepted - 1), Sequences{}) << "it may have been replaced";
+  report(2, ballot(1));
+  EXPECT_EQ(released(4), Sequences{});
+  EXPECT_EQ(released(5), Sequences{1});
+}
+
+TEST_F(ReadIndexTest, AnswerWithoutABallotConfirmsNoCoordinator) {
+  read(1);
+  asked();
+  report(0, ballot(1), at(5));
+  answer(1, 5);
+  EXPECT_EQ(released(kAccepted - 1), Sequences{});
+  EXPECT_EQ(released(kAccepted), Sequences{1});
+}
+
+TEST_F(ReadIndexTest, ReadAsksAgainUntilItsIndexIsDecided) {
+  read(1);
+  asked();
+  report(1, ballot(1));
+  report(2, ballot(1));
+  now_ = reads_.deadline();
+  EXPECT_EQ(asked(), ids({0, 1, 2}));
+  report(1, ballot(2, 1), at(7));
+  view_.decided_below = at(7);
+  now_ += kSecond;
+  EXPECT_TRUE(asked().empty());
+  EXPECT_EQ(released(7), Sequences{1});
+}
+
+TEST_F(ReadIndexTest, LaterAnswersDoNotRaiseAnIndex) {
+  for (std::uint64_t i = 1; i <= 2; ++i) {
+    read(i);
+    asked();
+    report(0, ballot(1), at(5 * i));
+    report(1, ballot(1));
+  }
+  EXPECT_EQ(released(5), Sequences{1});
+  EXPECT_EQ(released(10), Sequences{2});
+}
+
+// --- Who is asked
+
+TEST_F(ReadIndexTest, WithALocalAcceptorOnlyTheCoordinatorIsAsked) {
+  set_local(1, ballot(1));
+  meet({2, 0});
+  read(1);
+  EXPECT_EQ(asked(), ids({0}));
+  report(0, ballot(1), at(6));
+  EXPECT_EQ(released(6), Sequences{1});
+}
+
+TEST_F(ReadIndexTest, OnTheCoordinatorsServerTheFastestPeerIsAskedUntilItIsLate) {
+  set_local(0, ballot(1), at(5));
+  meet({2, 1});
+  read(1);
+  EXPECT_EQ(asked(), ids({2}));
+  EXPECT_EQ(released(100), Sequences{});
+  now_ = reads_.deadline();
+  EXPECT_EQ(asked(), ids({1, 2}));
+  report(1, ballot(1));
+  report(2, ballot(1));
+  EXPECT_EQ(released(5), Sequences{1});
+  read(2);
+  EXPECT_EQ(asked(), ids({1}));
+}
+
+TEST_F(ReadIndexTest, UsualRoundTripIsNotTakenForLate) {
+  set_local(1, ballot(1));
+  view_.decided_below = at(5);
+  for (std::uint64_t i = 1; i <= 30; ++i) {
+    read(i);
+    const std::size_t first = asked().size();
+    now_ += 3 * kMillisecond;
+    const std::size_t frames = first + asked().size();
+    EXPECT_TRUE(i < 20 || frames == 1) << i;
+    report(0, ballot(1), at(5));
+    asked();
+    EXPECT_EQ(released(5), Sequences{i});
+  }
+  EXPECT_EQ(count(ReadIndexCounter::kSkippedAccepts), 30u);
+}
+
+TEST_F(ReadIndexTest, SilentCoordinatorIsAskedButNotCountedOn) {
+  set_local(1, ballot(1));
+  meet({2});
+  read(1);
+  EXPECT_EQ(asked(), ids({0, 2}));
+}
+
+TEST_F(ReadIndexTest, AnotherAcceptorStandsInForALocalOneThatCannotConfirm) {
+  set_local(1, ballot(1));
+  meet({0, 2});
+  set_local(1, ballot(2, 1));
+  read(1);
+  EXPECT_EQ(asked(), ids({0, 2}));
+}
+
+TEST_F(ReadIndexTest, OnlyAcceptorAnswersWithoutAFrameUnlessItHasOtherMembers) {
+  configuration_ = configuration(1);
+  set_local(0, ballot(1), at(5));
+  read(1);
+  EXPECT_TRUE(asked().empty());
+  EXPECT_EQ(released(5), Sequences{1});
+  configuration_.epoch = 2;
+  read(2);
+  EXPECT_EQ(asked(), ids({0}));
+  EXPECT_EQ(released(100), Sequences{});
+}
+
 // --- Reads that may be stale
 
 TEST_F(ReadIndexTest, StaleReadWaitsForWhatItsClientHasSeenAndForNoAcceptor) {
@@ -174,51 +339,6 @@ TEST_F(ReadIndexTest, WhereTooManyStaleReadsWaitTheOldestGoes) {
   EXPECT_EQ(left.size(), ReadIndex::kStaleMax);
   EXPECT_EQ(left.front(), 2u);
   EXPECT_EQ(count(ReadIndexCounter::kDropFull), 1u);
-}
-
-// --- The acceptor's side
-
-class AcceptorIndexTest : public AcceptorTest {
- protected:
-  /// 0: no answer.
-  std::uint64_t accepted_below() {
-    effects_.clear();
-    acceptor_->on_index_ask(
-        frames_.frame(learner_id(0), MessageType::kIndexAsk, IndexAsk{3ull, 4ull}), effects_);
-    const auto answers = sent(effects_, MessageType::kIndexAnswer);
-    if (answers.empty()) return 0;
-    const auto& m = message_of<IndexAnswer>(*answers[0]);
-    EXPECT_EQ(answers[0]->to, endpoint_of(learner_id(0)));
-    EXPECT_TRUE(m.epoch == 3 && m.question == 4);
-    return m.accepted_below;
-  }
-};
-
-TEST_F(AcceptorIndexTest, TellsWhatItHasAcceptedDecidedOrNot) {
-  start(3, 1);
-  EXPECT_EQ(accepted_below(), 1u);
-  propose(at(1), frames_.content(1), ballot(1));
-  propose(at(3), frames_.content(3), ballot(1));
-  EXPECT_EQ(accepted_below(), 4u);
-}
-
-TEST_F(AcceptorIndexTest, IsSilentBeforeItKnowsWhatWasDecidedUnderEarlierMembers) {
-  start(3, 1);
-  configuration_.from = at(2);
-  EXPECT_EQ(accepted_below(), 0u);
-  EXPECT_EQ(count(AcceptorCounter::kIndexWithheld), 1u);
-}
-
-/// Others may have decided more since, without this one.
-TEST_F(AcceptorIndexTest, IsSilentOnceItHasAcceptedAChangeOfMembers) {
-  start(3, 1);
-  propose(at(1), frames_.content(1), ballot(1));
-  Content change = frames_.content(2);
-  change.value.id = {kMembership, 0, 2};
-  propose(at(2), change, ballot(1));
-  EXPECT_EQ(accepted_below(), 0u);
-  configuration_.epoch = 2;
-  EXPECT_EQ(accepted_below(), 0u) << "asked by a replica of the members before";
 }
 
 }  // namespace

@@ -126,6 +126,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
   port_.feed(feeds_replicas() ? options_.feeds : std::span<GroupFeed* const>());
   if (failed() || (log_ != nullptr && !poll_log(now))) {
+    publish_index();
     Port::release(port_.receive(now));
     return port_.finish_turn(now, {});
   }
@@ -172,6 +173,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   }
   acceptor_.flush(effects_);
   drain(now);
+  if (work != 0) publish_index();  // An acceptor outside the ring seldom sends anything.
   const bool at_once = adopting_ ? !kept_ && acceptor_.marked_durable()
                                  : acceptor_.chosen_configuration() != nullptr;
   dataplane::PollResult turn =
@@ -205,7 +207,14 @@ void AcceptorNode::drain(Nanos now) {
     for (const LogRead& wanted : effects_.reads()) log_->read(wanted);
     if (effects_.size() == 0) effects_.clear();
   }
+  // Reads would be stale if a vote or a decision left before the local replicas could see it.
+  if (effects_.size() != 0) publish_index();
   port_.send(now, effects_);
+}
+
+void AcceptorNode::publish_index() {
+  const bool takes_part = member() && !failed() && history_check_.confirmed();
+  index_reporter_.publish(takes_part ? port_.identity().node : kNoNode);
 }
 
 Nanos AcceptorNode::deadline() const {
@@ -491,7 +500,7 @@ void AcceptorNode::take(const Received& in, Nanos now) {
       on_learner_report(in, now);
       break;
     case MessageType::kIndexAsk:
-      acceptor_.on_index_ask(in, effects_);
+      index_reporter_.on_ask(in, effects_);
       break;
     case MessageType::kPreVote:
       election_.on_pre_vote(in, now, effects_);
@@ -676,7 +685,8 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
     for (const Member& each : configuration_.acceptors) {
       if (each.incarnation != 0) ConfigurationNews::tell(each.endpoint, configuration_, effects_);
     }
-    drain(now);
+    index_reporter_.publish(kNoNode);  // The roles do not know of the new members yet.
+    port_.send(now, effects_);
   }
   if (self_ != kAcceptorsMax) {
     acceptor_.on_configuration(before, self_, now);

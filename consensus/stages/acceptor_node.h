@@ -11,6 +11,7 @@
 #include "consensus/acceptor/log_stall.h"
 #include "consensus/coordinator/coordinator.h"
 #include "consensus/coordinator/election.h"
+#include "consensus/coordinator/index_reporter.h"
 #include "consensus/coordinator/roll_call.h"
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/address_book.h"
@@ -114,6 +115,7 @@ class AcceptorNode final : public dataplane::Stage {
   bool feeds_replicas() const;
   void note_lag(bool is_lagging, Nanos now);
   void drain(Nanos now);
+  void publish_index();
   bool poll_log(Nanos now);
   bool check_history(Nanos now);
   bool passes_history_check(const Received& in, Nanos now);
@@ -159,6 +161,7 @@ class AcceptorNode final : public dataplane::Stage {
   Nanos lagging_since_ = kNever;
   Acceptor acceptor_;
   Coordinator coordinator_;
+  IndexReporter index_reporter_{configuration_, acceptor_, coordinator_, options_.feeds};
   Election election_;
   RollCall roll_call_{configuration_};
   AnchorLookup anchors_{acceptor_};

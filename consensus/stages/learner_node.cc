@@ -221,6 +221,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       break;
     case MessageType::kIndexAnswer:
       reads_.on_answer(in);
+      if (const auto* m = long_index_answer(in.frame)) learner_.on_decided(from_wire(m->decided));
       break;
     default:
       if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
@@ -341,7 +342,11 @@ void LearnerNode::on_query(const Received& in, Nanos now) {
 /// see. Returns when to be called again.
 Nanos LearnerNode::serve_reads(Nanos now) {
   if (effects_.room() < kAcceptorsMax) port_.send(now, effects_);
-  reads_.tick(now, effects_);
+  // Reports from the board do not pass the check for another history, as frames do.
+  const bool has_board = options_.feed != nullptr && !history_check_.has_conflicts();
+  reads_.tick({learner_.ballot(), std::max(learner_.decided_below(), learner_.delivered_below()),
+               has_board ? &options_.feed->index_board() : nullptr},
+              now, effects_);
   if (!current()) return reads_.deadline();
   if (learner_.decided_below() > kFirstInstance &&
       learner_.delivered_below() >= learner_.decided_below()) {

@@ -70,8 +70,10 @@ class HistoryCheck {
   /// The replica may write a checkpoint and give its state to others. This need not wait for a
   /// confirmation that only new decisions can bring, because those may wait for the checkpoint.
   bool may_copy_state() const;
+  /// Whether any acceptor is known to have another order.
+  bool has_conflicts() const { return raw(foreign()) != 0; }
   /// Whether the frame comes from an acceptor with another order.
-  bool conflicts(const Received& in) const { return raw(foreign()) != 0 && sent_by(in, foreign()); }
+  bool conflicts(const Received& in) const { return has_conflicts() && sent_by(in, foreign()); }
   /// Whether its running hash was found to differ. The sender may be unable to find that out, since
   /// it would have to catch up through the nodes that ignore it.
   bool hash_differs(const Received& in) const { return sent_by(in, different_); }

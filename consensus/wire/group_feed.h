@@ -8,6 +8,7 @@
 #include <atomic>
 #include <cstdint>
 
+#include "consensus/wire/index_report.h"
 #include "consensus/wire/messages.h"
 #include "consensus/wire/port.h"
 #include "dataplane/counters.h"
@@ -42,6 +43,9 @@ class GroupFeed {
 
   bool is_lagging() const { return is_lagging_.load(std::memory_order_relaxed); }
 
+  /// The board works whether or not the feed carries frames.
+  IndexBoard& index_board() { return index_board_; }
+
   // The replica's core calls the following.
 
   /// The oldest frame, which is valid until pop(), or null. The first call starts the feed.
@@ -68,6 +72,7 @@ class GroupFeed {
   std::atomic<bool> is_open_{false};     // A hint for push(); it publishes no data.
   std::atomic<bool> is_lagging_{false};  // It publishes no data either.
   alignas(64) dataplane::Counters<FeedCounter> counters_;  // Written by the acceptor's core.
+  IndexBoard index_board_;                                 // Written by the acceptor's core.
   alignas(64) Received front_;                             // Written by the replica's core.
 };
 

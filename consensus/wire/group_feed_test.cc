@@ -16,7 +16,7 @@ class GroupFeedTest : public support::RingTest {
  protected:
   static constexpr std::uint32_t kFedNode = LocalRing::kAcceptors;
 
-  ~GroupFeedTest() override { ring_->learners.clear(); }
+  ~GroupFeedTest() override { ring_.reset(); }  // The feed must outlive the nodes.
 
   void start_with_feed(std::uint32_t feeder, std::uint16_t level = kGroupFeedLevel,
                        Dissemination dissemination = Dissemination::kFanout) {
@@ -44,6 +44,22 @@ class GroupFeedTest : public support::RingTest {
   }
   std::uint64_t count(FeedCounter which) const { return feed_.counters()[which].get(); }
 
+  /// Sends a batch of reads to the fed learner, and returns whether it is released in a round trip.
+  bool is_read_served() {
+    Slice bytes = pool_.allocate();
+    bytes.truncate(8);
+    std::memset(bytes.mutable_data(), 0, 8);
+    const Value value{
+        {kNoNode, 9, ++read_last_}, dataplane::hash_bytes(bytes.bytes()), kAllPartitions, 8};
+    const Query query{to_wire(value), to_wire(cut(8, ring_->fragment, 0))};
+    Effects effects;
+    effects.send_now(LocalRing::endpoint(kFedNode), MessageType::kRead, query).payload = bytes;
+    port_->send(now_, effects);
+    run(2);
+    return delivered_[0].back() == read_last_;
+  }
+
+  std::uint64_t read_last_ = 1'000'000;
   GroupFeed feed_;
   std::uint64_t submitted_ = 0;
 };
@@ -127,6 +143,33 @@ TEST_F(GroupFeedTest, AReplicaLeavesALaggingFeedWithoutMissingAValue) {
   EXPECT_FALSE(ring_->learners[0]->is_fed());
   EXPECT_GE(order(50), 50U);
   EXPECT_EQ(delivered_[0], up_to(submitted_));
+}
+
+TEST_F(GroupFeedTest, ReadNeedsOnlyTheCoordinatorAndDoesNotWaitForAnUndecidedWrite) {
+  start_with_feed(2, kCoordinatorIndexLevel);
+  stopped_[1] = stopped_[2] = true;
+  submit(2, 100);
+  run(5);
+  ASSERT_TRUE(is_read_served());
+  const auto& received =
+      ring_->fabric.transport(kFedNode).counters()[dataplane::TransportCounter::kRxFrames];
+  stopped_ = {};
+  run(50);
+  const std::uint64_t before = received.get();
+  for (int i = 0; i < 10; ++i) EXPECT_TRUE(is_read_served());
+  EXPECT_EQ(received.get() - before, 20u) << "each read takes its own frame and one answer";
+}
+
+TEST_F(GroupFeedTest, CoordinatorsAnswerBringsTheDecisionThatAReadWaitsFor) {
+  start_with_feed(1, kCoordinatorIndexLevel);
+  submit(2, 100);
+  run(1);
+  stopped_[1] = true;  // It has voted, but will not pass on the decision.
+  run(5);
+  ASSERT_EQ(delivered_[1], up_to(2));
+  ASSERT_EQ(delivered_[0], up_to(1));
+  EXPECT_TRUE(is_read_served());
+  EXPECT_EQ(delivered_[0].at(1), 2u);
 }
 
 }  // namespace

@@ -45,5 +45,31 @@ TEST(GroupFeedThreads, FramesArriveWholeAndInOrderWhileTheReplicaClosesAndReopen
   acceptor.join();
 }
 
+TEST(GroupFeedThreads, IndexBoardGivesWholeReportsThatAreNotOlderThanWhatWasSent) {
+  const auto report_of = [](std::uint64_t n) {
+    return IndexReport{NodeId{1}, 1, Instance{n}, Ballot{n}, Instance{n}};
+  };
+  IndexBoard board;
+  std::atomic<std::uint64_t> sent{0};
+  std::atomic<bool> is_done{false};
+  std::thread acceptor([&] {
+    for (std::uint64_t n = 1; !is_done; ++n) {
+      board.publish(report_of(n));
+      sent = n;
+      if (n % 64 == 0) std::this_thread::yield();
+    }
+  });
+  for (int reports = 0; reports < 200'000 && !HasFailure();) {
+    const std::uint64_t seen = sent;
+    const auto report = board.read();
+    if (!report) continue;
+    EXPECT_EQ(*report, report_of(raw(report->index)));
+    EXPECT_GE(raw(report->index), seen);
+    ++reports;
+  }
+  is_done = true;
+  acceptor.join();
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -6,6 +6,7 @@
 #include "consensus/membership/membership.h"
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/hint_messages.h"
+#include "consensus/wire/index_report.h"
 #include "consensus/wire/long_beacon.h"
 #include "consensus/wire/long_reply_messages.h"
 
@@ -164,6 +165,16 @@ bool valid_hints(const Frame& frame) {
   return count != 0 && count <= Hints::kTopicsMax && exact_list<Hints, u64le>(frame, count);
 }
 
+bool valid_index_answer(const Frame& frame) {
+  if (bare<IndexAnswer>(frame)) return message<IndexAnswer>(frame).accepted_below != 0;
+  if (!bare<LongIndexAnswer>(frame)) return false;
+  const auto& m = message<LongIndexAnswer>(frame);
+  if (m.head.accepted_below == 0 || m.promised == raw(kUnreportedBallot)) return false;
+  if (m.index == raw(kNoIndex)) return from_wire(m.decided) == Decided{};
+  return m.promised != 0 && m.decided.ballot == m.promised && valid_decided(m.decided) &&
+         m.decided.below <= m.index;
+}
+
 /// The messages that have no part in ordering: reads, checks, state transfer and long replies.
 bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
   switch (static_cast<MessageType>(frame.header->type)) {
@@ -176,7 +187,7 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kIndexAsk:
       return bare<IndexAsk>(frame) && message<IndexAsk>(frame).question != 0;
     case MessageType::kIndexAnswer:
-      return bare<IndexAnswer>(frame) && message<IndexAnswer>(frame).accepted_below != 0;
+      return valid_index_answer(frame);
     case MessageType::kHistoryAsk:
       return bare<HistoryAsk>(frame) && message<HistoryAsk>(frame).below != 0;
     case MessageType::kHistoryAnswer: {

@@ -5,6 +5,7 @@
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
 #include "consensus/wire/hint_messages.h"
+#include "consensus/wire/index_report.h"
 #include "consensus/wire/long_reply_messages.h"
 
 #include <gtest/gtest.h>
@@ -256,6 +257,23 @@ TEST_F(MessagesTest, EveryOtherLengthOfEveryTypeIsRefused) {
       EXPECT_FALSE(valid(type, sample.message, frames_.content(1).bytes)) << int{type};
     }
   }
+}
+
+TEST_F(MessagesTest, LongIndexAnswerHasOnlyDecisionsOfItsBallotBelowItsIndex) {
+  const auto is_valid = [](Ballot promised, Instance index, const Decided& decided) {
+    const LongIndexAnswer m{{9ull, 1ull, 7ull}, raw(promised), raw(index), to_wire(decided)};
+    return valid(static_cast<std::uint8_t>(MessageType::kIndexAnswer),
+                 {reinterpret_cast<const char*>(&m), sizeof m}, {});
+  };
+  const Decided decided{ballot(1), at(2), at(5)};
+  EXPECT_TRUE(is_valid(ballot(1), at(5), decided));
+  EXPECT_TRUE(is_valid(kNoBallot, kNoIndex, {}));
+  EXPECT_FALSE(is_valid(ballot(1), at(4), decided));
+  EXPECT_FALSE(is_valid(ballot(2), at(5), decided));
+  EXPECT_FALSE(is_valid(ballot(1), kNoIndex, decided));
+  EXPECT_FALSE(is_valid(ballot(1), at(0), {ballot(1), at(0), at(0)}));
+  EXPECT_FALSE(is_valid(kNoBallot, at(5), {}));
+  EXPECT_FALSE(is_valid(kUnreportedBallot, at(5), {kUnreportedBallot}));
 }
 
 TEST_F(MessagesTest, UnknownAndRetiredTypesAreRefused) {

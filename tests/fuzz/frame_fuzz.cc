@@ -11,6 +11,7 @@
 #include <span>
 #include <vector>
 
+#include "consensus/wire/index_report.h"
 #include "consensus/wire/messages.h"
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
@@ -71,6 +72,12 @@ void read_as_a_role_would(const Frame& frame) {
     case MessageType::kGreetingAnswer:
       return read_entries<char>(frame, message<Greeting>(frame),
                                 message<Greeting>(frame).settings_bytes);
+    case MessageType::kIndexAnswer:
+      CHECK(message<IndexAnswer>(frame).accepted_below != 0);
+      if (const LongIndexAnswer* const m = long_index_answer(frame)) {
+        CHECK(m->decided.from != 0 && m->decided.below <= m->index);
+      }
+      return;
     case MessageType::kStateChunk:
       CHECK(frame.payload.size() == message<StateChunk>(frame).bytes);
       return;

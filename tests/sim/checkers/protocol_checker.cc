@@ -161,6 +161,9 @@ void ProtocolChecker::on_transmit(Nanos now, std::uint32_t sender, const Endpoin
       [[fallthrough]];
     case MessageType::kDecision:
       return on_decided(message<consensus::Decision>(head).decided);
+    case MessageType::kIndexAnswer:
+      if (header.message_bytes != sizeof(consensus::LongIndexAnswer)) return;
+      return check_index(header.config_epoch, message<consensus::LongIndexAnswer>(head));
     default:
       return;
   }
@@ -514,6 +517,22 @@ void ProtocolChecker::on_decided(const consensus::WireDecided& wire) {
       proposal->said = AcceptorSet{raw(proposal->votes) & ~raw(proposal->former)};
   }
   verified->second = std::max(verified->second, told.below);
+}
+
+/// T25: A coordinator's index covers what it and the earlier coordinators have announced.
+void ProtocolChecker::check_index(std::uint32_t epoch, const consensus::LongIndexAnswer& answer) {
+  const consensus::Configuration* const members = membership_.members_of(epoch);
+  if (members == nullptr || members->versions.level() < consensus::kCoordinatorIndexLevel) {
+    return failure_.set("upgrade: a long index answer is sent before its feature level is active");
+  }
+  on_decided(answer.decided);
+  const Ballot promised{answer.promised.get()};
+  const Instance index{answer.index.get()};
+  for (const auto& [ballot, below] : verified_below_) {
+    if (below <= index || ballot > promised || membership_.epoch_of(ballot) != epoch) continue;
+    return failure_.set("T25: the read index of " + text(promised) + " leaves out " + text(index) +
+                        ", which was decided by " + text(ballot));
+  }
 }
 
 void ProtocolChecker::count(std::map<std::string, std::uint64_t>& counters) const {

@@ -15,6 +15,7 @@
 #include "consensus/acceptor/log.h"
 #include "consensus/membership/membership.h"
 #include "consensus/ring.h"
+#include "consensus/wire/index_report.h"
 #include "consensus/wire/messages.h"
 #include "tests/sim/checkers/failure.h"
 #include "tests/sim/checkers/membership_checker.h"
@@ -117,6 +118,7 @@ class ProtocolChecker final : public NetworkObserver {
                         consensus::Ballot ballot, const consensus::Phase2BEntry& entry);
   void on_vote(std::uint32_t acceptor, consensus::Ballot ballot,
                const consensus::Phase2BEntry& entry);
+  void check_index(std::uint32_t epoch, const consensus::LongIndexAnswer& answer);
   void on_decided(const consensus::WireDecided& decided);
 
   bool speaks_as_member(std::uint32_t acceptor, const dataplane::FrameHeader& header);

@@ -1,0 +1,50 @@
+#include "consensus/coordinator/index_reporter.h"
+
+#include <algorithm>
+
+#include "consensus/wire/group_feed.h"
+#include "dataplane/defect.h"
+
+namespace annulus::consensus {
+
+/// The promise and the accepts need not be durable. If they are lost, they have only made the
+/// replica more cautious.
+IndexReport IndexReporter::report(NodeId self) const {
+  IndexReport made{self, configuration_.epoch, acceptor_.accepted_below()};
+  if (configuration_.versions.level() < kCoordinatorIndexLevel) return made;
+  made.promised = acceptor_.promised();
+  if (coordinator_.active() && coordinator_.ballot() == made.promised) {
+    made.index = std::max(coordinator_.decided_below(), coordinator_.recovered_below());
+    if (DEFECT(kIndexIgnoresRecovery)) made.index = coordinator_.decided_below();
+  }
+  return made;
+}
+
+void IndexReporter::on_ask(const Received& in, Effects& effects) {
+  if (in.frame.header->config_epoch != configuration_.epoch || !acceptor_.knows_all_accepts()) {
+    acceptor_.counters()[AcceptorCounter::kIndexWithheld].add();
+    return;
+  }
+  acceptor_.counters()[AcceptorCounter::kIndexAnswers].add();
+  const auto& ask = message<IndexAsk>(in.frame);
+  const IndexReport own = report(kNoNode);  // The frame's header names the sender.
+  const IndexAnswer head{ask.epoch, ask.question, raw(own.accepted_below)};
+  if (own.promised == kUnreportedBallot) {
+    effects.send_now(in.from, MessageType::kIndexAnswer, head).is_datagram = true;
+    return;
+  }
+  const Decided decided = own.index == kNoIndex ? Decided{} : coordinator_.decided();
+  const LongIndexAnswer answer{head, raw(own.promised), raw(own.index), to_wire(decided)};
+  effects.send_now(in.from, MessageType::kIndexAnswer, answer).is_datagram = true;
+}
+
+void IndexReporter::publish(NodeId self) {
+  if (feeds_.empty()) return;
+  const bool answers = self != kNoNode && acceptor_.knows_all_accepts();
+  const IndexReport own = answers ? report(self) : IndexReport{};
+  if (own == published_) return;
+  published_ = own;
+  for (GroupFeed* const feed : feeds_) feed->index_board().publish(own);
+}
+
+}  // namespace annulus::consensus

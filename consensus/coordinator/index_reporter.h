@@ -1,0 +1,42 @@
+// Makes the reports from which replicas get the index of their reads (protocol.md, section 7). It
+// uses only what the node's acceptor and coordinator have in memory. The acceptor's stage owns it.
+#pragma once
+
+#include <span>
+
+#include "consensus/coordinator/coordinator.h"
+#include "consensus/wire/index_report.h"
+
+namespace annulus::consensus {
+
+class IndexReporter {
+ public:
+  /// All arguments outlive it. The feeds lead to the replicas of the node's process.
+  IndexReporter(const Configuration& configuration, Acceptor& acceptor,
+                const Coordinator& coordinator, std::span<GroupFeed* const> feeds = {})
+      : configuration_(configuration),
+        acceptor_(acceptor),
+        coordinator_(coordinator),
+        feeds_(feeds) {}
+  IndexReporter(const IndexReporter&) = delete;
+  IndexReporter& operator=(const IndexReporter&) = delete;
+  /// Withdraws the report, because the acceptor may be started again elsewhere.
+  ~IndexReporter() { publish(kNoNode); }
+
+  /// Answers an IndexAsk, unless the acceptor may have missed a decision.
+  void on_ask(const Received& in, Effects& effects);
+  /// Updates the boards of the feeds. The stage must call it before it sends any frame. `self` is
+  /// kNoNode while the node takes no part.
+  void publish(NodeId self);
+
+ private:
+  IndexReport report(NodeId self) const;
+
+  const Configuration& configuration_;
+  Acceptor& acceptor_;
+  const Coordinator& coordinator_;
+  const std::span<GroupFeed* const> feeds_;
+  IndexReport published_;
+};
+
+}  // namespace annulus::consensus
