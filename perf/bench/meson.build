@@ -75,6 +75,12 @@ foreach name, sources : {
     'experiments/partitions.cc',
     'experiments/speculation.cc',
   ),
+  'workloads': files(
+    'workloads/checked_commands.cc',
+    'workloads/ratio_chart.cc',
+    'workloads/workload_client.cc',
+    'workloads/workload_comparison.cc',
+  ),
 }
   # These parts set experiments up and report them; the loops that are measured are in the others.
   effort = name in ['cluster', 'experiments', 'faults', 'network'] ? talking : []
@@ -97,5 +103,6 @@ unit_tests += {
       'harness/redis_benchmark_test.cc',
       'load/key_chooser_test.cc',
       'harness/udp_loss_test.cc',
+      'workloads/checked_commands_test.cc',
     ), [bench]],
 }

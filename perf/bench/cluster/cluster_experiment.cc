@@ -1,5 +1,5 @@
 // `annulus bench cluster`: the reference cluster through its Redis ports, beside Redis or Valkey
-// with `appendfsync always`. This file has the options, and starts each system for each round.
+// with `appendfsync always`. This file has the options, and starts the systems for both parts.
 #include <CLI/CLI.hpp>
 #include <cstdio>
 #include <memory>
@@ -9,11 +9,18 @@
 #include "perf/bench/cluster/redis_servers.h"
 #include "perf/bench/cluster/reference_cluster.h"
 #include "perf/bench/experiment.h"
+#include "perf/bench/workloads/workload_comparison.h"
+#include "perf/bench/workloads/workload_table.h"
+#include "tools/cli/command_line.h"
 
 namespace annulus::bench {
 namespace {
 
 struct ClusterBenchOptions {
+  std::string part = "all";
+  std::vector<std::string> workloads;
+  std::string svg_path;
+  std::string plot_path;
   std::uint32_t rounds = 3;
   RoundOptions round;
   std::string transport = dataplane::built_with_dpdk() ? "memif" : "udp";
@@ -36,15 +43,57 @@ class ClusterComparison {
  public:
   explicit ClusterComparison(ClusterBenchOptions options) : options_(std::move(options)) {}
 
-  annulus::Result<std::vector<SystemFigures>> run() const {
+  Status run(Report& report) const {
+    if (Status usable = check_options(); !usable) return usable;
     const auto redis = RedisServers::name_and_version(options_.server);
     if (!redis) return redis.error();
+    print_conditions(*redis);
+    if (options_.part != "costs") {
+      if (Status done = run_workloads(*redis, report); !done) return done;
+    }
+    return options_.part == "workloads" ? Status{} : run_costs(*redis, report);
+  }
+
+ private:
+  Status check_options() const {
+    if (options_.part == "costs" && !(options_.svg_path.empty() && options_.workloads.empty()))
+      return Error{"--svg and --workload do not apply to --part costs; use --part workloads"};
+    if (options_.part == "workloads" && !options_.plot_path.empty())
+      return Error{"--plot does not apply to --part workloads; use --svg"};
+    if (Status able = expect_plot(options_.plot_path); !able) return able;
+    return tools::expect_writable(options_.svg_path, "--svg");
+  }
+
+  Status run_workloads(const std::string& redis, Report& report) const {
+    const ComparedSystem& peer = kComparedSystems[options_.replicated_redis ? 2 : 1];
+    const ScratchDirectory our_scratch(options_.directory);
+    const ScratchDirectory their_scratch(options_.directory);
+    const auto ours = start(kComparedSystems.front(), our_scratch);
+    if (!ours) return ours.error();
+    const auto theirs = start(peer, their_scratch);
+    if (!theirs) return theirs.error();
+    const auto contender = [&](const ComparedSystem& system, const MeasuredSystem& running) {
+      const SystemFigures described = describe(system, redis);
+      return Contender{described.name, described.config, running};
+    };
+    const WorkloadComparison comparison{
+        .contenders = {contender(kComparedSystems.front(), **ours), contender(peer, **theirs)},
+        .names = options_.workloads,
+        .rounds = options_.rounds,
+        .round = options_.round,
+        .log_mb = options_.log_mb,
+        .svg_path = options_.svg_path};
+    return compare_workloads(comparison, signals_, report);
+  }
+
+  Status run_costs(const std::string& redis, Report& report) const {
     std::vector<SystemFigures> systems;
     for (const ComparedSystem& system : kComparedSystems) {
       if (systems.size() < 2 || options_.replicated_redis)
-        systems.push_back(describe(system, *redis));
+        systems.push_back(describe(system, redis));
     }
-    print_conditions(*redis);
+    std::printf("The costs of commands are measured with %u connections.\n",
+                kClusterLoads[kCurveLoad].connections);
     // The systems take turns, so that a slow spell of the machine does not hit only one of them.
     for (std::uint32_t round = 1; round <= options_.rounds; ++round) {
       for (std::size_t i = 0; i < systems.size(); ++i) {
@@ -54,11 +103,12 @@ class ClusterComparison {
         if (!measured) return Error{systems[i].name + ": " + measured.error().message};
       }
     }
-    if (Status counted = count_copies(systems.front()); !counted) return counted.error();
-    return systems;
+    if (Status counted = count_copies(systems.front()); !counted) return counted;
+    std::vector<Panel> panels;
+    if (Status reported = report_cluster(systems, report, panels); !reported) return reported;
+    return plot(options_.plot_path, panels);
   }
 
- private:
   SystemFigures describe(const ComparedSystem& system, const std::string& redis) const {
     SystemFigures figures{.name = system.suffix == nullptr ? "Annulus" : redis + system.suffix,
                           .config = {{"servers", std::to_string(system.servers)},
@@ -83,10 +133,10 @@ class ClusterComparison {
         "Annulus: 3 servers with an acceptor, a replica and a proxy each; transport %s, MTU %u,\n"
         "    durability disk with logs of %u MiB, a secret, batches of up to %u commands\n"
         "%s: appendfsync always, on every server\n"
-        "Loads: %u keys, %u connections, %.1f s each; figures are medians, with their range\n",
+        "Loads: up to %u keys, %g s each; figures are medians, with their range\n",
         options_.transport.c_str(), ReferenceCluster::kMtu, options_.log_mb,
         tools::ProcessConfig{}.batch_commands, redis.c_str(), options_.round.keys,
-        kClusterLoads[kCurveLoad].connections, options_.round.seconds);
+        options_.round.seconds);
   }
 
   annulus::Result<std::unique_ptr<MeasuredSystem>> start(const ComparedSystem& system,
@@ -142,7 +192,20 @@ class ClusterComparison {
 };
 
 void add_cluster_bench_options(CLI::App& app, ClusterBenchOptions& options) {
-  add_rounds_option(app, options.rounds, "Number of rounds; each starts every system anew");
+  app.add_option("--part", options.part,
+                 "workloads compares what applications send; costs gives the CPU time and bytes "
+                 "of a command, and latency against the offered load")
+      ->check(CLI::IsMember({"all", "workloads", "costs"}));
+  std::vector<std::string> names;
+  for (const ClientWorkload& workload : kClientWorkloads) names.emplace_back(workload.name);
+  app.add_option("--workload", options.workloads, "Run only these of the workloads")
+      ->delimiter(',')
+      ->default_str("")
+      ->check(CLI::IsMember(names));
+  app.add_option("--svg", options.svg_path, "Draw the results of the workloads to this SVG file");
+  app.add_option("--plot", options.plot_path,
+                 "Plot latency against the offered load to this PNG file");
+  add_rounds_option(app, options.rounds, "Number of rounds; the systems take turns in each");
   app.add_option("--seconds", options.round.seconds, "Seconds to measure each load")
       ->check(CLI::Range(0.01, 600.0));
   app.add_option("--warmup", options.round.warmup, "Seconds of warm-up before each load")
@@ -166,17 +229,11 @@ void add_cluster_bench_options(CLI::App& app, ClusterBenchOptions& options) {
 
 Experiment cluster_experiment() {
   const auto options = std::make_shared<ClusterBenchOptions>();
-  const auto panels = std::make_shared<std::vector<Panel>>();
-  const auto run = [options, panels](Report& report) -> Status {
-    const auto systems = ClusterComparison(*options).run();
-    return systems ? report_cluster(*systems, report, *panels) : systems.error();
-  };
-  return with_plot(
-      {"cluster",
-       "Measure three servers with logs on disk and a secret through their Redis "
-       "ports, beside Redis or Valkey with appendfsync always",
-       "7 min", [options](CLI::App& app) { add_cluster_bench_options(app, *options); }, run},
-      panels);
+  return {"cluster",
+          "Measure three servers with logs on disk and a secret through their Redis "
+          "ports, beside Redis or Valkey with appendfsync always",
+          "12 min", [options](CLI::App& app) { add_cluster_bench_options(app, *options); },
+          [options](Report& report) { return ClusterComparison(*options).run(report); }};
 }
 
 }  // namespace annulus::bench

@@ -18,6 +18,14 @@ ServerWork work_per_command(ServerWork work, const ServerWork& before, double co
   return work;
 }
 
+ReadBack read_back_with(RedisLoad& client) {
+  return [&client](std::uint16_t port) {
+    if (Status connected = client.connect({port}); !connected) return connected;
+    const auto read = client.read_all();
+    return read ? Status{} : read.error();
+  };
+}
+
 }  // namespace
 
 annulus::Result<RoundFigures> ClusterRound::measure() const {
@@ -34,7 +42,8 @@ annulus::Result<RoundFigures> ClusterRound::measure() const {
       if (!offered) return offered.error();
       figures.curve[point] = *offered;
     }
-    if (Status verified = system_.verify(*client); !verified) return verified.error();
+    if (Status verified = system_.verify(read_back_with(*client)); !verified)
+      return verified.error();
   }
   return figures;
 }
@@ -57,7 +66,8 @@ annulus::Result<CopiedBytes> ClusterRound::count_copies(const CopyCounting& coun
     if (!noticed) return noticed.error();
     if (Status after = add_copies(1, copied[i]); !after) return after.error();
     copied[i] /= static_cast<double>(noticed->commands);
-    if (Status verified = system_.verify(*client); !verified) return verified.error();
+    if (Status verified = system_.verify(read_back_with(*client)); !verified)
+      return verified.error();
   }
   return copied;
 }

@@ -1,4 +1,5 @@
-// One round of `annulus bench cluster`: the series of loads, and their measurement on one system.
+// One round of `annulus bench cluster --part costs`: its loads, and their measurement on one
+// system.
 #pragma once
 
 #include <array>

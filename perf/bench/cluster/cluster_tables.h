@@ -1,4 +1,4 @@
-// Prints the results of `annulus bench cluster`, and records them in its report.
+// Prints the results of `annulus bench cluster --part costs`, and records them in its report.
 #pragma once
 
 #include <map>

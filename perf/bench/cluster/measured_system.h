@@ -4,6 +4,7 @@
 #include <sys/types.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 #include <vector>
@@ -12,7 +13,8 @@
 
 namespace annulus::bench {
 
-class RedisLoad;
+/// Reads all keys through one port, and fails unless they hold what was written.
+using ReadBack = std::function<Status(std::uint16_t port)>;
 
 /// The work of one server, either since its start or for each command of the whole system.
 struct ServerWork {
@@ -38,8 +40,10 @@ class MeasuredSystem {
   /// What the servers have counted themselves, in the order of pids(). The caller adds what the
   /// kernel knows: `cpu_ns` and `written_bytes`.
   virtual annulus::Result<std::vector<ServerWork>> work() const = 0;
-  /// Fails unless every replica has what `load` has written. It may connect `load` elsewhere.
-  virtual Status verify(RedisLoad& load) const = 0;
+  /// Waits for the background work that a load has left, which would slow the next system down.
+  virtual Status settle() const = 0;
+  /// Fails unless every replica has what `read_back` expects.
+  virtual Status verify(const ReadBack& read_back) const = 0;
 };
 
 }  // namespace annulus::bench

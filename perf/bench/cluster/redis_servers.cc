@@ -3,8 +3,10 @@
 #include <cstdlib>
 #include <filesystem>
 #include <sstream>
+#include <thread>
 
-#include "perf/bench/load/redis_load.h"
+#include "tools/cli/demo/redis_link.h"
+#include "tools/cli/process/stopwatch.h"
 
 namespace annulus::bench {
 namespace {
@@ -105,11 +107,28 @@ annulus::Result<std::vector<ServerWork>> RedisServers::work() const {
   return work;
 }
 
-Status RedisServers::verify(RedisLoad& load) const {
+Status RedisServers::settle() const {
   if (Status following = wait_for_replicas(); !following) return following;
   for (const tools::ReservedPorts& port : ports_) {
-    if (Status connected = load.connect({port.first()}); !connected) return connected;
-    if (const auto read = load.read_all(); !read) return read.error();
+    auto link = tools::RedisLink::connect({dataplane::kLoopback, port.first()});
+    if (!link) return link.error();
+    link->set_patience(kRedisPatienceSeconds);
+    for (const tools::Stopwatch watch;;
+         std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
+      const auto info = link->call({{"INFO", "persistence"}});
+      if (!info) return info.error();
+      if (info->front().find("aof_rewrite_in_progress:0") != std::string::npos) break;
+      if (watch.seconds() > kRedisPatienceSeconds)
+        return Error{"a server does not finish rewriting its append-only file; check the disk"};
+    }
+  }
+  return {};
+}
+
+Status RedisServers::verify(const ReadBack& read_back) const {
+  if (Status following = wait_for_replicas(); !following) return following;
+  for (const tools::ReservedPorts& port : ports_) {
+    if (Status read = read_back(port.first()); !read) return read;
   }
   return {};
 }

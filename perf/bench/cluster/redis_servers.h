@@ -27,7 +27,8 @@ class RedisServers final : public MeasuredSystem {
   std::vector<std::uint16_t> ports() const override { return {ports_.front().first()}; }
   std::vector<pid_t> pids() const override;
   annulus::Result<std::vector<ServerWork>> work() const override;
-  Status verify(RedisLoad& load) const override;
+  Status settle() const override;
+  Status verify(const ReadBack& read_back) const override;
 
  private:
   Status start_server(const std::string& program, const std::string& directory, bool is_durable);

@@ -1,10 +1,12 @@
 #include "perf/bench/cluster/reference_cluster.h"
 
 #include <sstream>
+#include <thread>
+#include <utility>
 
 #include "dataplane/core_map.h"
 #include "perf/bench/harness/counter_values.h"
-#include "perf/bench/load/redis_load.h"
+#include "perf/bench/harness/process_usage.h"
 #include "tools/cli/hub/hub_control.h"
 
 namespace annulus::bench {
@@ -79,8 +81,22 @@ Status ReferenceCluster::add_hub_traffic(std::vector<ServerWork>& work) const {
   return {};
 }
 
-Status ReferenceCluster::verify(RedisLoad& load) const {
-  if (const auto read = load.read_all(); !read) return read.error();
+/// A replica that catches up or writes a checkpoint uses CPU time. The wait is bounded, because
+/// servers that have cores to themselves may poll while they are idle.
+Status ReferenceCluster::settle() const {
+  constexpr Nanos kInterval = 25 * kMillisecond;
+  Nanos used_before = 0;
+  for (Nanos waited = 0; waited < kSecond / 2; waited += kInterval) {
+    Nanos used = 0;
+    for (const pid_t server : pids()) used += cpu_time_of(server);
+    if (used - std::exchange(used_before, used) < kInterval / 5) break;
+    std::this_thread::sleep_for(std::chrono::nanoseconds(kInterval));
+  }
+  return {};
+}
+
+Status ReferenceCluster::verify(const ReadBack& read_back) const {
+  if (Status read = read_back(ports().front()); !read) return read;
   return expect_agreement(*servers_);
 }
 

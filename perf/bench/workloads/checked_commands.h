@@ -1,0 +1,63 @@
+// Generates the commands of a workload for WorkloadClient, and checks their replies. Each write
+// raises the version of its key by one. A reply must show a version that is no older than what was
+// acknowledged before its command was sent, and no newer than what has been sent since.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "perf/bench/load/key_chooser.h"
+#include "perf/bench/workloads/workload_table.h"
+
+namespace annulus::bench {
+
+/// The Lua script that a family calls, or an empty string.
+std::string script_of(CommandFamily family);
+
+struct SentCommand {
+  std::uint32_t key = 0;
+  std::uint32_t version_min = 0;
+  std::uint32_t version_max = UINT32_MAX;
+  bool is_write = false;
+};
+
+class CheckedCommands {
+ public:
+  /// The store must be empty. `script_sha` is what SCRIPT LOAD returned for the family's script.
+  CheckedCommands(const ClientWorkload& workload, std::uint32_t keys, std::string script_sha);
+
+  std::uint32_t keys() const { return static_cast<std::uint32_t>(versions_.size()); }
+
+  /// These append one command to `request`. Background writers have the last connection numbers.
+  SentCommand append_next(std::uint32_t connection, std::string& request);
+  SentCommand append_write(std::uint32_t key, std::string& request);
+  SentCommand append_read(std::uint32_t key, std::string& request);
+
+  /// Returns whether `reply`, one whole reply in wire form, is correct.
+  bool accept(const SentCommand& command, std::string_view reply);
+
+ private:
+  struct Versions {
+    std::uint32_t sent = 0;
+    std::uint32_t acknowledged = 0;
+  };
+
+  bool is_possible(const SentCommand& command, std::uint32_t version) const;
+  bool is_correct_read(const SentCommand& command, std::string_view reply) const;
+
+  const ClientWorkload workload_;
+  const std::string script_sha_;
+  /// Only one connection sets each key, so that its versions are written in order. Scripts count
+  /// on the server, and any connection calls them with any key.
+  const std::uint32_t writers_;
+  const std::uint32_t first_writer_;
+  std::vector<Versions> versions_;  // by key
+  /// In wire form, a value is this head, its key and version in binary, and this tail.
+  const std::string value_head_;
+  std::string value_tail_;
+  Random random_{1};
+  Zipfian hot_keys_;
+};
+
+}  // namespace annulus::bench

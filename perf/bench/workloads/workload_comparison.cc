@@ -1,0 +1,155 @@
+#include "perf/bench/workloads/workload_comparison.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <fstream>
+
+#include "perf/bench/workloads/ratio_chart.h"
+#include "perf/bench/workloads/workload_client.h"
+
+namespace annulus::bench {
+namespace {
+
+/// The rounds of one workload on one system.
+struct WorkloadSeries {
+  const Contender& contender;
+  WorkloadClient client;
+  std::vector<double> rates;
+  std::vector<LatencyFigures> latencies;
+  std::vector<double> written_bytes;  // by all servers, for each command
+};
+
+/// The first write to a block of a log costs more than later ones, which are the steady state.
+Status write_logs_once(const MeasuredSystem& cluster, std::uint32_t log_mb,
+                       const tools::StopSignals& signals) {
+  constexpr std::uint32_t kStateMb = 4;
+  auto client = WorkloadClient::prepare({.value_bytes = 8'192}, kStateMb * 128, cluster.ports());
+  if (!client) return client.error();
+  for (std::uint32_t written_mb = kStateMb; written_mb < log_mb; written_mb += kStateMb) {
+    if (signals.wait(0)) return Error{"interrupted"};
+    if (Status written = client->write_all(); !written) return written;
+  }
+  return {};
+}
+
+annulus::Result<double> bytes_written_by_servers(const MeasuredSystem& system) {
+  double sum = 0;
+  for (const pid_t server : system.pids()) {
+    const auto bytes = bytes_written_by(server);
+    if (!bytes) return bytes.error();
+    sum += static_cast<double>(*bytes);
+  }
+  return sum;
+}
+
+Status take_turn(WorkloadSeries& series, const RoundOptions& options,
+                 const tools::StopSignals& signals) {
+  const MeasuredSystem& system = series.contender.system;
+  if (const auto warmed = series.client.run(options.warmup, signals); !warmed)
+    return warmed.error();
+  const auto before = bytes_written_by_servers(system);
+  if (!before) return before.error();
+  const auto run = series.client.run(options.seconds, signals);
+  if (!run) return run.error();
+  if (Status settled = system.settle(); !settled) return settled;
+  const auto after = bytes_written_by_servers(system);
+  if (!after) return after.error();
+  series.rates.push_back(run->per_second);
+  series.latencies.push_back(run->latency);
+  series.written_bytes.push_back((*after - *before) / static_cast<double>(run->commands));
+  return {};
+}
+
+annulus::Result<std::vector<WorkloadSeries>> measure_workload(const WorkloadComparison& comparison,
+                                                              const ClientWorkload& workload,
+                                                              const tools::StopSignals& signals) {
+  const auto failure = [&](const Contender& contender, const Error& error) {
+    return Error{contender.name + ", workload " + workload.name + ": " + error.message};
+  };
+  std::vector<WorkloadSeries> both;
+  for (const Contender& each : comparison.contenders) {
+    auto client = WorkloadClient::prepare(workload, comparison.round.keys, each.system.ports());
+    if (!client) return failure(each, client.error());
+    if (Status settled = each.system.settle(); !settled) return failure(each, settled.error());
+    both.push_back({each, std::move(client).value()});
+  }
+  for (std::uint32_t round = 0; round < comparison.rounds; ++round) {
+    for (WorkloadSeries& series : both) {
+      const Status done = take_turn(series, comparison.round, signals);
+      if (!done) return failure(series.contender, done.error());
+    }
+  }
+  for (WorkloadSeries& series : both) {
+    const Status verified = series.contender.system.verify(
+        [&](std::uint16_t port) { return series.client.read_all(port); });
+    if (!verified) return failure(series.contender, verified.error());
+  }
+  return both;
+}
+
+Result workload_result(const ClientWorkload& workload, const WorkloadSeries& series) {
+  Result result{.experiment = "cluster",
+                .label = series.contender.name + ": " + workload.label,
+                .config = series.contender.config,
+                .per_second = spread_of(series.rates).median};
+  result.config["keys"] = std::to_string(series.client.keys());
+  result.config.insert({{"workload", workload.name},
+                        {"connections", std::to_string(workload.connections)},
+                        {"pipeline", std::to_string(workload.pipeline)},
+                        {"read_percent", std::to_string(workload.read_percent)},
+                        {"value_bytes", std::to_string(workload.value_bytes)}});
+  for (const auto quantile : {&LatencyFigures::p50_us, &LatencyFigures::p99_us,
+                              &LatencyFigures::p999_us, &LatencyFigures::max_us}) {
+    result.latency.*quantile = spread_of(series.latencies, quantile).median;
+  }
+  note(result, "per_second", spread_of(series.rates));
+  result.extra["written_bytes"] = spread_of(series.written_bytes).median;
+  return result;
+}
+
+Status report_workload(const ClientWorkload& workload, const std::vector<WorkloadSeries>& both,
+                       Report& report, RatioChart& chart) {
+  Result ours = workload_result(workload, both[0]);
+  const Result theirs = workload_result(workload, both[1]);
+  const Spread ratio = spread_of_ratios(both[0].rates, both[1].rates);
+  note(ours, "ratio", ratio);
+  chart.rows.push_back({workload.label, ratio, {ours.per_second, theirs.per_second}});
+  std::printf("%-18s %5.2f (%5.2f to %5.2f)", workload.name, ratio.median, ratio.least, ratio.most);
+  for (const Result& each : {ours, theirs}) {
+    std::printf(" | %7.1f %6.0f %6.0f %7.0f", each.per_second / 1e3, each.latency.p50_us,
+                each.latency.p99_us, each.extra.at("written_bytes"));
+    if (Status recorded = report.record(each); !recorded) return recorded;
+  }
+  std::printf("\n");
+  std::fflush(stdout);
+  return {};
+}
+
+}  // namespace
+
+Status compare_workloads(const WorkloadComparison& comparison, const tools::StopSignals& signals,
+                         Report& report) {
+  const auto& [ours, theirs] = comparison.contenders;
+  const char* const columns = "    k/s p50 us p99 us  disk B";
+  std::printf(
+      "\nLatency is that of a whole pipeline. Disk bytes are those of all servers for a command.\n"
+      "%41s | %-29s | %s\n%-18s %-22s | %s | %s\n",
+      "", ours.name.c_str(), theirs.name.c_str(), "workload", "ratio", columns, columns);
+  std::fflush(stdout);
+  if (Status written = write_logs_once(ours.system, comparison.log_mb, signals); !written)
+    return written;
+  RatioChart chart{.systems = {ours.name, theirs.name}, .rounds = comparison.rounds};
+  for (const ClientWorkload& workload : kClientWorkloads) {
+    const auto& names = comparison.names;
+    if (!names.empty() && std::ranges::count(names, workload.name) == 0) continue;
+    const auto both = measure_workload(comparison, workload, signals);
+    if (!both) return both.error();
+    if (Status done = report_workload(workload, *both, report, chart); !done) return done;
+  }
+  std::printf("%-18s %5.2f\n\n", "geometric mean", geometric_mean(chart));
+  const std::string& path = comparison.svg_path;
+  if (path.empty() || std::ofstream(path) << to_svg(chart) << std::flush) return {};
+  return Error{"cannot write '" + path + "': check the directory and its space"};
+}
+
+}  // namespace annulus::bench
