@@ -2,7 +2,7 @@
 """Counts the instructions that each stage spends on a command, using callgrind.
 
 The counts do not depend on the load of the machine. The section "Instructions per command" of
-docs/operating/performance.md describes the method and defines each figure.
+docs/internals/measuring.md describes the method and defines each figure.
 """
 
 import argparse
@@ -20,7 +20,7 @@ from statistics import mean
 
 from callgrind_polls import (CALLGRIND, CIPHER_PREFIX, ENVIRONMENT, OUTSIDE_POLLS, MeasurementError,
                              Poll, Profile, read_polls, sum_without_empty_polls)
-from stepped_cluster import ClusterCase, count_cluster
+from stepped_cluster import ACCEPTORS, ClusterCase, ClusterRun, count_cluster
 
 ROOT = Path(__file__).resolve().parent.parent
 DRIVER_FOLDER = "perf/instruction_driver"
@@ -57,7 +57,13 @@ CASES = {
     "mixed-8": Case("mixed", 8, 256, 64),
     "small-batches": Case("updates", 1, 50, 2048),
 }
-CLUSTER_CASES = {"cluster": ClusterCase(threads=1), "cluster-8": ClusterCase(threads=8)}
+READS = ClusterCase(threads=1, commands=48_000, keys=960, log_mb=32, pipeline=250, reads=True)
+CLUSTER_CASES = {
+    "cluster": ClusterCase(threads=1),
+    "cluster-8": ClusterCase(threads=8),
+    "reads-2": replace(READS, replicas=2),
+    "reads-8": replace(READS, replicas=8),
+}
 
 
 class Counts:
@@ -95,15 +101,22 @@ class Counts:
 
 
 class ClusterCounts:
-    """The instructions of one run of the reference cluster, without its empty polls."""
+    """The instructions of one run of a cluster, without its empty polls."""
 
-    def __init__(self, case: ClusterCase, servers: dict[str, dict[str, Profile]]) -> None:
+    def __init__(self, case: ClusterCase, run: ClusterRun) -> None:
+        if case.reads and run.questions == 0:
+            raise MeasurementError("the replicas counted no read_index.questions for the GETs")
+        self.reads = case.reads
+        self.questions = run.questions
         self.commands = case.commands
-        self.servers = servers
+        self.servers = run.servers
         self.kinds: dict[str, Profile] = defaultdict(Profile)  # "worker" includes "worker2"
         self.all_stages = Profile()
-        for server, stages in servers.items():
-            if missing := {"acceptor", "learner", "worker", "proxy"} - stages.keys():
+        for i, (server, stages) in enumerate(run.servers.items()):
+            expected = {"learner", "worker", "proxy"} if i < case.replicas else set()
+            if i < ACCEPTORS and not case.reads:
+                expected.add("acceptor")
+            if missing := expected - stages.keys():
                 raise MeasurementError(f"{server}: nothing was counted for {sorted(missing)}")
             for stage, profile in stages.items():
                 self.kinds[stage.rstrip("0123456789")].add(profile)
@@ -117,6 +130,12 @@ class ClusterCounts:
         return max((profile.without_cipher() / self.commands, f"{server} {stage}")
                    for server, stages in self.servers.items()
                    for stage, profile in stages.items() if stage != OUTSIDE_POLLS)
+
+    def busiest_server(self) -> tuple[float, str]:
+        """Adds up all stages of each server, with the cipher."""
+        return max((sum(profile.functions.total() for stage, profile in stages.items()
+                        if stage != OUTSIDE_POLLS) / self.commands, server)
+                   for server, stages in self.servers.items())
 
 
 def measure(driver: Path, case: Case) -> Counts:
@@ -249,7 +268,8 @@ def print_cluster(name: str, counts: ClusterCounts, functions: bool) -> None:
     def print_row(title: str, values: Iterable[int]) -> None:
         print(f"{title:16}", *(f"{value / counts.commands:9.1f}" for value in values))
 
-    print(f"\n{name}: instructions per SET of the cluster; only the last column has the cipher")
+    kind = "GET" if counts.reads else "SET"
+    print(f"\n{name}: instructions per {kind} of the cluster; only the last column has the cipher")
     print(f"{'':16}", *(f"{column:>9}" for column in [*counts.servers, "all", "cipher"]))
     for stage in sorted({stage for stages in counts.servers.values() for stage in stages},
                         key=lambda stage: (stage == OUTSIDE_POLLS, stage)):
@@ -259,6 +279,9 @@ def print_cluster(name: str, counts: ClusterCounts, functions: bool) -> None:
     print(f"all stages: {counts.total():.1f}, and "
           f"{counts.all_stages.cipher() / counts.commands:.1f} in the cipher")
     print("busiest stage: {:.1f} ({})".format(*counts.busiest()))
+    print("busiest server, with the cipher: {:.1f} ({})".format(*counts.busiest_server()))
+    if counts.reads:
+        print(f"GETs for each question to the acceptors: {counts.commands / counts.questions:.0f}")
     if functions:
         print_profile(f"{name}, all stages", counts.all_stages, counts.commands, FUNCTIONS_SHOWN)
         for kind, profile in sorted(counts.kinds.items()):
@@ -287,8 +310,12 @@ def parse_arguments() -> argparse.Namespace:
                              "(default: base-COMMIT in the build directory)")
     parser.add_argument("--program", type=Path, metavar="FILE",
                         help="run the cluster cases with this annulus (default: the build's)")
-    parser.add_argument("--commands", type=int, default=ClusterCase.commands, metavar="N",
-                        help="SETs that a cluster case counts (default: %(default)s)")
+    parser.add_argument("--commands", type=int, metavar="N",
+                        help="commands that a cluster case counts (default: "
+                             f"{ClusterCase.commands} SETs or {READS.commands} GETs)")
+    parser.add_argument("--pipeline", type=int, metavar="N",
+                        help="commands in a pipeline of a cluster case (default: "
+                             f"{ClusterCase.pipeline} SETs or {READS.pipeline} GETs)")
     parser.add_argument("--profiles", type=Path, metavar="DIRECTORY",
                         help="write callgrind files of the cluster cases there, one for each stage")
     parser.add_argument("--functions", action="store_true",
@@ -296,8 +323,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--smoke", action="store_true",
                         help="run each case briefly, and fail if a replica's counts do not repeat")
     arguments = parser.parse_args()
-    if arguments.commands < 1:
-        parser.error("--commands must be at least 1")
+    if any(count is not None and count < 1 for count in (arguments.commands, arguments.pipeline)):
+        parser.error("--commands and --pipeline must be at least 1")
     arguments.build = arguments.build.resolve()
     arguments.case = arguments.case or list(CASES)
     return arguments
@@ -327,9 +354,11 @@ def measure_clusters(arguments: argparse.Namespace,
         program = build_base(arguments, march, "annulus")
         runs[f"cluster at {arguments.base}"] = (program, CLUSTER_CASES["cluster"])
     for name, (program, case) in runs.items():
-        case = case.shortened() if arguments.smoke else replace(case, commands=arguments.commands)
-        servers = count_cluster(program.resolve(), built(arguments.build, STEPPED_CORES), case)
-        yield name, ClusterCounts(case, servers)
+        case = replace(case, commands=arguments.commands or case.commands,
+                       pipeline=arguments.pipeline or case.pipeline)
+        case = case.shortened() if arguments.smoke else case
+        run = count_cluster(program.resolve(), built(arguments.build, STEPPED_CORES), case)
+        yield name, ClusterCounts(case, run)
 
 
 def report(arguments: argparse.Namespace) -> None:
@@ -337,11 +366,17 @@ def report(arguments: argparse.Namespace) -> None:
     if replicas := measure_replicas(arguments, march):
         print_replicas(replicas, arguments.functions)
     totals = {}
+    busiest = {}
     for name, counts in measure_clusters(arguments, march):
         print_cluster(name, counts, arguments.functions)
         if arguments.profiles:
             write_profiles(arguments.profiles, name, counts)
         totals[name] = counts.total()
+        busiest[name] = counts.busiest_server()[0]
+    if {"reads-2", "reads-8"} <= busiest.keys():
+        share = busiest["reads-8"] / busiest["reads-2"]
+        print(f"\nthe busiest of 8 servers spends {share:.3f} of the instructions of the "
+              "busiest of 2")
     if arguments.base and "cluster" in totals:
         ratio = totals["cluster"] / totals[f"cluster at {arguments.base}"]
         print(f"\nthe cluster spends {ratio:.3f} of the instructions of {arguments.base}")

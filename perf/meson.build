@@ -98,6 +98,9 @@ if compiler.has_header('valgrind/callgrind.h') and dpdk.found()
   test('instructions_cluster', python, depends: [annulus, stepped_cores], suite: 'perf',
        timeout: 900, args: [files('instructions.py'), '--build', meson.project_build_root(),
                             '--case', 'cluster', '--case', 'cluster-8', '--smoke'])
+  test('instructions_reads', python, depends: [annulus, stepped_cores], suite: 'perf',
+       timeout: 900, args: [files('instructions.py'), '--build', meson.project_build_root(),
+                            '--case', 'reads-2', '--case', 'reads-8', '--smoke'])
 endif
 # It reads the registers of x86-64, and its limits are counts of that architecture's instructions.
 if cpu == 'x86_64'

@@ -1,10 +1,11 @@
-"""Runs the reference cluster in callgrind, and counts each stage's instructions for a SET.
+"""Runs a cluster in callgrind, and counts each stage's instructions for a SET or a GET.
 
 The servers and the hub are processes of an unchanged `annulus`. The library built from
 stepped_cores.cc lets their cores run only when this module says so, and with a simulated time.
 Batches, acknowledgements and timers therefore do not depend on how slowly callgrind runs.
 """
 
+import json
 import os
 import random
 import shutil
@@ -22,9 +23,8 @@ from pathlib import Path
 from callgrind_polls import (CALLGRIND, ENVIRONMENT, MeasurementError, Profile, read_polls,
                              sum_without_empty_polls)
 
-SERVERS = (1, 2, 3)
-CONNECTIONS = 48  # They divide evenly among three proxies of up to 16 threads.
-PIPELINE = 50
+ACCEPTORS = 3
+CONNECTIONS = 48  # They divide evenly among three proxies of up to 16 threads, or among eight.
 VALUE_BYTES = 280
 ROUND_NS = 50_000  # The simulated time of one step of every core.
 TURNS_MAX = 64  # of a core in one step
@@ -40,17 +40,30 @@ class ClusterCase:
     commands: int = 240_000
     keys: int = 100_000
     log_mb: int = 256
+    pipeline: int = 50
+    replicas: int = 3  # Each has a server and a proxy. The first three servers have the acceptors.
+    reads: bool = False  # Whether the counted commands are GETs by index, instead of SETs.
+
+    def servers(self) -> range:
+        return range(1, max(ACCEPTORS, self.replicas) + 1)
 
     def shortened(self) -> "ClusterCase":
-        return replace(self, commands=2 * CONNECTIONS * PIPELINE, keys=2_000, log_mb=32)
+        return replace(self, commands=2 * CONNECTIONS * self.pipeline, keys=2_000, log_mb=32)
+
+
+@dataclass
+class ClusterRun:
+    servers: dict[str, dict[str, Profile]]  # The instructions, by server and stage.
+    questions: int  # How often the replicas asked the acceptors for an index meanwhile.
 
 
 def write_config(home: Path, case: ClusterCase, ports: list[int]) -> Path:
-    """Writes the cluster of `annulus dev --replicas 3 --secret`, in keys that old releases know."""
+    """Writes a cluster like the reference cluster, in keys that old releases know."""
     cpus = f"0-{case.threads - 1}"
     # A server with many cores has the optional stages too.
     further = ', storage = "0", transport = "0", receiver = "0"' if case.threads > 1 else ""
     threads = f", proxy_threads = {case.threads}" if case.threads > 1 else ""
+    reads = ', reads = "index"' if case.reads else ""
     text = f"""
         cluster.id = 1
         cluster.transport = "dpdk"
@@ -59,32 +72,41 @@ def write_config(home: Path, case: ClusterCase, ports: list[int]) -> Path:
         cluster.mtu = 1500
         cluster.secret_file = "{home}/cluster.key"
         cores = {{worker = "{cpus}", proxy = "{cpus}"{further}}}
-        process = {{runtime = "{home}"{threads}}}
+        process = {{runtime = "{home}"{threads}{reads}}}
         [[services]]
         name = "kv"
         """
-    for i, port in zip(SERVERS, ports):
+    for i in case.servers():
+        nodes = []
+        if i <= ACCEPTORS:
+            nodes += [f"acceptor{i}"]
+            text += f"""
+                [[acceptors]]
+                name = "acceptor{i}"
+                id = {i}
+                address = "10.77.0.{i}:4000"
+                directory = "{home}/acceptor{i}"
+                log_mb = {case.log_mb}
+                """
+        if i <= case.replicas:
+            nodes += [f"replica{i}", f"proxy{i}"]
+            text += f"""
+                [[replicas]]
+                name = "replica{i}"
+                id = {ACCEPTORS + i}
+                address = "10.77.0.{i}:4001"
+                directory = "{home}/replica{i}"
+                [[proxies]]
+                name = "proxy{i}"
+                id = {ACCEPTORS + case.replicas + i}
+                address = "10.77.0.{i}:4002"
+                listen = "127.0.0.1:{ports[i - 1]}"
+                """
         memif = f"role=client,id=0,socket={home}/hub/{i}.sock,socket-abstract=no"
         text += f"""
-            [[acceptors]]
-            name = "acceptor{i}"
-            id = {i}
-            address = "10.77.0.{i}:4000"
-            directory = "{home}/acceptor{i}"
-            log_mb = {case.log_mb}
-            [[replicas]]
-            name = "replica{i}"
-            id = {3 + i}
-            address = "10.77.0.{i}:4001"
-            directory = "{home}/replica{i}"
-            [[proxies]]
-            name = "proxy{i}"
-            id = {6 + i}
-            address = "10.77.0.{i}:4002"
-            listen = "127.0.0.1:{port}"
             [[servers]]
             name = "server{i}"
-            nodes = ["acceptor{i}", "replica{i}", "proxy{i}"]
+            nodes = {json.dumps(nodes)}
             device = "net_memif0,{memif},mac=02:00:00:00:00:0{i}"
             """
     (home / "cluster.toml").write_text(text)
@@ -159,7 +181,8 @@ class SteppedProcess:
 class Connection:
     """A Redis client that sends a pipeline of commands when the previous one has been answered."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, pipeline: int) -> None:
+        self.pipeline = pipeline
         self.socket = socket.create_connection(("127.0.0.1", port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.setblocking(False)
@@ -171,7 +194,7 @@ class Connection:
         """Checks the replies that have arrived, sends more, and returns whether any arrived."""
         received = b""
         try:
-            if self.expected and not (received := self.socket.recv(1 << 16)):
+            if self.expected and not (received := self.socket.recv(1 << 18)):
                 raise MeasurementError("a proxy has closed a connection")
         except BlockingIOError:
             pass
@@ -180,7 +203,8 @@ class Connection:
                                    f"{self.expected[:200]!r}")
         self.expected = self.expected[len(received):]
         if not self.expected and self.planned:
-            pipeline = [self.planned.popleft() for _ in range(min(PIPELINE, len(self.planned)))]
+            count = min(self.pipeline, len(self.planned))
+            pipeline = [self.planned.popleft() for _ in range(count)]
             self.unsent, self.expected = (b"".join(parts) for parts in zip(*pipeline))
         try:
             if self.unsent:
@@ -221,13 +245,16 @@ class Workload:
     def updates(self, connection: int, count: int) -> list[Exchange]:
         return [self.write(key) for key in self.random.choices(self.keys_of(connection), k=count)]
 
+    def reads(self, connection: int, count: int) -> list[Exchange]:
+        return [self.read(key) for key in self.random.choices(self.keys_of(connection), k=count)]
+
     def checks(self, connection: int) -> list[Exchange]:
         """Reads every tenth key."""
         return [self.read(key) for key in self.keys_of(connection)[::10]]
 
 
 class SteppedCluster:
-    """The hub, three servers and the connections to their proxies. `stack` ends them."""
+    """The hub, the servers and the connections to their proxies. `stack` ends them."""
 
     def __init__(self, stack: ExitStack, home: Path, program: Path, library: Path,
                  case: ClusterCase) -> None:
@@ -238,25 +265,28 @@ class SteppedCluster:
 
         with ExitStack() as reserved:
             ports = [reserved.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-                     for _ in SERVERS]
+                     for _ in range(case.replicas)]
         config = write_config(home, case, ports)
         subprocess.run([program, "keygen", home / "cluster.key"], check=True, capture_output=True)
         (home / "hub").mkdir()
         self.now = time.monotonic_ns()
         self.servers: list[SteppedProcess] = []
         self.hub = start("hub", ["valgrind", "--tool=none"],
-                         "hub", "--dir", home / "hub", "--ports", str(len(SERVERS)))
+                         "hub", "--dir", home / "hub", "--ports", str(len(case.servers())))
         self.wait_until_ready()
-        for name in (f"server{i}" for i in SERVERS):
+        for i in case.servers():
+            name = f"server{i}"
+            bootstrap = ["--bootstrap"] if i <= ACCEPTORS else []
             valgrind = [*CALLGRIND, "--separate-threads=yes", f"--callgrind-out-file={home / name}"]
             self.servers.append(
-                start(name, valgrind, "node", "--config", config, "--name", name, "--bootstrap"))
+                start(name, valgrind, "node", "--config", config, "--name", name, *bootstrap))
         self.wait_until_ready()
         # The cluster recovers from the timeouts of its slow start.
         for _ in range(1_000):
             self.run_round(20 * ROUND_NS)
-        self.connections = [stack.enter_context(closing(Connection(ports[i % len(ports)])))
-                            for i in range(CONNECTIONS)]
+        self.connections = [
+            stack.enter_context(closing(Connection(ports[i % len(ports)], case.pipeline)))
+            for i in range(CONNECTIONS)]
 
     def wait_until_ready(self) -> None:
         """Uses the real time, because a node also polls its links outside a core as it starts."""
@@ -295,8 +325,22 @@ def scratch_parent() -> Path | None:
     return MEMORY_DIRECTORY if has_room else None
 
 
-def count_cluster(program: Path, library: Path, case: ClusterCase) -> dict[str, dict[str, Profile]]:
-    """Returns the instructions of `case.commands` SETs, by server and stage."""
+def count_questions(home: Path, case: ClusterCase) -> int:
+    """Asks the replicas directly, because `annulus top` would not wait for Valgrind."""
+    questions = 0
+    for i in range(1, case.replicas + 1) if case.reads else []:
+        with socket.socket(socket.AF_UNIX) as telemetry:
+            telemetry.settimeout(PATIENCE_S)
+            telemetry.connect(str(home / f"replica{i}.sock"))
+            telemetry.sendall(b"GET /json HTTP/1.0\r\n\r\n")
+            snapshot = json.loads(telemetry.makefile("rb").read().partition(b"\r\n\r\n")[2])
+        questions += sum(group["values"]["questions"] for group in snapshot["groups"]
+                         if group["stage"] == "read_index")
+    return questions
+
+
+def count_cluster(program: Path, library: Path, case: ClusterCase) -> ClusterRun:
+    """Counts the instructions of `case.commands` commands."""
     counts = {}
     with ExitStack() as stack:
         home = Path(stack.enter_context(
@@ -305,12 +349,14 @@ def count_cluster(program: Path, library: Path, case: ClusterCase) -> dict[str, 
         workload = Workload(case.keys)
         each = range(CONNECTIONS)
         cluster.run(map(workload.inserts, each))
-        cluster.run((workload.updates(i, (case.commands + i) // CONNECTIONS) for i in each),
-                    counting=True)
+        plan = workload.reads if case.reads else workload.updates
+        questions_before = count_questions(home, case)
+        cluster.run((plan(i, (case.commands + i) // CONNECTIONS) for i in each), counting=True)
+        questions = count_questions(home, case) - questions_before
         cluster.run(map(workload.checks, each))
         for server in cluster.servers:
             server.finish()
         for server in cluster.servers:
             with (home / server.name).open() as lines:
                 counts[server.name] = sum_without_empty_polls(read_polls(lines))
-    return counts
+    return ClusterRun(counts, questions)
