@@ -117,7 +117,10 @@ Status RedisServers::settle() const {
          std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
       const auto info = link->call({{"INFO", "persistence"}});
       if (!info) return info.error();
-      if (info->front().find("aof_rewrite_in_progress:0") != std::string::npos) break;
+      const auto has = [&](const char* line) {
+        return info->front().find(line) != std::string::npos;
+      };
+      if (has("aof_rewrite_in_progress:0") && has("aof_rewrite_scheduled:0")) break;
       if (watch.seconds() > kRedisPatienceSeconds)
         return Error{"a server does not finish rewriting its append-only file; check the disk"};
     }

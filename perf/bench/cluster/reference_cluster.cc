@@ -81,15 +81,25 @@ Status ReferenceCluster::add_hub_traffic(std::vector<ServerWork>& work) const {
   return {};
 }
 
-/// A replica that catches up or writes a checkpoint uses CPU time. The wait is bounded, because
-/// servers that have cores to themselves may poll while they are idle.
+/// A replica that catches up uses CPU time, and a checkpoint writes. The wait for the CPU is short,
+/// because servers that have cores to themselves may poll while they are idle.
 Status ReferenceCluster::settle() const {
-  constexpr Nanos kInterval = 25 * kMillisecond;
+  constexpr Nanos kInterval = 40 * kMillisecond;
+  constexpr std::uint64_t kIdleBytesMax = 256 << 10;  // Ticks are logged too.
   Nanos used_before = 0;
-  for (Nanos waited = 0; waited < kSecond / 2; waited += kInterval) {
+  std::uint64_t written_before = 0;
+  for (Nanos waited = 0; waited < 10 * kSecond; waited += kInterval) {
     Nanos used = 0;
-    for (const pid_t server : pids()) used += cpu_time_of(server);
-    if (used - std::exchange(used_before, used) < kInterval / 5) break;
+    std::uint64_t written = 0;
+    for (const pid_t server : pids()) {
+      const auto bytes = bytes_written_by(server);
+      if (!bytes) return bytes.error();
+      written += *bytes;
+      used += cpu_time_of(server);
+    }
+    const bool computes = used - std::exchange(used_before, used) > kInterval / 5;
+    const bool writes = written - std::exchange(written_before, written) > kIdleBytesMax;
+    if (!writes && (!computes || waited > kSecond / 4)) break;
     std::this_thread::sleep_for(std::chrono::nanoseconds(kInterval));
   }
   return {};

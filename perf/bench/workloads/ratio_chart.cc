@@ -15,7 +15,7 @@ constexpr int kBarsLeft = 300;
 constexpr int kBarsRight = 630;
 constexpr int kRatioColumn = 690;
 constexpr std::array<int, 2> kRateColumns = {770, kChartWidth - kChartMargin};
-constexpr int kRowsTop = 90;
+constexpr int kRowsTop = 126;
 constexpr int kRowHeight = 22;
 
 // The chart has its own background, because a page's theme may differ from the browser's.
@@ -107,10 +107,8 @@ std::string to_svg(const RatioChart& chart) {
   canvas.box("background", 0, 0, kChartWidth, height);
   canvas.text("bold", kChartMargin, kRowHeight,
               "Throughput of " + chart.systems[0] + " relative to " + chart.systems[1]);
-  canvas.text("", kChartMargin, 2 * kRowHeight,
-              chart.rounds == 1 ? "Bars show a single round."
-                                : "Bars show the median of " + std::to_string(chart.rounds) +
-                                      " rounds, and lines their range.");
+  canvas.text("", kChartMargin, 2 * kRowHeight, chart.notes[0]);
+  canvas.text("", kChartMargin, 3 * kRowHeight, chart.notes[1]);
   canvas.axis(bottom);
   int middle = kRowsTop - kRowHeight / 2;
   canvas.text("right bold", kRatioColumn, middle, "ratio");

@@ -18,7 +18,7 @@ struct RatioChart {
     std::array<double, 2> per_second;
   };
   std::array<std::string, 2> systems;  // The first word of each name heads its column.
-  std::uint32_t rounds = 0;
+  std::array<std::string, 2> notes;    // These lines follow the title.
   std::vector<Row> rows;
 };
 

@@ -45,24 +45,37 @@ annulus::Result<tools::RedisLink> open_link(std::uint16_t port) {
   return link;
 }
 
+annulus::Result<std::string> call_server(std::uint16_t port,
+                                         const std::vector<std::string>& command) {
+  auto link = open_link(port);
+  if (!link) return link.error();
+  const auto replies = link->call({command});
+  if (!replies) return no_reply();
+  if (replies->front().starts_with('-')) return Error{command[0] + " failed: " + replies->front()};
+  return replies->front();
+}
+
+Status set_keyspace_events(std::uint16_t port, const std::string& events) {
+  const auto set = call_server(port, {"CONFIG", "SET", "notify-keyspace-events", events});
+  return set ? Status{} : set.error();
+}
+
 }  // namespace
 
 annulus::Result<WorkloadClient> WorkloadClient::prepare(const ClientWorkload& workload,
                                                         std::uint32_t keys,
                                                         const std::vector<std::uint16_t>& ports) {
+  if (const auto flushed = call_server(ports.front(), {"FLUSHALL", "SYNC"}); !flushed)
+    return flushed.error();
+  if (Status set = set_keyspace_events(ports.front(), workload.keyspace_events); !set)
+    return set.error();
   const std::string script = script_of(workload.family);
-  std::vector<std::vector<std::string>> setup = {
-      {"FLUSHALL", "SYNC"}, {"CONFIG", "SET", "notify-keyspace-events", workload.keyspace_events}};
-  if (!script.empty()) setup.push_back({"SCRIPT", "LOAD", script});
-  auto link = open_link(ports.front());
-  if (!link) return link.error();
-  const auto replies = link->call(setup);
-  if (!replies) return replies.error();
-  for (std::size_t i = 0; i < setup.size(); ++i) {
-    if ((*replies)[i].starts_with('-')) return Error{setup[i][0] + " failed: " + (*replies)[i]};
+  std::string sha;
+  if (!script.empty()) {
+    const auto loaded = call_server(ports.front(), {"SCRIPT", "LOAD", script});
+    if (!loaded) return loaded.error();
+    sha = loaded->substr(loaded->find('\n') + 1);
   }
-  const std::string& last = replies->back();
-  const std::string sha = script.empty() ? "" : last.substr(last.find('\n') + 1);
   WorkloadClient client(workload, CheckedCommands(workload, keys, sha), ports);
   // Creating its keys is a part of a script's work.
   if (Status filled = script.empty() ? client.write_all() : Status{}; !filled)
@@ -70,16 +83,32 @@ annulus::Result<WorkloadClient> WorkloadClient::prepare(const ClientWorkload& wo
   return client;
 }
 
+Status WorkloadClient::disable_events() const { return set_keyspace_events(ports_.front(), ""); }
+
 annulus::Result<WorkloadClient::Connection> WorkloadClient::connect(std::uint16_t port,
                                                                     std::uint32_t pipeline) const {
   constexpr std::size_t kReplyFramingBytes = 16;
   constexpr std::size_t kErrorBytes = 1'024;
   auto link = open_link(port);
   if (!link) return link.error();
-  // The server must have accepted the connection before the clock starts.
-  if (const auto pong = link->call({{"PING"}}); !pong) return pong.error();
   const std::size_t bytes = pipeline * (workload_.value_bytes + kReplyFramingBytes) + kErrorBytes;
   return Connection{.link = std::move(link).value(), .input = std::vector<char>(bytes)};
+}
+
+annulus::Result<std::vector<WorkloadClient::Connection>> WorkloadClient::connect_all(
+    std::uint32_t count) const {
+  std::vector<Connection> connections;
+  for (std::uint32_t i = 0; i < count; ++i) {
+    auto connection = connect(ports_[i % ports_.size()], workload_.pipeline);
+    if (!connection) return connection.error();
+    if (!connection->link.send("PING\r\n")) return no_reply();
+    connections.push_back(std::move(connection).value());
+  }
+  // The servers must have accepted the connections before the clock starts.
+  for (Connection& connection : connections) {
+    if (!connection.link.receive()) return no_reply();
+  }
+  return connections;
 }
 
 Status WorkloadClient::sweep(std::uint16_t port, bool writes) {
@@ -109,13 +138,10 @@ annulus::Result<WorkloadRun> WorkloadClient::run(double seconds,
     CHECK(epoll_ctl(epoll.get(), EPOLL_CTL_ADD, descriptor, &event) == 0);
   };
   watch(signals.descriptor(), count);
-  std::vector<Connection> connections;
-  for (std::uint32_t i = 0; i < count; ++i) {
-    auto connection = connect(ports_[i % ports_.size()], workload_.pipeline);
-    if (!connection) return connection.error();
-    watch(connection->link.descriptor(), i);
-    connections.push_back(std::move(connection).value());
-  }
+  auto connected = connect_all(count);
+  if (!connected) return connected.error();
+  std::vector<Connection>& connections = *connected;
+  for (std::uint32_t i = 0; i < count; ++i) watch(connections[i].link.descriptor(), i);
   WorkloadRun result;
   dataplane::Histogram round_trips_ns;
   std::vector<epoll_event> events(count);
@@ -138,6 +164,8 @@ annulus::Result<WorkloadRun> WorkloadClient::run(double seconds,
         round_trips_ns.record(static_cast<std::uint64_t>(1e9 * (now_s - connection.sent_at_s)));
         result.commands += workload_.pipeline;
         result.per_second = static_cast<double>(result.commands) / now_s;
+      } else {
+        result.background_writes += workload_.pipeline;
       }
       if (now_s >= seconds) {
         --active;

@@ -15,6 +15,7 @@ namespace annulus::bench {
 
 struct WorkloadRun {
   std::uint64_t commands = 0;
+  std::uint64_t background_writes = 0;
   double per_second = 0;
   LatencyFigures latency;  // of a whole pipeline
 };
@@ -30,6 +31,9 @@ class WorkloadClient {
   annulus::Result<WorkloadRun> run(double seconds, const tools::StopSignals& signals);
   Status write_all() { return sweep(ports_.front(), true); }
   Status read_all(std::uint16_t port) { return sweep(port, false); }
+  /// With expiry events, a cluster is never idle, so its replicas cannot be compared at one
+  /// instance.
+  Status disable_events() const;
 
  private:
   struct Connection {
@@ -47,6 +51,7 @@ class WorkloadClient {
       : workload_(workload), commands_(std::move(commands)), ports_(std::move(ports)) {}
 
   annulus::Result<Connection> connect(std::uint16_t port, std::uint32_t pipeline) const;
+  annulus::Result<std::vector<Connection>> connect_all(std::uint32_t count) const;
   Status sweep(std::uint16_t port, bool writes);
   Status send_next(Connection& connection, std::uint32_t number, double now_s);
   Status receive(Connection& connection);

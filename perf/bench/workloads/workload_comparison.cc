@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 #include <fstream>
+#include <thread>
 
 #include "perf/bench/workloads/ratio_chart.h"
 #include "perf/bench/workloads/workload_client.h"
@@ -16,7 +17,8 @@ struct WorkloadSeries {
   WorkloadClient client;
   std::vector<double> rates;
   std::vector<LatencyFigures> latencies;
-  std::vector<double> written_bytes;  // by all servers, for each command
+  std::vector<double> background_rates;
+  std::vector<double> written_bytes;  // by all servers, for each command or background write
 };
 
 /// The first write to a block of a log costs more than later ones, which are the steady state.
@@ -56,7 +58,10 @@ Status take_turn(WorkloadSeries& series, const RoundOptions& options,
   if (!after) return after.error();
   series.rates.push_back(run->per_second);
   series.latencies.push_back(run->latency);
-  series.written_bytes.push_back((*after - *before) / static_cast<double>(run->commands));
+  const auto commands = static_cast<double>(run->commands);
+  const auto background = static_cast<double>(run->background_writes);
+  series.background_rates.push_back(run->per_second * background / commands);
+  series.written_bytes.push_back((*after - *before) / (background != 0 ? background : commands));
   return {};
 }
 
@@ -80,6 +85,8 @@ annulus::Result<std::vector<WorkloadSeries>> measure_workload(const WorkloadComp
     }
   }
   for (WorkloadSeries& series : both) {
+    if (Status idle = series.client.disable_events(); !idle)
+      return failure(series.contender, idle.error());
     const Status verified = series.contender.system.verify(
         [&](std::uint16_t port) { return series.client.read_all(port); });
     if (!verified) return failure(series.contender, verified.error());
@@ -104,6 +111,8 @@ Result workload_result(const ClientWorkload& workload, const WorkloadSeries& ser
   }
   note(result, "per_second", spread_of(series.rates));
   result.extra["written_bytes"] = spread_of(series.written_bytes).median;
+  if (workload.background_writers != 0)
+    note(result, "background_per_second", spread_of(series.background_rates));
   return result;
 }
 
@@ -121,8 +130,26 @@ Status report_workload(const ClientWorkload& workload, const std::vector<Workloa
     if (Status recorded = report.record(each); !recorded) return recorded;
   }
   std::printf("\n");
+  if (workload.background_writers != 0) {
+    std::printf("%-41s | %7.1f %21s | %7.1f\n", "    its writers, who cause the disk bytes",
+                spread_of(both[0].background_rates).median / 1e3, "",
+                spread_of(both[1].background_rates).median / 1e3);
+  }
   std::fflush(stdout);
   return {};
+}
+
+/// The chart may be shown without a page that explains it.
+std::array<std::string, 2> chart_notes(const WorkloadComparison& comparison) {
+  std::array<char, 200> text{};
+  std::snprintf(text.data(), text.size(),
+                "All servers and the client share %u cores and one disk. Bars are medians and "
+                "lines are ranges, of %u × %g s.",
+                std::thread::hardware_concurrency(), comparison.rounds, comparison.round.seconds);
+  return {
+      "Both sync every write (appendfsync always). Clients use all three servers of Annulus, and "
+      "the other system's primary.",
+      text.data()};
 }
 
 }  // namespace
@@ -138,7 +165,7 @@ Status compare_workloads(const WorkloadComparison& comparison, const tools::Stop
   std::fflush(stdout);
   if (Status written = write_logs_once(ours.system, comparison.log_mb, signals); !written)
     return written;
-  RatioChart chart{.systems = {ours.name, theirs.name}, .rounds = comparison.rounds};
+  RatioChart chart{.systems = {ours.name, theirs.name}, .notes = chart_notes(comparison)};
   for (const ClientWorkload& workload : kClientWorkloads) {
     const auto& names = comparison.names;
     if (!names.empty() && std::ranges::count(names, workload.name) == 0) continue;

@@ -17,7 +17,7 @@ struct ClientWorkload {
   std::uint32_t read_percent = 0;
   std::uint32_t value_bytes = 100;
   std::uint32_t keys_max = UINT32_MAX;  // It limits --keys.
-  /// Further connections that only write. Their commands are checked, but not counted.
+  /// Further connections that only write. Their commands are counted apart.
   std::uint32_t background_writers = 0;
   bool has_hot_keys = false;
   const char* keyspace_events = "";
@@ -45,11 +45,11 @@ inline constexpr auto kClientWorkloads = std::to_array<ClientWorkload>({
      .connections = 20, .value_bytes = 100'000, .keys_max = 400},
     {.name = "get-100k", .label = "GET of 100 KB",
      .connections = 20, .read_percent = 100, .value_bytes = 100'000, .keys_max = 400},
-    {.name = "limiter", .label = "Script of a rate limiter",
+    {.name = "limiter", .label = "Script of a rate limiter, pipelined",
      .family = CommandFamily::kRateLimiter, .pipeline = 16},
-    {.name = "jobs", .label = "Script of a job queue",
+    {.name = "jobs", .label = "Script of a job queue, pipelined",
      .family = CommandFamily::kJobQueue, .pipeline = 16, .value_bytes = 200, .keys_max = 64},
-    {.name = "zadd", .label = "ZADD to one sorted set",
+    {.name = "zadd", .label = "ZADD to one sorted set, pipelined",
      .family = CommandFamily::kSortedSet, .pipeline = 16},
 });
 // clang-format on
