@@ -30,6 +30,9 @@ STEPPED_CORES = "perf/libstepped_cores.so"
 EARLIER_HEADERS = {"node/assembly/node.h": "node/node.h"}
 SKIPPED = 77
 FUNCTIONS_SHOWN = 25
+# The limit for the busiest of eight servers assumes that at least so many GETs share a question.
+READ_SHARE_MAX = 0.35
+READS_PER_QUESTION_MIN = 500
 
 
 @dataclass(frozen=True)
@@ -57,7 +60,7 @@ CASES = {
     "mixed-8": Case("mixed", 8, 256, 64),
     "small-batches": Case("updates", 1, 50, 2048),
 }
-READS = ClusterCase(threads=1, commands=48_000, keys=960, log_mb=32, pipeline=250, reads=True)
+READS = ClusterCase(threads=1, commands=48_000, keys=960, log_mb=32, pipeline=500, reads=True)
 CLUSTER_CASES = {
     "cluster": ClusterCase(threads=1),
     "cluster-8": ClusterCase(threads=8),
@@ -361,24 +364,30 @@ def measure_clusters(arguments: argparse.Namespace,
         yield name, ClusterCounts(case, run)
 
 
+def check_read_scaling(two: ClusterCounts, eight: ClusterCounts) -> None:
+    share = eight.busiest_server()[0] / two.busiest_server()[0]
+    print(f"\nwith 8 replicas, the busiest server spends {share:.3f} of its instructions with 2")
+    shared = min(each.commands / each.questions for each in (two, eight))
+    if shared < READS_PER_QUESTION_MIN:
+        print(f"fewer than {READS_PER_QUESTION_MIN} GETs shared a question; raise --pipeline")
+    if share > READ_SHARE_MAX:
+        raise MeasurementError(f"that is more than {READ_SHARE_MAX}; --functions shows the costs")
+
+
 def report(arguments: argparse.Namespace) -> None:
     march = read_march(arguments.build)
     if replicas := measure_replicas(arguments, march):
         print_replicas(replicas, arguments.functions)
-    totals = {}
-    busiest = {}
+    clusters = {}
     for name, counts in measure_clusters(arguments, march):
         print_cluster(name, counts, arguments.functions)
         if arguments.profiles:
             write_profiles(arguments.profiles, name, counts)
-        totals[name] = counts.total()
-        busiest[name] = counts.busiest_server()[0]
-    if {"reads-2", "reads-8"} <= busiest.keys():
-        share = busiest["reads-8"] / busiest["reads-2"]
-        print(f"\nthe busiest of 8 servers spends {share:.3f} of the instructions of the "
-              "busiest of 2")
-    if arguments.base and "cluster" in totals:
-        ratio = totals["cluster"] / totals[f"cluster at {arguments.base}"]
+        clusters[name] = counts
+    if {"reads-2", "reads-8"} <= clusters.keys():
+        check_read_scaling(clusters["reads-2"], clusters["reads-8"])
+    if arguments.base and "cluster" in clusters:
+        ratio = clusters["cluster"].total() / clusters[f"cluster at {arguments.base}"].total()
         print(f"\nthe cluster spends {ratio:.3f} of the instructions of {arguments.base}")
 
 

@@ -48,7 +48,8 @@ class ClusterCase:
         return range(1, max(ACCEPTORS, self.replicas) + 1)
 
     def shortened(self) -> "ClusterCase":
-        return replace(self, commands=2 * CONNECTIONS * self.pipeline, keys=2_000, log_mb=32)
+        return replace(self, commands=2 * CONNECTIONS * self.pipeline, keys=min(self.keys, 2_000),
+                       log_mb=32)
 
 
 @dataclass
