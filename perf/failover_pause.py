@@ -2,7 +2,7 @@
 """Measures how long a Sentinel client cannot write when its server fails, and how many of its
 acknowledged writes are lost, on three Annulus servers and on three of Redis with Redis Sentinel.
 
-The section "Failover" of docs/operating/performance.md describes the method. It needs root:
+The section "Failover" of docs/internals/measuring.md describes the method. It needs root:
 
     tests/cluster/netns.sh 4 1500 perf/failover_pause.py build/annulus
 """

@@ -2,7 +2,7 @@
 """Measures how far the reference cluster is behind a redis-server that it follows, and how long the
 cut-over takes. A replica of Redis follows the same load for comparison.
 
-The section "Following" of docs/operating/performance.md describes the method.
+The section "Following" of docs/internals/measuring.md describes the method.
 """
 
 import argparse

@@ -2,7 +2,7 @@
 """Counts the instructions of every turn of a worker while new keys are inserted, using callgrind.
 
 It fails if a turn takes more than two million, or with --after, more than five million. The section
-"Growth" of docs/operating/performance.md describes the method.
+"Growth" of docs/internals/measuring.md describes the method.
 """
 
 import argparse

@@ -34,6 +34,8 @@ if find_program('redis-server', required: get_option('tests')).found()
                   'elements': ['--elements', '2000'],
                   'recovery': ['--rounds', '1', '--state-mb', '20', '--log-mb', '128',
                                '--old-batches', '200', '--dependent', '5']}
+  test('performance_page', python, args: [files('../tests/performance_page.py'), annulus],
+       depends: annulus_bench, suite: 'perf', timeout: 900)
 endif
 test('bench_jobs', python, args: [files('../tests/apps/bench_jobs.py'), annulus],
      depends: annulus_bench, suite: 'perf', timeout: 450, env: python_env)

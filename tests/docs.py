@@ -52,6 +52,7 @@ ELSEWHERE = {
     ("docs/operating/partitions.md", "Partitions"): "by the test redis_differential_partitions",
     ("docs/operating/partitions.md", "Moving partitions"): "by tests/cluster/membership/move.py",
     ("docs/operating/partitions.md", "Merging groups"): "by tests/cluster/membership/merge.py",
+    ("docs/operating/performance.md", "Repeating the run"): "by tests/performance_page.py",
     ("docs/internals/testing.md", "Testing"): "runs this test",
     ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
     ("docs/internals/testing.md", "Chaos"): "by the tests chaos_*, for seconds",

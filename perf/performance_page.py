@@ -1,0 +1,224 @@
+#!/usr/bin/env python3
+"""Measures every figure of docs/operating/performance.md, and rewrites its tables and its chart.
+
+Only the text between the page's markers changes, and only after all experiments have succeeded.
+"""
+
+import argparse
+import json
+import re
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parent.parent
+PAGE = ROOT / "docs/operating/performance.md"
+CHART = "workloads.svg"
+ROUNDS = 3
+
+# The options of each experiment of `annulus bench`. A pair has the value for --brief second.
+EXPERIMENTS: dict[str, dict[str, object]] = {
+    "cluster": {"part": "workloads", "seconds": (0.8, 0.05), "warmup": (0.1, 0),
+                "keys": (100_000, 2_000), "log-mb": (256, 64), "svg": CHART},
+    "speculation": {"part": "disk", "seconds": (0.15, 0.02), "warmup": (0.03, 0.01),
+                    "keys": (50_000, 2_000), "log-mb": 64},
+    "partitions": {"seconds": (0.4, 0.1), "keys": (200_000, 2_000)},
+    "recovery": {"part": "replica", "state-mb": (32, 4), "old-batches": (1_250, 100),
+                 "log-mb": (128, 64)},
+    "execution": {"part": "workloads", "keys": (200_000, 10_000), "commands": (200_000, 2_000)},
+}
+
+Result = dict[str, Any]  # One line of `annulus bench --json`.
+
+
+class PageError(Exception):
+    """The page cannot be written. The text says why."""
+
+
+def options_of(experiment: str, brief: bool) -> list[str]:
+    words = ["--rounds", str(1 if brief else ROUNDS)]
+    for name, value in EXPERIMENTS[experiment].items():
+        words += [f"--{name}", str(value[brief] if isinstance(value, tuple) else value)]
+    return words
+
+
+def measure(experiment: str, arguments: argparse.Namespace) -> list[Result]:
+    command = ["bench", experiment, *options_of(experiment, arguments.brief)]
+    if experiment == "cluster" and arguments.server:
+        command += ["--server", arguments.server]
+    results = arguments.results / f"{experiment}.json"
+    finished = results.with_suffix(".finished")
+    if not (finished.exists() and finished.read_text() == " ".join(command)):
+        for path in results, finished:
+            path.unlink(missing_ok=True)
+        print("annulus", *command, flush=True)
+        start = time.monotonic()
+        if subprocess.run([arguments.annulus, *command, "--json", results.name],
+                          cwd=arguments.results).returncode != 0:
+            raise PageError(f"bench {experiment} failed; --resume continues with it")
+        finished.write_text(" ".join(command))
+        print(f"bench {experiment} took {time.monotonic() - start:.0f} s\n", flush=True)
+    return [json.loads(line) for line in results.read_text().splitlines()]
+
+
+def find(results: list[Result], label: str) -> Result:
+    found = [result for result in results if label in result["label"]]
+    if len(found) != 1:
+        raise PageError(f"{len(found)} results have the label '{label}'; update this script")
+    return found[0]
+
+
+def number(value: float) -> str:
+    decimals = 0 if abs(value) >= 100 else 1 if abs(value) >= 10 else 2
+    return f"{value:,.{decimals}f}"
+
+
+def spread(result: Result, name: str) -> str:
+    median, least, most = (number(result["extra"][name + end]) for end in ("", "_least", "_most"))
+    return median if least == most else f"{median} ({least} to {most})"
+
+
+def table(header: list[str], rows: Iterable[list[str]]) -> str:
+    lines = [f"| {' | '.join(row)} |" for row in [header, *rows]]
+    return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
+
+
+def machine_text(results: Iterable[list[Result]], brief: bool) -> str:
+    texts = {"The machine has {cores} cores ({cpu}). The version of Annulus is `{commit}`."
+             .format(**each[0]["machine"]) for each in results}
+    if len(texts) != 1:
+        raise PageError("the results are of different machines or builds; run without --resume")
+    warning = "\n**These figures are from a brief test run, and are not representative.**"
+    return texts.pop() + (warning if brief else "")
+
+
+def workloads_table(results: list[Result]) -> str:
+    other = results[1]["label"].split()[0]
+    return table(
+        ["workload", "connections", "pipeline", "Annulus, median", "p99",
+         f"{other}, median", "p99"],
+        ([ours["label"].partition(": ")[2], ours["config"]["connections"],
+          ours["config"]["pipeline"],
+          *(f"{each['latency_us'][quantile]:,.0f}"
+            for each in (ours, theirs) for quantile in ("p50", "p99"))]
+         for ours, theirs in zip(results[::2], results[1::2])))
+
+
+def speculation_table(results: list[Result]) -> str:
+    rows = [["DSN'11, at best", "", "16.2"]]
+    for result in results:
+        commands, _, variant = result["label"].partition(", logs on disk, ")
+        if variant.endswith("speculation on") and commands != "SETs":
+            rows.append([commands.replace("ranges", "B-tree ranges"),
+                         result["config"]["outstanding"],
+                         spread(result, "response_time_cut_percent")])
+    return table(["commands", "outstanding", "gain in percent"], rows)
+
+
+def partitions_table(results: list[Result]) -> str:
+    rows = [["DSN'11, at best", "750", "below 4", "nearly 4"]]
+    for commands in "B-tree updates", "ranges of 1,000":
+        result = find(results, f"{commands}, two partitions")
+        rows.append([commands.replace("ranges", "B-tree ranges"),
+                     number(result["commands_per_second"] / 1e3),
+                     number(result["latency_us"]["p50"] / 1e3),
+                     spread(result, "throughput_to_one_partition")])
+    return table(["commands", "1,000 commands/s", "response time, ms", "ratio to one partition"],
+                 rows)
+
+
+def recovery_table(results: list[Result]) -> str:
+    classic = find(results, ", classic,")["extra"]
+    rows = []
+    for result in results:
+        paper_ms = result["extra"].get("paper_first_ms")
+        paper = [paper_ms, classic["paper_first_ms"] / paper_ms] if paper_ms else []
+        rows.append([f"`{result['config']['recovery']}`", spread(result, "loaded_ms"),
+                     spread(result, "first_ms"), number(1 / result["extra"]["gamma"]),
+                     *([number(figure) for figure in paper] or ["", ""])])
+    return table(["mode", "caught up, ms", "first new command, ms", "speedup",
+                  "ICDCS'17: first new command, ms", "speedup"], rows)
+
+
+def execution_table(results: list[Result]) -> str:
+    modes = ["ranges", "graph", "bitmap"]
+    rows = []
+    for result in results:
+        commands, single, _ = result["label"].partition(", one worker")
+        if single:
+            rows.append([commands.replace("ranges", "B-tree ranges"),
+                         number(result["commands_per_second"] / 1e3),
+                         *(spread(find(results, f"{commands}, 2 workers, {mode}"),
+                                  "ratio_to_one_worker") for mode in modes)])
+    return table(["commands", "one worker, 1,000 commands/s", *(f"`{mode}`" for mode in modes)],
+                 rows)
+
+
+def fill(page: str, blocks: dict[str, str]) -> str:
+    for name, text in blocks.items():
+        found = re.search(f"<!-- generated: {name} -->\n(.*?)<!-- end -->", page, re.S)
+        if not found:
+            raise PageError(f"{PAGE} lacks the marker '<!-- generated: {name} -->' or its end")
+        page = f"{page[:found.start(1)]}\n{text}\n\n{page[found.end(1):]}"
+    return page
+
+
+def write_page(arguments: argparse.Namespace) -> None:
+    for directory in arguments.results, arguments.output:
+        directory.mkdir(parents=True, exist_ok=True)
+    for name in [] if arguments.resume else EXPERIMENTS:
+        (arguments.results / f"{name}.finished").unlink(missing_ok=True)
+    results = {name: measure(name, arguments) for name in EXPERIMENTS}
+    page = fill(PAGE.read_text(), {
+        "machine": machine_text(results.values(), arguments.brief),
+        "workloads": workloads_table(results["cluster"]),
+        "speculation": speculation_table(results["speculation"]),
+        "partitions": partitions_table(results["partitions"]),
+        "recovery": recovery_table(results["recovery"]),
+        "execution": execution_table(results["execution"]),
+        "commands": "\n".join(f"- `annulus bench {name} "
+                              f"{' '.join(options_of(name, arguments.brief))}`"
+                              for name in EXPERIMENTS)})
+    (arguments.output / CHART).write_bytes((arguments.results / CHART).read_bytes())
+    (arguments.output / PAGE.name).write_text(page)
+    print(f"wrote {PAGE.name} and {CHART} in {arguments.output}")
+
+
+def program(name: str) -> str:
+    """Returns an absolute path, because the experiments run in another directory."""
+    path = shutil.which(name)
+    if path is None:
+        raise argparse.ArgumentTypeError(f"there is no program '{name}'")
+    return str(Path(path).absolute())
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--annulus", type=program, default=str(ROOT / "build/annulus"),
+                        metavar="PROGRAM", help="the program to measure (default: build/annulus)")
+    parser.add_argument("--server", type=program, metavar="PROGRAM",
+                        help="the program to compare with (default: valkey-server if it is "
+                             "installed, and redis-server otherwise)")
+    parser.add_argument("--results", type=Path, default=ROOT / "build/performance",
+                        metavar="DIRECTORY",
+                        help="where the results are kept as JSON (default: build/performance)")
+    parser.add_argument("--output", type=Path, default=PAGE.parent, metavar="DIRECTORY",
+                        help="where the page and the chart are written (default: docs/operating)")
+    parser.add_argument("--resume", action="store_true",
+                        help="keep the results of the experiments that the last run finished")
+    parser.add_argument("--brief", action="store_true",
+                        help="run each experiment only long enough to test it")
+    try:
+        write_page(parser.parse_args())
+    except (PageError, OSError) as error:
+        print(f"error: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
