@@ -14,6 +14,7 @@ IndexReport IndexReporter::report(NodeId self) const {
   if (configuration_.versions.level() < kCoordinatorIndexLevel) return made;
   made.promised = acceptor_.promised();
   if (coordinator_.active() && coordinator_.ballot() == made.promised) {
+    // Nobody else counts the votes of this ballot, so nobody has seen more of it (T26).
     made.index = std::max(coordinator_.decided_below(), coordinator_.recovered_below());
     if (DEFECT(kIndexIgnoresRecovery)) made.index = coordinator_.decided_below();
   }
