@@ -93,8 +93,11 @@ constexpr Found kRecorded[] = {
     {Defect::kMergedSegmentLeft, 10},
     {Defect::kPackedRefusedIfBusy, 6},
     {Defect::kFloorOfHighest, 28},
-    {Defect::kIndexOfMinority, 349},
-    {Defect::kIndexBeforeRead, 12},
+    {Defect::kIndexOfMinority, 30},
+    {Defect::kIndexBeforeRead, 6},
+    {Defect::kIndexIgnoresBallots, 30},
+    {Defect::kIndexIgnoresRecovery, 15},
+    {Defect::kIndexWithoutQuorum, 30},
     {Defect::kReadBeforeIndex, 6},
     {Defect::kStaleForgetsSeen, 14},
     {Defect::kMergeOfTwoInstances, 21},
@@ -301,6 +304,10 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kFloorOfHighest:
       return plan.checkpoints;
     case Defect::kIndexOfMinority:
+    case Defect::kIndexIgnoresBallots:
+    case Defect::kIndexIgnoresRecovery:
+    case Defect::kIndexWithoutQuorum:
+      return plan.strands_replicas;
     case Defect::kIndexBeforeRead:
     case Defect::kReadBeforeIndex:
       return plan.reads == statemachine::Reads::kIndex;

@@ -70,6 +70,7 @@ struct Scene {
     wanted.count = options.faults;
     wanted.ends = cluster.machines().ends();
     wanted.changes = plan.changes;
+    wanted.strands_replicas = plan.strands_replicas;
     wanted.node_ends = cluster.machines().node_ends();
     wanted.stages = cluster.hosts().layout().stages;
     wanted.acceptors = cluster.machines().acceptor_count();

@@ -122,6 +122,7 @@ constexpr RarePath kRarePaths[] = {
     {"read without a place in the order", "worker.reads"},
     {"such a read ordered after all", "client.reads_reordered"},
     {"read answered that may be stale", "client.stale_reads"},
+    {"read that did not wait for undecided writes", "read_index.skipped_accepts"},
     {"index asked for again", "read_index.repeated"},
     {"key-value segment split", "kv.segments_split"},
     {"key-value segments merged", "kv.segments_merged"},

@@ -65,6 +65,7 @@ std::string ClusterPlan::describe() const {
          (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
+         (strands_replicas ? ", stranded replicas" : "") +
          (faulty_checkpoints ? ", faulty disks of replicas" : "") +
          (durable ? ", disks of " + std::to_string(disk.latency_min / kMicrosecond) + " to " +
                         std::to_string(disk.latency_max / kMicrosecond) + " us"
@@ -256,6 +257,9 @@ bool draw_has_redis(Rng rng) { return Rng(rng.next() ^ 0x7d64cc5U).chance(270'00
 /// A quarter of the seeds has servers. No recorded seed is among them, thanks to the constant.
 bool draw_has_servers(Rng rng) { return Rng(rng.next() ^ 0xa829f2U).chance(250'000); }
 
+/// The constant keeps out the seeds that are recorded for other purposes.
+bool draw_strands_replicas(Rng rng) { return Rng(rng.next() ^ 0xd9bU).chance(100'000); }
+
 /// Half of the small stores stay small. Long replies need the feature level from the start, a
 /// script to make a long list, and a network that carries them in the time that a run may take.
 void draw_redis_sizes(Rng rng, ClusterPlan& plan) {
@@ -273,6 +277,7 @@ ClusterPlan draw_plan(Rng& rng) {
   ClusterPlan plan;
   plan.has_servers = draw_has_servers(rng);
   plan.has_redis = draw_has_redis(rng);
+  plan.strands_replicas = draw_strands_replicas(rng);
   plan.acceptors = rng.chance(700'000) ? 3 : 5;
   if (rng.chance(plan.has_redis ? 200'000 : 600'000)) {
     plan.learners = {PartitionMask{1}, PartitionMask{2}, PartitionMask{3}, PartitionMask{3}};
@@ -331,6 +336,7 @@ ClusterPlan draw_plan(Rng& rng) {
   plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
                        Rng(Rng(rng).next() ^ 0x114fb).coin();
   draw_redis_sizes(Rng(Rng(rng).next() ^ 0x4ed15), plan);
+  if (plan.strands_replicas) plan.reads = statemachine::Reads::kIndex;
   return plan;
 }
 

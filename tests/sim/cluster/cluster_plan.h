@@ -107,6 +107,8 @@ struct ClusterPlan {
   Nanos upgrades_at = 0;
   bool is_founded_upgraded = false;  // All nodes have the next release from the start.
   bool has_next_release() const { return upgrades_at != 0; }
+  /// Replicas are cut off together with a deposed coordinator, while clients read by index.
+  bool strands_replicas = false;
   bool has_redis = false;         // Most commands are Redis's; see redis_workload.h.
   bool has_long_replies = false;  // Clients fetch them. Only with `has_redis`.
   /// Redis commands meet the memory limit. The model does not know what collections weigh, so

@@ -115,6 +115,22 @@ void plan_usurpation(Plan& plan) {
                              : static_cast<std::uint32_t>(plan.rng.below(plan.options.acceptors)));
 }
 
+/// A coordinator is deposed, and neither it nor one replica hears of its successor. Clients still
+/// reach that replica, and it still gets answers from the other acceptors.
+void plan_stranded_replica(Plan& plan) {
+  const FaultOptions& options = plan.options;
+  plan.elect(plan.other_acceptor());
+  const EndSet deposed = EndSet{1} << plan.coordinator;
+  // Where servers have feeds, this is the coordinator's own replica.
+  const EndSet replica = EndSet{1} << (options.acceptors + plan.coordinator % options.replicas);
+  plan.at += plan.micros(1'000, 4'000);
+  plan.elect(plan.other_acceptor());
+  const Nanos end = plan.at + plan.micros(5'000, 20'000);
+  plan.cut(plan.at, end, ~replica, deposed, kAllFrames);
+  plan.cut(plan.at, end, EndSet{1} << plan.coordinator, replica, kAllFrames);
+  plan.at = end;
+}
+
 /// Coordinators change: of their own accord, while one is unheard, or twice in short succession.
 void plan_election(Plan& plan) {
   switch (plan.rng.below(5)) {
@@ -402,7 +418,11 @@ std::vector<Fault> plan_faults(Rng& rng, const FaultOptions& options) {
   Plan plan{rng, options, {}};
   for (std::uint32_t i = 0; i < options.count; ++i) {
     plan.at += rng.between(10 * kMicrosecond, options.gap_max);
-    plan_one(plan);
+    if (options.strands_replicas && i % 4 == 0) {
+      plan_stranded_replica(plan);
+    } else {
+      plan_one(plan);
+    }
   }
   if (rng.chance(100'000)) plan_slow_replica(plan);
   Rng returns(Rng(rng).next() ^ 0xbac6);  // from a copy: nothing else that a seed decides shifts

@@ -89,7 +89,8 @@ struct FaultOptions {
   std::vector<std::uint32_t> executing_stages;  // one of each replica
   /// Of clusters without disks: replicas that may crash and start again with nothing.
   std::vector<std::uint32_t> returning;
-  bool changes = false;  // of members, by an operator
+  bool changes = false;           // of members, by an operator
+  bool strands_replicas = false;  // see ClusterPlan
 };
 
 /// One line for people.
