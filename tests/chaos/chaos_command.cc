@@ -1,6 +1,7 @@
 #include "tests/chaos/chaos_command.h"
 
 #include <sys/random.h>
+#include <unistd.h>
 
 #include <CLI/CLI.hpp>
 #include <cerrno>
@@ -20,8 +21,6 @@ namespace {
 
 struct Arguments {
   RunOptions run;
-  std::string transport = "udp";
-  std::string durability = "memory";
   std::string json;
   bool keep = false;
 };
@@ -40,15 +39,24 @@ int run(Arguments arguments) {
   // Before DPDK starts threads, which must inherit the mask.
   const tools::StopSignals signals;
   RunOptions& options = arguments.run;
-  options.disk = arguments.durability == "disk";
-  options.medium = arguments.transport == "udp"     ? Medium::kUdp
-                   : arguments.transport == "memif" ? Medium::kMemif
-                                                    : Medium::kVeth;
-  if (options.medium == Medium::kVeth && options.partitions > 1) {
+  if (options.transport == "veth" && options.namespaces.empty()) {
     tools::print_error(
-        "--partitions cannot be used with --transport veth, which has only two replicas");
+        "--transport veth needs --namespaces; run it in the sixth namespace of "
+        "tests/cluster/netns.sh --kernel 6 6 1500");
     return 1;
   }
+  if (options.program.empty() && options.transport == "veth") {
+    // This path cannot be resolved once the run has left the mount namespace of `ip netns exec`.
+    options.program = std::filesystem::read_symlink("/proc/self/exe");
+  }
+  if (!options.program.empty()) {
+    options.program = std::filesystem::absolute(options.program);
+    if (access(options.program.c_str(), X_OK) != 0) {
+      tools::print_error(options.program + ": cannot be executed; name an annulus with --program");
+      return 1;
+    }
+  }
+  unsetenv("ANNULUS_PASSWORD");  // Logging in to a paused server would block the load.
   while (options.seed == 0) {
     std::uint32_t seed = 0;  // few digits, as it will be typed again
     CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
@@ -90,49 +98,64 @@ int run(Arguments arguments) {
 
 void add_chaos_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<Arguments>();
+#ifdef ANNULUS_WITHOUT_DPDK
+  arguments->run.transport = "udp";
+#endif
   CLI::App* chaos = app.add_subcommand(
       "chaos", "Run a cluster under load and random faults, then verify every reply");
   chaos->add_option("--minutes", arguments->run.minutes, "Minutes of fault injection")
       ->check(CLI::Range(0.05, 10'000.0))
       ->capture_default_str();
   chaos
-      ->add_option("--transport", arguments->transport,
+      ->add_option("--transport", arguments->run.transport,
                    "Transport between the processes; veth uses the network namespaces of "
                    "tests/cluster/netns.sh")
       ->check(CLI::IsMember({"udp", "memif", "veth"}))
       ->capture_default_str();
-  chaos->add_option("--durability", arguments->durability, "Where the acceptors keep their votes")
+  chaos
+      ->add_option("--durability", arguments->run.durability,
+                   "Where the acceptors keep their votes")
       ->check(CLI::IsMember({"memory", "disk"}))
       ->capture_default_str();
   chaos
       ->add_option("--partitions", arguments->run.partitions,
-                   "Number of partitions, each with two replicas; not available with veth")
-      ->check(CLI::Range(1u, tools::kDevPartitionsMax))
-      ->capture_default_str();
+                   "Number of partitions; by default the seed chooses it")
+      ->check(CLI::Range(1u, tools::kDevPartitionsMax));
   chaos
       ->add_option(
           "--seed", arguments->run.seed,
-          "Random seed for faults and commands (their timing still varies); 0 picks a new one")
+          "Random seed for settings, faults and commands (timing still varies); 0 picks a new one")
       ->capture_default_str();
-  chaos
-      ->add_option("--rate", arguments->run.rate,
-                   "Commands per second, half of them through the proxy")
+  chaos->add_option("--rate", arguments->run.rate, "Commands, transactions and scripts per second")
       ->check(CLI::Range(10.0, 100'000.0))
       ->capture_default_str();
+  std::vector<std::string> names;
+  for (const FaultType& type : fault_types()) names.emplace_back(type.name);
+  chaos
+      ->add_option("--faults", arguments->run.faults,
+                   "Inject only these faults, each at least once")
+      ->delimiter(',')
+      ->check(CLI::IsMember(names));
+  chaos
+      ->add_option("--timeout", arguments->run.timeout_seconds,
+                   "Seconds within which the cluster must serve again")
+      ->check(CLI::Range(1, 3'600))
+      ->capture_default_str();
+  chaos
+      ->add_option("--program", arguments->run.program,
+                   "Run the servers with this executable, such as another release")
+      ->check(CLI::ExistingFile);
   chaos->add_option("--namespaces", arguments->run.namespaces,
                     "With veth: the prefix of the network namespaces' names");
   chaos->add_option("--json", arguments->json, "Also write the report to this file");
   chaos->add_flag("--keep", arguments->keep,
                   "Keep the directory (logs, faults, history) even if the run passes");
   chaos->footer(
-      "Kills (-9), pauses and restarts nodes, one or more at a time, but never more than the\n"
-      "cluster can tolerate. Over memif it also drops, delays, reorders and duplicates frames and\n"
-      "cuts links; over veth it takes links down. With durability disk it also kills all nodes at\n"
-      "once and, when run as root, fills one acceptor's disk.\n"
-      "Meanwhile a native client and a Redis client write and read the same keys. At the end it\n"
-      "removes all faults, reads every key through both clients, compares the replicas, and\n"
-      "checks that the history is linearizable, with no acknowledged write lost and no command\n"
-      "executed twice. If a check fails, it exits with 1 and keeps its directory.");
+      "Runs three servers with a secret, and sends pipelines, transactions and scripts to all\n"
+      "their Redis ports. Meanwhile it kills and pauses servers, cuts links and damages files.\n"
+      "As root it also makes disks slow or full. It checks that the cluster serves again after\n"
+      "each fault, that the history is strictly serializable, and that each connection keeps\n"
+      "its order. If a check fails, it exits with 1 and keeps its directory.");
   chaos->callback([arguments, &status] { status = run(*arguments); });
 }
 

@@ -1,93 +1,95 @@
-// What `annulus chaos` asks of the cluster, and what its clients saw: every command with when it
-// was meant to start, when it was sent, when and how it ended. One thread writes; read at the end.
+// What the clients of `annulus chaos` sent and saw. Every request is a transaction of reads and
+// writes. Each write stores the id of its transaction, so a reply shows who wrote what it returns.
 #pragma once
 
 #include <compare>
 #include <cstdint>
 #include <deque>
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "dataplane/clock.h"
-#include "statemachine/client.h"
-#include "tests/history/linearizability.h"
 
 namespace annulus::chaos {
 
-/// What commands are about. Objects are independent of each other, so each is verified by itself.
-enum class ObjectType : std::uint8_t {
-  kRegister,  // a key that is set to values, no two alike
-  kCounter,   // a key that is incremented by one
-  kList,      // a key to whose value elements are appended, no two alike
-  kGroup,     // a range of the B-tree into which keys are inserted, each once
+constexpr std::uint32_t kServers = 3;
+/// Clients are numbered like the servers whose Redis ports they use, and this one follows them.
+constexpr std::uint32_t kNativeClient = kServers;
+
+/// Counts from 1, in the order of sending.
+using TransactionId = std::uint32_t;
+
+enum class KeyType : std::uint8_t {
+  kString,    // APPEND and GET
+  kList,      // RPUSH and LRANGE
+  kRegister,  // SET and GET
+  kLarge,     // a register whose values may exceed a batch
+  kTree,      // a key of the B-tree, which is inserted once
 };
-struct Object {
-  ObjectType type{};
+
+struct Key {
+  KeyType type{};
   std::uint32_t number = 0;
-  auto operator<=>(const Object&) const = default;
-};
-/// "r12": the key of all but groups, and the name of them all.
-std::string name_of(const Object& object);
+  std::uint32_t tag = 0;  // The hash tag decides the partition. 0 means none.
 
-/// An object's write and its read.
-struct Command {
-  Object object;
-  bool write = false;
-  std::uint64_t number = 0;  // of a write: its value, its element, its place in the group
-};
-/// For the native client, and for the proxy.
-std::uint8_t service_of(const Command& command);
-std::string body_of(const Command& command);
-std::vector<std::string> words_of(const Command& command);
-
-enum class End : std::uint8_t {
-  kOpen,         // not ended
-  kAnswered,     // with the outcome that is recorded
-  kExecuted,     // but its reply is lost
-  kUnknown,      // may or may not have been executed
-  kNotExecuted,  // says whoever refused it
-  kRefused,      // with an error that a working cluster does not give
+  bool is_appended() const { return type == KeyType::kString || type == KeyType::kList; }
+  std::string name() const;
+  auto operator<=>(const Key&) const = default;
 };
 
-/// How a reply of the native client, or of the proxy in wire form, ends the command.
-End end_of(const statemachine::Completion& completion, history::Outcome& outcome);
-End end_of(const Command& command, std::string_view reply, history::Outcome& outcome);
-
-struct Entry {
-  Command command;
-  bool native = false;  // else through the proxy
-  End end = End::kOpen;
-  Nanos intended = 0;
-  Nanos ended = kNever;          // however it did
-  history::Operation operation;  // its id is the entry's place in the history, from 1
-};
-/// One line for people; times count from `begin`. Of a longer reply, both ends are shown.
-std::string describe(const Entry& entry, Nanos begin, std::size_t reply_most = SIZE_MAX);
-
-class History {
- public:
-  /// A command is about to be sent. Returns its id.
-  std::uint64_t begin(const Command& command, bool native, Nanos intended, Nanos now);
-  void finish(std::uint64_t id, End end, history::Outcome outcome, Nanos now);
-
-  const std::deque<Entry>& entries() const { return entries_; }
-  std::deque<Entry>& entries() { return entries_; }
-
- private:
-  std::deque<Entry> entries_;
+struct Access {
+  Key key;
+  bool is_write = false;
+  std::vector<TransactionId> seen = {};  // The writers of what an answered read returned.
+  std::uint32_t length = 0;              // The number of elements after an answered append.
 };
 
-/// The number in a register's value ("v17"), 0 if it has none; and how a value is written.
-std::uint64_t value_number(std::string_view value);
-std::string value_text(std::uint64_t number);
-/// Elements of lists are this long.
-constexpr std::size_t kElementBytes = 9;
-std::string element_text(std::uint64_t number);
-/// The number of a counter in text, or of an 8-byte reply.
-std::uint64_t counter_number(std::string_view text);
-std::uint64_t reply_number(std::string_view reply);
-/// The places of a group that a range's reply shows.
-std::vector<std::uint64_t> places_of(const Object& group, const std::string& reply);
+enum class Form : std::uint8_t {
+  kCommand,  // With several keys, this is MGET, MSET or BT.RANGE.
+  kMulti,
+  kWatch,  // The first access is a read between WATCH and MULTI.
+  kScript,
+};
+
+enum class Outcome : std::uint8_t {
+  kUnknown,  // It may take effect at any later time, or never.
+  kAnswered,
+  kReplyLost,  // It was executed.
+  kNotExecuted,
+  kUnexpected,  // No fault justifies this reply.
+};
+
+struct Transaction {
+  TransactionId id = 0;
+  Form form{};
+  std::vector<Access> accesses;
+  std::uint32_t client = 0;
+  std::uint32_t connection = 0;  // It differs after each reconnect.
+  /// A bit for each partition in which it must keep the order of its connection.
+  std::uint32_t partitions = 0;
+  Nanos sent = 0;
+  Nanos ended = kNever;
+  Outcome outcome{};
+  std::string error = {};
+
+  bool writes() const;
+  /// Whether it has certainly taken effect by the time `ended`.
+  bool is_complete() const {
+    return outcome == Outcome::kAnswered || outcome == Outcome::kReplyLost;
+  }
+};
+
+/// A transaction is at the index `id - 1`.
+using History = std::deque<Transaction>;
+
+/// The time since the first call. A history needs a fresh reading before each request and after
+/// each reply, because a thread can be descheduled at any point of its turn.
+Nanos run_time();
+
+/// Adds a transaction that is about to be sent, and gives it its id and time.
+Transaction& record(Transaction transaction, History& history);
+
+std::string client_name(std::uint32_t client);
+std::string describe(const Transaction& transaction);
 
 }  // namespace annulus::chaos

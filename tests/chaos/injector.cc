@@ -1,316 +1,155 @@
 #include "tests/chaos/injector.h"
 
-#include <algorithm>
-#include <cerrno>
-#include <cstring>
-#include <fstream>
+#include <cmath>
+
+#include "tests/chaos/damage.h"
 
 namespace annulus::chaos {
-namespace {
 
-using tools::NodeKind;
-
-/// A node that was hit must be whole so soon, and a replica may have all that was ever executed to
-/// execute again, in less than a quarter of the time.
-constexpr Nanos kReturnWithin = 60 * kSecond;
-constexpr Nanos kReplaySpeed = 4;
-constexpr Nanos kLookEvery = 50 * kMillisecond;
-constexpr Nanos kCountEvery = 300 * kMillisecond;
-/// So soon it must have found that its disk is full.
-constexpr Nanos kFullWithin = 20 * kSecond;
-/// By how much the log of the one with the small disk is to grow.
-constexpr std::uint32_t kGrowthMb = 64;
-
-}  // namespace
-
-Injector::Injector(const RunOptions& options, Site& site, tools::ProcessFamily& family,
-                   SmallDiskOf* small, RunReport& report)
-    : options_(options),
-      site_(site),
-      family_(family),
-      small_(small),
-      report_(report),
-      plan_(options.seed),
-      log_(std::fopen((options.directory + "/chaos.log").c_str(), "w")) {
-  for (const tools::NodeConfig& node : site.config().cluster.nodes) {
-    nodes_.push_back({.config = &node});
-  }
-}
-
-Injector::~Injector() {
-  if (log_ != nullptr) std::fclose(log_);
-}
-
-void Injector::fail(const std::string& what) { report_.failures.push_back(what); }
-
-void Injector::note(Nanos now, const std::string& what) {
-  if (log_ == nullptr) return;
-  std::fprintf(log_, "%.3f %s\n", static_cast<double>(now - report_.begun) / kSecond, what.c_str());
-  std::fflush(log_);
-}
-
-std::optional<Reading> Injector::read(const Node& node) const {
-  if (node.stopped || node.dying) return std::nullopt;
-  const pid_t pid = family_.pid(node.config->name);
-  if (pid == 0) return std::nullopt;
-  const auto reading = read_node(options_.directory, node.config->name);
-  return reading && reading->pid == pid ? reading : std::nullopt;
-}
-
-void Injector::tick(Nanos now, bool inject) {
-  look_for_ends(now);
-  for (Done& done : report_.faults) {
-    if (done.over != 0 || now < done.begun + done.drawn.lasts) continue;
-    if (!waits(done, now)) end(done, now);
-  }
-  if (now >= next_look_) {
-    next_look_ = now + kLookEvery;
-    look_for_returns(now);
-  }
-  if (now >= next_count_) {
-    next_count_ = now + kCountEvery;
-    count_elections();
-  }
-  if (inject) begin_followers(now);
-  if (!inject || now < next_fault_ || !followers_.empty()) return;
-  next_fault_ = now + plan_.pause();
-  std::vector<Health> health;
-  for (const Node& node : nodes_) health.push_back(node.health);
-  std::optional<std::uint32_t> small_disk;
-  if (small_ != nullptr && !disk_was_full_) small_disk = small_->node;
-  const auto drawn = plan_.draw({.cluster = site_.config().cluster,
-                                 .medium = options_.medium,
-                                 .health = health,
-                                 .network_faulty = network_faulty_,
-                                 .small_disk = small_disk});
-  if (!drawn) return;
-  begin(*drawn, now);
-  followers_ = followers(*drawn, site_.config().cluster);
-  begin_followers(now);
-}
-
-void Injector::begin_followers(Nanos now) {
-  const auto away = [](const Node& node) {
-    return node.config->kind == NodeKind::kReplica && node.health != Health::kWhole;
-  };
-  for (; !followers_.empty(); followers_.pop_back()) {
-    const bool in_turn = followers_.back().row->victim == Victim::kEachReplica;
-    if (in_turn && std::ranges::any_of(nodes_, away)) return;
-    begin(followers_.back(), now);
-  }
-}
-
-void Injector::begin(const Drawn& drawn, Nanos now) {
-  note(now, describe(drawn, site_.config().cluster));
-  Node& node = nodes_[drawn.node];
-  Status done;
-  switch (drawn.row->fault) {
-    case Fault::kKill:
-      kill(node);
+bool Injector::run() {
+  using enum FaultKind;
+  if (fault_.noise) driver_.expect(network_.disturb(*fault_.noise, fault_));
+  driver_.set_idle(fault_.begins_idle);
+  if (fault_.begins_idle) driver_.sleep(kSecond / 2);
+  switch (kind_) {
+    case kKill:
+    case kTerminate:
+    case kDamagedLog:
+    case kDamagedCheckpoint:
+      restart_one();
       break;
-    case Fault::kStop:
-      family_.signal(node.config->name, SIGSTOP);
-      node.stopped = true;
+    case kKillInTurn:
+      restart_in_turn();
       break;
-    case Fault::kDiskFull:
-      kill(node);
-      done = fill_disk(node);
+    case kKillAll:
+    case kDamagedCheckpoints:
+      restart_all();
+      break;
+    case kPause:
+      servers_.signal(victim_, SIGSTOP);
+      hold();
+      servers_.signal(victim_, SIGCONT);
+      break;
+    case kSlowDisk:
+    case kSlowDisks:
+    case kFullDisk:
+      disturb_disks();
       break;
     default:
-      done = site_.break_network(drawn);
-      network_faulty_ = true;
+      driver_.expect(network_.disturb(kind_, fault_));
+      hold();
   }
-  if (!done) fail(done.error().message);
-  report_.faults.push_back({drawn, now, 0, 0});
-  if (drawn.row->victim == Victim::kNetwork) return;
-  node.health = Health::kFaulty;
-  node.done = report_.faults.size() - 1;
+  driver_.set_idle(false);
+  if (fault_.noise) driver_.sleep(kSecond);
+  driver_.expect(network_.heal(fault_));
+  return kind_ < kSlowDisk || effects_on_files_ != 0;
 }
 
-void Injector::kill(Node& node) {
-  family_.signal(node.config->name, SIGKILL);
-  node.dying = true;
+void Injector::hold() {
+  driver_.sleep(fault_.duration);
+  if (!fault_.awaits_service) return;
+  driver_.await_service(
+      "service during the fault",
+      {fault_.servers.begin() + fault_.type->disabled_servers, fault_.servers.end()},
+      fault_.type->disabled_servers == 0 ? Urgency::kNormal : Urgency::kFailover);
 }
 
-/// It is to start again with a log so large that its disk has no room for it.
-Status Injector::fill_disk(Node& node) {
-  disk_was_full_ = true;
-  tools::Config larger = site_.config();
-  for (tools::NodeConfig& each : larger.cluster.nodes) {
-    if (each.name == node.config->name) each.log_mb += kGrowthMb;
-  }
-  node.file = options_.directory + "/larger.toml";
-  std::ofstream file(node.file);
-  file << tools::to_toml(larger);
-  file.close();
-  if (!file) return Error{node.file + ": cannot be written: " + std::strerror(errno)};
-  may_end_ = node.config->name;
-  return {};
+void Injector::await_end(std::uint32_t server) {
+  driver_.await(client_name(server) + " to end", [&] { return servers_.check_ended(server); });
 }
 
-bool Injector::waits(const Done& done, Nanos now) {
-  const Fault fault = done.drawn.row->fault;
-  if (fault != Fault::kKill && fault != Fault::kDiskFull) return false;
-  Node& node = nodes_[done.drawn.node];
-  // Who finds its disk full needs time to start before it can say so.
-  const bool runs = !node.dying && family_.pid(node.config->name) != 0;
-  if (runs && now >= full_by_) {
-    fail(node.config->name + " runs, though its disk has no room for its log");
-    kill(node);
-  }
-  return runs || node.dying;
+void Injector::stop(std::uint32_t server, int signal) {
+  if (driver_.is_over()) return;
+  servers_.signal(server, signal);
+  await_end(server);
 }
 
-/// It must have said that there is no room, and ended.
-void Injector::look_at_full_disk(const Node& node) {
-  const std::string& name = node.config->name;
-  may_end_.clear();
-  const std::string told = tools::last_line(family_.log_path(name));
-  if (told.find("make room") == std::string::npos) {
-    fail(name + " found its disk full, and does not say so but: " + told);
+void Injector::start(std::uint32_t server, bool mounts_files) {
+  if (!driver_.is_over()) driver_.expect(servers_.start(server, mounts_files));
+}
+
+void Injector::restart_one() {
+  stop(victim_, kind_ == FaultKind::kTerminate ? SIGTERM : SIGKILL);
+  hold();
+  damage(victim_);
+  start(victim_);
+  if (random_.below(4) != 0) return;
+  driver_.sleep(random_.below(kSecond));  // It crashes again, probably while it recovers.
+  stop(victim_);
+  start(victim_);
+}
+
+void Injector::restart_in_turn() {
+  for (const std::uint32_t server : fault_.servers) {
+    if (server != victim_) driver_.await_recovery();
+    stop(server);
+    driver_.sleep(fault_.duration / kServers);
+    start(server);
   }
 }
 
-void Injector::end(Done& done, Nanos now) {
-  const Drawn& drawn = done.drawn;
-  Node& node = nodes_[drawn.node];
-  done.over = now;
-  Status ended;
-  bool killed = false;
-  switch (drawn.row->fault) {
-    case Fault::kDiskFull:
-      look_at_full_disk(node);
-      ended = small_->disk.resize(small_->log_mb + 2 * kGrowthMb);
-      [[fallthrough]];
-    case Fault::kKill:
-      site_.restart(family_, *node.config, node.file);
-      killed = true;
-      break;
-    case Fault::kStop:
-      family_.signal(node.config->name, SIGCONT);
-      node.stopped = false;
-      break;
-    default:
-      ended = site_.mend_network(drawn);
-      network_faulty_ = false;
+void Injector::restart_all() {
+  // Either the power fails at once, or the victim first falls behind.
+  const bool is_staggered = random_.below(2) == 0;
+  for (const std::uint32_t server : fault_.servers) {
+    servers_.signal(server, SIGKILL);
+    if (is_staggered) driver_.sleep(server == victim_ ? fault_.duration : 20 * kMillisecond);
   }
-  if (!ended) fail(ended.error().message);
-  if (drawn.row->victim == Victim::kNetwork) {
-    done.returned = now;
+  for (const std::uint32_t server : fault_.servers) {
+    await_end(server);
+    damage(server);
+  }
+  const auto order = shuffled_servers(random_);
+  start(order[0]);
+  driver_.sleep(random_.below(kSecond));
+  start(order[1]);
+  driver_.sleep(random_.below(kSecond));
+  if (kind_ == FaultKind::kKillAll && random_.below(2) == 0) {
+    driver_.await_service("the restarted majority to serve", {order[0], order[1]});
+  }
+  start(order[2]);
+}
+
+void Injector::damage(std::uint32_t server) {
+  if (kind_ < FaultKind::kDamagedLog || driver_.is_over()) return;
+  const std::vector<std::string> files = servers_.data_files(server);
+  if (kind_ == FaultKind::kDamagedLog) {
+    effects_on_files_ += damage_log(files[0], random_);
     return;
   }
-  node.health = Health::kReturning;
-  node.starts_again = killed;
-  node.has_baseline = false;
-  node.since = now;
+  const bool hits_head = kind_ == FaultKind::kDamagedCheckpoint && random_.below(3) == 0;
+  for (const std::string& path : std::span(files).subspan(1)) {
+    effects_on_files_ +=
+        hits_head ? damage_checkpoint_head(path) : damage_key_class(path, server, random_);
+  }
 }
 
-void Injector::look_for_ends(Nanos now) {
-  for (std::string name; !(name = family_.reap()).empty();) {
-    const auto node =
-        std::ranges::find_if(nodes_, [&](const Node& each) { return each.config->name == name; });
-    if (node != nodes_.end() && node->dying) {
-      has_ended(*node, now);
-    } else if (name != may_end_) {
-      fail(name + " has ended by itself: " + tools::last_line(family_.log_path(name)));
+void Injector::disturb_disks() {
+  const bool hits_all = kind_ == FaultKind::kSlowDisks;
+  const bool fills = kind_ == FaultKind::kFullDisk;
+  const auto victims = std::span(fault_.servers).first(hits_all ? kServers : 1);
+  for (const std::uint32_t server : victims) {
+    if (!servers_.faulty_files(server).empty()) continue;
+    stop(server);
+    start(server, /*mounts_files=*/true);
+  }
+  driver_.await_recovery();
+  if (driver_.is_over()) return;
+  std::vector<FaultyFile*> files;
+  for (const std::uint32_t server : victims) {
+    // A log has reserved its space, so a full disk refuses only checkpoints.
+    for (const auto& file : servers_.faulty_files(server).subspan(fills ? 1 : 0)) {
+      files.push_back(file.get());
     }
   }
-}
-
-void Injector::has_ended(Node& node, Nanos now) {
-  node.dying = false;
-  note(now, node.config->name + " has ended");
-  if (node.config->name != may_end_) return;
-  site_.restart(family_, *node.config, node.file);
-  full_by_ = now + kFullWithin;
-}
-
-/// An acceptor accepts again, a replica has all of its state, and has executed what another had
-/// when it was looked at first, a proxy serves.
-bool Injector::has_returned(Node& node, const Reading& reading) {
-  if (node.config->kind == NodeKind::kProxy) return true;
-  const bool acceptor = node.config->kind == NodeKind::kAcceptor;
-  if (!node.has_baseline) {
-    if (acceptor) {
-      node.baseline = node.starts_again ? 0 : reading.accepted;
-    } else {
-      for (const Node& other : nodes_) {
-        if (other.config->kind != NodeKind::kReplica || &other == &node) continue;
-        const auto told = read(other);
-        if (!told) return false;
-        node.baseline = told->executed;
-      }
-    }
-    node.has_baseline = true;
+  // One disk may stall for 4 s. All of them take up to 0.8 s, which commands must still survive.
+  const double delay = 20 * kMillisecond * std::pow(hits_all ? 40 : 200, fault_.strength);
+  for (FaultyFile* file : files) {
+    fills ? file->set_full() : file->set_sync_delay(static_cast<Nanos>(delay));
   }
-  return acceptor ? reading.accepted > node.baseline
-                  : reading.executed >= node.baseline && reading.recovering == 0;
-}
-
-void Injector::look_for_returns(Nanos now) {
-  for (Node& node : nodes_) {
-    if (node.health != Health::kReturning) continue;
-    const auto reading = read(node);
-    if (reading && has_returned(node, *reading)) {
-      node.health = Health::kWhole;
-      report_.faults[node.done].returned = now;
-      note(now, node.config->name + " is whole");
-    } else if (now > node.since + kReturnWithin + (node.since - report_.begun) / kReplaySpeed) {
-      fail(node.config->name + " was not whole " + std::to_string((now - node.since) / kSecond) +
-           " s after a fault: " + report_.faults[node.done].drawn.row->name);
-      node.health = Health::kGone;
-    }
-  }
-}
-
-void Injector::count_elections() {
-  for (Node& node : nodes_) {
-    if (node.config->kind != NodeKind::kAcceptor) continue;
-    if (const auto reading = read(node)) node.elections[reading->pid] = reading->elections_won;
-  }
-  report_.elections = 0;
-  for (const Node& node : nodes_) {
-    for (const auto& [pid, won] : node.elections) report_.elections += won;
-  }
-}
-
-void Injector::heal(Nanos now) {
-  for (Done& done : report_.faults) {
-    if (done.over == 0) done.drawn.lasts = std::min(done.drawn.lasts, now - done.begun);
-  }
-  note(now, "healed");
-}
-
-bool Injector::all_started() const {
-  return std::ranges::all_of(nodes_, [&](const Node& node) { return read(node).has_value(); });
-}
-
-bool Injector::all_well() const {
-  if (std::ranges::any_of(report_.faults, [](const Done& done) { return done.over == 0; })) {
-    return false;
-  }
-  return std::ranges::all_of(nodes_, [](const Node& node) {
-    return node.health == Health::kWhole || node.health == Health::kGone;
-  });
-}
-
-std::string Injector::unwell() const {
-  std::string names;
-  for (const Node& node : nodes_) {
-    if (node.health == Health::kWhole || node.health == Health::kGone) continue;
-    names += (names.empty() ? "" : ", ") + node.config->name;
-  }
-  return names;
-}
-
-std::vector<std::string> Injector::whole_replicas() const {
-  std::vector<std::string> names;
-  for (const Node& node : nodes_) {
-    if (node.config->kind == NodeKind::kReplica && node.health == Health::kWhole) {
-      names.push_back(node.config->name);
-    }
-  }
-  return names;
+  driver_.sleep(fills ? 2 * kSecond : 0);
+  hold();
+  for (FaultyFile* file : files) effects_on_files_ += file->heal();
 }
 
 }  // namespace annulus::chaos

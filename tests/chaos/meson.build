@@ -1,34 +1,44 @@
+# The checks need no servers, so their unit tests link quickly.
+chaos_checks = static_library('chaos_checks',
+  files(
+    'codec.cc',
+    'history.cc',
+    'plan.cc',
+    'precedence_graph.cc',
+    'verify.cc',
+    'workload.cc',
+  ), link_with: dataplane, kwargs: here + {'override_options': together + talking})
+
 chaos_parts = []
 foreach name, sources : {
-  'running': files(
+  'command': files(
     'chaos_command.cc',
-    'injector.cc',
-    'local_site.cc',
-    'mix.cc',
-    'run.cc',
-    'small_disk.cc',
-    'veth_site.cc',
-    'watch.cc',
-  ),
-  'verdicts': files(
-    'faults.cc',
-    'history.cc',
-    'load.cc',
-    'redis_load.cc',
     'report.cc',
-    'verify.cc',
+  ),
+  'running': files(
+    'connection.cc',
+    'damage.cc',
+    'driver.cc',
+    'faulty_file.cc',
+    'injector.cc',
+    'load.cc',
+    'native_client.cc',
+    'network.cc',
+    'run.cc',
+    'servers.cc',
   ),
 }
   chaos_parts += static_library(name, sources, dependencies: [cli11, json],
+                                cpp_args: dpdk.found() ? [] : ['-DANNULUS_WITHOUT_DPDK'],
                                 kwargs: here + {'override_options': together + talking})
 endforeach
-chaos = static_library('chaos', link_whole: chaos_parts, link_with: [bench, history, tools],
+chaos = static_library('chaos', link_whole: chaos_parts, link_with: [chaos_checks, tools],
                        kwargs: here)
 
 unit_tests += {
   'chaos': [files(
-      'faults_test.cc',
-      'redis_load_test.cc',
+      'codec_test.cc',
+      'plan_test.cc',
       'verify_test.cc',
-    ), [chaos]],
+    ), [chaos_checks]],
 }

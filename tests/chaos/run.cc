@@ -1,272 +1,228 @@
 #include "tests/chaos/run.h"
 
-#include <unistd.h>
+#include <cinttypes>
+#include <fstream>
 
-#include <algorithm>
-#include <filesystem>
-#include <functional>
-#include <map>
-
-#include "node/assembly/node.h"
 #include "node/assembly/transports.h"
 #include "tests/chaos/injector.h"
-#include "tests/chaos/load.h"
 #include "tools/cli/node/state_answer.h"
-#include "tools/cli/process/reserved_ports.h"
-#include "tools/cli/process/signals.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::chaos {
 namespace {
 
-constexpr int kTickMs = 5;
-constexpr Nanos kStallLeast = 2 * kMillisecond;
-constexpr Nanos kStartWithin = 60 * kSecond;
-constexpr Nanos kWarmUp = kSecond;
-constexpr Nanos kHealWithin = 90 * kSecond;
-constexpr Nanos kProgressFor = 2 * kSecond;  // all goes well for so long before the load ends
-constexpr Nanos kProgressWithin = 15 * kSecond;
-constexpr Nanos kSettleWithin = 30 * kSecond;
-constexpr Nanos kAgreeWithin = 30 * kSecond;
-/// At the default rate. It is gone through in half a minute, so that faults meet checkpoints.
-constexpr double kLogMb = 64;
-constexpr std::uint32_t kSmallDiskRoomMb = 24;
+/// Returns what the run lacks for a requirement, or an empty text.
+std::string missing_for(Requirement requirement, const RunOptions& options, const Status& mounts) {
+  using enum Requirement;
+  if ((requirement == kDisks || requirement == kMounts) && !options.has_disks()) {
+    return "--durability disk";
+  }
+  if (requirement == kMounts && !mounts) return mounts.error().message;
+  if (requirement == kBridge && options.transport != "veth") return "--transport veth";
+  const bool needs_hub =
+      requirement == kHub || (requirement == kLinks && options.transport != "veth");
+  return needs_hub && options.transport != "memif" ? "--transport memif" : "";
+}
 
-class Run {
- public:
-  Run(const RunOptions& options, const tools::StopSignals& signals)
-      : options_(options), signals_(signals) {}
-
-  Result<RunReport> go();
-
- private:
-  Status make_site();
-  Status add_small_disk();
-  Status start_load();
-  void wreak(Injector& injector);
-  void recover(Injector& injector);
-  void compare_replicas(const Injector& injector);
-  void compare_replicas(const std::vector<std::string>& names);
-  void judge();
-  void prove();
-  /// Ticks until `done` or for `most`. True if it was the former. Notes when a tick came late.
-  bool pass(Nanos most, const std::function<bool(Nanos)>& done);
-  void fail(const std::string& what) { report_.failures.push_back(what); }
-  bool over() const { return report_.interrupted || !report_.failures.empty(); }
-
-  const RunOptions& options_;
-  const tools::StopSignals& signals_;
-  dataplane::TscClock clock_;
-  RunReport report_;
-  std::uint32_t log_mb_ = 0;
-  const tools::ReservedPorts port_;
-  // In the order in which they depend on each other.
-  std::unique_ptr<SmallDiskOf> small_;
-  std::unique_ptr<Site> site_;
-  std::unique_ptr<tools::ProcessFamily> family_;
-  tools::NodeConfig client_node_;
-  consensus::Configuration ring_;
-  std::unique_ptr<dataplane::Transport> transport_;
-  std::unique_ptr<Load> load_;
-  std::unique_ptr<tools::Cores> cores_;
-};
-
-Status Run::add_small_disk() {
-  constexpr std::uint32_t kNode = 1;  // the second acceptor
-  if (!options_.disk || options_.medium == Medium::kVeth || geteuid() != 0) return {};
-  auto disk = SmallDisk::mount(options_.directory + "/acceptor2", log_mb_ + kSmallDiskRoomMb);
-  if (!disk) return disk.error();
-  small_ = std::make_unique<SmallDiskOf>(SmallDiskOf{kNode, log_mb_, std::move(disk).value()});
+/// Sorts hash tags into partitions by asking whether one script may use two of them.
+Status find_partitions(const Network& network, std::vector<std::uint32_t>& tag_partitions) {
+  constexpr std::uint32_t kTags = 32;
+  auto link = network.connect(0);
+  if (!link) return link.error();
+  std::vector<std::string> examples;  // a key of each partition
+  tag_partitions.clear();
+  for (std::uint32_t tag = 1; tag <= kTags; ++tag) {
+    const std::string key = Key{.tag = tag}.name();
+    std::uint32_t partition = 0;
+    for (; partition < examples.size(); ++partition) {
+      const auto reply = link->call({{"EVAL_RO", "return 1", "2", key, examples[partition]}});
+      if (!reply) return reply.error();
+      if (reply->front().starts_with(":1")) break;
+      if (!reply->front().starts_with("-CROSSSLOT")) return Error{reply->front()};
+    }
+    if (partition == examples.size()) examples.push_back(key);
+    tag_partitions.push_back(partition);
+  }
   return {};
 }
 
-Status Run::make_site() {
-  log_mb_ = static_cast<std::uint32_t>(kLogMb * std::max(1.0, options_.rate / 400));
-  if (Status added = add_small_disk(); !added) return added;
-  const SiteOptions options{.medium = options_.medium,
-                            .directory = options_.directory,
-                            .namespaces = options_.namespaces,
-                            .disk = options_.disk,
-                            .log_mb = log_mb_,
-                            .partitions = options_.partitions,
-                            .port = port_.first()};
-  auto made = options_.medium == Medium::kVeth ? make_veth_site(options) : make_local_site(options);
-  if (!made) return made.error();
-  site_ = std::move(made).value();
-  family_ = std::make_unique<tools::ProcessFamily>(options_.directory, SIGKILL);
-  return site_->start(*family_, signals_);
+class Run {
+ public:
+  Run(const RunOptions& options, const tools::StopSignals& signals, RunReport& report)
+      : options_(options),
+        report_(report),
+        network_(options),
+        servers_(options, network_),
+        driver_(servers_, signals, options.timeout_seconds * kSecond, report) {}
+
+  Status execute();
+
+ private:
+  Status choose_faults();
+  Status set_notifications(const char* events) const;
+  Status start();
+  void inject_faults();
+  void compare_replicas();
+
+  const RunOptions& options_;
+  RunReport& report_;
+  std::vector<const FaultType*> types_;
+  const Network network_;
+  Servers servers_;
+  std::optional<Load> load_;
+  Driver driver_;
+};
+
+Status Run::choose_faults() {
+  const Status mounts = use_private_mounts();
+  std::map<std::string, std::string> skipped;
+  for (const FaultType& type : fault_types()) {
+    const bool is_named = std::ranges::count(options_.faults, type.name) != 0;
+    if (!is_named && !options_.faults.empty()) continue;
+    const std::string missing = missing_for(type.requirement, options_, mounts);
+    if (missing.empty()) {
+      types_.push_back(&type);
+      continue;
+    }
+    if (is_named) return Error{std::string("--faults: ") + type.name + " needs " + missing};
+    skipped[missing].append(" ").append(type.name);
+    report_.skipped.emplace_back(type.name);
+  }
+  for (const auto& [missing, names] : skipped) {
+    std::printf("skipped without %s:%s\n", missing.c_str(), names.c_str());
+  }
+  return {};
 }
 
-Status Run::start_load() {
-  const tools::Config& config = site_->config();
-  client_node_ = site_->client();
-  auto opened = tools::open_transport(config.cluster, client_node_);
-  if (!opened) return opened.error();
-  transport_ = std::move(opened).value();
-  ring_ = tools::ring_configuration(config.cluster);
-  load_ = std::make_unique<Load>(
-      LoadOptions{
-          .rate = options_.rate, .seed = options_.seed, .proxy = {0x7f000001, port_.first()}},
-      tools::client_options(config.cluster, consensus::kNoNode), ring_, *transport_);
-  auto cores = tools::Cores::plan({{"client", load_.get()}}, config.process,
-                                  tools::host_of(config.cluster, config.cluster.nodes.back()));
-  if (!cores) return cores.error();
-  cores_ = std::move(cores).value();
-  return cores_->start();
+Status Run::set_notifications(const char* events) const {
+  auto link = network_.connect(0);
+  if (!link) return link.error();
+  const auto reply = link->call({{"CONFIG", "SET", "notify-keyspace-events", events}});
+  if (!reply) return reply.error();
+  return reply->front().starts_with("+OK") ? Status{} : Error{reply->front()};
 }
 
-bool Run::pass(Nanos most, const std::function<bool(Nanos)>& done) {
-  Nanos now = clock_.now();
-  const Nanos until = now + most;
-  while (true) {
-    const Nanos before = now;
-    if (signals_.wait(kTickMs)) report_.interrupted = true;
-    now = clock_.now();
-    const Nanos late = now - before - kTickMs * kMillisecond;
-    if (late >= kStallLeast) report_.stalls.push_back({before, late});
-    if (done(now)) return true;
-    if (report_.interrupted || now >= until) return false;
+Status Run::start() {
+  if (Status prepared = servers_.prepare(report_.settings); !prepared) return prepared;
+  driver_.await("the hub",
+                [&] { return servers_.is_hub_ready() ? Status{} : Error{"see hub.log"}; });
+  for (std::uint32_t server = 0; server < kServers && !driver_.is_over(); ++server) {
+    driver_.expect(servers_.start(server));
+  }
+  driver_.await_recovery();
+  std::vector<std::uint32_t> tag_partitions;
+  if (report_.settings.partitions > 1) {
+    driver_.await("the first scripts", [&] { return find_partitions(network_, tag_partitions); });
+  }
+  if (report_.interrupted) return Error{"interrupted before the cluster served"};
+  if (driver_.is_over()) return Error{report_.failures.front()};
+
+  tools::Config config = servers_.config();
+  tools::NodeConfig client = tools::extra_client(config.cluster, options_.directory);
+  if (options_.transport == "veth") {
+    config.cluster.transport = tools::TransportKind::kUdp;
+    client.device.clear();
+    client.address.address = 0x0a4d0006;  // The kernel has 10.77.0.6 in the sixth namespace.
+  }
+  auto transport = tools::open_transport(config.cluster, client);
+  if (!transport) return transport.error();
+  driver_.set_load(load_.emplace(
+      options_, network_, Workload(options_.seed, std::move(tag_partitions)),
+      std::make_unique<NativeClient>(config, std::move(transport).value(), report_.history),
+      report_.settings.notifications, report_.history));
+  return {};
+}
+
+void Run::inject_faults() {
+  std::ofstream log(options_.directory + "/chaos.log");
+  const auto note = [&](const std::string& text) {
+    const Nanos now = run_time();
+    log << std::fixed << static_cast<double>(now) / kSecond << ' ' << text << std::endl;
+    return now;
+  };
+  Plan plan(options_.seed, types_);
+  // However slow the machine is, a few faults take effect, and so does each that was named.
+  std::set<std::string> owed(options_.faults.begin(), options_.faults.end());
+  std::uint32_t misses = 0;
+  const Nanos until = run_time() + static_cast<Nanos>(options_.minutes * 60 * kSecond);
+  while (run_time() < until || report_.faults.size() < 3 || !owed.empty()) {
+    driver_.sleep(100 * kMillisecond);  // The checks of health have paused the load.
+    if (driver_.is_over()) return;
+    const Fault fault = plan.next();
+    const Nanos begun = note(describe(fault));
+    const bool had_effect = Injector(fault, servers_, network_, driver_).run();
+    const Nanos removed = note(had_effect ? "removed" : "had no effect");
+    driver_.await_recovery();
+    const Nanos recovered = note(driver_.is_over() ? "the run ends" : "recovered");
+    if (had_effect) {
+      report_.faults.push_back(
+          {fault.type, std::max(begun, driver_.idle_until()), removed, recovered});
+      owed.erase(fault.type->name);
+    } else if (run_time() > until && ++misses == 10) {
+      driver_.expect(Error{"a fault keeps having no effect; raise --rate to get more checkpoints"});
+    }
+    if (!report_.failures.empty()) report_.failures.back() += " (" + describe(fault) + ")";
   }
 }
 
-void Run::wreak(Injector& injector) {
-  const bool started = pass(kStartWithin, [&](Nanos now) {
-    injector.tick(now, false);
-    return injector.all_started();
-  });
-  if (report_.interrupted) return;
-  if (!started) return fail("not every node serves after a minute");
-  load_->set_phase(Load::Phase::kRunning);
-  pass(kWarmUp, [&](Nanos now) {
-    injector.tick(now, false);
-    return false;
-  });
-  const auto time = static_cast<Nanos>(options_.minutes * 60e9);
-  pass(time, [&](Nanos now) {
-    injector.tick(now, true);
-    return !report_.failures.empty();
-  });
-}
-
-/// Heals, and demands that everything goes on: nodes, completions, the end of what is outstanding.
-void Run::recover(Injector& injector) {
-  injector.heal(clock_.now());
-  const bool well = pass(kHealWithin + (clock_.now() - report_.begun), [&](Nanos now) {
-    injector.tick(now, false);
-    return injector.all_well() || over();
-  });
-  if (over()) return;
-  if (!well) return fail("not whole again after the faults: " + injector.unwell());
-  std::uint64_t native = load_->native_answered();
-  std::uint64_t proxy = load_->proxy_answered();
-  const auto wanted = static_cast<std::uint64_t>(options_.rate / 4 * kProgressFor / kSecond);
-  const bool progress = pass(kProgressWithin, [&](Nanos now) {
-    injector.tick(now, false);
-    return load_->native_answered() > native + wanted && load_->proxy_answered() > proxy + wanted;
-  });
-  native = load_->native_answered() - native;
-  proxy = load_->proxy_answered() - proxy;
-  if (!progress && !report_.interrupted) {
-    fail("no progress after the faults: in " + std::to_string(kProgressWithin / kSecond) + " s " +
-         std::to_string(native) + " commands of the native client and " + std::to_string(proxy) +
-         " of the proxy were answered, " + std::to_string(wanted) + " each were wanted");
-  }
-  for (const Load::Phase phase : {Load::Phase::kIdle, Load::Phase::kReading}) {
-    load_->set_phase(phase);
-    const bool settled = pass(kSettleWithin, [&](Nanos now) {
-      injector.tick(now, false);
-      return load_->settled();
-    });
-    if (settled || over()) continue;
-    fail(phase == Load::Phase::kIdle ? "commands neither answered nor given up after their deadline"
-                                     : "not every object could be read at the end");
-  }
-}
-
-/// Those that hold the same partitions.
-void Run::compare_replicas(const Injector& injector) {
+void Run::compare_replicas() {
   std::map<consensus::PartitionMask, std::vector<std::string>> groups;
-  for (const std::string& name : injector.whole_replicas()) {
-    groups[site_->config().cluster.find(name)->partitions].push_back(name);
+  for (const tools::NodeConfig& node : servers_.config().cluster.nodes) {
+    if (node.kind == tools::NodeKind::kReplica) groups[node.partitions].push_back(node.name);
   }
-  for (const auto& [partitions, names] : groups) compare_replicas(names);
-}
-
-void Run::compare_replicas(const std::vector<std::string>& names) {
-  std::vector<tools::StateTold> told(names.size());
-  std::string missing;
-  // All at one instance: at which the furthest is, as soon as the others get there.
-  const bool agreed = pass(kAgreeWithin, [&](Nanos) {
-    const Status fetched = tools::fetch_states(options_.directory, names, told);
-    if (!fetched) missing = fetched.error().message;
-    return fetched.ok();
-  });
-  if (report_.interrupted || names.empty()) return;
-  if (!agreed) return fail("replicas do not come to the same instance: " + missing);
-  report_.executed = std::max(report_.executed, told[0].executed);
-  report_.replicas_equal += static_cast<std::uint32_t>(names.size());
-  for (std::size_t i = 0; i < names.size(); ++i) {
-    if (told[i].kept != told[i].recomputed) {
-      fail(names[i] + ": the hash kept while executing is not that of its state");
-    }
-    if (told[i].recomputed != told[0].recomputed) {
-      fail("state differs after instance " + std::to_string(told[0].executed) + ": " + names[0] +
-           " and " + names[i]);
+  for (const auto& group : groups) {
+    const std::vector<std::string>& names = group.second;
+    std::vector<tools::StateTold> states(names.size());
+    driver_.await("the replicas to reach one instance",
+                  [&] { return tools::fetch_states(options_.directory, names, states); });
+    for (std::size_t i = 0; i < names.size() && !driver_.is_over(); ++i) {
+      if (states[i].kept != states[i].recomputed) {
+        driver_.expect(Error{"the state of " + names[i] + " does not match its own hash"});
+      } else if (states[i].recomputed != states[0].recomputed) {
+        driver_.expect(Error{"the states of " + names[0] + " and " + names[i] + " differ"});
+      } else {
+        ++report_.replicas_equal;
+      }
     }
   }
 }
 
-/// Takes away a write that was acknowledged and seen: the verification must tell.
-void Run::prove() {
-  History altered;
-  const Entry* taken = nullptr;
-  for (const Entry& entry : report_.history.entries()) {
-    const bool write = entry.command.write && entry.end == End::kAnswered;
-    if (write && entry.command.object.type == ObjectType::kList) taken = &entry;
+Status Run::execute() {
+  if (Status chosen = choose_faults(); !chosen) return chosen;
+  if (Status started = start(); !started) return started;
+  std::printf(
+      "%s, durability %s, %s\nseed %" PRIu64 ", first proxy at 127.0.0.1:%u, directory %s\n",
+      options_.transport.c_str(), options_.durability.c_str(), describe(report_.settings).c_str(),
+      options_.seed, network_.first_port(), options_.directory.c_str());
+  std::fflush(stdout);
+  driver_.await_recovery();
+  if (report_.settings.notifications) {
+    driver_.await("notifications to begin", [&] { return set_notifications("KEA"); });
+    driver_.await("a notification",
+                  [&] { return load_->notifications() != 0 ? Status{} : Error{"none came"}; });
   }
-  if (taken == nullptr) return fail("no write was acknowledged: nothing is verified");
-  for (Entry entry : report_.history.entries()) {
-    if (entry.command.object != taken->command.object) continue;
-    if (entry.operation.id == taken->operation.id) entry.end = End::kNotExecuted;
-    altered.entries().push_back(std::move(entry));
+  inject_faults();
+  load_->finish();
+  driver_.await("the last replies and a read of every key",
+                [&] { return load_->is_finished() ? Status{} : Error{"see history.txt"}; });
+  if (report_.settings.notifications) {
+    // Proxies would keep ordering commands that expire keys, and the replicas would never rest.
+    driver_.await("notifications to end", [&] { return set_notifications(""); });
   }
-  const Verdict verdict = verify(altered, report_.begun);
-  report_.proof = verdict.violations.empty() ? "" : verdict.violations.front();
-  if (verdict.violations.empty()) fail("a write taken out of the history is not missed");
-}
-
-Result<RunReport> Run::go() {
-  if (Status made = make_site(); !made) return made.error();
-  if (Status started = start_load(); !started) return started.error();
-  {
-    Injector injector(options_, *site_, *family_, small_.get(), report_);
-    report_.begun = clock_.now();
-    std::printf("seed %llu, proxy at 127.0.0.1:%u, directory %s\n",
-                static_cast<unsigned long long>(options_.seed), port_.first(),
-                options_.directory.c_str());
-    std::fflush(stdout);
-    wreak(injector);
-    if (!report_.interrupted) recover(injector);
-    if (!report_.interrupted) compare_replicas(injector);
-  }
-  report_.ended = clock_.now();
-  cores_->stop();
+  compare_replicas();
+  report_.duration = run_time();
+  report_.elections = servers_.count_log_lines("became the coordinator");
   report_.connections_lost = load_->connections_lost();
-  report_.stalls.insert(report_.stalls.end(), load_->stalls().begin(), load_->stalls().end());
-  report_.history = std::move(load_->history());
-  cores_.reset();
-  load_.reset();
-  family_->stop();
-  if (report_.interrupted) return std::move(report_);
-  report_.verdict = verify(report_.history, report_.begun);
-  if (!report_.failed()) prove();
-  return std::move(report_);
+  report_.notifications = load_->notifications();
+  return {};
 }
 
 }  // namespace
 
 Result<RunReport> run_chaos(const RunOptions& options, const tools::StopSignals& signals) {
-  return Run(options, signals).go();
+  RunReport report{.settings = draw_settings(options.seed, options.partitions)};
+  if (Status ran = Run(options, signals, report).execute(); !ran) return ran.error();
+  if (!report.interrupted) report.verdict = verify(report.history);
+  return report;
 }
 
 }  // namespace annulus::chaos

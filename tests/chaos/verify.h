@@ -1,32 +1,39 @@
-// Judges a history. Of each object the commands leave no choice of an order worth the name: values,
-// elements and keys are written once, increments are answered with their place. So the order is
-// derived in linear time, and history::check_witness() judges whether it explains every reply;
-// where it does not, and the object's history is short enough, history::search_order() is asked
-// whether any other does.
+// Checks a history for strict serializability and for the order of each connection. Like Elle
+// (Kingsbury and Alvaro, VLDB 2020), it derives from the replies which transactions must precede
+// which, and looks for cycles. Appends reveal the whole order of a key's writes. Concurrent SETs do
+// not, so an anomaly among several registers can go unnoticed, but none is reported wrongly.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <string>
 #include <vector>
 
 #include "tests/chaos/history.h"
-#include "tests/history/linearizability.h"
 
 namespace annulus::chaos {
 
-/// Of one object: the order in which its commands were executed, if they were executed right.
-std::vector<history::Placed> derive_order(const std::vector<Entry>& part);
+enum class Anomaly : std::uint8_t {
+  kUnexpectedReply,
+  kUnwrittenValue,
+  kExecutedTwice,
+  kForkedKey,
+  kNotSerializable,
+  kWritesReordered,
+  kReadBeforeEarlierWrite,
+  kReadsGoBack,
+  kReadAfterLaterWrite,
+  kConnectionOrder,
+};
+/// A short name, a colon and a sentence.
+const char* describe(Anomaly anomaly);
 
 struct Verdict {
-  std::uint64_t operations = 0;  // judged
-  std::uint64_t objects = 0;
-  /// A line each, for one object: what is wrong, in the shortest beginning of its history that is.
-  std::vector<std::string> violations;
-  /// The commands of the first such object, in the order they were sent.
-  std::vector<std::string> evidence;
+  std::uint64_t keys = 0;
+  /// The lines of one example for each anomaly that occurred.
+  std::map<Anomaly, std::vector<std::string>> anomalies;
 };
 
-/// Every object of the history by itself. Times in the verdict count from `begin`.
-Verdict verify(const History& history, Nanos begin);
+Verdict verify(const History& history);
 
 }  // namespace annulus::chaos

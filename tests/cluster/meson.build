@@ -143,8 +143,12 @@ foreach name, arguments : {
   'chaos_udp': ['run', 'udp', 'memory', '1', '15'],
   'chaos_udp_disk': ['run', 'udp', 'disk', '2', '15'],
   'chaos_partitions': ['run', 'udp', 'disk', '7', '15', '--partitions', '2'],
-  'chaos_memif': ['run', 'memif', 'disk', '3', '15'],
+  'chaos_memif': ['run', 'memif', 'disk', '5', '10', '--faults',
+                  'deaf,pause,one-way,kill-all,damaged-checkpoint'],
+  'chaos_memif_long': ['run', 'memif', 'disk', '3', '60'],
   'chaos_planted': ['planted', 'udp', 'disk', '4', '5'],
+  'chaos_outage': ['outage', 'memif', 'memory', '1', '60'],
+  'chaos_unprivileged': ['unprivileged', 'udp', 'disk', '5', '5'],
   'chaos_interrupted': ['interrupted', 'memif', 'disk', '5', '60'],
   'chaos_killed': ['killed', 'udp', 'disk', '6', '60'],
 }

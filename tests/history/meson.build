@@ -1,4 +1,4 @@
-# Checkers of what clients saw, for the simulator and for `annulus chaos`.
+# Checkers of what clients saw, for the simulator.
 history_sources = files(
   'linearizability.cc',
   'model.cc',

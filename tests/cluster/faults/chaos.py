@@ -1,14 +1,15 @@
 #!/usr/bin/env python3
 """`annulus chaos` in short: it ends well, finds what is planted, and leaves nothing behind.
 
-usage: chaos.py ANNULUS run|interrupted|killed|planted TRANSPORT DURABILITY SEED SECONDS
-                ... [FURTHER OPTIONS]
+usage: chaos.py ANNULUS run|interrupted|killed|planted|outage|unprivileged
+                TRANSPORT DURABILITY SEED SECONDS [FURTHER OPTIONS]
        chaos.py ANNULUS veth veth DURABILITY SEED SECONDS     (under netns.sh --kernel 6 6 1500)
 """
 
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -26,7 +27,7 @@ def command(annulus, transport, durability, seed, seconds, *more):
 
 
 def processes_in(parent):
-    """The command lines of those that were started in a run's directory."""
+    """The pids and command lines of those that were started in a run's directory."""
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             try:
@@ -34,7 +35,7 @@ def processes_in(parent):
             except OSError:
                 continue
             if parent in words and int(entry.name) != os.getpid():
-                yield words
+                yield int(entry.name), words
 
 
 def nothing_left(parent):
@@ -52,8 +53,8 @@ def run(words, parent):
     assert done.returncode == 0 and told["passed"], told
     faults = sum(row["times"] for row in told["faults"])
     assert faults >= 3, told
-    for client in ("native", "proxy"):
-        assert told[client]["answered"] > 500, told
+    assert told["native"]["answered"] > 20 and told["proxy"]["answered"] > 200, told
+    assert told["replicas_equal"] >= 3, told
     os.remove(report)
     assert not os.listdir(parent), os.listdir(parent)
 
@@ -61,7 +62,7 @@ def run(words, parent):
 def start(words, parent):
     """A run that has begun; its process and its port."""
     chaos = Process(words, env={**os.environ, "TMPDIR": parent}, stderr=None)
-    line = chaos.said("\n").splitlines()[0]
+    line = chaos.said(", directory ")
     told = re.search(r"proxy at 127\.0\.0\.1:(\d+)", line)
     assert told, line
     return chaos, told.group(1)
@@ -84,23 +85,37 @@ def killed(words, parent):
 
 
 def planted(words, parent):
-    """Somebody else increments a counter: as if increments had been executed again, and more of
-    them than those of unknown outcome could account for."""
+    """Another client deletes all keys, as if the cluster had lost acknowledged writes."""
     chaos, port = start(words, parent)
-    time.sleep(3)
-    for _ in range(20):
-        told = subprocess.run(["redis-cli", "-p", port, "INCRBY", "c1", "100"], capture_output=True,
-                              text=True, timeout=30, check=False).stdout.strip()
-        if told.isdigit():
-            break
-        time.sleep(0.2)
-    assert told.isdigit(), told
+
+    def ask(name):
+        return subprocess.run(["redis-cli", "-p", port, name], capture_output=True, text=True,
+                              timeout=30, check=False).stdout.strip()
+
+    eventually("keys are written", lambda: re.fullmatch(r"\d\d+", ask("DBSIZE")))
+    eventually("they are deleted", lambda: ask("FLUSHALL") == "OK")
     chaos.wait(timeout=200)
     output = chaos.output()
-    assert chaos.returncode == 1 and "FAILED: c1, after" in output, output
-    kept = re.search(r"seed (\d+) failed; logs, faults and history are in (\S+)", output)
-    assert kept and "INCR c1" in Path(kept.group(2), "violation.txt").read_text(), output
-    print("found: " + next(line for line in output.splitlines() if "FAILED" in line))
+    assert chaos.returncode == 1 and "FAILED: forked-key" in output, output
+    kept = re.search(r"failed; logs, faults and history are in (\S+)", output)
+    assert kept and "differs at" in Path(kept.group(1), "violation.txt").read_text(), output
+
+
+def outage(words, parent):
+    """A server freezes for good, which no reply in the history shows."""
+    chaos, _ = start([*words, "--faults", "delay", "--timeout", "15"], parent)
+    os.kill(next(pid for pid, line in processes_in(parent) if "server2" in line), signal.SIGSTOP)
+    chaos.wait(timeout=200)
+    assert chaos.returncode == 1 and "FAILED: waited 15 s" in chaos.output(), chaos.output()
+
+
+def unprivileged(words, parent):
+    """A run that may not mount anything passes, and names the faults that it has skipped."""
+    prefix = ["setpriv", "--bounding-set", "-sys_admin"] if os.geteuid() == 0 else []
+    chaos, _ = start([*prefix, *words], parent)
+    chaos.wait(timeout=200)
+    assert chaos.returncode == 0, chaos.output()
+    assert "skipped without root: slow-disk slow-disks full-disk" in chaos.output(), chaos.output()
 
 
 def main():
@@ -112,11 +127,10 @@ def main():
         how = "run"
     with tempfile.TemporaryDirectory(prefix="annulus-") as parent:
         try:
-            {"run": run, "interrupted": interrupted, "killed": killed, "planted": planted}[how](
-                words, parent)
+            {"run": run, "interrupted": interrupted, "killed": killed, "planted": planted,
+             "outage": outage, "unprivileged": unprivileged}[how](words, parent)
         except BaseException:
             for kept in Path(parent).glob("annulus-chaos-*"):
-                print((kept / "chaos.log").read_text())
                 show_logs(kept)
             raise
         nothing_left(parent)

@@ -421,10 +421,6 @@ std::vector<std::string> ProcessCluster::arguments(const Server& server, bool bo
   return arguments;
 }
 
-std::vector<std::string> ProcessCluster::arguments(const NodeConfig& node, bool bootstrap) const {
-  return arguments(Server{node.name, {node}}, bootstrap);
-}
-
 Status ProcessCluster::start(ProcessFamily& family, const StopSignals& signals) const {
   if (options_.memif) {
     if (Status hub = start_hub(family, signals); !hub) return hub;

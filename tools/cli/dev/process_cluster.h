@@ -80,8 +80,6 @@ class ProcessCluster {
   Status start(ProcessFamily& family, const StopSignals& signals) const;
   /// What a process is started with. In `family` it has the server's name.
   std::vector<std::string> arguments(const Server& server, bool bootstrap) const;
-  /// What a node is started with that has a process of its own.
-  std::vector<std::string> arguments(const NodeConfig& node, bool bootstrap) const;
   std::vector<std::string> hub_arguments() const;
 
   /// Writes DIR/cluster.toml, as prepare() does.

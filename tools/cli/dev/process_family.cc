@@ -54,12 +54,12 @@ std::string last_line(const std::string& path) {
 }
 
 void ProcessFamily::start(const std::string& name, std::vector<std::string> arguments,
-                          std::vector<std::string> prefix) {
-  const char* const self = "/proc/self/exe";
+                          std::vector<std::string> prefix, const std::string& program) {
+  const char* const path = program.empty() ? "/proc/self/exe" : program.c_str();
   std::error_code failure;
   arguments.insert(arguments.begin(), prefix.empty()
                                           ? program_name()
-                                          : std::filesystem::read_symlink(self, failure).string());
+                                          : std::filesystem::canonical(path, failure).string());
   arguments.insert(arguments.begin(), prefix.begin(), prefix.end());
   std::vector<char*> raw;
   for (std::string& argument : arguments) raw.push_back(argument.data());
@@ -82,7 +82,7 @@ void ProcessFamily::start(const std::string& name, std::vector<std::string> argu
     std::quick_exit(1);
   }
   if (child == 0) {
-    exec(prefix.empty() ? self : raw[0], raw.data(), environment.data(), log.c_str(), parent,
+    exec(prefix.empty() ? path : raw[0], raw.data(), environment.data(), log.c_str(), parent,
          death_signal_);
   }
   if (earlier == children_.end()) {

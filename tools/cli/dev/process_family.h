@@ -37,9 +37,9 @@ class ProcessFamily {
 
   /// Starts this program anew with `arguments`; its output goes to DIR/NAME.log. A name that has
   /// ended may be started again; its log goes on. With a `prefix` ("ip netns exec X"), that program
-  /// starts it.
+  /// starts it. `program` names another executable to start instead of this one.
   void start(const std::string& name, std::vector<std::string> arguments,
-             std::vector<std::string> prefix = {});
+             std::vector<std::string> prefix = {}, const std::string& program = {});
   /// Names a node that runs in one of the processes, so that stop() finds it if it is started again
   /// by hand.
   void add_node(const std::string& node) { nodes_.push_back(node); }

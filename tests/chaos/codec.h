@@ -1,0 +1,33 @@
+// Turns transactions into values and Redis commands, and replies into their outcomes.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "tests/chaos/history.h"
+
+namespace annulus::chaos {
+
+/// What a transaction writes or appends to a key.
+std::string value_of(const Key& key, TransactionId writer);
+/// These store a result in `access`. They return false if no sequence of writes could produce it.
+bool decode_value(std::string_view value, Access& access);
+bool decode_length(std::uint64_t length, Access& access);
+
+/// A reply of RESP2, which points into its input.
+struct Reply {
+  char type = 0;  // the first byte, or '_' for a null
+  std::string_view text;
+  std::vector<Reply> elements;
+};
+/// Removes one reply from `input`. If that is incomplete, `input` is left at an arbitrary place.
+std::optional<Reply> take_reply(std::string_view& input);
+
+std::vector<std::vector<std::string>> commands_of(const Transaction& transaction);
+/// Sets the outcome and the results from one reply for each command. `is_followed` says that the
+/// connection has sent a later command, which allows the proxy to fail a read.
+void decode_replies(const std::vector<Reply>& replies, bool is_followed, Transaction& transaction);
+
+}  // namespace annulus::chaos

@@ -1,0 +1,26 @@
+// The command line of `annulus chaos`, whose help explains each field.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+namespace annulus::chaos {
+
+struct RunOptions {
+  double minutes = 1;
+  std::string transport = "memif";
+  std::string durability = "disk";
+  std::uint32_t partitions = 0;
+  std::uint64_t seed = 0;
+  double rate = 400;
+  std::uint32_t timeout_seconds = 60;
+  std::vector<std::string> faults;
+  std::string program;
+  std::string namespaces;
+  std::string directory;  // It exists, and is empty.
+
+  bool has_disks() const { return durability == "disk"; }
+};
+
+}  // namespace annulus::chaos

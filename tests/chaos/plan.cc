@@ -1,0 +1,109 @@
+#include "tests/chaos/plan.h"
+
+#include <algorithm>
+#include <cmath>
+
+#include "dataplane/result.h"
+
+namespace annulus::chaos {
+
+Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
+  bench::Random random(bench::Random::mix(seed));
+  const auto one_or_more = [&](std::uint64_t odds) {
+    return static_cast<std::uint32_t>(random.below(odds) == 0 ? 2 + random.below(2) : 1);
+  };
+  Settings settings{
+      .partitions = one_or_more(4), .workers = one_or_more(2), .proxy_threads = one_or_more(2)};
+  if (partitions != 0) settings.partitions = partitions;
+  for (const char* stage : {"transport", "storage", "receiver"}) {
+    if (random.below(3) == 0) settings.stages.emplace_back(stage);
+  }
+  settings.notifications = random.below(3) == 0 && settings.partitions == 1;
+  settings.reads = random.below(4) == 0 ? "ordered" : "index";
+  settings.replay_mb = one_or_more(2);
+  return settings;
+}
+
+std::string describe(const Settings& settings) {
+  std::string text = "partitions " + std::to_string(settings.partitions) + ", workers " +
+                     std::to_string(settings.workers) + ", proxy threads " +
+                     std::to_string(settings.proxy_threads) + ", reads " + settings.reads;
+  for (const std::string& stage : settings.stages) text += ", " + stage + " stage";
+  return text + (settings.notifications ? ", notifications" : "");
+}
+
+std::span<const FaultType> fault_types() {
+  using enum FaultKind;
+  using enum Requirement;
+  static constexpr FaultType kTypes[] = {
+      {kKill, "kill", kNone, 1},
+      {kTerminate, "terminate", kNone, 1},
+      {kPause, "pause", kNone, 1},
+      {kKillInTurn, "kill-in-turn", kNone, 3},
+      {kKillAll, "kill-all", kDisks, 3},
+      {kIsolate, "isolate", kLinks, 1},
+      {kDeaf, "deaf", kHub, 1},
+      {kMute, "mute", kHub, 1},
+      {kOneWay, "one-way", kHub, 2},
+      {kNoMulticast, "no-multicast", kBridge, 1},
+      {kLoss, "loss", kHub, 0},
+      {kDelay, "delay", kHub, 0},
+      {kReorder, "reorder", kHub, 0},
+      {kDuplicate, "duplicate", kHub, 0},
+      {kSlowDisk, "slow-disk", kMounts, 1},
+      {kSlowDisks, "slow-disks", kMounts, 0},
+      {kFullDisk, "full-disk", kMounts, 1},
+      {kDamagedLog, "damaged-log", kDisks, 1},
+      {kDamagedCheckpoint, "damaged-checkpoint", kDisks, 1},
+      {kDamagedCheckpoints, "damaged-checkpoints", kDisks, 3},
+  };
+  return kTypes;
+}
+
+std::string describe(const Fault& fault) {
+  std::string text = std::string(fault.type->name) + ": servers";
+  for (const std::uint32_t server : fault.servers) text += " " + std::to_string(server + 1);
+  text += ", " + std::to_string(fault.duration / kMillisecond) + " ms, strength " +
+          std::to_string(std::lround(100 * fault.strength)) + " %";
+  if (fault.begins_idle) text += ", idle";
+  if (!fault.noise) return text;
+  return text + ", with " + std::ranges::find(fault_types(), *fault.noise, &FaultType::kind)->name;
+}
+
+std::array<std::uint32_t, kServers> shuffled_servers(bench::Random& random) {
+  std::array<std::uint32_t, kServers> servers = {0, 1, 2};
+  for (std::uint32_t i = 1; i < kServers; ++i) std::swap(servers[i], servers[random.below(i + 1)]);
+  return servers;
+}
+
+Plan::Plan(std::uint64_t seed, std::vector<const FaultType*> types)
+    : random_(seed),
+      types_(std::move(types)),
+      server_with_bad_log_(static_cast<std::uint32_t>(random_.below(kServers))) {
+  CHECK(!types_.empty());
+}
+
+Fault Plan::next() {
+  if (deck_.empty()) deck_ = types_;
+  Fault fault{.type = deck_[random_.below(deck_.size())],
+              .servers = shuffled_servers(random_),
+              .duration = static_cast<Nanos>(50 * kMillisecond * std::pow(50, random_.unit())),
+              .strength = random_.unit(),
+              .seed = random_.next()};
+  std::erase(deck_, fault.type);
+  // A few faults outlast the deadline of commands.
+  if (random_.below(20) == 0) fault.duration += 6 * kSecond;
+  fault.awaits_service = random_.below(2) == 0 || fault.type->disabled_servers == 0;
+  fault.begins_idle = random_.below(4) == 0 && fault.type->disabled_servers == 1 &&
+                      fault.type->requirement != Requirement::kMounts;
+  const FaultKind other = types_[random_.below(types_.size())]->kind;
+  if (other >= FaultKind::kLoss && other <= FaultKind::kDuplicate) fault.noise = other;
+  if (fault.type->kind == FaultKind::kDamagedLog) {
+    std::swap(fault.servers[0], *std::ranges::find(fault.servers, server_with_bad_log_));
+    // Damage to the last record looks like a torn write, so the others must first take it over.
+    fault.awaits_service = true;
+  }
+  return fault;
+}
+
+}  // namespace annulus::chaos

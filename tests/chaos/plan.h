@@ -1,0 +1,95 @@
+// What a seed decides: the settings of the cluster, and the sequence of faults.
+#pragma once
+
+#include <array>
+#include <optional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "perf/bench/load/key_chooser.h"
+#include "tests/chaos/history.h"
+
+namespace annulus::chaos {
+
+struct Settings {
+  std::uint32_t partitions = 1;
+  std::uint32_t workers = 1;
+  std::uint32_t proxy_threads = 1;
+  std::vector<std::string> stages;  // the optional ones
+  bool notifications = false;
+  std::string reads;
+  std::uint32_t replay_mb = 0;
+};
+/// With 0 `partitions`, the seed chooses their number too.
+Settings draw_settings(std::uint64_t seed, std::uint32_t partitions);
+std::string describe(const Settings& settings);
+
+enum class FaultKind : std::uint8_t {
+  kKill,
+  kTerminate,
+  kPause,
+  kKillInTurn,
+  kKillAll,
+  kIsolate,
+  kDeaf,
+  kMute,
+  kOneWay,
+  kNoMulticast,
+  // These four are the noise that can accompany any fault.
+  kLoss,
+  kDelay,
+  kReorder,
+  kDuplicate,
+  // The remaining kinds act on files, and the last three damage them.
+  kSlowDisk,
+  kSlowDisks,
+  kFullDisk,
+  kDamagedLog,
+  kDamagedCheckpoint,
+  kDamagedCheckpoints,
+};
+
+enum class Requirement : std::uint8_t { kNone, kDisks, kMounts, kLinks, kHub, kBridge };
+
+struct FaultType {
+  FaultKind kind;
+  const char* name;
+  Requirement requirement;
+  /// So many servers, from the victim on, need not serve during the fault.
+  std::uint32_t disabled_servers;
+};
+std::span<const FaultType> fault_types();
+
+struct Fault {
+  const FaultType* type = nullptr;
+  std::array<std::uint32_t, kServers> servers{};  // in a random order; the first is the victim
+  Nanos duration = 0;
+  double strength = 0;  // from 0 to 1
+  /// The fault lasts at least until the other servers have served.
+  bool awaits_service = false;
+  /// No client sends when the fault begins, and those of the victim stay silent until it ends.
+  bool begins_idle = false;
+  /// A disturbance of all links that lasts through the fault and the restarts.
+  std::optional<FaultKind> noise;
+  std::uint64_t seed = 0;  // for the choices that only one kind has
+};
+std::string describe(const Fault& fault);
+
+/// Deals the types like cards, so that each occurs once before any occurs again.
+class Plan {
+ public:
+  Plan(std::uint64_t seed, std::vector<const FaultType*> types);
+  Fault next();
+
+ private:
+  bench::Random random_;
+  const std::vector<const FaultType*> types_;
+  std::vector<const FaultType*> deck_;
+  /// Damage stays in a log until it is trimmed, and only a minority may have lost a record.
+  const std::uint32_t server_with_bad_log_;
+};
+
+std::array<std::uint32_t, kServers> shuffled_servers(bench::Random& random);
+
+}  // namespace annulus::chaos
