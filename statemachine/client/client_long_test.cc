@@ -58,6 +58,41 @@ TEST_P(ClientLongTest, ExecutedOnceThroughLossDuplicationAndReordering) {
   expect_replicas_equal();
 }
 
+TEST_P(ClientLongTest, PiecesDoNotWaitForTheFirstOne) {
+  start();
+  for (auto& replica : replicas_) replica->stopped = true;
+  const auto many = put_many("a", 150, std::string(1'000, 'x'));
+  for (int turns = 0; turns < 20; ++turns) turn();
+  EXPECT_EQ(count(ClientCounter::kPieces), 3u);
+  for (auto& replica : replicas_) replica->stopped = false;
+  EXPECT_EQ(end_of(many).status, CommandStatus::kOk);
+}
+
+TEST_P(ClientLongTest, APieceDoesNotSpillIntoASecondFrame) {
+  const std::uint32_t frame_bytes = consensus::fragment_bytes(lossy_->frame_bytes_max());
+  options_.value_bytes_max = frame_bytes + 200;
+  start();
+  EXPECT_EQ(end_of(put_many("a", 200, std::string(1'000, 'x'))).status, CommandStatus::kOk);
+  EXPECT_LE(count(ClientCounter::kBatchBytes), count(ClientCounter::kBatches) * frame_bytes);
+}
+
+TEST_P(ClientLongTest, CommandsThatFindNoRoomAreSentAgain) {
+  options_.value_bytes_max = 4'096;
+  start();
+  std::vector<SessionHandle> sessions(24);  // The replicas have room for 16 bodies.
+  for (SessionHandle& session : sessions) session = *client_->open_session(8);
+  ASSERT_TRUE(run_until([&] { return client_->session_ready(sessions.back()); }));
+  for (const SessionHandle session : sessions) {
+    session_ = session;
+    put_many("a", 5, std::string(1'000, 'x'));
+  }
+  ASSERT_TRUE(all_ended(60 * kSecond));
+  for (const auto& [tag, end] : ended_) EXPECT_EQ(end.status, CommandStatus::kOk) << tag;
+  EXPECT_GT(count(ClientCounter::kPieces), 2 * sessions.size()) << "no piece was refused";
+  expect_replicas_equal();
+  expect_nothing_kept();
+}
+
 TEST_P(ClientLongTest, OtherSessionsDoNotWaitForIt) {
   start();
   const SessionHandle other = *client_->open_session(8);

@@ -18,15 +18,29 @@ constexpr Nanos kRoomAgainMax = 200 * kMillisecond;
 /// A segment holds several pieces of this size, however large a value may be.
 constexpr std::uint32_t kPieceBytesMax = 65'536;
 
+/// A batch with a piece ends within whole frames. If it were a little longer than one frame, every
+/// receiver would have to copy and hash it once more.
+std::uint32_t piece_batch_bytes_max(const ClientContext& context) {
+  const std::uint32_t frame_bytes = consensus::fragment_bytes(context.transport.frame_bytes_max());
+  const std::uint32_t bytes = context.options.value_bytes_max;
+  return bytes > frame_bytes ? bytes - bytes % frame_bytes : bytes;
+}
+
+/// Pieces of equal size leave room in their batches, so short commands need no batch of their own.
+consensus::Pieces cut_body(std::uint32_t bytes, const ClientContext& context) {
+  constexpr std::uint32_t kOverhead =
+      sizeof(BatchHeader) + sizeof(CommandHeader) + sizeof(PieceHead);
+  const std::uint32_t fitting = (piece_batch_bytes_max(context) - kOverhead) & ~7U;
+  const std::uint32_t count = consensus::Pieces{bytes, std::min(fitting, kPieceBytesMax)}.count();
+  return {bytes, std::max(padded((bytes + count - 1) / count), kPieceBytesLeast)};
+}
+
 }  // namespace
 
 std::span<std::byte> LongCommandSender::add(const PendingCommand& command, std::uint8_t service,
                                             std::uint32_t bytes) {
-  constexpr std::uint32_t kPieceOverhead =
-      sizeof(BatchHeader) + sizeof(CommandHeader) + sizeof(PieceHead);
-  const std::uint32_t fitting = (context_.options.value_bytes_max - kPieceOverhead) & ~7u;
   LongCommand& added = commands_[++tag_last_];
-  added = {command, service, consensus::Pieces{bytes, std::min(fitting, kPieceBytesMax)},
+  added = {command, service, cut_body(bytes, context_),
            std::make_unique_for_overwrite<std::byte[]>(bytes)};
   bytes_ += bytes;
   sessions_[command.session].sends_pieces = true;
@@ -55,19 +69,23 @@ Nanos LongCommandSender::poll(Nanos now) {
   return due;
 }
 
-/// The first piece goes alone, because it makes the cluster reserve room for all. Returns false if
-/// no batch can be started.
+/// Any piece makes the cluster reserve room for all. After a refusal, only one piece is sent until
+/// there is room. Returns false if no batch can be started.
 bool LongCommandSender::send_pieces(std::uint64_t tag, LongCommand& command, Nanos now) {
   const PendingCommand& whole = command.pending;
   const consensus::Pieces& pieces = command.pieces;
   const PendingCommand piece{
       tag, whole.sequence, now, whole.deadline, whole.session, 0, PendingCommand::Kind::kPiece};
   const CommandHeader header = sessions_[whole.session].system_header(whole.sequence);
-  const std::uint32_t window = command.stored == 0 ? 1 : kPiecesInFlight;
+  const bool was_refused = command.backoff != 0 || DEFECT(kCommandBeforePieces);
+  const std::uint32_t window = was_refused && command.stored == 0 ? 1 : kPiecesInFlight;
   for (; command.sent < pieces.count() && command.in_flight < window; ++command.sent) {
     const PieceHead head{
         raw(SystemCommand::kPiece), {}, pieces.bytes, pieces.piece_bytes, command.sent};
     const auto bytes = pieces.piece(command.body.get(), command.sent);
+    const std::uint32_t unused = context_.options.value_bytes_max - piece_batch_bytes_max(context_);
+    const std::uint32_t needed = command_bytes(sizeof head) + pieces.size(command.sent) + unused;
+    if (!sender_.make_room(needed, now)) return false;
     if (!sender_.add_system_command(header, head, bytes, piece, now)) return false;
     ++command.in_flight;
     context_.count(ClientCounter::kPieces);
@@ -101,9 +119,13 @@ void LongCommandSender::on_piece_ended(const PendingCommand& piece, CommandStatu
   if (status == CommandStatus::kOk) {
     ++command.stored;
   } else if (status == CommandStatus::kNoSpace) {
-    command.sent = 0;  // Only the first piece can be refused for lack of room.
+    command.sent = command.stored = command.in_flight = 0;
     command.backoff = std::clamp(2 * command.backoff, kRoomAgain, kRoomAgainMax);
     command.retry_at = now + command.backoff;
+    // It starts again under a new tag, so that answers to its other pieces are not counted twice.
+    auto renamed = commands_.extract(at);
+    renamed.key() = ++tag_last_;
+    commands_.insert(std::move(renamed));
   } else if (status == CommandStatus::kMalformed && command.pieces.bytes > kBodyBytesMaxAtLevel1) {
     fail(at, CommandStatus::kTooLarge, now);
   } else {
