@@ -11,6 +11,7 @@
 #include "dataplane/memory_releaser.h"
 #include "dataplane/page_toucher.h"
 #include "dataplane/pages.h"
+#include "statemachine/batch.h"
 
 namespace annulus::statemachine {
 
@@ -80,7 +81,12 @@ std::optional<SegmentId> SegmentStore::take() {
   std::optional<std::uint32_t> id = take_freed();
   if (id) {
     releasable_in(mapped_).mark_used(*id);
-    std::memset(at(SegmentId{*id}), 0, segment_bytes_);
+    // The engine takes a segment for every long command, and writes only its `used_bytes`. They are
+    // 0 if the memory was released, which may have cleared only a part of the segment.
+    const std::uint32_t used = header(SegmentId{*id}).used_bytes;
+    const bool is_rest_zero = service_ == kSystemService && used != 0;
+    CHECK(!is_rest_zero || used <= segment_bytes_);
+    std::memset(at(SegmentId{*id}), 0, is_rest_zero ? used : segment_bytes_);
   } else {
     std::uint32_t next = next_.load(std::memory_order_relaxed);
     do {

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "dataplane/page_toucher.h"
+#include "statemachine/batch.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -23,6 +24,21 @@ TEST(SegmentStore, GivesEveryIdOnceUntilItIsFull) {
   EXPECT_EQ(store.count(), 2u);
   EXPECT_EQ(store.create(7), SegmentId{1});
   EXPECT_EQ(store.create(7), std::nullopt);
+}
+
+TEST(SegmentStore, ClearsOnlyWhatALongCommandHasUsed) {
+  constexpr std::uint32_t kSegmentBytes = 1 << 20;
+  constexpr std::uint32_t kUsedBytes = 100'000;
+  SegmentStore store(kSystemService, kSegmentBytes, 1);
+  const SegmentId id = *store.create(0);
+  std::byte* const body = store.at(id) + sizeof(SegmentHeader);
+  std::byte* const end = store.at(id) + kSegmentBytes;
+  store.header(id).used_bytes = kUsedBytes;
+  std::fill(body, store.at(id) + kUsedBytes, std::byte{1});
+  store.destroy(id);
+  ASSERT_EQ(mprotect(end - kSegmentBytes / 2, kSegmentBytes / 2, PROT_READ), 0);
+  ASSERT_EQ(store.create(0), id);
+  EXPECT_EQ(std::count(body, end, std::byte{0}), end - body);
 }
 
 TEST(SegmentStore, HasTheMemoryOfItsNextSegmentsTouchedByAnotherThread) {
