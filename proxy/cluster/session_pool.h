@@ -19,7 +19,7 @@ constexpr std::string_view kProbeKey = "annulus:ready";
 class SessionPool {
  public:
   /// Each of these sessions sends one long command at a time, so that others need not wait for it.
-  static constexpr std::uint32_t kLongSessions = 4;
+  static constexpr std::uint32_t kLongSessions = 8;
 
   struct Group {
     statemachine::SessionHandle current() const { return handles[next]; }
@@ -55,7 +55,7 @@ class SessionPool {
   ThreadState& state_;
   statemachine::PartitionedClient& client_;
   Group ordinary_{state_.options.sessions, state_.options.session_window, 64};
-  Group long_{.count = kLongSessions, .window = 16, .reply_bytes = 16'384};
+  Group long_{.count = kLongSessions, .window = 8, .reply_bytes = 16'384};
   bool is_cluster_silent_ = false;
 };
 
