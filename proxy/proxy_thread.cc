@@ -19,6 +19,9 @@ constexpr std::uint64_t kCommandsPerTurn = 192;
 /// An empty input buffer keeps at most this much memory, while it is open and after it is closed.
 constexpr std::uint32_t kInputKeptMax = 196'608;
 constexpr std::uint32_t kClosedInputKeptMax = 16'384;
+/// So many larger buffers are retained for up to a second. Otherwise a client that sends one long
+/// command after another would cause a page fault for every 4 KiB.
+constexpr std::size_t kInputsRetainedMax = 32;
 
 statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
                                           const ProxyOptions& options) {
@@ -49,6 +52,7 @@ ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadCli
               *this),
       submitter_(state, client_, sessions_, clock_, memory_, replies_, publishers_,
                  statemachine::whole_body_bytes_max(client.options.value_bytes_max)) {
+  retained_inputs_.reserve(kInputsRetainedMax);
   state.connections = &connections_;
   state.blocked = &blocked_;
   state.subscribers = &subscribers_;
@@ -127,6 +131,13 @@ void ProxyThread::maintain(Nanos now) {
     const auto counter = static_cast<ProxyCounter>(i);
     shared.totals[counter].set(total_count(shared, counter));
   }
+  if (now - inputs_trimmed_at_ >= kSecond) {
+    inputs_trimmed_at_ = now;
+    for (Connection* const connection : retained_inputs_) {
+      if (connection->input.stored().empty()) trim_input(*connection, kInputKeptMax);
+    }
+    retained_inputs_.clear();
+  }
   if (now - memory_trimmed_at_ < kSecond) return;
   submitter_.trim_memory();
   if (memory_.chunks().trim()) memory_trimmed_at_ = now;
@@ -199,7 +210,7 @@ Progress ProxyThread::serve(Connection& connection, Nanos now) {
   if (!stored.empty() && stored.size() >= connection.parser.needed()) {
     progress = dispatcher_.run(connection, stored, now);
     connection.input.keep(stored);
-    if (stored.empty()) trim_input(connection, kInputKeptMax);
+    if (stored.empty()) retain_or_trim_input(connection);
   }
   if (progress == Progress::kStarved && connection.readable) progress = receive(connection, now);
   const bool is_starved = progress == Progress::kStarved;
@@ -235,8 +246,17 @@ Progress ProxyThread::receive(Connection& connection, Nanos now) {
   const Progress progress =
       may_have_command ? dispatcher_.run(connection, input, now) : Progress::kStarved;
   connection.input.keep(input);
-  if (input.empty()) trim_input(connection, kInputKeptMax);
+  if (input.empty()) retain_or_trim_input(connection);
   return progress;
+}
+
+void ProxyThread::retain_or_trim_input(Connection& connection) {
+  if (connection.input.peak_bytes() <= kInputKeptMax) return;
+  // Memory beyond the connection's block is taken from a budget that others may need.
+  if (connection.input.is_long()) return trim_input(connection, kInputKeptMax);
+  if (std::ranges::count(retained_inputs_, &connection) != 0) return;
+  if (retained_inputs_.size() == kInputsRetainedMax) return trim_input(connection, kInputKeptMax);
+  retained_inputs_.push_back(&connection);
 }
 
 void ProxyThread::trim_input(Connection& connection, std::uint32_t kept_bytes_max) {

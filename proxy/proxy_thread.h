@@ -57,6 +57,7 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
   void serve_or_queue(Connection& connection, Nanos now);
   Progress serve(Connection& connection, Nanos now);
   Progress receive(Connection& connection, Nanos now);
+  void retain_or_trim_input(Connection& connection);
   void trim_input(Connection& connection, std::uint32_t kept_bytes_max);
   void flush(Connection& connection, Nanos now);
   bool move_if_due(Connection& connection);
@@ -94,6 +95,8 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
   WaitQueue waiting_long_{state_.options.connections_max()};
   Nanos maintained_at_ = 0;
   Nanos memory_trimmed_at_ = 0;
+  std::vector<Connection*> retained_inputs_;  // Their large input buffers are trimmed later.
+  Nanos inputs_trimmed_at_ = 0;
   InputBuffer::ReadBuffer read_buffer_;
 };
 

@@ -97,6 +97,8 @@ foreach name, options : {
        args: [files('proxy/redis_large.py'), annulus, 'dev', '--port', '{port}'] + options,
        suite: 'cluster', is_parallel: false, timeout: 300, env: python_env)
 endforeach
+test('redis_input_memory', python, args: [files('proxy/redis_input_memory.py'), annulus],
+     suite: 'cluster', timeout: 120, env: python_env)
 test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus],
      suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 foreach name : ['redis_notifications', 'redis_permissions', 'redis_sentinel', 'redis_users']
