@@ -2,7 +2,7 @@
 // embedding a replicated service, for `annulus dev` and `demo`, for benchmarks and tests.
 //
 //   ClusterOptions options;
-//   options.services = [] {                     // once for each replica
+//   options.services = [] {                     // at each start of a replica
 //     Services services(2);                     // index 0 is the engine's own
 //     services[1] = std::make_unique<MyService>();
 //     return services;
@@ -55,6 +55,8 @@ struct ClusterOptions {
   // memory.
   Limits limits{.retain = 8'192};
   std::vector<ServiceConfig> service_names = {};  // for proxies: which service is which
+  /// With durability disk, a thread of the cluster calls this again for a replica that has to go
+  /// back to an earlier checkpoint. The former services keep their memory until the cluster ends.
   ServiceFactory services;
   ProcessConfig process;  // cores, execution mode and idle policy
   bool gated = false;     // nodes can be made to fail: see gate()

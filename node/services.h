@@ -64,7 +64,7 @@ bool offers_redis();
 
 /// A replica's services by id; index 0 is the engine's own and null.
 using Services = std::vector<std::unique_ptr<statemachine::Service>>;
-/// Makes the services of one replica; called once for each.
+/// Makes the services of one replica; called at each start of one.
 using ServiceFactory = std::function<Services()>;
 
 /// For a cluster within this process: the first of `makers` has id 1, and so on.

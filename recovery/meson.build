@@ -34,6 +34,7 @@ recovery_sources = {
     'loader/loader.cc',
     'loader/group_merger.cc',
     'loader/recoverer.cc',
+    'loader/root_sources.cc',
     'store/checkpointer.cc',
     'transfer/peer.cc',
     'transfer/state_server.cc',

@@ -41,7 +41,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
         options_(completed(options, file.has_value())),
         checkpointer_(setting, link, std::move(file), options_.store),
         recoverer_(setting, link, checkpointer_, mode_named(options.mode), options_.store,
-                   options_.transfer, std::move(restored)),
+                   options_.transfer, options.start_from, std::move(restored)),
         server_(checkpointer_, options_.transfer),
         buffer_(recoverer_.buffer()) {}
 
@@ -56,6 +56,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
 
   bool on_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) override {
+    if (recoverer_.fallback()) return false;
     const StoreLock lock(storage_.mutex());
     if (in.type == MessageType::kHold) {
       checkpointer_.on_hold(consensus::message<consensus::Hold>(in.frame));
@@ -88,6 +89,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   Nanos tick(Nanos now, consensus::Effects& effects, bool heard) override {
     const StoreLock lock = try_store();
     if (!lock) return now;
+    if (recoverer_.fallback()) return hand_over(now);
     Nanos deadline = recoverer_.tick(now, effects, heard);
     if (checkpointer_.store() == nullptr) server_.forget();
     for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
@@ -127,6 +129,10 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
 
   const std::optional<std::string>& failure() const override { return recoverer_.failure(); }
 
+  void close_file() override {
+    if (checkpointer_.has_disk()) checkpointer_.store()->disk().close();
+  }
+
   void add_counters(dataplane::Registry& registry, const std::string& node) override {
     registry.add(node, "state_source", server_.counters());
     registry.add(node, "state_receiver", recoverer_.counters());
@@ -143,6 +149,14 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   using StoreLock = std::unique_lock<std::mutex>;
 
   StoreLock try_store() { return {storage_.mutex(), std::try_to_lock}; }
+  /// The successor opens the same file, so all transfers have to end first.
+  Nanos hand_over(Nanos now) {
+    StoreDisk& disk = checkpointer_.store()->disk();
+    disk.poll();
+    if (disk.is_busy()) return now;
+    if (!std::exchange(has_handed_over_, true)) options_.on_fallback(*recoverer_.fallback());
+    return kNever;
+  }
   bool on_backup_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
     if (in.type == MessageType::kStatePull) server_.on_pull(in, now, effects);
     if (in.type == MessageType::kStateAsk && setting_.check.may_copy_state()) {
@@ -201,6 +215,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   StateServer server_;
   OrderBuffer& buffer_;
   consensus::Instance position_{};  // All up to here is with the engine.
+  bool has_handed_over_ = false;
   consensus::MergeStanding merges_;
   std::uint16_t merges_to_store_ = 0;
   consensus::Instance merged_by_{};  // A root from here on has so many merges.

@@ -1,12 +1,14 @@
 // Puts a replica's store, loader and state transfer together for its network stage.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 
 #include "consensus/learner/replica_recovery.h"
 #include "recovery/loader/restored_state.h"
+#include "recovery/loader/start_from.h"
 #include "recovery/store/store.h"
 #include "recovery/transfer/transfer_options.h"
 
@@ -18,6 +20,10 @@ struct RecoveryOptions {
   TransferOptions transfer = {};
   /// Otherwise the learner writes the checkpoints during its own turns.
   bool has_storage_stage = false;
+  StartFrom start_from = StartFrom::kBestRoot;
+  /// A replica with a disk calls this at most once, in a turn of its learner. Its host then has to
+  /// replace it by a new one, with new services and this value as `start_from`.
+  std::function<void(StartFrom)> on_fallback = {};
 };
 
 /// Without a file the replica has no disk, and may begin with a `restored` state. The link outlives

@@ -53,6 +53,8 @@ class ReplicaRecovery {
   virtual Standing standing() const = 0;
   /// Why the replica cannot go on, if it cannot.
   virtual const std::optional<std::string>& failure() const = 0;
+  /// Lets another replica open the state file. No stage of this one may be polled afterwards.
+  virtual void close_file() = 0;
   virtual void add_counters(dataplane::Registry& registry, const std::string& node) = 0;
 };
 

@@ -64,6 +64,8 @@ class LearnerNode final : public dataplane::Stage {
 
   /// The stage that writes its checkpoints, or null if it does that itself.
   dataplane::Stage* storage_stage() { return recovery_ ? recovery_->storage_stage() : nullptr; }
+  /// See ReplicaRecovery::close_file().
+  void close_file() { recovery_->close_file(); }
   /// Whether the acceptor of its process receives from the group for it.
   bool is_fed() const { return feed_watch_.is_fed(); }
   const Learner& learner() const { return learner_; }

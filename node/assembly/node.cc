@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cstdio>
 #include <optional>
 
@@ -217,6 +218,8 @@ class ReplicaHost final : public Node {
     options.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
     options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.transfer.epoch = host->epoch_ >> 16U;
+    options.start_from = setup.start_from;
+    options.on_fallback = std::bind_front(&ReplicaHost::on_fallback, host.get());
     auto file =
         open_node_checkpoint(setup.cluster, setup.node, options.store, host->engine_, recorded);
     if (!file) return file.error();
@@ -243,7 +246,16 @@ class ReplicaHost final : public Node {
     for (Stage* worker : engine_.other_workers()) stages.push_back(worker);
     return stages;
   }
-  bool failed() const override { return learner_->refused(); }
+  bool failed() const override { return is_closed_ || learner_->refused(); }
+  std::optional<recovery::StartFrom> fallback() const override {
+    const recovery::StartFrom start = fallback_.load(std::memory_order_relaxed);
+    return start == recovery::StartFrom::kBestRoot ? std::nullopt : std::optional(start);
+  }
+  void close_files() override {
+    is_closed_ = true;
+    slow_commands_.reset();
+    learner_->close_file();
+  }
   Engine* worker() override { return &engine_; }
   const consensus::Configuration* members() const override { return &learner_->configuration(); }
   consensus::Standing standing() const override {
@@ -264,6 +276,15 @@ class ReplicaHost final : public Node {
   }
 
  private:
+  void on_fallback(recovery::StartFrom start) {
+    std::fprintf(stderr,
+                 "warning: %s: cannot complete the load of its state, and starts again from %s\n",
+                 name().c_str(),
+                 start == recovery::StartFrom::kOwnRoot
+                     ? "its own disk"
+                     : "the oldest checkpoint that the logs continue from");
+    fallback_.store(start, std::memory_order_relaxed);
+  }
   void learn(const NodeSetup& setup, consensus::ReplicaRecovery::Maker recovery) {
     learner_.emplace(
         learner(setup), setup.ring, setup.transport,
@@ -305,6 +326,9 @@ class ReplicaHost final : public Node {
     return services;
   }
 
+  /// It is kBestRoot until the replica falls back. Nothing else is published through it.
+  std::atomic<recovery::StartFrom> fallback_{recovery::StartFrom::kBestRoot};
+  bool is_closed_ = false;
   Services services_;
   consensus::StateExchange state_;
   dataplane::SpscRing<consensus::Delivery> deliveries_;

@@ -20,6 +20,7 @@
 #include "dataplane/transport.h"
 #include "node/config.h"
 #include "node/services.h"
+#include "recovery/loader/start_from.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/partitioned_client.h"
 
@@ -47,6 +48,8 @@ struct NodeSetup {
   bool initial_members_unknown = false;
   /// By service id, from 1. If it is empty, the program's offered services say which they have.
   std::vector<ServiceVersions> service_versions = {};
+  /// Replicas: what Node::fallback() of the predecessor has returned, if there was one.
+  recovery::StartFrom start_from = recovery::StartFrom::kBestRoot;
   /// Replicas without a disk: the directory of the backup that they begin with, if there is one.
   std::string restore = {};
   /// An acceptor has one for each replica of its process, and such a replica has its own.
@@ -70,6 +73,12 @@ class Node {
   /// It has stopped for good and says nothing any more, because its log has failed or because it
   /// holds another history than the cluster. It has printed why.
   virtual bool failed() const { return false; }
+  /// Any thread. If this is set, the replica needs an earlier state than it has had. Its owner must
+  /// replace it by a new node that starts from there.
+  virtual std::optional<recovery::StartFrom> fallback() const { return {}; }
+  /// Lets a successor open a replica's files while this one still exists. It must not be polled any
+  /// more, and counts as failed.
+  virtual void close_files() {}
   /// Makes a proxy finish its commands and close its connections. It must still be polled.
   virtual void begin_stop() {}
   virtual bool is_drained() const { return true; }
@@ -152,7 +161,8 @@ class Cores {
 
   /// Has the node's stages polled on the cores that plan_nodes() chose for them, from their next
   /// turns on.
-  void attach(Node& node);
+  void attach(Node& node) { attach(node.name(), node.stages()); }
+  void attach(const std::string& node, const std::vector<dataplane::Stage*>& stages);
   /// Returns when no core polls the node's stages any more. The other nodes keep running.
   void detach(const std::string& node);
 

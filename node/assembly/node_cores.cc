@@ -303,10 +303,9 @@ void Cores::stop() {
   memory_releaser_.reset();
 }
 
-void Cores::attach(Node& node) {
-  const std::vector<Stage*> stages = node.stages();
+void Cores::attach(const std::string& node, const std::vector<Stage*>& stages) {
   std::size_t assigned = 0;
-  for (const auto& core : cores_) assigned += core->assign(node.name(), stages);
+  for (const auto& core : cores_) assigned += core->assign(node, stages);
   CHECK(assigned == stages.size());
 }
 

@@ -1,7 +1,11 @@
 #include "node/cluster.h"
 
+#include <chrono>
+#include <cstdio>
 #include <filesystem>
+#include <future>
 #include <optional>
+#include <shared_mutex>
 #include <thread>
 #include <utility>
 
@@ -19,6 +23,8 @@
 
 namespace annulus::tools {
 
+constexpr std::chrono::milliseconds kSuperviseEvery{100};
+
 /// Owns the network, the nodes and the clients. Members refer to those that are declared before
 /// them.
 struct Cluster::Impl {
@@ -26,8 +32,12 @@ struct Cluster::Impl {
 
   Status find_logs();
   Status make_nodes();
-  Result<std::unique_ptr<Node>> make(std::uint32_t index, const ServiceFactory& factory);
+  Result<std::unique_ptr<Node>> make(std::uint32_t index, const ServiceFactory& factory,
+                                     recovery::StartFrom start = recovery::StartFrom::kBestRoot);
   Status add_node(std::unique_ptr<Node> node);
+  Status replace_node(std::uint32_t index, std::unique_ptr<Node> node);
+  Status fall_back(std::uint32_t index, recovery::StartFrom start);
+  void supervise(const std::shared_future<void>& stop);
   ClientPlace next_client();
   /// Makes a Client or a PartitionedClient, which `owner` keeps, and registers its counters.
   template <typename Polled>
@@ -55,6 +65,10 @@ struct Cluster::Impl {
   std::vector<std::unique_ptr<statemachine::PartitionedClient>> partitioned_clients;
   std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients;
   ClusterCores cores;
+  /// While the cores run, this thread replaces the replicas that fall back.
+  std::thread supervisor;
+  std::promise<void> stop_supervisor;
+  std::shared_mutex nodes_mutex;  // The supervisor holds it to change `nodes`.
 };
 
 Cluster::Impl::Impl(const ClusterOptions& options)
@@ -83,7 +97,8 @@ Status Cluster::Impl::find_logs() {
 }
 
 Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
-                                                  const ServiceFactory& factory) {
+                                                  const ServiceFactory& factory,
+                                                  recovery::StartFrom start) {
   const NodeConfig& node = config.nodes[index];
   // An earlier start may have ended before all logs were made.
   const bool first =
@@ -95,7 +110,8 @@ Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
                     .bootstrap = bootstrap || first,
                     .workers = workers != 0 ? workers : workers_of(process, node),
                     .process = process,
-                    .service_versions = service_versions},
+                    .service_versions = service_versions,
+                    .start_from = start},
                    factory);
 }
 
@@ -139,6 +155,36 @@ Status Cluster::Impl::add_node(std::unique_ptr<Node> node) {
   node->add_counters(registry);
   nodes.push_back(std::move(node));
   return nodes.back()->start_watching(registry);
+}
+
+Status Cluster::Impl::replace_node(std::uint32_t index, std::unique_ptr<Node> node) {
+  registry.remove(node->name());
+  retired_nodes.push_back(std::exchange(nodes[index], std::move(node)));
+  nodes[index]->add_counters(registry);
+  return nodes[index]->start_watching(registry);
+}
+
+Status Cluster::Impl::fall_back(std::uint32_t index, recovery::StartFrom start) {
+  const std::unique_lock lock(nodes_mutex);
+  cores.detach(nodes[index]->name());
+  nodes[index]->close_files();
+  auto made = make(index, services, start);
+  if (!made) return made.error();
+  Status watched = replace_node(index, std::move(made).value());
+  cores.attach(*nodes[index]);
+  return watched;
+}
+
+void Cluster::Impl::supervise(const std::shared_future<void>& stop) {
+  while (stop.wait_for(kSuperviseEvery) == std::future_status::timeout) {
+    for (std::uint32_t i = 0; i < config.nodes.size(); ++i) {
+      const std::optional<recovery::StartFrom> start = nodes[i]->fallback();
+      if (!start || nodes[i]->failed()) continue;
+      if (const Status replaced = fall_back(i, *start); !replaced) {
+        std::fprintf(stderr, "error: %s\n", replaced.error().message.c_str());
+      }
+    }
+  }
 }
 
 Cluster::ClientPlace Cluster::Impl::next_client() {
@@ -224,9 +270,24 @@ void Cluster::add_stage(const std::string& name, dataplane::Stage& stage) {
   impl_->cores.add_stage(name, stage);
 }
 
-Status Cluster::start() { return impl_->cores.start(impl_->nodes); }
+Status Cluster::start() {
+  Status started = impl_->cores.start(impl_->nodes);
+  if (!started || config().durability != Durability::kDisk) return started;
+  impl_->stop_supervisor = {};
+  started = dataplane::start_background_thread(
+      impl_->supervisor, "supervisor", "to restart replicas",
+      [this, ended = impl_->stop_supervisor.get_future().share()] { impl_->supervise(ended); });
+  if (!started) stop();
+  return started;
+}
 
-void Cluster::stop() { impl_->cores.stop(); }
+void Cluster::stop() {
+  if (impl_->supervisor.joinable()) {
+    impl_->stop_supervisor.set_value();
+    impl_->supervisor.join();
+  }
+  impl_->cores.stop();
+}
 
 Status Cluster::restart_replica(const std::string& name) {
   const NodeConfig* node = config().find(name);
@@ -237,19 +298,21 @@ Status Cluster::restart_replica(const std::string& name) {
         config().names()};
   }
   const auto index = static_cast<std::uint32_t>(node - config().nodes.data());
+  std::shared_lock lock(impl_->nodes_mutex);  // The supervisor makes services too.
   auto made = impl_->make(index, impl_->services);
+  lock.unlock();
   if (!made) return made.error();
+  stop();
   impl_->cores.stop_to_replace(name);
   impl_->network.clear();
-  registry().remove(name);
-  impl_->retired_nodes.push_back(std::exchange(impl_->nodes[index], std::move(made).value()));
-  impl_->nodes[index]->add_counters(registry());
-  if (Status watched = impl_->nodes[index]->start_watching(registry()); !watched) return watched;
+  if (Status watched = impl_->replace_node(index, std::move(made).value()); !watched)
+    return watched;
   return start();
 }
 
 Status Cluster::upgrade(Nanos patience) {
   const consensus::VersionSupport support = version_support(impl_->service_versions);
+  const std::shared_lock lock(impl_->nodes_mutex);
   return upgrade_nodes(impl_->nodes, support.newest, impl_->clock, patience);
 }
 
@@ -264,12 +327,21 @@ const ClusterConfig& Cluster::config() const { return impl_->config; }
 const consensus::Configuration& Cluster::ring() const { return impl_->ring; }
 
 Result<std::vector<statemachine::StateHashes>> Cluster::state_hashes(Nanos patience) {
-  return collect_state_hashes(impl_->nodes, config(), impl_->clock, patience);
+  dataplane::Clock& clock = impl_->clock;
+  for (const Nanos until = clock.now() + patience;; std::this_thread::sleep_for(kSuperviseEvery)) {
+    const std::shared_lock lock(impl_->nodes_mutex);
+    auto hashes = collect_state_hashes(impl_->nodes, config(), clock, until - clock.now());
+    if (hashes || clock.now() > until) return hashes;
+  }
 }
 
-std::uint64_t Cluster::replicas_apart() const { return instances_between_replicas(impl_->nodes); }
+std::uint64_t Cluster::replicas_apart() const {
+  const std::shared_lock lock(impl_->nodes_mutex);
+  return instances_between_replicas(impl_->nodes);
+}
 
 std::vector<std::string> Cluster::failed_nodes() const {
+  const std::shared_lock lock(impl_->nodes_mutex);
   std::vector<std::string> names;
   for (const std::unique_ptr<Node>& node : impl_->nodes) {
     if (node->failed()) names.push_back(node->name());

@@ -33,6 +33,16 @@ Status ClusterCores::start(const std::vector<std::unique_ptr<Node>>& nodes) {
   return cores_->start();
 }
 
+void ClusterCores::attach(Node& node) {
+  std::vector<dataplane::Stage*> stages = node.stages();
+  for (dataplane::Stage*& stage : stages) {
+    Cores::Entry entry{node.name(), stage};
+    if (gated_) put_behind_gate(entry);
+    stage = entry.stage;
+  }
+  cores_->attach(node.name(), stages);
+}
+
 void ClusterCores::stop() {
   if (cores_) cores_->stop();
 }

@@ -25,6 +25,9 @@ class ClusterCores {
   /// Stops the threads so that the node `name` can be replaced, and opens its gate. start()
   /// follows.
   void stop_to_replace(const std::string& name);
+  /// These replace one node while the others keep running.
+  void detach(const std::string& node) { cores_->detach(node); }
+  void attach(Node& node);
 
   bool started() const { return cores_ != nullptr; }
   const std::string& plan() const { return cores_->text(); }

@@ -16,6 +16,11 @@ bool at_one_instance(const std::vector<statemachine::StateHashes>& hashes) {
   });
 }
 
+/// Such a replica never answers, and cannot be replaced while the nodes are in use.
+bool is_any_falling_back(std::span<const std::unique_ptr<Node>> nodes) {
+  return std::ranges::any_of(nodes, [](const auto& node) { return node->fallback().has_value(); });
+}
+
 /// Each replica answers at the instance that the furthest has reached now, or at a later one.
 Result<std::vector<statemachine::StateHashes>> state_hashes_by(
     std::span<const std::unique_ptr<Node>> nodes, const ClusterConfig& config,
@@ -39,7 +44,7 @@ Result<std::vector<statemachine::StateHashes>> state_hashes_by(
   std::vector<statemachine::StateHashes> hashes(asked.size());
   for (std::size_t i = 0; i < asked.size(); ++i) {
     while (!asked[i].worker->state_hashes(asked[i].ticket, hashes[i])) {
-      if (clock.now() > until) {
+      if (clock.now() > until || is_any_falling_back(nodes)) {
         return Error{"replica " + std::to_string(i + 1) + " has executed " +
                      std::to_string(raw(asked[i].worker->executed())) +
                      " instances and did not reach instance " +

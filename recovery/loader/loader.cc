@@ -37,6 +37,11 @@ void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryM
   units_.assign(root.units.size(), {});
   for (std::uint32_t unit = 0; unit < units_.size(); ++unit) {
     if (!root.units[unit].is_stored) continue;
+    const bool is_kept_by_engine = link_.root.keeps_units && !link_.root.units[unit].is_stored;
+    if (is_kept_by_engine) {
+      fetched_.push_back(unit);
+      continue;
+    }
     units_[unit].stage = Stage::kWaiting;
     background_.push_back(unit);
   }

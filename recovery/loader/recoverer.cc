@@ -4,8 +4,6 @@
 #include <utility>
 
 #include "dataplane/defect.h"
-#include "recovery/store/state_file.h"
-#include "statemachine/storage/engine_state.h"
 
 namespace annulus::recovery {
 namespace {
@@ -17,74 +15,138 @@ using Phase = statemachine::StorageLink::Phase;
 constexpr Nanos kBehindFor = 5 * kMillisecond;
 /// For so long after its start a replica finds out whether a peer is far ahead.
 constexpr Nanos kProbeFor = 200 * kMillisecond;
-/// A full buffer holds the order up while a peer has promised a root this recently, and so long.
-constexpr Nanos kPromise = 50 * kMillisecond;
+/// A full buffer holds the order up for at most this long while a peer promises a root.
 constexpr Nanos kBlockMax = 500 * kMillisecond;
 constexpr Nanos kRetryEvery = 2 * kMillisecond;
-constexpr Nanos kRefreshAfter = 50 * kMillisecond;
-/// If no peer gives a root or a missing unit for so long, the acceptors' logs are tried.
+/// A stuck load asks its peers for newer roots at intervals that grow between these bounds.
+constexpr Nanos kRefreshMin = 50 * kMillisecond;
+constexpr Nanos kRefreshMax = kSecond;
+/// A peer that runs has offered or promised a root by then.
+constexpr Nanos kPeersAnswerWithin = kSecond;
+/// The longest wait for a peer or for the engine, if there is another way to go on.
 constexpr Nanos kStuckMax = 5 * kSecond;
 /// Acceptors give what their logs hold before they have a coordinator, and all of that is old.
 constexpr std::uint64_t kAllOld = ~std::uint64_t{0};
+
+/// Only the modes without a dependency log can combine several sources.
+constexpr const RecoveryMode& kRepairMode = kRecoveryModes[0];
+/// A salvage must not execute beyond the next root while it may still need that one.
+constexpr const RecoveryMode& kSalvageMode = kRecoveryModes[3];
+static_assert(kRepairMode.name == "ranges" && kSalvageMode.name == "classic");
+
+template <typename... States>
+bool is_one_of(Recoverer::State state, States... states) {
+  return ((state == states) || ...);
+}
+
+bool may_follow(Recoverer::State state, Recoverer::State next) {
+  using enum Recoverer::State;
+  switch (state) {
+    case kWhole:
+    case kSurveying:
+      return is_one_of(next, kAsking, kChosen);
+    case kAsking:
+      return is_one_of(next, kAsking, kChosen, kEnded);
+    case kChosen:
+      return is_one_of(next, kAsking, kDelivered);
+    case kDelivered:
+      return is_one_of(next, kAsking, kLoading);
+    case kLoading:
+      return is_one_of(next, kAsking, kChosen, kStuck, kWhole);
+    case kStuck:
+      return is_one_of(next, kAsking, kChosen, kLoading, kReplaying, kEnded);
+    case kReplaying:
+      return is_one_of(next, kAsking, kChosen, kStuck);
+    case kEnded:
+      break;
+  }
+  return false;
+}
+
+/// Whether the source's root is complete in this unit, as far as is known.
+bool has_unit(Source* source, std::uint32_t unit) {
+  const Catalog& root = *source->catalog;
+  return !root.units[unit].is_stored || plan_load(unit, root.through, {&source, 1}, false);
+}
 
 }  // namespace
 
 Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
                      statemachine::StorageLink& link, Checkpointer& checkpointer,
                      const RecoveryMode& mode, const StoreOptions& store_options,
-                     const TransferOptions& options, std::unique_ptr<RestoredState> restored)
+                     const TransferOptions& options, StartFrom start,
+                     std::unique_ptr<RestoredState> restored)
     : setting_(setting),
       link_(link),
       checkpointer_(checkpointer),
       mode_(mode),
       options_(options),
+      start_(start),
       buffer_(setting, options),
-      peers_(setting, link.units, options, counters_, PeerSet::Group::kOwn),
+      sources_(setting, link.units, checkpointer.store(), options, counters_, std::move(restored)),
       loader_(link, store_options),
-      merger_(setting, link, loader_, options, counters_),
-      no_root_(link.units.count()),
-      restored_(std::move(restored)),
-      nothing_{.catalog = &no_root_} {
-  if (restored_ != nullptr) {
-    own_ = {&restored_->disk, &restored_->catalog, true, "the backup"};
-    choose(own_);
+      merger_(setting, link, loader_, options, counters_) {
+  const Store* const store = checkpointer.store();
+  CHECK(store != nullptr || start == StartFrom::kBestRoot);
+  const bool has_imported = store != nullptr && !store->has_root() && store->held() != Instance{};
+  if (has_imported) setting.learner.restart_at(store->held() + 1);
+  if (start == StartFrom::kOldestRoot) {
+    state_ = State::kSurveying;
+    buffer_.hold_from(buffer_.passed_below());
+  } else if (Source* const own = sources_.own()) {
+    choose({.origin = own, .mode = &mode_}, kNever);
   }
-  if (!checkpointer.has_disk()) return;
-  Store& store = *checkpointer.store();
-  own_ = {&store.disk(), &store.catalog(), true, store.disk().disk().name()};
-  if (store.has_root()) {
-    choose(own_);
-  } else if (store.held() != Instance{}) {
-    setting.learner.restart_at(store.held() + 1);
-  }
-  const consensus::OrderMark mark{Instance{store.head().mark_below.get()},
-                                  consensus::OrderHash{store.head().mark_hash.get()}};
+  if (store == nullptr) return;
+  const consensus::OrderMark mark{Instance{store->head().mark_below.get()},
+                                  consensus::OrderHash{store->head().mark_hash.get()}};
   setting.learner.history().resume(mark);
+}
+
+void Recoverer::enter(State next, Nanos now) {
+  CHECK(may_follow(state_, next));
+  state_ = next;
+  entered_at_ = now;
+  blocked_since_ = kNever;
+}
+
+void Recoverer::check_invariants() const {
+  using enum State;
+  CHECK(fallback_.has_value() == (state_ == kEnded));
+  CHECK((load_.origin == nullptr) == is_one_of(state_, kWhole, kAsking, kSurveying, kEnded));
+  CHECK(state_ == kWhole || !merger_.is_active());
+  CHECK(state_ == kWhole || loader_.stuck_units().empty() != is_one_of(state_, kStuck, kReplaying));
+  CHECK(state_ != kReplaying || (load_.is_salvage && loader_.is_idle()));
+  CHECK(buffer_.is_holding() || (is_one_of(state_, kWhole, kLoading, kStuck) && !load_.is_salvage));
+  CHECK(state_ == kDelivered ||
+        link_.loads_begun.load(std::memory_order_relaxed) == roots_delivered_);
 }
 
 bool Recoverer::takes_commands() const {
   using Wait = RecoveryMode::Wait;
-  if (stage_ != Stage::kLoading) return stage_ == Stage::kWhole;
-  return mode_.commands_wait == Wait::kForNothing ||
-         (mode_.commands_wait == Wait::kForImages && loader_.has_images());
+  if (!is_one_of(state_, State::kLoading, State::kStuck)) return state_ == State::kWhole;
+  return load_.mode->commands_wait == Wait::kForNothing ||
+         (load_.mode->commands_wait == Wait::kForImages && loader_.has_images());
 }
 
 bool Recoverer::has_room() const {
-  if (stage_ != Stage::kLoading && !merger_.is_active()) return stage_ == Stage::kWhole;
+  if (!is_one_of(state_, State::kLoading, State::kStuck) && !merger_.is_active()) {
+    return is_one_of(state_, State::kWhole, State::kReplaying);
+  }
   const double progress = merger_.is_asking() ? 0 : loader_.progress();
   const double allowed = static_cast<double>(waiting_bytes_max_) * (1 + progress) / 2;
   return static_cast<double>(checkpointer_.order_bytes() - order_bytes_at_root_) < allowed;
 }
 
 bool Recoverer::lacks_state() const {
-  return stage_ == Stage::kAsking ||
-         (stage_ != Stage::kWhole && (is_fetching_ || !loader_.stuck_units().empty()));
+  if (load_.origin == nullptr) return state_ != State::kWhole;
+  return load_.is_fetched() || load_.is_salvage || stall_.since != kNever;
 }
 
+/// The oldest root that the engine may take, and from which the order can be followed.
 Instance Recoverer::least_root() const {
-  const Instance next =
-      std::max({setting_.learner.trimmed_below(), reached_, consensus::kFirstInstance});
-  return (stage_ == Stage::kAsking ? std::min(next, buffer_.from()) : next) - 1;
+  Instance next = setting_.learner.trimmed_below();
+  if (state_ == State::kAsking) next = std::min(next, buffer_.from());
+  return std::max(next, buffer_.passed_below()) - 1;
 }
 
 void Recoverer::limit_waiting(std::uint64_t order_bytes, std::uint64_t stored_bytes) {
@@ -105,123 +167,140 @@ Nanos Recoverer::follow_merge(Nanos now, consensus::Effects& effects, bool heard
 }
 
 Nanos Recoverer::watch_log(Nanos now) {
+  if (is_one_of(state_, State::kSurveying, State::kChosen, State::kDelivered)) return kNever;
   const consensus::Learner& learner = setting_.learner;
   if (!learner.behind_log() || learner.delivered_below() != behind_at_) {
     behind_at_ = learner.delivered_below();
     behind_since_ = now;
   }
-  if (!learner.behind_log() || peers_.empty()) return kNever;
+  if (!learner.behind_log() || sources_.peers().empty()) return kNever;
   if (now - behind_since_ < kBehindFor) return behind_since_ + kBehindFor;
-  if (stage_ != Stage::kWhole && is_fetching_) counters_[ReceiverCounter::kOutrun].add();
+  if (load_.origin != nullptr && load_.is_fetched()) counters_[ReceiverCounter::kOutrun].add();
   begin_asking(now);
   return now;
+}
+
+std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
+  if (state_ == State::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
+  if (lacks_state()) return Peer::Wish{std::max(load_.through, consensus::kFirstInstance)};
+  if (!checkpointer_.has_disk() || now - started_at_ > kProbeFor) return {};
+  if (start_ != StartFrom::kBestRoot) return {};
+  return Peer::Wish{.least = setting_.learner.delivered_below(),
+                    .order_bytes_least = checkpointer_.order_bytes() + options_.far_behind_bytes};
 }
 
 void Recoverer::begin_asking(Nanos now) {
   const consensus::Learner& learner = setting_.learner;
   counters_[ReceiverCounter::kBegun].add();
   asking_since_ = std::min(asking_since_, now);
-  if (stage_ == Stage::kWhole) {
-    reached_ = buffer_.is_bypassed() ? learner.delivered_below() : std::max(reached_, target_ + 1);
-  }
-  if (stage_ != Stage::kAsking) peers_.forget(now);
+  if (state_ != State::kAsking) sources_.peers().forget(now);
   loader_.stop();
   merger_.abandon();
-  stage_ = Stage::kAsking;
+  load_ = {};
+  exhausted_.clear();
   behind_at_ = {};
-  blocked_since_ = kNever;
-  buffer_.hold_from(std::max({learner.decided_below(), learner.trimmed_below(), reached_}));
+  buffer_.hold_from(
+      std::max({learner.decided_below(), learner.trimmed_below(), buffer_.passed_below()}));
+  enter(State::kAsking, now);
 }
 
-std::optional<Peer::Wish> Recoverer::wish(Nanos now) {
-  if (stage_ == Stage::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
-  if (stage_ != Stage::kWhole && (is_fetching_ || !loader_.stuck_units().empty())) {
-    return Peer::Wish{std::max(target_, consensus::kFirstInstance)};
+void Recoverer::ask(Nanos now) {
+  const consensus::Learner& learner = setting_.learner;
+  blocked_since_ = buffer_.has_room() ? kNever : std::min(blocked_since_, now);
+  if (blocked_since_ != kNever &&
+      (now - blocked_since_ > kBlockMax || !sources_.is_root_promised(now))) {
+    counters_[ReceiverCounter::kLogsDropped].add();
+    buffer_.hold_from(std::max(learner.decided_below(), learner.delivered_below()));
   }
-  if (!checkpointer_.has_disk() || now - started_at_ > kProbeFor) return {};
-  return Peer::Wish{.least = setting_.learner.delivered_below(),
-                    .order_bytes_least = checkpointer_.order_bytes() + options_.far_behind_bytes};
+  if (Source* const root = sources_.peer_root(least_root())) return change_root(*root, mode_, now);
+  sources_.refresh_peers(now);
+  fall_back_if_due(asking_since_, now);
 }
 
-/// A peer may have dropped this replica's partitions since it was asked.
-Source* Recoverer::find_root(Instance least, Nanos now) {
-  for (Peer& peer : peers_.all()) {
-    const Catalog* const root = peer.source().catalog;
-    if (root == nullptr) continue;
-    const consensus::PartitionMask held = statemachine::EngineState::partitions_in(root->directory);
-    const consensus::PartitionMask own = setting_.exchange.partitions().assigned().own;
-    if (held != consensus::kAllPartitions && !(intersects(held, own) && contains(held, own))) {
-      peer.forget(now + kRefreshAfter);
-    } else if (root->through >= least) {
-      return &peer.source();
-    } else if (stage_ == Stage::kAsking) {
-      peer.forget(now);
-    }
-  }
-  return nullptr;
+/// The peers may be falling back at the same time, and offer nothing meanwhile.
+bool Recoverer::has_heard_peers(Nanos now) {
+  const std::size_t absent = sources_.peers_without_root();
+  if (absent > absent_peers_ && now - entered_at_ <= kStuckMax) return false;
+  absent_peers_ = absent;
+  return true;
 }
 
-void Recoverer::choose(Source& origin) {
-  if (stage_ == Stage::kWhole) {
-    reached_ = buffer_.is_bypassed() ? setting_.learner.delivered_below()
-                                     : std::max(reached_, target_ + 1);
-  }
+void Recoverer::survey(Nanos now) {
+  const consensus::Learner& learner = setting_.learner;
+  const bool has_heard_acceptors =
+      std::max(learner.delivered_below(), learner.trimmed_below()) > consensus::kFirstInstance;
+  if (!has_heard_acceptors || !has_heard_peers(now)) return;
+  const std::vector<Source*> roots = sources_.roots_from(least_root());
+  if (roots.empty()) return begin_asking(now);
+  choose({.origin = roots.front(), .mode = &kSalvageMode, .is_salvage = true}, now);
+}
+
+void Recoverer::choose(Load load, Nanos now) {
+  load.through = load.origin->catalog->through;
+  CHECK(load.through + 1 >= buffer_.passed_below());
   loader_.stop();
   merger_.abandon();
-  origin_ = &origin;
-  target_ = origin.catalog->through;
-  is_fetching_ = &origin != &own_;
-  if (is_fetching_) counters_[ReceiverCounter::kFetched].add();
-  stage_ = Stage::kChosen;
-  blocked_since_ = kNever;
+  if (load.through != load_.through) stall_ = {};
+  load_ = load;
+  if (load_.is_fetched()) counters_[ReceiverCounter::kFetched].add();
   behind_at_ = {};
   loader_.counters()[LoaderCounter::kClassesMissing].set(link_.units.count());
-  buffer_.hold_only_from(target_ + (DEFECT(kImageOffByOne) && is_fetching_ ? 2 : 1));
+  buffer_.hold_only_from(load_.through + (DEFECT(kImageOffByOne) && load_.is_fetched() ? 2 : 1));
+  enter(State::kChosen, now);
+}
+
+/// Gives up what the engine has for this root, or for a newer one if the engine has passed it.
+void Recoverer::change_root(Source& origin, const RecoveryMode& mode, Nanos now) {
+  if (origin.catalog == nullptr || origin.catalog->through + 1 < buffer_.passed_below()) {
+    return begin_asking(now);
+  }
+  exhausted_.clear();
+  choose({.origin = &origin, .mode = &mode}, now);
+}
+
+/// Makes an engine that has not taken the root yet give up its present load.
+void Recoverer::announce_root() {
+  if (std::exchange(is_announced_, true)) return;
+  link_.loads_announced.fetch_add(1, std::memory_order_release);
 }
 
 void Recoverer::deliver_root(Nanos now) {
-  if (origin_->catalog == nullptr || origin_->catalog->through != target_) return begin_asking(now);
-  if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
-  if (!std::exchange(is_announced_, true))
-    link_.loads_announced.fetch_add(1, std::memory_order_release);
+  if (!load_.is_offered()) return begin_asking(now);
+  if (!load_.keeps_units || now - entered_at_ > kStuckMax) announce_root();
   if (merger_.is_offered() || !loader_.is_idle() || setting_.deliveries.room() == 0) return;
-  const Catalog& root = *origin_->catalog;
-  link_.root = root.to_load(mode_.uses_dependency_log);
+  const Catalog& root = *load_.origin->catalog;
+  link_.root = root.to_load(load_.mode->uses_dependency_log);
+  link_.root.keeps_units = load_.keeps_units;
   link_.old_below.store(kAllOld, std::memory_order_relaxed);
   checkpointer_.begin_state(root);
-  if (is_fetching_) checkpointer_.owe_root();
+  if (load_.is_fetched() || load_.keeps_units) checkpointer_.owe_root();
   limit_waiting(root.order_bytes, root.image_bytes + root.piece_bytes);
-  CHECK(setting_.deliveries.push({consensus::DeliveryKind::kLoadRoot, target_}));
+  CHECK(setting_.deliveries.push({consensus::DeliveryKind::kLoadRoot, load_.through}));
+  buffer_.on_root_passed(load_.through);
   ++roots_delivered_;
-  is_announced_ = false;
-  stage_ = Stage::kDelivered;
-}
-
-std::vector<Source*> Recoverer::own_sources() {
-  if (origin_ == &previous_) return {&own_, &previous_};
-  return own_.catalog != nullptr ? std::vector{&own_} : std::vector<Source*>();
+  enter(State::kDelivered, now);
 }
 
 void Recoverer::begin_load(Nanos now) {
-  if (link_.loads_begun.load(std::memory_order_acquire) != roots_delivered_) return;
+  const bool is_taken = link_.loads_begun.load(std::memory_order_acquire) == roots_delivered_;
+  // A value that needs all units would keep the engine from the root for ever.
+  if (is_taken || now - entered_at_ > kStuckMax) announce_root();
+  if (!is_taken) return;
   if (link_.phase.load(std::memory_order_acquire) == Phase::kRefused) {
-    failure_ = "the state of " + origin_->name + " does not fit this replica: " + link_.refusal;
+    failure_ =
+        "the state of " + load_.origin->name + " does not fit this replica: " + link_.refusal;
     return counters_[ReceiverCounter::kRefused].add();
   }
-  if (origin_->catalog == nullptr || origin_->catalog->through != target_) return begin_asking(now);
-  std::vector<Source*> sources = own_sources();
-  for (std::size_t i = 0; i < peers_.all().size(); ++i) {
-    if (peers_.is_peer(i) || &peers_.all()[i].source() == origin_)
-      sources.push_back(&peers_.all()[i].source());
-  }
-  loader_.begin(*origin_, std::move(sources), mode_);
+  is_announced_ = false;
+  if (!load_.is_offered()) return begin_asking(now);
+  loader_.begin(*load_.origin, sources_.for_loader(), *load_.mode);
   if (asking_since_ != kNever) {
     absent_ns_.record(static_cast<std::uint64_t>(now - std::exchange(asking_since_, kNever)));
   }
-  stage_ = Stage::kLoading;
+  enter(State::kLoading, now);
 }
 
-void Recoverer::load(Nanos now) {
+void Recoverer::follow_load(Nanos now) {
   const Instance decided_below = setting_.learner.decided_below();
   if (link_.old_below.load(std::memory_order_relaxed) == kAllOld &&
       decided_below > consensus::kFirstInstance) {
@@ -234,135 +313,150 @@ void Recoverer::load(Nanos now) {
   }
   failure_ = loader_.failure();
   loader_.counters()[LoaderCounter::kClassesMissing].set(std::max(loader_.units_left(), 1U));
-  if (loader_.must_begin_again()) {
-    // A peer that has restarted may offer an older root than before.
-    const Catalog* const root = origin_->catalog;
-    const bool is_usable =
-        root != nullptr && (is_origin_on_own_disk() || root->through + 1 >= reached_);
-    return is_usable ? choose(*origin_) : begin_asking(now);
+  if (loader_.must_begin_again()) return change_root(*load_.origin, *load_.mode, now);
+  if (!loader_.stuck_units().empty()) {
+    if (loader_.units_left() < stall_.units_left) {
+      stall_ = {now, loader_.units_left(), stall_.retry_at, now + kRefreshMin};
+    }
+    if (state_ == State::kLoading) enter(State::kStuck, now);
+    return;
   }
-  if (!loader_.stuck_units().empty()) return find_stuck_units(now);
   if (!loader_.is_complete() || link_.phase.load(std::memory_order_acquire) == Phase::kLoading)
     return;
   loader_.stop();
   loader_.counters()[LoaderCounter::kClassesMissing].set(0);
-  if (is_fetching_) counters_[ReceiverCounter::kInstalled].add();
-  peers_.forget(now);
-  own_.damaged.clear();
-  own_.unusable.clear();
-  previous_.catalog = nullptr;
-  previous_root_.reset();
-  if (std::exchange(restored_, nullptr) != nullptr) own_ = {};
+  if (load_.is_fetched()) counters_[ReceiverCounter::kInstalled].add();
+  sources_.end_load(now);
   has_missed_merge_ = false;
-  stage_ = Stage::kWhole;
+  load_ = {};
+  stall_ = {};
+  enter(State::kWhole, now);
 }
 
-/// A peer's root that is too new for a unit, or that has the only intact copy, replaces the target.
+/// Tries the cheapest remedy first: another source for this root, a later root, and a fallback.
 void Recoverer::find_stuck_units(Nanos now) {
-  blocked_since_ = std::min(blocked_since_, now);
-  if (now < retry_at_) return;
-  retry_at_ = now + kRetryEvery;
-  find_root(Instance{~std::uint64_t{0}}, now);
-  const std::uint32_t unit = loader_.stuck_units()[0];
-  stuck_unit_ = unit;
-  std::vector<Source*> sources = own_sources();
-  for (Peer& peer : peers_.all()) sources.push_back(&peer.source());
-  const bool may_mix = link_.root.units[unit].summary && !mode_.uses_dependency_log;
-  if (!mode_.uses_dependency_log && plan_load(unit, target_, sources, may_mix)) {
-    blocked_since_ = kNever;
-    return loader_.retry(std::move(sources));
+  if (now < stall_.retry_at || failure_) return;
+  stall_.retry_at = now + kRetryEvery;
+  const bool has_one_source = load_.mode->uses_dependency_log;
+  std::vector<Source*> sources = sources_.for_loader();
+  const auto can_load = [&](std::uint32_t unit) {
+    const bool may_mix = link_.root.units[unit].summary.has_value();
+    return plan_load(unit, load_.through, sources, may_mix).has_value();
+  };
+  if (!has_one_source && std::ranges::any_of(loader_.stuck_units(), can_load)) {
+    loader_.retry(std::move(sources));
+    return enter(State::kLoading, now);
   }
   if (loader_.has_other_work()) return;
-  for (Peer& peer : peers_.all()) {
-    Source* const source = &peer.source();
-    if (source->catalog == nullptr) continue;
-    const Instance through = source->catalog->through;
-    if (through >= std::max(target_, least_root()) &&
-        plan_load(unit, through, {&source, 1}, false)) {
-      return choose(*source);
+  if (load_.is_salvage) {
+    if (!has_heard_peers(now)) return;
+    for (const Source* const root : sources_.roots_from(load_.through)) {
+      if (root->catalog->through == load_.through) exhausted_[root] = load_.through;
     }
-    peer.forget(now + kRefreshAfter);
+    return enter(State::kReplaying, now);
   }
-  if (peers_.empty() || now - blocked_since_ > kStuckMax) go_back();
+  if (load_.is_offered()) exhausted_[load_.origin] = load_.through;
+  const Instance least =
+      std::max(load_.through + (has_one_source ? 0 : 1), setting_.learner.trimmed_below() - 1);
+  for (Peer& peer : sources_.peers().all()) {
+    if (peer.catalog() != nullptr && peer.catalog()->through >= least &&
+        has_unit(&peer.source(), loader_.stuck_units()[0])) {
+      return change_root(peer.source(), has_one_source ? kRepairMode : *load_.mode, now);
+    }
+  }
+  fall_back_if_due(stall_.since, now);
+  if (now < stall_.refresh_at) return;
+  stall_.refresh_at = now + std::clamp((now - stall_.since) / 2, kRefreshMin, kRefreshMax);
+  sources_.refresh_peers(now);
 }
 
-/// Chooses the newest local state from which the acceptors' logs continue, if there is one.
-void Recoverer::go_back() {
-  if (!checkpointer_.has_disk() || origin_ == &nothing_) return;
-  const Instance least = has_missed_merge_ ? least_root() : setting_.learner.trimmed_below() - 1;
-  Source* const local = has_own_root_failed() ? open_previous_root() : own_root();
-  if (local != nullptr && local->catalog->through >= least) return choose(*local);
-  if (least == Instance{}) choose(nothing_);
+void Recoverer::replay(Nanos now) {
+  const std::vector<Source*> roots =
+      sources_.roots_from(std::max(load_.through + 1, buffer_.passed_below() - 1));
+  if (roots.empty()) {
+    // The units that it has can serve while it waits for a peer with the others.
+    load_.is_salvage = false;
+    load_.mode = &kRepairMode;
+    return enter(State::kStuck, now);
+  }
+  const bool is_replayed =
+      DEFECT(kFallbackMixesRoots) || buffer_.release_through(roots.front()->catalog->through);
+  const Instance passed_below = buffer_.passed_below();
+  const bool is_blocked = std::exchange(replayed_below_, passed_below) == passed_below &&
+                          setting_.deliveries.size() != 0;
+  blocked_since_ = is_blocked ? std::min(blocked_since_, now) : now;
+  if (!is_replayed && now - blocked_since_ <= kStuckMax) return;
+  choose({.origin = roots.front(),
+          .mode = &kSalvageMode,
+          .is_salvage = true,
+          .keeps_units = is_replayed},
+         now);
 }
 
-bool Recoverer::has_own_root_failed() const {
-  const bool is_stuck_on_own_disk = stage_ == Stage::kLoading && is_origin_on_own_disk();
-  return is_stuck_on_own_disk || !own_.damaged.empty() || !own_.unusable.empty();
+/// Ends the replica if it has waited long enough, and a new one would have another root to try.
+void Recoverer::fall_back_if_due(Nanos waiting_since, Nanos now) {
+  if (!checkpointer_.has_disk() || has_missed_merge_) return;
+  // Peers that run and do not help may have damage too, and be waiting for this replica.
+  const bool have_peers_answered = state_ == State::kAsking || sources_.peers_without_root() == 0;
+  const bool is_urgent =
+      sources_.is_own_damaged() && have_peers_answered && !sources_.is_root_promised(now);
+  const Nanos patience = is_urgent ? kPeersAnswerWithin : kStuckMax;
+  if (!sources_.peers().empty() && now - waiting_since <= patience) return;
+  const Instance least = setting_.learner.trimmed_below() - 1;
+  const auto is_exhausted = [this](const Source* root) {
+    const auto found = exhausted_.find(root);
+    return found != exhausted_.end() && found->second == root->catalog->through;
+  };
+  if (std::ranges::all_of(sources_.roots_from(least), is_exhausted)) return;
+  const bool is_own_usable = !sources_.is_own_damaged() && checkpointer_.store()->held() >= least;
+  fallback_ = is_own_usable ? StartFrom::kOwnRoot : StartFrom::kOldestRoot;
+  loader_.stop();
+  load_ = {};
+  buffer_.hold_from(buffer_.passed_below());
+  enter(State::kEnded, now);
 }
 
-Source* Recoverer::own_root() {
-  return checkpointer_.store()->has_root() && own_.catalog != nullptr ? &own_ : nullptr;
-}
-
-/// Returns null if that root was tried before, or cannot give the unit that is stuck either.
-Source* Recoverer::open_previous_root() {
-  if (previous_.reader != nullptr) return nullptr;
-  previous_root_ = read_previous_root(*checkpointer_.store(), link_.units);
-  previous_ = {own_.reader, previous_root_ ? &*previous_root_ : nullptr, false, own_.name,
-               own_.damaged};
-  if (!previous_root_) return nullptr;
-  Source* const source = &previous_;
-  const bool has_unit = !previous_root_->units[stuck_unit_].is_stored ||
-                        plan_load(stuck_unit_, previous_root_->through, {&source, 1}, false);
-  return has_unit ? source : nullptr;
+/// One turn may pass through several states.
+void Recoverer::advance(Nanos now) {
+  const bool is_probing =
+      is_one_of(state_, State::kWhole, State::kLoading) && !lacks_state() && wish(now).has_value();
+  if (is_probing) {
+    Source* const far_ahead = sources_.peer_root(setting_.learner.delivered_below());
+    if (far_ahead != nullptr) change_root(*far_ahead, mode_, now);
+  }
+  if (state_ == State::kSurveying) survey(now);
+  if (state_ == State::kAsking) ask(now);
+  if (state_ == State::kChosen) deliver_root(now);
+  if (state_ == State::kDelivered) begin_load(now);
+  if (is_one_of(state_, State::kLoading, State::kStuck)) follow_load(now);
+  if (state_ == State::kStuck) find_stuck_units(now);
+  if (state_ == State::kReplaying) replay(now);
+  if (takes_commands()) buffer_.release();
+  check_invariants();
 }
 
 Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
-  started_at_ = std::min(started_at_, now);
-  const bool is_switching = stage_ == Stage::kChosen || stage_ == Stage::kDelivered;
-  Nanos deadline = is_switching ? now : watch_log(now);
-  if (stage_ == Stage::kWhole) deadline = std::min(deadline, follow_merge(now, effects, heard));
-  const std::optional<Peer::Wish> wanted = wish(now);
-  if (stage_ == Stage::kWhole && !wanted) {
-    if (std::exchange(has_asked_, false)) peers_.forget(now);
-    buffer_.release();
+  if (started_at_ == kNever) started_at_ = entered_at_ = now;
+  Nanos deadline = watch_log(now);
+  if (state_ == State::kWhole) deadline = std::min(deadline, follow_merge(now, effects, heard));
+  if (state_ == State::kWhole && !wish(now)) {
+    if (std::exchange(has_asked_, false)) sources_.peers().forget(now);
     return deadline;
   }
+  CHECK(state_ != State::kEnded);
   has_asked_ = true;
-  if (restored_ != nullptr) restored_->disk.poll();
+  sources_.poll(now);
   const bool is_behind =
       raw(setting_.learner.delivered_below()) < link_.old_below.load(std::memory_order_relaxed);
   deadline = std::min(deadline, loader_.poll(now, is_behind));
-  const bool was_loading = stage_ == Stage::kLoading;
-  if (stage_ == Stage::kAsking) {
-    blocked_since_ = buffer_.has_room() ? kNever : std::min(blocked_since_, now);
-    const auto has_promised = [now](const Peer& peer) {
-      return now - peer.promised_at() <= kPromise;
-    };
-    if (blocked_since_ != kNever &&
-        (now - blocked_since_ > kBlockMax || std::ranges::none_of(peers_.all(), has_promised))) {
-      counters_[ReceiverCounter::kLogsDropped].add();
-      buffer_.hold_from(
-          std::max(setting_.learner.decided_below(), setting_.learner.delivered_below()));
-    }
-    if (Source* const root = find_root(least_root(), now)) {
-      choose(*root);
-    } else if (!has_missed_merge_ && (peers_.empty() || now - asking_since_ > kStuckMax)) {
-      go_back();
-    }
-  } else if (wanted && wanted->order_bytes_least != 0 && !is_switching) {
-    if (Source* const root = find_root(wanted->least, now)) choose(*root);
-  }
-  if (stage_ == Stage::kChosen) deliver_root(now);
-  if (stage_ == Stage::kDelivered) begin_load(now);
-  if (stage_ == Stage::kLoading) load(now);
-  if (takes_commands()) buffer_.release();
-  deadline = std::min(deadline, peers_.tick(wish(now), now, effects, heard));
-  const bool is_waiting = stage_ == Stage::kAsking || stage_ == Stage::kWhole ||
-                          (stage_ == Stage::kLoading && was_loading && !loader_.is_complete());
-  const auto has_root = [](Peer& peer) { return peer.source().catalog != nullptr; };
-  if (!is_waiting || (stage_ == Stage::kAsking && std::ranges::any_of(peers_.all(), has_root)))
-    return now;
+  const State before = state_;
+  advance(now);
+  deadline = std::min(deadline, sources_.peers().tick(wish(now), now, effects, heard));
+  const bool awaits_engine =
+      (is_one_of(state_, State::kChosen, State::kDelivered) && !load_.keeps_units) ||
+      (state_ == State::kLoading && loader_.is_complete());
+  const bool has_answer = state_ == State::kAsking && sources_.peer_root({}) != nullptr;
+  if (state_ != before || awaits_engine || has_answer) return now;
   return std::min(deadline, now + kRetryEvery);
 }
 

@@ -58,8 +58,10 @@ class StoreDisk final : public ExtentSource {
  public:
   /// The disk has been attached to no memory in particular.
   explicit StoreDisk(std::unique_ptr<Disk> disk) : disk_(std::move(disk)) {}
-  ~StoreDisk() { disk_.reset(); }
+  ~StoreDisk() { close(); }
 
+  /// No other method may be called afterwards.
+  void close() { disk_.reset(); }
   Disk& disk() const { return *disk_; }
   void start(std::shared_ptr<Io> io) override;
   /// Begins transfers, and notes those that are done.

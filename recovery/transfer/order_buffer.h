@@ -23,11 +23,20 @@ class OrderBuffer {
 
   /// Whether values go straight to the engine.
   bool is_bypassed() const { return state_ == State::kBypassed; }
+  bool is_holding() const { return state_ == State::kHolding; }
+  /// The engine has been given nothing from this instance on, as a value or in a root.
+  consensus::Instance passed_below() const {
+    return is_bypassed() ? learner_.delivered_below() : passed_below_;
+  }
+  void on_root_passed(consensus::Instance through) { passed_below_ = through + 1; }
   /// The log has, or will have, all values from here on.
   consensus::Instance from() const { return from_; }
 
   /// Keeps the values from `next` on, which the learner has to learn anew.
   void hold_from(consensus::Instance next) {
+    passed_below_ = passed_below();
+    CHECK(next >= passed_below_);
+    released_through_ = {};
     log_.clear();
     from_ = next;
     state_ = State::kHolding;
@@ -38,8 +47,15 @@ class OrderBuffer {
     if (state_ != State::kHolding || next < from_ || next > learner_.delivered_below()) {
       return hold_from(next);
     }
+    released_through_ = {};
     log_.drop_through(next - 1);
     from_ = next;
+  }
+  /// Lets next() return the values up to `last`, and keeps holding the later ones. Returns true
+  /// once it has returned them all.
+  bool release_through(consensus::Instance last) {
+    released_through_ = last;
+    return learner_.delivered_below() > last && (log_.empty() || log_.front() > last);
   }
   void release() {
     if (state_ != State::kHolding) return;
@@ -56,9 +72,10 @@ class OrderBuffer {
   void keep(const consensus::Delivery& delivery) { log_.push(delivery); }
   /// The next value for the engine, if there is one.
   bool next(consensus::Delivery& delivery) {
-    if (state_ != State::kReleasing) return false;
-    if (log_.empty()) state_ = State::kBypassed;
-    if (log_.empty() || !log_.pop(delivery, pool_)) return false;
+    if (state_ == State::kReleasing && log_.empty()) state_ = State::kBypassed;
+    if (log_.empty() || (is_holding() && log_.front() > released_through_)) return false;
+    if (!log_.pop(delivery, pool_)) return false;
+    from_ = passed_below_ = delivery.instance + 1;
     released_ += ValueLog::cost(delivery.bytes.size());
     return true;
   }
@@ -72,6 +89,8 @@ class OrderBuffer {
   ValueLog log_;
   State state_ = State::kBypassed;
   consensus::Instance from_{};
+  consensus::Instance passed_below_{};
+  consensus::Instance released_through_{};
   std::uint64_t held_at_release_ = 0;
   std::uint64_t released_ = 0;
 };

@@ -16,6 +16,9 @@ using consensus::StateOffer;
 constexpr std::size_t kReadingsMax = 48;
 constexpr std::ptrdiff_t kBackupsMax = 4;  // at one time
 constexpr std::uint32_t kChunksPerTurn = 16;
+/// A peer cannot report damage, but it keeps asking for a root then. The only intact copy of the
+/// unit may be in this replica's memory.
+constexpr std::uint32_t kRereadsBeforeScrub = 4;
 /// What was not sent while nothing was asked for may be made up for, up to this.
 constexpr Nanos kAllowanceMax = 2 * kMillisecond;
 
@@ -68,6 +71,11 @@ void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
     lease = {(options_.epoch << 16U) + ++leases_given_, store->head().prefix.revision, now};
     counters_[SourceCounter::kCopies].add();
   }
+  lease.rereads += std::exchange(lease.has_pulled, false) ? 1 : 0;
+  if (lease.rereads >= kRereadsBeforeScrub && can_cut) {
+    lease.rereads = 0;
+    checkpointer_.scrub(now);
+  }
   counters_[SourceCounter::kOffered].add();
   StateManifest manifest = manifest_of(StateOffer::kHere, lease.id);
   const RootHead& root =
@@ -90,6 +98,7 @@ void StateServer::on_pull(const consensus::Received& in, Nanos now, consensus::E
     return;
   }
   lease->second.used_at = now;
+  lease->second.has_pulled = true;
   const auto is_same = [&](const Reading& each) {
     return each.to == in.from && each.pull.token == pull.token;
   };

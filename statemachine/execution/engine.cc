@@ -225,7 +225,7 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
     case DeliveryKind::kCut:
       return cuts_.cut_at(delivery.instance);
     case DeliveryKind::kLoadRoot:
-      if (!restorer_.drops_deliveries() && !sequencer_.drain()) return false;
+      if (!restorer_.prepare_for_root()) return false;
       restorer_.load_root(delivery.instance);
       return true;
     case DeliveryKind::kDecided:

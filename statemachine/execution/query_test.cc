@@ -63,20 +63,6 @@ TEST_P(QueryTest, ReadsAreAnsweredFromWhatIsExecutedAndChangeNothing) {
   EXPECT_EQ(second_.hashes().executed, before.executed);
 }
 
-TEST_P(QueryTest, AReadIsNotAnsweredFromAnEarlierStateThatWasLoadedSince) {
-  decide({put(1, "k", "old")});
-  first_.ask_for_copy(raw(first_.hashes().executed));
-  const auto copy = first_.take_copy();
-  decide({put(2, "k", "new")});
-  const auto value = decide({read("k")});
-  ASSERT_TRUE(second_.begin_load(copy->root, copy->through));
-  ASSERT_TRUE(copy->load(second_.storage(), [&] { second_.turn(); }));
-  second_.poll();
-  second_.answers.clear();
-  deliver(second_, DeliveryKind::kQuery, {read("k")}, value);
-  EXPECT_TRUE(second_.answers.empty()) << second_.answer(value).bytes;
-}
-
 TEST_P(QueryTest, WriteAmongReadsIsRefusedWithThem) {
   decide({put(1, "k", "v")});
   const auto before = second_.hashes();

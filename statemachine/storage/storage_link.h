@@ -21,7 +21,7 @@ namespace annulus::statemachine {
 /// So many cuts may have been asked for and not been taken by the store yet.
 constexpr std::uint32_t kCutsUnderWayMax = 2;
 
-/// The state that a kLoadRoot delivery begins to load.
+/// The state that a kLoadRoot delivery begins to load. It is never older than an earlier delivery.
 struct RootToLoad {
   struct Unit {
     bool is_stored = false;  // Otherwise it was never written, and nothing is loaded.
@@ -31,6 +31,10 @@ struct RootToLoad {
   std::vector<Unit> units;
   /// A command may run on an image before the tail is replayed; see dependency_log.h.
   bool uses_dependency_log = false;
+  /// The engine is in an unfinished load, and has been given every value up to this root. It keeps
+  /// the units on which it has executed them all, and strikes those out of `units`. Such a root is
+  /// announced after the engine has taken it; an earlier announcement makes it keep nothing.
+  bool keeps_units = false;
 };
 
 /// One step in loading a unit. The loader gives all steps of a unit to one worker, in this order.

@@ -115,6 +115,7 @@ TEST_P(LostSourceTest, TheReplicaWaitsForItsPeerAndThenRecoversAlone) {
   EXPECT_EQ(count("state_receiver", "begun") != 0, GetParam().asks_for_another_root);
   bed_->run_for(3 * kSecond);
   ASSERT_TRUE(bed_->holds_state(kReceiver));
+  EXPECT_EQ(bed_->fallbacks(kReceiver), 1U);
   EXPECT_EQ(bed_->state_hash(kReceiver), source_hash_);
   EXPECT_EQ(bed_->failure(), "");
 }

@@ -64,7 +64,8 @@ foreach name, sources : {
     'workloads/workload.cc',
   ),
   'redis_workload': files('workloads/redis_commands.cc', 'workloads/redis_workload.cc'),
-  'incidents': files('faults/incidents.cc', 'workloads/load_client.cc', 'cluster/testbed.cc'),
+  'incidents': files('faults/damaged_roots.cc', 'faults/incidents.cc', 'workloads/load_client.cc',
+                     'cluster/testbed.cc'),
   'seen': history_sources,
 }
   simulation_parts += static_library(name, sources, kwargs: simulated)
@@ -99,6 +100,7 @@ if gtest.found() and not sanitized
 endif
 
 unit_tests += {
+  'recoverer': [files('lost_source_test.cc', 'recoverer_test.cc'), [simulation], [], sim_args],
   'undo': [files('undo_test.cc'), [simulation], [], sim_args],
   'stored_upgrade': [files('stored_upgrade_test.cc'), [simulation], [], sim_args],
   'sim': [files(
@@ -106,7 +108,6 @@ unit_tests += {
       'world/disk_test.cc',
       'faults/faults_test.cc',
       'first_read_test.cc',
-      'lost_source_test.cc',
       'checkers/linearizability_test.cc',
       'world/network_test.cc',
     ), [simulation], [], sim_args],

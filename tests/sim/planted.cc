@@ -112,6 +112,7 @@ constexpr Found kRecorded[] = {
     {Defect::kAnchorIgnored, 3},
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
+    {Defect::kFallbackMixesRoots, 6},
     {Defect::kLocalLimitUsed, 62},
     {Defect::kMeetingSkipped, 1},
     {Defect::kReplyBeforeDecision, 1},
@@ -323,6 +324,8 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kOrderHashIgnored:
     case Defect::kOrderHashNotLogged:
       return incident_of(seed) == Incident::kRestore;
+    case Defect::kFallbackMixesRoots:
+      return incident_of(seed) == Incident::kDamage;
     case Defect::kOutvotedReplicaAnswers:
     case Defect::kCorruptReplicaAnswers:
       return incident_of(seed) == Incident::kDivergence;

@@ -40,6 +40,7 @@ class StateCopy {
   bool load(StorageLink& link, const std::function<void()>& turn) const {
     using Kind = LoadStep::Kind;
     for (std::uint32_t unit = 0; unit < images_.size(); ++unit) {
+      if (!root.units[unit].is_stored) continue;
       const std::size_t worker =
           link.units.is_whole_service(unit) ? 0 : unit % link.load_rings.size();
       StorageLink::LoadRings& rings = link.load_rings[worker];

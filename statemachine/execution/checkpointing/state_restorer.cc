@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/defect.h"
 #include "statemachine/execution/memory_limit.h"
 
 namespace annulus::statemachine {
@@ -30,19 +31,17 @@ StateRestorer::StateRestorer(ExecutionContext& context, Sequencer& sequencer,
       sequencer_(sequencer),
       executor_(first_executor),
       on_replaced_(std::move(on_replaced)),
-      progress_(link_.units.count()),
-      initial_(context.services.size()) {
-  for (std::size_t id = 1; id < initial_.size(); ++id) {
-    Service* const service = context.services[id];
-    if (service != nullptr && link_.units.storage(static_cast<std::uint8_t>(id)) == nullptr) {
-      initial_[id] = InitialState(service->segments());
-    }
-  }
+      progress_(link_.units.count()) {}
+
+bool StateRestorer::prepare_for_root() {
+  return keeps_units() ? waiting_->settle() : drops_deliveries_ || sequencer_.drain();
 }
 
 void StateRestorer::load_root(Instance instance) {
-  announced_ = link_.loads_announced.load(std::memory_order_relaxed);
-  const Status replaced = replace_state();
+  CHECK(instance >= sequencer_.sequenced());
+  announced_ = link_.root.keeps_units ? announced_ + 1
+                                      : link_.loads_announced.load(std::memory_order_relaxed);
+  const Status replaced = keeps_units() ? keep_current_units() : replace_state();
   if (replaced) on_replaced_(instance);
   begin_load(replaced);
   link_.loads_begun.fetch_add(1, std::memory_order_release);
@@ -89,8 +88,21 @@ bool StateRestorer::meet_need(Division& division) {
   return true;
 }
 
-/// A whole service stays as it is until its image comes. If the root has none, it gets the
-/// state that it was constructed with.
+/// The sessions stay too, because the sequencer has brought them up to the root.
+Status StateRestorer::keep_current_units() {
+  const std::vector<bool> is_current = waiting_->current_units();
+  for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
+    if (is_current[unit] && (matches_root(link_, unit) || DEFECT(kFallbackMixesRoots))) {
+      link_.root.units[unit] = {};
+    } else if (!link_.units.is_whole_service(unit)) {
+      clear_unit(context_, unit, 0);
+    }
+  }
+  return check_fit();
+}
+
+/// A whole service stays as it is until its image comes. If the root has none, the service has
+/// never been written to, and still has the state that it was constructed with.
 Status StateRestorer::replace_state() {
   const consensus::Versions versions = EngineState::versions_in(link_.root.directory);
   if (!context_.options.support.newest.covers(versions)) {
@@ -98,15 +110,10 @@ Status StateRestorer::replace_state() {
   }
   for (ImageCopy& image : link_.images) image.cancel();
   context_.state.clear();
-  const bool is_untouched = link_.loads_begun.load(std::memory_order_relaxed) == 0 &&
-                            sequencer_.sequenced() == Instance{};
   for (std::size_t id = 1; id < context_.services.size(); ++id) {
-    const auto service = static_cast<std::uint8_t>(id);
-    const bool stays =
-        link_.units.storage(service) == nullptr &&
-        (link_.root.units[link_.units.unit_of(class_id(service, 0))].is_stored || is_untouched);
-    if (context_.services[id] == nullptr || stays) continue;
-    if (Status reset = initial_[id].restore(*context_.services[id]); !reset) return reset;
+    if (link_.units.storage(static_cast<std::uint8_t>(id)) == nullptr) continue;
+    context_.services[id]->segments().clear();
+    if (Status emptied = context_.services[id]->on_segments_installed(); !emptied) return emptied;
   }
   if (Status fits = check_fit(); !fits) return fits;
   return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);

@@ -6,9 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
-#include <vector>
 
-#include "statemachine/execution/checkpointing/initial_state.h"
 #include "statemachine/execution/checkpointing/waiting_commands.h"
 #include "statemachine/execution/sequencer/division.h"
 #include "statemachine/execution/sequencer/sequencer.h"
@@ -17,12 +15,14 @@ namespace annulus::statemachine {
 
 class StateRestorer {
  public:
-  /// `on_replaced` is called with the instance of a new root, while all classes are empty. The
+  /// `on_replaced` is called with the instance of a new root, before its units are loaded. The
   /// other arguments outlive it.
   StateRestorer(ExecutionContext& context, Sequencer& sequencer, Executor& first_executor,
                 std::function<void(consensus::Instance)> on_replaced);
 
   LoadProgress& progress() { return progress_; }
+  /// Finishes what precedes a kLoadRoot delivery. Returns false if it has to be called again.
+  bool prepare_for_root();
   /// The workers must be idle, and no unit may be under construction.
   void load_root(consensus::Instance instance);
   /// Tells the loader what the division needs, and acts on its answer. Returns false while it
@@ -37,7 +37,9 @@ class StateRestorer {
   std::uint32_t advance();
   void begin_load(const Status& prepared);
   void give_up();
-  bool is_given_up() const { return link_.loads_announced.load() != announced_; }
+  bool is_given_up() const { return link_.loads_announced.load() > announced_; }
+  bool keeps_units() const { return waiting_ && link_.root.keeps_units; }
+  Status keep_current_units();
   Status replace_state();
   Status check_fit() const;
   MemoryBudget budget_at_root() const;
@@ -48,7 +50,6 @@ class StateRestorer {
   Executor& executor_;
   const std::function<void(consensus::Instance)> on_replaced_;
   LoadProgress progress_;
-  std::vector<InitialState> initial_;  // by service; it is empty for one with a ClassStorage
   std::optional<WaitingCommands> waiting_;
   std::uint64_t announced_ = 0;  // StorageLink::loads_announced at the last root
   bool drops_deliveries_ = false;

@@ -1,7 +1,9 @@
-// A root without an image of a whole service gives it the state that a new process would have.
+// What an engine keeps when it is given a root.
 #include <gtest/gtest.h>
 
 #include <memory>
+#include <set>
+#include <string>
 
 #include "tests/support/engine_fixture.h"
 #include "tests/support/tally_service.h"
@@ -9,46 +11,94 @@
 namespace annulus::statemachine {
 namespace {
 
-class EmptyRootTest : public EngineFixture {
- protected:
-  void load_empty_root() {
-    RootToLoad root;
-    root.units.resize(replica_.storage().units.count());
-    ASSERT_TRUE(replica_.begin_load(root, Instance{}));
-    replica_.poll();
-    ASSERT_TRUE(replica_.storage().phase == StorageLink::Phase::kRunning);
-  }
-
-  /// Executes a log with one command for the service, and returns the service's hash.
-  ContentHash replay() {
-    replica_.answers.clear();
-    replica_.push(batch({{0, 1, open_body(64, 64, false), kSystemService}}, 1), value_id(1), 1);
-    replica_.push(batch({{session_, 1, kv_body(kv::KvOp::kPut, "a", "b"), kJournal}}, 2),
-                  value_id(2), 2);
-    replica_.poll();
-    ContentHash hash;
-    tally().hashes({&hash, 1});
-    return hash;
-  }
-
-  Service& tally() { return *replica_.services[kJournal]; }
-
- private:
-  Replica replica_{0, {}, std::make_unique<TallyService>(TallyService::Fault::kNone)};
-};
-
-TEST_F(EmptyRootTest, TheLogIsNotAppliedOnTopOfItsOwnResult) {
-  const ContentHash once = replay();
-  load_empty_root();
-  EXPECT_EQ(replay(), once);
+RootToLoad empty_root(Replica& replica) {
+  return {.units = std::vector<RootToLoad::Unit>(replica.storage().units.count())};
 }
 
-TEST_F(EmptyRootTest, TheServiceKeepsWhatItsConstructorCreated) {
-  load_empty_root();
-  const ContentHash once = replay();
-  load_empty_root();
-  ASSERT_EQ(tally().segments().count(), 1U);
-  EXPECT_EQ(replay(), once);
+TEST(EmptyRootTest, AServiceKeepsWhatItsConstructorCreated) {
+  Replica replica{0, {}, std::make_unique<TallyService>(TallyService::Fault::kNone)};
+  ASSERT_TRUE(replica.begin_load(empty_root(replica), Instance{}));
+  replica.poll();
+  EXPECT_TRUE(replica.storage().phase == StorageLink::Phase::kRunning);
+  EXPECT_EQ(replica.services[kJournal]->segments().count(), 1U);
+}
+
+using EarlierRootDeathTest = EngineFixture;
+
+TEST_F(EarlierRootDeathTest, AnEngineNeverGoesBack) {
+  decide({put(1, "k", "v")});
+  EXPECT_DEATH(second_.begin_load(empty_root(second_), Instance{}), "sequenced");
+}
+
+/// The second replica has loaded a root without the class of `lost_`, and follows the order.
+class KeptUnitsTest : public EachSetupFixture {
+ protected:
+  using Units = std::set<std::uint32_t>;
+
+  KeptUnitsTest() {
+    decide({put(1, intact_, "a"), put(2, lost_, "b")});
+    StateCopy copy = copy_first();
+    EXPECT_TRUE(second_.begin_load(copy.root, copy.through));
+    copy.root.units[unit_of(lost_)].is_stored = false;
+    EXPECT_TRUE(copy.load(second_.storage(), [this] { second_.turn(); }));
+  }
+
+  std::uint32_t unit_of(const std::string& key) {
+    return second_.storage().units.unit_of(class_id(kKv, key_class_of_key(key)));
+  }
+
+  /// Gives the second replica a root of the present instance. Returns the units that it loads.
+  Units complete_from_later_root() {
+    StateCopy copy = copy_first();
+    StorageLink& link = second_.storage();
+    link.root = copy.root;
+    link.root.keeps_units = true;
+    EXPECT_TRUE(second_.deliveries.push({DeliveryKind::kLoadRoot, copy.through}));
+    for (int turn = 0; turn < 100; ++turn) second_.turn();
+    ++link.loads_announced;  // This is late, unless a command has held the engine up.
+    while (link.loads_begun != 2) second_.turn();
+    copy.root = link.root;
+    EXPECT_TRUE(copy.load(link, [this] { second_.turn(); }));
+    second_.poll();
+    expect_same_state();
+    Units loaded;
+    for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
+      if (copy.root.units[unit].is_stored) loaded.insert(unit);
+    }
+    return loaded;
+  }
+
+  const std::string intact_ = key_in_class(1);
+  const std::string lost_ = key_in_class(2);
+
+ private:
+  StateCopy copy_first() {
+    first_.ask_for_copy(instance_);
+    first_.poll();
+    return first_.take_copy().value();
+  }
+};
+INSTANTIATE_FOR_EACH_SETUP(KeptUnitsTest);
+
+TEST_P(KeptUnitsTest, OnlyTheMissingClassIsLoaded) {
+  decide({put(3, lost_, "c"), put(4, intact_, "d"), {session_, 5, to_bytes("entry"), kJournal}});
+  EXPECT_EQ(complete_from_later_root(), Units{unit_of(lost_)});
+}
+
+TEST_P(KeptUnitsTest, AClassThatDependsOnTheMissingOneIsLoadedToo) {
+  decide({{session_, 3, kv_items(kv::KvOp::kCopy, {lost_, intact_})}});
+  EXPECT_EQ(complete_from_later_root(), (Units{unit_of(intact_), unit_of(lost_)}));
+}
+
+TEST_P(KeptUnitsTest, AClassThatLacksACachedAnswerIsLoadedToo) {
+  decide({{session_, 3, kv_items(kv::KvOp::kRemoveMany, {intact_, lost_})}});
+  EXPECT_EQ(complete_from_later_root(), (Units{unit_of(intact_), unit_of(lost_)}));
+}
+
+TEST_P(KeptUnitsTest, AnAcknowledgedCommandNeedsOnlyItsPartInAClass) {
+  decide({{session_, 3, kv_items(kv::KvOp::kRemoveMany, {intact_, lost_})}});
+  decide({{session_, 4, kv_body(kv::KvOp::kPut, intact_, "c"), kKv, 0, 4}});
+  EXPECT_EQ(complete_from_later_root(), Units{unit_of(lost_)});
 }
 
 }  // namespace

@@ -66,7 +66,7 @@ LoadResult UnitBuilder::take(const LoadStep& step) {
   }
   if (step.kind == Kind::kBegin) {
     unfinished_[step.unit] = {};
-    clear(step.unit);
+    clear_unit(context_, step.unit, worker_);
     return {};
   }
   const auto found = unfinished_.find(step.unit);
@@ -80,7 +80,7 @@ LoadResult UnitBuilder::take(const LoadStep& step) {
     status = end_image(step.unit, std::exchange(found->second, {}));
     if (status && context_.storage.root.uses_dependency_log) progress_.add({step.unit, false});
   } else {
-    if (!matches_root(step.unit)) return {LoadResult::Outcome::kMismatch};
+    if (!matches_root(context_.storage, step.unit)) return {LoadResult::Outcome::kMismatch};
     unfinished_.erase(found);
     progress_.add({step.unit, true});
   }
@@ -88,22 +88,21 @@ LoadResult UnitBuilder::take(const LoadStep& step) {
   return {LoadResult::Outcome::kRefused, status.error().message};
 }
 
-void UnitBuilder::clear(std::uint32_t unit) {
-  const ClassId id = context_.storage.units.name(unit);
+void clear_unit(ExecutionContext& context, std::uint32_t unit, std::uint32_t worker) {
+  const ClassId id = context.storage.units.name(unit);
   const std::uint8_t service = service_of(id);
-  AnswerCache& answers = context_.state.answers;
-  if (context_.storage.units.is_whole_service(unit)) {
+  AnswerCache& answers = context.state.answers;
+  if (context.storage.units.is_whole_service(unit)) {
     for (std::uint32_t i = 0; answers.has_class(class_id(service, i)); ++i) {
       answers.clear(class_id(service, i));
     }
-    return context_.executing[service]->segments().clear();
+    return context.executing[service]->segments().clear();
   }
   answers.clear(id);
   if (unit == kSystemUnit) return;
-  SegmentStore& store = context_.services[service]->segments();
+  SegmentStore& store = context.services[service]->segments();
   for (const SegmentId segment : store.segments_of(key_class_of(id))) store.destroy(segment);
-  CHECK(
-      context_.storage.units.storage(service)->load_class(worker_, key_class_of(id), {}, {}).ok());
+  CHECK(context.storage.units.storage(service)->load_class(worker, key_class_of(id), {}, {}).ok());
 }
 
 Status UnitBuilder::read_records(const LoadStep& step, Unfinished& unit) {
@@ -255,12 +254,12 @@ Status UnitBuilder::end_image(std::uint32_t unit, const Unfinished& image) {
 }
 
 /// Commands that ran early have taken the class beyond the root.
-bool UnitBuilder::matches_root(std::uint32_t unit) const {
-  const RootToLoad& root = context_.storage.root;
+bool matches_root(const StorageLink& link, std::uint32_t unit) {
+  const RootToLoad& root = link.root;
   const std::optional<ClassSummary>& expected = root.units[unit].summary;
   if (!expected || root.uses_dependency_log) return true;
-  const ClassId id = context_.storage.units.name(unit);
-  ClassStorage& storage = *context_.storage.units.storage(service_of(id));
+  const ClassId id = link.units.name(unit);
+  ClassStorage& storage = *link.units.storage(service_of(id));
   return storage.summarize(key_class_of(id), nullptr) == *expected;
 }
 

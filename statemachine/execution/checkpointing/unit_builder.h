@@ -58,7 +58,6 @@ class UnitBuilder {
   std::uint32_t take_steps();
   bool frees_before(const LoadStep& step);
   LoadResult take(const LoadStep& step);
-  void clear(std::uint32_t unit);
   Status read_records(const LoadStep& step, Unfinished& unit);
   Status apply(const LoadStep& step, const RecordHead& record, Unfinished& unit);
   Status install(std::uint8_t service, std::span<const std::byte> segment, Unfinished& unit);
@@ -67,7 +66,6 @@ class UnitBuilder {
   void replay_queued();
   void keep_answer(ClassId home, const CachedAnswer& answer, const std::byte* reply);
   Status end_image(std::uint32_t unit, const Unfinished& image);
-  bool matches_root(std::uint32_t unit) const;
 
   ExecutionContext& context_;
   ServiceCaller& caller_;
@@ -83,5 +81,10 @@ class UnitBuilder {
   std::array<const RecordHead*, ServiceCaller::kCommandsMax> records_{};
   std::array<consensus::Instance, ServiceCaller::kCommandsMax> instances_{};
 };
+
+/// Empties the unit and its cached answers. No other worker than `worker` may be using it.
+void clear_unit(ExecutionContext& context, std::uint32_t unit, std::uint32_t worker);
+/// Whether the unit in memory has the summary that the link's root records, if it records one.
+bool matches_root(const StorageLink& link, std::uint32_t unit);
 
 }  // namespace annulus::statemachine

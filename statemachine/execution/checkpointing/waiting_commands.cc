@@ -26,7 +26,8 @@ WaitingCommands::WaitingCommands(ExecutionContext& context, Executor& executor,
     units_[unit].is_loaded = !context.storage.root.units[unit].is_stored;
     units_missing_ += units_[unit].is_loaded ? 0 : 1;
   }
-  taken_ = (context.storage.loads_announced.load(std::memory_order_relaxed) + context.state.merges)
+  taken_ = (context.storage.loads_announced.load(std::memory_order_relaxed) +
+            context.storage.loads_begun.load(std::memory_order_relaxed) + context.state.merges)
            << 40U;
 }
 
@@ -195,6 +196,29 @@ std::uint32_t WaitingCommands::poll() {
   }
   executor_.send();
   return kCommandsPerPoll - budget + static_cast<std::uint32_t>(events.size());
+}
+
+bool WaitingCommands::settle() {
+  poll();
+  return runnable_.empty();
+}
+
+/// A command's home may have executed its own part, but it gets the answer only after all parts.
+std::vector<bool> WaitingCommands::current_units() const {
+  std::vector<bool> is_current(units_.size());
+  std::transform(units_.begin(), units_.end(), is_current.begin(),
+                 [](const Unit& unit) { return unit.is_free(); });
+  for (const Unit& unit : units_) {
+    for (const Waiter& waiter : std::span(unit.fifo).subspan(unit.first)) {
+      const SharedCommand* const command = waiter.task.shared;
+      if (command == nullptr || is_read(*command->header)) continue;
+      const CommandHeader& header = *command->header;
+      if (context_.state.sessions.floors().is_needed(header.session, header.sequence)) {
+        is_current[table_.unit_of(command->home)] = false;
+      }
+    }
+  }
+  return is_current;
 }
 
 void WaitingCommands::run(std::uint32_t number, std::uint32_t& budget) {

@@ -26,6 +26,10 @@ class WaitingCommands {
   void take(Descriptor& descriptor);
   /// Executes waiting commands whose units have been loaded. Returns how much it did.
   std::uint32_t poll();
+  /// Polls, and returns true if no command can run until a further unit is loaded.
+  bool settle();
+  /// By unit: whether it has the effects and the cached answers of all commands taken so far.
+  std::vector<bool> current_units() const;
 
   std::uint32_t units_missing() const { return units_missing_; }
   std::uint64_t commands() const { return commands_; }

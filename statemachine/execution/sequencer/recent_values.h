@@ -2,7 +2,6 @@
 // the reads of a queried value may be answered now. The sequencer owns it.
 #pragma once
 
-#include <algorithm>
 #include <bit>
 #include <cstdint>
 #include <vector>
@@ -19,7 +18,6 @@ class RecentValues {
   explicit RecentValues(std::uint32_t slots) : ids_(slots) { CHECK(std::has_single_bit(slots)); }
 
   void insert(const consensus::ValueId& id) { ids_[slot_of(id)] = id; }
-  void clear() { std::ranges::fill(ids_, consensus::ValueId{}); }
   bool contains(const consensus::ValueId& id) const {
     return ids_[slot_of(id)] == id && id.sequence != 0;
   }

@@ -88,8 +88,6 @@ bool Sequencer::drain() {
 }
 
 void Sequencer::jump_to(Instance instance) {
-  // An earlier state may lack writes that the reads of these values have to see.
-  if (instance < sequenced_) recent_.clear();
   sequenced_ = instance;
   proposed_.clear();
   publisher_.on_state_changed();

@@ -26,11 +26,11 @@ void DeliveryChecker::set_restarted_learner(std::uint32_t learner) {
 }
 
 /// A replica that could not read back all of its own state may load one of the same age.
-void DeliveryChecker::on_root_delivered(std::uint32_t learner, Instance instance, Instance executed,
-                                        bool falls_back) {
-  if ((instance < executed && !falls_back) || instance > proposals_.majority_last()) {
+void DeliveryChecker::on_root_delivered(std::uint32_t learner, Instance instance) {
+  const Instance delivered = last_delivered_[learner];
+  if (instance < delivered || instance > proposals_.majority_last()) {
     failure_.set("state: learner " + std::to_string(learner) + " loads one as of " +
-                 text(instance) + "; it had executed up to " + std::to_string(raw(executed)) +
+                 text(instance) + "; it had delivered up to " + std::to_string(raw(delivered)) +
                  ", and " + std::to_string(raw(proposals_.majority_last())) +
                  " is the last decided");
   }

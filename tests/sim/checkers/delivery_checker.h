@@ -39,10 +39,8 @@ class DeliveryChecker {
   /// The learner has started again without a state, and must deliver everything once more.
   void set_restarted_learner(std::uint32_t learner);
 
-  /// A replica continues from a checkpoint of `instance`. It must not have `executed` more,
-  /// unless it `falls_back` from an unfinished load to a checkpoint of its own.
-  void on_root_delivered(std::uint32_t learner, consensus::Instance instance,
-                         consensus::Instance executed, bool falls_back);
+  /// A replica continues from a checkpoint of `instance`. It must not have delivered more.
+  void on_root_delivered(std::uint32_t learner, consensus::Instance instance);
   /// A learner hands a value to execution.
   void on_delivery(Nanos now, std::uint32_t learner, const consensus::Delivery& delivery);
 

@@ -158,7 +158,7 @@ void Hosts::add_learners() {
   }
 }
 
-void Hosts::start_learner(std::uint32_t learner, std::uint32_t node) {
+void Hosts::start_learner(std::uint32_t learner, std::uint32_t node, recovery::StartFrom start) {
   const std::uint32_t i = learner;
   LearnerMachine& machine = machines_.learners[i];
   machine.deliveries = std::make_unique<DeliveryTap::Ring>(plan_.ring_capacity);
@@ -177,8 +177,10 @@ void Hosts::start_learner(std::uint32_t learner, std::uint32_t node) {
       engine, plan_,
       Replica::Rings{*machine.tapped, *machine.replies, *machine.proposals, machine.state.get()});
   machine.replica->engine.add_counters(registry_, "learner" + std::to_string(learner));
-  const recovery::RecoveryOptions recovery =
+  recovery::RecoveryOptions recovery =
       recovery_options(plan_, i, machine.incarnation, world_.failure());
+  recovery.start_from = start;
+  recovery.on_fallback = std::bind_front(&Hosts::on_fallback, this, learner);
   const auto roles = recovery::recovery_roles(machine.replica->engine.storage(),
                                               open_checkpoints(learner, recovery.store), recovery);
   machine.node = std::make_unique<consensus::LearnerNode>(
@@ -200,7 +202,7 @@ void Hosts::start_learner(std::uint32_t learner, std::uint32_t node) {
           }
         }
       },
-      world_, machine.replica->engine);
+      world_);
   world_.add_stage(machine.node.get(), node, machine.transport->index());
   world_.add_stage(machine.tap.get(), node, kNoEnd);
   const auto add_worker = [&](dataplane::Stage& worker) {
@@ -428,7 +430,16 @@ void Hosts::restart_acceptor(std::uint32_t acceptor) {
   start_acceptor(acceptor, options);
 }
 
-void Hosts::restart_learner(std::uint32_t learner) {
+void Hosts::on_fallback(std::uint32_t learner, recovery::StartFrom start) {
+  world_.after_turn([this, learner, start] {
+    if (machines_.learners[learner].crashed) return;
+    world_.trace().note(world_.now(), "replica " + std::to_string(learner) + " falls back");
+    crash(machines_.acceptor_count() + learner, 0);
+    restart_learner(learner, start);
+  });
+}
+
+void Hosts::restart_learner(std::uint32_t learner, recovery::StartFrom start) {
   const auto node = static_cast<std::uint32_t>(machines_.acceptors.size()) + learner;
   LearnerMachine& machine = machines_.learners[learner];
   const std::uint32_t end = machine.transport->index();
@@ -450,7 +461,7 @@ void Hosts::restart_learner(std::uint32_t learner) {
   ++machine.incarnation;
   machine.crashed = false;
   deliveries_.set_restarted_learner(learner);
-  start_learner(learner, node);
+  start_learner(learner, node, start);
 }
 
 void Hosts::count(NamedCounts& counters) const {

@@ -70,7 +70,7 @@ class Hosts {
   std::unique_ptr<NodeTransport> attach(const Endpoint& endpoint, std::uint32_t buffers);
   std::unique_ptr<NodeTransport> transport_of(std::uint32_t end, std::uint32_t buffers);
   void start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOptions options);
-  void start_learner(std::uint32_t learner, std::uint32_t node);
+  void start_learner(std::uint32_t learner, std::uint32_t node, recovery::StartFrom start = {});
   void add_platter(std::uint32_t acceptor, std::uint64_t incarnation);
   bool open_log(std::uint32_t acceptor);
   std::optional<recovery::OpenedFile> open_checkpoints(std::uint32_t learner,
@@ -78,7 +78,8 @@ class Hosts {
   void remove_counters(const std::string& node);
   void destroy_acceptor(std::uint32_t acceptor);
   void restart_acceptor(std::uint32_t acceptor);
-  void restart_learner(std::uint32_t learner);
+  void restart_learner(std::uint32_t learner, recovery::StartFrom start = {});
+  void on_fallback(std::uint32_t learner, recovery::StartFrom start);
 
   World& world_;
   const ClusterPlan& plan_;

@@ -55,15 +55,8 @@ dataplane::PollResult DeliveryTap::poll(Nanos, std::uint32_t budget) {
   for (; work < budget; ++work) {
     consensus::Delivery* delivery = from_.front();
     if (delivery == nullptr || (to_ != nullptr && to_->room() == 0)) break;
-    const bool is_root = delivery->kind == consensus::DeliveryKind::kLoadRoot;
-    if (!started_from_) started_from_ = is_root ? delivery->instance : consensus::Instance{};
-    if (delivery->kind == consensus::DeliveryKind::kCut) cuts_.insert(delivery->instance);
-    if (is_root) {
-      const bool is_own =
-          delivery->instance <= *started_from_ || cuts_.contains(delivery->instance);
-      const bool is_loading = engine_.storage().phase == statemachine::StorageLink::Phase::kLoading;
-      checker_.on_root_delivered(learner_, delivery->instance, engine_.executed(),
-                                 is_own && is_loading);
+    if (delivery->kind == consensus::DeliveryKind::kLoadRoot) {
+      checker_.on_root_delivered(learner_, delivery->instance);
     }
     if (delivery->kind == consensus::DeliveryKind::kDecided) {
       world_.trace().mix(TraceEvent::kDelivery, static_cast<std::uint64_t>(now),

@@ -6,7 +6,6 @@
 #include <functional>
 #include <memory>
 #include <optional>
-#include <set>
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
@@ -32,15 +31,13 @@ class DeliveryTap final : public dataplane::Stage {
  public:
   using Ring = dataplane::SpscRing<consensus::Delivery>;
   DeliveryTap(std::uint32_t learner, Ring& from, Ring* to, DeliveryChecker& checker,
-              std::function<void(const consensus::Value&)> first_delivered, World& world,
-              statemachine::Engine& engine)
+              std::function<void(const consensus::Value&)> first_delivered, World& world)
       : learner_(learner),
         from_(from),
         to_(to),
         checker_(checker),
         first_delivered_(std::move(first_delivered)),
-        world_(world),
-        engine_(engine) {}
+        world_(world) {}
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "tap"; }
@@ -52,10 +49,6 @@ class DeliveryTap final : public dataplane::Stage {
   DeliveryChecker& checker_;
   std::function<void(const consensus::Value&)> first_delivered_;
   World& world_;
-  statemachine::Engine& engine_;
-  /// The replica's own checkpoints are at its cuts, or no later than the one that it started from.
-  std::set<consensus::Instance> cuts_;
-  std::optional<consensus::Instance> started_from_;
 };
 
 /// The services, and the engine that calls them.

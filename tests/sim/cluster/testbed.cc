@@ -211,7 +211,7 @@ void Testbed::start_acceptor(std::uint32_t host) {
   if (machine.log != nullptr) world_.set_disk(host);
 }
 
-void Testbed::start_replica(std::uint32_t host) {
+void Testbed::start_replica(std::uint32_t host, recovery::StartFrom start) {
   Replica& machine = *(replicas_[host] = std::make_unique<Replica>());
   connect(host, machine);
   auto engine = default_engine_options(machine.transport->frame_bytes_max());
@@ -230,6 +230,18 @@ void Testbed::start_replica(std::uint32_t host) {
                                                      machine.proposals, &machine.state});
   auto recovery = with_transfer_sizes(options_.recovery, machine.transport->frame_bytes_max());
   recovery.transfer.epoch = starts_;
+  recovery.start_from = start;
+  recovery.on_fallback = [this, host](recovery::StartFrom next) {
+    world_.after_turn([this, host, next] {
+      ++fallbacks_[host];
+      stop_node(host);
+      network().revive(host);
+      start_replica(host, next);
+      // A real process needs time to free the old replica and to open the file.
+      const Nanos ready_at = now() + world_.fork_rng().between(1, 1'200) * kMillisecond;
+      world_.plan({.kind = FaultKind::kPause, .start = now(), .end = ready_at, .a = host});
+    });
+  };
   std::optional<recovery::OpenedFile> file;
   if (options_.log_blocks != 0) {
     file = recovery::open_state_file(open_disk(machine, platters_[host], 32'768),
@@ -343,6 +355,18 @@ void Testbed::replace_client(std::uint32_t index, const MakeClient& make) {
 bool Testbed::holds_state(std::uint32_t host) const {
   return learner(host).current() &&
          replicas_.at(host)->engine->storage().phase == statemachine::StorageLink::Phase::kRunning;
+}
+
+recovery::Catalog Testbed::stored_root(std::uint32_t host) {
+  statemachine::Engine& engine = *replicas_.at(host)->engine;
+  // Opening a file without a root would change the engine.
+  if (counter(host, "checkpoint", "held_instance") == 0)
+    return recovery::Catalog(engine.storage().units.count());
+  auto disk = std::make_unique<SimDisk>(platters_[host], world_, world_.failure(), [] {});
+  return recovery::open_state_file(std::move(disk), {options_.identity.cluster, host_id(host)},
+                                   options_.recovery.store, engine)
+      .value()
+      .catalog;
 }
 
 const consensus::AcceptorNode& Testbed::acceptor(std::uint32_t host) const {

@@ -88,6 +88,10 @@ class Testbed {
   void wake(std::uint32_t host) { world_.wake(host); }
   /// Whether the replica has all of its state and executes what is decided.
   bool holds_state(std::uint32_t host) const;
+  /// How often the replica has asked to be constructed again.
+  std::uint32_t fallbacks(std::uint32_t host) { return fallbacks_[host]; }
+  /// The newest root on a running replica's disk.
+  recovery::Catalog stored_root(std::uint32_t host);
 
   Nanos now() const { return world_.now(); }
   SimNetwork& network() { return world_.network(); }
@@ -121,7 +125,7 @@ class Testbed {
   statemachine::ClientOptions client_options() const;
   void connect(std::uint32_t host, Host& machine);
   void start_acceptor(std::uint32_t host);
-  void start_replica(std::uint32_t host);
+  void start_replica(std::uint32_t host, recovery::StartFrom start = {});
   void start_client(std::uint32_t host, std::uint32_t owner);
   std::unique_ptr<SimDisk> open_disk(Host& machine, std::shared_ptr<Platter>& platter,
                                      std::uint64_t blocks);
@@ -138,6 +142,7 @@ class Testbed {
   std::map<std::uint32_t, std::shared_ptr<Platter>> platters_;  // These three are by host.
   std::map<std::uint32_t, std::unique_ptr<Acceptor>> acceptors_;
   std::map<std::uint32_t, std::unique_ptr<Replica>> replicas_;
+  std::map<std::uint32_t, std::uint32_t> fallbacks_;  // by host
   std::vector<std::unique_ptr<Client>> clients_;
 };
 

@@ -7,6 +7,7 @@
 
 #include "services/kv/kv_codec.h"
 #include "tests/sim/cluster/testbed.h"
+#include "tests/sim/faults/damaged_roots.h"
 
 namespace annulus::sim {
 namespace {
@@ -257,6 +258,30 @@ std::string run_divergence(Rng rng, std::uint64_t world_seed) {
   return bed.failure();
 }
 
+/// The logs continue from the two newest checkpoints, so one of these keeps each class.
+std::string run_damage(Rng rng, std::uint64_t world_seed) {
+  const std::uint32_t replicas = pick(rng, {2U, 3U, 3U});
+  DamagedRoots cluster(
+      replicas, pick<const char*>(rng, {"ranges", "ranges", "ondemand", "speedy", "classic"}),
+      world_seed);
+  const Hosts& hosts = cluster.by_age();
+  const std::uint32_t damaged_ppm = pick(rng, {500'000U, 1'000'000U});
+  for (std::uint32_t unit = 1; unit < cluster.root(hosts[0]).units.size(); ++unit) {
+    const std::uint32_t intact = hosts[rng.below(2)];
+    if (!rng.chance(damaged_ppm)) continue;
+    for (const std::uint32_t host : hosts) {
+      if (host != intact) cluster.damage(host, unit);
+    }
+  }
+  cluster.cut_power();
+  for (std::uint64_t crashes = rng.below(3); crashes != 0; --crashes) {
+    cluster.bed().run_for(rng.between(1, 1'500) * kMillisecond);
+    cluster.bed().restart_replica(hosts[rng.below(hosts.size())]);
+  }
+  if (std::string wrong = cluster.await_repair(15 * kSecond); !wrong.empty()) return wrong;
+  return write_keys(cluster.bed(), 64) ? "" : "the cluster does not serve";
+}
+
 }  // namespace
 
 std::string run_incident(std::uint64_t seed, std::uint64_t schedule) {
@@ -264,10 +289,13 @@ std::string run_incident(std::uint64_t seed, std::uint64_t schedule) {
   if (incident == Incident::kNone) return "";
   const Rng rng(Rng(seed).next() ^ 0x1c1de);
   const std::uint64_t world_seed = seed ^ schedule << 32;
-  const bool restores = incident == Incident::kRestore;
-  const std::string wrong =
-      restores ? RestoreIncident(rng, world_seed).run() : run_divergence(rng, world_seed);
-  return wrong.empty() ? "" : (restores ? "restore: " : "divergence: ") + wrong;
+  const auto named = [](const char* name, const std::string& wrong) {
+    return wrong.empty() ? "" : name + wrong;
+  };
+  if (incident == Incident::kDamage) return named("damage: ", run_damage(rng, world_seed));
+  if (incident == Incident::kDivergence)
+    return named("divergence: ", run_divergence(rng, world_seed));
+  return named("restore: ", RestoreIncident(rng, world_seed).run());
 }
 
 }  // namespace annulus::sim

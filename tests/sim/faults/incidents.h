@@ -1,6 +1,6 @@
-// Incidents that break what Paxos assumes: disks go back in time, or a replica's memory changes
-// behind its back. The cluster cannot hide them, but it must notice. One seed in four has one, on a
-// small cluster of its own (testbed.h), since the other checkers rely on those assumptions.
+// Incidents that break what the other checkers assume: disks go back in time, a replica's memory
+// changes behind its back, or all checkpoints rot. The cluster must notice the first two, and
+// repair the last. Some seeds have one, on a small cluster of its own (testbed.h).
 #pragma once
 
 #include <cstdint>
@@ -12,9 +12,11 @@ enum class Incident : std::uint8_t {
   kNone,
   kRestore,     // some nodes are restored from a backup, and the others keep their newer files
   kDivergence,  // the state of one replica changes outside of the order
+  kDamage,      // every checkpoint is damaged, but each key class is intact in one
 };
 
 constexpr Incident incident_of(std::uint64_t seed) {
+  if (seed % 16 == 6) return Incident::kDamage;
   if (seed % 4 != 3) return Incident::kNone;
   return seed % 8 == 3 ? Incident::kRestore : Incident::kDivergence;
 }

@@ -92,6 +92,7 @@ bool World::pick_and_poll() {
     if (stages_[any].stage != nullptr && stages_[any].stalled_until <= now_) pick = any;
   }
   poll(stages_[pick]);
+  if (after_turn_) std::exchange(after_turn_, nullptr)();
   return true;
 }
 

@@ -49,6 +49,8 @@ class World {
   void wake(std::uint32_t node);
   /// A crashed node's stages are gone for good; others may take its place.
   void bury(std::uint32_t node);
+  /// Runs `action` after the present turn. So a stage can have its own node replaced.
+  void after_turn(std::function<void()> action) { after_turn_ = std::move(action); }
   void set_base(std::vector<LinkQuality> base);
   void set_faults(std::vector<Fault> faults) { faults_ = std::move(faults); }
   /// One more, which follows from what happens; not before now.
@@ -107,6 +109,7 @@ class World {
   std::vector<LinkQuality> base_;
   std::vector<Fault> faults_;
   std::function<void(const Fault&)> on_fault_;
+  std::function<void()> after_turn_;
   std::vector<Scheduled> stages_;
   std::vector<Ring> rings_;
   std::vector<Nanos> clock_ahead_;         // by node

@@ -171,7 +171,10 @@ void NodeRunner::stop() {
 }
 
 void NodeRunner::finish_start() {
-  failed_to_start_ = !context_->waited_for_admission.load(std::memory_order_relaxed);
+  const bool has_fallen_back = context_->start_from != recovery::StartFrom::kBestRoot;
+  context_->start_from = recovery::StartFrom::kBestRoot;
+  failed_to_start_ =
+      !has_fallen_back && !context_->waited_for_admission.load(std::memory_order_relaxed);
   Result<std::unique_ptr<Node>> made = start_.get();
   if (!made) return end(made.error());
   node_ = std::move(made).value();
@@ -253,6 +256,10 @@ void NodeRunner::watch() {
                       "cluster, and the other acceptors will admit it again"});
   } else if (node_->failed()) {
     end(Error{name_ + " has stopped; the error above says why"});
+  } else if (const std::optional<recovery::StartFrom> start = node_->fallback()) {
+    context_->start_from = *start;
+    close_node();
+    begin_start();
   }
 }
 

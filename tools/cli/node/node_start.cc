@@ -111,6 +111,7 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .process = process,
                     .handshake = &context.handshake,
                     .initial_members_unknown = context.initial_members_unknown,
+                    .start_from = context.start_from,
                     .restore = context.flags.restore,
                     .feeds = context.feeds,
                     .thread_transports = thread_transports,

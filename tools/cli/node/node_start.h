@@ -37,6 +37,7 @@ struct NodeContext {
   NodeConfig node;  // a replica that joins gets its id when it is admitted
   std::unique_ptr<dataplane::Transport> transport;
   std::vector<std::unique_ptr<dataplane::Transport>> thread_transports;  // see NodeSetup
+  recovery::StartFrom start_from = recovery::StartFrom::kBestRoot;       // for a replica
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
   std::vector<consensus::GroupFeed*> feeds;          // see NodeSetup
   consensus::LocalReplies* local_replies = nullptr;  // see NodeSetup
