@@ -30,6 +30,10 @@ constexpr std::size_t kFillBytes = 1u << 20;
 constexpr std::uint64_t kGrowAheadFrom = 32u << 20;
 constexpr int kLockTries = 1'000;  // 10 ms apart
 constexpr std::chrono::minutes kWarnEvery{10};
+/// After a sync of kSlowSync or more, the next one waits for unfinished writes, for at most one
+/// part in kGatherShare of that time.
+constexpr std::chrono::milliseconds kSlowSync{10};
+constexpr int kGatherShare = 8;
 
 Error failed(const std::string& path, const std::string& what, int error,
              const std::string& remedy) {
@@ -91,7 +95,10 @@ class FileDisk final : public Disk {
     for (std::uint32_t slot = 0; slot < requests_.size(); ++slot) free_slots_.push_back(slot);
   }
   ~FileDisk() override {
-    if (ring_made_) io_uring_queue_exit(&ring_);
+    if (ring_made_) {
+      await_submitted();
+      io_uring_queue_exit(&ring_);
+    }
     close(file_);
   }
   std::uint64_t bytes() const override { return bytes_; }
@@ -195,7 +202,7 @@ class FileDisk final : public Disk {
   }
 
   void submit() override {
-    if (linked_ == 0 && shared_.wanted()) {
+    if (linked_ == 0 && shared_.wanted() && !waits_for_more_writes()) {
       shared_.begin();
       start_sync(kSharedFsync);
     }
@@ -203,6 +210,7 @@ class FileDisk final : public Disk {
     // What it does not take now, for want of memory, it is given again.
     const int submitted = io_uring_submit(&ring_);
     CHECK(submitted >= 0 || submitted == -EAGAIN || submitted == -EBUSY || submitted == -EINTR);
+    submitted_ += std::max(submitted, 0);
   }
 
   std::uint32_t done(std::span<TransferDone> into) override {
@@ -216,18 +224,21 @@ class FileDisk final : public Disk {
         start_sync(kSharedFsync);
       } else if ((data & kSharedFsync) != 0) {
         if (into.size() - count < shared_.covered()) break;
+        note_sync_end();
         count +=
             shared_.end(entry->res == -ECANCELED ? sync_now() : entry->res, into.subspan(count));
       } else {
         const auto slot = static_cast<std::uint32_t>(data & ~kLinkedFsync);
         Request& request = requests_[slot];
         ((data & kLinkedFsync) != 0 ? request.sync_result : request.result) = entry->res;
+        if ((data & kLinkedFsync) != 0) note_sync_end();
         if (--request.completions_left == 0 && !resume(slot)) {
           if (const std::optional<TransferDone> ended = finish(request)) into[count++] = *ended;
           free_slots_.push_back(slot);
         }
       }
       io_uring_cqe_seen(&ring_, entry);
+      --submitted_;
     }
     return count;
   }
@@ -266,7 +277,9 @@ class FileDisk final : public Disk {
     } else {
       io_uring_prep_read(entry, 0, transfer.data, transfer.bytes, transfer.offset);
     }
-    entry->flags |= IOSQE_FIXED_FILE;
+    // Without IOSQE_ASYNC the kernel begins the transfer on the polling core. ext4 then updates the
+    // file's times, which waits for the journal, and so for the disk.
+    entry->flags |= IOSQE_FIXED_FILE | IOSQE_ASYNC;
     io_uring_sqe_set_data64(entry, slot);
     return entry;
   }
@@ -344,6 +357,14 @@ class FileDisk final : public Disk {
                  path_.c_str(), dataplane::kRaiseThreadLimit);
   }
 
+  /// Closing the ring does not wait for its transfers, whose memory the owner is about to free.
+  void await_submitted() {
+    for (io_uring_cqe* entry = nullptr; submitted_ > 0; --submitted_) {
+      while (io_uring_peek_cqe(&ring_, &entry) != 0) usleep(100);
+      io_uring_cqe_seen(&ring_, entry);
+    }
+  }
+
   io_uring_sqe* next_entry() {
     io_uring_sqe* entry = io_uring_get_sqe(&ring_);
     CHECK(entry != nullptr);
@@ -361,7 +382,18 @@ class FileDisk final : public Disk {
     io_uring_sqe_set_data64(entry, kGrowth);
     growing_ = true;
   }
+  /// Writes queue up behind a slow sync, and end just after it. If the next sync began with the
+  /// first of them, the others would have to wait for yet another one.
+  bool waits_for_more_writes() const {
+    return shared_.is_writing() && std::chrono::steady_clock::now() < gather_until_;
+  }
+  void note_sync_end() {
+    const auto now = std::chrono::steady_clock::now();
+    const auto took = now - sync_began_at_;
+    gather_until_ = took < kSlowSync ? now : now + took / kGatherShare;
+  }
   void start_sync(std::uint64_t about) {
+    sync_began_at_ = std::chrono::steady_clock::now();
     io_uring_sqe* entry = next_entry();
     io_uring_prep_fsync(entry, 0, IORING_FSYNC_DATASYNC);
     entry->flags |= IOSQE_FIXED_FILE;
@@ -375,9 +407,12 @@ class FileDisk final : public Disk {
   io_uring ring_{};
   bool ring_made_ = false;
   bool registered_ = false;
+  int submitted_ = 0;         // ring entries whose completions have not been taken
   std::uint32_t linked_ = 0;  // writes under way, each with a sync of its own
   SharedSync shared_;
   Retries sync_retries_;
+  std::chrono::steady_clock::time_point sync_began_at_;
+  std::chrono::steady_clock::time_point gather_until_;
   std::optional<std::uint64_t> length_;  // of a file that grows, as last asked for
   bool growing_ = false;
   std::array<Request, kTransfersMax> requests_;

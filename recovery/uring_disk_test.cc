@@ -113,6 +113,18 @@ TEST_F(UringDiskTest, WritesThatShareASyncAreEachDoneOnce) {
   std::free(memory.data());
 }
 
+TEST_F(UringDiskTest, NoTransferOutlivesItsDisk) {
+  constexpr std::uint32_t kFileBytes = 4U << 20U;
+  const Aligned memory = aligned(kFileBytes);
+  std::memset(memory.get(), 7, kFileBytes);
+  auto disk = UringDisk::create(path_, kFileBytes).value();
+  ASSERT_TRUE(disk->attach({}).ok());
+  disk->start({.data = memory.get(), .bytes = kFileBytes});
+  disk->submit();
+  disk.reset();
+  EXPECT_EQ(memory.get()[kFileBytes - 1], std::byte{0});
+}
+
 TEST_F(UringDiskTest, SecondProcessIsRefused) {
   auto disk = UringDisk::create(path_, 1u << 20);
   ASSERT_TRUE(disk.ok());

@@ -24,6 +24,7 @@ constexpr std::uint32_t kReadBytes = 1024 * 1024;
 /// The superblock follows the durable end at this distance, and at rest up to it.
 constexpr std::uint64_t kCoverEvery = kUncoveredMax / 4;
 constexpr Nanos kCoverAtRest = 2 * kMillisecond;
+constexpr Nanos kRestAfterFlushMax = kSecond;
 constexpr std::uint32_t kSuperblockToken = 100;
 
 /// A log that is nearly full for so long is told of.
@@ -299,7 +300,6 @@ bool AcceptorLog::start_group(Nanos now) {
                .parts = group_parts_[index].parts()},
               group.block);
   ++groups_tail_;
-  last_write_ = now;
   return true;
 }
 
@@ -356,8 +356,8 @@ void AcceptorLog::move_first_waiting_to(Group& group) {
 void AcceptorLog::start_superblock(Nanos now) {
   if (superblock_copies_left_ != 0) return;
   const bool promised = promise_number_ > promise_durable_;
-  const bool at_rest = durable_block_ == next_block_ && durable_block_ != covered_ &&
-                       now - last_write_ >= kCoverAtRest;
+  const bool at_rest =
+      durable_block_ == next_block_ && durable_block_ != covered_ && now >= rests_at_;
   const bool covers = at_rest || durable_block_ - covered_ >= kCoverEvery;
   if (!promised && !covers && !wants_room() && skip_revision_ == 0) return;
   superblock_number_ = promise_number_;
@@ -403,6 +403,8 @@ void AcceptorLog::group_done(std::uint32_t index, Nanos now) {
     }
   }
   flush_time_ = now - group.begun;
+  // Clients answer a reply with their next write, which should not find the superblock in its way.
+  rests_at_ = std::max(group.begun + kCoverAtRest, now + std::min(flush_time_, kRestAfterFlushMax));
   write_ns_.record(static_cast<std::uint64_t>(flush_time_));
   while (groups_head_ != groups_tail_ && groups_[groups_head_ % options_.depth].done) {
     const Group& first = groups_[groups_head_++ % options_.depth];
@@ -450,13 +452,16 @@ LogProgress AcceptorLog::poll(Nanos now) {
   make_room();
   submit(now);
   warn_of_space(now);
+  // An unfinished write counts too, so that the first slow flush is noticed while it lasts.
+  const Nanos unfinished_for =
+      groups_head_ == groups_tail_ ? 0 : now - groups_[groups_head_ % options_.depth].begun;
   return {.durable = durable_number(),
           .space = space(),
           .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reader_.busy() ||
                   covered_ != next_block_,
           .failed = false,
           .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks),
-          .flush_time = flush_time_};
+          .flush_time = std::max(flush_time_, unfinished_for)};
 }
 
 std::uint64_t AcceptorLog::durable_number() const {

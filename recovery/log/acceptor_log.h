@@ -147,8 +147,8 @@ class AcceptorLog final : public consensus::AcceptorLog {
   Instance chosen_below_{};    // of what is durable: nobody is asked for what is only being written
   Instance accepted_below_{};  // one past the highest instance written
   std::uint64_t last_number_ = 0;
-  Nanos last_write_ = 0;
-  Nanos flush_time_ = 0;
+  Nanos rests_at_ = 0;    // The log is at rest from then on, unless it gets more to write.
+  Nanos flush_time_ = 0;  // of the last completed write
 
   // What is kept: from this block on, and as the superblocks on disk say, before which nothing may
   // be written over.

@@ -62,6 +62,20 @@ TEST_P(LogFormatsTest, OrderMarkIsAsDurableAsTheAcceptsAndPromisesAfterIt) {
   EXPECT_EQ(log_->recovered().mark, second);
 }
 
+TEST_P(LogFormatsTest, NoSuperblockComesBetweenConsecutiveWritesToASlowDisk) {
+  format(256);
+  ASSERT_EQ(open(), "");
+  for (std::uint64_t i = 1; i <= 3; ++i) {
+    accept(i, 50, i, 100);
+    log_->submit(now_);
+    ASSERT_EQ(poll(100 * kMillisecond).durable, i);
+    poll(10 * kMillisecond);
+  }
+  EXPECT_EQ(log_->counters()[LogCounter::kSuperblocks].get(), 0U);
+  poll(100 * kMillisecond);
+  EXPECT_EQ(log_->counters()[LogCounter::kSuperblocks].get(), 1U);
+}
+
 TEST_P(LogFormatsTest, OfTheChosenOnesTheLastComeBack) {
   format(2'048);
   ASSERT_EQ(open(), "");

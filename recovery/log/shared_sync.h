@@ -30,6 +30,7 @@ class SharedSync {
     syncing_ = true;
     covered_ = count_;
   }
+  bool is_writing() const { return writing_ != 0; }
   /// Nothing waits and nothing is under way.
   bool at_rest() const { return !syncing_ && writing_ == 0 && count_ == 0; }
   /// Writes that the sync under way vouches for: the room that end() needs.
