@@ -15,11 +15,21 @@
 namespace annulus::dataplane {
 
 /// Readers only look for a change, so the atomics publish nothing.
-struct SharedActivity {
+struct ActivityCounts {
   /// A proxy has had work, which may be a command on its way.
   std::atomic<std::uint64_t> requests{0};
   /// A replica has executed something.
   std::atomic<std::uint64_t> executions{0};
+};
+
+/// A process's access to the counts. By itself it shares them only among that process's cores.
+struct SharedActivity {
+  virtual ~SharedActivity() = default;
+  /// Makes a change of `own` show in `shared` soon. Any core may call it, and it never blocks.
+  virtual void publish() {}
+
+  ActivityCounts own;
+  ActivityCounts* shared = &own;
 };
 
 /// Maps the file DIRECTORY/activity, which is created if needed, to share it between processes.

@@ -1,6 +1,7 @@
 #include "dataplane/idle_backoff.h"
 
 #include <gtest/gtest.h>
+#include <unistd.h>
 
 #include <cstdlib>
 #include <filesystem>
@@ -69,6 +70,7 @@ TEST(IdleBackoff, ActivityIsSharedThroughADirectory) {
   Core worker(**first, "worker");
   Core hub(**second, "hub");
   worker.work(kSecond);
+  for (int i = 0; i < 30'000 && hub.backoff.sleep_time(kSecond) != 0; ++i) usleep(1'000);
   EXPECT_EQ(hub.backoff.sleep_time(kSecond), 0);
 }
 
