@@ -14,6 +14,8 @@ constexpr std::uint32_t kAttemptsQuick = 2;
 constexpr std::uint32_t kPhase1DoublingsMax = 6;
 constexpr Nanos kSlackMin = kMillisecond;
 constexpr Nanos kSlackMax = 500 * kMillisecond;
+/// However slow the disks are, a candidate must appear before proxies count as cut off.
+constexpr Nanos kLateForFlushMax = 100 * kMillisecond;
 /// Before anything was measured.
 constexpr Nanos kLatenessFirst = 5 * kMillisecond;
 /// Before any takeover was measured; its clients find the new coordinator meanwhile.
@@ -43,6 +45,11 @@ Election::Election(const Configuration& configuration, std::uint32_t self, Ballo
 Nanos Election::slack() const {
   const Nanos most = std::clamp(kTakeoversWaited * takeover_, kSlackMin, kSlackMax);
   return std::clamp(2 * lateness_.get(), kSlackMin, most);
+}
+
+Nanos Election::missed_from() const {
+  const Nanos for_flush = std::min(promise_time_ / kFlushesPerPromiseMax, kLateForFlushMax);
+  return expected_by() + (awaits_candidate_ ? 0 : for_flush);
 }
 
 /// How many are to suspect the coordinator before this node does. It is itself the last.
@@ -117,8 +124,7 @@ void Election::announce(Ballot ballot, Effects& effects) {
 void Election::on_log(bool is_promise_pending, Nanos flush_time, Nanos now) {
   const Nanos promise_time = kFlushesPerPromiseMax * flush_time;
   if (awaits_candidate_ && is_promise_pending_) within_ = own_time(now) - heard_ + phase1_time();
-  const bool waits_for_disks = awaits_candidate_ || rival_since_ != kNever;
-  if (waits_for_disks && promise_time < promise_time_) deadline_ = std::min(deadline_, now);
+  if (promise_time < promise_time_) deadline_ = std::min(deadline_, now);
   is_promise_pending_ = is_promise_pending;
   promise_time_ = promise_time;
 }
@@ -154,7 +160,7 @@ bool Election::tick(bool leads, Nanos now, Effects& effects, bool able) {
   }
   const Nanos awake = own_time(now);
   const Nanos rival_by = rival_since_ == kNever ? 0 : rival_since_ + phase1_time() + promise_time_;
-  const Nanos due = std::max(std::max(expected_by(), rival_by) + turn(), ask_from_);
+  const Nanos due = std::max(std::max(missed_from(), rival_by) + turn(), ask_from_);
   if (awake < due) {
     deadline_ = now + (due - awake);
     return false;

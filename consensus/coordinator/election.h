@@ -23,6 +23,7 @@
 //   node's disk. That time starts again when the node's own promise is durable, and until then the
 //   node misses nobody. Only a majority with faster disks can therefore replace a working
 //   candidate.
+// - A takeover costs five flushes or more, so a coordinator may be late by one, up to a limit.
 #pragma once
 
 #include <cstdint>
@@ -89,8 +90,9 @@ class Election {
   Nanos turn() const { return slack() * (1 + rank()); }
   /// When the coordinator or candidate should have been heard.
   Nanos expected_by() const { return heard_ + within_ + (awaits_candidate_ ? promise_time_ : 0); }
+  Nanos missed_from() const;
   bool misses_coordinator(Nanos now) const {
-    return !is_promise_pending_ && own_time(now) > expected_by();
+    return !is_promise_pending_ && own_time(now) > missed_from();
   }
   void send_to_others(std::uint32_t question, Effects& effects) const;
   void on_told(Ballot ballot, Nanos now);

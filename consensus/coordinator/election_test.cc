@@ -426,13 +426,17 @@ TEST_F(ElectionTest, ACandidateGetsTheTimeThatPromisesTakeOnThisDisk) {
   EXPECT_TRUE(grants(0, ballot(2, 2)));
 }
 
-TEST_F(ElectionTest, SlowDisksDoNotDelayTheSuspicionOfACoordinator) {
+TEST_F(ElectionTest, ACoordinatorMayBeLateByOneFlushUpToALimit) {
   start(3, 1);
   election_->on_promised(ballot(1), now_);
-  election_->on_log(false, 3 * kSecond, now_);
-  settle();
-  pass(3 * kMillisecond);
-  EXPECT_FALSE(questions().empty());
+  for (const Nanos flush_time : {3 * kSecond, 20 * kMillisecond}) {
+    election_->on_log(false, flush_time, now_);
+    settle();
+    pass(std::min(flush_time, 100 * kMillisecond));
+    EXPECT_TRUE(questions().empty());
+    pass(3 * kMillisecond);
+    EXPECT_FALSE(questions().empty());
+  }
 }
 
 TEST_F(ElectionTest, AnAnnouncedCandidateGetsTheTimeToLogItsBallot) {
