@@ -19,6 +19,7 @@ Nanos OrderWatch::poll(const SubmitProbe& probe, Nanos now, Effects& effects) {
     if (rounds == 0 || !is_excused) rounds = std::min(rounds, kFailedRoundsMax) + 1;
   };
   count(rounds_since_success_);
+  count(rounds_since_majority_);
   if (values_wait_) count(rounds_since_proposal_);
   for (const Member& acceptor : configuration_.acceptors) {
     effects.send_now(acceptor.endpoint, MessageType::kSubmitProbe, probe).is_datagram = true;
@@ -45,9 +46,15 @@ void OrderWatch::on_ack(NodeId from, const SubmitAck& ack) {
     const bool has_proposed = std::exchange(ordered_below_, ack.ordered_below) != ack.ordered_below;
     if (has_proposed || !values_wait_) rounds_since_proposal_ = 0;
   }
-  if (!coordinator_heard_ || size(heard_) < configuration_.majority()) return;
-  has_succeeded_ = true;
-  rounds_since_success_ = 0;
+  if (size(heard_) < configuration_.majority()) return;
+  const bool ends_outage = std::exchange(rounds_since_majority_, 0) > kOutageRounds;
+  if (coordinator_heard_) {
+    has_succeeded_ = may_count_anew_ = true;
+    rounds_since_success_ = 0;
+  } else if (ends_outage && std::exchange(may_count_anew_, false)) {
+    rounds_since_success_ = 2;  // A lower count would mean is_confirmed().
+    rounds_since_proposal_ = 0;
+  }
 }
 
 OrderState OrderWatch::state() const {

@@ -26,6 +26,9 @@ class OrderWatch {
   /// A round does not fail if the coordinator or a candidate says that it waits for disks. After
   /// this many such rounds without progress, the disks count as stalled.
   static constexpr std::uint32_t kDiskRoundsMax = 300;
+  /// After this many rounds without a majority, the coordinator may have resigned for the same
+  /// reason. When the majority answers again, the failed rounds are therefore counted anew, once.
+  static constexpr std::uint32_t kOutageRounds = 4;
 
   /// `configuration` outlives it.
   explicit OrderWatch(const Configuration& configuration) : configuration_(configuration) {}
@@ -50,6 +53,8 @@ class OrderWatch {
 
   bool has_succeeded_ = false;
   std::uint32_t rounds_since_success_ = 0;
+  std::uint32_t rounds_since_majority_ = 0;
+  bool may_count_anew_ = false;
 
   bool values_wait_ = false;  // at the coordinator, by its last acknowledgement
   std::uint64_t ordered_below_ = 0;

@@ -56,6 +56,21 @@ TEST_F(OrderWatchTest, AMajorityWithoutTheCoordinatorIsNotEnough) {
   EXPECT_EQ(watch_.state(), OrderState::kCutOff);
 }
 
+TEST_F(OrderWatchTest, AMajorityThatIsBackGetsTheTimeForOneElection) {
+  ack_.received_below = 900;
+  rounds(1, {10, 11});
+  rounds(kTolerated + 2, {});
+  EXPECT_EQ(watch_.state(), OrderState::kCutOff);
+  rounds(kTolerated - 1, {11, 12});
+  EXPECT_EQ(watch_.state(), OrderState::kWorking);
+  EXPECT_FALSE(watch_.is_confirmed());
+  rounds(1, {11, 12});
+  EXPECT_EQ(watch_.state(), OrderState::kCutOff);
+  rounds(kTolerated + 2, {});
+  rounds(1, {11, 12});
+  EXPECT_EQ(watch_.state(), OrderState::kCutOff);
+}
+
 TEST_F(OrderWatchTest, ACoordinatorThatWasReplacedDoesNotCount) {
   for (std::uint32_t i = 0; i <= kTolerated; ++i) {
     rounds(1, {10});
