@@ -24,8 +24,7 @@ from harness.waiting import eventually
 from secret_cluster import (SERVERS, SecretCluster, backup_needs_the_secret,
                             key_is_rotated_under_load, servers_start)
 
-VICTIM = "server3"
-VICTIM_NODES = {4000: "acceptor3", 4001: "replica3", 4002: "proxy3"}  # by UDP port
+NODE_KINDS = {4000: "acceptor", 4001: "replica", 4002: "proxy"}  # by UDP port
 HEADERS = 14 + 20 + 8  # Ethernet, IPv4 and UDP
 ENVELOPE, KEY_AT, NUMBER_AT, TYPE_AT = 56, 30, 32, 5  # See dataplane/auth/envelope.h.
 CHALLENGE = 0xfc
@@ -49,7 +48,7 @@ def namespace(name):
 
 class Network(SecretCluster):
     def __init__(self, annulus, mode):
-        self.encrypted, self.recorded = mode == "encrypted", []
+        self.encrypted, self.recorded, self.victim = mode == "encrypted", [], None
         text = (ROOT / "docs/examples/servers-dpdk.toml").read_text().replace("10.0.0.", "10.77.0.")
         for k in (1, 2, 3):
             text = text.replace(f"10.1.0.{k}:", "0.0.0.0:")
@@ -72,7 +71,7 @@ class Network(SecretCluster):
         """The bridge's port towards the victim."""
         with namespace("bridge"):
             tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-        tap.bind((f"port{SERVERS.index(VICTIM) + 1}", 0x0003))
+        tap.bind((f"port{SERVERS.index(self.victim) + 1}", 0x0003))
         tap.setblocking(False)
         return tap
 
@@ -83,7 +82,8 @@ class Network(SecretCluster):
         by_node = defaultdict(list)
         for packet in packets:
             port = struct.unpack(">H", packet[36:38])[0]
-            by_node["acceptor3" if packet[0] & 1 else VICTIM_NODES[port]].append(packet)
+            kind = "acceptor" if packet[0] & 1 else NODE_KINDS[port]
+            by_node[self.victim.replace("server", kind)].append(packet)
         with self.tap() as tap:
             for node, addressed in by_node.items():
                 def refused():
@@ -118,6 +118,10 @@ def altered(packet, at, mask):
 
 def traffic_is_recorded(cluster):
     """Values can be read on the network unless they are encrypted."""
+    # The coordinator sends the multicast, so none is on the way to its server.
+    third = snapshots(cluster.annulus, cluster.directory, "acceptor3")["acceptor3"]
+    coordinates = counter(third, "order", "coordinates", required=True)
+    cluster.victim = "server2" if coordinates else "server3"
     with cluster.tap() as tap:
         for number in range(1, 11):
             expect(cluster.clients.cli("INCR", "n"), str(number))
@@ -160,9 +164,9 @@ def forgeries_are_refused(cluster):
 
 def replays_after_a_restart_are_refused(cluster):
     """The new process has no memory of the packets, and still accepts none of them."""
-    cluster.kill(VICTIM)
-    cluster.start(VICTIM)
-    cluster.said(VICTIM, "\nready\n", seconds=100)
+    cluster.kill(cluster.victim)
+    cluster.start(cluster.victim)
+    cluster.said(cluster.victim, "\nready\n", seconds=100)
     cluster.is_healthy()
     before = cluster.state()
     cluster.refuses(cluster.recorded, "drop_replayed", "drop_stale")
