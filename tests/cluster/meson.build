@@ -84,6 +84,7 @@ foreach name, command : {
                     '--secret'],
   'server_traffic_memif': [files('processes/server_traffic.py'), annulus, 'memif'],
   'servers_memif': [files('processes/three_servers.py'), annulus, 'memif'],
+  'slow_disks': [files('storage/slow_disks.py'), annulus],
   'state_transfer_memif': [files('faults/state_transfer.py'), annulus, 'memif'],
 } : {})
   test(name, python, args: command, suite: 'cluster', timeout: 300, env: python_env)
