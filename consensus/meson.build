@@ -28,6 +28,7 @@ consensus_sources = {
     'learner/hint_sender.cc',
     'learner/index_questions.cc',
     'learner/learner.cc',
+    'learner/local_reads.cc',
     'learner/local_replies.cc',
     'learner/offered_replies.cc',
     'proposer/order_watch.cc',

@@ -127,7 +127,7 @@ enum class Defect : std::uint8_t {
   kIndexIgnoresBallots,   // a coordinator's read index counts although a quorum has moved on
   kIndexIgnoresRecovery,  // a new coordinator's read index leaves out what Phase 1 recovered
   kIndexWithoutQuorum,    // a coordinator's read index counts without the answers of a quorum
-  kReadAtRepeatedWrite,   // a positioned read runs at a write that is skipped or repeated
+  kLostReadRepeated,      // a read that lost its position is sent again after a later write
   kReadSeesSpeculation,   // a read is served from a class that an undecided write has changed
   kFallbackMixesRoots,    // a recovery uses a class of another root without its missing commands
   kCount,
@@ -250,7 +250,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "index-ignores-ballots",
     "index-ignores-recovery",
     "index-without-quorum",
-    "read-at-repeated-write",
+    "lost-read-repeated",
     "read-sees-speculation",
     "fallback-mixes-roots",
 };

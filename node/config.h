@@ -185,7 +185,7 @@ struct ProcessConfig {
   bool compress = false;  // batches, where that pays, by proxies and clients
   /// How proxies and clients have commands executed that only read: "ordered", or "index", which is
   /// statemachine::Reads::kIndex.
-  std::string reads = "ordered";
+  std::string reads = "index";
   /// Replicas verify their state in the background and compare its hash with each other.
   bool verify_state = true;
   /// Whether `speculation` includes writes: "on", "off", or "auto", which is on where ordering

@@ -130,17 +130,17 @@ TEST_F(ProxyTest, ClientsThatNeverReadAreClosedOnlyWhenOthersNeedTheirMemory) {
   std::string requests = encode({"CLIENT", "NO-EVICT", "ON"});
   std::vector<std::unique_ptr<Socket>> slow;
   for (int i = 0; i < 2'000; ++i) requests += encode({"GET", "big"});
-  for (int i = 0; i < 8; ++i) {
+  for (int i = 0; i < 12; ++i) {
     slow.push_back(std::make_unique<Socket>(proxy_->port(), 4'096));
     slow.back()->queue(i == 1 ? requests : requests.substr(requests.find("*2")));
     slow.back()->send_some();
   }
-  ASSERT_TRUE(run_until({}, [&] { return count(ProxyCounter::kPausedOutput) >= 8; }));
+  ASSERT_TRUE(run_until({}, [&] { return count(ProxyCounter::kPausedOutput) >= 12; }));
   for (int i = 0; i < 100; ++i) {
     expect_answer(good, encode({"GET", "big"}), "$40000\r\n" + value + "\r\n");
   }
   turn(options_.output_stall / 2);
-  EXPECT_EQ(count(ProxyCounter::kConnectionsOpen), 9u);
+  EXPECT_EQ(count(ProxyCounter::kConnectionsOpen), 13u);
   // One of them starts to read, and gets all it asked for.
   const std::size_t whole = 2'000 * (value.size() + 10);
   ASSERT_TRUE(run_until({slow[0].get()}, [&] { return slow[0]->received.size() >= whole; }));
@@ -196,13 +196,15 @@ TEST_F(ProxyTest, ClientsThatWantNoRepliesAreExecutedWhole) {
 }
 
 /// Another replica may answer a read in a slow one's place, with what it has by then.
-TEST_F(ProxyTest, AWriteWaitsForTheConnectionsEarlierReadsOfItsKeys) {
+TEST_F(ProxyTest, WithoutItsOwnReplicaAWriteWaitsForTheEarlierReads) {
   start();
   Socket first(proxy_->port());
   Socket second(proxy_->port());
   expect_answer(first, encode({"MSET", "a", "0", "b", "0"}), "+OK\r\n");
   expect_answer(second, encode({"PING"}), "+PONG\r\n");
   alive_ = false;
+  replicas_.front()->local_reads.set_state(consensus::LocalReads::State::kBehind);
+  turn();
   const auto replicated_with = [&](Socket& socket, const std::string& stream) {
     const std::uint64_t before = count(ProxyCounter::kCommandsReplicated);
     socket.received.clear();
@@ -212,7 +214,7 @@ TEST_F(ProxyTest, AWriteWaitsForTheConnectionsEarlierReadsOfItsKeys) {
     return count(ProxyCounter::kCommandsReplicated) - before;
   };
   const std::string writes = encode({"SET", "c", "1"}) + encode({"MSET", "d", "1", "a", "1"});
-  EXPECT_EQ(replicated_with(first, encode({"MGET", "a", "b"}) + writes), 2u);
+  EXPECT_EQ(replicated_with(first, encode({"MGET", "a", "b"}) + writes), 1u);
   const std::string transaction = encode({"MULTI"}) + encode({"DEL", "a"}) + encode({"EXEC"});
   EXPECT_EQ(replicated_with(second, encode({"GET", "b"}) + transaction), 1u);
   alive_ = true;

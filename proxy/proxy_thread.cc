@@ -31,7 +31,8 @@ statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
   client.sessions_max = std::max(client.sessions_max, 2 * sessions);
   client.session_window_max =
       std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
-  client.streams = options.connections_max() + 1;  // one for each connection, and the proxy's own
+  client.ordered_streams = options.connections_max();
+  client.streams = options.stream(OwnStream::kCount);
   return client;
 }
 
@@ -339,6 +340,9 @@ void ProxyThread::on_completions(std::span<const Completion> completions, Nanos 
     }
     if (status != CommandStatus::kOutcomeUnknown) sessions_.set_cluster_silent(false);
     replies_.complete(completion, now, [&](Connection& connection, Slot& slot, RespWriter& writer) {
+      if (status == CommandStatus::kOk || status == CommandStatus::kNotFound) {
+        connection.has_moved &= client_.map() != nullptr;
+      }
       memory_.note_reply(connection, slot.reply_units, completion.reply.size());
       dispatcher_.render(connection, slot, completion, now, writer);
     });

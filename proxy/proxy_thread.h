@@ -67,6 +67,12 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
   void complete_own(const statemachine::Completion& completion, Nanos now);
   bool has_room_for(std::uint64_t tag, std::uint64_t bytes) override;
   void on_hints(std::span<const std::uint64_t> topics, Nanos now) override;
+  std::uint64_t reader_time() override {
+    return static_cast<std::uint64_t>(clock_.time().now_ms());
+  }
+  void on_clock_behind(consensus::PartitionMask partitions, std::uint64_t time) override {
+    clock_.on_clock_behind(partitions, time);
+  }
 
   ThreadState& state_;
   Listener* const listener_;

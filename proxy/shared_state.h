@@ -28,10 +28,18 @@ struct ThreadState;
 /// The clients of one proxy may have this many subscriptions in total.
 constexpr std::uint64_t kSubscriptionsMax = 1'000'000;
 
+/// The streams of a thread's own commands. They are apart because a write holds its whole batch
+/// back for the earlier reads of its stream.
+enum class OwnStream : std::uint8_t { kReads, kWrites, kHub, kCount };
+
 struct ProxyOptions {
   /// Returns the limit of both ports together. Every Connection::index is below it.
   std::uint32_t connections_max() const {
     return clients_max + (sentinel ? sentinel->clients_max : 0);
+  }
+  /// The streams of the connections come first.
+  std::uint32_t stream(OwnStream own) const {
+    return connections_max() + static_cast<std::uint32_t>(own);
   }
 
   std::string address = "127.0.0.1";

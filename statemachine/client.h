@@ -5,8 +5,9 @@
 // One core owns a client. Guaranteed: commands of one session are executed in the order in which
 // they were submitted, and a command that changes state is executed at most once. (Those of
 // different sessions only change places when a coordinator is lost.) A command that fits no value
-// is sent in pieces first: only its own session waits for it. Not guaranteed: that a read repeated
-// because its replica did not answer still sees the state before the commands submitted after it.
+// is sent in pieces first: only its own session waits for it. A read that is repeated, because its
+// replica did not answer, may see later commands, unless it is in one of the
+// ClientOptions::ordered_streams.
 //
 // Reads may do without a place in the order (ClientOptions::reads). They see all that was answered
 // before they were submitted, to whomever, as others do. Or they may be stale (kStaleRead): then
@@ -20,6 +21,7 @@
 #include <span>
 #include <string>
 
+#include <vector>
 #include "consensus/client_counters.h"
 #include "consensus/ring.h"
 #include "dataplane/stage.h"
@@ -27,6 +29,7 @@
 #include "statemachine/batch.h"
 
 namespace annulus::consensus {
+class LocalReads;
 class OrderWatch;
 class PeerBeacons;
 class VersionHandshake;
@@ -40,14 +43,18 @@ struct RoutingServices;
 /// How commands that only read get to see the latest state.
 enum class Reads : std::uint8_t {
   kOrdered,  // each has its place among all commands
-  kIndex,    // by asking a majority of the acceptors what that is: see
-             // consensus/learner/read_index.h. They are ordered while no replica answers, or where
-             // commands before them still are
+  kIndex,    // One replica executes them outside the order; see docs/internals/reads.md.
 };
 
 /// Flags of one command that only reads and may be stale: a replica answers it at once, from what
 /// it has executed, also while no majority of the acceptors lives.
 constexpr std::uint8_t kStaleRead = kReadOnly | 0x80;
+/// Flags of a read that must follow what the client has submitted before it in other streams.
+constexpr std::uint8_t kOrderedRead = kReadOnly | 0x40;
+
+/// The status of a read in an ordered stream that was not answered before a later write of that
+/// stream was executed. The state that it had to see is gone.
+constexpr CommandStatus kPositionLost{102};
 
 struct ClientOptions {
   std::uint64_t cluster = 0;
@@ -88,6 +95,12 @@ struct ClientOptions {
   // The client asks these for the key class of each command, and saves the replicas that work.
   // Clusters set it for their clients. Results are the same without it.
   std::shared_ptr<const RoutingServices> routing = {};
+  // In the streams below this number, commands take effect in the order of their submission
+  // whichever replicas answer, and reads complete in that order. The outstanding writes of a stream
+  // must be in one session. A write gets kWindowFull while Client::holds_back_write() is true.
+  std::uint32_t ordered_streams = 0;
+  // The replicas of the client's process. A server sets them for its proxies.
+  std::vector<consensus::LocalReads*> local_replicas = {};
 };
 /// Smaller batches fit a frame anyway.
 constexpr std::uint32_t kCompressFrom = 1'024;
@@ -131,6 +144,11 @@ class CompletionSink {
   virtual bool has_room_for(std::uint64_t /*tag*/, std::uint64_t /*bytes*/) { return true; }
   /// Topics that may have changed; see Client::listen(). consensus::kEveryTopic stands for all.
   virtual void on_hints(std::span<const std::uint64_t> /*topics*/, Nanos /*now*/) {}
+  /// The time that the reads of ordered streams carry, for a service with an ordered clock, or 0.
+  virtual std::uint64_t reader_time() { return 0; }
+  /// A read is repeated until the clock of these partitions has reached `time`. The sink has to
+  /// order a tick, but not from within this call.
+  virtual void on_clock_behind(consensus::PartitionMask /*partitions*/, std::uint64_t /*time*/) {}
 };
 
 enum class SubmitOutcome : std::uint8_t {
@@ -165,6 +183,9 @@ enum class ClientCounter : std::uint8_t {
   kStaleReads,           // answered, perhaps stale
   kRepliesFetched,       // that were above kReplyBytesMax
   kFetchesRetried,       // commands that were sent again, because their long reply was lost
+  kReadsPositioned,      // executed next to a write of their stream, without being in its batch
+  kReadsRepeated,        // sent again to keep their stream's order, or after a tick
+  kPositionsLost,        // reads that ended with kPositionLost
   kCount,
 };
 
@@ -195,6 +216,11 @@ class Client final : public dataplane::Stage {
   SubmitOutcome submit(SessionHandle session, std::uint8_t service, std::uint8_t flags,
                        std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
                        std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
+
+  /// Whether a write in this ordered stream has to wait for the completion of earlier reads.
+  bool holds_back_write(SessionHandle session, std::uint32_t stream) const;
+  /// The cluster's feature level, as far as the client has heard of it.
+  std::uint16_t feature_level() const;
 
   /// Asks for a hint whenever a service raises `topic` (see HintSink), from feature level 2 on.
   /// Listen first, then look at the state, and look again upon each hint. Hints may be spurious, be

@@ -40,6 +40,8 @@ class PartitionedClient final : public dataplane::Stage {
                        std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
                        std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
 
+  bool holds_back_write(std::uint32_t place, SessionHandle session, std::uint32_t stream);
+
   /// As Client's, for the replicas of all partitions.
   void listen(std::uint64_t topic) { lanes_[0]->listen(topic); }
   void unlisten(std::uint64_t topic) { lanes_[0]->unlisten(topic); }

@@ -125,6 +125,9 @@ class Replies {
     entries_[count_++] = {status, static_cast<std::uint32_t>(used_), bytes};
     used_ += padded(bytes);
   }
+  /// Changes the status of the reply that done() has ended last.
+  void set_last_status(CommandStatus status) { entries_[count_ - 1].status = status; }
+
   std::uint32_t count() const { return count_; }
   std::span<const Entry> entries() const { return entries_.first(count_); }
   std::span<const std::byte> bytes(const Entry& entry) const {

@@ -48,7 +48,7 @@ class HintBoard {
   /// Whether hints may have been raised for that batch. A reply that depends on another worker's
   /// part sees that worker's hints, because the part is published after them.
   bool may_have_hints(std::uint64_t position) const {
-    return position < raised_below_.load(std::memory_order_relaxed);
+    return position >> 63U != 0 || position < raised_below_.load(std::memory_order_relaxed);
   }
 
   // These are for the network stage.

@@ -42,6 +42,7 @@ class LocalReplies::ClientEnd final : public dataplane::Transport {
     return inner_->link_state(peer);
   }
   Status join(const Endpoint& group) override { return inner_->join(group); }
+  int wait_descriptor() const override { return inner_->wait_descriptor(); }
   Endpoint endpoint() const override { return inner_->endpoint(); }
   std::uint32_t frame_bytes_max() const override { return inner_->frame_bytes_max(); }
   void register_counters(dataplane::Registry& registry, const std::string& node) const override {
@@ -111,7 +112,7 @@ LocalReplies::Ring* LocalReplies::ring_for(const ReplyFrame& reply, std::uint32_
 std::unique_ptr<dataplane::Transport> LocalReplies::add_to(
     std::unique_ptr<dataplane::Transport> transport) {
   const auto found = std::ranges::find(options_.clients, transport->endpoint());
-  CHECK(found != options_.clients.end() && transport->wait_descriptor() < 0);
+  CHECK(found != options_.clients.end());
   return std::make_unique<ClientEnd>(*this, found - options_.clients.begin(), std::move(transport));
 }
 

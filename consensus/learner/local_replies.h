@@ -44,7 +44,7 @@ class LocalReplies {
 
   /// Returns `transport` with the replies to its endpoint added to what it receives. The endpoint
   /// is one of the clients', and this object outlives the result. Nothing wakes a client that waits
-  /// for the transport's descriptor, so it must have none.
+  /// for the transport's descriptor, so it has to look while it expects replies.
   std::unique_ptr<dataplane::Transport> add_to(std::unique_ptr<dataplane::Transport> transport);
 
  private:

@@ -45,6 +45,10 @@ class ReadIndex {
   ReadIndex(const Configuration& configuration, std::uint64_t epoch)
       : questions_(configuration, epoch) {}
 
+  /// Whether add() would drop a batch, although there will probably be room soon.
+  bool is_congested(Nanos now) {
+    return next_ - first_ == kBatchesMax && now - at(first_).received < 100 * kMillisecond;
+  }
   /// A whole batch of reads has come. `tells`: its answer is to say as of which instance it is.
   void add(const Value& value, const Slice& bytes, Nanos now, bool tells = false);
   /// One that may be stale, as of `from` or later. If too many wait, the oldest is dropped.

@@ -51,6 +51,7 @@ bool Reader::hopeful(Nanos now) const {
 /// The next in turn that is not avoided. One that was is tried by one batch; the others go on
 /// avoiding it until it answers.
 std::uint16_t Reader::choose(Nanos now) {
+  if (local_ != kNobody && avoided_until_[local_] == 0) return local_;
   const auto replica =
       answerers_.next([&](std::uint16_t one) { return avoided_until_[one] <= now; });
   if (!replica) return kNobody;
@@ -88,7 +89,9 @@ void Reader::send(const Value& value, Slice bytes, std::uint16_t replica, Nanos 
   batch.bytes = std::move(bytes);
   batch.stale_from = stale_from;
   counters_[ReaderCounter::kBatches].add();
-  const bool wanted = replica != kNobody && avoided_until_[replica] == 0;
+  // A steady pipeline would otherwise never return to the replica of its own process.
+  const bool wanted = replica != kNobody && avoided_until_[replica] == 0 &&
+                      (local_ == kNobody || avoided_until_[local_] != 0);
   send_to(wanted ? replica : choose(now), batch, now, effects);
 }
 
@@ -122,8 +125,15 @@ void Reader::send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& ef
   // Once every replica has had its turn, they may all be executing a slow read.
   const Nanos backoff =
       batch.sends > answerers_.replicas().size() ? 3 * (now - batch.first_sent_at) : 0;
-  batch.due = now + std::max(timer_.timeout(), std::min(backoff, kReadBackoffMax));
+  const bool is_last = batch.repeated && batch.stale_from == Instance{};
+  const Nanos patience = options_.patience * (replica == local_ || is_last ? 10 : 1);
+  batch.due = now + std::max({timer_.timeout(), patience, std::min(backoff, kReadBackoffMax)});
   next_due_ = std::min(next_due_, batch.due);
+  if (replica == local_ && !local_channel_->reads.full()) {
+    local_channel_->reads.push(
+        {batch.value, dataplane::copy_to_heap(batch.bytes.bytes()), batch.stale_from});
+    return;
+  }
   const Endpoint& to = configuration_.learners[replica].endpoint;
   const std::uint32_t bytes = fragment_bytes(options_.frame_bytes_max);
   if (batch.stale_from == Instance{}) {

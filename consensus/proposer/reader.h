@@ -12,6 +12,7 @@
 #include <cstdint>
 
 #include "consensus/effects.h"
+#include "consensus/learner/local_reads.h"
 #include "consensus/proposer/replica_rotation.h"
 #include "consensus/proposer/reply_timer.h"
 #include "consensus/ring.h"
@@ -23,6 +24,10 @@ struct ReaderOptions {
   PartitionMask partitions = kAllPartitions;  // replicas that hold all of these may answer
   std::uint32_t frame_bytes_max = 1'252;      // of the transport
   Nanos answer_within = 20 * kMillisecond;    // until delays have been measured
+  /// A replica gets at least this long. The replica of the client's process, and the last one
+  /// before a batch is given up, get ten times as long, so that a busy host does not have reads
+  /// ordered.
+  Nanos patience = 0;
 };
 
 enum class ReaderCounter : std::uint8_t {
@@ -47,6 +52,12 @@ class Reader {
   static constexpr std::uint32_t place_of(std::uint64_t sequence) { return sequence % kWindow; }
   static constexpr std::uint64_t place_bit(std::uint64_t sequence) {
     return std::uint64_t{1} << place_of(sequence);
+  }
+
+  /// `replica` is asked first, through `channel`. They are null and kNobody if there is none.
+  void set_local(LocalReads::Channel* channel, std::uint16_t replica) {
+    local_channel_ = channel;
+    local_ = replica;
   }
 
   /// Some replica is expected to answer.
@@ -124,6 +135,8 @@ class Reader {
   std::array<Nanos, kLearnersMax> avoided_until_{};  // by learner; 0: it is not
   std::array<Nanos, kLearnersMax> avoided_for_{};
   std::array<Nanos, kLearnersMax> late_at_{};  // when that was found last
+  LocalReads::Channel* local_channel_ = nullptr;
+  std::uint16_t local_ = kNobody;
   ReplyTimer timer_;
   Nanos next_due_ = kNever;
   dataplane::Counters<ReaderCounter> counters_;

@@ -9,6 +9,8 @@ namespace annulus::consensus {
 namespace {
 
 constexpr std::uint32_t kProposedAhead = 8;
+/// A replica that is further behind the decisions leaves the reads of its process to others.
+constexpr std::uint64_t kLocalLagMax = 2 * std::uint64_t{kUndecidedMax};
 constexpr const char* kRefusedRemedy =
     ". This happens when their logs were restored from older copies. If that was intended, move "
     "this replica's directory away and start it again. If not, its checkpoint is intact: stop all "
@@ -129,7 +131,9 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     learner_.set_merges(own.merges);
     learner_.tick(now, effects_, heard);
     deadline = std::min(deadline, tick_recovery(now, heard));
-    deadline = std::min({deadline, serve_reads(now), run_checks(now)});
+    const dataplane::PollResult local = take_local_reads(now);
+    work += local.work;
+    deadline = std::min({deadline, local.deadline, serve_reads(now), run_checks(now)});
     if (now >= figures_at_) refresh_figures(now);
   }
   port_.send(now, effects_);
@@ -319,23 +323,48 @@ void LearnerNode::on_query(const Received& in, Nanos now) {
                                                      in.frame.header->payload_hash, pool_);
   if (outcome == AssemblyOutcome::kNoMemory) counters_[NodeCounter::kDropQueryNoMemory].add();
   if (outcome != AssemblyOutcome::kComplete) return;
-  if (in.type == MessageType::kStaleRead) {
-    // A replica that has just started, or gone back to a checkpoint, may have a very old state.
-    const Instance from{message<StaleRead>(in.frame).from.get()};
-    const bool has_caught_up =
-        caught_up_below_ != Instance{} && learner_.delivered_below() >= caught_up_below_;
-    if (from == kLatest || !has_caught_up) {
-      reads_.add(value, query.assembly.bytes(), now, true);
-    } else {
-      reads_.add_stale(value, query.assembly.bytes(), from, now);
-    }
-  } else if (reads) {
-    reads_.add(value, query.assembly.bytes(), now);
+  if (reads) {
+    const bool is_stale = in.type == MessageType::kStaleRead;
+    const Instance from{is_stale ? message<StaleRead>(in.frame).from.get() : 0};
+    add_reads({value, query.assembly.bytes(), is_stale ? std::max(from, kFirstInstance) : from},
+              now);
   } else {
     // A full ring drops the query: the client will ask again.
     rings_.deliveries.push({DeliveryKind::kQuery, Instance{}, value, query.assembly.bytes(), now});
   }
   query = {};
+}
+
+void LearnerNode::add_reads(const LocalReads::Batch& batch, Nanos now) {
+  if (batch.stale_from == Instance{}) return reads_.add(batch.value, batch.bytes, now);
+  // A replica that has just started, or gone back to a checkpoint, may have a very old state.
+  const bool has_caught_up =
+      caught_up_below_ != Instance{} && learner_.delivered_below() >= caught_up_below_;
+  if (batch.stale_from == kLatest || !has_caught_up) {
+    return reads_.add(batch.value, batch.bytes, now, true);
+  }
+  reads_.add_stale(batch.value, batch.bytes, batch.stale_from, now);
+}
+
+/// Also tells the clients of its process whether to send more.
+dataplane::PollResult LearnerNode::take_local_reads(Nanos now) {
+  using State = LocalReads::State;
+  LocalReads* const local = options_.local_reads;
+  if (local == nullptr) return {0, kNever};
+  const ReplicaRecovery::Standing own = standing();
+  const bool is_open = own.takes_queries && history_check_.confirmed();
+  const bool is_behind = own.is_recovering || learner_.behind_log() ||
+                         caught_up_below_ == Instance{} ||
+                         learner_.decided_below() > learner_.delivered_below() + kLocalLagMax;
+  local->set_state(!is_open ? State::kClosed : is_behind ? State::kBehind : State::kCurrent);
+  std::uint32_t taken = 0;
+  for (LocalReads::Batch batch;
+       taken < Port::kBurst && !reads_.is_congested(now) && local->next_reads(batch); ++taken) {
+    if (is_open) add_reads(batch, now);
+    local_read_at_ = now;
+  }
+  if (wait_descriptor() < 0) return {taken, kNever};
+  return {taken, now + std::clamp(now - local_read_at_, LocalReads::kLookEvery, kMillisecond)};
 }
 
 /// Asks how far reads have to wait, and queues those that are due behind the values that they must
@@ -363,6 +392,9 @@ Nanos LearnerNode::serve_reads(Nanos now) {
 // --- From the workers
 
 void LearnerNode::allow_local_replies(bool is_allowed) {
+  if (!is_allowed && options_.local_reads != nullptr) {
+    options_.local_reads->set_state(LocalReads::State::kClosed);
+  }
   LocalReplies* const local = rings_.replies.local();
   if (local == nullptr) return;
   is_allowed ? local->open(options_.identity.node, configuration_.epoch) : local->close();

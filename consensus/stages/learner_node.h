@@ -10,6 +10,7 @@
 #include "consensus/learner/delivery.h"
 #include "consensus/learner/hint_sender.h"
 #include "consensus/learner/learner.h"
+#include "consensus/learner/local_reads.h"
 #include "consensus/learner/offered_replies.h"
 #include "consensus/learner/pending_queries.h"
 #include "consensus/learner/read_index.h"
@@ -38,6 +39,8 @@ struct LearnerNodeOptions {
   ReportError report = {};
   /// From the acceptor of its process, if there is one. It outlives the node.
   GroupFeed* feed = nullptr;
+  /// From the clients of its process, or null. It outlives the node.
+  LocalReads* local_reads = nullptr;
 };
 
 class LearnerNode final : public dataplane::Stage {
@@ -89,6 +92,8 @@ class LearnerNode final : public dataplane::Stage {
   std::uint32_t take_from_feed(Nanos now);
   void handle(const Received& in, Nanos now);
   void on_query(const Received& in, Nanos now);
+  void add_reads(const LocalReads::Batch& batch, Nanos now);
+  dataplane::PollResult take_local_reads(Nanos now);
   void on_reply_pull(const Received& in, Nanos now);
   void take_notice(ReplyFrame& notice, Nanos now);
   Nanos serve_reads(Nanos now);
@@ -132,6 +137,7 @@ class LearnerNode final : public dataplane::Stage {
   ReadIndex reads_;
   /// The next instance to deliver when the replica was last caught up. It is 0 until then.
   Instance caught_up_below_{};
+  Nanos local_read_at_ = 0;
   const Rings rings_;
   HintSender hints_{rings_.replies.hints()};
   std::unique_ptr<ReplicaRecovery> recovery_;  // may be null

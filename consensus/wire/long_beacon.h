@@ -13,7 +13,7 @@ struct LongBeacon {
   u64le epoch;   // It rises with each change of the master.
   u32le master;  // the id of a proxy
   std::uint8_t is_ready;
-  std::uint8_t is_full;       // The sender is at its limit of connections.
+  std::uint8_t is_full;       // The sender can take no further client.
   std::uint8_t hears_master;  // The master itself has told the sender that it is ready.
 };
 static_assert(sizeof(LongBeacon) == 15);

@@ -24,8 +24,8 @@
 //
 // Values longer than a frame travel as fragments: each a frame that stands alone.
 //
-// Reads may do without a place in the order (Read). The replica that gets them asks a majority how
-// far it has accepted (IndexAsk, IndexAnswer), and executes them once it is past that: see
+// Reads may do without a place in the order (Read). The replica that gets them asks the
+// acceptors for an index (IndexAsk, IndexAnswer), and executes them once it is past that: see
 // read_index.h. Or they may be stale (StaleRead): then it executes them as soon as it has executed
 // what their client has seen, and says as of which instance (StaleReply).
 //

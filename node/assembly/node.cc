@@ -297,6 +297,7 @@ class ReplicaHost final : public Node {
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
     if (!setup.feeds.empty()) options.feed = setup.feeds.front();
+    if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);
     return options;
@@ -311,6 +312,7 @@ class ReplicaHost final : public Node {
     options.epoch = epoch_;
     options.support = support_of(setup);
     options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
+    if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
     options.limits = recorded.limit_options(setup);
     const auto replica = setup.ring.learner_index(setup.node.id);
     CHECK(replica.has_value());
@@ -380,6 +382,7 @@ std::vector<proxy::ThreadClient> thread_clients(const NodeSetup& setup) {
   for (dataplane::Transport* transport : setup.thread_transports) {
     clients.push_back({client_options(setup.cluster, setup.process), transport});
   }
+  for (proxy::ThreadClient& client : clients) client.options.local_replicas = setup.local_reads;
   return clients;
 }
 

@@ -8,6 +8,7 @@
 #include <thread>
 #include <vector>
 
+#include "consensus/learner/local_reads.h"
 #include "consensus/learner/local_replies.h"
 #include "consensus/ring.h"
 #include "consensus/stages/acceptor_node.h"
@@ -58,6 +59,8 @@ struct NodeSetup {
   std::vector<dataplane::Transport*> thread_transports = {};
   /// Replicas: the reply rings from their workers to the proxies of their process, or null.
   consensus::LocalReplies* local_replies = nullptr;
+  /// A proxy has one for each replica of its process, and such a replica has its own.
+  std::vector<consensus::LocalReads*> local_reads = {};
 };
 
 /// The stages of one node, without threads.
@@ -116,7 +119,7 @@ void add_client_counters(dataplane::Registry& registry, const std::string& node,
 /// What a native client needs to know of the cluster.
 statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,
                                            bool compress = false,
-                                           const std::string& reads = "ordered");
+                                           const std::string& reads = "index");
 /// Returns the options for a client that is not a cluster member, from its process settings.
 statemachine::ClientOptions client_options(const ClusterConfig& cluster,
                                            const ProcessConfig& process);

@@ -67,7 +67,7 @@ class Loader {
     root_.finish();
     whole();
     if (!mistakes_.none()) return Error{mistakes_.text()};
-    for (const std::string& warning : config_warnings(config_.cluster, unnamed_)) {
+    for (const std::string& warning : config_warnings(config_.cluster, config_.process, unnamed_)) {
       config_.warnings.push_back(config_.path + ": " + warning);
     }
     return {};
@@ -426,7 +426,7 @@ class Loader {
     reader.number("proxy_threads", 1, kProxyThreadsMax, out.proxy_threads);
     reader.boolean("verify_state", out.verify_state);
     reader.boolean("compress", out.compress);
-    std::size_t reads = 0;
+    std::size_t reads = 1;
     const toml::table* const process = root_.table("process");
     if (process != nullptr && (*process)["reads"].value<std::string>() == "stale") {
       reader.note("reads",

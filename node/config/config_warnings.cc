@@ -82,7 +82,7 @@ void warn_of_weaker_proxies(const ClusterConfig& cluster, std::vector<std::strin
 
 }  // namespace
 
-std::vector<std::string> config_warnings(const ClusterConfig& cluster,
+std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,
                                          const std::vector<std::string>& unnamed) {
   std::vector<std::string> warnings;
   if (cluster.mode == Mode::kSmr && cluster.count(NodeKind::kAcceptor) == 1) {
@@ -102,6 +102,12 @@ std::vector<std::string> config_warnings(const ClusterConfig& cluster,
         program_name() + " keygen FILE`");
   }
   warn_of_weaker_proxies(cluster, warnings);
+  if (cluster.mode == Mode::kSmr && process.reads == "ordered") {
+    warnings.emplace_back(
+        "with reads = \"ordered\" in [process], every read goes to all servers and into their "
+        "logs, "
+        "and takes as long as a write; delete that line, and reads stay linearizable");
+  }
   if (has_joiners(cluster) && !unnamed.empty()) {
     warnings.push_back("the names " + comma_list(unnamed) +
                        " come from the order of the tables, so deleting a table would rename "

@@ -10,7 +10,7 @@
 namespace annulus::tools {
 
 /// `unnamed` are the default names of the nodes whose tables have no `name`.
-std::vector<std::string> config_warnings(const ClusterConfig& cluster,
+std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,
                                          const std::vector<std::string>& unnamed);
 
 }  // namespace annulus::tools

@@ -9,6 +9,7 @@
 #include <thread>
 #include <utility>
 
+#include <map>
 #include "dataplane/threads.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/node.h"
@@ -58,6 +59,7 @@ struct Cluster::Impl {
   const ServiceFactory services;
   std::vector<ServiceVersions> service_versions;  // as the first replica's services say
   std::shared_ptr<const statemachine::RoutingServices> routing;
+  std::map<std::uint32_t, consensus::LocalReads> local_reads;  // by the index of a replica
   std::vector<std::unique_ptr<Node>> nodes;
   // Replaced replicas stay, because others may still refer to the frames that they sent.
   std::vector<std::unique_ptr<Node>> retired_nodes;
@@ -79,7 +81,12 @@ Cluster::Impl::Impl(const ClusterOptions& options)
       clients_max(options.clients_max),
       network(local_endpoints(config, clients_max), {.mtu = config.mtu}),
       services(options.services),
-      cores(process, registry, options.gated) {}
+      cores(process, registry, options.gated) {
+  for (std::uint32_t i = 0; i < config.nodes.size(); ++i) {
+    if (config.nodes[i].kind == NodeKind::kReplica)
+      local_reads.try_emplace(i, config.nodes[i].address);
+  }
+}
 
 /// An existing log says which cluster this is, and that it is not a new one.
 Status Cluster::Impl::find_logs() {
@@ -103,6 +110,8 @@ Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
   // An earlier start may have ended before all logs were made.
   const bool first =
       node.kind == NodeKind::kAcceptor && !node.directory.empty() && log_expected(node);
+  std::vector<consensus::LocalReads*> own;
+  if (local_reads.contains(index)) own.push_back(&local_reads.at(index));
   return make_node({.cluster = config,
                     .ring = ring,
                     .node = node,
@@ -111,7 +120,8 @@ Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
                     .workers = workers != 0 ? workers : workers_of(process, node),
                     .process = process,
                     .service_versions = service_versions,
-                    .start_from = start},
+                    .start_from = start,
+                    .local_reads = own},
                    factory);
 }
 
@@ -254,6 +264,8 @@ Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& 
   node.tls = tls;
   dataplane::LocalTransport& transport = next_client().transport;
   NodeSetup setup{.cluster = config(), .ring = ring(), .node = node, .transport = transport};
+  setup.process.reads = impl_->process.reads;
+  for (auto& [index, reads] : impl_->local_reads) setup.local_reads.push_back(&reads);
   for (std::uint32_t thread = 1; thread < impl_->process.proxy_threads; ++thread) {
     if (impl_->clients == impl_->clients_max) {
       return Error{"each of the " + std::to_string(impl_->process.proxy_threads) +

@@ -81,7 +81,7 @@ BlockedCommands::BlockedCommands(ThreadState& state, statemachine::PartitionedCl
 
 std::string_view BlockedCommands::start(Connection& connection, std::uint32_t place,
                                         const Request& request, Nanos now) {
-  clock_.tell_time(nullptr, place, connection.index, now);
+  clock_.tell_time(nullptr, place, now);
   // A TLS client can end its stream without closing its side of the TCP connection.
   if (connection.hung_up || connection.ended) {
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
@@ -208,7 +208,7 @@ void BlockedCommands::wake(Line& line, Nanos now) {
   for (const Ticket ticket : line.waiters) {
     Waiter& waiter = waiters_.at(ticket);
     if (left-- == 0 || waiter.is_attempting()) break;
-    clock_.tell_time(nullptr, waiter.place, waiter.connection->index, now);
+    clock_.tell_time(nullptr, waiter.place, now);
     queue(waiter);
   }
 }
@@ -340,9 +340,10 @@ void BlockedCommands::ask_expiry(const Waiter& waiter, Nanos now) {
     const std::array<std::string_view, 2> question{"PTTL", key.name};
     std::vector<std::byte> body(kv::redis::body_bytes(question));
     kv::redis::encode(head, question, body);
-    sessions_.submit({waiter.place, statemachine::kReadOnly, waiter.connection->index,
-                      kTagBit | kExpiryTagBit | waiter.ticket, body},
-                     now);
+    sessions_.submit(
+        {waiter.place, statemachine::kReadOnly, state_.options.stream(OwnStream::kReads),
+         kTagBit | kExpiryTagBit | waiter.ticket, body},
+        now);
   });
 }
 

@@ -97,8 +97,8 @@ void UndeliveredElements::send(DedicatedSessions& sessions, Nanos now) {
   for (; !unsent_.empty(); unsent_.pop_front()) {
     const std::uint64_t tag = unsent_.front();
     const Command& undo = commands_.at(tag);
-    const SubmitOutcome outcome =
-        sessions.submit({undo.place, 0, state_.options.connections_max(), tag, undo.body}, now);
+    const SubmitOutcome outcome = sessions.submit(
+        {undo.place, 0, state_.options.stream(OwnStream::kWrites), tag, undo.body}, now);
     if (outcome == SubmitOutcome::kBusy) return;
     if (outcome == SubmitOutcome::kTooLarge) {
       on_answer({.tag = tag, .status = statemachine::CommandStatus::kTooLarge});

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <bit>
 #include <cstdio>
 #include <cstdlib>
 #include <utility>
@@ -19,6 +20,9 @@ constexpr Nanos kUnusedInterval = 100 * kMillisecond;
 constexpr Nanos kAskInterval = kSecond;
 /// Proxies on machines that disagree must not keep the cluster busy with repairs.
 constexpr Nanos kRepairInterval = 60 * kSecond;
+/// From this feature level on, every replica compares the keys of a read with its proxy's time.
+constexpr std::uint16_t kReaderTimeLevel = 4;
+
 constexpr std::uint64_t kTimeTag = kNone;
 constexpr std::uint64_t kStatusTag = std::uint64_t{1} << 32 | kNone;
 constexpr std::uint64_t kRepairTag = std::uint64_t{2} << 32 | kNone;
@@ -27,23 +31,47 @@ constexpr std::uint64_t kClockTag = std::uint64_t{3} << 32 | kNone;
 }  // namespace
 
 void ClockSync::tell_time(const statemachine::SessionHandle* session, std::uint32_t place,
-                          std::uint32_t stream, Nanos now) {
-  const bool in_use = may_have_expiry_ || now - expiry_set_at_ < kSecond;
-  const Nanos due_before = now - (in_use ? kTellInterval : kUnusedInterval);
-  if (told_at_.back() > due_before) return;  // All partitions were told.
-  Nanos& told_at = told_at_[std::min<std::size_t>(place, told_at_.size() - 1)];
-  if (told_at > due_before || !send_time(session, place, stream, now)) return;
-  told_at = now;
-  state_.counters[ProxyCounter::kTimesTold].add();
-  status_wanted_ |= !in_use || now - status_asked_at_ >= kAskInterval;
+                          Nanos now) {
+  const Nanos sent_at = std::max(ticks_of(place).sent_at, ticks_.back().sent_at);
+  if (now - sent_at >= (is_in_use(now) ? kTellInterval : kUnusedInterval))
+    send_time(session, place, now);
+}
+
+bool ClockSync::precedes_read(std::uint32_t place, bool counts_keys, Nanos now) {
+  if (counts_keys || !replicas_check_time_ || place == statemachine::PartitionMap::kSeveral) {
+    tell_time(nullptr, place, now);
+    return ticks_in_flight_ != 0;
+  }
+  // Only ticks remove the expired keys that nobody reads. The read does not wait for this one.
+  if (may_have_expiry_ && now - ticks_of(place).sent_at >= kUnusedInterval) {
+    tell_time(nullptr, place, now);
+  }
+  status_wanted_ |= now - status_asked_at_ >= kAskInterval;
+  return false;
+}
+
+void ClockSync::on_clock_behind(consensus::PartitionMask partitions, std::uint64_t time_ms) {
+  Ticks& ticks = ticks_of(static_cast<std::uint32_t>(std::countr_zero(raw(partitions))));
+  ticks.wanted_ms = std::max(ticks.wanted_ms, time_ms);
+}
+
+/// A read asks again until it is answered, so a tick that cannot be sent now is not remembered.
+void ClockSync::send_wanted_ticks(Nanos now) {
+  for (std::uint32_t place = 0; place < ticks_.size(); ++place) {
+    Ticks& ticks = ticks_[place];
+    const std::uint64_t wanted = std::exchange(ticks.wanted_ms, 0);
+    if (wanted > ticks.sent_ms || (wanted != 0 && now - ticks.sent_at >= kUnusedInterval)) {
+      send_time(nullptr, place, now);
+    }
+  }
 }
 
 /// The command will look for a session in the same order. If none takes the time now, the next
 /// command tries again.
-bool ClockSync::send_time(const statemachine::SessionHandle* session, std::uint32_t place,
-                          std::uint32_t stream, Nanos now) {
+void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint32_t place,
+                          Nanos now) {
   SessionPool::Group& group = sessions_.group(false);
-  if (!time_.known()) return false;
+  if (!time_.known()) return;
   const statemachine::kv::KvRequest request{
       .op = KvOp::kTime,
       // ExpirySweeper then removes the keys, with their events.
@@ -53,14 +81,21 @@ bool ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
       .first = time_.now_ms()};
   for (std::size_t tried = 0; tried < group.handles.size(); ++tried, group.advance()) {
     std::span<std::byte> body;
-    const auto outcome = client_.submit(place, session != nullptr ? *session : group.current(),
-                                        state_.options.services.kv, 0, body_bytes(request),
-                                        kTimeTag, now, body, state_.options.deadline, stream);
-    const bool is_accepted = outcome == statemachine::SubmitOutcome::kAccepted;
-    if (is_accepted) encode(request, body);
-    if (is_accepted || session != nullptr) return is_accepted;
+    const auto outcome =
+        client_.submit(place, session != nullptr ? *session : group.current(),
+                       state_.options.services.kv, 0, body_bytes(request), kTimeTag, now, body,
+                       state_.options.deadline, state_.options.stream(OwnStream::kWrites));
+    if (outcome != statemachine::SubmitOutcome::kAccepted) {
+      if (session != nullptr) return;
+      continue;
+    }
+    encode(request, body);
+    ticks_of(place) = {now, static_cast<std::uint64_t>(request.first)};
+    ++ticks_in_flight_;
+    state_.counters[ProxyCounter::kTimesTold].add();
+    status_wanted_ |= !is_in_use(now) || now - status_asked_at_ >= kAskInterval;
+    return;
   }
-  return false;
 }
 
 /// Sends a request to its key's partition, or to all if it has no key.
@@ -78,6 +113,8 @@ bool ClockSync::submit(const statemachine::kv::KvRequest& request, std::uint64_t
 
 void ClockSync::poll(bool needs_status, Nanos now) {
   if (state_.options.services.kv == 0) return;
+  replicas_check_time_ = client_.lanes().front()->feature_level() >= kReaderTimeLevel;
+  send_wanted_ticks(now);
   if (now - skew_checked_at_ >= kAskInterval) {
     skew_checked_at_ = now;
     state_.skew_ms = time_.skew_ms();
@@ -102,6 +139,7 @@ std::optional<statemachine::kv::KvStatus> ClockSync::on_answer(
     const statemachine::Completion& completion, Nanos now) {
   namespace kv = statemachine::kv;
   const bool is_ok = completion.status == statemachine::CommandStatus::kOk;
+  if (completion.tag == kTimeTag) --ticks_in_flight_;
   if (completion.tag == kTimeTag && is_ok) time_.learn(kv::decode_integer(completion.reply));
   if (completion.tag == kRepairTag) repairing_ = false;
   if (completion.tag != kStatusTag && completion.tag != kClockTag) return std::nullopt;

@@ -1,7 +1,7 @@
 // Keys expire by the time that proxies tell the cluster, in the order of commands. This class does
-// so before a command that may see it, so an idle cluster stays idle. It asks for the store's
-// status at start, while commands come, and while its clock is skewed. Before that it reads the
-// clock of one key class, which a loading replica answers long before the status.
+// so before a write, or when a read has met a key that is due, so an idle cluster stays idle. It
+// asks for the store's status at start, while commands come, and while its clock is skewed. Before
+// that it reads the clock of one key class, which a loading replica answers long before the status.
 #pragma once
 
 #include <cstdint>
@@ -25,10 +25,13 @@ class ClockSync {
   }
   /// A command of this thread gives a key an expiry time.
   void note_expiry(Nanos now) { expiry_set_at_ = now; }
-  /// Tells the time if that is due. It goes in the session and the stream of the command that it is
-  /// for, which must not overtake it. If `session` is null, any session will do.
-  void tell_time(const statemachine::SessionHandle* session, std::uint32_t place,
-                 std::uint32_t stream, Nanos now);
+  /// Tells the time if that is due. It goes in the session of the write that it is for, which must
+  /// not overtake it. If `session` is null, any session will do.
+  void tell_time(const statemachine::SessionHandle* session, std::uint32_t place, Nanos now);
+  /// Call it for each read. Returns true if the read has to be ordered behind a tick.
+  bool precedes_read(std::uint32_t place, bool counts_keys, Nanos now);
+  /// A read of these partitions waits until their clock has reached `time_ms`.
+  void on_clock_behind(consensus::PartitionMask partitions, std::uint64_t time_ms);
 
   /// Sets the cluster's calendar time to this machine's, if the last status has called for that.
   void repair_if_wanted(Nanos now);
@@ -42,8 +45,19 @@ class ClockSync {
  private:
   static constexpr Nanos kLongAgo = -3'600 * kSecond;
 
-  bool send_time(const statemachine::SessionHandle* session, std::uint32_t place,
-                 std::uint32_t stream, Nanos now);
+  /// The ticks for one partition, or for all of them together.
+  struct Ticks {
+    Nanos sent_at = kLongAgo;
+    std::uint64_t sent_ms = 0;
+    std::uint64_t wanted_ms = 0;  // by a read, since the last poll()
+  };
+
+  bool is_in_use(Nanos now) const { return may_have_expiry_ || now - expiry_set_at_ < kSecond; }
+  Ticks& ticks_of(std::uint32_t place) {
+    return ticks_[std::min<std::size_t>(place, ticks_.size() - 1)];
+  }
+  void send_wanted_ticks(Nanos now);
+  void send_time(const statemachine::SessionHandle* session, std::uint32_t place, Nanos now);
   bool submit(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now);
 
   ThreadState& state_;
@@ -51,7 +65,9 @@ class ClockSync {
   SessionPool& sessions_;
   ClusterTime time_;
   /// The last entry is for all partitions together.
-  std::vector<Nanos> told_at_ = std::vector<Nanos>(client_.lanes().size(), kLongAgo);
+  std::vector<Ticks> ticks_{client_.lanes().size()};
+  std::uint32_t ticks_in_flight_ = 0;
+  bool replicas_check_time_ = false;
   Nanos expiry_set_at_ = kLongAgo;
   Nanos status_asked_at_ = kLongAgo;
   Nanos skew_checked_at_ = kLongAgo;

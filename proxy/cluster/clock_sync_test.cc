@@ -97,7 +97,7 @@ TEST_F(ProxyTest, KeyIsGoneForWhoAsksAfterItsTimeThoughASessionTakesNothing) {
   Socket second(proxy_->port());
   expect_answer(first, encode({"SET", "k", "v", "PX", "20"}), "+OK\r\n");
   alive_ = false;
-  for (int i = 0; i < 8; ++i) first.queue(encode({"GET", "other"}));
+  for (int i = 0; i < 8; ++i) first.queue(encode({"DEL", "other"}));
   run_until(
       {&first}, [] { return false; }, 20, kMillisecond);
   std::this_thread::sleep_for(std::chrono::milliseconds(40));

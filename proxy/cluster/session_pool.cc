@@ -33,9 +33,10 @@ bool SessionPool::submit_own(std::uint32_t place, std::uint8_t flags,
   const ProxyOptions& options = state_.options;
   for (const statemachine::SessionHandle session : ordinary_.handles) {
     std::span<std::byte> to;
-    const auto outcome = client_.submit(place, session, options.services.kv, flags,
-                                        static_cast<std::uint32_t>(body.size()), tag, now, to,
-                                        options.deadline, options.connections_max());
+    const auto outcome =
+        client_.submit(place, session, options.services.kv, flags,
+                       static_cast<std::uint32_t>(body.size()), tag, now, to, options.deadline,
+                       options.stream(flags == 0 ? OwnStream::kWrites : OwnStream::kReads));
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
     std::ranges::copy(body, to.begin());
     return true;

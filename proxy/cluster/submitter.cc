@@ -43,8 +43,12 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
     // A stale read does not wait for the cluster's clock to be synchronized.
     const bool stale = flags == statemachine::kStaleRead;
     if (!stale && !clock_.is_settled()) return wait_or_time_out(connection, false);
-    clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place,
-                     stale ? state_.options.connections_max() : connection.index, now);
+    if (flags == statemachine::kReadOnly && !is_long(command.body_bytes())) {
+      if (clock_.precedes_read(place, command.counts_keys(), now))
+        flags = statemachine::kOrderedRead;
+    } else {
+      clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place, now);
+    }
   }
   const bool in_pieces = is_long(command.body_bytes());
   const bool several = place == statemachine::PartitionMap::kSeveral;
@@ -99,8 +103,13 @@ inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, s
                        state_.options.deadline, connection.index);
     if (outcome == SubmitOutcome::kAccepted) return Outcome::kSent;
     if (outcome == SubmitOutcome::kTooLarge) return Outcome::kTooLarge;
-    if (has_session || outcome == SubmitOutcome::kBusy) break;
-    group.advance();
+    if (outcome == SubmitOutcome::kBusy) break;
+    if (has_session && client_.holds_back_write(place, connection.session, connection.index)) {
+      connection.settling = true;
+      return Outcome::kWait;
+    }
+    // Other connections then begin in a session that has room.
+    if (!group.handles.empty() && group.current() == connection.session) group.advance();
   }
   return wait_or_time_out(connection, connection.wants_long);
 }

@@ -190,11 +190,7 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
   const bool may_block = BlockedCommands::may_block(command, arguments);
   if (may_block && moves_to_block(connection)) return false;
   if (may_be_repeated || may_block) return start_blocking(connection, now);
-  const bool reads = (request.flags() & statemachine::kReadOnly) != 0;
-  if (!reads && connection.defer_write(&command, arguments)) return false;
-  if (!submitter_.submit_request(connection, now)) return false;
-  if (reads) connection.note_read(&command, arguments);
-  return true;
+  return submitter_.submit_request(connection, now);
 }
 
 bool Dispatcher::execute_local(Connection& connection, const CommandInfo& command, Nanos now) {
@@ -245,7 +241,7 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
     replies_.reject(connection, error);
     return true;
   }
-  return !connection.defer_write(&command, all) && submitter_.submit_request(connection, now);
+  return submitter_.submit_request(connection, now);
 }
 
 bool Dispatcher::change_settings(Connection& connection, SettingsSync::Edit edit, Nanos now) {

@@ -109,6 +109,11 @@ class Request final : private redis::SenderClock {
   std::uint8_t service() const { return service_; }
   std::uint8_t flags() const { return flags_; }  // of statemachine::CommandFlag
   ReplyShape shape() const { return shape_; }
+  /// Its answer includes expired keys until a tick has removed them.
+  bool counts_keys() const {
+    return service_ == services_.kv && shape_ != ReplyShape::kResp &&
+           (native_.request.op == statemachine::kv::KvOp::kCount || shape_ == ReplyShape::kStatus);
+  }
   /// It lets a key expire some time.
   bool sets_expiry() const;
   PublishLoad publish_load() const {

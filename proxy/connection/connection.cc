@@ -74,6 +74,18 @@ std::optional<std::size_t> Connection::write() {
   return taken;
 }
 
+std::size_t Connection::write_with(std::string_view more) {
+  std::array<iovec, kPiecesPerWrite> pieces;
+  const std::uint32_t count = out.pieces(pieces);
+  if (count == pieces.size()) return 0;
+  pieces[count] = {const_cast<char*>(more.data()), more.size()};
+  const msghdr message{.msg_iov = pieces.data(), .msg_iovlen = count + 1};
+  const ssize_t sent = sendmsg(descriptor, &message, MSG_NOSIGNAL | MSG_MORE);
+  const std::size_t taken = sent > 0 ? static_cast<std::size_t>(sent) : 0;
+  bytes_sent += taken;
+  return taken;
+}
+
 std::uint64_t Connection::bytes_delivered() const {
   int held = 0;
   if (ioctl(descriptor, SIOCOUTQ, &held) != 0) held = 0;

@@ -14,8 +14,8 @@
 
 #include "dataplane/clock.h"
 #include "proxy/access/user.h"
+#include "proxy/commands/command_table.h"
 #include "proxy/connection/input_buffer.h"
-#include "proxy/connection/read_marks.h"
 #include "proxy/counters.h"
 #include "proxy/tls/tls_stream.h"
 #include "proxy/transactions/watched_keys.h"
@@ -60,23 +60,14 @@ struct Connection {
   std::optional<std::size_t> read(std::span<char> into);
   /// Sends the first bytes of `out`, which the caller then consumes.
   std::optional<std::size_t> write();
+  /// Without TLS: sends `out` and then `more`, as far as that is possible now. write() must follow.
+  std::size_t write_with(std::string_view more);
   /// Returns how many bytes have left the kernel's send queue.
   std::uint64_t bytes_delivered() const;
   /// Returns whether the peer has ended its side, also if no event has reported that yet.
   bool has_hung_up() const;
   void close_socket();
 
-  /// Returns true, and sets `settling`, if a write must wait for an earlier read; see ReadMarks.
-  bool defer_write(const CommandInfo* command, redis::Arguments arguments) {
-    if (pending == 0) reads.clear();
-    if (!reads.any() || !reads.overlaps(command, arguments)) return false;
-    settling = true;
-    return true;
-  }
-  void note_read(const CommandInfo* command, redis::Arguments arguments) {
-    if (pending == 1) reads.clear();  // No other command is pending.
-    reads.add(command, arguments);
-  }
   void discard_transaction(ChunkPool& pool) {
     transaction.clear(pool);
     watched.clear(pool);
@@ -107,7 +98,7 @@ struct Connection {
   bool has_read_settings = false;  // for the command that waits; see SettingsSync::read_for()
   bool resp3 = false;
   bool stale_reads = false;              // READONLY
-  bool has_moved = false;                // from another thread, whose client knows what it has seen
+  bool has_moved = false;                // This thread's client does not know yet what it has seen.
   std::uint16_t flushes_until_move = 0;  // 0 if it stays; see ProxyThread::move_if_due()
   std::uint8_t database = 0;
   std::uint8_t queued_database = 0;  // after the SELECTs that the open transaction has queued
@@ -132,7 +123,6 @@ struct Connection {
   bool several = false;                   // They concern several partitions.
   statemachine::SessionHandle session{};  // The cluster keeps their order in one session.
   std::uint32_t pending_units = 0;        // the sum of their Slot::reply_units
-  ReadMarks reads;
   // Decaying maxima of the size of a reply. They start high, so few commands are taken at first.
   std::uint32_t reply_bytes_expected = 8'192;
   std::uint32_t long_bytes_expected = statemachine::kReplyBytesMax;  // if it has many values

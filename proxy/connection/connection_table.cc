@@ -61,6 +61,8 @@ void ConnectionTable::unwatch(int descriptor) {
   epoll_ctl(epoll_.get(), EPOLL_CTL_DEL, descriptor, nullptr);
 }
 
+/// The kernel's time goes into TCP and not into entering it, so multishot receives and batched
+/// sends through io_uring are no faster than epoll.
 ConnectionTable::Events ConnectionTable::poll_events(Nanos now) {
   std::array<epoll_event, 256> events;
   const int count = epoll_wait(epoll_.get(), events.data(), events.size(), 0);

@@ -44,6 +44,17 @@ void ReplyQueue::release(std::uint32_t index) {
   slots_[index].next = std::exchange(free_, index);
 }
 
+/// The last byte is left to the flush at the end of the turn, which also finds a failed socket.
+std::size_t ReplyQueue::send_directly(std::string_view bytes) {
+  Connection& connection = *rendered_;
+  if (connection.tls != nullptr || connection.write_blocked || connection.aborted) return 0;
+  const std::size_t sent = connection.write_with(bytes.substr(0, bytes.size() - 1));
+  state_.counters[ProxyCounter::kBytesOut].add(sent);
+  const std::uint64_t queued = std::min<std::uint64_t>(sent, connection.out.bytes());
+  connection.out.consume(chunks_, queued);
+  return sent - queued;
+}
+
 /// Moves the reply in `scratch_` into its slot.
 void ReplyQueue::hold_back(Slot& slot) {
   const bool is_short = scratch_.bytes() <= Slot::kShortBytes;

@@ -27,7 +27,7 @@ struct Slot {
 };
 static_assert(sizeof(Slot) <= 64);
 
-class ReplyQueue {
+class ReplyQueue final : private DirectOutput {
  public:
   ReplyQueue(ThreadState& state, ConnectionTable& connections, ChunkPool& chunks,
              std::uint32_t in_flight_max);
@@ -70,6 +70,8 @@ class ReplyQueue {
     }
     const bool is_direct = connection->slots_first == index && !slot.muted;
     RespWriter writer = writer_for(is_direct ? connection->out : scratch_, slot.resp3);
+    if (is_direct) writer.set_direct_output(*this);
+    rendered_ = connection;
     render(*connection, slot, writer);
     record(completion, connection, writer.wrote_error(), now);
     deliver(*connection, index, writer);
@@ -89,6 +91,7 @@ class ReplyQueue {
   void record(const statemachine::Completion& completion, const Connection* connection,
               bool wrote_error, Nanos now);
   void deliver(Connection& connection, std::uint32_t index, const RespWriter& writer);
+  std::size_t send_directly(std::string_view bytes) override;
   void hold_back(Slot& slot);
   void pop_slot(Connection& connection);
   void release(std::uint32_t index);
@@ -100,7 +103,8 @@ class ReplyQueue {
   std::vector<Slot> slots_;
   std::vector<CommandTrace> traces_{slots_.size()};  // by slot
   std::uint32_t free_ = kNone;
-  ByteChain scratch_;  // for a reply that is muted or held back
+  Connection* rendered_ = nullptr;  // whose reply complete() is writing
+  ByteChain scratch_;               // for a reply that is muted or held back
 };
 
 }  // namespace annulus::proxy

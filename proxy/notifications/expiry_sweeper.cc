@@ -14,7 +14,7 @@ constexpr Nanos kSweepInterval = 100 * kMillisecond;
 void ExpirySweeper::sweep(Nanos now) {
   due_at_ = now + kSweepInterval;
   if (!clock_.is_settled() || proxy_health(state_.shared) != Health::kReady) return;
-  clock_.tell_time(nullptr, 0, state_.options.connections_max(), now);
+  clock_.tell_time(nullptr, 0, now);
   const auto time = static_cast<std::uint64_t>(clock_.time().now_ms());
   redis::BodyHead head{.seed = static_cast<std::uint32_t>(now), .time = time};
   redis::set_events(head, state_.events);

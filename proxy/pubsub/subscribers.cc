@@ -27,8 +27,8 @@ Subscribers::Subscribers(const ThreadState& state, statemachine::PartitionedClie
       connections_(connections),
       memory_(memory),
       replies_(replies),
-      hub_client_(client, state.options.services.kv, state.options.connections_max(), time, *this) {
-}
+      hub_client_(client, state.options.services.kv, state.options.stream(OwnStream::kHub), time,
+                  *this) {}
 
 std::string Subscribers::subscribe(Connection& connection, ChannelKind kind,
                                    std::span<const std::string_view> names, Nanos now) {

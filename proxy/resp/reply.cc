@@ -1,6 +1,7 @@
 #include "proxy/resp/reply.h"
 
 #include <string>
+#include "statemachine/client.h"
 
 namespace annulus::proxy {
 namespace {
@@ -57,6 +58,10 @@ void render_reply(ReplyShape shape, CommandStatus status, std::span<const std::b
 }
 
 std::string_view error_text(CommandStatus status) {
+  if (status == statemachine::kPositionLost) {
+    return "ERR this read was not answered in time, and later commands of the connection may have "
+           "changed what it was to see; read again if the present state will do";
+  }
   switch (status) {
     case CommandStatus::kTooLarge:
       static_assert(statemachine::kv::kKeyBytesMax == 1'024 &&

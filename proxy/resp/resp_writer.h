@@ -11,6 +11,16 @@
 
 namespace annulus::proxy {
 
+/// Sends long strings without a copy in the chain.
+class DirectOutput {
+ public:
+  /// Sends the chain and then the first of `bytes`, and returns how many of those it has sent.
+  virtual std::size_t send_directly(std::string_view bytes) = 0;
+
+ protected:
+  ~DirectOutput() = default;
+};
+
 class RespWriter : public statemachine::kv::redis::RespEncoder<RespWriter> {
  public:
   RespWriter(ByteChain& out, ChunkPool& pool, bool resp3, ErrorCounts* errors = nullptr)
@@ -18,6 +28,7 @@ class RespWriter : public statemachine::kv::redis::RespEncoder<RespWriter> {
 
   /// The pool ran empty, so the output is incomplete and the connection must be closed.
   bool failed() const { return failed_; }
+  void set_direct_output(DirectOutput& output) { direct_ = &output; }
   bool wrote_error() const { return wrote_error_; }
 
   void error(std::string_view text) {
@@ -48,6 +59,9 @@ class RespWriter : public statemachine::kv::redis::RespEncoder<RespWriter> {
     raw(reply);
   }
   void raw(std::string_view bytes) {
+    if (bytes.size() >= kDirectBytesLeast && direct_ != nullptr) [[unlikely]] {
+      bytes.remove_prefix(direct_->send_directly(bytes));
+    }
     if (!out_->append(*pool_, bytes)) failed_ = true;
   }
   void header(char type, std::int64_t value) {
@@ -57,6 +71,8 @@ class RespWriter : public statemachine::kv::redis::RespEncoder<RespWriter> {
 
  private:
   static constexpr std::uint32_t kInlineBytes = 1'536;
+  /// A shorter string is cheaper to copy than to send with a system call of its own.
+  static constexpr std::size_t kDirectBytesLeast = 32U << 10U;
 
   char* reserve(std::uint32_t bytes) {
     char* const to = out_->reserve(*pool_, bytes);
@@ -72,6 +88,7 @@ class RespWriter : public statemachine::kv::redis::RespEncoder<RespWriter> {
   bool failed_ = false;
   ByteChain* out_;
   ChunkPool* pool_;
+  DirectOutput* direct_ = nullptr;
   ErrorCounts* errors_;  // may be null
 };
 

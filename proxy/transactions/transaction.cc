@@ -139,6 +139,7 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
   const PublishLoad load = request.publish_load();
   publish_load_.bytes += load.bytes;
   publish_load_.scripts += load.scripts;
+  counts_keys_ |= request.counts_keys();
   writes_ = writes_ || (request.flags() & statemachine::kReadOnly) == 0;
   return fits && entries_.append(pool, {kZeros, padding}) &&
          notes_.append(pool, view_of(&note, sizeof(note)));

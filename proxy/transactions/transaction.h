@@ -28,6 +28,7 @@ class Transaction {
   void fail(Failure failure = Failure::kEarlierError) { failure_ = std::max(failure_, failure); }
   std::uint32_t count() const { return count_; }
   bool any_replicated() const { return replicated_ > 0; }
+  bool counts_keys() const { return counts_keys_; }
   bool any_local() const { return locals_ > 0; }
   static std::uint8_t service() { return statemachine::kSystemService; }
   /// For the atomic command's header: a transaction of nothing but reads is a read.
@@ -63,6 +64,7 @@ class Transaction {
   Failure failure_ = Failure::kNone;
   bool writes_ = false;
   bool conditional_ = false;
+  bool counts_keys_ = false;
   std::uint32_t count_ = 0;
   std::uint32_t replicated_ = 0;
   std::uint32_t reply_bytes_least_ = 0;  // of the cluster's answer

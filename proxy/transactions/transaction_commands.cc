@@ -182,8 +182,7 @@ bool TransactionCommands::add_local(Transaction& transaction, const CommandInfo&
 
 bool TransactionCommands::exec(Connection& connection, Nanos now) {
   Transaction& transaction = connection.transaction;
-  const bool reads = (transaction.flags() & statemachine::kReadOnly) != 0;
-  if (!reads && connection.defer_write(nullptr, {})) return false;
+
   if (!connection.watched.move_to(transaction, chunks_, state_.options.services.kv)) {
     transaction.clear(chunks_);
     replies_.answer(connection, [](RespWriter& writer) { writer.null_array(); });
@@ -208,7 +207,6 @@ bool TransactionCommands::exec(Connection& connection, Nanos now) {
   if (was_not_taken(outcome)) return true;
   // HELLO and CLIENT SETNAME take effect when the cluster has answered, so later commands wait.
   if (any_local) connection.settling = true;
-  if (reads) connection.note_read(nullptr, {});
   state_.counters[ProxyCounter::kTransactions].add();
   return true;
 }

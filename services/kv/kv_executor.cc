@@ -4,6 +4,7 @@
 
 #include "services/kv/native/operation_table.h"
 #include "services/redis/routing.h"
+#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine::kv {
 
@@ -42,10 +43,26 @@ inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged
   staged.single_key = false;
 }
 
+inline void KvExecutor::execute_staged(Staged& staged, const CommandHeader* header,
+                                       Replies& replies, std::int64_t weight_max) {
+  if (staged.status != CommandStatus::kOk) {
+    if (staged.redis == nullptr) return replies.done(staged.status);
+    redis_.execute(*staged.redis, staged.single_key ? &staged.probe : nullptr, context_.held,
+                   weight_max, replies);
+    return staged.redis->trim();
+  }
+  const bool has_headroom = staged.command.uses_headroom && weight_max != KvTable::kNoLimit;
+  owner_.weight_max = has_headroom ? with_headroom(weight_max) : weight_max;
+  if (staged.command.op == KvOp::kPut && staged.command.flags == 0) {
+    const bool stored =
+        table_.store(owner_, staged.probe, staged.command.key, staged.command.value);
+    return replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
+  }
+  native::execute(context_, staged.command, staged.probe, header, replies);
+}
+
 void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
                          std::int64_t weight_max) {
-  const std::int64_t headroom_max =
-      weight_max == KvTable::kNoLimit ? weight_max : with_headroom(weight_max);
   owner_.feature_level = replies.feature_level();
   const bool whole = context_.held.has({0, kKeyClasses - 1});
   // A script's commands come here with replies of their own.
@@ -75,24 +92,12 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       if (version != owner_.version && staged.single_key) {
         staged.probe = table_.locate(staged.probe.hash);
       }
-      if (staged.status != CommandStatus::kOk) {
-        if (staged.redis == nullptr) {
-          replies.done(staged.status);
-          continue;
-        }
-        redis_.execute(*staged.redis, staged.single_key ? &staged.probe : nullptr, context_.held,
-                       weight_max, replies);
-        staged.redis->trim();
-        continue;
-      }
-      owner_.weight_max = staged.command.uses_headroom ? headroom_max : weight_max;
-      if (staged.command.op == KvOp::kPut && staged.command.flags == 0) {
-        const bool stored =
-            table_.store(owner_, staged.probe, staged.command.key, staged.command.value);
-        replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
-        continue;
-      }
-      native::execute(context_, staged.command, staged.probe, commands[begin + i].header, replies);
+      const CommandHeader* const header = commands[begin + i].header;
+      const std::uint64_t time = reader_time(header);
+      if (time != 0) KvClocks::earliest_live_expiry = ~std::uint64_t{0};
+      execute_staged(staged, header, replies, weight_max);
+      if (time != 0 && KvClocks::earliest_live_expiry <= time)
+        replies.set_last_status(kClockBehind);
     }
   }
   owner_.hints = outer_hints;

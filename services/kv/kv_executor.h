@@ -69,6 +69,8 @@ class alignas(64) KvExecutor {
 
   void stage(Bytes body, bool holds_all_classes, Staged& staged);
   void stage_redis(Bytes body, Staged& staged);
+  void execute_staged(Staged& staged, const CommandHeader* header, Replies& replies,
+                      std::int64_t weight_max);
   bool holds_all(const KvCommand& command) const;
 
   KvTable& table_;

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 
+#include <vector>
 #include "dataplane/buffer.h"
 
 namespace annulus::statemachine {
@@ -23,6 +24,12 @@ class BlockArena {
     block_ = std::move(fresh);
     used_ = 0;
     return true;
+  }
+
+  /// Goes on in a block beyond the pool, which is freed with its last slice.
+  void next_heap_block() {
+    block_ = dataplane::copy_to_heap(std::vector<std::byte>(pool_.capacity()));
+    used_ = 0;
   }
 
   /// A reference to the `bytes` written at at(); the next slice begins after them, in a cache line

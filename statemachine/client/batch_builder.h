@@ -16,6 +16,20 @@
 
 namespace annulus::statemachine {
 
+/// Names one attempt of a read in the ReadQueues.
+struct ReadTicket {
+  std::uint32_t slot = 0;
+  std::uint32_t attempt = 0;
+  explicit operator bool() const { return attempt != 0; }
+};
+
+/// A read that is executed just before or after the command `write` of a batch.
+struct PositionedRead {
+  ReadTicket read;
+  std::uint32_t write = 0;
+  bool is_after = false;
+};
+
 struct PendingCommand {
   /// The user submits kCommand. The client sends the other kinds by itself.
   enum class Kind : std::uint8_t { kCommand, kOpen, kClose, kKeepAlive, kPiece };
@@ -30,6 +44,7 @@ struct PendingCommand {
   bool done = false;
   bool is_extended = false;  // The deadline is extended at most once.
   std::uint32_t offset = 0;  // in the uncompressed batch
+  ReadTicket read{};         // It is set for a read of an ordered stream.
 
   Command command_in(const dataplane::Slice& batch) const {
     const auto* const header = reinterpret_cast<const CommandHeader*>(batch.data() + offset);
@@ -50,6 +65,11 @@ struct PendingBatch {
   consensus::Instance as_of{};  // The last reply was as of this instance, or 0 if it did not say.
   dataplane::Slice bytes{};
   std::vector<PendingCommand> commands{};
+  /// Orders the states that replies show. For the last reply it is twice the instance within which
+  /// its reads were executed, and one more if they followed that instance.
+  std::uint64_t position = 0;
+  std::vector<PositionedRead> positioned{};
+  std::uint32_t positioned_bytes = 0;
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
 };
@@ -75,7 +95,10 @@ class BatchBuilder {
   /// Starts to fill `batch`. The caller has called reserve().
   void begin(PendingBatch& batch, std::uint64_t sequence, Nanos now) {
     batch.commands.clear();
-    batch = {.sequence = sequence, .commands = std::move(batch.commands)};
+    batch.positioned.clear();
+    batch = {.sequence = sequence,
+             .commands = std::move(batch.commands),
+             .positioned = std::move(batch.positioned)};
     batch_ = &batch;
     used_ = sizeof(BatchHeader);
     began_at_ = now;
@@ -86,7 +109,8 @@ class BatchBuilder {
     const std::uint32_t count = batch_->count() + 1;
     const std::uint32_t index = index_bytes(count, std::min(count, options.sessions_max));
     return count <= options.batch_commands && used_ < options.batch_bytes &&
-           used_ + bytes + index <= options.value_bytes_max;
+           used_ + bytes + index <= options.value_bytes_max &&
+           count + batch_->positioned.size() <= kCommandsPerBatchMax;
   }
   /// Adds a command, and returns where the caller writes its body.
   std::span<std::byte> append(const CommandHeader& header, const PendingCommand& command) {

@@ -15,7 +15,8 @@ constexpr Nanos kReorderWaitMax = kSecond;
 
 /// Half of the window is for batches that are ordered again. Answered batches keep their slots
 /// until the oldest is answered, and the oldest may be the one that needs a new slot.
-BatchSender::BatchSender(ClientContext& context, std::span<ClientSession> sessions)
+BatchSender::BatchSender(ClientContext& context, std::span<ClientSession> sessions,
+                         ReadQueues& queues)
     : context_(context),
       sessions_(sessions),
       builder_(context, context.options.buffer_bytes + context.options.pinned_bytes),
@@ -29,7 +30,8 @@ BatchSender::BatchSender(ClientContext& context, std::span<ClientSession> sessio
                  .client_server = context.options.client_server,
                  .divided = context.merger != nullptr},
                 context.configuration, &context.transport),
-      reads_(context) {
+      reads_(context),
+      positioned_(context, queues) {
   const ClientOptions& options = context.options;
   CHECK(options.batch_commands > 0 && options.batch_commands <= kCommandsPerBatchMax);
   CHECK(options.value_bytes_max <= BatchBuilder::kBlockBytes &&
@@ -54,7 +56,6 @@ bool BatchSender::begin(std::size_t in_flight_max, Nanos now) {
   return true;
 }
 
-/// Returns false if a batch is being filled, and cannot be proposed yet.
 bool BatchSender::flush(Nanos now) {
   if (builder_.batch() != nullptr && may_propose()) propose(now);
   return builder_.batch() == nullptr;
@@ -69,8 +70,9 @@ void BatchSender::propose(Nanos now) {
   PendingBatch& batch = *builder_.batch();
   if (batch.unanswered == 0) return builder_.discard();  // All have passed their deadlines.
   context_.reserve_effects(now);
-  const std::uint16_t replier =
-      batch.reordered ? proposer_.next_trusted_replier(now) : proposer_.next_replier(now);
+  const std::uint16_t replier = batch.reordered             ? proposer_.next_trusted_replier(now)
+                                : !batch.positioned.empty() ? positioned_.replier()
+                                                            : proposer_.next_replier(now);
   // All partitions have the same session table, so that a session has the same id in each.
   const bool manages_sessions = std::ranges::any_of(batch.commands, [](const PendingCommand& each) {
     return each.kind != PendingCommand::Kind::kCommand;
@@ -88,6 +90,7 @@ void BatchSender::propose(Nanos now) {
                     all_answer ? kAnyReplica : replier, packer_.get());
   context_.count(ClientCounter::kBatches);
   context_.count(ClientCounter::kBatchBytes, value.bytes);
+  if (!batch.positioned.empty()) positioned_.hand_over(batch, unpacked(batch));
   proposer_.propose(value, batch.bytes, replier, now, context_.effects);
   // The proposer asks the link about a value by the time at which the link was given it.
   context_.send_effects(now);
@@ -116,7 +119,7 @@ bool BatchSender::reorder(PendingBatch& batch, bool is_oldest, Nanos now) {
 /// A retried command does not wait for writes that were answered or given up since it was sent. A
 /// retried write may not have been executed yet, and later writes now precede it in the order.
 CommandHeader BatchSender::renewed(CommandHeader header, const PendingCommand& command) {
-  if (command.kind != PendingCommand::Kind::kCommand) return header;
+  if (command.kind != PendingCommand::Kind::kCommand || command.read) return header;
   ClientSession& session = sessions_[command.session];
   const bool is_write = command.sequence != 0;
   session.settling |= is_write;
@@ -127,9 +130,14 @@ CommandHeader BatchSender::renewed(CommandHeader header, const PendingCommand& c
 
 void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
   PendingBatch& retry = *builder_.batch();
-  const dataplane::Slice bytes = unpacked(batch);
+  dataplane::Slice bytes = unpacked(batch);
+  auto read = batch.positioned.begin();
   for (std::uint32_t i = 0; i < batch.count(); ++i) {
     const PendingCommand& pending = batch.commands[i];
+    // The first execution of a write may be in either batch, so both carry the reads next to it.
+    for (; read != batch.positioned.end() && read->write == i; ++read) {
+      if (!pending.done) retry.positioned.push_back({read->read, retry.count(), read->is_after});
+    }
     if (pending.done) continue;
     if (consensus::Reader::reads(batch.sequence)) {
       reads_.on_ended(pending.stream, false);
@@ -142,6 +150,7 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
     std::ranges::copy(command.body,
                       builder_.append(renewed(*command.header, pending), pending).data());
   }
+  bytes.reset();  // The unpacker has only one buffer.
   retry.reordered = true;
   retry.reorder_at = now + std::min(now - batch.commands[0].submitted, kReorderWaitMax);
   retry.deadline = std::min(retry.deadline, batch.deadline);

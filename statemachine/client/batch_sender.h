@@ -11,18 +11,20 @@
 
 #include "consensus/proposer/proposer.h"
 #include "statemachine/client/client_session.h"
+#include "statemachine/client/positioned_batches.h"
 #include "statemachine/client/read_batches.h"
 
 namespace annulus::statemachine {
 
 class BatchSender {
  public:
-  /// Both arguments outlive it.
-  BatchSender(ClientContext& context, std::span<ClientSession> sessions);
+  /// The arguments outlive it.
+  BatchSender(ClientContext& context, std::span<ClientSession> sessions, ReadQueues& queues);
 
   consensus::Proposer& proposer() { return proposer_; }
   BatchBuilder& builder() { return builder_; }
   ReadBatches& reads() { return reads_; }
+  PositionedBatches& positioned() { return positioned_; }
   /// The batch of either kind that has this sequence. It must be in flight, or being filled.
   PendingBatch& at(std::uint64_t sequence) {
     return consensus::Reader::reads(sequence) ? reads_.at(sequence)
@@ -51,12 +53,16 @@ class BatchSender {
   Nanos poll_reads(bool drained, Nanos now);
   /// Proposes the batch that is being filled, if it is due.
   void propose_if_due(Nanos now);
+  /// Proposes the batch that is being filled. Returns false if that has to wait.
+  bool flush(Nanos now);
+  /// Proposes the batch that begin_retry() has begun in this turn.
+  void propose(Nanos now);
   /// When propose_if_due() has to be called, even if nothing arrives.
   Nanos due_at() const {
     return builder_.batch() != nullptr && may_propose() ? builder_.due_at() : kNever;
   }
 
-  /// Begins an empty batch for resubmit(). Returns false if that has to wait.
+  /// Begins an empty batch that can be proposed at once. Returns false if that has to wait.
   bool begin_retry(Nanos now) {
     return flush(now) && may_propose() && begin(batches_.size() / 2, now);
   }
@@ -76,8 +82,6 @@ class BatchSender {
     return proposer_.can_propose() && !reads_.is_awaited() && proposer_.link_has_room();
   }
   bool begin(std::size_t in_flight_max, Nanos now);
-  bool flush(Nanos now);
-  void propose(Nanos now);
   CommandHeader renewed(CommandHeader header, const PendingCommand& command);
 
   ClientContext& context_;
@@ -86,6 +90,7 @@ class BatchSender {
   std::vector<PendingBatch> batches_;
   consensus::Proposer proposer_;
   ReadBatches reads_;
+  PositionedBatches positioned_;
   std::unique_ptr<BatchPacker> packer_;  // Both are null if nothing is compressed.
   std::unique_ptr<BatchUnpacker> unpacker_;
 };

@@ -14,6 +14,7 @@ constexpr Nanos kExtensionAfterPause = kSecond;
 }  // namespace
 
 void BatchTimeouts::expire_commands(bool was_paused, Nanos now) {
+  completions_.expire_reads(was_paused ? kExtensionAfterPause : 0, now);
   if (now < context_.next_deadline) return;
   context_.next_deadline = kNever;
   const consensus::Proposer& proposer = sender_.proposer();

@@ -13,6 +13,7 @@
 #include "dataplane/counter_names.h"
 #include "dataplane/random_epoch.h"
 #include "statemachine/client/batch_timeouts.h"
+#include "statemachine/client/read_dispatcher.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -88,6 +89,12 @@ class Client::Impl {
     return beacons ? std::min(due, beacons->poll(now, context.effects)) : due;
   }
 
+  SubmitOutcome refuse(SubmitOutcome outcome) {
+    context.count(outcome == SubmitOutcome::kBusy ? ClientCounter::kSubmitBusy
+                                                  : ClientCounter::kSubmitWindowFull);
+    return outcome;
+  }
+
   consensus::HintListener& hint_listener() {
     if (listener == nullptr) {
       listener = std::make_unique<consensus::HintListener>(
@@ -98,10 +105,12 @@ class Client::Impl {
 
   ClientContext context;
   ClientSessions sessions{context};
-  BatchSender sender{context, sessions.all()};
-  CompletionQueue completions{context, sessions, sender};
+  ReadQueues queues{context};
+  BatchSender sender{context, sessions.all(), queues};
+  CompletionQueue completions{context, sessions, sender, queues};
+  ReadDispatcher dispatcher{context, queues, sender, completions};
   LongCommandSender long_commands{context, sessions, sender, completions};
-  LongReplyFetcher fetcher{context, sender, completions};
+  LongReplyFetcher fetcher{context, sender, completions, queues};
   ReplyCollector replies{context, sender, completions, long_commands, fetcher};
   BatchTimeouts timeouts{context, sender, completions, replies};
   std::unique_ptr<consensus::HintListener> listener{};  // It is null until the first listen().
@@ -128,46 +137,62 @@ SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::ui
   ClientSession& session = self.sessions[raw(handle)];
   ReadBatches& reads = self.sender.reads();
   const bool is_long = body_bytes > whole_body_bytes_max(self.context.options.value_bytes_max);
+  const Nanos due = now + (deadline != 0 ? deadline : self.context.options.deadline);
+  PendingCommand command{tag, 0, now, due, raw(handle), stream};
+  const bool keeps_order = self.queues.is_ordered(stream);
+  if (keeps_order && !is_long && (flags & kReadOnly) != 0) {
+    if (self.queues.is_full()) return self.refuse(SubmitOutcome::kBusy);
+    self.completions.on_submitted();
+    body = self.queues.add(command, service, flags, body_bytes);
+    self.dispatcher.on_read(stream);
+    return SubmitOutcome::kAccepted;
+  }
   const bool is_stale = !is_long && (flags & kStaleRead) == kStaleRead;
-  const bool is_ordered = is_long || !reads.takes(flags, stream, now);
+  const bool is_ordered = is_long || !reads.serves(flags, now) || reads.has_ordered(stream);
   // A read that may be stale has no number in its session, so it need not wait for the window.
-  if ((!is_stale && session.window_full()) || (session.sends_pieces && (!is_stale || is_ordered))) {
-    self.context.count(ClientCounter::kSubmitWindowFull);
-    return SubmitOutcome::kWindowFull;
+  if ((!is_stale && session.window_full()) || (session.sends_pieces && (!is_stale || is_ordered)) ||
+      (keeps_order && self.dispatcher.holds_back_write(stream, handle, is_long))) {
+    return self.refuse(SubmitOutcome::kWindowFull);
   }
-  const bool has_room = is_long ? self.long_commands.has_room_for(body_bytes)
-                        : is_ordered
-                            ? self.sender.make_room(command_bytes(body_bytes), now)
-                            : reads.admit(command_bytes(body_bytes), stream, is_stale, now);
-  if (!has_room) {
-    self.context.count(ClientCounter::kSubmitBusy);
-    return SubmitOutcome::kBusy;
-  }
+  const std::uint32_t bytes = command_bytes(body_bytes);
+  const bool has_room = is_long       ? self.long_commands.has_room_for(body_bytes)
+                        : keeps_order ? self.dispatcher.make_room(stream, bytes, now)
+                        : is_ordered  ? self.sender.make_room(bytes, now)
+                                      : reads.admit(bytes, stream, is_stale, now);
+  if (!has_room) return self.refuse(SubmitOutcome::kBusy);
+
   CommandHeader header{.bytes = body_bytes, .service = service, .flags = flags};
-  std::uint64_t sequence = 0;
+  if (is_stale || flags == kOrderedRead) header.flags = kReadOnly;
   if (is_stale) {
     ++session.outstanding;
-    header.flags = kReadOnly;
   } else if (!is_long && (flags & kReadOnly) != 0) {
     header.session = session.id;
     header.sequence = session.next;
     header.acked_distance = session.take_read() | (is_ordered ? 0 : kNoWriteAwaited);
   } else {
     header.session = session.id;
-    header.sequence = sequence = self.sessions.take_sequence(session, now);
-    header.acked_distance = session.acked_distance(sequence);
+    header.sequence = command.sequence = self.sessions.take_sequence(session, now);
+    header.acked_distance = session.acked_distance(command.sequence);
   }
-  const Nanos due = now + (deadline != 0 ? deadline : self.context.options.deadline);
-  const PendingCommand command{tag, sequence, now, due, raw(handle), stream};
   self.completions.on_submitted();
   if (is_ordered) reads.on_ordered_submitted(stream);
   if (is_long) {
     body = self.long_commands.add(command, service, body_bytes);
   } else {
-    if (is_ordered) reads.await_reads_of(stream);
+    if (is_ordered && !keeps_order) reads.await_reads_of(stream);
     body = (is_ordered ? self.sender.builder() : reads.builder()).append(header, command);
   }
+  if (keeps_order) self.dispatcher.on_write(command, is_long);
   return SubmitOutcome::kAccepted;
+}
+
+bool Client::holds_back_write(SessionHandle session, std::uint32_t stream) const {
+  return impl_->queues.is_ordered(stream) &&
+         impl_->dispatcher.holds_back_write(stream, session, false);
+}
+
+std::uint16_t Client::feature_level() const {
+  return impl_->context.configuration.versions.level();
 }
 
 dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
@@ -191,14 +216,18 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
   }
   if (!self.fetcher.empty()) due = std::min(due, self.fetcher.poll(now));
   if (!self.long_commands.empty()) due = std::min(due, self.long_commands.poll(now));
+  due = std::min(due, self.dispatcher.poll(now));
   due = std::min(due, self.sender.poll_reads(drained, now));
   self.sessions.send_requests(self.sender, now);
   self.sender.propose_if_due(now);
   context.send_effects(now);
   dataplane::PollResult turn = context.port.finish_turn(now, {work, due});
-  self.wake_by =
-      std::min({due, self.sender.due_at(), context.next_deadline, self.sessions.keep_alive_at()});
+  self.wake_by = std::min({due, self.sender.due_at(), context.next_deadline,
+                           self.queues.next_deadline(), self.sessions.keep_alive_at()});
   turn.deadline = std::min(turn.deadline, self.wake_by);
+  if (!context.options.local_replicas.empty() && outstanding() != 0 && wait_descriptor() >= 0) {
+    turn.deadline = std::min(turn.deadline, now + consensus::LocalReads::kLookEvery);
+  }
   return turn;
 }
 
@@ -275,4 +304,4 @@ COUNTER_NAMES(statemachine::ClientCounter, "commands", "completions", "outcome_u
               "reply_streams", "reply_drop_unknown", "reply_drop_malformed", "reply_drop_no_buffer",
               "reply_drop_unwanted", "message_drop_unwanted", "long_commands", "pieces",
               "bytes_saved", "reads_by_index", "reads_reordered", "stale_reads", "replies_fetched",
-              "fetches_retried");
+              "fetches_retried", "reads_positioned", "reads_repeated", "positions_lost");

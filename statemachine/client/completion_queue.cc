@@ -1,6 +1,7 @@
 #include "statemachine/client/completion_queue.h"
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
 
@@ -13,6 +14,14 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   if (command.kind == PendingCommand::Kind::kPiece) return;
   ClientSession& session = sessions_[command.session];
   const bool is_ordered = !consensus::Reader::reads(batch.sequence);
+  const bool stale = batch.stale && batch.from != consensus::kLatest;
+  const auto stale_as_of = stale ? batch.as_of : consensus::Instance{};
+  if (command.read) {
+    if (!is_positioned_batch(batch.sequence)) sender_.reads().on_ended(command.stream, is_ordered);
+    if (status != CommandStatus::kOutcomeUnknown)
+      sender_.reads().on_answered(batch, command.stream);
+    return finish_read(command.read, {status, reply, batch.position, stale_as_of}, now);
+  }
   // The command may have been executed before, in an earlier batch, or in this one under another
   // coordinator. So a refusal of the repetition does not show that it was never executed.
   const bool is_doubtful =
@@ -42,14 +51,43 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
     context_.count(ClientCounter::kCompletions);
     latency_.record(static_cast<std::uint64_t>(now - command.submitted));
   }
-  const bool stale = batch.stale && batch.from != consensus::kLatest;
+  if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream);
   push({command.tag, SessionHandle{command.session}, status, reply, now - command.submitted,
-        stale ? batch.as_of : consensus::Instance{}});
+        stale_as_of});
+}
+
+void CompletionQueue::finish_read(ReadTicket read, const ReadQueues::Answer& answer, Nanos now) {
+  const std::size_t first = completions_.size();
+  reads_.on_answer(read, answer, now, completions_);
+  count_reads_from(first);
+}
+
+void CompletionQueue::expire_reads(Nanos extension, Nanos now) {
+  if (now < reads_.next_deadline()) return;
+  const std::size_t first = completions_.size();
+  reads_.expire(extension, now, completions_);
+  count_reads_from(first);
+  hand_over(now);
+}
+
+inline void CompletionQueue::count_reads_from(std::size_t first) {
+  for (const Completion& read : std::span(completions_).subspan(first)) {
+    --outstanding_;
+    if (read.status == CommandStatus::kOutcomeUnknown) {
+      context_.count(ClientCounter::kOutcomeUnknown);
+    } else if (read.status == kPositionLost) {
+      context_.count(ClientCounter::kPositionsLost);
+    } else {
+      context_.count(ClientCounter::kCompletions);
+      latency_.record(static_cast<std::uint64_t>(read.latency));
+    }
+  }
 }
 
 void CompletionQueue::fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now) {
   sessions_[command.session].give_up(command.sequence);
   sender_.reads().on_ended(command.stream, true);
+  if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream);
   context_.count(ClientCounter::kCompletions);
   push({command.tag, SessionHandle{command.session}, status, {}, now - command.submitted});
 }
@@ -66,6 +104,7 @@ void CompletionQueue::hand_over(Nanos now) {
   if (completions_.empty()) return;
   context_.sink.on_completions(completions_, now);
   completions_.clear();
+  reads_.release_replies();
 }
 
 }  // namespace annulus::statemachine

@@ -12,8 +12,9 @@ namespace annulus::statemachine {
 
 class CompletionQueue {
  public:
-  CompletionQueue(ClientContext& context, ClientSessions& sessions, BatchSender& sender)
-      : context_(context), sessions_(sessions), sender_(sender) {
+  CompletionQueue(ClientContext& context, ClientSessions& sessions, BatchSender& sender,
+                  ReadQueues& reads)
+      : context_(context), sessions_(sessions), sender_(sender), reads_(reads) {
     completions_.reserve(kCommandsPerBatchMax);
   }
 
@@ -24,6 +25,10 @@ class CompletionQueue {
   /// Ends the batch's command `index`. `reply` must stay valid until hand_over().
   void finish(PendingBatch& batch, std::uint32_t index, CommandStatus status,
               std::span<const std::byte> reply, Nanos now);
+  /// Ends one attempt of a read of an ordered stream.
+  void finish_read(ReadTicket read, const ReadQueues::Answer& answer, Nanos now);
+  /// See ReadQueues::expire().
+  void expire_reads(Nanos extension, Nanos now);
   /// Ends a write that was never in a batch.
   void fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now);
   /// Calls the sink, which may submit commands.
@@ -31,10 +36,12 @@ class CompletionQueue {
 
  private:
   void push(const Completion& completion);
+  void count_reads_from(std::size_t first);
 
   ClientContext& context_;
   ClientSessions& sessions_;
   BatchSender& sender_;
+  ReadQueues& reads_;
   std::vector<Completion> completions_;
   std::uint32_t outstanding_ = 0;
   dataplane::Histogram latency_;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstring>
 #include <utility>
+#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
 
@@ -33,14 +34,21 @@ void LongReplyFetcher::add(PendingBatch& batch, std::uint32_t index, ReplyMerger
   bytes.insert(bytes.end(), command.begin(), command.end());
   Fetch& fetch = fetches_.emplace_back();
   // No ordered batch has sequence 0, and that of a batch of reads is never used again.
-  fetch.batch = {.sequence = consensus::Reader::reads(batch.sequence) ? batch.sequence : 0,
-                 .unanswered = 1,
-                 .stale = batch.stale,
-                 .asked_again = batch.asked_again,
-                 .from = batch.from,
-                 .as_of = batch.as_of,
-                 .bytes = dataplane::copy_to_heap(bytes),
-                 .commands = {pending}};
+  const bool is_positioned = is_positioned_batch(batch.sequence);
+  fetch.batch = {
+      .sequence = is_positioned || consensus::Reader::reads(batch.sequence) ? batch.sequence : 0,
+      .unanswered = 1,
+      .stale = batch.stale,
+      .asked_again = batch.asked_again,
+      .from = batch.from,
+      .as_of = batch.as_of,
+      .bytes = dataplane::copy_to_heap(bytes),
+      .commands = {pending},
+      .position = batch.position};
+  // From now on the fetch watches the deadline, which it extends while it makes progress.
+  if (is_positioned && reads_.awaits(pending.read)) {
+    reads_.at(pending.read.slot).command.deadline = kNever;
+  }
   fetch.batch.commands[0].offset = sizeof(BatchHeader);
   pending.done = true;
   --batch.unanswered;
@@ -79,6 +87,12 @@ Nanos LongReplyFetcher::poll(Nanos now) {
     const auto at = next++;
     Fetch& fetch = *at;
     context_.reserve_effects(now);
+    if (const ReadTicket read = fetch.batch.commands[0].read; read && !reads_.awaits(read)) {
+      fail(fetch, CommandStatus::kOutcomeUnknown, now);
+      fetches_.erase(at);
+      due = now;
+      continue;
+    }
     const bool is_wanted =
         fetch.is_started ||
         context_.sink.has_room_for(fetch.batch.commands[0].tag, started_bytes + fetch.bytes);
@@ -101,9 +115,9 @@ Nanos LongReplyFetcher::poll(Nanos now) {
 bool LongReplyFetcher::pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due) {
   using State = ReplyFetch::State;
   PendingCommand& pending = fetch.batch.commands[0];
-  const bool is_read = pending.sequence == 0;
+  const bool may_repeat = pending.sequence == 0 && !is_positioned_batch(fetch.batch.sequence);
   bool has_failed =
-      !is_wanted && now >= (is_read ? fetch.since + kUnwantedReadKeptFor : pending.deadline);
+      !is_wanted && now >= (may_repeat ? fetch.since + kUnwantedReadKeptFor : pending.deadline);
   bool is_complete = true;
   for (ReplyFetch& offer : fetch.offers) {
     const State before = offer.state();
@@ -133,6 +147,12 @@ bool LongReplyFetcher::pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due)
   return false;
 }
 
+void LongReplyFetcher::fail(Fetch& fetch, CommandStatus status, Nanos now) {
+  for (const ReplyFetch& offer : fetch.offers) offer.release(context_.effects);
+  completions_.finish(fetch.batch, 0, status, {}, now);
+  completions_.hand_over(now);
+}
+
 /// Only a few replies are pulled at a time, so the others would each find the silence much later.
 void LongReplyFetcher::give_up_offers_of(const dataplane::Endpoint& replica) {
   for (Fetch& fetch : fetches_) {
@@ -160,6 +180,7 @@ void LongReplyFetcher::complete(Fetch& fetch, Nanos now) {
     if (later.stream != pending.stream) continue;
     later.deadline = std::max(later.deadline, now + context_.options.deadline);
   }
+  reads_.extend_deadlines(pending.stream, now + context_.options.deadline);
   context_.count(ClientCounter::kRepliesFetched);
   completions_.finish(fetch.batch, 0, answer.status, answer.bytes, now);
   completions_.hand_over(now);
@@ -169,9 +190,8 @@ void LongReplyFetcher::complete(Fetch& fetch, Nanos now) {
 /// Returns true if the command has ended, or is in a batch again.
 bool LongReplyFetcher::retry(Fetch& fetch, bool is_wanted, Nanos now) {
   PendingCommand& pending = fetch.batch.commands[0];
-  if (now >= pending.deadline) {
-    completions_.finish(fetch.batch, 0, CommandStatus::kOutcomeUnknown, {}, now);
-    completions_.hand_over(now);
+  if (now >= pending.deadline || is_positioned_batch(fetch.batch.sequence)) {
+    fail(fetch, now >= pending.deadline ? CommandStatus::kOutcomeUnknown : kPositionLost, now);
     return true;
   }
   if (!is_wanted || now < std::max(fetch.since, retried_at_) + kFetchRetryGap) return false;

@@ -20,8 +20,9 @@ struct ReceivedOffer {
 
 class LongReplyFetcher {
  public:
-  LongReplyFetcher(ClientContext& context, BatchSender& sender, CompletionQueue& completions)
-      : context_(context), sender_(sender), completions_(completions) {}
+  LongReplyFetcher(ClientContext& context, BatchSender& sender, CompletionQueue& completions,
+                   ReadQueues& reads)
+      : context_(context), sender_(sender), completions_(completions), reads_(reads) {}
 
   bool empty() const { return fetches_.empty(); }
   /// Takes command `index` out of its batch. At least one part of `answer` is an offer.
@@ -42,6 +43,7 @@ class LongReplyFetcher {
   };
 
   bool pull(Fetch& fetch, bool is_wanted, Nanos now, Nanos& due);
+  void fail(Fetch& fetch, CommandStatus status, Nanos now);
   void give_up_offers_of(const dataplane::Endpoint& replica);
   void complete(Fetch& fetch, Nanos now);
   bool retry(Fetch& fetch, bool is_wanted, Nanos now);
@@ -49,6 +51,7 @@ class LongReplyFetcher {
   ClientContext& context_;
   BatchSender& sender_;
   CompletionQueue& completions_;
+  ReadQueues& reads_;
   std::list<Fetch> fetches_;
   Nanos retried_at_ = 0;
 };

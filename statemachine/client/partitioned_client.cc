@@ -87,6 +87,15 @@ SubmitOutcome PartitionedClient::submit(std::uint32_t place, SessionHandle sessi
   return lane(place).submit(session, service, flags, body_bytes, tag, now, body, deadline, stream);
 }
 
+bool PartitionedClient::holds_back_write(std::uint32_t place, SessionHandle session,
+                                         std::uint32_t stream) {
+  const auto index = static_cast<std::uint32_t>(session);
+  if (index < sessions_.size() && !sessions_[index].empty()) {
+    session = sessions_[index][place_of(place)];
+  }
+  return lane(place).holds_back_write(session, stream);
+}
+
 dataplane::PollResult PartitionedClient::poll(Nanos now, std::uint32_t budget) {
   dataplane::PollResult all{0, kNever};
   for (const auto& lane : lanes_) {

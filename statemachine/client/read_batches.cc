@@ -15,17 +15,18 @@ ReadBatches::ReadBatches(ClientContext& context)
       builder_(context, std::uint64_t{32} * BatchBuilder::kBlockBytes),
       reader_({.partitions = context.options.partitions,
                .frame_bytes_max = context.transport.frame_bytes_max(),
-               .answer_within = context.options.retransmit_after},
+               .answer_within = context.options.retransmit_after,
+               .patience = context.options.retransmit_after},
               context.configuration, &context.transport),
       batches_(is_enabled() ? Reader::kWindow : 0),
-      streams_(std::max(context.options.streams, 1u)) {
+      streams_(std::max({context.options.streams, context.options.ordered_streams, 1u})) {
   for (PendingBatch& batch : batches_) batch.commands.reserve(context.options.batch_commands);
 }
 
-bool ReadBatches::takes(std::uint8_t flags, std::uint32_t stream, Nanos now) {
+bool ReadBatches::serves(std::uint8_t flags, Nanos now) const {
   const bool stale = (flags & kStaleRead) == kStaleRead;
   return (flags & kReadOnly) != 0 && (stale || context_.options.reads == Reads::kIndex) &&
-         is_enabled() && stream_at(stream).ordered == 0 &&
+         is_enabled() && flags != kOrderedRead &&
          (reader_.hopeful(now) || (stale && stale_served_));
 }
 
@@ -66,6 +67,7 @@ Nanos ReadBatches::poll(bool drained, Nanos now) {
     const bool is_urgent = (awaited_ & Reader::place_bit(filling->sequence)) != 0;
     if (is_urgent || reader_.in_use() == 1 || now >= builder_.due_at()) {
       send(now);
+      due = now;  // The reader has a new timer, and the replica may share this core.
     } else {
       due = std::min(due, builder_.due_at());
     }

@@ -1,7 +1,7 @@
 // A client's batches of reads that are not ordered, each of which goes to one replica.
-// The commands of a stream see each other's effects as if all were ordered. So a read goes this way
-// only while its stream has no ordered command in flight, later reads follow it to the same
-// replica, and an ordered batch waits for the earlier reads of its commands' streams.
+// ReadDispatcher keeps the order of ordered streams. In any other stream, a read goes this way only
+// while the stream has no ordered command in flight, and an ordered batch waits for the earlier
+// reads of its commands' streams.
 #pragma once
 
 #include <bit>
@@ -32,8 +32,9 @@ class ReadBatches {
   /// The first of a set of batches such as Reader::given_up(), which has a bit for each.
   PendingBatch& first_of(std::uint64_t set) { return batches_[std::countr_zero(set)]; }
 
-  /// Whether a command with these flags is to go this way.
-  bool takes(std::uint8_t flags, std::uint32_t stream, Nanos now);
+  /// Whether commands with these flags can go this way now.
+  bool serves(std::uint8_t flags, Nanos now) const;
+  bool has_ordered(std::uint32_t stream) { return stream_at(stream).ordered != 0; }
   /// Makes room in builder() for a read of `bytes`, which the caller then has to append.
   bool admit(std::uint32_t bytes, std::uint32_t stream, bool stale, Nanos now);
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "consensus/membership/partitions.h"
+#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -26,11 +27,23 @@ bool is_offer(const consensus::Reply& message, std::span<const std::byte> stream
 
 }  // namespace
 
-void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
+inline PendingBatch* ReplyCollector::Awaited::resolve(ReplyEntry& entry) const {
+  if (positioned == nullptr) return batch;
+  const PendingCommand& command = positioned->commands[entry.command];
+  if (command.read) return positioned;
+  entry.command = static_cast<std::uint16_t>(command.tag);
+  return batch;
+}
+
+void ReplyCollector::Awaited::set_position(consensus::Instance instance) const {
+  if (batch != nullptr) batch->position = 2 * raw(instance) + 1;
+  if (positioned != nullptr) positioned->position = 2 * raw(instance);
+}
+
+/// Tells the timers of a frame, and finds who waits for it.
+ReplyCollector::Awaited ReplyCollector::note_frame(const consensus::Received& in, Nanos now) {
   const auto& message = consensus::message<consensus::Reply>(in.frame);
-  if (is_of_others(message.partitions())) return context_.count(ClientCounter::kReplyDropUnwanted);
-  if (message.learner() < gone_.size()) gone_[message.learner()] = message.fetches();
-  const std::uint64_t sequence = message.value.sequence;
+  const std::uint64_t sequence = message.value.sequence & ~kPositionedBit;
   const bool is_own = message.value.epoch == context_.options.epoch &&
                       message.value.proposer == raw(context_.options.node);
   const bool more_follows = message.fragment.index + 1 < message.fragment.count;
@@ -45,22 +58,37 @@ void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
     sender_.proposer().on_reply(sequence, {message.learner(), message.fetches(), more_follows},
                                 now);
   }
-  PendingBatch* const batch = is_awaited ? &sender_.at(sequence) : nullptr;
-  if (is_awaited) sender_.reads().on_reply(*batch, in);
+  sender_.positioned().on_reply(message.learner());
+  Awaited awaited{.batch = is_awaited ? &sender_.at(sequence) : nullptr};
+  if (is_own && is_positioned_batch(message.value.sequence)) {
+    awaited.positioned = sender_.positioned().find(message.value.sequence);
+    if (awaited.positioned == nullptr) return {};
+    sender_.reads().on_reply(*awaited.positioned, in);
+  }
+  if (is_awaited) sender_.reads().on_reply(*awaited.batch, in);
+  return awaited;
+}
+
+void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
+  const auto& message = consensus::message<consensus::Reply>(in.frame);
+  if (is_of_others(message.partitions())) return context_.count(ClientCounter::kReplyDropUnwanted);
+  if (message.learner() < gone_.size()) gone_[message.learner()] = message.fetches();
+  const Awaited awaited = note_frame(in, now);
   const dataplane::Slice& payload = in.frame.payload;
-  if (is_offer(message, payload.bytes())) return on_offer(in, batch, now);
-  if (!is_awaited) return context_.count(ClientCounter::kReplyDropUnknown);
-  if (message.fragment.count == 1) return take_stream(*batch, message, payload.bytes(), now);
+  if (is_offer(message, payload.bytes())) return on_offer(in, awaited, now);
+  if (awaited.batch == nullptr && awaited.positioned == nullptr) {
+    return context_.count(ClientCounter::kReplyDropUnknown);
+  }
+  if (message.fragment.count == 1) return take_stream(awaited, message, payload.bytes(), now);
   dataplane::Slice stream;
   const ReplyAssembly::Outcome outcome = assembly_.add(message, payload, stream);
   if (outcome == ReplyAssembly::Outcome::kRefused)
     context_.count(ClientCounter::kReplyDropNoBuffer);
   if (outcome == ReplyAssembly::Outcome::kComplete)
-    take_stream(*batch, message, stream.bytes(), now);
+    take_stream(awaited, message, stream.bytes(), now);
 }
 
-/// `batch` is null if nobody waits for the reply.
-void ReplyCollector::on_offer(const consensus::Received& in, PendingBatch* batch, Nanos now) {
+void ReplyCollector::on_offer(const consensus::Received& in, const Awaited& awaited, Nanos now) {
   const auto& message = consensus::message<consensus::Reply>(in.frame);
   const std::span<const std::byte> stream = in.frame.payload.bytes();
   ReplyEntry entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
@@ -68,8 +96,11 @@ void ReplyCollector::on_offer(const consensus::Received& in, PendingBatch* batch
   const ReceivedOffer received{
       *reinterpret_cast<const consensus::ReplyOffer*>(stream.data() + sizeof entry), in.from};
   const std::span<const std::byte> bytes = std::as_bytes(std::span{&received, 1});
-  bool is_taken = batch != nullptr && entry.command < batch->count() &&
-                  !batch->commands[entry.command].done &&
+  const bool is_awaited = awaited.batch != nullptr || awaited.positioned != nullptr;
+  PendingBatch* const batch =
+      is_awaited && entry.command < awaited.count() ? awaited.resolve(entry) : nullptr;
+  awaited.set_position(executed_for(message, stream));
+  bool is_taken = batch != nullptr && !batch->commands[entry.command].done &&
                   batch->commands[entry.command].kind == PendingCommand::Kind::kCommand &&
                   !is_of_others(entry.reserved);
   if (is_taken && context_.merger != nullptr) {
@@ -85,25 +116,32 @@ void ReplyCollector::on_offer(const consensus::Received& in, PendingBatch* batch
     context_.count(ClientCounter::kReplyDropUnwanted);
     consensus::ReplyFetch(received.offer, in.from, context_.options.epoch, now)
         .release(context_.effects);
-  } else if (batch->unanswered == 0) {
+  } else if (batch == awaited.batch && batch->unanswered == 0) {
     sender_.end(*batch, now);
   }
 }
 
-void ReplyCollector::take_stream(PendingBatch& batch, const consensus::Reply& message,
+void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply& message,
                                  std::span<const std::byte> stream, Nanos now) {
   context_.count(ClientCounter::kReplyStreams);
   const bool merges = context_.merger != nullptr;
-  const auto as_of = merges ? executed_for(message, stream) : consensus::Instance{};
-  const std::uint32_t count = batch.count();
+  const auto as_of = merges || context_.options.ordered_streams != 0 ? executed_for(message, stream)
+                                                                     : consensus::Instance{};
+  awaited.set_position(as_of);
+  const std::uint32_t count = awaited.count();
   for (std::size_t next = 0; stream.size() - next >= sizeof(ReplyEntry);) {
-    const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data() + next);
+    ReplyEntry entry = *reinterpret_cast<const ReplyEntry*>(stream.data() + next);
     next += sizeof entry;
     const std::uint64_t extent = (std::uint64_t{entry.bytes} + 7) & ~std::uint64_t{7};
     if (extent > stream.size() - next || entry.command >= count) {
       context_.count(ClientCounter::kReplyDropMalformed);
       break;
     }
+    const std::span<const std::byte> reply = stream.subspan(next, entry.bytes);
+    next += extent;
+    PendingBatch* const owner = awaited.resolve(entry);
+    if (owner == nullptr) continue;
+    PendingBatch& batch = *owner;
     const auto status = static_cast<CommandStatus>(entry.status);
     // Another replica was asked, and has not kept the reply. The batch's replier may only be late.
     // If it is dead, the batch is ordered again, and the answer of any replica counts then.
@@ -113,13 +151,12 @@ void ReplyCollector::take_stream(PendingBatch& batch, const consensus::Reply& me
     if (batch.commands[entry.command].done || is_premature || is_of_others(entry.reserved)) {
       context_.count(ClientCounter::kReplyDropUnwanted);
     } else if (merges) {
-      merge(batch, entry, stream.subspan(next, entry.bytes), message.partitions(), as_of, now);
+      merge(batch, entry, reply, message.partitions(), as_of, now);
     } else {
-      finish(batch, entry.command, status, stream.subspan(next, entry.bytes), now);
+      finish(batch, entry.command, status, reply, now);
     }
-    next += extent;
   }
-  if (batch.unanswered == 0) sender_.end(batch, now);
+  if (awaited.batch != nullptr && awaited.batch->unanswered == 0) sender_.end(*awaited.batch, now);
   completions_.hand_over(now);
 }
 

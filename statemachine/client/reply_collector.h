@@ -31,8 +31,20 @@ class ReplyCollector {
   bool awaits_replier(const PendingBatch& batch, Nanos now);
 
  private:
-  void on_offer(const consensus::Received& in, PendingBatch* batch, Nanos now);
-  void take_stream(PendingBatch& batch, const consensus::Reply& message,
+  /// The batches that a reply is for. Either is null if it waits for nothing.
+  struct Awaited {
+    PendingBatch* batch = nullptr;
+    PendingBatch* positioned = nullptr;  // If it is set, the reply numbers the commands by it.
+
+    std::uint32_t count() const { return (positioned != nullptr ? positioned : batch)->count(); }
+    /// Returns the batch that has the entry's command, and renumbers the entry by it.
+    PendingBatch* resolve(ReplyEntry& entry) const;
+    void set_position(consensus::Instance instance) const;
+  };
+
+  Awaited note_frame(const consensus::Received& in, Nanos now);
+  void on_offer(const consensus::Received& in, const Awaited& awaited, Nanos now);
+  void take_stream(const Awaited& awaited, const consensus::Reply& message,
                    std::span<const std::byte> stream, Nanos now);
   bool is_of_others(std::uint8_t partitions) const;
   bool merge(PendingBatch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,

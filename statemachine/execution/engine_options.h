@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "consensus/learner/local_reads.h"
 #include "consensus/versions.h"
 #include "statemachine/execution/sequencer/replicated_limits.h"
 #include "statemachine/execution/worker/reply_writer.h"
@@ -38,6 +39,8 @@ struct EngineOptions {
   consensus::VersionSupport support = {};
   /// No upgrade is ever ordered, so the engine runs the newest versions from the start.
   bool is_unreplicated = false;
+  /// From the clients of its process, or null. It outlives the engine.
+  consensus::LocalReads* local_reads = nullptr;
   ReplyWriterOptions replies = {};
   LimitOptions limits = {};
   /// The replica proposes to expire a session that has had no activity for so long.

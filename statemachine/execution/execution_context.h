@@ -8,6 +8,7 @@
 #include "statemachine/execution/descriptor_ring.h"
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/ownership.h"
+#include "statemachine/execution/speculation/read_bypass.h"
 #include "statemachine/storage/engine_state.h"
 #include "statemachine/storage/storage_link.h"
 
@@ -45,6 +46,7 @@ struct ExecutionContext {
   EngineState state;
   Ownership ownership;
   DescriptorRing ring;
+  ReadBypass bypass{services, options.workers};
   StorageLink storage;
   /// For the sequencer: the cut that records the next descriptor, or null if none does.
   Cut* open_cut = nullptr;

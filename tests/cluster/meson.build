@@ -79,6 +79,7 @@ foreach name, command : {
                      'memif'],
   'dpdk_client': [files('network/dpdk_client.py'), fragile],
   'readme_dpdk': [files('network/readme_dpdk.py'), annulus],
+  'local_reads': [files('clients/local_reads.py'), annulus],
   'reference_memif': [files('processes/reference_cluster.py'), annulus, 'memif'],
   'salvage_memif': [files('storage/salvage.py'), annulus, '--processes', '--transport', 'memif',
                     '--secret'],

@@ -11,7 +11,7 @@ SKIP = 77
 REPEATABLE = {"SET", "MSET", "GET", "MGET", "EXISTS", "STRLEN", "DBSIZE", "BT.RANGE", "BT.COUNT"}
 TRIES = 10  # each as long as the proxy waits, which is less than a disk may stall
 # What a proxy says when a disk or a process stood still.
-UNSURE = re.compile("outcome unknown|not executed|no longer held")
+UNSURE = re.compile("outcome unknown|not executed|no longer held|read was not answered")
 
 
 def require_clients():

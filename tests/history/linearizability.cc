@@ -198,7 +198,39 @@ class Witness {
     const Operation* read;
     std::size_t from;
     std::size_t to;
+    std::size_t stream_from = 0;  // past the last earlier write of its stream
+    std::uint64_t follows = 0;    // the last earlier read of its stream
   };
+
+  /// Keeps each of them between the writes of its stream. They are in the order of the history.
+  void bound_by_streams() {
+    struct Stream {
+      std::size_t from = 0;
+      std::uint64_t last_read = 0;
+      std::vector<Unplaced*> reads;  // since its last write
+    };
+    std::map<std::uint64_t, std::size_t> places;
+    for (std::size_t i = 0; i < order_.size(); ++i) places.emplace(order_[i].operation, i);
+    std::map<std::uint64_t, Stream> streams;
+    auto next = unplaced_.begin();
+    for (const Operation& operation : history_) {
+      Unplaced* const read =
+          next != unplaced_.end() && next->read == &operation ? &*next++ : nullptr;
+      if (operation.stream == 0) continue;
+      Stream& stream = streams[operation.stream];
+      if (read != nullptr) {
+        read->stream_from = stream.from;
+        read->follows = std::exchange(stream.last_read, operation.id);
+        stream.reads.push_back(read);
+      } else if (places.contains(operation.id) &&
+                 !changes_nothing(operation.service, as_bytes(operation.body))) {
+        const std::size_t place = places[operation.id];
+        for (Unplaced* earlier : stream.reads) earlier->to = std::min(earlier->to, place);
+        stream.reads.clear();
+        if (operation.returned != kNever) stream.from = place + 1;
+      }
+    }
+  }
 
   void find_unplaced() {
     std::set<std::uint64_t> placed;
@@ -227,6 +259,7 @@ class Witness {
       unplaced_.push_back({&operation, first == after.begin() ? 0 : std::prev(first)->second,
                            last == before.end() ? order_.size() : last->second});
     }
+    bound_by_streams();
     std::ranges::stable_sort(unplaced_, {},
                              [](const Unplaced& each) { return each.read->invoked; });
   }
@@ -241,7 +274,12 @@ class Witness {
     Nanos awaited = kNever;  // the first return of those that are not explained yet
     std::size_t kept = 0;
     for (const Unplaced& each : open_unplaced_) {
-      if (awaited >= each.read->invoked && each.to >= places && judge_reply(*each.read)) continue;
+      const bool is_next =
+          each.stream_from <= places && (each.follows == 0 || explained_.contains(each.follows));
+      const bool is_decided = places == 0 || taken_[places - 1] <= each.read->returned;
+      if (is_next && is_decided && awaited >= each.read->invoked && each.to >= places &&
+          judge_reply(*each.read))
+        continue;
       complaints_.try_emplace(each.read->id,
                               "saw less than an earlier read: " + describe(*each.read));
       if (each.to < places) continue;  // and no later state explains it

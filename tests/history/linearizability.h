@@ -27,6 +27,8 @@ struct Operation {
   std::string body;
   Outcome outcome;          // meaningful when it returned,
   bool reply_known = true;  // and not when its client learned only that it was executed
+  /// Unless this is 0, the operations that share it take effect in the order of the history.
+  std::uint64_t stream = 0;
 };
 
 enum class Verdict : std::uint8_t { kLinearizable, kNotLinearizable, kGaveUp };

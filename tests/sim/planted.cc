@@ -297,6 +297,10 @@ bool may_show(Defect defect, std::uint64_t seed) {
       return schedules_by(plan, "graph");
     case Defect::kRendezvousNotAwaited:
       return schedules_by(plan, "bitmap");
+    case Defect::kLostReadRepeated:
+      return plan.has_ordered_streams;
+    case Defect::kReadSeesSpeculation:
+      return plan.has_ordered_streams && plan.durable;
     case Defect::kStaleForgetsSeen:
       return plan.stale_ppm != 0;
     case Defect::kCommandBeforePieces:

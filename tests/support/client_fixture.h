@@ -42,10 +42,13 @@ class PolledReplica {
  public:
   PolledReplica(std::uint16_t index, NodeId id, const consensus::Configuration& configuration,
                 dataplane::Transport& transport, bool client_server, const SessionOptions& sessions)
-      : kv_({.service = kKv, .limit_bytes = 64u << 20}), replies_(1'024, kWorkers[index]) {
+      : local_reads(transport.endpoint()),
+        kv_({.service = kKv, .limit_bytes = 64u << 20}),
+        replies_(1'024, kWorkers[index]) {
     consensus::LearnerNodeOptions network;
     network.identity = {kCluster, 0, id, 1};
     network.client_server = client_server;
+    network.local_reads = &local_reads;
     network_ = std::make_unique<consensus::LearnerNode>(
         network, configuration, transport,
         consensus::LearnerNode::Rings{deliveries_, replies_, proposals_});
@@ -53,6 +56,7 @@ class PolledReplica {
     options.node = id;
     options.epoch = 1;
     options.sessions = sessions;
+    options.local_reads = &local_reads;
     options.is_unreplicated = client_server;
     options.replies.replica = index;
     options.replies.frame_bytes_max = transport.frame_bytes_max();
@@ -71,6 +75,7 @@ class PolledReplica {
   Engine& engine() { return *engine_; }
   const SessionDirectory& sessions() { return engine_->state().engine.sessions; }
   bool stopped = false;
+  consensus::LocalReads local_reads;
 
  private:
   kv::KvService kv_;

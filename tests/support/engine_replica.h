@@ -74,6 +74,7 @@ class Replica {
     options.node = NodeId{20U + index};
     options.epoch = 1;
     options.support = wanted.support;
+    options.local_reads = &local_reads;
     options.sessions = {.sessions_max = wanted.sessions_max,
                         .segment_bytes = 1U << 18U,
                         .segments_max = wanted.session_segments};
@@ -216,6 +217,7 @@ class Replica {
   std::vector<std::unique_ptr<Service>> services;
   dataplane::SpscRing<consensus::Delivery> deliveries{64};
   consensus::ReplyRings replies;
+  consensus::LocalReads local_reads{dataplane::Endpoint{}};
   dataplane::SpscRing<consensus::Proposal> proposals{8};
   consensus::StateExchange exchange;
   std::vector<dataplane::Stage*> workers;  // The first is the engine.

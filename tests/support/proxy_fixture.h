@@ -39,16 +39,19 @@ class Replica {
  public:
   /// It runs `service` instead of its own key-value store, if that is not null.
   Replica(std::uint32_t index, LocalRing& ring, statemachine::Service* service = nullptr)
-      : kv_({.service = 1, .limit_bytes = 64u << 20}) {
+      : local_reads(ring.configuration.learners[index].endpoint),
+        kv_({.service = 1, .limit_bytes = 64u << 20}) {
     dataplane::Transport& transport = ring.fabric.transport(LocalRing::kAcceptors + index);
     consensus::LearnerNodeOptions network;
     network.identity = LocalRing::identity(LocalRing::kAcceptors + index);
+    network.local_reads = &local_reads;
     network_ = std::make_unique<consensus::LearnerNode>(
         network, ring.configuration, transport,
         consensus::LearnerNode::Rings{deliveries_, replies_, proposals_});
     statemachine::EngineOptions options;
     options.node = network.identity.node;
     options.epoch = 1;
+    options.local_reads = &local_reads;
     options.sessions = {.sessions_max = 1'024, .segment_bytes = 1u << 20, .segments_max = 64};
     options.replies.replica = static_cast<std::uint16_t>(index);
     options.replies.frame_bytes_max = transport.frame_bytes_max();
@@ -60,6 +63,8 @@ class Replica {
     network_->poll(now, 64);
     engine_->poll(now, 64);
   }
+
+  consensus::LocalReads local_reads;
 
  private:
   statemachine::kv::KvService kv_;
@@ -138,8 +143,11 @@ class ProxyTest : public testing::Test {
   void start() {
     std::vector<ThreadClient> clients;
     for (std::uint32_t i = 0; i < threads_; ++i) {
-      clients.push_back(
-          {{.cluster = LocalRing::kCluster}, &ring_.fabric.transport(LocalRing::kProposer + i)});
+      const statemachine::ClientOptions options{
+          .cluster = LocalRing::kCluster,
+          .reads = statemachine::Reads::kIndex,
+          .local_replicas = {&replicas_.front()->local_reads}};
+      clients.push_back({options, &ring_.fabric.transport(LocalRing::kProposer + i)});
     }
     auto proxy = Proxy::create(options_, clients, ring_.configuration);
     ASSERT_TRUE(proxy.ok()) << proxy.error().message;

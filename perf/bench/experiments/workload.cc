@@ -235,6 +235,8 @@ void Rig::adjust_client(statemachine::ClientOptions& client) const {
   client.sessions_max = options_.load.clients;
   client.session_window_max = std::bit_ceil(options_.load.window);
   client.streams = options_.load.clients * options_.load.window;
+  client.reads =
+      options_.reads == "index" ? statemachine::Reads::kIndex : statemachine::Reads::kOrdered;
   client.batch_commands = options_.batch;
   client.batch_bytes = options_.batch_bytes;
   client.deadline = options_.deadline;

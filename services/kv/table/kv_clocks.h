@@ -21,8 +21,14 @@ class KvClocks {
   const KvClassClock& operator[](std::uint32_t key_class) const { return clocks_[key_class]; }
   /// Entries without an expiry time do not load the cache line of the class's clock.
   bool has_expired(const KvEntry& entry, std::uint32_t key_class) const {
-    return entry.expires() && entry.expiry() <= clocks_[key_class].now;
+    if (!entry.expires()) return false;
+    if (entry.expiry() <= clocks_[key_class].now) return true;
+    earliest_live_expiry = std::min<std::uint64_t>(earliest_live_expiry, entry.expiry());
+    return false;
   }
+  /// The earliest expiry time that has_expired() has found to be in the future on this thread. A
+  /// read resets it, and then learns from it whether a later clock would have changed its answer.
+  static inline thread_local constinit std::uint64_t earliest_live_expiry = 0;
   /// The class whose clock stands for the whole table, in the hash of kClockClass and in the clock
   /// segment. It must be a class that the replica holds, since only those have their ticks stored.
   void set_main_class(std::uint32_t key_class) { main_class_ = key_class; }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -17,6 +18,14 @@ bool is_long_command(const Command& command) {
 bool sees_own_writes(const SessionDirectory& sessions, const CommandHeader& read) {
   return (read.acked_distance & kNoWriteAwaited) != 0 ||
          sessions.has_reached(read.session, read.sequence) || DEFECT(kCommandOvertakes);
+}
+
+/// Whether the write before a positioned read has been executed, and the one after it has not.
+bool is_at_position(const SessionDirectory& sessions, const CommandHeader& read) {
+  const SessionRecord* const session = sessions.find(read.session);
+  if (session == nullptr) return false;
+  return session->next == read.sequence ||
+         (session->next < read.sequence && read.acked_distance == kAtOrBeforePosition);
 }
 
 }  // namespace
@@ -103,7 +112,9 @@ void BatchClassifier::classify_system(const Command& command) {
 /// Only the replying replica executes a read, and no replica keeps anything of it (T10).
 void BatchClassifier::classify_read(const Command& command) {
   if (!descriptor_->replying) return counters_[WorkerCounter::kReadsSkipped].add();
-  if (!sees_own_writes(state_.sessions, *command.header)) {
+  const CommandHeader& header = *command.header;
+  const bool is_positioned = job_.is_positioned && header.acked_distance >= kAtOrBeforePosition;
+  if (!(is_positioned ? is_at_position : sees_own_writes)(state_.sessions, header)) {
     return counters_[WorkerCounter::kTooEarly].add();
   }
   if (!placer_.place(*descriptor_, next_, command)) {

@@ -26,6 +26,7 @@ class BatchClassifier {
     Purpose purpose{};
     consensus::Instance activity{};  // as in SessionDirectory
     Importer* importer = nullptr;    // executes the writes in place of the workers
+    bool is_positioned = false;      // The batch has positioned reads.
   };
 
   BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,

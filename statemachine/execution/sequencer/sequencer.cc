@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/execution/speculation/speculation.h"
 
 namespace annulus::statemachine {
@@ -56,6 +57,7 @@ Sequencer::Sequencer(ExecutionContext& context, Publisher& publisher, SystemComm
       recent_(context.options.recent_values) {}
 
 bool Sequencer::resume() {
+  if (context_.bypass.is_busy() && !context_.bypass.retire()) return false;
   while (publisher_.is_ready()) {
     if (!is_classifying_) {
       if (!publisher_.wants_upkeep()) return true;
@@ -79,10 +81,11 @@ bool Sequencer::resume() {
 bool Sequencer::is_busy() const {
   const DescriptorRing& ring = context_.ring;
   return is_classifying_ || ring.end() - ring.retired() > proposed_.published() ||
-         publisher_.is_waiting() || is_loading();
+         publisher_.is_waiting() || is_loading() || context_.bypass.is_busy();
 }
 
 bool Sequencer::drain() {
+  if (!context_.bypass.retire()) return false;
   cancel_speculation();
   return resume() && publisher_.await_idle();
 }
@@ -145,6 +148,7 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
                        !(DEFECT(kReplicaSkipsWrite) && is_backlogged);
   value_.is_ordered = true;
   value_.replying = is_open && importer_ == nullptr && replies_to(value_.delivery);
+  if (is_open && importer_ == nullptr) add_positioned_reads();
   BatchIndex index;
   const bool is_indexed = is_open && importer_ == nullptr &&
                           find_index(value_.delivery.bytes.bytes(), index) &&
@@ -152,8 +156,11 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   proposed_.on_decided(sequenced_, is_indexed && !has_writes(index.runs));
   if (is_indexed) {
     sessions_.admit(index.runs, activity);
+    if (value_.is_positioned) context_.options.local_reads->forget(value_.delivery.value.id);
     publish(describe_indexed(index), true);
-  } else if (!is_open || !begin_classifying({.activity = activity, .importer = importer_.get()})) {
+  } else if (!is_open || !begin_classifying({.activity = activity,
+                                             .importer = importer_.get(),
+                                             .is_positioned = value_.is_positioned})) {
     // An empty descriptor moves executed() on.
     counters_[WorkerCounter::kDropMalformedValue].add(is_membership ? 0 : 1);
     value_.header = nullptr;
@@ -166,20 +173,28 @@ void Sequencer::take_unordered(Delivery&& delivery) {
   using Purpose = BatchClassifier::Purpose;
   const bool is_query = delivery.kind == DeliveryKind::kQuery;
   if (is_query) counters_[WorkerCounter::kQueries].add();
-  cancel_speculation();
   if (!open(std::move(delivery))) return;
   if (is_query) {
+    cancel_speculation();
     const bool is_known = recent_.contains(value_.delivery.value.id);
     begin_classifying({.purpose = is_known ? Purpose::kQueryOfSequenced : Purpose::kQuery});
     return;
   }
   counters_[WorkerCounter::kReads].add(value_.header->count);
   BatchIndex index;
-  if (find_index(value_.delivery.bytes.bytes(), index) && index.runs.empty()) {
-    publish(describe_indexed(index), true);
-  } else {
+  if (!find_index(value_.delivery.bytes.bytes(), index) || !index.runs.empty()) {
+    cancel_speculation();
     begin_classifying({.purpose = Purpose::kReads});
+    return;
   }
+  Descriptor& descriptor = describe_indexed(index);
+  if (proposed_.published() != 0 &&
+      context_.bypass.publish(context_.ring, proposed_.published(), context_.ownership.version())) {
+    value_ = {};
+    return;
+  }
+  cancel_speculation();
+  publish(descriptor, true);
 }
 
 /// Returns true if the workers already have the decided value as a proposed one.
@@ -188,6 +203,8 @@ bool Sequencer::confirm(const Delivery& delivery) {
   if (!proposed_.confirm(delivery.value)) return false;
   Descriptor& descriptor = context_.ring.at(position);
   DCHECK(is_proposed(descriptor));
+  if (context_.options.local_reads != nullptr)
+    context_.options.local_reads->forget(delivery.value.id);
   sessions_.admit(descriptor.runs, activity_of(delivery));
   sessions_.end_batch();
   proposed_.on_decided(delivery.instance, !has_writes(descriptor.runs));
@@ -234,6 +251,8 @@ bool Sequencer::publish_proposed(const Delivery& delivery) {
                       sessions_.accepts(index.runs);
   if (is_published) {
     value_.replying = replies_to(delivery);
+    add_positioned_reads();
+    CHECK(find_index(value_.delivery.bytes.bytes(), index));
     Descriptor& descriptor = describe_indexed(index);
     descriptor.recipient.instance = delivery.instance;  // for the report of a slow command
     is_published = publisher_.publish_proposed();
@@ -258,7 +277,23 @@ bool Sequencer::open(Delivery&& delivery, bool refuses_packed) {
   if (is_loading()) bytes = dataplane::copy_to_heap(bytes.bytes());
   value_.header = checked_header(value_.delivery);
   if (value_.header == nullptr) bytes.reset();
+  value_.commands = value_.header != nullptr ? value_.header->count.get() : 0;
   return value_.header != nullptr;
+}
+
+/// Replaces the open value by its positioned batch, if a client of this process has made one. That
+/// has the same writes in the same order, so the state does not depend on it.
+void Sequencer::add_positioned_reads() {
+  consensus::LocalReads* const local = context_.options.local_reads;
+  if (local == nullptr) return;
+  Delivery& delivery = value_.delivery;
+  dataplane::Slice bytes = local->positioned_batch(
+      {value_.header->reply_address, value_.header->reply_port}, delivery.value.id);
+  if (!bytes) return;
+  delivery.bytes = std::move(bytes);
+  value_.header = checked_header(delivery);
+  CHECK(value_.header != nullptr);
+  value_.replying = value_.is_positioned = true;
 }
 
 /// The clients of a batch that cannot be unpacked are told so.
@@ -289,7 +324,8 @@ Descriptor& Sequencer::begin_descriptor() {
   descriptor.commands = 0;
   if (const BatchHeader* const header = value_.header) {
     descriptor.recipient.to = {header->reply_address, header->reply_port};
-    descriptor.commands = header->count;
+    descriptor.commands = value_.commands;
+    if (value_.is_positioned) descriptor.recipient.value.sequence |= kPositionedBit;
   }
   descriptor.replying = value_.replying;
   descriptor.batch = delivery.bytes;

@@ -64,6 +64,8 @@ class Sequencer {
     const BatchHeader* header = nullptr;
     bool replying = true;
     bool is_ordered = false;
+    bool is_positioned = false;  // Its bytes are the client's positioned batch.
+    std::uint32_t commands = 0;  // without positioned reads
   };
 
   void take_ordered(consensus::Delivery&& delivery, bool is_backlogged);
@@ -73,6 +75,7 @@ class Sequencer {
   bool publish_proposed(const consensus::Delivery& delivery);
   void finish_import();
   bool open(consensus::Delivery&& delivery, bool refuses_packed = false);
+  void add_positioned_reads();
   bool begin_classifying(const BatchClassifier::Job& job);
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);

@@ -2,6 +2,7 @@
 // them if they are not.
 #include "statemachine/execution/speculation/speculation.h"
 
+#include "statemachine/batch/stream_reads.h"
 #include "tests/support/engine_fixture.h"
 
 namespace annulus::statemachine {
@@ -119,6 +120,55 @@ TEST_P(SpeculationTest, IndexReadsAndQueriesSeeOnlyWhatIsDecided) {
   EXPECT_FALSE(first_.has_answer(value));
   decide(commands);
   EXPECT_EQ(first_.answer(value), kv::kDone);
+  expect_same_state();
+}
+
+TEST_P(SpeculationTest, AReadOfOtherKeysPassesWritesThatAreSpeculatedOrWaiting) {
+  decide({put(2, "other", "value")});
+  const Bytes group = atomic_body({{kKv, append(4, "b").body}});
+  const std::vector<TestCommand> commands{append(3, "a"), {session_, 4, group, kSystemService}};
+  propose(commands, sequence_ + 1);
+  const TestCommand other{0, 0, kv_body(kv::KvOp::kRead, "other"), kKv, kReadOnly};
+  deliver(first_, DeliveryKind::kRead, {other}, 800);
+  EXPECT_EQ(first_.answer(800).bytes, "value");
+  EXPECT_EQ(undone(), 0U);
+  const TestCommand same{0, 0, kv_body(kv::KvOp::kRead, "k"), kKv, kReadOnly};
+  deliver(first_, DeliveryKind::kRead, {same}, 801);
+  EXPECT_EQ(first_.answer(801).bytes, "old");
+  EXPECT_EQ(undone(), 1U);
+  decide(commands);
+  EXPECT_EQ(value_of("k"), "oldab");
+  expect_same_state();
+}
+
+TEST_P(SpeculationTest, APositionedReadIsAnsweredOnlyAtTheFirstExecutionOfItsWrite) {
+  constexpr std::uint64_t kValue = 700;
+  TestCommand before = read("k");
+  before.sequence = 3;
+  before.acked_below = before.sequence - kAtPosition;
+  const auto hand_over = [&] {
+    first_.local_reads.connect({1, 9})->positioned.push(
+        {{.id = value_id(kValue)},
+         dataplane::copy_to_heap(batch({before, append(3, "b")}, kValue))});
+  };
+  const auto is_answered_when_decided = [&] {
+    first_.answers.clear();
+    ++instance_;
+    for (Replica* replica : {&first_, &second_}) {
+      replica->push(batch({append(3, "b")}, kValue), value_id(kValue), instance_);
+      replica->poll();
+    }
+    return first_.has_answer(kValue | kPositionedBit);
+  };
+  hand_over();
+  EXPECT_FALSE(is_answered_when_decided()) << "the write is skipped";
+  decide({append(2, "a")});
+  propose({append(3, "b")}, kValue);
+  EXPECT_FALSE(first_.has_answer(kValue | kPositionedBit));
+  ASSERT_TRUE(is_answered_when_decided());
+  EXPECT_EQ(first_.answer(kValue | kPositionedBit).bytes, "olda");
+  hand_over();
+  EXPECT_FALSE(is_answered_when_decided()) << "the write is repeated";
   expect_same_state();
 }
 

@@ -32,7 +32,9 @@ class HintWriter final : public HintSink {
     if (has_last_ && topic == last_) return;
     has_last_ = true;
     last_ = topic;
-    board_.note_batch(position_);
+    // A batch that waited for a load has a position beyond the ring's, which must not keep the
+    // replies to all later batches from the local rings.
+    if (position_ >> 62U == 0) board_.note_batch(position_);
     board_.raise(worker_, topic);
   }
 

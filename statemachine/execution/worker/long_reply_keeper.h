@@ -9,6 +9,7 @@
 
 #include "dataplane/buffer.h"
 #include "statemachine/batch/router.h"
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/service.h"
 
 namespace annulus::statemachine {
@@ -26,8 +27,9 @@ class LongReplyKeeper final : public LongReplySink {
                                     std::span<const std::byte> reply) override {
     const CommandHeader* const header =
         command < commands_.size() ? commands_[command].header : nullptr;
-    const bool is_write = header != nullptr && !is_read(*header);
-    if (bytes_ + reply.size() > (is_write ? kBytesMaxForWrites : kBytesMax)) return {};
+    const bool is_final =
+        header != nullptr && (!is_read(*header) || header->acked_distance >= kAtOrBeforePosition);
+    if (bytes_ + reply.size() > (is_final ? kBytesMaxForWrites : kBytesMax)) return {};
     bytes_ += reply.size();
     replies_.push_back(dataplane::copy_to_heap(reply));
     return static_cast<std::uint32_t>(replies_.size() - 1);
@@ -40,7 +42,8 @@ class LongReplyKeeper final : public LongReplySink {
  private:
   /// A read beyond this is executed again later, and a part of a group would not fit its reply.
   static constexpr std::uint64_t kBytesMax = 2 * std::uint64_t{kLongReplyBytesMax};
-  /// The reply to a write cannot be made again. This is what the answer cache holds by default.
+  /// The reply to a write or to a positioned read cannot be made again. This is what the answer
+  /// cache holds by default.
   static constexpr std::uint64_t kBytesMaxForWrites = std::uint64_t{1} << 30U;
 
   std::span<const Command> commands_;

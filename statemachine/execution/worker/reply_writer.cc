@@ -7,6 +7,7 @@
 #include "consensus/learner/local_replies.h"
 #include "consensus/wire/long_reply_messages.h"
 #include "dataplane/hash.h"
+#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
 
@@ -85,6 +86,11 @@ bool ReplyWriter::make_room(std::uint32_t bytes) {
   if (written_ + bytes <= std::min(arena_.room(), kReplyStreamBytesMax)) return true;
   end_stream();
   if (bytes <= arena_.room() || arena_.next_block()) return true;
+  // A positioned read cannot be repeated, and its proxy has memory for the reply.
+  if (is_positioned_batch(recipient_.value.sequence)) {
+    arena_.next_heap_block();
+    return true;
+  }
   counters_[WorkerCounter::kReplyDropNoBuffer].add();
   return false;
 }
@@ -111,7 +117,8 @@ void ReplyWriter::add(std::uint32_t command, CommandStatus status, std::span<con
 }
 
 bool ReplyWriter::may_offer(std::size_t bytes) const {
-  return offered_bytes_->load(std::memory_order_relaxed) + bytes <= offered_bytes_max_;
+  const std::uint64_t factor = is_positioned_batch(recipient_.value.sequence) ? 4 : 1;
+  return offered_bytes_->load(std::memory_order_relaxed) + bytes <= factor * offered_bytes_max_;
 }
 
 void ReplyWriter::offer(std::uint32_t command, CommandStatus status, const dataplane::Slice& reply,

@@ -5,6 +5,7 @@
 #include <optional>
 #include <utility>
 
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/conditional_group.h"
 #include "statemachine/execution/memory_limit.h"
 
@@ -102,6 +103,7 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
 Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, bool read_only) {
   if (service == kSystemService) {
     trace_.begin_group();
+    group_reader_ = reader_time(command.header) != 0 ? command.header : nullptr;
     const Outcome outcome = execute_group(command.body, read_only);
     trace_.end_group();
     return outcome;
@@ -130,6 +132,7 @@ Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command
 
 Outcome ServiceCaller::merge(std::uint8_t service, const Command& command,
                              std::span<const PartAnswer> parts) {
+  if (std::ranges::count(parts, kClockBehind, &PartAnswer::status) != 0) return {kClockBehind, {}};
   begin_replies(service);
   Service& callee = *context_.executing[service];
   trace_.begin_call(callee, {&command, 1});
@@ -184,9 +187,13 @@ Outcome ServiceCaller::execute_parts(std::span<const AtomicCommand> parts, const
     const std::size_t most = std::min<std::size_t>(is_single ? 1 : kCommandsMax, rest.size());
     std::size_t count = 0;
     for (; count < most && rest[count].service == rest[0].service; ++count) {
-      group_commands_[count] = {nullptr, rest[count].body};
+      group_commands_[count] = {group_reader_, rest[count].body};
     }
     execute(rest[0].service, {group_commands_.data(), count});
+    if (group_reader_ != nullptr &&
+        std::ranges::count(replies_.entries(), kClockBehind, &Replies::Entry::status) != 0) {
+      return {kClockBehind, {}};
+    }
     if (records && writes) {
       tails_.add_changes(rest[0].service, group_commands_[0], entries_[0].status, nullptr);
     }

@@ -104,6 +104,7 @@ class ServiceCaller {
   dataplane::Mapping group_reply_;
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept
   std::array<Command, kCommandsMax> group_commands_;
+  const CommandHeader* group_reader_ = nullptr;  // of a group that has a reader_time()
   Inverses group_inverses_;
 };
 

@@ -28,14 +28,15 @@ Worker::Worker(ExecutionContext& context, Executor& executor, std::uint32_t numb
       speculation_(context, executor, number) {}
 
 dataplane::PollResult Worker::poll(Nanos now) {
-  // This is read first, so that the state of all earlier descriptors is at least as new.
+  // These are read first, so that the state of all earlier descriptors is at least as new.
+  const std::uint64_t bypassed = context_.bypass.published();
   const std::uint64_t published = context_.ring.published();
   std::uint32_t steps = 0;
   Step last = Step::kProgress;
   tasks_in_turn_ = 0;
   copies_ = {};
   while (tasks_in_turn_ < kTasksPerTurn && executor_.is_ready()) {
-    last = step(published);
+    last = step(published, bypassed);
     if (last != Step::kProgress) break;
     ++steps;
     ++tasks_in_turn_;
@@ -51,9 +52,10 @@ dataplane::PollResult Worker::poll(Nanos now) {
   return {std::max(steps, std::min(tasks_in_turn_, 1U)), is_idle ? kNever : now};
 }
 
-Worker::Step Worker::step(std::uint64_t published) {
+Worker::Step Worker::step(std::uint64_t published, std::uint64_t bypassed) {
   if (collector_.collect()) return Step::kProgress;
   if (!speculation_.empty() && speculation_.settle()) return Step::kProgress;
+  if (bypassed != bypassed_ && position_ >= context_.bypass.decided_below()) return serve_bypass();
   if (position_ == published) return Step::kIdle;
   Descriptor& descriptor = context_.ring.at(position_);
   const Descriptor::State state = descriptor.state.load(std::memory_order_acquire);
@@ -66,14 +68,35 @@ Worker::Step Worker::step(std::uint64_t published) {
   return descriptor.seals != nullptr ? seal(descriptor) : execute(descriptor);
 }
 
-void Worker::open(Descriptor& descriptor) {
-  executor_.select(descriptor);
-  if (filter_ != nullptr) return;
+const ClassFilter& Worker::filter_for(const Descriptor& descriptor) {
   if (std::exchange(ownership_version_, descriptor.ownership_version) !=
       descriptor.ownership_version) {
     owned_ = context_.ownership.filter_of(number_);
   }
-  filter_ = descriptor.exclusive ? &kEveryClass : &owned_;
+  return descriptor.exclusive ? kEveryClass : owned_;
+}
+
+/// Its place in a proposed batch stays as it is.
+Worker::Step Worker::serve_bypass() {
+  Descriptor& descriptor = context_.bypass.descriptor();
+  const ClassFilter& filter = filter_for(descriptor);
+  executor_.select(descriptor);
+  DescriptorReader reader(descriptor);
+  for (Task task; reader.next(filter, task); ++tasks_in_turn_) {
+    if (task.shared != nullptr && !is_alone_in(descriptor, *task.shared)) continue;
+    executor_.add(task);
+    tasks_in_turn_ += executor_.add_alike(reader, filter);
+  }
+  executor_.flush();
+  ++bypassed_;
+  context_.bypass.on_served();
+  return Step::kProgress;
+}
+
+void Worker::open(Descriptor& descriptor) {
+  executor_.select(descriptor);
+  if (filter_ != nullptr) return;
+  filter_ = &filter_for(descriptor);
   reader_ = DescriptorReader(descriptor);
   // A proposed batch has none.
   if (number_ == 0 && !descriptor.prepared.empty()) executor_.send_prepared_answers();

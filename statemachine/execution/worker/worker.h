@@ -32,7 +32,9 @@ class Worker {
     kWaiting,  // for another worker
   };
 
-  Step step(std::uint64_t published);
+  Step step(std::uint64_t published, std::uint64_t bypassed);
+  const ClassFilter& filter_for(const Descriptor& descriptor);
+  Step serve_bypass();
   void open(Descriptor& descriptor);
   Step close();
   bool has_task();
@@ -56,6 +58,7 @@ class Worker {
 
   // How far it has got.
   std::uint64_t position_ = 0;
+  std::uint64_t bypassed_ = 0;           // batches of the ReadBypass that it has served
   const ClassFilter* filter_ = nullptr;  // null until the descriptor at position_ is opened
   DescriptorReader reader_;
   Task task_;

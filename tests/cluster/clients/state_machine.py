@@ -71,7 +71,7 @@ def main():
         are_taken(seats, directory, range(SEATS))
         eventually("both have one state", lambda: states_agree(seats, directory, REPLICAS))
         now = snapshots(seats, directory, *REPLICAS)
-        reads = sum(counter(now[name], "worker", "reads_skipped") for name in REPLICAS)
+        reads = sum(counter(now[name], "worker", "reads") for name in REPLICAS)
         assert reads >= SEATS, f"one replica alone executed {reads} of {SEATS} questions"
         print(f"all is there after a kill of everything, {saved} bytes of it as saved")
     return 0

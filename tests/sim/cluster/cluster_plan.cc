@@ -62,6 +62,7 @@ std::string ClusterPlan::describe() const {
                                : "") +
          (has_redis ? ", Redis commands" : "") + (has_long_replies ? " with long replies" : "") +
          (redis_fills_store() ? " in a full store" : "") +
+         (has_ordered_streams ? ", ordered streams" : "") +
          (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
@@ -321,6 +322,9 @@ ClusterPlan draw_plan(Rng& rng) {
   if (!plan.durable && Rng(Rng(rng).next() ^ 0x4ead).chance(400'000)) {
     plan.reads = statemachine::Reads::kIndex;
   }
+  Rng streams(Rng(rng).next() ^ 0x57e4a);
+  plan.has_ordered_streams = streams.chance(300'000);
+  if (plan.has_ordered_streams && streams.chance(850'000)) plan.reads = statemachine::Reads::kIndex;
   if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
   if (Rng(Rng(rng).next() ^ 0xa0d17).chance(333'333)) plan.audit_period = 2 * kMillisecond;
   const bool trimmed = !plan.durable || plan.checkpoints;

@@ -109,6 +109,8 @@ struct ClusterPlan {
   bool has_next_release() const { return upgrades_at != 0; }
   /// Replicas are cut off together with a deposed coordinator, while clients read by index.
   bool strands_replicas = false;
+  /// Clients keep the order of their streams like proxies, and most have a local replica.
+  bool has_ordered_streams = false;
   bool has_redis = false;         // Most commands are Redis's; see redis_workload.h.
   bool has_long_replies = false;  // Clients fetch them. Only with `has_redis`.
   /// Redis commands meet the memory limit. The model does not know what collections weigh, so

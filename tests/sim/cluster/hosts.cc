@@ -167,12 +167,17 @@ void Hosts::start_learner(std::uint32_t learner, std::uint32_t node, recovery::S
   consensus::LearnerNodeOptions options =
       learner_options(plan_, i, machine.incarnation, world_.failure());
   if (plan_.has_feed(i)) options.feed = machines_.acceptors[i].feed.get();
+  if (plan_.has_ordered_streams && machine.local_reads == nullptr) {
+    machine.local_reads = std::make_unique<consensus::LocalReads>(machine.transport->endpoint());
+  }
+  options.local_reads = machine.local_reads.get();
   machine.state = std::make_unique<consensus::StateExchange>();
   machine.tapped = std::make_unique<DeliveryTap::Ring>(plan_.ring_capacity);
   const bool returns = plan_.durable || std::ranges::count(machines_.returning_nodes(), node) != 0;
   options.identity.support = upgrade_.choose_release(node, returns && !plan_.changes);
   statemachine::EngineOptions engine = engine_options(plan_, i, machine.incarnation);
   engine.support = options.identity.support;
+  engine.local_reads = options.local_reads;
   machine.replica = std::make_unique<Replica>(
       engine, plan_,
       Replica::Rings{*machine.tapped, *machine.replies, *machine.proposals, machine.state.get()});
@@ -232,6 +237,15 @@ void Hosts::add_clients(const LoadPlan& load) {
       return machines_.members().versions.level() >= kRedisLevel;
     };
     machine.epoch = options.client.epoch;
+    if (plan_.has_ordered_streams && machine.epoch % 5 != 0) {
+      const std::uint32_t replica = i % machines_.replica_count();
+      consensus::LocalReads& local = *machines_.learners[replica].local_reads;
+      options.client.local_replicas = {&local};
+      world_.add_ring(layout_.nodes, machines_.acceptor_count() + replica,
+                      [channel = local.connect(machine.transport->endpoint())] {
+                        return channel->reads.size() != 0;
+                      });
+    }
     machine.client = std::make_unique<SimClient>(options, machines_.bootstrap(), *machine.transport,
                                                  rng_.fork(), history_, world_.trace());
     machine.client->client().add_counters(registry_, "client" + std::to_string(i));
@@ -270,6 +284,9 @@ void Hosts::crash(std::uint32_t node, std::uint32_t frames_left) {
   index -= machines_.acceptors.size();
   if (index < machines_.learners.size()) {
     machines_.learners[index].crashed = true;
+    if (const auto& local = machines_.learners[index].local_reads) {
+      local->set_state(consensus::LocalReads::State::kClosed);
+    }
     deliveries_.set_absent_learner(static_cast<std::uint32_t>(index));
     return;
   }

@@ -106,6 +106,7 @@ struct LearnerMachine {
   Nanos silent_until = 0;  // cut off from others for longer than they wait for it
   std::uint64_t incarnation = 1;
   std::unique_ptr<NodeTransport> transport;
+  std::unique_ptr<consensus::LocalReads> local_reads;  // Its clients outlive a restart.
   std::unique_ptr<DeliveryTap::Ring> deliveries;
   std::unique_ptr<consensus::ReplyRings> replies;
   std::unique_ptr<dataplane::SpscRing<consensus::Proposal>> proposals;

@@ -169,6 +169,7 @@ SimClientOptions client_options(const ClusterPlan& plan, std::uint32_t index, co
   options.client.compress_from = plan.compress_from;
   options.client.reads = plan.reads;
   options.client.streams = 64;
+  if (plan.has_ordered_streams) options.client.ordered_streams = options.client.streams;
   options.client.session_window_max = 32;
   options.client.buffer_bytes = 16u << 20;
   options.client.retransmit_after = pick(rng, {2, 20}) * kMillisecond;

@@ -106,8 +106,12 @@ bool SimClient::submit_one(Nanos now) {
   std::uint8_t flags = next_.read_only ? statemachine::kReadOnly : 0;
   if (stale) flags = statemachine::kStaleRead;
   const bool impatient = options_.kind == ClientKind::kImpatient && rng_.chance(300'000);
-  const Nanos deadline = impatient ? rng_.between(20, 3'000) * kMicrosecond : 0;
-  const auto stream = static_cast<std::uint32_t>(id % options_.client.streams);
+  const bool keeps_order = options_.client.ordered_streams != 0;
+  // The answer to a positioned read crosses the lossy network here, and is not repeated.
+  const Nanos usual = keeps_order && next_.read_only ? 300 * kMillisecond : 0;
+  const Nanos deadline = impatient ? rng_.between(20, 3'000) * kMicrosecond : usual;
+  const auto stream = static_cast<std::uint32_t>(keeps_order ? 2 * next_session_ + id / 8 % 2
+                                                             : id % options_.client.streams);
   std::span<std::byte> body;
   const SubmitOutcome outcome = client_.submit(session.handle, next_.service, flags,
                                                static_cast<std::uint32_t>(next_.body.size()), id,
@@ -123,6 +127,7 @@ bool SimClient::submit_one(Nanos now) {
   recorded.read_only = next_.read_only;
   recorded.log = session.log;
   recorded.stream = stream;
+  if (keeps_order) recorded.operation.stream = 1 + session.log * options_.client.streams + stream;
   history_.writers[next_writer_ - 1] = id;
   history_.operations.push_back(std::move(recorded));
   if (!stale) {
@@ -168,7 +173,8 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
     ++history_.completed;
     trace_.mix(TraceEvent::kCompletion, static_cast<std::uint64_t>(now), completion.tag,
                static_cast<std::uint64_t>(completion.status));
-    switch (completion.status) {
+    const bool is_lost = completion.status == statemachine::kPositionLost;
+    switch (is_lost ? CommandStatus::kOutcomeUnknown : completion.status) {
       case CommandStatus::kOutcomeUnknown:
       case CommandStatus::kNotSent:
         ++history_.unknown;

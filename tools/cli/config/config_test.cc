@@ -87,7 +87,7 @@ TEST(Config, EffectiveTextReadsBackTheSame) {
                        "[cores]\nworker = \"0\"\n\"r1.learner\" = \"0\"\n[process]\nruntime = "
                        "'/tmp/a\"b\\c'\nidle = \"yield\"\nexecution = \"graph\"\ncompress = true\n"
                        "recovery = \"classic\"\nspeculation = false\n"
-                       "reads = \"index\"\n",
+                       "reads = \"ordered\"\n",
                    "c.toml");
   ASSERT_TRUE(config.ok()) << config.error().message;
   const std::string text = to_toml(*config);
@@ -99,7 +99,10 @@ TEST(Config, EffectiveTextReadsBackTheSame) {
   EXPECT_EQ(again->process.recovery, "classic");
   EXPECT_FALSE(again->process.speculation);
   EXPECT_TRUE(again->process.compress);
-  EXPECT_EQ(again->process.reads, "index");
+  EXPECT_EQ(again->process.reads, "ordered");
+  EXPECT_TRUE(std::ranges::any_of(again->warnings, [](const std::string& warning) {
+    return warning.find("every read goes to all servers") != std::string::npos;
+  }));
   EXPECT_EQ(again->process.cores.at("worker"), "0");
   EXPECT_EQ(again->process.cores.at("r1.learner"), "0");
   EXPECT_EQ(fingerprint(again->cluster), fingerprint(config->cluster));

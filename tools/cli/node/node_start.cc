@@ -115,7 +115,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .restore = context.flags.restore,
                     .feeds = context.feeds,
                     .thread_transports = thread_transports,
-                    .local_replies = context.local_replies},
+                    .local_replies = context.local_replies,
+                    .local_reads = context.local_reads},
                    [&] { return std::move(services); });
 }
 

@@ -41,6 +41,7 @@ struct NodeContext {
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
   std::vector<consensus::GroupFeed*> feeds;          // see NodeSetup
   consensus::LocalReplies* local_replies = nullptr;  // see NodeSetup
+  std::vector<consensus::LocalReads*> local_reads;   // see NodeSetup
   consensus::Configuration ring;
   bool initial_members_unknown = false;  // see NodeSetup
   /// Set by start_node() if the node must not be polled before it has passed a FoundingCheck.

@@ -93,6 +93,7 @@ class ServerProcess {
   std::unique_ptr<TunnelServer> tunnel_;
   // By replica. They may hold frames of the DPDK port, which the two members above keep open.
   std::map<std::string, consensus::GroupFeed> feeds_;
+  std::map<std::string, consensus::LocalReads> local_reads_;  // by replica
   std::unique_ptr<Cores> cores_;
   RequestGuard guard_;
   std::unique_ptr<TelemetryServer> telemetry_;
@@ -115,14 +116,13 @@ Status ServerProcess::open_network() {
   auto opened = open_transports(config_.cluster, with_threads_, tools, &transport_stages_);
   if (!opened) return opened.error();
   transports_ = std::move(opened).value();
-  if (!over_dpdk()) return {};
   connect_workers_to_proxies();
+  if (!over_dpdk()) return {};
   relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
   tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[with_threads_.nodes.size()]));
   return dataplane::serve_registry_on_telemetry(registry_);
 }
 
-/// Over kernel UDP a proxy may sleep until its socket has input, which a ring would not give it.
 void ServerProcess::connect_workers_to_proxies() {
   const std::vector<NodeConfig>& nodes = with_threads_.nodes;
   std::vector<dataplane::Endpoint> proxies;
@@ -131,6 +131,7 @@ void ServerProcess::connect_workers_to_proxies() {
   }
   for (const NodeConfig& replica : server_.nodes) {
     if (replica.kind != NodeKind::kReplica || proxies.empty()) continue;
+    local_reads_.try_emplace(replica.name, replica.address);
     const consensus::LocalReplies::Options options{config_.cluster.id, replica.address,
                                                    workers_of(config_.process, replica), proxies};
     consensus::LocalReplies& replies =
@@ -196,6 +197,10 @@ void ServerProcess::start_nodes(NodeKind kind) {
     auto context = std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
                                                  flags_for(config_.cluster, server_, node, flags_));
     context->feeds = feeds_of(node);
+    for (auto& [replica, reads] : local_reads_) {
+      if (node.kind == NodeKind::kProxy || node.name == replica)
+        context->local_reads.push_back(&reads);
+    }
     if (local_replies_.contains(node.name)) context->local_replies = &local_replies_.at(node.name);
     for (std::size_t further = server_.nodes.size(); further < with_threads_.nodes.size();
          ++further) {

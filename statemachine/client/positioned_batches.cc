@@ -1,0 +1,161 @@
+#include "statemachine/client/positioned_batches.h"
+
+#include <algorithm>
+#include <cstring>
+#include <utility>
+
+#include "statemachine/batch/stream_reads.h"
+
+namespace annulus::statemachine {
+namespace {
+
+using LocalState = consensus::LocalReads::State;
+
+/// The rest of the ring to the replica stays free for batches that are ordered again.
+constexpr std::uint32_t kCopiesMax = 256;
+constexpr Nanos kCheckCopiesEvery = 10 * kMillisecond;
+/// The replica is late if it has not answered a read this long after others have answered its
+/// write.
+constexpr Nanos kPositionLateAfter = 200 * kMillisecond;
+
+}  // namespace
+
+PositionedBatches::PositionedBatches(ClientContext& context, ReadQueues& queues)
+    : context_(context), queues_(queues) {
+  if (context.options.client_server || context.merger != nullptr) return;
+  for (consensus::LocalReads* const reads : context.options.local_replicas) {
+    auto* const channel = reads->connect(context.transport.endpoint());
+    if (channel != nullptr) replicas_.push_back({reads, channel});
+  }
+  if (replicas_.empty()) return;
+  memory_.resize(context.options.value_bytes_max + kReadBytesMax +
+                 index_bytes(kCommandsPerBatchMax, kCommandsPerBatchMax));
+}
+
+const PositionedBatches::Replica* PositionedBatches::choose_replica() {
+  const consensus::Configuration& members = context_.configuration;
+  const consensus::PartitionMask wanted = context_.options.partitions;
+  has_room_ = false;
+  for (Replica& replica : replicas_) {
+    if (replica.reads->state() != LocalState::kCurrent) continue;
+    const auto member = std::ranges::find_if(members.learners, [&](const auto& each) {
+      return each.id != consensus::kNoNode && each.endpoint == replica.reads->replica() &&
+             contains(each.partitions, wanted) &&
+             contains(members.merge.outcome_for(each.partitions), wanted);
+    });
+    if (member == members.learners.end()) continue;
+    replica.index = static_cast<std::uint16_t>(member - members.learners.begin());
+    has_room_ = context_.options.reads == Reads::kIndex && !is_replica_late_ &&
+                copies_.size() < kCopiesMax && replica.channel->positioned.size() < kCopiesMax;
+    return chosen_ = &replica;
+  }
+  return nullptr;
+}
+
+void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& bytes) {
+  const auto order = [](const PositionedRead& read) { return 2 * read.write + read.is_after; };
+  if (!std::ranges::is_sorted(batch.positioned, {}, order)) {
+    std::ranges::stable_sort(batch.positioned, {}, order);
+  }
+  PendingBatch& copy = copies_.emplace_back(Copy{.replica = chosen_}).batch;
+  copy.sequence = batch.sequence | kPositionedBit;
+  copy.commands.reserve(batch.count() + batch.positioned.size());
+  used_ = sizeof(BatchHeader);
+  auto read = batch.positioned.begin();
+  for (std::uint32_t i = 0; i < batch.count(); ++i) {
+    const Command write = batch.commands[i].command_in(bytes);
+    const auto is_next = [&] { return read != batch.positioned.end() && read->write == i; };
+    while (is_next() && !read->is_after) append_read(copy, *read++, *write.header);
+    append(copy, *write.header, write.body, {.tag = i, .done = true});
+    while (is_next()) append_read(copy, *read++, *write.header);
+  }
+  CHECK(read == batch.positioned.end() && copy.count() <= kCommandsPerBatchMax);
+
+  auto& header = *reinterpret_cast<BatchHeader*>(memory_.data());
+  std::memcpy(&header, bytes.data(), sizeof header);
+  header.count = static_cast<std::uint16_t>(copy.count());
+  // The replica must admit the writes in the same way as those that have only the original.
+  if (header.version == kIndexedBatchVersion) {
+    header.version = kBatchVersion;
+    used_ = context_.indexer.append_index(memory_, used_);
+    CHECK(header.version == kIndexedBatchVersion);
+  }
+  copy.bytes = dataplane::copy_to_heap({memory_.data(), used_});
+  const consensus::ValueId id{context_.options.node, context_.options.epoch, batch.sequence};
+  chosen_->channel->positioned.push({{.id = id}, copy.bytes});
+  context_.count(ClientCounter::kCommands, copy.unanswered);
+  context_.count(ClientCounter::kReadsPositioned, copy.unanswered);
+}
+
+inline void PositionedBatches::append(PendingBatch& copy, const CommandHeader& header,
+                                      std::span<const std::byte> body,
+                                      const PendingCommand& command) {
+  std::byte* const place = &memory_[used_];
+  copy.commands.emplace_back(command).offset = used_;
+  used_ += command_bytes(header.bytes);
+  std::memset(&memory_[used_ - 8], 0, 8);
+  std::memcpy(place, &header, sizeof header);
+  std::ranges::copy(body, place + sizeof header);
+}
+
+void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& place,
+                                    const CommandHeader& write) {
+  if (!queues_.awaits(place.read)) return;
+  const ReadQueues::Read& read = queues_.at(place.read.slot);
+  const bool follows_nothing = !place.is_after && write.acked_distance == 0;
+  const CommandHeader header{.session = write.session,
+                             .sequence = write.sequence + (place.is_after ? 1 : 0),
+                             .bytes = read.bytes,
+                             .acked_distance = follows_nothing ? kAtOrBeforePosition : kAtPosition,
+                             .service = read.service,
+                             .flags = kReadOnly};
+  append(copy, header, read.body(), read.command);
+  ++copy.unanswered;
+}
+
+PendingBatch* PositionedBatches::find(std::uint64_t sequence) {
+  const auto found = std::ranges::lower_bound(copies_, sequence, {},
+                                              [](const Copy& copy) { return copy.batch.sequence; });
+  return found != copies_.end() && found->batch.sequence == sequence ? &found->batch : nullptr;
+}
+
+Nanos PositionedBatches::poll(const consensus::Proposer& proposer, Nanos now,
+                              std::vector<ReadTicket>& lost) {
+  const auto has_writes = [&](const Copy& copy) {
+    return proposer.outstanding(copy.batch.sequence & ~kPositionedBit);
+  };
+  const auto has_ended = [&](const Copy& copy) {
+    return copy.batch.unanswered == 0 && !has_writes(copy);
+  };
+  while (!copies_.empty() && has_ended(copies_.front())) copies_.pop_front();
+  if (now >= check_at_) {
+    check_at_ = now + kCheckCopiesEvery;
+    std::erase_if(copies_, has_ended);
+    for (Copy& copy : copies_) {
+      if (!has_writes(copy)) check_late(copy, now, lost);
+    }
+  }
+  return copies_.empty() ? kNever : check_at_;
+}
+
+/// A read with a later write can get no other answer, so it waits as long as there is hope.
+void PositionedBatches::check_late(Copy& copy, Nanos now, std::vector<ReadTicket>& lost) {
+  copy.writes_ended_at = std::min(copy.writes_ended_at, now);
+  if (now - copy.writes_ended_at < kPositionLateAfter) return;
+  const bool is_closed = copy.replica->reads->state() == LocalState::kClosed;
+  for (PendingCommand& command : copy.batch.commands) {
+    if (command.done) continue;
+    if (!queues_.awaits(command.read)) {
+      command.done = true;
+      --copy.batch.unanswered;
+      continue;
+    }
+    is_replica_late_ = true;
+    const ReadQueues::Stream& stream = queues_.stream(command.stream);
+    const bool may_ask_again =
+        stream.first == command.read.slot && queues_.may_repeat(queues_.at(stream.first));
+    if (is_closed || may_ask_again) lost.push_back(command.read);
+  }
+}
+
+}  // namespace annulus::statemachine

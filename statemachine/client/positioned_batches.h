@@ -1,0 +1,77 @@
+// A client's positioned batches. Each is the copy of a proposed batch with reads between its
+// writes. The replica of the client's process executes it in place of the original, so these reads
+// cost the log nothing, and hold no write back. It lives until its reads and writes are answered.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <vector>
+
+#include "consensus/learner/local_reads.h"
+#include "consensus/proposer/proposer.h"
+#include "statemachine/client/read_queues.h"
+
+namespace annulus::statemachine {
+
+class PositionedBatches {
+ public:
+  /// The reads of one batch have at most this size, including their headers.
+  static constexpr std::uint32_t kReadBytesMax = 256U << 10U;
+
+  /// A replica of the client's process.
+  struct Replica {
+    consensus::LocalReads* reads = nullptr;
+    consensus::LocalReads::Channel* channel = nullptr;
+    std::uint16_t index = 0;  // among the learners
+  };
+
+  PositionedBatches(ClientContext& context, ReadQueues& queues);
+
+  /// Returns a replica that is current and holds the client's partitions, or null. Positioned
+  /// batches go there from now on.
+  const Replica* choose_replica();
+  /// Whether further reads may be given a position.
+  bool has_room() const { return has_room_; }
+  /// The replica that gets the next batch. There must have been room for its reads.
+  std::uint16_t replier() const { return chosen_->index; }
+
+  /// A replica that was late gets positions again once it has answered something.
+  void on_reply(std::uint16_t replica) {
+    if (is_replica_late_ && replica == chosen_->index) is_replica_late_ = false;
+  }
+
+  /// Gives the replica the copy of a sealed batch, before that is proposed. `bytes` are unpacked.
+  void hand_over(PendingBatch& batch, const dataplane::Slice& bytes);
+  /// Returns null if the batch has ended. In the result, a command that is no positioned read has
+  /// its index in the original batch as its tag.
+  PendingBatch* find(std::uint64_t sequence);
+
+  /// Ends the batches that are answered, and appends the reads that should wait for their position
+  /// no longer. Returns when to be called again.
+  Nanos poll(const consensus::Proposer& proposer, Nanos now, std::vector<ReadTicket>& lost);
+
+ private:
+  struct Copy {
+    PendingBatch batch;
+    const Replica* replica = nullptr;
+    Nanos writes_ended_at = kNever;
+  };
+
+  void append(PendingBatch& copy, const CommandHeader& header, std::span<const std::byte> body,
+              const PendingCommand& command);
+  void append_read(PendingBatch& copy, const PositionedRead& place, const CommandHeader& write);
+  void check_late(Copy& copy, Nanos now, std::vector<ReadTicket>& lost);
+
+  ClientContext& context_;
+  ReadQueues& queues_;
+  std::vector<Replica> replicas_;
+  Replica* chosen_ = nullptr;
+  bool has_room_ = false;
+  bool is_replica_late_ = false;
+  std::deque<Copy> copies_;  // by ascending sequence
+  std::vector<std::byte> memory_;
+  std::uint32_t used_ = 0;  // bytes of memory_
+  Nanos check_at_ = 0;
+};
+
+}  // namespace annulus::statemachine
