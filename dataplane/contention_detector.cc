@@ -16,6 +16,9 @@ namespace {
 constexpr Nanos kRefresh = 10 * kMillisecond;
 /// A gap counts at most this much, so that a single long one decides nothing.
 constexpr Nanos kGapCountedMax = 3 * kMillisecond;
+/// Gaps add up only while they take this many times as long as the time between them. The servers
+/// of a busy cluster on one machine stay below that, and would be slower if they slept.
+constexpr Nanos kGapRatio = 4;
 
 }  // namespace
 
@@ -42,10 +45,10 @@ void ContentionDetector::sample(Nanos now, Nanos gap, std::optional<Nanos> waite
   const bool confirmed = !waited || *waited - std::exchange(waited_, *waited) >= gap / 2;
   const Nanos lost = gap >= kGapMin && confirmed ? gap : 0;
   const Nanos between_gaps = std::max<Nanos>(now - std::exchange(sampled_at_, now) - lost, 0);
-  lost_ = std::max<Nanos>(lost_ - between_gaps / 2, 0) + std::min(lost, kGapCountedMax);
-  if (lost_ >= kLostMax) {
+  lost_ = std::max<Nanos>(lost_ - between_gaps * kGapRatio, 0) + std::min(lost, kGapCountedMax);
+  const bool again = period_ != 0 && now < until_ + period_;
+  if (lost_ >= (again ? kLostAgainMax : kLostMax)) {
     lost_ = 0;
-    const bool again = period_ != 0 && now < until_ + period_;
     period_ = again ? std::min(2 * period_, kPeriodMax) : kPeriodMin;
     until_ = now + period_;
   }

@@ -31,7 +31,9 @@ class ContentionDetector {
   /// A neighbour that never yields causes one gap after another. Loops that yield to each other
   /// cause one now and then, and answer sooner if all of them go on polling. So the core counts as
   /// contended only once this much time was lost in gaps that follow each other closely.
-  static constexpr Nanos kLostMax = 8 * kMillisecond;
+  static constexpr Nanos kLostMax = 24 * kMillisecond;
+  /// This is enough for a neighbour that was noticed shortly before.
+  static constexpr Nanos kLostAgainMax = 8 * kMillisecond;
   /// How long others are reckoned with when they were noticed; twice as long, up to the maximum, if
   /// they had been not long before.
   static constexpr Nanos kPeriodMin = 50 * kMillisecond;

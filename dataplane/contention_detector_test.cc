@@ -19,7 +19,7 @@ TEST(ContentionDetector, TellsOthersFromAHostThatStoodStill) {
   EXPECT_FALSE(watch.contended());  // waited long ago
   for (int i = 0; i < 10; ++i) watch.sample(now += 4 * kMilli, 4 * kMilli, waited += 20'000);
   EXPECT_FALSE(watch.contended());  // the host: the thread had its core
-  for (int i = 0; i < 3; ++i) watch.sample(now += 4 * kMilli, 4 * kMilli, waited += 4 * kMilli);
+  for (int i = 0; i < 8; ++i) watch.sample(now += 4 * kMilli, 4 * kMilli, waited += 4 * kMilli);
   EXPECT_TRUE(watch.contended());
 }
 
@@ -28,7 +28,7 @@ TEST(ContentionDetector, TakesGapsForOthersWhereTheKernelDoesNotCount) {
   Nanos now = kSecond;
   for (int i = 0; i < 20; ++i) watch.sample(now += kMilli, ContentionDetector::kGapMin - 1, {});
   EXPECT_FALSE(watch.contended());
-  for (int i = 0; i < 8; ++i) watch.sample(now += kMilli, ContentionDetector::kGapMin, {});
+  for (int i = 0; i < 24; ++i) watch.sample(now += kMilli, ContentionDetector::kGapMin, {});
   EXPECT_TRUE(watch.contended());
 }
 
@@ -85,7 +85,7 @@ TEST(ContentionDetector, NoticesABusyNeighbourSoonAndForgetsIt) {
       gaps += scene.meet_busy_neighbour();
       scene.live(kMilli, 40);  // resting, and late whenever it wakes
     }
-    EXPECT_LE(gaps, 45) << "seed " << seed;  // They take less than 2 % of the time.
+    EXPECT_LT(gaps, 50) << "seed " << seed;  // They take less than 2 % of the time.
     scene.live(2 * ContentionDetector::kPeriodMax, 2);
     EXPECT_FALSE(scene.watch.contended()) << "seed " << seed;
   }
@@ -100,6 +100,15 @@ TEST(ContentionDetector, GoesOnPollingBesideLoopsThatYield) {
     scene.gap(i % 10 == 0 ? 30 * kMilli : 2 * kMilli);
     ASSERT_FALSE(scene.watch.contended()) << i;
     scene.live(10 * kMilli, 80);
+  }
+}
+
+TEST(ContentionDetector, GoesOnPollingBesideBusyLoopsWithLongTurns) {
+  Scene scene;
+  for (int i = 0; i < 100; ++i) {
+    scene.gap(2 * kMilli);
+    ASSERT_FALSE(scene.watch.contended()) << i;
+    scene.live(kMilli, 50);
   }
 }
 
