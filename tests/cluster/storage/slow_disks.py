@@ -39,6 +39,21 @@ def increment(port, until, pause):
     return flushes
 
 
+def read_beside_writers(dev):
+    """Returns the median seconds of a read of keys that are being written."""
+    until = time.monotonic() + 3
+    seconds = []
+    with ThreadPoolExecutor(2) as pool, Client(dev.port) as client:
+        writers = [pool.submit(increment, dev.port + i, until, 0) for i in range(2)]
+        while (began := time.monotonic()) < until:
+            assert (client("GET", f"{dev.port + len(seconds) % 2}:{until}") or "0").isdigit()
+            seconds.append(time.monotonic() - began)
+            time.sleep(0.01)
+    assert all(writer.result() for writer in writers)
+    print(f"the median of {len(seconds)} reads: {1e3 * statistics.median(seconds):.2f} ms")
+    return statistics.median(seconds)
+
+
 def polling_threads(dev):
     for pid in dev.pids().values():
         for thread in Path(f"/proc/{pid}/task").iterdir():
@@ -87,6 +102,9 @@ def main():
         dev = stack.enter_context(Dev(
             sys.argv[1], "--processes", "--transport", "memif", "--durability", "disk", "--secret",
             "--replicas", 3, "--log-mb", 16, directory=home / "dev")).wait_until_ready()
+        for disk in disks:
+            disk.sync_seconds = 0.1
+        assert read_beside_writers(dev) < 0.025, "reads wait for flushes"
         for disk in disks:
             disk.sync_seconds = FLUSH_SECONDS
         assert 1 <= write_for_a_while(dev, pauses=(0.01, 0.01, 0.01)) < 3
