@@ -33,7 +33,7 @@ class ContentionDetector {
   /// contended only once this much time was lost in gaps that follow each other closely.
   static constexpr Nanos kLostMax = 24 * kMillisecond;
   /// This is enough for a neighbour that was noticed shortly before.
-  static constexpr Nanos kLostAgainMax = 8 * kMillisecond;
+  static constexpr Nanos kLostAgainMax = 7 * kMillisecond;
   /// How long others are reckoned with when they were noticed; twice as long, up to the maximum, if
   /// they had been not long before.
   static constexpr Nanos kPeriodMin = 50 * kMillisecond;
