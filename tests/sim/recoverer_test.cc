@@ -75,7 +75,8 @@ TEST_P(RecovererTest, ASalvageIsRepeatedWhenAnotherRootAppears) {
 TEST_P(RecovererTest, ALostClassCausesNoEndlessFallbacks) {
   for (const std::uint32_t host : bed_.replicas()) cluster_.damage(host, rewritten_[0]);
   cluster_.cut_power();
-  bed_.run_for(12 * kSecond);
+  bed_.run_for(18 *
+               kSecond);  // The three replicas may wait 5 s for their peers, one after another.
   const std::uint32_t tried = fallbacks();
   bed_.run_for(7 * kSecond);
   EXPECT_EQ(fallbacks(), tried);

@@ -131,12 +131,11 @@ TEST_P(SpeculationTest, AReadOfOtherKeysPassesWritesThatAreSpeculatedOrWaiting) 
   const TestCommand other{0, 0, kv_body(kv::KvOp::kRead, "other"), kKv, kReadOnly};
   deliver(first_, DeliveryKind::kRead, {other}, 800);
   EXPECT_EQ(first_.answer(800).bytes, "value");
-  EXPECT_EQ(undone(), 0U);
   const TestCommand same{0, 0, kv_body(kv::KvOp::kRead, "k"), kKv, kReadOnly};
   deliver(first_, DeliveryKind::kRead, {same}, 801);
   EXPECT_EQ(first_.answer(801).bytes, "old");
-  EXPECT_EQ(undone(), 1U);
   decide(commands);
+  EXPECT_EQ(undone(), 1U) << "only for the second read";
   EXPECT_EQ(value_of("k"), "oldab");
   expect_same_state();
 }

@@ -96,10 +96,25 @@ TEST_F(Histories, ReadsWithoutAPlaceDoNotGoBack) {
   add(2, 20, put("x", "b"));
   add(3, 4, read("x"), value("b"));
   add(5, 6, read("x"), value("a"));
-  EXPECT_NE(witness({{1, 0}, {2, 8}}), "");
+  EXPECT_NE(witness({{1, 0}, {2, 3}}), "");
   EXPECT_EQ(verdict(), Verdict::kNotLinearizable);
   history_[3].invoked = 4;
-  EXPECT_EQ(witness({{1, 0}, {2, 8}}), "") << "they overlap";
+  EXPECT_EQ(witness({{1, 0}, {2, 3}}), "") << "they overlap";
+  EXPECT_NE(witness({{1, 0}, {2, 8}}), "") << "the first read saw an undecided write";
+  history_[2].stream = history_[3].stream = 1;
+  EXPECT_NE(witness({{1, 0}, {2, 3}}), "") << "they are in one stream";
+}
+
+TEST_F(Histories, AReadStaysBetweenTheWritesOfItsStream) {
+  add(0, 10, put("x", "a"));
+  add(0, 10, read("x"), value("a"));
+  add(0, 10, put("x", "b"));
+  for (Operation& operation : history_) operation.stream = 1;
+  EXPECT_EQ(witness({{1, 5}, {3, 5}}), "");
+  for (const Outcome& wrong : {kAbsent, value("b")}) {
+    history_[1].outcome = wrong;
+    EXPECT_NE(witness({{1, 5}, {3, 5}}), "");
+  }
 }
 
 TEST_F(Histories, OverlappingCommandsMayTakeEitherOrder) {
