@@ -126,8 +126,9 @@ Status ServerProcess::open_network() {
 void ServerProcess::connect_workers_to_proxies() {
   const std::vector<NodeConfig>& nodes = with_threads_.nodes;
   std::vector<dataplane::Endpoint> proxies;
-  for (const NodeConfig& node : nodes) {
-    if (node.kind == NodeKind::kProxy) proxies.push_back(node.address);
+  // Over UDP, the kernel has chosen the ports of a proxy's further threads.
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    if (nodes[i].kind == NodeKind::kProxy) proxies.push_back(transports_[i]->endpoint());
   }
   for (const NodeConfig& replica : server_.nodes) {
     if (replica.kind != NodeKind::kReplica || proxies.empty()) continue;
