@@ -130,6 +130,10 @@ enum class Defect : std::uint8_t {
   kLostReadRepeated,      // a read that lost its position is sent again after a later write
   kReadSeesSpeculation,   // a read is served from a class that an undecided write has changed
   kFallbackMixesRoots,    // a recovery uses a class of another root without its missing commands
+  kEscapeNotRolledBack,   // what followed a command that left its guessed classes stays executed
+  kOutputsMisordered,     // the outputs of a batch are delivered by worker, not in its order
+  kMajorityFounds,        // a cluster is created when only a majority of its founders is empty
+  kWipedFounderVotes,     // a founder that lost its disk is taken for a late one
   kCount,
 };
 
@@ -253,6 +257,10 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "lost-read-repeated",
     "read-sees-speculation",
     "fallback-mixes-roots",
+    "escape-not-rolled-back",
+    "outputs-misordered",
+    "majority-founds",
+    "wiped-founder-votes",
 };
 
 #ifdef ANNULUS_SIMULATION
