@@ -128,6 +128,7 @@ struct NodeConfig {
 struct ServerConfig {
   std::string name;
   std::vector<std::string> nodes;  // by name
+  std::string host = {};           // It is empty if the server's table lists its nodes.
 };
 
 /// The same in every process of a cluster; its fingerprint travels in Phase 1.
@@ -155,6 +156,7 @@ struct ClusterConfig {
 
   std::uint32_t count(NodeKind kind) const;
   const NodeConfig* find(const std::string& name) const;
+  const ServerConfig* find_server(const std::string& name) const;
   /// The server that lists the node; null if none does.
   const ServerConfig* server_of(const std::string& node) const;
   /// The nodes' names, for messages: "acceptor1, acceptor2, replica1".

@@ -244,6 +244,11 @@ const NodeConfig* ClusterConfig::find(const std::string& name) const {
   return nullptr;
 }
 
+const ServerConfig* ClusterConfig::find_server(const std::string& name) const {
+  const auto found = std::ranges::find(servers, name, &ServerConfig::name);
+  return found == servers.end() ? nullptr : &*found;
+}
+
 const ServerConfig* ClusterConfig::server_of(const std::string& node) const {
   for (const ServerConfig& server : servers) {
     if (std::ranges::count(server.nodes, node) != 0) return &server;
