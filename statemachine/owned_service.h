@@ -8,6 +8,8 @@
 #include <span>
 #include <vector>
 
+#include <optional>
+#include <string>
 #include "statemachine/service.h"
 
 namespace annulus::statemachine {
@@ -33,6 +35,15 @@ struct PartAnswer {
   KeyClasses classes;
   CommandStatus status{};
   std::span<const std::byte> bytes;
+};
+
+/// See OwnedService::guess_route().
+struct RouteGuess {
+  /// Commands that behave alike have the same number, such as all calls of one script. The engine
+  /// stops trying the guesses of a kind that often escapes.
+  std::uint64_t kind = 0;
+  /// So much of room() is set aside for the command.
+  std::uint32_t growth = 0;
 };
 
 class ClassStorage;
@@ -98,6 +109,28 @@ class OwnedService : public Service {
   /// Is called in place of apply_inverse() when the command stays, so that the service can free
   /// what it has kept for the inverse.
   virtual void release_inverse(std::uint32_t /*owner*/, std::span<const std::byte> /*inverse*/) {}
+
+  // A command that may touch many key classes, but usually touches a few known ones, can run beside
+  // other workers on a guess. Its results must be the same with the guess as without it.
+
+  /// For a command whose route spans several key classes: appends those that it will probably stay
+  /// within, and returns a guess. It is pure, like route(). A write also needs make_inverse().
+  virtual std::optional<RouteGuess> guess_route(const Command& /*command*/,
+                                                std::vector<std::uint32_t>& /*classes*/) const {
+    return std::nullopt;
+  }
+  /// Takes the place of execute_owned() for such a command, and for all parts of an atomic group
+  /// that has one. A guessed command may touch only `classes`, which include the guessed ones, and
+  /// grow only by its guess. Before it would do more, it must escape: stop, and return false, with
+  /// or without a reply. The engine then undoes it and all later commands, and calls execute().
+  virtual bool execute_guessed(std::uint32_t owner, const Command& command,
+                               std::span<const KeyClasses> /*classes*/, Replies& replies) {
+    execute_owned(owner, {&command, 1}, replies);
+    return true;
+  }
+  /// Tells operators which command has made all workers wait. The text is short and printable, and
+  /// has no keys or values. It is pure, and the body may be malformed.
+  virtual std::string name_of_command(std::span<const std::byte> /*body*/) const { return {}; }
 
   // For clusters whose state is divided among replicas (partition_map.h).
   /// From now on its state has keys of these classes only. A command is executed for these, if

@@ -331,6 +331,22 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
       service_->owned()->execute_owned(owner, some, answers);
     });
   }
+  std::optional<statemachine::RouteGuess> guess_route(
+      const Command& command, std::vector<std::uint32_t>& classes) const override {
+    return service_->owned()->guess_route(command, classes);
+  }
+  bool execute_guessed(std::uint32_t owner, const Command& command,
+                       std::span<const statemachine::KeyClasses> classes,
+                       Replies& replies) override {
+    bool has_stayed = true;
+    guard_.run({&command, 1}, replies, [&](std::span<const Command> some, Replies& answers) {
+      has_stayed = service_->owned()->execute_guessed(owner, some[0], classes, answers);
+    });
+    return has_stayed;
+  }
+  std::string name_of_command(std::span<const std::byte> body) const override {
+    return service_->owned()->name_of_command(body);
+  }
   bool divides(const Command& command) const override {
     return service_->owned()->divides(command);
   }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "services/kv/kv_description.h"
 #include "services/kv/kv_growth.h"
 #include "services/kv/native/operation_table.h"
 #include "services/kv/table/kv_rebuild.h"
@@ -128,6 +129,15 @@ bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>&
                       [&classes](std::uint64_t hash) { classes.push_back(class_of(hash)); });
 }
 
+std::optional<RouteGuess> KvService::guess_route(const Command& command,
+                                                 std::vector<std::uint32_t>& classes) const {
+  return redis::guess_route(table_, command.body, classes);
+}
+
+std::string KvService::name_of_command(std::span<const std::byte> body) const {
+  return describe_command(body);
+}
+
 /// Removed trees that the undo log retains are not part of the weight, so they must fit into the
 /// headroom.
 bool KvService::make_inverse(std::uint32_t owner, const Command& command,
@@ -148,7 +158,8 @@ void KvService::set_owners(std::uint32_t owners) {
   const std::int64_t weight = total_weight();
   owners_.resize(owners);
   for (auto& owner : owners_) {
-    if (owner == nullptr) owner = std::make_unique<KvExecutor>(table_, options_.clock);
+    if (owner == nullptr)
+      owner = std::make_unique<KvExecutor>(table_, script_copies_, options_.clock);
     owner->hold(held_);
   }
   set_weight(weight);
@@ -215,6 +226,7 @@ bool KvService::divides(const Command& command) const {
 bool KvService::hold(const KeyClasses& classes) {
   if (!table_.is_placed_by_tag()) redis::place_keys_by_tag(table_, owners_[0]->owner());
   held_ = classes;
+  table_.index().directory().outdate_scripts();  // Each partition has keys of its own for them.
   table_.clocks().set_main_class(std::min(classes.first, kKeyClasses - 1));
   if (classes.first != 0) forget({0, classes.first - 1});
   if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});

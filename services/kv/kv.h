@@ -12,6 +12,7 @@
 #include "services/kv/table/kv_class_storage.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/table/kv_table.h"
+#include "services/lua/script_copies.h"
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/owned_service.h"
@@ -55,6 +56,13 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   void release_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
     owners_[owner]->undo_log().release(inverse);
   }
+  std::optional<RouteGuess> guess_route(const Command& command,
+                                        std::vector<std::uint32_t>& classes) const override;
+  bool execute_guessed(std::uint32_t owner, const Command& command,
+                       std::span<const KeyClasses> classes, Replies& replies) override {
+    return owners_[owner]->execute_guessed(command, classes, replies);
+  }
+  std::string name_of_command(std::span<const std::byte> body) const override;
   bool hold(const KeyClasses& classes) override;
   KeyClasses needs(const Command& command) const override;
   bool spreads(const Command& command) const override;
@@ -130,6 +138,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
 
   const KvOptions options_;
   KvTable table_;
+  redis::lua::ScriptCopies script_copies_{table_.directory()};
   KeyClasses held_;
   std::vector<std::unique_ptr<KvExecutor>> owners_;
   KvClassStorage class_storage_{table_, held_, owners_};

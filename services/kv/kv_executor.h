@@ -19,12 +19,20 @@ namespace annulus::statemachine::kv {
 /// It is aligned to cache lines, since other executors work on the same table at the same time.
 class alignas(64) KvExecutor {
  public:
-  KvExecutor(KvTable& table, MachineClock clock) : table_(table), context_(table, owner_, clock) {}
+  KvExecutor(KvTable& table, redis::lua::ScriptCopies& scripts, MachineClock clock)
+      : table_(table), context_(table, owner_, clock), redis_(context_, undo_, scripts) {}
 
   /// In order. What would let weight() grow beyond `weight_max`, or beyond its headroom for
   /// commands that may use it, is answered kNoSpace.
   void execute(std::span<const Command> commands, Replies& replies, std::int64_t weight_max);
 
+  /// See OwnedService::execute_guessed().
+  bool execute_guessed(const Command& command, std::span<const KeyClasses> classes,
+                       Replies& replies) {
+    redis_.guess().offer(classes);
+    execute({&command, 1}, replies, KvTable::kNoLimit);
+    return redis_.guess().finish();
+  }
   /// See OwnedService::execute_part().
   void execute_part(const Command& command, const KeyClasses& classes, Replies& replies) {
     context_.part = classes;
@@ -79,7 +87,7 @@ class alignas(64) KvExecutor {
   std::array<Staged, kStaged> staged_;
   std::array<redis::ParsedBody, kStaged> parsed_;
   native::Context context_;
-  redis::Executor redis_{context_, undo_};
+  redis::Executor redis_;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -56,6 +56,12 @@ inline std::string_view name_of(std::string_view stored) {
   return is_marked(stored) ? stored.substr(kMarkedPrefixBytes) : stored;
 }
 
+/// Whether a key of kInternalSpace belongs to the ScriptStore or the FunctionStore.
+inline bool holds_scripts(std::string_view name) {
+  return name.ends_with("}scripts") || name.ends_with("}script-uses") ||
+         name.ends_with("}budgets") || name.starts_with("functions:");
+}
+
 inline bool needs_mark(std::uint8_t space, std::string_view name) {
   return space != 0 || name.empty() || is_marked(name);
 }

@@ -67,6 +67,12 @@ Bridge::Executed Bridge::execute() {
     reply.error(error);
     return {reply.written(), Level2CommandPrice::kBase};
   }
+  // The prices of level 2 look at the keys before they are checked.
+  ScriptGuess& guess = script_.executor().guess();
+  if ((is_level2_ || command->may_touch_any_key(arguments_) || command->group == "pubsub") &&
+      guess.escape()) {
+    return {.ending = Ending::kEscaped};
+  }
   if (!is_level2_ && command->has(kAnyKey) && command->name.starts_with("flush") &&
       script_.keys().table().directory().total_weight({}) >
           kRemovedBudgetsMax * static_cast<std::int64_t>(budgets_.memory_bytes)) {
@@ -76,6 +82,7 @@ Bridge::Executed Bridge::execute() {
   if (is_level2_) level2_price.emplace(script_.keys(), *command, arguments_);
   const bool had_written = has_written_;
   const bool meets_limit = run(*command, reply) != Call::Outcome::kReplied || reply.overflowed();
+  if (guess.has_escaped()) return {.ending = Ending::kEscaped};
   const std::uint64_t price = is_level2_ ? level2_price->total(reply.written().size()) : 0;
   if (reply.overflowed()) {
     reply.clear();

@@ -17,6 +17,7 @@ enum class Ending : std::uint8_t {
   kOutOfInstructions,
   kOutOfMemory,
   kBeyondLimits,  // After a write, a command has met a full store or a limit that Redis lacks.
+  kEscaped,       // See ScriptGuess.
 };
 /// So much work counts as one instruction.
 constexpr std::uint64_t kInstructionWork = 100;

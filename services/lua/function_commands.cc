@@ -15,18 +15,22 @@ namespace {
 
 constexpr std::size_t kQuotedArgumentBytesMax = 128;
 
-/// If this returns null, it has written an error.
-const lua::Library* library_with(Call& call, std::string_view function) {
+/// Returns the code of the library with a function, or null if there is none or the call escapes.
+const std::string* code_with(Call& call, std::string_view function) {
+  const std::string* const copy = call.executor().script_copies().find_function(function);
+  if (copy != nullptr || call.executor().guess().escape()) return copy;
+  lua::ScriptCopies& copies = lua::refreshed_copies(call);
   lua::FunctionStore store(call.keys());
   const std::optional<std::string> name = store.find_library_of(function);
   const std::optional<std::string_view> code = name ? store.code_of(*name) : std::nullopt;
-  if (code) return call.executor().interpreter().compile_library(*code, call.reply());
-  call.error("ERR Function not found");
-  return nullptr;
+  return code ? &copies.add_function(function, *name, *code) : nullptr;
 }
 
 void fcall(Call& call) {
-  const lua::Library* const library = library_with(call, call[1]);
+  const std::string* const code = code_with(call, call[1]);
+  if (code == nullptr) return call.error("ERR Function not found");
+  const lua::Library* const library =
+      call.executor().interpreter().compile_library(*code, call.reply());
   if (library == nullptr) return;
   const auto found = library->functions.by_name.find(lua::in_lower_case(call[1]));
   if (found == library->functions.by_name.end()) return call.error("ERR Function not found");
@@ -36,7 +40,7 @@ void fcall(Call& call) {
   if (!function.only_reads() && !lua::admit_writer(call, function.allows_oom())) return;
   invocation.permissions = {.may_write = !function.only_reads(),
                             .may_exceed_limit = function.allows_oom()};
-  invocation.budgets = lua::ScriptStore(call.keys()).budgets();
+  if (!lua::load_budgets(call, invocation)) return;
   call.executor().interpreter().run(*library, function, invocation, call);
 }
 
@@ -167,13 +171,14 @@ void refuse_function_payload(Call& call) {
 }
 
 constexpr std::uint32_t kAnyFunction = kNotInScripts | kAnyKey;
+constexpr std::uint32_t kRunFunction = kAnyFunction | kUsuallyKeepsToKeys;
 constexpr std::uint32_t kAllCopies = kAnyFunction | kAllPartitions;
 
 // clang-format off
 constexpr auto kFunctionCommands = std::to_array<CommandInfo>({
-    {"fcall", -3, kWrites | kAnyFunction | kRevealsContent, kNoKeys, fcall, "7.0.0", "scripting",
+    {"fcall", -3, kWrites | kRunFunction | kRevealsContent, kNoKeys, fcall, "7.0.0", "scripting",
      "Call a function of a library", unbounded_growth, lua::script_keys},
-    {"fcall_ro", -3, kReads | kAnyFunction, kNoKeys, fcall, "7.0.0", "scripting",
+    {"fcall_ro", -3, kReads | kRunFunction, kNoKeys, fcall, "7.0.0", "scripting",
      "Call a function that has the flag no-writes", nullptr, lua::script_keys},
     {"function", -2, kNotInScripts, kNoKeys, nullptr, "7.0.0", "scripting",
      "Manage the libraries of functions"},

@@ -1,5 +1,6 @@
 #include "services/lua/script_call.h"
 
+#include "services/lua/script_store.h"
 #include "services/redis/executor.h"
 
 namespace annulus::statemachine::kv::redis::lua {
@@ -30,6 +31,20 @@ bool split_arguments(Call& call, Invocation& invocation, std::string_view not_a_
   }
   invocation.keys = rest.first(static_cast<std::size_t>(count));
   invocation.values = rest.subspan(static_cast<std::size_t>(count));
+  return true;
+}
+
+ScriptCopies& refreshed_copies(Call& call) {
+  call.keys().commit();
+  ScriptCopies& copies = call.executor().script_copies();
+  copies.refresh(ScriptStore(call.keys()).budgets());
+  return copies;
+}
+
+bool load_budgets(Call& call, Invocation& invocation) {
+  const Budgets* const budgets = call.executor().script_copies().budgets();
+  if (budgets == nullptr && call.executor().guess().escape()) return false;
+  invocation.budgets = budgets != nullptr ? *budgets : *refreshed_copies(call).budgets();
   return true;
 }
 

@@ -30,9 +30,7 @@ void run_script(Call& call, const lua::Script& script, lua::Invocation& invocati
   invocation.permissions = {.may_write = call.command().has(kWrites) && !shebang.no_writes,
                             .may_exceed_limit = shebang.allow_oom,
                             .has_declared_keys = shebang.declared_keys || !meets_all_owners};
-  if (!invocation.permissions.has_declared_keys) {
-    invocation.budgets = lua::ScriptStore(call.keys()).budgets();
-  }
+  if (!invocation.permissions.has_declared_keys && !lua::load_budgets(call, invocation)) return;
   call.executor().interpreter().run(script, invocation, call);
 }
 
@@ -42,13 +40,26 @@ bool may_evict_scripts(Call& call) {
          call.executor().feature_level() >= lua::ScriptStore::kEvictionLevel;
 }
 
+/// Returns the text of a stored script, and counts its use. Returns null if there is no such
+/// script, or if the call has escaped because there is no copy that says all it needs.
+const std::string* use_script(Call& call, std::string_view digest) {
+  const bool notes_use = may_evict_scripts(call);
+  const lua::ScriptCopies::Script* const copy = call.executor().script_copies().find_script(digest);
+  if (copy != nullptr && (copy->is_use_noted || !notes_use)) return &copy->text;
+  if (call.executor().guess().escape()) return nullptr;
+  lua::ScriptCopies& copies = lua::refreshed_copies(call);
+  lua::ScriptStore store(call.keys());
+  std::optional<std::string> text(store.find(digest));
+  if (!text) return nullptr;
+  if (notes_use) store.note_use(digest);
+  return &copies.add_script(digest, {std::move(*text), notes_use}).text;
+}
+
 /// In a full store the script runs without being stored.
 void store_evaluated(Call& call, std::string_view digest, std::string_view text) {
   using lua::ScriptStore;
   ScriptStore store(call.keys());
-  if (store.has(digest)) {
-    if (may_evict_scripts(call)) store.note_use(digest);
-  } else if (may_evict_scripts(call)) {
+  if (may_evict_scripts(call)) {
     store.evict_for(text);
     if (lua::fits_below_limit(call, ScriptStore::evictable_growth_of(digest, text))) {
       store.add_evictable(digest, text);
@@ -63,8 +74,12 @@ void eval(Call& call) {
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
   const lua::Script* const script = call.executor().interpreter().compile(call[1], call.reply());
   if (script == nullptr) return;
-  if (call.command().has(kAnyKey) && call.command().has(kWrites)) {
-    store_evaluated(call, script->digest.text(), call[1]);
+  const std::string_view digest = script->digest.text();
+  if (call.command().has(kAnyKey) && call.command().has(kWrites) &&
+      use_script(call, digest) == nullptr) {
+    if (call.executor().guess().has_escaped()) return;
+    store_evaluated(call, digest, call[1]);
+    use_script(call, digest);  // The next call can then run on a guess.
   }
   run_script(call, *script, invocation);
 }
@@ -77,11 +92,10 @@ void evalsha(Call& call) {
   });
   lua::Invocation invocation;
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
-  const auto text = lua::ScriptStore(call.keys()).find(digest.text());
-  if (!text) return call.error(kNoScript);
+  const std::string* const text = use_script(call, digest.text());
+  if (text == nullptr) return call.error(kNoScript);
   const lua::Script* const script = call.executor().interpreter().compile(*text, call.reply());
   if (script == nullptr) return;
-  if (may_evict_scripts(call)) lua::ScriptStore(call.keys()).note_use(digest.text());
   run_script(call, *script, invocation);
 }
 
@@ -175,17 +189,18 @@ void script_budget(Call& call) {
 }
 
 constexpr std::uint32_t kAnyScript = kNotInScripts | kAnyKey;
+constexpr std::uint32_t kRunScript = kAnyScript | kUsuallyKeepsToKeys;
 constexpr std::uint32_t kEverywhere = kAnyScript | kAllPartitions;
 
 // clang-format off
 constexpr auto kScriptCommands = std::to_array<CommandInfo>({
-    {"eval", -3, kWrites | kAnyScript | kRevealsContent, kNoKeys, eval, "2.6.0", "scripting",
+    {"eval", -3, kWrites | kRunScript | kRevealsContent, kNoKeys, eval, "2.6.0", "scripting",
      "Run a Lua script", unbounded_growth, lua::script_keys},
-    {"evalsha", -3, kWrites | kAnyScript | kRevealsContent, kNoKeys, evalsha, "2.6.0", "scripting",
+    {"evalsha", -3, kWrites | kRunScript | kRevealsContent, kNoKeys, evalsha, "2.6.0", "scripting",
      "Run a stored script, named by its SHA-1 digest", unbounded_growth, lua::script_keys},
-    {"eval_ro", -3, kReads | kAnyScript, kNoKeys, eval, "7.0.0", "scripting",
+    {"eval_ro", -3, kReads | kRunScript, kNoKeys, eval, "7.0.0", "scripting",
      "Run a Lua script that only reads", nullptr, lua::script_keys},
-    {"evalsha_ro", -3, kReads | kAnyScript, kNoKeys, evalsha, "7.0.0", "scripting",
+    {"evalsha_ro", -3, kReads | kRunScript, kNoKeys, evalsha, "7.0.0", "scripting",
      "Run a stored script that only reads", nullptr, lua::script_keys},
     // With kDenyOom, no command in the script can meet the memory limit, which a replay lacks.
     {"eval_keys", -3, kWrites | kDenyOom | kNotInScripts | kRemovesRanges | kRevealsContent,

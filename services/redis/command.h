@@ -72,6 +72,8 @@ enum Trait : std::uint32_t {
   kControlsTransaction = 1U << 22U,
   /// Its answer depends on the users, so the proxy may have to read them first.
   kAboutUsers = 1U << 23U,
+  /// It has kAnyKey, but is expected to touch only keys near those that it names (script_guess.h).
+  kUsuallyKeepsToKeys = 1U << 24U,
 };
 
 constexpr std::uint16_t kConsumerHeadroomLevel = 3;

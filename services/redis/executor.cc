@@ -72,10 +72,11 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
     const std::uint32_t last = std::min(held.last, kKeyClasses - 1);
     add(held.first);
     add(last);
-    classes = ~ClassSet() >> (kKeyClasses - 1 - (last - held.first)) << held.first;
+    classes = class_set_of(held);
   }
   if (classes.none() || !held.has(range)) return false;
   const BodyHead& head = parsed.head();
+  guess_.begin(parsed, owner_.weight, classes, range.first);
   keys_.begin(classes, range.first, head.database, head.time);
   owns_partition_ = has_any_key;
   if (command.has(kWrites) && (has_any_key || range.first != range.last)) {
@@ -150,6 +151,7 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
   });
   Call call(*this, command, arguments, reply, false);
   if (is_outside) {
+    guess_.escape();
     call.error("ERR Script attempted to access a non local key");
   } else if (accepts_keys(call)) {
     // A script cannot be charged for walking over flushed entries, so it may do that only once.
@@ -165,7 +167,7 @@ bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
   if (bytes > kUnboundedGrowth) return false;
   const std::int64_t wanted =
       owner_.weight + savepoint_.retained_weight() + static_cast<std::int64_t>(bytes);
-  if (wanted > declared_weight_max_) return false;
+  if (wanted > declared_weight_max_ || guess_.escape_above(wanted)) return false;
   if (weight_max_ == KvTable::kNoLimit ||
       wanted <=
           (command.may_use_headroom(feature_level()) ? with_headroom(weight_max_) : weight_max_)) {

@@ -15,18 +15,24 @@
 #include "services/redis/call.h"
 #include "services/redis/keyspace.h"
 #include "services/redis/native_runner.h"
+#include "services/redis/script_guess.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine::kv::redis {
 
+namespace lua {
+class ScriptCopies;
+}
+
 class Executor {
  public:
-  Executor(native::Context& context, UndoLog& undo)
+  Executor(native::Context& context, UndoLog& undo, lua::ScriptCopies& script_copies)
       : table_(context.table),
         owner_(context.owner),
         keys_(table_, owner_),
         native_(context),
-        savepoint_(owner_, undo) {}
+        savepoint_(owner_, undo),
+        script_copies_(script_copies) {}
 
   /// `probe` is null, or locates the key of a command that has_one_key() in a held class. `held`
   /// are the classes of this replica. The owner's weight stays within `weight_max`, or within its
@@ -40,6 +46,8 @@ class Executor {
   /// runs_on_replicas(), and its number of arguments fits its arity. If it names a key that the
   /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
   Call::Outcome execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
+  ScriptGuess& guess() { return guess_; }
+  lua::ScriptCopies& script_copies() { return script_copies_; }
   Savepoint& savepoint() { return savepoint_; }
 
   /// See ParsedBody::permissions().
@@ -77,6 +85,8 @@ class Executor {
   NativeRunner native_;
   KvJournal journal_;
   Savepoint savepoint_;
+  lua::ScriptCopies& script_copies_;
+  ScriptGuess guess_;
   lua::LazyInterpreter interpreter_;
   const ParsedBody* outer_ = nullptr;
   bool owns_partition_ = false;  // The outer command may touch any key.

@@ -4,6 +4,7 @@
 
 #include "services/kv/kv_answers.h"
 #include "services/lua/script_usage.h"
+#include "services/redis/script_guess.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -64,6 +65,15 @@ bool list_classes(const KvTable& table, Bytes body, std::vector<std::uint32_t>& 
   if (!parsed.valid() || parsed.may_touch_any_key()) return false;
   for_each_key_hash(table, parsed, [&](std::uint64_t hash) { classes.push_back(class_of(hash)); });
   return true;
+}
+
+std::optional<RouteGuess> guess_route(const KvTable& table, Bytes body,
+                                      std::vector<std::uint32_t>& classes) {
+  const ParsedBody parsed(body);
+  if (!parsed.valid() || !ScriptGuess::applies_to(parsed)) return std::nullopt;
+  for_each_key_hash(table, parsed, [&](std::uint64_t hash) { classes.push_back(class_of(hash)); });
+  return RouteGuess{.kind = dataplane::hash_bytes(as_bytes(parsed.arguments()[1])),
+                    .growth = ScriptGuess::growth_of(parsed)};
 }
 
 KeyClasses needed_classes(const KvTable& table, Bytes body) {

@@ -36,6 +36,8 @@ void for_each_key_hash(const KvTable& table, const ParsedBody& parsed, const Vis
 Route route_of(const KvTable& table, Bytes body);
 void add_footprint(const KvTable& table, Bytes body, Footprint& footprint);
 bool list_classes(const KvTable& table, Bytes body, std::vector<std::uint32_t>& classes);
+std::optional<RouteGuess> guess_route(const KvTable& table, Bytes body,
+                                      std::vector<std::uint32_t>& classes);
 KeyClasses needed_classes(const KvTable& table, Bytes body);
 bool spreads(Bytes body);
 /// Answers a command with kAllPartitions from the answers of all partitions, which are kOk.

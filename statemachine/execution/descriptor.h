@@ -1,6 +1,6 @@
 // What the sequencer tells the workers about one batch: which commands go to which key class, and
 // what is to be done with them. After it is published, only `state` and the progress of its shared
-// commands change.
+// commands change, unless all workers have stopped for the EscapeHandler.
 #pragma once
 
 #include <algorithm>
@@ -50,6 +50,14 @@ struct Part {
   std::string bytes;
 };
 
+/// See OwnedService::guess_route().
+enum class Guess : std::uint8_t {
+  kNone,
+  kTry,       // The command's owners are those of its guess.
+  kEscape,    // It is expected to escape, so all workers stop for it without a try.
+  kExecuted,  // The EscapeHandler has executed it.
+};
+
 /// A command that touches several key classes, or whose body came in pieces.
 struct SharedCommand {
   std::uint32_t index = 0;
@@ -64,18 +72,40 @@ struct SharedCommand {
   std::uint64_t owners = 0;     // a bit for each worker that owns one of the classes
   std::uint32_t collector = 0;  // the owner of `home`, which answers
   bool divided = false;         // Each owner executes a part. Otherwise the owners meet.
+  Guess guess = Guess::kNone;
+  std::uint64_t guess_kind = 0;
   std::uint32_t first_part = 0;
   std::uint32_t parts = 0;
 
   // Workers change these through std::atomic_ref; see Worker::meet().
   std::uint32_t arrived = 0;
   std::uint32_t parts_done = 0;
+
+  /// Whether this worker both executes and answers it alone.
+  bool concerns_only(std::uint32_t worker) const {
+    return owners == std::uint64_t{1} << worker && collector == worker;
+  }
 };
 
 /// A bound on how much a batch lets each of some services grow.
 struct Growth {
   std::uint32_t services = 0;  // by service_bit()
   std::uint64_t bytes = 0;
+};
+
+/// Counts the guessed commands of a batch.
+struct GuessCounts {
+  std::uint32_t of_one_owner = 0;
+  std::uint32_t meetings = 0;
+  std::uint32_t escapes = 0;
+
+  std::uint32_t all() const { return of_one_owner + meetings + escapes; }
+  /// Whether one worker would execute the whole batch sooner than several that keep waiting for
+  /// each other. A single meeting always leaves the other workers free.
+  bool favours_one_worker() const {
+    constexpr std::uint32_t kCommandsPerWait = 8;
+    return kCommandsPerWait * (escapes + std::max(meetings, 1U) - 1) > of_one_owner;
+  }
 };
 
 struct alignas(64) Descriptor {
@@ -110,6 +140,8 @@ struct alignas(64) Descriptor {
   // Only the sequencer uses these.
   std::vector<IndexEntry> own_entries;  // unless `entries` are the client's
   std::vector<std::unique_ptr<std::byte[]>> long_bodies;
+  GuessCounts guesses;
+  AtomicCommand wait_cause{};  // the command to blame if the descriptor becomes exclusive
   bool is_ordered = false;
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value
@@ -152,6 +184,8 @@ struct alignas(64) Descriptor {
     parts.clear();
     prepared.clear();
     growth = {};
+    guesses = {};
+    wait_cause = {};
     own_entries.clear();
     long_bodies.clear();
     ends_value = ends_query = false;

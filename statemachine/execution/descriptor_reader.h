@@ -61,6 +61,7 @@ struct Task {
   std::uint16_t run = 0;
   Verdict verdict{};
 
+  std::uint32_t index_in_batch() const { return shared != nullptr ? shared->index : index; }
   Command command() const {
     return {header, {reinterpret_cast<const std::byte*>(header + 1), header->bytes.get()}};
   }

@@ -156,6 +156,7 @@ void Engine::imported(consensus::Instance instance, std::unique_ptr<Importer> im
 dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   checks_.on_turn(now);
   trial_.on_turn(now);
+  context_.wait_causes.on_turn(now, publisher_.is_exclusive(), counters_);
   std::uint32_t work = 0;
   if (sequencer_.is_loading()) [[unlikely]] {
     work = builder_.poll();
@@ -169,6 +170,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   if (!may_execute && context_.ring.empty()) limits_.publish();
   work += may_execute ? take_deliveries(now, budget) : 0;
   const dataplane::PollResult first_worker = parallelizer_->poll(0, now);
+  work += escapes_.poll() ? 1 : 0;
   if (const std::uint32_t retired = publisher_.retire(now); retired != 0) {
     work += retired;
     add_up_counters();

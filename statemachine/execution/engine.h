@@ -18,6 +18,7 @@
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/sequencer/state_checks.h"
 #include "statemachine/execution/sequencer/upgrades.h"
+#include "statemachine/execution/speculation/escape_handler.h"
 #include "statemachine/execution/speculation/speculation_trial.h"
 #include "statemachine/execution/worker/executor.h"
 #include "statemachine/sessions/idle_sessions.h"
@@ -71,6 +72,8 @@ class Engine final : public dataplane::Stage {
   }
   /// For any thread: what each worker is executing. The traces end with the engine.
   std::vector<const CallTrace*> traces() const;
+  /// For any thread: which commands make all workers wait.
+  const WaitCauses& wait_causes() const { return context_.wait_causes; }
   /// For the network stage: whether to deliver values before they are decided.
   const std::atomic<bool>& wants_proposed() const { return sequencer_.wants_proposed(); }
 
@@ -109,6 +112,7 @@ class Engine final : public dataplane::Stage {
   SpeculationTrial trial_;
   Publisher publisher_;
   Sequencer sequencer_;
+  EscapeHandler escapes_{context_, sequencer_, publisher_, *executors_[0]};
   Upgrades upgrades_;
   StateChecks checks_;
   CheckpointCutter cuts_;

@@ -8,7 +8,10 @@
 #include "statemachine/execution/descriptor_ring.h"
 #include "statemachine/execution/engine_options.h"
 #include "statemachine/execution/ownership.h"
+#include "statemachine/execution/speculation/guess_board.h"
+#include "statemachine/execution/speculation/guess_history.h"
 #include "statemachine/execution/speculation/read_bypass.h"
+#include "statemachine/execution/worker/wait_causes.h"
 #include "statemachine/storage/engine_state.h"
 #include "statemachine/storage/storage_link.h"
 
@@ -47,9 +50,13 @@ struct ExecutionContext {
   Ownership ownership;
   DescriptorRing ring;
   ReadBypass bypass{services, options.workers};
+  GuessBoard guesses{options.workers};
   StorageLink storage;
   /// For the sequencer: the cut that records the next descriptor, or null if none does.
   Cut* open_cut = nullptr;
+  // The core of the sequencer and the first worker writes these.
+  alignas(64) GuessHistory guess_history;
+  WaitCauses wait_causes{services, options.workers};
 };
 
 }  // namespace annulus::statemachine

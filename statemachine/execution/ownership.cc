@@ -51,6 +51,12 @@ std::uint64_t Ownership::owners_of(std::uint8_t service, const KeyClasses& class
   return owners;
 }
 
+KeyClasses Ownership::classes_of(std::uint8_t service, std::uint32_t worker) const {
+  const Borders& borders = services_[service].borders;
+  if (borders[worker] == borders[worker + 1]) return {1, 0};
+  return {borders[worker], borders[worker + 1] - 1};
+}
+
 ClassFilter Ownership::filter_of(std::uint32_t worker) const {
   ClassFilter filter = worker == 0 ? ClassFilter::everything() : ClassFilter();
   for (std::size_t service = 1; service < services_.size(); ++service) {
@@ -65,13 +71,23 @@ void Ownership::sample(std::span<const IndexEntry> entries) {
   constexpr std::uint32_t kGoldenStep = 0x9e3779b9;
   for (std::size_t i = 0; i < std::min<std::size_t>(kSamplesPerBatch, entries.size()); ++i) {
     sample_at_ += kGoldenStep;
-    const ClassId id = entries[sample_at_ * entries.size() >> 32U].id();
-    if (service_of(id) >= services_.size()) continue;
-    Shares& shares = services_[service_of(id)];
-    if (!shares.held.has(key_class_of(id))) continue;
-    ++shares.load[key_class_of(id) - shares.held.first];
-    ++shares.samples;
+    add_sample(entries[sample_at_ * entries.size() >> 32U].id());
   }
+}
+
+void Ownership::sample_guess(ClassId guessed, ClassId home) {
+  // Placing and answering so many short scripts takes about as long as running one.
+  constexpr std::uint32_t kGuessesPerHomeSample = 8;
+  add_sample(guessed);
+  if (++guesses_ % kGuessesPerHomeSample == 0) add_sample(home);
+}
+
+void Ownership::add_sample(ClassId id) {
+  if (service_of(id) >= services_.size()) return;
+  Shares& shares = services_[service_of(id)];
+  if (!shares.held.has(key_class_of(id))) return;
+  ++shares.load[key_class_of(id) - shares.held.first];
+  ++shares.samples;
 }
 
 bool Ownership::plan_move() {

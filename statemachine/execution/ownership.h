@@ -26,10 +26,14 @@ class Ownership {
   std::uint32_t owner_of(ClassId id) const;
   /// A bit for each worker that owns a class of the interval.
   std::uint64_t owners_of(std::uint8_t service, const KeyClasses& classes) const;
+  /// The range of a worker. It is {1, 0} if the worker owns no class of the service.
+  KeyClasses classes_of(std::uint8_t service, std::uint32_t worker) const;
   ClassFilter filter_of(std::uint32_t worker) const;
 
   /// Counts a few commands of a batch towards the load of their classes.
   void sample(std::span<const IndexEntry> entries);
+  /// Counts a guessed command that will probably run in `guessed`, and is answered from `home`.
+  void sample_guess(ClassId guessed, ClassId home);
   /// Plans new borders from the samples, and returns true if the busiest worker would be clearly
   /// less busy with them.
   bool plan_move();
@@ -46,6 +50,7 @@ class Ownership {
     std::uint64_t samples = 0;
   };
 
+  void add_sample(ClassId id);
   Borders even_borders(const Shares& shares) const;
   std::uint64_t busiest(const Shares& shares, const Borders& borders) const;
 
@@ -53,6 +58,7 @@ class Ownership {
   std::vector<Shares> services_;
   std::uint32_t version_ = 1;
   std::uint32_t sample_at_ = 0;
+  std::uint32_t guesses_ = 0;
 };
 
 }  // namespace annulus::statemachine

@@ -12,8 +12,8 @@ COUNTER_NAMES(statemachine::WorkerCounter, "executed", "runs", "reads_skipped", 
               "expiry_proposals", "answer_bytes", "queries", "queries_answered",
               "queries_unanswered", "reads", "state_hashes", "states_copied", "states_installed",
               "states_refused", "saves_given_up", "pieces", "long_commands", "sections",
-              "section_runs", "exclusive", "awaited", "owners_moved", "again", "divisions",
-              "cannot_merge", "partitions_held", "feature_level", "classes_missing",
-              "commands_waiting", "run_before_tail", "run_while_loading", "queries_resent",
-              "put_off", "old_commands", "bytes_missing", "left_to_peers", "ranges_lost",
-              "fetched_by_range", "ranges_given_up");
+              "section_runs", "exclusive", "guessed", "escaped", "all_waited", "all_waited_ns",
+              "awaited", "owners_moved", "again", "divisions", "cannot_merge", "partitions_held",
+              "feature_level", "classes_missing", "commands_waiting", "run_before_tail",
+              "run_while_loading", "queries_resent", "put_off", "old_commands", "bytes_missing",
+              "left_to_peers", "ranges_lost", "fetched_by_range", "ranges_given_up");

@@ -58,7 +58,11 @@ enum class WorkerCounter : std::uint8_t {
   kLongCommands,    // executed
   kSections,        // batches that several workers shared
   kSectionRuns,     // what workers were given of them: batches, or in the mode `graph` commands
-  kExclusive,       // batches that one worker executed alone, close to the memory limit
+  kExclusive,       // batches that one worker executed alone, such as close to the memory limit
+  kGuessed,         // commands that were published with a guessed route, such as scripts
+  kEscaped,         // those that left it, and were executed again while all workers waited
+  kAllWaited,       // commands for which all of several workers waited
+  kAllWaitedNanos,  // the time that those took
   kAwaited,         // times that the sequencer waited until all workers were idle
   kOwnersMoved,     // times that key classes changed owners
   kAgain,           // commands that were replayed on a checkpoint of an earlier release

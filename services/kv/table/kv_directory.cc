@@ -112,6 +112,8 @@ std::int64_t KvDirectory::total_weight(const KeyClasses& classes) const {
                                                     int sign) {
   const std::uint8_t space = space_of(as_text(entry.key_span()));
   if (space == 0) return;
+  if (space == kInternalSpace && holds_scripts(name_of(as_text(entry.key_span()))))
+    outdate_scripts();
   KvSpaceTotals& totals = weights_[key_class].spaces[space];
   sign > 0 ? totals.hash.add(entry.hash) : totals.hash.remove(entry.hash);
   totals.weight += sign * entry_weight(entry);
@@ -124,6 +126,7 @@ std::int64_t KvDirectory::take_off_spaces(std::uint32_t key_class, SpaceMask kep
   KvClass& all = state(key_class);
   Weight& weight = weights_[key_class];
   const std::int64_t before = weight.bytes;
+  if ((kept & mask_of_space(kInternalSpace)) == 0) outdate_scripts();
   const auto add = [&](const KvSpaceTotals& totals, int sign) {
     all.hash.sum += static_cast<Uint128>(sign) * totals.hash.sum;
     weight.bytes += sign * totals.weight;
@@ -182,6 +185,7 @@ void KvDirectory::clear(std::uint32_t key_class) {
   std::fill_n(rows_[key_class]->places(), state(key_class).places, kNoPlace);
   rows_[key_class] = near_row(key_class);
   state(key_class) = {};
+  if (weights_[key_class].spaces[kInternalSpace].entries != 0) outdate_scripts();
   add_flushed_weight(key_class, -weights_[key_class].flushed_bytes);
   weights_[key_class] = {};
 }

@@ -94,6 +94,9 @@ class KvDirectory {
       count_if_marked(key_class, entry, sign);
     }
   }
+  /// It is never 0, and changes whenever a key for which holds_scripts() is true may have changed.
+  std::uint64_t scripts_version() const { return scripts_version_.load(std::memory_order_relaxed); }
+  void outdate_scripts() { scripts_version_.fetch_add(1, std::memory_order_relaxed); }
   /// Takes all spaces but `kept` off the totals of a class, and returns what they weighed.
   /// `beside_entries` is the part of the class's hash that belongs to no entry.
   std::int64_t take_off_spaces(std::uint32_t key_class, SpaceMask kept,
@@ -166,6 +169,8 @@ class KvDirectory {
   // No class in a near row has or had 2^steps segments. Only grows, and rarely: every owner may
   // read it. Relaxed: who takes over a class has seen all that was done with it.
   std::atomic<std::uint32_t> steps_{0};
+  // Commands change scripts only while all other owners wait, so it needs no ordering of its own.
+  std::atomic<std::uint64_t> scripts_version_{1};
   // All owners add to it. It guards no other memory, so it needs no ordering.
   alignas(64) std::atomic<std::int64_t> flushed_weight_{0};
 };

@@ -131,6 +131,23 @@ void TailWriter::add_effects(std::uint8_t service, const Command& command, Comma
   link_.units.storage(service)->record_effects(worker_, command, status, classes, *this);
 }
 
+void TailWriter::hold_changes(std::uint8_t service, const Command& command, CommandStatus status,
+                              HeldChanges& held) {
+  ClassStorage* const storage = link_.units.storage(service);
+  const Route route = storage == nullptr ? Route{} : router_.route({service, command.body});
+  const bool spans_classes = storage != nullptr && route.first_class != route.last_class;
+  held.begin(
+      {.command = command, .service = service, .status = status, .has_effects = spans_classes});
+  if (spans_classes) storage->record_effects(worker_, command, status, {}, held);
+}
+
+void TailWriter::add_held(const HeldChanges& held, std::size_t index) {
+  const HeldChanges::Write& write = held[index];
+  if (!write.has_effects) return add_changes(write.service, write.command, write.status, nullptr);
+  effects_ = {.service = write.service, .command_bytes = write.command.body.size()};
+  held.replay_effects(index, *this);
+}
+
 void TailWriter::retract(const AtomicCommand& write) {
   effects_ = {.service = write.service};
   const Route route = router_.route(write);

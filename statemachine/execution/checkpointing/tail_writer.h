@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <span>
 
+#include "statemachine/execution/checkpointing/held_changes.h"
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/storage/records.h"
 
@@ -45,6 +46,11 @@ class TailWriter final : private EffectSink {
   /// executed for some classes only.
   void add_changes(std::uint8_t service, const Command& command, CommandStatus status,
                    const KeyClasses* part);
+  /// These two do what add_changes() does, for a tentative write that was not refused: the first
+  /// right after the write, and the second at its commit.
+  void hold_changes(std::uint8_t service, const Command& command, CommandStatus status,
+                    HeldChanges& held);
+  void add_held(const HeldChanges& held, std::size_t index);
   /// The changes of a recorded write were taken back, so its classes get images instead.
   void retract(const AtomicCommand& write);
 

@@ -13,7 +13,9 @@ void set_entry(Descriptor& descriptor, std::uint32_t index, ClassId id, Verdict 
   descriptor.verdicts[index - descriptor.first_command] = verdict;
 }
 
-void add_growth(Descriptor& descriptor, const Growth& growth) {
+void add_growth(Descriptor& descriptor, const Growth& growth, const AtomicCommand& command) {
+  constexpr std::uint64_t kBlamedGrowth = 1U << 30U;
+  if (growth.bytes >= kBlamedGrowth) descriptor.wait_cause = command;
   descriptor.growth.services |= growth.services;
   descriptor.growth.bytes += growth.bytes;
 }
@@ -47,7 +49,7 @@ CommandPlacer::Reach CommandPlacer::reach_of(const AtomicCommand& command) {
 bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Command& command) {
   const CommandHeader& header = *command.header;
   const AtomicCommand bare{header.service, command.body};
-  const Reach reach = reach_of(bare);
+  Reach reach = reach_of(bare);
   if (reach.first == reach.last) {
     set_entry(descriptor, index, reach.home, Verdict::kExecute);
   } else if (is_read(header) && header.service != kSystemService && !router_.only_reads(bare)) {
@@ -57,7 +59,7 @@ bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Com
           {.index = index, .header = &header, .service = header.service, .command = command},
           reach);
   }
-  if (!is_read(header)) add_growth(descriptor, reach.growth);
+  if (!is_read(header)) add_growth(descriptor, reach.growth, bare);
   return true;
 }
 
@@ -66,13 +68,13 @@ void CommandPlacer::place_long(Descriptor& descriptor, std::uint32_t index,
                                const CommandHeader& header, const AtomicCommand& gathered) {
   Reach reach = reach_of(gathered);
   reach.home = reach.first = kSystemClass;
-  add_growth(descriptor, reach.growth);
   share(descriptor,
         {.index = index,
          .header = &header,
          .service = gathered.service,
          .command = {nullptr, gathered.body}},
         reach);
+  add_growth(descriptor, reach.growth, gathered);
 }
 
 void CommandPlacer::place_repeat(Descriptor& descriptor, std::uint32_t index,
@@ -81,18 +83,21 @@ void CommandPlacer::place_repeat(Descriptor& descriptor, std::uint32_t index,
   set_entry(descriptor, index, reach.home, Verdict::kRepeat);
 }
 
-void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, const Reach& reach) {
+void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, Reach& reach) {
   set_entry(descriptor, shared.index, kSequencerClass, Verdict::kExecute);
   shared.home = reach.home;
   shared.first = reach.first;
   shared.last = reach.last;
   shared.collector = context_.ownership.owner_of(reach.home);
-  for (std::size_t i = 0; context_.options.workers > 1 && i < reach.parts.size(); ++i) {
+  for (std::size_t i = 0; i < reach.parts.size(); ++i) {
+    if (guess(i, shared, reach) || context_.options.workers == 1) continue;
     shared.owners |= owners_of(reach.parts[i], routes_[i]);
   }
   if (shared.owners == 0) shared.owners = std::uint64_t{1} << shared.collector;
   const auto owners = static_cast<std::uint32_t>(std::popcount(shared.owners));
-  if (owners > 1) {
+  if (shared.guess != Guess::kNone) {
+    count_guess(descriptor, shared);
+  } else if (owners > 1) {
     const OwnedService* const owned =
         shared.service == kSystemService ? nullptr : context_.executing[shared.service]->owned();
     shared.divided = owned != nullptr && owned->divides(shared.command);
@@ -104,6 +109,39 @@ void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, const Re
   descriptor.shared.push_back(shared);
 }
 
+/// If the service has a guess for a part of the command, this puts its owners and its growth in the
+/// place of the route's, and returns true.
+bool CommandPlacer::guess(std::size_t part, SharedCommand& shared, Reach& reach) {
+  const auto& [service, body] = reach.parts[part];
+  const Route& route = routes_[part];
+  const OwnedService* const owned = context_.executing[service]->owned();
+  if (!may_guess_ || route.first_class == route.last_class || owned == nullptr) return false;
+  classes_.clear();
+  const std::optional<RouteGuess> guessed = owned->guess_route({nullptr, body}, classes_);
+  if (!guessed) return false;
+  if (classes_.empty()) classes_.push_back(route.first_class);
+  shared.owners |= owners_of_listed(service);
+  shared.guess = Guess::kTry;
+  shared.guess_kind = guessed->kind + service;
+  reach.growth.bytes -= route.growth - std::min(route.growth, guessed->growth);
+  context_.ownership.sample_guess(class_id(service, classes_[0]), reach.home);
+  return true;
+}
+
+void CommandPlacer::count_guess(Descriptor& descriptor, SharedCommand& shared) {
+  if (!context_.guess_history.should_try(shared.guess_kind)) {
+    shared.guess = Guess::kEscape;
+    ++descriptor.guesses.escapes;
+  } else if (!std::has_single_bit(shared.owners)) {
+    counters_[WorkerCounter::kMeetings].add();
+    ++descriptor.guesses.meetings;
+  } else {
+    ++descriptor.guesses.of_one_owner;
+    return;
+  }
+  descriptor.wait_cause = {shared.service, shared.command.body};
+}
+
 std::uint64_t CommandPlacer::owners_of(const AtomicCommand& part, const Route& route) {
   const Ownership& ownership = context_.ownership;
   const std::uint64_t all =
@@ -113,9 +151,13 @@ std::uint64_t CommandPlacer::owners_of(const AtomicCommand& part, const Route& r
       !router_.owned(part.service)->list_classes({nullptr, part.body}, classes_)) {
     return all;
   }
+  return owners_of_listed(part.service);
+}
+
+std::uint64_t CommandPlacer::owners_of_listed(std::uint8_t service) const {
   std::uint64_t owners = 0;
   for (const std::uint32_t key_class : classes_) {
-    owners |= std::uint64_t{1} << ownership.owner_of(class_id(part.service, key_class));
+    owners |= std::uint64_t{1} << context_.ownership.owner_of(class_id(service, key_class));
   }
   return owners;
 }

@@ -13,10 +13,12 @@ namespace annulus::statemachine {
 
 class CommandPlacer {
  public:
-  CommandPlacer(const ExecutionContext& context, WorkerCounters& counters)
+  CommandPlacer(ExecutionContext& context, WorkerCounters& counters)
       : context_(context), counters_(counters), router_(context.make_router()) {}
 
   Router& router() { return router_; }
+  /// Says whether the following commands may be placed by OwnedService::guess_route().
+  void allow_guesses(bool allowed) { may_guess_ = allowed; }
   /// Whether it is a command of a known service or an atomic group, with valid flags.
   bool is_placeable(const Command& command) const;
 
@@ -44,12 +46,16 @@ class CommandPlacer {
   };
 
   Reach reach_of(const AtomicCommand& command);
-  void share(Descriptor& descriptor, SharedCommand shared, const Reach& reach);
+  void share(Descriptor& descriptor, SharedCommand shared, Reach& reach);
+  bool guess(std::size_t part, SharedCommand& shared, Reach& reach);
+  void count_guess(Descriptor& descriptor, SharedCommand& shared);
+  std::uint64_t owners_of_listed(std::uint8_t service) const;
   std::uint64_t owners_of(const AtomicCommand& part, const Route& route);
 
-  const ExecutionContext& context_;
+  ExecutionContext& context_;
   WorkerCounters& counters_;
   Router router_;
+  bool may_guess_ = false;
   std::vector<Route> routes_;  // of the last Reach's parts
   std::vector<std::uint32_t> classes_;
 };

@@ -22,18 +22,21 @@ Publisher::Publisher(ExecutionContext& context, const Parallelizer& parallelizer
 
 void Publisher::publish() {
   Descriptor& descriptor = ring_.next();
-  if (charge(descriptor.growth)) return hand_over(descriptor, Descriptor::State::kDecided, false);
+  if (charge(descriptor)) return hand_over(descriptor, Descriptor::State::kDecided, false);
   is_waiting_ = has_unpublished_ = true;
 }
 
 bool Publisher::publish_proposed() {
   Descriptor& descriptor = ring_.next();
-  if (!charge(descriptor.growth)) return false;
+  if (!charge(descriptor)) return false;
   hand_over(descriptor, Descriptor::State::kProposed, false);
   return true;
 }
 
-bool Publisher::charge(const Growth& growth) {
+/// Returns false if the workers may not share the descriptor, at least until they are idle.
+bool Publisher::charge(const Descriptor& descriptor) {
+  if (descriptor.guesses.favours_one_worker()) return false;
+  const Growth& growth = descriptor.growth;
   if (budget_.charge(growth) || DEFECT(kGrowthNotCharged)) return true;
   if (!ring_.empty() || is_loading_) return false;
   budget_.refresh(context_.executing);
@@ -46,13 +49,31 @@ bool Publisher::resume() {
   is_waiting_ = false;
   if (!std::exchange(has_unpublished_, false)) return true;
   Descriptor& descriptor = ring_.next();
-  is_waiting_ = !charge(descriptor.growth);
-  if (is_waiting_) {
-    budget_.forget();
-    counters_[WorkerCounter::kExclusive].add();
-  }
+  is_waiting_ = !charge(descriptor);
+  if (is_waiting_) make_exclusive(descriptor);
   hand_over(descriptor, Descriptor::State::kDecided, is_waiting_);
   return !is_waiting_;
+}
+
+void Publisher::make_exclusive(Descriptor& descriptor) {
+  descriptor.exclusive = is_waiting_ = true;
+  descriptor.guesses = {};
+  for (SharedCommand& command : descriptor.shared) {
+    if (command.guess != Guess::kExecuted) command.guess = Guess::kNone;
+  }
+  budget_.forget();
+  counters_[WorkerCounter::kExclusive].add();
+  context_.wait_causes.note(descriptor.wait_cause, descriptor.entries.size());
+}
+
+void Publisher::charge_again(std::uint64_t first, bool may_share) {
+  budget_.refresh(context_.executing);
+  for (std::uint64_t at = first; at != ring_.end() && may_share; ++at) {
+    may_share = budget_.charge(ring_.at(at).growth);
+  }
+  for (std::uint64_t at = first; at != ring_.end() && !may_share; ++at) {
+    make_exclusive(ring_.at(at));
+  }
 }
 
 void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive) {
@@ -66,12 +87,17 @@ void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool 
   descriptor.ownership_version = context_.ownership.version();
   descriptor.state.store(state, std::memory_order_relaxed);  // publish() releases it
   ring_.publish();
+  const std::uint32_t guesses = descriptor.guesses.all();
+  if (guesses != 0) guesses_end_ = ring_.end();
+  counters_[WorkerCounter::kGuessed].add(guesses - descriptor.guesses.escapes);
   if (descriptor.exclusive) return;
   counters_[WorkerCounter::kSections].add();
   if (!moves_classes_) return;
   counters_[WorkerCounter::kSectionRuns].add(context_.options.workers);
   context_.ownership.sample(descriptor.entries);
-  if (++batches_since_balance_ < context_.options.batches_per_balance || has_move_) return;
+  // Every guessed command is a sample, so these give a reliable picture sooner.
+  batches_since_balance_ += 1 + guesses / 2;
+  if (batches_since_balance_ < context_.options.batches_per_balance || has_move_) return;
   batches_since_balance_ = 0;
   has_move_ = context_.ownership.plan_move();
   if (has_move_ && DEFECT(kOwnerMovedEarly)) {

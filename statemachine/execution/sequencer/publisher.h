@@ -33,6 +33,17 @@ class Publisher {
   /// Publishes it as proposed, or returns false if there may be no room for it.
   bool publish_proposed();
 
+  /// All workers have stopped in the descriptor at `first`, and the state has grown by an unknown
+  /// amount. It charges that descriptor and the later ones anew. If they do not fit, or without
+  /// `may_share`, the first worker executes them alone. None of them may be proposed.
+  void charge_again(std::uint64_t first, bool may_share);
+  /// Whether several workers own key classes.
+  bool has_several_owners() const { return moves_classes_; }
+  /// Whether a descriptor in the ring has a guessed command.
+  bool has_guesses() const { return ring_.retired() < guesses_end_; }
+  /// Whether the first worker is executing descriptors alone, while the others wait.
+  bool is_exclusive() const { return is_waiting_ && !has_unpublished_ && !ring_.empty(); }
+
   /// Retires the finished descriptors, and returns their number.
   std::uint32_t retire(Nanos now);
   /// The clients of the queries that were retired. The caller removes those that it has told.
@@ -70,7 +81,8 @@ class Publisher {
   bool resume();
   bool can_defer() const;
   void count(const Descriptor& descriptor);
-  bool charge(const Growth& growth);
+  bool charge(const Descriptor& descriptor);
+  void make_exclusive(Descriptor& descriptor);
   void hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive);
 
   ExecutionContext& context_;
@@ -87,6 +99,7 @@ class Publisher {
   bool is_loading_ = false;
   WaitingCommands* waiting_commands_ = nullptr;
   consensus::Instance deferred_through_{};
+  std::uint64_t guesses_end_ = 0;  // follows the last position with a guessed command
   bool has_move_ = false;
   std::uint32_t batches_since_balance_ = 0;
   std::atomic<std::uint64_t> executed_{0};

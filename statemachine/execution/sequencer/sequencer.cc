@@ -188,7 +188,8 @@ void Sequencer::take_unordered(Delivery&& delivery) {
     return;
   }
   Descriptor& descriptor = describe_indexed(index);
-  if (proposed_.published() != 0 &&
+  // An escape could still undo what the workers have, so reads do not pass guesses.
+  if (proposed_.published() != 0 && !publisher_.has_guesses() && descriptor.guesses.all() == 0 &&
       context_.bypass.publish(context_.ring, proposed_.published(), context_.ownership.version())) {
     value_ = {};
     return;
@@ -321,6 +322,9 @@ Descriptor& Sequencer::begin_descriptor() {
       .instance = is_read ? std::max(sequenced_, delivery.instance) : sequenced_,
       .stale = is_read && delivery.instance != Instance{},
       .partitions = held == consensus::kAllPartitions ? std::uint8_t{0} : pack_run(held)};
+  // A single worker gains nothing from a guess, except the bound on growth that speculation needs.
+  placer_.allow_guesses(!is_loading() && (publisher_.has_several_owners() ||
+                                          delivery.kind == DeliveryKind::kProposed));
   descriptor.commands = 0;
   if (const BatchHeader* const header = value_.header) {
     descriptor.recipient.to = {header->reply_address, header->reply_port};

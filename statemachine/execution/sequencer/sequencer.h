@@ -29,6 +29,8 @@ class Sequencer {
   void take(consensus::Delivery&& delivery, bool is_backlogged, Nanos now);
   /// Publishes proposed values. Call it when resume() is true and no delivery waits.
   std::uint32_t speculate(Nanos now);
+  /// Has the workers roll back the proposed values.
+  void cancel_speculation();
   /// When speculate() has to be called even if nothing arrives.
   Nanos deadline() const { return proposed_.deadline(); }
   const std::atomic<bool>& wants_proposed() const { return proposed_.wanted(); }
@@ -71,7 +73,6 @@ class Sequencer {
   void take_ordered(consensus::Delivery&& delivery, bool is_backlogged);
   void take_unordered(consensus::Delivery&& delivery);
   bool confirm(const consensus::Delivery& delivery);
-  void cancel_speculation();
   bool publish_proposed(const consensus::Delivery& delivery);
   void finish_import();
   bool open(consensus::Delivery&& delivery, bool refuses_packed = false);

@@ -1,109 +1,150 @@
 #include "statemachine/execution/speculation/speculation.h"
 
+#include <algorithm>
+
 #include "dataplane/defect.h"
 
 namespace annulus::statemachine {
 namespace {
 
-/// A batch that holds more than this in answers and inverses waits for its decision.
-constexpr std::size_t kHeldBytesMax = 1U << 20U;
+constexpr std::size_t kRetainedAnswerBytes = 1U << 20U;
 
-void release_long_answers(std::vector<std::byte>& bytes) {
-  if (bytes.capacity() > 4 * kHeldBytesMax) bytes = std::vector<std::byte>();
+/// A tail stores a command of one class as it is, and any other one as its changes and its answer.
+bool is_stored_whole(const Task& task) {
+  return task.shared == nullptr && task.header->service != kSystemService;
 }
 
 }  // namespace
 
-bool Speculation::execute(std::uint64_t position, const Task& task) {
+bool Speculation::execute(const Descriptor& descriptor, const Task& task) {
   const SharedCommand* const shared = task.shared;
-  if (shared == nullptr && !executor_.is_wanted(task)) return true;
-  if (shared == nullptr && !executor_.is_valid(task)) return false;
-  const Command command = shared != nullptr ? shared->command : task.command();
-  const CommandHeader& header = *command.header;
-  Batch& batch = batch_at(position);
-  if (batch.held_bytes() > kHeldBytesMax) return false;
-  // The last answer or inverse of a batch may be long, so only one batch may exceed the limit.
-  for (std::uint64_t earlier = first_; batch.answers.empty() && earlier + 1 < end_; ++earlier) {
-    if (at(earlier).held_bytes() > kHeldBytesMax) return false;
+  if (shared == nullptr) {
+    if (!executor_.is_wanted(task)) return true;
+    if (task.verdict == Verdict::kRepeat || !executor_.is_valid(task)) return false;
   }
-  // The effects of a shared write would have to be recorded at once, before they are decided.
-  const bool would_record = shared != nullptr && executor_.caller().tails().is_recording();
-  if (!is_read(header) && (would_record || !keep_inverse(batch, header.service, command))) {
+  const CommandHeader& header = shared != nullptr ? *shared->header : *task.header;
+  Batch& batch = batch_at(descriptor.position);
+  const Mark begin = batch.end();
+  const std::size_t bytes_before = batch.held_bytes();
+  const ServiceCaller::Attempt attempt{
+      .inverses = batch.inverses,
+      .changes = is_stored_whole(task) ? nullptr : &batch.changes,
+      .guessed_owners = shared != nullptr && shared->guess == Guess::kTry ? shared->owners : 0};
+
+  ServiceCaller& caller = executor_.caller();
+  caller.hints().hold_in(&batch.hints);
+  const std::optional<Outcome> outcome =
+      shared != nullptr ? caller.attempt(shared->service, shared->command, is_read(header), attempt)
+                        : caller.attempt(header.service, task.command(), is_read(header), attempt);
+  caller.hints().hold_in(nullptr);
+  if (!outcome) {
+    batch.truncate(begin);
     return false;
   }
-  executor_.caller().hints().hold_in(&batch.hints);
-  // A write is passed off as a read, so that it is recorded only when it is committed.
-  const Outcome outcome = executor_.caller().execute(header.service, command, true);
-  executor_.caller().hints().hold_in(nullptr);
-  executor_.counters()[WorkerCounter::kEarly].add();
-  const HeldAnswer answer{.header = &header,
-                          .home = shared != nullptr ? shared->home : task.key_class,
-                          .index = shared != nullptr ? shared->index : task.index,
-                          .status = outcome.status,
-                          .bytes = static_cast<std::uint32_t>(outcome.bytes.size())};
-  batch.answers.push_back(answer);
-  const std::size_t at = batch.answer_bytes.size();
-  batch.answer_bytes.resize(at + answer.bytes);
-  std::ranges::copy(outcome.bytes, batch.answer_bytes.data() + at);
+
+  const bool is_undecided =
+      descriptor.state.load(std::memory_order_relaxed) != Descriptor::State::kDecided;
+  executor_.counters()[WorkerCounter::kEarly].add(is_undecided ? 1 : 0);
+  batch.commands.push_back({task, begin, outcome->status, is_undecided});
+  batch.answer_bytes.resize(begin.answer_bytes + outcome->bytes.size());
+  std::ranges::copy(outcome->bytes, batch.answer_bytes.data() + begin.answer_bytes);
+  held_bytes_ += batch.held_bytes() - bytes_before;
   if (DEFECT(kReplyBeforeDecision)) {
     CommandHeader as_read = header;
     as_read.flags = kReadOnly;
-    executor_.answer(answer.index, as_read, answer.home, outcome);
+    executor_.answer(task.index_in_batch(), as_read, {}, *outcome);
   }
   return true;
 }
 
 Speculation::Batch& Speculation::batch_at(std::uint64_t position) {
-  if (!empty() && at(end_ - 1).position == position) return at(end_ - 1);
-  CHECK(end_ - first_ < kUndecidedBatchesMax);
-  Batch& batch = at(end_++);
-  batch.position = position;
-  batch.answers.clear();
-  batch.answer_bytes.clear();
-  batch.hints.clear();
+  CHECK(has_slot_for(position));
+  // Starting over at the first slot keeps the others from taking memory under a light load.
+  if (empty()) first_ = end_ = 0;
+  if (empty() || newest_position() != position) at(end_++).position = position;
+  Batch& batch = at(end_ - 1);
+  batch.guesses_end = guesses_end_;
   return batch;
 }
 
-/// An atomic group records its parts in the tails one by one, so it waits for its decision.
-bool Speculation::keep_inverse(Batch& batch, std::uint8_t service, const Command& command) {
-  OwnedService* const owned =
-      service == kSystemService ? nullptr : context_.executing[service]->owned();
-  return owned != nullptr && batch.inverses.add(*owned, worker_, command);
+void Speculation::Batch::truncate(const Mark& mark) {
+  inverses.apply(mark.inverses);
+  changes.drop(mark.changes);
+  hints.resize(mark.hints);
+  answer_bytes.resize(mark.answer_bytes);
+  if (answer_bytes.capacity() > kRetainedAnswerBytes) answer_bytes.shrink_to_fit();
 }
 
-bool Speculation::settle() {
-  const Descriptor& descriptor = context_.ring.at(oldest_position());
-  switch (descriptor.state.load(std::memory_order_acquire)) {
-    case Descriptor::State::kProposed:
-      return false;
-    case Descriptor::State::kDecided:
-      executor_.select(descriptor);
-      commit(at(first_));
-      release_long_answers(at(first_++).answer_bytes);
-      break;
-    case Descriptor::State::kCancelled:
-      // The sequencer cancels all undecided batches together.
-      while (!empty()) {
-        Batch& batch = at(--end_);
-        executor_.counters()[WorkerCounter::kRolledBack].add(batch.inverses.count());
-        batch.inverses.apply();
-        release_long_answers(batch.answer_bytes);
-      }
-      break;
+bool Speculation::is_confirmed(CommandPlace guesses_end) {
+  if (guesses_end > confirmed_) confirmed_ = context_.guesses.reached_by_all();
+  return guesses_end <= confirmed_;
+}
+
+bool Speculation::commit_oldest() {
+  Batch& batch = at(first_);
+  Descriptor& descriptor = context_.ring.at(batch.position);
+  if (descriptor.state.load(std::memory_order_acquire) != Descriptor::State::kDecided ||
+      !is_confirmed(batch.guesses_end)) {
+    return false;
   }
+  executor_.select(descriptor);
+  held_bytes_ -= batch.held_bytes();
+  batch.inverses.release();
+  for (const std::uint64_t topic : batch.hints) executor_.caller().hints().raise(topic);
+  for (std::size_t i = 0; i < batch.commands.size(); ++i) {
+    const bool is_last = i + 1 == batch.commands.size();
+    commit(descriptor, batch, batch.commands[i],
+           is_last ? batch.end() : batch.commands[i + 1].begin);
+  }
+  batch.commands.clear();
+  batch.truncate({});
+  ++first_;
   return true;
 }
 
-void Speculation::commit(Batch& batch) {
-  batch.inverses.release();
-  for (const std::uint64_t topic : batch.hints) executor_.caller().hints().raise(topic);
-  const std::byte* bytes = batch.answer_bytes.data();
-  for (const HeldAnswer& answer : batch.answers) {
-    executor_.commit(answer.index, Task{.header = answer.header}.command(), answer.home,
-                     {answer.status, {bytes, answer.bytes}});
-    bytes += answer.bytes;
+void Speculation::commit(Descriptor& descriptor, const Batch& batch, const HeldCommand& held,
+                         const Mark& end) {
+  const Task& task = held.task;
+  const Outcome outcome{
+      held.status,
+      std::span{batch.answer_bytes}.first(end.answer_bytes).subspan(held.begin.answer_bytes)};
+  executor_.counters()[WorkerCounter::kAnsweredEarly].add(held.was_undecided ? 1 : 0);
+  if (is_stored_whole(task)) {
+    return executor_.commit(task.index, task.command(), task.key_class, outcome);
   }
-  executor_.counters()[WorkerCounter::kAnsweredEarly].add(batch.answers.size());
+  for (std::size_t i = held.begin.changes; i < end.changes; ++i) {
+    executor_.caller().tails().add_held(batch.changes, i);
+  }
+  SharedCommand* const shared = task.shared;
+  if (shared == nullptr) {
+    executor_.answer(task.index, *task.header, task.key_class, outcome);
+  } else if (shared->concerns_only(worker_)) {
+    executor_.answer(shared->index, *shared->header, shared->home, outcome);
+  } else {
+    collector_.add_part(descriptor, *shared, 0, {}, outcome);
+  }
+}
+
+void Speculation::roll_back(CommandPlace place) {
+  guesses_end_ = std::min(guesses_end_, place);
+  for (; !empty() && newest_position() >= place.position(); --end_) {
+    Batch& batch = at(end_ - 1);
+    Mark mark = batch.end();
+    while (!batch.commands.empty() &&
+           CommandPlace(batch.position, batch.commands.back().task.index_in_batch()) >= place) {
+      mark = batch.commands.back().begin;
+      batch.commands.pop_back();
+    }
+    executor_.counters()[WorkerCounter::kRolledBack].add(batch.inverses.count() - mark.inverses);
+    held_bytes_ -= batch.held_bytes();
+    if (DEFECT(kEscapeNotRolledBack) && place == context_.guesses.escape()) {
+      batch.inverses.release(mark.inverses);
+    }
+    batch.truncate(mark);
+    held_bytes_ += batch.held_bytes();
+    batch.guesses_end = std::min(batch.guesses_end, place);
+    if (!batch.commands.empty()) return;
+  }
 }
 
 }  // namespace annulus::statemachine

@@ -25,19 +25,19 @@ class Inverses {
     return true;
   }
 
-  // Both of these leave it empty.
-  void apply() {
-    for (std::size_t left = count(); left > (DEFECT(kInverseMissed) ? 1U : 0U); --left) {
-      const std::size_t index = DEFECT(kInversesMisordered) ? count() - left : left - 1;
+  // Both of these drop the inverses from `first` on.
+  void apply(std::size_t first = 0) {
+    for (std::size_t end = count(); end > first + (DEFECT(kInverseMissed) ? 1U : 0U); --end) {
+      const std::size_t index = DEFECT(kInversesMisordered) ? first + count() - end : end - 1;
       inverses_[index].service->apply_inverse(inverses_[index].owner, bytes_of(index));
     }
-    clear();
+    drop(first);
   }
-  void release() {
-    for (std::size_t index = 0; index < count(); ++index) {
+  void release(std::size_t first = 0) {
+    for (std::size_t index = first; index < count(); ++index) {
       inverses_[index].service->release_inverse(inverses_[index].owner, bytes_of(index));
     }
-    clear();
+    drop(first);
   }
 
  private:
@@ -53,9 +53,10 @@ class Inverses {
     const std::size_t end = index + 1 < count() ? inverses_[index + 1].begin : bytes_.size();
     return std::span{bytes_}.first(end).subspan(inverses_[index].begin);
   }
-  void clear() {
-    inverses_.clear();
-    bytes_.clear();
+  void drop(std::size_t first) {
+    if (first == count()) return;
+    bytes_.resize(inverses_[first].begin);
+    inverses_.resize(first);
     if (bytes_.capacity() > kRetainedBytes) bytes_.shrink_to_fit();
   }
 

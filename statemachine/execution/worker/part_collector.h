@@ -39,6 +39,13 @@ class PartCollector {
   void expect(Descriptor& descriptor, SharedCommand& command) {
     expected_.push_back({&descriptor, &command});
   }
+  /// The commands from `place` on are rolled back, so none of them has a part yet.
+  void forget(CommandPlace place) {
+    while (!empty() && CommandPlace(expected_.back().descriptor->position,
+                                    expected_.back().command->index) >= place) {
+      expected_.pop_back();
+    }
+  }
   bool empty() const { return expected_.empty(); }
   /// Whether it has yet to answer the write with this session and sequence number.
   bool expects(const CommandHeader& write) const;

@@ -5,6 +5,7 @@
 #include <optional>
 #include <utility>
 
+#include <bit>
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/conditional_group.h"
 #include "statemachine/execution/memory_limit.h"
@@ -113,6 +114,85 @@ Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, boo
     tails_.add_changes(service, command, entries_[0].status, nullptr);
   }
   return only_reply();
+}
+
+std::optional<Outcome> ServiceCaller::attempt(std::uint8_t service, const Command& command,
+                                              bool read_only, const Attempt& held) {
+  if (service != kSystemService) {
+    if (!attempt_one(service, command, !read_only, held)) return std::nullopt;
+    return only_reply();
+  }
+  trace_.begin_group();
+  const std::optional<Outcome> outcome = attempt_group(command, read_only, held);
+  trace_.end_group();
+  counters_[WorkerCounter::kAtomicGroups].add(outcome ? 1 : 0);
+  return outcome;
+}
+
+/// A group that is malformed, or whose reply is too large, is left to execute_group().
+std::optional<Outcome> ServiceCaller::attempt_group(const Command& group, bool read_only,
+                                                    const Attempt& held) {
+  const auto parts = router_.parts_of({kSystemService, group.body});
+  if (!parts) return std::nullopt;
+  const auto only_reads = [this](const AtomicCommand& part) { return router_.only_reads(part); };
+  if (read_only && !std::ranges::all_of(*parts, only_reads)) return std::nullopt;
+  const CommandHeader* const reader = reader_time(group.header) != 0 ? group.header : nullptr;
+  const bool has_condition = conditional(*reinterpret_cast<const AtomicHead*>(group.body.data()));
+  std::uint32_t used = 0;
+  bool drops_long = false;
+  for (std::size_t i = 0; i < parts->size(); ++i) {
+    const AtomicCommand& part = (*parts)[i];
+    if (held.inverses.bytes() > kGroupInverseBytesMax ||
+        !attempt_one(part.service, {reader, part.body}, !read_only && !only_reads(part), held)) {
+      return std::nullopt;
+    }
+    const CommandStatus status = entries_[0].status;
+    if (reader != nullptr && status == kClockBehind) return Outcome{kClockBehind, {}};
+    if (i == 0 && has_condition && status != CommandStatus::kOk) {
+      return Outcome{CommandStatus::kRefused, {}};
+    }
+    const bool is_complete = append_to_group(parts->size() - i, used, drops_long);
+    has_long_group_ |= used > dataplane::Mapping::kGrain;
+    if (!is_complete) return std::nullopt;
+  }
+  return Outcome{CommandStatus::kOk, {group_reply_.data(), used}};
+}
+
+bool ServiceCaller::attempt_one(std::uint8_t service, const Command& command, bool writes,
+                                const Attempt& held) {
+  OwnedService* const owned = context_.executing[service]->owned();
+  if (writes && (owned == nullptr || !held.inverses.add(*owned, worker_, command))) return false;
+  if (held.guessed_owners == 0 || owned == nullptr) {
+    execute(service, {&command, 1});
+  } else if (!execute_guessed(service, command, held.guessed_owners)) {
+    return false;
+  }
+  if (!writes || !tails_.is_recording()) return true;
+  // What a refused write has changed can be recorded only right after it.
+  const CommandStatus status = entries_[0].status;
+  if (status == CommandStatus::kNoSpace) return false;
+  if (held.changes != nullptr) tails_.hold_changes(service, command, status, *held.changes);
+  return true;
+}
+
+bool ServiceCaller::execute_guessed(std::uint8_t service, const Command& command,
+                                    std::uint64_t owners) {
+  guessed_classes_.clear();
+  for (; owners != 0; owners &= owners - 1) {
+    const KeyClasses classes = context_.ownership.classes_of(service, std::countr_zero(owners));
+    if (classes.first <= classes.last) guessed_classes_.push_back(classes);
+  }
+  begin_replies(service);
+  long_replies_.expect({&command, 1});
+  Service& callee = *context_.executing[service];
+  trace_.begin_call(callee, {&command, 1});
+  const bool has_stayed =
+      callee.owned()->execute_guessed(worker_, command, guessed_classes_, replies_);
+  trace_.end_call();
+  CHECK(!has_stayed || replies_.count() == 1);
+  counters_[WorkerCounter::kRuns].add();
+  counters_[WorkerCounter::kExecuted].add();
+  return has_stayed;
 }
 
 Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command,

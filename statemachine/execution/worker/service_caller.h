@@ -34,6 +34,13 @@ class ServiceCaller {
     kLoading,    // kShared for the services that are stored by class, and kExclusive for the others
   };
 
+  /// Where a tentative command leaves what its rollback or its commit needs.
+  struct Attempt {
+    Inverses& inverses;
+    HeldChanges* changes = nullptr;    // null if the caller records the command itself
+    std::uint64_t guessed_owners = 0;  // whose classes it may touch; 0 if it has no guess
+  };
+
   ServiceCaller(ExecutionContext& context, std::uint32_t worker, consensus::HintBoard& hints,
                 WorkerCounters& counters);
   static std::uint64_t memory_bytes(const EngineOptions& options);
@@ -51,6 +58,10 @@ class ServiceCaller {
   /// Executes a command of a service, or with kSystemService an atomic group, and records what a
   /// write has changed.
   Outcome execute(std::uint8_t service, const Command& command, bool read_only);
+  /// Executes such a command tentatively. Returns nothing if it has escaped or cannot be tentative.
+  /// The caller then applies the inverses that were added.
+  std::optional<Outcome> attempt(std::uint8_t service, const Command& command, bool read_only,
+                                 const Attempt& held);
   Outcome execute_part(std::uint8_t service, const Command& command, const KeyClasses& classes,
                        bool records);
   Outcome merge(std::uint8_t service, const Command& command, std::span<const PartAnswer> parts);
@@ -76,6 +87,9 @@ class ServiceCaller {
   }
   Outcome only_reply() const;
   Outcome execute_group(std::span<const std::byte> body, bool read_only);
+  std::optional<Outcome> attempt_group(const Command& group, bool read_only, const Attempt& held);
+  bool attempt_one(std::uint8_t service, const Command& command, bool writes, const Attempt& held);
+  bool execute_guessed(std::uint8_t service, const Command& command, std::uint64_t owners);
   bool has_room_for(std::span<const AtomicCommand> group) const;
   Outcome execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
                         bool read_only);
@@ -106,6 +120,7 @@ class ServiceCaller {
   std::array<Command, kCommandsMax> group_commands_;
   const CommandHeader* group_reader_ = nullptr;  // of a group that has a reader_time()
   Inverses group_inverses_;
+  std::vector<KeyClasses> guessed_classes_;
 };
 
 }  // namespace annulus::statemachine

@@ -25,7 +25,7 @@ Worker::Worker(ExecutionContext& context, Executor& executor, std::uint32_t numb
       number_(number),
       bit_(std::uint64_t{1} << number),
       collector_(executor, number, unmerged),
-      speculation_(context, executor, number) {}
+      speculation_(context, executor, collector_, number) {}
 
 dataplane::PollResult Worker::poll(Nanos now) {
   // These are read first, so that the state of all earlier descriptors is at least as new.
@@ -36,7 +36,9 @@ dataplane::PollResult Worker::poll(Nanos now) {
   tasks_in_turn_ = 0;
   copies_ = {};
   while (tasks_in_turn_ < kTasksPerTurn && executor_.is_ready()) {
+    const CommandPlace before = place();
     last = step(published, bypassed);
+    if (place() != before) context_.guesses.set_reached(number_, place());
     if (last != Step::kProgress) break;
     ++steps;
     ++tasks_in_turn_;
@@ -48,24 +50,59 @@ dataplane::PollResult Worker::poll(Nanos now) {
     if (!speculation_.empty()) finished = std::min(finished, speculation_.oldest_position());
     finished_.store(finished, std::memory_order_release);
   }
-  const bool is_idle = sent && last == Step::kIdle && collector_.empty();
+  const bool awaits_guess = !speculation_.empty() && state_at(speculation_.oldest_position()) !=
+                                                         Descriptor::State::kProposed;
+  const bool is_idle = sent && last == Step::kIdle && collector_.empty() && !awaits_guess;
   return {std::max(steps, std::min(tasks_in_turn_, 1U)), is_idle ? kNever : now};
 }
 
 Worker::Step Worker::step(std::uint64_t published, std::uint64_t bypassed) {
   if (collector_.collect()) return Step::kProgress;
-  if (!speculation_.empty() && speculation_.settle()) return Step::kProgress;
+  if (!speculation_.empty() && settle()) return Step::kProgress;
+  if (const CommandPlace escape = context_.guesses.escape(); escape <= place()) [[unlikely]] {
+    return stop_at(escape);
+  }
   if (bypassed != bypassed_ && position_ >= context_.bypass.decided_below()) return serve_bypass();
   if (position_ == published) return Step::kIdle;
   Descriptor& descriptor = context_.ring.at(position_);
-  const Descriptor::State state = descriptor.state.load(std::memory_order_acquire);
-  if (state == Descriptor::State::kProposed) return speculate(descriptor);
-  // What it holds was decided or cancelled before this descriptor was, and is settled first.
-  if (!speculation_.empty()) return Step::kProgress;
+  const Descriptor::State state = state_at(position_);
   if (state == Descriptor::State::kCancelled || (descriptor.exclusive && number_ != 0)) {
+    roll_back({position_, 0});
     return close();
   }
-  return descriptor.seals != nullptr ? seal(descriptor) : execute(descriptor);
+  if (!speculation_.has_slot_for(position_)) return Step::kWaiting;
+  const bool is_decided = state == Descriptor::State::kDecided;
+  is_tentative_ = !is_decided || !speculation_.is_settled();
+  if (descriptor.seals == nullptr) return execute(descriptor, is_decided);
+  return is_tentative_ ? Step::kWaiting : seal(descriptor);
+}
+
+/// Rolls back or commits one tentative batch if it can. The sequencer cancels all undecided batches
+/// before it publishes another one, so the cancelled ones are always the newest.
+bool Worker::settle() {
+  const std::uint64_t newest = speculation_.newest_position();
+  if (state_at(newest) != Descriptor::State::kCancelled) return speculation_.commit_oldest();
+  roll_back({newest, 0});
+  return true;
+}
+
+void Worker::roll_back(CommandPlace first) {
+  speculation_.roll_back(first);
+  collector_.forget(first);
+}
+
+/// The worker is at the escaped command or beyond it. It reads that batch anew when it resumes.
+Worker::Step Worker::stop_at(CommandPlace escape) {
+  if (place() != escape || filter_ != nullptr) {
+    roll_back(escape);
+    close();
+    position_ = escape.position();
+    next_index_ = escape.index();
+    return Step::kProgress;
+  }
+  if (speculation_.is_settled() && collector_.empty())
+    context_.guesses.set_stopped(number_, escape);
+  return Step::kWaiting;
 }
 
 const ClassFilter& Worker::filter_for(const Descriptor& descriptor) {
@@ -98,6 +135,11 @@ void Worker::open(Descriptor& descriptor) {
   if (filter_ != nullptr) return;
   filter_ = &filter_for(descriptor);
   reader_ = DescriptorReader(descriptor);
+  while (next_index_ != 0 && !holds_task_ && reader_.next(*filter_, task_)) {
+    holds_task_ = task_.index_in_batch() >= next_index_;
+  }
+  if (position_ < opened_end_) return;
+  opened_end_ = position_ + 1;
   // A proposed batch has none.
   if (number_ == 0 && !descriptor.prepared.empty()) executor_.send_prepared_answers();
 }
@@ -105,7 +147,8 @@ void Worker::open(Descriptor& descriptor) {
 Worker::Step Worker::close() {
   ++position_;
   filter_ = nullptr;
-  holds_task_ = false;
+  next_index_ = 0;
+  holds_task_ = has_arrived_ = has_failed_ = false;
   return Step::kProgress;
 }
 
@@ -114,7 +157,7 @@ inline bool Worker::has_task() {
 }
 
 bool Worker::is_alone_in(const Descriptor& descriptor, const SharedCommand& command) const {
-  return descriptor.exclusive || (command.owners == bit_ && command.collector == number_);
+  return descriptor.exclusive || command.concerns_only(number_);
 }
 
 bool Worker::is_involved_in(const SharedCommand& command) const {
@@ -140,45 +183,85 @@ void Worker::execute_beside_images(const Task& task) {
   if (image.is_protecting()) executor_.flush();
 }
 
-Worker::Step Worker::execute(Descriptor& descriptor) {
+/// Returns false if task_ has to wait.
+inline bool Worker::execute_task(Descriptor& descriptor, bool has_images) {
+  if (task_.shared == nullptr) [[likely]] {
+    // The answer that a duplicate asks for may be one that is still being collected.
+    if (task_.verdict == Verdict::kRepeat && collector_.expects(*task_.header)) return false;
+    if (has_images) [[unlikely]] {
+      execute_beside_images(task_);
+      return true;
+    }
+    executor_.add(task_);
+    tasks_in_turn_ += executor_.add_alike(reader_, *filter_);
+  } else if (is_alone_in(descriptor, *task_.shared)) {
+    executor_.add(task_);
+  } else if (is_involved_in(*task_.shared)) {
+    executor_.flush();
+    return take_part(descriptor, *task_.shared);
+  }
+  return true;
+}
+
+Worker::Step Worker::execute(Descriptor& descriptor, bool is_decided) {
   open(descriptor);
   const bool has_images = context_.storage.images_begun.load(std::memory_order_relaxed) != 0;
   for (; has_task(); ++tasks_in_turn_) {
-    holds_task_ = has_images && copies_.is_spent();
-    if (holds_task_) break;
-    if (task_.shared == nullptr) [[likely]] {
-      // The answer that a duplicate asks for may be one that is still being collected.
-      holds_task_ = task_.verdict == Verdict::kRepeat && collector_.expects(*task_.header);
-      if (holds_task_) break;
-      if (has_images) [[unlikely]] {
-        execute_beside_images(task_);
-        continue;
-      }
-      executor_.add(task_);
-      tasks_in_turn_ += executor_.add_alike(reader_, *filter_);
-    } else if (is_alone_in(descriptor, *task_.shared)) {
-      executor_.add(task_);
-    } else if (is_involved_in(*task_.shared)) {
-      executor_.flush();
-      holds_task_ = !take_part(descriptor, *task_.shared);
-      if (holds_task_) break;
+    next_index_ = task_.index_in_batch();
+    if (has_images && is_decided && copies_.is_spent()) {
+      holds_task_ = true;
+    } else if (task_.shared != nullptr && task_.shared->guess != Guess::kNone) {
+      holds_task_ = !pass_guess(descriptor, *task_.shared, is_decided);
+    } else {
+      holds_task_ = !(is_tentative_ ? speculate(descriptor) : execute_task(descriptor, has_images));
     }
+    if (holds_task_) break;
+    has_failed_ = false;
   }
   executor_.flush();
-  return holds_task_ ? Step::kWaiting : close();
+  if (holds_task_) return is_decided ? Step::kWaiting : Step::kIdle;
+  if (is_tentative_) speculation_.hold(position_);
+  return close();
 }
 
-Worker::Step Worker::speculate(Descriptor& descriptor) {
-  open(descriptor);
-  for (; has_task(); ++tasks_in_turn_) {
-    const SharedCommand* const shared = task_.shared;
-    const bool is_alone = shared == nullptr || is_alone_in(descriptor, *shared);
-    if (!is_alone && !is_involved_in(*shared)) continue;
-    holds_task_ = !is_alone || !speculation_.execute(position_, task_);
-    if (holds_task_) return Step::kIdle;
+/// Returns false if task_ has to wait until it is not tentative. A command of several workers
+/// always has to, so that each worker can roll back its classes by itself.
+bool Worker::speculate(Descriptor& descriptor) {
+  const SharedCommand* const shared = task_.shared;
+  if (shared != nullptr && !is_alone_in(descriptor, *shared)) return !is_involved_in(*shared);
+  return attempt(descriptor);
+}
+
+bool Worker::attempt(const Descriptor& descriptor) {
+  if (has_failed_ || speculation_.is_full() || context_.guesses.escape() <= place()) return false;
+  has_failed_ = !speculation_.execute(descriptor, task_);
+  return !has_failed_;
+}
+
+/// Does this worker's share of a guessed command. Returns false if it has to wait there.
+bool Worker::pass_guess(Descriptor& descriptor, SharedCommand& command, bool is_decided) {
+  if (command.guess == Guess::kExecuted) return true;
+  executor_.flush();
+  bool has_passed = true;
+  if (command.guess == Guess::kEscape) {
+    has_failed_ = true;
+    has_passed = false;
+  } else if ((command.owners & bit_) == 0) {
+    speculation_.depend_on(place());
+    is_tentative_ = true;
+  } else if (!has_arrived_ && !collector_.may_add_part()) {
+    has_passed = false;
+  } else if (command.owners == bit_) {
+    has_passed = attempt(descriptor);
+    is_tentative_ = true;
+  } else {
+    has_passed = !is_tentative_ && meet(descriptor, command);
   }
-  speculation_.hold(position_);
-  return close();
+  if (has_failed_ && is_decided) context_.guesses.report_escape(place());
+  if (has_passed && command.collector == number_ && command.owners != bit_) {
+    collector_.expect(descriptor, command);
+  }
+  return has_passed;
 }
 
 /// Returns false if it has to wait for another worker, and is to be called again.
@@ -213,9 +296,17 @@ bool Worker::meet(Descriptor& descriptor, SharedCommand& command) {
   } else {
     const auto owners = static_cast<std::uint32_t>(std::popcount(command.owners));
     if (arrived.load(std::memory_order_acquire) != owners) return false;
-    const Outcome outcome =
-        executor_.caller().execute(command.service, command.command, is_read(*command.header));
-    collector_.add_part(descriptor, command, 0, {}, outcome);
+    if (command.guess == Guess::kNone) {
+      const Outcome outcome =
+          executor_.caller().execute(command.service, command.command, is_read(*command.header));
+      collector_.add_part(descriptor, command, 0, {}, outcome);
+    } else {
+      if (!attempt(descriptor)) return false;
+      CHECK(speculation_.commit_oldest());
+    }
+    if (owners == context_.options.workers) {
+      context_.wait_causes.note({command.service, command.command.body}, 1);
+    }
   }
   has_arrived_ = false;
   return true;

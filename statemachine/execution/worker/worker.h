@@ -1,6 +1,7 @@
 // Follows the ring of descriptors, executes the commands of the key classes that it owns, and sends
 // their replies. It waits for other workers only at a command that needs their classes and its own
-// together. With nothing decided to do, it executes proposed batches. One core owns it.
+// together. Proposed batches, and whatever follows a guess that may still escape, are executed
+// tentatively (speculation.h). One core owns it.
 #pragma once
 
 #include <atomic>
@@ -33,15 +34,25 @@ class Worker {
   };
 
   Step step(std::uint64_t published, std::uint64_t bypassed);
+  Descriptor::State state_at(std::uint64_t position) const {
+    return context_.ring.at(position).state.load(std::memory_order_acquire);
+  }
+  CommandPlace place() const { return {position_, next_index_}; }
+  bool settle();
+  void roll_back(CommandPlace first);
+  Step stop_at(CommandPlace escape);
   const ClassFilter& filter_for(const Descriptor& descriptor);
   Step serve_bypass();
   void open(Descriptor& descriptor);
   Step close();
   bool has_task();
-  Step execute(Descriptor& descriptor);
+  Step execute(Descriptor& descriptor, bool is_decided);
+  bool execute_task(Descriptor& descriptor, bool has_images);
   Step seal(Descriptor& descriptor);
   void execute_beside_images(const Task& task);
-  Step speculate(Descriptor& descriptor);
+  bool speculate(Descriptor& descriptor);
+  bool attempt(const Descriptor& descriptor);
+  bool pass_guess(Descriptor& descriptor, SharedCommand& command, bool is_decided);
   bool is_alone_in(const Descriptor& descriptor, const SharedCommand& command) const;
   bool is_involved_in(const SharedCommand& command) const;
   bool take_part(Descriptor& descriptor, SharedCommand& command);
@@ -58,12 +69,16 @@ class Worker {
 
   // How far it has got.
   std::uint64_t position_ = 0;
-  std::uint64_t bypassed_ = 0;           // batches of the ReadBypass that it has served
+  std::uint32_t next_index_ = 0;  // It has dealt with the commands of that batch below this one.
+  std::uint64_t opened_end_ = 0;  // follows the furthest position that it has ever opened
+  std::uint64_t bypassed_ = 0;    // batches of the ReadBypass that it has served
   const ClassFilter* filter_ = nullptr;  // null until the descriptor at position_ is opened
   DescriptorReader reader_;
   Task task_;
-  bool holds_task_ = false;   // task_ was read and has not been done
-  bool has_arrived_ = false;  // at the meeting of task_
+  bool holds_task_ = false;    // task_ was read and has not been done
+  bool has_arrived_ = false;   // at the meeting of task_
+  bool has_failed_ = false;    // task_ was attempted, and cannot be tentative
+  bool is_tentative_ = false;  // What it executes next may have to be rolled back.
   std::uint32_t tasks_in_turn_ = 0;
   CopyBudget copies_;  // of this turn
 
