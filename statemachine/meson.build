@@ -143,6 +143,7 @@ unit_tests += {
       'execution/sequencer/division_test.cc',
       'execution/sequencer/publisher_test.cc',
       'execution/sequencer/replicated_limits_test.cc',
+      'execution/speculation/escape_handler_test.cc',
       'execution/speculation/speculation_test.cc',
       'execution/speculation/speculation_trial_test.cc',
       'execution/worker/executor_test.cc',

@@ -53,7 +53,8 @@ class ScriptGuess {
     for (const KeyClasses& range : offered_) offered |= class_set_of(range);
     classes &= offered;
     home = std::max(home, offered_[0].first);
-    CHECK(home < kKeyClasses && classes.test(home));
+    CHECK(classes.any());
+    while (!classes.test(home)) ++home;
   }
 
   /// Call this before doing what needs all workers. If it returns true, that must not be done.

@@ -143,6 +143,7 @@ constexpr Found kRecorded[] = {
     {Defect::kPageNotProtected, 56},
     {Defect::kCollectionNotUndone, 19},
     {Defect::kRemovalNotUndone, 71},
+    {Defect::kEscapeNotRolledBack, 1},
     {Defect::kLaggardCoordinates, 25},
     {Defect::kDeafCoordinatorStays, 7},
     {Defect::kTimeoutsIgnoreDisks, 11},
@@ -281,6 +282,8 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kCollectionNotUndone:
     case Defect::kRemovalNotUndone:
       return speculates_writes(plan) && plan.has_redis;
+    case Defect::kEscapeNotRolledBack:
+      return plan.has_redis && schedules_by(plan, "ranges");
     case Defect::kMovedElementStays:
       return plan.has_redis && !plan.redis_fills_store();
     case Defect::kSpeculationCopied:

@@ -12,6 +12,7 @@
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/conditional_group.h"
 #include "tests/support/engine_replica.h"
+#include "tests/support/script_stream.h"
 
 namespace annulus::statemachine {
 
@@ -25,9 +26,11 @@ class EngineOracle {
   };
 
   /// Stretches of any commands alternate with stretches that can be speculated. The stores are at
-  /// their limits in the fourth and fifth stretch.
-  EngineOracle(std::uint64_t seed, std::uint32_t stretches)
+  /// their limits in the fourth and fifth stretch. A replica for an order `with_scripts` must be
+  /// upgraded.
+  EngineOracle(std::uint64_t seed, std::uint32_t stretches, bool with_scripts = false)
       : random_(seed), stream_(seed, kv::KvOp::kWatchKeys) {
+    if (with_scripts) scripts_.emplace(seed);
     open_sessions();
     for (std::uint32_t stretch = 0; stretch < stretches; ++stretch) {
       if (stretch == 3 || stretch == 5) request_limits(stretch == 3);
@@ -78,7 +81,7 @@ class EngineOracle {
     std::vector<Step> steps;
     for (const std::uint8_t service : {kKv, kBtree}) {
       MemoryLimit& limit = *services_[service]->memory_limit();
-      const std::uint64_t bytes = lowers ? limit.used_bytes() + 1'500 : 0;
+      const std::uint64_t bytes = lowers ? limit.used_bytes() + (scripts_ ? 50'000 : 1'500) : 0;
       limit.set_limit(lowers ? bytes : limit.reserved_bytes());
       const LimitCommand body{.action = LimitAction::kRequest, .service = service, .bytes = bytes};
       steps.push_back(
@@ -209,6 +212,7 @@ class EngineOracle {
     return {.body = to_bytes(bodies[std::min<std::uint64_t>(below(8), 5)]), .service = kBtree};
   }
   TestCommand draw_single_key() {
+    if (scripts_ && below(3) != 0) return {.body = scripts_->next()};
     for (;;) {
       TestCommand command = below(4) == 0 ? draw_btree() : draw_kv();
       const KeyClasses classes =
@@ -217,6 +221,7 @@ class EngineOracle {
     }
   }
   TestCommand draw_of_a_service() {
+    if (scripts_ && below(3) != 0) return {.body = scripts_->next()};
     const std::uint64_t kind = below(20);
     if (kind == 0) {
       return {.body = to_bytes(below(2) == 0 ? "?" : std::to_string(random_())),
@@ -268,15 +273,17 @@ class EngineOracle {
   Answer execute_part(const AtomicCommand& part) {
     const std::string body = kv::text(part.body);
     Answer answer = harness_.run(*services_[part.service], body);
-    if (part.service == kKv) stream_.on_answer(body, answer);
+    if (part.service == kKv && !kv::redis::is_redis_body(part.body))
+      stream_.on_answer(body, answer);
     return answer;
   }
   Answer execute(const TestCommand& command) {
     const std::vector<AtomicCommand> parts = parts_of(command);
     if (command.service != kSystemService) return execute_part(parts[0]);
     const auto& head = *reinterpret_cast<const AtomicHead*>(command.body.data());
+    const std::uint16_t level = scripts_ ? consensus::kNewestLevel : 1;
     for (const std::uint8_t service : {kKv, kBtree}) {
-      if (all_or_nothing(head) && !services_[service]->memory_limit()->has_room_for(parts, 1)) {
+      if (all_or_nothing(head) && !services_[service]->memory_limit()->has_room_for(parts, level)) {
         return {CommandStatus::kNoSpace, ""};
       }
     }
@@ -316,6 +323,7 @@ class EngineOracle {
 
   std::mt19937_64 random_;
   kv::CommandStream stream_;
+  std::optional<ScriptStream> scripts_;
   const std::vector<std::unique_ptr<Service>> services_ =
       make_test_services(ReplicaOptions().limit_bytes);
   ServiceHarness harness_{kReplyBytesMax};

@@ -39,6 +39,7 @@ struct ReplicaOptions {
   std::uint32_t sessions_max = 2'048;
   consensus::VersionSupport support = {.newest =
                                            consensus::Versions::at_level(consensus::kTestLevel)};
+  bool is_upgraded = false;  // It begins at kNewestLevel, and not at the first.
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -74,6 +75,9 @@ class Replica {
     options.node = NodeId{20U + index};
     options.epoch = 1;
     options.support = wanted.support;
+    options.is_unreplicated = wanted.is_upgraded;
+    if (wanted.is_upgraded)
+      options.support.newest = consensus::Versions::at_level(consensus::kNewestLevel);
     options.local_reads = &local_reads;
     options.sessions = {.sessions_max = wanted.sessions_max,
                         .segment_bytes = 1U << 18U,

@@ -172,21 +172,49 @@ void run_on_threads(const EngineOracle& oracle, Replica& replica) {
   replica.poll();
 }
 
+/// A second replica loads the copy, and executes the rest of the order.
+void expect_sound_on_threads(const EngineOracle& oracle, const ReplicaOptions& options) {
+  Replica replica(0, options);
+  run_on_threads(oracle, replica);
+  expect_results_of(oracle, replica);
+
+  Replica follower(1, {.is_upgraded = options.is_upgraded});
+  ASSERT_TRUE(follower.install_copy_of(replica));
+  for (const EngineOracle::Event& event : oracle.events()) {
+    if (event.kind != DeliveryKind::kDecided) continue;
+    if (event.instance <= raw(follower.engine().installed())) continue;
+    follower.push(event.batch, value_id(event.sequence), event.instance);
+    follower.poll();
+  }
+  EXPECT_EQ(follower.hashes().recomputed, replica.hashes().kept);
+}
+
 TEST_P(ParallelizerTest, OnThreadsItGivesSequentialResultsAndASoundCopy) {
   const EngineOracle oracle(99, 6);
-  for (const ReplicaOptions& options : variants({3})) {
+  for (const ReplicaOptions& options : variants({3})) expect_sound_on_threads(oracle, options);
+}
+
+TEST(GuessedScriptsTest, TheyGiveSequentialResultsWhetherTheyStayOrEscape) {
+  // Pass --gtest_repeat and --gtest_shuffle to try further seeds.
+  const int seed = GTEST_FLAG_GET(shuffle) ? testing::UnitTest::GetInstance()->random_seed() : 0;
+  const EngineOracle oracle(seed, 8, true);
+  for (const std::uint32_t workers : {1, 2, 8}) {
+    SCOPED_TRACE(testing::Message() << "seed " << seed << ", workers " << workers);
+    const ReplicaOptions options{.reply_ring = 16,
+                                 .workers = workers,
+                                 .speculate = Speculate::kEverything,
+                                 .batches_in_flight = seed % 2 == 0 ? 256U : 8U,
+                                 .batches_per_balance = 64,
+                                 .is_upgraded = true};
     Replica replica(0, options);
-    run_on_threads(oracle, replica);
-    expect_results_of(oracle, replica);
-    Replica follower(1);
-    ASSERT_TRUE(follower.install_copy_of(replica));
-    for (const EngineOracle::Event& event : oracle.events()) {
-      if (event.kind != DeliveryKind::kDecided) continue;
-      if (event.instance <= raw(follower.engine().installed())) continue;
-      follower.push(event.batch, value_id(event.sequence), event.instance);
-      follower.poll();
+    run_in_uneven_turns(oracle, replica, seed * 100 + workers);
+    ASSERT_NO_FATAL_FAILURE(expect_results_of(oracle, replica));
+    if (seed == 0 && workers > 1) {
+      EXPECT_GT(replica.count(WorkerCounter::kGuessed), 200U);
+      EXPECT_GT(replica.count(WorkerCounter::kEscaped), 10U);
+      EXPECT_GT(replica.count(WorkerCounter::kRolledBack), 50U);
     }
-    EXPECT_EQ(follower.hashes().recomputed, replica.hashes().kept);
+    expect_sound_on_threads(oracle, options);
   }
 }
 

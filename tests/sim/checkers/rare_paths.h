@@ -84,6 +84,7 @@ constexpr RarePath kRarePaths[] = {
     {"acceptor admitted anew", "order.admitted"},
     {"command executed before it was decided", "worker.answered_early"},
     {"write rolled back", "worker.rolled_back"},
+    {"script escaped from its guessed route", "worker.escaped"},
     {"state written to a replica's disk", "checkpoint.done"},
     {"part of a log given up", "log.trims"},
     {"replica retired that held up a log", "coordinator.replicas_retired"},

@@ -1,0 +1,124 @@
+// The rules by which scripts run on a guess. parallelizer_test.cc has the property test.
+#include <gtest/gtest.h>
+
+#include "services/lua/sha1.h"
+#include "tests/support/engine_fixture.h"
+#include "tests/support/redis_body.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// It names one key, and increments the one in its argument.
+constexpr const char* kIncrementScript = "return select(2, pcall(redis.call, 'incr', ARGV[1]))";
+
+class GuessedScriptTest : public EngineFixture {
+ protected:
+  explicit GuessedScriptTest(const ReplicaOptions& options = {.workers = 3, .is_upgraded = true})
+      : EngineFixture(options, true) {
+    decide({script("first", "first")});
+  }
+
+  TestCommand redis(const std::vector<std::string_view>& words) {
+    ++writes_;
+    return {session_, writes_, redis_body(words), kKv, 0, writes_ > 50 ? writes_ - 50 : 1};
+  }
+  TestCommand script(const std::string& named, const std::string& touched) {
+    return redis({"eval", kIncrementScript, "1", named, touched});
+  }
+  void resume_all() {
+    first_.stalled.clear();
+    first_.poll();
+  }
+
+  std::uint64_t writes_ = 0;
+  // Each of these belongs to another worker.
+  const std::string low_ = key_in_class(1);
+  const std::string middle_ = key_in_class(128);
+  const std::string high_ = key_in_class(255);
+};
+
+TEST_F(GuessedScriptTest, AScriptNeedsOnlyTheOwnersOfItsKeys) {
+  const std::uint64_t waited = first_.count(WorkerCounter::kAllWaited);
+  first_.stalled = {2};
+  EXPECT_EQ(answer_to(redis({"eval", kIncrementScript, "2", low_, middle_, middle_})).bytes,
+            ":1\r\n");
+  EXPECT_EQ(answer_to(script(middle_, middle_)).bytes, ":2\r\n");
+  EXPECT_EQ(first_.count(WorkerCounter::kAllWaited), waited);
+}
+
+TEST_F(GuessedScriptTest, WhatFollowsAnEscapeIsHeldBackAndExecutedAgain) {
+  first_.stalled = {2};
+  const std::uint64_t first = decide({script(low_, low_), script(high_, low_), script(low_, low_)});
+  const std::uint64_t second = decide({redis({"incr", low_}), read(low_)});
+  EXPECT_FALSE(first_.has_answer(first, 2) || first_.has_answer(second, 1));
+  resume_all();
+  for (std::uint32_t i = 0; i < 3; ++i) {
+    EXPECT_EQ(first_.answer(first, i).bytes, ":" + std::to_string(i + 1) + "\r\n");
+  }
+  EXPECT_EQ(first_.answer(second, 1).bytes, "4");
+  EXPECT_EQ(first_.count(WorkerCounter::kEscaped), 1U);
+  EXPECT_EQ(first_.count(WorkerCounter::kRolledBack), 2U);
+  expect_same_state();
+}
+
+TEST_F(GuessedScriptTest, AScriptThatKeepsEscapingIsRarelyTriedAndIsNamed) {
+  for (int i = 0; i < 200; ++i) decide({script(low_, high_)});
+  EXPECT_LT(first_.count(WorkerCounter::kEscaped), 10U);
+  const std::vector<WaitCause> causes = first_.engine().wait_causes().snapshot();
+  ASSERT_EQ(causes.size(), 1U);
+  EXPECT_TRUE(causes[0].text.ends_with(kv::redis::lua::sha1(kIncrementScript).text()));
+  EXPECT_EQ(causes[0].commands, 201U);
+
+  const std::uint64_t guessed = first_.count(WorkerCounter::kGuessed);
+  for (int i = 0; i < 200; ++i) decide({script(low_, low_)});
+  EXPECT_GT(first_.count(WorkerCounter::kGuessed), guessed + 10);
+}
+
+TEST_F(GuessedScriptTest, ACopyDoesNotOutliveItsScript) {
+  const std::string digest(kv::redis::lua::sha1(kIncrementScript).text());
+  const auto call = [&] { return answer_to(redis({"evalsha", digest, "1", high_, high_})).bytes; };
+  EXPECT_EQ(call(), ":1\r\n");
+  EXPECT_EQ(call(), ":2\r\n");
+  decide({redis({"script", "flush"})});
+  EXPECT_TRUE(call().starts_with("-NOSCRIPT"));
+}
+
+class GuessInSmallStoreTest : public GuessedScriptTest {
+ protected:
+  GuessInSmallStoreTest()
+      : GuessedScriptTest({.workers = 3, .limit_bytes = 1U << 20U, .is_upgraded = true}) {}
+};
+
+TEST_F(GuessInSmallStoreTest, AnEscapeMayTakeTheMemoryOfLaterCommands) {
+  const char* const fill = "return redis.call('set', KEYS[1], ('x'):rep(ARGV[1]))";
+  decide({redis({"eval", fill, "1", high_, "1"})});
+  first_.stalled = {2};
+  const std::uint64_t filled = decide({redis({"eval", fill, "1", high_, "1000000"})});
+  const std::uint64_t late = decide({put(++writes_, middle_, std::string(60'000, 'y'))});
+  resume_all();
+  EXPECT_EQ(first_.answer(filled).bytes, "+OK\r\n");
+  EXPECT_EQ(first_.answer(late).status, CommandStatus::kNoSpace);
+  EXPECT_EQ(first_.count(WorkerCounter::kRolledBack), 1U);
+  expect_same_state();
+}
+
+class ProposedScriptTest : public GuessedScriptTest {
+ protected:
+  ProposedScriptTest()
+      : GuessedScriptTest({.speculate = Speculate::kEverything, .is_upgraded = true}) {}
+};
+
+TEST_F(ProposedScriptTest, ASingleWorkerRunsAScriptBeforeItsDecision) {
+  for (int i = 0; i < 2; ++i) {
+    const Bytes bytes = batch({script(low_, high_)}, sequence_ + 1);
+    first_.push(bytes, value_id(sequence_ + 1), instance_ + 1, DeliveryKind::kProposed);
+    first_.poll();
+    EXPECT_FALSE(first_.has_answer(sequence_ + 1));
+    decide_bytes(bytes);
+  }
+  EXPECT_EQ(first_.answer(sequence_).bytes, ":2\r\n");
+  EXPECT_EQ(first_.count(WorkerCounter::kAnsweredEarly), 1U);
+}
+
+}  // namespace
+}  // namespace annulus::statemachine
