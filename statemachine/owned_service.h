@@ -5,11 +5,11 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
+#include <string>
 #include <vector>
 
-#include <optional>
-#include <string>
 #include "statemachine/service.h"
 
 namespace annulus::statemachine {

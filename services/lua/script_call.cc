@@ -8,6 +8,17 @@ namespace {
 
 constexpr std::size_t kFirstScriptKey = 3;
 
+/// After a merge of groups, the classes of each have their own time until the next tick.
+bool have_one_time(Keyspace& keys) {
+  const KvClocks& clocks = keys.table().clocks();
+  const KvClassClock& home = clocks[keys.home_class()];
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    if (keys.classes().test(c) && (clocks[c].now != home.now || clocks[c].offset != home.offset))
+      return false;
+  }
+  return true;
+}
+
 }  // namespace
 
 void script_keys(Arguments arguments, std::vector<Key>& keys) {
@@ -38,13 +49,17 @@ ScriptCopies& refreshed_copies(Call& call) {
   call.keys().commit();
   ScriptCopies& copies = call.executor().script_copies();
   copies.refresh(ScriptStore(call.keys()).budgets());
+  copies.set_clocks_agree(have_one_time(call.keys()));
   return copies;
 }
 
 bool load_budgets(Call& call, Invocation& invocation) {
-  const Budgets* const budgets = call.executor().script_copies().budgets();
-  if (budgets == nullptr && call.executor().guess().escape()) return false;
-  invocation.budgets = budgets != nullptr ? *budgets : *refreshed_copies(call).budgets();
+  const ScriptCopies& copies = call.executor().script_copies();
+  if (!copies.do_clocks_agree()) {
+    if (call.executor().guess().escape()) return false;
+    refreshed_copies(call);
+  }
+  invocation.budgets = copies.budgets();
   return true;
 }
 

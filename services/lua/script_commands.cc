@@ -40,19 +40,20 @@ bool may_evict_scripts(Call& call) {
          call.executor().feature_level() >= lua::ScriptStore::kEvictionLevel;
 }
 
-/// Returns the text of a stored script, and counts its use. Returns null if there is no such
+/// Returns the copy of a stored script, and counts its use. Returns null if there is no such
 /// script, or if the call has escaped because there is no copy that says all it needs.
-const std::string* use_script(Call& call, std::string_view digest) {
+const lua::ScriptCopies::Script* use_script(Call& call, std::string_view digest) {
   const bool notes_use = may_evict_scripts(call);
   const lua::ScriptCopies::Script* const copy = call.executor().script_copies().find_script(digest);
-  if (copy != nullptr && (copy->is_use_noted || !notes_use)) return &copy->text;
+  if (copy != nullptr && (copy->is_use_noted || !notes_use)) return copy;
   if (call.executor().guess().escape()) return nullptr;
   lua::ScriptCopies& copies = lua::refreshed_copies(call);
   lua::ScriptStore store(call.keys());
   std::optional<std::string> text(store.find(digest));
   if (!text) return nullptr;
   if (notes_use) store.note_use(digest);
-  return &copies.add_script(digest, {std::move(*text), notes_use}).text;
+  const std::uint64_t hash = dataplane::hash_bytes(as_bytes(*text));
+  return &copies.add_script(digest, {std::move(*text), hash, notes_use});
 }
 
 /// In a full store the script runs without being stored.
@@ -92,9 +93,11 @@ void evalsha(Call& call) {
   });
   lua::Invocation invocation;
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
-  const std::string* const text = use_script(call, digest.text());
-  if (text == nullptr) return call.error(kNoScript);
-  const lua::Script* const script = call.executor().interpreter().compile(*text, call.reply());
+  const lua::ScriptCopies::Script* const copy = use_script(call, digest.text());
+  if (copy == nullptr) return call.error(kNoScript);
+  lua::Interpreter& interpreter = call.executor().interpreter();
+  const lua::Script* script = interpreter.find_compiled(copy->text_hash, digest);
+  if (script == nullptr) script = interpreter.compile(copy->text, call.reply());
   if (script == nullptr) return;
   run_script(call, *script, invocation);
 }

@@ -1,6 +1,6 @@
 // Copies of the stored scripts, libraries and budgets that were used lately. A script that runs
 // beside other workers reads these, because the stored ones lie in key classes that it may not
-// touch. They change only during a command that has all key classes, so readers need no lock.
+// touch. They change only during a command that runs alone, so readers need no lock.
 #pragma once
 
 #include <cstdint>
@@ -18,20 +18,28 @@ class ScriptCopies {
  public:
   struct Script {
     std::string text;
+    std::uint64_t text_hash = 0;
     /// ScriptStore::note_use() would change nothing.
     bool is_use_noted = false;
   };
 
   explicit ScriptCopies(const KvDirectory& directory) : directory_(directory) {}
 
+  /// They are current after refresh(), and while do_clocks_agree() is true.
+  const Budgets& budgets() const { return budgets_; }
   // These return null if there is no copy, or if the stored keys have changed since it was made.
-  const Budgets* budgets() const { return is_current() ? &budgets_ : nullptr; }
+
   const Script* find_script(std::string_view digest) const { return find_in(scripts_, digest); }
   /// Returns the code of the function's library.
   const std::string* find_function(std::string_view name) const {
     const std::string* const library = find_in(library_of_function_, name);
     return library != nullptr ? find_in(libraries_, *library) : nullptr;
   }
+
+  /// Whether the clocks of all held classes are known to agree. They then do so until a class is
+  /// loaded, which outdates the copies.
+  bool do_clocks_agree() const { return is_current() && do_clocks_agree_; }
+  void set_clocks_agree(bool agree) { do_clocks_agree_ = agree; }
 
   /// Drops all copies if they are outdated or too many. `stored` are the present budgets. It
   /// precedes the following calls.
@@ -76,6 +84,7 @@ class ScriptCopies {
   std::uint64_t version_ = 0;
   std::size_t bytes_ = 0;
   Budgets budgets_;
+  bool do_clocks_agree_ = false;
   ByName<Script> scripts_;
   ByName<std::string> library_of_function_;
   ByName<std::string> libraries_;

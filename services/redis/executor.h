@@ -10,6 +10,7 @@
 #include "services/kv/native/operation.h"
 #include "services/kv/undo/savepoint.h"
 #include "services/lua/lazy_interpreter.h"
+#include "services/lua/script_copies.h"
 #include "services/redis/acl/refusal.h"
 #include "services/redis/body.h"
 #include "services/redis/call.h"
@@ -19,10 +20,6 @@
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine::kv::redis {
-
-namespace lua {
-class ScriptCopies;
-}
 
 class Executor {
  public:
@@ -47,7 +44,11 @@ class Executor {
   /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
   Call::Outcome execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
   ScriptGuess& guess() { return guess_; }
-  lua::ScriptCopies& script_copies() { return script_copies_; }
+  /// The shared copies may be changed only while no other owner executes anything. That is not
+  /// certain for a script without a guess or a limit, such as a read in the mode `graph`.
+  lua::ScriptCopies& script_copies() {
+    return guess_.is_active() || weight_max_ != KvTable::kNoLimit ? script_copies_ : own_copies_;
+  }
   Savepoint& savepoint() { return savepoint_; }
 
   /// See ParsedBody::permissions().
@@ -86,6 +87,7 @@ class Executor {
   KvJournal journal_;
   Savepoint savepoint_;
   lua::ScriptCopies& script_copies_;
+  lua::ScriptCopies own_copies_{table_.directory()};
   ScriptGuess guess_;
   lua::LazyInterpreter interpreter_;
   const ParsedBody* outer_ = nullptr;

@@ -42,8 +42,7 @@ class ScriptGuess {
   }
 
   /// Begins a command whose owner has `weight`. If the command is guessed, this narrows its
-  /// `classes`, and moves `home` into them. The clocks of all classes agree, so any of them will
-  /// do.
+  /// `classes`, and moves `home` into them. load_budgets() makes sure that their clocks agree.
   void begin(const ParsedBody& parsed, std::int64_t weight, ClassSet& classes,
              std::uint32_t& home) {
     is_active_ = !offered_.empty() && applies_to(parsed);
@@ -61,6 +60,7 @@ class ScriptGuess {
   bool escape() { return has_escaped_ = is_active_; }
   /// Escapes, and returns true, if the owner's weight may not grow to `weight`.
   bool escape_above(std::int64_t weight) { return is_active_ && weight > weight_max_ && escape(); }
+  bool is_active() const { return is_active_; }
   bool has_escaped() const { return has_escaped_; }
 
  private:

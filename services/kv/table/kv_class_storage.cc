@@ -287,6 +287,7 @@ Status KvClassStorage::load_class(std::uint32_t owner, std::uint32_t key_class,
        (clock.watched_until != 0 && !take_front(extra, counts)) || !extra.empty())) {
     return Error{"the clock of key-value class " + std::to_string(key_class) + " is damaged"};
   }
+  table_.index().directory().outdate_scripts();
   return replace_class(table_, owners_[owner]->owner(), key_class, segments, clock.get(), counts);
 }
 

@@ -65,7 +65,7 @@ class HeldChanges final : public EffectSink {
     effects_.resize(writes_[first].first_effect);
     writes_.resize(first);
     bytes_.resize(effects_.empty() ? 0 : effects_.back().offset + effects_.back().bytes);
-    if (bytes_.capacity() > kRetainedBytes) bytes_.shrink_to_fit();
+    if (first == 0 && bytes_.capacity() > kRetainedBytes) bytes_.shrink_to_fit();
   }
 
  private:

@@ -63,7 +63,9 @@ void Publisher::make_exclusive(Descriptor& descriptor) {
   }
   budget_.forget();
   counters_[WorkerCounter::kExclusive].add();
-  context_.wait_causes.note(descriptor.wait_cause, descriptor.entries.size());
+  const auto counted =
+      std::ranges::count(descriptor.shared, Guess::kExecuted, &SharedCommand::guess);
+  context_.wait_causes.note(descriptor.wait_cause, descriptor.entries.size() - counted);
 }
 
 void Publisher::charge_again(std::uint64_t first, bool may_share) {

@@ -49,7 +49,7 @@ TEST_F(GuessedScriptTest, AScriptNeedsOnlyTheOwnersOfItsKeys) {
 TEST_F(GuessedScriptTest, WhatFollowsAnEscapeIsHeldBackAndExecutedAgain) {
   first_.stalled = {2};
   const std::uint64_t first = decide({script(low_, low_), script(high_, low_), script(low_, low_)});
-  const std::uint64_t second = decide({redis({"incr", low_}), read(low_)});
+  const std::uint64_t second = decide({increment(++writes_, low_), read(low_)});
   EXPECT_FALSE(first_.has_answer(first, 2) || first_.has_answer(second, 1));
   resume_all();
   for (std::uint32_t i = 0; i < 3; ++i) {
@@ -81,6 +81,32 @@ TEST_F(GuessedScriptTest, ACopyDoesNotOutliveItsScript) {
   EXPECT_EQ(call(), ":2\r\n");
   decide({redis({"script", "flush"})});
   EXPECT_TRUE(call().starts_with("-NOSCRIPT"));
+}
+
+TEST_F(GuessedScriptTest, ADuplicateBetweenGuessesGetsTheHeldAnswer) {
+  const TestCommand twice = script(high_, high_);
+  EXPECT_EQ(first_.answer(decide({twice, twice, script(middle_, middle_)}), 1).bytes, ":1\r\n");
+}
+
+TEST_F(GuessedScriptTest, LongRepliesBehindAHeldOneDoNotStallTheWorkers) {
+  const char* const repeat = "return ('x'):rep(1000):rep(ARGV[1])";
+  decide({redis({"eval", repeat, "1", high_, "1"})});
+  std::vector<TestCommand> commands{redis({"eval", repeat, "1", high_, "1"})};
+  while (commands.size() < 16) commands.push_back(redis({"eval", repeat, "1", middle_, "1000"}));
+  EXPECT_TRUE(first_.has_answer(decide(commands), 15));
+}
+
+TEST_F(GuessedScriptTest, AScriptEscapesWhileClassesHaveDifferentTimes) {
+  const char* const time = "return redis.call('time')[1]";
+  for (int i = 0; i < 2; ++i) decide({redis({"eval", time, "1", high_})});
+  ClassStorage& storage = *first_.kv().class_storage();
+  const Bytes clock = system_body(kv::KvStoredClock::of({.now = 5'000}));
+  for (const std::uint32_t key_class : {170, 171, 172, 255}) {
+    ASSERT_TRUE(storage.load_class(0, key_class, {}, clock).ok());
+  }
+  for (int i = 0; i < 2; ++i) {
+    EXPECT_EQ(answer_to(redis({"eval", time, "1", high_})).bytes, "$1\r\n0\r\n");
+  }
 }
 
 class GuessInSmallStoreTest : public GuessedScriptTest {

@@ -72,7 +72,8 @@ void Speculation::Batch::truncate(const Mark& mark) {
   changes.drop(mark.changes);
   hints.resize(mark.hints);
   answer_bytes.resize(mark.answer_bytes);
-  if (answer_bytes.capacity() > kRetainedAnswerBytes) answer_bytes.shrink_to_fit();
+  if (answer_bytes.empty() && answer_bytes.capacity() > kRetainedAnswerBytes)
+    answer_bytes.shrink_to_fit();
 }
 
 bool Speculation::is_confirmed(CommandPlace guesses_end) {
@@ -80,22 +81,25 @@ bool Speculation::is_confirmed(CommandPlace guesses_end) {
   return guesses_end <= confirmed_;
 }
 
+/// The beginning of a batch must not wait for its end, because another worker may need one of those
+/// answers before it can pass the later guesses.
 bool Speculation::commit_oldest() {
   Batch& batch = at(first_);
   Descriptor& descriptor = context_.ring.at(batch.position);
-  if (descriptor.state.load(std::memory_order_acquire) != Descriptor::State::kDecided ||
-      !is_confirmed(batch.guesses_end)) {
-    return false;
+  if (descriptor.state.load(std::memory_order_acquire) != Descriptor::State::kDecided) return false;
+  const bool is_whole = is_confirmed(batch.guesses_end);
+  const std::size_t first = batch.committed;
+  while (batch.committed != batch.commands.size()) {
+    const HeldCommand& held = batch.commands[batch.committed];
+    if (!is_whole && CommandPlace(batch.position, held.task.index_in_batch()) > confirmed_) break;
+    if (batch.committed == first) executor_.select(descriptor);
+    const bool is_last = ++batch.committed == batch.commands.size();
+    commit(descriptor, batch, held, is_last ? batch.end() : batch.commands[batch.committed].begin);
   }
-  executor_.select(descriptor);
+  if (!is_whole) return batch.committed != first;
   held_bytes_ -= batch.held_bytes();
   batch.inverses.release();
-  for (const std::uint64_t topic : batch.hints) executor_.caller().hints().raise(topic);
-  for (std::size_t i = 0; i < batch.commands.size(); ++i) {
-    const bool is_last = i + 1 == batch.commands.size();
-    commit(descriptor, batch, batch.commands[i],
-           is_last ? batch.end() : batch.commands[i + 1].begin);
-  }
+  batch.committed = 0;
   batch.commands.clear();
   batch.truncate({});
   ++first_;
@@ -109,6 +113,9 @@ void Speculation::commit(Descriptor& descriptor, const Batch& batch, const HeldC
       held.status,
       std::span{batch.answer_bytes}.first(end.answer_bytes).subspan(held.begin.answer_bytes)};
   executor_.counters()[WorkerCounter::kAnsweredEarly].add(held.was_undecided ? 1 : 0);
+  for (std::size_t i = held.begin.hints; i < end.hints; ++i) {
+    executor_.caller().hints().raise(batch.hints[i]);
+  }
   if (is_stored_whole(task)) {
     return executor_.commit(task.index, task.command(), task.key_class, outcome);
   }
@@ -132,6 +139,7 @@ void Speculation::roll_back(CommandPlace place) {
     Mark mark = batch.end();
     while (!batch.commands.empty() &&
            CommandPlace(batch.position, batch.commands.back().task.index_in_batch()) >= place) {
+      CHECK(batch.commands.size() > batch.committed);
       mark = batch.commands.back().begin;
       batch.commands.pop_back();
     }

@@ -52,8 +52,8 @@ class Speculation {
   /// not count as finished while the worker may have to return to it.
   void hold(std::uint64_t position) { batch_at(position); }
 
-  /// Commits what it holds of the oldest batch, if that is decided and depends on no open guess.
-  /// Returns false otherwise. It must not be empty.
+  /// Commits as much of the oldest batch as is decided and depends on no open guess. Returns false
+  /// if that is nothing. It must not be empty.
   bool commit_oldest();
   /// Undoes the commands from `place` on.
   void roll_back(CommandPlace place);
@@ -79,6 +79,7 @@ class Speculation {
     std::uint64_t position = 0;
     CommandPlace guesses_end;  // It depends on guesses below this place.
     std::vector<HeldCommand> commands;
+    std::size_t committed = 0;  // Their inverses are released together with the rest.
     std::vector<std::byte> answer_bytes;
     Inverses inverses;
     HeldChanges changes;

@@ -57,7 +57,7 @@ TEST_P(SpeculationTest, NothingIsAnsweredBeforeItIsDecided) {
 
 TEST_P(SpeculationTest, BatchesBehindOneThatHoldsLongAnswersWaitForItsDecision) {
   decide({put(2, "k", std::string(60'000, 'v'))});
-  const std::vector<TestCommand> long_batch(18, read("k"));
+  const std::vector<TestCommand> long_batch(70, read("k"));
   propose(long_batch, sequence_ + 1);
   propose({append(3, "!")}, sequence_ + 2, 2);
   EXPECT_EQ(stored("k").size(), 60'000u);
@@ -96,13 +96,22 @@ TEST_P(SpeculationTest, ReadSeesAWriteThatIsDecidedAheadOfIt) {
 }
 
 TEST_P(SpeculationTest, CommandWithoutAnInverseWaitsForItsDecision) {
-  const Bytes group = atomic_body({{kKv, append(3, "b").body}});
+  const Bytes group = atomic_body({{kKv, append(3, "b").body}, {kJournal, to_bytes("entry")}});
   const std::vector<TestCommand> commands{
       append(2, "a"), {session_, 3, group, kSystemService}, append(4, "c")};
   propose(commands, sequence_ + 1);
   EXPECT_EQ(stored("k"), "olda");
   decide(commands);
   EXPECT_EQ(value_of("k"), "oldabc");
+  expect_same_state();
+}
+
+TEST_P(SpeculationTest, ATransactionIsSpeculatedAndTakenBack) {
+  const Bytes group = atomic_body({{kKv, append(2, "a").body}, {kKv, append(2, "b").body}});
+  propose({{session_, 2, group, kSystemService}}, 900);
+  EXPECT_EQ(stored("k"), "oldab");
+  decide({append(2, "c")});
+  EXPECT_EQ(value_of("k"), "oldc");
   expect_same_state();
 }
 
@@ -125,7 +134,7 @@ TEST_P(SpeculationTest, IndexReadsAndQueriesSeeOnlyWhatIsDecided) {
 
 TEST_P(SpeculationTest, AReadOfOtherKeysPassesWritesThatAreSpeculatedOrWaiting) {
   decide({put(2, "other", "value")});
-  const Bytes group = atomic_body({{kKv, append(4, "b").body}});
+  const Bytes group = atomic_body({{kKv, append(4, "b").body}, {kJournal, to_bytes("entry")}});
   const std::vector<TestCommand> commands{append(3, "a"), {session_, 4, group, kSystemService}};
   propose(commands, sequence_ + 1);
   const TestCommand other{0, 0, kv_body(kv::KvOp::kRead, "other"), kKv, kReadOnly};

@@ -57,7 +57,7 @@ class Inverses {
     if (first == count()) return;
     bytes_.resize(inverses_[first].begin);
     inverses_.resize(first);
-    if (bytes_.capacity() > kRetainedBytes) bytes_.shrink_to_fit();
+    if (first == 0 && bytes_.capacity() > kRetainedBytes) bytes_.shrink_to_fit();
   }
 
   std::vector<Inverse> inverses_;

@@ -1,11 +1,11 @@
 #include "statemachine/execution/worker/service_caller.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 #include <optional>
 #include <utility>
 
-#include <bit>
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/conditional_group.h"
 #include "statemachine/execution/memory_limit.h"
