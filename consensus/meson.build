@@ -46,6 +46,8 @@ consensus_sources = {
     'stages/learner_node.cc',
     'wire/messages.cc',
     'stages/acceptor_node.cc',
+    'stages/founding_node.cc',
+    'membership/founding.cc',
     'stages/node_reporting.cc',
     'wire/group_feed.cc',
     'wire/index_report.cc',
@@ -71,6 +73,7 @@ public_headers += {'consensus': files(
 unit_tests += {
   'address_book': [files('membership/address_book_test.cc'), [consensus]],
   'feed': [files('wire/group_feed_threads_test.cc'), [consensus]],
+  'founding': [files('membership/founding_test.cc'), [consensus]],
   'hints': [files('learner/hints_test.cc'), [consensus]],
   'offered_replies': [files('learner/offered_replies_test.cc'), [consensus]],
   'consensus': [files(

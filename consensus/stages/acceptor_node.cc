@@ -312,7 +312,12 @@ bool AcceptorNode::passes_history_check(const Received& in, Nanos now) {
                                                    ? AnchorVerdict::kDiffers
                                                    : anchors_.check(anchor, now, effects_));
     answer.anchor = anchors_.own();
-    effects_.send_now(in.from, MessageType::kHistoryAnswer, answer);
+    if (founders_ && is_founding_ask(message<HistoryAsk>(in.frame))) {
+      effects_.send_now(in.from, MessageType::kHistoryAnswer,
+                        FoundingAnswer{.head = answer, .founders = *founders_, .is_founded = 1});
+    } else {
+      effects_.send_now(in.from, MessageType::kHistoryAnswer, answer);
+    }
   } else if (in.type == MessageType::kValue && acceptor_.contradicted_by(in)) {
     history_check_.on_other_value(in, now);
   }

@@ -20,6 +20,7 @@
 #include "consensus/stages/node_reporting.h"
 #include "consensus/verification/anchor_lookup.h"
 #include "consensus/verification/history_check.h"
+#include "consensus/wire/founding_messages.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
 
@@ -73,6 +74,9 @@ class AcceptorNode final : public dataplane::Stage {
   /// Touches the memory, of `bytes`, of values that came in several frames and are kept. Before the
   /// first poll.
   void touch_memory(std::uint64_t bytes) { pool_.touch(options_.acceptor.retain, bytes); }
+
+  /// Lets it tell acceptors with empty disks who founded the cluster. Before the first poll.
+  void set_founders(const Founders& founders) { founders_ = founders; }
 
   /// Makes this node run Phase 1 at its next poll.
   void start_election() { start_election_ = true; }
@@ -180,6 +184,7 @@ class AcceptorNode final : public dataplane::Stage {
   std::optional<Configuration> newer_;     // heard of, and not all that was decided before it
   std::optional<Configuration> adopting_;  // once it is durable
   bool kept_ = false;                      // it was given to the log
+  std::optional<Founders> founders_;
   ConfigurationNews news_;
   ConfigurationBoard board_;
   std::uint64_t incarnation_ = 0;

@@ -5,6 +5,7 @@
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
 #include "consensus/wire/check_messages.h"
+#include "consensus/wire/founding_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/long_beacon.h"
@@ -175,6 +176,13 @@ bool valid_index_answer(const Frame& frame) {
          m.decided.below <= m.index;
 }
 
+bool valid_founding_answer(const Frame& frame) {
+  if (!bare<FoundingAnswer>(frame)) return false;
+  const auto& m = message<FoundingAnswer>(frame);
+  if (m.is_founded == 1) return m.sender == 0 && m.settings == 0;
+  return m.is_founded == 0 && m.sender < kAcceptorsMax && m.founders.tokens[m.sender] != 0;
+}
+
 /// The messages that have no part in ordering: reads, checks, state transfer and long replies.
 bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
   switch (static_cast<MessageType>(frame.header->type)) {
@@ -191,7 +199,7 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kHistoryAsk:
       return bare<HistoryAsk>(frame) && message<HistoryAsk>(frame).below != 0;
     case MessageType::kHistoryAnswer: {
-      if (!bare<HistoryAnswer>(frame)) return false;
+      if (!bare<HistoryAnswer>(frame) && !valid_founding_answer(frame)) return false;
       const auto& m = message<HistoryAnswer>(frame);
       return m.below != 0 && m.complete <= 1 && m.starting <= 1 &&
              m.verdict <= static_cast<std::uint8_t>(AnchorVerdict::kDiffers) &&

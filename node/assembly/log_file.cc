@@ -192,7 +192,7 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
         ": does not exist. If this acceptor ever ran, its promises and votes are lost: check that "
         "its disk is mounted, or else start it with --join so that it is admitted as a new member. "
         "Never put back an old copy of the log, which can lose acknowledged writes. A new cluster "
-        "is created with --bootstrap on all its acceptors"};
+        "is created with --auto or --bootstrap on all its acceptors"};
   }
   if (!exists) {
     const auto random = static_cast<std::uint32_t>(dataplane::random_epoch());

@@ -12,6 +12,7 @@ two_releases = executable('two_releases', 'operations/two_releases.cc', cpp_args
 # Side by side with others: these wait more than they compute, and how long they take proves nothing.
 foreach name, command : {
   'addresses': [files('configuration/addresses.py'), annulus],
+  'automatic_start_udp': [files('membership/automatic_start.py'), annulus, 'udp'],
   'backup_versions_disk': [files('operations/backup_versions.py'), two_releases, 'disk'],
   'backup_versions_memory': [files('operations/backup_versions.py'), two_releases, 'memory'],
   'checkpoints': [files('storage/checkpoints.py'), annulus],
@@ -75,6 +76,7 @@ foreach name, command : {
   'waiting_clients_threads': [files('clients/waiting_clients.py'), annulus, 'threads'],
   'workers': [files('clients/workers.py'), annulus],
 } + (dpdk.found() ? {
+  'automatic_start_memif': [files('membership/automatic_start.py'), annulus, 'memif'],
   'dev_idle_memif': [files('processes/dev_idle.py'), annulus, '--processes', '--transport',
                      'memif'],
   'dpdk_client': [files('network/dpdk_client.py'), fragile],

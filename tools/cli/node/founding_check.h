@@ -1,4 +1,4 @@
-// Decides whether an acceptor without any votes may found a cluster. It cannot know by itself
+// Decides whether an acceptor without any votes may follow --bootstrap. It cannot know by itself
 // whether it is new or has lost its votes (protocol.md T5), so it asks the other acceptors.
 // NodeRunner polls this in place of the acceptor's stage, so the acceptor cannot vote meanwhile.
 #pragma once

@@ -57,6 +57,7 @@ int run_command(Arguments arguments, bool proxy_only) {
     return exit_status(fits.error());
   }
   arguments.flags.bootstrap |= !arguments.flags.restore.empty();
+  if (arguments.flags.bootstrap || arguments.flags.join) arguments.flags.automatic = false;
   if (arguments.flags.bootstrap && server->has(NodeKind::kAcceptor)) {
     if (const Status initial_members = check_initial_members(config->cluster); !initial_members) {
       return exit_status(Error{config->path + ": " + initial_members.error().message});
@@ -82,10 +83,14 @@ void add_node_commands(CLI::App& app, int& status) {
   for (CLI::App* command : commands) {
     command->add_option("--config", arguments->file, "Configuration file")->required();
     command
-        ->add_option("--name", arguments->name,
+        ->add_option("--name,--server", arguments->name,
                      "The server or node to run, or several of them, such as acceptor1,replica1")
         ->required();
   }
+  node->add_flag("--auto", arguments->flags.automatic,
+                 "Use this at every start. A server with an empty disk creates the cluster if all "
+                 "founding servers are empty, and joins it if it exists. It has no effect with "
+                 "durability memory, --bootstrap, --join or --restore");
   node->add_flag("--bootstrap", arguments->flags.bootstrap,
                  "Create a new cluster. Use it only at the first start, on all acceptors or their "
                  "servers; with durability disk it creates their logs");

@@ -44,10 +44,11 @@ void print_start(const NodeContext& context) {
   if (node.kind == NodeKind::kAcceptor && memory && !bootstrap && !node.joins) {
     std::printf(
         "%s: starts without --bootstrap and has no votes in memory, so it asks the other acceptors "
-        "to admit it again\n",
-        name);
+        "to admit it again%s\n",
+        name,
+        context.flags.automatic ? "; --auto creates a cluster only with durability disk" : "");
   }
-  if (node.kind == NodeKind::kAcceptor && bootstrap) {
+  if (node.kind == NodeKind::kAcceptor && bootstrap && !context.flags.automatic) {
     std::printf("%s: creates the cluster%s, unless it exists already; leave out %s from now on\n",
                 name, context.flags.restore.empty() ? ", empty" : " from a backup",
                 context.flags.restore.empty() ? "--bootstrap" : "--restore");

@@ -13,6 +13,8 @@
 #include "node/assembly/restore.h"
 #include "node/assembly/version_support.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/node/automatic_start.h"
+#include "tools/cli/node/founding_files.h"
 #include "tools/cli/node/node_members.h"
 #include "tools/cli/node/node_status.h"
 
@@ -23,6 +25,24 @@ namespace {
 bool pause_unless_cancelled(const NodeContext& context) {
   std::this_thread::sleep_for(std::chrono::milliseconds(1));
   return !context.cancelled.load(std::memory_order_relaxed);
+}
+
+/// A log that cannot be reached, such as a link to a missing disk, does not count as absent.
+bool lacks_log(const NodeConfig& acceptor) {
+  std::error_code failure;
+  return std::filesystem::symlink_status(log_path(acceptor), failure).type() ==
+         std::filesystem::file_type::not_found;
+}
+
+/// Settles how an acceptor's log is to be opened. Returns false if the start was cancelled.
+Result<bool> prepare_for_log(NodeContext& context) {
+  const NodeConfig& node = context.node;
+  // The list of founders spares a log the FoundingCheck, so a new log must not inherit it.
+  if (lacks_log(node) || (context.flags.bootstrap && log_is_unused(node))) {
+    if (Status erased = erase_founders(node); !erased) return erased.error();
+  }
+  if (!context.flags.automatic || node.joins || !lacks_log(node)) return true;
+  return choose_bootstrap_or_join(context);
 }
 
 /// Whether the node would vote as an initial member without a record of having done so before. With
@@ -69,7 +89,7 @@ Result<bool> find_place(NodeContext& context) {
   consensus::ReplicaCandidate candidate(identity, ring, std::move(acceptors), node.address,
                                         incarnation, *context.transport);
   dataplane::TscClock clock;
-  context.handshake.publish(candidate_status(node));
+  context.handshake.publish(candidate_status(node, "waits to be admitted"));
   auto told = consensus::Standing::kMember;
   bool warned = false;
   for (const Nanos begun = clock.now(); pause_unless_cancelled(context);) {
@@ -124,6 +144,16 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
 
 StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const NodeConfig& node,
                      StartFlags given) {
+  if (given.automatic && cluster.durability == Durability::kDisk &&
+      std::ranges::any_of(server.nodes, [](const NodeConfig& each) {
+        return each.kind == NodeKind::kAcceptor && lacks_log(each);
+      })) {
+    given.server_has_data = std::ranges::any_of(server.nodes, [](const NodeConfig& each) {
+      return each.kind == NodeKind::kReplica && !each.directory.empty() &&
+             !checkpoint_is_unused(each);
+    });
+    given.bootstrap = node.kind == NodeKind::kReplica;
+  }
   if (node.kind == NodeKind::kAcceptor) return given;
   if (node.kind == NodeKind::kReplica && !node.joins && !given.restore.empty()) {
     return {.restore = given.restore};
@@ -158,6 +188,14 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (context.node.kind == NodeKind::kAcceptor) context.ring = std::move(first).value();
   }
   resume_joining(context);
+  const ClusterConfig& cluster = context.config.cluster;
+  const bool has_log =
+      context.node.kind == NodeKind::kAcceptor && cluster.durability == Durability::kDisk;
+  if (has_log) {
+    const Result<bool> is_prepared = prepare_for_log(context);
+    if (!is_prepared) return is_prepared.error();
+    if (!*is_prepared) return std::unique_ptr<Node>();
+  }
   choose_members(context);
   if (context.node.kind == NodeKind::kReplica && context.node.joins) {
     const Result<bool> is_admitted = find_place(context);
@@ -170,7 +208,14 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
   const bool has_never_run = !context.node.directory.empty() && log_expected(context.node);
   auto made = make_from(context, services);
   if (!made) return made;
-  context.needs_founding_check = !has_never_run && is_empty_founder(context, **made);
+  std::optional<consensus::Founders> founders;
+  if (has_log) {
+    // With its token, an acceptor that loses only its log would pass for a late founder.
+    if (Status erased = erase_token(context.node); !erased) return erased.error();
+    founders = read_founders(context.node, cluster.id);
+    if (founders) (*made)->acceptor()->set_founders(*founders);
+  }
+  context.needs_founding_check = !has_never_run && !founders && is_empty_founder(context, **made);
   return made;
 }
 

@@ -19,11 +19,15 @@ struct StartFlags {
   bool join = false;
   /// The directory of the backup that a new cluster in memory begins with.
   std::string restore = {};
+  /// An acceptor without a log finds out by itself whether to bootstrap or to join.
+  bool automatic = false;
+  /// flags_for() sets this for such an acceptor if a replica of its process has a checkpoint.
+  bool server_has_data = false;
 };
 
 /// Which of the flags `given` to `server` apply to `node`. They are meant for acceptors. A replica
 /// on disk takes part in a bootstrap only if its server has never stored anything: it then replaces
-/// the settings that a failed first start has recorded.
+/// the settings that a failed first start has recorded. Call it before any node starts.
 StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const NodeConfig& node,
                      StartFlags given);
 

@@ -94,13 +94,16 @@ std::string slow_command_text(
 
 void name_release(const std::string& name) { release() = name; }
 
-std::string candidate_status(const NodeConfig& node) {
+std::string candidate_status(const NodeConfig& node, const std::string& waits) {
   return json{{"name", node.name},
               {"kind", to_string(node.kind)},
               {"address", dataplane::to_string(node.address)},
               {"release", release()},
               {"standing", "joining"},
-              {"waits", "waits to be admitted"}}
+              {"epoch", 0},
+              {"settled", false},
+              {"majority_lost", false},
+              {"waits", waits.substr(0, consensus::kSettingsBytesMax / 2)}}
       .dump(-1, ' ', true);
 }
 

@@ -24,8 +24,8 @@ namespace annulus::tools {
 /// Which release this program is, as its nodes say it: "0.2.0, commit 0123456". At start.
 void name_release(const std::string& release);
 
-/// Of a replica that has no place among the members yet.
-std::string candidate_status(const NodeConfig& node);
+/// The status of a node that has no place among the members yet.
+std::string candidate_status(const NodeConfig& node, const std::string& waits);
 
 /// One thread. All that it is made of outlives it.
 class NodeStatus {

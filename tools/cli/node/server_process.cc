@@ -81,6 +81,7 @@ class ServerProcess {
   const Config& config_;
   const Server& server_;
   const StartFlags flags_;
+  std::vector<StartFlags> node_flags_;  // by node of `server_`
   const Server with_threads_ = with_proxy_threads(config_, server_);
   // Made before the transports: DPDK starts threads, which must inherit the signal mask.
   const StopSignals signals_;
@@ -195,8 +196,8 @@ void ServerProcess::start_nodes(NodeKind kind) {
   for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
     const NodeConfig& node = server_.nodes[i];
     if (node.kind != kind || stopping_) continue;
-    auto context = std::make_unique<NodeContext>(config_, node, std::move(transports_[i]),
-                                                 flags_for(config_.cluster, server_, node, flags_));
+    auto context =
+        std::make_unique<NodeContext>(config_, node, std::move(transports_[i]), node_flags_[i]);
     context->feeds = feeds_of(node);
     for (auto& [replica, reads] : local_reads_) {
       if (node.kind == NodeKind::kProxy || node.name == replica)
@@ -223,11 +224,16 @@ int ServerProcess::run() {
     return std::ranges::all_of(
         runners_, [](const auto& runner) { return runner->phase() == NodeRunner::Phase::kEnded; });
   };
+  for (const NodeConfig& node : server_.nodes) {
+    node_flags_.push_back(flags_for(config_.cluster, server_, node, flags_));
+  }
+  const bool may_bootstrap =
+      flags_.bootstrap || std::ranges::any_of(node_flags_, &StartFlags::bootstrap);
   // Acceptors come last: if another node cannot start, none has taken part in a bootstrap yet.
   start_nodes(NodeKind::kProxy);
   while (any_starts()) step();
   start_nodes(NodeKind::kReplica);
-  while (flags_.bootstrap && any_starts()) step();
+  while (may_bootstrap && any_starts()) step();
   start_nodes(NodeKind::kAcceptor);
   while (!all_ended()) step();
   // A service manager is not to start the process again if that cannot help.
