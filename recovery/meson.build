@@ -59,7 +59,9 @@ recovery = static_library('recovery', files(
     'directory.cc',
     'file_calls.cc',
     'held_file.cc',
+    'thread_queue.cc',
     'uring_disk.cc',
+    'uring_queue.cc',
     'watched_disk.cc',
   ), link_whole: recovery_parts, link_with: statemachine,
   dependencies: dependency('liburing'), kwargs: library)

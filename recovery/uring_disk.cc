@@ -1,7 +1,6 @@
 #include "recovery/uring_disk.h"
 
 #include <fcntl.h>
-#include <liburing.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -14,6 +13,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <mutex>
 #include <optional>
 #include <utility>
 #include <vector>
@@ -21,6 +21,8 @@
 #include "dataplane/threads.h"
 #include "recovery/file_calls.h"
 #include "recovery/log/shared_sync.h"
+#include "recovery/thread_queue.h"
+#include "recovery/uring_queue.h"
 
 namespace annulus::recovery {
 namespace {
@@ -40,21 +42,18 @@ Error failed(const std::string& path, const std::string& what, int error,
   return Error{path + ": " + what + ": " + std::strerror(error) + "; " + remedy};
 }
 
-/// Why the kernel gives no ring, and what mends it.
-std::string ring_remedy(int error) {
-  switch (error) {
-    case EPERM:
-      return "either 'sysctl kernel.io_uring_disabled' is not 0, or a container's seccomp profile "
-             "forbids it, as Docker's does: start the container with a profile that allows "
-             "io_uring_setup, io_uring_enter and io_uring_register, or with "
-             "--security-opt seccomp=unconfined";
-    case ENOSYS:
-      return "this kernel was built without it, or a container's seccomp profile hides it";
-    case ENOMEM:
-      return "raise the limit of locked memory (ulimit -l)";
-    default:
-      return "see the limits of this process (ulimit -a)";
-  }
+Result<std::unique_ptr<IoQueue>> open_io_queue(int file, const std::string& path,
+                                               std::span<std::byte> memory) {
+  Result<std::unique_ptr<IoQueue>> ring = open_uring_queue(file, path, memory);
+  if (ring) return ring;
+  static std::once_flag warned;
+  std::call_once(warned, [&] {
+    std::fprintf(stderr,
+                 "warning: io_uring is not available, so disk I/O uses threads, which is just as "
+                 "durable but may be slower (%s)\n",
+                 ring.error().message.c_str());
+  });
+  return open_thread_queue(file, path);
 }
 
 /// What follows the first `moved` bytes of a transfer, up to the end of the part that they end in.
@@ -95,10 +94,7 @@ class FileDisk final : public Disk {
     for (std::uint32_t slot = 0; slot < requests_.size(); ++slot) free_slots_.push_back(slot);
   }
   ~FileDisk() override {
-    if (ring_made_) {
-      await_submitted();
-      io_uring_queue_exit(&ring_);
-    }
+    queue_.reset();
     close(file_);
   }
   std::uint64_t bytes() const override { return bytes_; }
@@ -156,25 +152,9 @@ class FileDisk final : public Disk {
   }
 
   Status attach(std::span<std::byte> memory) override {
-    // Twice as many: a sync is an entry of its own.
-    int error = -io_uring_queue_init(2 * kTransfersMax, &ring_, 0);
-    if (error != 0) {
-      return failed(path_, "io_uring cannot be set up", error, ring_remedy(error));
-    }
-    ring_made_ = true;
-    error = -io_uring_register_files(&ring_, &file_, 1);
-    if (error != 0) {
-      return failed(path_, "cannot be registered with io_uring", error, ring_remedy(error));
-    }
-    if (length_ || memory.empty()) return {};
-    const iovec range{memory.data(), memory.size()};
-    registered_ = io_uring_register_buffers(&ring_, &range, 1) == 0;
-    if (!registered_) {
-      std::fprintf(stderr,
-                   "warning: %s: its %zu KiB of buffers cannot be registered, so transfers cost "
-                   "more; raise the limit of locked memory (ulimit -l)\n",
-                   path_.c_str(), memory.size() >> 10);
-    }
+    auto queue = open_io_queue(file_, path_, length_ ? std::span<std::byte>() : memory);
+    if (!queue) return queue.error();
+    queue_ = std::move(queue).value();
     return {};
   }
 
@@ -184,72 +164,54 @@ class FileDisk final : public Disk {
     const std::uint32_t slot = free_slots_.back();
     free_slots_.pop_back();
     Request& request = requests_[slot] = {.transfer = transfer};
-    io_uring_sqe* const entry = start_remainder(slot);
-    if (!transfer.write) return;
-    if (sync_ == SyncMethod::kWriteThrough) {
-      entry->rw_flags = RWF_DSYNC;
-      request.sync = SyncMethod::kWriteThrough;
-    } else if (sync_ == SyncMethod::kLinkedSync || (linked_ == 0 && shared_.at_rest())) {
-      entry->flags |= IOSQE_IO_LINK;
-      start_sync(slot | kLinkedFsync);
-      request.sync = SyncMethod::kLinkedSync;
-      request.completions_left = 2;
-      ++linked_;
-    } else {
-      request.sync = SyncMethod::kSharedSync;
-      shared_.write_begun();
-    }
+    IoOperation operation = next_attempt(slot);
+    if (transfer.write) choose_sync(request, operation);
+    queue_->push(operation);
   }
 
   void submit() override {
     if (linked_ == 0 && shared_.wanted() && !waits_for_more_writes()) {
       shared_.begin();
-      start_sync(kSharedFsync);
+      start_shared_sync();
     }
-    if (io_uring_sq_ready(&ring_) == 0) return;
-    // What it does not take now, for want of memory, it is given again.
-    const int submitted = io_uring_submit(&ring_);
-    CHECK(submitted >= 0 || submitted == -EAGAIN || submitted == -EBUSY || submitted == -EINTR);
-    submitted_ += std::max(submitted, 0);
+    queue_->submit();
   }
 
   std::uint32_t done(std::span<TransferDone> into) override {
     std::uint32_t count = 0;
-    io_uring_cqe* entry = nullptr;
-    while (count < into.size() && io_uring_peek_cqe(&ring_, &entry) == 0) {
-      const std::uint64_t data = io_uring_cqe_get_data64(entry);
-      if ((data & kGrowth) != 0) {
+    for (; count < into.size(); queue_->pop()) {
+      const std::optional<IoCompletion> completion = queue_->peek();
+      if (!completion) break;
+      const auto [tag, result] = *completion;
+      if ((tag & kGrowth) != 0) {
         growing_ = false;  // if it has failed, the write that finds no room tells
-      } else if ((data & kSharedFsync) != 0 && sync_retries_.allow(entry->res)) {
-        start_sync(kSharedFsync);
-      } else if ((data & kSharedFsync) != 0) {
+      } else if ((tag & kSharedFsync) != 0 && sync_retries_.allow(result)) {
+        start_shared_sync();
+      } else if ((tag & kSharedFsync) != 0) {
         if (into.size() - count < shared_.covered()) break;
         note_sync_end();
-        count +=
-            shared_.end(entry->res == -ECANCELED ? sync_now() : entry->res, into.subspan(count));
+        count += shared_.end(result == -ECANCELED ? sync_now() : result, into.subspan(count));
       } else {
-        const auto slot = static_cast<std::uint32_t>(data & ~kLinkedFsync);
+        const auto slot = static_cast<std::uint32_t>(tag & ~kLinkedFsync);
         Request& request = requests_[slot];
-        ((data & kLinkedFsync) != 0 ? request.sync_result : request.result) = entry->res;
-        if ((data & kLinkedFsync) != 0) note_sync_end();
+        ((tag & kLinkedFsync) != 0 ? request.sync_result : request.result) = result;
+        if ((tag & kLinkedFsync) != 0) note_sync_end();
         if (--request.completions_left == 0 && !resume(slot)) {
           if (const std::optional<TransferDone> ended = finish(request)) into[count++] = *ended;
           free_slots_.push_back(slot);
         }
       }
-      io_uring_cqe_seen(&ring_, entry);
-      --submitted_;
     }
     return count;
   }
 
  private:
-  // The user data of a ring entry is the slot of a request, with these flags.
+  // The tag of an operation is the slot of a request, with these flags.
   static constexpr std::uint64_t kLinkedFsync = 1u << 16;
   static constexpr std::uint64_t kSharedFsync = 1u << 17;
   static constexpr std::uint64_t kGrowth = 1u << 18;
 
-  /// A transfer that the ring is working on.
+  /// A transfer that the queue is working on.
   struct Request {
     Transfer transfer;
     std::optional<SyncMethod> sync;  // how a write becomes durable
@@ -260,28 +222,28 @@ class FileDisk final : public Disk {
     Retries retries = {};
   };
 
-  io_uring_sqe* start_remainder(std::uint32_t slot) {
+  IoOperation next_attempt(std::uint32_t slot) const {
     const Request& request = requests_[slot];
-    const Transfer transfer = remainder_of(request.transfer, request.moved);
-    const bool is_registered = registered_ && request.transfer.parts.empty();
-    io_uring_sqe* entry = next_entry();
-    if (!transfer.parts.empty()) {
-      io_uring_prep_writev(entry, 0, transfer.parts.data(),
-                           static_cast<unsigned>(transfer.parts.size()), transfer.offset);
-    } else if (transfer.write && is_registered) {
-      io_uring_prep_write_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
-    } else if (transfer.write) {
-      io_uring_prep_write(entry, 0, transfer.data, transfer.bytes, transfer.offset);
-    } else if (is_registered) {
-      io_uring_prep_read_fixed(entry, 0, transfer.data, transfer.bytes, transfer.offset, 0);
+    return {.tag = slot,
+            .transfer = remainder_of(request.transfer, request.moved),
+            .is_in_attached_memory = request.transfer.parts.empty()};
+  }
+
+  /// Decides how a new write becomes durable.
+  void choose_sync(Request& request, IoOperation& operation) {
+    if (sync_ == SyncMethod::kWriteThrough) {
+      operation.writes_through = true;
+      request.sync = SyncMethod::kWriteThrough;
+    } else if (sync_ == SyncMethod::kLinkedSync || (linked_ == 0 && shared_.at_rest())) {
+      operation.linked_sync_tag = operation.tag | kLinkedFsync;
+      sync_began_at_ = std::chrono::steady_clock::now();
+      request.sync = SyncMethod::kLinkedSync;
+      request.completions_left = 2;
+      ++linked_;
     } else {
-      io_uring_prep_read(entry, 0, transfer.data, transfer.bytes, transfer.offset);
+      request.sync = SyncMethod::kSharedSync;
+      shared_.write_begun();
     }
-    // Without IOSQE_ASYNC the kernel begins the transfer on the polling core. ext4 then updates the
-    // file's times, which waits for the journal, and so for the disk.
-    entry->flags |= IOSQE_FIXED_FILE | IOSQE_ASYNC;
-    io_uring_sqe_set_data64(entry, slot);
-    return entry;
   }
 
   /// Accounts for an attempt that has ended. Returns true if it has started another one, because
@@ -298,7 +260,7 @@ class FileDisk final : public Disk {
     if (is_unfinished || is_transient_error(-request.sync_result)) use_shared_sync(request);
     if (!is_unfinished) return false;
     request.completions_left = 1;
-    start_remainder(slot);
+    queue_->push(next_attempt(slot));
     return true;
   }
 
@@ -334,14 +296,7 @@ class FileDisk final : public Disk {
   /// would have.
   std::int64_t transfer_now(const Transfer& transfer) {
     warn_of_thread_limit();
-    const auto offset = static_cast<off_t>(transfer.offset);
-    const iovec whole{transfer.data, transfer.bytes};
-    const auto parts = transfer.parts.empty() ? std::span(&whole, 1) : transfer.parts;
-    const auto count = static_cast<int>(parts.size());
-    const ssize_t moved =
-        TEMP_FAILURE_RETRY(transfer.write ? pwritev(file_, parts.data(), count, offset)
-                                          : preadv(file_, parts.data(), count, offset));
-    return moved < 0 ? -errno : moved;
+    return transfer_blocking(file_, transfer);
   }
   std::int64_t sync_now() {
     warn_of_thread_limit();
@@ -357,29 +312,15 @@ class FileDisk final : public Disk {
                  path_.c_str(), dataplane::kRaiseThreadLimit);
   }
 
-  /// Closing the ring does not wait for its transfers, whose memory the owner is about to free.
-  void await_submitted() {
-    for (io_uring_cqe* entry = nullptr; submitted_ > 0; --submitted_) {
-      while (io_uring_peek_cqe(&ring_, &entry) != 0) usleep(100);
-      io_uring_cqe_seen(&ring_, entry);
-    }
-  }
-
-  io_uring_sqe* next_entry() {
-    io_uring_sqe* entry = io_uring_get_sqe(&ring_);
-    CHECK(entry != nullptr);
-    return entry;
-  }
   /// File systems do writes that lengthen a file one at a time, each to its end.
   void grow_ahead(std::uint64_t end) {
     if (growing_ || end < kGrowAheadFrom || std::min(end + end / 16, bytes_) <= *length_) return;
     const std::uint64_t from = *length_;
     length_ = std::min((end + end / 8) / kBlockBytes * kBlockBytes, bytes_);
-    io_uring_sqe* entry = next_entry();
-    io_uring_prep_fallocate(entry, 0, 0, static_cast<off_t>(from),
-                            static_cast<off_t>(*length_ - from));
-    entry->flags |= IOSQE_FIXED_FILE;
-    io_uring_sqe_set_data64(entry, kGrowth);
+    queue_->push({.kind = IoOperation::Kind::kAllocate,
+                  .tag = kGrowth,
+                  .allocate_offset = from,
+                  .allocate_bytes = *length_ - from});
     growing_ = true;
   }
   /// Writes queue up behind a slow sync, and end just after it. If the next sync began with the
@@ -392,23 +333,17 @@ class FileDisk final : public Disk {
     const auto took = now - sync_began_at_;
     gather_until_ = took < kSlowSync ? now : now + took / kGatherShare;
   }
-  void start_sync(std::uint64_t about) {
+  void start_shared_sync() {
     sync_began_at_ = std::chrono::steady_clock::now();
-    io_uring_sqe* entry = next_entry();
-    io_uring_prep_fsync(entry, 0, IORING_FSYNC_DATASYNC);
-    entry->flags |= IOSQE_FIXED_FILE;
-    io_uring_sqe_set_data64(entry, about);
+    queue_->push({.kind = IoOperation::Kind::kSync, .tag = kSharedFsync});
   }
 
   std::string path_;
   int file_;
   std::uint64_t bytes_;
   SyncMethod sync_;
-  io_uring ring_{};
-  bool ring_made_ = false;
-  bool registered_ = false;
-  int submitted_ = 0;         // ring entries whose completions have not been taken
-  std::uint32_t linked_ = 0;  // writes under way, each with a sync of its own
+  std::unique_ptr<IoQueue> queue_;  // null until attach()
+  std::uint32_t linked_ = 0;        // writes under way, each with a sync of its own
   SharedSync shared_;
   Retries sync_retries_;
   std::chrono::steady_clock::time_point sync_began_at_;
@@ -459,7 +394,7 @@ Status fill(const std::string& path, int file, std::uint64_t from, std::uint64_t
   return failed(path, "the log cannot get " + room, error, remedy);
 }
 
-/// The lock belongs to the file that was registered with the ring, which outlives its process until
+/// The lock belongs to the open file, which a ring or a thread of a killed process holds until
 /// the last transfer is done: who gets the lock reads what the one before it wrote. So a lock that
 /// is held is waited for, as long as a busy disk may take.
 Status lock(const std::string& path, int file) {

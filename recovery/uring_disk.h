@@ -1,5 +1,5 @@
-// A file as a Disk: O_DIRECT transfers through io_uring, with the file and the memory registered,
-// and completions that are polled. The only user of liburing.
+// A file as a Disk, with O_DIRECT transfers. They go through io_uring, or through threads where the
+// system refuses that; see io_queue.h.
 #pragma once
 
 #include <memory>

@@ -182,34 +182,16 @@ std::string in_child(const std::function<std::string()>& body) {
 }
 
 /// Lets a system call fail as a container's seccomp profile does.
-bool forbid(long call, int error) {
+bool forbid(long call, int error, std::uint32_t action = SECCOMP_RET_ERRNO) {
   std::array<sock_filter, 4> program{{
       BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
       BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, static_cast<std::uint32_t>(call), 0, 1),
-      BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | static_cast<std::uint32_t>(error)),
+      BPF_STMT(BPF_RET | BPF_K, action | static_cast<std::uint32_t>(error)),
       BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
   }};
   const sock_fprog filter{static_cast<unsigned short>(program.size()), program.data()};
   return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 &&
          prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) == 0;
-}
-
-TEST_F(UringDiskTest, AContainerThatForbidsRingsIsNamed) {
-  const auto said = [&](int error) {
-    return in_child([&] {
-      auto disk = UringDisk::create(path_, 1u << 20);
-      if (!disk.ok() || !forbid(SYS_io_uring_setup, error)) return std::string("cannot be tested");
-      std::array<std::byte, kBlockBytes> memory;
-      const Status attached = (*disk)->attach(memory);
-      return attached.ok() ? std::string("attached") : attached.error().message;
-    });
-  };
-  const std::string refused = said(EPERM);
-  for (const char* part : {"Operation not permitted", "sysctl kernel.io_uring_disabled", "Docker",
-                           "--security-opt seccomp="}) {
-    EXPECT_NE(refused.find(part), std::string::npos) << part << " is not in: " << refused;
-  }
-  EXPECT_NE(said(ENOSYS).find("built without it"), std::string::npos);
 }
 
 TEST_F(UringDiskTest, WhyThereIsNoRoomIsWhatTheSystemSays) {
@@ -250,6 +232,62 @@ std::string write_blocks(Disk& disk, std::byte* memory, std::uint32_t first, std
     }
   }
   return "";
+}
+
+TEST_F(UringDiskTest, ThreadsTakeOverWhicheverCallIsRefused) {
+  const auto said = [&](long call, int error) {
+    return in_child([&] {
+      const Aligned memory = aligned(std::size_t{Disk::kTransfersMax} * kBlockBytes);
+      const auto disk = UringDisk::create(path_, 1u << 20).value();
+      testing::internal::CaptureStderr();
+      CHECK(forbid(call, error));
+      const Status attached = disk->attach({});
+      const std::string warning = testing::internal::GetCapturedStderr();
+      if (!attached) return attached.error().message;
+      return write_blocks(*disk, memory.get(), 0, Disk::kTransfersMax) + warning;
+    });
+  };
+  for (const long call : {SYS_io_uring_setup, SYS_io_uring_register, SYS_io_uring_enter}) {
+    const std::string refused = said(call, EPERM);
+    EXPECT_TRUE(refused.starts_with("warning: io_uring is not available")) << refused;
+    for (const char* part : {"Operation not permitted", "sysctl kernel.io_uring_disabled", "Docker",
+                             "--security-opt seccomp="}) {
+      EXPECT_NE(refused.find(part), std::string::npos) << part << " is not in: " << refused;
+    }
+  }
+  EXPECT_NE(said(SYS_io_uring_setup, ENOSYS).find("built without it"), std::string::npos);
+}
+
+TEST_F(UringDiskTest, ThreadsReportNoWriteAsDoneWithoutItsSync) {
+  constexpr std::uint32_t kWrites = 20;
+  const auto failures = [&](SyncMethod sync, long failing_call) {
+    const Aligned block = aligned(kBlockBytes);
+    std::memset(block.get(), 7, kBlockBytes);
+    const auto disk = UringDisk::create(path_, 1u << 20, sync).value();
+    // If no write succeeds, a sync must have come before its write.
+    if (failing_call == SYS_pwritev) CHECK(forbid(SYS_fdatasync, 0, SECCOMP_RET_KILL_PROCESS));
+    CHECK(forbid(SYS_io_uring_setup, EPERM) && forbid(failing_call, EIO) && disk->attach({}).ok());
+    alarm(30);
+    for (std::uint32_t i = 0; i < kWrites; ++i) {
+      disk->start({true, i, std::uint64_t{i} * kBlockBytes, block.get(), kBlockBytes});
+    }
+    std::uint32_t failed = 0;
+    for (std::uint32_t ended = 0; ended < kWrites; usleep(1'000)) {
+      disk->submit();
+      std::array<TransferDone, Disk::kTransfersMax> done;
+      for (const TransferDone& each : std::span(done).first(disk->done(done))) {
+        ++ended;
+        if (each.result == -EIO) ++failed;
+      }
+    }
+    return std::to_string(failed);
+  };
+  for (const SyncMethod sync :
+       {SyncMethod::kWriteThrough, SyncMethod::kLinkedSync, SyncMethod::kSharedSync}) {
+    for (const long call : {SYS_fdatasync, SYS_pwritev}) {
+      EXPECT_EQ(in_child([&] { return failures(sync, call); }), std::to_string(kWrites));
+    }
+  }
 }
 
 TEST_F(UringDiskTest, WritesSucceedWhenTheKernelGetsNoThreadForThem) {

@@ -40,6 +40,19 @@ foreach name, parts : unit_tests
   endif
 endforeach
 
+# The unit tests of real files run on the fallback too, unless they need io_uring or use no queue.
+without_io_uring = files('without_io_uring.py')
+foreach name, cases : {
+  'recovery': 'UringDiskTest.*:-*KernelGetsNoThread*:*ThreadsTakeOver*:*SecondProcess*',
+  'watched_disk': '*',
+}
+  if name in unit_programs
+    test(name + '_without_io_uring', python,
+         args: [without_io_uring, unit_programs[name], '--gtest_filter=' + cases], suite: 'unit',
+         timeout: 300)
+  endif
+endforeach
+
 # As docs/internals/testing.md has it, but for sanitizers, with which `annulus` is not built.
 test('sim_seeds', sanitized ? annulus_sim : annulus,
      args: sanitized ? ['--seeds', '1..20'] : ['sim', '--seeds', '1..80'], depends: annulus_sim,

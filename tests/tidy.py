@@ -107,8 +107,7 @@ def complaints(path):
                 and folder not in ("dataplane", "tests") \
                 and name != "node/assembly/transports.cc":
             yield f"{name}:{number}: open it with transports.h, which applies the secret"
-        if re.match(r"#include [\"<]liburing", line) and folder != "recovery" \
-                and name != "tests/arm/blocking_uring.cc":  # It stands in for that library.
+        if re.match(r"#include [\"<]liburing", line) and folder != "recovery":
             yield f"{name}:{number}: liburing belongs in recovery only"
 
 

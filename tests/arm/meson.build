@@ -1,7 +1,7 @@
 # The tests of the cross build; see docs/operating/arm.md. Their programs run under qemu-user, and
 # the x86-64 programs that they are compared with are those of the release build.
 native = meson.project_source_root() / 'build'
-preloaded = shared_module('preloaded', 'blocking_uring.cc', 'multicast_options.cc', kwargs: library)
+preloaded = shared_module('preloaded', 'multicast_options.cc', kwargs: library)
 launchers = {}
 # qemu-user only pretends to have large pages: mincore() overruns its buffer then, and DPDK does not
 # start. So whole nodes run with them, and of the unit tests only those that give memory back.

@@ -7,6 +7,10 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdlib>
+
+/// Programs that the emulated one starts are the machine's own, and cannot load this library.
+[[gnu::constructor]] static void hide_from_children() { unsetenv("LD_PRELOAD"); }
 
 int setsockopt(int socket, int level, int name, const void* value, socklen_t bytes) noexcept {
   const bool is_ip = level == IPPROTO_IP;

@@ -27,7 +27,8 @@ SKIPPED = {
     },
     "recovery": {
         "DirectoryTest.ANewDirectoryIsDurableWithAllAboveIt": "qemu-user lacks ptrace()",
-        "UringDiskTest.AContainerThatForbidsRingsIsNamed": "qemu-user lacks seccomp filters",
+        "UringDiskTest.ThreadsTakeOverWhicheverCallIsRefused": "qemu-user lacks seccomp filters",
+        "UringDiskTest.ThreadsReportNoWriteAsDoneWithoutItsSync": "qemu-user lacks seccomp filters",
         "UringDiskTest.WhyThereIsNoRoomIsWhatTheSystemSays": "qemu-user lacks seccomp filters",
         "UringDiskTest.WritesSucceedWhenTheKernelGetsNoThreadForThem":
             "it is about the kernel's io_uring, which qemu-user lacks",

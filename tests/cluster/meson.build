@@ -93,6 +93,15 @@ foreach name, command : {
   test(name, python, args: command, suite: 'cluster', timeout: 300, env: python_env)
 endforeach
 
+foreach name, command : {
+  'checkpoints': [files('storage/checkpoints.py'), annulus],
+  'durable': [files('storage/durable.py'), annulus],
+  'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse'],
+}
+  test(name + '_without_io_uring', python, args: [without_io_uring, python.full_path(), command],
+       suite: 'cluster', timeout: 300, env: python_env)
+endforeach
+
 test('command_line', python, args: [files('configuration/command_line.py'), annulus],
      depends: [annulus_bench, annulus_sim], suite: 'cluster', timeout: 300, env: python_env)
 

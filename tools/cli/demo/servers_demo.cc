@@ -19,7 +19,7 @@ constexpr std::uint32_t kReferenceLogMb = 64;
 /// The limit for the load before the kill and after it, which keeps each list within one reply.
 constexpr double kFailoverPhaseSecondsMax = 2;
 
-/// Containers often forbid io_uring, and some file systems lack direct transfers.
+/// Some file systems lack direct transfers.
 bool can_hold_logs(const std::string& directory) {
   auto disk = recovery::UringDisk::create(directory + "/probe", recovery::kBlockBytes);
   return disk && disk.value()->attach({});

@@ -23,11 +23,10 @@ struct DoctorArguments {
 /// With a configuration, what only some nodes need is missed only if these are among them.
 std::vector<Finding> examine(const tools::Config* config, const std::string& name) {
   const Machine machine;
-  const bool disk = config != nullptr && config->cluster.durability == tools::Durability::kDisk;
   utsname system{};
   uname(&system);
   std::vector<Finding> findings = {check_kernel(system.release),
-                                   check_io_uring(disk),
+                                   check_io_uring(),
                                    check_clock_source(machine),
                                    check_time(),
                                    check_memory(machine),

@@ -70,16 +70,15 @@ Finding check_kernel(const std::string& release) {
           "install a newer kernel; Debian 12 has 6.1"};
 }
 
-Finding check_io_uring(bool needed) {
+Finding check_io_uring() {
   io_uring_params parameters{};
   const long ring = syscall(__NR_io_uring_setup, 2, &parameters);
   if (ring >= 0) {
     close(static_cast<int>(ring));
     return {"io_uring", Health::kGood, "available", "", ""};
   }
-  return {"io_uring", needed ? Health::kBad : Health::kWeak,
-          std::string("refused: ") + std::strerror(errno),
-          "acceptors write their logs with it (durability disk)",
+  return {"io_uring", Health::kWeak, std::string("refused: ") + std::strerror(errno),
+          "disk I/O uses threads instead, which is just as durable but may be slower",
           "sysctl -w kernel.io_uring_disabled=0; in a container, allow io_uring_setup, "
           "io_uring_enter and io_uring_register in its seccomp profile"};
 }

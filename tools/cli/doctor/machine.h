@@ -43,7 +43,7 @@ inline constexpr int kAnyNumaNode = -1;
 
 // One subject each. Some have a finding for each part of the machine.
 Finding check_kernel(const std::string& release);
-Finding check_io_uring(bool needed);
+Finding check_io_uring();
 Finding check_clock_source(const Machine& machine);
 Finding check_time();
 Finding check_memory(const Machine& machine);
