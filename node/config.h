@@ -153,7 +153,11 @@ struct ClusterConfig {
   std::string sentinel_name = "annulus";
   bool sentinel_spread = false;        // Each Sentinel port prefers its own proxy.
   bool sentinel_replica_role = false;  // The proxies other than the master report that role.
+  /// Keys with the same hash tag share a key class, and so a worker. Partitions imply that.
+  bool hash_tags = false;
 
+  /// Only then does `hash_tags` change what is stored and sent.
+  bool has_tags_without_partitions() const { return hash_tags && partitions == 1; }
   std::uint32_t count(NodeKind kind) const;
   const NodeConfig* find(const std::string& name) const;
   const ServerConfig* find_server(const std::string& name) const;
@@ -195,11 +199,13 @@ struct ProcessConfig {
   std::string speculate_writes = "auto";
   /// The most commands that a proxy or client puts into one batch.
   std::uint32_t batch_commands = 256;
-  /// The threads of each proxy. Each needs memory and a UDP port, so the number is never chosen
-  /// automatically. In an embedded Cluster each counts as one of its clients.
+  /// The threads of each proxy. Each needs memory and a UDP port, so the number is chosen
+  /// automatically only on request. In an embedded Cluster each counts as one of its clients.
   std::uint32_t proxy_threads = 1;
   /// The workers of a replica for which `cores` names no CPUs. No file sets this.
   std::uint32_t automatic_workers = 1;
+  /// The file says proxy_threads = "auto", so a server sets `proxy_threads` when it starts.
+  bool automatic_proxy_threads = false;
 };
 
 /// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.

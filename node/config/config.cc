@@ -83,6 +83,7 @@ class Writer {
     if (cluster.group.port != 0) out_ << "group = \"" << to_string(cluster.group) << "\"\n";
     out_ << "mtu = " << cluster.mtu << "\n";
     if (cluster.partitions > 1) out_ << "partitions = " << cluster.partitions << "\n";
+    if (cluster.has_tags_without_partitions()) out_ << "hash_tags = true\n";
     if (!shared && !cluster.secret_file.empty()) {
       out_ << "secret_file = " << std::quoted(cluster.secret_file)
            << "\nencrypt = " << cluster.encrypt << "\n";
@@ -194,7 +195,11 @@ class Writer {
          << process.speculate_writes << "\"\nbatch_commands = " << process.batch_commands
          << "\nverify_state = " << process.verify_state << "\ncompress = " << process.compress
          << "\nreads = \"" << process.reads << "\"\n";
-    if (process.proxy_threads != 1) out_ << "proxy_threads = " << process.proxy_threads << "\n";
+    if (process.automatic_proxy_threads) {
+      out_ << "proxy_threads = \"auto\"\n";
+    } else if (process.proxy_threads != 1) {
+      out_ << "proxy_threads = " << process.proxy_threads << "\n";
+    }
     if (!process.runtime.empty()) out_ << "runtime = " << std::quoted(process.runtime) << "\n";
     if (process.metrics.port != 0) {
       out_ << "metrics = \"" << to_string(process.metrics) << "\"\n";

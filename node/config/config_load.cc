@@ -1,6 +1,7 @@
 // Reads and validates the configuration file: load_config and parse_config of config.h.
 #include "node/config.h"
 
+#include <strings.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -99,6 +100,7 @@ class Loader {
                   "'partitions' has no meaning with mode = \"client-server\", where one replica "
                   "serves alone; remove it");
     }
+    hash_tags(reader);
     const bool multicast =
         out.mode == Mode::kSmr && out.dissemination == consensus::Dissemination::kMulticast;
     reader.endpoint("group", out.group);
@@ -122,6 +124,16 @@ class Loader {
                   "\"mymaster\"");
     }
     reader.finish();
+  }
+
+  void hash_tags(TomlReader& reader) {
+    ClusterConfig& out = config_.cluster;
+    out.hash_tags = out.partitions > 1;
+    reader.boolean("hash_tags", out.hash_tags);
+    if (out.hash_tags || out.partitions == 1) return;
+    reader.note("hash_tags",
+                "'hash_tags' in [cluster] is false, but a cluster with partitions always places "
+                "keys by their hash tags; remove it");
   }
 
   void secret(TomlReader& reader) {
@@ -384,6 +396,20 @@ class Loader {
     return &first == &node ? "" : "only the server's first node has it, " + quoted(first.name);
   }
 
+  void proxy_threads(TomlReader& reader) {
+    ProcessConfig& out = config_.process;
+    if (!reader.has("proxy_threads") || !reader.node()->at_path("proxy_threads").is_string()) {
+      return reader.number("proxy_threads", 1, kProxyThreadsMax, out.proxy_threads);
+    }
+    std::string word;
+    reader.text("proxy_threads", word);
+    out.automatic_proxy_threads = strcasecmp(word.c_str(), "auto") == 0;
+    if (out.automatic_proxy_threads) return;
+    reader.note("proxy_threads", "'proxy_threads' in [process] is '" + word +
+                                     "'; write \"auto\", or a number from 1 to " +
+                                     std::to_string(kProxyThreadsMax) + " without quotes");
+  }
+
   void process() {
     ProcessConfig& out = config_.process;
     TomlReader cores(mistakes_, root_.table("cores"), "[cores]");
@@ -423,7 +449,7 @@ class Loader {
     reader.choice("speculate_writes", speculate_writes_names(), writes);
     out.speculate_writes = speculate_writes_names()[writes];
     reader.number("batch_commands", 1, statemachine::kCommandsPerBatchMax, out.batch_commands);
-    reader.number("proxy_threads", 1, kProxyThreadsMax, out.proxy_threads);
+    proxy_threads(reader);
     reader.boolean("verify_state", out.verify_state);
     reader.boolean("compress", out.compress);
     std::size_t reads = 1;
