@@ -27,7 +27,7 @@ embed = static_library('embed', files(
 # Clusters of several processes: their configuration file, their transports, their clients.
 remote = static_library('remote', files(
     'config/config_load.cc',
-    'config/config_names.cc',
+    'config/config_edits.cc',
     'config/config_warnings.cc',
     'config/initial_members.cc',
     'config/program_name.cc',
@@ -38,6 +38,7 @@ remote = static_library('remote', files(
     'assembly/server.cc',
     'config/sentinel_keys.cc',
     'config/server_tables.cc',
+    'config/short_servers.cc',
     'config/toml_reader.cc',
     'assembly/transports.cc',
   ), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'),
@@ -65,11 +66,12 @@ unit_tests += {
   'slow_command_watch': [files('assembly/slow_command_watch_test.cc'), [embed]],
   'node': [files(
       'config/config_advice_test.cc',
-      'config/config_names_test.cc',
+      'config/config_edits_test.cc',
       'assembly/guarded_service_test.cc',
       'assembly/member_addresses_test.cc',
       'embedding/remote_cluster_test.cc',
       'config/secret_file_test.cc',
+      'config/short_servers_test.cc',
       'assembly/automatic_layout_test.cc',
       'assembly/server_test.cc',
     ), [remote]],

@@ -70,6 +70,26 @@ Status expect_one_port(const Config& config, const Server& server) {
 
 }  // namespace
 
+bool on_same_machine(const NodeConfig& a, const NodeConfig& b) {
+  const auto never_leaves_machine = [](const NodeConfig& node) {
+    return node.address.address >> 24 == dataplane::kLoopback >> 24 ||
+           node.device.starts_with("net_memif");
+  };
+  return a.address.address == b.address.address ||
+         (never_leaves_machine(a) && never_leaves_machine(b));
+}
+
+Status expect_own_directories(const Config& config, const std::vector<NodeConfig>& nodes) {
+  for (const NodeConfig& node : nodes) {
+    const NodeConfig& first = *std::ranges::find(nodes, node.directory, &NodeConfig::directory);
+    if (node.directory.empty() || first.name == node.name) continue;
+    return Error{config.path + ": '" + first.name + "' and '" + node.name +
+                 "' both have the directory '" + node.directory +
+                 "'; to use both on this machine, give one of them another 'directory'"};
+  }
+  return {};
+}
+
 bool Server::has(const std::string& node) const {
   return std::ranges::count(nodes, node, &NodeConfig::name) != 0;
 }
@@ -95,6 +115,7 @@ Result<Server> find_server(const Config& config, const std::string& names) {
     if (wanted.contains(node.name)) server.nodes.push_back(node);
   }
   if (Status shared = expect_one_port(config, server); !shared) return shared.error();
+  if (Status own = expect_own_directories(config, server.nodes); !own) return own.error();
   return server;
 }
 

@@ -27,4 +27,10 @@ Result<Server> find_server(const Config& config, const std::string& names);
 /// One entry for each [[servers]] table, followed by one for each node that is in none.
 std::vector<Server> servers_of(const ClusterConfig& cluster);
 
+/// The configuration does not name machines, so addresses and devices have to tell.
+bool on_same_machine(const NodeConfig& a, const NodeConfig& b);
+
+/// Nodes of different machines may have the same directory. Fails if two of these have.
+Status expect_own_directories(const Config& config, const std::vector<NodeConfig>& nodes);
+
 }  // namespace annulus::tools

@@ -13,6 +13,7 @@
 #include "consensus/wire/messages.h"
 #include "dataplane/core_map.h"
 #include "node/assembly/guarded_service.h"
+#include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
 #include "node/config/initial_members.h"
 #include "node/config/partitions.h"
@@ -20,6 +21,7 @@
 #include "node/config/secret_file.h"
 #include "node/config/sentinel_keys.h"
 #include "node/config/server_tables.h"
+#include "node/config/short_servers.h"
 #include "node/config/toml_reader.h"
 #include "node/services.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
@@ -60,13 +62,15 @@ class Loader {
     cluster();
     limits();
     services();
+    short_servers_.read(root_);
     nodes("acceptors", NodeKind::kAcceptor);
     nodes("replicas", NodeKind::kReplica);
     nodes("proxies", NodeKind::kProxy);
-    read_servers(mistakes_, root_.tables("servers"), node_tables_, config_.cluster);
+    read_servers(mistakes_, short_servers_.server_tables(), node_tables_, config_.cluster);
+    short_servers_.set_hosts(config_.cluster.servers);
     process();
     root_.finish();
-    whole();
+    if (short_servers_.is_complete()) whole();
     if (!mistakes_.none()) return Error{mistakes_.text()};
     for (const std::string& warning : config_warnings(config_.cluster, config_.process, unnamed_)) {
       config_.warnings.push_back(config_.path + ": " + warning);
@@ -192,7 +196,7 @@ class Loader {
         reader.text("name", service.name);
       } else {
         std::size_t which = service_names().size();
-        reader.choice("name", service_names(), which);
+        reader.choice("name", service_names(), which, /*is_exact=*/true);
         if (which < service_names().size()) service.name = service_names()[which];
       }
       // More than the key-value store's directory can name.
@@ -235,8 +239,11 @@ class Loader {
   }
 
   void nodes(const char* key, NodeKind kind) {
-    const std::string where = "[[" + std::string(key) + "]]";
-    for (const toml::table* table : root_.tables(key)) {
+    std::vector<const toml::table*> tables = root_.tables(key);
+    std::ranges::copy(short_servers_.node_tables(kind), std::back_inserter(tables));
+    for (const toml::table* table : tables) {
+      const std::string where =
+          "[[" + std::string(mistakes_.is_made(table) ? "servers" : key) + "]]";
       TomlReader reader(mistakes_, table, where);
       NodeConfig node;
       node.kind = kind;
@@ -354,7 +361,8 @@ class Loader {
         reader.note("address", "address " + dataplane::to_string(node.address) + by +
                                    "give each node its own address or port");
       }
-      if (other.directory == node.directory && !node.directory.empty()) {
+      if (other.directory == node.directory && !node.directory.empty() &&
+          on_same_machine(node, other)) {
         reader.note("directory", "directory " + quoted(node.directory) + by +
                                      "give each node its own directory");
       }
@@ -418,6 +426,7 @@ class Loader {
       std::string list;
       cores.text(role.c_str(), list);
       if (list.empty()) continue;
+      if (is_same_word(list, "auto")) list = "auto";
       out.cores[role] = list;
       if (const std::string why = why_no_stage(role); !why.empty()) {
         cores.note(role.c_str(), quoted(role) + " in [cores]: there is no such stage; " + why);
@@ -520,6 +529,7 @@ class Loader {
   TomlReader root_;
   Config& config_;
   const ServiceNames names_;
+  ShortServers short_servers_{mistakes_, config_.cluster};
   std::vector<const toml::table*> node_tables_;  // one for each of config_.cluster.nodes
   std::vector<std::string> unnamed_;             // the default names that were given
 };
@@ -552,7 +562,8 @@ Result<Config> load_config(const std::string& path, ServiceNames names) {
   text << file.rdbuf();
   if (!file) {
     return Error{path + ": cannot be read; give --config a file that exists (" + program_name() +
-                 " dev --processes --dir D writes one to start from)"};
+                 (offers_redis() ? " init HOST HOST HOST writes one)"
+                                 : " dev --processes --dir D writes one to start from)")};
   }
   return parse_config(text.str(), path, names);
 }

@@ -82,6 +82,12 @@ void warn_of_weaker_proxies(const ClusterConfig& cluster, std::vector<std::strin
 
 }  // namespace
 
+std::vector<std::string> weaker_proxies(const ClusterConfig& cluster) {
+  std::vector<std::string> warnings;
+  warn_of_weaker_proxies(cluster, warnings);
+  return warnings;
+}
+
 std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,
                                          const std::vector<std::string>& unnamed) {
   std::vector<std::string> warnings;

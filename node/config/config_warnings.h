@@ -9,6 +9,9 @@
 
 namespace annulus::tools {
 
+/// Returns the warnings of proxies that are less protected than another.
+std::vector<std::string> weaker_proxies(const ClusterConfig& cluster);
+
 /// `unnamed` are the default names of the nodes whose tables have no `name`.
 std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,
                                          const std::vector<std::string>& unnamed);

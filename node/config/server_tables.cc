@@ -3,13 +3,11 @@
 #include <algorithm>
 
 #include "dataplane/dpdk/host_checks.h"
+#include "node/config/short_servers.h"
 
 namespace annulus::tools {
 namespace {
 
-constexpr const char* kPortKeys[] = {
-    "device",       "eal",       "hugepages",       "memory_mib",
-    "link_wait_ms", "rx_queues", "rx_queue_frames", "tx_queue_frames"};
 constexpr const char* kNodeTables[] = {"[[acceptors]]", "[[replicas]]", "[[proxies]]"};
 constexpr const char* kDeviceExample =
     "\"0000:01:00.0\" or \"net_memif0,role=client,socket=/run/a1.sock\"";
@@ -40,8 +38,8 @@ class ServerTables {
     ServerConfig server{"server" + std::to_string(cluster_.servers.size() + 1), {}};
     reader.text("name", server.name);
     check_name(reader, server.name);
-    reader.require("nodes", R"(["acceptor1", "replica1", "proxy1"])");
-    std::vector<std::string> names = {""};  // stays so if the key is missing or of a wrong type
+    refuse_short_keys(reader);
+    std::vector<std::string> names = {""};  // stays so if the key is of a wrong type
     reader.texts("nodes", names);
     if (names.empty()) {
       reader.note("nodes", "server '" + server.name + "' has no nodes; list some, or remove it");

@@ -1,6 +1,7 @@
 #include "node/config/toml_reader.h"
 
 #include <algorithm>
+#include <cctype>
 
 #include "node/config.h"
 
@@ -32,7 +33,19 @@ std::string range(std::uint64_t low, std::uint64_t high) {
 
 }  // namespace
 
+bool is_same_word(const std::string& a, const std::string& b) {
+  return std::ranges::equal(
+      a, b, [](unsigned char x, unsigned char y) { return std::tolower(x) == std::tolower(y); });
+}
+
+void Mistakes::set_origin(const toml::node& made, const toml::node& origin) {
+  made_lines_[&made] = origin.source().begin.line;
+  if (!made.is_array()) return;
+  for (const toml::node& element : *made.as_array()) made_lines_[&element] = made_lines_[&made];
+}
+
 void Mistakes::note(const toml::node* node, const std::string& what) {
+  if (is_made(node)) return note_line(made_lines_.at(node), what);
   note_line(node == nullptr ? 0 : node->source().begin.line, what);
 }
 
@@ -41,7 +54,11 @@ void Mistakes::note_line(std::uint32_t line, const std::string& what) {
 }
 
 std::string Mistakes::text() const {
-  std::vector<std::pair<std::uint32_t, std::string>> sorted = found_;
+  std::vector<std::pair<std::uint32_t, std::string>> sorted;
+  // A wrong default is found once for each server.
+  for (const auto& each : found_) {
+    if (std::ranges::count(sorted, each) == 0) sorted.push_back(each);
+  }
   std::stable_sort(sorted.begin(), sorted.end(),
                    [](const auto& a, const auto& b) { return a.first < b.first; });
   std::string text;
@@ -62,11 +79,15 @@ void TomlReader::wrong_type(const char* key, const toml::node& node, const char*
                             "; it must be " + wanted);
 }
 
-void TomlReader::text(const char* key, std::string& out) {
+bool TomlReader::text(const char* key, std::string& out) {
   const toml::node* node = find(key);
-  if (node == nullptr) return;
-  if (!node->is_string()) return wrong_type(key, *node, "a string");
-  out = node->as_string()->get();
+  if (node == nullptr) return false;
+  if (node->is_string()) {
+    out = node->as_string()->get();
+  } else {
+    wrong_type(key, *node, "a string");
+  }
+  return node->is_string();
 }
 
 void TomlReader::boolean(const char* key, bool& out) {
@@ -144,12 +165,15 @@ bool TomlReader::numbers(const char* key, std::uint64_t high, std::vector<std::u
   return right;
 }
 
-void TomlReader::choice(const char* key, const std::vector<std::string>& names, std::size_t& out) {
+void TomlReader::choice(const char* key, const std::vector<std::string>& names, std::size_t& out,
+                        bool is_exact) {
   const toml::node* node = find(key);
   if (node == nullptr) return;
   if (!node->is_string()) return wrong_type(key, *node, "a string");
   const std::string& value = node->as_string()->get();
-  const auto found = std::find(names.begin(), names.end(), value);
+  const auto found = std::ranges::find_if(names, [&](const std::string& name) {
+    return is_exact ? name == value : is_same_word(name, value);
+  });
   if (found != names.end()) {
     out = static_cast<std::size_t>(found - names.begin());
     return;

@@ -23,6 +23,7 @@ void add_config_command(CLI::App& app, int& status);
 void add_demo_command(CLI::App& app, int& status);
 void add_dev_command(CLI::App& app, int& status);
 void add_hub_command(CLI::App& app, int& status);
+void add_init_command(CLI::App& app, int& status);
 void add_inspect_command(CLI::App& app, int& status);
 void add_keygen_command(CLI::App& app, int& status);
 /// Adds `import` and `export`.

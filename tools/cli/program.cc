@@ -75,6 +75,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
                                         ", wire version " +
                                         std::to_string(dataplane::kWireVersion));
   int status = 0;
+  tools::add_init_command(app, status);
   for (const AddCommand& add : more) add(app, status);
   tools::add_dev_command(app, status);
   tools::add_node_commands(app, status);

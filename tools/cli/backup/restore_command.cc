@@ -39,6 +39,7 @@ Result<std::vector<NodeConfig>> nodes_to_restore(const Config& config, const std
     if (Status empty = expect_empty_directory(*node); !empty) return empty.error();
     nodes.push_back(*node);
   }
+  if (Status own = expect_own_directories(config, nodes); !own) return own.error();
   if (!nodes.empty()) return nodes;
   return Error{config.path + ": no acceptor or replica with a 'directory' " +
                (name.empty() ? "has an address of this machine" : "is among '" + name + "'") +

@@ -5,11 +5,13 @@
 #include <nlohmann/json.hpp>
 
 #include "node/config.h"
+#include "node/config/config_edits.h"
 #include "node/config/partitions.h"
 #include "tools/cli/cluster/cluster_answers.h"
 #include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/member_changes.h"
+#include "tools/cli/cluster/server_change.h"
 #include "tools/cli/cluster/upgrade_command.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -25,12 +27,16 @@ using nlohmann::json;
 // Exit statuses, for scripts.
 constexpr int kUnanswered = 1;
 
+constexpr double kNodeChangeSeconds = 10;
+/// The operator may still have to copy the files, and to start the server.
+constexpr double kServerChangeSeconds = 600;
+
 struct ClusterArguments {
   std::string file;
-  std::string node;  // who comes, or goes
-  std::string instead;
+  Succession names;
+  NewServer table;
   std::uint64_t operation = 0;
-  double seconds = 10;
+  std::optional<double> seconds;
   bool json = false;
   bool check = false;
 };
@@ -143,30 +149,31 @@ Status expect_spare(const Config& config, const NodeConfig& goes, const Change& 
                " cluster status says that it executes"};
 }
 
-Result<Change> make_change(const ClusterArguments& arguments, const Config& config, ChangeVerb verb,
+Result<Change> make_change(const Succession& nodes, std::uint64_t operation, const Config& config,
                            const json& best) {
-  const auto node = find_member(config, arguments.node);
+  const ChangeVerb verb = nodes.verb();
+  const auto node = find_member(config, verb == ChangeVerb::kAdd ? nodes.joining : nodes.leaving);
   if (!node) return node.error();
   Change change;
   change.verb = verb;
   change.kind = (*node)->kind == NodeKind::kAcceptor ? consensus::JoinKind::kAcceptor
                                                      : consensus::JoinKind::kReplica;
-  change.operation = arguments.operation != 0 ? arguments.operation : new_operation();
+  change.operation = operation;
   if (verb != ChangeVerb::kAdd) {
     const json* const member = member_at(**node, best);
     if (member == nullptr) {
-      return Error{arguments.node + ", at " + dataplane::to_string((*node)->address) +
+      return Error{nodes.leaving + ", at " + dataplane::to_string((*node)->address) +
                    ", is not a member; see " + program_name() + " cluster status"};
     }
     change.member = consensus::NodeId{(*member)["id"].get<std::uint32_t>()};
   }
   const NodeConfig* comes = *node;
   if (verb == ChangeVerb::kReplace) {
-    const auto other = find_member(config, arguments.instead);
+    const auto other = find_member(config, nodes.joining);
     if (!other) return other.error();
     if ((*other)->kind != (*node)->kind) {
-      return Error{arguments.instead + " is " + with_article((*other)->kind) + ", " +
-                   arguments.node + " " + with_article((*node)->kind)};
+      return Error{nodes.joining + " is " + with_article((*other)->kind) + ", " + nodes.leaving +
+                   " " + with_article((*node)->kind)};
     }
     comes = *other;
   }
@@ -180,23 +187,121 @@ Result<Change> make_change(const ClusterArguments& arguments, const Config& conf
   return change;
 }
 
-int change_members(const ClusterArguments& arguments, const Config& config, ChangeVerb verb) {
-  const auto best = members_now(config);
-  if (!best) return exit_status(best.error());
-  const auto change = make_change(arguments, config, verb, *best);
-  if (!change) return exit_status(change.error());
-  json now;
-  if (const int status = carry_out(config, *change, Patience(arguments.seconds), now)) {
-    return status;
+/// Makes the changes in turn. The last one has the id that the operator has given.
+int change_nodes(const ClusterArguments& arguments, const Config& config,
+                 const std::vector<Succession>& steps, const Patience& patience, json members) {
+  std::uint64_t operation = arguments.operation;
+  for (const Succession& step : steps) {
+    const bool is_given = arguments.operation != 0 && &step == &steps.back();
+    operation = is_given ? arguments.operation : new_operation();
+    const auto change = make_change(step, operation, config, members);
+    if (!change) return exit_status(change.error());
+    if (const int status = carry_out(config, *change, patience, members)) return status;
+    if (arguments.json) continue;
+    std::printf("operation %llu: done, configuration %u in force from instance %llu\n",
+                static_cast<unsigned long long>(operation), members["epoch"].get<unsigned>(),
+                members["from"].get<unsigned long long>());
   }
-  const auto number = static_cast<unsigned long long>(change->operation);
   if (arguments.json) {
-    std::printf("%s\n", json{{"operation", number}, {"members", now}}.dump().c_str());
-  } else {
-    std::printf("operation %llu: done, configuration %u in force from instance %llu\n", number,
-                now["epoch"].get<unsigned>(), now["from"].get<unsigned long long>());
+    std::printf("%s\n", json{{"operation", operation}, {"members", members}}.dump().c_str());
   }
+  std::fflush(stdout);
   return 0;
+}
+
+/// Returns the configuration with the joining server, whose table it first writes if that is new.
+Result<Config> with_joining_server(const ClusterArguments& arguments, const Config& config) {
+  NewServer table = arguments.table;
+  table.name = arguments.names.joining;
+  table.joins = true;
+  if (table.host.empty()) {
+    if (Status known = expect_server(config, table.name); !known) return known.error();
+    return config;
+  }
+  if (const ServerConfig* const listed = config.cluster.find_server(table.name)) {
+    if (listed->host == table.host) return config;
+    return Error{config.path + ": has a server '" + table.name +
+                 "' with another host; choose a new name, or `cluster remove` that server first"};
+  }
+  if (Status added = append_server_table(config.path, table); !added) return added.error();
+  std::fprintf(stderr, "Added %s to %s.\n", table.name.c_str(), config.path.c_str());
+  return load_config(config.path, ServiceNames::kAny);
+}
+
+void forget_server(const Config& config, const ServerConfig& server) {
+  const Status deleted = server.host.empty() ? Status(Error{"its nodes have their own tables"})
+                                             : delete_server_table(config.path, server.name);
+  std::fprintf(stderr, "%s is no longer a member. Stop it, and disable its unit.\n",
+               server.name.c_str());
+  if (deleted) return;
+  std::fprintf(stderr, "Delete it from %s yourself (%s).\n", config.path.c_str(),
+               deleted.error().message.c_str());
+}
+
+int change_servers(const ClusterArguments& arguments, const Config& before, const json& members) {
+  const Succession& names = arguments.names;
+  if (const Status known = expect_server(before, names.leaving); !known) return exit_status(known);
+  const Result<Config> config = with_joining_server(arguments, before);
+  if (!config) return exit_status(config.error());
+  const auto steps = plan_server_change(*config, names, members);
+  if (!steps) return exit_status(steps.error());
+  const Patience patience(arguments.seconds.value_or(kServerChangeSeconds));
+  if (!await_joining_nodes(*config, names.joining, *steps, patience)) {
+    print_error(names.joining +
+                " does not answer, so the members are unchanged. Start it and repeat this command, "
+                "or take it out of the file with `cluster remove`");
+    return kNotDone;
+  }
+  // A member may have got another id during the wait.
+  const auto present = members_now(*config);
+  if (!present) return exit_status(present.error());
+  if (const int status = change_nodes(arguments, *config, *steps, patience, *present))
+    return status;
+  if (!names.joining.empty()) std::fprintf(stderr, "%s is a member.\n", names.joining.c_str());
+  if (!names.leaving.empty()) forget_server(*config, *config->cluster.find_server(names.leaving));
+  std::fprintf(stderr, "Copy %s to the other servers. They need no restart.\n",
+               config->path.c_str());
+  return 0;
+}
+
+int change_members(const ClusterArguments& arguments, const Config& config) {
+  const auto members = members_now(config);
+  if (!members) return exit_status(members.error());
+  const Succession& names = arguments.names;
+  const std::string& first = names.leaving.empty() ? names.joining : names.leaving;
+  const bool is_node = config.cluster.find(first) != nullptr || config.cluster.servers.empty();
+  if (!is_node || !arguments.table.host.empty()) return change_servers(arguments, config, *members);
+  return change_nodes(arguments, config, {names},
+                      Patience(arguments.seconds.value_or(kNodeChangeSeconds)), *members);
+}
+
+void add_change_options(CLI::App& command, ClusterArguments& arguments, ChangeVerb verb) {
+  // An unset variable in a script must not turn a replacement into a removal.
+  const auto not_empty = [](const std::string& word) {
+    return std::string(word.empty() ? "must not be empty" : "");
+  };
+  if (verb != ChangeVerb::kAdd) {
+    command.add_option("old", arguments.names.leaving, "The server or node that leaves")
+        ->required()
+        ->check(not_empty);
+  }
+  if (verb != ChangeVerb::kRemove) {
+    command.add_option("new", arguments.names.joining, "The server or node that joins")
+        ->required()
+        ->check(not_empty);
+    NewServer& table = arguments.table;
+    CLI::Option* const host =
+        command
+            .add_option("--host", table.host, "First add the server to the file, with this host")
+            ->check(not_empty);
+    command.add_option("--client-host", table.client_host, "Where Redis clients reach it")
+        ->needs(host);
+    command.add_option("--device", table.device, "Its DPDK device")->needs(host);
+  }
+  command.add_option("--operation", arguments.operation,
+                     "An id of your choice for this change; repeating the command with it is safe");
+  command.add_option("--seconds", arguments.seconds,
+                     "How long to wait for the change (default: 600 for a server, 10 for a node)");
 }
 
 template <typename Run>
@@ -228,25 +333,12 @@ void add_cluster_command(CLI::App& app, int& status) {
   add_wait_command(*cluster, status);
   const auto changer = [&](const char* name, const char* text, ChangeVerb verb) {
     CLI::App* command = cluster->add_subcommand(name, text);
-    command->add_option("node", arguments->node, "Name of the node in the configuration file")
-        ->required();
-    if (verb == ChangeVerb::kReplace) {
-      command->add_option("by", arguments->instead, "Name of the node that replaces it")
-          ->required();
-    }
-    command->add_option(
-        "--operation", arguments->operation,
-        "An id of your choice for this change; repeating the command with it is safe");
-    command->add_option("--seconds", arguments->seconds, "How many seconds to wait for the change")
-        ->capture_default_str();
-    set_callback(command, arguments, status,
-                 [verb](const ClusterArguments& given, const Config& config) {
-                   return change_members(given, config, verb);
-                 });
+    add_change_options(*command, *arguments, verb);
+    set_callback(command, arguments, status, change_members);
   };
-  changer("add", "Add a running acceptor or replica that has joins = true", ChangeVerb::kAdd);
-  changer("remove", "Remove an acceptor or a replica", ChangeVerb::kRemove);
-  changer("replace", "Replace an acceptor or a replica with another one", ChangeVerb::kReplace);
+  changer("add", "Add a server, or a single acceptor or replica", ChangeVerb::kAdd);
+  changer("remove", "Remove a server, or a single acceptor or replica", ChangeVerb::kRemove);
+  changer("replace", "Replace a server, an acceptor or a replica", ChangeVerb::kReplace);
   add_move_command(*cluster, status);
   add_upgrade_command(*cluster, status);
   add_recover_command(*cluster, status);

@@ -8,7 +8,7 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "node/config/config_names.h"
+#include "node/config/config_edits.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"

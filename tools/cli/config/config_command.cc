@@ -127,13 +127,13 @@ void add_config_command(CLI::App& app, int& status) {
                              "Report every mistake with its line, and anything that would keep the "
                              "nodes from starting on this machine; exit 1 if there is a problem");
   check_command->add_option("file", arguments->file, "Configuration file")->required();
-  check_command->add_option("--name", arguments->name,
+  check_command->add_option("--name,--server", arguments->name,
                             "Also check that this server or node can start on this machine");
   check_command->add_flag("--json", arguments->json, "Report as one JSON object");
   CLI::App* show_command = config->add_subcommand(
       "show", "Print the effective configuration, with core plans and memory");
   show_command->add_option("file", arguments->file, "Configuration file")->required();
-  show_command->add_option("--name", arguments->name, "Of this server or node only");
+  show_command->add_option("--name,--server", arguments->name, "Of this server or node only");
   show_command->callback([arguments, &status] { status = show(*arguments); });
   check_command->callback([arguments, &status] { status = check(*arguments); });
 }

@@ -327,7 +327,7 @@ void add_process_options(CLI::App& dev, DevArguments& arguments) {
       dev.add_flag("--per-node", arguments.per_node,
                    "Run each node in its own process, so that nodes can be killed separately");
   CLI::Option* transport = dev.add_option("--transport", arguments.transport, "Between processes")
-                               ->check(CLI::IsMember({"udp", "memif"}))
+                               ->transform(CLI::IsMember({"udp", "memif"}, CLI::ignore_case))
                                ->capture_default_str();
   CLI::Option* mtu = dev.add_option("--mtu", arguments.mtu,
                                     "MTU between processes. The default is 1500 over memif, and "
@@ -399,7 +399,7 @@ void add_dev_command(CLI::App& app, int& status) {
   dev->add_option(
          "--durability", arguments->durability,
          "Where acceptors keep their votes; with disk, an existing cluster in DIR is restarted")
-      ->check(CLI::IsMember({"memory", "disk"}))
+      ->transform(CLI::IsMember({"memory", "disk"}, CLI::ignore_case))
       ->capture_default_str();
   dev->add_option("--log-mb", arguments->log_mb,
                   "With disk: the size of each acceptor's log in MiB; existing logs grow to it. "
@@ -421,16 +421,16 @@ void add_dev_command(CLI::App& app, int& status) {
         return cpus ? std::string() : cpus.error().message;
       });
   dev->add_option("--execution", arguments->execution, "How these workers share the commands")
-      ->check(CLI::IsMember(statemachine::execution_mode_names()));
+      ->transform(CLI::IsMember(statemachine::execution_mode_names(), CLI::ignore_case));
   dev->add_option(
          "--recovery", arguments->recovery,
          "How a restarted replica loads its state. With ranges it answers for each key class "
          "as soon as that class is loaded; the others are the papers' baselines")
-      ->check(CLI::IsMember(recovery_mode_names()));
+      ->transform(CLI::IsMember(recovery_mode_names(), CLI::ignore_case));
   dev->add_option("--idle", arguments->idle,
                   "What cores do without work. With doze they sleep while no client uses the "
                   "cluster; with auto they keep polling, as servers do")
-      ->check(CLI::IsMember({"doze", "auto", "spin", "yield", "sleep"}))
+      ->transform(CLI::IsMember({"doze", "auto", "spin", "yield", "sleep"}, CLI::ignore_case))
       ->capture_default_str();
   dev->callback([arguments, &status] { status = run(*arguments); });
 }

@@ -100,7 +100,8 @@ void add_doctor_command(CLI::App& app, int& status) {
   CLI::Option* file =
       doctor->add_option("--config", arguments->file,
                          "Also check what this configuration's nodes on this machine need");
-  doctor->add_option("--name", arguments->name, "Only this server, or these nodes")->needs(file);
+  doctor->add_option("--name,--server", arguments->name, "Only this server, or these nodes")
+      ->needs(file);
   doctor->add_flag("--json", arguments->json, "Report as JSON");
   doctor->callback([arguments, &status] { status = run(*arguments); });
 }

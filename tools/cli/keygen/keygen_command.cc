@@ -86,7 +86,7 @@ void add_keygen_command(CLI::App& app, int& status) {
   keygen
       ->add_option("--rotate", arguments->step,
                    "Take one step of a rotation: add a new key, switch to it, drop the old one")
-      ->check(CLI::IsMember({"add", "switch", "drop"}));
+      ->transform(CLI::IsMember({"add", "switch", "drop"}, CLI::ignore_case));
   keygen->callback([arguments, &status] {
     status = exit_status(arguments->step.empty() ? create_secret(arguments->file)
                                                  : rotate_secret(arguments->file, arguments->step));

@@ -21,16 +21,6 @@
 namespace annulus::tools {
 namespace {
 
-/// The configuration does not name machines, so addresses and devices have to tell.
-bool on_same_machine(const NodeConfig& a, const NodeConfig& b) {
-  const auto never_leaves_machine = [](const NodeConfig& node) {
-    return node.address.address >> 24 == dataplane::kLoopback >> 24 ||
-           node.device.starts_with("net_memif");
-  };
-  return a.address.address == b.address.address ||
-         (never_leaves_machine(a) && never_leaves_machine(b));
-}
-
 MetricsAddress metrics_address(const Config& config, const Server& server) {
   MetricsAddress address{config.process.metrics};
   const NodeConfig& first = server.nodes.front();

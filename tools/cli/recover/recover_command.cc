@@ -30,6 +30,7 @@ using NamedNodes = std::vector<const NodeConfig*>;
 
 Result<NamedNodes> find_named_nodes(const Config& config, const std::string& names) {
   NamedNodes nodes;
+  std::vector<NodeConfig> listed;
   std::istringstream list(names);
   for (std::string name; std::getline(list, name, ',');) {
     const Result<Server> server = find_server(config, name);
@@ -37,8 +38,10 @@ Result<NamedNodes> find_named_nodes(const Config& config, const std::string& nam
     for (const NodeConfig& each : server->nodes) {
       const NodeConfig* const node = config.cluster.find(each.name);
       if (std::ranges::count(nodes, node) == 0) nodes.push_back(node);
+      listed.push_back(each);
     }
   }
+  if (Status own = expect_own_directories(config, listed); !own) return own.error();
   return nodes;
 }
 

@@ -1,4 +1,4 @@
-#include "node/config/config_names.h"
+#include "node/config/config_edits.h"
 
 #include <gtest/gtest.h>
 

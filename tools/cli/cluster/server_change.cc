@@ -1,0 +1,70 @@
+#include "tools/cli/cluster/server_change.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <nlohmann/json.hpp>
+
+#include "node/config/program_name.h"
+#include "tools/cli/cluster/cluster_answers.h"
+
+namespace annulus::tools {
+
+Status expect_server(const Config& config, const std::string& name) {
+  if (name.empty() || config.cluster.find_server(name) != nullptr) return {};
+  std::string names;
+  for (const ServerConfig& server : config.cluster.servers) {
+    names += (names.empty() ? "; its servers are: " : ", ") + server.name;
+  }
+  return Error{config.path + ": has no server '" + name + "'" + names +
+               ". A server that is new needs --host"};
+}
+
+Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,
+                                                   const nlohmann::json& members) {
+  std::vector<Succession> steps;
+  for (const NodeKind kind : {NodeKind::kReplica, NodeKind::kAcceptor}) {
+    std::vector<std::string> leaving;
+    std::vector<std::string> joining;
+    bool has_joined = false;
+    for (const NodeConfig& node : config.cluster.nodes) {
+      const ServerConfig* const server = config.cluster.server_of(node.name);
+      if (node.kind != kind || server == nullptr) continue;
+      const bool is_member = member_at(node, members) != nullptr;
+      if (server->name == servers.leaving && is_member) leaving.push_back(node.name);
+      if (server->name == servers.joining && !is_member) joining.push_back(node.name);
+      if (server->name == servers.joining && is_member) has_joined = true;
+    }
+    if (has_joined && joining.empty() && !leaving.empty()) {
+      return Error{servers.joining + " is a member already, so it cannot replace " +
+                   servers.leaving + "; name a new server, or use `cluster remove`"};
+    }
+    const std::size_t count = std::max(leaving.size(), joining.size());
+    leaving.resize(count);
+    joining.resize(count);
+    for (std::size_t i = 0; i < count; ++i) steps.push_back({leaving[i], joining[i]});
+  }
+  return steps;
+}
+
+bool await_joining_nodes(const Config& config, const std::string& server,
+                         const std::vector<Succession>& steps, const Patience& patience) {
+  const auto all_answer = [&] {
+    return std::ranges::none_of(ask_cluster(config).nodes, [&](const NodeAnswer& node) {
+      return node.told.is_null() && std::ranges::count(steps, node.name, &Succession::joining) != 0;
+    });
+  };
+  if (server.empty() || all_answer()) return true;
+  std::fprintf(stderr,
+               "Waiting for %s. Copy the folder of %s to its machine, and start it there with one "
+               "of:\n  systemctl enable --now annulus%s@%s\n  %s node --config %s --name %s "
+               "--auto\n",
+               server.c_str(), config.path.c_str(),
+               config.cluster.transport == TransportKind::kDpdk ? "-dpdk" : "", server.c_str(),
+               program_name().c_str(), config.path.c_str(), server.c_str());
+  while (patience.wait()) {
+    if (all_answer()) return true;
+  }
+  return false;
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,37 @@
+// Turns the addition, removal or replacement of a server into changes of single members. It leaves
+// out those that are done, so an interrupted command can be repeated.
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <vector>
+
+#include "tools/cli/cluster/member_changes.h"
+
+namespace annulus::tools {
+
+/// The names of two servers, or of two nodes. One is empty unless it is a replacement.
+struct Succession {
+  consensus::ChangeVerb verb() const {
+    if (leaving.empty()) return consensus::ChangeVerb::kAdd;
+    return joining.empty() ? consensus::ChangeVerb::kRemove : consensus::ChangeVerb::kReplace;
+  }
+
+  std::string leaving;
+  std::string joining;
+};
+
+/// Fails unless `name` is empty or a server of the file.
+Status expect_server(const Config& config, const std::string& name);
+
+/// Returns the changes of nodes that remain. Acceptors come last, because the command may be
+/// talking to the cluster through the one that leaves.
+Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,
+                                                   const nlohmann::json& members);
+
+/// Waits until all joining nodes answer, since a change for a node that does not run would block
+/// later ones. It tells the operator how to start `server`. Returns false if the time is up.
+bool await_joining_nodes(const Config& config, const std::string& server,
+                         const std::vector<Succession>& steps, const Patience& patience);
+
+}  // namespace annulus::tools

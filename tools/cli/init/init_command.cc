@@ -1,0 +1,254 @@
+// `annulus init`: writes the folder of a new cluster, and prints the commands that start it.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <cerrno>
+#include <cstdio>
+#include <cstring>
+#include <filesystem>
+#include <map>
+
+#include "dataplane/udp/udp_socket.h"
+#include "node/assembly/restore.h"
+#include "node/config/config_edits.h"
+#include "node/config/program_name.h"
+#include "node/config/secret_file.h"
+#include "node/services.h"
+#include "recovery/directory.h"
+#include "tools/cli/commands.h"
+
+namespace annulus::tools {
+namespace {
+
+struct InitArguments {
+  std::vector<std::string> hosts;
+  std::vector<std::string> client_hosts;
+  std::vector<std::string> devices;
+  std::string folder = "annulus-cluster";
+  std::optional<std::string> data_directory;
+  std::optional<std::string> bind;
+  std::map<std::string, std::optional<std::uint32_t>> numbers;  // by key of [server_defaults]
+  std::uint32_t metrics_port = 9'464;
+};
+
+struct NewFile {
+  std::string path;
+  std::string text;
+  mode_t mode;
+};
+
+std::uint64_t new_cluster_id() {
+  std::uint64_t id = 0;
+  while (id == 0 || is_restored_id(id)) {
+    dataplane::auth::fill_random(std::as_writable_bytes(std::span(&id, 1)));
+    id >>= 1U;  // The integers of TOML are signed.
+  }
+  return id;
+}
+
+/// It has 160 random bits, and needs no quoting in a shell or a URL.
+std::string new_password() {
+  constexpr std::string_view kLetters = "abcdefghijklmnopqrstuvwxyz234567";
+  std::string password(32, '\0');
+  dataplane::auth::fill_random(std::as_writable_bytes(std::span(password)));
+  for (char& c : password) c = kLetters[static_cast<unsigned char>(c) % kLetters.size()];
+  return password;
+}
+
+Result<std::vector<NewServer>> servers_to_create(const InitArguments& given) {
+  const std::size_t count = given.hosts.size();
+  if (count % 2 == 0 || count > consensus::kAcceptorsMax) {
+    return Error{"a cluster cannot be created with " + std::to_string(count) +
+                 " servers; name 3 hosts to survive one failure, 5 for two, and at most " +
+                 std::to_string(consensus::kAcceptorsMax)};
+  }
+  if (given.devices.size() > 1 && given.devices.size() != count) {
+    return Error{"give --device once for all servers, or once for each of them"};
+  }
+  if (!given.client_hosts.empty() && given.client_hosts.size() != count) {
+    return Error{"--client-hosts needs one host for each server, separated by commas"};
+  }
+  std::vector<NewServer> servers;
+  for (std::size_t i = 0; i < count; ++i) {
+    const std::string& word = given.hosts[i];
+    NewServer server{"server" + std::to_string(i + 1), word};
+    if (const std::size_t equals = word.find('='); equals != std::string::npos) {
+      server = {word.substr(0, equals), word.substr(equals + 1)};
+    }
+    if (!given.client_hosts.empty()) server.client_host = given.client_hosts[i];
+    if (given.devices.size() > 1) server.device = given.devices[i];
+    servers.push_back(server);
+  }
+  return servers;
+}
+
+/// Returns the file up to its first server.
+std::string initial_settings(const InitArguments& given, const NewServer& first) {
+  std::string text =
+      "# Every server has a copy of this folder. See \"Configuration\" in the manual.\n"
+      "[cluster]\nid = " +
+      std::to_string(new_cluster_id()) + "\n";
+  text += given.devices.empty()
+              ? "mtu = 1280                 # This fits any network, also through a tunnel.\n"
+              : "transport = \"dpdk\"\n";
+  text +=
+      "dissemination = \"fanout\"   # This needs no multicast.\n"
+      "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n"
+      "# encrypt = true           # Packets are authenticated in any case.\n";
+  std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
+  if (std::ranges::count(metrics, ':') > 1 && metrics[0] != '[') metrics = "[" + metrics + "]";
+  text += "\n[process]\nproxy_threads = \"auto\"\nmetrics = " +
+          toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
+          "\n\n[server_defaults]\npassword_file = \"redis-password\"\n";
+  if (given.data_directory) text += "directory = " + toml_string(*given.data_directory) + "\n";
+  if (given.bind) text += "bind = " + toml_string(*given.bind) + "\n";
+  if (given.devices.size() == 1) text += "device = " + toml_string(given.devices[0]) + "\n";
+  for (const auto& [key, value] : given.numbers) {
+    if (value) text += key + " = " + std::to_string(*value) + "\n";
+  }
+  return text + "\n";
+}
+
+Status create_new_file(const NewFile& file) {
+  const dataplane::Descriptor opened(
+      open(file.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, file.mode));
+  if (opened.get() >= 0) {
+    errno = ENOSPC;  // A short write sets no error.
+    const ssize_t written = write(opened.get(), file.text.data(), file.text.size());
+    if (written == std::ssize(file.text) && fsync(opened.get()) == 0) return {};
+  }
+  Error error{file.path + ": " +
+              (errno == EEXIST ? "exists already, and a cluster may depend on it"
+                               : "cannot be written (" + std::string(std::strerror(errno)) + ")") +
+              "; name another folder with --dir"};
+  if (opened.get() >= 0) unlink(file.path.c_str());
+  return error;
+}
+
+/// Creates all of the files or none.
+Status create_new_files(const std::string& folder, const std::vector<NewFile>& files) {
+  std::error_code failure;
+  std::filesystem::create_directories(folder, failure);
+  if (failure) {
+    return Error{"the folder '" + folder + "' cannot be created (" + failure.message() +
+                 "); name another with --dir"};
+  }
+  for (std::size_t i = 0; i < files.size(); ++i) {
+    Status created = create_new_file(files[i]);
+    if (created) continue;
+    for (const NewFile& earlier : std::span(files).first(i)) unlink(earlier.path.c_str());
+    return created;
+  }
+  return recovery::sync_directory(folder);
+}
+
+void print_next_commands(const InitArguments& given, const std::vector<NewServer>& servers) {
+  const std::string program = program_name();
+  const bool is_local = is_loopback_host(servers.front().host);
+  const std::string folder = is_local ? given.folder : "/etc/annulus";
+  const std::string config = " --config " + folder + "/cluster.toml";
+  const auto machine = [&given](const NewServer& server) {
+    if (!server.client_host.empty()) return server.client_host;
+    return given.devices.empty() ? server.host : server.name;
+  };
+  std::ostringstream out;
+  out << "Wrote cluster.toml, cluster.key and redis-password to " << given.folder << ".\n\n";
+  if (is_local) {
+    out << "Start the servers:\n";
+    for (const NewServer& server : servers) {
+      out << "  " << program << " node" << config << " --name " << server.name << " --auto &\n";
+    }
+  } else {
+    out << "Copy the folder to each server, and start it:\n";
+    for (const NewServer& server : servers) {
+      out << "  scp -rp " << given.folder << "/. root@" << machine(server) << ":" << folder
+          << "\n  ssh root@" << machine(server) << " systemctl enable --now "
+          << (given.devices.empty() ? "annulus@" : "annulus-dpdk@") << server.name << "\n";
+    }
+    out << "Without the package's unit, start each with:\n  " << program << " node" << config
+        << " --name NAME --auto\n";
+  }
+  out << "\nThe cluster serves once all have started. Then, on a server:\n  " << program
+      << " cluster status" << config << "\n  REDISCLI_AUTH=$(cat " << folder
+      << "/redis-password) redis-cli -h " << machine(servers.front());
+  if (const auto port = given.numbers.at("redis_port")) out << " -p " << *port;
+  std::printf("%s PING\n", out.str().c_str());
+}
+
+Status initialize(const InitArguments& given) {
+  const auto servers = servers_to_create(given);
+  if (!servers) return servers.error();
+  std::string text = initial_settings(given, servers->front());
+  for (const NewServer& server : *servers) {
+    const Result<std::string> longer = with_server_table(text, server);
+    if (!longer) return longer.error();
+    text = *longer;
+  }
+  const std::filesystem::path folder = given.folder;
+  const Result<Config> config = parse_config(text, folder / "cluster.toml");
+  if (!config) {
+    return Error{"nothing was written, because these arguments give an invalid file:\n" +
+                 config.error().message};
+  }
+  dataplane::auth::Keyring keyring{};
+  dataplane::auth::fill_random(keyring.current);
+  Status created =
+      create_new_files(folder, {{config->path, text, 0644},
+                                {folder / "cluster.key", format_keyring(keyring), 0600},
+                                {folder / "redis-password", new_password() + "\n", 0600}});
+  if (!created) return created;
+  for (const std::string& warning : config->warnings) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
+  if (config->cluster.nodes.back().sentinel.listen.port == 0) {
+    std::fprintf(stderr,
+                 "warning: the servers have no Sentinel ports, because clients cannot connect to a "
+                 "DPDK port; give each server a 'client_host', as --client-hosts does\n");
+  }
+  print_next_commands(given, *servers);
+  return {};
+}
+
+}  // namespace
+
+void add_init_command(CLI::App& app, int& status) {
+  if (!offers_redis()) return;  // A server has a proxy.
+  CLI::App* const init = app.add_subcommand(
+      "init", "Write the configuration, the secret and the password of a new cluster");
+  const auto given = std::make_shared<InitArguments>();
+  init->add_option("hosts", given->hosts,
+                   "The host name or IPv4 address of each server, or NAME=HOST to name it")
+      ->required();
+  init->add_option("--dir", given->folder, "The folder to write; no file is ever overwritten")
+      ->capture_default_str();
+  init->add_option("--data-dir", given->data_directory,
+                   "Where servers keep their data, absolute or within the folder "
+                   "(default: /var/lib/annulus)");
+  init->add_option("--device", given->devices,
+                   "Use DPDK on this device, given once or for each server. The hosts are then "
+                   "unused addresses for these ports")
+      ->allow_extra_args(false);
+  init->add_option("--client-hosts", given->client_hosts,
+                   "Where Redis clients reach the servers, such as a,b,c (default: the hosts)")
+      ->delimiter(',')
+      ->allow_extra_args(false);
+  init->add_option("--bind", given->bind,
+                   "The address of the Redis, Sentinel and metrics ports, such as 0.0.0.0");
+  const CLI::Range port(1, 65'535);
+  init->add_option("--port", given->numbers["port"], "The first UDP port (default: 4000)")
+      ->check(port);
+  init->add_option("--redis-port", given->numbers["redis_port"], "The Redis port (default: 6379)")
+      ->check(port);
+  init->add_option("--sentinel-port", given->numbers["sentinel_port"],
+                   "The Sentinel port (default: 26379)")
+      ->check(port);
+  init->add_option("--metrics-port", given->metrics_port, "The port of the metrics")
+      ->check(port)
+      ->capture_default_str();
+  init->add_option("--log-mb", given->numbers["log_mb"],
+                   "The size of each server's log in MiB (default: 1024)");
+  init->callback([given, &status] { status = exit_status(initialize(*given)); });
+}
+
+}  // namespace annulus::tools
