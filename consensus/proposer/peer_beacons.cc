@@ -5,6 +5,28 @@
 
 namespace annulus::consensus {
 
+void PeerBeacons::add_peer(const Member& member) {
+  const auto known =
+      std::ranges::find(peers_, member.id, [](const Peer& each) { return each.member.id; });
+  (known != peers_.end() ? *known : peers_.emplace_back()).member = member;
+}
+
+std::optional<PeerBeacons::IntroducedPeer> PeerBeacons::take_introduced() {
+  if (introduced_count_ == 0) return std::nullopt;
+  return introduced_[--introduced_count_];
+}
+
+void PeerBeacons::on_configuration(const Configuration& members) {
+  acceptors_count_ = members.acceptors.size();
+  CHECK(acceptors_count_ <= acceptors_.size());
+  std::ranges::transform(members.acceptors, acceptors_.begin(), &Member::endpoint);
+}
+
+bool PeerBeacons::lacks_acceptor(const Endpoint& endpoint) const {
+  return acceptors_count_ != 0 &&
+         std::ranges::count(std::span(acceptors_).first(acceptors_count_), endpoint) == 0;
+}
+
 void PeerBeacons::set_own_state(const PeerState& state) {
   if (std::exchange(own_, state) != state) told_ = 0;
 }
@@ -14,12 +36,6 @@ const PeerState* PeerBeacons::state_of(NodeId peer) const {
     if (each.member.id == peer && round_ < each.silent_round) return &each.state;
   }
   return nullptr;
-}
-
-bool PeerBeacons::may_any_be_ready() const {
-  return std::ranges::any_of(peers_, [this](const Peer& each) {
-    return round_ >= each.silent_round || each.state.is_ready;
-  });
 }
 
 Nanos PeerBeacons::poll(Nanos now, Effects& effects) {
@@ -32,19 +48,26 @@ Nanos PeerBeacons::poll(Nanos now, Effects& effects) {
     }
   }
   for (; has_unsent(); ++told_) {
-    if (effects.room() < 2) return now;
+    if (effects.room() < 3) return now;
     const LongBeacon beacon{own_.epoch, raw(own_.master), own_.is_ready, own_.is_full,
                             own_.hears_master};
     const Endpoint& to = peers_[told_].member.endpoint;
+    if (round_ >= peers_[told_].silent_round && introduction_.is_valid()) {
+      effects.send_now(to, MessageType::kBeacon, introduction_).is_datagram = true;
+    }
     effects.send_now(to, MessageType::kBeacon, beacon).is_datagram = true;
     effects.send_now(to, MessageType::kBeacon, Beacon{beacon.is_ready}).is_datagram = true;
   }
   return round_at_;
 }
 
-void PeerBeacons::on_frame(NodeId from, const dataplane::Frame& frame) {
-  if (frame.message.size() == sizeof(Beacon)) return on_beacon(from, message<Beacon>(frame));
-  on_long_beacon(from, message<LongBeacon>(frame));
+void PeerBeacons::on_frame(const Member& from, const dataplane::Frame& frame) {
+  const std::size_t bytes = frame.message.size();
+  if (bytes == sizeof(Beacon)) return on_beacon(from.id, message<Beacon>(frame));
+  if (bytes == sizeof(LongBeacon)) return on_long_beacon(from.id, message<LongBeacon>(frame));
+  if (from.id == kNoNode || introduced_count_ == introduced_.size()) return;
+  introduced_[introduced_count_++] = {from, message<Introduction>(frame)};
+  ++received_;
 }
 
 void PeerBeacons::on_beacon(NodeId from, const Beacon& beacon) {

@@ -4,10 +4,12 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 #include "consensus/effects.h"
 #include "consensus/ring.h"
+#include "consensus/wire/introduction.h"
 #include "consensus/wire/long_beacon.h"
 
 namespace annulus::consensus {
@@ -29,12 +31,21 @@ class PeerBeacons {
   /// A peer is silent once it has sent nothing for this many whole rounds.
   static constexpr std::uint32_t kSilentRoundsMax = 5;
 
-  void add_peer(const Member& member) { peers_.push_back({member}); }
+  struct IntroducedPeer {
+    Member member;
+    Introduction introduction{};
+  };
+
+  /// A peer with the same id gets the new endpoint.
+  void add_peer(const Member& member);
+  void set_introduction(const Introduction& own) { introduction_ = own; }
+  std::optional<IntroducedPeer> take_introduced();
+  void on_configuration(const Configuration& members);
+  /// Returns false until on_configuration() has been called.
+  bool lacks_acceptor(const Endpoint& endpoint) const;
   void set_own_state(const PeerState& state);
   /// Returns null if the peer is silent.
   const PeerState* state_of(NodeId peer) const;
-  /// Returns false only if every peer is heard, and says that it is not ready.
-  bool may_any_be_ready() const;
   std::uint64_t round() const { return round_; }
   /// It rises with each round and each beacon, so nothing has changed while it stays the same.
   std::uint64_t version() const { return round_ + received_; }
@@ -42,8 +53,8 @@ class PeerBeacons {
 
   /// Sends as many beacons as `effects` has room for. Returns when to call it again.
   Nanos poll(Nanos now, Effects& effects);
-  /// `frame` is a valid beacon of either form.
-  void on_frame(NodeId from, const dataplane::Frame& frame);
+  /// `frame` is a valid beacon of any form.
+  void on_frame(const Member& from, const dataplane::Frame& frame);
   void on_beacon(NodeId from, const Beacon& beacon);
   void on_long_beacon(NodeId from, const LongBeacon& beacon);
 
@@ -60,6 +71,11 @@ class PeerBeacons {
 
   std::vector<Peer> peers_;
   PeerState own_;
+  Introduction introduction_{};
+  std::array<IntroducedPeer, 16> introduced_{};  // One that finds no room is repeated.
+  std::size_t introduced_count_ = 0;
+  std::array<Endpoint, kAcceptorsMax> acceptors_{};
+  std::size_t acceptors_count_ = 0;
   std::uint64_t round_ = 0;
   std::uint64_t received_ = 0;
   Nanos round_at_ = 0;

@@ -8,6 +8,7 @@
 #include "consensus/wire/founding_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
+#include "consensus/wire/introduction.h"
 #include "consensus/wire/long_beacon.h"
 #include "consensus/wire/long_reply_messages.h"
 
@@ -241,6 +242,7 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kQueryDone:
       return bare<QueryDone>(frame);
     case MessageType::kBeacon:
+      if (bare<Introduction>(frame)) return message<Introduction>(frame).is_valid();
       if (bare<LongBeacon>(frame)) {
         const auto& m = message<LongBeacon>(frame);
         return (m.is_ready | m.is_full | m.hears_master) <= 1;

@@ -24,20 +24,31 @@ std::uint32_t probe_address(const NodeConfig& node) {
   return has_both_ports && !is_loopback && address != node.address.address ? address : 0;
 }
 
-proxy::AnnouncedProxy announced(const NodeConfig& node) {
+std::uint16_t acceptor_port(const ClusterConfig& cluster, const NodeConfig& proxy) {
+  const ServerConfig* const server = cluster.server_of(proxy.name);
+  for (const NodeConfig& node : cluster.nodes) {
+    const bool is_beside = server != nullptr && cluster.server_of(node.name) == server &&
+                           node.address.address == proxy.address.address;
+    if (is_beside && node.kind == NodeKind::kAcceptor) return node.address.port;
+  }
+  return 0;
+}
+
+proxy::AnnouncedProxy announced(const ClusterConfig& cluster, const NodeConfig& node) {
   const std::string& host = node.sentinel.announce_host;
   return {.member = {node.id, node.address},
           .host = host.empty() ? address_text(node.listen) : host,
           .redis_port = node.listen.port,
           .sentinel_port = node.sentinel.listen.port,
-          .probe_address = probe_address(node)};
+          .probe_address = probe_address(node),
+          .acceptor_port = acceptor_port(cluster, node)};
 }
 
 Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
                                                 const NodeConfig& node) {
   proxy::SentinelOptions options{.address = address_text(node.sentinel.listen),
                                  .master_name = cluster.sentinel_name,
-                                 .self = announced(node),
+                                 .self = announced(cluster, node),
                                  .spreads_clients = cluster.sentinel_spread,
                                  .reports_replicas = cluster.sentinel_replica_role};
   options.clients_max = std::max(options.clients_max, node.maxclients);
@@ -48,7 +59,7 @@ Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
   }
   for (const NodeConfig& other : cluster.nodes) {
     if (other.sentinel.listen.port == 0 || other.id == node.id) continue;
-    options.others.push_back(announced(other));
+    options.others.push_back(announced(cluster, other));
   }
   return options;
 }

@@ -40,14 +40,19 @@ bool is_answered(const dataplane::Descriptor& probe) {
 
 }  // namespace
 
+/// A spread client that cannot reach a proxy does not reach the Sentinel that names it either.
 PeerProbes::PeerProbes(const SentinelOptions& options, const consensus::PeerBeacons& beacons)
-    : beacons_(beacons), own_address_(options.self.probe_address) {
-  // A spread client that cannot reach a proxy does not reach the Sentinel that names it either.
-  if (own_address_ == 0 || options.spreads_clients) return;
-  for (const AnnouncedProxy& other : options.others) {
-    const std::uint32_t address = other.probe_address;
-    if (address != 0 && address != own_address_) targets_.push_back({&other});
-  }
+    : beacons_(beacons), own_address_(options.spreads_clients ? 0 : options.self.probe_address) {
+  for (const AnnouncedProxy& other : options.others) add_target(other);
+}
+
+void PeerProbes::add_target(const AnnouncedProxy& proxy) {
+  const auto known = std::ranges::find(targets_, proxy.member.id,
+                                       [](const Target& each) { return each.proxy->member.id; });
+  if (known != targets_.end() && *known->proxy == proxy) return;
+  if (known != targets_.end()) targets_.erase(known);
+  const std::uint32_t address = proxy.probe_address;
+  if (own_address_ != 0 && address != 0 && address != own_address_) targets_.push_back({&proxy});
 }
 
 ProbeCounts PeerProbes::next_round() {

@@ -18,6 +18,8 @@ class PeerProbes {
   /// `options` and `beacons` outlive it.
   PeerProbes(const SentinelOptions& options, const consensus::PeerBeacons& beacons);
 
+  /// `proxy` outlives it, and takes the place of a target with the same id.
+  void add_target(const AnnouncedProxy& proxy);
   /// Returns the outcome of the previous call's probes, and probes each peer that says it is ready.
   ProbeCounts next_round();
 
@@ -29,7 +31,7 @@ class PeerProbes {
   };
 
   const consensus::PeerBeacons& beacons_;
-  const std::uint32_t own_address_;
+  const std::uint32_t own_address_;  // If it is 0, nothing is probed.
   std::vector<Target> targets_;
 };
 

@@ -3,22 +3,66 @@
 #include <algorithm>
 
 namespace annulus::proxy {
+namespace {
+
+consensus::NodeId id_of_entry(const ProxyDirectory::Entry& entry) { return entry.proxy.member.id; }
+
+}  // namespace
 
 ProxyDirectory::ProxyDirectory(const SentinelOptions& options, consensus::PeerBeacons& beacons)
-    : beacons_(beacons), spreads_clients_(options.spreads_clients), entries_{{options.self}} {
-  for (const AnnouncedProxy& other : options.others) {
-    entries_.push_back({other});
-    beacons.add_peer(other.member);
-  }
-  std::ranges::sort(entries_, {}, [](const Entry& entry) { return entry.proxy.member.id; });
-  self_ = find(options.self.member.id);
-  chosen_ = &entries_.front();
+    : beacons_(beacons),
+      spreads_clients_(options.spreads_clients),
+      known_{{options.self}},
+      self_(&known_.front()) {
+  entries_.emplace_back(*self_);
+  for (const AnnouncedProxy& other : options.others) learn(other);
+  chosen_ = &entries_.front().get();
+  list_entries();
+  const AnnouncedProxy& own = options.self;
+  consensus::Introduction introduction{
+      own.redis_port, own.sentinel_port, own.probe_address, own.acceptor_port, {}};
+  own.host.copy(introduction.host.data(), introduction.host.size());
+  beacons.set_introduction(introduction);
 }
 
-ProxyDirectory::Entry* ProxyDirectory::find(consensus::NodeId id) {
-  const auto found =
-      std::ranges::find(entries_, id, [](const Entry& entry) { return entry.proxy.member.id; });
-  return found == entries_.end() ? nullptr : &*found;
+ProxyDirectory::Entry* ProxyDirectory::find(consensus::NodeId id) const {
+  const auto found = std::ranges::find(entries_, id, id_of_entry);
+  return found == entries_.end() ? nullptr : &found->get();
+}
+
+/// The proxy takes the place of an earlier one with its id.
+void ProxyDirectory::learn(const AnnouncedProxy& proxy) {
+  const Entry* const earlier = find(proxy.member.id);
+  if (earlier == self_) return;
+  const auto known = std::ranges::find(known_, proxy, &Entry::proxy);
+  Entry& entry = known != known_.end() ? *known : known_.emplace_back(Entry{proxy});
+  const auto place = std::ranges::lower_bound(entries_, proxy.member.id, {}, id_of_entry);
+  if (earlier == nullptr) {
+    entries_.emplace(place, entry);
+  } else {
+    *place = std::ref(entry);
+    if (chosen_ == earlier) chosen_ = &entry;
+  }
+  beacons_.add_peer(proxy.member);
+}
+
+/// It runs before read_beacons(), so a proxy is announced as down before it leaves the list.
+void ProxyDirectory::list_entries() {
+  listed_.clear();
+  for (const Entry& entry : entries_) {
+    const consensus::Endpoint acceptor{entry.proxy.member.endpoint.address,
+                                       entry.proxy.acceptor_port};
+    const bool is_silent = !entry.is_up && beacons_.state_of(id_of_entry(entry)) == nullptr;
+    const bool has_left = is_silent && acceptor.port != 0 && beacons_.lacks_acceptor(acceptor);
+    const auto names_it = [&](const Entry& other) {
+      const consensus::PeerState* const state = beacons_.state_of(id_of_entry(other));
+      return state != nullptr && state->master == id_of_entry(entry);
+    };
+    if (!has_left || &entry == self_ || &entry == chosen_ ||
+        std::ranges::any_of(entries_, names_it)) {
+      listed_.emplace_back(entry);
+    }
+  }
 }
 
 bool ProxyDirectory::update(const OwnState& own) {
@@ -35,6 +79,13 @@ bool ProxyDirectory::update(const OwnState& own) {
   // The loss may be only a firewall between the servers, so the proxy does not count as down. Like
   // a full one, it is named if there is no better one.
   self_->state.is_full = own.is_full || own.has_lost_client_network;
+  while (const auto peer = beacons_.take_introduced()) {
+    if (known_.size() >= kKnownMax) continue;
+    const consensus::Introduction& told = peer->introduction;
+    learn({peer->member, std::string(told.host_text()), told.redis_port, told.sentinel_port,
+           told.probe_address, told.acceptor_port});
+  }
+  list_entries();
   read_beacons();
   trusts_choice_ = is_informed() || (trusts_choice_ && serves);
 
@@ -64,7 +115,8 @@ void ProxyDirectory::read_beacons() {
     // Of two choices with the same epoch, the lower id wins.
     const Entry* const named = find(entry.state.master);
     const std::uint64_t epoch = entry.state.epoch;
-    if (named != nullptr && (epoch > epoch_ || (epoch == epoch_ && named < chosen_))) {
+    if (named != nullptr &&
+        (epoch > epoch_ || (epoch == epoch_ && id_of_entry(*named) < id_of_entry(*chosen_)))) {
       epoch_ = epoch;
       chosen_ = named;
     }
@@ -82,7 +134,8 @@ void ProxyDirectory::read_beacons() {
 /// proxy is heard, or once the network has worked for so long that the others must be down.
 bool ProxyDirectory::is_informed() const {
   const auto tells_choice = [this](const Entry& entry) {
-    return &entry != self_ && entry.state.master != consensus::kNoNode;
+    return &entry != self_ && entry.state.master != consensus::kNoNode &&
+           find(entry.state.master) != nullptr;
   };
   return entries_.size() == 1 || std::ranges::any_of(entries_, tells_choice) ||
          beacons_.round() > disconnected_round_last_ + consensus::PeerBeacons::kSilentRoundsMax;
@@ -91,7 +144,8 @@ bool ProxyDirectory::is_informed() const {
 /// Returns the next proxy that takes clients, or null. A full one only replaces one that is down.
 /// All Sentinels search in the same order, so those that choose at the same time choose alike.
 const ProxyDirectory::Entry* ProxyDirectory::successor_of(const Entry& entry) const {
-  const auto index = static_cast<std::size_t>(&entry - entries_.data());
+  const auto index = static_cast<std::size_t>(
+      std::ranges::find(entries_, id_of_entry(entry), id_of_entry) - entries_.begin());
   const Entry* full = nullptr;
   for (std::size_t step = 1; step < entries_.size(); ++step) {
     const Entry& next = entries_[(index + step) % entries_.size()];
@@ -123,6 +177,13 @@ const ProxyDirectory::Entry& ProxyDirectory::shown_master() const {
   if (!spreads_clients_) return *chosen_;
   const Entry* const named = master();
   return named != nullptr ? *named : *self_;
+}
+
+bool ProxyDirectory::may_peer_be_ready() const {
+  return std::ranges::any_of(listed_, [this](const Entry& entry) {
+    return &entry != self_ &&
+           (entry.state.is_ready || beacons_.state_of(id_of_entry(entry)) == nullptr);
+  });
 }
 
 bool ProxyDirectory::is_named_by_peer() const {

@@ -5,6 +5,8 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
+#include <functional>
 #include <span>
 #include <vector>
 
@@ -19,6 +21,8 @@ class ProxyDirectory {
   /// After an outage the proxies become ready at slightly different times, so one that is back
   /// gives the master this many rounds to follow.
   static constexpr std::uint32_t kGraceRounds = 3;
+  /// Introductions are ignored once so many proxies have been known since the start.
+  static constexpr std::size_t kKnownMax = 256;
 
   struct Entry {
     bool takes_clients() const { return is_up && !state.is_full; }
@@ -53,12 +57,17 @@ class ProxyDirectory {
   const Entry& shown_master() const;
   std::uint64_t epoch() const { return epoch_; }
   bool is_named_by_peer() const;
+  /// Returns false only if every other proxy is heard, and says that it is not ready.
+  bool may_peer_be_ready() const;
   const Entry& self() const { return *self_; }
-  /// They are in the order of their ids, and keep their addresses.
-  std::span<const Entry> all() const { return entries_; }
+  /// They are in the order of their ids. A silent proxy whose server is not a member is left out.
+  /// An entry and its `proxy` stay valid for ever, because other threads may refer to them.
+  std::span<const std::reference_wrapper<const Entry>> all() const { return listed_; }
 
  private:
-  Entry* find(consensus::NodeId id);
+  Entry* find(consensus::NodeId id) const;
+  void learn(const AnnouncedProxy& proxy);
+  void list_entries();
   void read_beacons();
   bool is_informed() const;
   const Entry* successor_of(const Entry& entry) const;
@@ -66,7 +75,9 @@ class ProxyDirectory {
 
   consensus::PeerBeacons& beacons_;
   const bool spreads_clients_;
-  std::vector<Entry> entries_;
+  std::deque<Entry> known_;
+  std::vector<std::reference_wrapper<Entry>> entries_;  // The latest for each id, in their order.
+  std::vector<std::reference_wrapper<const Entry>> listed_;
   Entry* self_ = nullptr;
   const Entry* chosen_ = nullptr;
   std::uint64_t epoch_ = 0;

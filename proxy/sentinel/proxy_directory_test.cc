@@ -12,7 +12,8 @@
 namespace annulus::proxy {
 namespace {
 
-/// The proxies 1, 2 and 3 exchange their beacons. The host name of each is its id.
+/// The proxies 1, 2 and 3 exchange their beacons. The host name of each is its id. Only a
+/// further proxy has itself in its file.
 class ProxyDirectoryTest : public testing::Test {
  protected:
   struct Peer {
@@ -29,9 +30,9 @@ class ProxyDirectoryTest : public testing::Test {
 
   void start(std::uint32_t id, bool spreads = false) {
     SentinelOptions options{.master_name = "m", .spreads_clients = spreads};
-    for (std::uint32_t each = 1; each <= 3; ++each) {
+    for (std::uint32_t each = 1; each <= std::max(id, 3U); ++each) {
       (each == id ? options.self : options.others.emplace_back()) = {
-          {consensus::NodeId{each}, {each, 4'002}}, std::to_string(each), 80};
+          {consensus::NodeId{each}, {each, 4'002}}, std::to_string(each), 80, 81, 0, 4'000};
     }
     peers_[id].reset(new Peer{options});
   }
@@ -68,7 +69,7 @@ class ProxyDirectoryTest : public testing::Test {
     const std::uint32_t to = out.to.address;
     if (!peers_.contains(to) || cuts_.contains({from, to})) return;
     if (out.message_bytes != sizeof(consensus::Beacon) && (from == older_ || to == older_)) return;
-    peers_[to]->beacons.on_frame(consensus::NodeId{from},
+    peers_[to]->beacons.on_frame({consensus::NodeId{from}, {from, 4'002}},
                                  {.message = {out.message(), out.message_bytes}});
   }
   /// Returns the master that each running proxy names, or a dash.
@@ -214,6 +215,46 @@ TEST_F(ProxyDirectoryTest, AProxyWithShortBeaconsCanBeTheMaster) {
   EXPECT_EQ(named(), "111");
   peers_[1]->own.health = Health::kStopping;
   EXPECT_EQ(named_after(1), "222");
+}
+
+TEST_F(ProxyDirectoryTest, ANewProxyIsLearnedAndCanBecomeTheMaster) {
+  start_all();
+  start(4);
+  rounds(10);
+  EXPECT_EQ(named(), "1111");
+  EXPECT_EQ(published(2), "+slave slave 4:80 4 80 @ m 1 80\n-sdown slave 4:80 4 80 @ m 1 80\n");
+  for (int i = 0; i < 3; ++i) ASSERT_TRUE(peers_[1]->directory.fail_over());
+  rounds(1);
+  EXPECT_EQ(named(), "4444");
+  start(1);  // Its file still lacks the master.
+  rounds(3);
+  EXPECT_EQ(named(), "-444");
+  rounds(10);
+  EXPECT_EQ(named(), "4444");
+}
+
+TEST_F(ProxyDirectoryTest, AProxyIsForgottenOnceItIsSilentAndItsServerHasLeft) {
+  start_all();
+  peers_[2]->beacons.on_configuration({.acceptors = {{{}, {2, 4'000}}, {{}, {3, 4'000}}}});
+  rounds(10);
+  EXPECT_EQ(peers_[2]->directory.all().size(), 3U);
+  peers_.erase(1);
+  peers_.erase(3);
+  rounds(10);
+  EXPECT_EQ(named(), "2");
+  EXPECT_TRUE(published(2).starts_with("+sdown master m 1 80\n"));
+  ASSERT_EQ(peers_[2]->directory.all().size(), 2U);
+  EXPECT_EQ(peers_[2]->directory.all()[1].get().proxy.host, "3");
+}
+
+TEST(Introduction, ItsHostIsOneWordFollowedByZeros) {
+  const auto is_valid = [](std::string_view host) {
+    consensus::Introduction introduction{1, 2, 0, 0, {}};
+    host.copy(introduction.host.data(), introduction.host.size());
+    return introduction.is_valid();
+  };
+  EXPECT_TRUE(is_valid("db1") && is_valid(std::string(254, 'a')));
+  EXPECT_FALSE(is_valid("") || is_valid("a b") || is_valid("a\r\n") || is_valid({"a\0b", 3}));
 }
 
 TEST_F(ProxyDirectoryTest, SpreadSentinelsPreferTheirOwnProxyAndAnnounceEveryFailure) {

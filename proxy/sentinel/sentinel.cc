@@ -122,7 +122,7 @@ void Sentinel::poll(bool is_connected, Nanos now) {
   const Health health = proxy_health(shared);
   if (std::exchange(probed_round_, beacons_.round()) != beacons_.round()) check_client_network();
   if (!directory_.update({health, is_connected, is_full_, client_network_.is_lost()})) return;
-  const bool has_alternative = beacons_.may_any_be_ready();
+  const bool has_alternative = directory_.may_peer_be_ready();
   shared.has_alternative.store(has_alternative, std::memory_order_relaxed);
   shared.is_named_by_peer.store(directory_.is_named_by_peer(), std::memory_order_relaxed);
   // Lettuce asks the next Sentinel only if it cannot connect to this one.
@@ -133,6 +133,7 @@ void Sentinel::poll(bool is_connected, Nanos now) {
 }
 
 void Sentinel::check_client_network() {
+  for (const ProxyDirectory::Entry& entry : directory_.all()) probes_.add_target(entry.proxy);
   const bool is_master = &directory_.shown_master() == &directory_.self();
   if (!client_network_.on_round(probes_.next_round(), is_master)) return;
   const std::string address = state_.shared.listen_address();

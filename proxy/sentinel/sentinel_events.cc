@@ -13,9 +13,10 @@ std::vector<SentinelEvents::Event> SentinelEvents::take(bool is_connected) {
   // cut off must not call them.
   const bool announces_failures = options_.spreads_clients && master != nullptr &&
                                   (is_connected || master != &directory_.self());
-  for (std::size_t i = 0; i < announced_.size(); ++i) {
-    const Entry& entry = directory_.all()[i];
-    Announced& announced = announced_[i];
+  for (const Entry& entry : directory_.all()) {
+    if (!announced_.contains(&entry) && &entry != master_)
+      events.push_back({"+slave", describe(entry, *master_)});
+    Announced& announced = announced_[&entry];
     if (std::exchange(announced.is_up, entry.is_up) != entry.is_up) {
       events.push_back({entry.is_up ? "-sdown" : "+sdown", describe(entry, *master_)});
     }

@@ -1,6 +1,7 @@
 // Turns the changes of a ProxyDirectory into the messages that a Sentinel of Redis would publish.
 #pragma once
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -21,7 +22,9 @@ class SentinelEvents {
 
   /// Both outlive it.
   SentinelEvents(const SentinelOptions& options, const ProxyDirectory& directory)
-      : options_(options), directory_(directory), announced_(directory.all().size()) {}
+      : options_(options), directory_(directory) {
+    for (const Entry& entry : directory.all()) announced_[&entry] = {};
+  }
 
   /// Returns what has happened since the last call. `is_connected` says that the acceptors have
   /// answered just now.
@@ -39,8 +42,8 @@ class SentinelEvents {
 
   const SentinelOptions& options_;
   const ProxyDirectory& directory_;
-  std::vector<Announced> announced_;  // in the order of the directory
-  const Entry* master_ = nullptr;     // the last one that was named
+  std::map<const Entry*, Announced> announced_;
+  const Entry* master_ = nullptr;  // the last one that was named
 };
 
 }  // namespace annulus::proxy

@@ -11,6 +11,7 @@ namespace annulus::proxy {
 
 /// A proxy with a Sentinel port.
 struct AnnouncedProxy {
+  bool operator==(const AnnouncedProxy&) const = default;
   std::string redis_address(char separator) const {
     return host + separator + std::to_string(redis_port);
   }
@@ -22,6 +23,8 @@ struct AnnouncedProxy {
   /// Both ports listen at this IPv4 address, which the beacons do not use. It is 0 if there is
   /// none.
   std::uint32_t probe_address = 0;
+  /// Its server's acceptor has this port at the address of `member`. It is 0 if there is none.
+  std::uint16_t acceptor_port = 0;
 };
 
 struct SentinelOptions {

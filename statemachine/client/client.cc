@@ -67,12 +67,13 @@ class Client::Impl {
       std::swap(context.configuration, other);
       sender.proposer().on_configuration(other, now);
       sender.reads().reader().on_configuration();
+      if (beacons) beacons->on_configuration(context.configuration);
     } else if (in.type == MessageType::kSubmitAck) {
       const auto& ack = consensus::message<consensus::SubmitAck>(in.frame);
       sender.proposer().on_submit_ack(from, ack, now);
       if (order_watch && ack.epoch == context.options.epoch) order_watch->on_ack(from, ack);
     } else if (in.type == MessageType::kBeacon) {
-      if (beacons) beacons->on_frame(from, in.frame);
+      if (beacons) beacons->on_frame({from, in.from}, in.frame);
     } else if (in.type == MessageType::kHints && listener != nullptr) {
       const auto& hints = consensus::message<consensus::Hints>(in.frame);
       context.sink.on_hints(listener->on_hints(from, hints), now);
