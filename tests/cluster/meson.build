@@ -33,6 +33,7 @@ foreach name, command : {
   'health': [files('monitoring/health.py'), annulus],
   'history': [files('storage/history.py'), annulus],
   'identity': [files('configuration/identity.py'), annulus],
+  'init': [files('configuration/init.py'), annulus],
   'kv_client': [files('clients/kv_client.py'), annulus, kv_client],
   'lost_disk': [files('membership/lost_disk.py'), annulus],
   'lost_files': [files('storage/lost_files.py'), annulus],

@@ -19,7 +19,7 @@ from harness.redis_clients import RedisClients, expect, require_clients
 
 DOCS = ROOT / "docs"
 TABLES = ["[cluster]", "[limits]", "[[services]]", "[[acceptors]]", "[[replicas]]", "[[proxies]]",
-          "[[servers]]", "[process]"]
+          "[[servers]]", "[server_defaults]", "[process]"]
 SMALL = """
 [cluster]
 id = 1
@@ -51,6 +51,11 @@ directory = "c"
 [[servers]]
 nodes = ["replica2"]
 device = "net_tap3"
+[server_defaults]
+[[servers]]
+name = "short"
+host = "127.0.0.3"
+device = "net_tap4"
 [process]
 """
 
@@ -74,6 +79,11 @@ def documented():
             for table in tables:
                 if of == "all" or table.strip("[]") in of:
                     found[table][key.strip("`")] = cells[0]
+    of_nodes = {key for table in ("[[acceptors]]", "[[replicas]]", "[[proxies]]")
+                for key in found[table]}
+    for key in of_nodes - {"id", "name", "joins", "address", "listen", "sentinel_listen"}:
+        for table in ("[[servers]]", "[server_defaults]"):
+            found[table].setdefault(key, "")
     return found
 
 
@@ -98,7 +108,7 @@ def keys_are_the_programs(annulus, directory):
     shown = tomllib.loads(config(annulus, "show", file))
     compared = 0
     for table in TABLES:
-        values = shown[table.strip("[]")]
+        values = shown.get(table.strip("[]"), {})
         values = values[0] if isinstance(values, list) else values
         for key, default in written[table].items():
             literal = re.fullmatch(r'`?(\d+|true|false|\[\]|"\w+")`?', default)

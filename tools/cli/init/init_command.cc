@@ -162,7 +162,7 @@ void print_next_commands(const InitArguments& given, const std::vector<NewServer
   } else {
     out << "Copy the folder to each server, and start it:\n";
     for (const NewServer& server : servers) {
-      out << "  scp -rp " << given.folder << "/. root@" << machine(server) << ":" << folder
+      out << "  rsync -rp " << given.folder << "/ root@" << machine(server) << ":" << folder
           << "\n  ssh root@" << machine(server) << " systemctl enable --now "
           << (given.devices.empty() ? "annulus@" : "annulus-dpdk@") << server.name << "\n";
     }
@@ -190,6 +190,12 @@ Status initialize(const InitArguments& given) {
   if (!config) {
     return Error{"nothing was written, because these arguments give an invalid file:\n" +
                  config.error().message};
+  }
+  for (const NodeConfig& node : config->cluster.nodes) {
+    if (node.listen.port == given.metrics_port || node.sentinel.listen.port == given.metrics_port) {
+      return Error{"the metrics would have a port of " + node.name +
+                   "; choose another with --metrics-port"};
+    }
   }
   dataplane::auth::Keyring keyring{};
   dataplane::auth::fill_random(keyring.current);
@@ -222,9 +228,10 @@ void add_init_command(CLI::App& app, int& status) {
       ->required();
   init->add_option("--dir", given->folder, "The folder to write; no file is ever overwritten")
       ->capture_default_str();
-  init->add_option("--data-dir", given->data_directory,
-                   "Where servers keep their data, absolute or within the folder "
-                   "(default: /var/lib/annulus)");
+  init->add_option_function<std::string>(
+      "--data-dir", [given](const std::string& path) { given->data_directory = path; },
+      "Where servers keep their data, absolute or within the folder "
+      "(default: /var/lib/annulus)");
   init->add_option("--device", given->devices,
                    "Use DPDK on this device, given once or for each server. The hosts are then "
                    "unused addresses for these ports")

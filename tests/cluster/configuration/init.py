@@ -1,0 +1,80 @@
+#!/usr/bin/env python3
+"""`annulus init` writes a complete folder or nothing. runbooks.py runs a cluster from one.
+
+usage: init.py ANNULUS
+"""
+
+import sys
+import tomllib
+
+from harness.process import run, workspace
+from harness.redis_clients import expect
+
+HOSTS = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+
+
+def contents(folder):
+    return {path.name: path.read_text() for path in folder.iterdir()}
+
+
+def long_form(annulus, folder):
+    return tomllib.loads(run(annulus, "config", "show", folder / "cluster.toml"))
+
+
+def choices_are_safe(annulus, folder):
+    told = run(annulus, "init", *HOSTS, "--dir", folder)
+    assert "annulus@server3" in told and "warning" not in told, told
+    files = contents(folder)
+    assert sum(not line.startswith("#") for line in files["cluster.toml"].splitlines()) <= 25
+    for secret in ("cluster.key", "redis-password"):
+        expect((folder / secret).stat().st_mode & 0o777, 0o600)
+    shown = long_form(annulus, folder)
+    expect([shown["cluster"][key] for key in ("durability", "dissemination", "hash_tags")],
+           ["disk", "fanout", True])
+    expect(shown["cluster"]["secret_file"], str(folder / "cluster.key"))
+    expect([shown["process"][key] for key in ("proxy_threads", "metrics")],
+           ["auto", "0.0.0.0:9464"])
+    expect([(proxy["sentinel_listen"], proxy["password_file"]) for proxy in shown["proxies"]],
+           [(f"{host}:26379", str(folder / "redis-password")) for host in HOSTS])
+    run(annulus, "init", *HOSTS, "--dir", folder / "second")
+    expect(files.items() & contents(folder / "second").items(), set())
+
+
+def devices_and_names(annulus, folder):
+    device = "0000:01:00.0,port=1"
+    run(annulus, "init", "--device", device, "--client-hosts", "10.1.0.1,10.1.0.2,10.1.0.2",
+        f"east={HOSTS[0]}", *HOSTS[1:], "--dir", folder)
+    shown = long_form(annulus, folder)
+    expect([(server["name"], server["device"]) for server in shown["servers"]],
+           [("east", device), ("server2", device), ("server3", device)])
+    expect([proxy["listen"] for proxy in shown["proxies"]],
+           ["10.1.0.1:6379", "10.1.0.2:6379", "10.1.0.2:6380"])
+
+
+def nothing_is_overwritten(annulus, folder):
+    for name in ("cluster.toml", "cluster.key", "redis-password"):
+        (folder / name).write_text("old")
+        assert "exists already" in run(annulus, "init", *HOSTS, "--dir", folder, code=1)
+        expect(contents(folder), {name: "old"})
+        (folder / name).unlink()
+
+
+def bad_input_writes_nothing(annulus, folder):
+    for words, advice in (([], "name 3 hosts"), ([HOSTS[0]], "its own machine"),
+                          (["10.0.0.3:4000"], "without a port"), (["0.0.0.0"], "not the host"),
+                          ([""], "not the host"), (['a"b=10.0.0.3'], "not a server name"),
+                          (["server1=10.0.0.3"], "used twice"),
+                          ([HOSTS[2], "--device", "eth0"], "eth0"),
+                          ([HOSTS[2], "--client-hosts", "a,b"], "one host for each"),
+                          ([HOSTS[2], "--data-dir", ""], "is empty"),
+                          ([HOSTS[2], "--metrics-port", "6379"], "--metrics-port"),
+                          ([HOSTS[2], "--redis-port", "26379"], "are the same")):
+        told = run(annulus, "init", "--dir", folder / "new", *HOSTS[:2], *words, code=1)
+        assert advice in told and not contents(folder), (words, told)
+
+
+if __name__ == "__main__":
+    for case in (choices_are_safe, devices_and_names, nothing_is_overwritten,
+                 bad_input_writes_nothing):
+        with workspace() as directory:
+            case(sys.argv[1], directory)
