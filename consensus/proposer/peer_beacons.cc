@@ -52,7 +52,8 @@ Nanos PeerBeacons::poll(Nanos now, Effects& effects) {
     const LongBeacon beacon{own_.epoch, raw(own_.master), own_.is_ready, own_.is_full,
                             own_.hears_master};
     const Endpoint& to = peers_[told_].member.endpoint;
-    if (round_ >= peers_[told_].silent_round && introduction_.is_valid()) {
+    const bool is_silent = round_ >= peers_[told_].silent_round;
+    if ((is_silent || round_ % kIntroductionRounds == 0) && introduction_.is_valid()) {
       effects.send_now(to, MessageType::kBeacon, introduction_).is_datagram = true;
     }
     effects.send_now(to, MessageType::kBeacon, beacon).is_datagram = true;

@@ -30,6 +30,8 @@ class PeerBeacons {
   static constexpr Nanos kInterval = 100 * kMillisecond;
   /// A peer is silent once it has sent nothing for this many whole rounds.
   static constexpr std::uint32_t kSilentRoundsMax = 5;
+  /// A peer that is heard may still have outdated ports, so it gets the introduction this often.
+  static constexpr std::uint32_t kIntroductionRounds = 30;
 
   struct IntroducedPeer {
     Member member;

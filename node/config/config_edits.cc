@@ -138,7 +138,14 @@ Result<std::string> with_server_table(const std::string& text, const NewServer& 
   const std::uint32_t port = port_after_others(*root, "host", server.host, kNodePorts);
   if (port != 0 && !is_loopback_host(server.host)) {
     return Error{"two servers would have the host '" + server.host +
-                 "', and would fail together; give each its own machine"};
+                 "', and would fail together; give each its own machine. A server that has lost "
+                 "its disk only needs to be started again"};
+  }
+  const std::string first = (*root)["servers"][0]["host"].value_or(server.host);
+  if (is_loopback_host(first) != is_loopback_host(server.host)) {
+    return Error{
+        "servers at '" + first + "' and '" + server.host +
+        "' could not reach each other; use the loopback interface for all servers or for none"};
   }
   std::ostringstream out;
   out << text << (text.ends_with('\n') ? "" : "\n")

@@ -63,7 +63,7 @@ def bad_input_writes_nothing(annulus, folder):
     for words, advice in (([], "name 3 hosts"), ([HOSTS[0]], "its own machine"),
                           (["10.0.0.3:4000"], "without a port"), (["0.0.0.0"], "not the host"),
                           ([""], "not the host"), (['a"b=10.0.0.3'], "not a server name"),
-                          (["server1=10.0.0.3"], "used twice"),
+                          (["server1=10.0.0.3"], "used twice"), (["127.0.0.1"], "loopback"),
                           ([HOSTS[2], "--device", "eth0"], "eth0"),
                           ([HOSTS[2], "--client-hosts", "a,b"], "one host for each"),
                           ([HOSTS[2], "--data-dir", ""], "is empty"),

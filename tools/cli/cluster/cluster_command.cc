@@ -1,4 +1,6 @@
 // `annulus cluster`: checks the health of a cluster, and changes its members.
+#include <strings.h>
+
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
@@ -210,7 +212,8 @@ int change_nodes(const ClusterArguments& arguments, const Config& config,
 }
 
 /// Returns the configuration with the joining server, whose table it first writes if that is new.
-Result<Config> with_joining_server(const ClusterArguments& arguments, const Config& config) {
+Result<Config> with_joining_server(const ClusterArguments& arguments, const Config& config,
+                                   const json& members) {
   NewServer table = arguments.table;
   table.name = arguments.names.joining;
   table.joins = true;
@@ -219,10 +222,11 @@ Result<Config> with_joining_server(const ClusterArguments& arguments, const Conf
     return config;
   }
   if (const ServerConfig* const listed = config.cluster.find_server(table.name)) {
-    if (listed->host == table.host) return config;
+    if (strcasecmp(listed->host.c_str(), table.host.c_str()) == 0) return config;
     return Error{config.path + ": has a server '" + table.name +
                  "' with another host; choose a new name, or `cluster remove` that server first"};
   }
+  if (Status current = expect_current_file(config, members); !current) return current.error();
   if (Status added = append_server_table(config.path, table); !added) return added.error();
   std::fprintf(stderr, "Added %s to %s.\n", table.name.c_str(), config.path.c_str());
   return load_config(config.path, ServiceNames::kAny);
@@ -241,7 +245,7 @@ void forget_server(const Config& config, const ServerConfig& server) {
 int change_servers(const ClusterArguments& arguments, const Config& before, const json& members) {
   const Succession& names = arguments.names;
   if (const Status known = expect_server(before, names.leaving); !known) return exit_status(known);
-  const Result<Config> config = with_joining_server(arguments, before);
+  const Result<Config> config = with_joining_server(arguments, before, members);
   if (!config) return exit_status(config.error());
   const auto steps = plan_server_change(*config, names, members);
   if (!steps) return exit_status(steps.error());

@@ -15,8 +15,22 @@ Status expect_server(const Config& config, const std::string& name) {
   for (const ServerConfig& server : config.cluster.servers) {
     names += (names.empty() ? "; its servers are: " : ", ") + server.name;
   }
-  return Error{config.path + ": has no server '" + name + "'" + names +
-               ". A server that is new needs --host"};
+  return Error{
+      config.path + ": has no server '" + name + "'" + names +
+      ". If it was added on another machine, use that file. Adding a new one needs --host"};
+}
+
+Status expect_current_file(const Config& config, const nlohmann::json& members) {
+  const auto address_of = [](const NodeConfig& node) { return dataplane::to_string(node.address); };
+  for (const char* kind : {"acceptors", "replicas"}) {
+    for (const nlohmann::json& member : members[kind]) {
+      const std::string address = member["address"];
+      if (std::ranges::count(config.cluster.nodes, address, address_of) != 0) continue;
+      return Error{config.path + ": is outdated, because it lacks the member at " + address +
+                   "; first copy the file from the machine on which that was added"};
+    }
+  }
+  return {};
 }
 
 Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,
@@ -55,7 +69,8 @@ bool await_joining_nodes(const Config& config, const std::string& server,
   };
   if (server.empty() || all_answer()) return true;
   std::fprintf(stderr,
-               "Waiting for %s. Copy the folder of %s to its machine, and start it there with one "
+               "Waiting for %s; you may press Ctrl-C, and repeat this command later.\nCopy the "
+               "folder of %s to its machine, and start it there with one "
                "of:\n  systemctl enable --now annulus%s@%s\n  %s node --config %s --name %s "
                "--auto\n",
                server.c_str(), config.path.c_str(),

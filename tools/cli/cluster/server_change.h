@@ -24,6 +24,9 @@ struct Succession {
 /// Fails unless `name` is empty or a server of the file.
 Status expect_server(const Config& config, const std::string& name);
 
+/// Fails if the file lacks a member. A new table could then repeat its name and ids.
+Status expect_current_file(const Config& config, const nlohmann::json& members);
+
 /// Returns the changes of nodes that remain. Acceptors come last, because the command may be
 /// talking to the cluster through the one that leaves.
 Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,

@@ -3,11 +3,14 @@
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
 #include <map>
+#include <optional>
+#include <sstream>
 
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/restore.h"
@@ -97,12 +100,18 @@ std::string initial_settings(const InitArguments& given, const NewServer& first)
       "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n"
       "# encrypt = true           # Packets are authenticated in any case.\n";
   std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
-  if (std::ranges::count(metrics, ':') > 1 && metrics[0] != '[') metrics = "[" + metrics + "]";
+  if (metrics == "::") metrics = "[::]";
   text += "\n[process]\nproxy_threads = \"auto\"\nmetrics = " +
           toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
-          "\n\n[server_defaults]\npassword_file = \"redis-password\"\n";
+          "   # This port is read-only, and has no password.\n\n[server_defaults]\npassword_file = "
+          "\"redis-password\"\n";
   if (given.data_directory) text += "directory = " + toml_string(*given.data_directory) + "\n";
-  if (given.bind) text += "bind = " + toml_string(*given.bind) + "\n";
+  const bool is_named = first.host.find_first_not_of("0123456789.") != std::string::npos;
+  if (given.bind) {
+    text += "bind = " + toml_string(*given.bind) + "\n";
+  } else if (is_named && !is_loopback_host(first.host) && first.client_host.empty()) {
+    text += "bind = \"0.0.0.0\"           # On its own machine, a name may stand for 127.0.1.1.\n";
+  }
   if (given.devices.size() == 1) text += "device = " + toml_string(given.devices[0]) + "\n";
   for (const auto& [key, value] : given.numbers) {
     if (value) text += key + " = " + std::to_string(*value) + "\n";
@@ -146,7 +155,9 @@ Status create_new_files(const std::string& folder, const std::vector<NewFile>& f
 void print_next_commands(const InitArguments& given, const std::vector<NewServer>& servers) {
   const std::string program = program_name();
   const bool is_local = is_loopback_host(servers.front().host);
-  const std::string folder = is_local ? given.folder : "/etc/annulus";
+  const std::string written =
+      given.folder.find(' ') == std::string::npos ? given.folder : "'" + given.folder + "'";
+  const std::string folder = is_local ? written : "/etc/annulus";
   const std::string config = " --config " + folder + "/cluster.toml";
   const auto machine = [&given](const NewServer& server) {
     if (!server.client_host.empty()) return server.client_host;
@@ -162,7 +173,7 @@ void print_next_commands(const InitArguments& given, const std::vector<NewServer
   } else {
     out << "Copy the folder to each server, and start it:\n";
     for (const NewServer& server : servers) {
-      out << "  rsync -rp " << given.folder << "/ root@" << machine(server) << ":" << folder
+      out << "  rsync -rp " << written << "/ root@" << machine(server) << ":" << folder
           << "\n  ssh root@" << machine(server) << " systemctl enable --now "
           << (given.devices.empty() ? "annulus@" : "annulus-dpdk@") << server.name << "\n";
     }
@@ -241,7 +252,8 @@ void add_init_command(CLI::App& app, int& status) {
       ->delimiter(',')
       ->allow_extra_args(false);
   init->add_option("--bind", given->bind,
-                   "The address of the Redis, Sentinel and metrics ports, such as 0.0.0.0");
+                   "Open the Redis, Sentinel and metrics ports on all addresses; :: includes IPv6")
+      ->check(CLI::IsMember({"0.0.0.0", "::"}));
   const CLI::Range port(1, 65'535);
   init->add_option("--port", given->numbers["port"], "The first UDP port (default: 4000)")
       ->check(port);
