@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <fstream>
 #include <sstream>
+#include <vector>
 
 namespace annulus::dataplane {
 namespace {
@@ -19,18 +20,18 @@ double quota_of(const std::string& group) {
   return quota > 0 && period > 0 ? quota / period : 0;
 }
 
-bool governs_cpu(const std::string& controllers) {
+bool governs(const std::string& controllers, const std::string& wanted) {
   std::istringstream names(controllers);
   for (std::string name; std::getline(names, name, ',');) {
-    if (name == "cpu") return true;
+    if (name == wanted) return true;
   }
   return false;
 }
 
-}  // namespace
-
-double cpu_quota(const std::string& membership, const std::string& groups) {
-  double least = 0;
+/// Returns the directories of the process's group and of those above it.
+std::vector<std::string> control_groups(const std::string& membership, const std::string& groups,
+                                        const std::string& controller) {
+  std::vector<std::string> directories;
   std::ifstream lines(membership);
   for (std::string line; std::getline(lines, line);) {
     // "0::/path" of version 2, "7:cpu,cpuacct:/path" of version 1.
@@ -38,16 +39,39 @@ double cpu_quota(const std::string& membership, const std::string& groups) {
     const std::size_t second = line.find(':', first + 1);
     if (first == std::string::npos || second == std::string::npos) continue;
     const std::string controllers = line.substr(first + 1, second - first - 1);
-    if (!controllers.empty() && !governs_cpu(controllers)) continue;
+    if (!controllers.empty() && !governs(controllers, controller)) continue;
     const std::string mount = controllers.empty() ? groups : groups + "/" + controllers;
     // A container may see its own group at the top, whatever the path says: all above are asked.
     for (std::string path = line.substr(second + 1);; path.resize(path.rfind('/'))) {
-      const double quota = quota_of(mount + path);
-      if (quota > 0) least = least > 0 ? std::min(least, quota) : quota;
+      directories.push_back(mount + path);
       if (path.find('/') == std::string::npos) break;
     }
   }
+  return directories;
+}
+
+}  // namespace
+
+double cpu_quota(const std::string& membership, const std::string& groups) {
+  double least = 0;
+  for (const std::string& group : control_groups(membership, groups, "cpu")) {
+    const double quota = quota_of(group);
+    if (quota > 0) least = least > 0 ? std::min(least, quota) : quota;
+  }
   return least;
+}
+
+std::uint64_t memory_limit_bytes(const std::string& membership, const std::string& groups) {
+  // Without a limit, version 1 shows a number above this one, and version 2 shows "max".
+  constexpr std::uint64_t kUnlimited = std::uint64_t{1} << 62U;
+  std::uint64_t least = kUnlimited;
+  for (const std::string& group : control_groups(membership, groups, "memory")) {
+    for (const char* file : {"/memory.max", "/memory.limit_in_bytes"}) {
+      std::uint64_t bytes = 0;
+      if (std::ifstream(group + file) >> bytes) least = std::min(least, bytes);
+    }
+  }
+  return least == kUnlimited ? 0 : least;
 }
 
 }  // namespace annulus::dataplane

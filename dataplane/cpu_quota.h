@@ -1,7 +1,8 @@
-// How much processor time the control groups of this process grant it: what `docker run --cpus` and
-// the like set. Start-up only.
+// How much processor time and memory the control groups of this process grant it: what `docker run
+// --cpus` and the like set. Start-up only.
 #pragma once
 
+#include <cstdint>
 #include <string>
 
 namespace annulus::dataplane {
@@ -10,5 +11,9 @@ namespace annulus::dataplane {
 /// none has a limit. Reads versions 1 and 2; the arguments are where the kernel shows them.
 double cpu_quota(const std::string& membership = "/proc/self/cgroup",
                  const std::string& groups = "/sys/fs/cgroup");
+
+/// Returns the lowest memory limit of the process's group and those above it, or 0 if none has one.
+std::uint64_t memory_limit_bytes(const std::string& membership = "/proc/self/cgroup",
+                                 const std::string& groups = "/sys/fs/cgroup");
 
 }  // namespace annulus::dataplane

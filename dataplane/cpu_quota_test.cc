@@ -27,6 +27,10 @@ class CpuQuota : public testing::Test {
     write("membership", membership);
     return cpu_quota(directory_ + "/membership", directory_ + "/groups");
   }
+  std::uint64_t memory(const std::string& membership) {
+    write("membership", membership);
+    return memory_limit_bytes(directory_ + "/membership", directory_ + "/groups");
+  }
 
  private:
   std::string directory_;
@@ -55,6 +59,16 @@ TEST_F(CpuQuota, OfVersion1HasFilesAndAMountOfItsOwn) {
   write("groups/cpu,cpuacct/cpu.cfs_period_us", "100000");
   EXPECT_DOUBLE_EQ(quota("8:cpuset:/b\n7:cpu,cpuacct:/a\n0::/"), 2);
   EXPECT_DOUBLE_EQ(quota("7:cpu,cpuacct:/b"), 0);
+}
+
+TEST_F(CpuQuota, MemoryLimitsAreReadInBothVersions) {
+  write("groups/a/memory.max", "8589934592");
+  write("groups/a/b/memory.max", "max");
+  write("groups/memory/memory.limit_in_bytes", "9223372036854771712");
+  write("groups/memory/c/memory.limit_in_bytes", "1048576");
+  EXPECT_EQ(memory("0::/a/b"), 8'589'934'592U);
+  EXPECT_EQ(memory("4:memory:/c\n0::/"), 1'048'576U);
+  EXPECT_EQ(memory("4:memory:/d\n1:cpu:/c\n0::/"), 0U);
 }
 
 TEST_F(CpuQuota, WithoutGroupsThereIsNone) {

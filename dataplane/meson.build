@@ -30,6 +30,13 @@ dataplane_sources = {
   'hash_wide': files(  # alone: nothing that others share may be compiled for the wide target
     'hash_wide.cc',
   ),
+  'hosts': files(
+    'hosts/host_id.cc',
+    'hosts/host_table.cc',
+    'hosts/host_transport.cc',
+    'hosts/resolver.cc',
+    'hosts/socket_address.cc',
+  ),
   'link': files(
     'link/receiver_set.cc',
     'link/congestion.cc',
@@ -88,6 +95,8 @@ unit_tests += {
       'contention_detector_test.cc',
       'frame_test.cc',
       'hash_test.cc',
+      'hosts/host_id_test.cc',
+      'hosts/host_transport_test.cc',
       'local/local_transport_test.cc',
       'memory_releaser_test.cc',
       'pages_test.cc',

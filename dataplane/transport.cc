@@ -1,32 +1,34 @@
 #include "dataplane/transport.h"
 
-#include <arpa/inet.h>
-
 #include <charconv>
 
 #include "dataplane/counter_names.h"
+#include "dataplane/hosts/host_id.h"
 
 namespace annulus::dataplane {
 
 std::string to_string(const Endpoint& endpoint) {
-  char text[INET_ADDRSTRLEN];
-  const in_addr address{htonl(endpoint.address)};
-  inet_ntop(AF_INET, &address, text, sizeof text);
-  return std::string(text) + ":" + std::to_string(endpoint.port);
+  return with_port(host_text(endpoint.address), endpoint.port);
 }
 
 Result<Endpoint> parse_endpoint(const std::string& text) {
-  const Error error{"'" + text +
-                    "' is not an endpoint; write ADDRESS:PORT, for example 10.0.0.1:4000"};
+  const auto error = [&text](const std::string& cause) {
+    return Error{"'" + text + "' is not an endpoint" + cause +
+                 "; write HOST:PORT, for example 10.0.0.1:4000, db1:4000 or [::1]:6379"};
+  };
   const std::size_t colon = text.rfind(':');
-  if (colon == std::string::npos) return error;
-  in_addr address;
-  if (inet_pton(AF_INET, text.substr(0, colon).c_str(), &address) != 1) return error;
-  Endpoint endpoint{ntohl(address.s_addr), 0};
+  if (colon == std::string::npos) return error("");
+  std::string host = text.substr(0, colon);
+  const bool has_brackets = host.starts_with('[') && host.ends_with(']');
+  if (has_brackets != (host.find(':') != std::string::npos)) return error("");
+  if (has_brackets) host = host.substr(1, host.size() - 2);
+  const Result<std::uint32_t> address = parse_host(host);
+  if (!address) return error(", because " + address.error().message);
+  Endpoint endpoint{*address, 0};
   const char* first = text.data() + colon + 1;
   const char* last = text.data() + text.size();
   const auto [end, failure] = std::from_chars(first, last, endpoint.port);
-  if (failure != std::errc{} || end != last || endpoint.port == 0) return error;
+  if (failure != std::errc{} || end != last || endpoint.port == 0) return error("");
   return endpoint;
 }
 

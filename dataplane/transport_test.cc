@@ -7,7 +7,8 @@ namespace annulus::dataplane {
 namespace {
 
 TEST(Endpoint, ParsesWhatItPrints) {
-  for (const char* text : {"10.0.0.1:4000", "255.255.255.255:65535", "0.0.0.0:1"}) {
+  for (const char* text : {"10.0.0.1:4000", "255.255.255.255:65535", "0.0.0.0:1", "node:4000",
+                           "app_db-1.example.:1", "[::1]:6379", "[::]:1"}) {
     const Result<Endpoint> endpoint = parse_endpoint(text);
     ASSERT_TRUE(endpoint) << text;
     EXPECT_EQ(to_string(endpoint.value()), text);
@@ -16,10 +17,29 @@ TEST(Endpoint, ParsesWhatItPrints) {
 }
 
 TEST(Endpoint, RefusesAnythingElseAndQuotesIt) {
-  for (const char* text :
-       {"", ":", "10.0.0.1", "10.0.0.1:", "10.0.0.1:0", "10.0.0.1:65536", "10.0.0.1:4000x",
-        "10.0.0.1:-1", "10.0.0.1: 4000", "10.0.0.256:4000", "10.0.1:4000", "node:4000", ":4000",
-        " 10.0.0.1:4000", "10.0.0.1:4000:4000", "10.0.0.1:99999999999999999999"}) {
+  for (const char* text : {"",
+                           ":",
+                           "10.0.0.1",
+                           "10.0.0.1:",
+                           "10.0.0.1:0",
+                           "10.0.0.1:65536",
+                           "10.0.0.1:4000x",
+                           "10.0.0.1:-1",
+                           "10.0.0.1: 4000",
+                           "10.0.0.256:4000",
+                           "10.0.1:4000",
+                           "a..b:1",
+                           "a b:1",
+                           "-a:1",
+                           "::1:6379",
+                           "[::1]",
+                           "[node]:1",
+                           "[::g]:1",
+                           "[]:1",
+                           ":4000",
+                           " 10.0.0.1:4000",
+                           "10.0.0.1:4000:4000",
+                           "10.0.0.1:99999999999999999999"}) {
     const Result<Endpoint> endpoint = parse_endpoint(text);
     ASSERT_FALSE(endpoint) << text;
     const std::string message = endpoint.error().message;

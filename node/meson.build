@@ -34,6 +34,7 @@ remote = static_library('remote', files(
     'embedding/remote_cluster.cc',
     'config/secret_file.cc',
     'assembly/automatic_layout.cc',
+    'assembly/host_lookup.cc',
     'assembly/proxy_threads.cc',
     'assembly/server.cc',
     'config/sentinel_keys.cc',

@@ -312,7 +312,7 @@ TEST(ProxyCreate, SaysWhatIsWrongWithTheAddress) {
   configuration.learners.push_back({NodeId{2}, LocalRing::endpoint(2), consensus::kAllPartitions});
   auto bad = Proxy::create(options, client, configuration);
   ASSERT_FALSE(bad.ok());
-  EXPECT_NE(bad.error().message.find("'example' is not an IPv4 address"), std::string::npos);
+  EXPECT_NE(bad.error().message.find("'example' is not an IP address"), std::string::npos);
   options.address = "127.0.0.1";
   options.port = 0;
   auto good = Proxy::create(options, client, configuration);

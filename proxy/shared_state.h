@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "dataplane/hosts/host_id.h"
 #include "proxy/access/acl_log.h"
 #include "proxy/administration/settings.h"
 #include "proxy/commands/request.h"
@@ -73,7 +74,7 @@ struct ProxyOptions {
 };
 
 struct SharedState {
-  std::string listen_address() const { return options.address + ":" + std::to_string(port); }
+  std::string listen_address() const { return dataplane::with_port(options.address, port); }
   std::atomic<std::uint32_t>& clients_open(bool is_sentinel) {
     return is_sentinel ? sentinel_clients_open : redis_clients_open;
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/counter_names.h"
+#include "dataplane/hosts/host_packets.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -22,7 +23,8 @@ LinkTransport::LinkTransport(Transport& device, const LinkOptions& options)
       links_(device, options.incarnation, options.peers_max, inbound_),
       bursts_max_(device.receive_queue_frames() / kBurst + 1) {
   CHECK(options.incarnation != 0 && options.frame_bytes_max <= kLinkFrameBytesMax);
-  CHECK(device.frame_bytes_max() >= kMtuMin - kIpUdpHeaderBytes - kEnvelopeBytes);
+  CHECK(device.frame_bytes_max() >=
+        kMtuMin - kIpUdpHeaderBytes - kEnvelopeBytes - sizeof(HostHeader));
   received_.reserve(1'024);
 }
 

@@ -15,6 +15,9 @@
 #include <array>
 #include <cstring>
 
+#include "dataplane/hosts/host_id.h"
+#include "dataplane/hosts/resolver.h"
+
 namespace annulus::dataplane {
 namespace {
 
@@ -26,10 +29,7 @@ sockaddr_in to_sockaddr(const Endpoint& endpoint) {
   return address;
 }
 
-std::string dotted(const Endpoint& endpoint) {
-  std::string text = to_string(endpoint);
-  return text.substr(0, text.rfind(':'));
-}
+std::string dotted(const Endpoint& endpoint) { return host_text(endpoint.address); }
 
 template <typename T>
 bool set_option(int socket, int level, int name, const T& value) {
@@ -115,7 +115,24 @@ Descriptor::~Descriptor() {
   if (number_ >= 0) close(number_);
 }
 
-Result<Descriptor> open_unicast_socket(const Endpoint& local, std::uint32_t mtu) {
+bool is_own_address(std::uint32_t address) { return !interface_of({address, 0}).empty(); }
+
+Result<Endpoint> source_towards(const Endpoint& peer) {
+  const Descriptor probe(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  sockaddr_in address = to_sockaddr(peer);
+  socklen_t length = sizeof address;
+  // Connecting a datagram socket sends nothing.
+  if (connect(probe.get(), reinterpret_cast<const sockaddr*>(&address), length) != 0 ||
+      getsockname(probe.get(), reinterpret_cast<sockaddr*>(&address), &length) != 0) {
+    return failed("cannot reach " + to_string(peer) + " from this machine");
+  }
+  return Endpoint{ntohl(address.sin_addr.s_addr), ntohs(address.sin_port)};
+}
+
+Result<Descriptor> open_unicast_socket(const Endpoint& endpoint, std::uint32_t mtu) {
+  const Result<Endpoint> resolved = resolve(endpoint);
+  if (!resolved) return resolved.error();
+  const Endpoint& local = *resolved;
   if (local.address == 0 || local.multicast()) {
     return Error{to_string(local) +
                  " cannot be a node's endpoint; give the one address at which others reach it"};

@@ -27,10 +27,15 @@ class Descriptor {
   int number_ = -1;
 };
 
-/// A non-blocking socket bound to `local`, sending multicast through the interface that has its
+/// Returns whether an interface of this machine has the IPv4 address.
+bool is_own_address(std::uint32_t address);
+/// Returns this machine's address on the route to an IPv4 `peer`, with a port that is free now.
+Result<Endpoint> source_towards(const Endpoint& peer);
+
+/// A non-blocking socket bound to `endpoint`, sending multicast through the interface that has its
 /// address. Fails when the address is not of this machine, in use, or when frames of `mtu` bytes
 /// do not fit the interface.
-Result<Descriptor> open_unicast_socket(const Endpoint& local, std::uint32_t mtu);
+Result<Descriptor> open_unicast_socket(const Endpoint& endpoint, std::uint32_t mtu);
 
 /// A non-blocking socket that receives what others (not `local` itself) send to `group` on the
 /// interface that has local's address.

@@ -4,24 +4,27 @@
 #include <string>
 #include <utility>
 
+#include "dataplane/hosts/host_id.h"
+#include "dataplane/hosts/resolver.h"
 #include "node/services.h"
 #include "proxy/commands/password.h"
 
 namespace annulus::tools {
 namespace {
 
-std::string address_text(const dataplane::Endpoint& endpoint) {
-  const std::string text = dataplane::to_string(endpoint);
-  return text.substr(0, text.rfind(':'));
+Result<std::string> address_to_listen_at(const dataplane::Endpoint& endpoint) {
+  const Result<dataplane::Endpoint> resolved = dataplane::resolve(endpoint);
+  if (!resolved) return resolved.error();
+  return dataplane::host_text(resolved->address);
 }
 
-/// `announce_host` is never probed, because it may be a name, or belong to another machine.
+/// `announce_host` is never probed, because it may belong to another machine.
 std::uint32_t probe_address(const NodeConfig& node) {
   const std::uint32_t address = node.listen.address;
   const std::uint32_t sentinel = node.sentinel.listen.address;
-  const bool has_both_ports = sentinel == address || sentinel == 0;
-  const bool is_loopback = address >> 24 == 127;
-  return has_both_ports && !is_loopback && address != node.address.address ? address : 0;
+  const bool has_both_ports = sentinel == address || dataplane::is_wildcard(sentinel);
+  if (dataplane::is_loopback(address) || dataplane::is_wildcard(address)) return 0;
+  return has_both_ports && address != node.address.address ? address : 0;
 }
 
 std::uint16_t acceptor_port(const ClusterConfig& cluster, const NodeConfig& proxy) {
@@ -37,7 +40,7 @@ std::uint16_t acceptor_port(const ClusterConfig& cluster, const NodeConfig& prox
 proxy::AnnouncedProxy announced(const ClusterConfig& cluster, const NodeConfig& node) {
   const std::string& host = node.sentinel.announce_host;
   return {.member = {node.id, node.address},
-          .host = host.empty() ? address_text(node.listen) : host,
+          .host = host.empty() ? dataplane::host_text(node.listen.address) : host,
           .redis_port = node.listen.port,
           .sentinel_port = node.sentinel.listen.port,
           .probe_address = probe_address(node),
@@ -46,7 +49,9 @@ proxy::AnnouncedProxy announced(const ClusterConfig& cluster, const NodeConfig& 
 
 Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
                                                 const NodeConfig& node) {
-  proxy::SentinelOptions options{.address = address_text(node.sentinel.listen),
+  const Result<std::string> address = address_to_listen_at(node.sentinel.listen);
+  if (!address) return address.error();
+  proxy::SentinelOptions options{.address = *address,
                                  .master_name = cluster.sentinel_name,
                                  .self = announced(cluster, node),
                                  .spreads_clients = cluster.sentinel_spread,
@@ -68,7 +73,9 @@ Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
 
 Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const NodeConfig& node) {
   proxy::ProxyOptions options;
-  options.address = address_text(node.listen);
+  const Result<std::string> address = address_to_listen_at(node.listen);
+  if (!address) return address.error();
+  options.address = *address;
   options.port = node.listen.port;
   options.clients_max = node.maxclients;
   options.idle_timeout_seconds = node.timeout_seconds;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "dataplane/hosts/host_id.h"
 #include "dataplane/transport.h"
 
 namespace annulus::tools {
@@ -14,7 +15,7 @@ std::uint16_t port_of_thread(const ClusterConfig& cluster, const NodeConfig& pro
   constexpr std::uint16_t kPortFirst = 1'024;
   constexpr std::uint16_t kPortLast = 65'000;  // A server's tools use the highest ports.
   // On the loopback interface no firewall needs to know them, and many programs compete for ports.
-  const bool is_loopback = proxy.address.address >> 24U == dataplane::kLoopback >> 24U;
+  const bool is_loopback = dataplane::is_loopback(proxy.address.address);
   if (is_loopback && cluster.transport == TransportKind::kUdp) return 0;
   dataplane::Endpoint endpoint = proxy.address;
   std::uint32_t proxies = 0;

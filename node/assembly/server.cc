@@ -4,6 +4,7 @@
 #include <set>
 
 #include "dataplane/dpdk/dpdk.h"
+#include "dataplane/hosts/host_id.h"
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
 
@@ -72,8 +73,7 @@ Status expect_one_port(const Config& config, const Server& server) {
 
 bool on_same_machine(const NodeConfig& a, const NodeConfig& b) {
   const auto never_leaves_machine = [](const NodeConfig& node) {
-    return node.address.address >> 24 == dataplane::kLoopback >> 24 ||
-           node.device.starts_with("net_memif");
+    return dataplane::is_loopback(node.address.address) || node.device.starts_with("net_memif");
   };
   return a.address.address == b.address.address ||
          (never_leaves_machine(a) && never_leaves_machine(b));

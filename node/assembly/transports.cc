@@ -4,19 +4,29 @@
 #include <cstdio>
 
 #include "consensus/wire/group_feed.h"
+#include "consensus/wire/hint_messages.h"
 #include "dataplane/auth/authenticated_transport.h"
 #include "dataplane/dpdk/dpdk.h"
+#include "dataplane/hosts/host_transport.h"
+#include "dataplane/hosts/resolver.h"
 #include "dataplane/link/link_transport.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/transport_stage.h"
 #include "dataplane/udp/udp_transport.h"
 #include "node/assembly/automatic_layout.h"
+#include "node/assembly/host_lookup.h"
 #include "node/config/secret_file.h"
 
 namespace annulus::tools {
 namespace {
 
 using TransportResult = Result<std::unique_ptr<dataplane::Transport>>;
+
+// These are the longest frames that must fit into one packet, with all headers.
+static_assert(std::max(sizeof(consensus::Greeting) + consensus::kSettingsBytesMax,
+                       sizeof(consensus::Listen)) +
+                  dataplane::kEnvelopeBytes + sizeof(dataplane::HostHeader) <=
+              dataplane::kMessageBytesMax);
 
 bool is_memif(const NodeConfig& node) { return node.device.rfind("net_memif", 0) == 0; }
 
@@ -115,6 +125,30 @@ TransportResult protect(const ClusterConfig& cluster, std::unique_ptr<dataplane:
   return {std::make_unique<dataplane::AuthenticatedTransport>(std::move(device), options)};
 }
 
+/// Adds the layers between a device and the links. Others know the result by `host`.
+TransportResult with_secret_and_names(const ClusterConfig& cluster,
+                                      std::unique_ptr<dataplane::Transport> device,
+                                      std::uint32_t host, std::uint32_t frames) {
+  TransportResult inner = protect(cluster, std::move(device), frames);
+  if (!inner) return inner;
+  return {std::make_unique<dataplane::HostTransport>(std::move(inner).value(), host)};
+}
+
+Result<std::vector<dataplane::Endpoint>> addresses_to_bind(
+    const ClusterConfig& cluster, std::vector<dataplane::Endpoint> endpoints) {
+  resolve_hosts(cluster);
+  for (dataplane::Endpoint& endpoint : endpoints) {
+    if (dataplane::is_ipv6(endpoint.address)) {
+      return Error{to_string(endpoint) +
+                   ": nodes and native clients use IPv4; give an IPv4 address or a host name"};
+    }
+    const Result<dataplane::Endpoint> resolved = dataplane::resolve(endpoint);
+    if (!resolved) return resolved.error();
+    endpoint = *resolved;
+  }
+  return endpoints;
+}
+
 /// An acceptor's log and the values that wait for the coordinator hold frames too, so the links get
 /// twice the buffers. They take memory only as they are used.
 std::unique_ptr<dataplane::Transport> with_links(std::unique_ptr<dataplane::Transport> device,
@@ -154,12 +188,15 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
   }
   endpoints.insert(endpoints.end(), tools.begin(), tools.end());
   frames.resize(endpoints.size(), kToolFrames);
+  const auto bound = addresses_to_bind(cluster, endpoints);
+  if (!bound) return bound.error();
   Result<Transports> opened = cluster.transport == TransportKind::kUdp
-                                  ? open_sockets(cluster, endpoints, frames)
-                                  : open_port(cluster, server.nodes, endpoints, stages);
+                                  ? open_sockets(cluster, *bound, frames)
+                                  : open_port(cluster, server.nodes, *bound, stages);
   if (!opened) return opened;
   for (std::size_t i = 0; i < endpoints.size(); ++i) {
-    TransportResult device = protect(cluster, std::move(opened.value()[i]), frames[i]);
+    TransportResult device = with_secret_and_names(cluster, std::move(opened.value()[i]),
+                                                   endpoints[i].address, frames[i]);
     if (!device) return device.error();
     opened.value()[i] = std::move(device).value();
   }
@@ -192,15 +229,18 @@ TransportResult open_transport(const ClusterConfig& cluster, const NodeConfig& n
 
 TransportResult open_tool_socket(const ClusterConfig& cluster, const dataplane::Endpoint& local,
                                  std::uint32_t frames) {
+  const auto bound = addresses_to_bind(cluster, {local});
+  if (!bound) return bound.error();
   // The kernel's interface on a DPDK network may have a smaller MTU than the ports.
-  dataplane::UdpOptions options{.local = local, .mtu = cluster.mtu, .receive_buffers = frames};
+  dataplane::UdpOptions options{
+      .local = bound->front(), .mtu = cluster.mtu, .receive_buffers = frames};
   auto opened = dataplane::UdpTransport::open(options);
   if (!opened && cluster.mtu > dataplane::UdpOptions{}.mtu) {
     options.mtu = dataplane::UdpOptions{}.mtu;
     opened = dataplane::UdpTransport::open(options);
   }
   if (!opened) return opened.error();
-  return protect(cluster, std::move(opened).value(), frames);
+  return with_secret_and_names(cluster, std::move(opened).value(), local.address, frames);
 }
 
 dataplane::Host host_of(const ClusterConfig& cluster, const Server& server) {

@@ -12,6 +12,7 @@
 
 #include "consensus/wire/messages.h"
 #include "dataplane/core_map.h"
+#include "dataplane/hosts/host_id.h"
 #include "node/assembly/guarded_service.h"
 #include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
@@ -43,10 +44,12 @@ std::string quoted(const std::string& text, char mark = '\'') { return mark + te
 /// may all listen on their own loopback or wildcard address.
 bool is_listened_at(const Endpoint& address, const NodeConfig& a, const NodeConfig& b) {
   if (address.port == 0 || (address != b.listen && address != b.sentinel.listen)) return false;
-  const auto loopback = [](const Endpoint& endpoint) { return endpoint.address >> 24 == 127; };
+  const auto loopback = [](const Endpoint& endpoint) {
+    return dataplane::is_loopback(endpoint.address);
+  };
   const bool one_machine =
       a.address.address == b.address.address || (loopback(a.address) && loopback(b.address));
-  return one_machine || (address.address != 0 && !loopback(address));
+  return one_machine || (!dataplane::is_wildcard(address.address) && !loopback(address));
 }
 
 /// Reads one file's tables into a Config. Order of the calls is the order of the file's sections.
@@ -267,6 +270,12 @@ class Loader {
                                    dataplane::to_string(node.address) +
                                    "; write the address at which the other nodes reach its "
                                    "machine, not 0.0.0.0 or a multicast or broadcast address");
+      }
+      if (dataplane::is_ipv6(address)) {
+        reader.note("address",
+                    dataplane::host_text(address) +
+                        " is an IPv6 address, which only the Redis, Sentinel and metrics ports "
+                        "take; give the node an IPv4 address or a host name");
       }
       if (kind == NodeKind::kReplica) partitions(reader, node);
       if (kind == NodeKind::kProxy) {

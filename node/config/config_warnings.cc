@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/cpu_quota.h"
+#include "dataplane/hosts/host_id.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
 
@@ -43,7 +45,7 @@ std::string diskless_warning(const ClusterConfig& cluster) {
 bool is_on_network(const ClusterConfig& cluster) {
   return cluster.transport != TransportKind::kLocal &&
          std::ranges::any_of(cluster.nodes, [](const NodeConfig& node) {
-           return node.address.address >> 24U != dataplane::kLoopback >> 24U &&
+           return !dataplane::is_loopback(node.address.address) &&
                   !node.device.starts_with("net_memif");
          });
 }
@@ -86,6 +88,17 @@ std::vector<std::string> weaker_proxies(const ClusterConfig& cluster) {
   std::vector<std::string> warnings;
   warn_of_weaker_proxies(cluster, warnings);
   return warnings;
+}
+
+std::string memory_limit_warning(const ClusterConfig& cluster, std::size_t replicas) {
+  std::uint64_t allowed_mb = 0;
+  for (const ServiceConfig& service : cluster.services) allowed_mb += replicas * service.memory_mb;
+  const std::uint64_t limit_mb = dataplane::memory_limit_bytes() >> 20U;
+  if (limit_mb == 0 || allowed_mb < limit_mb) return "";
+  return "'memory_mb' in [[services]] allows " + std::to_string(allowed_mb) +
+         " MiB of data here, but the cgroup's memory limit is " + std::to_string(limit_mb) +
+         " MiB, so the kernel may kill the process before writes are refused; lower 'memory_mb', "
+         "or raise the limit of the container or the systemd unit";
 }
 
 std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,

@@ -1,20 +1,8 @@
 #include "node/config/sentinel_keys.h"
 
-#include <algorithm>
-#include <cctype>
+#include "dataplane/hosts/host_id.h"
 
 namespace annulus::tools {
-namespace {
-
-bool is_host_name(const std::string& name) {
-  constexpr std::size_t kHostNameBytesMax = 253;
-  return !name.empty() && name.size() <= kHostNameBytesMax &&
-         std::ranges::all_of(name, [](unsigned char c) {
-           return std::isalnum(c) != 0 || c == '-' || c == '.' || c == '_';
-         });
-}
-
-}  // namespace
 
 void read_sentinel_policy(TomlReader& reader, ClusterConfig& cluster) {
   reader.boolean("sentinel_spread", cluster.sentinel_spread);
@@ -48,15 +36,17 @@ void read_sentinel_keys(TomlReader& reader, NodeConfig& proxy) {
     reader.note("sentinel_password_file",
                 "'sentinel_password_file' names no file; name one, or remove the key");
   }
-  if (reader.has("announce_host") && !is_host_name(out.announce_host)) {
-    reader.note("announce_host",
-                "'announce_host' must be a host name or an IPv4 address without a port, such as "
-                "\"server1.example.com\"");
+  if (reader.has("announce_host") && !dataplane::parse_host(out.announce_host)) {
+    reader.note(
+        "announce_host",
+        "'announce_host' must be a host name or an IP address without a port or brackets, such as "
+        "\"server1.example.com\"");
   }
   // Clients are told one host for both ports.
-  const bool is_announceable =
-      proxy.listen.address != 0 &&
-      (out.listen.address == 0 || out.listen.address == proxy.listen.address);
+  const bool covers_listen = out.listen.address == 0 ? !dataplane::is_ipv6(proxy.listen.address)
+                                                     : dataplane::is_wildcard(out.listen.address);
+  const bool is_announceable = !dataplane::is_wildcard(proxy.listen.address) &&
+                               (covers_listen || out.listen.address == proxy.listen.address);
   if (!is_announceable) {
     reader.require("announce_host", "\"server1.example.com\" (where clients reach both ports)");
   }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cctype>
 
+#include "dataplane/hosts/host_id.h"
 #include "node/config.h"
 
 namespace annulus::tools {
@@ -127,6 +128,12 @@ void TomlReader::endpoint(const char* key, dataplane::Endpoint& out) {
   if (!parsed) {
     mistakes_.note(node, "'" + std::string(key) + "' in " + where_ + ": " + parsed.error().message);
     return;
+  }
+  const std::string host = dataplane::host_text(parsed->address);
+  if (dataplane::is_host_id(parsed->address) && dataplane::host_id_of(host) != parsed->address) {
+    return mistakes_.note(node, "'" + std::string(key) + "' in " + where_ +
+                                    ": no machine has the address " + host +
+                                    "; write its host name or IP address");
   }
   out = *parsed;
 }

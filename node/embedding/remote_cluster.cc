@@ -1,13 +1,10 @@
 #include "node/remote_cluster.h"
 
-#include <netinet/in.h>
-#include <sys/socket.h>
-
 #include <algorithm>
-#include <cerrno>
-#include <cstring>
 
+#include "dataplane/hosts/resolver.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/assembly/host_lookup.h"
 #include "node/assembly/node.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
@@ -35,20 +32,12 @@ NodeConfig client_node(const RemoteOptions& options, const Endpoint& address) {
 }  // namespace
 
 Result<Endpoint> address_towards(const Endpoint& there) {
-  const dataplane::Descriptor probe(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(there.port);
-  address.sin_addr.s_addr = htonl(there.address);
-  socklen_t length = sizeof address;
-  // Of a datagram socket, this sends nothing.
-  if (connect(probe.get(), reinterpret_cast<const sockaddr*>(&address), length) != 0 ||
-      getsockname(probe.get(), reinterpret_cast<sockaddr*>(&address), &length) != 0) {
-    return Error{"cannot reach " + dataplane::to_string(there) +
-                 " from this machine: " + std::strerror(errno) +
-                 "; set RemoteOptions::address to this client's address on the cluster's network"};
-  }
-  return Endpoint{ntohl(address.sin_addr.s_addr), ntohs(address.sin_port)};
+  const Result<Endpoint> resolved = dataplane::resolve(there);
+  if (!resolved) return resolved.error();
+  Result<Endpoint> source = dataplane::source_towards(*resolved);
+  if (source) return source;
+  return Error{source.error().message +
+               "; set RemoteOptions::address to this client's address on the cluster's network"};
 }
 
 struct RemoteCluster::Impl {
@@ -157,7 +146,7 @@ bool only_reads(const statemachine::Service& service, std::span<const std::byte>
 Result<dataplane::Transport*> RemoteCluster::Impl::open_transport() {
   if (!options.address.empty()) return next_at_address();
   for (int tries = 1;; ++tries) {
-    const auto address = address_towards(config.cluster.nodes.front().address);
+    const auto address = address_towards_cluster(config.cluster);
     if (!address) return address.error();
     auto opened = tools::open_transport(config.cluster, client_node(options, *address));
     if (!opened && tries == kPortTries) return opened.error();

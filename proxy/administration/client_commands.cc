@@ -1,7 +1,5 @@
 #include "proxy/administration/client_commands.h"
 
-#include <arpa/inet.h>
-
 #include <algorithm>
 #include <map>
 #include <optional>
@@ -89,7 +87,7 @@ struct KillFilter {
     if (id != 0 && connection.id != static_cast<std::uint64_t>(id)) return false;
     if (!type.empty() && !has_type(connection, type)) return false;
     if (user && *user != connection.user_name()) return false;
-    return !peer || *peer == peer_text(connection.peer);
+    return !peer || *peer == connection.peer.text();
   }
 
   bool skips_caller = true;
@@ -132,7 +130,7 @@ std::string client_line(const SharedState& shared, const Connection& connection,
     line.append(" ").append(name).append("=").append(value);
   };
   const auto seconds = [now](Nanos since) { return std::to_string((now - since) / kSecond); };
-  field("addr", peer_text(connection.peer));
+  field("addr", connection.peer.text());
   field("laddr", shared.listen_address());
   field("fd", std::to_string(connection.descriptor));
   field("name", connection.name);
@@ -159,10 +157,6 @@ std::string client_line(const SharedState& shared, const Connection& connection,
   field("lib-name", connection.lib_name);
   field("lib-ver", connection.lib_version);
   return line + '\n';
-}
-
-std::string peer_text(const sockaddr_in& peer) {
-  return dataplane::to_string({ntohl(peer.sin_addr.s_addr), ntohs(peer.sin_port)});
 }
 
 void execute_client_command(ThreadState& state, const CommandInfo& command,

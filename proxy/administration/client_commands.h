@@ -12,8 +12,6 @@ namespace annulus::proxy {
 constexpr std::string_view kBadClientName =
     "ERR Client names cannot contain spaces, newlines or special characters.";
 bool is_valid_client_name(std::string_view name);
-/// Returns a client's address as CLIENT LIST shows it: "127.0.0.1:50000".
-std::string peer_text(const sockaddr_in& peer);
 /// Returns the line of a connection in CLIENT LIST, with its line end.
 std::string client_line(const SharedState& shared, const Connection& connection, Nanos now);
 

@@ -82,7 +82,7 @@ void SlowLog::get(std::span<const SlowLog* const> logs, std::int64_t id_first,
     writer.integer(entry.unix_seconds);
     writer.integer(entry.waited / kMicrosecond);
     write_traced_arguments(entry.trace, writer);
-    writer.bulk(peer_text(entry.peer));
+    writer.bulk(entry.peer.text());
     writer.bulk(entry.client_name);
   }
 }

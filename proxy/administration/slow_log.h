@@ -34,7 +34,7 @@ class SlowLog {
     std::int64_t id = 0;
     std::int64_t unix_seconds = 0;
     Nanos waited = 0;
-    sockaddr_in peer{};
+    dataplane::SocketAddress peer{};
     std::string client_name;
   };
 

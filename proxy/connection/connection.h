@@ -2,8 +2,6 @@
 // ConnectionTable of one thread.
 #pragma once
 
-#include <netinet/in.h>
-
 #include <array>
 #include <cstdint>
 #include <memory>
@@ -13,6 +11,7 @@
 #include <utility>
 
 #include "dataplane/clock.h"
+#include "dataplane/hosts/socket_address.h"
 #include "proxy/access/user.h"
 #include "proxy/commands/command_table.h"
 #include "proxy/connection/input_buffer.h"
@@ -134,7 +133,7 @@ struct Connection {
   WatchedKeys watched;
 
   // CLIENT LIST shows these.
-  sockaddr_in peer{};
+  dataplane::SocketAddress peer{};
   Nanos opened_at = 0;
   Nanos active_at = 0;
   const CommandInfo* last_command = nullptr;

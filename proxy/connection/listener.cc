@@ -1,6 +1,5 @@
 #include "proxy/connection/listener.h"
 
-#include <arpa/inet.h>
 #include <netinet/tcp.h>
 #include <unistd.h>
 
@@ -24,10 +23,7 @@ void set_option(int descriptor, int level, int option, int value) {
 }
 
 std::uint16_t local_port(int descriptor) {
-  sockaddr_in address{};
-  socklen_t length = sizeof(address);
-  getsockname(descriptor, reinterpret_cast<sockaddr*>(&address), &length);
-  return ntohs(address.sin_port);
+  return dataplane::SocketAddress::local_of(descriptor).port();
 }
 
 }  // namespace
@@ -52,21 +48,25 @@ Status Listener::open() {
 /// If `port` is 0, it is set to a free one.
 Status Listener::listen_at(const std::string& host, std::uint16_t& port,
                            dataplane::Descriptor& listening) {
-  sockaddr_in address{.sin_family = AF_INET, .sin_port = htons(port)};
-  if (inet_pton(AF_INET, host.c_str(), &address.sin_addr) != 1) {
+  const auto address = dataplane::SocketAddress::parse(host.c_str(), port);
+  if (address.empty()) {
     return Error{"proxy: '" + host +
-                 "' is not an IPv4 address; write one such as 127.0.0.1 or 0.0.0.0"};
+                 "' is not an IP address; write one such as 127.0.0.1, 0.0.0.0 or ::1"};
   }
-  const int descriptor = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-  if (descriptor < 0)
-    return system_error("cannot create a socket", "raise the limit of open files");
-  dataplane::Descriptor owned(descriptor);
+  dataplane::Descriptor owned = address.open_tcp(SOCK_NONBLOCK);
+  const int descriptor = owned.get();
+  if (descriptor < 0) {
+    return system_error("cannot create a socket", errno == EAFNOSUPPORT
+                                                      ? "enable IPv6, or listen on an IPv4 address"
+                                                      : "raise the limit of open files");
+  }
   set_option(descriptor, SOL_SOCKET, SO_REUSEADDR, 1);
   if (state_.options.share_port) set_option(descriptor, SOL_SOCKET, SO_REUSEPORT, 1);
-  if (bind(descriptor, reinterpret_cast<sockaddr*>(&address), sizeof(address)) != 0 ||
-      listen(descriptor, 1'024) != 0) {
-    return system_error("cannot listen on " + host + ":" + std::to_string(port),
-                        "choose another port, or stop the program that holds it");
+  if (!address.bind(descriptor) || listen(descriptor, 1'024) != 0) {
+    return system_error("cannot listen on " + address.text(),
+                        errno == EADDRNOTAVAIL
+                            ? "choose an address that `ip address` lists"
+                            : "choose another port, or stop the program that holds it");
   }
   port = local_port(descriptor);
   listening = std::move(owned);
@@ -170,8 +170,7 @@ void Listener::admit(int descriptor, bool is_sentinel, std::unique_ptr<TlsStream
                         .input = InputBuffer(),
                         .opened_at = now,
                         .active_at = now};
-  socklen_t length = sizeof(connection.peer);
-  getpeername(descriptor, reinterpret_cast<sockaddr*>(&connection.peer), &length);
+  connection.peer = dataplane::SocketAddress::peer_of(descriptor);
   set_option(descriptor, IPPROTO_TCP, TCP_NODELAY, 1);
   // Keep-alive probes free the connection of a client that has vanished.
   set_option(descriptor, SOL_SOCKET, SO_KEEPALIVE, 1);

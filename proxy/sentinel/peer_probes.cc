@@ -4,16 +4,22 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
+#include "dataplane/hosts/socket_address.h"
+
 namespace annulus::proxy {
 namespace {
 
 // A server that has crashed must fall silent before the probes to it can change the verdict.
 static_assert(ClientNetwork::kRounds > consensus::PeerBeacons::kSilentRoundsMax + 1);
 
-/// Returns no socket if the process is out of descriptors, which says nothing about the network.
-/// Any other failure, such as a missing address or route, leaves the socket unconnected.
+/// Returns no socket if the process is out of descriptors or a name is unresolved, which says
+/// nothing about the network. Any other failure, such as a missing address or route, leaves the
+/// socket unconnected.
 dataplane::Descriptor start_probe(std::uint32_t own_address, const AnnouncedProxy& peer) {
-  dataplane::Descriptor probe(socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  const auto from = dataplane::SocketAddress::of({own_address, 0});
+  const auto to = dataplane::SocketAddress::of({peer.probe_address, peer.sentinel_port});
+  if (from.empty() || to.empty()) return {};
+  dataplane::Descriptor probe = from.open_tcp(SOCK_NONBLOCK);
   if (probe.get() < 0) return probe;
   const int on = 1;
   const linger reset_on_close{.l_onoff = 1, .l_linger = 0};
@@ -22,20 +28,12 @@ dataplane::Descriptor start_probe(std::uint32_t own_address, const AnnouncedProx
   setsockopt(probe.get(), SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof(reset_on_close));
   setsockopt(probe.get(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof(on));
   // The answer must come to the address that clients use, even if there is another route.
-  const sockaddr_in from{.sin_family = AF_INET, .sin_addr = {htonl(own_address)}};
-  const sockaddr_in to{.sin_family = AF_INET,
-                       .sin_port = htons(peer.sentinel_port),
-                       .sin_addr = {htonl(peer.probe_address)}};
-  if (bind(probe.get(), reinterpret_cast<const sockaddr*>(&from), sizeof(from)) == 0) {
-    (void)connect(probe.get(), reinterpret_cast<const sockaddr*>(&to), sizeof(to));
-  }
+  if (from.bind(probe.get())) to.connect(probe.get());
   return probe;
 }
 
 bool is_answered(const dataplane::Descriptor& probe) {
-  sockaddr_in peer{};
-  socklen_t length = sizeof(peer);
-  return getpeername(probe.get(), reinterpret_cast<sockaddr*>(&peer), &length) == 0;
+  return !dataplane::SocketAddress::peer_of(probe.get()).empty();
 }
 
 }  // namespace

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "dataplane/hosts/host_id.h"
+
 namespace annulus::proxy {
 
 std::vector<SentinelEvents::Event> SentinelEvents::take(bool is_connected) {
@@ -35,8 +37,8 @@ std::vector<SentinelEvents::Event> SentinelEvents::take(bool is_connected) {
 std::string SentinelEvents::describe(const Entry& entry, const Entry& master) const {
   const std::string of_master = options_.master_name + " " + master.proxy.redis_address(' ');
   if (&entry == &master) return "master " + of_master;
-  return "slave " + entry.proxy.redis_address(':') + " " + entry.proxy.redis_address(' ') + " @ " +
-         of_master;
+  return "slave " + dataplane::with_port(entry.proxy.host, entry.proxy.redis_port) + " " +
+         entry.proxy.redis_address(' ') + " @ " + of_master;
 }
 
 void SentinelEvents::add_switch(const Entry& from, const Entry& to,

@@ -20,8 +20,8 @@ struct AnnouncedProxy {
   std::string host;          // Clients reach both of its ports at this name or address.
   std::uint16_t redis_port = 0;
   std::uint16_t sentinel_port = 0;
-  /// Both ports listen at this IPv4 address, which the beacons do not use. It is 0 if there is
-  /// none.
+  /// Both ports listen at this address or host id, which the beacons do not use. It is 0 if there
+  /// is none.
   std::uint32_t probe_address = 0;
   /// Its server's acceptor has this port at the address of `member`. It is 0 if there is none.
   std::uint16_t acceptor_port = 0;

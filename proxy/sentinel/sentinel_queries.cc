@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "dataplane/hosts/host_id.h"
 #include "proxy/administration/info.h"
 #include "proxy/commands/command_errors.h"
 
@@ -142,8 +143,8 @@ void SentinelQueries::write_replicas(RespWriter& writer) const {
   for (const Entry& entry : directory_.all()) {
     if (&entry == &master) continue;
     SentinelFields fields =
-        common_fields(entry.proxy, entry.proxy.redis_address(':'), entry.proxy.redis_port,
-                      entry.is_up ? "slave" : "s_down,slave");
+        common_fields(entry.proxy, dataplane::with_port(entry.proxy.host, entry.proxy.redis_port),
+                      entry.proxy.redis_port, entry.is_up ? "slave" : "s_down,slave");
     fields.insert(fields.end(), {{"master-link-status", entry.is_up ? "ok" : "err"},
                                  {"master-host", master.proxy.host},
                                  {"master-port", std::to_string(master.proxy.redis_port)}});

@@ -12,6 +12,8 @@
 #include <cstring>
 #include <utility>
 
+#include "dataplane/hosts/socket_address.h"
+
 namespace annulus::proxy {
 namespace {
 
@@ -28,10 +30,8 @@ void enable_tcp_option(int descriptor, int option) {
 }
 
 std::string client_address(int descriptor) {
-  sockaddr_in peer{};
-  socklen_t length = sizeof(peer);
-  if (getpeername(descriptor, reinterpret_cast<sockaddr*>(&peer), &length) != 0) return "a client";
-  return dataplane::to_string({ntohl(peer.sin_addr.s_addr), ntohs(peer.sin_port)});
+  const auto peer = dataplane::SocketAddress::peer_of(descriptor);
+  return peer.empty() ? "a client" : peer.text();
 }
 
 }  // namespace

@@ -189,6 +189,9 @@ endforeach
 test('faulty_paths', netns,
      args: ['3', '1500', python.full_path(), files('network/faulty_paths.py'), annulus],
      suite: 'cluster', timeout: 300, env: python_env)
+test('host_names_udp', netns,
+     args: ['5', '1500', python.full_path(), files('network/host_names.py'), annulus, kv_client,
+            'udp'], suite: 'cluster', timeout: 300, env: python_env)
 test('blocked_multicast', netns,
      args: ['6', '1500', python.full_path(), files('network/blocked_multicast.py'), annulus],
      suite: 'cluster', timeout: 300, env: python_env)
@@ -211,6 +214,9 @@ if dpdk.found()
                 files('network/netns_cluster_test.py'), annulus, device],
          suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)
   endforeach
+  test('host_names_dpdk', netns,
+       args: ['5', '1500', python.full_path(), files('network/host_names.py'), annulus, kv_client,
+              'dpdk'], suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)
   foreach mode : ['plain', 'encrypted']
     test('secret_dpdk_' + mode, netns,
          args: ['--kernel', '4', '4', '1500', python.full_path(), files('network/secret_dpdk.py'),

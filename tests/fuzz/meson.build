@@ -7,6 +7,7 @@ if get_option('fuzz')
     'frame': [files('frame_fuzz.cc'), [consensus]],
     'btree': [files('btree_fuzz.cc'), [services]],
     'packet': [files('packet_fuzz.cc'), [dataplane_dpdk]],
+    'host': [files('host_fuzz.cc'), [dataplane]],
     'kv': [files('kv_fuzz.cc'), [services]],
     'link': [files('link_fuzz.cc'), [dataplane]],
     'log': [files('log_fuzz.cc'), [recovery]],

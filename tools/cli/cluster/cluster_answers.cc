@@ -7,9 +7,9 @@
 #include <future>
 #include <mutex>
 
+#include "node/assembly/host_lookup.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
-#include "node/remote_cluster.h"
 #include "tools/cli/cluster/survey_relay.h"
 #include "tools/cli/node/members_answer.h"
 #include "tools/cli/telemetry/telemetry.h"
@@ -71,7 +71,7 @@ void warn_of_unreadable_secret(const ClusterConfig& cluster) {
 bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
                    ClusterAnswers& answers) {
   if (!on_network(config.cluster)) return false;
-  const auto from = address_towards(config.cluster.nodes.front().address);
+  const auto from = address_towards_cluster(config.cluster);
   if (!from) return false;
   auto transport = open_tool_socket(config.cluster, *from, kBuffers);
   if (!transport) {
@@ -108,6 +108,14 @@ bool ask_by_server(const Config& config, const std::vector<std::shared_future<Lo
 
 }  // namespace
 
+void name_hosts(json& members) {
+  if (!members.is_structured()) return;
+  for (json& part : members) name_hosts(part);
+  const auto address = members.find("address");
+  if (address == members.end() || !address->is_string()) return;
+  *address = with_host_name(address->get<std::string>());
+}
+
 ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patience,
                            Probing probing) {
   ClusterAnswers answers;
@@ -137,6 +145,9 @@ ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patie
       answers.members = answer.members;
     }
   }
+  for (NodeAnswer& node : answers.nodes) node.address = with_host_name(node.address);
+  name_hosts(answers.members);
+  for (auto& entry : answers.by_node) name_hosts(entry.second);
   return answers;
 }
 

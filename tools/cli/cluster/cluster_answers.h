@@ -50,4 +50,8 @@ ClusterAnswers ask_cluster(const Config& config,
                            std::chrono::milliseconds patience = std::chrono::seconds(1),
                            Probing probing = Probing::kOff);
 
+/// A node reports a member's host by its id if it does not know the name. This puts in the names
+/// that this process knows, so that the addresses can be compared with those of the file.
+void name_hosts(nlohmann::json& members);
+
 }  // namespace annulus::tools

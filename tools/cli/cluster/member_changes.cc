@@ -39,7 +39,8 @@ std::map<std::string, json> ask_all(const Config& config, const std::string& que
     if (!request) continue;
     const auto text = fetch_telemetry(socket, *request);
     if (!text) continue;
-    const json answer = json::parse(*text, nullptr, false);
+    json answer = json::parse(*text, nullptr, false);
+    name_hosts(answer);
     if (answer.is_object()) answers[node.name] = answer;
     // One is enough to pass a change on to whoever coordinates.
     if (!query.empty() && answer.value("standing", "") == "member") break;

@@ -19,8 +19,9 @@ constexpr std::uint32_t kProbeBuffers = 1'024;
 constexpr std::uint32_t kSurveyPeersMax = 128;
 
 NodeAnswer* node_at(Survey& survey, const dataplane::Endpoint& place) {
-  const auto node =
-      std::ranges::find(survey.nodes, dataplane::to_string(place), &NodeAnswer::address);
+  const auto node = std::ranges::find_if(survey.nodes, [&](const NodeAnswer& each) {
+    return with_host_name(each.address) == dataplane::to_string(place);
+  });
   return node == survey.nodes.end() ? nullptr : &*node;
 }
 
@@ -65,6 +66,11 @@ bool awaits_probe_reply(const Survey& survey) {
 }
 
 }  // namespace
+
+std::string with_host_name(const std::string& address) {
+  const Result<dataplane::Endpoint> endpoint = dataplane::parse_endpoint(address);
+  return endpoint ? dataplane::to_string(*endpoint) : address;
+}
 
 bool Survey::finished() const {
   const auto answered = [](const NodeAnswer& node) { return !node.told.is_null(); };

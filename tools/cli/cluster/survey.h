@@ -65,4 +65,7 @@ class Surveyor {
   dataplane::TscClock clock_;
 };
 
+/// Replaces a host id in the text of an endpoint by its name, if that is known by now.
+std::string with_host_name(const std::string& address);
+
 }  // namespace annulus::tools

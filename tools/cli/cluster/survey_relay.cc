@@ -49,7 +49,7 @@ std::string survey_text(const Survey& survey) {
   if (survey.members) reply["members"] = to_json(*survey.members);
   for (const NodeAnswer& node : survey.nodes) {
     reply["nodes"].push_back({{"kind", node.kind},
-                              {"address", node.address},
+                              {"address", with_host_name(node.address)},
                               {"told", node.told},
                               {"refusal", node.refusal},
                               {"executed_probe", node.executed_probe}});

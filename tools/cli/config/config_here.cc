@@ -6,9 +6,10 @@
 #include <ctime>
 #include <filesystem>
 
-#include "dataplane/frame.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/assembly/host_lookup.h"
 #include "node/assembly/server.h"
+#include "node/config/config_warnings.h"
 #include "node/config/secret_file.h"
 #include "proxy/commands/password.h"
 #include "proxy/tls/tls_context.h"
@@ -78,9 +79,9 @@ std::vector<std::string> faults_of(const Config& config, const NodeConfig& node)
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name) {
   std::vector<const NodeConfig*> nodes;
   const Result<Server> named = find_server(config, name);
+  if (config.cluster.transport == TransportKind::kUdp) resolve_hosts(config.cluster);
   for (const NodeConfig& node : config.cluster.nodes) {
-    const bool here = config.cluster.transport == TransportKind::kDpdk ||
-                      open_unicast_socket({node.address.address, 0}, dataplane::kMtuMin).ok();
+    const bool here = config.cluster.transport == TransportKind::kDpdk || is_on_this_machine(node);
     if (name.empty() ? here : named && named->has(node.name)) nodes.push_back(&node);
   }
   return nodes;
@@ -111,7 +112,11 @@ std::vector<std::string> faults_here(const Config& config, const std::string& na
 std::vector<std::string> warnings_here(const Config& config, const std::string& name) {
   std::vector<std::string> all;
   if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
-  for (const NodeConfig* node : nodes_here(config, name)) {
+  const std::vector<const NodeConfig*> nodes = nodes_here(config, name);
+  const std::string memory = memory_limit_warning(
+      config.cluster, std::ranges::count(nodes, NodeKind::kReplica, &NodeConfig::kind));
+  if (!memory.empty()) all.push_back(memory);
+  for (const NodeConfig* node : nodes) {
     if (node->tls.cert_file.empty()) continue;
     const auto tls = load_tls(node->tls);
     if (!tls) continue;  // faults_here() reports it

@@ -216,6 +216,8 @@ TEST(ConfigMistakes, StaleReadsAreChosenByConnections) {
 TEST(ConfigMistakes, BadAddress) {
   expect_error(with("127.0.0.1:4102", "127.0.0.1"), "c.toml:14: ", "for example 10.0.0.1:4000");
   expect_error(with("127.0.0.1:4102", "127.0.0.256:1"), "c.toml:14: ", "not an endpoint");
+  expect_error(with("127.0.0.1:4102", "[::1]:4102"), "c.toml:14: ", "is an IPv6 address");
+  expect_error(with("127.0.0.1:4102", "0.1.2.3:4102"), "c.toml:14: ", "no machine has");
   expect_error(with("127.0.0.1:4102", "239.1.1.1:7"), "c.toml:14: ", "multicast");
   expect_error(with("127.0.0.1:4102", "0.0.0.0:7"),
                "c.toml:14: ", "at which the other nodes reach");

@@ -9,6 +9,7 @@
 #include <optional>
 #include <thread>
 
+#include "dataplane/hosts/socket_address.h"
 #include "node/assembly/log_file.h"
 #include "recovery/log/log_format.h"
 #include "recovery/uring_disk.h"
@@ -140,7 +141,7 @@ void size_logs(ClusterConfig& cluster, std::uint32_t log_mb) {
 
 bool port_taken(const dataplane::Endpoint& endpoint) {
   const dataplane::Descriptor probe(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-  return !bind_to(probe, to_sockaddr(endpoint)) && errno == EADDRINUSE;
+  return !dataplane::SocketAddress::of(endpoint).bind(probe.get()) && errno == EADDRINUSE;
 }
 
 std::vector<std::uint16_t> free_ports(std::size_t count) {

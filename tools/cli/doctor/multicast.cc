@@ -12,7 +12,9 @@
 #include <optional>
 
 #include "consensus/wire/version_handshake.h"
+#include "dataplane/hosts/resolver.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/assembly/host_lookup.h"
 #include "node/assembly/transports.h"
 
 namespace annulus::doctor {
@@ -25,6 +27,12 @@ using NodeList = std::vector<const tools::NodeConfig*>;
 constexpr const char* kSwitchAdvice =
     "let the switch and the firewalls pass the group (IGMP snooping needs a querier), or set "
     "dissemination = \"fanout\" in [cluster]";
+
+/// Returns 0 if the node's host name does not resolve.
+std::uint32_t ipv4_of(const tools::NodeConfig& node) {
+  const Result<Endpoint> resolved = dataplane::resolve(node.address);
+  return resolved ? resolved->address : 0;
+}
 
 /// An interface of the kernel.
 struct Interface {
@@ -122,7 +130,7 @@ struct GroupProbe {
 GroupProbe probe_group(const tools::ClusterConfig& cluster, std::uint32_t own) {
   NodeList nodes;
   for (const tools::NodeConfig& node : cluster.nodes) {
-    if (node.kind != tools::NodeKind::kProxy && node.address.address != own) nodes.push_back(&node);
+    if (node.kind != tools::NodeKind::kProxy && ipv4_of(node) != own) nodes.push_back(&node);
   }
   const auto direct = ask_nodes(cluster, own, nodes, false);
   std::erase_if(nodes, [&](const auto* node) { return !direct.contains(node->address); });
@@ -167,7 +175,8 @@ Finding judge_group(const tools::ClusterConfig& cluster, std::uint32_t own, Find
 }  // namespace
 
 Finding check_multicast(const tools::ClusterConfig& cluster, const tools::Server& server) {
-  const std::uint32_t address = server.nodes.front().address.address;
+  tools::resolve_hosts(cluster);
+  const std::uint32_t address = ipv4_of(server.nodes.front());
   const bool dpdk = cluster.transport == tools::TransportKind::kDpdk;
   Finding finding{.subject = server.name + ": multicast",
                   .state = dataplane::to_string(cluster.group)};
@@ -185,7 +194,7 @@ Finding check_multicast(const tools::ClusterConfig& cluster, const tools::Server
                 " multicast on, or dissemination = \"fanout\" in [cluster]"};
   }
   const bool one_host = std::ranges::all_of(cluster.nodes, [&](const tools::NodeConfig& node) {
-    return node.address.address == interface->address;
+    return ipv4_of(node) == interface->address;
   });
   return one_host ? finding : judge_group(cluster, interface->address, finding);
 }

@@ -8,8 +8,10 @@
 #include "consensus/wire/group_feed.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "node/assembly/automatic_layout.h"
+#include "node/assembly/host_lookup.h"
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
+#include "node/config/config_warnings.h"
 #include "tools/cli/backup/frame_tunnel.h"
 #include "tools/cli/cluster/survey_relay.h"
 #include "tools/cli/commands.h"
@@ -20,6 +22,21 @@
 
 namespace annulus::tools {
 namespace {
+
+/// A container may start before its name has been updated.
+Status await_own_names(const ClusterConfig& cluster, const Server& server) {
+  Status status = check_own_names(cluster, server);
+  if (status) return status;
+  const StopSignals signals;  // The first process of a container would otherwise ignore them.
+  std::printf("%s: waits for its host name: %s\n", server.name.c_str(),
+              status.error().message.c_str());
+  std::fflush(stdout);
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  while (!status && std::chrono::steady_clock::now() < deadline && !signals.wait(100)) {
+    status = check_own_names(cluster, server);
+  }
+  return status;
+}
 
 MetricsAddress metrics_address(const Config& config, const Server& server) {
   MetricsAddress address{config.process.metrics};
@@ -312,6 +329,12 @@ void ServerProcess::stop() {
 int run_server(const Config& config, const Server& server, StartFlags flags) {
   ignore_hangup();
   start_process_log();
+  const std::string memory = memory_limit_warning(
+      config.cluster, std::ranges::count(server.nodes, NodeKind::kReplica, &NodeConfig::kind));
+  if (!memory.empty()) std::fprintf(stderr, "warning: %s\n", memory.c_str());
+  if (const Status found = await_own_names(config.cluster, server); !found) {
+    return exit_status(found.error());
+  }
   await_predecessor(config, server);
   const Result<dataplane::Descriptor> claim = claim_device(config, server);
   if (!claim) return exit_status(claim.error());

@@ -3,6 +3,9 @@
 #include <netinet/tcp.h>
 #include <array>
 
+#include "dataplane/hosts/resolver.h"
+#include "dataplane/hosts/socket_address.h"
+
 namespace annulus::tools {
 
 sockaddr_in to_sockaddr(const dataplane::Endpoint& endpoint) {
@@ -12,8 +15,10 @@ sockaddr_in to_sockaddr(const dataplane::Endpoint& endpoint) {
 }
 
 dataplane::Descriptor connect_tcp(const dataplane::Endpoint& server) {
-  dataplane::Descriptor connection(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  if (!connect_to(connection, to_sockaddr(server))) return {};
+  const Result<dataplane::Endpoint> resolved = dataplane::resolve(server);
+  const auto address = dataplane::SocketAddress::of(resolved ? *resolved : server);
+  dataplane::Descriptor connection = address.open_tcp(0);
+  if (connection.get() < 0 || !address.connect(connection.get())) return {};
   const int on = 1;
   setsockopt(connection.get(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   return connection;

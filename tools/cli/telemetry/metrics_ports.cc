@@ -8,6 +8,8 @@
 #include <cstdio>
 #include <cstring>
 #include <thread>
+#include "dataplane/hosts/resolver.h"
+#include "dataplane/hosts/socket_address.h"
 #include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
@@ -24,11 +26,12 @@ constexpr std::chrono::seconds kReleasedWithin{2};
 
 /// On failure the descriptor is -1, and errno has the reason.
 Descriptor listen_at(const Endpoint& endpoint) {
-  Descriptor listener(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  const auto address = dataplane::SocketAddress::of(endpoint);
+  Descriptor listener = address.open_tcp(SOCK_NONBLOCK);
+  if (listener.get() < 0) return {};
   const int on = 1;
   setsockopt(listener.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  if (!bind_to(listener, to_sockaddr(endpoint)) || listen(listener.get(), SOMAXCONN) != 0)
-    return {};
+  if (!address.bind(listener.get()) || listen(listener.get(), SOMAXCONN) != 0) return {};
   return listener;
 }
 
@@ -64,7 +67,9 @@ int count_claims(const Endpoint& configured) {
 }  // namespace
 
 Status MetricsPorts::open(const MetricsAddress& address) {
-  endpoint_ = configured_ = address.configured;
+  const Result<Endpoint> resolved = dataplane::resolve(address.configured);
+  if (!resolved) return Error{"'metrics' in [process]: " + resolved.error().message};
+  endpoint_ = configured_ = *resolved;
   if (configured_.port == 0) return {};
   claim_ = make_claim(configured_);
   shared_ = count_claims(configured_) > 1;
