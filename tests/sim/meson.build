@@ -49,6 +49,7 @@ foreach name, sources : {
     'world/world.cc',
   ),
   'runs': files(
+    'faults/founding_scenario.cc',
     'light.cc',
     'workloads/names.cc',
     'planted.cc',

@@ -144,6 +144,8 @@ constexpr Found kRecorded[] = {
     {Defect::kCollectionNotUndone, 19},
     {Defect::kRemovalNotUndone, 71},
     {Defect::kEscapeNotRolledBack, 1},
+    {Defect::kMajorityFounds, 6},
+    {Defect::kWipedFounderVotes, 27},
     {Defect::kLaggardCoordinates, 25},
     {Defect::kDeafCoordinatorStays, 7},
     {Defect::kTimeoutsIgnoreDisks, 11},
@@ -156,7 +158,8 @@ RunOptions run_for(Defect defect, std::uint64_t seed) {
   return {.seed = seed,
           .liveness = defect == Defect::kLaggardCoordinates ||
                       defect == Defect::kDeafCoordinatorStays ||
-                      defect == Defect::kTimeoutsIgnoreDisks};
+                      defect == Defect::kTimeoutsIgnoreDisks,
+          .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

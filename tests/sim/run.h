@@ -22,10 +22,14 @@ struct RunOptions {
   bool mix = false;
   /// The faults and the load are those of faults/liveness_scenario.h instead.
   bool liveness = false;
+  /// The whole run is that of faults/founding_scenario.h instead.
+  bool founding = false;
   /// If not empty, only these of the planned faults happen, by number; what else the seed decides
   /// stays as it is.
   std::vector<std::uint32_t> only;
   bool tell = false;  // keep a transcript
+
+  bool has_own_faults() const { return liveness || founding; }
 };
 
 struct RunReport {

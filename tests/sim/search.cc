@@ -25,13 +25,14 @@ std::string replay_command(const RunOptions& options) {
   if (options.schedule != 0) text += " --schedule " + std::to_string(options.schedule);
   if (options.mix) text += " --mix";
   if (options.liveness) text += " --liveness";
+  if (options.founding) text += " --founding";
   for (std::size_t i = 0; i < options.only.size(); ++i) {
     text += (i == 0 ? " --only " : ",") + std::to_string(options.only[i]);
   }
   return text;
 }
 
-bool swarm(double minutes, bool liveness) {
+bool swarm(double minutes, const RunOptions& mode) {
   const auto started = SteadyClock::now();
   const auto seconds = [&] {
     return std::chrono::duration<double>(SteadyClock::now() - started).count();
@@ -44,8 +45,9 @@ bool swarm(double minutes, bool liveness) {
     CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
     RunOptions options;
     options.seed = seed;
-    options.mix = !liveness;
-    options.liveness = liveness;
+    options.mix = !mode.has_own_faults();
+    options.liveness = mode.liveness;
+    options.founding = mode.founding;
     const auto [failure, has_rolled_back] = run_in_child(options);
     ++seeds;
     rolled_back += has_rolled_back;
@@ -55,7 +57,7 @@ bool swarm(double minutes, bool liveness) {
                 replay_command(options).c_str());
     std::fflush(stdout);
   }
-  const bool rolls_back = liveness || report_rollbacks(rolled_back, seeds);
+  const bool rolls_back = mode.has_own_faults() || report_rollbacks(rolled_back, seeds);
   std::printf("%llu seeds, %llu failed, %.0f s, %.0f seeds an hour\n",
               static_cast<unsigned long long>(seeds), static_cast<unsigned long long>(failed),
               seconds(), static_cast<double>(seeds) * 3'600 / seconds());

@@ -8,9 +8,9 @@
 
 namespace annulus::sim {
 
-/// Runs random seeds for so long, in the liveness mode or each with a random mix of faults. Returns
+/// Runs random seeds for so long, in the given mode or each with a random mix of faults. Returns
 /// true if none failed.
-bool swarm(double minutes, bool liveness);
+bool swarm(double minutes, const RunOptions& mode);
 
 /// Leaves out faults of a failing run as long as it still fails in the same way, and tells what
 /// happens in what is left. False if the run does not fail.

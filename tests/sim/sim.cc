@@ -26,6 +26,7 @@ constexpr const char* kUsage =
     "       annulus sim --swarm MINUTES | [--mix] --shrink S\n"
     "       annulus sim --planted [NAME] | --replay-planted [I/N] | [--mix] --twice S\n"
     "       annulus sim --liveness [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
+    "       annulus sim --founding [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --light SECONDS\n"
     "\n"
     "  --seed S          one simulated run; the same seed gives the same trace hash\n"
@@ -34,6 +35,8 @@ constexpr const char* kUsage =
     "                    crash. Before --seed, --seeds, --shrink or --twice\n"
     "  --liveness        heal only a majority, leave all other faults in place, and require that\n"
     "                    writes succeed in time. Before --swarm or --twice\n"
+    "  --founding        start three empty servers in any order, with crashes and a lost disk.\n"
+    "                    Before --swarm or --twice\n"
     "  --schedule K      the seed's cluster, load and faults under another order of polls\n"
     "  --only LIST       of the planned faults only these happen: numbers, separated by commas.\n"
     "                    Before --seed or --shrink\n"
@@ -117,7 +120,7 @@ int run_range(const Options& options) {
     }
   }
   const std::uint64_t seeds = options.last - options.first + 1;
-  if (options.run.liveness) {
+  if (options.run.has_own_faults()) {
     if (options.verbose) print_counters(counters);
     std::printf("%llu seeds, %llu failed\n", ull(seeds), ull(failed));
     return failed != 0 ? 1 : 0;
@@ -214,8 +217,8 @@ int run_sim(int argc, char** argv) {
       (option == "--mix" ? options.run.mix : options.verbose) = true;
       continue;
     }
-    if (option == "--liveness") {
-      options.run.liveness = true;
+    if (option == "--liveness" || option == "--founding") {
+      (option == "--liveness" ? options.run.liveness : options.run.founding) = true;
       continue;
     }
     ++i;
@@ -233,8 +236,7 @@ int run_sim(int argc, char** argv) {
       if (end == value || *end != '\0' || !(length > 0)) {
         return usage_error(option + " '" + value + "' is not a length of time");
       }
-      return (option == "--swarm" ? swarm(length, options.run.liveness) : run_light(length)) ? 0
-                                                                                             : 1;
+      return (option == "--swarm" ? swarm(length, options.run) : run_light(length)) ? 0 : 1;
     }
     if (option != "--seed" && option != "--seeds" && option != "--twice" && option != "--shrink") {
       return usage_error("'" + option + "' is not an option");
@@ -245,11 +247,12 @@ int run_sim(int argc, char** argv) {
     options.run.seed = options.first;
     if (option == "--twice") return run_twice(options.run);
     if (option != "--shrink") continue;
-    if (options.run.liveness) return usage_error("--liveness has no list of faults to shrink");
+    if (options.run.has_own_faults())
+      return usage_error("this mode has no list of faults to shrink");
     return shrink(options.run) ? 0 : 1;
   }
-  if (options.run.liveness && (options.run.mix || !options.run.only.empty())) {
-    return usage_error("--liveness draws its own faults, so it takes neither --mix nor --only");
+  if (options.run.has_own_faults() && (options.run.mix || !options.run.only.empty())) {
+    return usage_error("this mode draws its own faults, so it takes neither --mix nor --only");
   }
   return run_range(options);
 }

@@ -67,6 +67,21 @@ statemachine::EngineOptions default_engine_options(std::uint32_t frame_bytes) {
   return options;
 }
 
+statemachine::ClientOptions default_client_options(const TestbedOptions& options,
+                                                   std::uint64_t start) {
+  auto routing = std::make_shared<statemachine::RoutingServices>();
+  routing->by_id.resize(kLoadService + 1);
+  routing->by_id[kLoadService] = std::make_unique<statemachine::kv::KvService>(
+      statemachine::kv::KvOptions{kLoadService, 1U << 20U});
+  if (options.has_btree) {
+    routing->by_id.push_back(std::make_unique<statemachine::btree::BtreeService>(
+        statemachine::btree::BtreeOptions{kTreeService, 1U << 20U}));
+  }
+  return {.cluster = options.identity.cluster,
+          .epoch = Rng(start).next(),
+          .routing = std::move(routing)};
+}
+
 }  // namespace
 
 struct Testbed::Host {
@@ -76,6 +91,7 @@ struct Testbed::Host {
 struct Testbed::Acceptor : Host {
   std::unique_ptr<recovery::AcceptorLog> log;
   std::optional<consensus::AcceptorNode> node;
+  std::optional<consensus::FoundingNode> founding;  // in its place
 };
 struct Testbed::Replica : Host {
   statemachine::kv::KvService service{{kLoadService, kServiceBytes}};
@@ -117,6 +133,10 @@ Testbed::Testbed(const TestbedOptions& options)
                                              .latency_max = options.round_trip / 2,
                                              .frames_max = HostQuality::kUnlimited});
   world_.set_base(links_);
+  if (options.starts_empty) {
+    for (std::uint32_t host = 0; host < hosts; ++host) network().kill(host, 0);
+    return;
+  }
   for (std::uint32_t host = 0; host < kFirstReplica; ++host) start_acceptor(host);
   for (const std::uint32_t host : replicas()) start_replica(host);
   for (const auto& [host, feed] : feeds_) {
@@ -180,13 +200,15 @@ consensus::GroupFeed* Testbed::feed_of(std::uint32_t acceptor) {
   return has_feed ? &feeds_[acceptor] : nullptr;
 }
 
-void Testbed::start_acceptor(std::uint32_t host) {
+void Testbed::start_acceptor(std::uint32_t host, std::uint64_t incarnation) {
   Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
   connect(host, machine);
   auto options = default_acceptor_options(machine.transport->frame_bytes_max());
   options.identity = {options_.identity.cluster, 0, host_id(host), starts_};
   const bool bootstrap = platters_[host] == nullptr;
-  options.coordinate = host == kCoordinator && bootstrap;
+  options.coordinate = host == kCoordinator && bootstrap && incarnation == 0;
+  if (options_.starts_empty)
+    options.coordinator.founding_versions = options.identity.support.newest;
   if (options_.has_feeds) {
     options.coordinator.founding_versions =
         consensus::Versions::at_level(consensus::kGroupFeedLevel);
@@ -196,7 +218,7 @@ void Testbed::start_acceptor(std::uint32_t host) {
     const recovery::LogIdentity identity{options_.identity.cluster, host_id(host),
                                          options_.identity.members};
     auto disk = open_disk(machine, platters_[host], recovery::kLogBlocksAt + options_.log_blocks);
-    if (bootstrap) CHECK(recovery::AcceptorLog::format(*disk, identity).ok());
+    if (bootstrap) CHECK(recovery::AcceptorLog::format(*disk, identity, incarnation).ok());
     machine.log = recovery::AcceptorLog::open(std::move(disk), identity,
                                               {.value_bytes_max = kLimits.value_bytes,
                                                .keeps_max = kLimits.retain,
@@ -267,24 +289,11 @@ void Testbed::start_replica(std::uint32_t host, recovery::StartFrom start) {
   if (learner.durable) world_.set_disk(host);
 }
 
-statemachine::ClientOptions Testbed::client_options() const {
-  auto routing = std::make_shared<statemachine::RoutingServices>();
-  routing->by_id.resize(kLoadService + 1);
-  routing->by_id[kLoadService] = std::make_unique<statemachine::kv::KvService>(
-      statemachine::kv::KvOptions{kLoadService, 1U << 20U});
-  if (options_.has_btree) {
-    routing->by_id.push_back(std::make_unique<statemachine::btree::BtreeService>(
-        statemachine::btree::BtreeOptions{kTreeService, 1U << 20U}));
-  }
-  return {.cluster = options_.identity.cluster,
-          .epoch = Rng(starts_).next(),
-          .routing = std::move(routing)};
-}
-
 void Testbed::start_client(std::uint32_t host, std::uint32_t owner) {
   Client& machine = *(clients_[host - kFirstClient] = std::make_unique<Client>());
   connect(host, machine);
-  machine.load.emplace(owner, client_options(), configuration_, *machine.transport);
+  machine.load.emplace(owner, default_client_options(options_, starts_), configuration_,
+                       *machine.transport);
   machine.load->client().add_counters(registry_, name_of(host));
   world_.add_stage(&*machine.load, host, host);
 }
@@ -328,9 +337,26 @@ void Testbed::stop_node(std::uint32_t host) {
   replicas_.erase(host);
 }
 
-void Testbed::start_node(std::uint32_t host) {
+void Testbed::start_node(std::uint32_t host, std::uint64_t incarnation) {
   network().revive(host);
-  host < kFirstReplica ? start_acceptor(host) : start_replica(host);
+  host < kFirstReplica ? start_acceptor(host, incarnation) : start_replica(host);
+}
+
+const consensus::Founding& Testbed::start_founding(std::uint32_t host,
+                                                   consensus::FoundingOptions founding) {
+  network().revive(host);
+  Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
+  connect(host, machine);
+  founding.self = host_id(host);
+  consensus::FoundingNodeOptions options{
+      {.cluster = options_.identity.cluster, .epoch = starts_}, founding, {}};
+  for (std::uint32_t other = 0; other < kFirstReplica; ++other) {
+    if (other != host) options.acceptors.push_back(host_endpoint(other));
+  }
+  consensus::FoundingNode& node =
+      machine.founding.emplace(options, configuration_, *machine.transport, now());
+  world_.add_stage(&node, host, host);
+  return node.founding();
 }
 
 void Testbed::restart_client(std::uint32_t index) {
@@ -348,7 +374,8 @@ void Testbed::replace_client(std::uint32_t index, const MakeClient& make) {
   network().revive(host);
   Client& machine = *clients_[index];
   connect(host, machine);
-  machine.other = make(client_options(), configuration_, *machine.transport);
+  machine.other =
+      make(default_client_options(options_, starts_), configuration_, *machine.transport);
   world_.add_stage(machine.other.get(), host, host);
 }
 
@@ -369,7 +396,7 @@ recovery::Catalog Testbed::stored_root(std::uint32_t host) {
       .catalog;
 }
 
-const consensus::AcceptorNode& Testbed::acceptor(std::uint32_t host) const {
+consensus::AcceptorNode& Testbed::acceptor(std::uint32_t host) const {
   return *acceptors_.at(host)->node;
 }
 

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/founding_node.h"
 #include "consensus/stages/learner_node.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/service.h"
@@ -43,6 +44,8 @@ struct TestbedOptions {
   TestbedIdentity identity = {};
   /// What the nodes start with, by host. If there are any, the constructor gives no node a turn.
   std::map<std::uint32_t, std::shared_ptr<Platter>> platters = {};
+  /// The constructor starts no node, and the cluster will be created at the newest feature level.
+  bool starts_empty = false;
 };
 
 class Testbed {
@@ -72,8 +75,12 @@ class Testbed {
   void crash(std::uint32_t host) { world_.crash(host, 0); }
   /// Cuts the power of an acceptor or a replica, which may have crashed before.
   void stop_node(std::uint32_t host);
-  /// Starts a stopped node with what its disk holds.
-  void start_node(std::uint32_t host);
+  /// Starts a stopped node with what its disk holds. An acceptor without a log asks to be admitted
+  /// if it gets an `incarnation`.
+  void start_node(std::uint32_t host, std::uint64_t incarnation = 0);
+  /// Runs a FoundingNode in place of a stopped acceptor, until stop_node().
+  const consensus::Founding& start_founding(std::uint32_t host,
+                                            consensus::FoundingOptions founding);
   void restart_replica(std::uint32_t host) {
     stop_node(host);
     start_node(host);
@@ -94,6 +101,7 @@ class Testbed {
   recovery::Catalog stored_root(std::uint32_t host);
 
   Nanos now() const { return world_.now(); }
+  World& world() { return world_; }
   SimNetwork& network() { return world_.network(); }
   LoadClient& client(std::uint32_t index);
   std::uint32_t clients() const { return static_cast<std::uint32_t>(clients_.size()); }
@@ -103,7 +111,7 @@ class Testbed {
   /// An acceptor's log, or a replica's checkpoints. If it is null, the node starts with an empty
   /// one.
   std::shared_ptr<Platter>& platter(std::uint32_t host) { return platters_[host]; }
-  const consensus::AcceptorNode& acceptor(std::uint32_t host) const;
+  consensus::AcceptorNode& acceptor(std::uint32_t host) const;
   const consensus::LearnerNode& learner(std::uint32_t host) const;
   statemachine::Service& service(std::uint32_t host);
   /// The hash of a replica's state, recomputed from its bytes.
@@ -122,9 +130,8 @@ class Testbed {
 
   std::string name_of(std::uint32_t host) const;
   consensus::NodeId host_id(std::uint32_t host) const;
-  statemachine::ClientOptions client_options() const;
   void connect(std::uint32_t host, Host& machine);
-  void start_acceptor(std::uint32_t host);
+  void start_acceptor(std::uint32_t host, std::uint64_t incarnation = 0);
   void start_replica(std::uint32_t host, recovery::StartFrom start = {});
   void start_client(std::uint32_t host, std::uint32_t owner);
   std::unique_ptr<SimDisk> open_disk(Host& machine, std::shared_ptr<Platter>& platter,

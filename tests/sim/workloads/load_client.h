@@ -39,6 +39,8 @@ class LoadClient final : public dataplane::Stage, public statemachine::Completio
   LoadClient(std::uint32_t index, const statemachine::ClientOptions& options,
              const consensus::Configuration& configuration, dataplane::Transport& transport);
 
+  /// Names the keys that it writes; see Load::owner.
+  std::uint32_t owner() const { return index_; }
   bool ready() const;
   /// Once, when ready().
   void start(const Load& load, Nanos now);
