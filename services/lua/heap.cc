@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <bit>
 #include <cstring>
+#include <utility>
 
 #include "dataplane/pages.h"
 #include "dataplane/result.h"
@@ -40,6 +41,11 @@ std::size_t bytes_of_class(std::size_t size_class) {
   if (size_class < kSmallClasses) return (size_class + 1) * alignof(double);
   const std::size_t large = size_class - kSmallClasses;
   return (5 + large % 4) * (kSmallBytesMax / 4) << large / 4;
+}
+
+/// A noted write may begin in the last line of an image and end in the next one.
+std::size_t line_words_for(std::size_t image_bytes) {
+  return (image_bytes + Heap::kLineBytes) / Heap::kLineBytes / 64 + 1;
 }
 
 }  // namespace
@@ -82,6 +88,14 @@ void* Heap::grow(void* block, std::size_t old_bytes, std::size_t new_bytes) {
   return grown;
 }
 
+void* Heap::try_append(std::size_t bytes) {
+  const std::size_t end = used_ + round_up(bytes, alignof(double));
+  if (bytes > kHeapBytes || end > used_max_ || end > committed_ || reused_from_ != 0)
+    return nullptr;
+  allocated_ += bytes;
+  return base_ + std::exchange(used_, end);
+}
+
 void Heap::begin_reuse() {
   if (reused_from_ != 0) return;
   reused_from_ = used_;
@@ -111,15 +125,38 @@ void Heap::keep_for_reuse(void* block, std::size_t bytes) {
 }
 
 void Heap::restore(std::string_view image) {
-  used_ = image.size();
+  used_ = restored_bytes_ = image.size();
   if (used_ > committed_) commit(used_);
   image.copy(base_, used_);
+  written_.assign(line_words_for(used_), 0);
 }
 
-void Heap::restore(std::string_view image, std::span<const std::string_view> parts) {
+void Heap::restore_written(std::string_view image, const Lines& untracked) {
+  CHECK(image.size() == restored_bytes_);
   used_ = image.size();
-  for (const std::string_view part : parts)
-    part.copy(base_ + (part.data() - image.data()), part.size());
+  char* const base = base_;
+  const std::size_t whole_bytes = image.size() / kLineBytes * kLineBytes;
+  for (std::size_t word = 0; word < written_.size(); ++word) {
+    std::uint64_t bits = std::exchange(written_[word], 0) | untracked[word];
+    for (; bits != 0; bits &= bits - 1) {
+      const std::size_t offset =
+          (64 * word + static_cast<std::size_t>(std::countr_zero(bits))) * kLineBytes;
+      if (offset < whole_bytes) std::memcpy(base + offset, image.data() + offset, kLineBytes);
+    }
+  }
+  image.copy(base + whole_bytes, kLineBytes, whole_bytes);
+  DCHECK(this->image() == image);
+}
+
+Heap::Lines Heap::lines_of(std::span<const std::string_view> blocks) const {
+  Lines lines(line_words_for(used_));
+  for (const std::string_view block : blocks) {
+    const std::size_t begin = offset_of(block.data());
+    for (std::size_t at = begin - begin % kLineBytes; at < begin + block.size(); at += kLineBytes) {
+      add_line_at(lines, at);
+    }
+  }
+  return lines;
 }
 
 bool Heap::trim() {

@@ -1,11 +1,14 @@
 #include "services/lua/interpreter.h"
 
+#include <algorithm>
+#include <array>
 #include <utility>
 
 #include "dataplane/hash.h"
 #include "services/lua/conversions.h"
 #include "services/lua/libraries/library.h"
 #include "services/lua/sandbox.h"
+#include "services/redis/routing.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -80,6 +83,32 @@ void push_array(lua_State* state, Arguments elements) {
     lua_rawseti(state, -2, ++index);
   }
 }
+
+/// Brings a script's first keys into the cache while Lua gets ready to run it. It charges nothing.
+class KeyPrefetcher {
+ public:
+  KeyPrefetcher(Keyspace& keys, Arguments names) {
+    for (const std::string_view name : names.first(std::min(names.size(), probes_.size()))) {
+      if (keys.is_too_long(name)) continue;
+      const std::uint64_t hash = hash_of_key(keys.table(), keys.database(), name);
+      // Another worker may be changing the other classes.
+      if (!keys.classes().test(class_of(hash))) continue;
+      probes_[count_] = keys.table().locate(hash);
+      KvIndex::prefetch_bucket(probes_[count_++]);
+    }
+  }
+
+  /// It must precede the script's first command, which may move the buckets.
+  void prefetch_entries() const {
+    constexpr std::uint32_t kSmallEntryBytes = 64;
+    for (std::size_t i = 0; i < count_; ++i) KvIndex::prefetch_entry(probes_[i], kSmallEntryBytes);
+  }
+
+ private:
+  /// Longer lists name the parts of one structure, such as a queue, which stay in the cache.
+  std::array<KvTable::Probe, 2> probes_;
+  std::size_t count_ = 0;
+};
 
 std::string budget_error(Ending ending, const Invocation& invocation, std::string_view name,
                          bool is_undone) {
@@ -246,6 +275,7 @@ std::string Interpreter::register_functions(Library& library) {
 template <typename Prepare>
 void Interpreter::run_image(const Image& image, std::string_view name, const Invocation& invocation,
                             Call& call, const Prepare& prepare) {
+  const KeyPrefetcher prefetcher(call.keys(), invocation.keys);
   Bridge bridge(call, invocation.keys, invocation.permissions, invocation.budgets,
                 {command_reply_.get(), Bridge::kCommandReplyBytesMax});
   Output& reply = call.reply();
@@ -253,6 +283,7 @@ void Interpreter::run_image(const Image& image, std::string_view name, const Inv
   machine_.restore(image);
   const Ending ending = machine_.run(invocation.budgets, [&](lua_State* state) {
     prepare(state);
+    prefetcher.prefetch_entries();
     if (lua_pcall(state, lua_gettop(state) - kScriptSlot, 1, kHandlerSlot) != 0) {
       return write_error(state, name, reply);
     }

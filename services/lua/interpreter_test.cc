@@ -182,6 +182,21 @@ TEST(Interpreter, OfTwoNotANumbersTheFirstIsTheResult) {
             "-nan nan -nan nan");
 }
 
+TEST(Interpreter, IntegersAreConvertedAsTheCLibraryDoes) {
+  ScriptHarness redis;
+  EXPECT_CONTAINS(redis.eval(R"(
+    for _, text in ipairs{'0', '-0', '7', '007', '-12', '0.5', '1e3', '0x10', '99999999999999',
+                          '100000000000000', '-100000000000000', '999999999999999',
+                          '9007199254740993', '123456789012345678901', '1e999'} do
+      local number = tonumber(text)
+      redis.call('SET', 'k', number)
+      if number ~= tonumber(' ' .. text) or number .. '' ~= string.format('%.14g', number) or
+         redis.call('GET', 'k') ~= string.format('%.17g', number) then return text end
+    end
+    return tonumber('') or tonumber('1a') or 'all agree')"),
+                  "all agree");
+}
+
 TEST(Interpreter, NothingSwallowsTheEndOfABudget) {
   ScriptHarness redis;
   redis(kSmallBudgets);

@@ -18,6 +18,7 @@ std::size_t bytes_in_use(lua_State* state) {
 }
 
 constexpr std::uint64_t kCollectionWorkPerByte = 4;
+constexpr std::uint64_t allocation_work(std::size_t bytes) { return kInstructionWork + bytes / 2; }
 
 }  // namespace
 
@@ -39,35 +40,17 @@ Machine::Machine(Pricing pricing)
 Machine::~Machine() { freelocale(c_locale_); }
 
 Image Machine::save() {
-  constexpr std::size_t kSkippedBytesMin = 512;  // Copying less costs no more than another call.
   const std::string_view state = heap_.image();
-  Image image;
-  image.memory.assign(state.begin(), state.end());
-  image.string_buckets = count_string_buckets(state_);
-  image.number = ++images_saved_;
-  std::vector<std::string_view> blocks = list_constant_blocks(state_);
-  std::ranges::sort(blocks, {}, [](std::string_view block) { return block.data(); });
-  std::size_t copied_from = 0;
-  for (auto block = blocks.begin(); block != blocks.end();) {
-    const std::size_t begin = Heap::offset_of(block->data());
-    std::size_t end = begin;
-    // Only padding fits between two blocks that are this close.
-    for (; block != blocks.end() && Heap::offset_of(block->data()) < end + alignof(double);
-         ++block) {
-      end = Heap::offset_of(block->data()) + block->size();
-    }
-    if (end - begin < kSkippedBytesMin) continue;
-    image.changing.push_back(image.bytes().substr(copied_from, begin - copied_from));
-    copied_from = end;
-  }
-  image.changing.push_back(image.bytes().substr(copied_from));
-  return image;
+  return {.memory = {state.begin(), state.end()},
+          .untracked = heap_.lines_of(list_untracked_blocks(state_)),
+          .string_buckets = count_string_buckets(state_),
+          .number = ++images_saved_};
 }
 
 void Machine::restore(const Image& image) {
   const bool is_intact =
       intact_image_ == image.number && count_string_buckets(state_) == image.string_buckets;
-  is_intact ? heap_.restore(image.bytes(), image.changing) : heap_.restore(image.bytes());
+  is_intact ? heap_.restore_written(image.bytes(), image.untracked) : heap_.restore(image.bytes());
   intact_image_ = image.number;
 }
 
@@ -119,17 +102,27 @@ void Machine::collect(lua_State* state) {
 
 void* Machine::allocate(void* machine, void* block, std::size_t old_bytes, std::size_t new_bytes) {
   Machine& self = *static_cast<Machine*>(machine);
+  const bool is_usual = block == nullptr && new_bytes != 0 && self.pricing_ == Pricing::kMetered;
+  void* const appended = is_usual ? self.heap_.try_append(new_bytes) : nullptr;
+  if (appended == nullptr) return self.reallocate(block, old_bytes, new_bytes);
+  spend(allocation_work(new_bytes));
+  return appended;
+}
+
+/// It is out of line, so that the usual allocation saves no registers.
+[[gnu::noinline]] void* Machine::reallocate(void* block, std::size_t old_bytes,
+                                            std::size_t new_bytes) {
   if (new_bytes == 0) {
-    self.heap_.free(block, old_bytes);
+    heap_.free(block, old_bytes);
     return nullptr;
   }
   if (new_bytes <= old_bytes) return block;
-  const bool is_level2 = self.pricing_ == Pricing::kLevel2;
-  if (is_level2) self.charge(self.level2_prices_.settle());
-  void* const grown = self.heap_.grow(block, old_bytes, new_bytes);
-  if (grown == nullptr) self.abandon(Ending::kOutOfMemory);
-  if (is_level2 && block == nullptr) self.level2_prices_.on_new_block(grown, new_bytes);
-  spend(kInstructionWork + new_bytes / 2);
+  const bool is_level2 = pricing_ == Pricing::kLevel2;
+  if (is_level2) charge(level2_prices_.settle());
+  void* const grown = heap_.grow(block, old_bytes, new_bytes);
+  if (grown == nullptr) abandon(Ending::kOutOfMemory);
+  if (is_level2 && block == nullptr) level2_prices_.on_new_block(grown, new_bytes);
+  spend(allocation_work(new_bytes));
   return grown;
 }
 

@@ -24,14 +24,11 @@ struct FunctionRegistry;
 
 /// A whole Lua state, from which runs begin.
 struct Image {
-  Image() = default;
-  Image(Image&&) = default;  // A copy would point into the original.
-  Image& operator=(Image&&) = default;
   std::string_view bytes() const { return {memory.data(), memory.size()}; }
 
   std::vector<char> memory;
-  /// The parts of `memory` that an ordinary run may change.
-  std::vector<std::string_view> changing;
+  /// The lines of `memory` that a run may change without noting it.
+  Heap::Lines untracked;
   int string_buckets = 0;
   std::uint64_t number = 0;  // No other image of the machine has the same.
 };
@@ -59,6 +56,13 @@ class Machine {
   Image save();
   /// If the last run began from the same image, this copies only what that run may have changed.
   void restore(const Image& image);
+  /// Makes the next restore() copy this object.
+  template <typename Object>
+  void note_write(const Object* object) {
+    constexpr std::size_t kBytes = sizeof(Object);  // NOLINT(bugprone-sizeof-expression)
+    static_assert(kBytes <= Heap::kLineBytes);
+    heap_.note_write(object, kBytes);
+  }
   /// Returns the memory of a large script to the system. The next call must be restore().
   void trim() {
     if (heap_.trim()) intact_image_ = 0;
@@ -109,6 +113,7 @@ class Machine {
   Ending run_erased(const Budgets& budgets, const void* work,
                     void (*call)(const void*, lua_State*));
   void call_abandonably(const void* work, void (*call)(const void*, lua_State*));
+  void* reallocate(void* block, std::size_t old_bytes, std::size_t new_bytes);
   void collect(lua_State* state);
 
   [[gnu::tls_model("initial-exec")]] static inline thread_local constinit Machine* running_ =
@@ -123,8 +128,8 @@ class Machine {
   FunctionRegistry* registry_ = nullptr;
   std::size_t sealed_bytes_ = 0;
   std::uint64_t images_saved_ = 0;
-  std::uint64_t intact_image_ =
-      0;  // The heap has its constant parts, unless strings were rehashed.
+  /// The heap knows where it differs from this image, unless strings were rehashed.
+  std::uint64_t intact_image_ = 0;
   std::uint64_t level2_instructions_left_ = 0;
   std::string scratch_;
   std::size_t memory_bytes_max_ = 0;

@@ -24,8 +24,11 @@ int nested_c_calls(const lua_State* state);
 void resize_string_table(lua_State* state, int buckets);
 int count_strings(const lua_State* state);
 int count_string_buckets(const lua_State* state);
-/// Lists the memory of all strings and compiled functions. Lua writes to it only when it collects
-/// garbage or resizes the table of strings.
-std::vector<std::string_view> list_constant_blocks(const lua_State* state);
+/// Whether `%.14g` and all higher precisions print the number as they would an integer.
+bool is_short_integer(double number);
+/// Lists the memory that Lua writes without calling Machine::note_write(): its global state,
+/// threads, upvalues and userdata. Collecting garbage and resizing the table of strings write
+/// anywhere.
+std::vector<std::string_view> list_untracked_blocks(const lua_State* state);
 }  // namespace core
 }  // namespace annulus::statemachine::kv::redis::lua

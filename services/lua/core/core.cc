@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include <algorithm>
+#include <charconv>
 #include <cmath>
 #include <limits>
 
@@ -22,6 +23,7 @@
 #define lvm_c
 
 #include "dataplane/hash.h"
+#include "dataplane/result.h"
 #include "services/lua/core/api.h"
 #include "services/lua/libraries/rounded_math.h"
 #include "services/lua/machine.h"
@@ -43,6 +45,13 @@ template <typename Node>
 Node* next_in_chain(Node* next) {
   if (next != nullptr) spend(kStepWork);
   return next;
+}
+
+/// Precedes every write to memory that list_untracked_blocks() does not list.
+template <typename Object>
+Object* for_write(Object* object) {
+  Machine::running().note_write(object);
+  return object;
 }
 
 bool hashes_whole_strings() { return Machine::running().pricing() == Pricing::kMetered; }
@@ -93,6 +102,27 @@ double multiply_numbers(double a, double b) {
 
 double square_root(double number) { return with_x86_nan(std::sqrt(number), number, number); }
 
+/// Gives what `strtod` gives, which is slow even for a few digits.
+double parse_number(const char* text, char** end) {
+  constexpr std::size_t kExactDigitsMax = 15;
+  std::int64_t integer = 0;
+  std::size_t digits = 0;
+  for (; digits < kExactDigitsMax && text[digits] >= '0' && text[digits] <= '9'; ++digits) {
+    integer = 10 * integer + (text[digits] - '0');
+  }
+  if (text[digits] != '\0') return strtod(text, end);
+  *end = const_cast<char*>(text + digits);
+  return static_cast<double>(integer);
+}
+
+void format_number(std::span<char, LUAI_MAXNUMBER2STR> text, double number) {
+  if (is_short_integer(number)) {
+    *std::to_chars(text.data(), &text.back(), static_cast<std::int64_t>(number)).ptr = '\0';
+  } else {
+    snprintf(text.data(), text.size(), LUA_NUMBER_FMT, number);
+  }
+}
+
 }  // namespace
 
 #undef luai_numadd
@@ -103,6 +133,8 @@ double square_root(double number) { return with_x86_nan(std::sqrt(number), numbe
 #undef luai_numpow
 #undef lua_number2int
 #undef lua_number2integer
+#undef lua_number2str
+#undef lua_str2number
 #define luai_numadd(a, b) add_numbers(a, b)
 #define luai_numsub(a, b) with_x86_nan((a) - (b), a, b)
 #define luai_nummul(a, b) multiply_numbers(a, b)
@@ -111,6 +143,8 @@ double square_root(double number) { return with_x86_nan(std::sqrt(number), numbe
 #define luai_numpow(a, b) rounded_power(Machine::running(), a, b)
 #define lua_number2int(to, number) ((to) = truncate_number<int>(number))
 #define lua_number2integer(to, number) ((to) = truncate_number<lua_Integer>(number))
+#define lua_number2str(text, number) format_number(text, number)
+#define lua_str2number(text, end) parse_number(text, end)
 
 // Compiled as C++, Lua would raise its errors as exceptions.
 #undef LUAI_THROW
@@ -157,29 +191,34 @@ void resize_string_table(lua_State* state, int buckets) { luaS_resize(state, buc
 int count_strings(const lua_State* state) { return static_cast<int>(G(state)->strt.nuse); }
 int count_string_buckets(const lua_State* state) { return G(state)->strt.size; }
 
-std::vector<std::string_view> list_constant_blocks(const lua_State* state) {
+bool is_short_integer(double number) {
+  if (number == 0) return !std::signbit(number);
+  return std::abs(number) < 1e14 && number == std::trunc(number);
+}
+
+std::vector<std::string_view> list_untracked_blocks(const lua_State* state) {
+  CHECK(G(state)->gcstate == GCSpause);  // Otherwise Lua's barriers would write to any object.
   std::vector<std::string_view> blocks;
-  const auto add = [&blocks](const auto* first, int count) {
+  const auto add = [&blocks](const auto* first, auto count) {
     if (count == 0) return;
     blocks.emplace_back(reinterpret_cast<const char*>(first),
                         reinterpret_cast<const char*>(first + count));
   };
-  const stringtable& strings = G(state)->strt;
-  for (int bucket = 0; bucket < strings.size; ++bucket) {
-    for (const GCObject* each = strings.hash[bucket]; each != nullptr; each = each->gch.next) {
-      add(reinterpret_cast<const char*>(each), static_cast<int>(sizestring(&each->ts.tsv)));
-    }
-  }
+  add(G(state), 1);
+  add(G(state)->buff.buffer, G(state)->buff.buffsize);
   for (const GCObject* each = G(state)->rootgc; each != nullptr; each = each->gch.next) {
-    if (each->gch.tt != LUA_TPROTO) continue;
-    const Proto& function = each->p;
-    add(&function, 1);
-    add(function.code, function.sizecode);
-    add(function.k, function.sizek);
-    add(function.p, function.sizep);
-    add(function.lineinfo, function.sizelineinfo);
-    add(function.locvars, function.sizelocvars);
-    add(function.upvalues, function.sizeupvalues);
+    if (each->gch.tt == LUA_TUPVAL) add(&each->uv, 1);
+    if (each->gch.tt == LUA_TUSERDATA) {
+      add(reinterpret_cast<const char*>(each), sizeudata(&each->u.uv));
+    }
+    if (each->gch.tt != LUA_TTHREAD) continue;
+    const lua_State& thread = each->th;
+    add(&thread, 1);
+    add(thread.stack, thread.stacksize);
+    add(thread.base_ci, thread.size_ci);
+    for (const GCObject* open = thread.openupval; open != nullptr; open = open->gch.next) {
+      add(&open->uv, 1);
+    }
   }
   return blocks;
 }

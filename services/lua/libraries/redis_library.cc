@@ -23,9 +23,11 @@ int raise_error(lua_State* state, std::string_view text) {
 void replace_by_digits(lua_State* state, int index) {
   charge(16);
   std::array<char, 32> digits{};
-  const char* const end = std::to_chars(digits.data(), digits.data() + digits.size(),
-                                        lua_tonumber(state, index), std::chars_format::general, 17)
-                              .ptr;
+  const double number = lua_tonumber(state, index);
+  const char* const end =
+      is_short_integer(number)
+          ? std::to_chars(digits.begin(), digits.end(), to_integer(number)).ptr
+          : std::to_chars(digits.begin(), digits.end(), number, std::chars_format::general, 17).ptr;
   lua_pushlstring(state, digits.data(), static_cast<std::size_t>(end - digits.data()));
   lua_replace(state, index);
 }
@@ -36,13 +38,16 @@ std::string_view collect_arguments(lua_State* state, Bridge& bridge) {
   if (count == 0) return "ERR Please specify at least one argument for this redis lib call";
   bridge.arguments().clear();
   for (int index = 1; index <= count; ++index) {
-    if (lua_type(state, index) == LUA_TNUMBER) replace_by_digits(state, index);
-    if (lua_type(state, index) != LUA_TSTRING) {
+    const int type = lua_type(state, index);
+    if (type == LUA_TNUMBER) {
+      replace_by_digits(state, index);
+    } else if (type != LUA_TSTRING) {
       return "ERR Lua redis lib command arguments must be strings or integers";
     }
+    const std::string_view argument = text_at(state, index);
     // Many arguments can be one long string, so they are paid for before the command copies them.
-    charge(2 + lua_objlen(state, index) / 4);
-    bridge.arguments().push_back(text_at(state, index));
+    charge(2 + argument.size() / 4);
+    bridge.arguments().push_back(argument);
   }
   return {};
 }
