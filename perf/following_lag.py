@@ -8,24 +8,22 @@ The section "Following" of docs/internals/measuring.md describes the method.
 import argparse
 import random
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import cycle
 from pathlib import Path
 from statistics import median
 
+from local_servers import HOST, PATIENCE_S, free_ports, running, spread, wait_for
 from redis_link import Link, encode
 
 SKIPPED = 77
-HOST = "127.0.0.1"
-PATIENCE_S = 120
 PIPELINES_PER_S = 200
 PROBE_INTERVAL_S = 0.02
 VALUE_BYTES = 100
@@ -38,45 +36,6 @@ class Round:
     rate: float
     lags_s: list[float]
     cut_over_s: float = 0
-
-
-def free_ports(count: int) -> int:
-    """Returns the first of `count` consecutive ports, below those that the tests use."""
-    while True:
-        first = random.randrange(7_000, 9_900)
-        with suppress(OSError), ExitStack() as held:
-            for port in range(first, first + count):
-                held.enter_context(socket.create_server((HOST, port)))
-            return first
-
-
-@contextmanager
-def running(directory: Path, *command: object) -> Iterator[None]:
-    """Shows the end of the program's output if the measurement fails."""
-    with tempfile.TemporaryFile("w+") as output:
-        process = subprocess.Popen([str(word) for word in command], cwd=directory, stdout=output,
-                                   stderr=subprocess.STDOUT)
-        try:
-            yield
-        except BaseException:
-            output.seek(0)
-            print(f"{command[0]} {command[1]} said:\n{output.read()[-2_000:]}", file=sys.stderr)
-            raise
-        finally:
-            process.terminate()
-            process.wait()
-
-
-def wait_for(port: int, command: str, reply: list[str]) -> Link:
-    """Returns a connection on which the command has had that reply."""
-    end = time.monotonic() + PATIENCE_S
-    while time.monotonic() < end:
-        with suppress(OSError):
-            link = Link(HOST, port, PATIENCE_S)
-            if link.call(command) == reply:
-                return link
-        time.sleep(0.1)
-    sys.exit(f"the server at port {port} has not answered {command} with {reply} in {PATIENCE_S} s")
 
 
 @contextmanager
@@ -159,11 +118,6 @@ def follow_with_redis(source_port: int, directory: Path, options: argparse.Names
         if source.call("DEBUG DIGEST") != replica.call("DEBUG DIGEST"):
             sys.exit("the replica differs from its source")
     return result
-
-
-def spread(values: list[float], digits: int = 0) -> str:
-    return (f"{median(values):,.{digits}f} "
-            f"({min(values):,.{digits}f} to {max(values):,.{digits}f})")
 
 
 def report(name: str, rounds: list[Round]) -> None:

@@ -42,6 +42,8 @@ test('bench_jobs', python, args: [files('../tests/apps/bench_jobs.py'), annulus]
 test('following_lag', python, suite: 'perf', timeout: 450,
      args: [files('following_lag.py'), annulus, '--rounds', '1', '--seconds', '1', '--rate', '2000',
             '--transport', dpdk.found() ? 'memif' : 'udp'])
+test('script_speedup', python, suite: 'perf', timeout: 450,
+     args: [files('script_speedup.py'), annulus, '--rounds', '1', '--scale', '0.05'])
 # An experiment waits 300 s for a silent server, and needs time after that to say which one it was.
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,
@@ -103,6 +105,8 @@ if compiler.has_header('valgrind/callgrind.h') and dpdk.found()
   test('instructions_reads', python, depends: [annulus, stepped_cores], suite: 'perf',
        timeout: 900, args: [files('instructions.py'), '--build', meson.project_build_root(),
                             '--case', 'reads-2', '--case', 'reads-8', '--smoke'])
+  test('worker_shares', python, depends: [annulus, stepped_cores], suite: 'perf', timeout: 900,
+       args: [files('worker_shares.py'), '--build', meson.project_build_root()])
 endif
 # It reads the registers of x86-64, and its limits are counts of that architecture's instructions.
 if cpu == 'x86_64'

@@ -14,7 +14,7 @@ import struct
 import subprocess
 import tempfile
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
@@ -255,44 +255,43 @@ class Workload:
 
 
 class SteppedCluster:
-    """The hub, the servers and the connections to their proxies. `stack` ends them."""
+    """The processes of a cluster and the connections to its proxies. `stack` ends them."""
 
-    def __init__(self, stack: ExitStack, home: Path, program: Path, library: Path,
-                 case: ClusterCase) -> None:
-        def start(name: str, valgrind: list[str], *arguments: str | Path) -> SteppedProcess:
-            command = [*valgrind, str(program), *map(str, arguments)]
-            process = SteppedProcess(home, name, command, library, case.threads)
-            return stack.enter_context(closing(process))
-
-        with ExitStack() as reserved:
-            ports = [reserved.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-                     for _ in range(case.replicas)]
-        config = write_config(home, case, ports)
-        subprocess.run([program, "keygen", home / "cluster.key"], check=True, capture_output=True)
-        (home / "hub").mkdir()
+    def __init__(self, stack: ExitStack, program: Path, library: Path, cpus: int) -> None:
+        self.stack = stack
+        self.program = program
+        self.library = library
+        self.cpus = cpus
+        self.home = Path(stack.enter_context(
+            tempfile.TemporaryDirectory(prefix="annulus-instructions-", dir=scratch_parent())))
         self.now = time.monotonic_ns()
         self.servers: list[SteppedProcess] = []
-        self.hub = start("hub", ["valgrind", "--tool=none"],
-                         "hub", "--dir", home / "hub", "--ports", str(len(case.servers())))
-        self.wait_until_ready()
-        for i in case.servers():
-            name = f"server{i}"
-            bootstrap = ["--bootstrap"] if i <= ACCEPTORS else []
-            valgrind = [*CALLGRIND, "--separate-threads=yes", f"--callgrind-out-file={home / name}"]
-            self.servers.append(
-                start(name, valgrind, "node", "--config", config, "--name", name, *bootstrap))
+        self.uncounted: list[SteppedProcess] = []
+        self.connections: list[Connection] = []
+
+    def start(self, name: str, *arguments: object, counted: bool = True) -> None:
+        valgrind = ["valgrind", "--tool=none"]
+        if counted:
+            valgrind = [*CALLGRIND, "--separate-threads=yes",
+                        f"--callgrind-out-file={self.home / name}"]
+        command = [*valgrind, str(self.program), *map(str, arguments)]
+        process = SteppedProcess(self.home, name, command, self.library, self.cpus)
+        self.stack.enter_context(closing(process))
+        (self.servers if counted else self.uncounted).append(process)
+
+    def connect(self, ports: list[int], connections: int, pipeline: int) -> None:
         self.wait_until_ready()
         # The cluster recovers from the timeouts of its slow start.
         for _ in range(1_000):
             self.run_round(20 * ROUND_NS)
         self.connections = [
-            stack.enter_context(closing(Connection(ports[i % len(ports)], case.pipeline)))
-            for i in range(CONNECTIONS)]
+            self.stack.enter_context(closing(Connection(ports[i % len(ports)], pipeline)))
+            for i in range(connections)]
 
     def wait_until_ready(self) -> None:
         """Uses the real time, because a node also polls its links outside a core as it starts."""
         deadline = time.monotonic() + PATIENCE_S
-        for process in [self.hub, *self.servers]:
+        for process in [*self.uncounted, *self.servers]:
             while not process.is_ready():
                 if time.monotonic() > deadline:
                     raise process.failure(f"is not ready after {PATIENCE_S} s")
@@ -302,9 +301,10 @@ class SteppedCluster:
     def run_round(self, duration_ns: int, counting: bool = False) -> int:
         self.now += duration_ns
         return (sum(server.step(self.now, counting) for server in self.servers)
-                + self.hub.step(self.now, False))
+                + sum(process.step(self.now, False) for process in self.uncounted))
 
-    def run(self, plans: Iterable[list[Exchange]], counting: bool = False) -> None:
+    def run(self, plans: Iterable[list[Exchange]], counting: bool = False,
+            round_ns: int = ROUND_NS) -> None:
         """Executes one list of commands on each connection."""
         for connection, plan in zip(self.connections, plans):
             connection.planned.extend(plan)
@@ -315,9 +315,19 @@ class SteppedCluster:
                 last_reply = time.monotonic()
             elif time.monotonic() - last_reply > PATIENCE_S:
                 raise self.servers[0].failure(f"or its peers sent no reply for {PATIENCE_S} s")
-            idle_rounds = 0 if self.run_round(ROUND_NS, counting) else idle_rounds + 1
+            idle_rounds = 0 if self.run_round(round_ns, counting) else idle_rounds + 1
             # The disk works in real time, and must not seem slow in simulated time.
             time.sleep(min(idle_rounds, 20) * 0.0005)
+
+    def finish(self) -> dict[str, dict[str, Profile]]:
+        """Ends the servers, and returns their instructions by server and stage."""
+        for server in self.servers:
+            server.finish()
+        counts = {}
+        for server in self.servers:
+            with (self.home / server.name).open() as lines:
+                counts[server.name] = sum_without_empty_polls(read_polls(lines))
+        return counts
 
 
 def scratch_parent() -> Path | None:
@@ -326,38 +336,55 @@ def scratch_parent() -> Path | None:
     return MEMORY_DIRECTORY if has_room else None
 
 
+def start_servers(cluster: SteppedCluster, case: ClusterCase) -> None:
+    home = cluster.home
+    with ExitStack() as reserved:
+        ports = [reserved.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+                 for _ in range(case.replicas)]
+    config = write_config(home, case, ports)
+    subprocess.run([cluster.program, "keygen", home / "cluster.key"], check=True,
+                   capture_output=True)
+    (home / "hub").mkdir()
+    cluster.start("hub", "hub", "--dir", home / "hub", "--ports", len(case.servers()),
+                  counted=False)
+    cluster.wait_until_ready()
+    for i in case.servers():
+        bootstrap = ["--bootstrap"] if i <= ACCEPTORS else []
+        cluster.start(f"server{i}", "node", "--config", config, "--name", f"server{i}", *bootstrap)
+    cluster.connect(ports, CONNECTIONS, case.pipeline)
+
+
+def read_counters(path: Path, stage: str) -> Counter[str]:
+    """Asks a telemetry socket directly, because `annulus top` would not wait for Valgrind."""
+    with socket.socket(socket.AF_UNIX) as telemetry:
+        telemetry.settimeout(PATIENCE_S)
+        telemetry.connect(str(path))
+        telemetry.sendall(b"GET /json HTTP/1.0\r\n\r\n")
+        snapshot = json.loads(telemetry.makefile("rb").read().partition(b"\r\n\r\n")[2])
+    counters: Counter[str] = Counter()
+    for group in snapshot["groups"]:
+        if group["stage"] == stage:
+            counters.update(group["values"])
+    return counters
+
+
 def count_questions(home: Path, case: ClusterCase) -> int:
-    """Asks the replicas directly, because `annulus top` would not wait for Valgrind."""
-    questions = 0
-    for i in range(1, case.replicas + 1) if case.reads else []:
-        with socket.socket(socket.AF_UNIX) as telemetry:
-            telemetry.settimeout(PATIENCE_S)
-            telemetry.connect(str(home / f"replica{i}.sock"))
-            telemetry.sendall(b"GET /json HTTP/1.0\r\n\r\n")
-            snapshot = json.loads(telemetry.makefile("rb").read().partition(b"\r\n\r\n")[2])
-        questions += sum(group["values"]["questions"] for group in snapshot["groups"]
-                         if group["stage"] == "read_index")
-    return questions
+    return sum(read_counters(home / f"replica{i}.sock", "read_index")["questions"]
+               for i in range(1, case.replicas + 1) if case.reads)
 
 
 def count_cluster(program: Path, library: Path, case: ClusterCase) -> ClusterRun:
     """Counts the instructions of `case.commands` commands."""
-    counts = {}
     with ExitStack() as stack:
-        home = Path(stack.enter_context(
-            tempfile.TemporaryDirectory(prefix="annulus-instructions-", dir=scratch_parent())))
-        cluster = SteppedCluster(stack, home, program, library, case)
+        cluster = SteppedCluster(stack, program, library, case.threads)
+        start_servers(cluster, case)
         workload = Workload(case.keys)
         each = range(CONNECTIONS)
         cluster.run(map(workload.inserts, each))
         plan = workload.reads if case.reads else workload.updates
-        questions_before = count_questions(home, case)
+        questions_before = count_questions(cluster.home, case)
         cluster.run((plan(i, (case.commands + i) // CONNECTIONS) for i in each), counting=True)
-        questions = count_questions(home, case) - questions_before
+        questions = count_questions(cluster.home, case) - questions_before
         cluster.run(map(workload.checks, each))
-        for server in cluster.servers:
-            server.finish()
-        for server in cluster.servers:
-            with (home / server.name).open() as lines:
-                counts[server.name] = sum_without_empty_polls(read_polls(lines))
+        counts = cluster.finish()
     return ClusterRun(counts, questions)
