@@ -20,13 +20,19 @@ PAGE = ROOT / "docs/operating/performance.md"
 CHART = "workloads.svg"
 ROUNDS = 3
 
-# The options of each experiment of `annulus bench`. A pair has the value for --brief second.
+# The options of each run of `annulus bench`. Its name begins with that of the experiment. A pair
+# has the value for --brief second.
 EXPERIMENTS: dict[str, dict[str, object]] = {
     "cluster": {"part": "workloads", "seconds": (0.8, 0.05), "warmup": (0.1, 0),
                 "keys": (100_000, 2_000), "log-mb": (256, 64), "svg": CHART},
-    "speculation": {"part": "disk", "seconds": (0.15, 0.02), "warmup": (0.03, 0.01),
-                    "keys": (50_000, 2_000), "log-mb": 64},
-    "partitions": {"seconds": (0.4, 0.1), "keys": (200_000, 2_000)},
+    "speculation": {"part": "disk", "commands": "ranges,inserts,scripts,declared-scripts",
+                    "seconds": (0.15, 0.02), "warmup": (0.03, 0.01), "keys": (50_000, 2_000),
+                    "log-mb": 64},
+    "partitions": {"seconds": (0.3, 0.1), "warmup": 0.1, "keys": (200_000, 2_000)},
+    "checkpoint-small": {"part": "cost", "keys": (20_000, 2_000), "seconds": (1, 0.1),
+                         "warmup": (0.2, 0), "log-mb": (1_024, 512)},
+    "checkpoint-large": {"part": "cost", "keys": (120_000, 4_000), "seconds": (1, 0.1),
+                         "warmup": (0.2, 0), "log-mb": (1_024, 512)},
     "recovery": {"part": "replica", "state-mb": (32, 4), "old-batches": (1_250, 100),
                  "log-mb": (128, 64)},
     "execution": {"part": "workloads", "keys": (200_000, 10_000), "commands": (200_000, 2_000)},
@@ -39,15 +45,15 @@ class PageError(Exception):
     """The page cannot be written. The text says why."""
 
 
-def options_of(experiment: str, brief: bool) -> list[str]:
-    words = ["--rounds", str(1 if brief else ROUNDS)]
+def command_of(experiment: str, brief: bool) -> list[str]:
+    words = ["bench", experiment.partition("-")[0], "--rounds", str(1 if brief else ROUNDS)]
     for name, value in EXPERIMENTS[experiment].items():
         words += [f"--{name}", str(value[brief] if isinstance(value, tuple) else value)]
     return words
 
 
 def measure(experiment: str, arguments: argparse.Namespace) -> list[Result]:
-    command = ["bench", experiment, *options_of(experiment, arguments.brief)]
+    command = command_of(experiment, arguments.brief)
     if experiment == "cluster" and arguments.server:
         command += ["--server", arguments.server]
     results = arguments.results / f"{experiment}.json"
@@ -109,25 +115,40 @@ def workloads_table(results: list[Result]) -> str:
 
 
 def speculation_table(results: list[Result]) -> str:
-    rows = [["DSN'11, at best", "", "16.2"]]
+    rows = [["DSN'11, at best", "", "", "16.2"]]
     for result in results:
         commands, _, variant = result["label"].partition(", logs on disk, ")
-        if variant.endswith("speculation on") and commands != "SETs":
+        if variant.endswith("speculation on"):
             rows.append([commands.replace("ranges", "B-tree ranges"),
                          result["config"]["outstanding"],
+                         f"{result['extra']['speculated_percent']:.0f}",
                          spread(result, "response_time_cut_percent")])
-    return table(["commands", "outstanding", "gain in percent"], rows)
+    return table(["commands", "outstanding", "speculated, percent", "gain, percent"], rows)
 
 
 def partitions_table(results: list[Result]) -> str:
-    rows = [["DSN'11, at best", "750", "below 4", "nearly 4"]]
-    for commands in "B-tree updates", "ranges of 1,000":
-        result = find(results, f"{commands}, two partitions")
-        rows.append([commands.replace("ranges", "B-tree ranges"),
-                     number(result["commands_per_second"] / 1e3),
+    rows = [["DSN'11, at best", "", "750", "below 4", "nearly 4", ""]]
+    for result in results:
+        partitions = result["config"]["partitions"]
+        rows.append([result["label"].rpartition(", ")[0].replace("ranges", "B-tree ranges"),
+                     partitions, number(result["commands_per_second"] / 1e3),
                      number(result["latency_us"]["p50"] / 1e3),
-                     spread(result, "throughput_to_one_partition")])
-    return table(["commands", "1,000 commands/s", "response time, ms", "ratio to one partition"],
+                     *("" if partitions == "1" else spread(result, f"{kind}_to_one_partition")
+                       for kind in ("throughput", "modelled"))])
+    return table(["commands", "partitions", "1,000 commands/s", "response time, ms",
+                  "measured gain", "gain in the model"], rows)
+
+
+def checkpoints_table(results: dict[str, list[Result]]) -> str:
+    rows = []
+    for state in "small", "large":
+        off, on = (find(results[f"checkpoint-{state}"], f"checkpoints {setting}")
+                   for setting in ("off", "on"))
+        megabytes = int(on["config"]["keys"]) * int(on["config"]["value_bytes"]) / 1e6
+        rows.append([state, f"{megabytes:.0f}",
+                     *(number(each["commands_per_second"] / 1e3) for each in (off, on)),
+                     spread(on, "throughput_ratio")])
+    return table(["state", "MB", "without checkpoints, 1,000 commands/s", "with them", "ratio"],
                  rows)
 
 
@@ -178,10 +199,10 @@ def write_page(arguments: argparse.Namespace) -> None:
         "workloads": workloads_table(results["cluster"]),
         "speculation": speculation_table(results["speculation"]),
         "partitions": partitions_table(results["partitions"]),
+        "checkpoints": checkpoints_table(results),
         "recovery": recovery_table(results["recovery"]),
         "execution": execution_table(results["execution"]),
-        "commands": "\n".join(f"- `annulus bench {name} "
-                              f"{' '.join(options_of(name, arguments.brief))}`"
+        "commands": "\n".join(f"- `annulus {' '.join(command_of(name, arguments.brief))}`"
                               for name in EXPERIMENTS)})
     (arguments.output / CHART).write_bytes((arguments.results / CHART).read_bytes())
     (arguments.output / PAGE.name).write_text(page)

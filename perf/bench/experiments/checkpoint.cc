@@ -226,6 +226,7 @@ void add_checkpoint_options(CLI::App& app, CheckpointOptions& options) {
                  "Commands per second (open loop); 0 means as fast as possible")
       ->default_str("");
   app.add_option("--seconds", options.load.seconds, "Seconds to measure in the part cost");
+  app.add_option("--warmup", options.load.warmup, "Seconds of warm-up in the part cost");
 }
 
 }  // namespace

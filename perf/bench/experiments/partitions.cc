@@ -1,5 +1,5 @@
-// What a state gains that is divided among replicas: the same load on one partition and on two, on
-// the same cores; and, from the cycles that each command took there, what more cores would give.
+// `annulus bench partitions`: the same load on one, two and four partitions that share the cores.
+// The working time of the busiest node gives a model of a cluster with a machine for each node.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <array>
@@ -14,8 +14,7 @@ namespace annulus::bench {
 namespace {
 
 constexpr std::uint32_t kRangeEntries = 1'000;
-constexpr std::array<std::uint32_t, 2> kMeasured = {1, 2};
-constexpr std::array<std::uint32_t, 3> kModelled = {4, 8, 16};
+constexpr std::array<std::uint32_t, 3> kMeasured = {1, 2, 4};
 
 struct Options {
   WorkloadOptions load;
@@ -39,17 +38,11 @@ std::vector<WorkloadOptions> workloads(const WorkloadOptions& common) {
   return {updates, tree, ranges};
 }
 
-/// Commands a second where each acceptor, and of each replica learner and worker, has a core of its
-/// own, and clients enough of them. Acceptors see every command, a replica those of its partition;
-/// what its learner passes over costs it something, too.
-double modelled(const Round& round, std::uint32_t partitions) {
-  const auto& one = round[0].cpu_ns_per_command;
-  const auto& two = round[1].cpu_ns_per_command;
-  const double passed_over = std::max(two.at("learner") - one.at("learner"), 0.0);
-  const double its_own = std::max(one.at("learner") - passed_over, 0.0);
-  const double most = std::max(
-      {one.at("acceptor"), its_own / partitions + passed_over, one.at("worker") / partitions});
-  return 1e9 / most;
+/// Commands a second if each acceptor and each replica had a core of its own, and neither the
+/// clients nor the network were a limit.
+double modelled_rate(const Result& result) {
+  return 1e9 / std::max(result.extra.at("busiest_acceptor_ns_per_command"),
+                        result.extra.at("busiest_replica_ns_per_command"));
 }
 
 Status run_workload_divided(const Options& options, const WorkloadOptions& load, Report& report) {
@@ -59,19 +52,16 @@ Status run_workload_divided(const Options& options, const WorkloadOptions& load,
   if (!rounds) return rounds.error();
   for (std::size_t at = 0; at < kMeasured.size(); ++at) {
     Result result = median_result(*rounds, at);
-    result.label =
-        load.label + (at == 0 ? ", one partition" : ", two partitions on the same cores");
+    result.label = load.label + ", " + std::to_string(kMeasured[at]) +
+                   (at == 0 ? " partition" : " partitions on the same cores");
     const Panel panel{load.label, "partitions", "commands a second"};
     add_point(*options.panels, panel, "measured, same cores", kMeasured[at], result.per_second);
-    if (at == 1) {
-      note(result, "throughput_to_one_partition", ratio_to_first(*rounds, 1, &Result::per_second));
-      for (const std::uint32_t partitions : kModelled) {
-        const Spread model =
-            spread_of(*rounds, [&](const Round& r) { return modelled(r, partitions); });
-        add_point(*options.panels, panel, "model, own cores", partitions, model.median);
-        note(result, "modelled_" + std::to_string(partitions) + "_partitions_per_second", model);
-      }
-    }
+    const Spread model =
+        spread_of(*rounds, [at](const Round& round) { return modelled_rate(round[at]); });
+    add_point(*options.panels, panel, "model, own cores", kMeasured[at], model.median);
+    note(result, "modelled_per_second", model);
+    note(result, "modelled_to_one_partition", ratio_to_first(*rounds, at, modelled_rate));
+    note(result, "throughput_to_one_partition", ratio_to_first(*rounds, at, &Result::per_second));
     if (load.load.service == ServiceKind::kBtree && load.load.mix.scan == 0) {
       result.targets.push_back({"over 750,000 B-tree commands a second, in less than 4 ms",
                                 "the largest set-up of DSN'11",
@@ -96,9 +86,9 @@ Experiment partitions_experiment() {
   load.deadline = 30 * kSecond;
   const Experiment experiment{
       "partitions",
-      "Compare one partition with two on the same cores, with one replica each, and model up to 16 "
-      "on dedicated cores",
-      "1 min",
+      "Compare one, two and four partitions on the same cores, with one replica each, and model "
+      "them on dedicated cores",
+      "2 min",
       [options](CLI::App& app) {
         WorkloadOptions& its = options->load;
         add_rounds_option(app, options->rounds);
@@ -106,6 +96,7 @@ Experiment partitions_experiment() {
                        "Number of keys; the workload with 1 KiB values uses a tenth of them")
             ->check(CLI::Range(20, 100'000'000));
         app.add_option("--seconds", its.seconds, "Seconds to measure for each variant");
+        app.add_option("--warmup", its.warmup, "Seconds of warm-up before measuring");
       },
       [options](Report& report) -> Status {
         for (const WorkloadOptions& each : workloads(options->load)) {

@@ -87,28 +87,45 @@ struct SpeculationOptions {
                           .warmup = 0.2,
                           .deadline = 30 * kSecond};
   std::vector<std::string> parts = {"memory", "disk", "hub"};
+  std::vector<std::string> commands;  // All of them run if it is empty.
   std::uint32_t delay_us = 50;
   std::uint32_t rounds = 9;
   std::shared_ptr<std::vector<Panel>> panels = std::make_shared<std::vector<Panel>>();
 };
 
 struct SpeculatedCommands {
+  const char* name;
   const char* label;
   ServiceKind service;
   Mix mix;
   std::uint32_t batch;
   SpeculationLoads loads;
+  const char* script_command = nullptr;
 };
 /// In the loads of writes except the last, the outstanding commands travel as one batch. Seven is
 /// the size of the paper's batches.
 constexpr SpeculatedCommands kSpeculatedCommands[] = {
-    {"ranges of 1,000", ServiceKind::kBtree, {.update = 0, .scan = 100}, 7, {1, 4, 16, 64}},
-    {"B-tree inserts and deletes",
+    {"ranges",
+     "ranges of 1,000",
+     ServiceKind::kBtree,
+     {.update = 0, .scan = 100},
+     7,
+     {1, 4, 16, 64}},
+    {"inserts",
+     "B-tree inserts and deletes",
      ServiceKind::kBtree,
      {.update = 50, .remove = 50},
      256,
      {7, 64, 256, 4'096}},
-    {"SETs", ServiceKind::kKv, {}, 256, {7, 64, 256, 4'096}},
+    {"sets", "SETs", ServiceKind::kKv, {}, 256, {7, 64, 256, 4'096}},
+    {"scripts", "scripts", ServiceKind::kKv, {}, 32, {1, 7, 32, 512}, "EVAL"},
+    {"declared-scripts",
+     "scripts with declared keys",
+     ServiceKind::kKv,
+     {},
+     32,
+     {1, 7, 32, 512},
+     "EVAL_KEYS"},
 };
 
 /// One configuration of the cluster, and what it did in each round.
@@ -228,6 +245,7 @@ Status compare_variants(const SpeculationOptions& options, const std::string& pa
   WorkloadOptions workload = options.load;
   workload.load.service = commands.service;
   workload.load.mix = commands.mix;
+  workload.load.script_command = commands.script_command;
   workload.batch = commands.batch;
   workload.label = commands.label;
   if (part == "disk") {
@@ -271,6 +289,9 @@ Status run_speculation_parts(const SpeculationOptions& options, Report& report) 
       continue;
     }
     for (const SpeculatedCommands& commands : kSpeculatedCommands) {
+      if (!options.commands.empty() && std::ranges::count(options.commands, commands.name) == 0) {
+        continue;
+      }
       if (Status done = compare_variants(options, part, commands, report); !done) return done;
     }
   }
@@ -284,6 +305,11 @@ void add_speculation_options(CLI::App& app, SpeculationOptions& options) {
                  "delays every frame")
       ->delimiter(',')
       ->check(CLI::IsMember({"memory", "disk", "hub"}));
+  std::vector<std::string> names;
+  for (const SpeculatedCommands& commands : kSpeculatedCommands) names.emplace_back(commands.name);
+  app.add_option("--commands", options.commands, "Run only these kinds of commands")
+      ->delimiter(',')
+      ->check(CLI::IsMember(names));
   app.add_option("--delay-us", options.delay_us, "Delay of every frame at the hub in microseconds")
       ->check(CLI::Range(0, 10'000));
   add_rounds_option(app, options.rounds);
@@ -303,8 +329,8 @@ Experiment speculation_experiment() {
   return with_plot(
       {"speculation",
        "Compare response time and throughput with and without speculation, for ranges, B-tree "
-       "inserts and SETs: in memory, with logs on disk, and over DPDK with a delay",
-       "25 min", [options](CLI::App& app) { add_speculation_options(app, *options); },
+       "inserts, SETs and scripts: in memory, with logs on disk, and over DPDK with a delay",
+       "40 min", [options](CLI::App& app) { add_speculation_options(app, *options); },
        [options](Report& report) { return run_speculation_parts(*options, report); }},
       options->panels);
 }

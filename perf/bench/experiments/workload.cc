@@ -367,6 +367,14 @@ Result Rig::result_of(const Mix& mix, const Reading& counted) const {
     result.cpu_ns_per_command[role] =
         static_cast<double>(cycles) / dataplane::TscClock::cycles_per_nano() / commands;
   }
+  for (const auto& [node, counts] : counted.nodes) {
+    for (const std::string kind : {"acceptor", "replica"}) {
+      if (!node.starts_with(kind)) continue;
+      double& busiest = result.extra["busiest_" + kind + "_ns_per_command"];
+      busiest = std::max(busiest, static_cast<double>(counts.cycles) /
+                                      dataplane::TscClock::cycles_per_nano() / commands);
+    }
+  }
   result.extra["machine_stalls"] = static_cast<double>(counted.stalls.count);
   result.extra["machine_stall_max_us"] = static_cast<double>(counted.stalls.at(1.0)) / 1e3;
   if (options_.durability == tools::Durability::kDisk) {

@@ -1,19 +1,40 @@
 #include "perf/bench/load/load.h"
 
 #include <algorithm>
+#include <array>
 #include <bit>
 #include <cmath>
 #include <cstring>
+#include <string>
+#include <string_view>
 #include <utility>
 
 #include "dataplane/counter_names.h"
 #include "services/btree/btree_codec.h"
 #include "services/kv/kv_codec.h"
+#include "services/kv/kv_key_space.h"
+#include "services/redis/body.h"
 
 namespace annulus::bench {
 namespace {
 
 constexpr std::uint32_t kCommandsPerItem = 64;
+
+/// It returns 1 if the first and the last counter agree.
+constexpr std::string_view kCountingScript =
+    "local n = {} for i = 1, 20 do n[i] = redis.call('HINCRBY', KEYS[1], 'f' .. i, 1) end "
+    "return n[1] == n[20]";
+constexpr std::uint64_t kCountingScriptKeys = 1'000;
+
+struct ScriptRequest {
+  std::array<std::string_view, 4> words;
+};
+std::uint32_t body_bytes(const ScriptRequest& request) {
+  return static_cast<std::uint32_t>(statemachine::kv::redis::body_bytes(request.words));
+}
+void encode(const ScriptRequest& request, std::span<std::byte> body) {
+  statemachine::kv::redis::encode({}, request.words, body);
+}
 
 }  // namespace
 
@@ -171,6 +192,11 @@ bool Load::issue(Nanos intended, Nanos now) {
 }
 
 bool Load::submit(const InFlight& command, Nanos now) {
+  if (calls_script(command)) {
+    const std::string key = "counters:" + std::to_string(command.record % kCountingScriptKeys);
+    return submit_request(ScriptRequest{{options_.script_command, kCountingScript, "1", key}},
+                          command, now);
+  }
   if (options_.service == ServiceKind::kKv) {
     using namespace statemachine::kv;
     KvRequest request{.op = KvOp::kPut, .key = key_};
@@ -224,7 +250,7 @@ std::uint32_t Load::place_of(const Request& request) {
 template <typename Request>
 bool Load::submit_request(const Request& request, const InFlight& command, Nanos now) {
   const std::uint32_t place = free_.back();
-  std::uint8_t flags = read_only(request.op) ? statemachine::kReadOnly : 0;
+  std::uint8_t flags = reads(command) || command.op == Op::kScan ? statemachine::kReadOnly : 0;
   if (flags != 0 && options_.stale_reads) flags = statemachine::kStaleRead;
   std::span<std::byte> body;
   if (client_->submit(place_of(request), sessions_[command.session],
@@ -282,6 +308,8 @@ Load::Verdict Load::judge(InFlight& command, const Completion& completion) {
   if (options_.service == ServiceKind::kBtree) {
     const bool is_new = command.op == Op::kInsert;
     right = statemachine::btree::decode_integer(completion.reply) == is_new;
+  } else if (calls_script(command)) {
+    right = statemachine::kv::as_text(completion.reply) == ":1\r\n";
   } else if (writes_field(command)) {
     right = statemachine::kv::decode_integer(completion.reply) == options_.value_bytes;
   } else {

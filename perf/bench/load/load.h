@@ -51,6 +51,8 @@ struct LoadOptions {
   bool stale_reads = false;      // what only reads may be stale
   double rate = 0;               // commands a second, open loop; 0: closed loop
   std::uint64_t seed = 1;
+  /// If it is set, an update calls this Redis command, such as EVAL, with a script of 20 HINCRBYs.
+  const char* script_command = nullptr;
 };
 
 /// The B-tree's key of a record, a bijection of the low 32 bits: distinct, and spread over the key
@@ -176,6 +178,9 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   void fill_value(std::uint64_t record, std::byte* value) const;
   bool reads(const InFlight& command) const {
     return command.op == Op::kRead || (command.op == Op::kReadModifyWrite && !command.second);
+  }
+  bool calls_script(const InFlight& command) const {
+    return options_.script_command != nullptr && command.op == Op::kUpdate;
   }
   bool writes_field(const InFlight& command) const {
     return options_.field_bytes != 0 && command.op != Op::kInsert;
