@@ -49,6 +49,7 @@ ELSEWHERE = {
     ("docs/redis/failover.md", "Sentinel"): "settings, used by tests/apps/failover.py",
     ("docs/redis/applications.md", "Messaging and rate limits"): "settings, used by libraries.py",
     ("docs/redis/applications.md", "Sessions and caches"): "settings, used by applications.py",
+    ("docs/operating/containers.md", "Three servers with Compose"): "imitated by container.py",
     ("docs/operating/install.md", "Installing"): "what is tested was built so",
     ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
     ("docs/operating/partitions.md", "Partitions"): "by the test redis_differential_partitions",

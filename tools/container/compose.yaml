@@ -1,0 +1,50 @@
+# Three servers with disks, a secret and a password; see docs/operating/containers.md.
+name: annulus
+
+x-container: &container
+  image: localhost/annulus
+  pull_policy: never
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-server: &server
+  <<: *container
+  # A server plans its threads for all the CPUs that it may use, and these three share a machine.
+  cpus: 2
+  restart: unless-stopped
+  depends_on:
+    init: {condition: service_completed_successfully}
+
+services:
+  # This writes the configuration, the secret and the password at the first start.
+  init:
+    <<: *container
+    entrypoint: [sh, -c]
+    command: ["test -e cluster.toml || annulus init server1 server2 server3 --dir ."]
+    volumes: ["config:/etc/annulus"]
+
+  server1:
+    <<: *server
+    command: [node, --config, cluster.toml, --name, server1, --auto]
+    volumes: ["config:/etc/annulus:ro", "data1:/var/lib/annulus"]
+    ports: ["127.0.0.1:6379:6379", "127.0.0.1:9464:9464"]
+
+  server2:
+    <<: *server
+    command: [node, --config, cluster.toml, --name, server2, --auto]
+    volumes: ["config:/etc/annulus:ro", "data2:/var/lib/annulus"]
+    ports: ["127.0.0.1:6380:6379", "127.0.0.1:9465:9464"]
+
+  server3:
+    <<: *server
+    command: [node, --config, cluster.toml, --name, server3, --auto]
+    volumes: ["config:/etc/annulus:ro", "data3:/var/lib/annulus"]
+    ports: ["127.0.0.1:6381:6379", "127.0.0.1:9466:9464"]
+
+volumes:
+  config:
+  data1:
+  data2:
+  data3:
