@@ -91,6 +91,33 @@ def serve_application(machine, source):
     machine.stop()
 
 
+def check_manual(machine, source):
+    for page in Path(source, "docs").rglob("*.*"):
+        installed = Path(machine.root, "usr/share/doc/annulus", page.relative_to(source))
+        assert installed.read_bytes() == page.read_bytes(), page
+
+
+def serve_from_init(machine):
+    """The services start from a folder that only root can read. They get no other key in it."""
+    units = "annulus@server1 annulus@server2 annulus@server3"
+    machine.run(f"""umask 077
+        annulus init 10.0.0.1 10.0.0.2 10.0.0.3 --log-mb 16 --dir /etc/annulus
+        touch /etc/annulus/ca.key
+        for unit in {units}; do systemctl enable --now $unit; done
+        annulus cluster wait --config /etc/annulus/cluster.toml""")
+    password = Path(machine.root, "etc/annulus/redis-password").read_bytes().strip()
+    ask(b"SET k v\r\n", b"+OK\r\n", "10.0.0.1", password)
+    assert machine.run("stat -c '%G %a' /etc/annulus/ca.key") == "root 600\n"
+    machine.run("""install -m 600 /etc/annulus/cluster.key rotated.key
+        annulus keygen --rotate add rotated.key
+        mv rotated.key /etc/annulus/cluster.key
+        until journalctl --unit annulus@server1 | grep -q 'cannot be read'; do sleep 0.2; done
+        systemctl reload annulus@server1
+        until journalctl --unit annulus@server1 | grep -q ': reloaded'; do sleep 0.2; done""")
+    machine.run(f"""systemctl disable --now {units}
+        rm -r /etc/annulus /var/lib/annulus /var/lib/private/annulus""")
+
+
 def main():
     build, source = sys.argv[1:3]
     isolate()
@@ -111,6 +138,8 @@ def main():
     servers = Page(source, "docs/operating/machines.md")
     several = Path(source, "docs/examples/servers-udp.toml").read_text()
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
+    check_manual(machine, source)
+    serve_from_init(machine)
     follow(machine, running.commands("As services"))
     told = machine.run("systemd-analyze verify --man=no annulus@acceptor1.service "
                        "annulus-dpdk@server1.service")
