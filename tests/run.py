@@ -60,7 +60,8 @@ PR_SET_PDEATHSIG = 1
 MEMORY = "/dev/shm"
 MEMORY_BYTES_MIN = 6 << 30  # for the logs of two tests, and their nodes
 # Of the tests with real processes, those that bear a disk that stalls, or need one.
-ON_DISK = {"durable", "durable_without_io_uring", "chaos_udp_disk", "debian", "packages"}
+ON_DISK = {"durable", "durable_without_io_uring", "chaos_udp_disk", "container", "debian",
+           "packages"}
 # One line "passed NAME" or "failed NAME" for each test that has run; read by --resume.
 VERDICTS = ROOT / "build" / "test-verdicts.txt"
 

@@ -52,10 +52,11 @@ def is_unavailable(reply):
 
 
 class CheckedLoad:
-    """Runs one client for each port during a `with` block."""
+    """Runs one client for each port during a `with` block. With another `connect`, a port is any
+    number by which that function finds a server."""
 
-    def __init__(self, ports):
-        self.ports = ports
+    def __init__(self, ports, connect=Connection):
+        self.ports, self.connect = ports, connect
         self.restarting_ports = []  # Only these may close or refuse a connection.
         self.positions = {}  # by acknowledged token, from 1
         self.uncertain = set()  # tokens that may or may not have been written
@@ -82,7 +83,7 @@ class CheckedLoad:
         numbers = itertools.count()
         while not self.is_stopping:
             try:
-                with Connection(port, timeout=60) as connection:
+                with self.connect(port, timeout=60) as connection:
                     while not self.is_stopping:
                         if self.write(connection, port, next(numbers)) and self.read(connection):
                             self.rounds[port] += 1
@@ -127,7 +128,7 @@ class CheckedLoad:
 
     def violations(self, port):
         """Returns the tokens that are wrong at this port, by fault. The load must have ended."""
-        with Connection(port, timeout=60) as connection:
+        with self.connect(port, timeout=60) as connection:
             def read_tokens(command):
                 reply = eventually(f"port {port} answers", lambda: not is_unavailable(
                     answer := exchange(connection, command)) and answer)

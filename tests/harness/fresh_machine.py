@@ -104,7 +104,7 @@ def isolate():
     sys.exit(code)
 
 
-def mirror(release):
+def mirror(release, scratch=MEMORY):
     """The mirror from which apt gets Debian 12 here. Skips the test unless it serves `release`."""
     told = subprocess.run(
         ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages",
@@ -113,7 +113,7 @@ def mirror(release):
     if not told:
         skip("apt knows no mirror of Debian 12 here: run apt-get update")
     asked = subprocess.run(["/usr/lib/apt/apt-helper", "-o", "Acquire::Retries=1", "download-file",
-                            f"{told[0]}dists/{release}/Release", MEMORY / "Release"],
+                            f"{told[0]}dists/{release}/Release", scratch / "Release"],
                            capture_output=True, text=True, timeout=60)
     if asked.returncode != 0:
         print(asked.stderr)

@@ -12,6 +12,16 @@ test('debian', python, args: [files('debian.py'), meson.project_build_root(),
 test('debian13', python, args: [files('debian13.py'), meson.project_source_root()],
      suite: 'install', timeout: 3600, env: python_env)
 netns = find_program('../cluster/netns.sh')
+test('five_servers', netns,
+     args: ['6', '1500', python.full_path(), files('five_servers.py'), meson.project_build_root()],
+     depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'cluster',
+     is_parallel: false, timeout: 600, env: python_env)
+# It runs with Debian's Python, whose YAML parser it uses.
+test('container', netns,
+     args: ['4', '1500', find_program('/usr/bin/python3', 'python3').full_path(),
+            files('container.py'), meson.project_build_root()],
+     depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'install', timeout: 1200,
+     env: python_env)
 foreach transport, kernel : {'udp': '1 2 3'} + (dpdk.found() ? {'dpdk': '4'} : {})
   test('doctor_multicast_' + transport, netns,
        args: ['--kernel', kernel, '4', '1500', python.full_path(), files('doctor_multicast.py'),
