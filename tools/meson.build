@@ -49,6 +49,7 @@ foreach name, sources : {
     'cli/dev/process_family.cc',
     'cli/doctor/dpdk_drivers.cc',
     'cli/doctor/multicast.cc',
+    'cli/doctor/multicast_trial.cc',
     'cli/inspect/inspect_checkpoint.cc',
     'cli/node/members_answer.cc',
     'cli/node/node_peers.cc',

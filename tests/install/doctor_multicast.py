@@ -13,7 +13,7 @@ import sys
 from harness.config import Config
 from harness.namespaces import DEVICES, in_namespace
 from harness.nodes import Nodes
-from harness.process import workspace
+from harness.process import Process, run, workspace
 from harness.waiting import eventually
 
 
@@ -72,6 +72,21 @@ def over_dpdk(doctor):
     doctor.says(3, "weak", "not tested")
 
 
+def without_group(annulus, folder):
+    """The doctors of a cluster from `init` find out whether multicast would work."""
+    def expect_all(words, *options):
+        doctors = [Process([*in_namespace(k), annulus, "doctor", "--config",
+                            folder / "cluster.toml", *options]) for k in (1, 2, 3)]
+        for doctor in doctors:
+            doctor.wait(90)
+            assert words in doctor.output(), doctor.output()
+    run(annulus, "init", "10.77.0.1", "10.77.0.2", "10.77.0.3", "--dir", folder, "--data-dir", ".")
+    expect_all("once instead of to 2 machines. To try it")
+    expect_all("it works between all servers", "--try-multicast", 60)
+    pass_multicast(3, False)
+    expect_all("it does not work with server", "--try-multicast", 2)
+
+
 def main():
     annulus, transport = sys.argv[1:3]
     with workspace() as directory:
@@ -83,6 +98,8 @@ def main():
         servers.restart("server2", "server3")
         (over_udp if transport == "udp" else over_dpdk)(doctor)
         servers.kill(*servers.running)
+        if transport == "udp":
+            without_group(servers.annulus, directory / "new")
     return 0
 
 

@@ -17,11 +17,13 @@ namespace {
 struct DoctorArguments {
   std::string file;
   std::string name;
+  std::uint32_t trial_seconds = 0;
   bool json = false;
 };
 
 /// With a configuration, what only some nodes need is missed only if these are among them.
-std::vector<Finding> examine(const tools::Config* config, const std::string& name) {
+std::vector<Finding> examine(const tools::Config* config, const std::string& name,
+                             std::uint32_t trial_seconds) {
   const Machine machine;
   utsname system{};
   uname(&system);
@@ -44,7 +46,7 @@ std::vector<Finding> examine(const tools::Config* config, const std::string& nam
     findings.back().health = Health::kWeak;
     findings.back().reason = "the nodes start, but this is probably a mistake";
   }
-  add(check_nodes(machine, *config, name));
+  add(check_nodes(machine, *config, name, trial_seconds));
   return findings;
 }
 
@@ -69,7 +71,8 @@ int run(const DoctorArguments& arguments) {
       return tools::exit_status(server.error());
     }
   }
-  const std::vector<Finding> findings = examine(config ? &*config : nullptr, arguments.name);
+  const std::vector<Finding> findings =
+      examine(config ? &*config : nullptr, arguments.name, arguments.trial_seconds);
   const auto bad = std::count_if(findings.begin(), findings.end(), [](const Finding& finding) {
     return finding.health == Health::kBad;
   });
@@ -101,6 +104,12 @@ void add_doctor_command(CLI::App& app, int& status) {
       doctor->add_option("--config", arguments->file,
                          "Also check what this configuration's nodes on this machine need");
   doctor->add_option("--name,--server", arguments->name, "Only this server, or these nodes")
+      ->needs(file);
+  doctor
+      ->add_option("--try-multicast", arguments->trial_seconds,
+                   "If the cluster uses no multicast, try it for up to this many seconds. Run this "
+                   "on all servers at once")
+      ->check(CLI::Range(1, 3'600))
       ->needs(file);
   doctor->add_flag("--json", arguments->json, "Report as JSON");
   doctor->callback([arguments, &status] { status = run(*arguments); });

@@ -16,6 +16,7 @@
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/host_lookup.h"
 #include "node/assembly/transports.h"
+#include "tools/cli/doctor/multicast_trial.h"
 
 namespace annulus::doctor {
 namespace {
@@ -39,6 +40,7 @@ struct Interface {
   std::string name;
   std::uint32_t address = 0;
   bool multicast = false;
+  std::uint32_t netmask = 0;
 };
 
 /// Over UDP, the interface that has `address`. Over DPDK the kernel does not have that address, and
@@ -56,7 +58,7 @@ std::optional<Interface> interface_for(std::uint32_t address, bool dpdk) {
     const std::uint32_t mask = dpdk || loopback ? ipv4(one->ifa_netmask) : ~0U;
     if (((ipv4(one->ifa_addr) ^ address) & mask) != 0) continue;
     found = {one->ifa_name, dpdk ? ipv4(one->ifa_addr) : address,
-             loopback || (one->ifa_flags & IFF_MULTICAST) != 0};
+             loopback || (one->ifa_flags & IFF_MULTICAST) != 0, ipv4(one->ifa_netmask)};
   }
   freeifaddrs(all);
   return found;
@@ -197,6 +199,62 @@ Finding check_multicast(const tools::ClusterConfig& cluster, const tools::Server
     return ipv4_of(node) == interface->address;
   });
   return one_host ? finding : judge_group(cluster, interface->address, finding);
+}
+
+std::optional<Finding> advise_on_multicast(const tools::ClusterConfig& cluster,
+                                           const tools::Server& server,
+                                           std::uint32_t trial_seconds) {
+  const auto report = [&server](const std::string& state) {
+    return Finding{.subject = server.name + ": multicast", .state = "not in use; " + state};
+  };
+  // A machine is known by its first server or member.
+  std::vector<tools::Server> machines;
+  for (const tools::Server& each : tools::servers_of(cluster)) {
+    const auto is_beside = [&each](const tools::Server& other) {
+      return tools::on_same_machine(each.nodes.front(), other.nodes.front());
+    };
+    const bool has_member = each.nodes.front().kind != tools::NodeKind::kProxy;
+    if (has_member && std::ranges::none_of(machines, is_beside)) machines.push_back(each);
+  }
+  if (std::erase_if(machines, [&](const auto& each) { return each.name == server.name; }) == 0 ||
+      machines.empty())
+    return std::nullopt;
+  if (machines.size() == 1 || cluster.dissemination != consensus::Dissemination::kFanout) {
+    return report("it would save no bandwidth");
+  }
+  tools::resolve_hosts(cluster);
+  const std::string gain = "the coordinator would send each write once instead of to " +
+                           std::to_string(machines.size()) + " machines";
+  const std::optional<Interface> interface = interface_for(
+      ipv4_of(server.nodes.front()), cluster.transport == tools::TransportKind::kDpdk);
+  if (!interface) return report(gain + ", but the kernel has no address on the subnet to try it");
+  if (!interface->multicast)
+    return report("it would not work, because " + interface->name + " has none");
+  MulticastTrial trial{
+      cluster.id, interface->address, server.name, {}, std::chrono::seconds(trial_seconds)};
+  for (const tools::Server& other : machines) {
+    const std::uint32_t address = ipv4_of(other.nodes.front());
+    if (address != 0 && ((address ^ interface->address) & interface->netmask) != 0) {
+      return report("it would not work, because " + other.name + " is on another subnet");
+    }
+    trial.others.insert(other.name);
+  }
+  if (trial_seconds == 0) {
+    return report(gain + ". To try it, run this with --try-multicast 60 on all servers at once");
+  }
+  const auto missing = try_multicast(trial);
+  if (!missing) return report("it could not be tried: " + missing.error().message);
+  if (!missing->empty()) {
+    return report("it does not work with " + *missing->begin() +
+                  ", or this command did not run there meanwhile");
+  }
+  Finding finding = report("it works between all servers");
+  finding.health = Health::kWeak;
+  finding.reason = gain + ", which helps if its network or its acceptor is the limit";
+  finding.fix =
+      "stop all servers, and set dissemination = \"multicast\" and group = \"239.10.0.1:4100\" in "
+      "[cluster]";
+  return finding;
 }
 
 }  // namespace annulus::doctor

@@ -124,7 +124,7 @@ bool uses_network(const tools::ClusterConfig& cluster, const Server& server) {
 }  // namespace
 
 std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
-                                 const std::string& name) {
+                                 const std::string& name, std::uint32_t multicast_trial_seconds) {
   std::vector<Finding> findings;
   for (const std::string& fault : tools::faults_here(config, name)) {
     findings.push_back(finding_of("configuration", Error{fault}, ""));
@@ -141,6 +141,8 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
     }
     if (cluster.group.port != 0 && uses_network(cluster, server)) {
       findings.push_back(check_multicast(cluster, server));
+    } else if (const auto advice = advise_on_multicast(cluster, server, multicast_trial_seconds)) {
+      findings.push_back(*advice);
     }
     for (const NodeConfig& node : server.nodes) {
       if (!node.directory.empty()) findings.push_back(check_disk(node));

@@ -12,7 +12,8 @@ namespace annulus::doctor {
 /// Checks address, port, multicast and disks. `name` is what `annulus node --name` takes; if it is
 /// empty, everything that may run on this machine is checked.
 std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
-                                 const std::string& name);
+                                 const std::string& name,
+                                 std::uint32_t multicast_trial_seconds = 0);
 
 /// The hugepages that the same servers and nodes will take. One that runs has its own already.
 HugepageNeeds hugepage_needs(const Machine& machine, const tools::Config& config,

@@ -67,6 +67,11 @@ void tell_way_back(const Config& config, const NodeConfig& node) {
   const bool replica = node.kind == NodeKind::kReplica;
   const bool disk = config.cluster.durability == Durability::kDisk;
   const ServerConfig* const server = config.cluster.server_of(node.name);
+  if (server != nullptr && !server->host.empty()) {
+    std::printf("%s: to add its server again, see \"Removing a server\" in the manual\n",
+                node.name.c_str());
+    return;
+  }
   const std::string start = server != nullptr ? "restart " + server->name : "start it again";
   std::printf("%s: to add it again, %s%s%s, and then: %s cluster add %s --config %s\n",
               node.name.c_str(), replica && !node.joins ? "set joins = true in its table, " : "",
