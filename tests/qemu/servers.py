@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Three servers on DPDK's drivers for e1000e, virtio and vmxnet3, in one QEMU guest. They are
-installed from the Debian package and started by systemd, by the commands of
+installed from the Debian package, set up by `init` and started by systemd, by the commands of
 docs/operating/machines.md. While clients write through all three, each server is killed, and each
 loses its link; then they move to uio, AF_PACKET and AF_XDP. No acknowledged write may be lost.
 
@@ -9,7 +9,6 @@ usage: servers.py BUILD_DIRECTORY | PACKAGE.deb
 
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -70,16 +69,14 @@ class Servers:
                                        .replace(pci_address(1), pci_address(k)) for k in SERVERS):
                 self.guest.run(typed)
 
-    def adapt_example(self):
-        """The servers share a machine here, and its one CPU."""
-        text = self.guest.run(f"cat {CONFIG}")
-        devices, listens = iter(SERVERS), iter(PORTS.values())
-        text = re.sub(pci_address(1), lambda _: pci_address(next(devices)), text)
-        text = re.sub("^device = ", "rx_queues = 3\ndevice = ", text, flags=re.M)
-        text = re.sub(r"10\.1\.0\.\d:6379", lambda _: f"{CLIENT_ADDRESS}:{next(listens)}", text)
-        text = re.sub("^(sentinel_listen|announce_host).*\n", "", text, flags=re.M)
-        text = re.sub("^password_file.*", "wait_while_unready = true", text, flags=re.M)
-        self.guest.run(f"cat >{CONFIG} <<'END'\n{text}\n[process]\nidle = \"sleep\"\nEND")
+    def initialize(self, command):
+        """The servers share a machine here, and its one CPU. `init` gives them PORTS."""
+        devices = " --device ".join(map(pci_address, SERVERS))
+        command = command.replace("db1,db2,db3", ",".join([CLIENT_ADDRESS] * 3))
+        self.guest.run(rf"""{command.replace(pci_address(1), devices)} --log-mb 16
+            sed -i '/^\[server_defaults]/a rx_queues = 3\nwait_while_unready = true' {CONFIG}
+            sed -i '/^\[process]/a idle = "sleep"' {CONFIG}""")
+        os.environ["REDISCLI_AUTH"] = self.guest.run("cat /etc/annulus/redis-password").strip()
 
     def bad_findings(self, name):
         status, told = self.guest.attempt(f"annulus doctor --json --config {CONFIG} --name {name}")
@@ -132,8 +129,7 @@ class Servers:
 
 
 def start_as_documented(servers, page):
-    servers.type(page.commands("The configuration"))
-    servers.adapt_example()
+    servers.initialize(*page.commands("The configuration"))
     servers.type(page.commands("Ports"))
     # The doctor's figure is enough for a server to start with.
     fix = servers.expect_bad("server1", "0 MiB are free")["fix"]

@@ -1,5 +1,6 @@
 """Redis clients that write all the time, and remember what the cluster has acknowledged."""
 
+import os
 import socket
 import subprocess
 import threading
@@ -33,6 +34,9 @@ class Writer:
 
     def write(self, connection):
         with connection.makefile("rb") as replies:
+            connection.sendall(f"AUTH {os.environ['REDISCLI_AUTH']}\r\n".encode())
+            if replies.readline() != b"+OK\r\n":
+                return
             while not self.stopping.wait(0.25):
                 self.sent += 1
                 connection.sendall(f"APPEND {self.key} {self.sent},\r\n".encode())

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows docs/operating/runbooks.md on loopback, with docs/examples/servers-udp.toml, and also the
+"""Follows docs/operating/runbooks.md on loopback, with a file from `annulus init`, and also the
 first start of running.md and the restores of backup.md. The commands are those of the pages; the
 steps that they give in prose, such as stopping a server, are done here. Acknowledged writes must
 survive every procedure except a restore, which must bring back exactly the backup.
@@ -12,26 +12,25 @@ import shlex
 import shutil
 import subprocess
 import sys
-import textwrap
-import tomllib
 from pathlib import Path
 
 from harness import ROOT
-from harness.example_file import EXAMPLE, on_loopback, without
 from harness.nodes import Nodes, perform
 from harness.page import Page
 from harness.ports import free_port
-from harness.process import stop
+from harness.process import Process, stop
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.waiting import eventually
 
 PAGE = Page(ROOT, "docs/operating/runbooks.md")
 BACKUP_PAGE = Page(ROOT, "docs/operating/backup.md")
 DATA = "/var/lib/annulus"
-FILES = "/etc/annulus"
 BACKUP = "/var/backups/annulus"
-NEW_TABLES = textwrap.dedent(
-    re.search(r"```toml\n(.*?) *```", PAGE.sections["With a new address"], re.S)[1])
+TLS = 'tls_cert_file = "proxy.crt"\ntls_key_file = "proxy.key"\ntls_client_ca_file = "ca.crt"\n'
+
+
+def on_loopback(command):
+    return re.sub(r"10\.0\.0\.\d", "127.0.0.1", command)
 
 
 class ProtectedClients(RedisClients):
@@ -48,38 +47,37 @@ class ProtectedClients(RedisClients):
 
 
 class Servers(Nodes):
-    """The example's cluster with TLS. Each server has its own directories in place of DATA and
-    FILES, and free ports on loopback."""
+    """The servers use TLS, and free ports on loopback. Each founder has its own DATA."""
 
     def __init__(self, annulus):
         super().__init__(annulus)
-        self.clients, self.writes = {}, 0
-        head, *servers = re.split(r"(?=\[\[servers]])", EXAMPLE.replace("# tls_", "tls_"))
-        self.file.write_text(
-            f'{on_loopback(head)}[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
-        for number, tables in enumerate(servers, 1):
-            self.add_tables(number, tables)
+        self.writes, self.redis_port, self.sentinel_port = 0, free_port(), free_port()
+        # The fifth server gets the ports of the fourth, which has been removed by then.
+        self.clients = {k: ProtectedClients(str(self.redis_port + min(k, 4) - 1), self.directory)
+                        for k in range(1, 6)}
 
     def data(self, number):
         return self.directory / f"data{number}"
 
-    def files(self, number):
-        return self.directory / f"files{number}"
+    def edit(self, pattern, replacement):
+        text, count = re.subn(pattern, replacement, self.file.read_text(), flags=re.M)
+        assert count, pattern
+        self.file.write_text(text)
 
-    def add_tables(self, number, text):
-        text = on_loopback(text).replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")
-        port = re.search(r'listen = "127.0.0.1:(\d+)"', text)[1]
-        self.clients[number] = ProtectedClients(port, self.files(1))
-        self.data(number).mkdir()
-        text = text.replace(DATA, str(self.data(number))).replace(FILES, str(self.files(number)))
-        with open(self.file, "a") as file:
-            file.write(text)
+    def admit(self, change, start):
+        """The first command waits for the server that the second one starts."""
+        waiting = Process([self.annulus, *on_loopback(change).split()[1:]], cwd=self.directory)
+        waiting.said(start)
+        self.type(start)
+        assert waiting.wait(120) == 0, waiting.output()
 
-    def copy_files(self, number, check):
-        """The command `check` fails until the server has the files of the first one."""
-        assert "password_file" in self.type(check, status=1)
-        shutil.copytree(self.files(1), self.files(number))
-        assert "warning" not in self.type(check)
+    def sentinel_lists(self, *numbers):
+        """The second server is never restarted for a change of servers."""
+        def listed():
+            sentinel = ProtectedClients(str(self.sentinel_port + 1), self.directory)
+            told = sentinel.cli(stdin="SENTINEL MASTER annulus\nSENTINEL REPLICAS annulus\n")
+            return sorted(int(id, 16) // 3 for id in re.findall(r"runid\n(\w+)", told))
+        eventually(f"a Sentinel lists the servers {numbers}", lambda: listed() == list(numbers))
 
     def type(self, command, *numbers, status=0):
         """Runs a command as on each of these servers. The page writes most of them for server1.
@@ -87,7 +85,7 @@ class Servers(Nodes):
         output = ""
         for number in numbers or (1,):
             typed = re.sub(r"(server|acceptor|replica)1\b", rf"\g<1>{number}", command)
-            typed = typed.replace(BACKUP, str(self.directory / "backup"))
+            typed = on_loopback(typed).replace(BACKUP, str(self.directory / "backup"))
             words = shlex.split(typed.replace(DATA, str(self.data(number))))
             words[0] = self.annulus if words[0] == "annulus" else words[0]
             if words[1] == "node":
@@ -116,27 +114,21 @@ class Servers(Nodes):
         expect(self.clients[number].cli("INCR", "writes"), str(self.writes))
 
 
-def new_server_is_like_the_others(cluster):
-    """The page's tables have the keys of the example's, so its proxy is as well protected."""
-    example = tomllib.loads(EXAMPLE.replace("# tls_", "tls_"))
-    for kind, (new,) in tomllib.loads(NEW_TABLES).items():
-        expect([table.keys() for table in example[kind]], [new.keys() - {"joins"}] * 3)
-
-
 def first_start(cluster):
     """Three servers form a cluster."""
     commands = Page(ROOT, "docs/operating/running.md").commands("On several machines")
-    _copy, keygen, _mkdir, password, check_file, doctor, start, status = commands
-    cluster.type(keygen)
+    init, doctor, start, status = commands
+    cluster.type(f"{init} --dir . --data-dir added --log-mb 16 --port {free_port()} "
+                 f"--redis-port {cluster.redis_port} --sentinel-port {cluster.sentinel_port} "
+                 f"--metrics-port {free_port()}")
+    cluster.edit(r"^\[process]\n", rf'\g<0>runtime = "{cluster.directory}"\nidle = "sleep"\n')
+    cluster.edit(r"^\[server_defaults]\n", rf"\g<0>{TLS}")
+    cluster.edit(r'^name = "server(\d)"\n', r'\g<0>directory = "data\1"\n')
     tls = Page(ROOT, "docs/redis/access.md")
-    script = [password.replace(FILES, "."), *tls.commands("Trying TLS")[:4],
-              tls.commands("Client certificates")[0]]
-    cluster.files(1).mkdir()
-    subprocess.run(["sh", "-ec", "\n".join(script)], cwd=cluster.files(1), check=True, timeout=60,
+    script = [*tls.commands("Trying TLS")[:4], tls.commands("Client certificates")[0]]
+    subprocess.run(["sh", "-ec", "\n".join(script)], cwd=cluster.directory, check=True, timeout=60,
                    capture_output=True)
-    for number in (2, 3):
-        cluster.copy_files(number, check_file.replace("server1", f"server{number}"))
-    for command in (check_file, doctor, start):
+    for command in (doctor, start):
         cluster.type(command, 1, 2, 3)
     cluster.type(f"{status} --check")
     cluster.serves(1)
@@ -165,9 +157,11 @@ def same_address(cluster):
     check_file, start, check = PAGE.commands("With the same address")
     cluster.shut_down(3)
     shutil.rmtree(cluster.data(3))
-    shutil.rmtree(cluster.files(3))
-    cluster.data(3).mkdir()
-    cluster.copy_files(3, check_file)
+    password = cluster.directory / "redis-password"
+    elsewhere = password.rename(cluster.directory / "elsewhere")
+    assert "password_file" in cluster.type(check_file, status=1)
+    elsewhere.rename(password)
+    assert "warning" not in cluster.type(check_file)
     cluster.type(start)
     cluster.type(check)
     cluster.serves(3)
@@ -198,7 +192,7 @@ def backup_and_restore(cluster):
     cluster.shut_down(1, 2, 3)
     cluster.writes -= 1
     new_id = re.search(r"id = 0x\w+", cluster.type(verify))[0]
-    cluster.file.write_text(cluster.file.read_text().replace("id = 7311", new_id))
+    cluster.edit("^id = .*", new_id)
     for number in (1, 2, 3):
         cluster.data(number).rename(cluster.directory / f"old{number}")
     cluster.type(restore, 1, 2, 3)
@@ -239,9 +233,7 @@ def changed_addresses(cluster):
     """All servers go on at other addresses."""
     check_file, start, check = PAGE.commands("Changing addresses")
     cluster.shut_down(1, 2, 3)
-    file = cluster.file
-    file.write_text(re.sub(r'(?<=address = "127.0.0.1:)\d+', lambda _: str(free_port()),
-                           file.read_text()))
+    cluster.edit("^port = .*", lambda _: f"port = {free_port()}")
     cluster.type(check_file, 1, 2, 3)
     cluster.type(start, 1, 2, 3)
     cluster.type(check)
@@ -269,23 +261,58 @@ def recovered_majority(cluster):
     cluster.serves(3)
 
 
-def new_address(cluster):
-    """A fourth server replaces the third, and then forms a quorum with the second."""
-    check_file, start, *replace, check = PAGE.commands("With a new address")
-    cluster.shut_down(3)
-    cluster.file.write_text(without(cluster.file.read_text(), "proxy3"))
-    cluster.add_tables(4, NEW_TABLES)
-    cluster.copy_files(4, check_file)
-    cluster.type(start)
-    for command in (*replace, check):
-        cluster.type(command)
-    cluster.shut_down(1)
+def refused_changes(cluster):
+    """A wrong command changes neither the file nor the members."""
+    before = cluster.file.read_text(), cluster.report()["members"]
+    for words, advice in (("add server4", "needs --host"), ("remove nobody", "its servers are"),
+                          ("add server4 --host a:1", "without a port"),
+                          ("add proxy2 --host 127.0.0.1", "used twice"),
+                          ("add server2 --host 127.0.0.2", "another host"),
+                          ("replace nobody server4 --host 127.0.0.1", "its servers are"),
+                          ("replace server2 server3", "is a member already")):
+        told = cluster.type(f"annulus cluster {words} --config cluster.toml", status=1)
+        assert advice in told, told
+    cluster.type("annulus cluster add typo --host 127.0.0.1 --seconds 0 --config cluster.toml",
+                 status=3)
+    cluster.type("annulus cluster remove typo --config cluster.toml")
+    expect((cluster.file.read_text(), cluster.report()["members"]), before)
+
+
+def added_and_removed(cluster):
+    """A fourth server comes and goes, and the running Sentinels learn of both."""
+    add, start = PAGE.commands("Adding a server")
+    remove, = PAGE.commands("Removing a server")
+    before = cluster.file.read_text()
+    cluster.admit(add, start)
+    assert "operation" not in cluster.type(add)
+    (cluster.directory / "old.toml").write_text(before)
+    assert "outdated" in cluster.type(add.replace("cluster.toml", "old.toml"), status=1)
+    cluster.status_says("4 of 4 acceptors and 4 of 4 replicas")
     cluster.serves(4)
+    cluster.sentinel_lists(1, 2, 3, 4)
+    cluster.type(remove)
+    cluster.serves(4)
+    cluster.shut_down(4)
+    cluster.sentinel_lists(1, 2, 3)
+    expect(cluster.file.read_text(), before)
+
+
+def new_address(cluster):
+    """A new server replaces the third, and then forms a quorum with the second."""
+    replace, start, check = PAGE.commands("With a new address")
+    cluster.shut_down(3)
+    cluster.admit(replace, start)
+    cluster.type(check)
+    cluster.sentinel_lists(1, 2, 5)
+    cluster.shut_down(1)
+    cluster.serves(5)
+    cluster.start("server1", "--auto")  # Its file now lacks a founder.
+    cluster.serves(1)
 
 
 if __name__ == "__main__":
     require_clients()
-    sys.exit(perform(Servers(str(Path(sys.argv[1]).resolve())), new_server_is_like_the_others,
-                     first_start, rolling_restart, same_address, lost_majority, backup_and_restore,
-                     stopped_directories, upgrade, changed_addresses, recovered_majority,
+    sys.exit(perform(Servers(str(Path(sys.argv[1]).resolve())), first_start, rolling_restart,
+                     same_address, lost_majority, backup_and_restore, stopped_directories, upgrade,
+                     changed_addresses, recovered_majority, refused_changes, added_and_removed,
                      new_address))
