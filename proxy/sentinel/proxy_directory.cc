@@ -53,7 +53,12 @@ void ProxyDirectory::list_entries() {
     const consensus::Endpoint acceptor{entry.proxy.member.endpoint.address,
                                        entry.proxy.acceptor_port};
     const bool is_silent = !entry.is_up && beacons_.state_of(id_of_entry(entry)) == nullptr;
-    const bool has_left = is_silent && acceptor.port != 0 && beacons_.lacks_acceptor(acceptor);
+    const auto has_its_address = [&](const Entry& other) {
+      return other.is_up && other.proxy.member.endpoint == entry.proxy.member.endpoint;
+    };
+    const bool is_removed = acceptor.port != 0 && beacons_.lacks_acceptor(acceptor);
+    const bool has_left =
+        is_silent && (is_removed || std::ranges::any_of(entries_, has_its_address));
     const auto names_it = [&](const Entry& other) {
       const consensus::PeerState* const state = beacons_.state_of(id_of_entry(other));
       return state != nullptr && state->master == id_of_entry(entry);
