@@ -20,7 +20,7 @@ from apps import applications
 from harness.fresh_machine import MEMORY, FreshMachine, isolate
 from harness.page import Page
 
-SERVES = ("ready\n", ": waits ")
+SERVES = ("ready\n", ": waits ", ", and waits for ")
 
 
 def everywhere(command, config):
@@ -97,16 +97,30 @@ def check_manual(machine, source):
         assert installed.read_bytes() == page.read_bytes(), page
 
 
-def serve_from_init(machine):
+def serve_from_example(machine):
+    """Each node is a service, without disks, and the password comes from the environment."""
+    machine.run("""mkdir -p /etc/annulus
+        cp /usr/share/doc/annulus/examples/cluster.toml /etc/annulus/
+        echo ANNULUS_PASSWORD=of-the-application >/etc/default/annulus
+        systemctl set-environment ANNULUS_ARGUMENTS=--bootstrap
+        systemctl start annulus@acceptor1 annulus@acceptor2 annulus@acceptor3
+        systemctl unset-environment ANNULUS_ARGUMENTS
+        systemctl start annulus@replica1 annulus@replica2 annulus@proxy1""")
+
+
+def serve_from_init(machine, readme, running):
     """The services start from a folder that only root can read. They get no other key in it."""
     units = "annulus@server1 annulus@server2 annulus@server3"
+    init, enable = readme.commands("Three servers")
+    starts = "\n".join(enable.replace("server1", f"server{k}") for k in (1, 2, 3))
     machine.run(f"""umask 077
-        annulus init 10.0.0.1 10.0.0.2 10.0.0.3 --log-mb 16 --dir /etc/annulus
+        {init} --log-mb 16 --dir /etc/annulus
         touch /etc/annulus/ca.key
-        for unit in {units}; do systemctl enable --now $unit; done
+        {starts}
         annulus cluster wait --config /etc/annulus/cluster.toml""")
     password = Path(machine.root, "etc/annulus/redis-password").read_bytes().strip()
     ask(b"SET k v\r\n", b"+OK\r\n", "10.0.0.1", password)
+    follow(machine, running.commands("As services"))
     assert machine.run("stat -c '%G %a' /etc/annulus/ca.key") == "root 600\n"
     machine.run("""install -m 600 /etc/annulus/cluster.key rotated.key
         annulus keygen --rotate add rotated.key
@@ -139,8 +153,8 @@ def main():
     several = Path(source, "docs/examples/servers-udp.toml").read_text()
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
     check_manual(machine, source)
-    serve_from_init(machine)
-    follow(machine, running.commands("As services"))
+    serve_from_init(machine, Page(source, "README.md"), running)
+    serve_from_example(machine)
     told = machine.run("systemd-analyze verify --man=no annulus@acceptor1.service "
                        "annulus-dpdk@server1.service")
     assert not told, told
@@ -148,19 +162,18 @@ def main():
     follow(machine, servers.commands("Limits"))
     machine.run("systemctl stop 'annulus@*'")
 
-    copy_example, *others = running.commands("On several machines")
-    machine.run(copy_example)
+    init, *others = running.commands("On several machines")
+    machine.run(f"{init} --log-mb 16 --dir .")
     several = several.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")  # It is in memory.
-    (machine.home / "cluster.toml").write_text(several)
     follow(machine, others, several)
+    machine.run("annulus cluster wait --config cluster.toml")
     follow(machine, Page(source, "docs/operating/monitoring.md").commands("Cluster status"))
-    password = Path(machine.root, "etc/annulus/redis-password").read_bytes().strip()
+    password = (machine.home / "redis-password").read_bytes().strip()
     ask(b"SET k v\r\n", b"+OK\r\n", "10.0.0.1", password)
     machine.stop()  # and once through a driver of DPDK that the package recommends
     machine.start("annulus dev --processes --transport memif --dir /tmp/memif", SERVES)
     ask(b"SET k v\r\n", b"+OK\r\n")
     follow(machine, running.commands("On a laptop"))
-    follow(machine, running.commands("Members"))
     follow(machine, Page(source, "docs/redis/access.md").commands("Passwords"))
     machine.run("ln -s /usr/bin/annulus build/annulus")  # as after a build
     follow(machine, Page(source, "README.md").commands("Start")[2:])
