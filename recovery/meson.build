@@ -72,6 +72,7 @@ unit_tests += {
       'loader/load_plan_test.cc',
       'loader/loader_test.cc',
       'store/cheaper_writes_test.cc',
+      'store/large_class_test.cc',
       'store/space_map_test.cc',
       'store/store_test.cc',
     ), [recovery]],

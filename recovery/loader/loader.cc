@@ -35,6 +35,7 @@ void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryM
   target_ = root.through;
   first_poll_at_ = kNever;
   units_.assign(root.units.size(), {});
+  bytes_to_load_ = bytes_loaded_ = 0;
   for (std::uint32_t unit = 0; unit < units_.size(); ++unit) {
     if (!root.units[unit].is_stored) continue;
     const bool is_kept_by_engine = link_.root.keeps_units && !link_.root.units[unit].is_stored;
@@ -43,13 +44,15 @@ void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryM
       continue;
     }
     units_[unit].stage = Stage::kWaiting;
+    units_[unit].bytes = bytes_of(root.units[unit].image) + bytes_of(root.units[unit].pieces);
+    bytes_to_load_ += units_[unit].bytes;
     background_.push_back(unit);
   }
-  units_to_load_ = units_left_ = images_left_ = static_cast<std::uint32_t>(background_.size());
+  units_left_ = images_left_ = static_cast<std::uint32_t>(background_.size());
   units_[statemachine::kSystemUnit].urgency = Urgency::kEverybody;
   requested_.push_back(statemachine::kSystemUnit);
   // With nothing to load the workers are done at once, and would never take the log's steps.
-  if (mode_.uses_dependency_log && units_to_load_ != 0) queue_dependencies(origin);
+  if (mode_.uses_dependency_log && units_left_ != 0) queue_dependencies(origin);
 }
 
 /// A piece whose cut has no dependency log may have written any key.
@@ -85,7 +88,14 @@ void Loader::stop() {
 }
 
 double Loader::progress() const {
-  return units_to_load_ == 0 ? 1 : 1 - static_cast<double>(units_left_) / units_to_load_;
+  if (bytes_to_load_ == 0) return 1;
+  std::uint64_t bytes = bytes_loaded_;
+  for (const Job& job : jobs_) {
+    if (job.has_failed || job.unit == kDependencyJob || !job.ends_unit || job.plan.empty())
+      continue;
+    bytes += units_[job.unit].bytes / job.plan.size() * (job.started - job.reads.size());
+  }
+  return static_cast<double>(bytes) / static_cast<double>(bytes_to_load_);
 }
 
 void Loader::retry(std::vector<Source*> sources) {
@@ -305,6 +315,7 @@ void Loader::end_job(Job& job) {
   if (!job.has_failed && job.ends_unit) {
     unit.stage = Stage::kLoaded;
     --units_left_;
+    bytes_loaded_ += unit.bytes;
     return;
   }
   unit.stage = Stage::kWaiting;

@@ -67,7 +67,7 @@ class Loader {
   bool has_images() const { return images_left_ == 0; }
   bool is_complete() const { return units_left_ == 0; }
   std::uint32_t units_left() const { return units_left_; }
-  /// From 0 to 1.
+  /// From 0 to 1. It goes by bytes, because one unit may hold most of the state.
   double progress() const;
   /// The units that no source can give at present. retry() looks for them again.
   const std::vector<std::uint32_t>& stuck_units() const { return stuck_; }
@@ -91,6 +91,7 @@ class Loader {
     bool has_image = false;
     std::uint32_t worker = 0;
     std::uint64_t image_cut = 0;
+    std::uint64_t bytes = 0;  // in the root that the load began with
   };
   struct Job {
     std::uint32_t unit = 0;
@@ -137,7 +138,8 @@ class Loader {
   std::vector<Unit> units_;
   std::uint32_t units_left_ = 0;
   std::uint32_t images_left_ = 0;
-  std::uint32_t units_to_load_ = 0;
+  std::uint64_t bytes_to_load_ = 0;
+  std::uint64_t bytes_loaded_ = 0;  // of complete units
   std::deque<std::uint32_t> requested_;
   std::deque<std::uint32_t> background_;
   std::vector<std::uint32_t> stuck_;

@@ -29,6 +29,18 @@ std::uint64_t former_class_memory(const Catalog& catalog, const statemachine::Un
   return std::max(image_bytes, class_bytes(catalog, units) * 100 / kStoredPercentMax);
 }
 
+/// A large key class gets its next image all at once, after a long tail. The file regularly needs
+/// this much more than it does just after that.
+std::uint64_t room_for_large_class(const Catalog& catalog, const statemachine::UnitTable& units,
+                                   const StoreOptions& options) {
+  std::uint64_t largest = 0;
+  for (std::uint32_t number = 0; number < catalog.units.size(); ++number) {
+    if (units.is_whole_service(number)) continue;
+    largest = std::max(largest, bytes_of(catalog.units[number].image));
+  }
+  return largest > options.image_bytes_under_way ? 2 * largest : 0;
+}
+
 }  // namespace
 
 Shrinker::Shrinker(Store& store, const statemachine::StorageLink& link, const StoreOptions& options)
@@ -64,8 +76,9 @@ void Shrinker::check(Nanos now) {
   // images would be followed by another one, and the replica pauses for each. Key classes may
   // get new images at every cut, and the previous root keeps the old ones.
   const std::uint64_t needed =
-      live_bytes_peak_ + std::max(whole_service_bytes(store_.catalog(), link_.units),
-                                  std::min(store_.catalog().image_bytes, options_.replay_bytes));
+      live_bytes_peak_ + std::max({whole_service_bytes(store_.catalog(), link_.units),
+                                   room_for_large_class(store_.catalog(), link_.units, options_),
+                                   std::min(store_.catalog().image_bytes, options_.replay_bytes)});
   if (file_bytes_ <= 2 * needed + options_.spare_file_bytes) {
     move_at_ = now;
     move_pause_ = kCheckInterval;
