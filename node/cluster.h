@@ -67,6 +67,8 @@ struct ClusterOptions {
   /// With durability disk. If false, replicas have no directory and write no checkpoints, so the
   /// logs are never trimmed and the cluster stops when they are full.
   bool checkpoints = true;
+  /// As ClusterConfig::hash_tags. It cannot change once the directory has data.
+  bool hash_tags = false;
 };
 
 class Cluster {

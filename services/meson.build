@@ -37,6 +37,7 @@ services_sources = {
     'kv/undo/savepoint.cc',
     'kv/undo/undo_log.cc',
   ),
+  'kv_tag': files('kv/kv_tag.cc'),
   'kv_collections': files(
     'kv/collections/class_trees.cc',
     'kv/collections/collection.cc',
@@ -231,6 +232,7 @@ unit_tests += {
       'redis/extended_precision_test.cc',
       'redis/keys/keys_test.cc',
       'redis/keys/restore_test.cc',
+      'redis/keys/tag_placement_test.cc',
       'redis/notifications/notifications_test.cc',
       'redis/pubsub/pubsub_test.cc',
       'redis/strings/strings_test.cc',

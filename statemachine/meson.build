@@ -141,6 +141,7 @@ unit_tests += {
       'execution/engine_test.cc',
       'execution/query_test.cc',
       'execution/sequencer/division_test.cc',
+      'execution/sequencer/hash_tags_test.cc',
       'execution/sequencer/publisher_test.cc',
       'execution/sequencer/replicated_limits_test.cc',
       'execution/speculation/escape_handler_test.cc',

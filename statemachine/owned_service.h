@@ -145,6 +145,10 @@ class OwnedService : public Service {
   /// Pure.
   virtual bool spreads(const Command& command) const { return divides(command); }
 
+  /// Is called before any command is routed, in a cluster with `hash_tags` and one partition. The
+  /// key-value store then puts keys with the same tag into one class.
+  virtual void use_hash_tags() {}
+
   /// Not null if its key classes are stored and loaded one by one (class_storage.h).
   virtual ClassStorage* class_storage() { return nullptr; }
 

@@ -378,6 +378,7 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   void release_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
     service_->owned()->release_inverse(owner, inverse);
   }
+  void use_hash_tags() override { service_->owned()->use_hash_tags(); }
   bool hold(const statemachine::KeyClasses& classes) override {
     return service_->owned()->hold(classes);
   }

@@ -51,6 +51,7 @@ SettingLines execution_settings(const ClusterConfig& cluster, const NodeConfig& 
                      "[limits] sessions = " + to_string(cluster.limits.sessions),
                      "[limits] session_memory_mb = " + to_string(cluster.limits.session_memory_mb),
                      std::string(kValueBytesKey) + to_string(cluster.limits.value_bytes)};
+  if (cluster.has_tags_without_partitions()) lines.emplace_back(kHashTagsSetting);
   if (node.kind == NodeKind::kReplica && cluster.partitions == 1) {
     lines.push_back("[[replicas]] partitions = mask " + to_string(raw(node.partitions)));
   }
@@ -107,6 +108,11 @@ Status write_durably(const std::string& path, const std::string& text) {
                "; the directory needs free space, and this user must be able to write to it"};
 }
 
+bool has_recorded_hash_tags(const std::string& directory) {
+  const auto lines = read_settings(settings_path(directory));
+  return lines && std::ranges::count(*lines, kHashTagsSetting) != 0;
+}
+
 Status record_cluster_id(const std::string& directory, std::uint64_t id) {
   const auto lines = read_settings(settings_path(directory));
   if (!lines) return lines.error();
@@ -151,6 +157,12 @@ Result<RecordedSettings> RecordedSettings::check(const NodeSetup& setup) {
     const std::uint32_t value_bytes = number_after(kValueBytesKey, line);
     if (value_bytes != 0 && value_bytes < cluster.limits.value_bytes) continue;
     return changed_setting(path, line, settings.lines_);
+  }
+  if (cluster.has_tags_without_partitions() && !settings.recorded_.empty() &&
+      std::ranges::count(settings.recorded_, kHashTagsSetting) == 0) {
+    return Error{path + ": the data was written without `" + kHashTagsSetting +
+                 "`, so keys with a hash tag would not be found. Remove the setting, or convert a "
+                 "backup with `backup repartition`; see \"Turning on hash tags\" in the manual"};
   }
   return settings;
 }

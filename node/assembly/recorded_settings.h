@@ -15,6 +15,9 @@
 
 namespace annulus::tools {
 
+/// This line is absent if the setting is off, because earlier releases refuse unknown lines.
+constexpr const char* kHashTagsSetting = "[cluster] hash_tags = true";
+
 class RecordedSettings {
  public:
   /// Reads the node's file, if it has one. Fails if a recorded setting has changed. Additions, such
@@ -46,6 +49,9 @@ class RecordedSettings {
   std::vector<std::string> lines_;
   std::vector<std::uint64_t> upgrade_bytes_;
 };
+
+/// Whether the settings in a node's directory have kHashTagsSetting.
+bool has_recorded_hash_tags(const std::string& directory);
 
 /// Changes the cluster id in the directory's settings, if it has any, and keeps the other settings.
 Status record_cluster_id(const std::string& directory, std::uint64_t id);

@@ -28,6 +28,7 @@ EngineOptions engine_options(const ClusterConfig& cluster, const NodeConfig& nod
   options.batches_in_flight =
       std::clamp(delivery_ring_capacity(cluster.limits) / 2, 2U, options.batches_in_flight);
   options.partitions = cluster.partitions;
+  options.hash_tags = cluster.has_tags_without_partitions();
   options.sessions.partial = cluster.partitions > 1;
   options.node = node.id;
   options.sessions.sessions_max = cluster.limits.sessions;

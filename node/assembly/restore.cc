@@ -159,6 +159,7 @@ std::vector<std::string> mistakes_in_settings(const ClusterConfig& cluster,
   const std::vector<std::string> present = RecordedSettings::of_state(cluster);
   for (const std::string& setting : manifest.settings) {
     if (std::ranges::count(present, setting) != 0) continue;
+    if (setting == kHashTagsSetting && cluster.partitions > 1) continue;  // Partitions imply it.
     const std::string key = setting.substr(0, setting.find(" = ")) + " = ";
     const auto other =
         std::ranges::find_if(present, [&key](const auto& line) { return line.starts_with(key); });
@@ -167,6 +168,12 @@ std::vector<std::string> mistakes_in_settings(const ClusterConfig& cluster,
                        (setting == kOnePartition
                             ? "; convert the backup with `backup repartition` first"
                             : "; a restore cannot change that setting, so use the backup's value"));
+  }
+  if (cluster.has_tags_without_partitions() &&
+      std::ranges::count(manifest.settings, kOnePartition) != 0 &&
+      std::ranges::count(manifest.settings, kHashTagsSetting) == 0) {
+    mistakes.push_back(std::string("the backup was taken without `") + kHashTagsSetting +
+                       "`; convert it with `backup repartition` first, or remove that setting");
   }
   return mistakes;
 }

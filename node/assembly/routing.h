@@ -1,7 +1,6 @@
 // Makes the instances of services that clients ask for the key classes of their commands.
 #pragma once
 
-#include <cstdint>
 #include <memory>
 
 #include "node/config.h"
@@ -15,6 +14,6 @@ std::shared_ptr<const statemachine::RoutingServices> make_routing(const ClusterC
 
 /// For the built-in ones among a replica's services, where no configuration names them.
 std::shared_ptr<const statemachine::RoutingServices> routing_like(const Services& services,
-                                                                  std::uint32_t partitions);
+                                                                  const ClusterConfig& cluster);
 
 }  // namespace annulus::tools

@@ -82,9 +82,10 @@ std::string partitions_text(consensus::PartitionMask partitions) {
 }
 
 std::uint64_t state_id(const ClusterConfig& cluster) {
-  if (cluster.partitions == 1) return cluster.id;
+  if (cluster.partitions == 1 && !cluster.hash_tags) return cluster.id;
   std::vector<std::uint64_t> settings{cluster.id, cluster.partitions};
   for (const ServiceConfig& service : cluster.services) {
+    if (cluster.partitions == 1) break;  // Appending a service must not change the id.
     settings.push_back(service.partitions_begin.size());
     settings.insert(settings.end(), service.partitions_begin.begin(),
                     service.partitions_begin.end());

@@ -17,7 +17,7 @@ std::vector<std::string> settle_partitions(ClusterConfig& cluster);
 std::vector<statemachine::PartitionStarts> partition_starts(const ClusterConfig& cluster,
                                                             const Services& services);
 
-/// What names the states that replicas keep on their disks: divided otherwise, they are other ones.
+/// Names the states on the replicas' disks. It covers the settings that decide where keys are.
 std::uint64_t state_id(const ClusterConfig& cluster);
 
 /// "2", or "0-3": of partitions that follow on each other.

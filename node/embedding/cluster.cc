@@ -136,7 +136,7 @@ Status Cluster::Impl::make_nodes() {
   for (std::uint32_t i = 0; i < count; ++i) {
     if (config.nodes[i].kind != NodeKind::kReplica) continue;
     services_by_node[i] = services();
-    if (routing == nullptr) routing = routing_like(services_by_node[i], config.partitions);
+    if (routing == nullptr) routing = routing_like(services_by_node[i], config);
     if (service_versions.empty()) service_versions = versions_of(services_by_node[i]);
   }
   if (Status valid = check_versions(service_versions); !valid) return valid;

@@ -68,6 +68,7 @@ ClusterConfig local_cluster_config(const ClusterOptions& options) {
   config.dissemination = options.dissemination;
   if (options.dissemination == consensus::Dissemination::kMulticast) config.group = kGroup;
   config.mtu = options.mtu;
+  config.hash_tags = options.hash_tags;
   config.limits = options.limits;
   config.services = options.service_names;
   const bool smr = options.mode == Mode::kSmr;

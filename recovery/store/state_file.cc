@@ -20,7 +20,7 @@ Status expect_own(const Disk& disk, const HeadPrefix& head, const CheckpointIden
   if (head.cluster == identity.cluster && head.node == raw(identity.node)) return {};
   const std::string whose =
       head.cluster != identity.cluster
-          ? " of another cluster, or from when the state was divided into other partitions"
+          ? " of another cluster, or one with other 'partitions' or 'hash_tags'"
           : ", and this is replica " + std::to_string(raw(identity.node));
   return Error{disk.name() + ": holds the state of replica " + std::to_string(head.node) + whose +
                "; give each replica a 'directory' of its own, and do not change 'joins' after the "

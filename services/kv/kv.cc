@@ -222,9 +222,11 @@ bool KvService::divides(const Command& command) const {
   return native::kOperations[head.op].divides(head.flags);
 }
 
+void KvService::use_hash_tags() { redis::place_keys_by_tag(table_, owners_[0]->owner()); }
+
 /// Unlike other services it may have a state at the first call, which is then converted.
 bool KvService::hold(const KeyClasses& classes) {
-  if (!table_.is_placed_by_tag()) redis::place_keys_by_tag(table_, owners_[0]->owner());
+  redis::prepare_for_partitions(table_, owners_[0]->owner());
   held_ = classes;
   table_.index().directory().outdate_scripts();  // Each partition has keys of its own for them.
   table_.clocks().set_main_class(std::min(classes.first, kKeyClasses - 1));

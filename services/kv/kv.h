@@ -63,6 +63,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
     return owners_[owner]->execute_guessed(command, classes, replies);
   }
   std::string name_of_command(std::span<const std::byte> body) const override;
+  void use_hash_tags() override;
   bool hold(const KeyClasses& classes) override;
   KeyClasses needs(const Command& command) const override;
   bool spreads(const Command& command) const override;
@@ -107,7 +108,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
 
   SegmentStore& segments() override { return table_.segments(); }
   Status on_segment_installed(SegmentId id) override {
-    return table_.segments().check(id, table_.is_placed_by_tag());
+    return table_.segments().check(id, table_.placement().by_tag);
   }
   Status on_segments_installed() override;
   Status before_segments_copied() override {

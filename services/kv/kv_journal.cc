@@ -5,6 +5,7 @@
 
 #include "dataplane/defect.h"
 #include "services/kv/collections/collection.h"
+#include "services/kv/collections/tree_move.h"
 #include "services/kv/kv_key_space.h"
 
 namespace annulus::statemachine::kv {
@@ -16,8 +17,9 @@ constexpr std::size_t kJournalBytesMax = std::size_t{32} << 20U;
 enum class JournalKind : std::uint8_t {
   kPut = KvJournal::kFirstKind,  // The value follows the key.
   kRemove,
-  kEdit,   // Splices follow the key.
-  kClear,  // It has a ClearRecord in place of a JournalHead.
+  kEdit,        // Splices follow the key.
+  kClear,       // It has a ClearRecord in place of a JournalHead.
+  kRenameTree,  // The new key follows the old one.
 };
 
 /// The key follows.
@@ -85,6 +87,20 @@ bool apply_splices(Collection& collection, std::string_view splices) {
          });
 }
 
+bool apply_rename(KvTable& table, KvTable::Owner& owner, const KvTable::Probe& probe, Bytes from,
+                  Bytes to) {
+  const KvEntry* const entry = table.find(probe, from);
+  if (entry == nullptr || entry->tree() == nullptr || to.empty() || to.size() > kKeyBytesMax) {
+    return false;
+  }
+  const std::uint64_t hash = table.place_hash(to);
+  if (class_of(hash) != class_of(probe.hash) || table.find(table.locate(hash), to) != nullptr) {
+    return false;
+  }
+  move_tree(table, owner, from, to);
+  return true;
+}
+
 }  // namespace
 
 void KvJournal::clear() {
@@ -126,6 +142,11 @@ void KvJournal::set_counts(std::uint32_t key_class, Bytes key, const KvWatches::
 void KvJournal::remove(std::uint32_t key_class, Bytes key) {
   const JournalHead head = journal_head(JournalKind::kRemove, {}, key.size(), kNoExpiry);
   add(key_class, {object_bytes(head), key});
+}
+
+void KvJournal::rename_tree(std::uint32_t key_class, Bytes from, Bytes to) {
+  const JournalHead head = journal_head(JournalKind::kRenameTree, {}, from.size(), kNoExpiry);
+  add(key_class, {object_bytes(head), from, to});
 }
 
 void KvJournal::clear_class(std::uint32_t key_class, SpaceMask kept) {
@@ -196,6 +217,7 @@ bool KvJournal::apply(KvTable& table, KvTable::Owner& owner, std::uint32_t key_c
     table.remove(owner, probe, key);
     return true;
   }
+  if (head.kind == JournalKind::kRenameTree) return apply_rename(table, owner, probe, key, rest);
   if (head.kind != JournalKind::kEdit || head.type == KvType::kString || head.type > kLastType) {
     return false;
   }

@@ -43,6 +43,8 @@ class KvJournal {
   void write(std::uint32_t key_class, Bytes body);
   void set_counts(std::uint32_t key_class, Bytes key, const KvWatches::Counts& counts);
   void remove(std::uint32_t key_class, Bytes key);
+  /// move_tree() has renamed a collection within its class.
+  void rename_tree(std::uint32_t key_class, Bytes from, Bytes to);
   /// See KvTable::clear().
   void clear_class(std::uint32_t key_class, SpaceMask kept);
   /// A collection was committed after the changes that add_splice() has collected in `splices`.

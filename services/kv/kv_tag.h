@@ -1,10 +1,10 @@
-// Which part of a key decides where the key belongs, if keys are divided among replicas: what
-// stands between the first '{' and the next '}', as applications know it of Redis Cluster, so that
-// they can keep keys together. Without such a part it is the whole key.
+// The hash tag of a key is what stands between its first '{' and the next '}', as in Redis Cluster.
+// In a cluster with partitions or `hash_tags`, the tag alone decides the key's class, so that
+// applications can keep keys together. A key without such a part is its own tag.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
+#include <string_view>
 
 #include "dataplane/hash.h"
 #include "services/kv/kv_codec.h"
@@ -12,20 +12,15 @@
 namespace annulus::statemachine::kv {
 
 inline Bytes hash_tag(Bytes key) {
-  const auto open = std::ranges::find(key, std::byte{'{'});
-  if (open == key.end()) return key;
-  const auto close = std::find(open + 1, key.end(), std::byte{'}'});
-  return close == key.end() || close == open + 1 ? key : Bytes(open + 1, close);
+  const std::string_view text(reinterpret_cast<const char*>(key.data()), key.size());
+  const std::size_t open = text.find('{');
+  const std::size_t close = text.find('}', open);
+  if (close == std::string_view::npos || close == open + 1) return key;
+  return key.subspan(open + 1, close - open - 1);
 }
 
-/// It is out of line so that a cluster without partitions pays nothing for it.
-[[gnu::noinline]] inline std::uint64_t hash_with_class_of_tag(Bytes key) {
-  constexpr std::uint64_t kClassBits = std::uint64_t{0xff} << 56;
-  const std::uint64_t hash = dataplane::hash_bytes(key);
-  const Bytes tag = hash_tag(key);
-  if (tag.size() == key.size()) return hash;
-  return (dataplane::hash_bytes(tag) & kClassBits) | (hash & ~kClassBits);
-}
+/// Returns hash_bytes() of the key, with the top byte taken from the hash of its tag.
+std::uint64_t hash_with_class_of_tag(Bytes key);
 
 /// The hash by which a key has its place. `by_tag`: its key class follows from the tag alone.
 inline std::uint64_t place_hash(Bytes key, bool by_tag) {

@@ -82,7 +82,7 @@ void remove_from(Collection& copy, std::string_view library) {
 std::vector<Key> FunctionStore::held_copies() const {
   static const std::array<std::string, kCopies> kNames = find_copy_names();
   std::vector<Key> held;
-  for (std::uint32_t i = 0; i < (keys_.table().is_placed_by_tag() ? kCopies : 1); ++i) {
+  for (std::uint32_t i = 0; i < (keys_.table().placement().is_partitioned ? kCopies : 1); ++i) {
     const Key key(kInternalSpace, kNames[i]);
     if (keys_.may_access(key)) held.push_back(key);
   }

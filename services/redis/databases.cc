@@ -130,7 +130,7 @@ void swapdb(Call& call) {
   }
   if (!first_error.empty() || !second_error.empty()) return call.error(kNoSuchDatabase);
   Keyspace& keys = call.keys();
-  if (keys.table().is_placed_by_tag()) {
+  if (keys.table().placement().is_partitioned) {
     return call.error("ERR SWAPDB is not allowed in a cluster with partitions");
   }
   if (one == other) return call.reply().ok();

@@ -58,6 +58,10 @@ class RedisHarness final : private SenderClock {
   /// The flags, the database and the time of the following commands.
   BodyHead& head() { return head_; }
   KvService& service() { return service_; }
+  void use_hash_tags() {
+    service_.use_hash_tags();
+    replayed_.use_hash_tags();
+  }
   void set_feature_level(std::uint16_t level) { harness_.set_feature_level(level); }
   /// How much the engine would have stored so far of commands that span key classes.
   std::uint64_t effect_bytes() const { return effect_bytes_; }

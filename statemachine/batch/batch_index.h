@@ -78,11 +78,18 @@ struct SessionRun {
 static_assert(sizeof(SessionRun) == 20);
 
 struct IndexFooter {
+  /// The client has routed with RoutingServices::hash_tags. A replica with the other setting
+  /// ignores the declared classes.
+  static constexpr std::uint16_t kHashTags = 0x8000;
+
   u32le services;  // the service_bit() of every declared write
   u16le runs;
-  u16le undeclared;  // entries with kSystemClass
+  u16le undeclared;  // the number of entries with kSystemClass, and kHashTags
+
+  bool has_undeclared() const { return undeclared % kHashTags != 0; }
+  bool has_hash_tags() const { return undeclared >= kHashTags; }
 };
-static_assert(sizeof(IndexFooter) == 8);
+static_assert(sizeof(IndexFooter) == 8 && kCommandsPerBatchMax < IndexFooter::kHashTags);
 
 constexpr std::uint32_t index_bytes(std::uint32_t commands, std::uint32_t runs) {
   return static_cast<std::uint32_t>(commands * sizeof(IndexEntry) + runs * sizeof(SessionRun) +

@@ -27,7 +27,8 @@ std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint3
   auto& batch = *reinterpret_cast<BatchHeader*>(memory.data());
   const std::uint32_t count = batch.count;
   if (bytes + index_bytes(count, 0) > memory.size()) return bytes;
-  footer_ = {0U, 0, batch.count};
+  const bool hash_tags = services_ != nullptr && services_->hash_tags;
+  footer_ = {0U, 0, static_cast<std::uint16_t>(count | (hash_tags ? IndexFooter::kHashTags : 0U))};
   runs_.clear();
   run_by_session_.assign(std::bit_ceil(2 * count), 0);
   waiting_count_ = 0;

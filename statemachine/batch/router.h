@@ -17,6 +17,7 @@ namespace annulus::statemachine {
 /// service are routed by the replicas.
 struct RoutingServices {
   std::vector<std::unique_ptr<Service>> by_id;
+  bool hash_tags = false;  // OwnedService::use_hash_tags() was called on them.
 };
 
 /// The kind of a command of kSystemService; 0 if its body is empty.

@@ -101,6 +101,7 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
     OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
     if (owned == nullptr) continue;
     owned->set_owners(workers);
+    if (options.hash_tags) owned->use_hash_tags();
     if (division_ != nullptr) continue;  // It has shared out what is held.
     context_.ownership.share(static_cast<std::uint8_t>(id), {0, owned->key_classes() - 1});
   }

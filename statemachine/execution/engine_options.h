@@ -32,6 +32,7 @@ struct EngineOptions {
   /// More than one partition needs Engine::Rings::state. `starts` are indexed by service.
   std::uint32_t partitions = 1;
   std::vector<PartitionStarts> starts = {};
+  bool hash_tags = false;  // see OwnedService::use_hash_tags()
 
   // The others may differ between replicas.
   consensus::NodeId node{};

@@ -21,6 +21,7 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   settings.notifications = random.below(3) == 0 && settings.partitions == 1;
   settings.reads = random.below(4) == 0 ? "ordered" : "index";
   settings.replay_mb = one_or_more(2);
+  settings.hash_tags = random.below(3) != 0 && settings.partitions == 1;
   return settings;
 }
 
@@ -29,6 +30,7 @@ std::string describe(const Settings& settings) {
                      std::to_string(settings.workers) + ", proxy threads " +
                      std::to_string(settings.proxy_threads) + ", reads " + settings.reads;
   for (const std::string& stage : settings.stages) text += ", " + stage + " stage";
+  if (settings.hash_tags) text += ", hash tags";
   return text + (settings.notifications ? ", notifications" : "");
 }
 

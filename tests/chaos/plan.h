@@ -20,6 +20,7 @@ struct Settings {
   bool notifications = false;
   std::string reads;
   std::uint32_t replay_mb = 0;
+  bool hash_tags = false;
 };
 /// With 0 `partitions`, the seed chooses their number too.
 Settings draw_settings(std::uint64_t seed, std::uint32_t partitions);

@@ -110,7 +110,7 @@ Status Run::start() {
   }
   driver_.await_recovery();
   std::vector<std::uint32_t> tag_partitions;
-  if (report_.settings.partitions > 1) {
+  if (report_.settings.partitions > 1 || report_.settings.hash_tags) {
     driver_.await("the first scripts", [&] { return find_partitions(network_, tag_partitions); });
   }
   if (report_.interrupted) return Error{"interrupted before the cluster served"};

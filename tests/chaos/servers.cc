@@ -67,6 +67,8 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
   for (const std::string& stage : settings.stages) config_.process.cores[stage] = "auto";
   config_.process.reads = settings.reads;
   config_.cluster.partitions = settings.partitions;
+  if (!options_.program.empty()) settings.hash_tags = false;  // That release may not know the key.
+  config_.cluster.hash_tags = settings.hash_tags;
   const auto first_bit = [&](std::uint32_t group) {
     return std::uint64_t{1} << (group * settings.partitions / groups);
   };

@@ -75,7 +75,8 @@ Transaction Workload::draw_tree(bool writes) {
   Transaction drawn = writes
                           ? Transaction{.accesses = {{{KeyType::kTree, tree_key_next_++}, true}}}
                           : tree_range(tree_key_next_ - std::min(tree_key_next_, kRangeKeys / 2));
-  drawn.partitions = tag_partitions_.empty() ? 1 : 0;  // Hash tags do not place the B-tree's keys.
+  const bool has_one_partition = tag_partitions_.empty() || std::ranges::max(tag_partitions_) == 0;
+  drawn.partitions = has_one_partition ? 1 : 0;  // Hash tags do not place the B-tree's keys.
   return drawn;
 }
 

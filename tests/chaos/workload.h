@@ -11,7 +11,8 @@ namespace annulus::chaos {
 
 class Workload {
  public:
-  /// `tag_partitions` has the partition of each hash tag from 1 on. It is empty without partitions.
+  /// `tag_partitions` has the partition of each hash tag from 1 on. If it is empty, keys have no
+  /// tags.
   Workload(std::uint64_t seed, std::vector<std::uint32_t> tag_partitions);
 
   Transaction draw(bool writes);

@@ -30,6 +30,7 @@ foreach name, command : {
   'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse'],
   'first_start': [files('configuration/first_start.py'), annulus],
   'fragile_service': [files('faults/fragile.py'), fragile],
+  'hash_tags': [files('configuration/hash_tags.py'), annulus],
   'health': [files('monitoring/health.py'), annulus],
   'history': [files('storage/history.py'), annulus],
   'identity': [files('configuration/identity.py'), annulus],

@@ -40,6 +40,7 @@ struct ReplicaOptions {
   consensus::VersionSupport support = {.newest =
                                            consensus::Versions::at_level(consensus::kTestLevel)};
   bool is_upgraded = false;  // It begins at kNewestLevel, and not at the first.
+  bool hash_tags = false;
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -94,6 +95,7 @@ class Replica {
     options.batches_per_balance = wanted.batches_per_balance;
     options.cut_allowance_bytes = wanted.cut_allowance_bytes;
     options.partitions = wanted.partitions;
+    options.hash_tags = wanted.hash_tags;
     options.starts.assign(services.size(), equal_partitions(kv::kKeyClasses, wanted.partitions));
     engine_ = std::make_unique<Engine>(options, borrow_services(services),
                                        Engine::Rings{deliveries, replies, proposals, &exchange});

@@ -11,6 +11,9 @@
 namespace annulus::statemachine::kv {
 namespace {
 
+/// From this feature level on, a journal can describe a move within one class.
+constexpr std::uint16_t kRenameRecordLevel = 4;
+
 /// Lists all pages of a tree, and where the number of each is written.
 class TreeOutline {
  public:
@@ -88,12 +91,15 @@ void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
   const KvType type = entry.type();
   const Expiry expiry = entry.expiry();
   if (owner.undo != nullptr) owner.undo->before_tree_move(from, to);
-  if (owner.journal != nullptr) {
+  const bool keeps_class = class_of(from_hash) == class_of(to_hash);
+  if (owner.journal != nullptr && keeps_class && owner.feature_level >= kRenameRecordLevel) {
+    owner.journal->rename_tree(class_of(from_hash), from, to);
+  } else if (owner.journal != nullptr) {
     owner.journal->remove(class_of(from_hash), from);
     owner.journal->copy_class(class_of(to_hash));
   }
   table.store_collection(owner, table.locate(from_hash), from, type, {}, kNoExpiry);
-  if (class_of(from_hash) != class_of(to_hash)) {
+  if (!keeps_class) {
     count_work(head.weight.get());
     PageHeap& source = table.trees()[class_of(from_hash)].heap();
     PageHeap& target = table.trees()[class_of(to_hash)].heap();

@@ -28,6 +28,19 @@ void count_listing(const KvTable& table, std::uint32_t key_class, std::uint64_t 
   count_sorting(std::min(entries, most));
 }
 
+/// Moves the cursor of a RANDOMKEY to a class that is drawn by its number of keys. With hash tags
+/// most classes may be empty, and nearly every cursor would find the first key of a full one.
+std::uint64_t weigh_random_cursor(const KvTable& table, SpaceMask spaces, std::uint64_t cursor) {
+  const std::uint64_t total = table.directory().count({}, spaces);
+  if (total == 0) return cursor;
+  std::uint64_t rank = KvTable::hash_of(object_bytes(u64le(cursor))) % total;
+  for (std::uint32_t key_class = 0;; ++key_class) {
+    const std::uint64_t count = table.directory().count({key_class, key_class}, spaces);
+    if (rank < count) return std::uint64_t{key_class} << 32U | static_cast<std::uint32_t>(cursor);
+    rank -= count;
+  }
+}
+
 /// Writes a KeysReply.
 class KeysWriter {
  public:
@@ -144,6 +157,11 @@ void scan(const Operation& op) {
   std::uint64_t returned = 0;
   auto at = std::max(static_cast<std::uint64_t>(op.command.first), start);
   if (around && at >= end) at = start;
+  if (must_find_one && wanted == 1 && op.table.placement().by_tag &&
+      !op.table.placement().is_partitioned) {
+    CHECK(!op.context.part);
+    at = weigh_random_cursor(op.table, spaces, at);
+  }
   std::uint32_t key_class = kKeyClasses;
   SpaceMask used = 0;
   std::uint64_t most = 0;

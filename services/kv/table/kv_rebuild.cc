@@ -114,7 +114,7 @@ Status rebuild_classes(KvTable& table, std::int64_t& weight) {
     const SegmentId id{i};
     if (!segments.live(id)) continue;
     if (!segments.summary(id)) {
-      if (const Status status = segments.check(id, table.is_placed_by_tag()); !status)
+      if (const Status status = segments.check(id, table.placement().by_tag); !status)
         return status;
     }
     if (segments.get(id).kind != KvSegmentKind::kClock) {

@@ -27,6 +27,11 @@ namespace annulus::statemachine::kv {
 class KvJournal;
 class UndoLog;
 
+struct KvPlacement {
+  bool by_tag = false;
+  bool is_partitioned = false;  // The cluster has partitions, even if this replica holds them all.
+};
+
 class KvTable {
  public:
   using Probe = KvIndex::Probe;
@@ -37,11 +42,10 @@ class KvTable {
 
   static std::uint64_t hash_of(Bytes key) { return dataplane::hash_bytes(key); }
   /// The hash that decides a key's class and position.
-  std::uint64_t place_hash(Bytes key) const { return kv::place_hash(key, by_tag_); }
+  std::uint64_t place_hash(Bytes key) const { return kv::place_hash(key, placement_.by_tag); }
   /// Puts keys with the same tag into one class from now on. The table must be empty.
-  void place_by_tag() { by_tag_ = true; }
-  /// This is true on every replica of a cluster with partitions.
-  bool is_placed_by_tag() const { return by_tag_; }
+  void place_by_tag(bool is_partitioned = false) { placement_ = {true, is_partitioned}; }
+  const KvPlacement& placement() const { return placement_; }
 
   /// What a worker keeps for itself beside its classes.
   struct Owner : KvIndex::Edits {
@@ -144,7 +148,7 @@ class KvTable {
   void empty_class(Owner& owner, std::uint32_t key_class);
   void remove_entries(Owner& owner, std::uint32_t key_class, SpaceMask kept);
 
-  bool by_tag_ = false;
+  KvPlacement placement_;
   std::int64_t limit_;
   KvSegmentStore segments_;
   KvPieces pieces_{segments_};

@@ -15,8 +15,9 @@ StoredKey stored_key_of(const Keyspace& keys, const Key& key) {
   return {space_for(key, keys.database()), key.name};
 }
 
-/// Moving a tree costs an image of the target's class if the command has a journal. A lighter tree
-/// then moves item by item. That counts more changes of the keys, so it stays the way of level 2.
+/// Moving a tree can cost an image of the target's class if the command has a journal. A lighter
+/// tree then moves item by item. That counts more changes of the keys, so it stays the way of
+/// level 2.
 constexpr std::uint64_t kJournaledWeightMax = std::uint64_t{64} << 10U;
 constexpr std::uint16_t kTreeMoveLevel = 3;
 

@@ -50,6 +50,7 @@ void move_to_class_of_tag(KvTable& table, KvTable::Owner& owner, const std::stri
 }  // namespace
 
 void place_keys_by_tag(KvTable& table, KvTable::Owner& owner) {
+  if (table.placement().by_tag) return;
   // Flushed entries must not stay in the wrong class either.
   free_all_flushed(table, owner, ~ClassSet());
   if (table.directory().count() == 0) return table.place_by_tag();
@@ -64,6 +65,17 @@ void place_keys_by_tag(KvTable& table, KvTable::Owner& owner) {
     }
   }
   lua::ScriptStore(keys).set_budgets(budgets);
+  keys.commit();
+}
+
+void prepare_for_partitions(KvTable& table, KvTable::Owner& owner) {
+  if (table.placement().is_partitioned) return;
+  place_keys_by_tag(table, owner);
+  table.place_by_tag(/*is_partitioned=*/true);
+  if (table.directory().count() == 0) return;
+  owner.weight_max = KvTable::kNoLimit;
+  Keyspace keys(table, owner);
+  keys.begin(ClassSet().set(), 0, 0, 0);
   lua::FunctionStore(keys).fill_other_copies();
   keys.commit();
 }

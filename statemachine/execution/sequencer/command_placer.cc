@@ -162,12 +162,13 @@ std::uint64_t CommandPlacer::owners_of_listed(std::uint8_t service) const {
   return owners;
 }
 
-void CommandPlacer::place_undeclared(Descriptor& descriptor) {
+void CommandPlacer::place_undeclared(Descriptor& descriptor, bool ignores_classes) {
   descriptor.own_entries.assign(descriptor.entries.begin(), descriptor.entries.end());
   descriptor.entries = descriptor.own_entries;
   descriptor.verdicts.assign(descriptor.entries.size(), Verdict::kVerify);
   std::uint32_t offset = descriptor.first_offset;
   for (std::uint32_t i = 0; i < descriptor.entries.size(); ++i) {
+    if (ignores_classes) descriptor.own_entries[i].key_class = raw(kSystemClass);
     const IndexEntry entry = descriptor.entries[i];
     const std::uint32_t begin = std::exchange(offset, offset + entry.bytes());
     if (entry.id() != kSystemClass) continue;

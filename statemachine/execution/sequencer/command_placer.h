@@ -32,8 +32,8 @@ class CommandPlacer {
   void place_repeat(Descriptor& descriptor, std::uint32_t index, const Command& command);
 
   /// Places what the client's index leaves undeclared. An invalid command stays as it is, and the
-  /// first worker refuses it.
-  void place_undeclared(Descriptor& descriptor);
+  /// first worker refuses it. With `ignores_classes`, all commands count as undeclared.
+  void place_undeclared(Descriptor& descriptor, bool ignores_classes);
 
  private:
   /// The classes of a command's parts.

@@ -347,7 +347,10 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
   descriptor.declared_services = index.footer.services;
   descriptor.growth = {index.footer.services,
                        ordinary_growth(index.commands_end, index.entries.size())};
-  if (index.footer.undeclared != 0) placer_.place_undeclared(descriptor);
+  const bool ignores_classes = index.footer.has_hash_tags() != context_.options.hash_tags;
+  if (ignores_classes || index.footer.has_undeclared()) {
+    placer_.place_undeclared(descriptor, ignores_classes);
+  }
   return descriptor;
 }
 

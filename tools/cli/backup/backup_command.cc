@@ -352,7 +352,8 @@ void add_backup_command(CLI::App& app, int& status, const std::string& release) 
   auto conversion =
       std::make_shared<RepartitionArguments>(RepartitionArguments{.release = release});
   CLI::App* repartition = backup->add_subcommand(
-      "repartition", "Convert the backup of a cluster with one partition for one with several");
+      "repartition",
+      "Convert the backup of a cluster with one partition for one with several, or with hash_tags");
   repartition->add_option("directory", conversion->from, "The backup's directory")->required();
   repartition->add_option("--config", conversion->file, "Configuration file of the new cluster")
       ->required();

@@ -2,6 +2,7 @@
 
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <cinttypes>
 #include <cstdio>
 
@@ -18,7 +19,8 @@ namespace annulus::tools {
 namespace {
 
 /// The cluster that the backup has to be of.
-ClusterConfig with_one_partition(ClusterConfig cluster) {
+ClusterConfig source_cluster(ClusterConfig cluster, const recovery::Manifest& manifest) {
+  cluster.hash_tags = std::ranges::count(manifest.settings, kHashTagsSetting) != 0;
   cluster.partitions = 1;
   for (ServiceConfig& service : cluster.services) service.partitions_begin.clear();
   return cluster;
@@ -31,13 +33,16 @@ Status expect_convertible(const Config& config, const recovery::Backup& backup) 
                  ": its state is divided already. Restore it as it is, and use `cluster move` to "
                  "spread its partitions over more replicas"};
   }
-  if (config.cluster.partitions == 1) {
+  const ClusterConfig source = source_cluster(config.cluster, manifest);
+  if (config.cluster.partitions == 1 && (source.hash_tags || !config.cluster.hash_tags)) {
     return Error{config.path + ": set partitions in [cluster] to the number that the new cluster " +
-                 "is to have, from 2 to " + std::to_string(consensus::kPartitionsMax)};
+                 "is to have, from 2 to " + std::to_string(consensus::kPartitionsMax) +
+                 (source.hash_tags
+                      ? ". The backup has hash_tags already, which cannot be turned off"
+                      : ", or set hash_tags = true")};
   }
   std::string text;
-  for (const std::string& mistake :
-       mistakes_in_settings(with_one_partition(config.cluster), manifest)) {
+  for (const std::string& mistake : mistakes_in_settings(source, manifest)) {
     text.append(text.empty() ? "" : "\n").append(config.path).append(": ").append(mistake);
   }
   return text.empty() ? Status() : Error{text};
@@ -82,19 +87,22 @@ Status write_converted(const RepartitionArguments& arguments, const ClusterConfi
   if ((*writer)->manifest()) {
     return Error{arguments.to + ": holds a backup already; give --to an empty directory"};
   }
-  OfflineReplica replica(with_one_partition(cluster));
+  OfflineReplica replica(source_cluster(cluster, backup.manifest()));
   if (Status loaded = replica.load(backup, "loading"); !loaded) return loaded;
-  // Only the key-value store places its keys differently in a cluster with partitions.
+  // Only the key-value store places its keys differently in the new cluster.
   if (const std::uint8_t id = service_id(cluster.services, "kv"); id != 0) {
     statemachine::Service& store = replica.service(id);
-    CHECK(store.owned()->hold({0, store.key_classes() - 1}));
+    store.owned()->use_hash_tags();
+    if (cluster.partitions > 1) CHECK(store.owned()->hold({0, store.key_classes() - 1}));
   }
   auto root = replica.save(**writer);
   if (!root) return root.error();
   recovery::Manifest manifest = backup.manifest();
   manifest.release = arguments.release;
   manifest.settings = RecordedSettings::of_state(cluster);
-  manifest.groups.front().partitions = consensus::first_partitions(cluster.partitions);
+  if (cluster.partitions > 1) {
+    manifest.groups.front().partitions = consensus::first_partitions(cluster.partitions);
+  }
   manifest.files.clear();
   return (*writer)->commit(std::move(manifest), {std::move(root).value()});
 }
@@ -116,9 +124,11 @@ Status repartition_backup(const RepartitionArguments& arguments) {
   if (Status loads = OfflineReplica(config->cluster).load(*converted, "checking"); !loads) {
     return Error{loads.error().message + ". Delete that directory, and keep the old cluster"};
   }
-  std::printf(
-      "%s holds the backup for a cluster with partitions = %u, which can have id = 0x%" PRIx64 "\n",
-      arguments.to.c_str(), config->cluster.partitions, new_restored_id(converted->manifest()));
+  const std::uint32_t partitions = config->cluster.partitions;
+  const std::string setting =
+      partitions == 1 ? "hash_tags = true" : "partitions = " + std::to_string(partitions);
+  std::printf("%s holds the backup for a cluster with %s, which can have id = 0x%" PRIx64 "\n",
+              arguments.to.c_str(), setting.c_str(), new_restored_id(converted->manifest()));
   return {};
 }
 

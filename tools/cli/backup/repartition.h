@@ -1,5 +1,5 @@
 // `annulus backup repartition`: converts the backup of a cluster with one partition into a backup
-// from which a cluster with several partitions can be restored.
+// from which a cluster with several partitions, or with `hash_tags`, can be restored.
 #pragma once
 
 #include <string>

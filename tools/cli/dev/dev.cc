@@ -84,8 +84,7 @@ Status wait_for_proxy_sessions(Cluster& cluster, const StopSignals& signals) {
                " s; 'annulus top' shows what its nodes wait for"};
 }
 
-Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
-  const std::uint16_t port = arguments.port;
+Result<ClusterOptions> embedded_options(const DevArguments& arguments) {
   ClusterOptions options;
   options.durability = arguments.durability == "disk" ? Durability::kDisk : Durability::kMemory;
   options.directory = arguments.directory;
@@ -98,8 +97,10 @@ Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
   if (!arguments.workers.empty()) options.process.cores["worker"] = arguments.workers;
   if (!arguments.execution.empty()) options.process.execution = arguments.execution;
   if (!arguments.recovery.empty()) options.process.recovery = arguments.recovery;
+  options.hash_tags = true;
   if (options.durability == Durability::kDisk) {
-    if (Status fit = expect_no_processes(options.directory); !fit) return fit;
+    if (Status fit = expect_no_processes(options.directory); !fit) return fit.error();
+    options.hash_tags = embedded_hash_tags(options.directory);
     options.log_mb = embedded_log_mb(options, arguments.log_mb);
   }
   for (const std::string& name : service_names()) {
@@ -107,6 +108,14 @@ Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
     if (arguments.memory_mb != 0) options.service_names.back().memory_mb = arguments.memory_mb;
   }
   options.services = service_factory(options.service_names);
+  return options;
+}
+
+Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
+  const std::uint16_t port = arguments.port;
+  const Result<ClusterOptions> chosen = embedded_options(arguments);
+  if (!chosen) return chosen.error();
+  const ClusterOptions& options = *chosen;
   auto made = Cluster::create(options);
   if (!made) return made.error();
   Cluster& cluster = *made.value();

@@ -11,6 +11,7 @@
 
 #include "dataplane/hosts/socket_address.h"
 #include "node/assembly/log_file.h"
+#include "node/assembly/recorded_settings.h"
 #include "recovery/log/log_format.h"
 #include "recovery/uring_disk.h"
 #include "tools/cli/process/sockets.h"
@@ -84,6 +85,18 @@ Status expect_no_processes(const std::string& directory) {
   return Error{path +
                ": belongs to a cluster that runs as several processes; start it with --processes, "
                "or name another directory with --dir"};
+}
+
+bool embedded_hash_tags(const std::string& directory) {
+  bool is_new = true;
+  std::error_code failure;
+  for (std::filesystem::directory_iterator each(directory, failure), end; !failure && each != end;
+       each.increment(failure)) {
+    if (has_recorded_hash_tags(each->path())) return true;
+    std::error_code ignored;
+    if (std::filesystem::exists(log_path({.directory = each->path()}), ignored)) is_new = false;
+  }
+  return is_new;
 }
 
 Status move_here(Config& config, const std::string& directory) {

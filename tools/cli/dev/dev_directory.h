@@ -15,6 +15,10 @@ constexpr std::uint32_t kDevLogMb = 256;
 /// that runs in a single process.
 Status expect_no_processes(const std::string& directory);
 
+/// Whether a durable cluster within one process has `hash_tags`. A new one does, and an existing
+/// one keeps what its replicas have recorded.
+bool embedded_hash_tags(const std::string& directory);
+
 /// All that `config` places in the directory it was written for lies in `directory` now. Fails if
 /// an acceptor's log would remain that of the cluster which this one may be a copy of.
 Status move_here(Config& config, const std::string& directory);

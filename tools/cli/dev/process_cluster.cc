@@ -115,6 +115,7 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   if (!options.memif) cluster.mtu = loopback_mtu();
   if (options.mtu != 0) cluster.mtu = options.mtu;
   cluster.partitions = std::max(options.partitions, 1u);
+  cluster.hash_tags = offers_redis();
   const std::uint32_t copies = options.replicas == 0 ? kDevReplicas : options.replicas;
   const std::uint32_t replicas = copies * cluster.partitions;
   const std::uint32_t proxies = copies == kDevServers ? kDevServers : 1;

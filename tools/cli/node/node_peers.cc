@@ -34,7 +34,7 @@ bool decides_partition(const std::string& key) {
 
 bool decides_results(const std::string& key) {
   return key.starts_with("[[services]]") || key == "[limits] sessions" ||
-         key == "[limits] session_memory_mb";
+         key == "[limits] session_memory_mb" || key == "[cluster] hash_tags";
 }
 
 /// The lines of shared_settings() whose keys are `wanted`.
@@ -198,10 +198,10 @@ Status Peers::expect_same_settings() const {
   if (node_.kind == NodeKind::kAcceptor) return {};
   if (!most_acceptors(&Peer::divides_otherwise)) {
     if (node_.kind != NodeKind::kReplica || !most_acceptors(&Peer::executes_otherwise)) return {};
-    return Error{
-        node_.name + " has stopped: with " + config_.path +
-        " it would get other results than the rest of the cluster. Give it the acceptors' "
-        "[[services]], 'sessions' and 'session_memory_mb'; the difference is logged above"};
+    return Error{node_.name + " has stopped: with " + config_.path +
+                 " it would get other results than the rest of the cluster. Give it the acceptors' "
+                 "[[services]], 'hash_tags', 'sessions' and 'session_memory_mb'; the difference is "
+                 "logged above"};
   }
   return Error{
       node_.name + " has stopped: " + config_.path +
