@@ -44,6 +44,10 @@ test('following_lag', python, suite: 'perf', timeout: 450,
             '--transport', dpdk.found() ? 'memif' : 'udp'])
 test('script_speedup', python, suite: 'perf', timeout: 450,
      args: [files('script_speedup.py'), annulus, '--rounds', '1', '--scale', '0.05'])
+foreach name, arguments : {'large_class': ['--state-mb', '2'], 'stage_costs': ['--scale', '0.05']}
+  test(name, python, args: [files(name + '.py'), annulus, '--transport', 'udp', arguments],
+       suite: 'perf', timeout: 450)
+endforeach
 # An experiment waits 300 s for a silent server, and needs time after that to say which one it was.
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,
