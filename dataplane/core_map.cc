@@ -67,10 +67,12 @@ std::vector<std::uint32_t> affinity_cpus() {
   return cpus;
 }
 
-/// 0 for the first hardware thread of a physical core, 1 for its sibling, and so on.
-std::uint32_t sibling_rank(std::uint32_t cpu) {
-  const std::vector<std::uint32_t> siblings = read_cpu_list(
+/// 0 for the first hardware thread of a physical core, 1 for its sibling, and so on. Only the
+/// `allowed` ones count, because a container's cpuset may have just the second thread of a core.
+std::uint32_t sibling_rank(std::uint32_t cpu, const std::vector<std::uint32_t>& allowed) {
+  std::vector<std::uint32_t> siblings = read_cpu_list(
       "/sys/devices/system/cpu/cpu" + std::to_string(cpu) + "/topology/thread_siblings_list");
+  std::erase_if(siblings, [&](std::uint32_t sibling) { return !contains(allowed, sibling); });
   const auto at = std::find(siblings.begin(), siblings.end(), cpu);
   return at == siblings.end() ? 0 : static_cast<std::uint32_t>(at - siblings.begin());
 }
@@ -182,11 +184,12 @@ Host this_host(const std::string& device) {
   if (host.online.empty()) host.online = host.cpus;  // no sysfs here
   host.isolated = read_cpu_list("/sys/devices/system/cpu/isolated");
   host.quota = cpu_quota();
-  const std::vector<std::uint32_t> near =
+  std::vector<std::uint32_t> near =
       device.empty() ? host.cpus : read_cpu_list(device + "/local_cpulist");
+  std::erase_if(near, [&](std::uint32_t cpu) { return !contains(host.cpus, cpu); });
   std::vector<std::tuple<std::uint32_t, bool, bool, std::uint32_t>> order;
   for (const std::uint32_t cpu : host.cpus) {
-    const std::uint32_t rank = sibling_rank(cpu);
+    const std::uint32_t rank = sibling_rank(cpu, host.cpus);
     order.emplace_back(rank, !contains(near, cpu), cpu == host.online.front(), cpu);
     if (rank == 0 && (near.empty() || contains(near, cpu))) ++host.best_cpus;
   }

@@ -1,38 +1,122 @@
 #include "node/assembly/automatic_layout.h"
 
 #include <algorithm>
-#include <string_view>
+#include <array>
+
+#include "dataplane/dpdk/dpdk.h"
+#include "dataplane/hosts/host_id.h"
+#include "node/assembly/transports.h"
 
 namespace annulus::tools {
+namespace {
+
+// Each stage's share of a server's busy time, in percent, as perf/stage_costs.py prints it.
+constexpr double kProxyCost = 40;
+constexpr double kWorkerCost = 27;
+constexpr double kAcceptorCost = 19;
+constexpr double kTransportCost = 7;
+constexpr double kLearnerCost = 6;
+constexpr double kStorageCost = 1;
+
+/// Each of these still owns several key classes, which the balancing of the load needs.
+constexpr std::uint32_t kAutomaticWorkersMax = 32;
+/// The kernel, which does the work of TCP and the disks, keeps one of so many cores.
+constexpr std::uint32_t kCoresPerKernelCore = 8;
+
+/// Work that further threads can share.
+struct SharedWork {
+  double cost = 0;
+  std::uint32_t nodes = 0;  // Each of them needs a core for a further thread.
+  std::uint32_t threads_max = 1;
+  std::uint32_t threads = 1;
+
+  double load() const { return cost / threads; }
+};
+
+/// Gives one core after the other to the work whose threads are busiest.
+void share_cores(std::uint32_t cores, std::span<SharedWork> all) {
+  std::uint32_t used = 0;
+  for (const SharedWork& work : all) used += work.nodes * work.threads;
+  while (true) {
+    SharedWork* busiest = nullptr;
+    for (SharedWork& work : all) {
+      if (work.nodes == 0 || work.threads >= work.threads_max || used + work.nodes > cores)
+        continue;
+      if (busiest == nullptr || work.load() > busiest->load()) busiest = &work;
+    }
+    if (busiest == nullptr) return;
+    ++busiest->threads;
+    used += busiest->nodes;
+  }
+}
+
+std::uint32_t cores_for_stages(const dataplane::Host& host) {
+  std::uint32_t cores = host.best_cpus;
+  if (host.quota > 0) cores = std::min(cores, static_cast<std::uint32_t>(host.quota));
+  return cores <= 1 ? 1 : cores - std::max(cores / kCoresPerKernelCore, 1U);
+}
+
+std::uint32_t count_nodes(const Server& server, NodeKind kind) {
+  return static_cast<std::uint32_t>(std::ranges::count(server.nodes, kind, &NodeConfig::kind));
+}
+
+/// All nodes and threads of a DPDK server have to fit its port.
+std::uint32_t proxy_threads_max(const ClusterConfig& cluster, const Server& server) {
+  const std::uint32_t proxies = count_nodes(server, NodeKind::kProxy);
+  if (cluster.transport != TransportKind::kDpdk || proxies == 0) return kProxyThreadsMax;
+  const std::size_t taken = server.nodes.size() + kServerToolEndpoints;
+  const std::size_t left = std::max<std::size_t>(dataplane::kDpdkRolesMax, taken) - taken;
+  return std::min(1 + static_cast<std::uint32_t>(left) / proxies, kProxyThreadsMax);
+}
+
+/// Returns 0 if [cores] names no CPUs for the server's proxies.
+std::uint32_t named_cpus_per_proxy(const ProcessConfig& process, const Server& server) {
+  const auto proxy = std::ranges::find(server.nodes, NodeKind::kProxy, &NodeConfig::kind);
+  if (proxy == server.nodes.end()) return 0;
+  for (const std::string& role : {proxy->name + ".proxy", std::string("proxy")}) {
+    if (!process.cores.contains(role)) continue;
+    const auto cpus = dataplane::parse_cpu_list(process.cores.at(role));
+    if (cpus) return static_cast<std::uint32_t>(cpus->size());
+  }
+  return 0;
+}
+
+/// Loopback addresses belong to one machine even if they differ.
+bool shares_machine(const ClusterConfig& cluster, const Server& server,
+                    const dataplane::Host& host) {
+  const bool is_loopback = dataplane::is_loopback(server.nodes.front().address.address);
+  return host.processes != 1 || (is_loopback && server.nodes.size() != cluster.nodes.size());
+}
+
+}  // namespace
 
 ProcessConfig with_automatic_layout(const Config& config, const Server& server,
                                     const dataplane::Host& host) {
   ProcessConfig process = config.process;
-  if (config.cluster.transport != TransportKind::kDpdk || !process.cores.empty() ||
-      host.processes != 1) {
-    return process;
+  const std::uint32_t threads_max = process.automatic_proxy_threads
+                                        ? proxy_threads_max(config.cluster, server)
+                                        : process.proxy_threads;
+  if (process.automatic_proxy_threads) {
+    process.proxy_threads = std::clamp(named_cpus_per_proxy(process, server), 1U, threads_max);
   }
-  const auto count = [&](NodeKind kind) {
-    return static_cast<int>(std::ranges::count(server.nodes, kind, &NodeConfig::kind));
-  };
-  const int acceptors = count(NodeKind::kAcceptor);
-  const int replicas = count(NodeKind::kReplica);
-  int spare = static_cast<int>(host.best_cpus);
-  if (host.quota > 0) spare = std::min(spare, static_cast<int>(host.quota));
-  // One CPU stays with the kernel.
-  spare -= 1 + acceptors + 2 * replicas +
-           count(NodeKind::kProxy) * static_cast<int>(process.proxy_threads);
+  if (!process.cores.empty() || shares_machine(config.cluster, server, host)) return process;
+
+  const std::uint32_t replicas = count_nodes(server, NodeKind::kReplica);
   const bool stores = config.cluster.durability == Durability::kDisk;
-  for (const std::string_view role : {"transport", "worker", "storage", "worker", "worker"}) {
-    const int stages = role == "transport" ? acceptors : replicas;
-    if (stages == 0 || stages > spare || (role == "storage" && !stores)) continue;
-    spare -= stages;
-    if (role == "worker") {
-      ++process.automatic_workers;
-    } else {
-      process.cores.emplace(role, "auto");
-    }
-  }
+  // The second thread of an acceptor is its transport stage, and that of a learner its storage
+  // stage.
+  std::array<SharedWork, 4> all{{
+      {kProxyCost, count_nodes(server, NodeKind::kProxy), threads_max, process.proxy_threads},
+      {kWorkerCost, replicas, kAutomaticWorkersMax},
+      {kAcceptorCost + kTransportCost, count_nodes(server, NodeKind::kAcceptor), 2},
+      {kLearnerCost + kStorageCost, replicas, stores ? 2U : 1U},
+  }};
+  share_cores(cores_for_stages(host), all);
+  const auto& [proxy, worker, acceptor, learner] = all;
+  process.proxy_threads = proxy.threads;
+  process.automatic_workers = worker.threads;
+  if (acceptor.threads > 1) process.cores.emplace("transport", "auto");
+  if (learner.threads > 1) process.cores.emplace("storage", "auto");
   return process;
 }
 

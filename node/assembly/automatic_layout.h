@@ -1,4 +1,4 @@
-// Decides which further stages a server runs if its configuration has no [cores] table.
+// Decides how many workers and proxy threads a server runs, and which further stages.
 #pragma once
 
 #include "dataplane/core_map.h"
@@ -7,8 +7,9 @@
 
 namespace annulus::tools {
 
-/// Returns the process settings of `config`, with a stage or a worker added for each of the best
-/// CPUs that is left, up to a limit. Only a DPDK server that has its machine to itself gets any.
+/// Returns the process settings of `config`, with the host's best CPUs divided among the stages
+/// by their costs. That needs a server that has its machine to itself, and no [cores] table. The
+/// number of proxy threads, and so the ports, change only with proxy_threads = "auto".
 ProcessConfig with_automatic_layout(const Config& config, const Server& server,
                                     const dataplane::Host& host);
 

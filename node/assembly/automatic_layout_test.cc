@@ -40,36 +40,81 @@ class AutomaticLayoutTest : public testing::Test {
     host_.online = host_.cpus;
     host_.best_cpus = physical_cores;
     const Server server = find_server(config_, "server1").value();
-    const ProcessConfig process = with_automatic_layout(config_, server, host_);
-    plan_ = Cores::plan_nodes(server.nodes, process, host_).value()->text();
+    process_ = with_automatic_layout(config_, server, host_);
+    plan_ = Cores::plan_nodes(server.nodes, process_, host_).value()->text();
     return static_cast<std::size_t>(std::ranges::count(plan_, '\n'));
+  }
+  static Result<Config> with_proxy_threads_of(const std::string& value) {
+    return parse_config(std::string(kOneServer) + "[process]\nproxy_threads = " + value, "c.toml");
   }
   bool has(const std::string& stage) const { return plan_.find(stage + "\n") != std::string::npos; }
 
   Config config_ = parse_config(kOneServer, "c.toml").value();
   dataplane::Host host_;
+  ProcessConfig process_;
   std::string plan_;
 };
 
-TEST_F(AutomaticLayoutTest, FurtherStagesTakePhysicalCoresAndLeaveOne) {
-  EXPECT_EQ(lay_out(4), 4U);
-  EXPECT_EQ(lay_out(6), 5U);
-  EXPECT_TRUE(has("acceptor1.transport")) << plan_;
-  EXPECT_EQ(lay_out(8), 7U);
-  EXPECT_TRUE(has("replica1.worker2") && has("replica1.storage")) << plan_;
-  EXPECT_EQ(lay_out(32), 9U);
-  EXPECT_TRUE(has("replica1.worker4")) << plan_;
+// This is the table of docs/operating/sizing.md.
+TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
+  struct Row {
+    std::uint32_t cores, proxy_threads, workers;
+    bool transport, storage;
+  };
+  config_ = with_proxy_threads_of("\"Auto\"").value();
+  for (const TransportKind transport : {TransportKind::kDpdk, TransportKind::kUdp}) {
+    config_.cluster.transport = transport;
+    for (const Row& row :
+         {Row{1, 1, 1, false, false}, Row{4, 1, 1, false, false}, Row{6, 2, 1, false, false},
+          Row{8, 2, 2, true, false}, Row{16, 6, 4, true, true}, Row{32, 12, 12, true, true},
+          Row{64, 12, 32, true, true}}) {
+      EXPECT_LE(lay_out(row.cores), row.cores);
+      EXPECT_EQ(process_.proxy_threads, row.proxy_threads) << plan_;
+      EXPECT_EQ(process_.automatic_workers, row.workers) << plan_;
+      EXPECT_EQ(has("acceptor1.transport"), row.transport) << plan_;
+      EXPECT_EQ(has("replica1.storage"), row.storage) << plan_;
+    }
+  }
 }
 
-TEST_F(AutomaticLayoutTest, ProxyThreadsAndAQuotaComeFirst) {
-  config_.process.proxy_threads = 3;
-  EXPECT_EQ(lay_out(8), 7U);
-  EXPECT_FALSE(has("replica1.worker2")) << plan_;
+TEST_F(AutomaticLayoutTest, AFileWithoutAutoKeepsItsProxyThreads) {
+  for (const std::uint32_t threads : {1U, 3U}) {
+    config_.process.proxy_threads = threads;
+    EXPECT_EQ(lay_out(8), 7U);
+    EXPECT_EQ(lay_out(32), 28U);
+    EXPECT_EQ(process_.proxy_threads, threads);
+  }
+}
+
+TEST_F(AutomaticLayoutTest, AQuotaCountsAsTheNumberOfCores) {
+  config_.process.automatic_proxy_threads = true;
   host_.quota = 7;
   EXPECT_EQ(lay_out(32), 6U);
+  host_.quota = 0.5;
+  EXPECT_EQ(lay_out(32), 1U);
+  EXPECT_EQ(process_.proxy_threads, 1U);
+}
+
+TEST_F(AutomaticLayoutTest, AutoFollowsTheNamedCpusAndFitsTheDpdkPort) {
+  config_.process.automatic_proxy_threads = true;
+  config_.process.cores["proxy"] = "4-6";
+  EXPECT_EQ(lay_out(32), 6U);
+  EXPECT_EQ(process_.proxy_threads, 3U);
+  config_.process.cores.clear();
+  Server server = find_server(config_, "server1").value();
+  server.nodes.push_back(server.nodes.back());
+  EXPECT_EQ(with_automatic_layout(config_, server, host_).proxy_threads, 6U);
+}
+
+TEST_F(AutomaticLayoutTest, AutoIsWrittenBackAndOtherWordsAreRefused) {
+  const std::string written = to_toml(with_proxy_threads_of("\"auto\"").value());
+  EXPECT_TRUE(parse_config(written, "c.toml").value().process.automatic_proxy_threads);
+  EXPECT_NE(with_proxy_threads_of("\"4\"").error().message.find("without quotes"),
+            std::string::npos);
 }
 
 TEST_F(AutomaticLayoutTest, NothingIsAddedBesideACoresTableOrOtherProcesses) {
+  config_.process.automatic_proxy_threads = true;
   host_.processes = 2;
   EXPECT_EQ(lay_out(32), 4U);
   host_.processes = 1;

@@ -107,7 +107,7 @@ int show(const ConfigArguments& arguments) {
     std::printf("\n# %s: cores\n%s", server.name.c_str(), commented(cores.value()->text()).c_str());
     for (const NodeConfig& node : server.nodes) {
       const std::uint32_t threads =
-          node.kind == NodeKind::kProxy ? config->process.proxy_threads : workers_of(process, node);
+          node.kind == NodeKind::kProxy ? process.proxy_threads : workers_of(process, node);
       const std::string memory = memory_plan(config->cluster, node, threads);
       std::printf("# %s: memory\n%s", node.name.c_str(), commented(memory).c_str());
     }

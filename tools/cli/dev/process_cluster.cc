@@ -285,7 +285,10 @@ Status ProcessCluster::configure_proxies() {
   const auto set = [](std::string& path, const std::string& wanted) {
     if (!wanted.empty()) path = std::filesystem::absolute(wanted);
   };
-  if (options_.proxy_threads != 0) config_.process.proxy_threads = options_.proxy_threads;
+  if (options_.proxy_threads != 0) {
+    config_.process.proxy_threads = options_.proxy_threads;
+    config_.process.automatic_proxy_threads = false;
+  }
   std::uint32_t port = options_.port;
   for (NodeConfig& node : config_.cluster.nodes) {
     if (node.kind != NodeKind::kProxy) continue;

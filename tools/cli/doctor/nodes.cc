@@ -8,6 +8,7 @@
 
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/assembly/automatic_layout.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/server.h"
@@ -162,8 +163,10 @@ HugepageNeeds hugepage_needs(const Machine& machine, const tools::Config& config
     const PciPort port = port_of(config.cluster, server, servers);
     if (in_use_by_owner(machine, port)) continue;
     std::uint64_t& counted = counted_mib[port_name(server)];
+    tools::Config laid_out = config;
+    laid_out.process = with_automatic_layout(config, server, host_of(config.cluster, server));
     const std::uint64_t mib =
-        std::max(counted, port_memory_mib(config.cluster, with_proxy_threads(config, server)));
+        std::max(counted, port_memory_mib(config.cluster, with_proxy_threads(laid_out, server)));
     needs[numa_node_of(machine, port)] += mib - std::exchange(counted, mib);
   }
   return needs;
