@@ -12,11 +12,10 @@ namespace {
 
 // Each stage's share of a server's busy time, in percent, as perf/stage_costs.py prints it.
 constexpr double kProxyCost = 40;
-constexpr double kWorkerCost = 27;
-constexpr double kAcceptorCost = 19;
+constexpr double kWorkerCost = 26;
+constexpr double kAcceptorCost = 20;
 constexpr double kTransportCost = 7;
-constexpr double kLearnerCost = 6;
-constexpr double kStorageCost = 1;
+constexpr double kLearnerCost = 7;  // with its storage stage
 
 /// Each of these still owns several key classes, which the balancing of the load needs.
 constexpr std::uint32_t kAutomaticWorkersMax = 32;
@@ -109,7 +108,7 @@ ProcessConfig with_automatic_layout(const Config& config, const Server& server,
       {kProxyCost, count_nodes(server, NodeKind::kProxy), threads_max, process.proxy_threads},
       {kWorkerCost, replicas, kAutomaticWorkersMax},
       {kAcceptorCost + kTransportCost, count_nodes(server, NodeKind::kAcceptor), 2},
-      {kLearnerCost + kStorageCost, replicas, stores ? 2U : 1U},
+      {kLearnerCost, replicas, stores ? 2U : 1U},
   }};
   share_cores(cores_for_stages(host), all);
   const auto& [proxy, worker, acceptor, learner] = all;
