@@ -20,6 +20,17 @@ double quota_of(const std::string& group) {
   return quota > 0 && period > 0 ? quota / period : 0;
 }
 
+CpuThrottling throttling_of(const std::string& group, double quota) {
+  CpuThrottling throttling{quota};
+  std::ifstream lines(group + "/cpu.stat");
+  std::string name;
+  for (std::uint64_t value = 0; lines >> name >> value;) {
+    if (name == "nr_periods") throttling.periods = value;
+    if (name == "nr_throttled") throttling.throttled = value;
+  }
+  return throttling;
+}
+
 bool governs(const std::string& controllers, const std::string& wanted) {
   std::istringstream names(controllers);
   for (std::string name; std::getline(names, name, ',');) {
@@ -53,10 +64,14 @@ std::vector<std::string> control_groups(const std::string& membership, const std
 }  // namespace
 
 double cpu_quota(const std::string& membership, const std::string& groups) {
-  double least = 0;
+  return cpu_throttling(membership, groups).quota;
+}
+
+CpuThrottling cpu_throttling(const std::string& membership, const std::string& groups) {
+  CpuThrottling least;
   for (const std::string& group : control_groups(membership, groups, "cpu")) {
     const double quota = quota_of(group);
-    if (quota > 0) least = least > 0 ? std::min(least, quota) : quota;
+    if (quota > 0 && (least.quota == 0 || quota < least.quota)) least = throttling_of(group, quota);
   }
   return least;
 }

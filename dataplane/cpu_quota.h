@@ -1,5 +1,5 @@
 // How much processor time and memory the control groups of this process grant it: what `docker run
-// --cpus` and the like set. Start-up only.
+// --cpus` and the like set. These functions read files, so no polling core calls them.
 #pragma once
 
 #include <cstdint>
@@ -15,5 +15,14 @@ double cpu_quota(const std::string& membership = "/proc/self/cgroup",
 /// Returns the lowest memory limit of the process's group and those above it, or 0 if none has one.
 std::uint64_t memory_limit_bytes(const std::string& membership = "/proc/self/cgroup",
                                  const std::string& groups = "/sys/fs/cgroup");
+
+/// What the kernel reports of the group that has the least CPU quota. All is 0 without one.
+struct CpuThrottling {
+  double quota = 0;
+  std::uint64_t periods = 0;    // in which the group has run
+  std::uint64_t throttled = 0;  // periods in which it has used up its quota
+};
+CpuThrottling cpu_throttling(const std::string& membership = "/proc/self/cgroup",
+                             const std::string& groups = "/sys/fs/cgroup");
 
 }  // namespace annulus::dataplane

@@ -31,6 +31,10 @@ class CpuQuota : public testing::Test {
     write("membership", membership);
     return memory_limit_bytes(directory_ + "/membership", directory_ + "/groups");
   }
+  CpuThrottling throttling(const std::string& membership) {
+    write("membership", membership);
+    return cpu_throttling(directory_ + "/membership", directory_ + "/groups");
+  }
 
  private:
   std::string directory_;
@@ -44,6 +48,15 @@ TEST_F(CpuQuota, IsTheLeastOfTheGroupAndThoseAboveIt) {
   EXPECT_DOUBLE_EQ(quota("0::/a/b/c"), 1.5);
   EXPECT_DOUBLE_EQ(quota("0::/a/b"), 1.5);
   EXPECT_DOUBLE_EQ(quota("0::/"), 0);
+}
+
+TEST_F(CpuQuota, ThrottlingIsThatOfTheGroupWithTheLeast) {
+  write("groups/a/cpu.max", "50000 100000");
+  write("groups/a/cpu.stat", "usage_usec 9\nnr_periods 40\nnr_throttled 30\nthrottled_usec 7");
+  write("groups/a/b/cpu.max", "400000 100000");
+  write("groups/a/b/cpu.stat", "nr_periods 20\nnr_throttled 0");
+  EXPECT_EQ(throttling("0::/a/b").periods, 40U);
+  EXPECT_EQ(throttling("0::/a/b").throttled, 30U);
 }
 
 TEST_F(CpuQuota, OfAContainerIsAtTheTopWhateverItsPath) {

@@ -4,9 +4,17 @@ ncurses = dependency('ncurses')
 commit = vcs_tag(command: ['git', 'describe', '--always', '--dirty'], fallback: meson.project_version(),
                  input: 'commit.cc.in', output: 'commit.cc', replace_string: '@COMMIT@')
 
+page_texts = {}
+foreach kind : ['html', 'css', 'js']
+  page_texts += {kind: import('fs').read('cli/health/page/status.' + kind)}
+endforeach
+page_files = configure_file(input: 'cli/health/page_files.cc.in', output: 'page_files.cc',
+                            configuration: page_texts)
+
 # The command line. CLI11 and the JSON library each add seconds to every unit that includes them, so
 # the files that include CLI11 belong in `commands`, and the others that include JSON in `reports`.
-tools_parts = [static_library('commit', commit, kwargs: here)]
+tools_parts = [static_library('commit', commit, kwargs: here),
+               static_library('page_files', page_files, kwargs: here)]
 foreach name, sources : {
   'commands': files(
     'cli/backup/backup_command.cc',
@@ -28,7 +36,7 @@ foreach name, sources : {
     'cli/migrate/migrate_commands.cc',
     'cli/node/node_command.cc',
     'cli/recover/recover_command.cc',
-    'cli/top/top.cc',
+    'cli/top/top_command.cc',
     'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
   ),
   'reports': files(
@@ -58,6 +66,13 @@ foreach name, sources : {
     'cli/node/state_answer.cc',
     'cli/recover/stopped_checkpoint.cc',
     'cli/telemetry/telemetry.cc',
+  ),
+  'health': files(
+    'cli/health/bottleneck.cc',
+    'cli/health/figures.cc',
+    'cli/health/status_page.cc',
+    'cli/health/verdict.cc',
+    'cli/top/top.cc',
   ),
   'backup': files(
     'cli/backup/frame_tunnel.cc',
@@ -109,6 +124,7 @@ foreach name, sources : {
     'cli/demo/redis_link.cc',
     'cli/dev/dev_directory.cc',
     'cli/dev/process_cluster.cc',
+    'cli/dev/status_port.cc',
     'cli/doctor/machine.cc',
     'cli/doctor/nodes.cc',
     'cli/doctor/pci_port.cc',
@@ -121,6 +137,7 @@ foreach name, sources : {
     'cli/node/node_runner.cc',
     'cli/node/node_start.cc',
     'cli/node/predecessor.cc',
+    'cli/node/server_view.cc',
     'cli/process/log_channel.cc',
     'cli/process/process_log.cc',
     'cli/process/reserved_ports.cc',
@@ -132,7 +149,6 @@ foreach name, sources : {
     'cli/telemetry/metrics_ports.cc',
     'cli/telemetry/request_guard.cc',
     'cli/telemetry/request_proof.cc',
-    'cli/top/bottleneck.cc',
   ),
 }
   tools_parts += static_library(name, sources, dependencies: [cli11, json, ncurses], cpp_args: release,
@@ -157,12 +173,13 @@ unit_tests += {
       'cli/config/config_test.cc',
       'cli/doctor/machine_test.cc',
       'cli/doctor/pci_port_test.cc',
+      'cli/health/bottleneck_test.cc',
+      'cli/health/verdict_test.cc',
       'cli/node/replay_watch_test.cc',
       'cli/node/slow_disk_watch_test.cc',
       'cli/process/reserved_ports_test.cc',
       'cli/telemetry/request_guard_test.cc',
       'cli/telemetry/telemetry_test.cc',
-      'cli/top/bottleneck_test.cc',
       'cli/top/top_test.cc',
     ), [tools]],
 }

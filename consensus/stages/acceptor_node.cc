@@ -372,6 +372,12 @@ void AcceptorNode::refresh_figures(Nanos now) {
   figures_[OrderFigure::kCoordinates].set(leads);
   figures_[OrderFigure::kDecidedInstance].set(raw(acceptor_.chosen_below()) - 1);
   figures_[OrderFigure::kFloorInstance].set(raw(acceptor_.trimmed_below()));
+  const Route& route = acceptor_.window().slot(Instance{raw(acceptor_.chosen_below()) - 1}).route;
+  static_assert(kAcceptorsMax < kRouteFigureBase);
+  std::uint64_t digits = 0;
+  for (std::uint32_t i = 0; i < route.size(); ++i)
+    digits = digits * kRouteFigureBase + route.at(i) + 1;
+  figures_[OrderFigure::kRoute].set(route.fits(configuration_) ? digits : 0);
   if (log_ == nullptr) return;
   figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.retention().blocking_replica()));
   figures_[OrderFigure::kLogFreeBytes].set(progress_.space);

@@ -46,8 +46,11 @@ enum class OrderFigure : std::uint8_t {
   kLogFullPercent,
   kFloorHeldBy,        // the id of the replica that the log is kept for; 0: none
   kLogStalledSeconds,  // see LogStall::duration()
+  kRoute,              // of an acceptor: the way of the votes for the last decided instance
   kCount,
 };
+/// Each digit of kRoute in this base is an acceptor's index plus 1. The coordinator comes last.
+constexpr std::uint64_t kRouteFigureBase = 16;
 constexpr Nanos kOrderFiguresEvery = 10 * kMillisecond;
 
 /// Counts the cycles of a scope as upkeep if `enabled`. Otherwise it does not even read the clock.

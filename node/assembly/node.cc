@@ -266,6 +266,8 @@ class ReplicaHost final : public Node {
     engine_.add_counters(registry, name());
     registry.add(
         {name(), "worker", "executed_instance", [this] { return raw(engine_.executed()); }});
+    registry.add({name(), "loader", "classes",
+                  [count = engine_.storage().units.count()] { return std::uint64_t{count}; }});
     registry.add({name(), "stage.worker", "deliveries_waiting",
                   [this] { return std::uint64_t{deliveries_.size()}; }});
     registry.add({name(), "stage.learner", "replies_waiting",

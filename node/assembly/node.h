@@ -156,6 +156,8 @@ class Cores {
   /// The plan, a line a core.
   const std::string& text() const { return text_; }
   void add_counters(dataplane::Registry& registry);
+  /// Adds again what the registry has lost with the counters of a node: where its stages run.
+  void restore_counters(dataplane::Registry& registry, const std::string& node);
   void remove_counters(dataplane::Registry& registry);
   /// If a thread cannot be started, none is left running.
   Status start();

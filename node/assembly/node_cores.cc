@@ -125,7 +125,13 @@ class Cores::Core {
   void add_counters(dataplane::Registry& registry) const {
     registry.add(name(), "core", loop_.counters());
     registry.add(name(), "stall_ns", loop_.stalls());
+    add_stage_counters(registry, "");
+  }
+
+  /// An empty `node` stands for all.
+  void add_stage_counters(dataplane::Registry& registry, const std::string& node) const {
     for (const Slot& slot : slots_) {
+      if (!node.empty() && slot.placement.node != node) continue;
       const std::string group = "stage." + slot.placement.stage;
       registry.add(
           {slot.placement.node, group, "cpu", [cpu = cpu_] { return std::uint64_t{cpu}; }});
@@ -277,6 +283,10 @@ Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& 
 
 void Cores::add_counters(dataplane::Registry& registry) {
   for (const auto& core : cores_) core->add_counters(registry);
+}
+
+void Cores::restore_counters(dataplane::Registry& registry, const std::string& node) {
+  for (const auto& core : cores_) core->add_stage_counters(registry, node);
 }
 
 void Cores::remove_counters(dataplane::Registry& registry) {

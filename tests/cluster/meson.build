@@ -67,6 +67,7 @@ foreach name, command : {
   'slow_command': [files('monitoring/slow_command.py'), annulus],
   'state_machine': [files('clients/state_machine.py'), seats],
   'state_transfer_udp': [files('faults/state_transfer.py'), annulus, 'udp'],
+  'status_page': [files('monitoring/status_page.py'), annulus],
   'thread_limit': [files('processes/thread_limit.py'), annulus],
   'tidied_config_disk': [files('configuration/tidied_config.py'), annulus, 'disk'],
   'tidied_config_memory': [files('configuration/tidied_config.py'), annulus, 'memory'],
@@ -91,6 +92,7 @@ foreach name, command : {
   'servers_memif': [files('processes/three_servers.py'), annulus, 'memif'],
   'slow_disks': [files('storage/slow_disks.py'), annulus],
   'state_transfer_memif': [files('faults/state_transfer.py'), annulus, 'memif'],
+  'verdicts': [files('monitoring/verdicts.py'), annulus],
 } : {})
   test(name, python, args: command, suite: 'cluster', timeout: 300, env: python_env)
 endforeach

@@ -75,20 +75,21 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
                                         ", wire version " +
                                         std::to_string(dataplane::kWireVersion));
   int status = 0;
+  // --help lists the commands in this order, so those of an operator come first.
   tools::add_init_command(app, status);
-  for (const AddCommand& add : more) add(app, status);
-  tools::add_dev_command(app, status);
   tools::add_node_commands(app, status);
+  tools::add_top_command(app, status);
   tools::add_cluster_command(app, status);
+  doctor::add_doctor_command(app, status);
+  tools::add_config_command(app, status);
   tools::add_backup_command(app, status, release);
   tools::add_restore_command(app, status);
   tools::add_migrate_commands(app, status);
-  tools::add_hub_command(app, status);
-  tools::add_top_command(app, status);
-  tools::add_config_command(app, status);
   tools::add_keygen_command(app, status);
   tools::add_inspect_command(app, status);
-  doctor::add_doctor_command(app, status);
+  tools::add_dev_command(app, status);
+  tools::add_hub_command(app, status);
+  for (const AddCommand& add : more) add(app, status);
   tools::add_sample_command(app, status);
   return tools::run_command_line(app, argc, argv, status);
 }

@@ -63,6 +63,39 @@ groups:
         annotations:
           summary: >-
             {{ $labels.node }} of {{ $labels.job }} has spent {{ $value }} s on {{ $labels.command }}
+      - alert: AnnulusHighLatency
+        expr: >
+          histogram_quantile(0.99, sum by (job, le) (
+            rate(annulus_latency_seconds_bucket{what="client"}[2m]))) > 0.25
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 latency of {{ $labels.job }} is {{ $value | humanizeDuration }}"
+      - alert: AnnulusSlowLogWrites
+        expr: >
+          histogram_quantile(0.5, rate(annulus_latency_seconds_bucket{what="log_write"}[2m])) > 0.1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.node }} of {{ $labels.job }} is slow"
+      - alert: AnnulusStageSaturated
+        expr: rate(annulus_stage_busy_seconds_total[2m]) > 0.95
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }}.{{ $labels.stage }} of {{ $labels.job }} is always busy"
+      - alert: AnnulusCpuThrottled
+        expr: >
+          rate(annulus_cpu_throttled_periods_total[2m]) / rate(annulus_cpu_periods_total[2m]) > 0.25
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} keeps using up its CPU quota"
+      - alert: AnnulusFrequentElections
+        expr: sum by (job) (increase(annulus_elections_won_total[10m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "The coordinator of {{ $labels.job }} keeps changing"
       - alert: AnnulusPortNotWorking
         expr: annulus_port_out_of_service > 0 or increase(annulus_port_hangs_total[10m]) > 0
         for: 15s

@@ -45,6 +45,9 @@ def help_and_version_are_given(annulus):
     for words, told in (([], "Subcommands:"), (["dev"], "--log-mb"), (["cluster", "add"], "=10 ")):
         code, said, _ = run(annulus, "help", *words)
         assert code == 0 and told in said, (words, said)
+    order = re.findall(r"^  (\w+) ", run(annulus, "--help")[1], re.M)
+    assert (max(map(order.index, ["node", "top", "cluster", "doctor", "backup"]))
+            < min(map(order.index, ["dev", "hub", "demo", "bench", "sim", "chaos"]))), order
     code, said, _ = run(annulus, "--version")
     assert code == 0, said
     assert re.fullmatch(r"annulus \d+\.\d+\.\d+, commit \S+, feature levels? \d+( to \d+)?, "

@@ -20,6 +20,16 @@ tests:
       - series: 'annulus_tls_certificate_expiry_timestamp_seconds{job="annulus-good",node="proxy1"}'
         values: 700000x9
       - {series: 'annulus_tls_reload_failing{job="annulus-good",node="proxy1"}', values: 0x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-good",what="client",le="0.1"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-good",what="client",le="0.5"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-good",what="client",le="+Inf"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-good",what="log_write",le="0.1"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-good",what="log_write",le="0.5"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-good",what="log_write",le="+Inf"}', values: 900000+60x9}
+      - {series: 'annulus_stage_busy_seconds_total{job="annulus-good"}', values: 0+30x9}
+      - {series: 'annulus_cpu_periods_total{job="annulus-good"}', values: 0x9}
+      - {series: 'annulus_cpu_throttled_periods_total{job="annulus-good"}', values: 0x9}
+      - {series: 'annulus_elections_won_total{job="annulus-good"}', values: 9x9}
 
       - {series: 'up{job="annulus-lost",instance="l"}', values: 0x9}
 
@@ -49,6 +59,16 @@ tests:
           annulus_slow_command_seconds{job="annulus-ill",node="replica1",worker="1",command="SORT at instance 7"}
         values: 3x9
       - {series: 'annulus_port_hangs_total{job="annulus-ill",node="acceptor1"}', values: 0+1x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-ill",what="client",le="0.1"}', values: 900000x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-ill",what="client",le="0.5"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-ill",what="client",le="+Inf"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-ill",what="log_write",le="0.1"}', values: 900000x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-ill",what="log_write",le="0.5"}', values: 900000+60x9}
+      - {series: 'annulus_latency_seconds_bucket{job="annulus-ill",what="log_write",le="+Inf"}', values: 900000+60x9}
+      - {series: 'annulus_stage_busy_seconds_total{job="annulus-ill"}', values: 0+59x9}
+      - {series: 'annulus_cpu_periods_total{job="annulus-ill"}', values: 0+600x9}
+      - {series: 'annulus_cpu_throttled_periods_total{job="annulus-ill"}', values: 0+400x9}
+      - {series: 'annulus_elections_won_total{job="annulus-ill"}', values: 0+1x9}
 
       - {series: 'up{job="database",instance="d"}', values: 0x9}
     promql_expr_test:
@@ -75,6 +95,11 @@ tests:
           - {labels: '{job="annulus-ill",alertname="AnnulusPacketsRefused"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusSlowCommand"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusPortNotWorking"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusHighLatency"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusSlowLogWrites"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusStageSaturated"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusCpuThrottled"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusFrequentElections"}', value: 1}
     alert_rule_test:
       - alertname: AnnulusSlowCommand
         eval_time: 8m

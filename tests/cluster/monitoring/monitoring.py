@@ -98,7 +98,7 @@ def pages_of_durable_cluster(nodes):
 
 def names_exist(pages):
     """Of rules and dashboard: a figure that was renamed would leave an alert silent for ever."""
-    served = set(re.findall(r"^# TYPE (\w+)", "\n".join(pages), re.M))
+    served = set(re.findall(r"^annulus_\w+", "\n".join(pages), re.M))
     for file in ("alerts.yml", "dashboard.json"):
         text = re.sub("annulus:lag_instances", "", (FILES / file).read_text())
         named = set(re.findall(r"\bannulus_\w+", text))
@@ -129,6 +129,10 @@ def watched(nodes):
         prometheus.eventually("the lag of both replicas", lambda: {
             one["metric"]["node"] for one in prometheus.ask(
                 "query", query="annulus:lag_instances")["result"]} == {"replica1", "replica2"})
+        for panel in json.loads((FILES / "dashboard.json").read_text())["panels"]:
+            for target in panel["targets"]:
+                answer = prometheus.ask("query", query=target["expr"].replace("$job", "annulus"))
+                assert answer["resultType"] == "vector", target
         prometheus.eventually("nothing fires", lambda: not prometheus.firing())
         nodes.kill("replica2")
         prometheus.eventually("an alert", lambda: prometheus.firing() == {"AnnulusNodeDown"})

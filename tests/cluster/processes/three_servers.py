@@ -111,7 +111,7 @@ def dev_runs_three_servers(cluster):
         cluster.serves()
         assert counter(found["acceptor1"], "stage.worker", "turns") == 0, "that is replica1's"
         dev.interrupt()
-    cluster.text = (cluster.directory / "cluster.toml").read_text()
+    cluster.text = re.sub(r"metrics = .*\n", "", (cluster.directory / "cluster.toml").read_text())
     expect(tomllib.loads(cluster.text)["cluster"]["mtu"], 9000)
 
 

@@ -82,7 +82,7 @@ void DemoReport::print_details(const EmbeddedResult& embedded) const {
         with_commas(embedded.executed_by_partition[i]));
   }
   say("\nThe following tables describe the cluster in one process.\n" + embedded.core_plan);
-  for (const auto& line : render_top({embedded.telemetry_before}, {embedded.telemetry_after})) {
+  for (const auto& line : render_tables({embedded.telemetry_before}, {embedded.telemetry_after})) {
     say(line);
   }
   std::printf("\n%-10s %16s %18s %18s\n", "REPLICA", "INSTANCE", "STATE HASH", "KEPT HASH");

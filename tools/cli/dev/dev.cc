@@ -17,6 +17,8 @@
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
+#include "tools/cli/dev/status_port.h"
+#include "tools/cli/health/status_page.h"
 #include "tools/cli/process/log_channel.h"
 #include "tools/cli/process/process_log.h"
 #include "tools/cli/process/signals.h"
@@ -84,6 +86,19 @@ Status wait_for_proxy_sessions(Cluster& cluster, const StopSignals& signals) {
                " s; 'annulus top' shows what its nodes wait for"};
 }
 
+ClusterView embedded_view(Cluster& cluster, const std::string& process) {
+  ClusterView view{process, process};
+  const std::vector<std::string> stopped = cluster.failed_nodes();
+  for (const NodeConfig& node : cluster.config().nodes) {
+    const bool runs = std::ranges::count(stopped, node.name) == 0;
+    view.nodes.push_back({node.name, process, node.kind, node.id, node.partitions,
+                          runs ? Presence::kUp : Presence::kDown, /*is_local=*/true});
+    view.acceptors += node.kind == NodeKind::kAcceptor ? 1 : 0;
+    view.acceptors_heard += node.kind == NodeKind::kAcceptor && runs ? 1 : 0;
+  }
+  return view;
+}
+
 Result<ClusterOptions> embedded_options(const DevArguments& arguments) {
   ClusterOptions options;
   options.durability = arguments.durability == "disk" ? Durability::kDisk : Durability::kMemory;
@@ -123,9 +138,13 @@ Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
   if (Status added = cluster.add_proxy(listen, arguments.password_file, arguments.tls); !added)
     return added;
   cluster.registry().add({"dev", "cluster", "output_lines_dropped", log_lines_dropped});
-  auto telemetry = TelemetryServer::start(cluster.registry(), "dev-" + std::to_string(port),
-                                          options.process.runtime, {});
+  const std::string name = "dev-" + std::to_string(port);
+  const dataplane::Endpoint metrics{dataplane::kLoopback, choose_status_port(port, 1)};
+  auto telemetry =
+      TelemetryServer::start(cluster.registry(), name, options.process.runtime, {metrics});
   if (!telemetry) return telemetry.error();
+  StatusPage page(cluster.registry(), [&] { return embedded_view(cluster, name); });
+  page.publish_on(*telemetry.value());
   if (Status started = cluster.start(); !started) return started;
   const std::string divided =
       options.partitions == 1
@@ -136,6 +155,9 @@ Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
       "telemetry %s\n",
       options.replicas, options.replicas == 1 ? "" : "s", divided.c_str(),
       arguments.durability.c_str(), cluster.plan().c_str(), telemetry.value()->path().c_str());
+  if (metrics.port != 0) {
+    std::printf("status page http://%s/\n", to_string(telemetry.value()->metrics()).c_str());
+  }
   std::fflush(stdout);
   // `annulus top` shows meanwhile how far a recovery is.
   std::packaged_task<Status()> wait([&] {
@@ -153,6 +175,7 @@ Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
   }
   while (awaited.wait_for(std::chrono::seconds(0)) != std::future_status::ready) {
     telemetry.value()->serve(-1, 2);
+    page.poll();
   }
   waiter.join();
   if (Status served = awaited.get(); !served) return served;
@@ -162,7 +185,7 @@ Status run_embedded(const DevArguments& arguments, const StopSignals& signals) {
   }
   std::printf("ready\n");
   std::fflush(stdout);
-  telemetry.value()->serve(signals.descriptor(), -1);
+  while (!telemetry.value()->serve(signals.descriptor(), 250)) page.poll();
   return {};
 }
 
@@ -229,6 +252,15 @@ void print_redis_ports(const ClusterConfig& cluster) {
   }
 }
 
+void print_status_pages(const Config& config) {
+  auto address = config.process.metrics;
+  if (address.port == 0) return;
+  for (const Server& server : servers_of(config.cluster)) {
+    std::printf("status page http://%s/ of %s\n", to_string(address).c_str(), server.name.c_str());
+    ++address.port;
+  }
+}
+
 /// Runs a ProcessCluster until a signal comes, and reports the processes that end and the warnings
 /// of the others. A disk cluster that the directory holds is started again.
 Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals& signals) {
@@ -243,6 +275,7 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
                 dataplane::to_string(client.address).c_str(), client.device.c_str());
   }
   print_redis_ports(cluster.config().cluster);
+  print_status_pages(cluster.config());
   Warnings warnings(family, cluster.config().cluster);
   std::printf("ready\n");
   std::fflush(stdout);
@@ -283,6 +316,7 @@ int run(DevArguments arguments) {
   } else {
     start_process_log();
     arguments.disk = disk;
+    arguments.status_page = true;
     arguments.memif = arguments.transport == "memif";
     arguments.hub_ports_more = offers_redis() ? 0 : 1;
     arguments.servers = !arguments.per_node;

@@ -18,6 +18,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/dev/dev.h"
+#include "tools/cli/dev/status_port.h"
 #include "tools/cli/node/server_process.h"
 #include "tools/cli/process/log_channel.h"
 #include "tools/cli/process/signals.h"
@@ -102,6 +103,15 @@ Status add_secret(const ProcessClusterOptions& options, const std::string& direc
   dataplane::auth::Keyring keyring;
   dataplane::auth::fill_random(keyring.current);
   return create_secret_file(cluster.secret_file, keyring);
+}
+
+void add_status_ports(Config& config) {
+  auto& metrics = config.process.metrics;
+  const bool was_chosen =
+      metrics.address == dataplane::kLoopback && metrics.port >= kStatusPortFirst;
+  if (metrics.port != 0 && !was_chosen) return;
+  const auto processes = static_cast<std::uint32_t>(servers_of(config.cluster).size());
+  metrics = {dataplane::kLoopback, choose_status_port(config.cluster.id, processes)};
 }
 
 Config make_config(const ProcessClusterOptions& options, const std::string& directory) {
@@ -335,6 +345,7 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
     cluster.config_.process.speculate_writes = options.speculate_writes;
   }
   if (!options.recovery.empty()) cluster.config_.process.recovery = options.recovery;
+  if (options.status_page) add_status_ports(cluster.config_);
   if (cluster.again_ && !options.memif) {
     if (Status renewed = renew_ports(nodes); !renewed) return renewed.error();
   }

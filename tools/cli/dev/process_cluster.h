@@ -53,6 +53,8 @@ struct ProcessClusterOptions {
   /// also has a proxy.
   std::uint32_t replicas = 0;
   std::uint32_t proxy_threads = 0;  // 0: as it was
+  /// The processes get metrics ports on 127.0.0.1, unless the user has put others into the file.
+  bool status_page = false;
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.

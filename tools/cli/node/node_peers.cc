@@ -282,6 +282,12 @@ std::uint32_t Peers::acceptors_heard() const {
   return heard_as(consensus::JoinKind::kAcceptor) + (votes_ ? 1 : 0);
 }
 
+std::optional<bool> Peers::hears(const consensus::Endpoint& endpoint) const {
+  const auto found = peers_.find(endpoint);
+  if (found == peers_.end()) return {};
+  return !found->second.silent && found->second.refusal.empty();
+}
+
 std::map<std::string, std::uint64_t> Peers::silent() const {
   std::map<std::string, std::uint64_t> all;
   for (const auto& [place, peer] : peers_) {

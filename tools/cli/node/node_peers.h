@@ -39,6 +39,8 @@ class Peers {
   std::uint32_t acceptors_heard() const;
   std::uint32_t acceptors() const { return acceptors_; }
   bool majority() const { return 2 * acceptors_heard() > acceptors_; }
+  /// Whether a node answers and can work with this one. It is empty if it has never been heard.
+  std::optional<bool> hears(const consensus::Endpoint& endpoint) const;
   /// For how many seconds nodes have been silent that were heard before, by address.
   std::map<std::string, std::uint64_t> silent() const;
   /// The addresses of the cluster's other acceptors that this node has not heard since its start.

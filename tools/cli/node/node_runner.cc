@@ -328,16 +328,17 @@ void NodeRunner::close_node() {
   readiness_.reset();
   status_.reset();
   node_.reset();
+  if (phase_ != Phase::kEnded) shared_.cores.restore_counters(shared_.registry, name_);
 }
 
 /// Frees the node's memory, files and UDP port at once, since the process may run on for long.
 void NodeRunner::end(Status outcome) {
+  phase_ = Phase::kEnded;
   close_node();
   // Alerts must still see a node that has failed.
   if (!outcome) shared_.registry.add({name_, "cluster", "serves", [] { return std::uint64_t{0}; }});
   context_.reset();
   outcome_ = std::move(outcome);
-  phase_ = Phase::kEnded;
 }
 
 }  // namespace annulus::tools

@@ -52,6 +52,8 @@ class NodeRunner {
   Phase phase() const { return phase_; }
   const std::string& name() const { return name_; }
   NodeKind kind() const { return kind_; }
+  /// Returns null while the node starts, and after it has ended.
+  const NodeStatus* status() const { return status_ ? &*status_ : nullptr; }
   /// Whether it runs, and has begun to do its part.
   bool ready() const { return readiness_ && readiness_->ready(); }
   /// Whether a service manager need not wait for it any longer.

@@ -413,6 +413,11 @@ std::string NodeStatus::replica_misses() const {
          " instances are left";
 }
 
+std::optional<consensus::Configuration> NodeStatus::members() const {
+  if (runs_.acceptor() == nullptr || runs_.standing() == consensus::Standing::kJoining) return {};
+  return consensus::decode(runs_.acceptor()->board().read(), {});
+}
+
 bool NodeStatus::serves() const {
   return waits_.empty() ||
          (runs_.acceptor() != nullptr && runs_.standing() == consensus::Standing::kMember);

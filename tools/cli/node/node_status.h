@@ -44,6 +44,9 @@ class NodeStatus {
   const std::string& waits() const { return waits_; }
   /// Whether it does its part. An acceptor does as soon as it votes, whoever else is there.
   bool serves() const;
+  const Peers& peers() const { return peers_; }
+  /// Returns the present members, if the node is an acceptor and one of them.
+  std::optional<consensus::Configuration> members() const;
   /// Another replica is fetching its state from this one.
   bool gives_state() const { return given_.within(std::chrono::seconds(2)); }
 

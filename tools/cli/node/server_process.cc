@@ -15,8 +15,10 @@
 #include "tools/cli/backup/frame_tunnel.h"
 #include "tools/cli/cluster/survey_relay.h"
 #include "tools/cli/commands.h"
+#include "tools/cli/health/status_page.h"
 #include "tools/cli/node/node_runner.h"
 #include "tools/cli/node/predecessor.h"
+#include "tools/cli/node/server_view.h"
 #include "tools/cli/process/process_log.h"
 #include "tools/cli/process/signals.h"
 
@@ -106,6 +108,8 @@ class ServerProcess {
   RequestGuard guard_;
   std::unique_ptr<TelemetryServer> telemetry_;
   std::vector<std::unique_ptr<NodeRunner>> runners_;
+  StatusPage page_{registry_,
+                   [this] { return view_from_server(config_.cluster, server_, runners_); }};
   std::set<std::string> told_ready_;
   bool told_plan_ = false;
   bool told_all_ready_ = false;
@@ -169,6 +173,7 @@ Status ServerProcess::open() {
                                          metrics_address(config_, server_));
   if (!telemetry) return telemetry.error();
   telemetry_ = std::move(telemetry).value();
+  page_.publish_on(*telemetry_);
   if (relay_ != nullptr) {
     telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
       relay_->ask(query, std::move(reply));
@@ -263,6 +268,7 @@ void ServerProcess::step() {
   if (relay_ != nullptr) relay_->poll();
   if (tunnel_ != nullptr) tunnel_->poll();
   for (const auto& runner : runners_) step(*runner);
+  page_.poll();
   if (stopping_) stop();
   if (!stopping_ && runners_.size() == server_.nodes.size()) announce();
   std::fflush(stdout);

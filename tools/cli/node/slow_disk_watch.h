@@ -11,6 +11,8 @@ namespace annulus::tools {
 
 class SlowDiskWatch {
  public:
+  static constexpr std::uint64_t kSlow = 100 * kMillisecond;
+
   /// Takes the nanoseconds of all writes since the start, about once a second. A period without
   /// writes changes nothing.
   void note(dataplane::Histogram::Snapshot writes) {
@@ -27,8 +29,6 @@ class SlowDiskWatch {
   }
 
  private:
-  static constexpr std::uint64_t kSlow = 100 * kMillisecond;
-
   dataplane::Histogram::Snapshot seen_;
   std::uint64_t last_median_ns_ = 0;
   std::uint64_t lasting_ns_ = 0;

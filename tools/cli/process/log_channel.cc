@@ -21,7 +21,7 @@ constexpr std::string_view kTimestampForm = "0000-00-00T00:00:00Z ";
 /// Scripts wait for these lines or take addresses from them, so they get no timestamp.
 bool is_for_scripts(std::string_view line) {
   return line == "ready" || line.starts_with("telemetry ") || line.starts_with("metrics http") ||
-         line.starts_with("a client may have address ");
+         line.starts_with("status page ") || line.starts_with("a client may have address ");
 }
 
 void await_descriptor(int descriptor, short event) {

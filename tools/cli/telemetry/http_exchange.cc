@@ -53,6 +53,8 @@ std::optional<HttpRequest> accept_request(int listener) {
     if (received <= 0) break;
     text.append(part.data(), static_cast<std::size_t>(received));
   }
+  // A browser connects in advance, and would take a reply for that of its next request.
+  if (text.empty()) return std::nullopt;
   constexpr std::string_view kGet = "GET ";
   const std::size_t end = text.find_first_of(" \r\n", kGet.size());
   // A query that was cut off could be taken for another one.

@@ -6,7 +6,9 @@
 #include <set>
 
 #include "dataplane/clock.h"
+#include "dataplane/cpu_quota.h"
 #include "node/assembly/slow_command_watch.h"
+#include "statemachine/execution/wait_gauge_names.h"
 #include "tools/cli/telemetry/heap_statistics.h"
 #include "tools/cli/telemetry/telemetry.h"
 
@@ -98,6 +100,14 @@ constexpr Metric kMetrics[] = {
      "Times that the acceptor became the coordinator."},
     {"worker", "commands", "", "commands_total", "counter", 1,
      "Commands that the replica has taken from the order."},
+    {"worker", "all_waited", "", "all_workers_waits_total", "counter", 1,
+     "Times that all workers of the replica waited for one command."},
+    {"worker", "all_waited_ns", "", "all_workers_wait_seconds_total", "counter", 1e-9,
+     "Time in which all workers of the replica waited for one command."},
+    {"worker", "guessed", "", "optimistic_commands_total", "counter", 1,
+     "Commands, such as scripts, that began on the worker of the keys that they name."},
+    {"worker", "escaped", "", "escaped_commands_total", "counter", 1,
+     "Optimistic commands that needed other keys, and ran again while all workers waited."},
     {"proxy", "ready", "", "proxy_ready", "gauge", 1,
      "1 while the proxy can get commands ordered and is not stopping."},
     {"proxy", "pops_lost", "", "pops_lost_total", "counter", 1,
@@ -124,6 +134,11 @@ constexpr Metric kMetrics[] = {
     {"proxy", "tls_handshakes", "", "tls_handshakes_total", "counter", 1,
      "TLS handshakes that the proxy has completed."},
 };
+
+/// The upper bounds of the buckets of annulus_latency_seconds.
+constexpr double kLatencyBounds[] = {1e-5,   2.5e-5, 5e-5, 1e-4,  2.5e-4, 5e-4, 1e-3,
+                                     2.5e-3, 5e-3,   0.01, 0.025, 0.05,   0.1,  0.25,
+                                     0.5,    1,      2.5,  5,     10};
 
 const Metric* find(const std::string& stage, const std::string& figure) {
   const auto* const found = std::find_if(
@@ -171,6 +186,9 @@ class Page {
                  label_value(node.substr(replica.size() + 1)) + ",command=" + label_value(figure),
              number(static_cast<double>(value) / 1'000));
       return;
+    }
+    if (stage == statemachine::kWaitCountStage || stage == statemachine::kWaitNanosStage) {
+      return add_wait_cause(node, figure, stage == statemachine::kWaitNanosStage, value);
     }
     if (figure.starts_with("drop") || figure.starts_with("rx_drop_") ||
         figure.starts_with("tx_drop_")) {
@@ -221,6 +239,16 @@ class Page {
     }
     sample(name, "summary", help, "_sum", label, number(sum));
     sample(name, "summary", help, "_count", label, std::to_string(snapshot.count));
+    if (time) add_latency(label, snapshot, sum);
+  }
+
+  void add(const dataplane::CpuThrottling& throttling) {
+    sample("cpu_periods_total", "counter",
+           "Periods of the CPU quota in which the process's control group has run.", "", "",
+           std::to_string(throttling.periods));
+    sample("cpu_throttled_periods_total", "counter",
+           "Periods in which that group has used up its CPU quota, and was paused.", "", "",
+           std::to_string(throttling.throttled));
   }
 
   /// The heap belongs to the process, so these samples name no node.
@@ -245,6 +273,37 @@ class Page {
   }
 
  private:
+  void add_wait_cause(const std::string& node, const std::string& cause, bool is_time,
+                      std::uint64_t value) {
+    const std::string label =
+        "node=" + label_value(node_of_label(node)) + ",cause=" + label_value(cause);
+    if (is_time) {
+      sample("wait_cause_seconds_total", "counter",
+             "Time in which all workers waited, for the worst scripts and commands.", "", label,
+             number(static_cast<double>(value) / 1e9));
+    } else {
+      sample("wait_cause_calls_total", "counter",
+             "Times that all workers waited, for the worst scripts and commands.", "", label,
+             std::to_string(value));
+    }
+  }
+  void add_latency(const std::string& label, const Histogram::Snapshot& snapshot, double sum) {
+    const auto part = [&](const char* suffix, const std::string& more, const std::string& value) {
+      sample("latency_seconds", "histogram", "Durations; the label 'what' names the operation.",
+             suffix, label + more, value);
+    };
+    std::uint32_t bucket = 0;
+    std::uint64_t within = 0;
+    for (const double bound : kLatencyBounds) {
+      while (static_cast<double>(Histogram::bucket_top(bucket)) <= bound * 1e9) {
+        within += snapshot.buckets[bucket++];
+      }
+      part("_bucket", ",le=" + label_value(number(bound)), std::to_string(within));
+    }
+    part("_bucket", ",le=\"+Inf\"", std::to_string(snapshot.count));
+    part("_sum", "", number(sum));
+    part("_count", "", std::to_string(snapshot.count));
+  }
   static std::string labels(const std::string& node, const std::string& stage, const char* which,
                             const std::string& value) {
     return "node=" + label_value(node) + ",stage=" + label_value(stage) + "," + which + "=" +
@@ -276,6 +335,7 @@ std::string prometheus_text(const Registry& registry) {
   }
   for (const Registry::NamedHistogram& named : registry.histograms()) page.add(named);
   if (const auto heap = heap_statistics()) page.add(*heap);
+  page.add(dataplane::cpu_throttling());
   return page.text();
 }
 

@@ -50,12 +50,20 @@ void answer_readiness(const Registry& registry, TelemetryReply& reply) {
   reply.send(faults, "text/plain", "503 Service Unavailable");
 }
 
-/// The metrics port has no password, so this function is given only the registry, and only to read.
+bool answer_published(const TelemetryServer::Publications& published, HttpRequest& request) {
+  const auto found = published.find(request.path);
+  if (found == published.end()) return false;
+  request.reply.send(found->second.answer(request.query), found->second.content_type);
+  return true;
+}
+
+/// The metrics port has no password, so this function is given only what anybody may read.
 /// It cannot reach the handlers of the telemetry sockets, which change the membership, pause a
 /// worker or send packets.
-void answer_metrics_request(int listener, const Registry& registry, const std::string& process) {
+void answer_metrics_request(int listener, const Registry& registry, const std::string& process,
+                            const TelemetryServer::Publications& published) {
   std::optional<HttpRequest> request = accept_request(listener);
-  if (!request) return;
+  if (!request || answer_published(published, *request)) return;
   if (request->path == "/metrics") {
     request->reply.send(prometheus_text(registry), kPrometheusContentType);
   } else if (request->path == "/json") {
@@ -64,7 +72,7 @@ void answer_metrics_request(int listener, const Registry& registry, const std::s
     answer_readiness(registry, request->reply);
   } else {
     request->reply.send(
-        "This port is read-only. It serves /metrics (Prometheus), /json and /ready.\n",
+        "This port is read-only. It serves / (status), /metrics (Prometheus), /json and /ready.\n",
         "text/plain", "404 Not Found");
   }
 }
@@ -233,7 +241,8 @@ bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
       if (((polled++)->revents & POLLIN) != 0) handed_over |= answer_one(node, socket);
     }
     for (; polled != waiting.end(); ++polled) {
-      if ((polled->revents & POLLIN) != 0) answer_metrics_request(polled->fd, registry_, process_);
+      if ((polled->revents & POLLIN) == 0) continue;
+      answer_metrics_request(polled->fd, registry_, process_, published_);
     }
     if (handed_over) return false;
   }
@@ -241,7 +250,7 @@ bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
 
 bool TelemetryServer::answer_one(const std::string& node, const Socket& socket) {
   std::optional<HttpRequest> request = accept_request(socket.listener.get());
-  if (!request) return false;
+  if (!request || answer_published(published_, *request)) return false;
   TelemetryReply& reply = request->reply;
   if (const auto later = later_answers_.find(request->path); later != later_answers_.end()) {
     later->second(request->query, std::move(reply));

@@ -53,13 +53,18 @@ std::string default_runtime_directory();
 
 /// Answers `GET /json`, `GET /metrics` and each node's own paths on that node's unix socket, which
 /// only the process's user can open. `/json` leaves the other nodes out; `/metrics` has all of
-/// them. The metrics port answers only `/json`, `/metrics` and `/ready`.
+/// them. The metrics port answers only `/json`, `/metrics`, `/ready` and what is published.
 class TelemetryServer {
  public:
   /// Answers `GET PATH?QUERY` by what it returns for QUERY, on the thread that serves.
   using Answer = std::function<std::string(const std::string& query)>;
   using Answers = std::map<std::string, Answer>;  // by PATH
   using LaterAnswer = std::function<void(const std::string& query, TelemetryReply reply)>;
+  struct Publication {
+    std::string content_type;
+    Answer answer;
+  };
+  using Publications = std::map<std::string, Publication>;  // by PATH
 
   /// A server without unix sockets so far.
   static Result<std::unique_ptr<TelemetryServer>> open(const dataplane::Registry& registry,
@@ -81,6 +86,11 @@ class TelemetryServer {
   Status add_socket(const std::string& node, Answers answers);
   /// Closes the node's socket, if it has one.
   void remove_socket(const std::string& node);
+  /// Serves `path` on all sockets and on the metrics port. That has no password, so `answer` must
+  /// change nothing, send nothing and reveal no stored data.
+  void publish(const std::string& path, const std::string& content_type, Answer answer) {
+    published_[path] = {content_type, std::move(answer)};
+  }
   /// Hands requests for `path` over to be answered later.
   void answer_later(const std::string& path, LaterAnswer answer) {
     later_answers_[path] = std::move(answer);
@@ -113,6 +123,7 @@ class TelemetryServer {
   std::map<std::string, Socket> sockets_;  // by node
   std::set<std::string> nodes_;            // that have or had a socket
   std::map<std::string, LaterAnswer> later_answers_;
+  Publications published_;
 };
 
 /// Sends `GET what`, and returns the connection for the reply. Its calls block for `patience`.

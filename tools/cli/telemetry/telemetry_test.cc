@@ -105,6 +105,18 @@ TEST_F(TelemetryTest, ServesPrometheusOverTcp) {
   }
 }
 
+TEST_F(TelemetryTest, LatenciesAreCumulativeHistograms) {
+  latency_.record(300 * kMillisecond);
+  latency_.record(60 * kSecond);
+  const std::string page = prometheus_text(registry_);
+  const std::string bucket =
+      R"(annulus_latency_seconds_bucket{node="replica1",what="executed",le=)";
+  for (const char* rest : {"\"1e-05\"} 100\n", "\"0.25\"} 100\n", "\"0.5\"} 101\n", "\"10\"} 101\n",
+                           "\"+Inf\"} 102\n"}) {
+    EXPECT_NE(page.find(bucket + rest), std::string::npos) << rest << page;
+  }
+}
+
 TEST_F(TelemetryTest, AReplicaTellsItsStateAtAnInstance) {
   start({}, [](const std::string& query) {
     const std::uint64_t at = std::stoull(query.substr(query.find('=') + 1));
@@ -153,6 +165,8 @@ TEST_F(TelemetryTest, ASilentClientHoldsUpNobodyForLong) {
   server_->path().copy(address.sun_path, sizeof address.sun_path - 1);
   ASSERT_EQ(connect(silent, reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
   EXPECT_TRUE(fetch_telemetry(server_->path()).ok());
+  char byte = 0;
+  EXPECT_EQ(recv(silent, &byte, 1, 0), 0) << "there is no reply without a request";
   close(silent);
 }
 

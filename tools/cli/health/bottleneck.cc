@@ -1,9 +1,9 @@
-#include "tools/cli/top/bottleneck.h"
+#include "tools/cli/health/bottleneck.h"
 
 #include <algorithm>
-#include <cmath>
 
 #include "dataplane/core_map.h"
+#include "tools/cli/health/units.h"
 
 namespace annulus::tools {
 namespace {
@@ -11,8 +11,9 @@ namespace {
 constexpr double kSaturated = 0.8;
 /// A stage would gain from a CPU of its own if others take more than this of the shared one.
 constexpr double kNeighbourShare = 0.15;
-
-std::string percent_text(double share) { return std::to_string(std::lround(100 * share)) + " %"; }
+/// A thread that gets less time than this may find work in every turn even under a light load.
+constexpr double kStarvedBusyMin = 0.25;
+constexpr double kNeverIdleTurns = 0.9;
 
 std::string advice_for(const StageLoad& busiest, std::span<const StageLoad> stages) {
   const std::string role = dataplane::role_of(busiest.stage);
@@ -49,13 +50,28 @@ std::string advice_for(const StageLoad& busiest, std::span<const StageLoad> stag
 
 }  // namespace
 
-std::vector<std::string> describe_bottleneck(std::span<const StageLoad> stages) {
+std::vector<StageLoad> stage_loads(const Period& period) {
+  constexpr std::string_view kPrefix = "stage.";
+  std::vector<StageLoad> loads;
+  for (const auto& [key, cpu] : period.now.values) {
+    if (key.name != "cpu" || !key.stage.starts_with(kPrefix)) continue;
+    StageLoad& load = loads.emplace_back(StageLoad{key.node, key.stage.substr(kPrefix.size()), cpu});
+    const FigureKey turns{key.node, key.stage, "turns"};
+    // A turn counts when it ends. A batch of scripts can make one last for the whole period.
+    const bool is_in_one_turn = period.seconds() >= 1 && period.now.value(turns) != 0 && period.growth(turns) == 0 && dataplane::role_of(load.stage) == "worker";
+    const double cycles = period.rate({key.node, key.stage, "useful_cycles"});
+    load.busy = is_in_one_turn ? 1 : std::min(cycles / period.now.cycles_per_second, 1.0);
+    load.is_never_idle = period.growth({key.node, key.stage, "useful_turns"}) > kNeverIdleTurns * period.growth(turns);
+  }
+  std::ranges::stable_sort(loads, {}, &StageLoad::cpu);
+  return loads;
+}
+
+std::optional<Finding> describe_bottleneck(std::span<const StageLoad> stages) {
   if (stages.empty()) return {};
   const auto core_busy = [&](const StageLoad& stage) {
     double sum = 0;
-    for (const StageLoad& other : stages) {
-      if (other.process == stage.process && other.cpu == stage.cpu) sum += other.busy;
-    }
+    for (const StageLoad& other : stages) sum += other.cpu == stage.cpu ? other.busy : 0;
     return sum;
   };
   const StageLoad& busiest = *std::ranges::max_element(stages, {}, [&](const StageLoad& stage) {
@@ -64,18 +80,23 @@ std::vector<std::string> describe_bottleneck(std::span<const StageLoad> stages) 
   const double core = core_busy(busiest);
   const std::string name = busiest.node + "." + busiest.stage;
   const std::string cpu = "CPU " + std::to_string(busiest.cpu);
+  if (core < (busiest.is_never_idle ? kStarvedBusyMin : kSaturated)) {
+    return Finding{Finding::Level::kNote, "none",
+                   "Nothing here is the limit: " + cpu + ", with " + name + ", is busiest at " +
+                       percent_text(core) + "."};
+  }
+  Finding limit{
+      Finding::Level::kLimit, "stage",
+      "The limit is " + name + ", which is busy " + percent_text(busiest.busy) + " on " + cpu,
+      advice_for(busiest, stages)};
   if (core < kSaturated) {
-    return {"No stage here is the limit: " + cpu + ", with " + name + ", is the busiest at " +
-            percent_text(core) + "."};
+    limit.advice = "Other processes take the rest of that CPU, so give this one CPUs of its own.";
+  } else if (core - busiest.busy > kNeighbourShare) {
+    limit.text += ", where other stages take " + percent_text(core - busiest.busy);
+    limit.advice = "Give " + dataplane::role_of(busiest.stage) + " a CPU of its own in [cores].";
   }
-  const std::string limit =
-      "The limit is " + name + ", which is busy " + percent_text(busiest.busy);
-  if (core - busiest.busy > kNeighbourShare) {
-    return {limit + " on " + cpu + ", where other stages take " +
-                percent_text(core - busiest.busy) + ".",
-            "Give " + dataplane::role_of(busiest.stage) + " a CPU of its own in [cores]."};
-  }
-  return {limit + " on " + cpu + ".", advice_for(busiest, stages)};
+  limit.text += ".";
+  return limit;
 }
 
 }  // namespace annulus::tools
