@@ -21,6 +21,7 @@ embed = static_library('embed', files(
     'assembly/routing.cc',
     'assembly/services.cc',
     'assembly/slow_command_watch.cc',
+    'assembly/wait_gauges.cc',
     'assembly/version_support.cc',
   ), link_with: [proxy, recovery], kwargs: here)
 

@@ -24,6 +24,8 @@ class Proxy {
   std::span<const std::unique_ptr<ProxyThread>> threads() const { return threads_; }
   std::uint16_t port() const { return shared_.port; }
   std::uint16_t sentinel_port() const { return shared_.sentinel_port; }
+  /// Lets INFO describe the workers of this process. Call it before the threads run.
+  void set_registry(const dataplane::Registry& registry) { shared_.registry = &registry; }
 
   // Any thread may call these three.
   Health health() const { return proxy_health(shared_); }

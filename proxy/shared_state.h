@@ -93,6 +93,7 @@ struct SharedState {
   std::uint16_t port = 0;           // on which the proxy listens
   std::uint16_t sentinel_port = 0;  // 0 if it has none
   std::vector<ThreadState*> threads{};
+  const dataplane::Registry* registry = nullptr;  // of the process, if it has one
 
   // These change only under a ThreadPause.
   Settings settings{options.clients_max, options.idle_timeout_seconds};

@@ -25,6 +25,7 @@
 #include "node/assembly/routing.h"
 #include "node/assembly/slow_command_watch.h"
 #include "node/assembly/version_support.h"
+#include "node/assembly/wait_gauges.h"
 #include "node/config/partitions.h"
 #include "proxy/proxy.h"
 #include "recovery/recovery_roles.h"
@@ -274,7 +275,11 @@ class ReplicaHost final : public Node {
                   [this] { return std::uint64_t{replies_.size()}; }});
   }
   Status start_watching(dataplane::Registry& registry) override {
-    return slow_commands_.emplace(name(), engine_.traces(), registry).start();
+    slow_commands_.emplace(name(), engine_.traces(), registry);
+    if (engine_.other_workers().empty()) return slow_commands_->start();
+    return slow_commands_->start([this, gauges = std::make_shared<WaitGauges>(name(), registry)] {
+      gauges->update(engine_.counters(), engine_.wait_causes().snapshot());
+    });
   }
 
  private:
@@ -357,6 +362,7 @@ class ProxyHost final : public Node {
   void begin_stop() override { proxy_->begin_stop(); }
   bool is_drained() const override { return proxy_->is_drained(); }
   void add_counters(dataplane::Registry& registry) override {
+    proxy_->set_registry(registry);
     registry.add(name(), "proxy", proxy_->counters());
     registry.add({name(), "proxy", "ready",
                   [this] { return std::uint64_t{proxy_->health() == proxy::Health::kReady}; }});

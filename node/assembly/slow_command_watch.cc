@@ -45,7 +45,8 @@ SlowCommandWatch::~SlowCommandWatch() {
   }
 }
 
-Status SlowCommandWatch::start() {
+Status SlowCommandWatch::start(std::function<void()> on_check) {
+  on_check_ = std::move(on_check);
   return dataplane::start_background_thread(thread_, "command-watch",
                                             "to watch the workers of " + node_, [this] { run(); });
 }
@@ -60,6 +61,7 @@ void SlowCommandWatch::run() {
         std::min(std::chrono::round<Duration>(now - checked_at), 3 * kCheckWorkersEvery);
     checked_at = now;
     for (Worker& worker : workers_) check(worker, elapsed);
+    if (on_check_) on_check_();
   }
 }
 

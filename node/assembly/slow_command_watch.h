@@ -6,6 +6,7 @@
 #include <atomic>
 #include <chrono>
 #include <condition_variable>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -34,7 +35,8 @@ class SlowCommandWatch {
   SlowCommandWatch& operator=(const SlowCommandWatch&) = delete;
   ~SlowCommandWatch();
 
-  Status start();
+  /// The thread also calls `on_check`, if there is one, ten times a second.
+  Status start(std::function<void()> on_check = {});
 
  private:
   using Duration = std::chrono::milliseconds;
@@ -63,6 +65,7 @@ class SlowCommandWatch {
   const std::string node_;
   dataplane::Registry& registry_;
   std::vector<Worker> workers_;  // the watch's thread only
+  std::function<void()> on_check_;
   std::mutex mutex_;
   std::condition_variable stop_requested_;
   bool stopping_ = false;  // guarded by mutex_

@@ -12,6 +12,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/administration/thread_pause.h"
 #include "proxy/connection/connection_table.h"
+#include "statemachine/execution/wait_gauge_names.h"
 
 namespace annulus::proxy {
 namespace {
@@ -229,6 +230,34 @@ void describe_errors(const ThreadPause& pause, Text& text) {
   }
 }
 
+/// Covers the replicas of this process that have several workers. Each figure is their highest.
+void describe_workers(const dataplane::Registry& registry, Text& text) {
+  using ByName = std::map<std::string, std::uint64_t>;
+  std::map<std::string, ByName> stages;
+  ByName& total = stages[statemachine::kWaitTotalStage];
+  ByName& calls = stages[statemachine::kWaitCountStage];
+  const ByName& nanos = stages[statemachine::kWaitNanosStage];
+  for (const dataplane::Registry::Gauge& gauge : registry.gauges()) {
+    if (!stages.contains(gauge.stage)) continue;  // Other gauges are not safe on this thread.
+    std::uint64_t& highest = stages[gauge.stage][gauge.name];
+    highest = std::max(highest, gauge.read());
+  }
+  if (total.empty()) return;
+  text.section("Workers");
+  text.field("all_workers_wait_ratio",
+             std::to_string(static_cast<double>(total["recent_ppm"]) / 1e6));
+  text.field("all_workers_wait_calls", total["count"]);
+  text.field("all_workers_wait_usec", total["nanos"] / 1'000);
+  std::multimap<std::uint64_t, std::string, std::greater<>> worst_first;
+  for (const auto& [cause, time] : nanos) worst_first.emplace(time, cause);
+  int rank = 0;
+  for (const auto& [time, cause] : worst_first) {
+    text.field("wait_cause_" + std::to_string(rank++),
+               "cause=" + cause + ",calls=" + std::to_string(calls[cause]) +
+                   ",usec=" + std::to_string(time / 1'000));
+  }
+}
+
 /// `expiring` is used only if the cluster has not counted by database.
 void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& text) {
   if (!store.keys && !store.databases) return;
@@ -288,6 +317,9 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
     for (std::size_t i = 0; i < names.size(); ++i) {
       text.field(names[i], total_count(state.shared, static_cast<ProxyCounter>(i)));
     }
+  }
+  if (wanted(arguments, "workers") && state.shared.registry != nullptr) {
+    describe_workers(*state.shared.registry, text);
   }
   if (wanted(arguments, "keyspace")) describe_keyspace(store, state.expiring_keys, text);
   writer.verbatim(text.text());

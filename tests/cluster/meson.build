@@ -71,6 +71,7 @@ foreach name, command : {
   'thread_limit': [files('processes/thread_limit.py'), annulus],
   'tidied_config_disk': [files('configuration/tidied_config.py'), annulus, 'disk'],
   'tidied_config_memory': [files('configuration/tidied_config.py'), annulus, 'memory'],
+  'worker_waits': [files('monitoring/worker_waits.py'), annulus],
   'transfer_sources': [files('faults/transfer_sources.py'), annulus],
   'upgrade_disk': [files('operations/upgrade.py'), two_releases, 'disk'],
   'upgrade_memory': [files('operations/upgrade.py'), two_releases, 'memory'],

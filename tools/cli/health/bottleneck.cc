@@ -55,13 +55,17 @@ std::vector<StageLoad> stage_loads(const Period& period) {
   std::vector<StageLoad> loads;
   for (const auto& [key, cpu] : period.now.values) {
     if (key.name != "cpu" || !key.stage.starts_with(kPrefix)) continue;
-    StageLoad& load = loads.emplace_back(StageLoad{key.node, key.stage.substr(kPrefix.size()), cpu});
+    StageLoad& load =
+        loads.emplace_back(StageLoad{key.node, key.stage.substr(kPrefix.size()), cpu});
     const FigureKey turns{key.node, key.stage, "turns"};
     // A turn counts when it ends. A batch of scripts can make one last for the whole period.
-    const bool is_in_one_turn = period.seconds() >= 1 && period.now.value(turns) != 0 && period.growth(turns) == 0 && dataplane::role_of(load.stage) == "worker";
+    const bool is_in_one_turn = period.seconds() >= 1 && period.now.value(turns) != 0 &&
+                                period.growth(turns) == 0 &&
+                                dataplane::role_of(load.stage) == "worker";
     const double cycles = period.rate({key.node, key.stage, "useful_cycles"});
     load.busy = is_in_one_turn ? 1 : std::min(cycles / period.now.cycles_per_second, 1.0);
-    load.is_never_idle = period.growth({key.node, key.stage, "useful_turns"}) > kNeverIdleTurns * period.growth(turns);
+    load.is_never_idle = period.growth({key.node, key.stage, "useful_turns"}) >
+                         kNeverIdleTurns * period.growth(turns);
   }
   std::ranges::stable_sort(loads, {}, &StageLoad::cpu);
   return loads;

@@ -109,7 +109,8 @@ void add_load(const Period& period, json& report) {
 }
 
 /// "done" is null while a replica replays the log, whose end keeps moving.
-void add_recoveries(const ClusterView& view, const Period& period, const std::map<std::string, double>& classes_to_load, json& report) {
+void add_recoveries(const ClusterView& view, const Period& period,
+                    const std::map<std::string, double>& classes_to_load, json& report) {
   json& recoveries = report["recoveries"] = json::array();
   for (const NodeView& node : view.nodes) {
     if (node.kind != NodeKind::kReplica) continue;
@@ -123,9 +124,9 @@ void add_recoveries(const ClusterView& view, const Period& period, const std::ma
     const double left = figure("order", "decided_instance") - figure("worker", "executed_instance");
     if (missing != 0) {
       const std::string text =
-          node.name + " has " + whole(missing) + " key classes left to load. It has read " + whole(figure("loader", "bytes_from_disk") / (1 << 20)) +
-          " MiB from its disk and " + whole(figure("loader", "bytes_from_peers") / (1 << 20)) +
-          " MiB from other replicas.";
+          node.name + " has " + whole(missing) + " key classes left to load. It has read " +
+          whole(figure("loader", "bytes_from_disk") / (1 << 20)) + " MiB from its disk and " +
+          whole(figure("loader", "bytes_from_peers") / (1 << 20)) + " MiB from other replicas.";
       recoveries.push_back({{"text", text}, {"done", 1 - missing / classes}});
     } else if (!node.waits.empty() && left > 0) {
       const std::string text = node.name + " has " + whole(left) +

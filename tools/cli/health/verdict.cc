@@ -115,11 +115,11 @@ void find_full_stores(const Figures& figures, Findings& findings) {
     const double share =
         static_cast<double>(store.used_bytes) / static_cast<double>(store.limit_bytes);
     if (share < kStoreNearlyFull) continue;
-    findings.push_back({Level::kProblem, "memory",
-                        "The store " + store.service + " is " +
-                            (share < kStoreFull ? "nearly full" : "full") + ": writes beyond its " +
-                            std::to_string(store.limit_bytes >> 20) + " MiB are refused.",
-                        "Delete keys, or raise memory_mb, and maxmemory if CONFIG SET has lowered it."});
+    findings.push_back(
+        {Level::kProblem, "memory",
+         "The store " + store.service + " is " + (share < kStoreFull ? "nearly full" : "full") +
+             ": writes beyond its " + std::to_string(store.limit_bytes >> 20) + " MiB are refused.",
+         "Delete keys, or raise memory_mb, and maxmemory if CONFIG SET has lowered it."});
   }
 }
 
@@ -217,7 +217,9 @@ void find_limits(const ClusterView& view, const Period& period, Findings& findin
   if (!stage || !findings.empty()) return;
   if (static_cast<double>(period.recorded("client_ns").at(0.5)) >= kSlowReplyNanos) {
     const bool is_crowded = period.total_rate("core", "stalled_nanos") >= kCrowdedStallNanos;
-    stage->advice = is_crowded ? "Commands are slow and the cores stall; see what else uses these CPUs." : "Commands are slow all the same, so look at the other servers.";
+    stage->advice = is_crowded
+                        ? "Commands are slow and the cores stall; see what else uses these CPUs."
+                        : "Commands are slow all the same, so look at the other servers.";
   }
   findings.push_back(*stage);
 }

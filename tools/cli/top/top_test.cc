@@ -76,7 +76,9 @@ TEST(Top, TheProgressOfARecoveryLeavesOutEmptyClasses) {
   std::uint64_t missing = 200;
   registry.add({"replica1", "loader", "classes", [] { return std::uint64_t{4'000}; }});
   registry.add({"replica1", "loader", "classes_missing", [&] { return missing; }});
-  StatusPage page(registry, [] { return ClusterView{"c", "server1", {{"replica1", "server1", NodeKind::kReplica}}}; });
+  StatusPage page(registry, [] {
+    return ClusterView{"c", "server1", {{"replica1", "server1", NodeKind::kReplica}}};
+  });
   std::this_thread::sleep_for(std::chrono::seconds(1));
   page.poll();
   missing = 150;
