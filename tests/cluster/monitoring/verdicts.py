@@ -83,7 +83,7 @@ class Watched:
 
 
 def saturated_worker(cluster):
-    load = cluster.load("EVAL", BUSY_SCRIPT, 1, "counter", clients=20)
+    load = cluster.load("EVAL", BUSY_SCRIPT, 1, "counter", clients=40)
     with cluster.naming(r"The limit is replica1\.worker, which is busy \d+ %"):
         load.stop()
 

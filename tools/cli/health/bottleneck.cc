@@ -14,6 +14,8 @@ constexpr double kNeighbourShare = 0.15;
 /// A thread that gets less time than this may find work in every turn even under a light load.
 constexpr double kStarvedBusyMin = 0.25;
 constexpr double kNeverIdleTurns = 0.9;
+constexpr double kBlockingBusyMin = 0.4;
+constexpr double kLongTurnSeconds = 0.02;
 
 std::string advice_for(const StageLoad& busiest, std::span<const StageLoad> stages) {
   const std::string role = dataplane::role_of(busiest.stage);
@@ -64,8 +66,9 @@ std::vector<StageLoad> stage_loads(const Period& period) {
                                 dataplane::role_of(load.stage) == "worker";
     const double cycles = period.rate({key.node, key.stage, "useful_cycles"});
     load.busy = is_in_one_turn ? 1 : std::min(cycles / period.now.cycles_per_second, 1.0);
-    load.is_never_idle = period.growth({key.node, key.stage, "useful_turns"}) >
-                         kNeverIdleTurns * period.growth(turns);
+    const double useful_turns = period.rate({key.node, key.stage, "useful_turns"});
+    load.is_never_idle = useful_turns > kNeverIdleTurns * period.rate(turns);
+    load.blocks_cpu = load.busy >= std::max(kBlockingBusyMin, useful_turns * kLongTurnSeconds);
   }
   std::ranges::stable_sort(loads, {}, &StageLoad::cpu);
   return loads;
@@ -84,7 +87,7 @@ std::optional<Finding> describe_bottleneck(std::span<const StageLoad> stages) {
   const double core = core_busy(busiest);
   const std::string name = busiest.node + "." + busiest.stage;
   const std::string cpu = "CPU " + std::to_string(busiest.cpu);
-  if (core < (busiest.is_never_idle ? kStarvedBusyMin : kSaturated)) {
+  if (!busiest.blocks_cpu && core < (busiest.is_never_idle ? kStarvedBusyMin : kSaturated)) {
     return Finding{Finding::Level::kNote, "none",
                    "Nothing here is the limit: " + cpu + ", with " + name + ", is busiest at " +
                        percent_text(core) + "."};
@@ -93,7 +96,7 @@ std::optional<Finding> describe_bottleneck(std::span<const StageLoad> stages) {
       Finding::Level::kLimit, "stage",
       "The limit is " + name + ", which is busy " + percent_text(busiest.busy) + " on " + cpu,
       advice_for(busiest, stages)};
-  if (core < kSaturated) {
+  if (core < kSaturated && !busiest.blocks_cpu) {
     limit.advice = "Other processes take the rest of that CPU, so give this one CPUs of its own.";
   } else if (core - busiest.busy > kNeighbourShare) {
     limit.text += ", where other stages take " + percent_text(core - busiest.busy);

@@ -19,6 +19,8 @@ struct StageLoad {
   double busy = 0;  // the share of the time in which it did work
   /// It had work in nearly every turn, so its thread used all the time that it was given.
   bool is_never_idle = false;
+  /// It spends much of the time in long turns, which delay everything else on its CPU.
+  bool blocks_cpu = false;
 };
 
 /// The result is sorted by CPU.

@@ -138,6 +138,14 @@ bool find_throttling(const ClusterView& view, const Period& period, Findings& fi
   return true;
 }
 
+/// An acceptor sees a write end only in its next turn, so its times then say nothing of the disk.
+bool has_blocked_cpu(const Period& period, const std::string& acceptor) {
+  const double cpu = period.now.value({acceptor, "stage.acceptor", "cpu"});
+  return std::ranges::any_of(stage_loads(period), [&](const StageLoad& load) {
+    return load.blocks_cpu && load.node != acceptor && static_cast<double>(load.cpu) == cpu;
+  });
+}
+
 /// The period notices a slow disk sooner than the gauge, which also covers longer writes.
 bool find_slow_disks(const Period& period, Findings& findings) {
   const std::size_t known = findings.size();
@@ -147,7 +155,7 @@ bool find_slow_disks(const Period& period, Findings& findings) {
     const double nanos = writes.count >= 2
                              ? static_cast<double>(writes.at(0.5))
                              : 1e6 * period.now.value({key.first, "cluster", kSlowDiskGauge});
-    if (nanos < SlowDiskWatch::kSlow) continue;
+    if (nanos < SlowDiskWatch::kSlow || has_blocked_cpu(period, key.first)) continue;
     findings.push_back(
         {Level::kProblem, "disk",
          "The disk of " + key.first + " is slow: a write takes " + duration_text(nanos) + ".",

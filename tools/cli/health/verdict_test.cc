@@ -74,6 +74,12 @@ TEST_F(VerdictTest, JudgesADiskByItsRecentWrites) {
   now_.histograms = before_.histograms;
   write_log(now_, 3, 300 * kMillisecond);
   EXPECT_EQ(worst().text, "The disk of acceptor1 is slow: a write takes 300 ms.");
+  set("replica1", "stage.worker", "useful_cycles", 60);
+  set("replica1", "stage.worker", "useful_turns", 2);
+  set("replica1", "stage.worker", "turns", 100);
+  EXPECT_EQ(causes(), "stage") << "long turns on the acceptor's CPU explain the slow writes";
+  set("acceptor1", "stage.acceptor", "cpu", 1);
+  EXPECT_EQ(causes(), "disk stage");
 }
 
 TEST_F(VerdictTest, ANodeThatHasStartedAgainCountsFromZero) {
