@@ -108,7 +108,7 @@ def cpu_quota(cluster, group):
 def lossy_network(cluster):
     tell_hub = (cluster.annulus, "hub", "--dir", cluster.dev.directory / "hub", "--tell")
     with cluster.load("SET", "k", "v" * 8_000):
-        run(*tell_hub, "loss 0.05")
+        run(*tell_hub, "loss 0.1")
         with cluster.naming(r"The network loses packets: server1 has to repeat \d+ %"):
             run(*tell_hub, "loss 0")
 
