@@ -42,7 +42,8 @@ def near_names_are_told(annulus):
 
 
 def help_and_version_are_given(annulus):
-    for words, told in (([], "Subcommands:"), (["dev"], "--log-mb"), (["cluster", "add"], "=10 ")):
+    for words, told in (([], "Subcommands:"), (["dev"], "--log-mb"),
+                        (["cluster", "add"], "10 for a node")):
         code, said, _ = run(annulus, "help", *words)
         assert code == 0 and told in said, (words, said)
     order = re.findall(r"^  (\w+) ", run(annulus, "--help")[1], re.M)
