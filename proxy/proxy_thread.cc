@@ -356,7 +356,7 @@ void ProxyThread::complete_own(const Completion& completion, Nanos now) {
   if ((tag & HubClient::kTagBit) != 0) return subscribers_.hub_client().on_answer(completion, now);
   if ((tag & PublishThrottle::kTagBit) != 0) return publishers_.on_answer(completion, now);
   if (tag == SettingsSync::kTag) return settings_.on_answer(completion, now);
-  if (tag == ExpirySweeper::kTag) return sweeper_.on_answer(completion, now);
+  if ((tag & ExpirySweeper::kTagBit) != 0) return sweeper_.on_answer(completion, now);
   if (tag == ClusterLevel::kTag) return submitter_.on_level_answer(completion.status, now);
   if (const auto status = clock_.on_answer(completion, now)) {
     submitter_.partition_budget().learn(*status, clock_.status_asked_at());

@@ -31,6 +31,7 @@ services_sources = {
     'kv/table/kv_scan.cc',
     'kv/table/kv_segment.cc',
     'kv/table/kv_segment_store.cc',
+    'kv/table/kv_sweep.cc',
     'kv/table/kv_table.cc',
     'kv/table/kv_watch_table.cc',
     'kv/table/kv_watches.cc',
@@ -132,6 +133,7 @@ services_sources = {
     'redis/notifications/group_needs.cc',
     'redis/notifications/key_events.cc',
     'redis/settings/settings_commands.cc',
+    'redis/pubsub/hub_receiver.cc',
     'redis/pubsub/pubsub.cc',
     'redis/pubsub/pubsub_hub.cc',
     'redis/proxy_rows.cc',
@@ -201,6 +203,7 @@ unit_tests += {
   'services': [files(
       'btree/btree_test.cc',
       'kv/kv_expiry_test.cc',
+      'kv/table/kv_sweep_test.cc',
       'kv/kv_keys_test.cc',
       'kv/kv_long_test.cc',
       'kv/kv_random_test.cc',

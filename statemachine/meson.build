@@ -49,6 +49,8 @@ statemachine_sources = {
     'execution/worker/call_trace.cc',
     'execution/worker/executor.cc',
     'execution/parallelizers/graph_parallelizer.cc',
+    'execution/outputs/output_delivery.cc',
+    'execution/outputs/output_writer.cc',
     'execution/parallelizers/parallelizer.cc',
     'execution/worker/part_collector.cc',
     'execution/worker/wait_causes.cc',
@@ -154,6 +156,7 @@ unit_tests += {
       'sessions/long_commands_test.cc',
       'storage/storage_check_test.cc',
     ), [statemachine]],
+  'outputs': [files('execution/outputs/output_delivery_test.cc'), [statemachine]],
   'parallel': [files('execution/parallelizers/parallelizer_test.cc'), [statemachine]],
   'statemachine': [files(
       'batch/batch_indexer_test.cc',

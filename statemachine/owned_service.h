@@ -20,6 +20,8 @@ struct Route {
   std::uint32_t last_class = 0;
   /// By how much it may shrink room(), at most.
   std::uint32_t growth = 0;
+  /// It may write to Replies::outputs().
+  bool has_outputs = false;
 };
 
 /// A closed interval of key classes.
@@ -48,6 +50,7 @@ struct RouteGuess {
 
 class ClassStorage;
 class OnDemandState;
+class OutputReceiver;
 
 class OwnedService : public Service {
  public:
@@ -154,6 +157,9 @@ class OwnedService : public Service {
 
   /// Itself, if earlier releases wrote its checkpoints one key class at a time (on_demand.h).
   virtual OnDemandState* on_demand() { return nullptr; }
+
+  /// Not null if its commands can have outputs. Only built-in services have that.
+  virtual const OutputReceiver* output_receiver() const { return nullptr; }
 
   OwnedService* owned() final { return this; }
 };

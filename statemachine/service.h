@@ -81,6 +81,8 @@ class LongReplySink {
   virtual std::span<const std::byte> bytes(std::uint32_t number) const = 0;
 };
 
+class OutputWriter;
+
 /// Where execute() puts its answers: one for each command, in order. Written by the worker's core
 /// only. Bytes live until the worker has cached and sent them.
 class Replies {
@@ -165,6 +167,10 @@ class Replies {
   /// nor the state may depend on it.
   HintSink* hints() const { return hints_; }
   void set_hints(HintSink* hints) { hints_ = hints; }
+  /// For built-in services with an OwnedService::output_receiver(). It is null in a replay, so
+  /// neither a reply nor the state may depend on it.
+  OutputWriter* outputs() const { return outputs_; }
+  void set_outputs(OutputWriter* outputs) { outputs_ = outputs; }
 
  private:
   [[gnu::noinline]] void done_long(CommandStatus status, std::uint32_t bytes) {
@@ -193,6 +199,7 @@ class Replies {
   std::uint16_t feature_level_ = 1;
   std::uint16_t version_ = 1;
   HintSink* hints_ = nullptr;
+  OutputWriter* outputs_ = nullptr;
 };
 
 /// The versions of a service that a program can execute; see Replies::version(). A new cluster

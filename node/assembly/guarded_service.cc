@@ -391,6 +391,9 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   std::uint64_t room() const override { return service_->owned()->room(); }
   std::uint64_t unfreed_bytes() const override { return service_->owned()->unfreed_bytes(); }
   statemachine::OnDemandState* on_demand() override { return service_->owned()->on_demand(); }
+  const statemachine::OutputReceiver* output_receiver() const override {
+    return service_->owned()->output_receiver();
+  }
   statemachine::ClassStorage* class_storage() override {
     return service_->owned()->class_storage() == nullptr ? nullptr : &storage_;
   }

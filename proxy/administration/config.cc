@@ -68,12 +68,15 @@ Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arg
 
 SettingsSync::Edit events_edit(const ThreadState& state, std::string_view letters) {
   const redis::EventMask events = redis::parse_events(letters).value_or(0);
-  return [events, partitions = state.partitions](ClusterSettings& settings) {
+  return [events, &state](ClusterSettings& settings) {
     settings.events = events;
     SettingsSync::Outcome outcome;
-    // A write with events runs in one partition, so a DEL or MSET across them would fail.
-    if (events != 0 && partitions > 1) {
-      outcome.error = "ERR a cluster with partitions has no keyspace notifications";
+    // At level 3 a write with events runs in one partition, so a DEL across them would fail.
+    if (events != 0 && state.partitions > 1 &&
+        state.feature_level < statemachine::kv::kOutputsLevel) {
+      outcome.error =
+          "ERR keyspace notifications with partitions need feature level 4: run `annulus cluster "
+          "upgrade` once all nodes have this release";
     }
     return outcome;
   };

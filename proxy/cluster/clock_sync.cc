@@ -74,10 +74,11 @@ void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
   if (!time_.known()) return;
   const statemachine::kv::KvRequest request{
       .op = KvOp::kTime,
-      // ExpirySweeper then removes the keys, with their events.
-      .flags = (state_.events & redis::kExpiredEvents) != 0
-                   ? std::uint8_t{statemachine::kv::kNoSweep}
-                   : std::uint8_t{0},
+      // A tick without outputs must leave the keys and their events to the ExpirySweeper.
+      .flags =
+          (state_.events & (redis::kExpiredEvents | redis::kAsOutputs)) == redis::kExpiredEvents
+              ? std::uint8_t{statemachine::kv::kNoSweep}
+              : std::uint8_t{0},
       .first = time_.now_ms()};
   for (std::size_t tried = 0; tried < group.handles.size(); ++tried, group.advance()) {
     std::span<std::byte> body;
@@ -89,13 +90,28 @@ void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
       if (session != nullptr) return;
       continue;
     }
-    encode(request, body);
+    encode_tick(request, body);
     ticks_of(place) = {now, static_cast<std::uint64_t>(request.first)};
     ++ticks_in_flight_;
     state_.counters[ProxyCounter::kTimesTold].add();
     status_wanted_ |= !is_in_use(now) || now - status_asked_at_ >= kAskInterval;
     return;
   }
+}
+
+void ClockSync::encode_tick(const statemachine::kv::KvRequest& request,
+                            std::span<std::byte> body) const {
+  encode(request, body);
+  constexpr redis::EventMask kNeeded = redis::kExpiredEvents | redis::kAsOutputs;
+  if ((state_.events & kNeeded) == kNeeded) redis::set_native_events(body, state_.events);
+}
+
+bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {
+  namespace kv = statemachine::kv;
+  std::array<std::byte, sizeof(kv::KvHead) + sizeof(u64le)> body{};
+  encode_tick({.op = KvOp::kTime, .flags = kv::kSearch, .first = time_.now_ms()}, body);
+  status_wanted_ |= now - status_asked_at_ >= kAskInterval;
+  return sessions_.submit_own(place, 0, body, tag, now);
 }
 
 /// Sends a request to its key's partition, or to all if it has no key.

@@ -1,5 +1,5 @@
 // Keys expire by the time that proxies tell the cluster, in the order of commands. This class does
-// so before a write, or when a read has met a key that is due, so an idle cluster stays idle. It
+// so before a write, or when a read has met a key that is due; see also ExpirySweeper. It
 // asks for the store's status at start, while commands come, and while its clock is skewed. Before
 // that it reads the clock of one key class, which a loading replica answers long before the status.
 #pragma once
@@ -28,6 +28,15 @@ class ClockSync {
   /// Tells the time if that is due. It goes in the session of the write that it is for, which must
   /// not overtake it. If `session` is null, any session will do.
   void tell_time(const statemachine::SessionHandle* session, std::uint32_t place, Nanos now);
+  /// Returns false if the last status has shown that no key expires, and is recent enough.
+  bool may_have_expiry() const {
+    return may_have_expiry_ || status_asked_at_ - expiry_set_at_ < kSecond / 2;
+  }
+  /// When a command last needed a tick of this partition.
+  Nanos told_at(std::uint32_t place) { return ticks_of(place).sent_at; }
+  /// Sends a tick that searches a partition for expired keys. Its answer has `tag`. Returns false
+  /// if no session takes it.
+  bool send_search(std::uint32_t place, std::uint64_t tag, Nanos now);
   /// Call it for each read. Returns true if the read has to be ordered behind a tick.
   bool precedes_read(std::uint32_t place, bool counts_keys, Nanos now);
   /// A read of these partitions waits until their clock has reached `time_ms`.
@@ -58,6 +67,7 @@ class ClockSync {
   }
   void send_wanted_ticks(Nanos now);
   void send_time(const statemachine::SessionHandle* session, std::uint32_t place, Nanos now);
+  void encode_tick(const statemachine::kv::KvRequest& request, std::span<std::byte> body) const;
   bool submit(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now);
 
   ThreadState& state_;

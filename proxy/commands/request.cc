@@ -17,6 +17,9 @@ using redis::NativeShape;
 using statemachine::btree::BtreeOp;
 using statemachine::kv::KvOp;
 
+/// Each key has a few events, in two channels whose names are longer than the key.
+constexpr std::uint32_t kEventBytes = 256;
+
 /// A key of the B-tree: unsigned decimal; "-" and "+" are the ends of the key space.
 bool parse_btree_key(std::string_view text, std::uint64_t& key) {
   if (text == "-" || text == "+") {
@@ -51,7 +54,7 @@ Request::Request(ServiceIds services, ClusterTime& time) : services_(services), 
 }
 
 inline void Request::begin(const CommandInfo& command, redis::Arguments arguments) {
-  unsupported_ = false;
+  unsupported_ = has_native_events_ = false;
   level_use_ = redis::LevelUse::kNone;
   service_ = services_.kv;
   native_.begin(command, arguments);
@@ -95,7 +98,7 @@ void Request::prepare_redis(const CommandInfo& command, redis::Arguments argumen
   redis_.time = static_cast<std::uint64_t>(time_.now_ms());
   redis_.flags = resp3_ ? redis::kResp3 : 0;
   redis_.event_classes = 0;
-  if (events_ != 0 && redis::raises_events(command)) redis::set_events(redis_, events_);
+  if (redis::carries_events(command, events_)) redis::set_events(redis_, events_);
   shape_ = ReplyShape::kResp;
   flags_ = command.has(redis::kWrites) ? 0 : statemachine::kReadOnly;
   body_bytes_ = static_cast<std::uint32_t>(redis::body_bytes(arguments));
@@ -114,9 +117,10 @@ std::string_view Request::prepare(const CommandInfo& command, redis::Arguments a
     if (command.execute != nullptr) level_use_ = redis::LevelUse::kDepends;
     const std::string_view error = finish_kv(command.translate(native_));
     if (native_.request.op == KvOp::kClear && command.name == "flushall") add_btree_clear();
-    // A native request cannot publish, so the replicas translate the command again.
-    if (events_ != 0 && error.empty() && redis::raises_events(command)) [[unlikely]] {
-      prepare_redis(command, arguments);
+    if (redis::carries_events(command, events_) && error.empty()) {
+      has_native_events_ = (events_ & redis::kAsOutputs) != 0;
+      // At feature level 3 a native request cannot publish, so the replicas translate it again.
+      if (!has_native_events_) prepare_redis(command, arguments);
     }
     return error;
   }
@@ -144,7 +148,16 @@ void Request::prepare_script(const CommandInfo& command, redis::Arguments argume
 std::string_view Request::prepare_own(const CommandInfo& command, redis::Arguments arguments) {
   if (configures_script_budget(command, arguments)) return prepare_script_budget(arguments);
   if (command.id == CommandId::kConfigSet) return prepare_config_set(arguments);
+  if (command.id == CommandId::kFence) return prepare_fence(arguments);
   return prepare_btree(command.id, arguments);
+}
+
+std::string_view Request::prepare_fence(redis::Arguments arguments) {
+  unsupported_ = true;  // A transaction must not run without its fence.
+  if (arguments.size() % 2 == 0) return "ERR wrong number of arguments for 'import.fence' command";
+  native_.request.flags = statemachine::kv::kByValue;
+  return finish_kv(
+      native_.finish_items(KvOp::kUnchanged, NativeShape::kOkOrNull, arguments.subspan(1)));
 }
 
 /// FLUSHALL empties both services in one atomic command.
@@ -172,9 +185,19 @@ PublishLoad Request::redis_publish_load() const {
         command.name == "eval" || command.name == "evalsha" || command.name == "fcall";
     if (is_script) return {.bytes = body_bytes_, .scripts = 1};
   }
-  // Each key has a few events, in two channels whose names are longer than the key.
-  constexpr std::uint32_t kEventBytes = 256;
-  return {.bytes = (redis_.flags & redis::kNotifies) != 0 ? body_bytes_ + kEventBytes : 0};
+  const bool has_events =
+      (redis_.flags & redis::kNotifies) != 0 && (redis::wants_changes(events_) || sets_expiry());
+  return {.bytes = has_events ? body_bytes_ + kEventBytes : 0};
+}
+
+/// A tick cannot wait for subscribers, so the write that lets a key expire waits in its place.
+PublishLoad Request::load_of_native_events() const {
+  const statemachine::kv::KvRequest& request = native_.request;
+  if ((events_ & redis::possible_events(request.op)) == 0 &&
+      ((events_ & redis::kExpiredEvents) == 0 || !sets_expiry())) {
+    return {};
+  }
+  return {.bytes = body_bytes_ - static_cast<std::uint32_t>(request.value.size()) + kEventBytes};
 }
 
 std::string_view Request::prepare_btree(CommandId id, redis::Arguments arguments) {
@@ -257,6 +280,7 @@ void Request::encode(std::span<std::byte> body) const {
     encode_clear_all(body);
   } else if (service_ == services_.kv) {
     statemachine::kv::encode(native_.request, body);
+    if (has_native_events_) redis::set_native_events(body, events_);
   } else {
     statemachine::btree::encode(btree_, body);
   }

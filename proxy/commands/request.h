@@ -117,7 +117,7 @@ class Request final : private redis::SenderClock {
   /// It lets a key expire some time.
   bool sets_expiry() const;
   PublishLoad publish_load() const {
-    return shape_ == ReplyShape::kResp ? redis_publish_load() : PublishLoad{};
+    return shape_ == ReplyShape::kResp ? redis_publish_load() : native_publish_load();
   }
   /// How long the reply may be, if no value in it is longer than kOrdinaryValueBytes.
   std::uint32_t reply_bytes_likely() const;
@@ -138,9 +138,14 @@ class Request final : private redis::SenderClock {
   std::string_view prepare_own(const CommandInfo& command, redis::Arguments arguments);
   std::string_view prepare_config_set(redis::Arguments arguments);
   std::string_view prepare_script_budget(redis::Arguments arguments);
+  std::string_view prepare_fence(redis::Arguments arguments);
   std::string_view prepare_btree(CommandId id, redis::Arguments arguments);
   std::string_view finish_kv(std::string_view error = {});
   PublishLoad redis_publish_load() const;
+  PublishLoad native_publish_load() const {
+    return has_native_events_ ? load_of_native_events() : PublishLoad{};
+  }
+  PublishLoad load_of_native_events() const;
   void add_btree_clear();
   void encode_clear_all(std::span<std::byte> body) const;
 
@@ -152,6 +157,7 @@ class Request final : private redis::SenderClock {
   std::vector<std::string_view> restricted_arguments_;
   const User* user_ = nullptr;
   redis::EventMask events_ = 0;
+  bool has_native_events_ = false;
   bool resp3_ = false;
   bool unsupported_ = false;
   std::uint8_t service_ = 0;

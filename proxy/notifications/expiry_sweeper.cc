@@ -1,32 +1,63 @@
 #include "proxy/notifications/expiry_sweeper.h"
 
+#include <algorithm>
 #include <array>
-#include <vector>
+#include <utility>
 
 namespace annulus::proxy {
 namespace {
 
 /// Redis looks for expired keys as often.
 constexpr Nanos kSweepInterval = 100 * kMillisecond;
+/// Without events nobody waits for a key's removal, which only frees memory. The interval then
+/// grows with the time since the last command.
+constexpr Nanos kSilentIntervalMin = kSecond;
+constexpr Nanos kSilentIntervalMax = 10 * kSecond;
+/// While a backlog is left, the pause is this many times as long as the last search took.
+constexpr Nanos kPausePerSearch = 3;
 
 }  // namespace
 
 void ExpirySweeper::sweep(Nanos now) {
-  due_at_ = now + kSweepInterval;
-  if (!clock_.is_settled() || proxy_health(state_.shared) != Health::kReady) return;
-  clock_.tell_time(nullptr, 0, now);
+  const bool may_send =
+      is_needed() && clock_.is_settled() && proxy_health(state_.shared) == Health::kReady;
+  partitions_.resize(state_.partitions);
+  const bool is_switched = std::exchange(had_events_, has_events()) != has_events();
+  due_at_ = kNever;
+  for (std::uint32_t place = 0; place < partitions_.size(); ++place) {
+    Partition& partition = partitions_[place];
+    if (now >= partition.due_at || (is_switched && partition.due_at != kNever)) {
+      partition = {now, may_send && send(place, now) ? kNever : now + kSweepInterval};
+    }
+    due_at_ = std::min(due_at_, partition.due_at);
+  }
+}
+
+bool ExpirySweeper::send(std::uint32_t place, Nanos now) {
+  if (has_searches()) return clock_.send_search(place, kTagBit | place, now);
+  clock_.tell_time(nullptr, place, now);
   const auto time = static_cast<std::uint64_t>(clock_.time().now_ms());
   redis::BodyHead head{.seed = static_cast<std::uint32_t>(now), .time = time};
   redis::set_events(head, state_.events);
   const std::array arguments{redis::kExpireKeysCommand};
   std::vector<std::byte> body(redis::body_bytes(arguments));
   redis::encode(head, arguments, body);
-  if (sessions_.submit_own(0, 0, body, kTag, now)) due_at_ = kNever;
+  return sessions_.submit_own(place, 0, body, kTagBit | place, now);
 }
 
 void ExpirySweeper::on_answer(const statemachine::Completion& completion, Nanos now) {
-  const bool has_more = statemachine::kv::as_text(completion.reply) == ":1\r\n";
-  due_at_ = has_more ? now : now + kSweepInterval;
+  namespace kv = statemachine::kv;
+  const auto place = static_cast<std::uint32_t>(completion.tag);
+  Partition& partition = partitions_[place];
+  Nanos pause = has_events() ? kSweepInterval
+                             : std::clamp(now - clock_.told_at(place), kSilentIntervalMin,
+                                          kSilentIntervalMax);
+  if ((kv::decode_integer(completion.reply) & kv::kMoreExpired) != 0) {
+    pause = std::min(pause, kPausePerSearch * (now - partition.sent_at));
+  }
+  if (kv::as_text(completion.reply) == ":1\r\n") pause = 0;  // kExpireKeysCommand has left some.
+  partition.due_at = now + pause;
+  due_at_ = std::min(due_at_, partition.due_at);
 }
 
 }  // namespace annulus::proxy

@@ -1,8 +1,9 @@
-// Has the cluster remove expired keys while their events are on, so that subscribers hear of a key
-// soon after it has expired, also if nobody sends commands. Only the first thread of a proxy does.
+// Has the cluster search for expired keys at intervals, also if nobody sends commands. It does so
+// more often while their events are on or a backlog is left, and not at all if no key expires.
 #pragma once
 
 #include <cstdint>
+#include <vector>
 
 #include "proxy/cluster/clock_sync.h"
 
@@ -10,27 +11,39 @@ namespace annulus::proxy {
 
 class ExpirySweeper {
  public:
-  /// Its command has this tag, which no slot and no other command has.
-  static constexpr std::uint64_t kTag = std::uint64_t{18} << 32U | UINT32_MAX;
+  /// The tags of its commands have this bit.
+  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 59U;
 
   ExpirySweeper(const ThreadState& state, SessionPool& sessions, ClockSync& clock)
       : state_(state), sessions_(sessions), clock_(clock) {}
 
   void poll(Nanos now) {
-    if (now >= deadline()) sweep(now);
+    if (now >= due_at_ || has_events() != had_events_) sweep(now);
   }
-  Nanos deadline() const {
-    return (state_.events & redis::kExpiredEvents) != 0 && state_.is_first() ? due_at_ : kNever;
-  }
+  Nanos deadline() const { return is_needed() ? due_at_ : kNever; }
   void on_answer(const statemachine::Completion& completion, Nanos now);
 
  private:
+  struct Partition {
+    Nanos sent_at = 0;
+    Nanos due_at = 0;  // kNever while a command is in flight
+  };
+
+  bool has_events() const { return (state_.events & redis::kExpiredEvents) != 0; }
+  bool has_searches() const { return state_.feature_level >= statemachine::kv::kOutputsLevel; }
+  bool is_needed() const {
+    return has_events() ? state_.is_first() : has_searches() && clock_.may_have_expiry();
+  }
   void sweep(Nanos now);
+  bool send(std::uint32_t place, Nanos now);
 
   const ThreadState& state_;
   SessionPool& sessions_;
   ClockSync& clock_;
-  Nanos due_at_ = 0;  // kNever while a command is in flight
+  /// Each is swept by itself, so that a group that is down delays no other.
+  std::vector<Partition> partitions_;
+  Nanos due_at_ = 0;  // the earliest of theirs
+  bool had_events_ = false;
 };
 
 }  // namespace annulus::proxy

@@ -46,6 +46,16 @@ void warn_of_unused_password(const ClusterSettings& settings, const std::string&
       stderr);
 }
 
+void set_events_of(ThreadState& thread, std::uint16_t feature_level) {
+  thread.feature_level = feature_level;
+  thread.events = redis::effective_events(thread.shared.cluster_settings->events);
+  if (thread.events != 0 && feature_level >= kv::kOutputsLevel) {
+    thread.events |= redis::kAsOutputs;
+  } else if (thread.partitions > 1) {
+    thread.events = 0;
+  }
+}
+
 }  // namespace
 
 bool SettingsSync::is_outdated(Nanos now) const {
@@ -203,10 +213,14 @@ void SettingsSync::install(std::uint64_t version, std::string_view text, Nanos n
     shared.cluster_settings = after;
     if (!before->is_known) warn_of_unused_password(*after, state_.options.password);
     for (ThreadState* thread : pause.threads()) {
-      thread->events = thread->partitions == 1 ? redis::effective_events(after->events) : 0;
+      set_events_of(*thread, feature_level_);
       review_logins(*thread, *before, *after);
       thread->connections->wake();
     }
+  }
+  if (feature_level_ > state_.feature_level) {
+    const ThreadPause pause(state_, now);
+    for (ThreadState* thread : pause.threads()) set_events_of(*thread, feature_level_);
   }
   if (state_.is_first() && version != 0 && !std::exchange(is_listening_, true)) {
     client_.listen(settings_topic());

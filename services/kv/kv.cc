@@ -36,7 +36,7 @@ bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit)
 [[gnu::noinline]] Route decoded_route(const KvTable& table, Bytes body) {
   KvCommand command;
   if (decode(body, command) != CommandStatus::kOk) return {};
-  Route route{kKeyClasses - 1, 0, growth_of(command)};
+  Route route{kKeyClasses - 1, 0, growth_of(command), command.events != 0};
   const bool named = for_each_key(table, command, [&route](std::uint64_t hash) {
     route.first_class = std::min(route.first_class, class_of(hash));
     route.last_class = std::max(route.last_class, class_of(hash));
@@ -111,6 +111,7 @@ void KvService::route(std::span<const Command> commands, std::span<Route> routes
       const Bytes key = plain.key();
       route->growth = shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
                                    : shape.growth;
+      route->has_outputs = plain.has_events();
       route->first_class = route->last_class = class_of(table_.place_hash(key));
     } else if (redis::is_redis_body(command.body)) {
       *route = redis::route_of(table_, command.body);

@@ -13,6 +13,7 @@
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/table/kv_table.h"
 #include "services/lua/script_copies.h"
+#include "services/redis/pubsub/hub_receiver.h"
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/owned_service.h"
@@ -74,6 +75,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
     return static_cast<std::uint64_t>(garbage_weight(table_));
   }
   ClassStorage* class_storage() override { return &class_storage_; }
+  const OutputReceiver* output_receiver() const override { return &hub_receiver_; }
   SegmentChanges changes() const;
 
   MemoryLimit* memory_limit() override { return this; }
@@ -143,6 +145,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   KeyClasses held_;
   std::vector<std::unique_ptr<KvExecutor>> owners_;
   KvClassStorage class_storage_{table_, held_, owners_};
+  redis::HubReceiver hub_receiver_{table_, held_};
 };
 
 }  // namespace annulus::statemachine::kv

@@ -99,6 +99,7 @@ enum class KvOp : std::uint8_t {
                     // the key class that answers, so a loading replica needs no other class
 };
 constexpr std::int64_t kAllKeys = INT64_MAX;
+constexpr std::int64_t kMoreExpired = std::int64_t{1} << 62;
 
 enum KvFlag : std::uint8_t {
   kNotExists = 1,  // kPut, kPutTimed, kPutMany: only if absent. kExpire: only if it does not end
@@ -113,8 +114,12 @@ enum KvFlag : std::uint8_t {
   kBits = 1,     // kCountBits
   kProlong = 1,  // kCompareAndExpire: `last` counts from the present end; without one: kRefused
   kForever = 1,  // kCompareAndSet
+  kByValue = 1,  // kUnchanged, from feature level 4 on: its items are keys with the strings that
+                 // they must have, where absent counts as empty. Each partition checks its own keys
   kWatch = 1,    // kTime: changes are counted for a minute from now on, for kVersions
   kNoSweep = 2,  // kTime, from feature level 3 on and without kWatch: it removes no expired key
+  kSearch = 4,  // kTime, from feature level 4 on: it looks for expired keys in the whole store, and
+                // adds kMoreExpired to its answer if it may have left some
 
   kUsesHeadroom = 128,  // any op: it is refused at with_headroom() instead of at the limit
 };
@@ -177,7 +182,8 @@ struct KvHead {
   std::uint8_t flags;
   std::uint8_t key_bytes;
   std::uint8_t wide;  // 1: some length is too great for these fields: a KvWideHead follows, or all
-                      // items have a KvWideItem
+                      // items have a KvWideItem. Proxies put the wanted keyspace events into the
+                      // six highest bits
   u16le value_bytes;
   u16le extra;  // ops that compare: bytes of `expected`; ops with items: their number
 };

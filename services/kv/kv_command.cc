@@ -10,6 +10,8 @@ std::int64_t read_integer(const std::byte* from) {
   return static_cast<std::int64_t>(reinterpret_cast<const u64le*>(from)->get());
 }
 
+bool is_wide(const KvHead& head) { return (head.wide & 1U) != 0; }
+
 /// The greatest lengths, by the form of the body: what was too large once stays so.
 struct Limits {
   std::size_t key_bytes;
@@ -23,7 +25,7 @@ constexpr Limits limits_of(bool wide, std::uint32_t value_bytes_max) {
 CommandStatus decode_items(Bytes rest, const KvHead& head, KvCommand& command,
                            std::uint32_t value_bytes_max) {
   const bool pairs = has_pairs(command.op);
-  const bool wide = head.wide != 0;
+  const bool wide = is_wide(head);
   const bool two = command.op == KvOp::kMove || command.op == KvOp::kCopy;
   if (head.key_bytes != 0 || head.value_bytes != 0 || head.extra == 0 || (two && head.extra != 2)) {
     return CommandStatus::kMalformed;
@@ -60,7 +62,7 @@ bool read_lengths(const KvHead& head, Bytes& rest, std::size_t& key_bytes, std::
   key_bytes = head.key_bytes;
   value_bytes = head.value_bytes;
   expected_bytes = head.extra;
-  if (head.wide == 0) return true;
+  if (!is_wide(head)) return true;
   if ((key_bytes | value_bytes | expected_bytes) != 0 || rest.size() < sizeof(KvWideHead)) {
     return false;
   }
@@ -87,13 +89,15 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
   const auto& head = *reinterpret_cast<const KvHead*>(body.data());
   const native::OperationInfo& info = native::kOperations[head.op];
   const auto both = [&head](int flags) { return (head.flags & flags) == flags; };
-  if (!info.is_known() || head.wide > 1 || (head.flags & ~(info.flags | kUsesHeadroom)) != 0 ||
-      both(kNotExists | kExists) || both(kLater | kSooner)) {
+  if (!info.is_known() || (head.wide & ~kEventBits) > 1 ||
+      (head.flags & ~(info.flags | kUsesHeadroom)) != 0 || both(kNotExists | kExists) ||
+      both(kLater | kSooner)) {
     return CommandStatus::kMalformed;
   }
   command.op = static_cast<KvOp>(head.op);
   command.flags = head.flags & ~kUsesHeadroom;
   command.uses_headroom = (head.flags & kUsesHeadroom) != 0;
+  command.events = head.wide & kEventBits;
   command.key = command.value = command.expected = command.items = {};
   command.first = command.last = 0;
   command.item_count = 0;
@@ -129,7 +133,7 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
   if (command.op == KvOp::kSetOffset && (command.first < -kTimeMax || command.first > kTimeMax)) {
     return CommandStatus::kMalformed;
   }
-  const Limits limits = limits_of(head.wide != 0, value_bytes_max);
+  const Limits limits = limits_of(is_wide(head), value_bytes_max);
   if (key_bytes > limits.key_bytes || value_bytes > limits.value_bytes ||
       expected_bytes > limits.value_bytes) {
     return CommandStatus::kTooLarge;

@@ -29,11 +29,19 @@ struct KvDatabaseCounts {
   std::array<u64le, kDatabases> expiring;
 };
 
+/// From this feature level on, keyspace events are outputs, and ticks use sweep_backlog().
+constexpr std::uint16_t kOutputsLevel = 4;
+/// The feature level of kByValue.
+constexpr std::uint16_t kFenceLevel = 4;
+/// The bits of KvHead::wide that hold the wanted events; see redis/notifications/events.h.
+constexpr std::uint8_t kEventBits = 0xfc;
+
 /// A checked command. Its spans refer to the body.
 struct KvCommand {
   KvOp op{};
   std::uint8_t flags = 0;  // without kUsesHeadroom
   bool uses_headroom = false;
+  std::uint8_t events = 0;  // its kEventBits
   Bytes key;
   Bytes value;
   Bytes expected;

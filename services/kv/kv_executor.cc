@@ -3,8 +3,11 @@
 #include <algorithm>
 
 #include "services/kv/native/operation_table.h"
+#include "services/kv/table/kv_sweep.h"
+#include "services/redis/notifications/key_events.h"
 #include "services/redis/routing.h"
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/execution/outputs/output_writer.h"
 
 namespace annulus::statemachine::kv {
 
@@ -43,6 +46,33 @@ inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged
   staged.single_key = false;
 }
 
+/// Returns false if a native command with kEventBits certainly raises no wanted event.
+inline bool KvExecutor::needs_events(const Staged& staged) const {
+  const KvCommand& command = staged.command;
+  if (owner_.feature_level < kOutputsLevel || !staged.single_key ||
+      (redis::events_of(command) & redis::possible_events(command.op)) != 0) {
+    return true;
+  }
+  return table_.directory().state(class_of(staged.probe.hash)).expiring != 0 &&
+         holds_expired(table_, staged.probe, command.key);
+}
+
+[[gnu::noinline]] void KvExecutor::execute_with_events(const Staged& staged,
+                                                       const CommandHeader* header,
+                                                       Replies& replies) {
+  if (owner_.feature_level < kOutputsLevel) return replies.done(CommandStatus::kMalformed);
+  redis::KeyEvents events(context_, staged.command);
+  native::execute(context_, staged.command, staged.probe, header, replies);
+  // The engine drops a long reply that it has no memory for. That reply is the key's old value, so
+  // the command has succeeded unless it needed an absent key.
+  const CommandStatus status = replies.entries().back().status;
+  if (status == CommandStatus::kOk ||
+      (status == CommandStatus::kReplyDropped && (staged.command.flags & kNotExists) == 0)) {
+    events.add_native(staged.command);
+  }
+  events.publish_all();
+}
+
 inline void KvExecutor::execute_staged(Staged& staged, const CommandHeader* header,
                                        Replies& replies, std::int64_t weight_max) {
   if (staged.status != CommandStatus::kOk) {
@@ -53,6 +83,9 @@ inline void KvExecutor::execute_staged(Staged& staged, const CommandHeader* head
   }
   const bool has_headroom = staged.command.uses_headroom && weight_max != KvTable::kNoLimit;
   owner_.weight_max = has_headroom ? with_headroom(weight_max) : weight_max;
+  if (staged.command.events != 0 && needs_events(staged)) [[unlikely]] {
+    return execute_with_events(staged, header, replies);
+  }
   if (staged.command.op == KvOp::kPut && staged.command.flags == 0) {
     const bool stored =
         table_.store(owner_, staged.probe, staged.command.key, staged.command.value);
@@ -68,6 +101,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   // A script's commands come here with replies of their own.
   HintSink* const outer_hints = owner_.hints;
   if (outer_hints == nullptr) owner_.hints = replies.hints();
+  OutputWriter* const outputs = owner_.outputs = replies.outputs();
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
     // Loop by loop over all commands, so that each loop's cache misses overlap.
@@ -95,12 +129,14 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       const CommandHeader* const header = commands[begin + i].header;
       const std::uint64_t time = reader_time(header);
       if (time != 0) KvClocks::earliest_live_expiry = ~std::uint64_t{0};
+      if (outputs != nullptr) outputs->begin_command(commands[begin + i].body);
       execute_staged(staged, header, replies, weight_max);
       if (time != 0 && KvClocks::earliest_live_expiry <= time)
         replies.set_last_status(kClockBehind);
     }
   }
   owner_.hints = outer_hints;
+  owner_.outputs = nullptr;
   undo_.stop();
   context_.trim();
 }

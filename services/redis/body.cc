@@ -74,8 +74,7 @@ void ParsedBody::parse(Bytes body) {
 /// Takes the permissions off the arguments. Returns false if the body is malformed.
 [[gnu::noinline]] bool ParsedBody::accept_settings() {
   if ((head().flags & kRestricted) != 0) arguments_ = arguments_.first(arguments_.size() - 1);
-  if (head().flags >= 2 * kRestricted) return false;
-  if (!notifies()) return head().event_classes == 0;
+  if (!has_events()) return head().event_classes == 0 && !has_outputs();
   const CommandInfo* const command = find_command(arguments_);
   return command != nullptr && command->has(kWrites);
 }

@@ -26,12 +26,14 @@ enum BodyFlag : std::uint8_t {
   /// The sender repeats a command that has blocked. See Call::has_waited().
   kHasWaited = 4,
   // The following ones need kSettingsLevel.
-  /// With either of these two bits, a write publishes keyspace events. It then writes to the
-  /// pub/sub hub too, so it is routed and stored as if it had kAnyKey. See notifications/events.h.
+  /// With either of these two bits, a write publishes keyspace events. Without kHasOutputs it
+  /// then writes to the pub/sub hub too, so it is routed and stored as if it had kAnyKey.
   kNotifies = 8 | 16,
   kEventFlags = kNotifies | 32,
   /// The encoded acl::Permissions of a script's user follow its last argument.
   kRestricted = 64,
+  /// Its events and messages are outputs. This needs kNotifies and kOutputsLevel.
+  kHasOutputs = 128,
 };
 
 /// Users and keyspace notifications begin with this feature level.
@@ -77,7 +79,10 @@ class ParsedBody {
   std::size_t bytes() const { return body_.size(); }
   const CommandInfo& command() const { return *command_; }
   Arguments arguments() const { return arguments_; }
-  bool notifies() const { return (head().flags & kNotifies) != 0; }
+  bool has_events() const { return (head().flags & kNotifies) != 0; }
+  bool has_outputs() const { return (head().flags & kHasOutputs) != 0; }
+  /// Whether it writes its events to the hub itself, as proxies ask for at feature level 3.
+  bool notifies() const { return has_events() && !has_outputs(); }
   bool needs_settings_level() const {
     return head().flags > (kResp3 | kMayBlock | kHasWaited) ||
            (command_->has(kSinceLevel3) && command_->has(kWrites));

@@ -17,6 +17,7 @@ enum class CommandId : std::uint8_t {
   kDiscard,
   kWatch,
   kUnwatch,
+  kFence,
   kWait,
   kPing,
   kEcho,

@@ -17,7 +17,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
                        const KeyClasses& held, std::int64_t weight_max, Replies& replies) {
   journal_.clear();
   const std::uint16_t level = replies.feature_level();
-  if (!parsed.valid() ||
+  if (!parsed.valid() || (level < kOutputsLevel && parsed.has_outputs()) ||
       (level < kSettingsLevel && (level < kRedisLevel || parsed.needs_settings_level()))) {
     return replies.done(CommandStatus::kMalformed);
   }
@@ -31,6 +31,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
     return replies.done(CommandStatus::kOtherPartition);
   }
   outer_ = &parsed;
+  message_bytes_ = 0;
   random_ = head.time * 0x100000001b3 + head.seed;
   const std::uint32_t growth = parsed.growth();
   native_.begin(replies);
@@ -105,7 +106,7 @@ bool Executor::accepts_keys(Call& call) {
 
 void Executor::run(Call& call, std::uint32_t growth) {
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
-  outer_->notifies() ? call_and_notify(call) : call_function(call);
+  outer_->has_events() ? call_and_notify(call) : call_function(call);
   if (garbage_weight(table_) != 0) reclaim_what_was_added();
 }
 
@@ -121,7 +122,11 @@ inline void Executor::call_function(Call& call) {
       command.group == "pubsub") {
     return call_function(call);
   }
-  KeyEvents events(call, events_of(outer_->head()));
+  const EventMask wanted = events_of(outer_->head());
+  if (has_outputs() && !wants_changes(wanted) && !names_expired_key(call)) {
+    return call_function(call);
+  }
+  KeyEvents events(call, wanted);
   call.set_events(&events);
   is_collecting_events_ = true;
   call_function(call);
@@ -165,8 +170,8 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
 /// same as with one.
 bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
   if (bytes > kUnboundedGrowth) return false;
-  const std::int64_t wanted =
-      owner_.weight + savepoint_.retained_weight() + static_cast<std::int64_t>(bytes);
+  const std::int64_t wanted = owner_.weight + message_bytes_ + savepoint_.retained_weight() +
+                              static_cast<std::int64_t>(bytes);
   if (wanted > declared_weight_max_ || guess_.escape_above(wanted)) return false;
   if (weight_max_ == KvTable::kNoLimit ||
       wanted <=

@@ -66,6 +66,9 @@ class Executor {
   std::uint16_t feature_level() const { return keys_.feature_level(); }
   bool has_waited() const { return (outer_->head().flags & kHasWaited) != 0; }
   bool has_room(const CommandInfo& command, std::uint64_t bytes);
+  bool has_outputs() const { return outer_->has_outputs(); }
+  /// A message that is an output takes memory only later, but counts as the command's growth.
+  void charge_message(std::uint32_t bytes) { message_bytes_ += bytes; }
   std::uint64_t next_random();
   /// Returns the memory limit if a client has sent this translated command itself. It is then
   /// refused exactly when its native request would be, whereas a script's command reserves room.
@@ -97,6 +100,7 @@ class Executor {
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
   std::int64_t occupied_before_ = 0;      // by the owner, when the outer command began
+  std::int64_t message_bytes_ = 0;
   std::uint64_t random_ = 0;
 };
 

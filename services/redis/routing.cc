@@ -40,11 +40,12 @@ Route route_of(const KvTable& table, Bytes body) {
   if (parsed.has_one_key()) [[likely]] {
     const std::uint32_t key_class =
         class_of(hash_of_key(table, parsed.head().database, parsed.arguments()[1]));
-    return {key_class, key_class, parsed.growth()};
+    return {key_class, key_class, parsed.growth(), parsed.has_outputs()};
   }
   const KeyClasses classes =
       parsed.may_touch_any_key() ? kAllClasses : classes_of_keys(table, parsed);
-  return {classes.first, classes.last, parsed.notifies() ? kUnboundedGrowth : parsed.growth()};
+  return {classes.first, classes.last, parsed.notifies() ? kUnboundedGrowth : parsed.growth(),
+          parsed.has_outputs()};
 }
 
 void add_footprint(const KvTable& table, Bytes body, Footprint& footprint) {

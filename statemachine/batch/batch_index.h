@@ -43,6 +43,9 @@ constexpr std::uint64_t ordinary_growth(std::uint64_t body_bytes, std::uint64_t 
 /// Several services may share a bit.
 constexpr std::uint32_t service_bit(std::uint8_t service) { return 1U << (service % 32U); }
 
+/// A declared write may have outputs. A service that shares this bit only loses some speed.
+constexpr std::uint32_t kOutputsBit = service_bit(kSystemService);
+
 /// Entries hold lengths instead of offsets, so that no two of them can name the same bytes.
 struct IndexEntry {
   static constexpr std::uint32_t kRunBits = 11;
@@ -82,7 +85,7 @@ struct IndexFooter {
   /// ignores the declared classes.
   static constexpr std::uint16_t kHashTags = 0x8000;
 
-  u32le services;  // the service_bit() of every declared write
+  u32le services;  // the service_bit() of every declared write, and kOutputsBit
   u16le runs;
   u16le undeclared;  // the number of entries with kSystemClass, and kHashTags
 

@@ -32,6 +32,7 @@ std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint3
   runs_.clear();
   run_by_session_.assign(std::bit_ceil(2 * count), 0);
   waiting_count_ = 0;
+  has_outputs_ = false;
   auto* const entries = reinterpret_cast<IndexEntry*>(&memory[bytes]);
   const std::byte* at = &memory[sizeof(BatchHeader)];
   for (IndexEntry* entry = entries; entry != entries + count; ++entry) {
@@ -49,11 +50,13 @@ std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint3
     }
     if (router_.knows(header.service)) {
       waiting_[waiting_count_++] = command;
-    } else if (const auto id = is_group ? router_.declarable_class(command.body) : std::nullopt) {
+    } else if (const auto id = is_group ? router_.declarable_class(command.body, &has_outputs_)
+                                        : std::nullopt) {
       declare(*entry, command, *id);
     }
   }
   if (waiting_count_ != 0) route_waiting(entries + count);
+  if (has_outputs_) footer_.services = footer_.services | kOutputsBit;
   footer_.runs = static_cast<std::uint16_t>(runs_.size());
   const std::uint32_t total = bytes + index_bytes(count, footer_.runs);
   if (total > memory.size()) return bytes;
@@ -114,6 +117,7 @@ void BatchIndexer::route_waiting(IndexEntry* end) {
   IndexEntry* const entries = end - count;
   for (std::uint32_t i = 0; i < count; ++i) {
     if (!Router::is_declarable(routes_[i], waiting_[i].body.size())) continue;
+    has_outputs_ |= routes_[i].has_outputs;
     declare(entries[i], waiting_[i], class_id(service, routes_[i].first_class));
   }
 }

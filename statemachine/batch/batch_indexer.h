@@ -34,6 +34,7 @@ class BatchIndexer {
   const std::shared_ptr<const RoutingServices> services_;
   Router router_;
   IndexFooter footer_{};
+  bool has_outputs_ = false;
   std::vector<SessionRun> runs_;
   std::vector<std::uint16_t> run_by_session_;  // open addressing; a run's number plus one
   // Consecutive commands of one service, which are routed with one call.

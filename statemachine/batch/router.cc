@@ -31,7 +31,8 @@ Route Router::route(const AtomicCommand& command) const {
   return result;
 }
 
-std::optional<ClassId> Router::declarable_class(std::span<const std::byte> group) {
+std::optional<ClassId> Router::declarable_class(std::span<const std::byte> group,
+                                                bool* has_outputs) {
   const auto parts = parts_of({kSystemService, group});
   if (!parts) return {};
   std::optional<ClassId> common;
@@ -42,6 +43,7 @@ std::optional<ClassId> Router::declarable_class(std::span<const std::byte> group
     if (its.first_class != its.last_class || common.value_or(id) != id) return {};
     common = id;
     growth += its.growth;
+    if (has_outputs != nullptr) *has_outputs |= its.has_outputs;
   }
   return growth <= ordinary_growth(group.size()) ? common : std::nullopt;
 }

@@ -50,8 +50,10 @@ class Router {
   static bool is_declarable(const Route& route, std::size_t body_bytes) {
     return route.first_class == route.last_class && route.growth <= ordinary_growth(body_bytes);
   }
-  /// The class that an atomic group may declare, if all its parts are in one.
-  std::optional<ClassId> declarable_class(std::span<const std::byte> group);
+  /// The class that an atomic group may declare, if all its parts are in one. `has_outputs`
+  /// is set if one of them may have outputs.
+  std::optional<ClassId> declarable_class(std::span<const std::byte> group,
+                                          bool* has_outputs = nullptr);
 
   /// The commands that services execute for `command`: the parts of an atomic group, or else the
   /// command itself. Returns nothing if it is malformed. The result is valid until the next call.

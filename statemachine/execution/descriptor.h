@@ -13,6 +13,7 @@
 
 #include "consensus/learner/delivery.h"
 #include "statemachine/batch/batch_index.h"
+#include "statemachine/execution/outputs/output_buffer.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine {
@@ -73,6 +74,8 @@ struct SharedCommand {
   std::uint32_t collector = 0;  // the owner of `home`, which answers
   bool divided = false;         // Each owner executes a part. Otherwise the owners meet.
   Guess guess = Guess::kNone;
+  /// It has a guess, and can do without the first class that the replica holds.
+  bool guess_avoids_first_class = false;
   std::uint64_t guess_kind = 0;
   std::uint32_t first_part = 0;
   std::uint32_t parts = 0;
@@ -91,6 +94,7 @@ struct SharedCommand {
 struct Growth {
   std::uint32_t services = 0;  // by service_bit()
   std::uint64_t bytes = 0;
+  bool has_outputs = false;  // Its commands may have some, whose delivery takes memory too.
 };
 
 /// Counts the guessed commands of a batch.
@@ -136,12 +140,16 @@ struct alignas(64) Descriptor {
   std::vector<PreparedAnswer> prepared;
   Growth growth;
   std::uint32_t declared_services = 0;  // IndexFooter::services
+  /// With `growth.has_outputs` there is one for each worker, which only that worker writes.
+  mutable std::vector<OutputBuffer> outputs;
 
   // Only the sequencer uses these.
   std::vector<IndexEntry> own_entries;  // unless `entries` are the client's
   std::vector<std::unique_ptr<std::byte[]>> long_bodies;
   GuessCounts guesses;
-  AtomicCommand wait_cause{};  // the command to blame if the descriptor becomes exclusive
+  AtomicCommand wait_cause{};     // the command to blame if the descriptor becomes exclusive
+  std::uint64_t outputs_end = 0;  // It follows the last earlier position that may have outputs.
+  bool is_uncharged = false;      // No memory is set aside for it, so it is exclusive.
   bool is_ordered = false;
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value
@@ -167,6 +175,8 @@ struct alignas(64) Descriptor {
     verdicts.swap(other.verdicts);
     shared.swap(other.shared);
     prepared.swap(other.prepared);
+    growth = other.growth;
+    outputs.swap(other.outputs);
     declared_services = other.declared_services;
     own_entries.swap(other.own_entries);
     long_bodies.swap(other.long_bodies);
@@ -183,12 +193,13 @@ struct alignas(64) Descriptor {
     shared.clear();
     parts.clear();
     prepared.clear();
+    if (growth.has_outputs) std::ranges::for_each(outputs, &OutputBuffer::clear);
     growth = {};
     guesses = {};
     wait_cause = {};
     own_entries.clear();
     long_bodies.clear();
-    ends_value = ends_query = false;
+    ends_value = ends_query = is_uncharged = false;
     seals = nullptr;
   }
 };

@@ -31,6 +31,8 @@ class DescriptorRing {
   Descriptor& next() { return at(end_); }
   void publish() {
     next().position = end_;
+    next().outputs_end = outputs_end_;
+    if (next().growth.has_outputs) outputs_end_ = end_ + 1;
     published_.store(++end_, std::memory_order_release);
   }
   void retire_oldest() { at(retired_++).clear(); }
@@ -41,6 +43,7 @@ class DescriptorRing {
   alignas(64) std::atomic<std::uint64_t> published_{0};
   alignas(64) std::uint64_t end_ = 0;
   std::uint64_t retired_ = 0;
+  std::uint64_t outputs_end_ = 0;
 };
 
 }  // namespace annulus::statemachine

@@ -77,7 +77,7 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
                     : std::make_unique<Division>(context_, rings.state->partitions())),
       system_(context_, limits_, division_.get(), idle_.proposal(), counters_),
       trial_(options.speculates_by_trial && options.speculate != Speculate::kNothing),
-      publisher_(context_, *parallelizer_, mode_.has_owners, trial_, counters_),
+      publisher_(context_, *parallelizer_, mode_.has_owners, trial_, outputs_, counters_),
       sequencer_(context_, publisher_, system_, trial_,
                  mode_.has_owners ? options.speculate : Speculate::kNothing, counters_),
       upgrades_(context_, sequencer_, rings.state, counters_),

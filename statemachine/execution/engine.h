@@ -16,6 +16,7 @@
 #include "statemachine/execution/checkpointing/checkpoint_cutter.h"
 #include "statemachine/execution/checkpointing/state_restorer.h"
 #include "statemachine/execution/engine_options.h"
+#include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/sequencer/state_checks.h"
 #include "statemachine/execution/sequencer/upgrades.h"
 #include "statemachine/execution/speculation/escape_handler.h"
@@ -110,6 +111,7 @@ class Engine final : public dataplane::Stage {
   std::unique_ptr<Division> division_;  // null if the state is not divided
   SystemCommands system_;
   SpeculationTrial trial_;
+  OutputDelivery outputs_{context_, *executors_[0]};
   Publisher publisher_;
   Sequencer sequencer_;
   EscapeHandler escapes_{context_, sequencer_, publisher_, *executors_[0]};

@@ -25,7 +25,18 @@ struct ExecutionContext {
         state(options.sessions, services),
         ownership(options.workers, services.size()),
         ring(options.batches_in_flight),
-        storage(services, options.workers) {}
+        storage(services, options.workers) {
+    for (std::size_t id = 0; id < services.size(); ++id) {
+      const OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
+      if (owned == nullptr || owned->output_receiver() == nullptr) continue;
+      services_with_outputs.push_back(static_cast<std::uint8_t>(id));
+    }
+  }
+
+  /// See OutputReceiver.
+  ClassId receiving_class(std::uint8_t service) const {
+    return class_id(service, ownership.held(service).first);
+  }
 
   /// A group is malformed if its reply has no room for the status of each part.
   Router make_router() const {
@@ -45,6 +56,7 @@ struct ExecutionContext {
   /// The services that execute commands, by id. A service that only other replicas hold is replaced
   /// by one that refuses every command. The list changes only while the workers are idle.
   std::vector<Service*> executing;
+  std::vector<std::uint8_t> services_with_outputs;
   /// Workers touch only the cached answers of their classes.
   EngineState state;
   Ownership ownership;

@@ -112,7 +112,8 @@ void Ownership::move() {
 }
 
 /// A class goes to the worker in whose share its middle lies, so that a class with most of the load
-/// gets a worker to itself.
+/// gets a worker to itself. The first class stays with the first worker, which delivers outputs to
+/// it.
 Ownership::Borders Ownership::even_borders(const Shares& shares) const {
   std::uint64_t total = 0;
   for (const std::uint32_t load : shares.load) total += load_weight(load);
@@ -122,7 +123,8 @@ Ownership::Borders Ownership::even_borders(const Shares& shares) const {
   std::uint64_t before = 0;
   for (std::uint32_t i = 0; i < shares.load.size(); ++i) {
     const std::uint64_t weight = load_weight(shares.load[i]);
-    while (worker + 1 < workers_ && (before + weight / 2) * workers_ >= (worker + 1) * total) {
+    while (i != 0 && worker + 1 < workers_ &&
+           (before + weight / 2) * workers_ >= (worker + 1) * total) {
       borders[++worker] = shares.held.first + i;
     }
     before += weight;

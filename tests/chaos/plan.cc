@@ -18,7 +18,7 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   for (const char* stage : {"transport", "storage", "receiver"}) {
     if (random.below(3) == 0) settings.stages.emplace_back(stage);
   }
-  settings.notifications = random.below(3) == 0 && settings.partitions == 1;
+  settings.notifications = random.below(3) == 0;
   settings.reads = random.below(4) == 0 ? "ordered" : "index";
   settings.replay_mb = one_or_more(2);
   settings.hash_tags = random.below(3) != 0 && settings.partitions == 1;

@@ -6,6 +6,7 @@ usage: redis_notifications.py ANNULUS
 """
 
 import sys
+import time
 from collections import Counter
 from contextlib import ExitStack
 
@@ -159,8 +160,36 @@ def waitaof_counts_disks(cluster):
         client = Client(in_memory.port)
         assert client("WAITAOF", 0, 1, 0) == [0, 0]
         client.fails("ERR WAITAOF cannot be used when numlocal is set", "WAITAOF", 1, 0, 0)
-        client.fails("ERR a cluster with partitions",
-                     "CONFIG", "SET", "notify-keyspace-events", "KA")
+
+
+def partitions_publish(cluster):
+    """Each key's events come once and in order, also from commands that span partitions."""
+    with Server([cluster.annulus, "dev", "--partitions", "2", "--port", "{port}"]) as server:
+        client, subscriber = Client(server.port), listen(server.port)
+        client.ok("CONFIG", "SET", "notify-keyspace-events", "KA")
+        keys = [f"key{number}" for number in range(20)]
+        client.ok("MSET", *(word for key in keys for word in (key, "v")))
+        assert client("DEL", *keys) == len(keys)
+        script = "redis.call('sadd', KEYS[1], 1) return redis.call('pexpire', KEYS[1], 50)"
+        assert all(client("EVAL", script, 1, key) == 1 for key in keys)
+        wanted = ["set", "del", "sadd", "expire", "expired"]
+        got = [subscriber.next()[2:] for _ in range(len(keys) * len(wanted))]
+        for key in keys:
+            assert [event for channel, event in got if channel.endswith(":" + key)] == wanted, got
+
+
+def idle_cluster_frees_expired_keys(cluster):
+    """Without events or commands, the backlog of one hash tag is removed."""
+    with Server([cluster.annulus, "dev", "--partitions", "2", "--port", "{port}"]) as server:
+        client = Client(server.port)
+        client("EVAL", "for i = 1, 5000 do redis.call('set', KEYS[1] .. i, 1, 'px', 100) end",
+               1, "{tag}")
+        # Each DBSIZE brings a tick, but these few ticks remove less than half of the keys.
+        for pause in range(1, 9):
+            time.sleep(pause)
+            if client("DBSIZE") == 0:
+                return
+        raise AssertionError(f"{client('DBSIZE')} expired keys are left")
 
 
 def main():
@@ -169,7 +198,7 @@ def main():
     compare_with_redis(sys.argv[1])
     return perform(ThreeProxies(sys.argv[1]), setting_is_shared, each_expiry_is_published_once,
                    ended_script_publishes_nothing, full_store_refuses_the_same,
-                   waitaof_counts_disks)
+                   waitaof_counts_disks, partitions_publish, idle_cluster_frees_expired_keys)
 
 
 if __name__ == "__main__":

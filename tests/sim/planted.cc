@@ -115,6 +115,7 @@ constexpr Found kRecorded[] = {
     {Defect::kFallbackMixesRoots, 22},
     {Defect::kLocalLimitUsed, 62},
     {Defect::kMeetingSkipped, 1},
+    {Defect::kOutputsMisordered, 119},
     {Defect::kReplyBeforeDecision, 1},
     {Defect::kInverseMissed, 1},
     {Defect::kInversesMisordered, 1},
@@ -143,7 +144,7 @@ constexpr Found kRecorded[] = {
     {Defect::kPageNotProtected, 56},
     {Defect::kCollectionNotUndone, 19},
     {Defect::kRemovalNotUndone, 71},
-    {Defect::kEscapeNotRolledBack, 1},
+    {Defect::kEscapeNotRolledBack, 19},
     {Defect::kMajorityFounds, 6},
     {Defect::kWipedFounderVotes, 27},
     {Defect::kLaggardCoordinates, 25},
@@ -229,6 +230,10 @@ bool schedules_by(const ClusterPlan& plan, const char* mode) {
 /// True for a defect that is not in recovery.
 bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
   switch (defect) {
+    case Defect::kLogChecksumIgnored:
+    case Defect::kLogCutAtDamage:
+    case Defect::kDamageDenied:
+      return plan.durable;
     case Defect::kSessionsNotCopied:
     case Defect::kImageTorn:
     case Defect::kCrossClassCommandInTail:
@@ -287,6 +292,8 @@ bool may_show(Defect defect, std::uint64_t seed) {
       return speculates_writes(plan) && plan.has_redis;
     case Defect::kEscapeNotRolledBack:
       return plan.has_redis && schedules_by(plan, "ranges");
+    case Defect::kOutputsMisordered:
+      return plan.has_events();
     case Defect::kMovedElementStays:
       return plan.has_redis && !plan.redis_fills_store();
     case Defect::kSpeculationCopied:
@@ -297,10 +304,6 @@ bool may_show(Defect defect, std::uint64_t seed) {
       return plan.limits_differ;
     case Defect::kTrailingOutrun:
       return !plan.durable;
-    case Defect::kLogChecksumIgnored:
-    case Defect::kLogCutAtDamage:
-    case Defect::kDamageDenied:
-      return plan.durable;
     case Defect::kGraphEdgeForgotten:
       return schedules_by(plan, "graph");
     case Defect::kRendezvousNotAwaited:

@@ -35,6 +35,28 @@ class StateCopy {
     return is_whole ? std::optional(std::move(copy)) : std::nullopt;
   }
 
+  /// Moves the copy on to the next sealed cut, for which every image was wanted too. A unit keeps
+  /// its earlier image if the cut has its whole tail.
+  void add_tails(StorageLink& link) {
+    const Cut& cut = **link.sealed_cuts.front();
+    CHECK(cut.is_recorded && cut.after == through && tails_.empty());
+    std::vector<std::optional<std::vector<std::byte>>> tails(images_.size());
+    for (std::size_t unit = 0; unit < tails.size(); ++unit) {
+      if (cut.pieces[unit].is_incomplete) continue;
+      std::vector<std::byte>& tail = tails[unit].emplace();
+      cut.pieces[unit].for_each_block([&tail](const TailBlock& block) {
+        tail.insert(tail.end(), block.records().begin(), block.records().end());
+      });
+    }
+    StateCopy later = read(link).value();
+    for (std::size_t unit = 0; unit < tails.size(); ++unit) {
+      if (tails[unit]) later.images_[unit] = std::move(images_[unit]);
+      later.tails_.push_back(tails[unit].value_or(std::vector<std::byte>()));
+    }
+    later.tails_after_ = through;
+    *this = std::move(later);
+  }
+
   /// Gives the units to the workers of an engine that has taken `root`. `turn` polls those once.
   /// Returns false if a unit is rejected.
   bool load(StorageLink& link, const std::function<void()>& turn) const {
@@ -46,7 +68,11 @@ class StateCopy {
       StorageLink::LoadRings& rings = link.load_rings[worker];
       std::vector<LoadStep> steps{{Kind::kBegin, unit}};
       if (!images_[unit].empty()) steps.push_back({Kind::kImage, unit, images_[unit]});
-      steps.insert(steps.end(), {{Kind::kImageEnd, unit}, {Kind::kEnd, unit}});
+      steps.push_back({Kind::kImageEnd, unit});
+      if (!tails_.empty() && !tails_[unit].empty()) {
+        steps.push_back({Kind::kTail, unit, tails_[unit], tails_after_, tails_after_, through});
+      }
+      steps.push_back({Kind::kEnd, unit});
       for (LoadStep step : steps) CHECK(rings.steps.push(std::move(step)));
       bool is_accepted = true;
       for (std::size_t i = 0; i < steps.size(); ++i) {
@@ -64,6 +90,8 @@ class StateCopy {
 
  private:
   std::vector<std::vector<std::byte>> images_;  // by unit
+  std::vector<std::vector<std::byte>> tails_;
+  consensus::Instance tails_after_{};
 };
 
 }  // namespace annulus::statemachine

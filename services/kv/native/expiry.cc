@@ -5,7 +5,9 @@
 #include "services/kv/native/families.h"
 #include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_garbage.h"
+#include "services/kv/table/kv_sweep.h"
 #include "services/redis/body.h"
+#include "services/redis/notifications/key_events.h"
 
 namespace annulus::statemachine::kv::native {
 namespace {
@@ -55,6 +57,21 @@ KvStatus clock_status(const Operation& op, const KvClassClock& clock) {
   status.offset = static_cast<std::uint64_t>(clock.offset);
   status.replica_time = kept_nowhere && op.context.clock != nullptr ? op.context.clock() : 0;
   return status;
+}
+
+/// Returns true if a tick with kSearch may have left expired keys.
+bool sweep_at_tick(const Operation& op) {
+  if (op.has(kNoSweep) || op.replies.feature_level() < kOutputsLevel) {
+    (op.has(kNoSweep) ? collect_garbage : sweep_expired)(op.table, op.owner, op.context.classes);
+    return false;
+  }
+  SweepOptions options{.searches = op.has(kSearch)};
+  if (op.command.events != 0) {
+    options.on_expired = [&op](std::uint32_t key_class, Bytes key) {
+      redis::output_expired(op.owner, redis::events_of(op.command), key, key_class);
+    };
+  }
+  return sweep_backlog(op.table, op.owner, op.context.classes, options) && options.searches;
 }
 
 }  // namespace
@@ -118,13 +135,15 @@ void read_expiry(const Operation& op) {
 
 /// The clocks of classes that are not held advance too.
 void set_time(const Operation& op) {
-  if (op.has(kNoSweep) && op.replies.feature_level() < redis::kSettingsLevel) {
+  const std::uint16_t level = op.replies.feature_level();
+  if ((op.has(kNoSweep) && level < redis::kSettingsLevel) ||
+      (op.has(kSearch) && level < kOutputsLevel)) {
     return op.done(CommandStatus::kMalformed);
   }
   op.table.advance(static_cast<std::uint64_t>(op.command.first),
                    op.context.part.value_or(KeyClasses{}), op.has(kWatch));
-  (op.has(kNoSweep) ? collect_garbage : sweep_expired)(op.table, op.owner, op.context.classes);
-  answer_integer(op.replies, reported_clock(op).now);
+  const std::uint64_t more = sweep_at_tick(op) ? kMoreExpired : 0;
+  answer_integer(op.replies, reported_clock(op).now | more);
 }
 
 void set_offset(const Operation& op) {

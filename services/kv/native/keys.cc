@@ -42,6 +42,18 @@ void for_each_item(const Operation& op, const Visit& visit) {
   }
 }
 
+void check_values(const Operation& op) {
+  if (op.replies.feature_level() < kFenceLevel) return op.done(CommandStatus::kMalformed);
+  bool same = true;
+  for_each_item(op, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
+    const KvEntry* const entry = op.table.find(probe, key);
+    same = entry == nullptr ? value.empty()
+                            : !entry->is_collection() && op.table.value_of(entry) == value;
+    return same;
+  });
+  op.done(same ? CommandStatus::kOk : CommandStatus::kRefused);
+}
+
 }  // namespace
 
 void exist(const Operation& op) {
@@ -158,6 +170,7 @@ void read_versions(const Operation& op) {
 }
 
 void check_versions(const Operation& op) {
+  if (op.has(kByValue)) return check_values(op);
   bool same = true;
   for_each_item(op, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
     const auto then = decode_as<KvVersion>(value);

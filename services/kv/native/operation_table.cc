@@ -69,7 +69,8 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kCompareAndRemove, kHasExpected, 0, compare_and_end},
     {KvOp::kCompareAndExpire, kHasExpected, kProlong, compare_and_end, kGranuleBytes},
     {KvOp::kExpiry, kAnyType, 0, read_expiry},
-    {KvOp::kTime, kDivides | kNoInverse, kWatch | kNoSweep, set_time, 0, nullptr, merge_times},
+    {KvOp::kTime, kDivides | kNoInverse, kWatch | kNoSweep | kSearch, set_time, 0, nullptr,
+     merge_times},
     {KvOp::kSetOffset, kDivides | kNoInverse, 0, set_offset, 0, nullptr, take_first_answer},
     {KvOp::kReadClock, kAnyType, 0, read_clock},
     {KvOp::kStatus, kDivides, 0, report_status, 0, nullptr, merge_status},
@@ -82,7 +83,7 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kCopy, 0, kNotExists, move_or_copy, 0, copy_growth},
     {KvOp::kVersions, 0, 0, read_versions},
     {KvOp::kWatchKeys, kNoInverse, 0, read_versions},
-    {KvOp::kUnchanged, 0, 0, check_versions},
+    {KvOp::kUnchanged, 0, kByValue, check_versions, 0, nullptr, take_first_answer},
 
     {KvOp::kCount, kHasScope | kDivides, 0, count, 0, nullptr, merge_counts},
     {KvOp::kCountExpiring, kDivides, 0, count_expiring, 0, nullptr, merge_counts},
@@ -101,6 +102,7 @@ constexpr PlainShape plain_shape_of(const OperationInfo& row) {
   const std::uint64_t allowed =
       0xff | static_cast<std::uint64_t>(row.flags | kUsesHeadroom) << 8 * offsetof(KvHead, flags) |
       std::uint64_t{0xff} << 8 * offsetof(KvHead, key_bytes) |
+      std::uint64_t{kEventBits} << 8 * offsetof(KvHead, wide) |
       (row.has(kHasValue) ? kShortLength << 8 * offsetof(KvHead, value_bytes) : 0) |
       (row.has(kHasExpected) ? kShortLength << 8 * offsetof(KvHead, extra) : 0);
   return {.zero_bits = ~allowed,

@@ -42,6 +42,7 @@ struct OperationInfo {
   constexpr bool has(Trait trait) const { return (traits & trait) != 0; }
   /// A condition on all keys ties them together.
   bool divides(std::uint8_t its_flags) const {
+    if (op == KvOp::kUnchanged) return (its_flags & kByValue) != 0;
     return has(kDivides) && (op != KvOp::kPutMany || (its_flags & kNotExists) == 0);
   }
 };
@@ -95,6 +96,7 @@ class PlainCommand {
   const PlainShape& shape() const { return kPlainShapes[head().op]; }
   Bytes key() const { return {body_.data() + shape().key_offset, head().key_bytes}; }
   std::size_t value_bytes() const { return head().value_bytes; }
+  bool has_events() const { return head().wide != 0; }
 
   /// Gives the same result as decode().
   void decode(KvCommand& command) const {
@@ -105,6 +107,7 @@ class PlainCommand {
     command.op = static_cast<KvOp>(head.op);
     command.flags = head.flags & ~kUsesHeadroom;
     command.uses_headroom = (head.flags & kUsesHeadroom) != 0;
+    command.events = head.wide;
     command.key = {key, head.key_bytes};
     command.value = {key + head.key_bytes, head.value_bytes.get()};
     command.expected = {key + head.key_bytes + head.value_bytes, head.extra.get()};

@@ -3,6 +3,7 @@
 #include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/table/kv_rebuild.h"
+#include "services/kv/table/kv_sweep.h"
 
 #include <algorithm>
 #include <array>
@@ -27,6 +28,7 @@ enum class EffectKind : std::uint8_t {
   kWatch = 8,              // the key
   kSetCounts = 9,          // u32 shared count, u32 exact count, the key
   kTickWithoutSweep = 10,  // the time, as a number
+  kTickAndSweep = 11,      // from kOutputsLevel on: the time, as a number above a byte of KvFlags
 };
 static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
 
@@ -45,7 +47,7 @@ class EffectWriter {
   EffectWriter(const KvTable& table, const KeyClasses& classes, EffectSink& sink)
       : table_(table), classes_(classes), sink_(sink) {}
 
-  void record(const KvCommand& command, CommandStatus status);
+  void record(const KvCommand& command, CommandStatus status, std::uint16_t feature_level);
 
  private:
   bool covers(Bytes key) const { return classes_.has(class_of(table_.place_hash(key))); }
@@ -82,13 +84,17 @@ void EffectWriter::add_to_all(EffectKind kind, std::int64_t number) {
   for (std::uint32_t c = classes_.first; c <= classes_.last; ++c) add(c, kind, {digits});
 }
 
-void EffectWriter::record(const KvCommand& command, CommandStatus status) {
+void EffectWriter::record(const KvCommand& command, CommandStatus status,
+                          std::uint16_t feature_level) {
   if (command.op == KvOp::kMove || command.op == KvOp::kCopy) return record_move(command, status);
   if (status != CommandStatus::kOk) return;
   switch (command.op) {
     case KvOp::kTime:
       if ((command.flags & kNoSweep) != 0) {
         return add_to_all(EffectKind::kTickWithoutSweep, command.first);
+      }
+      if (feature_level >= kOutputsLevel) {
+        return add_to_all(EffectKind::kTickAndSweep, command.first << 8U | command.flags);
       }
       return add_to_all(
           (command.flags & kWatch) != 0 ? EffectKind::kTickAndWatch : EffectKind::kTick,
@@ -185,6 +191,7 @@ bool EffectApplier::apply(Bytes effect) {
     case EffectKind::kTick:
     case EffectKind::kTickAndWatch:
     case EffectKind::kTickWithoutSweep:
+    case EffectKind::kTickAndSweep:
     case EffectKind::kSetOffset:
       return set_clock(kind, effect);
     case EffectKind::kClear: {
@@ -228,6 +235,12 @@ bool EffectApplier::set_clock(EffectKind kind, Bytes digits) {
   u64le wire = 0;
   if (digits.size() > sizeof(wire)) return false;
   std::ranges::copy(digits, reinterpret_cast<std::byte*>(&wire));
+  if (kind == EffectKind::kTickAndSweep) {
+    if ((wire & 0xffU & ~std::uint64_t{kWatch | kSearch}) != 0) return false;
+    table_.advance(wire >> 8U, class_, (wire & kWatch) != 0);
+    sweep_backlog(table_, owner_, class_, {.searches = (wire & kSearch) != 0});
+    return true;
+  }
   const auto number = static_cast<std::int64_t>(wire.get());
   if (number > kTimeMax || number < (kind == EffectKind::kSetOffset ? -kTimeMax : 0)) return false;
   if (kind == EffectKind::kSetOffset) {
@@ -299,7 +312,8 @@ void KvClassStorage::record_effects(std::uint32_t owner, const Command& command,
   if (decode(command.body, decoded) != CommandStatus::kOk) return;
   const KeyClasses held{std::max(classes.first, held_.first),
                         std::min({classes.last, held_.last, kKeyClasses - 1})};
-  EffectWriter(table_, held, effects).record(decoded, status);
+  EffectWriter(table_, held, effects)
+      .record(decoded, status, owners_[owner]->owner().feature_level);
 }
 
 bool KvClassStorage::apply_effect(std::uint32_t owner, std::uint32_t key_class,

@@ -65,6 +65,7 @@ class KvTable {
     std::uint16_t feature_level = 1;     // of the commands that are being executed
     std::int64_t keys = 0;               // It counts single entries that were added or removed.
     HintSink* hints = nullptr;           // If it is set, it hears of changes; see kv_topics.h.
+    OutputWriter* outputs = nullptr;     // See Replies::outputs().
 
     /// Live and discarded weight together. Only its change during a command has a meaning.
     std::int64_t occupied() const { return weight + discarded; }

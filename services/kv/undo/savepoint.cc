@@ -7,6 +7,7 @@ void Savepoint::begin() {
   is_active_ = true;
   first_byte_ = log_.records()->size();
   if (owner_.journal != nullptr) journal_mark_ = owner_.journal->mark();
+  if (owner_.outputs != nullptr) outputs_mark_ = owner_.outputs->buffer()->mark();
   retained_weight_ = log_.retained_weight();
   weight_ = owner_.weight;
   keys_ = owner_.keys;
@@ -17,6 +18,7 @@ void Savepoint::roll_back() {
   log_.roll_back(Bytes(records).subspan(first_byte_));
   records.resize(first_byte_);
   if (owner_.journal != nullptr) owner_.journal->rewind(journal_mark_);
+  if (owner_.outputs != nullptr) owner_.outputs->buffer()->rewind(outputs_mark_);
 }
 
 void Savepoint::end() {

@@ -7,6 +7,7 @@
 
 #include "services/kv/kv_journal.h"
 #include "services/kv/undo/undo_log.h"
+#include "statemachine/execution/outputs/output_writer.h"
 
 namespace annulus::statemachine::kv {
 
@@ -15,7 +16,8 @@ class Savepoint {
   Savepoint(KvTable::Owner& owner, UndoLog& log) : owner_(owner), log_(log) {}
 
   void begin();
-  /// Takes back all changes since begin(), also in the owner's journal. end() must follow.
+  /// Takes back all changes since begin(), also in the owner's journal and outputs. end() must
+  /// follow.
   void roll_back();
   void end();
   bool is_active() const { return is_active_; }
@@ -40,6 +42,7 @@ class Savepoint {
   // These are as of begin().
   std::size_t first_byte_ = 0;
   KvJournal::Mark journal_mark_;
+  OutputBuffer::Mark outputs_mark_;
   std::int64_t retained_weight_ = 0;
   std::int64_t weight_ = 0;
   std::int64_t keys_ = 0;

@@ -67,11 +67,14 @@ EventMask effective_events(EventMask events) {
 
 void set_events(BodyHead& head, EventMask events) {
   head.event_classes = events & kClassesInHead;
-  head.flags = (head.flags & ~kEventFlags) | (events >> kHeadFlagShift & kEventFlags);
+  head.flags =
+      (head.flags & ~(kEventFlags | kHasOutputs)) | (events >> kHeadFlagShift & kEventFlags);
+  if ((events & kAsOutputs) != 0) head.flags |= kHasOutputs;
 }
 
 EventMask events_of(const BodyHead& head) {
-  return head.event_classes | (head.flags & kEventFlags) << kHeadFlagShift;
+  return head.event_classes | (head.flags & kEventFlags) << kHeadFlagShift |
+         ((head.flags & kHasOutputs) != 0 ? kAsOutputs : 0);
 }
 
 }  // namespace annulus::statemachine::kv::redis

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "services/kv/kv_command.h"
 #include "services/redis/command.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -31,6 +32,8 @@ enum EventFlag : EventMask {
   // There is no eviction and there are no modules, so these two never occur.
   kEvictedEvents = 1U << 11U,
   kModuleEvents = 1U << 12U,
+  /// This is no letter of the setting. Proxies add it from kOutputsLevel on.
+  kAsOutputs = 1U << 13U,
 };
 
 /// Says how an event depends on whether its key exists after the command. A key that the command
@@ -43,7 +46,7 @@ enum class EventStyle : std::uint8_t {
 };
 
 /// The command removes some expired keys, publishes their events, and answers 1 if there may be
-/// more. While these events are on, proxies send it in place of the sweep that a tick does.
+/// more. Below kOutputsLevel, proxies send it in place of a tick's sweep while these events are on.
 constexpr std::string_view kExpireKeysCommand = "expire-keys";
 
 /// Reads Redis's letters, such as "KEA". Returns nothing if one is not supported.
@@ -52,13 +55,49 @@ std::string describe_events(EventMask events);
 /// Returns 0 if the setting publishes nothing, because it names no channel or no class of events.
 EventMask effective_events(EventMask events);
 
-/// Returns whether a command is to be sent with the setting.
-inline bool raises_events(const CommandInfo& command) {
-  return command.has(kWrites) && command.group != "pubsub" &&
-         (command.keys.first != 0 || command.find_keys != nullptr);
+/// Whether any event but "expired" is wanted.
+inline bool wants_changes(EventMask events) {
+  return (events & ~(kExpiredEvents | kKeyspaceChannels | kKeyeventChannels | kAsOutputs)) != 0;
+}
+
+/// Returns whether a command is to be sent with the setting. A message is an output if events are,
+/// so that it keeps its order with them.
+inline bool carries_events(const CommandInfo& command, EventMask events) {
+  return events != 0 && command.has(kWrites) &&
+         (command.keys.first != 0 || command.find_keys != nullptr) &&
+         ((events & kAsOutputs) != 0 || command.group != "pubsub");
 }
 /// `events` are effective ones.
 void set_events(BodyHead& head, EventMask events);
 EventMask events_of(const BodyHead& head);
+
+// A native command has only the flags that concern it, in its kEventBits: g, $, x, K, E and n.
+/// `events` have kAsOutputs.
+inline void set_native_events(std::span<std::byte> body, EventMask events) {
+  body[offsetof(KvHead, wide)] |= static_cast<std::byte>(
+      (events & 0x03U) << 2U | (events & 0x40U) >> 2U | (events & 0x700U) >> 3U);
+}
+inline EventMask events_of(const KvCommand& command) {
+  const unsigned bits = command.events;
+  return static_cast<EventMask>((bits >> 2U & 0x03U) | (bits << 2U & 0x40U) |
+                                (bits << 3U & 0x700U) | kAsOutputs);
+}
+
+/// The classes of events that a native write may raise, apart from kExpiredEvents.
+constexpr EventMask possible_events(KvOp op) {
+  switch (op) {
+    case KvOp::kPut:
+    case KvOp::kPutMany:
+    case KvOp::kIncrement:
+    case KvOp::kAppend:
+    case KvOp::kWriteRange:
+    case KvOp::kWriteBit:
+      return kStringEvents | kNewKeyEvents;
+    case KvOp::kPutTimed:
+      return kStringEvents | kNewKeyEvents | kGenericEvents;
+    default:
+      return kGenericEvents;
+  }
+}
 
 }  // namespace annulus::statemachine::kv::redis

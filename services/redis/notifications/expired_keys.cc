@@ -1,9 +1,10 @@
-// The command that removes expired keys while their events are on. A tick cannot publish, because
-// each worker executes it for its own key classes.
+// The command that removes expired keys at feature level 3 while their events are on. A tick cannot
+// publish at that level.
 #include <array>
 #include <string>
 
 #include "services/kv/table/kv_expiry.h"
+#include "services/redis/executor.h"
 #include "services/redis/families.h"
 #include "services/redis/notifications/key_events.h"
 
@@ -14,7 +15,8 @@ namespace {
 constexpr std::size_t kExpiredPerCommand = 128;
 
 void expire_keys(Call& call) {
-  if (call.events() == nullptr) return call.error("ERR the command needs keyspace events");
+  if (call.events() == nullptr || call.executor().has_outputs())
+    return call.error("ERR the command needs keyspace events");
   Keyspace& keys = call.keys();
   const auto first = static_cast<std::uint32_t>(call.random(kKeyClasses));
   std::size_t left = kExpiredPerCommand;

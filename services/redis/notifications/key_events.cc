@@ -2,50 +2,156 @@
 
 #include <string>
 
+#include "services/kv/table/kv_sweep.h"
+#include "services/kv/work_meter.h"
 #include "services/redis/executor.h"
 #include "services/redis/keys/key_transfer.h"
 #include "services/redis/pubsub/pubsub_hub.h"
 #include "services/redis/routing.h"
+#include "statemachine/execution/outputs/output_writer.h"
 
 namespace annulus::statemachine::kv::redis {
+namespace {
 
-KeyEvents::KeyEvents(Call& call, EventMask wanted) : call_(call), wanted_(wanted) {
-  Keyspace& keys = call.keys();
+/// A channel consists of a prefix, the database, this separator and a subject.
+constexpr std::string_view kChannelSeparator = "__:";
+
+/// Calls `send(prefix, database, subject, payload)` for each wanted channel of an event.
+template <typename Send>
+void for_each_channel(EventMask wanted, std::string_view name, const KeyEvents::KeyName& key,
+                      const Send& send) {
+  const std::string database = std::to_string(key.first);
+  if ((wanted & kKeyspaceChannels) != 0) send("__keyspace@", database, key.second, name);
+  if ((wanted & kKeyeventChannels) != 0) send("__keyevent@", database, name, key.second);
+}
+
+void output_event(const KvTable::Owner& owner, EventMask wanted, std::string_view name,
+                  const KeyEvents::KeyName& key, std::uint32_t rank) {
+  for_each_channel(
+      wanted, name, key,
+      [&](std::string_view prefix, std::string_view database, std::string_view subject,
+          std::string_view payload) {
+        count_work(kDeliveryWork + key.second.size());
+        if (owner.outputs == nullptr) return;
+        const std::size_t channel_bytes =
+            prefix.size() + database.size() + kChannelSeparator.size() + subject.size();
+        const HubOutput head{ChannelKind::kChannel, static_cast<std::uint16_t>(channel_bytes),
+                             static_cast<std::uint32_t>(payload.size())};
+        owner.outputs->add(
+            rank, {wire_text(head), prefix, database, kChannelSeparator, subject, payload});
+      });
+}
+
+/// Returns nothing for a stored key that no Redis client can name.
+std::optional<KeyEvents::KeyName> name_of_stored_key(Bytes stored) {
+  const std::uint8_t space = space_of(as_text(stored));
+  const std::string_view name = name_of(as_text(stored));
+  if (space == kInternalSpace || stored_key_bytes(space, name) != stored.size()) return {};
+  return KeyEvents::KeyName{space, name};
+}
+
+}  // namespace
+
+void output_expired(const KvTable::Owner& owner, EventMask wanted, Bytes stored_key,
+                    std::uint32_t key_class) {
+  const std::optional<KeyEvents::KeyName> key = name_of_stored_key(stored_key);
+  if (key && (wanted & kExpiredEvents) != 0)
+    output_event(owner, wanted, "expired", *key, key_class);
+}
+
+bool names_expired_key(Call& call) {
+  const KvTable& table = call.keys().table();
+  bool has_one = false;
   for_each_key(call.command(), call.arguments(), [&](const Key& key) {
-    if (!keys.type_of(key)) return remove_if_expired(key);
-    existing_.insert(name_of_key(key));
+    const StoredKey stored(space_for(key, call.keys().database()), key.name);
+    const std::uint64_t hash = table.place_hash(stored.bytes());
+    has_one |= table.directory().state(class_of(hash)).expiring != 0 &&
+               holds_expired(table, table.locate(hash), stored.bytes());
   });
+  return has_one;
+}
+
+KeyEvents::KeyEvents(Call& call, EventMask wanted)
+    : table_(call.keys().table()), owner_(call.keys().owner()), call_(&call), wanted_(wanted) {
+  for_each_key(call.command(), call.arguments(),
+               [this](const Key& key) { observe({name_of_key(key)}); });
   const CommandInfo& command = call.command();
   if (command.execute == nullptr && command.keys.first == 1) old_hash_ = hash_of_first_key();
 }
 
-std::optional<std::uint64_t> KeyEvents::hash_of_first_key() {
-  const KvEntry* const entry = find_entry(call_.keys(), call_[1]);
+/// Each worker that executes a part of the command sees only its own keys.
+KeyEvents::KeyEvents(const native::Context& context, const KvCommand& command)
+    : table_(context.table), owner_(context.owner), wanted_(events_of(command)) {
+  if (!command.key.empty()) {
+    if (const auto name = name_of_stored_key(command.key)) observe({*name});
+  }
+  if (!keys_.empty()) old_hash_ = hash_of_first_key();
+  std::uint32_t rank = 0;
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(command); items.next(key, value); ++rank) {
+    if (!context.classes.has(class_of(table_.place_hash(key)))) continue;
+    if (const auto name = name_of_stored_key(key)) observe({*name, rank});
+  }
+}
+
+void KeyEvents::observe(const NamedKey& key) {
+  keys_.push_back(key);
+  if (exists(key.name)) {
+    existing_.insert(key.name);
+  } else if (writes_to_hub()) {
+    remove_if_expired({key.name.first, key.name.second});
+  } else if (presence_of(key.name) == Presence::kExpired) {
+    expired_.insert(key.name);
+  }
+}
+
+KeyEvents::Presence KeyEvents::presence_of(const KeyName& key) const {
+  const StoredKey stored(key.first, key.second);
+  const KvTable::Probe probe = table_.locate(table_.place_hash(stored.bytes()));
+  const KvEntry* const entry = table_.find_even_expired(probe, stored.bytes());
+  if (entry == nullptr) return Presence::kAbsent;
+  return table_.clocks().has_expired(*entry, class_of(probe.hash)) ? Presence::kExpired
+                                                                   : Presence::kLive;
+}
+
+/// A script pays for the lookups that go through its Keyspace.
+bool KeyEvents::exists(const KeyName& key) const {
+  if (call_ == nullptr) return presence_of(key) == Presence::kLive;
+  return call_->keys().type_of({key.first, key.second}).has_value();
+}
+
+std::optional<std::uint64_t> KeyEvents::hash_of_first_key() const {
+  const StoredKey stored(keys_[0].name.first, keys_[0].name.second);
+  const KvEntry* const entry =
+      call_ != nullptr
+          ? find_entry(call_->keys(), (*call_)[1])
+          : table_.find(table_.locate(table_.place_hash(stored.bytes())), stored.bytes());
   return entry == nullptr ? std::nullopt : std::optional<std::uint64_t>(entry->hash);
 }
 
 KeyEvents::KeyName KeyEvents::name_of_key(const Key& key) const {
-  return {space_for(key, call_.keys().database()), key.name};
+  return {space_for(key, call_->keys().database()), key.name};
 }
 
 void KeyEvents::remove_if_expired(const Key& key) {
   const KeyName name = name_of_key(key);
+  if (presence_of(name) != Presence::kExpired) return;
   const StoredKey stored(name.first, name.second);
-  const KvTable& table = call_.keys().table();
-  const KvTable::Probe probe = table.locate(table.place_hash(stored.bytes()));
-  const KvEntry* const entry = table.find_even_expired(probe, stored.bytes());
-  if (entry == nullptr || !table.clocks().has_expired(*entry, class_of(probe.hash))) return;
-  call_.keys().table().remove(call_.keys().owner(), probe, stored.bytes());
-  publish(kExpiredEvents, "expired", name);
+  Keyspace& keys = call_->keys();
+  keys.table().remove(keys.owner(), table_.locate(table_.place_hash(stored.bytes())),
+                      stored.bytes());
+  publish(kExpiredEvents, "expired", {name});
 }
 
 void KeyEvents::add(EventFlag kind, std::string_view name, const Key& key, EventStyle style) {
-  events_.push_back({kind, name, name_of_key(key), style});
+  events_.push_back({kind, name, {name_of_key(key)}, style});
 }
 
 void KeyEvents::add_native(const KvCommand& command) {
+  if (keys_.empty()) return;
   const auto add_first = [this](EventFlag kind, std::string_view name) {
-    add(kind, name, call_[1], EventStyle::kResult);
+    events_.push_back({kind, name, keys_[0], EventStyle::kResult});
   };
   switch (command.op) {
     case KvOp::kPut:
@@ -58,9 +164,10 @@ void KeyEvents::add_native(const KvCommand& command) {
     case KvOp::kRemoveMany:
     case KvOp::kReadAndRemove:
       // A key that is gone afterwards gets only its "del".
-      return for_each_key(call_.command(), call_.arguments(), [this](const Key& key) {
-        add(kStringEvents, "set", key, EventStyle::kResult);
-      });
+      for (const NamedKey& key : keys_) {
+        events_.push_back({kStringEvents, "set", key, EventStyle::kResult});
+      }
+      return;
     case KvOp::kExpire:
     case KvOp::kReadAndExpire:
       if ((command.flags & kAbsolute) == 0 || command.last != 0) {
@@ -81,44 +188,47 @@ void KeyEvents::add_native(const KvCommand& command) {
 }
 
 void KeyEvents::publish_all() {
-  const auto is_there = [this](const KeyName& key) {
-    return call_.keys().type_of({key.first, key.second}).has_value();
-  };
+  // An expired entry that the command has left alone gets its event when a tick removes it.
+  for (const NamedKey& key : keys_) {
+    if (expired_.erase(key.name) != 0 && presence_of(key.name) != Presence::kExpired) {
+      publish(kExpiredEvents, "expired", key);
+    }
+  }
   for (const Event& event : events_) {
-    if (event.style != EventStyle::kArrival || !is_there(event.key)) continue;
-    existing_.insert(event.key);
+    if (event.style != EventStyle::kArrival || !exists(event.key.name)) continue;
+    existing_.insert(event.key.name);
     publish(kNewKeyEvents, "new", event.key);
   }
-  for (const Event& event : events_) {
-    const bool exists = is_there(event.key);
-    if (exists && existing_.insert(event.key).second) publish(kNewKeyEvents, "new", event.key);
-    if (exists || event.style == EventStyle::kChange || event.style == EventStyle::kDeparture) {
-      publish(event.kind, event.name, event.key);
+  for (const auto& [kind, name, key, style] : events_) {
+    const bool is_there = exists(key.name);
+    if (is_there && existing_.insert(key.name).second) publish(kNewKeyEvents, "new", key);
+    if (is_there || style == EventStyle::kChange || style == EventStyle::kDeparture) {
+      publish(kind, name, key);
     }
-    if (!exists && existing_.erase(event.key) != 0 && event.style != EventStyle::kDeparture) {
-      publish(kGenericEvents, "del", event.key);
+    if (!is_there && existing_.erase(key.name) != 0 && style != EventStyle::kDeparture) {
+      publish(kGenericEvents, "del", key);
     }
   }
 }
 
-void KeyEvents::publish(EventFlag kind, std::string_view name, const KeyName& key) {
+void KeyEvents::publish(EventFlag kind, std::string_view name, const NamedKey& key) {
   if ((wanted_ & kind) == 0) return;
-  const std::string database = std::to_string(key.first) + "__:";
-  if ((wanted_ & kKeyspaceChannels) != 0) {
-    send(("__keyspace@" + database).append(key.second), name);
-  }
-  if ((wanted_ & kKeyeventChannels) != 0) {
-    send(("__keyevent@" + database).append(name), key.second);
-  }
+  if (!writes_to_hub()) return output_event(owner_, wanted_, name, key.name, key.rank);
+  for_each_channel(wanted_, name, key.name,
+                   [this](const char* prefix, const std::string& database, std::string_view subject,
+                          std::string_view payload) {
+                     write_to_hub((prefix + database).append(kChannelSeparator).append(subject),
+                                  payload);
+                   });
 }
 
-void KeyEvents::send(std::string_view channel, std::string_view payload) {
-  Keyspace& keys = call_.keys();
+void KeyEvents::write_to_hub(std::string_view channel, std::string_view payload) {
+  Keyspace& keys = call_->keys();
   const Key hub(kInternalSpace, hub_key(0));
   if (!keys.may_access(hub) || keys.type_of(hub) != KvType::kHash) return;
   const CommandInfo uses_headroom{};
-  if (call_.executor().has_room(uses_headroom,
-                                channel.size() + payload.size() + 2 * PubsubHub::kItemOverhead)) {
+  if (call_->executor().has_room(uses_headroom,
+                                 channel.size() + payload.size() + 2 * PubsubHub::kItemOverhead)) {
     PubsubHub(*keys.open(hub, KvType::kHash), keys.now(), keys.feature_level())
         .publish(ChannelKind::kChannel, channel, payload);
   } else {

@@ -1,4 +1,5 @@
 // The harness checks after every command that a replay of its effects gives the same state.
+#include "services/kv/kv_bodies.h"
 #include "services/redis/acl/permissions.h"
 #include "services/redis/notifications/events.h"
 #include "services/redis/pubsub/pubsub_protocol.h"
@@ -108,6 +109,18 @@ TEST_F(NotificationsTest, LevelTwoAnswersWhatIsNewAsItsReleaseDoes) {
   }
   redis_.head().flags = kRestricted;
   EXPECT_EQ(redis_.run({"EVAL", "return 1", "0", "+@all"}), "(malformed)");
+}
+
+TEST_F(NotificationsTest, LevelThreeRefusesOutputsAndSearches) {
+  redis_.set_feature_level(3);
+  const EventMask events = kExpiredEvents | kKeyeventChannels | kAsOutputs;
+  std::string put = put_body("k", "v");
+  set_native_events(std::as_writable_bytes(std::span{put}), events);
+  EXPECT_EQ(redis_.run_body(put).status, CommandStatus::kMalformed);
+  EXPECT_EQ(redis_.run_body(kv::body_of({.op = KvOp::kTime, .flags = kSearch})).status,
+            CommandStatus::kMalformed);
+  set_events(redis_.head(), events);
+  EXPECT_EQ(redis_("SADD k v"), "(malformed)");
 }
 
 TEST_F(NotificationsTest, AScriptWithDeclaredKeysIsReplayedWithItsUsersPermissions) {

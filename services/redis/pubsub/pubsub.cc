@@ -5,11 +5,13 @@
 #include <string>
 
 #include "services/kv/kv_glob.h"
+#include "services/kv/work_meter.h"
 #include "services/redis/call.h"
 #include "services/redis/command_id.h"
 #include "services/redis/executor.h"
 #include "services/redis/families.h"
 #include "services/redis/pubsub/pubsub_hub.h"
+#include "statemachine/execution/outputs/output_writer.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -56,6 +58,19 @@ std::uint32_t publish_growth(Arguments arguments) {
                                                         : message_growth(arguments);
 }
 
+void publish_as_output(Call& call, ChannelKind kind) {
+  const std::uint64_t receivers = open_nearest_hub(call)->count_receivers(kind, call[1]);
+  call.reply().count(receivers);
+  if (receivers == 0) return;
+  call.executor().charge_message(message_growth(call.arguments()));
+  count_work(kDeliveryWork + call[1].size() + call[2].size());
+  if (OutputWriter* const outputs = call.keys().owner().outputs) {
+    const HubOutput head{kind, static_cast<std::uint16_t>(call[1].size()),
+                         static_cast<std::uint32_t>(call[2].size())};
+    outputs->add(0, {wire_text(head), call[1], call[2]});
+  }
+}
+
 template <ChannelKind kKind>
 void publish(Call& call) {
   if (call[1].size() > kChannelBytesMax) {
@@ -74,6 +89,7 @@ void publish(Call& call) {
       !call.reserve(message_growth(call.arguments()))) {
     return;
   }
+  if (call.executor().has_outputs()) return publish_as_output(call, kKind);
   call.reply().count(open_nearest_hub(call)->publish(kKind, call[1], call[2]));
 }
 
@@ -120,7 +136,7 @@ constexpr std::string_view kMalformedHubRequest = "ERR malformed request for a p
 std::optional<HubRequest> hub_request_in(Arguments arguments) {
   std::string_view text = arguments[1];
   HubRequest request;
-  if (!take_wire(text, request) || !text.empty() || request.action > HubAction::kLeave) return {};
+  if (!take_wire(text, request) || !text.empty() || request.action > HubAction::kDeliver) return {};
   return request;
 }
 
@@ -134,8 +150,21 @@ bool take_subscription(std::string_view& text, HubSubscription& subscription) {
          text.size() <= kChannelBytesMax;
 }
 
+void deliver_outputs(Call& call, const HubRequest& request) {
+  std::optional<std::uint64_t> growth;
+  if (call.executor().feature_level() >= kOutputsLevel && call.size() == 3) {
+    growth = PubsubHub::delivery_growth(call[2], request.log_bytes_max);
+  }
+  if (!growth) return call.error(kMalformedHubRequest);
+  if (!call.reserve(*growth)) return;
+  PubsubHub hub = *open_hub(call, hub_in(request.key_class));
+  hub.deliver(call[2], request.log_bytes_max);
+  call.reply().count(hub.log_next());
+}
+
 void update_hub(Call& call) {
   const std::optional<HubRequest> request = hub_request_in(call.arguments());
+  if (request && request->action == HubAction::kDeliver) return deliver_outputs(call, *request);
   const Arguments subscriptions = call.arguments().subspan(2);
   HubSubscription subscription;
   const auto is_valid = [&](std::string_view text) {
@@ -160,6 +189,7 @@ void update_hub(Call& call) {
 
 std::uint32_t update_hub_growth(Arguments arguments) {
   const std::optional<HubRequest> request = hub_request_in(arguments);
+  if (request && request->action == HubAction::kDeliver) return kUnboundedGrowth;
   if (!request || request->action > HubAction::kSubscribe) return 0;
   std::uint64_t bytes = Call::kNewKeyGrowth;
   for (const std::string_view argument : arguments)

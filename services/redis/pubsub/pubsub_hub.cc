@@ -23,6 +23,36 @@ constexpr std::uint64_t kReadingMessagesMax = 8'192;
 constexpr std::uint64_t kDroppedChannelsMax = 1'024;
 constexpr std::uint32_t kLogBytesMaxAtLevel2 = 32U << 20U;
 
+/// The channel of a keyspace event has a prefix before its key.
+constexpr std::size_t kOutputChannelBytesMax = kChannelBytesMax + 16;
+constexpr std::uint64_t kChannelItemBytes = kOutputChannelBytesMax + 2 * PubsubHub::kItemOverhead;
+
+/// The notes of dropped channels take about as much memory as the log at most.
+std::uint64_t dropped_channels_max(std::uint32_t log_bytes_max) {
+  return std::min(log_bytes_max / kChannelItemBytes + 1, kDroppedChannelsMax);
+}
+
+struct OutputView {
+  ChannelKind kind{};
+  std::string_view channel;
+  std::string_view payload;
+};
+
+/// Takes one output off the front of `rest`. Returns false if no valid one is there.
+bool take_output(std::string_view& rest, OutputView& output) {
+  HubOutput head;
+  if (!take_wire(rest, head) || head.kind == ChannelKind::kPattern ||
+      head.kind > ChannelKind::kShardChannel || head.channel_bytes > kOutputChannelBytesMax ||
+      head.payload_bytes > kValueBytesMax ||
+      head.channel_bytes + head.payload_bytes > rest.size()) {
+    return false;
+  }
+  output = {head.kind, rest.substr(0, head.channel_bytes),
+            rest.substr(head.channel_bytes, head.payload_bytes)};
+  rest.remove_prefix(output.channel.size() + output.payload.size());
+  return true;
+}
+
 std::string with_number(std::string key, std::uint64_t number, std::size_t bytes = kIdBytes) {
   while (bytes-- > 0) key += static_cast<char>(number >> (8 * bytes));
   return key;
@@ -110,14 +140,11 @@ std::uint64_t PubsubHub::rank_of_message(std::uint64_t number) const {
   return items_.size() - (head_.log_next - number);
 }
 
-std::uint64_t PubsubHub::publish(ChannelKind kind, std::string_view channel,
-                                 std::string_view payload) {
-  drop_lapsed_members();
-  std::uint64_t receivers = 0;
-  std::uint64_t members = 0;
+PubsubHub::Receivers PubsubHub::receivers_of(ChannelKind kind, std::string_view channel) const {
+  Receivers receivers;
   const auto count = [&](const Subscription& subscription) {
-    receivers += subscription.clients;
-    members |= member_bit(subscription.member);
+    receivers.clients += subscription.clients;
+    receivers.members |= member_bit(subscription.member);
   };
   for_each_subscription(name_prefix(kind, channel), count);
   if (kind == ChannelKind::kChannel) {
@@ -125,8 +152,58 @@ std::uint64_t PubsubHub::publish(ChannelKind kind, std::string_view channel,
       if (matches_glob(pattern.name, channel)) count(pattern);
     });
   }
-  if (receivers == 0) return 0;
-  const HubMessage message{members, kind, static_cast<std::uint16_t>(channel.size())};
+  return receivers;
+}
+
+std::uint64_t PubsubHub::publish(ChannelKind kind, std::string_view channel,
+                                 std::string_view payload) {
+  drop_lapsed_members();
+  const Receivers receivers = receivers_of(kind, channel);
+  if (receivers.clients == 0) return 0;
+  append({receivers.members, kind, static_cast<std::uint16_t>(channel.size())}, channel, payload);
+  trim_log_and_store_head();
+  return receivers.clients;
+}
+
+void PubsubHub::deliver(std::string_view outputs, std::uint32_t log_bytes_max) {
+  delivery_bytes_max_ = log_bytes_max;
+  drop_lapsed_members();
+  const std::uint64_t first = head_.log_next;
+  std::optional<Receivers> receivers;
+  for (OutputView output, last; take_output(outputs, output); last = output) {
+    // Events often come in long runs for one channel.
+    if (!receivers || output.kind != last.kind || output.channel != last.channel) {
+      receivers = receivers_of(output.kind, output.channel);
+    }
+    if (receivers->clients == 0) continue;
+    append({receivers->members, output.kind, static_cast<std::uint16_t>(output.channel.size())},
+           output.channel, output.payload);
+    if (head_.log_bytes > log_bytes_max) trim_log_and_store_head();
+  }
+  if (head_.log_next != first) trim_log_and_store_head();
+}
+
+/// The terms are the log, the notes of dropped channels, and the last message without its payload.
+std::uint64_t PubsubHub::deliveries_growth(std::uint32_t log_bytes_max) {
+  return log_bytes_max + dropped_channels_max(log_bytes_max) * kChannelItemBytes +
+         kChannelItemBytes;
+}
+
+std::optional<std::uint64_t> PubsubHub::delivery_growth(std::string_view outputs,
+                                                        std::uint32_t log_bytes_max) {
+  std::uint64_t sum = 0;
+  std::size_t longest = 0;
+  for (OutputView output; !outputs.empty();) {
+    if (!take_output(outputs, output)) return std::nullopt;
+    sum += output.channel.size() + output.payload.size() + 2 * kItemOverhead;
+    longest = std::max(longest, output.payload.size());
+  }
+  return std::min(sum, deliveries_growth(log_bytes_max) + longest);
+}
+
+/// The caller stores the head.
+void PubsubHub::append(const HubMessage& message, std::string_view channel,
+                       std::string_view payload) {
   const std::string value = std::string(wire_text(message)).append(channel).append(payload);
   const auto bytes = static_cast<std::uint32_t>(value.size() + kItemOverhead);
   std::string key = with_number({kMessageSection}, head_.log_next);
@@ -139,8 +216,6 @@ std::uint64_t PubsubHub::publish(ChannelKind kind, std::string_view channel,
   items_.insert(items_.size(), {key, value});
   head_.log_next = head_.log_next + 1;
   head_.log_bytes = head_.log_bytes + bytes;
-  trim_log_and_store_head();
-  return receivers;
 }
 
 bool PubsubHub::renew(const HubRequest& request) {
@@ -225,8 +300,8 @@ void PubsubHub::trim_log_and_store_head() {
   for (std::uint32_t i = 0; i < members_; ++i) {
     unread_first = std::min(unread_first, stored_as<Member>(items_.at(1 + i).value).cursor.get());
   }
-  const std::uint64_t bytes_max =
-      std::uint64_t{head_.log_bytes_max} + (account_ ? account_->longest_message.get() : 0);
+  const std::uint64_t bytes_max = std::min(
+      head_.log_bytes_max + (account_ ? account_->longest_message.get() : 0), delivery_bytes_max_);
   std::uint64_t first = head_.log_first;
   for (; first < unread_first || (head_.log_bytes > bytes_max && first + 1 < head_.log_next);
        ++first) {
@@ -255,7 +330,7 @@ void PubsubHub::record_dropped(std::uint64_t number, std::string_view message) {
                               .append(message.substr(0, head.channel_bytes));
   const std::uint64_t channels =
       rank_of_message(head_.log_first) - items_.lower_bound(kDroppedPrefix);
-  if (channels == kDroppedChannelsMax && !items_.search(key).found) {
+  if (channels >= dropped_channels_max(delivery_bytes_max_) && !items_.search(key).found) {
     forget_dropped();
     account_->recorded_first = number;
   }

@@ -14,6 +14,9 @@
 
 namespace annulus::statemachine::kv::redis {
 
+/// What a script pays for the delivery of one output, apart from its bytes.
+constexpr std::uint64_t kDeliveryWork = 2'000;
+
 /// The keys of the items begin with a section, and numbers in them are big-endian:
 ///   '0'                                    -> Head, and from feature level 3 on LogAccount
 ///   '1' member                             -> Member
@@ -34,6 +37,18 @@ class PubsubHub {
 
   /// Returns how many subscriptions match.
   std::uint64_t publish(ChannelKind kind, std::string_view channel, std::string_view payload);
+  std::uint64_t count_receivers(ChannelKind kind, std::string_view channel) const {
+    return receivers_of(kind, channel).clients;
+  }
+
+  /// Publishes valid outputs (HubAction::kDeliver). The log then has at most `log_bytes_max`, or
+  /// only one message.
+  void deliver(std::string_view outputs, std::uint32_t log_bytes_max);
+  /// By how much any number of such deliveries let a hub grow, apart from the longest payload.
+  static std::uint64_t deliveries_growth(std::uint32_t log_bytes_max);
+  /// By how much one delivery lets a hub grow. Returns nothing if the outputs are not valid.
+  static std::optional<std::uint64_t> delivery_growth(std::string_view outputs,
+                                                      std::uint32_t log_bytes_max);
 
   /// Renews the member's lease and notes its cursor. Returns false if it is no member and cannot
   /// become one.
@@ -76,6 +91,13 @@ class PubsubHub {
     std::uint32_t clients = 0;
   };
 
+  struct Receivers {
+    std::uint64_t clients = 0;
+    std::uint64_t members = 0;  // as in HubMessage
+  };
+
+  Receivers receivers_of(ChannelKind kind, std::string_view channel) const;
+  void append(const HubMessage& message, std::string_view channel, std::string_view payload);
   std::optional<Member> find_member(std::uint64_t id) const;
   template <typename Visit>
   void for_each_subscription(std::string_view prefix, const Visit& visit) const;
@@ -92,6 +114,7 @@ class PubsubHub {
   Collection& items_;
   const std::uint64_t now_ms_;
   const std::uint16_t feature_level_;
+  std::uint32_t delivery_bytes_max_ = UINT32_MAX;  // It limits the log during deliver().
   Head head_;
   std::optional<LogAccount> account_;
   std::vector<std::uint64_t> lapsed_;

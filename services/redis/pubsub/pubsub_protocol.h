@@ -42,6 +42,9 @@ enum class HubAction : std::uint8_t {
   kSubscribe = 1,    // It may add subscriptions, and so can be refused for lack of memory.
   kUnsubscribe = 2,  // It only changes subscriptions that exist.
   kLeave = 3,
+  /// From kOutputsLevel on, replicas append the outputs of a batch in this way. One argument has
+  /// them all, each a HubOutput with its channel and its payload.
+  kDeliver = 4,
 };
 
 struct HubRequest {
@@ -55,6 +58,12 @@ struct HubRequest {
 struct HubSubscription {
   ChannelKind kind{};
   u32le clients{};  // of the member, from now on
+};
+
+struct HubOutput {
+  ChannelKind kind{};
+  u16le channel_bytes{};
+  u32le payload_bytes{};
 };
 
 struct HubReading {

@@ -147,8 +147,9 @@ MemoryBudget StateRestorer::budget_at_root() const {
   for (std::size_t id = 1; id < context_.services.size(); ++id) {
     const auto service = static_cast<std::uint8_t>(id);
     if (link_.units.storage(service) == nullptr) continue;
-    const std::uint64_t room = context_.services[id]->owned()->room();
-    budget.set_room(service, room - std::min(room, weight_at_root(link_, service)));
+    const OwnedService& owned = *context_.services[id]->owned();
+    const std::uint64_t room = owned.room();
+    budget.set_room(service, owned, room - std::min(room, weight_at_root(link_, service)));
   }
   return budget;
 }

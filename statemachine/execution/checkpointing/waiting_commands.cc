@@ -61,7 +61,22 @@ void WaitingCommands::take(Descriptor& descriptor) {
   if (batch.is_new) {
     executor_.counters()[WorkerCounter::kRunWhileLoading].add(commands - batch.waiting);
   }
+  if (own.growth.has_outputs) take_deliveries(batch);
   if (batch.waiting == 0) batches_.erase(batch.place);
+}
+
+void WaitingCommands::take_deliveries(Batch& batch) {
+  for (const std::uint8_t service : context_.services_with_outputs) {
+    Unit& unit = units_[table_.unit_of(context_.receiving_class(service))];
+    if (unit.is_free() && batch.waiting == batch.deliveries) {
+      outputs_.deliver(batch.descriptor, service, ServiceCaller::Mode::kLoading);
+      continue;
+    }
+    unit.fifo.push_back({&batch, {}, nullptr, true});
+    ++batch.deliveries;
+    ++batch.waiting;
+    ++commands_;
+  }
 }
 
 void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaited) {
@@ -227,7 +242,16 @@ void WaitingCommands::run(std::uint32_t number, std::uint32_t& budget) {
     if (budget == 0 || !executor_.is_ready()) return runnable_.push_front(number);
     const Waiter waiter = unit.fifo[unit.first];
     Joint* const joint = waiter.joint.get();
-    if (joint == nullptr) {
+    if (waiter.is_delivery) {
+      Batch& batch = *waiter.batch;
+      if (batch.waiting != batch.deliveries) return;  // end_wait() makes the unit runnable again.
+      ++unit.first;
+      outputs_.deliver(batch.descriptor, service_of(table_.name(number)),
+                       ServiceCaller::Mode::kLoading);
+      --batch.deliveries;
+      --commands_;
+      if (--batch.waiting == 0) batches_.erase(batch.place);
+    } else if (joint == nullptr) {
       ++unit.first;
       if (waiter.batch != nullptr) execute(*waiter.batch, waiter.task);
     } else if (joint->is_divided) {
@@ -258,7 +282,8 @@ bool WaitingCommands::run_early(std::uint32_t number, std::uint32_t& budget) {
   for (; unit.examined < unit.fifo.size() && budget != 0 && executor_.is_ready(); --budget) {
     Waiter& waiter = unit.fifo[unit.examined++];
     const Task& task = waiter.task;
-    if (waiter.joint != nullptr || (task.header != nullptr && task.header->service != service)) {
+    if (waiter.joint != nullptr || waiter.is_delivery ||
+        (task.header != nullptr && task.header->service != service)) {
       progress_.dependencies.add_all_keys(number);
     } else if (task.header != nullptr && task.verdict != Verdict::kRepeat &&
                (progress_.dependencies.admit(*context_.services[service], number,
@@ -317,7 +342,14 @@ void WaitingCommands::end_wait(Batch& batch) {
   --commands_;
   if (batch.is_new && units_missing_ != 0)
     executor_.counters()[WorkerCounter::kRunWhileLoading].add();
-  if (--batch.waiting == 0) batches_.erase(batch.place);
+  if (--batch.waiting == 0) {
+    batches_.erase(batch.place);
+  } else if (batch.waiting == batch.deliveries) {
+    for (const std::uint8_t service : context_.services_with_outputs) {
+      const std::uint32_t unit = table_.unit_of(context_.receiving_class(service));
+      if (units_[unit].is_loaded) runnable_.push_back(unit);
+    }
+  }
 }
 
 }  // namespace annulus::statemachine

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "statemachine/execution/checkpointing/unit_builder.h"
+#include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/worker/executor.h"
 
 namespace annulus::statemachine {
@@ -39,7 +40,8 @@ class WaitingCommands {
   struct Batch {
     Descriptor descriptor;
     std::uint32_t waiting = 0;
-    bool is_new = false;  // It was ordered after the load began.
+    std::uint32_t deliveries = 0;  // They count as waiting, and run after all its commands.
+    bool is_new = false;           // It was ordered after the load began.
     std::list<Batch>::iterator place;
   };
   /// A command with several units. Each executes its part alone, or else they all meet.
@@ -54,6 +56,7 @@ class WaitingCommands {
     Batch* batch = nullptr;  // null if it has run early
     Task task;
     std::shared_ptr<Joint> joint;
+    bool is_delivery = false;  // of the batch's outputs
   };
   struct Unit {
     std::vector<Waiter> fifo;
@@ -71,6 +74,7 @@ class WaitingCommands {
 
   void take_single(Batch& batch, const Task& task, bool is_awaited);
   void take_shared(Batch& batch, const Task& task, bool is_awaited);
+  void take_deliveries(Batch& batch);
   bool find_units(const SharedCommand& command);
   void request(std::uint32_t unit, bool repeats = false);
   void run(std::uint32_t unit, std::uint32_t& budget);
@@ -83,6 +87,7 @@ class WaitingCommands {
   ExecutionContext& context_;
   const UnitTable& table_;
   Executor& executor_;
+  OutputDelivery outputs_{context_, executor_};
   LoadProgress& progress_;
   std::vector<Unit> units_;
   std::uint32_t units_missing_ = 0;

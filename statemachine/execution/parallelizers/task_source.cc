@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "statemachine/execution/checkpointing/checkpoint_cutter.h"
+#include "statemachine/execution/outputs/output_delivery.h"
 
 namespace annulus::statemachine {
 
@@ -20,7 +21,10 @@ TaskSource::TaskSource(ExecutionContext& context, Executor& first_executor)
 bool TaskSource::next(ScheduledTask& scheduled) {
   while (!next_of_same_descriptor(scheduled)) {
     if (next_position_ == context_.ring.end() || !executor_.is_ready()) return false;
-    open(context_.ring.at(next_position_++));
+    Descriptor& descriptor = context_.ring.at(next_position_);
+    if (awaits_outputs(context_, descriptor)) return false;
+    ++next_position_;
+    open(descriptor);
   }
   return true;
 }

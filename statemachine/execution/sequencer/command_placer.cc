@@ -18,6 +18,7 @@ void add_growth(Descriptor& descriptor, const Growth& growth, const AtomicComman
   if (growth.bytes >= kBlamedGrowth) descriptor.wait_cause = command;
   descriptor.growth.services |= growth.services;
   descriptor.growth.bytes += growth.bytes;
+  descriptor.growth.has_outputs |= growth.has_outputs;
 }
 
 }  // namespace
@@ -42,6 +43,7 @@ CommandPlacer::Reach CommandPlacer::reach_of(const AtomicCommand& command) {
     reach.last = std::max(reach.last, class_id(part.service, route.last_class));
     if (route.growth != 0) reach.growth.services |= service_bit(part.service);
     reach.growth.bytes += route.growth;
+    reach.growth.has_outputs |= route.has_outputs;
   }
   return reach;
 }
@@ -122,6 +124,9 @@ bool CommandPlacer::guess(std::size_t part, SharedCommand& shared, Reach& reach)
   if (classes_.empty()) classes_.push_back(route.first_class);
   shared.owners |= owners_of_listed(service);
   shared.guess = Guess::kTry;
+  shared.guess_avoids_first_class =
+      reach.parts.size() == 1 &&
+      std::ranges::min(classes_) > context_.ownership.held(service).first;
   shared.guess_kind = guessed->kind + service;
   reach.growth.bytes -= route.growth - std::min(route.growth, guessed->growth);
   context_.ownership.sample_guess(class_id(service, classes_[0]), reach.home);

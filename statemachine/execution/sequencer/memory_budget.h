@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "statemachine/execution/descriptor.h"
+#include "statemachine/execution/outputs/output_receiver.h"
 
 namespace annulus::statemachine {
 
@@ -15,14 +16,15 @@ class MemoryBudget {
  public:
   /// Returns false, with nothing charged, if the growth may not fit.
   bool charge(const Growth& growth) {
-    if (growth.services == 0) return true;
+    if (growth.services == 0 && !growth.has_outputs) return true;
     if (!is_known_ || std::ranges::any_of(accounts_, [&growth](const Account& account) {
-          return (account.bit & growth.services) != 0 && account.room < growth.bytes;
+          return account.room < account.cost_of(growth);
         })) {
       return false;
     }
     for (Account& account : accounts_) {
-      if ((account.bit & growth.services) != 0) account.room -= growth.bytes;
+      account.room -= account.cost_of(growth);
+      if (growth.has_outputs) account.output_reserve = 0;
     }
     return true;
   }
@@ -35,14 +37,16 @@ class MemoryBudget {
       const OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
       if (owned == nullptr) continue;
       const std::uint64_t room = owned->room();
-      accounts_.push_back({service_bit(static_cast<std::uint8_t>(id)),
-                           room - std::min(room, owned->unfreed_bytes())});
+      set_room(static_cast<std::uint8_t>(id), *owned,
+               room - std::min(room, owned->unfreed_bytes()));
     }
     is_known_ = true;
   }
   /// For a state that is being loaded. A service that is not named checks its limit itself.
-  void set_room(std::uint8_t service, std::uint64_t room) {
-    accounts_.push_back({service_bit(service), room});
+  void set_room(std::uint8_t id, const OwnedService& service, std::uint64_t room) {
+    const OutputReceiver* const receiver = service.output_receiver();
+    accounts_.push_back(
+        {service_bit(id), room, receiver != nullptr ? receiver->reserve_bytes() : 0});
     is_known_ = true;
   }
   /// The state or a limit has changed in a way that was not charged.
@@ -52,6 +56,12 @@ class MemoryBudget {
   struct Account {
     std::uint32_t bit = 0;
     std::uint64_t room = 0;
+    std::uint64_t output_reserve = 0;  // The first batch with outputs pays it for all.
+
+    std::uint64_t cost_of(const Growth& growth) const {
+      return ((bit & growth.services) != 0 ? growth.bytes : 0) +
+             (growth.has_outputs ? output_reserve : 0);
+    }
   };
   std::vector<Account> accounts_;
   bool is_known_ = false;

@@ -5,6 +5,7 @@
 
 #include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/waiting_commands.h"
+#include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/speculation/speculation_trial.h"
 
 namespace annulus::statemachine {
@@ -12,12 +13,14 @@ namespace annulus::statemachine {
 using consensus::Instance;
 
 Publisher::Publisher(ExecutionContext& context, const Parallelizer& parallelizer,
-                     bool moves_classes, SpeculationTrial& trial, WorkerCounters& counters)
+                     bool moves_classes, SpeculationTrial& trial, OutputDelivery& outputs,
+                     WorkerCounters& counters)
     : context_(context),
       ring_(context.ring),
       parallelizer_(parallelizer),
       moves_classes_(moves_classes && context.options.workers > 1),
       trial_(trial),
+      outputs_(outputs),
       counters_(counters) {}
 
 void Publisher::publish() {
@@ -56,7 +59,7 @@ bool Publisher::resume() {
 }
 
 void Publisher::make_exclusive(Descriptor& descriptor) {
-  descriptor.exclusive = is_waiting_ = true;
+  descriptor.exclusive = descriptor.is_uncharged = is_waiting_ = true;
   descriptor.guesses = {};
   for (SharedCommand& command : descriptor.shared) {
     if (command.guess != Guess::kExecuted) command.guess = Guess::kNone;
@@ -80,6 +83,7 @@ void Publisher::charge_again(std::uint64_t first, bool may_share) {
 
 void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive) {
   descriptor.cut = context_.open_cut;
+  if (descriptor.growth.has_outputs) descriptor.outputs.resize(context_.options.workers);
   if (is_loading_) [[unlikely]] {
     count(descriptor);
     if (descriptor.ends_value) deferred_through_ = descriptor.recipient.instance;
@@ -139,6 +143,8 @@ std::uint32_t Publisher::retire(Nanos now) {
   const auto finished = static_cast<std::uint32_t>(parallelizer_.finished() - ring_.retired());
   for (std::uint32_t i = 0; i < finished; ++i) {
     const Descriptor& descriptor = ring_.at(ring_.retired());
+    // The workers have dropped the outputs of a cancelled descriptor.
+    if (descriptor.growth.has_outputs) outputs_.deliver_all(descriptor);
     count(descriptor);
     if (descriptor.ends_value) {
       executed_ns_.record(

@@ -14,6 +14,7 @@
 
 namespace annulus::statemachine {
 
+class OutputDelivery;
 class SpeculationTrial;
 class WaitingCommands;
 
@@ -21,7 +22,7 @@ class Publisher {
  public:
   /// `moves_classes` says whether workers own classes.
   Publisher(ExecutionContext& context, const Parallelizer& parallelizer, bool moves_classes,
-            SpeculationTrial& trial, WorkerCounters& counters);
+            SpeculationTrial& trial, OutputDelivery& outputs, WorkerCounters& counters);
 
   /// Tries to publish a descriptor that had to wait. Returns true if another one may be filled.
   bool is_ready() {
@@ -90,6 +91,7 @@ class Publisher {
   const Parallelizer& parallelizer_;
   const bool moves_classes_;
   SpeculationTrial& trial_;
+  OutputDelivery& outputs_;
   WorkerCounters& counters_;
   MemoryBudget budget_;
   std::vector<Recipient> finished_queries_;

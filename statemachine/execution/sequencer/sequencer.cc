@@ -346,7 +346,8 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
   descriptor.runs = index.runs;
   descriptor.declared_services = index.footer.services;
   descriptor.growth = {index.footer.services,
-                       ordinary_growth(index.commands_end, index.entries.size())};
+                       ordinary_growth(index.commands_end, index.entries.size()),
+                       (index.footer.services & kOutputsBit) != 0};
   const bool ignores_classes = index.footer.has_hash_tags() != context_.options.hash_tags;
   if (ignores_classes || index.footer.has_undeclared()) {
     placer_.place_undeclared(descriptor, ignores_classes);

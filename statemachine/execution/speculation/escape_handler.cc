@@ -10,6 +10,7 @@ bool EscapeHandler::poll() {
   const CommandPlace place = board.escape();
   if (place == kNowhere || !board.have_all_stopped(place) || !executor_.is_ready()) return false;
   Descriptor& descriptor = context_.ring.at(place.position());
+  if (context_.ring.retired() < descriptor.outputs_end) return false;
   const auto command = std::ranges::find(descriptor.shared, place.index(), &SharedCommand::index);
   CHECK(command != descriptor.shared.end());
 
@@ -22,6 +23,8 @@ bool EscapeHandler::poll() {
   // The state is exactly that before the command, so the services can check their own limits.
   executor_.select(descriptor, ServiceCaller::Mode::kExclusive);
   executor_.add({.shared = &*command});
+  // Its guess does not cover the memory that its outputs will take.
+  if (descriptor.growth.has_outputs) descriptor.growth.bytes += descriptor.outputs[0].weight;
 
   // The command may have taken the memory that was set aside for those behind it.
   sequencer_.cancel_speculation();

@@ -32,7 +32,9 @@ bool ReadBypass::publish(DescriptorRing& ring, std::uint32_t proposed,
   descriptor_.exclusive = workers_ == 1;
   descriptor_.ownership_version = ownership_version;
   descriptor_.cut = nullptr;
+  descriptor_.growth = {};
   decided_below_ = ring.end() - proposed;
+  descriptor_.outputs_end = ring.at(decided_below_).outputs_end;
   is_busy_ = true;
   served_.store(0, std::memory_order_relaxed);
   published_.store(number, std::memory_order_release);

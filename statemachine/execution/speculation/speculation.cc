@@ -64,6 +64,7 @@ Speculation::Batch& Speculation::batch_at(std::uint64_t position) {
   if (empty() || newest_position() != position) at(end_++).position = position;
   Batch& batch = at(end_ - 1);
   batch.guesses_end = guesses_end_;
+  batch.outputs = executor_.caller().outputs().buffer();
   return batch;
 }
 
@@ -71,6 +72,7 @@ void Speculation::Batch::truncate(const Mark& mark) {
   inverses.apply(mark.inverses);
   changes.drop(mark.changes);
   hints.resize(mark.hints);
+  if (outputs != nullptr) outputs->rewind(mark.outputs);
   answer_bytes.resize(mark.answer_bytes);
   if (answer_bytes.empty() && answer_bytes.capacity() > kRetainedAnswerBytes)
     answer_bytes.shrink_to_fit();
@@ -101,6 +103,7 @@ bool Speculation::commit_oldest() {
   batch.inverses.release();
   batch.committed = 0;
   batch.commands.clear();
+  batch.outputs = nullptr;  // They stay until the descriptor is retired.
   batch.truncate({});
   ++first_;
   return true;

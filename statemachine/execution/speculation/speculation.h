@@ -68,6 +68,7 @@ class Speculation {
     std::size_t inverses = 0;
     std::size_t changes = 0;
     std::size_t hints = 0;
+    OutputBuffer::Mark outputs{};
   };
   struct HeldCommand {
     Task task;
@@ -84,9 +85,11 @@ class Speculation {
     Inverses inverses;
     HeldChanges changes;
     std::vector<std::uint64_t> hints;
+    OutputBuffer* outputs = nullptr;  // the worker's, in the descriptor
 
     Mark end() const {
-      return {answer_bytes.size(), inverses.count(), changes.count(), hints.size()};
+      return {answer_bytes.size(), inverses.count(), changes.count(), hints.size(),
+              outputs != nullptr ? outputs->mark() : OutputBuffer::Mark{}};
     }
     std::size_t held_bytes() const {
       return answer_bytes.size() + inverses.bytes() + changes.bytes();

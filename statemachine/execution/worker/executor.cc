@@ -26,6 +26,7 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   replying_ = descriptor.replying;
   caller_.set_mode(mode);
   caller_.tails().select(descriptor);
+  caller_.outputs().select(descriptor);
   caller_.trace().set_instance(descriptor.recipient.instance);
   caller_.hints().begin(replying_, descriptor.position);
 }

@@ -66,6 +66,7 @@ void ServiceCaller::begin_replies(std::uint8_t service) {
   long_replies_.expect({});
   replies_.set_versions(active.level(), active.of_service(service));
   replies_.set_hints(hints_.sink());
+  replies_.set_outputs(replayed_ == nullptr ? outputs_.for_service(service) : nullptr);
 }
 
 void ServiceCaller::release_long_replies() {
@@ -179,7 +180,12 @@ bool ServiceCaller::execute_guessed(std::uint8_t service, const Command& command
                                     std::uint64_t owners) {
   guessed_classes_.clear();
   for (; owners != 0; owners &= owners - 1) {
-    const KeyClasses classes = context_.ownership.classes_of(service, std::countr_zero(owners));
+    KeyClasses classes = context_.ownership.classes_of(service, std::countr_zero(owners));
+    // The receiving class is not up to date, so a command that reaches for it has to escape.
+    if (worker_ == 0 && context_.ring.retired() < outputs_.outputs_end() &&
+        context_.services[service]->owned()->output_receiver() != nullptr) {
+      classes.first = std::max(classes.first, context_.ownership.held(service).first + 1);
+    }
     if (classes.first <= classes.last) guessed_classes_.push_back(classes);
   }
   begin_replies(service);
@@ -243,7 +249,11 @@ Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_
   if (mode_ == Mode::kExclusive && all_or_nothing(head) && !read_only && !has_room_for(*parts)) {
     return {CommandStatus::kNoSpace, {}};
   }
+  OutputBuffer* const outputs = outputs_.buffer();
+  const OutputBuffer::Mark before = outputs != nullptr ? outputs->mark() : OutputBuffer::Mark{};
   const Outcome outcome = execute_parts(*parts, head, read_only);
+  const bool was_taken_back = outcome.status == CommandStatus::kTooLarge;
+  if (was_taken_back && outputs != nullptr) outputs->rewind(before);
   group_inverses_.release();
   return outcome;
 }

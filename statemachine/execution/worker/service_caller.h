@@ -9,6 +9,7 @@
 #include "dataplane/mapping.h"
 #include "statemachine/execution/checkpointing/tail_writer.h"
 #include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/outputs/output_writer.h"
 #include "statemachine/execution/worker/call_trace.h"
 #include "statemachine/execution/worker/hint_writer.h"
 #include "statemachine/execution/worker/inverses.h"
@@ -50,6 +51,7 @@ class ServiceCaller {
   void replay_under(const consensus::Versions* versions) { replayed_ = versions; }
   TailWriter& tails() { return tails_; }
   HintWriter& hints() { return hints_; }
+  OutputWriter& outputs() { return outputs_; }
   CallTrace& trace() { return trace_; }
   Router& router() { return router_; }
 
@@ -107,6 +109,7 @@ class ServiceCaller {
   Router router_;
   TailWriter tails_;
   HintWriter hints_;
+  OutputWriter outputs_{worker_};
   Mode mode_ = Mode::kShared;
   const consensus::Versions* replayed_ = nullptr;
   ReplyMemory memory_;

@@ -6,6 +6,7 @@
 
 #include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/checkpoint_cutter.h"
+#include "statemachine/execution/outputs/output_delivery.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -72,6 +73,9 @@ Worker::Step Worker::step(std::uint64_t published, std::uint64_t bypassed) {
   }
   if (!speculation_.has_slot_for(position_)) return Step::kWaiting;
   const bool is_decided = state == Descriptor::State::kDecided;
+  if (number_ == 0 && awaits_outputs(context_, descriptor)) {
+    return is_decided ? Step::kWaiting : Step::kIdle;
+  }
   is_tentative_ = !is_decided || !speculation_.is_settled();
   if (descriptor.seals == nullptr) return execute(descriptor, is_decided);
   return is_tentative_ ? Step::kWaiting : seal(descriptor);
@@ -116,6 +120,7 @@ const ClassFilter& Worker::filter_for(const Descriptor& descriptor) {
 /// Its place in a proposed batch stays as it is.
 Worker::Step Worker::serve_bypass() {
   Descriptor& descriptor = context_.bypass.descriptor();
+  if (number_ == 0 && awaits_outputs(context_, descriptor)) return Step::kWaiting;
   const ClassFilter& filter = filter_for(descriptor);
   executor_.select(descriptor);
   DescriptorReader reader(descriptor);

@@ -61,7 +61,7 @@ std::string ClusterPlan::describe() const {
           : has_next_release() ? ", two releases"
                                : "") +
          (has_redis ? ", Redis commands" : "") + (has_long_replies ? " with long replies" : "") +
-         (redis_fills_store() ? " in a full store" : "") +
+         (redis_fills_store() ? " in a full store" : "") + (has_events() ? " with events" : "") +
          (has_ordered_streams ? ", ordered streams" : "") +
          (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +

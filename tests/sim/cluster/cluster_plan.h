@@ -116,6 +116,8 @@ struct ClusterPlan {
   /// Redis commands meet the memory limit. The model does not know what collections weigh, so
   /// replies are not judged, but only the states of the replicas.
   bool redis_fills_store() const { return has_redis && limits.kv < ClusterPlan{}.limits.kv; }
+  /// The model knows no events, and their hub depends on the partitions that a replica holds.
+  bool has_events() const { return redis_fills_store() && moves_at == 0 && merges_at == 0; }
   std::uint32_t longest_reply_bytes() const {
     return has_long_replies ? kLongReplyBytesMax : reply_bytes_max;
   }

@@ -37,7 +37,8 @@ RedisWorkloadOptions redis_options(const ClusterPlan& plan) {
           .may_store_scripts = plan.moves_at == 0 && plan.merges_at == 0,
           .has_one_script_store = !plan.partitioned() && !plan.divided(),
           .has_long_list = plan.has_long_replies,
-          .is_unjudged = plan.redis_fills_store()};
+          .is_unjudged = plan.redis_fills_store(),
+          .has_events = plan.has_events()};
 }
 
 /// No simulated fault forks the order or changes a state, so every such report is a failure.

@@ -4,6 +4,8 @@
 #include <vector>
 
 #include "services/redis/command_table.h"
+#include "services/redis/notifications/events.h"
+#include "services/redis/pubsub/pubsub_protocol.h"
 
 namespace annulus::sim {
 namespace {
@@ -37,11 +39,34 @@ bool copies_collection(const Words& words) {
 }  // namespace
 
 Draw RedisWorkload::encode(const Words& words, std::uint8_t flags) {
-  return encode_redis({.flags = flags,
-                       .database = options_.is_unjudged && rng_.chance(100'000),
-                       .seed = static_cast<std::uint32_t>(rng_.next()),
-                       .time = static_cast<std::uint64_t>(now_)},
-                      words);
+  return with_events(encode_redis({.flags = flags,
+                                   .database = options_.is_unjudged && rng_.chance(100'000),
+                                   .seed = static_cast<std::uint32_t>(rng_.next()),
+                                   .time = static_cast<std::uint64_t>(now_)},
+                                  words));
+}
+
+Draw RedisWorkload::with_events(Draw draw) const {
+  if (!options_.has_events || draw.read_only) return draw;
+  const wire::EventMask events =
+      wire::effective_events(wire::parse_events("KAn").value_or(0)) | wire::kAsOutputs;
+  const std::span body = std::as_writable_bytes(std::span{draw.body});
+  if (wire::is_redis_body(body)) {
+    wire::set_events(*reinterpret_cast<wire::BodyHead*>(body.data()), events);
+  } else {
+    wire::set_native_events(body, events);
+  }
+  return draw;
+}
+
+Draw RedisWorkload::draw_for_events(const std::string& writer) {
+  if (rng_.coin()) return encode({"publish", "news", writer});
+  // The second hub is that of a second group of replicas.
+  const wire::HubRequest request{static_cast<std::uint8_t>(rng_.chance(200'000) ? 128 : 0),
+                                 wire::HubAction::kJoin, 100'000, 1, 0};
+  const wire::HubSubscription all{wire::ChannelKind::kPattern, 1};
+  return encode({std::string(wire::kHubUpdateCommand), std::string(wire_text(request)),
+                 std::string(wire_text(all)) + "*"});
 }
 
 Draw RedisWorkload::draw(const std::string& writer) {
@@ -60,13 +85,15 @@ Draw RedisWorkload::draw_any(const std::string& writer) {
     return encode(words, wire::kMayBlock | wire::kHasWaited);
   }
   if (options_.has_long_list && rng_.chance(8'000)) return draw_for_long_list(writer);
+  if (options_.has_events && rng_.chance(80'000)) return draw_for_events(writer);
   const std::uint64_t choice = rng_.below(100);
   if (choice < 7) return encode(commands_.draw_blocking(), wire::kMayBlock);
   if (choice < 13) return draw_transaction(writer);
   if (choice < 20) return draw_script(writer);
   if (choice < 25) return draw_native(writer);
   if (choice < 27 && options_.has_one_clock) {
-    return to_draw(statemachine::kv::KvRequest{.op = statemachine::kv::KvOp::kTime, .first = now_});
+    return with_events(
+        to_draw(statemachine::kv::KvRequest{.op = statemachine::kv::KvOp::kTime, .first = now_}));
   }
   if (choice < 37 && options_.is_unjudged) return draw_recording_script(writer);
   return encode(draw_command());
@@ -91,7 +118,7 @@ Draw RedisWorkload::draw_native(const std::string& writer) {
     request.first = now_;
     request.last = rng_.between(1, 60);
   }
-  return to_draw(request);
+  return with_events(to_draw(request));
 }
 
 Draw RedisWorkload::draw_transaction(const std::string& writer) {

@@ -28,6 +28,9 @@ struct RedisWorkloadOptions {
   bool has_long_list = false;
   /// No model judges the replies. So any command may be sent, and to any database.
   bool is_unjudged = false;
+  /// Writes raise keyspace events for a subscriber that never reads, so the state shows their
+  /// order.
+  bool has_events = false;
 };
 
 class RedisWorkload {
@@ -48,6 +51,8 @@ class RedisWorkload {
  private:
   Draw draw_any(const std::string& writer);
   Draw encode(const Words& words, std::uint8_t flags = 0);
+  Draw with_events(Draw draw) const;
+  Draw draw_for_events(const std::string& writer);
   Words draw_command();
   Draw draw_native(const std::string& writer);
   Draw draw_transaction(const std::string& writer);
