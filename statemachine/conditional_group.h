@@ -9,6 +9,11 @@ namespace annulus::statemachine {
 inline bool conditional(const AtomicHead& head) { return head.zero[0] == 1; }
 inline void make_conditional(AtomicHead& head) { head.zero[0] = 1; }
 
+/// A conditional group with this mark may span partitions. The replicas of each partition then
+/// check the condition for their own keys, and its sender must make sure that they all agree.
+inline bool has_local_conditions(const AtomicHead& head) { return head.zero[2] == 1; }
+inline void make_conditions_local(AtomicHead& head) { head.zero[2] = 1; }
+
 constexpr std::uint16_t kWholeReplyLevel = 3;
 
 /// A group with this mark is answered kNoSpace, and nothing of it is executed, unless there is

@@ -207,6 +207,7 @@ void Transaction::encode(std::span<std::byte> body) const {
   head.kind = static_cast<std::uint8_t>(statemachine::SystemCommand::kAtomic);
   head.count = replicated_;
   if (conditional_) statemachine::make_conditional(head);
+  if (has_fence_) statemachine::make_conditions_local(head);
   statemachine::make_all_or_nothing(head);
   std::memcpy(body.data(), &head, sizeof(head));
   entries_.copy_to(reinterpret_cast<char*>(body.data() + sizeof(head)));

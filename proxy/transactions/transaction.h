@@ -46,6 +46,8 @@ class Transaction {
   /// Makes all of it depend on that no watched key has changed: `items` are those of a
   /// KvOp::kUnchanged, so many, which it takes. False if memory ran out: it cannot go on.
   bool add_condition(ChunkPool& pool, std::uint8_t service, ByteChain& items, std::uint16_t count);
+  /// The first command that is added becomes a condition, which each partition checks by itself.
+  void expect_fence() { conditional_ = has_fence_ = true; }
 
   /// The atomic command's body.
   std::uint32_t body_bytes() const;
@@ -64,6 +66,7 @@ class Transaction {
   Failure failure_ = Failure::kNone;
   bool writes_ = false;
   bool conditional_ = false;
+  bool has_fence_ = false;
   bool counts_keys_ = false;
   std::uint32_t count_ = 0;
   std::uint32_t replicated_ = 0;

@@ -34,6 +34,17 @@ std::string explain_failure(Transaction::Failure failure) {
              : "because of previous errors.";
 }
 
+std::string_view objection_to_fence(const ThreadState& state, const Connection& connection) {
+  if (state.feature_level < statemachine::kv::kFenceLevel) {
+    return "ERR IMPORT.FENCE needs feature level 4: run `annulus cluster upgrade` once all nodes "
+           "have this release";
+  }
+  if (connection.transaction.any_replicated() || !connection.watched.empty()) {
+    return "ERR IMPORT.FENCE must be the first command of a transaction without WATCH";
+  }
+  return {};
+}
+
 /// Executes the proxy's own commands when their transaction is answered.
 class QueuedCommands final : public LocalExecutor {
  public:
@@ -125,6 +136,13 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
   if (command.has(redis::kNotInMulti)) {
     replies_.reject(connection, kNotInTransaction);
     return true;
+  }
+  if (command.id == CommandId::kFence) {
+    if (const std::string_view why = objection_to_fence(state_, connection); !why.empty()) {
+      replies_.reject(connection, why);
+      return true;
+    }
+    transaction.expect_fence();
   }
   const bool replicated = is_replicated(command);
   request_.set_database(connection.queued_database);

@@ -6,6 +6,7 @@
 #include "services/kv/work_meter.h"
 #include "services/lua/level2_command_price.h"
 #include "services/redis/body.h"
+#include "services/redis/command_id.h"
 #include "services/redis/command_table.h"
 #include "services/redis/executor.h"
 
@@ -51,6 +52,8 @@ bool Bridge::roll_back() {
 
 const CommandInfo* Bridge::find() const {
   const CommandInfo* const command = find_command(arguments_);
+  // Replicas of earlier releases do not know it, and all must give the same error.
+  if (command != nullptr && command->id == CommandId::kFence) return nullptr;
   return is_level2_ && command != nullptr && command->has(kSinceLevel3) ? nullptr : command;
 }
 

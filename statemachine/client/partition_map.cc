@@ -100,7 +100,7 @@ std::uint32_t PartitionMap::place_of_group(std::span<const std::byte> body) cons
     const std::uint32_t one = place(parts[i].service, parts[i].body);
     if (one != all) all = one == kNowhere ? kNowhere : kSeveral;
   }
-  return all == kSeveral && conditional(head) ? kNowhere : all;
+  return all == kSeveral && conditional(head) && !has_local_conditions(head) ? kNowhere : all;
 }
 
 PartitionMap::Answer PartitionMap::merge(std::uint8_t service, std::span<const std::byte> body,

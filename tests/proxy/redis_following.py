@@ -510,8 +510,44 @@ def wrong_input(cluster):
         assert annulus.key_count() == 0
         annulus("SET", BOOKMARK, "mine")
         expect(run(*follow_command(redis, annulus.port), code=1), "not written by this program")
-        with Server([ANNULUS, "dev", "--port", "{port}", "--partitions", "2"]) as partitioned:
-            expect(run(*follow_command(redis, partitioned.port), code=1), "without partitions")
+
+
+def partitions(_):
+    """A cluster with partitions follows exactly once, and notices a partly executed transaction."""
+    def write(rounds):
+        for number in range(rounds):
+            redis.run_all([["MULTI"], *(["INCR", f"counter:{k}"] for k in range(12)), ["EXEC"],
+                           ["MSET", "a", number, "b", number, "c", number], ["DEL", "a", "b"],
+                           ["RPUSH", "{q}:new", number], ["RPOPLPUSH", "{q}:new", "{q}:done"],
+                           ["SETEX", f"session:{number}", 10_000, "v"]])
+
+    with Server([ANNULUS, "dev", "--port", "{port}", "--partitions", "3"]) as server, \
+            source("--repl-diskless-sync-delay", "0") as redis, PatientClient(server) as annulus:
+        follow = follow_command(redis, annulus.port)
+        redis.run_all([["FUNCTION", "LOAD", LIBRARY % 7]])
+        write(20)
+        first = Process(follow, Path("first-of-partitions.log"))
+        first.said("Loaded")
+        copies = annulus("KEYS", BOOKMARK + b":*")
+        assert len(copies) == 3
+        annulus("APPEND", copies[0], "0")
+        write(1)
+        first.said("partitions")
+        assert first.wait(60) == 1
+        second = Process(follow, Path("second-of-partitions.log"))
+        second.said("Loaded")
+        catch_up(redis, annulus)
+        # A follower that was replaced while it was frozen must not repeat these writes.
+        second.send_signal(signal.SIGSTOP)
+        write(20)
+        third = Process(follow, Path("third-of-partitions.log"))
+        catch_up(redis, annulus)
+        second.send_signal(signal.SIGCONT)
+        second.said("has taken over")
+        assert info(redis, "stats")["sync_full"] == "2"
+        expect(run(*follow, "--cut-over"), "Both sides are equal")
+        assert third.wait(60) == 0, third.output()
+        expect_same(everything(redis), everything(annulus))
 
 
 def create_secrets():
@@ -570,7 +606,7 @@ def main():
     os.chdir(cluster.directory)
     return perform(cluster, move_under_load, import_and_export_while_unready, unknown_outcomes,
                    backlog_of_short_commands, refused_commands, mistakes_around_the_cut_over,
-                   wrong_input, tls_and_a_second_snapshot)
+                   wrong_input, partitions, tls_and_a_second_snapshot)
 
 
 if __name__ == "__main__":

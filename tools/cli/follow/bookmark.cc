@@ -3,8 +3,24 @@
 #include <sstream>
 
 #include "services/kv/kv_key_space.h"
+#include "services/kv/table/kv_table.h"
+#include "statemachine/partition_map.h"
 
 namespace annulus::tools {
+
+std::vector<std::string> bookmark_keys(std::uint32_t partitions) {
+  namespace kv = statemachine::kv;
+  std::vector<std::string> keys{std::string(kBookmarkKey)};
+  if (partitions <= 1) return keys;
+  for (const std::uint32_t first : statemachine::equal_partitions(kv::kKeyClasses, partitions)) {
+    std::string& key = keys.emplace_back();
+    std::uint32_t number = 0;
+    do {
+      key = keys[0] + ":" + std::to_string(number++);
+    } while (kv::class_of(kv::KvTable::hash_of(kv::as_bytes(key))) != first);
+  }
+  return keys;
+}
 
 std::optional<Bookmark> Bookmark::parse(const std::string& text) {
   Bookmark bookmark;

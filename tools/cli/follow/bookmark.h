@@ -6,11 +6,16 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace annulus::tools {
 
 /// It lies in database 0.
 constexpr std::string_view kBookmarkKey = "annulus:follow:bookmark";
+
+/// Returns kBookmarkKey, and with several partitions also the key of a copy in each of them. All
+/// these keys begin with kBookmarkKey.
+std::vector<std::string> bookmark_keys(std::uint32_t partitions);
 
 /// A place in a source's replication stream.
 struct StreamPosition {

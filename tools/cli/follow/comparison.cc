@@ -39,7 +39,8 @@ Status scan_cluster(
       if (!found) return found.error();
       if (found->values.empty()) return Error{port.address() + ": SCAN has returned no cursor"};
       cursor = found->values[0];
-      if (database == 0) std::erase(found->values, kBookmarkKey);
+      const auto is_bookmark = [](const std::string& key) { return key.starts_with(kBookmarkKey); };
+      if (database == 0) std::erase_if(found->values, is_bookmark);
       if (Status done = visit(database, std::span(found->values).subspan(1)); !done) return done;
     } while (cursor != "0");
   }

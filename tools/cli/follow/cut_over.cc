@@ -155,7 +155,8 @@ Status finish_cut_over(FencedWriter& writer, const RdbFile* snapshot) {
   Status done = snapshot != nullptr ? release_expiry(*snapshot, writer) : release_expiry(writer);
   if (!done) return done;
   Result<RedisPort> port = writer.open_port();
-  const Result<FlatReply> deleted = port ? port->call({"DEL", kBookmarkKey}) : port.error();
+  const Result<FlatReply> deleted =
+      port ? port->call(writer.on_bookmark_keys("DEL")) : port.error();
   return deleted ? Status() : deleted.error();
 }
 

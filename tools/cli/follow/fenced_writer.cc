@@ -10,9 +10,8 @@
 namespace annulus::tools {
 namespace {
 
-/// The commands that a transaction has before and after those of its steps.
+/// The commands that a transaction has before those of its steps.
 constexpr std::size_t kLeadingCommands = 2;
-constexpr std::size_t kTrailingCommands = 2;
 constexpr std::chrono::seconds kTakeOverTimeMax{10};
 
 /// Whether the error is about the proxy's state, and not about the command.
@@ -43,9 +42,8 @@ Result<FencedWriter> FencedWriter::connect(std::vector<RedisPortOptions> proxies
   const Result<std::uint64_t> partitions = writer.port_->info_number("annulus", "partitions");
   if (!partitions) return partitions.error();
   if (*partitions > 1) {
-    return Error{writer.port_->address() +
-                 ": --follow needs a cluster without partitions, because WATCH cannot guard a "
-                 "transaction across them; import a file instead, or repartition after the move"};
+    writer.keys_ = bookmark_keys(static_cast<std::uint32_t>(*partitions));
+    if (const Status read = writer.read_bookmark(); !read) return read.error();
   }
   if (writer.is_bookmark_foreign_) {
     return Error{writer.port_->address() + ": the key " + std::string(kBookmarkKey) +
@@ -62,8 +60,7 @@ Status FencedWriter::connect_to_next_proxy() {
   Result<RedisPort> port = RedisPort::connect(options);
   if (!port) return port.error();
   port_.emplace(std::move(*port));
-  port_->queue({"WATCH", kBookmarkKey});
-  port_->queue({"GET", kBookmarkKey});
+  ask_for_bookmark();
   const Status sent = port_->flush();
   return sent ? receive_bookmark() : sent;
 }
@@ -84,21 +81,47 @@ Status FencedWriter::reconnect(Error reason) {
                reason.message + "); repair the cluster, and run this command again"};
 }
 
-/// Receives the replies to WATCH and GET.
+RedisPort::Words FencedWriter::on_bookmark_keys(std::string_view command) const {
+  RedisPort::Words words{command};
+  words.insert(words.end(), keys_.begin(), keys_.end());
+  return words;
+}
+
+/// They differ after a transaction that some partitions have refused for lack of memory.
+bool FencedWriter::do_copies_differ() const {
+  return std::ranges::count(texts_, texts_[0]) != std::ssize(texts_);
+}
+
+void FencedWriter::ask_for_bookmark() {
+  if (has_copies()) return port_->queue(on_bookmark_keys("MGET"));
+  port_->queue({"WATCH", kBookmarkKey});
+  port_->queue({"GET", kBookmarkKey});
+}
+
 Status FencedWriter::receive_bookmark() {
-  Result<FlatReply> reply = port_->receive();
-  if (reply && reply->error.empty()) reply = port_->receive();
+  // The values follow the reply to WATCH, or the head of the reply to MGET.
+  Result<FlatReply> reply = port_->receive_head();
+  std::vector<std::string> texts;
+  bool exists = false;
+  while (reply && reply->error.empty() && texts.size() < keys_.size()) {
+    reply = port_->receive();
+    exists |= texts.empty() && reply && !reply->values.empty();
+    texts.push_back(reply && !reply->values.empty() ? reply->values[0] : "");
+  }
   if (!reply) return reply.error();
   if (!reply->error.empty()) return Error{port_->address() + ": " + reply->error};
-  bookmark_ = reply->values.empty() ? std::nullopt : Bookmark::parse(reply->values[0]);
-  is_bookmark_foreign_ = !reply->values.empty() && !bookmark_;
+  texts_ = std::move(texts);
+  bookmark_ = Bookmark::parse(texts_[0]);
+  is_bookmark_foreign_ = exists && !bookmark_;
+  if (bookmark_ && bookmark_->phase == Bookmark::Phase::kFollowing && do_copies_differ()) {
+    bookmark_->phase = Bookmark::Phase::kDiverged;
+  }
   return {};
 }
 
 Status FencedWriter::read_bookmark() {
   port_->queue({"UNWATCH"});
-  port_->queue({"WATCH", kBookmarkKey});
-  port_->queue({"GET", kBookmarkKey});
+  ask_for_bookmark();
   Status read = port_->flush();
   if (read) {
     const Result<FlatReply> unwatched = port_->receive();
@@ -146,6 +169,11 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
                                                   std::max(sentinels, bookmark_->sentinels)});
     if (!objection) return objection.error();
     if (!is_owner()) return replaced;
+    if (do_copies_differ()) {
+      return Error{
+          "only some partitions have executed a transaction, because the others are full; " +
+          std::string(kRaiseMemoryAdvice) + ". The next start loads a new snapshot"};
+    }
     if (objection->text.empty()) continue;
     if (!objection->was_executed && next - first > 1) {
       // Smaller transactions may fit the limit on commands, or the upper bound on memory.
@@ -174,15 +202,20 @@ Error FencedWriter::abandon(const Error& reason) {
 Result<FencedWriter::Objection> FencedWriter::transact(const CommandBatch& batch, std::size_t first,
                                                        std::size_t next, const Bookmark& bookmark) {
   port_->queue({"MULTI"});
-  // A SWAPDB among the steps would carry the bookmark to another database.
-  port_->queue({"DEL", kBookmarkKey});
+  if (has_copies()) {
+    RedisPort::Words fence{"IMPORT.FENCE"};
+    for (std::size_t i = 0; i < keys_.size(); ++i) fence.insert(fence.end(), {keys_[i], texts_[i]});
+    port_->queue(fence);
+  } else {
+    // A SWAPDB among the steps would carry the bookmark to another database.
+    port_->queue({"DEL", kBookmarkKey});
+  }
   port_->queue({"SELECT", std::to_string(batch.boundary(first).database)});
   port_->queue_encoded(batch.encoded(batch.boundary(first), batch.boundary(next)));
   port_->queue({"SELECT", "0"});
-  port_->queue({"SET", kBookmarkKey, bookmark.text()});
+  for (const std::string& key : keys_) port_->queue({"SET", key, bookmark.text()});
   port_->queue({"EXEC"});
-  port_->queue({"WATCH", kBookmarkKey});
-  port_->queue({"GET", kBookmarkKey});
+  ask_for_bookmark();
   Objection objection;
   Status answered = port_->flush();
   if (answered) answered = receive_outcome(batch, first, next, objection);
@@ -197,7 +230,7 @@ Status FencedWriter::receive_outcome(const CommandBatch& batch, std::size_t firs
                                      Objection& objection) {
   const std::size_t command_first = batch.boundary(first).commands;
   const std::size_t commands = batch.boundary(next).commands - command_first;
-  const std::size_t queued = kLeadingCommands + commands + kTrailingCommands;
+  const std::size_t queued = kLeadingCommands + commands + 1 + keys_.size();
   const auto note = [&](const std::string& error, std::size_t index, bool was_executed) {
     if (error.empty() || !objection.text.empty()) return;
     const bool is_of_a_step = index >= kLeadingCommands && index < kLeadingCommands + commands;

@@ -1,7 +1,8 @@
 // Writes steps to a cluster exactly once, through whichever proxy answers. Each transaction also
 // writes the bookmark, and runs under a WATCH of it. So the bookmark tells the outcome after a lost
 // connection, and a transaction that arrives late from a frozen proxy is aborted. Only one
-// transaction is in flight, so none can run after an earlier one was refused.
+// transaction is in flight, so none can run after an earlier one was refused. With partitions,
+// each has a copy of the bookmark, and IMPORT.FENCE on the copies takes the place of WATCH.
 #pragma once
 
 #include <cstdint>
@@ -30,6 +31,9 @@ class FencedWriter {
   /// Opens another connection to the proxy that is in use.
   Result<RedisPort> open_port() const { return RedisPort::connect(proxies_[proxy_]); }
 
+  /// Returns a command with all bookmark_keys() as its arguments.
+  RedisPort::Words on_bookmark_keys(std::string_view command) const;
+
   Status read_bookmark();
   /// Becomes the owner, which ends the writes of the previous one.
   Status take_over(const Decide& decide);
@@ -54,6 +58,9 @@ class FencedWriter {
 
   Status connect_to_next_proxy();
   Status reconnect(Error reason);
+  bool has_copies() const { return keys_.size() > 1; }
+  bool do_copies_differ() const;
+  void ask_for_bookmark();
   Status receive_bookmark();
   Result<Objection> transact(const CommandBatch& batch, std::size_t first, std::size_t next,
                              const Bookmark& bookmark);
@@ -64,6 +71,8 @@ class FencedWriter {
   std::size_t proxy_;
   std::optional<RedisPort> port_;
   std::uint64_t owner_;
+  std::vector<std::string> keys_ = bookmark_keys(1);
+  std::vector<std::string> texts_;  // of keys_, as they were last read
   std::optional<Bookmark> bookmark_;
   bool is_bookmark_foreign_ = false;
 };

@@ -13,7 +13,7 @@ Status add_piece(const rdb::FileKey& key, const std::string& payload, bool is_fi
   if (key.expiry_ms >= kExpiryHoldMs) {
     return Error{key.description() + " does not expire within 300,000 years; PERSIST it"};
   }
-  if (key.database == 0 && key.name == kBookmarkKey) {
+  if (key.database == 0 && key.name.starts_with(kBookmarkKey)) {
     return Error{"the source has the " + key.description() + ", which is reserved; delete it"};
   }
   batch.select(key.database);
