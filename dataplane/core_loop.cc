@@ -36,6 +36,9 @@ constexpr Nanos kSleepMax = 10 * kMillisecond;
 /// Stages of one core whose input is waited for; those beyond are treated as having none.
 constexpr std::size_t kWaitMax = 64;
 
+/// It guards no other memory.
+std::atomic<std::uint32_t> spinning_loops{0};
+
 inline void relax() {
 #if defined(__x86_64__)
   __builtin_ia32_pause();
@@ -78,10 +81,14 @@ void CoreLoop::set_stages(std::vector<Stage*> stages) {
   stopped_.store(false, std::memory_order_relaxed);
 }
 
+bool CoreLoop::do_all_yield() { return spinning_loops.load(std::memory_order_relaxed) == 0; }
+
 void CoreLoop::run() {
   CHECK(!stages_.empty());
   // Timers of this thread may otherwise fire 50 us late.
   if (options_.idle != IdlePolicy::kSpin) prctl(PR_SET_TIMERSLACK, 1);
+  const std::uint32_t spins = options_.idle == IdlePolicy::kSpin ? 1 : 0;
+  spinning_loops += spins;
   const RunDelay delay;
   Nanos last = clock_.now();
   std::optional<IdleBackoff> backoff;
@@ -118,6 +125,7 @@ void CoreLoop::run() {
       relax();
     }
   }
+  spinning_loops -= spins;
 }
 
 /// Gives the core to others, if this is the time for it.

@@ -43,6 +43,8 @@ struct Transfer {
   /// If there are any, a write takes its bytes from these instead of from `data`. Each consists of
   /// whole, aligned blocks in any memory. The list stays valid until the write is done.
   std::span<const iovec> parts = {};
+  /// A hint that the write should be made durable by itself, without waiting for a shared sync.
+  bool writes_through = false;
 };
 struct TransferDone {
   std::uint32_t token = 0;

@@ -231,7 +231,7 @@ class FileDisk final : public Disk {
 
   /// Decides how a new write becomes durable.
   void choose_sync(Request& request, IoOperation& operation) {
-    if (sync_ == SyncMethod::kWriteThrough) {
+    if (sync_ == SyncMethod::kWriteThrough || request.transfer.writes_through) {
       operation.writes_through = true;
       request.sync = SyncMethod::kWriteThrough;
     } else if (sync_ == SyncMethod::kLinkedSync || (linked_ == 0 && shared_.at_rest())) {

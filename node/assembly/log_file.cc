@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "consensus/membership/address_book.h"
+#include "dataplane/core_loop.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
 #include "dataplane/random_epoch.h"
@@ -46,6 +47,7 @@ recovery::AcceptorLogOptions options(const ClusterConfig& cluster) {
   options.keeps_max = cluster.limits.retain;
   options.undecided_max = cluster.limits.window;
   options.values_lent = values_lent(cluster);
+  options.do_cores_yield = dataplane::CoreLoop::do_all_yield;
   return options;
 }
 

@@ -25,6 +25,12 @@ constexpr std::uint32_t kReadBytes = 1024 * 1024;
 constexpr std::uint64_t kCoverEvery = kUncoveredMax / 4;
 constexpr Nanos kCoverAtRest = 2 * kMillisecond;
 constexpr Nanos kRestAfterFlushMax = kSecond;
+/// On a disk that flushes faster than this, waking threads for a separate sync costs more than
+/// sharing that sync saves.
+constexpr Nanos kQuickFlush = 10 * kMillisecond;
+/// Each write has its own flush then, so small ones are held back while this many are under way.
+constexpr std::uint32_t kWriteThroughDepth = 2;
+constexpr std::uint64_t kHeldBackCostMax = 64U << 10U;
 constexpr std::uint32_t kSuperblockToken = 100;
 
 /// A log that is nearly full for so long is told of.
@@ -275,7 +281,12 @@ void AcceptorLog::submit(Nanos now) {
 }
 
 bool AcceptorLog::start_group(Nanos now) {
-  if (groups_tail_ - groups_head_ == options_.depth) {
+  const bool writes_through =
+      flush_time_ < kQuickFlush && options_.do_cores_yield != nullptr && options_.do_cores_yield();
+  const std::uint64_t under_way = groups_tail_ - groups_head_;
+  if (writes_through && under_way >= kWriteThroughDepth && waiting_cost_ < kHeldBackCostMax)
+    return false;
+  if (under_way == options_.depth) {
     counters_[LogCounter::kDepthReached].add();
     return false;
   }
@@ -297,7 +308,8 @@ bool AcceptorLog::start_group(Nanos now) {
                .token = index,
                .data = memory.data(),
                .bytes = group.blocks * kBlockBytes,
-               .parts = group_parts_[index].parts()},
+               .parts = group_parts_[index].parts(),
+               .writes_through = writes_through},
               group.block);
   ++groups_tail_;
   return true;

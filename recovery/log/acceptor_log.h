@@ -37,6 +37,8 @@ struct AcceptorLogOptions {
   /// How many of the values that it has read others may hold at once: a transport that copies
   /// nothing lends them. Whoever holds some may be waiting for one more.
   std::uint32_t values_lent = 0;
+  /// Says whether kernel threads get their cores at once, which Transfer::writes_through needs.
+  bool (*do_cores_yield)() = nullptr;
 };
 
 class AcceptorLog final : public consensus::AcceptorLog {

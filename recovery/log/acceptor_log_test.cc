@@ -18,6 +18,24 @@ TEST_P(LogFormatsTest, EpochIsDurableAndRisesWithEveryStart) {
   }
 }
 
+TEST_P(LogFormatsTest, OnlyAQuickDiskIsWrittenThroughWithTwoSmallWritesAtATime) {
+  format(256);
+  do_cores_yield_ = [] { return true; };
+  ASSERT_EQ(open(), "");
+  disk_->hold = true;
+  for (std::uint64_t instance = 1; instance <= 4; ++instance) {
+    accept(instance, 50, 1, 100);
+    poll();
+  }
+  ASSERT_EQ(disk_->writes().size(), 2U);
+  disk_->hold = false;
+  disk_->complete(0);
+  disk_->complete(0);
+  poll(100 * kMillisecond);
+  EXPECT_EQ(poll().durable, 4U);
+  EXPECT_EQ(disk_->written_through, 2U);
+}
+
 TEST_P(LogFormatsTest, WhatWasKeptIsReadBackInTheNextEpoch) {
   format(256);
   ASSERT_EQ(open(), "");

@@ -47,9 +47,11 @@ class LogTest : public testing::Test {
     log_.reset();
     auto disk = std::make_unique<MemoryDisk>(platter_);
     disk_ = disk.get();
-    auto opened = AcceptorLog::open(
-        std::move(disk), kIdentity,
-        {.value_bytes_max = value_bytes_max_, .keeps_max = 2'048, .depth = depth});
+    auto opened = AcceptorLog::open(std::move(disk), kIdentity,
+                                    {.value_bytes_max = value_bytes_max_,
+                                     .keeps_max = 2'048,
+                                     .depth = depth,
+                                     .do_cores_yield = do_cores_yield_});
     if (!opened) return opened.error().message;
     log_ = std::move(opened).value();
     number_ = 0;
@@ -131,6 +133,7 @@ class LogTest : public testing::Test {
   std::uint32_t value_bytes_max_ = kValueMax;
   dataplane::BufferPool pool_{4'096, kValueMax + kBlockBytes};
   std::uint16_t level_ = 1;  // of the log that format() makes
+  bool (*do_cores_yield_)() = nullptr;
   std::uint64_t number_ = 0;
   Nanos now_ = kSecond;
 };

@@ -65,6 +65,7 @@ class MemoryDisk final : public recovery::Disk {
       return;
     }
     platter_->length = std::max(platter_->length, transfer.offset + transfer.bytes);
+    written_through += transfer.writes_through ? 1 : 0;
     writes_.push_back({transfer.offset, written_bytes(transfer), transfer.token});
     if (!hold) complete(writes_.size() - 1);
   }
@@ -101,6 +102,7 @@ class MemoryDisk final : public recovery::Disk {
     writes_.clear();
   }
 
+  std::uint32_t written_through = 0;
   bool hold = false;                 // writes stay under way until complete()
   std::uint32_t submits_needed = 0;  // before anything is done
   std::uint64_t copied_bytes = 0;    // for the transfers that were started
