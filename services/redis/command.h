@@ -172,8 +172,10 @@ void for_each_key(const CommandInfo& command, Arguments arguments, const Visit& 
   }
 }
 
-/// For CommandInfo::find_keys: adds the keys that follow their number, which is argument `index`.
-/// It adds none if that is not a number of keys that are there.
+/// Returns the keys that follow their number, which is argument `index`. There are none if that is
+/// not a number of keys that are there.
+Arguments counted_keys(Arguments arguments, std::size_t index);
+/// For CommandInfo::find_keys: adds the counted_keys().
 void add_counted_keys(Arguments arguments, std::size_t index, std::vector<Key>& keys);
 
 /// Compares ASCII text, as Redis compares names and options.

@@ -72,7 +72,9 @@ std::optional<RouteGuess> guess_route(const KvTable& table, Bytes body,
                                       std::vector<std::uint32_t>& classes) {
   const ParsedBody parsed(body);
   if (!parsed.valid() || !ScriptGuess::applies_to(parsed)) return std::nullopt;
-  for_each_key_hash(table, parsed, [&](std::uint64_t hash) { classes.push_back(class_of(hash)); });
+  for (const std::string_view name : counted_keys(parsed.arguments(), 2)) {
+    classes.push_back(class_of(hash_of_key(table, parsed.head().database, name)));
+  }
   return RouteGuess{.kind = dataplane::hash_bytes(as_bytes(parsed.arguments()[1])),
                     .growth = ScriptGuess::growth_of(parsed)};
 }

@@ -30,15 +30,17 @@ void Ownership::share(std::uint8_t service, const KeyClasses& held) {
   shares.held = held;
   shares.load.assign(held.last - held.first + 1, 0);
   shares.samples = 0;
-  shares.borders = shares.planned = even_borders(shares);
+  shares.planned = even_borders(shares);
+  adopt_plan(shares);
   ++version_;
 }
 
-std::uint32_t Ownership::owner_of(ClassId id) const {
-  if (service_of(id) >= services_.size()) return 0;
-  const Borders& borders = services_[service_of(id)].borders;
-  const auto behind = std::ranges::upper_bound(borders, key_class_of(id));
-  return static_cast<std::uint32_t>(behind - borders.begin()) - 1;
+void Ownership::adopt_plan(Shares& shares) {
+  const Borders& borders = shares.borders = shares.planned;
+  shares.owners.clear();
+  for (std::uint8_t worker = 0; shares.owners.size() <= shares.held.last; ++worker) {
+    shares.owners.resize(std::min(borders[worker + 1], shares.held.last + 1), worker);
+  }
 }
 
 std::uint64_t Ownership::owners_of(std::uint8_t service, const KeyClasses& classes) const {
@@ -77,7 +79,7 @@ void Ownership::sample(std::span<const IndexEntry> entries) {
 
 void Ownership::sample_guess(ClassId guessed, ClassId home) {
   // Placing and answering so many short scripts takes about as long as running one.
-  constexpr std::uint32_t kGuessesPerHomeSample = 8;
+  constexpr std::uint32_t kGuessesPerHomeSample = 7;
   add_sample(guessed);
   if (++guesses_ % kGuessesPerHomeSample == 0) add_sample(home);
 }
@@ -107,7 +109,7 @@ bool Ownership::plan_move() {
 }
 
 void Ownership::move() {
-  for (Shares& shares : services_) shares.borders = shares.planned;
+  for (Shares& shares : services_) adopt_plan(shares);
   ++version_;
 }
 

@@ -3,6 +3,7 @@
 // read it when a descriptor has a new version.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <span>
 #include <vector>
@@ -23,7 +24,11 @@ class Ownership {
   std::uint32_t version() const { return version_; }
   /// The classes of a service that share() was last given.
   KeyClasses held(std::uint8_t service) const { return services_[service].held; }
-  std::uint32_t owner_of(ClassId id) const;
+  std::uint32_t owner_of(ClassId id) const {
+    if (service_of(id) >= services_.size()) return 0;
+    const std::vector<std::uint8_t>& owners = services_[service_of(id)].owners;
+    return owners[std::min<std::size_t>(key_class_of(id), owners.size() - 1)];
+  }
   /// A bit for each worker that owns a class of the interval.
   std::uint64_t owners_of(std::uint8_t service, const KeyClasses& classes) const;
   /// The range of a worker. It is {1, 0} if the worker owns no class of the service.
@@ -46,10 +51,13 @@ class Ownership {
     KeyClasses held{1, 0};
     Borders borders;
     Borders planned;
+    /// By class, as the borders say. The last element stands for all further classes.
+    std::vector<std::uint8_t> owners{0};
     std::vector<std::uint32_t> load;  // by class, from held.first on
     std::uint64_t samples = 0;
   };
 
+  static void adopt_plan(Shares& shares);
   void add_sample(ClassId id);
   Borders even_borders(const Shares& shares) const;
   std::uint64_t busiest(const Shares& shares, const Borders& borders) const;

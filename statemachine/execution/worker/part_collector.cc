@@ -7,6 +7,8 @@ namespace annulus::statemachine {
 namespace {
 
 constexpr std::uint64_t kUnmergedBytesMax = 8U << 20U;
+/// Such a short part lies within its std::string, and takes no further memory.
+constexpr std::size_t kUncountedPartBytes = 15;
 
 }  // namespace
 
@@ -22,6 +24,8 @@ void PartCollector::add_part(Descriptor& descriptor, SharedCommand& command, std
   part.worker = worker_;
   if (!outcome.bytes.empty()) {
     part.bytes.assign(reinterpret_cast<const char*>(outcome.bytes.data()), outcome.bytes.size());
+  }
+  if (outcome.bytes.size() > kUncountedPartBytes) {
     unmerged_[worker_].bytes.fetch_add(outcome.bytes.size(), std::memory_order_relaxed);
   }
   // Pairs with is_complete().
@@ -49,16 +53,17 @@ bool PartCollector::collect() {
 
 void PartCollector::answer(Descriptor& descriptor, const SharedCommand& command) {
   const std::span parts = std::span{descriptor.parts}.subspan(command.first_part, command.parts);
-  answers_.clear();
-  for (const Part& part : parts) {
-    answers_.push_back({part.classes, part.status, std::as_bytes(std::span{part.bytes})});
+  Outcome outcome{parts[0].status, std::as_bytes(std::span{parts[0].bytes})};
+  if (command.divided) {
+    answers_.clear();
+    for (const Part& part : parts) {
+      answers_.push_back({part.classes, part.status, std::as_bytes(std::span{part.bytes})});
+    }
+    outcome = executor_.caller().merge(command.service, command.command, answers_);
   }
-  const Outcome outcome = command.divided
-                              ? executor_.caller().merge(command.service, command.command, answers_)
-                              : Outcome{answers_[0].status, answers_[0].bytes};
   executor_.answer(command.index, *command.header, command.home, outcome);
   for (Part& part : parts) {
-    if (part.bytes.empty()) continue;
+    if (part.bytes.size() <= kUncountedPartBytes) continue;
     unmerged_[part.worker].bytes.fetch_sub(part.bytes.size(), std::memory_order_relaxed);
     std::string().swap(part.bytes);
   }
