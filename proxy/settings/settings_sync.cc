@@ -111,8 +111,10 @@ void SettingsSync::advance(Nanos now) {
 bool SettingsSync::is_reading_due(Nanos now) const {
   const ClusterSettings& settings = *state_.shared.cluster_settings;
   if (now < read_at_ || state_.options.services.kv == 0) return false;
+  // Even without clients it removes expired keys, and must know whether that raises events.
+  const bool sweeps = state_.feature_level >= statemachine::kv::kOutputsLevel;
   return !settings.is_known ||
-         (can_ask() && (settings.version != 0 || is_hinted_ ||
+         (can_ask() && (settings.version != 0 || is_hinted_ || sweeps ||
                         total_count(state_.shared, ProxyCounter::kConnectionsOpen) != 0));
 }
 

@@ -172,7 +172,8 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
     if (do_copies_differ()) {
       return Error{
           "only some partitions have executed a transaction, because the others are full; " +
-          std::string(kRaiseMemoryAdvice) + ". The next start loads a new snapshot"};
+          std::string(kRaiseMemoryAdvice) +
+          ". Unless this was a cut-over, the next start loads a new snapshot"};
     }
     if (objection->text.empty()) continue;
     if (!objection->was_executed && next - first > 1) {
