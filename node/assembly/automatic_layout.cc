@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "consensus/coordinator/submit_streams.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/hosts/host_id.h"
 #include "node/assembly/transports.h"
@@ -62,10 +63,19 @@ std::uint32_t count_nodes(const Server& server, NodeKind kind) {
 /// All nodes and threads of a DPDK server have to fit its port.
 std::uint32_t proxy_threads_max(const ClusterConfig& cluster, const Server& server) {
   const std::uint32_t proxies = count_nodes(server, NodeKind::kProxy);
-  if (cluster.transport != TransportKind::kDpdk || proxies == 0) return kProxyThreadsMax;
+  if (proxies == 0) return kProxyThreadsMax;
+  // Each thread is a proposer for every partition, and one for all of them. A quarter of what the
+  // coordinator can take is left to native clients and later servers.
+  const auto proposers_per_thread = static_cast<std::uint32_t>(
+      std::ranges::count(cluster.nodes, NodeKind::kProxy, &NodeConfig::kind) *
+      (cluster.partitions + 1));
+  const std::uint32_t most = std::clamp(
+      consensus::SubmitOptions().proposers_max * 3 / 4 / std::max(proposers_per_thread, 1U), 1U,
+      kProxyThreadsMax);
+  if (cluster.transport != TransportKind::kDpdk) return most;
   const std::size_t taken = server.nodes.size() + kServerToolEndpoints;
   const std::size_t left = std::max<std::size_t>(dataplane::kDpdkRolesMax, taken) - taken;
-  return std::min(1 + static_cast<std::uint32_t>(left) / proxies, kProxyThreadsMax);
+  return std::min(1 + static_cast<std::uint32_t>(left) / proxies, most);
 }
 
 /// Returns 0 if [cores] names no CPUs for the server's proxies.

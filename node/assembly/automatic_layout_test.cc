@@ -55,6 +55,13 @@ class AutomaticLayoutTest : public testing::Test {
   std::string plan_;
 };
 
+TEST_F(AutomaticLayoutTest, ProxyThreadsLeaveTheCoordinatorRoomForOtherProposers) {
+  config_ = with_proxy_threads_of("\"auto\"").value();
+  config_.cluster.partitions = 16;
+  lay_out(64);
+  EXPECT_EQ(process_.proxy_threads, 11U) << "each has 17 proposers";
+}
+
 // This is the table of docs/operating/sizing.md.
 TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
   struct Row {
