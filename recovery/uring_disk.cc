@@ -356,7 +356,7 @@ class FileDisk final : public Disk {
 };
 
 Result<int> open_file(const std::string& path, int flags) {
-  const int file = ::open(path.c_str(), flags | O_CLOEXEC, 0644);
+  const int file = ::open(path.c_str(), flags | O_CLOEXEC, 0640);
   if (file >= 0) return file;
   if (errno == EINVAL) {
     return failed(path, "cannot be opened for direct transfers", errno,

@@ -42,6 +42,9 @@ def choices_are_safe(annulus, folder):
 
 def devices_and_names(annulus, folder):
     device = "0000:01:00.0,port=1"
+    run(annulus, "init", "--device", device, "--client-hosts", "db1,db2,db3", *HOSTS,
+        "--dir", folder / "named")
+    assert '\nbind = "0.0.0.0"' in contents(folder / "named")["cluster.toml"]
     run(annulus, "init", "--device", device, "--client-hosts", "10.1.0.1,10.1.0.2,10.1.0.2",
         f"east={HOSTS[0]}", *HOSTS[1:], "--dir", folder)
     shown = long_form(annulus, folder)

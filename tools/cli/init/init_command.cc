@@ -105,11 +105,16 @@ std::string initial_settings(const InitArguments& given, const NewServer& first)
           toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
           "   # This port is read-only, and has no password.\n\n[server_defaults]\npassword_file = "
           "\"redis-password\"\n";
+  text +=
+      "# Without the next line, whoever reaches a Sentinel can make clients switch servers.\n"
+      "# sentinel_password_file = \"redis-password\"\n";
   if (given.data_directory) text += "directory = " + toml_string(*given.data_directory) + "\n";
-  const bool is_named = first.host.find_first_not_of("0123456789.") != std::string::npos;
+  const std::string& reached = first.client_host.empty() ? first.host : first.client_host;
+  const bool is_named = reached.find(':') == std::string::npos &&
+                        reached.find_first_not_of("0123456789.") != std::string::npos;
   if (given.bind) {
     text += "bind = " + toml_string(*given.bind) + "\n";
-  } else if (is_named && !is_loopback_host(first.host) && first.client_host.empty()) {
+  } else if (is_named && !is_loopback_host(reached)) {
     text += "bind = \"0.0.0.0\"           # On its own machine, a name may stand for 127.0.1.1.\n";
   }
   if (given.devices.size() == 1) text += "device = " + toml_string(given.devices[0]) + "\n";
