@@ -159,7 +159,7 @@ void scan(const Operation& op) {
   if (around && at >= end) at = start;
   if (must_find_one && wanted == 1 && op.table.placement().by_tag &&
       !op.table.placement().is_partitioned) {
-    CHECK(!op.context.part);
+    CHECK(op.context.classes.has({0, kKeyClasses - 1}));
     at = weigh_random_cursor(op.table, spaces, at);
   }
   std::uint32_t key_class = kKeyClasses;

@@ -50,6 +50,8 @@ TEST(HashTags, RandomKeysVaryIfAllHaveOneTag) {
   std::set<std::string> drawn;
   for (int i = 0; i < 50; ++i) drawn.insert(redis("RANDOMKEY"));
   EXPECT_GT(drawn.size(), 25U);
+  EXPECT_TRUE(redis.run({"EVAL", "return redis.call('randomkey')", "0"}).find("{q}:") !=
+              std::string::npos);
 }
 
 // The harness counts no effects for a command after which the class needs an image.

@@ -83,7 +83,8 @@ class Watched:
 
 
 def saturated_worker(cluster):
-    load = cluster.load("EVAL", BUSY_SCRIPT, 1, "counter", clients=40)
+    # The pipeline keeps the worker supplied while a busy machine delays the clients.
+    load = cluster.load("-P", 4, "EVAL", BUSY_SCRIPT, 1, "counter", clients=40)
     with cluster.naming(r"The limit is replica1\.worker, which is busy \d+ %"):
         load.stop()
 
