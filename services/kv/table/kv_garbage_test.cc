@@ -26,7 +26,10 @@ class LazyFlush : public testing::Test {
   void advance_clock() {
     now_ += 300;
     lazy_.set_time(now_);
+    // Levels also differ in which expired keys a tick removes.
+    eager_.set_feature_level(consensus::kNewestLevel);
     eager_.set_time(now_);
+    eager_.set_feature_level(kLazyFlushLevel - 1);
   }
   /// Checks the segments, and rebuilds everything else from them.
   void reload() {

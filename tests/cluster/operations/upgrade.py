@@ -10,6 +10,7 @@ usage: upgrade.py TWO_RELEASES disk|memory
 import itertools
 import json
 import os
+import re
 import subprocess
 import sys
 import threading
@@ -19,6 +20,7 @@ from pathlib import Path
 
 from harness import ROOT
 from harness.config import table
+from harness.example_file import EXAMPLE, on_loopback
 from harness.nodes import perform
 from harness.page import Page
 from harness.ports import free_port
@@ -27,7 +29,7 @@ from harness.redis_clients import RedisClients, expect, require_clients
 from harness.redis_nodes import Client
 from harness.telemetry import states_agree
 from harness.waiting import eventually
-from runbooks import Servers
+from runbooks import DATA, Servers
 
 WAIT, START, UPGRADE = Page(ROOT, "docs/operating/upgrading.md").commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
@@ -56,11 +58,18 @@ class Writer(threading.Thread):
 
 
 class Releases(Servers):
+    """The servers have the long form of the example, as those of earlier releases do."""
+
     def __init__(self, program, durability):
         super().__init__(program)
         self.disk, self.proxy, self.writers, self.native = durability == "disk", 1, [], None
+        head, *servers = re.split(r"(?=\[\[servers]])", EXAMPLE)
+        self.file.write_text(
+            f'{on_loopback(head)}[process]\nruntime = "{self.directory}"\nidle = "sleep"\n')
+        for number, tables in enumerate(servers, 1):
+            self.add_tables(number, tables)
         lines = self.file.read_text().replace('"disk"', f'"{durability}"').splitlines(True)
-        # The writers speak neither TLS nor AUTH, and runbooks.py covers the example's protection.
+        # The writers speak neither TLS nor AUTH, and runbooks.py covers a protected cluster.
         lines = [line for line in lines
                  if not line.startswith(("secret_file", "password_file", "tls_"))]
         self.file.write_text("".join(
@@ -70,8 +79,11 @@ class Releases(Servers):
             '[[services]]\nname = "kv"\n[[services]]\nname = "counter"\n')
 
     def add_tables(self, number, text):
-        super().add_tables(number, text)
-        self.clients[number] = RedisClients(self.clients[number].port)
+        text = on_loopback(text).replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")
+        self.clients[number] = RedisClients(re.search(r'listen = "127.0.0.1:(\d+)"', text)[1])
+        self.data(number).mkdir()
+        with open(self.file, "a") as file:
+            file.write(text.replace(DATA, str(self.data(number))))
 
     def start_release(self, release, number, options=""):
         if release == "new":
