@@ -158,7 +158,7 @@ Status create_new_files(const std::string& folder, const std::vector<NewFile>& f
 }
 
 void print_next_commands(const InitArguments& given, const std::vector<NewServer>& servers) {
-  const std::string program = program_name();
+  const std::string& program = program_name();
   const bool is_local = is_loopback_host(servers.front().host);
   const std::string written =
       given.folder.find(' ') == std::string::npos ? given.folder : "'" + given.folder + "'";
