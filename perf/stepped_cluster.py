@@ -260,7 +260,7 @@ class SteppedCluster:
     def __init__(self, stack: ExitStack, program: Path, library: Path, cpus: int) -> None:
         self.stack = stack
         self.program = program
-        self.library = library
+        self.preloaded = library
         self.cpus = cpus
         self.home = Path(stack.enter_context(
             tempfile.TemporaryDirectory(prefix="annulus-instructions-", dir=scratch_parent())))
@@ -275,7 +275,7 @@ class SteppedCluster:
             valgrind = [*CALLGRIND, "--separate-threads=yes",
                         f"--callgrind-out-file={self.home / name}"]
         command = [*valgrind, str(self.program), *map(str, arguments)]
-        process = SteppedProcess(self.home, name, command, self.library, self.cpus)
+        process = SteppedProcess(self.home, name, command, self.preloaded, self.cpus)
         self.stack.enter_context(closing(process))
         (self.servers if counted else self.uncounted).append(process)
 

@@ -46,7 +46,7 @@ Error unresolved(std::uint32_t id, const Error& cause) {
           "); check the name, and DNS or /etc/hosts"};
 }
 
-/// Of several addresses, it prefers the one that the host sends from, and then the one in use.
+/// If a name has several addresses, it prefers the one the host sends from, then the one in use.
 std::uint32_t choose_address(NamedHost& host, const Addresses& addresses) {
   for (const std::uint32_t known : {host.heard_from.exchange(0), host.address.load()}) {
     if (std::ranges::count(addresses, known) != 0) return known;
