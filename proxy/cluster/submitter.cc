@@ -3,6 +3,7 @@
 #include <array>
 #include <string>
 
+#include "proxy/commands/command_errors.h"
 #include "proxy/resp/reply.h"
 
 namespace annulus::proxy {
@@ -201,6 +202,14 @@ Gate Submitter::wait_or_refuse(Connection& connection) {
 }
 
 Gate Submitter::ask_level(Connection& connection, redis::LevelUse use, Nanos now) {
+  // The level comes with the settings, which are known before any replicated command is admitted.
+  if (use == redis::LevelUse::kRequiresLevel4) {
+    if (state_.feature_level >= redis::kRedis72Level) {
+      return pass_level(connection, redis::LevelUse::kRequires, now);
+    }
+    replies_.reject(connection, level_4_error(*connection.last_command));
+    return Gate::kRefused;
+  }
   if (state_.options.services.kv != 0 && !level_.is_known_below(now)) {
     return wait_or_refuse(connection);
   }

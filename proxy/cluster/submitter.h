@@ -54,8 +54,9 @@ class Submitter {
   void refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes);
 
   Gate pass_level(Connection& connection, redis::LevelUse use, Nanos now) {
-    return use == redis::LevelUse::kNone || level_.is_reached() ? Gate::kOpen
-                                                                : ask_level(connection, use, now);
+    const bool passes = use == redis::LevelUse::kNone ||
+                        (level_.is_reached() && use != redis::LevelUse::kRequiresLevel4);
+    return passes ? Gate::kOpen : ask_level(connection, use, now);
   }
   /// For a command that needs an answer which the cluster has not given yet.
   Gate wait_or_refuse(Connection& connection);

@@ -93,7 +93,8 @@ void Request::prepare_status() {
 }
 
 void Request::prepare_redis(const CommandInfo& command, redis::Arguments arguments) {
-  level_use_ = redis::LevelUse::kRequires;
+  level_use_ = command.has(redis::kSinceLevel4) ? redis::LevelUse::kRequiresLevel4
+                                                : redis::LevelUse::kRequires;
   redis_.seed = redis_.seed + 1;
   redis_.time = static_cast<std::uint64_t>(time_.now_ms());
   redis_.flags = resp3_ ? redis::kResp3 : 0;

@@ -6,7 +6,6 @@
 #include "services/kv/work_meter.h"
 #include "services/lua/level2_command_price.h"
 #include "services/redis/body.h"
-#include "services/redis/command_id.h"
 #include "services/redis/command_table.h"
 #include "services/redis/executor.h"
 
@@ -52,9 +51,10 @@ bool Bridge::roll_back() {
 
 const CommandInfo* Bridge::find() const {
   const CommandInfo* const command = find_command(arguments_);
+  if (command == nullptr || script_.executor().feature_level() >= kRedis72Level) return command;
   // Replicas of earlier releases do not know it, and all must give the same error.
-  if (command != nullptr && command->id == CommandId::kFence) return nullptr;
-  return is_level2_ && command != nullptr && command->has(kSinceLevel3) ? nullptr : command;
+  const bool is_new = command->has(kSinceLevel4) || (is_level2_ && command->has(kSinceLevel3));
+  return is_new ? nullptr : command;
 }
 
 std::optional<acl::Refusal> Bridge::check_user(const CommandInfo& command) const {

@@ -74,8 +74,12 @@ enum Trait : std::uint32_t {
   kAboutUsers = 1U << 23U,
   /// It has kAnyKey, but is expected to touch only keys near those that it names (script_guess.h).
   kUsuallyKeepsToKeys = 1U << 24U,
+  /// Below kRedis72Level, neither scripts nor replicas know it, and no proxy sends it.
+  kSinceLevel4 = 1U << 25U,
 };
 
+/// With this feature level, the commands and options that are newer than Redis 7.0 begin.
+constexpr std::uint16_t kRedis72Level = 4;
 constexpr std::uint16_t kConsumerHeadroomLevel = 3;
 
 /// The growth of a command that cannot tell it from its arguments. It must call Call::reserve().

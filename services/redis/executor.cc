@@ -17,7 +17,9 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
                        const KeyClasses& held, std::int64_t weight_max, Replies& replies) {
   journal_.clear();
   const std::uint16_t level = replies.feature_level();
-  if (!parsed.valid() || (level < kOutputsLevel && parsed.has_outputs()) ||
+  static_assert(kOutputsLevel == kRedis72Level);
+  if (!parsed.valid() ||
+      (level < kOutputsLevel && (parsed.has_outputs() || parsed.command().has(kSinceLevel4))) ||
       (level < kSettingsLevel && (level < kRedisLevel || parsed.needs_settings_level()))) {
     return replies.done(CommandStatus::kMalformed);
   }

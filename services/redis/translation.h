@@ -34,6 +34,7 @@ enum class LevelUse : std::uint8_t {
   kNone,
   kDepends,   // It is another request at that level.
   kRequires,  // It must not be sent below that level.
+  kRequiresLevel4,
 };
 
 /// How a command says when a key expires.

@@ -1,11 +1,15 @@
 """Servers and raw connections for the tests of the Redis front end: nothing here interprets a reply
 beyond finding where it ends."""
 
+import fcntl
+import os
 import shutil
 import socket
+import subprocess
 import sys
 import tempfile
 from contextlib import suppress
+from pathlib import Path
 
 from harness.ports import free_port
 from harness.process import READY_SECONDS, Process
@@ -39,13 +43,47 @@ class Server:
             return connection.call("DBSIZE").startswith(b":")
 
 
-def redis_server():
+def redis_server(program="redis-server"):
     """Debian's server, set up as the proxy describes itself; ends the test as skipped without."""
-    if shutil.which("redis-server") is None:
+    if shutil.which(program) is None:
         print("redis-server is missing: apt-get install redis-server")
         sys.exit(SKIPPED)
-    return Server(["redis-server", "--bind", "127.0.0.1", "--port", "{port}", "--save", "",
+    return Server([program, "--bind", "127.0.0.1", "--port", "{port}", "--save", "",
                    "--appendonly", "no", "--daemonize", "no", "--dir", "/tmp"])
+
+
+def is_recent_valkey(program):
+    if shutil.which(program) is None:
+        return False
+    printed = subprocess.run([program, "--version"], capture_output=True, text=True).stdout
+    return " v=9.1." in printed
+
+
+def valkey_program():
+    """Returns the path of Valkey 9.1, which has the commands that Debian's Redis lacks. It is
+    $ANNULUS_VALKEY, or the one in PATH, or else micromamba installs it once. Ends the test as
+    skipped if it cannot be had."""
+    if "ANNULUS_VALKEY" in os.environ:
+        return os.environ["ANNULUS_VALKEY"]
+    if is_recent_valkey("valkey-server"):
+        return shutil.which("valkey-server")
+    home = Path(__file__).resolve().parents[2] / "build-valkey"
+    home.mkdir(exist_ok=True)
+    program = str(home / "9.1/bin/valkey-server")
+    with open(home / "lock", "w") as lock, suppress(subprocess.TimeoutExpired):
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not is_recent_valkey(program) and shutil.which("micromamba"):
+            shutil.rmtree(home / "9.1", ignore_errors=True)
+            subprocess.run(["micromamba", "create", "-q", "-y", "-p", home / "9.1", "-c",
+                            "conda-forge", "valkey-server=9.1"], timeout=120)
+    if not is_recent_valkey(program):
+        print("Valkey 9.1 is missing: install micromamba, or set ANNULUS_VALKEY to a valkey-server")
+        sys.exit(SKIPPED)
+    return program
+
+
+def valkey_server():
+    return redis_server(valkey_program())
 
 
 def proxy_server(arguments):

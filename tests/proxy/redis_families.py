@@ -2,8 +2,9 @@
 """Sends the same random commands to Debian's redis-server and to Annulus, in RESP2 and in RESP3,
 and compares the replies. Each module in families/ makes up the commands of one family: its
 `commands(draw)` returns a list of Command. The families run alone, and then all on the same keys.
+With --valkey, the modules in families/newer/ are compared with Valkey instead.
 
-Usage: redis_families.py [--only FAMILY,...] [--commands N] [--seed N] -- COMMAND...
+Usage: redis_families.py [--valkey] [--only FAMILY,...] [--commands N] [--seed N] -- COMMAND...
        COMMAND starts Annulus, and {port} in it is replaced.
 """
 
@@ -13,14 +14,14 @@ import sys
 from pathlib import Path
 
 from families import Draw, parse_reply
-from harness.servers import Connection, Server, encode, proxy_server, redis_server
+from harness.servers import Connection, Server, encode, proxy_server, redis_server, valkey_server
 
 PIPELINE = 50
 
 
-def all_families():
-    paths = sorted((Path(__file__).parent / "families").glob("[a-z]*.py"))
-    return {path.stem: importlib.import_module(f"families.{path.stem}") for path in paths}
+def all_families(package="families"):
+    paths = sorted(Path(__file__).parent.joinpath(*package.split(".")).glob("[a-z]*.py"))
+    return {path.stem: importlib.import_module(f"{package}.{path.stem}") for path in paths}
 
 
 def send(connection, commands):
@@ -61,16 +62,18 @@ def compare(servers: list[Server], families, protocol, draw, count):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--valkey", action="store_true")
     parser.add_argument("--only")
     parser.add_argument("--commands", type=int, default=3_000)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("command", nargs="+")
     options = parser.parse_args()
-    known = all_families()
+    known = all_families("families.newer" if options.valkey else "families")
     names = options.only.split(",") if options.only else list(known)
     runs = [[name] for name in names] + ([names] if len(names) > 1 else [])
     failed = False
-    with redis_server() as redis, proxy_server(options.command) as annulus:
+    reference = valkey_server() if options.valkey else redis_server()
+    with reference as redis, proxy_server(options.command) as annulus:
         for run in runs:
             for protocol in (2, 3):
                 draw = Draw(options.seed + protocol)
