@@ -125,6 +125,8 @@ test('redis_migration', python, args: [files('proxy/redis_migration.py'), annulu
      suite: 'cluster', timeout: 600, env: python_env)
 test('redis_following', python, args: [files('proxy/redis_following.py'), annulus],
      suite: 'cluster', timeout: 600, env: python_env)
+test('redis_field_expiry', python, args: [files('proxy/redis_field_expiry.py'), annulus],
+     suite: 'cluster', timeout: 600, env: python_env)
 test('redis_sources', python, args: [files('proxy/redis_sources.py'), annulus],
      suite: 'cluster', timeout: 600, env: python_env)
 test('redis_full_store', find_program('/usr/bin/python3', 'python3'),

@@ -19,6 +19,7 @@ namespace redis = statemachine::kv::redis;
 /// $K and $L are keys, $M is an element of both, $V is a new one, $N is their number of elements,
 /// $B the length of a string, $P a pattern that is slow to match, and $D what DUMP gives for $K.
 /// A word that begins with '*' is repeated, in which a comma separates words and # is a number.
+/// $R is the number of repetitions.
 struct Group {
   const char* types;
   const char* argument_lists;
@@ -34,9 +35,10 @@ const std::map<std::string_view, Group>& command_groups() {
         "$K|$K 1|$K 0|$K 7 1|$K 0 -1 BIT|NOT d $K|XOR d $K $L|$K GET u8 0|"
         "$K INCRBY i33 9 1|$K *GET,u8,#|$K *SET,u8,#,1"}},
       {"hash",
-       {"hash",
+       {"hash timed-hash",
         "$K|$K $M|$K $M $V|$K n 1|$K $M 1.5|$K $N|$K -$N WITHVALUES|$K *f#,v|"
-        "$K *$M|$K 0 MATCH $P COUNT $N"}},
+        "$K *$M|$K 0 MATCH $P COUNT $N|$K FIELDS 1 $M|$K FIELDS $R *$M|"
+        "$K 9999999999999 FIELDS $R *$M|$K EX 99 FIELDS $R *$M|$K EX 99 FIELDS $R *f#,v"}},
       {"list",
        {"list",
         "$K|$K $V|$K 1|$K $N|$K 0 -1|$K 1 0|$K 0 $V|$K 0 $M|$K $L|$K $L 0|$K *v#|"
@@ -65,7 +67,7 @@ const std::map<std::string_view, Group>& command_groups() {
         "$K g 0|$K g d 0 *#-1|$K g d 0 0 COUNT $N|$K FULL COUNT 0|STREAMS $K 0|"
         "GROUP g c STREAMS $K 0|GROUP new c STREAMS $K >|"}},
       {"generic",
-       {"string hash list zset stream",
+       {"string hash timed-hash list zset stream",
         "|$K|$K $L|$K d REPLACE|$K 1|$K 99999999999999|*$K|$P|0 MATCH $P COUNT $N|0|"
         "d 0 $D REPLACE|$K $D|$K ALPHA|$K BY k* GET k* GET # ALPHA STORE d|1 1"}},
       {"server", {"hash", "|$K|0 1|$K SAMPLES 0|d 0 $D REPLACE"}},
@@ -116,7 +118,7 @@ class Fixture {
     Words words;
     for (const std::string& word : list.empty() ? Words{} : split(list, ' ')) {
       if (word.size() < 2 || word[0] != '*') {
-        words.push_back(value_of(word, type));
+        words.push_back(word == "$R" ? std::to_string(repeats) : value_of(word, type));
         continue;
       }
       for (std::uint64_t i = 1; i <= repeats; ++i) {
@@ -141,6 +143,7 @@ class Fixture {
       const std::string name = element(i);
       const std::string number = std::to_string(i);
       store_.run({"HSET", "hash" + suffix, name, name});
+      store_.run({"HSETEX", "timed-hash" + suffix, "EX", "99" + number, "FIELDS", "1", name, name});
       store_.run({"RPUSH", "list" + suffix, name});
       store_.run({"SADD", "set" + suffix, name});
       store_.run({"ZADD", "zset" + suffix, number + ".1e-300", name});

@@ -26,9 +26,8 @@ constexpr std::string_view kAbsentCommands =
     // Redis 7.4 to 8.8
     "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk arcount ardel ardelrange "
     "arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring "
-    "arscan arseek arset delex digest hexpire hexpireat hexpiretime hgetdel hgetex hotkeys "
-    "hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop hpersist hpexpire "
-    "hpexpireat hpexpiretime hpttl hsetex httl increx msetex trimslots vadd vcard vdim vemb "
+    "arscan arseek arset delex digest hotkeys hotkeys|get hotkeys|help hotkeys|reset "
+    "hotkeys|start hotkeys|stop increx msetex trimslots vadd vcard vdim vemb "
     "vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex "
     "xidmprecord xnack "
     // Valkey 8 to 9.1

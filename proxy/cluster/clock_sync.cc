@@ -102,8 +102,9 @@ void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
 void ClockSync::encode_tick(const statemachine::kv::KvRequest& request,
                             std::span<std::byte> body) const {
   encode(request, body);
-  constexpr redis::EventMask kNeeded = redis::kExpiredEvents | redis::kAsOutputs;
-  if ((state_.events & kNeeded) == kNeeded) redis::set_native_events(body, state_.events);
+  if ((state_.events & redis::kAsOutputs) != 0 && (state_.events & redis::kEventsOfTicks) != 0) {
+    redis::set_tick_events(body, state_.events);
+  }
 }
 
 bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {

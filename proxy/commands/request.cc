@@ -7,6 +7,8 @@
 
 #include "proxy/administration/settings.h"
 #include "services/lua/budgets.h"
+#include "services/redis/field_expiry/field_arguments.h"
+#include "services/redis/keys/restore.h"
 
 namespace annulus::proxy {
 namespace {
@@ -126,8 +128,25 @@ std::string_view Request::prepare(const CommandInfo& command, redis::Arguments a
     return error;
   }
   if (command.id != CommandId::kNone) return prepare_own(command, arguments);
+  if (command.has(redis::kSetsFieldExpiry)) return prepare_field_expiry(command, arguments);
   command.group == "scripting" ? prepare_script(command, arguments)
                                : prepare_redis(command, arguments);
+  return {};
+}
+
+std::string_view Request::prepare_field_expiry(const CommandInfo& command,
+                                               redis::Arguments arguments) {
+  prepare_redis(command, arguments);
+  if (command.group == "hash") {
+    const bool is_absolute = redis::FieldArguments::parse(command, arguments).is_absolute;
+    return is_absolute && is_wrong() ? redis::kWrongClockError : std::string_view();
+  }
+  const std::string_view name = redis::name_for_timed_restore(command, arguments);
+  if (name.empty()) return {};
+  renamed_arguments_.assign(arguments.begin(), arguments.end());
+  renamed_arguments_[0] = name;
+  begin(*redis::find_command(name), renamed_arguments_);
+  prepare_redis(native_.command(), renamed_arguments_);
   return {};
 }
 
@@ -170,7 +189,10 @@ void Request::add_btree_clear() {
 }
 
 bool Request::sets_expiry() const {
-  if (shape_ == ReplyShape::kResp && native_.command().group == "scripting") return true;
+  if (shape_ == ReplyShape::kResp &&
+      (native_.command().has(redis::kSetsFieldExpiry) || native_.command().group == "scripting")) {
+    return true;
+  }
   const KvOp op = native_.request.op;
   return op == KvOp::kPutTimed || op == KvOp::kExpire || op == KvOp::kReadAndExpire;
 }

@@ -135,6 +135,7 @@ class Request final : private redis::SenderClock {
   void begin(const CommandInfo& command, redis::Arguments arguments);
   void prepare_redis(const CommandInfo& command, redis::Arguments arguments);
   void prepare_script(const CommandInfo& command, redis::Arguments arguments);
+  std::string_view prepare_field_expiry(const CommandInfo& command, redis::Arguments arguments);
   std::string_view prepare_own(const CommandInfo& command, redis::Arguments arguments);
   std::string_view prepare_config_set(redis::Arguments arguments);
   std::string_view prepare_script_budget(redis::Arguments arguments);
@@ -155,6 +156,7 @@ class Request final : private redis::SenderClock {
   std::array<std::string_view, 4> budget_arguments_;
   std::string budget_value_;
   std::vector<std::string_view> restricted_arguments_;
+  std::vector<std::string_view> renamed_arguments_;
   const User* user_ = nullptr;
   redis::EventMask events_ = 0;
   bool has_native_events_ = false;

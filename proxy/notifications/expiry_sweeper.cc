@@ -52,6 +52,8 @@ void ExpirySweeper::on_answer(const statemachine::Completion& completion, Nanos 
   Nanos pause = has_events() ? kSweepInterval
                              : std::clamp(now - clock_.told_at(place), kSilentIntervalMin,
                                           kSilentIntervalMax);
+  // The event of an expired field is of this class.
+  if ((state_.events & redis::kHashEvents) != 0) pause = kSweepInterval;
   if ((kv::decode_integer(completion.reply) & kv::kMoreExpired) != 0) {
     pause = std::min(pause, kPausePerSearch * (now - partition.sent_at));
   }

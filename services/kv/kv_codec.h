@@ -133,7 +133,7 @@ struct KvStatus {
   u64le used_bytes;   // of the fullest partition
   u64le limit_bytes;  // of each replica
   u64le total_bytes;  // of all partitions
-  u64le expiring;     // as kCountExpiring
+  u64le expiring;     // as kCountExpiring, plus the hashes that have expiring fields
   u64le time;         // of the ordered clock
   u64le offset;       // see kSetOffset; signed
   /// The calendar time on the answering replica's machine. It is 0 unless the command was sent by

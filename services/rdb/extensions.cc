@@ -1,8 +1,5 @@
 #include "services/rdb/extensions.h"
 
-#include "services/rdb/duplicate_finder.h"
-#include "services/rdb/packed_reader.h"
-
 namespace annulus::statemachine::kv::redis::rdb {
 namespace {
 
@@ -51,41 +48,6 @@ void skip_array(Input& input) {
       input.malformed("an element of an array has an unknown form");
     }
   }
-}
-
-bool is_expiring_hash(Encoding encoding, Dialect dialect) {
-  if (dialect == Dialect::kValkey) return encoding == Encoding::kFirstExpiringHash;
-  return encoding >= Encoding::kFirstExpiringHash && encoding <= Encoding::kLastExpiringHash;
-}
-
-void read_expiring_hash(Encoding encoding, Dialect dialect, Input& input, ValueSink& sink) {
-  std::string field;
-  std::string value;
-  DuplicateFinder fields;
-  const auto deliver = [&](bool expires) {
-    if (expires) {
-      input.unsupported("it is a hash whose field " + quoted_name(field) +
-                        " has its own expiry time, which Annulus does not have");
-    }
-    fields.add(field);
-    if (input.ok()) input.stop_unless(sink.on_field(field, value));
-  };
-  if (encoding >= Encoding::kExpiringHash) input.bytes(8);  // the earliest expiry time
-  if (encoding == Encoding::kOldExpiringHashListpack || encoding == Encoding::kLastExpiringHash) {
-    for (PackedReader packed(input, Packing::kListpack); packed.next(field);) {
-      packed.expect(value);
-      deliver(packed.expect_integer() != 0);
-    }
-  } else {
-    // Redis writes the time before a field, with 0 for none. Valkey writes it last, with -1.
-    for (std::uint64_t left = input.length(); left > 0 && input.ok(); --left) {
-      const bool expires = dialect == Dialect::kRedis && input.length() != 0;
-      input.string(field);
-      input.string(value);
-      deliver(dialect == Dialect::kRedis ? expires : input.signed_little_endian(8) != -1);
-    }
-  }
-  if (input.ok() && fields.has_duplicate()) input.malformed("a member or field occurs twice");
 }
 
 }  // namespace annulus::statemachine::kv::redis::rdb

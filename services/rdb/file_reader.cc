@@ -2,6 +2,7 @@
 
 #include <charconv>
 
+#include "services/rdb/expiring_hash.h"
 #include "services/rdb/extensions.h"
 
 namespace annulus::statemachine::kv::redis::rdb {

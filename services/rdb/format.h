@@ -16,6 +16,12 @@ constexpr std::string_view kValkeyMagic = "VALKEY";
 constexpr std::size_t kHeaderBytes = 9;
 /// The version of Redis 7.0.
 constexpr std::uint16_t kWrittenVersion = 10;
+/// Expiring fields need the version of Redis 7.4, or of Valkey 9.
+constexpr std::uint16_t field_expiry_version(Dialect dialect) {
+  return dialect == Dialect::kRedis ? 12 : 80;
+}
+/// Redis refuses a field that expires later than this, which is in the year 10889.
+constexpr std::int64_t kRedisFieldExpiryMax = (std::int64_t{1} << 48U) - 1;
 /// Neither server changes what a type byte means, so a newer version is read as long as it has only
 /// known ones. Valkey 9 has the version 80, and earlier releases write Redis's format.
 constexpr std::uint16_t kRedisVersionMax = 79;

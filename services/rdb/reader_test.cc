@@ -20,20 +20,24 @@ struct TextSink final : ValueSink {
     return {};
   }
   Status on_element(std::string_view element) override { return add(element); }
-  Status on_field(std::string_view field, std::string_view value) override {
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override {
+    if (expiry_ms == kPersistentField) return add_pair(field, value);
+    return add_pair(field, std::string(value) + "@" + std::to_string(expiry_ms));
+  }
+  Status add_pair(std::string_view field, std::string_view value) {
     return add(std::string(field) + "=" + std::string(value));
   }
   Status on_member(std::string_view member, double score) override {
-    return on_field(member, NumberText(score).view());
+    return add_pair(member, NumberText(score).view());
   }
   Status on_entry(StreamId id, std::span<const std::string_view> fields) override {
-    return on_field(StreamIdText(id).view(), std::string(fields[0]) + ":" + std::string(fields[1]));
+    return add_pair(StreamIdText(id).view(), std::string(fields[0]) + ":" + std::string(fields[1]));
   }
   Status on_counters(const Counters& counters) override {
-    return on_field("added", std::to_string(counters.entries_added));
+    return add_pair("added", std::to_string(counters.entries_added));
   }
   Status on_group(const Group& group) override {
-    return on_field(group.name, std::to_string(group.entries_read) + "/" +
+    return add_pair(group.name, std::to_string(group.entries_read) + "/" +
                                     std::to_string(group.pending.size()));
   }
 
@@ -233,21 +237,24 @@ TEST(RdbReader, NamesWhatItCannotReadPast) {
   EXPECT_FAILS(shown_file(file_of("\xf6")), "release candidate");
 }
 
-TEST(RdbReader, AHashIsUnsupportedOnlyIfAFieldExpires) {
-  const std::string time(8, '\x01');
-  const auto hashes = [&time](char expiry) {
-    const std::string table = "\x01"s + expiry + "\x01k\x01v";
+TEST(RdbReader, ReadsTheExpiryTimesOfFields) {
+  const auto wide = [](std::uint64_t number) {
+    std::string bytes;
+    append_little_endian(bytes, number, 8);
+    return bytes;
+  };
+  const auto hashes = [&wide](char expiry) {
+    const auto table = [](char time) { return "\x01"s + time + "\x01k\x01v"; };
     const std::string packed = listpack({"k", "v", std::to_string(expiry)});
     return std::vector{
-        file_of("\x16\x01h" + table), file_of("\x17\x01h" + packed),
-        file_of("\x18\x01h" + time + table), file_of("\x19\x01h" + time + packed),
-        file_of("\x16\x01h\x01\x01k\x01v" + (expiry == 0 ? std::string(8, '\xff') : time),
-                "VALKEY080")};
+        file_of("\x16\x01h" + table(expiry)), file_of("\x17\x01h" + packed),
+        file_of("\x18\x01h" + wide(7) + table(expiry == 0 ? '\0' : '\3')),
+        file_of("\x19\x01h" + wide(7) + packed),
+        file_of("\x16\x01h\x01\x01k\x01v" + wide(expiry == 0 ? UINT64_MAX : 9), "VALKEY080")};
   };
   for (const std::string& file : hashes(0)) EXPECT_EQ(shown_file(file), "[0 h -1] k=v");
-  for (const std::string& file : hashes(9)) {
-    EXPECT_FAILS(shown_file(file), "k=v(it is a hash whose field 'k' has its own expiry time");
-  }
+  for (const std::string& file : hashes(9)) EXPECT_EQ(shown_file(file), "[0 h -1] k=v@9");
+  EXPECT_FAILS(shown_file(file_of("\x17\x01h" + listpack({"k", "v", "-5"}))), "is negative");
 }
 
 TEST(RdbReader, SkipsDataThatModulesKeepBesideTheKeys) {

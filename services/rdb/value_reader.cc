@@ -5,6 +5,7 @@
 
 #include "services/rdb/crc64.h"
 #include "services/rdb/duplicate_finder.h"
+#include "services/rdb/expiring_hash.h"
 #include "services/rdb/packed_reader.h"
 #include "services/rdb/stream_reader.h"
 #include "services/redis/numbers.h"
@@ -85,7 +86,7 @@ class CollectionReader {
     if (std::isnan(score_)) input_.malformed("a score is not a number");
     if (!input_.ok()) return;
     if (type_ != KvType::kList) names_.add(element_);
-    input_.stop_unless(type_ == KvType::kHash        ? sink_.on_field(element_, value_)
+    input_.stop_unless(type_ == KvType::kHash ? sink_.on_field(element_, value_, kPersistentField)
                        : type_ == KvType::kSortedSet ? sink_.on_member(element_, score_)
                                                      : sink_.on_element(element_));
   }
@@ -176,9 +177,10 @@ std::string read_module_type(Input& input) {
   return quoted_name(name);
 }
 
-Payload::Payload(std::string_view bytes)
+Payload::Payload(std::string_view bytes, bool accepts_field_times)
     : bytes_(bytes),
-      value_(bytes.substr(0, bytes.size() - std::min(bytes.size(), kPayloadFooterBytes))) {}
+      value_(bytes.substr(0, bytes.size() - std::min(bytes.size(), kPayloadFooterBytes))),
+      accepts_field_times_(accepts_field_times) {}
 
 Dialect Payload::dialect() const {
   Input footer(bytes_.substr(value_.size()));
@@ -193,7 +195,13 @@ bool Payload::has_valid_footer() const {
          checksum == crc64(bytes_.substr(0, bytes_.size() - kChecksumBytes));
 }
 
+bool Payload::has_field_times() const {
+  return accepts_field_times_ && !value_.empty() &&
+         is_expiring_hash(Encoding{static_cast<std::uint8_t>(value_[0])}, dialect());
+}
+
 std::optional<KvType> Payload::type() const {
+  if (has_field_times()) return KvType::kHash;
   Input input(value_);
   const KvType type = type_of(Encoding{input.byte()}, input);
   if (!input.ok()) return std::nullopt;
@@ -209,7 +217,9 @@ Status Payload::check_dialect() const {
 Status Payload::read(ValueSink& sink) {
   Input input(value_);
   input.limit_expansion(kPayloadExpansionBytesMax);
-  read_value(Encoding{input.byte()}, input, sink);
+  const Encoding encoding{input.byte()};
+  has_field_times() ? read_expiring_hash(encoding, dialect(), input, sink)
+                    : read_value(encoding, input, sink);
   if (input.remaining() != 0) input.malformed("more data follows the value");
   is_malformed_ = input.is_malformed();
   return input.status();

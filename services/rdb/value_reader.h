@@ -13,7 +13,7 @@
 
 namespace annulus::statemachine::kv::redis::rdb {
 
-/// Fails `input` if Annulus has no type for this encoding.
+/// Fails `input` if Annulus has no type for this encoding, or if it is_expiring_hash().
 KvType type_of(Encoding encoding, Input& input);
 
 /// Fails `input` if the encoding would have another meaning in Valkey's dialect than in Redis's.
@@ -32,14 +32,16 @@ std::string read_module_type(Input& input);
 /// What DUMP returns and RESTORE takes. It refers to the bytes.
 class Payload {
  public:
-  explicit Payload(std::string_view bytes);
+  /// Without `accepts_field_times`, it refuses their encodings as feature level 3 does.
+  explicit Payload(std::string_view bytes, bool accepts_field_times = true);
 
   /// Whether the version and the checksum are right. Reading is safe even if they are not.
   bool has_valid_footer() const;
   Dialect dialect() const;
-  /// Fails if read() would mistake a type of Valkey for one of Redis. That method ignores the
-  /// footer.
+  /// Fails if read() would mistake a type of Valkey for one of Redis.
   Status check_dialect() const;
+  /// Whether it is a hash in an accepted encoding that has room for the expiry times of fields.
+  bool has_field_times() const;
   /// Returns nothing if Annulus has no such type.
   std::optional<KvType> type() const;
   /// As read_value(). It may be called several times.
@@ -50,6 +52,7 @@ class Payload {
  private:
   std::string_view bytes_;
   std::string_view value_;
+  bool accepts_field_times_;
   bool is_malformed_ = false;
 };
 

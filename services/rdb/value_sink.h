@@ -12,6 +12,9 @@
 
 namespace annulus::statemachine::kv::redis::rdb {
 
+/// This stands for the expiry time of a field that has none.
+constexpr std::int64_t kPersistentField = 0;
+
 struct Counters {
   StreamId last_id;
   StreamId max_deleted_id;
@@ -45,7 +48,9 @@ class ValueSink {
  public:
   /// A string, an element of a list, or a member of a set.
   virtual Status on_element(std::string_view element) = 0;
-  virtual Status on_field(std::string_view field, std::string_view value) = 0;
+  /// `expiry_ms` is kPersistentField, or a positive time since 1970.
+  virtual Status on_field(std::string_view field, std::string_view value,
+                          std::int64_t expiry_ms) = 0;
   /// `score` is not NaN.
   virtual Status on_member(std::string_view member, double score) = 0;
 
@@ -59,11 +64,13 @@ class ValueSink {
   ~ValueSink() = default;
 };
 
-/// For reading a value only to check it.
-class IgnoringSink final : public ValueSink {
+/// For reading a value only to check it, or to look at a part of it.
+class IgnoringSink : public ValueSink {
  public:
+  virtual ~IgnoringSink() = default;
+
   Status on_element(std::string_view) override { return {}; }
-  Status on_field(std::string_view, std::string_view) override { return {}; }
+  Status on_field(std::string_view, std::string_view, std::int64_t) override { return {}; }
   Status on_member(std::string_view, double) override { return {}; }
   Status on_entry(StreamId, std::span<const std::string_view>) override { return {}; }
   Status on_counters(const Counters&) override { return {}; }

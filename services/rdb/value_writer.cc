@@ -5,6 +5,7 @@
 #include <bit>
 
 #include "services/rdb/crc64.h"
+#include "services/rdb/input.h"
 
 namespace annulus::statemachine::kv::redis::rdb {
 namespace {
@@ -27,10 +28,34 @@ void append_id(std::string& to, StreamId id) {
 }  // namespace
 
 Encoding ValueWriter::encoding() const {
+  if (has_field_times_) {
+    return dialect_ == Dialect::kRedis ? Encoding::kExpiringHash : Encoding::kFirstExpiringHash;
+  }
   constexpr std::array kByType = {Encoding::kString,    Encoding::kList, Encoding::kSet,
                                   Encoding::kSortedSet, Encoding::kHash, Encoding::kStream2};
   static_assert(kByType.size() == static_cast<std::size_t>(kLastType) + 1);
   return kByType[static_cast<std::size_t>(type_)];
+}
+
+/// Redis counts the times of fields from this one. With 1, they are written as they are.
+std::string ValueWriter::preamble() const {
+  std::string earliest;
+  if (encoding() == Encoding::kExpiringHash) append_little_endian(earliest, 1, 8);
+  return earliest;
+}
+
+void ValueWriter::use_field_times() {
+  if (std::exchange(has_field_times_, true)) return;
+  const std::string plain = take_body();
+  Input input(plain);
+  std::string field;
+  std::string value;
+  for (std::uint64_t left = std::exchange(count_, 0); left > 0; --left) {
+    input.string(field);
+    input.string(value);
+    append_field(field, value, kPersistentField);
+  }
+  CHECK(input.ok());
 }
 
 void ValueWriter::add_element(std::string_view element) {
@@ -38,9 +63,21 @@ void ValueWriter::add_element(std::string_view element) {
   ++count_;
 }
 
-void ValueWriter::add_field(std::string_view field, std::string_view value) {
+void ValueWriter::add_field(std::string_view field, std::string_view value,
+                            std::int64_t expiry_ms) {
+  if (expiry_ms != kPersistentField) use_field_times();
+  append_field(field, value, expiry_ms);
+}
+
+void ValueWriter::append_field(std::string_view field, std::string_view value,
+                               std::int64_t expiry_ms) {
+  const auto time = static_cast<std::uint64_t>(expiry_ms);
+  if (has_field_times_ && dialect_ == Dialect::kRedis) append_length(body_, time);
   add_element(field);
   append_string(body_, value);
+  if (has_field_times_ && dialect_ == Dialect::kValkey) {
+    append_little_endian(body_, expiry_ms == kPersistentField ? UINT64_MAX : time, 8);
+  }
 }
 
 void ValueWriter::add_member(std::string_view member, double score) {
@@ -125,10 +162,12 @@ void ValueWriter::finish() {
 std::string ValueWriter::finish_payload() {
   finish();
   std::string head(1, static_cast<char>(encoding()));
+  head += preamble();
   if (type_ != KvType::kString) append_length(head, count_);
   std::string payload = take_body();
   payload.insert(0, head);
-  append_little_endian(payload, kWrittenVersion, 2);
+  append_little_endian(payload, has_field_times_ ? field_expiry_version(dialect_) : kWrittenVersion,
+                       2);
   append_little_endian(payload, crc64(payload), kChecksumBytes);
   return payload;
 }

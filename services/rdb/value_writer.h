@@ -1,4 +1,5 @@
-// Writes one value in an encoding that Redis 7.0 and later read.
+// Writes one value in an encoding that Redis 7.0 and later read. Only a hash with expiring fields
+// needs Redis 7.4, or in the other dialect Valkey 9.
 #pragma once
 
 #include <cstdint>
@@ -12,16 +13,23 @@
 
 namespace annulus::statemachine::kv::redis::rdb {
 
-/// The methods that add content never fail. A value is its count, unless it is a string, and then
-/// its body. A caller that cannot hold all of it takes the body in parts, and learns the count
-/// last.
+/// The methods that add content never fail. A value is its preamble, its count unless it is a
+/// string, and its body. A caller that cannot hold all of it takes the body in parts, and learns
+/// the count last.
 class ValueWriter {
  public:
-  explicit ValueWriter(KvType type) : type_(type) {}
+  explicit ValueWriter(KvType type, Dialect dialect = Dialect::kRedis)
+      : type_(type), dialect_(dialect) {}
+
+  /// Changes to the encoding with expiry times, as the first expiring field does. No part of the
+  /// body must have been taken in the other encoding.
+  void use_field_times();
+  bool has_field_times() const { return has_field_times_; }
+  Dialect dialect() const { return dialect_; }
 
   // These have the preconditions of ValueSink's methods.
   void add_element(std::string_view element);
-  void add_field(std::string_view field, std::string_view value);
+  void add_field(std::string_view field, std::string_view value, std::int64_t expiry_ms);
   void add_member(std::string_view member, double score);
   void add_entry(StreamId id, std::span<const std::string_view> fields);
   /// Counters that are too low for the entries are raised.
@@ -31,6 +39,7 @@ class ValueWriter {
   /// About how many bytes it holds.
   std::size_t bytes() const { return body_.size() + node_.bytes() + groups_.size(); }
   Encoding encoding() const;
+  std::string preamble() const;
   std::uint64_t count() const { return count_; }
   std::string take_body() { return std::exchange(body_, {}); }
   /// Completes the body and the count.
@@ -39,9 +48,12 @@ class ValueWriter {
   std::string finish_payload();
 
  private:
+  void append_field(std::string_view field, std::string_view value, std::int64_t expiry_ms);
   void finish_node();
 
   KvType type_;
+  Dialect dialect_;
+  bool has_field_times_ = false;
   std::string body_;
   std::uint64_t count_ = 0;
 

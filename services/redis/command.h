@@ -76,6 +76,8 @@ enum Trait : std::uint32_t {
   kUsuallyKeepsToKeys = 1U << 24U,
   /// Below kRedis72Level, neither scripts nor replicas know it, and no proxy sends it.
   kSinceLevel4 = 1U << 25U,
+  /// It can give the fields of a hash expiry times.
+  kSetsFieldExpiry = 1U << 30U,
 };
 
 /// With this feature level, the commands and options that are newer than Redis 7.0 begin.

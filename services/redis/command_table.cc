@@ -24,6 +24,7 @@ constexpr std::array kFamilies = {
     object_commands,
     proxy_commands,
     hash_commands,
+    field_expiry_commands,
     script_commands,
     function_commands,
     list_commands,

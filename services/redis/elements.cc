@@ -59,7 +59,7 @@ void scan_elements(Call& call, KvType type, std::string_view prefix,
                    void (*write_value)(Output& reply, std::string_view value)) {
   ElementScan scan;
   if (!scan.parse_cursor(call)) return;
-  const Collection* const collection = call.open(1, type);
+  Collection* const collection = call.open(1, type);
   if (collection == nullptr || (!collection->empty() && !scan.parse_options(call))) return;
   std::string start(prefix);
   append_element_hash(start, static_cast<std::uint32_t>(scan.cursor));
@@ -67,7 +67,8 @@ void scan_elements(Call& call, KvType type, std::string_view prefix,
   const std::uint64_t most =
       collection->is_packed() ? collection->size() : static_cast<std::uint64_t>(scan.count);
   const bool is_unsorted = type == KvType::kHash && Fields::is_unsorted(*collection);
-  const std::uint64_t first = is_unsorted ? 0 : collection->lower_bound(start);
+  Fields fields(*collection);  // For other types, it has no expiry times.
+  const std::uint64_t first = is_unsorted ? fields.first_rank() : collection->lower_bound(start);
   std::uint64_t end = first;
   std::uint64_t next = 0;
   for (std::uint32_t last_hash = 0; end < collection->size(); ++end) {
@@ -86,6 +87,7 @@ void scan_elements(Call& call, KvType type, std::string_view prefix,
   const std::size_t mark = reply.mark();
   std::uint64_t written = 0;
   for (std::uint64_t rank = first; rank < end && !reply.overflowed(); ++rank) {
+    if (fields.has_expired_at(rank)) continue;
     const Item item = collection->at(rank);
     const std::string_view element = element_in(item.key, prefix.size());
     if (!scan.matches(element)) continue;

@@ -15,6 +15,9 @@ constexpr std::string_view kNotFloat = "ERR value is not a valid float";
 constexpr std::string_view kNoSuchKey = "ERR no such key";
 constexpr std::string_view kWrongTypeError =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
+constexpr std::string_view kWrongClockError =
+    "ERR the cluster's clock disagrees with those of its machines, so the key would expire at the "
+    "wrong time; check the machines' clocks, then run CONFIG SET cluster-time now";
 
 inline std::string long_key_error(std::uint8_t space, std::string_view name) {
   const bool has_mark = needs_mark(space, name);

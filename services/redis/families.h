@@ -19,6 +19,7 @@ std::span<const CommandInfo> proxy_commands();
 std::span<const CommandInfo> geo_member_commands();
 std::span<const CommandInfo> geo_search_commands();
 std::span<const CommandInfo> hash_commands();
+std::span<const CommandInfo> field_expiry_commands();
 std::span<const CommandInfo> hyperloglog_commands();
 std::span<const CommandInfo> script_commands();
 std::span<const CommandInfo> function_commands();

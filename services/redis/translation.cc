@@ -59,8 +59,7 @@ std::string_view Translation::read_time(TimeForm form, std::string_view amount, 
   }
   if (form.absolute && clock_.is_wrong()) {
     is_beyond_limits_ = true;
-    return "ERR the cluster's clock disagrees with those of its machines, so the key would expire "
-           "at the wrong time; check the machines' clocks, then run CONFIG SET cluster-time now";
+    return kWrongClockError;
   }
   request.last = form.absolute ? std::max<std::int64_t>(ms, 1) : ms;
   if (form.absolute) request.flags |= kAbsolute;

@@ -21,8 +21,8 @@ struct Rewriter final : rdb::ValueSink {
     writer.add_element(element);
     return {};
   }
-  Status on_field(std::string_view field, std::string_view value) override {
-    writer.add_field(field, value);
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override {
+    writer.add_field(field, value, expiry_ms);
     return {};
   }
   Status on_member(std::string_view member, double score) override {

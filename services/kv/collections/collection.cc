@@ -35,6 +35,7 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
   expiry_ = entry == nullptr ? kNoExpiry : entry->expiry();
   stored_expiry_ = expiry_;
   has_entry_ = entry != nullptr;
+  has_field_times_ = entry != nullptr && entry->has_field_times();
   is_changed_ = false;
   tree_.reset();
   if (long_items_read_ != 0) {
@@ -77,13 +78,33 @@ bool Collection::commit(const KvTable::Probe& probe) {
   } else if (!empty()) {
     value = std::as_bytes(std::span{value_}).first(sizeof(u32le) + packed().bytes());
   }
-  table_->store_collection(*owner_, probe, as_bytes(key_), type_, value, expiry_);
+  Expiry end = expiry_;
+  if (has_field_times_) [[unlikely]] {
+    end = store_with_field_times(probe, value);
+  } else {
+    table_->store_collection(*owner_, probe, as_bytes(key_), value, extension_of(type_, expiry_));
+  }
   if (had_pages) table_->trees()[class_of(hash_)].heap().tidy();
   // The table frees the tree of a key that has expired, so further changes begin from nothing.
-  if (expiry_ != kNoExpiry && expiry_ <= table_->clocks()[class_of(hash_)].now) {
+  if (end != kNoExpiry && end <= table_->clocks()[class_of(hash_)].now) {
     open(*table_, *owner_, std::string(key_), hash_, type_, nullptr);
   }
   return true;
+}
+
+/// Returns the entry's KvEntry::end().
+[[gnu::noinline]] Expiry Collection::store_with_field_times(const KvTable::Probe& probe,
+                                                            Bytes value) {
+  const TimedTreeHead head{tree_ ? tree_->head() : TreeHead{}, field_times()};
+  table_->store_collection(*owner_, probe, as_bytes(key_), tree_ ? object_bytes(head) : value,
+                           extension_of(type_, expiry_) | kHasFieldTimes);
+  return earlier_expiry(expiry_, head.times.end);
+}
+
+FieldTimes Collection::field_times() const {
+  const Item item = at(0);
+  CHECK(FieldTimes::is_in(item));
+  return *reinterpret_cast<const FieldTimes*>(item.value.data());
 }
 
 void Collection::set_expiry(Expiry expiry) {
@@ -177,6 +198,9 @@ std::string_view Collection::read_key(std::uint64_t rank, std::size_t bytes_max)
 void Collection::insert(std::uint64_t rank, const Item& item) {
   CHECK(rank <= size());
   note(rank, 0, &item);
+  if (FieldTimes::is_in(item) && type_ == KvType::kHash) [[unlikely]] {
+    has_field_times_ = true;
+  }
   if (!tree_ && weight() + item_weight(item) > kPackedWeightMax) unpack();
   if (tree_) return tree_->insert(rank, item);
   encode_item(item, edit_packed().insert(static_cast<std::uint32_t>(rank),
@@ -185,6 +209,7 @@ void Collection::insert(std::uint64_t rank, const Item& item) {
 
 void Collection::replace(std::uint64_t rank, const Item& item) {
   CHECK(rank < size());
+  DCHECK(rank != 0 || !has_field_times_ || FieldTimes::is_in(item));
   note(rank, 1, &item);
   const auto index = static_cast<std::uint32_t>(rank);
   const std::size_t bytes = encoded_bytes(item.key.size(), item.value.size());
@@ -197,6 +222,7 @@ void Collection::erase(std::uint64_t first, std::uint64_t count) {
   CHECK(first <= size() && count <= size() - first);
   if (count == 0) return;
   note(first, count, nullptr);
+  has_field_times_ &= first != 0;
   const std::uint64_t weight_before = weight();
   if (tree_) {
     tree_->erase(first, count);

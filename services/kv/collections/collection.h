@@ -38,6 +38,13 @@ class Collection {
   KvType type() const { return type_; }
   Expiry expiry() const { return expiry_; }
   void set_expiry(Expiry expiry);
+  /// See KvClocks::has_passed().
+  bool has_passed(Expiry expiry) const {
+    return table_->clocks().has_passed(expiry, class_of(hash_));
+  }
+  /// Whether it is a hash whose first item has FieldTimes.
+  bool has_field_times() const { return has_field_times_; }
+  FieldTimes field_times() const;
 
   std::uint64_t size() const { return tree_ ? tree_->head().count.get() : packed().count(); }
   bool empty() const { return size() == 0; }
@@ -76,6 +83,7 @@ class Collection {
   void make_room(std::size_t bytes);
   void unpack();
   void pack();
+  Expiry store_with_field_times(const KvTable::Probe& probe, Bytes value);
   void note(std::uint64_t rank, std::uint64_t erased, const Item* inserted);
   void save_for_undo(std::uint64_t rank, std::uint64_t erased, bool inserts);
   Item peek(std::uint64_t rank, std::string& scratch) const {
@@ -92,6 +100,7 @@ class Collection {
   Expiry stored_expiry_ = kNoExpiry;  // of the key's entry
   bool has_entry_ = false;
   bool is_changed_ = false;
+  bool has_field_times_ = false;
   std::optional<PageTree> tree_;
   std::string splices_;  // for the journal
   UndoLog::Splices inverse_splices_;

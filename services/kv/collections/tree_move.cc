@@ -87,9 +87,11 @@ void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
   const std::uint64_t from_hash = table.place_hash(from);
   const std::uint64_t to_hash = table.place_hash(to);
   const KvEntry& entry = *table.find_even_expired(table.locate(from_hash), from);
-  TreeHead head = *entry.tree();
-  const KvType type = entry.type();
-  const Expiry expiry = entry.expiry();
+  TimedTreeHead value{*entry.tree(), {}};
+  if (entry.has_field_times()) value.times = field_times_in(entry.tail());
+  TreeHead& head = value.tree;
+  const std::size_t value_bytes = entry.tail_bytes;
+  const Extension extension = entry.extension();
   if (owner.undo != nullptr) owner.undo->before_tree_move(from, to);
   const bool keeps_class = class_of(from_hash) == class_of(to_hash);
   if (owner.journal != nullptr && keeps_class && owner.feature_level >= kRenameRecordLevel) {
@@ -98,7 +100,7 @@ void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
     owner.journal->remove(class_of(from_hash), from);
     owner.journal->copy_class(class_of(to_hash));
   }
-  table.store_collection(owner, table.locate(from_hash), from, type, {}, kNoExpiry);
+  table.store_collection(owner, table.locate(from_hash), from, {}, extension);
   if (!keeps_class) {
     count_work(head.weight.get());
     PageHeap& source = table.trees()[class_of(from_hash)].heap();
@@ -109,7 +111,8 @@ void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
     target.tidy();
     head.root = outline.pages()[0];
   }
-  table.store_collection(owner, table.locate(to_hash), to, type, object_bytes(head), expiry);
+  table.store_collection(owner, table.locate(to_hash), to, object_bytes(value).first(value_bytes),
+                         extension);
 }
 
 }  // namespace annulus::statemachine::kv

@@ -70,6 +70,10 @@ bool sweep_at_tick(const Operation& op) {
     options.on_expired = [&op](std::uint32_t key_class, Bytes key) {
       redis::output_expired(op.owner, redis::events_of(op.command), key, key_class);
     };
+    options.on_fields_expired = [&op](std::uint32_t key_class, Bytes key, bool is_removed) {
+      redis::output_expired_fields(op.owner, redis::events_of_tick(op.command), key, key_class,
+                                   is_removed);
+    };
   }
   return sweep_backlog(op.table, op.owner, op.context.classes, options) && options.searches;
 }
@@ -160,6 +164,10 @@ void report_status(const Operation& op) {
       static_cast<std::uint64_t>(directory.total_weight(op.context.classes));
   status.limit_bytes = static_cast<std::uint64_t>(op.table.limit());
   status.expiring = directory.count_expiring(op.context.classes, op.at_level(kAllDatabases));
+  const KeyClasses& classes = op.context.classes;
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    status.expiring = status.expiring + directory.timed_hashes(c);
+  }
   if (op.context.part) return answer_with(op.replies, KvStatusPart{status, 0});
   answer_with(op.replies, status);
 }

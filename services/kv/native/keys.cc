@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "services/kv/native/families.h"
+#include "services/redis/field_expiry/expired_fields.h"
 
 namespace annulus::statemachine::kv::native {
 namespace {
@@ -40,6 +41,19 @@ void for_each_item(const Operation& op, const Visit& visit) {
       if (!visit(item.key, item.value, item.probe)) return;
     }
   }
+}
+
+/// A field changes its hash when it expires, and not only when it is removed.
+KvVersion version_of_key(const Operation& op, Bytes key, const KvTable::Probe& probe,
+                         bool is_exact) {
+  constexpr std::uint32_t kBitsOfChanges = 33;
+  const KvEntry* const entry = op.table.find(probe, key);
+  KvVersion version = op.table.watches().version(probe.hash, is_exact, entry != nullptr);
+  if (entry != nullptr && entry->has_field_times()) {
+    const std::uint64_t expired = redis::count_expired_fields(op.table, op.owner, *entry);
+    version.changes = version.changes + (expired << kBitsOfChanges);
+  }
+  return version;
 }
 
 void check_values(const Operation& op) {
@@ -155,8 +169,7 @@ void read_versions(const Operation& op) {
   for_each_item(op, [&](Bytes key, Bytes, const KvTable::Probe& probe) {
     const bool is_exact = op.command.op == KvOp::kWatchKeys;
     if (is_exact) op.table.watches().watch(probe.hash);
-    const KvVersion version =
-        op.table.watches().version(probe.hash, is_exact, op.table.find(probe, key) != nullptr);
+    const KvVersion version = version_of_key(op, key, probe, is_exact);
     KvWideItem head{};
     head.key_bytes = static_cast<std::uint16_t>(key.size());
     head.value_bytes = sizeof(version);
@@ -174,8 +187,7 @@ void check_versions(const Operation& op) {
   bool same = true;
   for_each_item(op, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
     const auto then = decode_as<KvVersion>(value);
-    const KvVersion now = op.table.watches().version(probe.hash, (then.since & kExactVersion) != 0,
-                                                     op.table.find(probe, key) != nullptr);
+    const KvVersion now = version_of_key(op, key, probe, (then.since & kExactVersion) != 0);
     same = now.since != 0 && now.since == then.since && now.changes == then.changes;
     return same;
   });

@@ -21,12 +21,15 @@ class KvClocks {
   const KvClassClock& operator[](std::uint32_t key_class) const { return clocks_[key_class]; }
   /// Entries without an expiry time do not load the cache line of the class's clock.
   bool has_expired(const KvEntry& entry, std::uint32_t key_class) const {
-    if (!entry.expires()) return false;
-    if (entry.expiry() <= clocks_[key_class].now) return true;
-    earliest_live_expiry = std::min<std::uint64_t>(earliest_live_expiry, entry.expiry());
+    return has_passed(entry.end(), key_class);
+  }
+  bool has_passed(Expiry expiry, std::uint32_t key_class) const {
+    if (expiry == kNoExpiry) return false;
+    if (expiry <= clocks_[key_class].now) return true;
+    earliest_live_expiry = std::min<std::uint64_t>(earliest_live_expiry, expiry);
     return false;
   }
-  /// The earliest expiry time that has_expired() has found to be in the future on this thread. A
+  /// The earliest expiry time that has_passed() has found to be in the future on this thread. A
   /// read resets it, and then learns from it whether a later clock would have changed its answer.
   static inline thread_local constinit std::uint64_t earliest_live_expiry = 0;
   /// The class whose clock stands for the whole table, in the hash of kClockClass and in the clock

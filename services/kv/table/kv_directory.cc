@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <utility>
 
 #include "services/kv/work_meter.h"
 
@@ -121,6 +122,12 @@ std::int64_t KvDirectory::total_weight(const KeyClasses& classes) const {
   if (entry.expires()) totals.expiring += static_cast<std::uint32_t>(sign);
 }
 
+[[gnu::noinline]] void KvDirectory::count_timed_hash(std::uint32_t key_class, Bytes key, int sign) {
+  Weight& counts = weights_[key_class];
+  counts.timed_hashes += static_cast<std::uint32_t>(sign);
+  counts.timed_hashes_by_space[space_of(as_text(key))] += static_cast<std::uint32_t>(sign);
+}
+
 std::int64_t KvDirectory::take_off_spaces(std::uint32_t key_class, SpaceMask kept,
                                           const ContentHash& beside_entries) {
   KvClass& all = state(key_class);
@@ -143,6 +150,10 @@ std::int64_t KvDirectory::take_off_spaces(std::uint32_t key_class, SpaceMask kep
     const bool is_kept = (kept & mask_of_space(space)) != 0;
     if (is_kept != keeps_space_0) add(weight.spaces[space], is_kept ? 1 : -1);
     if (!is_kept) weight.spaces[space] = {};
+  }
+  for (std::uint8_t space = 0; space < kKeySpaces; ++space) {
+    if ((kept & mask_of_space(space)) != 0) continue;
+    weight.timed_hashes -= std::exchange(weight.timed_hashes_by_space[space], 0);
   }
   return before - weight.bytes;
 }

@@ -114,6 +114,11 @@ class KvDirectory {
   std::uint64_t count(const KeyClasses& classes = {}, SpaceMask spaces = kAllSpaces) const;
   /// Counts the entries that have an expiry time.
   std::uint64_t count_expiring(const KeyClasses& classes, SpaceMask spaces = kAllSpaces) const;
+  /// Adds an entry with kHasFieldTimes to their count, or with a `sign` of -1 takes it off.
+  void count_timed_hash(std::uint32_t key_class, Bytes key, int sign);
+  std::uint32_t timed_hashes(std::uint32_t key_class) const {
+    return weights_[key_class].timed_hashes;
+  }
   /// The spaces in which a class has entries.
   SpaceMask used_spaces(std::uint32_t key_class) const;
   /// Empties all classes, or one; nobody else uses the directory meanwhile.
@@ -160,6 +165,8 @@ class KvDirectory {
     std::int64_t bytes = 0;
     std::int64_t flushed_bytes = 0;
     std::uint32_t flush_cursor = 0;
+    std::uint32_t timed_hashes = 0;
+    std::array<std::uint32_t, kKeySpaces> timed_hashes_by_space{};
     /// Space 0 is not counted here, because it has the rest of the class's totals.
     std::array<KvSpaceTotals, kKeySpaces> spaces;
   };

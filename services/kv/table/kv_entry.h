@@ -8,7 +8,7 @@
 #include <cstring>
 
 #include "dataplane/hash.h"
-#include "services/kv/collections/collection_head.h"
+#include "services/kv/collections/field_times.h"
 #include "services/kv/kv_codec.h"
 #include "statemachine/storage/slab.h"
 
@@ -29,12 +29,19 @@ constexpr PieceRef kNoPiece{0};
 using Expiry = std::uint64_t;
 constexpr Expiry kNoExpiry = 0;
 constexpr Expiry kExpiryMax = kTimeMax;
+/// Subtracting 1 makes kNoExpiry the latest time.
+constexpr Expiry earlier_expiry(Expiry a, Expiry b) { return std::min(a - 1, b - 1) + 1; }
 
 /// An entry's Expiry, with its KvType in the top byte. A string that does not expire has none.
 using Extension = std::uint64_t;
 constexpr std::uint32_t kTypeShift = 56;
 constexpr Extension extension_of(KvType type, Expiry expiry) {
   return Extension{static_cast<std::uint8_t>(type)} << kTypeShift | expiry;
+}
+/// From feature level 4 on, this bit marks a hash that has FieldTimes.
+constexpr Extension kHasFieldTimes = Extension{1} << 63U;
+constexpr KvType type_in(Extension extension) {
+  return static_cast<KvType>((extension & ~kHasFieldTimes) >> kTypeShift);
 }
 
 /// The key follows, then the tail of the value, then the Extension if extended(). Then, if there
@@ -95,10 +102,22 @@ struct KvEntry {
   }
   Expiry expiry() const { return extension() & kExpiryMax; }
   bool expires() const { return expiry() != kNoExpiry; }
-  /// `now` is the ordered clock.
-  bool expired(std::uint64_t now) const { return expires() && expiry() <= now; }
-  KvType type() const { return static_cast<KvType>(extension() >> kTypeShift); }
-  bool is_collection() const { return type() != KvType::kString; }
+  bool has_field_times() const { return (extension() & kHasFieldTimes) != 0; }
+  /// When the key disappears: at its own expiry time, or with its last field.
+  Expiry end() const {
+    return has_field_times() ? earlier_expiry(expiry(), field_times_in(tail()).end) : expiry();
+  }
+  /// When the key or the first of its fields expires, and a sweep has something to remove.
+  Expiry first_expiry() const {
+    return has_field_times() ? earlier_expiry(expiry(), field_times_in(tail()).first) : expiry();
+  }
+  // `now` is the ordered clock.
+  bool expired(std::uint64_t now) const { return end() - 1 < now; }
+  bool needs_sweep(std::uint64_t now) const { return first_expiry() - 1 < now; }
+  /// Whether a key that has expired has done so because its last field has.
+  bool ends_with_fields() const { return end() != expiry(); }
+  KvType type() const { return type_in(extension()); }
+  bool is_collection() const { return extension() > kExpiryMax; }
   /// Null unless it is a collection that is not packed.
   const TreeHead* tree() const { return is_collection() ? tree_in(tail()) : nullptr; }
 

@@ -29,7 +29,7 @@ bool sweep_segment(KvTable& table, KvTable::Owner& owner, KvSegment& segment, st
         !segment.is_flushed(entry)) {
       table.remove_slot(owner, segment, slot);
     } else {
-      segment.note_expiry(entry.expiry());
+      segment.note_expiry(entry.first_expiry());
     }
   });
   return segment.entry_count != before;
@@ -86,7 +86,7 @@ std::vector<std::string> find_expired(KvTable& table, std::uint32_t key_class,
     segment.expiry_first = kNoExpiry;
     segment.for_each_slot([&](const KvSegment::Slot& /*slot*/, const KvEntry& entry) {
       if (segment.is_flushed(entry)) return;
-      segment.note_expiry(entry.expiry());
+      segment.note_expiry(entry.first_expiry());
       if (entry.expired(now)) found.emplace_back(entry.position, as_text(entry.key_span()));
     });
   }

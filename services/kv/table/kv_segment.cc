@@ -25,13 +25,16 @@ bool has_sound_extension(const KvEntry& entry) {
   if (entry.type() > kLastType || entry.pieces() != 0 || entry.tail_bytes < sizeof(u32le)) {
     return false;
   }
+  const bool has_times = entry.has_field_times();
+  if (has_times && entry.type() != KvType::kHash) return false;
   if (const TreeHead* const head = entry.tree()) {
-    return entry.tail_bytes == sizeof(TreeHead) && head->weight > kPackedWeightMax &&
-           head->weight < std::uint64_t{1} << 40U;
+    return entry.tail_bytes == (has_times ? sizeof(TimedTreeHead) : sizeof(TreeHead)) &&
+           head->weight > kPackedWeightMax && head->weight < std::uint64_t{1} << 40U;
   }
   const std::string_view run = as_text(entry.tail_span().subspan(sizeof(u32le)));
   return run.size() <= sizeof(u16le) + kPackedWeightMax && RunView::sound(run, false) &&
-         RunView(run.data()).bytes() == run.size() && RunView(run.data()).count() != 0;
+         RunView(run.data()).bytes() == run.size() && RunView(run.data()).count() != 0 &&
+         (!has_times || FieldTimes::is_in(decode_item(RunView(run.data())[0])));
 }
 
 bool has_sound_flush_marks(const KvSegment& segment) {
@@ -115,7 +118,7 @@ void KvSegment::adopt(const KvEntry& from, std::uint16_t tag) {
   CHECK(offset != 0);
   std::memcpy(static_cast<void*>(entry(offset)), &from, bytes);
   insert(offset, from.position, tag);
-  note_expiry(from.expiry());
+  note_expiry(from.first_expiry());
   common.used_bytes = heap.top * kGranuleBytes;
 }
 
@@ -143,9 +146,7 @@ bool KvSegment::sound(bool by_tag) const {
           !has_sound_extension(entry)) {
         return false;
       }
-      if (entry.expires() && (expiry_first == kNoExpiry || entry.expiry() < expiry_first)) {
-        return false;
-      }
+      if (earlier_expiry(entry.first_expiry(), expiry_first) != expiry_first) return false;
       const std::uint64_t key_hash = place_hash(entry.key_span(), by_tag);
       if (class_of(key_hash) != common.key_class || position_of(key_hash) != entry.position ||
           tag_of(key_hash) != bucket.tag[i] || entry.position < first_position ||

@@ -90,7 +90,7 @@ struct alignas(64) KvSegment {
   std::uint32_t bucket_count;
   std::uint32_t entry_count;
   SlabHeap heap;
-  u64le expiry_first;  // no entry ends before; 0: none has an end
+  u64le expiry_first;  // No key or field expires before it. 0: none expires.
 
   /// Where an entry hangs. No entry: `bucket` is null.
   struct Slot {

@@ -45,6 +45,7 @@ Status KvSegmentStore::check(SegmentId id, bool by_tag) {
   segment.for_each([&](const KvEntry& entry, std::uint16_t) {
     sum.pieces += entry.pieces();
     sum.has_other_spaces |= space_of(as_text(entry.key_span())) != 0;
+    sum.has_field_times |= entry.has_field_times();
     sum.trees += entry.tree() != nullptr ? 1 : 0;
     if (segment.is_flushed(entry)) {
       sum.flushed_weight += entry_weight(entry);

@@ -23,6 +23,7 @@ class KvSegmentStore : public SegmentStore {
     std::uint32_t pieces = 0;  // of its long values
     std::uint32_t trees = 0;
     bool has_other_spaces = false;  // than space 0
+    bool has_field_times = false;
   };
 
   /// Reserves enough segments for entries that weigh `reserved_bytes`.

@@ -1,11 +1,13 @@
 #include "services/kv/table/kv_sweep.h"
 
 #include <algorithm>
+#include <string>
 #include <utility>
 #include <vector>
 
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/undo/undo_log.h"
+#include "services/redis/field_expiry/expired_fields.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -18,12 +20,13 @@ class SweepBudget {
   static constexpr std::uint64_t kWindowEntries = 256;
 
   SweepBudget() = default;
-  SweepBudget(const KvClass& state, bool searches)
+  SweepBudget(const KvClass& state, std::uint64_t timed_hashes, bool searches)
       : spacing_(kPositions / state.entries + 1),
         gap_price_max_(searches ? kWindowEntries * spacing_ : kPositions),
         credit_(searches ? kWindowsPerSearch * gap_price_max_ + kPositions / kSearchedShare
                          : kWindowEntries * spacing_),
-        removals_(std::min(kRemovalsLeast + state.expiring / kRemovedShare, kRemovalsMax)) {}
+        removals_(std::min(kRemovalsLeast + (state.expiring + timed_hashes) / kRemovedShare,
+                           kRemovalsMax)) {}
 
   std::uint64_t removals() const { return removals_; }
   /// If this is false, it is also false for all greater distances.
@@ -85,6 +88,8 @@ class ClassSweeper {
   void sweep_positions(std::uint32_t first, std::uint32_t last);
   void collect(KvSegment& segment, std::uint32_t first, std::uint32_t last);
   void remove_found();
+  void report_removal(const KvEntry& entry) const;
+  bool sweep_fields();
 
   KvTable& table_;
   KvTable::Owner& owner_;
@@ -95,6 +100,8 @@ class ClassSweeper {
   SweepBudget budget_;
   std::vector<Found> found_;
   std::vector<std::uint32_t> walked_;  // the indexes of places
+  /// The keys of the hashes that keep some fields. Changing them moves entries, so it comes last.
+  std::vector<std::string> hashes_;
 };
 
 bool ClassSweeper::sweep(std::uint32_t key_class) {
@@ -106,12 +113,12 @@ bool ClassSweeper::sweep(std::uint32_t key_class) {
   now_ = clock.now;
   const std::span<const Place> places = table_.directory().places(key_class);
   if (places.size() == 1 && !is_due(table_.index().at(places[0]))) return false;
-  budget_ = SweepBudget(state, options_.searches);
+  budget_ = SweepBudget(state, table_.directory().timed_hashes(key_class), options_.searches);
   const bool is_small = state.entries <= SweepBudget::kWindowEntries;
   start_ = is_small ? 0 : static_cast<std::uint32_t>(clock.turns * kStartStep);
   sweep_positions(start_, UINT32_MAX);
   if (start_ != 0) sweep_positions(0, start_ - 1);
-  return !budget_.reaches_everything();
+  return sweep_fields() || !budget_.reaches_everything();
 }
 
 /// Sibling segments hold the same positions, so they are swept together.
@@ -141,11 +148,11 @@ void ClassSweeper::collect(KvSegment& segment, std::uint32_t first, std::uint32_
   table_.segments().before_write(&segment);
   segment.expiry_first = kNoExpiry;
   segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
-    if (entry.expired(now_) && entry.position >= first && entry.position <= last &&
+    if (entry.needs_sweep(now_) && entry.position >= first && entry.position <= last &&
         !segment.is_flushed(entry)) {
       found_.push_back({entry.position, &segment, slot});
     } else {
-      segment.note_expiry(entry.expiry());
+      segment.note_expiry(entry.first_expiry());
     }
   });
 }
@@ -161,12 +168,41 @@ void ClassSweeper::remove_found() {
   for (; next != found_.end() && budget_.reaches(distance_of(next->position)); ++next) {
     budget_.take(distance_of(next->position));
     const Bytes key = next->entry().key_span();
-    if (options_.on_expired) options_.on_expired(class_, key);
+    if (!next->entry().expired(now_)) {
+      next->segment->note_expiry(next->entry().first_expiry());
+      hashes_.emplace_back(as_text(key));
+      continue;
+    }
+    report_removal(next->entry());
     if (owner_.undo != nullptr) owner_.undo->before_remove(table_.place_hash(key), next->entry());
     table_.remove_slot(owner_, *next->segment, next->slot);
   }
-  for (; next != found_.end(); ++next) next->segment->note_expiry(next->entry().expiry());
+  for (; next != found_.end(); ++next) next->segment->note_expiry(next->entry().first_expiry());
   found_.clear();
+}
+
+void ClassSweeper::report_removal(const KvEntry& entry) const {
+  if (entry.ends_with_fields()) {
+    if (options_.on_fields_expired) options_.on_fields_expired(class_, entry.key_span(), true);
+  } else if (options_.on_expired) {
+    options_.on_expired(class_, entry.key_span());
+  }
+}
+
+/// Returns true if one of the hashes has expired fields left.
+bool ClassSweeper::sweep_fields() {
+  // Only the step of a hash with a long backlog goes far beyond this.
+  constexpr std::int64_t kFieldsPerClass = 128;
+  std::int64_t budget = kFieldsPerClass;
+  bool has_more = false;
+  for (const std::string& stored : std::exchange(hashes_, {})) {
+    if (budget <= 0) return true;
+    const Bytes key = as_bytes(stored);
+    const KvEntry& entry = *table_.find(table_.locate(table_.place_hash(key)), key);
+    has_more |= redis::sweep_expired_fields(table_, owner_, entry, budget);
+    if (options_.on_fields_expired) options_.on_fields_expired(class_, key, false);
+  }
+  return has_more;
 }
 
 }  // namespace
@@ -177,7 +213,9 @@ bool sweep_backlog(KvTable& table, KvTable::Owner& owner, const KeyClasses& clas
   ClassSweeper sweeper(table, owner, options);
   bool has_more = !options.searches;
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
-    if (table.directory().state(c).expiring != 0) has_more |= sweeper.sweep(c);
+    if (table.directory().state(c).expiring == 0 && table.directory().timed_hashes(c) == 0)
+      continue;
+    has_more |= sweeper.sweep(c);
   }
   return has_more;
 }

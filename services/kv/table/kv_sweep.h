@@ -2,6 +2,7 @@
 // the same ones, whatever their segments look like, so only the content of each class decides. The
 // sweep starts at a position that changes with each tick, and takes the expired entries in their
 // order. It goes on while they lie close together, up to a fixed share of the class.
+// It finds the hashes with expired fields in the same way, and removes some of those fields.
 #pragma once
 
 #include <cstdint>
@@ -16,9 +17,11 @@ struct SweepOptions {
   bool searches = false;
   /// If it is set, it is called for each entry before that is removed.
   std::function<void(std::uint32_t key_class, Bytes key)> on_expired{};
+  /// It is called instead for a hash that loses fields. With `is_removed`, they are its last.
+  std::function<void(std::uint32_t key_class, Bytes key, bool is_removed)> on_fields_expired{};
 };
 
-/// Returns false if the sweep has searched, and has left no expired entry.
+/// Returns false if the sweep has searched, and has left no expired entry or field.
 bool sweep_backlog(KvTable& table, KvTable::Owner& owner, const KeyClasses& classes,
                    const SweepOptions& options);
 

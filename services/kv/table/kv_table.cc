@@ -102,26 +102,26 @@ void KvTable::patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::siz
   sums.add(entry);
 }
 
-void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, KvType type,
-                               Bytes value, Expiry expiry) {
+void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, Bytes value,
+                               Extension extension) {
   owner.weight_max = kNoLimit;
   const std::uint64_t hash = probe.hash;
   if (value.empty()) {
     erase(owner, probe, key, true);
     return;
   }
-  const Extension extension = extension_of(type, expiry);
   Probe found = probe;
   const KvSegment::Slot slot = index_.find_slot(found, key);
   KvEntry* const present = slot ? found.segment->entry(slot) : nullptr;
   const std::uint32_t class_index = class_of(hash);
   count_work(key.size() + value.size());
   if (present == nullptr || present->extension() != extension ||
-      present->tail_bytes != value.size() || clocks_.has_expired(*present, class_index)) {
+      (extension & kHasFieldTimes) != 0 || present->tail_bytes != value.size() ||
+      clocks_.has_expired(*present, class_index)) {
     resize_entry(owner, found, slot, key, value, extension, 0);
     return;
   }
-  // This is every change of a tree, whose head keeps its size.
+  // This is every change of a tree without FieldTimes, because its head keeps its size.
   const std::int64_t growth =
       tree_weight(tree_in(value.data())) - tree_weight(tree_in(present->tail()));
   owner.weight += growth;
@@ -153,6 +153,9 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   if (present == nullptr || !present->extended()) return true;
   if (present->is_collection()) raise_hint(owner, hash);
   key_class.expiring -= present->expires() ? 1 : 0;
+  if (present->has_field_times()) [[unlikely]] {
+    index_.directory().count_timed_hash(class_index, present->key_span(), -1);
+  }
   // A collection has taken over the key's tree, unless it could not see it.
   if (present->tree() != nullptr &&
       (extension <= kExpiryMax || clocks_.has_expired(*present, class_index))) {
@@ -184,7 +187,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
 /// Does what write_entry() does for a new key, or one whose weight or pieces may change.
 bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Bytes key, Bytes value,
                            Extension extension, std::uint32_t pieces_kept) {
-  const Expiry expiry = extension & kExpiryMax;
+  Expiry expiry = extension & kExpiryMax;
   const std::uint32_t class_index = class_of(probe.hash);
   const ClassSums sums(index_.directory(), audit_, class_index);
   KvClass& key_class = sums.state;
@@ -195,6 +198,10 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
   std::int64_t weight = entry_weight(key.size(), value_bytes + extension_bytes);
   if (extension > kExpiryMax) weight += tree_weight(tree_in(value.data()));
   if (!account(owner, probe.hash, present, weight, extension)) return false;
+  if ((extension & kHasFieldTimes) != 0) [[unlikely]] {
+    expiry = earlier_expiry(expiry, field_times_in(value.data()).first);
+    sums.directory.count_timed_hash(class_index, key, 1);
+  }
   if (!slot && directory().has_flushed(class_index)) free_flushed_key(*this, probe, key);
   const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
   const SlabSize old_size = present == nullptr ? SlabSize{} : entry_size(*present);
@@ -274,6 +281,9 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   --key_class.entries;
   --owner.keys;
   key_class.expiring -= entry.expires() ? 1 : 0;
+  if (entry.has_field_times()) [[unlikely]] {
+    sums.directory.count_timed_hash(class_index, entry.key_span(), -1);
+  }
   if (entry.tree() != nullptr && !keeps_tree)
     discard_tree(trees_, owner, class_index, *entry.tree());
   PieceRef first_piece = entry.first_piece();

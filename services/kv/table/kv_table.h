@@ -99,8 +99,8 @@ class KvTable {
   void patch_pieces(Owner& owner, std::uint64_t hash, Bytes key, std::size_t offset, Bytes bytes);
   /// For Collection, which has taken over the tree that the key had. It ignores the limit, the
   /// journal and the undo log. An empty value removes the key.
-  void store_collection(Owner& owner, const Probe& probe, Bytes key, KvType type, Bytes value,
-                        Expiry expiry);
+  void store_collection(Owner& owner, const Probe& probe, Bytes key, Bytes value,
+                        Extension extension);
   /// Returns false if the key was absent or had expired.
   bool remove(Owner& owner, Probe probe, Bytes key);
   /// Removes the entry in a slot. It leaves both logs, watches and merging to the caller.

@@ -259,11 +259,10 @@ void UndoLog::apply(const Record& record) {
 }
 
 void UndoLog::restore_entry(const Record& record, std::uint64_t hash) {
-  const auto type = static_cast<KvType>(record.extension >> kTypeShift);
   const Expiry expiry = record.extension & kExpiryMax;
-  if (type != KvType::kString) {
-    return table_.store_collection(owner_, table_.locate(hash), record.key, type, record.payload,
-                                   expiry);
+  if (type_in(record.extension) != KvType::kString) {
+    return table_.store_collection(owner_, table_.locate(hash), record.key, record.payload,
+                                   record.extension);
   }
   const KvTable::Probe probe = table_.locate(hash);
   const std::uint32_t pieces_kept = record.same_front / kPieceBytes;
@@ -283,8 +282,7 @@ void UndoLog::restore_entry(const Record& record, std::uint64_t hash) {
 
 void UndoLog::restore_items(const Record& record, std::uint64_t hash) {
   Collection collection;
-  collection.open(table_, owner_, as_text(record.key), hash,
-                  static_cast<KvType>(record.extension >> kTypeShift),
+  collection.open(table_, owner_, as_text(record.key), hash, type_in(record.extension),
                   table_.find_even_expired(table_.locate(hash), record.key));
   for (Bytes rest = record.payload; !rest.empty();) {
     const auto splice = take_back<Splices::Trailer>(rest);

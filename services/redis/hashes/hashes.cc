@@ -1,7 +1,9 @@
 // The commands for hashes.
 #include <array>
 #include <cmath>
+#include <set>
 #include <string>
+#include <vector>
 
 #include "services/redis/elements.h"
 #include "services/redis/extended_precision.h"
@@ -10,6 +12,12 @@
 
 namespace annulus::statemachine::kv::redis {
 namespace {
+
+void notify_of_stored_fields(Call& call, const Fields& fields, std::string_view event) {
+  if (call.events() == nullptr) return;
+  if (fields.has_removed_expired()) call.notify(kHashEvents, "hexpired", call[1]);
+  call.notify(kHashEvents, event, call[1]);
+}
 
 /// Returns how many fields were new, or nothing after an error.
 std::optional<std::uint64_t> set_fields(Call& call) {
@@ -24,7 +32,7 @@ std::optional<std::uint64_t> set_fields(Call& call) {
   for (std::size_t i = 2; i < call.size(); i += 2) {
     added += fields.put(call[i], call[i + 1]) ? 1 : 0;
   }
-  call.notify(kHashEvents, "hset", call[1]);
+  notify_of_stored_fields(call, fields, "hset");
   return added;
 }
 
@@ -39,8 +47,9 @@ void hmset(Call& call) {
 void hsetnx(Call& call) {
   Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
-  const bool is_added = Fields(*hash).add(call[2], call[3]);
-  if (is_added) call.notify(kHashEvents, "hset", call[1]);
+  Fields fields(*hash);
+  const bool is_added = fields.add(call[2], call[3]);
+  if (is_added) notify_of_stored_fields(call, fields, "hset");
   call.reply().integer(is_added ? 1 : 0);
 }
 
@@ -74,7 +83,9 @@ void hdel(Call& call) {
 }
 
 void hlen(Call& call) {
-  if (const Collection* const hash = call.open(1, KvType::kHash)) call.reply().count(hash->size());
+  if (Collection* const hash = call.open(1, KvType::kHash)) {
+    call.reply().count(Fields(*hash).size());
+  }
 }
 
 void hstrlen(Call& call) {
@@ -95,11 +106,16 @@ Item hash_item(const Collection& hash, std::uint64_t rank, bool with_value) {
 }
 
 void write_hash(Call& call, bool with_fields, bool with_values) {
-  const Collection* const hash = call.open(1, KvType::kHash);
+  Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
   Output& reply = call.reply();
-  with_fields&& with_values ? reply.map(hash->size()) : reply.array(hash->size());
-  for (std::uint64_t rank = 0; rank < hash->size() && !reply.overflowed(); ++rank) {
+  Fields fields(*hash);
+  const std::uint64_t size = fields.size();
+  const bool has_expired = fields.first_rank() + size != hash->size();
+  with_fields&& with_values ? reply.map(size) : reply.array(size);
+  for (std::uint64_t rank = fields.first_rank(); rank < hash->size() && !reply.overflowed();
+       ++rank) {
+    if (has_expired && fields.has_expired_at(rank)) continue;
     const Item item = hash_item(*hash, rank, with_values);
     if (with_fields) reply.bulk(element_in(item.key));
     if (with_values) reply.bulk(item.value);
@@ -123,8 +139,8 @@ void hincrby(Call& call) {
   if (__builtin_add_overflow(sum, summand, &sum)) {
     return call.error("ERR increment or decrement would overflow");
   }
-  fields.put(call[2], NumberText(sum).view());
-  call.notify(kHashEvents, "hincrby", call[1]);
+  fields.put(call[2], NumberText(sum).view(), Fields::kSameExpiry);
+  notify_of_stored_fields(call, fields, "hincrby");
   call.reply().integer(sum);
 }
 
@@ -144,8 +160,8 @@ void hincrbyfloat(Call& call) {
   const std::string text = format_long_double(sum);
   call.reply().bulk(text);
   if (call.reply().overflowed()) return;
-  fields.put(call[2], text);
-  call.notify(kHashEvents, "hincrbyfloat", call[1]);
+  fields.put(call[2], text, Fields::kSameExpiry);
+  notify_of_stored_fields(call, fields, "hincrbyfloat");
 }
 
 /// A short number with an exponent can give a sum of nearly 5,000 digits.
@@ -153,18 +169,58 @@ std::uint32_t hincrbyfloat_growth(Arguments arguments) {
   return static_cast<std::uint32_t>(arguments[1].size() + arguments[2].size() + 5'200);
 }
 
+/// Turns random numbers below size() into the ranks of fields that have not expired.
+class RandomFields {
+ public:
+  /// `count` is that of HRANDFIELD.
+  RandomFields(Call& call, Collection& hash, std::int64_t count)
+      : call_(call),
+        fields_(hash),
+        size_(fields_.size()),
+        stored_(hash.size() - fields_.first_rank()),
+        may_repeat_(count < 0) {
+    // Drawing until a live field comes up is faster than listing them, unless many are wanted.
+    constexpr std::uint64_t kDrawnShare = 16;
+    if (size_ == stored_ || static_cast<std::uint64_t>(std::abs(count)) < size_ / kDrawnShare)
+      return;
+    for (std::uint64_t rank = fields_.first_rank(); rank < hash.size(); ++rank) {
+      if (!fields_.has_expired_at(rank)) live_.push_back(rank);
+    }
+  }
+
+  std::uint64_t size() const { return size_; }
+  std::uint64_t rank_for(std::uint64_t number) {
+    if (size_ == stored_) return fields_.first_rank() + number;
+    if (!live_.empty()) return live_[number];
+    for (;;) {
+      const std::uint64_t rank = fields_.first_rank() + call_.random(stored_);
+      if (!fields_.has_expired_at(rank) && (may_repeat_ || drawn_.insert(rank).second)) return rank;
+    }
+  }
+
+ private:
+  Call& call_;
+  Fields fields_;
+  std::uint64_t size_;
+  std::uint64_t stored_;
+  bool may_repeat_;
+  std::vector<std::uint64_t> live_;
+  std::set<std::uint64_t> drawn_;
+};
+
 void hrandfield(Call& call) {
   std::optional<RandomCount> count;
   if (call.size() > 2 && !(count = RandomCount::parse(call, "withvalues"))) return;
-  const Collection* const hash = call.open(1, KvType::kHash);
+  Collection* const hash = call.open(1, KvType::kHash);
   if (hash == nullptr) return;
   Output& reply = call.reply();
+  RandomFields fields(call, *hash, count ? count->count : -1);
   if (!count) {
     if (hash->empty()) return reply.null();
-    return reply.bulk(element_in(hash->key_at(call.random(hash->size()))));
+    return reply.bulk(element_in(hash->key_at(fields.rank_for(call.random(fields.size())))));
   }
-  count->reply(call, hash->size(), [&](std::uint64_t rank) {
-    const Item item = hash_item(*hash, rank, count->with_values);
+  count->reply(call, fields.size(), [&](std::uint64_t number) {
+    const Item item = hash_item(*hash, fields.rank_for(number), count->with_values);
     reply.bulk(element_in(item.key));
     if (count->with_values) reply.bulk(item.value);
   });

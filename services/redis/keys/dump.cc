@@ -50,7 +50,8 @@ class KeyDumper {
     } else if (type_ == KvType::kSortedSet) {
       write_sorted_set(SortedSet(*keys.open(key, type_)), static_cast<std::uint32_t>(from));
     } else {
-      write_set_or_hash(*keys.open(key, type_), static_cast<std::uint32_t>(from));
+      write_set_or_hash(*keys.open(key, type_), static_cast<std::uint32_t>(from),
+                        keys.clock_offset());
     }
     return true;
   }
@@ -73,18 +74,27 @@ class KeyDumper {
     if (rank < list.size()) next_cursor_ = std::to_string(rank);
   }
 
-  void write_set_or_hash(const Collection& items, std::uint32_t from) {
+  void write_set_or_hash(Collection& items, std::uint32_t from, std::int64_t clock_offset) {
     std::string start;
     append_element_hash(start, from);
     // Such a hash is far shorter than a piece.
     const bool is_unsorted = type_ == KvType::kHash && Fields::is_unsorted(items);
-    for (std::uint64_t rank = is_unsorted ? 0 : items.lower_bound(start); rank < items.size();
-         ++rank) {
+    // An export chooses the encoding of the whole hash by its first piece.
+    if (items.has_field_times()) writer_.use_field_times();
+    Fields fields(items);
+    for (std::uint64_t rank = is_unsorted ? fields.first_rank() : items.lower_bound(start);
+         rank < items.size(); ++rank) {
+      const Expiry expiry = fields.expiry_at(rank);
+      if (items.has_passed(expiry)) continue;
+      const std::int64_t expiry_ms =
+          expiry == kNoExpiry
+              ? rdb::kPersistentField
+              : std::max<std::int64_t>(static_cast<std::int64_t>(expiry) - clock_offset, 1);
       const Item item = items.at(rank);
       if (item.key < start) continue;
       if (stops_before(element_hash_in(item.key, 0))) return;
       type_ == KvType::kSet ? writer_.add_element(element_in(item.key))
-                            : writer_.add_field(element_in(item.key), item.value);
+                            : writer_.add_field(element_in(item.key), item.value, expiry_ms);
     }
   }
 

@@ -27,6 +27,7 @@ std::string_view encoding_of(const KvEntry& entry) {
     case KvType::kSortedSet:
       return is_packed ? "listpack" : "skiplist";
     case KvType::kHash:
+      if (is_packed && entry.has_field_times()) return "listpackex";
       return is_packed ? "listpack" : "hashtable";
     case KvType::kStream:
       return "stream";

@@ -1,8 +1,11 @@
 // RESTORE, and RESTORE.PIECE, with which `annulus import` extends a key beyond what one command can
 // carry. Both read their payload twice: first to check and weigh it, and then to store it.
+#include "services/redis/keys/restore.h"
+
 #include <algorithm>
 #include <array>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "services/rdb/value_reader.h"
@@ -19,6 +22,8 @@ namespace {
 
 static_assert(rdb::Group::kUnknownCount == Stream::kUnknownCount);
 
+constexpr std::string_view kTimedRestore = "restore.timed";
+constexpr std::string_view kTimedRestorePiece = "restore.piece.timed";
 constexpr std::string_view kBadPayload = "ERR Bad data format";
 /// From this feature level on, the payloads of Valkey 9 are accepted.
 constexpr std::uint16_t kValkeyPayloadLevel = 3;
@@ -51,7 +56,13 @@ class ValueScale final : public rdb::ValueSink {
                                    : item_weight(0, element.size()));
   }
 
-  Status on_field(std::string_view field, std::string_view value) override {
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override {
+    if (expiry_ms > kTimeMax) return Error{"a field expires in over two million years"};
+    if (expiry_ms != rdb::kPersistentField) {
+      weight_ += FieldTimers::timer_weight(field.size());
+      if (!std::exchange(has_field_times_, true))
+        weight_ += FieldTimers::kHeadWeight + sizeof(FieldTimes);
+    }
     return add(field.size() + value.size(),
                item_weight(kElementHashBytes + field.size(), value.size()));
   }
@@ -101,6 +112,7 @@ class ValueScale final : public rdb::ValueSink {
   std::optional<KvType> type_;
   std::uint64_t weight_ = 0;
   std::uint64_t elements_ = 0;
+  bool has_field_times_ = false;
   std::optional<StreamId> first_id_;
   StreamId last_id_;
 };
@@ -124,8 +136,13 @@ class ValueStorer final : public rdb::ValueSink {
     return {};
   }
 
-  Status on_field(std::string_view field, std::string_view value) override {
-    Fields(*items_).put(field, value);
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override {
+    const std::int64_t time = std::min(expiry_ms + keys_.clock_offset(), kTimeMax);
+    if (expiry_ms == rdb::kPersistentField) {
+      Fields(*items_).put(field, value);
+    } else if (time > static_cast<std::int64_t>(keys_.now())) {
+      Fields(*items_).put(field, value, static_cast<Expiry>(time));
+    }
     return {};
   }
 
@@ -198,10 +215,10 @@ void store_payload(Call& call, rdb::Payload& payload, Expiry expiry) {
 }
 
 /// Routing does not know the feature level, so the result must be the same in every release.
-template <std::size_t kPayloadIndex>
+template <std::size_t kPayloadIndex, bool kAcceptsFieldTimes = false>
 std::uint32_t payload_growth(Arguments arguments) {
   if (arguments[kPayloadIndex].size() > kRoutedPayloadBytesMax) return kUnboundedGrowth;
-  rdb::Payload payload(arguments[kPayloadIndex]);
+  rdb::Payload payload(arguments[kPayloadIndex], kAcceptsFieldTimes);
   ValueScale scale(payload.type());
   return payload.read(scale) ? static_cast<std::uint32_t>(scale.growth()) : 0;
 }
@@ -255,7 +272,7 @@ void restore(Call& call) {
   if (ttl > kTimeMax - std::max<std::int64_t>(origin, 0)) {
     return call.error("ERR invalid expire time in 'restore' command");
   }
-  rdb::Payload payload(call[3]);
+  rdb::Payload payload(call[3], keys.feature_level() >= kRedis72Level);
   const std::optional<ValueScale> scale = weigh_payload(call, payload);
   if (!scale || !call.reserve(scale->growth())) return;
   keys.remove(call[1]);
@@ -267,10 +284,12 @@ void restore(Call& call) {
 }
 
 void restore_piece(Call& call) {
-  rdb::Payload payload(call[2]);
+  rdb::Payload payload(call[2], call.keys().feature_level() >= kRedis72Level);
   const std::optional<ValueScale> scale = weigh_payload(call, payload);
   if (!scale) return;
-  const std::optional<KvType> type = call.keys().type_of(call[1]);
+  std::optional<KvType> type = call.keys().type_of(call[1]);
+  // All fields of the earlier pieces may have expired.
+  if (!type && payload.has_field_times()) type = KvType::kHash;
   if (!type) return call.error(kNoSuchKey);
   if (type != payload.type() || type == KvType::kString) return call.error(kWrongTypeError);
   if (type == KvType::kStream &&
@@ -283,19 +302,33 @@ void restore_piece(Call& call) {
   call.reply().ok();
 }
 
+constexpr std::uint32_t kRestoreTraits = kWrites | kDenyOom | kDangerous | kSetsFieldExpiry;
+constexpr std::uint32_t kTimedRestoreTraits =
+    kRestoreTraits | kInternal | kNotInScripts | kSinceLevel4;
+
 // clang-format off
 constexpr auto kRestoreCommands = std::to_array<CommandInfo>({
-    {"restore", -4, kWrites | kDenyOom | kDangerous, kFirstKey, restore, "2.6.0", "generic",
+    {"restore", -4, kRestoreTraits, kFirstKey, restore, "2.6.0", "generic",
      "Create a key from what DUMP has returned", payload_growth<3>},
-    {"restore-asking", -4, kWrites | kDenyOom | kDangerous, kFirstKey, restore, "3.0.0", "server",
+    {"restore-asking", -4, kRestoreTraits, kFirstKey, restore, "3.0.0", "server",
      "Do as RESTORE does, for MIGRATE on a node of Redis Cluster", payload_growth<3>},
-    {"restore.piece", 3, kWrites | kDenyOom | kDangerous, kFirstKey, restore_piece, "7.0.0",
+    {"restore.piece", 3, kRestoreTraits, kFirstKey, restore_piece, "7.0.0",
      "generic", "Add the content of a payload to a key of the same type", payload_growth<2>},
+    {kTimedRestore, -4, kTimedRestoreTraits, kFirstKey, restore, "0.5.0", "generic",
+     "Do as RESTORE does, for a hash whose fields expire", payload_growth<3, true>},
+    {kTimedRestorePiece, 3, kTimedRestoreTraits, kFirstKey, restore_piece, "0.5.0", "generic",
+     "Do as RESTORE.PIECE does, for a hash whose fields expire", payload_growth<2, true>},
 });
 // clang-format on
 
 }  // namespace
 
 std::span<const CommandInfo> restore_commands() { return kRestoreCommands; }
+
+std::string_view name_for_timed_restore(const CommandInfo& command, Arguments arguments) {
+  const bool is_piece = command.execute == restore_piece;
+  if (!rdb::Payload(arguments[is_piece ? 2 : 3]).has_field_times()) return {};
+  return is_piece ? kTimedRestorePiece : kTimedRestore;
+}
 
 }  // namespace annulus::statemachine::kv::redis

@@ -131,7 +131,7 @@ TEST(Restore, ARefusalChangesNothing) {
   EXPECT_EQ(replace(sealed("\x01\x01\x01x", 999)), wrong_footer);
   EXPECT_EQ(replace(sealed("\x02\x02\x01x\x01x")), "-ERR Bad data format");
   EXPECT_EQ(replace(sealed({'\x01', '\0'})), "-ERR Bad data format");
-  EXPECT_TRUE(replace(sealed("\x18")).starts_with("-ERR cannot restore 'k': it is a hash"));
+  EXPECT_EQ(replace(sealed("\x18")), "-ERR Bad data format");
   rdb::ValueWriter large(KvType::kList);
   for (int i = 0; i < 2'000; ++i) large.add_element(long_name(i, 1'000));
   EXPECT_EQ(replace(large.finish_payload()), "(no_space)");

@@ -83,6 +83,17 @@ inline EventMask events_of(const KvCommand& command) {
                                 (bits << 3U & 0x700U) | kAsOutputs);
 }
 
+// A tick changes no string, so its bit for $ stands for h.
+constexpr EventMask kEventsOfTicks = kExpiredEvents | kHashEvents | kGenericEvents;
+inline void set_tick_events(std::span<std::byte> body, EventMask events) {
+  const unsigned for_hashes = (events & kHashEvents) != 0 ? unsigned{kStringEvents} : 0U;
+  set_native_events(body, static_cast<EventMask>((events & ~unsigned{kStringEvents}) | for_hashes));
+}
+inline EventMask events_of_tick(const KvCommand& tick) {
+  const EventMask events = events_of(tick);
+  return (events & kStringEvents) != 0 ? static_cast<EventMask>(events | kHashEvents) : events;
+}
+
 /// The classes of events that a native write may raise, apart from kExpiredEvents.
 constexpr EventMask possible_events(KvOp op) {
   switch (op) {

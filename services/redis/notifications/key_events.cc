@@ -59,6 +59,16 @@ void output_expired(const KvTable::Owner& owner, EventMask wanted, Bytes stored_
     output_event(owner, wanted, "expired", *key, key_class);
 }
 
+void output_expired_fields(const KvTable::Owner& owner, EventMask wanted, Bytes stored_key,
+                           std::uint32_t key_class, bool is_removed) {
+  const std::optional<KeyEvents::KeyName> key = name_of_stored_key(stored_key);
+  if (!key) return;
+  if ((wanted & kHashEvents) != 0) output_event(owner, wanted, "hexpired", *key, key_class);
+  if (is_removed && (wanted & kGenericEvents) != 0) {
+    output_event(owner, wanted, "del", *key, key_class);
+  }
+}
+
 bool names_expired_key(Call& call) {
   const KvTable& table = call.keys().table();
   bool has_one = false;
@@ -101,8 +111,8 @@ void KeyEvents::observe(const NamedKey& key) {
     existing_.insert(key.name);
   } else if (writes_to_hub()) {
     remove_if_expired({key.name.first, key.name.second});
-  } else if (presence_of(key.name) == Presence::kExpired) {
-    expired_.insert(key.name);
+  } else if (const Presence presence = presence_of(key.name); presence != Presence::kAbsent) {
+    expired_.emplace(key.name, presence);
   }
 }
 
@@ -111,8 +121,8 @@ KeyEvents::Presence KeyEvents::presence_of(const KeyName& key) const {
   const KvTable::Probe probe = table_.locate(table_.place_hash(stored.bytes()));
   const KvEntry* const entry = table_.find_even_expired(probe, stored.bytes());
   if (entry == nullptr) return Presence::kAbsent;
-  return table_.clocks().has_expired(*entry, class_of(probe.hash)) ? Presence::kExpired
-                                                                   : Presence::kLive;
+  if (!table_.clocks().has_expired(*entry, class_of(probe.hash))) return Presence::kLive;
+  return entry->ends_with_fields() ? Presence::kFieldsExpired : Presence::kExpired;
 }
 
 /// A script pays for the lookups that go through its Keyspace.
@@ -190,8 +200,13 @@ void KeyEvents::add_native(const KvCommand& command) {
 void KeyEvents::publish_all() {
   // An expired entry that the command has left alone gets its event when a tick removes it.
   for (const NamedKey& key : keys_) {
-    if (expired_.erase(key.name) != 0 && presence_of(key.name) != Presence::kExpired) {
+    const auto before = expired_.extract(key.name);
+    if (before.empty() || presence_of(key.name) == before.mapped()) continue;
+    if (before.mapped() == Presence::kExpired) {
       publish(kExpiredEvents, "expired", key);
+    } else {
+      publish(kHashEvents, "hexpired", key);
+      publish(kGenericEvents, "del", key);
     }
   }
   for (const Event& event : events_) {

@@ -6,6 +6,7 @@
 
 #include <array>
 #include <cstdint>
+#include <map>
 #include <memory_resource>
 #include <optional>
 #include <set>
@@ -21,6 +22,9 @@ namespace annulus::statemachine::kv::redis {
 /// Outputs the event of an entry that a tick removes, if that is wanted.
 void output_expired(const KvTable::Owner& owner, EventMask wanted, Bytes stored_key,
                     std::uint32_t key_class);
+/// Outputs the wanted events of a hash from which a tick removes fields, or all of them.
+void output_expired_fields(const KvTable::Owner& owner, EventMask wanted, Bytes stored_key,
+                           std::uint32_t key_class, bool is_removed);
 /// Whether holds_expired() is true of one of the command's keys.
 bool names_expired_key(Call& call);
 
@@ -51,7 +55,7 @@ class KeyEvents {
     NamedKey key;
     EventStyle style;
   };
-  enum class Presence : std::uint8_t { kAbsent, kExpired, kLive };
+  enum class Presence : std::uint8_t { kAbsent, kExpired, kFieldsExpired, kLive };
 
   bool writes_to_hub() const { return (wanted_ & kAsOutputs) == 0; }
   KeyName name_of_key(const Key& key) const;
@@ -73,8 +77,9 @@ class KeyEvents {
   std::pmr::monotonic_buffer_resource memory_{&first_memory_, sizeof first_memory_};
   std::pmr::vector<NamedKey> keys_{&memory_};
   std::pmr::set<KeyName> existing_{&memory_};  // as far as subscribers know
-  std::pmr::set<KeyName> expired_{&memory_};   // They had expired entries before the command.
-  std::optional<std::uint64_t> old_hash_;      // of the entry of a native command's first key
+  /// They had expired entries before the command.
+  std::pmr::map<KeyName, Presence> expired_{&memory_};
+  std::optional<std::uint64_t> old_hash_;  // of the entry of a native command's first key
   std::pmr::vector<Event> events_{&memory_};
 };
 

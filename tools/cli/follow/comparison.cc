@@ -7,7 +7,6 @@
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/follow/bookmark.h"
 #include "tools/cli/follow/held_expiry.h"
-#include "tools/cli/follow/value_digest.h"
 
 namespace annulus::tools {
 namespace {
@@ -16,7 +15,6 @@ namespace {
 constexpr std::size_t kComparedKeysMax = 4'000;
 constexpr std::uint64_t kComparedBytes = 1U << 20U;
 constexpr std::uint64_t kPrintedDifferencesMax = 100;
-constexpr std::string_view kMissingKey = "is missing in the cluster";
 
 std::uint64_t hash_key_name(std::uint64_t database, std::string_view name) {
   return hash_text(name, hash_text({}, database));
@@ -66,7 +64,7 @@ Status Comparison::run(const RdbFile& snapshot) {
         key->expiry_ms >= kExpiryHoldMs) {
       report(key->description() + " is beyond what Annulus holds");
     } else {
-      queued_.push_back({*key, digest.result()});
+      queued_.push_back({*key, digest.result(), digest.take_expiring_fields()});
     }
   }
   if (Status read = reader.status(); !read) {
@@ -90,33 +88,39 @@ Status Comparison::compare_queued() {
     if (!piece) return piece.error();
     pieces.push_back(std::move(*piece));
   }
-  std::vector<std::pair<const rdb::FileKey*, std::string>> suspects;
+  std::vector<std::pair<const rdb::FileKey*, Difference>> suspects;
   for (std::size_t i = 0; i < queued_.size(); ++i) {
-    const Result<std::string> found = difference(queued_[i], std::move(pieces[i]));
+    const Result<Difference> found = difference(queued_[i], std::move(pieces[i]));
     if (!found) return found.error();
-    if (!found->empty()) suspects.emplace_back(&queued_[i].key, *found);
+    if (!found->text.empty()) suspects.emplace_back(&queued_[i].key, *found);
   }
-  // The source goes on deleting the keys that expire after its snapshot.
+  // The source goes on deleting the keys and fields that expire after its snapshot.
   const Result<std::int64_t> now_ms = suspects.empty() ? Result<std::int64_t>(0) : clock_();
   if (!now_ms) return now_ms.error();
-  for (const auto& [key, text] : suspects) {
-    if (!key->expiry_ms || *key->expiry_ms > *now_ms || text != kMissingKey) {
-      report(key->description() + " " + text);
+  for (const auto& [key, found] : suspects) {
+    if (found.explained_at_ms > *now_ms) {
+      report(key->description() + " " + std::string(found.text));
     }
   }
   queued_.clear();
   return {};
 }
 
-/// `piece` is the first reply to DUMP.PIECE. Returns an empty text if the key is equal.
-Result<std::string> Comparison::difference(const Wanted& wanted, FlatReply piece) {
+std::int64_t Comparison::Wanted::end_ms() const {
+  const bool all_expire = !expiring_fields.empty() && digest == ValueDigest(key.type).result();
+  return std::min(key.expiry_ms.value_or(INT64_MAX),
+                  all_expire ? expiring_fields.back().first : INT64_MAX);
+}
+
+/// `piece` is the first reply to DUMP.PIECE.
+Result<Comparison::Difference> Comparison::difference(const Wanted& wanted, FlatReply piece) {
   const rdb::FileKey& key = wanted.key;
   ValueDigest digest(key.type);
   for (;;) {
     if (!piece.error.empty()) return Error{key.description() + ": " + piece.error};
-    if (piece.values.size() != 3) return std::string(kMissingKey);
+    if (piece.values.size() != 3) return Difference{"is missing in the cluster", wanted.end_ms()};
     rdb::Payload payload(piece.values[2]);
-    if (payload.type() != key.type) return std::string("has another type");
+    if (payload.type() != key.type) return Difference{"has another type"};
     if (Status read = payload.read(digest); !read) {
       return Error{key.description() + ": " + read.error().message};
     }
@@ -125,12 +129,27 @@ Result<std::string> Comparison::difference(const Wanted& wanted, FlatReply piece
     if (!next) return next.error();
     piece = std::move(*next);
   }
-  if (digest.result() != wanted.digest) return std::string("has another value");
+  if (digest.result() != wanted.digest) return Difference{"has another value"};
   const std::int64_t expiry_ms = std::strtoll(piece.values[1].c_str(), nullptr, 10);
   const bool is_equal = !key.expiry_ms     ? expiry_ms == -1
                         : has_exact_times_ ? expiry_ms == held_expiry(*key.expiry_ms)
                                            : expiry_ms >= kExpiryHoldMs;
-  return std::string(is_equal ? "" : "has another expiry time");
+  return is_equal ? difference_of_fields(wanted, digest) : Difference{"has another expiry time"};
+}
+
+Comparison::Difference Comparison::difference_of_fields(const Wanted& wanted,
+                                                        ValueDigest& present) {
+  const std::vector<ValueDigest::ExpiringField> held = present.take_expiring_fields();
+  Difference found;
+  auto next = held.begin();
+  for (const auto& [expiry_ms, hash] : wanted.expiring_fields) {
+    if (next != held.end() && next->first - kExpiryHoldMs == expiry_ms && next->second == hash) {
+      ++next;
+    } else {
+      found = {"lacks a field", expiry_ms};
+    }
+  }
+  return next == held.end() ? found : Difference{"has a field with another value or expiry time"};
 }
 
 Status Comparison::compare_libraries(std::vector<std::string> wanted) {

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "services/rdb/file_reader.h"
+#include "tools/cli/follow/value_digest.h"
 #include "tools/cli/migrate/rdb_file.h"
 #include "tools/cli/migrate/redis_port.h"
 
@@ -20,7 +21,8 @@ Status scan_cluster(
     RedisPort& port,
     const std::function<Status(std::uint64_t database, std::span<const std::string> names)>& visit);
 
-/// It prints each difference, and keeps 8 bytes for each key.
+/// It prints each difference, and keeps 8 bytes for each key and 32 for each expiring field of the
+/// hashes that it is comparing.
 class Comparison {
  public:
   /// Returns the source's time in milliseconds.
@@ -39,10 +41,20 @@ class Comparison {
   struct Wanted {
     rdb::FileKey key;
     std::uint64_t digest;
+    std::vector<ValueDigest::ExpiringField> expiring_fields;
+
+    /// When the key or its last field expires, or INT64_MAX.
+    std::int64_t end_ms() const;
+  };
+  struct Difference {
+    std::string_view text;  // empty if there is none
+    /// From this time on, expiry on the source explains it.
+    std::int64_t explained_at_ms = INT64_MAX;
   };
 
   Status compare_queued();
-  Result<std::string> difference(const Wanted& wanted, FlatReply piece);
+  Result<Difference> difference(const Wanted& wanted, FlatReply piece);
+  static Difference difference_of_fields(const Wanted& wanted, ValueDigest& present);
   Status compare_libraries(std::vector<std::string> wanted);
   Status find_extra_keys();
   void report(const std::string& difference);

@@ -1,5 +1,7 @@
 #include "tools/cli/follow/expiry_release.h"
 
+#include <vector>
+
 #include "tools/cli/follow/comparison.h"
 #include "tools/cli/follow/held_expiry.h"
 
@@ -11,18 +13,27 @@ constexpr std::string_view kSetGroupScript =
     "if redis.call('EXISTS', KEYS[1]) == 1 then "
     "redis.call('XGROUP', 'SETID', KEYS[1], ARGV[1], ARGV[2], 'ENTRIESREAD', ARGV[3]) end";
 
-/// Adds a step for each consumer group of a key.
-class GroupCounts final : public rdb::ValueSink {
+Status end_release_step(CommandBatch& batch, FencedWriter& writer) {
+  batch.end_step();
+  return batch.is_full() ? writer.write(batch, Bookmark::Phase::kCuttingOver) : Status();
+}
+
+/// Adds a step for each expiring field and each consumer group of a key.
+class ValueRelease final : public rdb::IgnoringSink {
  public:
-  using StreamId = statemachine::kv::redis::StreamId;
+  /// The times of the value are late by `delay_ms`, unless they were released already.
+  ValueRelease(const rdb::FileKey& key, std::int64_t delay_ms, CommandBatch& batch,
+               FencedWriter& writer)
+      : key_(key), delay_ms_(delay_ms), batch_(batch), writer_(writer) {}
 
-  GroupCounts(const rdb::FileKey& key, CommandBatch& batch) : key_(key), batch_(batch) {}
-
-  Status on_element(std::string_view) override { return {}; }
-  Status on_field(std::string_view, std::string_view) override { return {}; }
-  Status on_member(std::string_view, double) override { return {}; }
-  Status on_entry(StreamId, std::span<const std::string_view>) override { return {}; }
-  Status on_counters(const rdb::Counters&) override { return {}; }
+  Status on_field(std::string_view field, std::string_view /*value*/,
+                  std::int64_t expiry_ms) override {
+    if (expiry_ms == rdb::kPersistentField || expiry_ms < delay_ms_) return {};
+    batch_.select(key_.database);
+    batch_.add(
+        {"HPEXPIREAT", key_.name, std::to_string(expiry_ms - delay_ms_), "FIELDS", "1", field});
+    return end_release_step(batch_, writer_);
+  }
   Status on_group(const rdb::Group& group) override {
     batch_.select(key_.database);
     batch_.add({"EVAL", kSetGroupScript, "1", key_.name, group.name,
@@ -34,15 +45,52 @@ class GroupCounts final : public rdb::ValueSink {
 
  private:
   const rdb::FileKey& key_;
+  std::int64_t delay_ms_;
   CommandBatch& batch_;
+  FencedWriter& writer_;
 };
 
 Status add_expiry(std::uint64_t database, std::string_view name, std::int64_t time_ms,
                   CommandBatch& batch, FencedWriter& writer) {
   batch.select(database);
   batch.add({"PEXPIREAT", name, std::to_string(time_ms)});
-  batch.end_step();
-  return batch.is_full() ? writer.write(batch, Bookmark::Phase::kCuttingOver) : Status();
+  return end_release_step(batch, writer);
+}
+
+/// Releases the fields of the hashes with these names in the selected database.
+Status release_fields(RedisPort& port, std::uint64_t database,
+                      const std::vector<std::string>& hashes, CommandBatch& batch,
+                      FencedWriter& writer) {
+  constexpr std::size_t kPiecesPerRound = 128;
+  struct Piece {
+    rdb::FileKey key;
+    std::string cursor;
+    FlatReply reply;
+  };
+  std::vector<Piece> pieces;
+  for (auto next = hashes.begin(); next != hashes.end() || !pieces.empty();) {
+    for (; next != hashes.end() && pieces.size() < kPiecesPerRound; ++next) {
+      pieces.push_back({{.database = database, .name = *next}, "0", {}});
+    }
+    for (const Piece& piece : pieces) port.queue({"DUMP.PIECE", piece.key.name, piece.cursor});
+    if (Status sent = port.flush(); !sent) return sent;
+    for (Piece& piece : pieces) {
+      Result<FlatReply> reply = port.receive();
+      if (!reply) return reply.error();
+      if (!reply->error.empty()) return Error{piece.key.description() + ": " + reply->error};
+      piece.reply = std::move(*reply);
+    }
+    for (Piece& piece : pieces) {
+      const std::vector<std::string>& values = piece.reply.values;
+      piece.cursor = "0";
+      if (values.size() != 3 || !rdb::Payload(values[2]).has_field_times()) continue;
+      ValueRelease release(piece.key, kExpiryHoldMs, batch, writer);
+      if (Status read = rdb::Payload(values[2]).read(release); !read) return read;
+      piece.cursor = values[0];
+    }
+    std::erase_if(pieces, [](const Piece& piece) { return piece.cursor == "0"; });
+  }
+  return {};
 }
 
 }  // namespace
@@ -52,9 +100,9 @@ Status release_expiry(const RdbFile& snapshot, FencedWriter& writer) {
   rdb::FileReader reader(input);
   CommandBatch batch;
   while (const rdb::FileKey* const key = reader.next()) {
-    GroupCounts groups(*key, batch);
-    reader.read(groups);
-    if (!key->expiry_ms) continue;
+    ValueRelease release(*key, 0, batch, writer);
+    reader.read(release);
+    if (!key->expiry_ms || !input.ok()) continue;
     Status added = add_expiry(key->database, key->name, *key->expiry_ms, batch, writer);
     if (!added) return added;
   }
@@ -67,10 +115,18 @@ Status release_expiry(FencedWriter& writer) {
   if (!port) return port.error();
   CommandBatch batch;
   const auto release = [&](std::uint64_t database, std::span<const std::string> names) -> Status {
-    for (const std::string& name : names) port->queue({"PEXPIRETIME", name});
-    if (Status sent = port->flush(); !sent) return sent;
     for (const std::string& name : names) {
-      const Result<FlatReply> reply = port->receive();
+      port->queue({"TYPE", name});
+      port->queue({"PEXPIRETIME", name});
+    }
+    if (Status sent = port->flush(); !sent) return sent;
+    std::vector<std::string> hashes;
+    for (const std::string& name : names) {
+      Result<FlatReply> reply = port->receive();
+      if (reply && reply->values.size() == 1) {
+        if (reply->values[0] == "hash") hashes.push_back(name);
+        reply = port->receive();
+      }
       if (!reply) return reply.error();
       if (!reply->error.empty()) return Error{port->address() + ": " + reply->error};
       const auto time_ms = static_cast<std::int64_t>(reply->number(0));
@@ -78,7 +134,7 @@ Status release_expiry(FencedWriter& writer) {
       Status added = add_expiry(database, name, time_ms - kExpiryHoldMs, batch, writer);
       if (!added) return added;
     }
-    return {};
+    return release_fields(*port, database, hashes, batch, writer);
   };
   const Status scanned = scan_cluster(*port, release);
   return scanned ? writer.write(batch, Bookmark::Phase::kCuttingOver) : scanned;

@@ -1,5 +1,5 @@
-// Gives the keys of a cluster their real expiry times at the cut-over; see held_expiry.h. `writer`
-// must own the bookmark.
+// Gives the keys and fields of a cluster their real expiry times at the cut-over; see
+// held_expiry.h. `writer` must own the bookmark.
 #pragma once
 
 #include "tools/cli/follow/fenced_writer.h"

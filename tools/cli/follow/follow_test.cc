@@ -52,6 +52,15 @@ TEST(StreamTranslator, HoldsBackEveryFormOfExpiryTime) {
                   {"RESTORE", "k", "10000000000000007", "payload", "ABSTTL"}}));
 }
 
+TEST(StreamTranslator, HoldsBackTheExpiryTimesOfFields) {
+  EXPECT_EQ(translated(wire({{"HPEXPIREAT", "k", "7", "GT", "FIELDS", "1", "f"},
+                             {"hsetex", "k", "FNX", "FIELDS", "1", "PX", "1", "exat", "7"},
+                             {"HSETEX", "k", "KEEPTTL", "FIELDS", "1", "f", "v"}})),
+            wire({{"HPEXPIREAT", "k", "10000000000000007", "GT", "FIELDS", "1", "f"},
+                  {"HSETEX", "k", "PXAT", "10000000000007000", "FIELDS", "1", "PX", "1"},
+                  {"HSETEX", "k", "KEEPTTL", "FIELDS", "1", "f", "v"}}));
+}
+
 TEST(StreamTranslator, GivesNoExpiryTimeToOtherWrites) {
   const std::string stream = wire(
       {{"RESTORE", "k", "0", "payload"}, {"SET", "k", "EX", "KEEPTTL"}, {"HSET", "k", "EX", "7"}});
@@ -120,8 +129,10 @@ TEST(StreamTranslator, StopsAtWhatItCannotTranslate) {
   const std::pair<std::string, std::string> cases[] = {
       {wire({{"SELECT", "16"}}), "databases 0 to 15"},
       {wire({{"SELECT"}}), "databases 0 to 15"},
-      {wire({{"HSETEX", "k", "PXAT", "7", "FIELDS", "1", "f", "v"}}), "HPERSIST"},
-      {wire({{"HSETEX", "k", "FIELDS", "1", "f", "v", "PXAT", "7"}}), "HPERSIST"},
+      {wire({{"HSETEX", "k", "PXAT", "10000000000000000", "FIELDS", "1", "f", "v"}}),
+       "300,000 years"},
+      {wire({{"HSETEX", "k", "FIELDS", "2", "f", "v"}}), "wrong number"},
+      {wire({{"HPEXPIREAT", "k", "7"}}), "too few"},
       {wire({{"EVALSHA", "abc", "0"}}), "lua-replicate-commands"},
       {wire({{"EXPIRE", "k", "10000000000000"}}), "300,000 years"},
       {"*1\r\n+OK\r\n", "damaged"},

@@ -5,6 +5,7 @@
 #include <functional>
 
 #include "tools/cli/follow/fenced_writer.h"
+#include "tools/cli/follow/held_expiry.h"
 #include "tools/cli/migrate/piece_source.h"
 
 namespace annulus::tools {
@@ -12,7 +13,10 @@ namespace annulus::tools {
 class SnapshotLoader {
  public:
   /// Keys whose time has passed are loaded too, because the stream may still prolong them.
-  explicit SnapshotLoader(const RdbFile& snapshot) : pieces_(snapshot, INT64_MIN) {}
+  SnapshotLoader(const RdbFile& snapshot, bool has_field_expiry)
+      : pieces_(snapshot, INT64_MIN, kExpiryHoldMs) {
+    if (!has_field_expiry) pieces_.refuse_field_times();
+  }
 
   /// Reads the whole snapshot, and fails if Annulus cannot hold all of it.
   Status check();

@@ -3,11 +3,13 @@
 #include <array>
 
 #include "services/kv/kv_key_space.h"
+#include "services/rdb/value_reader.h"
 #include "services/redis/acl/permissions.h"
-#include "services/redis/command.h"
+#include "services/redis/command_table.h"
+#include "services/redis/field_expiry/field_arguments.h"
 #include "services/redis/pubsub/pubsub_protocol.h"
 #include "tools/cli/follow/held_expiry.h"
-#include "tools/cli/migrate/rdb_file.h"
+#include "tools/cli/migrate/piece_cutter.h"
 
 namespace annulus::tools {
 namespace {
@@ -80,7 +82,8 @@ Status StreamTranslator::translate(std::string_view encoded) {
   }
   split_long_transaction(encoded.size());
   ++writes_;
-  if (!is_message && !is(0, "DEL") && !is(0, "UNLINK") && !is(0, "PFCOUNT")) ++updates_;
+  const bool is_deletion = is(0, "DEL") || is(0, "UNLINK") || is(0, "HDEL");
+  if (!is_message && !is_deletion && !is(0, "PFCOUNT")) ++updates_;
   return translate_write(encoded);
 }
 
@@ -88,12 +91,13 @@ Status StreamTranslator::translate(std::string_view encoded) {
 Status StreamTranslator::translate_write(std::string_view encoded) {
   if (is(0, "SET") && words_.size() > 3) return add_set();
   if (words_.size() > 2) {
-    if (is(0, "HSETEX")) return add_hash_fields();
+    if (is(0, "HSETEX") || is(0, "HGETEX") || is(0, "HPEXPIREAT") || is(0, "HPEXPIRE") ||
+        is(0, "HEXPIREAT") || is(0, "HEXPIRE")) {
+      return add_field_command();
+    }
     if (is(0, "PEXPIREAT") || is(0, "PEXPIRE") || is(0, "PSETEX")) return add_with_held_time(2, 1);
     if (is(0, "EXPIREAT") || is(0, "EXPIRE") || is(0, "SETEX")) return add_with_held_time(2, 1'000);
-    if ((is(0, "RESTORE") || is(0, "RESTORE-ASKING")) && words_[2] != "0") {
-      return add_with_held_time(2, 1);
-    }
+    if ((is(0, "RESTORE") || is(0, "RESTORE-ASKING")) && words_.size() > 3) return add_restore();
   }
   if (is(0, "FLUSHALL")) {
     batch_.add_flush_of_all_databases();
@@ -140,21 +144,55 @@ Status StreamTranslator::add_set() {
   return {};
 }
 
-/// Redis 8 sends HINCRBYFLOAT as "HSETEX key KEEPTTL FIELDS 1 field value".
-Status StreamTranslator::add_hash_fields() {
-  std::size_t i = 2;
-  while (is(i, "KEEPTTL") || is(i, "FNX") || is(i, "FXX") || is(i, "NX") || is(i, "XX")) ++i;
-  std::int64_t fields = 0;
-  if (!is(i, "FIELDS") || i + 1 == words_.size() || !proxy::parse_integer(words_[i + 1], fields) ||
-      static_cast<std::size_t>(fields) != (words_.size() - i - 2) / 2) {
-    return Error{"the source has given a field of the hash " + rdb::quoted_name(words_[1]) +
-                 " an expiry time, which Annulus does not support; remove it with HPERSIST"};
+/// Redis 8 sends HINCRBYFLOAT as "HSETEX key KEEPTTL FIELDS 1 field value", even if no field
+/// expires.
+Status StreamTranslator::add_field_command() {
+  using statemachine::kv::redis::FieldArguments;
+  const auto& command = *statemachine::kv::redis::find_command(words_[0]);
+  FieldArguments parsed{.error = "it has too few arguments"};
+  if (command.accepts(words_.size())) parsed = FieldArguments::parse(command, words_);
+  if (parsed.time_ms >= kExpiryHoldMs) parsed.error = "its time is not within 300,000 years";
+  if (!parsed.error.empty()) {
+    return Error{"the source has executed " + rdb::quoted_name(words_[0]) + " on " +
+                 rdb::quoted_name(words_[1]) + ", which Annulus refuses (" + parsed.error + ")"};
   }
-  words_[0] = "HSET";
-  erase_words(words_, 2, i);
-  words_.resize(2 + 2 * static_cast<std::size_t>(fields));
-  batch_.add(words_);
+  has_field_times_ |= parsed.has_time();
+  if (!is(0, "HSETEX")) {
+    if (parsed.has_time()) return add_with_held_time(parsed.time_index, parsed.unit_ms);
+    batch_.add(words_);
+    return {};
+  }
+  // The source sends it only if its conditions held, perhaps because a field had expired there.
+  const std::string time = std::to_string(held_expiry(parsed.time_ms));
+  const std::string count = std::to_string(parsed.fields.size() / 2);
+  RedisPort::Words words{"HSET", words_[1]};
+  if (parsed.has_time()) {
+    words = {"HSETEX", words_[1], parsed.is_absolute ? "PXAT" : "PX", time, "FIELDS", count};
+  } else if (has_field_times_ && parsed.has(FieldArguments::kKeepTtl)) {
+    words = {"HSETEX", words_[1], "KEEPTTL", "FIELDS", count};
+  }
+  words.insert(words.end(), parsed.fields.begin(), parsed.fields.end());
+  batch_.add(words);
   return {};
+}
+
+/// The times of fields lie in the payload, which is therefore written anew.
+Status StreamTranslator::add_restore() {
+  const auto add_piece = [this](std::string_view piece, bool is_first, bool /*is_last*/) {
+    words_[3] = piece;
+    if (is_first && words_[2] != "0") return add_with_held_time(2, 1);
+    is_first ? batch_.add(words_) : batch_.add({"RESTORE.PIECE", words_[1], piece});
+    return Status();
+  };
+  rdb::Payload payload(words_[3]);
+  if (!payload.has_field_times()) return add_piece(words_[3], true, true);
+  PieceCutter cutter(statemachine::kv::KvType::kHash, {.field_delay_ms = kExpiryHoldMs}, add_piece);
+  Status added = payload.read(cutter);
+  if (added) added = cutter.finish();
+  has_field_times_ |= cutter.has_field_times();
+  if (added && cutter.unsupported().empty()) return {};
+  return Error{"the source has restored the hash " + rdb::quoted_name(words_[1]) + ", but " +
+               (added ? cutter.unsupported() : added.error().message)};
 }
 
 /// The source replaces "~" in XADD and XTRIM by the exact outcome, but leaves the LIMIT, which a

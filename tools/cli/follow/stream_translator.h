@@ -36,6 +36,9 @@ class StreamTranslator {
   StreamTranslator(std::uint64_t offset, std::uint64_t database)
       : batch_(offset, database), offset_(offset) {}
 
+  /// Says that the cluster may hold expiring fields. Until then, or until the stream has one,
+  /// HSETEX becomes HSET, which a cluster below feature level 4 knows.
+  void expect_field_times() { has_field_times_ = true; }
   /// `bytes` may end anywhere.
   Status feed(std::string_view bytes);
   CommandBatch& batch() { return batch_; }
@@ -50,7 +53,8 @@ class StreamTranslator {
   Status translate_write(std::string_view encoded);
   void note_sentinel(std::string_view message);
   Status add_set();
-  Status add_hash_fields();
+  Status add_field_command();
+  Status add_restore();
   void add_with_exact_trimming();
   Status add_with_held_time(std::size_t index, std::int64_t unit_ms);
   void split_long_transaction(std::size_t next_bytes);
@@ -62,6 +66,7 @@ class StreamTranslator {
   std::uint64_t updates_ = 0;
   SentinelAnnouncements sentinels_;
   bool is_in_transaction_ = false;
+  bool has_field_times_ = false;
   std::string input_;
   proxy::RespParser parser_;
   std::unique_ptr<proxy::Arguments> arguments_ = std::make_unique<proxy::Arguments>();

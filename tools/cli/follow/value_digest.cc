@@ -1,5 +1,6 @@
 #include "tools/cli/follow/value_digest.h"
 
+#include <algorithm>
 #include <bit>
 #include <numeric>
 
@@ -35,6 +36,11 @@ std::uint64_t ValueDigest::result() const {
   return hash_stream_id(last_id_, std::accumulate(groups_.begin(), groups_.end(), sum_));
 }
 
+std::vector<ValueDigest::ExpiringField> ValueDigest::take_expiring_fields() {
+  std::ranges::sort(expiring_fields_);
+  return std::exchange(expiring_fields_, {});
+}
+
 Status ValueDigest::on_element(std::string_view element) {
   using statemachine::kv::KvType;
   if (type_ == KvType::kList) ++list_length_;
@@ -43,8 +49,14 @@ Status ValueDigest::on_element(std::string_view element) {
   return {};
 }
 
-Status ValueDigest::on_field(std::string_view field, std::string_view value) {
-  sum_ += hash_text(value, hash_text(field, 0));
+Status ValueDigest::on_field(std::string_view field, std::string_view value,
+                             std::int64_t expiry_ms) {
+  const std::uint64_t hash = hash_text(value, hash_text(field, 0));
+  if (expiry_ms == rdb::kPersistentField) {
+    sum_ += hash;
+  } else {
+    expiring_fields_.emplace_back(expiry_ms, hash);
+  }
   return {};
 }
 

@@ -3,6 +3,8 @@
 
 #include <cstdint>
 #include <set>
+#include <utility>
+#include <vector>
 
 #include "services/kv/collections/collection_head.h"
 #include "services/rdb/value_sink.h"
@@ -18,10 +20,16 @@ class ValueDigest final : public rdb::ValueSink {
 
   explicit ValueDigest(statemachine::kv::KvType type) : type_(type) {}
 
+  /// The expiry time of a field, and a hash of its name and value.
+  using ExpiringField = std::pair<std::int64_t, std::uint64_t>;
+
+  /// It leaves out the expiring fields, which the source goes on deleting.
   std::uint64_t result() const;
+  /// Returns them in ascending order.
+  std::vector<ExpiringField> take_expiring_fields();
 
   Status on_element(std::string_view element) override;
-  Status on_field(std::string_view field, std::string_view value) override;
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override;
   Status on_member(std::string_view member, double score) override;
   Status on_entry(StreamId id, std::span<const std::string_view> fields) override;
   Status on_counters(const rdb::Counters& counters) override;
@@ -33,6 +41,7 @@ class ValueDigest final : public rdb::ValueSink {
   std::uint64_t list_length_ = 0;
   StreamId last_id_;
   std::set<std::uint64_t> groups_;  // Several pieces may have the same group.
+  std::vector<ExpiringField> expiring_fields_;
 };
 
 std::uint64_t hash_text(std::string_view text, std::uint64_t seed);

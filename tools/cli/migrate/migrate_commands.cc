@@ -172,6 +172,8 @@ void add_export_command(CLI::App& app, int& status) {
   auto options = std::make_shared<ExportOptions>();
   command->add_option("file", options->file, "The RDB file to create or replace")->required();
   add_port_options(*command, options->port);
+  command->add_flag("--valkey", options->is_for_valkey,
+                    "Write expiring fields of hashes for Valkey 9 instead of Redis 7.4");
   command->callback([options, &status] { status = report_migration(export_rdb(*options)); });
 }
 

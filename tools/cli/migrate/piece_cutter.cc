@@ -28,9 +28,23 @@ Status PieceCutter::on_element(std::string_view element) {
   return room;
 }
 
-Status PieceCutter::on_field(std::string_view field, std::string_view value) {
+Status PieceCutter::on_field(std::string_view field, std::string_view value,
+                             std::int64_t expiry_ms) {
+  if (expiry_ms != rdb::kPersistentField) {
+    if (expiry_ms <= rule_.now_ms) {
+      has_expired_fields_ = true;
+      return {};
+    }
+    const std::int64_t delay = rule_.field_delay_ms;
+    if (expiry_ms > (delay == 0 ? statemachine::kv::kTimeMax : delay - 1)) {
+      unsupported_ = "its field " + rdb::quoted_name(field) +
+                     " does not expire within 300,000 years; HPERSIST it";
+      return {};
+    }
+    expiry_ms += delay;
+  }
   Status room = make_room(field.size() + value.size(), item_weight(field.size(), value.size()));
-  if (room) writer_.add_field(field, value);
+  if (room) writer_.add_field(field, value, expiry_ms);
   return room;
 }
 
@@ -93,7 +107,10 @@ Status PieceCutter::make_room(std::uint64_t bytes, std::uint64_t stored_bytes_mi
 
 Status PieceCutter::cut(bool is_last) {
   writer_.set_counters(counters_);
+  const bool had_field_times = has_field_times();
   const std::string payload = std::exchange(writer_, rdb::ValueWriter(type_)).finish_payload();
+  // The key may expire between two pieces, and only a piece in this encoding creates it again.
+  if (had_field_times) writer_.use_field_times();
   has_content_ = false;
   if (payload.size() > proxy::kArgumentBytesMax) {
     note_too_large("an element in its encoding", payload.size(), proxy::kArgumentBytesMax);

@@ -10,6 +10,14 @@
 
 namespace annulus::tools {
 
+/// What an import does with expiry times.
+struct ExpiryRule {
+  /// Whatever expires until then is left out.
+  std::int64_t now_ms = INT64_MIN;
+  /// It is added to the times of fields. Unless it is 0, they must be below it.
+  std::int64_t field_delay_ms = 0;
+};
+
 /// The first piece is for RESTORE, and the others are for RESTORE.PIECE. An empty collection gives
 /// none. It delivers nothing more after an element that is beyond the limits of Annulus.
 class PieceCutter final : public rdb::ValueSink {
@@ -17,11 +25,11 @@ class PieceCutter final : public rdb::ValueSink {
   using Deliver = std::function<Status(const std::string& payload, bool is_first, bool is_last)>;
   using StreamId = statemachine::kv::redis::StreamId;
 
-  PieceCutter(statemachine::kv::KvType type, Deliver deliver)
-      : type_(type), deliver_(std::move(deliver)), writer_(type) {}
+  PieceCutter(statemachine::kv::KvType type, const ExpiryRule& rule, Deliver deliver)
+      : type_(type), rule_(rule), deliver_(std::move(deliver)), writer_(type) {}
 
   Status on_element(std::string_view element) override;
-  Status on_field(std::string_view field, std::string_view value) override;
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override;
   Status on_member(std::string_view member, double score) override;
   Status on_entry(StreamId id, std::span<const std::string_view> fields) override;
   Status on_counters(const rdb::Counters& counters) override;
@@ -32,6 +40,8 @@ class PieceCutter final : public rdb::ValueSink {
   const std::string& unsupported() const { return unsupported_; }
   /// The value takes at least this much of the memory limit.
   std::uint64_t stored_bytes_min() const { return stored_bytes_min_; }
+  bool has_expired_fields() const { return has_expired_fields_; }
+  bool has_field_times() const { return writer_.has_field_times(); }
 
  private:
   Status make_room(std::uint64_t bytes, std::uint64_t stored_bytes_min);
@@ -39,11 +49,13 @@ class PieceCutter final : public rdb::ValueSink {
   void note_too_large(std::string_view what, std::uint64_t bytes, std::uint64_t bytes_max);
 
   statemachine::kv::KvType type_;
+  ExpiryRule rule_;
   Deliver deliver_;
   rdb::ValueWriter writer_;
   rdb::Counters counters_;
   bool has_content_ = false;
   bool is_first_ = true;
+  bool has_expired_fields_ = false;
   std::uint64_t stored_bytes_min_ = 0;
   std::string unsupported_;
 };

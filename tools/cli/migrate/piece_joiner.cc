@@ -1,5 +1,6 @@
 #include "tools/cli/migrate/piece_joiner.h"
 
+#include <algorithm>
 #include <vector>
 
 namespace annulus::tools {
@@ -9,8 +10,12 @@ Status PieceJoiner::on_element(std::string_view element) {
   return {};
 }
 
-Status PieceJoiner::on_field(std::string_view field, std::string_view value) {
-  writer_.add_field(field, value);
+Status PieceJoiner::on_field(std::string_view field, std::string_view value,
+                             std::int64_t expiry_ms) {
+  if (writer_.dialect() == rdb::Dialect::kRedis) {
+    expiry_ms = std::min(expiry_ms, rdb::kRedisFieldExpiryMax);
+  }
+  writer_.add_field(field, value, expiry_ms);
   return {};
 }
 

@@ -18,7 +18,7 @@ class PieceJoiner final : public rdb::ValueSink {
   explicit PieceJoiner(rdb::ValueWriter& writer) : writer_(writer) {}
 
   Status on_element(std::string_view element) override;
-  Status on_field(std::string_view field, std::string_view value) override;
+  Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override;
   Status on_member(std::string_view member, double score) override;
   Status on_entry(StreamId id, std::span<const std::string_view> fields) override;
   Status on_counters(const rdb::Counters& counters) override;

@@ -6,7 +6,6 @@
 #include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_table.h"
 #include "tools/cli/backup/progress_bar.h"
-#include "tools/cli/migrate/piece_cutter.h"
 #include "tools/cli/migrate/redis_port.h"
 
 namespace annulus::tools {
@@ -72,7 +71,7 @@ Result<FileSummary> PieceSource::scan(const std::string& activity, const Target&
   };
   FileSummary summary;
   for (std::uint64_t position = 0; const rdb::FileKey* const key = reader.next(); ++position) {
-    const bool has_expired = key->expiry_ms && *key->expiry_ms <= now_ms_;
+    const bool has_expired = key->expiry_ms && *key->expiry_ms <= rule_.now_ms;
     if (has_expired || unsupported_.contains(position)) {
       rdb::IgnoringSink ignored;
       reader.read(ignored);
@@ -80,22 +79,28 @@ Result<FileSummary> PieceSource::scan(const std::string& activity, const Target&
       continue;
     }
     bool has_pieces = false;
-    PieceCutter cutter(key->type, [&](const std::string& payload, bool is_first, bool is_last) {
-      has_pieces = true;
-      show();
-      return target(*key, payload, is_first, is_last);
-    });
+    PieceCutter cutter(key->type, rule_,
+                       [&](const std::string& payload, bool is_first, bool is_last) {
+                         has_pieces = true;
+                         show();
+                         return target(*key, payload, is_first, is_last);
+                       });
     reader.read(cutter);
     if (input.ok()) input.stop_unless(cutter.finish());
     std::string problem = reader.unsupported();
     if (problem.empty()) problem = cutter.unsupported();
     if (problem.empty()) problem = key_problem(*key);
+    if (problem.empty() && refuses_field_times_ && cutter.has_field_times()) {
+      problem = "its fields expire, which needs feature level 4; run 'annulus cluster upgrade'";
+    }
     if (!problem.empty()) {
       unsupported_.insert(position);
       summary.unsupported_keys.push_back(key->description() + ": " + problem);
     } else if (has_pieces) {
       ++summary.keys;
       summary.stored_bytes_min += weight_min(*key, cutter.stored_bytes_min());
+    } else if (cutter.has_expired_fields()) {
+      ++summary.expired_keys;
     }
   }
   if (Status read = reader.status(); !read) return read.error();

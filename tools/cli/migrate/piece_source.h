@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "services/rdb/file_reader.h"
+#include "tools/cli/migrate/piece_cutter.h"
 #include "tools/cli/migrate/rdb_file.h"
 
 namespace annulus::tools {
@@ -34,8 +35,11 @@ class PieceSource {
   using OnProperty = rdb::FileReader::OnProperty;
 
   /// Keys that expire until `now_ms` are only counted. `file` must outlive this object.
-  PieceSource(const RdbFile& file, std::int64_t now_ms) : file_(file), now_ms_(now_ms) {}
+  PieceSource(const RdbFile& file, std::int64_t now_ms, std::int64_t field_delay_ms = 0)
+      : file_(file), rule_{now_ms, field_delay_ms} {}
 
+  /// Makes hashes with expiring fields unsupported, for a cluster below feature level 4.
+  void refuse_field_times() { refuses_field_times_ = true; }
   /// Reads the whole file. It must have succeeded before read() is called.
   Result<FileSummary> check(const OnProperty& on_property = {});
   /// Delivers the same keys in the same order each time, without the unsupported ones. An error of
@@ -48,7 +52,8 @@ class PieceSource {
                            const OnProperty& on_property);
 
   const RdbFile& file_;
-  std::int64_t now_ms_;
+  ExpiryRule rule_;
+  bool refuses_field_times_ = false;
   /// The positions of the unsupported keys among all keys. A reason may show only after some
   /// pieces.
   std::set<std::uint64_t> unsupported_;

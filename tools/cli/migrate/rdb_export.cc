@@ -15,7 +15,8 @@ Status export_rdb(const ExportOptions& options) {
   const StopSignals signals;
   Result<RdbFile> file = RdbFile::create_draft(options.file);
   if (!file) return file.error();
-  SnapshotWriter writer(*port, *file, signals);
+  SnapshotWriter writer(*port, *file, signals,
+                        options.is_for_valkey ? rdb::Dialect::kValkey : rdb::Dialect::kRedis);
   for (const std::string& code : *libraries) writer.add_library(code);
   Status written = writer.add_all_keys();
   if (written) written = writer.finish();
@@ -29,6 +30,11 @@ Status export_rdb(const ExportOptions& options) {
       "instant; '%s backup' takes one.\n",
       content.c_str(), options.file.c_str(), mebibytes_text(file->size()).c_str(),
       program_name().c_str());
+  if (writer.has_field_times()) {
+    say(options.is_for_valkey ? "Some fields of hashes expire, so the file needs Valkey 9 or later."
+                              : "Some fields of hashes expire, so the file needs Redis 7.4 or "
+                                "later. For Valkey 9, export with --valkey.");
+  }
   return {};
 }
 

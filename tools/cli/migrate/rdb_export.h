@@ -1,4 +1,4 @@
-// `annulus export`: writes all keys of a cluster to an RDB file that Redis 7.0 and later load.
+// `annulus export`: writes all keys of a cluster to an RDB file that Redis and Valkey load.
 #pragma once
 
 #include <string>
@@ -10,6 +10,7 @@ namespace annulus::tools {
 struct ExportOptions {
   std::string file;
   RedisPortOptions port;
+  bool is_for_valkey = false;
 };
 
 Status export_rdb(const ExportOptions& options);

@@ -270,6 +270,9 @@ Status import_rdb(const ImportOptions& options) {
   if (!time) return time.error();
   PieceSource source(*file,
                      static_cast<std::int64_t>(time->number(0) * 1'000 + time->number(1) / 1'000));
+  const Result<bool> has_field_expiry = port->has_field_expiry();
+  if (!has_field_expiry) return has_field_expiry.error();
+  if (!*has_field_expiry) source.refuse_field_times();
   const Result<FileSummary> summary = source.check();
   Status usable = summary ? Status() : summary.error();
   if (usable && !options.skips_unsupported) usable = expect_supported(*summary);

@@ -11,16 +11,26 @@ namespace {
 
 constexpr std::size_t kSnapshotBufferBytes = 1U << 20U;
 
+std::string snapshot_header(rdb::Dialect dialect, std::uint16_t version) {
+  const std::string digits = std::to_string(version);
+  std::string header(dialect == rdb::Dialect::kRedis ? rdb::kMagic : rdb::kValkeyMagic);
+  header.resize(rdb::kHeaderBytes - digits.size(), '0');
+  return header + digits;
+}
+
 }  // namespace
 
 Status expect_no_stop(const StopSignals& signals) {
   return signals.wait(0) ? Error{"the command was interrupted"} : Status();
 }
 
-SnapshotWriter::SnapshotWriter(RedisPort& port, RdbFile& file, const StopSignals& signals)
-    : port_(port), file_(file), signals_(signals), buffer_(std::string(rdb::kMagic) + "0010") {
-  static_assert(rdb::kWrittenVersion == 10);
-}
+SnapshotWriter::SnapshotWriter(RedisPort& port, RdbFile& file, const StopSignals& signals,
+                               rdb::Dialect dialect)
+    : port_(port),
+      file_(file),
+      signals_(signals),
+      dialect_(dialect),
+      buffer_(snapshot_header(rdb::Dialect::kRedis, rdb::kWrittenVersion)) {}
 
 void SnapshotWriter::add_library(std::string_view code) {
   buffer_ += static_cast<char>(rdb::Opcode::kFunction);
@@ -83,7 +93,7 @@ Status SnapshotWriter::add_keys(std::uint64_t database, std::span<const std::str
       large_keys.push_back(name);
       continue;
     }
-    write_small_key(*piece);
+    if (Status written = write_small_key(*piece); !written) return written;
     if (buffer_.size() < kSnapshotBufferBytes) continue;
     if (Status written = write_buffer(); !written) return written;
   }
@@ -94,7 +104,7 @@ Status SnapshotWriter::add_keys(std::uint64_t database, std::span<const std::str
   return {};
 }
 
-/// Starts again if the key is removed or gets another type between two pieces.
+/// Starts again if the key is removed, or needs another encoding, between two pieces.
 Status SnapshotWriter::write_large_key() {
   constexpr int kAttempts = 5;
   if (Status written = write_buffer(); !written) return written;
@@ -113,15 +123,17 @@ Result<bool> SnapshotWriter::write_pieces() {
   if (!piece) return piece.error();
   if (piece->payload.empty()) return true;
   if (piece->is_last()) {
-    write_small_key(*piece);
+    if (Status written = write_small_key(*piece); !written) return written.error();
     return true;
   }
   const auto type = rdb::Payload(piece->payload).type();
   if (!type) return Error{key_.description() + ": its type is unknown to this program"};
-  begin_key(*piece);
+  rdb::ValueWriter writer(*type, dialect_);
+  if (rdb::Payload(piece->payload).has_field_times()) writer.use_field_times();
+  begin_key(*piece, writer.encoding());
+  buffer_ += writer.preamble();
   const std::uint64_t count_offset = file_.size() + buffer_.size();
   rdb::append_wide_length(buffer_, 0);
-  rdb::ValueWriter writer(*type);
   PieceJoiner joiner(writer);
   for (;;) {
     if (Status read = rdb::Payload(piece->payload).read(joiner); !read) {
@@ -134,7 +146,9 @@ Result<bool> SnapshotWriter::write_pieces() {
     piece = fetch_piece(piece->next_cursor);
     if (!piece) return piece.error();
     if (piece->payload.empty() || rdb::Payload(piece->payload).type() != type) return false;
+    if (rdb::Payload(piece->payload).has_field_times() && !writer.has_field_times()) return false;
   }
+  has_field_times_ |= writer.has_field_times();
   std::string count;
   rdb::append_wide_length(count, writer.count());
   if (Status written = file_.write_at(count_offset, count); !written) return written.error();
@@ -168,25 +182,42 @@ Result<SnapshotWriter::DumpedPiece> SnapshotWriter::receive_piece() {
   return DumpedPiece{values[0], std::strtoll(values[1].c_str(), nullptr, 10), std::move(values[2])};
 }
 
-void SnapshotWriter::begin_key(const DumpedPiece& piece) {
+void SnapshotWriter::begin_key(const DumpedPiece& piece, rdb::Encoding encoding) {
   if (piece.expiry_ms != -1) {
     buffer_ += static_cast<char>(rdb::Opcode::kExpiryMs);
     rdb::append_little_endian(buffer_, static_cast<std::uint64_t>(piece.expiry_ms), 8);
   }
-  buffer_ += piece.payload[0];
+  buffer_ += static_cast<char>(encoding);
   rdb::append_string(buffer_, key_.name);
 }
 
-void SnapshotWriter::write_small_key(const DumpedPiece& piece) {
-  begin_key(piece);
-  buffer_.append(piece.payload, 1, piece.payload.size() - 1 - rdb::kPayloadFooterBytes);
+Status SnapshotWriter::write_small_key(const DumpedPiece& piece) {
+  std::string_view bytes = piece.payload;
+  std::string rewritten;
+  if (rdb::Payload payload(bytes); payload.has_field_times()) {
+    rdb::ValueWriter writer(statemachine::kv::KvType::kHash, dialect_);
+    PieceJoiner joiner(writer);
+    if (Status read = payload.read(joiner); !read) {
+      return Error{key_.description() + ": " + read.error().message};
+    }
+    has_field_times_ |= writer.has_field_times();
+    rewritten = writer.finish_payload();
+    bytes = rewritten;
+  }
+  begin_key(piece, rdb::Encoding{static_cast<std::uint8_t>(bytes[0])});
+  buffer_ += bytes.substr(1, bytes.size() - 1 - rdb::kPayloadFooterBytes);
   ++written_keys_;
+  return {};
 }
 
 /// The checksum needs a second pass, because counts are filled in late.
 Status SnapshotWriter::finish() {
   buffer_ += static_cast<char>(rdb::Opcode::kEnd) + std::string(rdb::kChecksumBytes, 0);
   if (Status written = write_buffer(); !written) return written;
+  if (has_field_times_) {
+    const std::string header = snapshot_header(dialect_, rdb::field_expiry_version(dialect_));
+    if (Status written = file_.write_at(0, header); !written) return written;
+  }
   rdb::Input input = file_.input();
   rdb::FileReader reader(input);
   ProgressBar progress("verifying", file_.size());

@@ -20,10 +20,11 @@ Status expect_no_stop(const StopSignals& signals);
 /// It must not be used after a failure.
 class SnapshotWriter {
  public:
-  /// `file` is an empty draft.
-  SnapshotWriter(RedisPort& port, RdbFile& file, const StopSignals& signals);
+  /// `file` is an empty draft. `dialect` matters only if the fields of a hash expire.
+  SnapshotWriter(RedisPort& port, RdbFile& file, const StopSignals& signals, rdb::Dialect dialect);
 
   std::uint64_t written_keys() const { return written_keys_; }
+  bool has_field_times() const { return has_field_times_; }
 
   void add_library(std::string_view code);
   Status add_property(std::string_view name, std::string_view value);
@@ -52,13 +53,15 @@ class SnapshotWriter {
   Status send();
   Result<DumpedPiece> fetch_piece(const std::string& cursor);
   Result<DumpedPiece> receive_piece();
-  void begin_key(const DumpedPiece& piece);
-  void write_small_key(const DumpedPiece& piece);
+  void begin_key(const DumpedPiece& piece, rdb::Encoding encoding);
+  Status write_small_key(const DumpedPiece& piece);
   Status write_buffer() { return file_.append(std::exchange(buffer_, {})); }
 
   RedisPort& port_;
   RdbFile& file_;
   const StopSignals& signals_;
+  rdb::Dialect dialect_;
+  bool has_field_times_ = false;
   bool has_selected_ = false;
   rdb::FileKey key_;  // the one that is being read
   std::string buffer_;

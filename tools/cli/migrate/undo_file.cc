@@ -112,7 +112,8 @@ Result<UndoFile> UndoFile::create(const std::string& path, RedisPort& port, Save
   if (!draft) return elsewhere(draft.error());
   // Another import may have published its file since the caller looked.
   if (Status absent = expect_absent(path); !absent) return absent.error();
-  SnapshotWriter writer(port, *draft, signals);
+  // Unlike Redis's dialect, this one keeps every expiry time of a field exactly.
+  SnapshotWriter writer(port, *draft, signals, rdb::Dialect::kValkey);
   Status written = writer.add_property(kUndoMark, kUndoVersion);
   if (written) written = save_libraries(port, libraries, writer);
   if (written && saved == SavedKeys::kAll) written = writer.add_all_keys();
