@@ -62,6 +62,7 @@ struct ServiceConfig {
   // Of a service with ordered keys: the first key of each partition but the first. Empty: they have
   // as many key classes each.
   std::vector<std::uint64_t> partitions_begin = {};
+  std::string maxmemory_policy = {};  // of "kv"; empty means noeviction
 };
 
 /// How a DPDK port is set up. What is not set takes its default from dataplane::DpdkConfig.

@@ -30,6 +30,7 @@ foreach name, sources : {
     'access/logins.cc',
     'access/user.cc',
     'access/user_rules.cc',
+    'eviction/evictor.cc',
     'notifications/expiry_sweeper.cc',
     'settings/cluster_settings.cc',
     'settings/settings_sync.cc',

@@ -99,6 +99,7 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   blocked_.poll(now);
   subscribers_.poll(now);
   publishers_.poll(now);
+  submitter_.evictor().poll(now);  // It comes first, since clients may fill all sessions.
   retry_waiting(waiting_, now);
   retry_waiting(waiting_long_, now);
   std::uint32_t work = events.count + serve_publishers(now);
@@ -150,6 +151,7 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
       std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
                 subscribers_.deadline(now), publishers_.deadline(now), memory_.deadline(),
                 health_.deadline(now), settings_.deadline(now), sweeper_.deadline()});
+  deadline = std::min(deadline, submitter_.evictor().deadline(now));
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
   if (sentinel_ != nullptr) deadline = std::min(deadline, sentinel_->deadline(now));
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
@@ -357,6 +359,7 @@ void ProxyThread::complete_own(const Completion& completion, Nanos now) {
   if ((tag & PublishThrottle::kTagBit) != 0) return publishers_.on_answer(completion, now);
   if (tag == SettingsSync::kTag) return settings_.on_answer(completion, now);
   if ((tag & ExpirySweeper::kTagBit) != 0) return sweeper_.on_answer(completion, now);
+  if ((tag & Evictor::kTagBit) != 0) return submitter_.evictor().on_answer(completion, now);
   if (tag == ClusterLevel::kTag) return submitter_.on_level_answer(completion.status, now);
   if (const auto status = clock_.on_answer(completion, now)) {
     submitter_.partition_budget().learn(*status, clock_.status_asked_at());

@@ -64,6 +64,8 @@ struct ProxyOptions {
   /// while they wait. A command that does not fit is refused.
   std::uint64_t long_input_bytes = std::uint64_t{1} << 30;
   ServiceIds services;
+  /// It becomes the cluster's policy if the proxy that started last had another one.
+  statemachine::kv::EvictionPolicy eviction_policy{};
   bool is_durable = false;  // The acceptors write their votes to disk.
   /// The default user has this password, or none if it is empty, until ACL SETUSER changes that
   /// user.

@@ -62,7 +62,8 @@ struct ThreadState {
 
   redis::EventMask events = 0;      // that writes publish; it changes only under a ThreadPause
   std::uint16_t feature_level = 0;  // as of the last reading of the settings
-  bool refuses_commands = false;    // that must be ordered
+  statemachine::kv::EvictionRule eviction;  // of the settings; it changes like `events`
+  bool refuses_commands = false;            // that must be ordered
   /// HealthMonitor stores these two. proxy_health() and Proxy::is_drained() load them on any
   /// thread. They publish nothing.
   alignas(64) std::atomic<Health> health{Health::kStarting};

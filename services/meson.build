@@ -38,6 +38,14 @@ services_sources = {
     'kv/undo/savepoint.cc',
     'kv/undo/undo_log.cc',
   ),
+  'kv_eviction': files(
+    'kv/eviction/eviction_operations.cc',
+    'kv/eviction/overdraft.cc',
+    'kv/eviction/use_recorder.cc',
+    'kv/eviction/use_records.cc',
+    'kv/eviction/victim_sampler.cc',
+    'kv/eviction/victims.cc',
+  ),
   'kv_tag': files('kv/kv_tag.cc'),
   'kv_collections': files(
     'kv/collections/class_trees.cc',
@@ -217,6 +225,7 @@ unit_tests += {
       'kv/table/kv_garbage_test.cc',
       'kv/table/kv_index_test.cc',
     ), [services]],
+  'eviction': [files('kv/eviction/eviction_test.cc'), [services]],
   'owners': [files(
       'btree/btree_owners_test.cc',
       'btree/btree_storage_test.cc',

@@ -52,6 +52,7 @@ statemachine_sources = {
     'execution/outputs/output_delivery.cc',
     'execution/outputs/output_writer.cc',
     'execution/parallelizers/parallelizer.cc',
+    'execution/worker/overdrafts.cc',
     'execution/worker/part_collector.cc',
     'execution/worker/wait_causes.cc',
     'execution/parallelizers/ranges_parallelizer.cc',

@@ -85,6 +85,11 @@ Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const No
   options.is_durable = cluster.durability == Durability::kDisk;
   options.services = {.kv = service_id(cluster.services, "kv"),
                       .btree = service_id(cluster.services, "btree")};
+  for (const ServiceConfig& service : cluster.services) {
+    if (const auto policy = proxy::parse_policy(service.maxmemory_policy)) {
+      options.eviction_policy = *policy;
+    }
+  }
   auto password = proxy::read_password(node.password_file);
   if (!password) return password.error();
   options.password = std::move(password).value();

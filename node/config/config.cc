@@ -106,6 +106,9 @@ class Writer {
       if (!shared || (service.name != "kv" && service.name != "btree")) {
         out_ << "memory_mb = " << service.memory_mb << "\n";
       }
+      if (!shared && !service.maxmemory_policy.empty()) {
+        out_ << "maxmemory_policy = \"" << service.maxmemory_policy << "\"\n";
+      }
       if (!service.skip.empty()) out_ << "skip = " << quoted_list(service.skip) << "\n";
       if (service.partitions_begin.empty()) continue;
       out_ << "partitions_begin = [";

@@ -25,6 +25,7 @@
 #include "node/config/short_servers.h"
 #include "node/config/toml_reader.h"
 #include "node/services.h"
+#include "services/kv/eviction/eviction_rule.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
 #include "statemachine/sessions/session_floors.h"
 
@@ -205,6 +206,12 @@ class Loader {
       // More than the key-value store's directory can name.
       const bool kv = service.name == "kv";
       reader.number("memory_mb", 1, kv ? 1u << 17 : 1u << 20, service.memory_mb);
+      if (kv) {
+        const auto& policies = statemachine::kv::kEvictionPolicyNames;
+        std::size_t policy = 0;
+        reader.choice("maxmemory_policy", {policies.begin(), policies.end()}, policy);
+        if (policy != 0) service.maxmemory_policy = policies[policy];
+      }
       reader.texts("skip", service.skip);
       for (const std::string& command : service.skip) {
         if (Status named = check_command_name(command); !named) {

@@ -37,7 +37,7 @@ TEST_F(AdministrationTest, ConfigSetChangesAllOfItsParametersOrNone) {
   Socket socket(proxy_->port());
   EXPECT_EQ(call(socket, "CONFIG REWRITE"), "+OK\r\n");
   expect_parts(call(socket, "CONFIG SET slowlog-max-len 5 maxmemory-policy allkeys-lru"),
-               {"-ERR CONFIG SET failed", "never evicted"});
+               {"-ERR CONFIG SET failed", "of its own"});
   expect_parts(call(socket, "CONFIG SET slowlog-max-len 5 maxmemory 1mb"), {"of its own"});
   expect_parts(call(socket, "CONFIG SET appendonly yes"), {"-ERR", "durability"});
   expect_parts(call(socket, "CONFIG GET slowlog-max-len"), {"\r\n128\r\n"});

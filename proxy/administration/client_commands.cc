@@ -139,7 +139,7 @@ std::string client_line(const SharedState& shared, const Connection& connection,
   const std::string flags = std::string(connection.subscribes() ? "P" : "") +
                             (connection.transaction.open() ? "x" : "") +
                             (connection.blocked ? "b" : "") + (connection.stale_reads ? "r" : "") +
-                            (connection.keep_unread ? "e" : "");
+                            (connection.keep_unread ? "e" : "") + (connection.no_touch ? "T" : "");
   field("flags", flags.empty() ? "N" : flags);
   field("db", std::to_string(connection.database));
   field("sub", std::to_string(connection.subscriptions[0]));
@@ -187,13 +187,12 @@ void execute_client_command(ThreadState& state, const CommandInfo& command,
       return list_clients(state, arguments, now, writer);
     case CommandId::kClientInfo:
       return writer.verbatim(client_line(state.shared, caller, now));
-    default:  // NO-EVICT and NO-TOUCH. Keys are never evicted, but connections are.
+    default:  // NO-EVICT and NO-TOUCH
       if (!equals_ignoring_case(arguments[2], "ON") && !equals_ignoring_case(arguments[2], "OFF")) {
         return writer.error(redis::kSyntaxError);
       }
-      if (command.id == CommandId::kClientNoEvict) {
-        caller.keep_unread = equals_ignoring_case(arguments[2], "ON");
-      }
+      (command.id == CommandId::kClientNoEvict ? caller.keep_unread : caller.no_touch) =
+          equals_ignoring_case(arguments[2], "ON");
       return writer.ok();
   }
 }

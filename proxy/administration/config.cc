@@ -24,10 +24,12 @@ std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
        "normal 0 0 0 slave 0 0 0 pubsub " + std::to_string(kSubscriberOutputBytesMax) + " 0 0"},
       {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
       {"databases", std::to_string(statemachine::kv::kDatabases)},
+      {"lfu-decay-time", "1"},
+      {"lfu-log-factor", "10"},
       {"maxmemory", store.status ? std::to_string(store.status->limit_bytes.get()) : ""},
       {"maxmemory-clients",
        std::to_string(std::uint64_t{shared.options.output_chunks} * Chunk::kBytes)},
-      {"maxmemory-policy", "noeviction"},
+      {kPolicyParameter, std::string(name_of(settings.eviction.policy()))},
       {"min-replicas-to-write", "0"},
       {kEventsParameter, redis::describe_events(settings.events)},
       {"port", std::to_string(shared.port)},
@@ -70,6 +72,7 @@ SettingsSync::Edit events_edit(const ThreadState& state, std::string_view letter
   const redis::EventMask events = redis::parse_events(letters).value_or(0);
   return [events, &state](ClusterSettings& settings) {
     settings.events = events;
+    settings.set_policy(settings.eviction.policy());
     SettingsSync::Outcome outcome;
     // At level 3 a write with events runs in one partition, so a DEL across them would fail.
     if (events != 0 && state.partitions > 1 &&
@@ -77,6 +80,20 @@ SettingsSync::Edit events_edit(const ThreadState& state, std::string_view letter
       outcome.error =
           "ERR keyspace notifications with partitions need feature level 4: run `annulus cluster "
           "upgrade` once all nodes have this release";
+    }
+    return outcome;
+  };
+}
+
+SettingsSync::Edit policy_edit(const ThreadState& state, std::string_view name) {
+  const auto policy = parse_policy(name).value_or(statemachine::kv::EvictionPolicy::kNone);
+  return [policy, &state](ClusterSettings& settings) {
+    settings.set_policy(policy);
+    SettingsSync::Outcome outcome;
+    if (state.feature_level < statemachine::kv::kEvictionLevel) {
+      outcome.error =
+          "ERR eviction needs feature level 4: run `annulus cluster upgrade` once all nodes have "
+          "this release";
     }
     return outcome;
   };

@@ -64,7 +64,7 @@ class Text {
 };
 
 /// With partitions the limit applies to each, so used_memory is that of the fullest.
-void describe_memory(const StoreFacts& store, Text& text) {
+void describe_memory(const ThreadState& state, const StoreFacts& store, Text& text) {
   text.section("Memory");
   if (store.status) {
     text.field("used_memory", store.status->used_bytes);
@@ -79,7 +79,7 @@ void describe_memory(const StoreFacts& store, Text& text) {
     text.field("used_memory_scripts", store.scripts->bytes);
     text.field("used_memory_scripts_human", mebibytes(store.scripts->bytes));
   }
-  text.field("maxmemory_policy", "noeviction");
+  text.field("maxmemory_policy", name_of(state.eviction.policy()));
   const std::uint64_t resident = resident_bytes();
   text.field("used_memory_rss", resident);
   text.field("used_memory_rss_human", mebibytes(resident));
@@ -297,7 +297,7 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
   Text text;
   if (wanted(arguments, "server")) describe_server(state, now, text);
   if (wanted(arguments, "clients")) describe_clients(pause, state.shared, text);
-  if (wanted(arguments, "memory")) describe_memory(store, text);
+  if (wanted(arguments, "memory")) describe_memory(state, store, text);
   if (wanted(arguments, "persistence")) describe_persistence(state.shared, text);
   if (wanted(arguments, "stats")) describe_stats(pause, store, now, text);
   if (wanted(arguments, "replication")) describe_replication(reported_role(state.shared), text);

@@ -7,6 +7,7 @@
 #include "proxy/administration/slow_log.h"
 #include "proxy/commands/command_table.h"
 #include "proxy/resp/resp_parser.h"
+#include "proxy/settings/cluster_settings.h"
 #include "services/redis/notifications/events.h"
 
 namespace annulus::proxy {
@@ -44,6 +45,8 @@ constexpr KeptParameter kKeptParameters[] = {
     {"stream-node-max-bytes", "", ValueForm::kMemory, 4'096},
     {"stream-node-max-entries", "", ValueForm::kInteger, 100},
     {"hll-sparse-max-bytes", "", ValueForm::kMemory, 3'000},
+    {"maxmemory-samples", "", ValueForm::kInteger, 5, 1, INT32_MAX},
+    {"maxmemory-eviction-tenacity", "", ValueForm::kInteger, 10, 0, 100},
     {"activerehashing", "", ValueForm::kYesNo, 1},
     {"lazyfree-lazy-eviction", "", ValueForm::kYesNo, 0},
     {"lazyfree-lazy-expire", "", ValueForm::kYesNo, 0},
@@ -66,7 +69,6 @@ constexpr std::pair<std::string_view, std::string_view> kRefusalReasons[] = {
     {"save", kDurabilityReason},
     {"busy-reply-threshold", kScriptTimeReason},
     {"lua-time-limit", kScriptTimeReason},
-    {"maxmemory-policy", "keys are never evicted, so the only policy is noeviction"},
     {"min-replicas-to-write", "every write already waits for a majority of the acceptors"},
     {"requirepass", "use ACL SETUSER default resetpass >password, which changes all proxies"},
     {"script-instruction-budget", kScriptBudgetReason},
@@ -112,6 +114,12 @@ std::string_view check_events(std::string_view letters) {
              ? "there are no key-miss events, because a read would have to be a write; leave out "
                "'m'"
              : "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
+}
+
+std::string_view check_policy(std::string_view name) {
+  if (parse_policy(name)) return {};
+  return "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "
+         "volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction";
 }
 
 std::string config_set_failure(std::string_view name, std::string_view reason) {
@@ -185,11 +193,12 @@ Settings::Change Settings::plan(std::span<const std::string_view> arguments,
       if (equals_ignoring_case(name, "maxmemory") && !parse_memory_value(value, bytes)) {
         reason = "argument must be a memory value";
       }
-    } else if (equals_ignoring_case(name, kEventsParameter) &&
+    } else if (const bool is_policy = equals_ignoring_case(name, kPolicyParameter);
+               (is_policy || equals_ignoring_case(name, kEventsParameter)) &&
                !refuse_fixed(name, value, fixed).empty()) {
       change.cluster_argument = i;
       ++cluster_parameters;
-      reason = check_events(value);
+      reason = is_policy ? check_policy(value) : check_events(value);
     } else if (std::string error = refuse_fixed(name, value, fixed); !error.empty()) {
       return {.error = std::move(error)};
     }

@@ -60,6 +60,8 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
     connection.settling = true;
     return Outcome::kWait;
   }
+  const bool needs_room = evictor_.is_in_use() && flags == 0;
+  if (needs_room && !evictor_.admits(place, command.body_bytes(), now)) return Outcome::kWait;
   const PublishLoad load = command.publish_load();
   if (load.bytes != 0 && !publishers_.admit(connection, place, now)) {
     state_.counters[ProxyCounter::kPausedPublishers].add();
@@ -74,6 +76,7 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
   const Outcome outcome =
       submit_to_session(connection, place, service, flags, command.body_bytes(), now, body);
   if (outcome != Outcome::kSent) return outcome;
+  if (needs_room) evictor_.charge(place, command.body_bytes());
   if (load.bytes != 0) publishers_.on_submitted(replies_.free_slot(), place, load);
   replies_.add_slot(connection, shape,
                     ReplyMemory::reply_units(connection, command.reply_bytes_likely()));

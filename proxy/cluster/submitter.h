@@ -12,6 +12,7 @@
 #include "proxy/cluster/partition_budget.h"
 #include "proxy/connection/reply_memory.h"
 #include "proxy/connection/reply_queue.h"
+#include "proxy/eviction/evictor.h"
 #include "proxy/pubsub/publish_throttle.h"
 
 namespace annulus::proxy {
@@ -66,6 +67,8 @@ class Submitter {
   void probe_level(Nanos now);
   void on_level_answer(statemachine::CommandStatus status, Nanos now);
   PartitionBudget& partition_budget() { return budget_; }
+  Evictor& evictor() { return evictor_; }
+  const Evictor& evictor() const { return evictor_; }
   void trim_memory() {
     if (placed_.capacity() > InputBuffer::kBlockBytes) placed_ = std::vector<std::byte>();
   }
@@ -92,6 +95,7 @@ class Submitter {
   const std::uint32_t whole_bytes_max_;
   ClusterLevel level_;
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
+  Evictor evictor_{state_, sessions_, whole_bytes_max_};
   Request request_{state_.options.services, clock_.time()};
   std::vector<std::byte> placed_;  // the body whose place was found last
 };

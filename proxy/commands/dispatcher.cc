@@ -165,6 +165,7 @@ bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nan
   }
   submitter_.request().set_client(connection.resp3, connection.user.get());
   submitter_.request().set_events(state_.events);
+  if (state_.eviction.evicts()) submitter_.request().mark_uses(connection.no_touch);
   if (connection.transaction.open())
     return transactions_.queue(connection, command, arguments_.all(), now);
   return is_replicated(command) || configures_script_budget(command, arguments_.all())
@@ -232,6 +233,9 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
   const redis::Arguments all = arguments_.all();
   if (!connection.transaction.open() && equals_ignoring_case(all[argument], kEventsParameter)) {
     return change_settings(connection, events_edit(state_, all[argument + 1]), now);
+  }
+  if (!connection.transaction.open() && equals_ignoring_case(all[argument], kPolicyParameter)) {
+    return change_settings(connection, policy_edit(state_, all[argument + 1]), now);
   }
   const std::array alone{all[0], all[1], all[argument], all[argument + 1]};
   const std::string_view error = connection.transaction.open()
@@ -320,7 +324,7 @@ bool Dispatcher::reset(Connection& connection) {
   connection.database = 0;
   connection.name.clear();
   connection.set_user(nullptr);
-  connection.resp3 = connection.stale_reads = false;
+  connection.resp3 = connection.stale_reads = connection.no_touch = false;
   connection.reply_off = connection.reply_skip_next = false;
   replies_.answer(connection, [](RespWriter& writer) { writer.simple("RESET"); });
   return true;
@@ -348,6 +352,8 @@ void Dispatcher::render(Connection& connection, Slot& slot,
                                  statemachine::kv::as_text(completion.reply));
   } else if (slot.shape == ReplyShape::kOffset && completion.status == CommandStatus::kOk) {
     clock_.time().set_offset(statemachine::kv::decode_integer(completion.reply));
+  } else if (slot.shape == ReplyShape::kLimit) {
+    submitter_.evictor().on_limit_changed();
   }
   if (connection.several && completion.status == CommandStatus::kNoSpace) {
     slot.bytes.clear(memory_.chunks());

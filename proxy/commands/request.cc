@@ -209,14 +209,15 @@ PublishLoad Request::redis_publish_load() const {
     if (is_script) return {.bytes = body_bytes_, .scripts = 1};
   }
   const bool has_events =
-      (redis_.flags & redis::kNotifies) != 0 && (redis::wants_changes(events_) || sets_expiry());
+      (redis_.flags & redis::kNotifies) != 0 &&
+      (redis::wants_changes(events_) || sets_expiry() || (events_ & redis::kEvictedEvents) != 0);
   return {.bytes = has_events ? body_bytes_ + kEventBytes : 0};
 }
 
-/// A tick cannot wait for subscribers, so the write that lets a key expire waits in its place.
+/// Ticks and evictions cannot wait for subscribers, so the write that causes their events does.
 PublishLoad Request::load_of_native_events() const {
   const statemachine::kv::KvRequest& request = native_.request;
-  if ((events_ & redis::possible_events(request.op)) == 0 &&
+  if ((events_ & (redis::possible_events(request.op) | redis::kEvictedEvents)) == 0 &&
       ((events_ & redis::kExpiredEvents) == 0 || !sets_expiry())) {
     return {};
   }
@@ -306,6 +307,18 @@ void Request::encode(std::span<std::byte> body) const {
     if (has_native_events_) redis::set_native_events(body, events_);
   } else {
     statemachine::btree::encode(btree_, body);
+  }
+  if (marks_uses_ && flags_ != 0 && service_ == services_.kv) mark_use(body);
+}
+
+/// TOUCH counts as a use even after CLIENT NO-TOUCH, and EXISTS never does.
+void Request::mark_use(std::span<std::byte> body) const {
+  if (redis::is_redis_body(body)) {
+    auto& head = *reinterpret_cast<redis::BodyHead*>(body.data());
+    if (is_no_touch_) head.event_classes = redis::BodyHead::kNoUse;
+  } else if (native_.request.op == KvOp::kExist ? native_.command().name == "touch"
+                                                : is_no_touch_) {
+    reinterpret_cast<statemachine::kv::KvHead*>(body.data())->wide |= statemachine::kv::kUseMark;
   }
 }
 

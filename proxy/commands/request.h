@@ -78,6 +78,11 @@ class Request final : private redis::SenderClock {
   }
   /// The following writes publish these effective keyspace events.
   void set_events(redis::EventMask events) { events_ = events; }
+  /// From now on, reads say whether they count as uses of their keys. This needs kEvictionLevel.
+  void mark_uses(bool is_no_touch) {
+    marks_uses_ = true;
+    is_no_touch_ = is_no_touch;
+  }
 
   /// The following commands are for this database.
   void set_database(std::uint8_t database) {
@@ -147,6 +152,7 @@ class Request final : private redis::SenderClock {
     return has_native_events_ ? load_of_native_events() : PublishLoad{};
   }
   PublishLoad load_of_native_events() const;
+  void mark_use(std::span<std::byte> body) const;
   void add_btree_clear();
   void encode_clear_all(std::span<std::byte> body) const;
 
@@ -160,6 +166,8 @@ class Request final : private redis::SenderClock {
   const User* user_ = nullptr;
   redis::EventMask events_ = 0;
   bool has_native_events_ = false;
+  bool marks_uses_ = false;
+  bool is_no_touch_ = false;
   bool resp3_ = false;
   bool unsupported_ = false;
   std::uint8_t service_ = 0;

@@ -88,6 +88,7 @@ struct Connection {
   bool wants_long = false;       // The waiting command is sent in pieces.
   bool settling = false;         // It takes no command until the pending ones are answered.
   bool keep_unread = false;      // CLIENT NO-EVICT: it is not closed to free reply memory.
+  bool no_touch = false;         // CLIENT NO-TOUCH: its reads do not count for eviction.
   bool parked = false;           // It takes no command until ConnectionTable::resume().
   bool blocked = false;          // Its blocking command has found nothing.
   bool is_sentinel = false;      // It came to the Sentinel port.

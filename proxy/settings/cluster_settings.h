@@ -1,7 +1,8 @@
-// The settings that all proxies of a cluster share, as one proxy last read them: the users, and
-// notify-keyspace-events. They are stored as lines whose fields are separated by tabs:
+// The settings that all proxies of a cluster share, as one proxy last read them: the users,
+// notify-keyspace-events and maxmemory-policy. They are stored as lines with tabs between fields:
 //
 //   events  <letters>
+//   evict   <bits of the rule>  <configured policy>
 //   user    <name>  <id>  on|off  nopass|<hashes, separated by spaces>  <encoded permissions>
 //
 // None of the fields can contain a line end, and only the last can contain tabs.
@@ -11,20 +12,26 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
 #include "proxy/access/user.h"
+#include "services/kv/eviction/eviction_rule.h"
 #include "services/redis/notifications/events.h"
 
 namespace annulus::proxy {
 
+std::optional<statemachine::kv::EvictionPolicy> parse_policy(std::string_view name);
+
 struct ClusterSettings {
   using Users = std::map<std::string, std::shared_ptr<const User>, std::less<>>;
 
-  /// Replaces `events` and `users`. It ignores lines that it does not understand.
+  /// Replaces all that is stored. It ignores lines that it does not understand.
   void decode(std::string_view text);
   std::string encode() const;
+  /// The rule depends on `events`, so call it after those have changed too.
+  void set_policy(statemachine::kv::EvictionPolicy policy);
 
   /// Returns null if there is no such user.
   std::shared_ptr<const User> find_user(std::string_view name) const;
@@ -39,6 +46,9 @@ struct ClusterSettings {
   std::uint64_t version = 0;
   statemachine::kv::redis::EventMask events = 0;
   Users users{};
+  statemachine::kv::EvictionRule eviction{};
+  /// The policy in the proxies' files. It tells an edited file from one that CONFIG SET overrides.
+  statemachine::kv::EvictionPolicy configured_policy{};
 };
 
 }  // namespace annulus::proxy

@@ -48,7 +48,9 @@ void warn_of_unused_password(const ClusterSettings& settings, const std::string&
 
 void set_events_of(ThreadState& thread, std::uint16_t feature_level) {
   thread.feature_level = feature_level;
-  thread.events = redis::effective_events(thread.shared.cluster_settings->events);
+  thread.eviction = thread.shared.cluster_settings->eviction;
+  const redis::EventMask impossible = thread.eviction.evicts() ? 0 : redis::kEvictedEvents;
+  thread.events = redis::effective_events(thread.shared.cluster_settings->events & ~impossible);
   if (thread.events != 0 && feature_level >= kv::kOutputsLevel) {
     thread.events |= redis::kAsOutputs;
   } else if (thread.partitions > 1) {
@@ -191,6 +193,7 @@ void SettingsSync::take_writing(const statemachine::Completion& completion, Nano
     return;
   }
   install(head.version, text_sent_, now);
+  if (changes_.front().connection == nullptr) return finish_change();
   step_ = Step::kSpreading;
   spread_at_ = now + (version_sent_ == 0 ? kFirstChangeTime : kHintTime);
 }
@@ -227,6 +230,27 @@ void SettingsSync::install(std::uint64_t version, std::string_view text, Nanos n
   if (state_.is_first() && version != 0 && !std::exchange(is_listening_, true)) {
     client_.listen(settings_topic());
   }
+  if (!has_applied_policy_) apply_configured_policy(now);
+}
+
+/// If the change fails, the next reading tries again.
+void SettingsSync::apply_configured_policy(Nanos now) {
+  const kv::EvictionPolicy policy = state_.options.eviction_policy;
+  has_applied_policy_ = policy == state_.shared.cluster_settings->configured_policy;
+  if (has_applied_policy_ || !changes_.empty()) return;
+  if (feature_level_ < kv::kEvictionLevel) {
+    if (std::exchange(has_warned_of_level_, true)) return;
+    std::fputs(
+        "warning: maxmemory_policy has no effect below feature level 4: run `annulus cluster "
+        "upgrade` once all nodes have this release\n",
+        stderr);
+    return;
+  }
+  const auto edit = [policy](ClusterSettings& settings) {
+    if (std::exchange(settings.configured_policy, policy) != policy) settings.set_policy(policy);
+    return Outcome{};
+  };
+  changes_.push_back({.ends_at = now + state_.options.deadline, .is_covered = true, .edit = edit});
 }
 
 void SettingsSync::resume_reader() {
@@ -245,7 +269,7 @@ void SettingsSync::finish_change(std::string_view error) {
     change.reply.clear();
     StringWriter(change.reply, false).error(error);
   }
-  if (change.connection->id == change.connection_id) {
+  if (change.connection != nullptr && change.connection->id == change.connection_id) {
     if (!change.is_muted) replies_.send(*change.connection, change.reply);
     connections_.resume(*change.connection);
   }

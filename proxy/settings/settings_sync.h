@@ -56,8 +56,8 @@ class SettingsSync {
  private:
   enum class Step : std::uint8_t { kIdle, kReading, kWriting, kSpreading };
   struct Waiter {
-    Connection* connection = nullptr;
-    std::uint64_t connection_id = 0;  // The connection is gone if its id has changed.
+    Connection* connection = nullptr;  // It is null for a change of the proxy's own.
+    std::uint64_t connection_id = 0;   // The connection is gone if its id has changed.
     Nanos ends_at = 0;
     bool is_covered = false;  // A reading was sent after it had come.
     bool is_muted = false;
@@ -74,6 +74,7 @@ class SettingsSync {
   void take_reading(const statemachine::Completion& completion, Nanos now);
   void take_writing(const statemachine::Completion& completion, Nanos now);
   void install(std::uint64_t version, std::string_view text, Nanos now);
+  void apply_configured_policy(Nanos now);
   void resume_reader();
   void finish_change(std::string_view error = {});
 
@@ -92,6 +93,8 @@ class SettingsSync {
   std::uint16_t feature_level_ = 0;
   bool is_listening_ = false;
   bool is_hinted_ = false;
+  bool has_applied_policy_ = !state_.is_first();
+  bool has_warned_of_level_ = false;
 };
 
 }  // namespace annulus::proxy

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "services/kv/eviction/victims.h"
 #include "services/kv/kv_description.h"
 #include "services/kv/kv_growth.h"
 #include "services/kv/native/operation_table.h"
@@ -183,7 +184,30 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
 
 bool KvService::has_room_for(std::span<const AtomicCommand> group,
                              std::uint16_t feature_level) const {
-  return group_fits(table_, total_weight(), held_, options_.service, group, feature_level);
+  return group_fits(table_, total_weight(), held_, options_.service, group, feature_level,
+                    owners_[0]->owner().overdraft);
+}
+
+void KvService::begin_overdraft() {
+  overdraft_.begin(total_weight());
+  owners_[0]->owner().overdraft = &overdraft_;
+}
+
+bool KvService::make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) {
+  owners_[0]->owner().overdraft = nullptr;
+  return overdraft_.make_repayment(total_weight(), write, body);
+}
+
+/// The margin shrinks when keys without a TTL have taken nearly all of the store.
+bool KvService::can_free_space() const {
+  if (covers_all_keys(table_.clocks().main().eviction.policy())) return true;
+  if (!allows_overdraft() || table_.limit() - total_weight() < eviction_margin(table_) / 4) {
+    return false;
+  }
+  for (std::uint32_t c = held_.first; c < kKeyClasses; ++c) {
+    if (evictable_count(table_, c) != 0) return true;
+  }
+  return false;
 }
 
 void KvService::execute_owned(std::uint32_t owner, std::span<const Command> commands,

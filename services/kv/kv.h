@@ -8,6 +8,7 @@
 #include <span>
 #include <vector>
 
+#include "services/kv/eviction/overdraft.h"
 #include "services/kv/kv_executor.h"
 #include "services/kv/table/kv_class_storage.h"
 #include "services/kv/table/kv_garbage.h"
@@ -88,6 +89,10 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   }
   bool has_room_for(std::span<const AtomicCommand> group,
                     std::uint16_t feature_level) const override;
+  bool allows_overdraft() const override { return table_.clocks().main().eviction.evicts(); }
+  void begin_overdraft() override;
+  bool make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) override;
+  bool can_free_space() const override;
 
   OnDemandState* on_demand() override { return this; }
   bool by_class() const override { return false; }
@@ -143,6 +148,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   KvTable table_;
   redis::lua::ScriptCopies script_copies_{table_.directory()};
   KeyClasses held_;
+  Overdraft overdraft_{table_, options_.service};
   std::vector<std::unique_ptr<KvExecutor>> owners_;
   KvClassStorage class_storage_{table_, held_, owners_};
   redis::HubReceiver hub_receiver_{table_, held_};

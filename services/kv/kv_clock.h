@@ -7,6 +7,7 @@
 #include <cstdint>
 
 #include "dataplane/hash.h"
+#include "services/kv/eviction/eviction_rule.h"
 #include "services/kv/table/kv_segment.h"
 #include "statemachine/segment.h"
 
@@ -23,6 +24,7 @@ struct alignas(64) KvClassClock {
   std::uint64_t watched_since = 0;  // when changes began to be counted, last; never the same twice
   std::uint64_t watched_until = 0;  // 0: they are not counted now
   std::int64_t offset = 0;          // `now` minus calendar time; see KvOp::kSetOffset
+  EvictionRule eviction{};  // It is set like `offset`, but stored apart from the KvStoredClock.
   bool operator==(const KvClassClock&) const = default;
 };
 
@@ -38,8 +40,9 @@ struct KvStoredClock {
     return {clock.now, clock.turns, clock.watched_since, clock.watched_until,
             static_cast<std::uint64_t>(clock.offset)};
   }
-  KvClassClock get() const {
-    return {now, turns, watched_since, watched_until, static_cast<std::int64_t>(offset.get())};
+  KvClassClock get(EvictionRule eviction) const {
+    return {now,     turns, watched_since, watched_until, static_cast<std::int64_t>(offset.get()),
+            eviction};
   }
   ContentHash hash() const {
     const Bytes all = std::as_bytes(std::span{this, 1});
@@ -66,7 +69,7 @@ struct alignas(64) KvSharedCounts {
 struct alignas(64) KvClock {
   SegmentHeader common;
   KvSegmentKind kind;
-  u32le zero;
+  u32le eviction;  // the bits of an EvictionRule
   KvStoredClock stored;
 
   KvSharedCounts* shared_counts() { return reinterpret_cast<KvSharedCounts*>(this + 1); }
@@ -76,8 +79,8 @@ struct alignas(64) KvClock {
   }
   /// Whether foreign bytes are a valid clock segment.
   bool sound() const {
-    return common.used_bytes == bytes() && common.key_class == kClockClass && zero == 0 &&
-           stored.sound();
+    return common.used_bytes == bytes() && common.key_class == kClockClass &&
+           EvictionRule{eviction}.is_valid() && stored.sound();
   }
 };
 static_assert(sizeof(KvClock) == 128 &&

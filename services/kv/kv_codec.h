@@ -97,6 +97,10 @@ enum class KvOp : std::uint8_t {
                     // for 30 minutes at least, unless 4,094 others of its key class follow it
   kReadClock = 37,  // KvStatus with only `time`, `offset` and `replica_time`. The key just selects
                     // the key class that answers, so a loading replica needs no other class
+  // Proxies send these three from feature level 4 on; see eviction/eviction_protocol.h.
+  kSetEviction = 52,
+  kSurvey = 53,
+  kEvict = 54,
 };
 constexpr std::int64_t kAllKeys = INT64_MAX;
 constexpr std::int64_t kMoreExpired = std::int64_t{1} << 62;
@@ -227,7 +231,8 @@ constexpr bool has_pairs(KvOp op) { return op == KvOp::kPutMany || op == KvOp::k
 constexpr bool has_key(KvOp op) {
   return !has_items(op) && op != KvOp::kCount && op != KvOp::kClear && op != KvOp::kTime &&
          op != KvOp::kScan && op != KvOp::kCountExpiring && op != KvOp::kStatus &&
-         op != KvOp::kSetOffset;
+         op != KvOp::kSetOffset && op != KvOp::kSetEviction && op != KvOp::kSurvey &&
+         op != KvOp::kEvict;
 }
 
 /// Changes nothing: set CommandFlag kReadOnly in the command's header.
@@ -240,6 +245,7 @@ constexpr bool read_only(KvOp op) {
     case KvOp::kReadMany:
     case KvOp::kCount:
     case KvOp::kCountExpiring:
+    case KvOp::kSurvey:
     case KvOp::kStatus:
     case KvOp::kReadClock:
     case KvOp::kExpiry:
@@ -270,6 +276,8 @@ constexpr std::uint32_t argument_count(KvOp op) {
     case KvOp::kWriteRange:
     case KvOp::kTime:
     case KvOp::kSetOffset:
+    case KvOp::kSetEviction:
+    case KvOp::kSurvey:
     case KvOp::kExpiry:
     case KvOp::kReadBit:
       return 1;

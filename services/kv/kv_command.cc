@@ -89,7 +89,7 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
   const auto& head = *reinterpret_cast<const KvHead*>(body.data());
   const native::OperationInfo& info = native::kOperations[head.op];
   const auto both = [&head](int flags) { return (head.flags & flags) == flags; };
-  if (!info.is_known() || (head.wide & ~kEventBits) > 1 ||
+  if (!info.is_known() || (has_use_mark(body) && !read_only(info.op)) ||
       (head.flags & ~(info.flags | kUsesHeadroom)) != 0 || both(kNotExists | kExists) ||
       both(kLater | kSooner)) {
     return CommandStatus::kMalformed;

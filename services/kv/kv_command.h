@@ -35,6 +35,12 @@ constexpr std::uint16_t kOutputsLevel = 4;
 constexpr std::uint16_t kFenceLevel = 4;
 /// The bits of KvHead::wide that hold the wanted events; see redis/notifications/events.h.
 constexpr std::uint8_t kEventBits = 0xfc;
+/// From kEvictionLevel on, a read may have this bit in KvHead::wide. A kExist counts as a use of
+/// its keys only with it, and other reads only without it.
+constexpr std::uint8_t kUseMark = 2;
+inline bool has_use_mark(Bytes valid_body) {
+  return (reinterpret_cast<const KvHead*>(valid_body.data())->wide & kUseMark) != 0;
+}
 
 /// A checked command. Its spans refer to the body.
 struct KvCommand {

@@ -38,6 +38,9 @@ std::string describe_operation(std::uint8_t op) {
       return "FLUSHALL or FLUSHDB";
     case KvOp::kCountBits:
       return "BITCOUNT";
+    case KvOp::kSurvey:
+    case KvOp::kEvict:
+      return "eviction";
     default:
       return "key-value operation " + std::to_string(op);
   }

@@ -34,6 +34,10 @@ inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged
     return stage_redis(body, staged);
   } else {
     staged.status = decode(body, staged.command, value_bytes_max_at(owner_.feature_level));
+    if (owner_.feature_level < kEvictionLevel && staged.status != CommandStatus::kMalformed &&
+        has_use_mark(body)) {
+      staged.status = CommandStatus::kMalformed;
+    }
     if (!holds_all_classes && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
       staged.status = CommandStatus::kOtherPartition;
     }
@@ -73,8 +77,10 @@ inline bool KvExecutor::needs_events(const Staged& staged) const {
   events.publish_all();
 }
 
-inline void KvExecutor::execute_staged(Staged& staged, const CommandHeader* header,
-                                       Replies& replies, std::int64_t weight_max) {
+[[gnu::always_inline]] inline void KvExecutor::execute_staged(Staged& staged,
+                                                              const CommandHeader* header,
+                                                              Replies& replies,
+                                                              std::int64_t weight_max) {
   if (staged.status != CommandStatus::kOk) {
     if (staged.redis == nullptr) return replies.done(staged.status);
     redis_.execute(*staged.redis, staged.single_key ? &staged.probe : nullptr, context_.held,
@@ -92,6 +98,24 @@ inline void KvExecutor::execute_staged(Staged& staged, const CommandHeader* head
     return replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
   }
   native::execute(context_, staged.command, staged.probe, header, replies);
+}
+
+[[gnu::noinline]] void KvExecutor::prepare_recording(std::span<const Staged> all) {
+  context_.uses.read_clock();
+  for (const Staged& staged : all) {
+    if (!staged.single_key || staged.probe.segment == nullptr) continue;
+    table_.index().uses().prefetch(*staged.probe.segment, staged.probe.home);
+  }
+}
+
+[[gnu::noinline]] void KvExecutor::execute_and_record(Staged& staged, const Command& command,
+                                                      Replies& replies, std::int64_t weight_max) {
+  context_.uses.begin_command(command);
+  execute_staged(staged, command.header, replies, weight_max);
+  if (staged.status == CommandStatus::kOk) {
+    context_.uses.note_native(staged.command, staged.probe.hash, context_.classes);
+  }
+  context_.uses.end_command();
 }
 
 void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
@@ -119,6 +143,8 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       KvIndex::prefetch_entry(staged_[i].probe,
                               entry_bytes(command.key.size(), command.value.size(), 0));
     }
+    const bool records_uses = table_.index().uses().is_on();
+    if (records_uses) prepare_recording({staged_.data(), size});
     const std::uint64_t version = owner_.version;
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
@@ -130,7 +156,11 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       const std::uint64_t time = reader_time(header);
       if (time != 0) KvClocks::earliest_live_expiry = ~std::uint64_t{0};
       if (outputs != nullptr) outputs->begin_command(commands[begin + i].body);
-      execute_staged(staged, header, replies, weight_max);
+      if (records_uses) [[unlikely]] {
+        execute_and_record(staged, commands[begin + i], replies, weight_max);
+      } else {
+        execute_staged(staged, header, replies, weight_max);
+      }
       if (time != 0 && KvClocks::earliest_live_expiry <= time)
         replies.set_last_status(kClockBehind);
     }

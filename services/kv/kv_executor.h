@@ -79,6 +79,9 @@ class alignas(64) KvExecutor {
   void stage_redis(Bytes body, Staged& staged);
   void execute_staged(Staged& staged, const CommandHeader* header, Replies& replies,
                       std::int64_t weight_max);
+  void prepare_recording(std::span<const Staged> all);
+  void execute_and_record(Staged& staged, const Command& command, Replies& replies,
+                          std::int64_t weight_max);
   bool needs_events(const Staged& staged) const;
   void execute_with_events(const Staged& staged, const CommandHeader* header, Replies& replies);
   bool holds_all(const KvCommand& command) const;

@@ -5,6 +5,7 @@
 #include <string_view>
 #include <vector>
 
+#include "services/kv/eviction/overdraft.h"
 #include "services/kv/kv_command.h"
 #include "services/kv/kv_decimal.h"
 #include "services/redis/body.h"
@@ -138,7 +139,7 @@ RedisNeeds redis_needs_of(std::uint8_t service, std::span<const AtomicCommand> g
 
 bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& held,
                 std::uint8_t service, std::span<const AtomicCommand> group,
-                std::uint16_t feature_level) {
+                std::uint16_t feature_level, Overdraft* overdraft) {
   const std::uint32_t value_bytes_max = value_bytes_max_at(feature_level);
   const RedisNeeds redis = redis_needs_of(service, group, feature_level);
   const auto for_each_growing = [&](const auto& visit) {
@@ -169,7 +170,9 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
   // This allocates, but only close to the limit or for groups with very large commands.
   GrowthBound bound(table, held, value_bytes_max);
   for_each_growing([&](const KvCommand& command, auto) { bound.add(command); });
-  return fits(bound.bytes() + redis.growth);
+  const std::int64_t bounded = bound.bytes() + redis.growth;
+  return fits(bounded) ||
+         (overdraft != nullptr && overdraft->allows(weight + bounded + redis.events));
 }
 
 }  // namespace annulus::statemachine::kv

@@ -9,9 +9,10 @@
 namespace annulus::statemachine::kv {
 
 /// True if no command of `group` for this table can be refused for lack of memory. `weight` is
-/// that of the present state, and keys outside `held` belong to other partitions.
+/// that of the present state, and keys outside `held` belong to other partitions. `overdraft` may
+/// be null.
 bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& held,
                 std::uint8_t service, std::span<const AtomicCommand> group,
-                std::uint16_t feature_level);
+                std::uint16_t feature_level, Overdraft* overdraft);
 
 }  // namespace annulus::statemachine::kv

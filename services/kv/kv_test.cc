@@ -208,8 +208,10 @@ TEST_F(KvTest, MalformedBodiesAreRefused) {
     }
     EXPECT_EQ(run(body + "x").status, CommandStatus::kMalformed);
     std::string bad = body;
-    bad[3] = 2;  // neither narrow nor wide
-    EXPECT_EQ(run(bad).status, CommandStatus::kMalformed);
+    bad[3] = kUseMark;  // Only reads may have it, and only from its feature level on.
+    ServiceHarness harness;
+    if (read_only(static_cast<KvOp>(body[0]))) harness.set_feature_level(kEvictionLevel - 1);
+    EXPECT_EQ(harness.run(service_, bad).status, CommandStatus::kMalformed);
   }
   for (const int op : {0, 17, 255}) {
     std::string body = put_body("k", "v");

@@ -74,7 +74,7 @@ void ParsedBody::parse(Bytes body) {
 /// Takes the permissions off the arguments. Returns false if the body is malformed.
 [[gnu::noinline]] bool ParsedBody::accept_settings() {
   if ((head().flags & kRestricted) != 0) arguments_ = arguments_.first(arguments_.size() - 1);
-  if (!has_events()) return head().event_classes == 0 && !has_outputs();
+  if (!has_events()) return head().event_classes <= BodyHead::kNoUse && !has_outputs();
   const CommandInfo* const command = find_command(arguments_);
   return command != nullptr && command->has(kWrites);
 }

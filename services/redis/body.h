@@ -40,10 +40,14 @@ enum BodyFlag : std::uint8_t {
 constexpr std::uint16_t kSettingsLevel = 3;
 
 struct BodyHead {
+  /// From kEvictionLevel on, a read that does not count as a use has this for its `event_classes`.
+  static constexpr std::uint8_t kNoUse = 1;
+  bool is_no_use() const { return event_classes == kNoUse && (flags & kNotifies) == 0; }
+
   std::uint8_t op = kRedisOp;
   std::uint8_t flags = 0;
   std::uint8_t database = 0;
-  std::uint8_t event_classes = 0;  // It is 0 without kNotifies.
+  std::uint8_t event_classes = 0;  // It is 0 or kNoUse without kNotifies.
   u32le seed{};
   u64le time{};  // on the ordered clock; see KvOp
 };

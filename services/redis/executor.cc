@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "services/kv/eviction/overdraft.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/work_meter.h"
 #include "services/redis/notifications/key_events.h"
@@ -24,6 +25,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
     return replies.done(CommandStatus::kMalformed);
   }
   const BodyHead& head = parsed.head();
+  if (level < kEvictionLevel && head.is_no_use()) return replies.done(CommandStatus::kMalformed);
   if (probe != nullptr) [[likely]] {
     const std::uint32_t key_class = class_of(probe->hash);
     keys_.begin(ClassSet().set(key_class), key_class, head.database, head.time);
@@ -109,6 +111,7 @@ bool Executor::accepts_keys(Call& call) {
 void Executor::run(Call& call, std::uint32_t growth) {
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
   outer_->has_events() ? call_and_notify(call) : call_function(call);
+  if (uses_.is_recording()) uses_.note_redis(call, outer_->command());
   if (garbage_weight(table_) != 0) reclaim_what_was_added();
 }
 
@@ -176,8 +179,9 @@ bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
                               static_cast<std::int64_t>(bytes);
   if (wanted > declared_weight_max_ || guess_.escape_above(wanted)) return false;
   if (weight_max_ == KvTable::kNoLimit ||
-      wanted <=
-          (command.may_use_headroom(feature_level()) ? with_headroom(weight_max_) : weight_max_)) {
+      may_grow_to(
+          owner_, wanted,
+          command.may_use_headroom(feature_level()) ? with_headroom(weight_max_) : weight_max_)) {
     return true;
   }
   ++owner_.refusals;

@@ -26,6 +26,7 @@ class Executor {
   Executor(native::Context& context, UndoLog& undo, lua::ScriptCopies& script_copies)
       : table_(context.table),
         owner_(context.owner),
+        uses_(context.uses),
         keys_(table_, owner_),
         native_(context),
         savepoint_(owner_, undo),
@@ -49,6 +50,7 @@ class Executor {
   lua::ScriptCopies& script_copies() {
     return guess_.is_active() || weight_max_ != KvTable::kNoLimit ? script_copies_ : own_copies_;
   }
+  UseRecorder& uses() { return uses_; }
   Savepoint& savepoint() { return savepoint_; }
 
   /// See ParsedBody::permissions().
@@ -85,6 +87,7 @@ class Executor {
 
   KvTable& table_;
   KvTable::Owner& owner_;
+  UseRecorder& uses_;
   Keyspace keys_;
   NativeRunner native_;
   KvJournal journal_;

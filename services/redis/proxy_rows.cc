@@ -133,7 +133,7 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
      {"client|no-evict", 3, kAdmin, kNoKeys, nullptr, "7.0.0", "connection",
      "Keep this connection open while its replies are unread"}),
     in_proxy(Id::kClientNoTouch, {"client|no-touch", 3, 0, kNoKeys, nullptr, "7.2.0", "connection",
-     "Do nothing; accepted for compatibility"}),
+     "Keep the reads of this connection from counting for eviction"}),
     in_proxy(Id::kClientReply,
      {"client|reply", 3, kNotInMulti, kNoKeys, nullptr, "3.2.0", "connection",
      "Turn this connection's replies on or off"}),

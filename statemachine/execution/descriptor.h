@@ -123,6 +123,7 @@ struct alignas(64) Descriptor {
   bool replying = false;  // Otherwise reads are skipped, and answers are only cached.
   /// The first worker executes all of it, with the services' own checks of the memory limit.
   bool exclusive = false;
+  bool is_uncharged = false;  // No memory is set aside for it, so it is exclusive.
   std::uint32_t ownership_version = 0;
   Cut* cut = nullptr;    // records its writes; null if none does
   Cut* seals = nullptr;  // If it is not null, this cut ends here, and there are no commands.
@@ -149,7 +150,6 @@ struct alignas(64) Descriptor {
   GuessCounts guesses;
   AtomicCommand wait_cause{};     // the command to blame if the descriptor becomes exclusive
   std::uint64_t outputs_end = 0;  // It follows the last earlier position that may have outputs.
-  bool is_uncharged = false;      // No memory is set aside for it, so it is exclusive.
   bool is_ordered = false;
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value

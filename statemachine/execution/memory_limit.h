@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <span>
+#include <vector>
 
 #include "statemachine/batch.h"
 
@@ -28,6 +29,24 @@ class MemoryLimit {
   /// answer may err towards false, but it depends on the replicated state only.
   virtual bool has_room_for(std::span<const AtomicCommand> group,
                             std::uint16_t feature_level) const = 0;
+
+  // A service that may drop some of its state, as a cache does, can let a write pass the limit and
+  // free the memory right after it. Replicas differ in which commands they enclose in these calls,
+  // but all enclose those whose declared growth does not fit.
+
+  /// Only a command that spans key classes may change the answer.
+  virtual bool allows_overdraft() const { return false; }
+  /// The next command or atomic group may pass the limit.
+  virtual void begin_overdraft() {}
+  /// Is called after that command, whose parts are `write`, until it returns false. Otherwise it
+  /// has replaced `body` with a write that lowers used_bytes(), which the engine executes and
+  /// records.
+  virtual bool make_repayment(std::span<const AtomicCommand> /*write*/,
+                              std::vector<std::byte>& /*body*/) {
+    return false;
+  }
+  /// Whether it has enough state that it may drop, so that being full is no reason for an alarm.
+  virtual bool can_free_space() const { return false; }
 };
 
 /// Ends the process with a message that says which setting to raise, and to what.

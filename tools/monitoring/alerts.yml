@@ -162,7 +162,7 @@ groups:
           summary: "{{ $labels.node }} of {{ $labels.job }} holds other commands than an acceptor"
       - alert: AnnulusStoreNearlyFull
         expr: >
-          annulus_kv_used_bytes / annulus_kv_limit_bytes > 0.9
+          (annulus_kv_used_bytes / annulus_kv_limit_bytes > 0.9 unless annulus_kv_can_evict == 1)
             or annulus_btree_used_bytes / annulus_btree_limit_bytes > 0.9
         for: 1m
         labels: {severity: warning}

@@ -52,4 +52,9 @@ void scan(const Operation& op);
 void merge_counts(const Merge& merge);
 void merge_keys(const Merge& merge);
 
+// eviction/eviction_operations.cc
+void set_eviction(const Operation& op);
+void survey(const Operation& op);
+void evict(const Operation& op);
+
 }  // namespace annulus::statemachine::kv::native

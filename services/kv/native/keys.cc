@@ -3,6 +3,7 @@
 #include <array>
 #include <cstring>
 
+#include "services/kv/eviction/overdraft.h"
 #include "services/kv/native/families.h"
 #include "services/redis/field_expiry/expired_fields.h"
 
@@ -110,7 +111,7 @@ void put_many(const Operation& op) {
     if (any) return op.done(CommandStatus::kRefused);
   }
   // As if all were new: a command is executed whole or not at all.
-  if (op.owner.weight + growth_of(op.command) > op.owner.weight_max) {
+  if (!may_grow_to(op.owner, op.owner.weight + growth_of(op.command), op.owner.weight_max)) {
     ++op.owner.refusals;
     return op.done(CommandStatus::kNoSpace);
   }

@@ -8,14 +8,10 @@
 #include <optional>
 #include <span>
 
+#include "services/kv/eviction/use_recorder.h"
 #include "services/kv/kv_answers.h"
 #include "services/kv/kv_command.h"
 #include "services/kv/table/kv_table.h"
-
-namespace annulus::statemachine::kv {
-/// Returns the calendar time of this machine in ms since 1970.
-using MachineClock = std::uint64_t (*)();
-}  // namespace annulus::statemachine::kv
 
 namespace annulus::statemachine::kv::native {
 
@@ -39,6 +35,7 @@ class Context {  // NOLINT(cppcoreguidelines-pro-type-member-init): only what wa
   KeyClasses held;                 // by this replica
   KeyClasses classes;              // Operations ignore the keys outside these held classes.
   std::optional<KeyClasses> part;  // The worker's classes, if several divide the operation.
+  UseRecorder uses{table, owner, clock};
 
  private:
   std::unique_ptr<std::byte[]> long_scratch_;

@@ -85,6 +85,12 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kWatchKeys, kNoInverse, 0, read_versions},
     {KvOp::kUnchanged, 0, kByValue, check_versions, 0, nullptr, take_first_answer},
 
+    {KvOp::kSetEviction, kDivides | kNoInverse, 0, set_eviction, 0, nullptr, take_first_answer},
+    {KvOp::kSurvey, kHasOffset, kLeaveRoomForEvents | kHeadOnly, survey, 0, nullptr,
+     take_first_answer},
+    {KvOp::kEvict, kHasValue | kHasExpected | kDivides | kNoInverse, 0, evict, 0, nullptr,
+     take_first_answer},
+
     {KvOp::kCount, kHasScope | kDivides, 0, count, 0, nullptr, merge_counts},
     {KvOp::kCountExpiring, kDivides, 0, count_expiring, 0, nullptr, merge_counts},
     {KvOp::kClear, kHasScope | kDivides | kNoInverse, 0, clear, 0, nullptr, take_first_answer},

@@ -1,4 +1,5 @@
 #include "services/kv/table/kv_class_storage.h"
+#include "services/kv/eviction/victims.h"
 #include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_garbage.h"
@@ -29,6 +30,8 @@ enum class EffectKind : std::uint8_t {
   kSetCounts = 9,          // u32 shared count, u32 exact count, the key
   kTickWithoutSweep = 10,  // the time, as a number
   kTickAndSweep = 11,      // from kOutputsLevel on: the time, as a number above a byte of KvFlags
+  kSetEviction = 16,       // the bits of the rule, as a number
+  kEvict = 17,             // Victims
 };
 static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
 
@@ -58,6 +61,7 @@ class EffectWriter {
   void record_items(const KvCommand& command, EffectKind kind);
   void record_move(const KvCommand& command, CommandStatus status);
   void record_entry(Bytes key);
+  void record_victims(std::span<const Victim> victims);
 
   const KvTable& table_;
   const KeyClasses classes_;
@@ -101,6 +105,10 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status,
           command.first);
     case KvOp::kSetOffset:
       return add_to_all(EffectKind::kSetOffset, command.first);
+    case KvOp::kSetEviction:
+      return add_to_all(EffectKind::kSetEviction, command.first);
+    case KvOp::kEvict:
+      return record_victims(wire_items<Victim>(command.value));
     case KvOp::kClear:
       return record_clear();
     case KvOp::kPutMany:
@@ -165,6 +173,18 @@ void EffectWriter::record_entry(Bytes key) {
   if (!room.empty()) value.copy(0, room);
 }
 
+void EffectWriter::record_victims(std::span<const Victim> victims) {
+  while (!victims.empty()) {
+    const std::uint32_t key_class = class_of(victims[0].locator);
+    std::size_t count = 1;
+    while (count < victims.size() && class_of(victims[count].locator) == key_class) ++count;
+    if (classes_.has(key_class)) {
+      add(key_class, EffectKind::kEvict, {std::as_bytes(victims.first(count))});
+    }
+    victims = victims.subspan(count);
+  }
+}
+
 /// Checks effects and repeats them on one class. A malformed effect changes nothing.
 class EffectApplier {
  public:
@@ -193,7 +213,12 @@ bool EffectApplier::apply(Bytes effect) {
     case EffectKind::kTickWithoutSweep:
     case EffectKind::kTickAndSweep:
     case EffectKind::kSetOffset:
+    case EffectKind::kSetEviction:
       return set_clock(kind, effect);
+    case EffectKind::kEvict:
+      if (effect.size() % sizeof(Victim) != 0) return false;
+      remove_victims(table_, owner_, wire_items<Victim>(effect), class_, 0);
+      return true;
     case EffectKind::kClear: {
       u32le kept = 0;
       take_front(effect, kept);
@@ -235,6 +260,12 @@ bool EffectApplier::set_clock(EffectKind kind, Bytes digits) {
   u64le wire = 0;
   if (digits.size() > sizeof(wire)) return false;
   std::ranges::copy(digits, reinterpret_cast<std::byte*>(&wire));
+  if (kind == EffectKind::kSetEviction) {
+    const EvictionRule rule{static_cast<std::uint32_t>(wire)};
+    if (rule.bits != wire || !rule.is_valid()) return false;
+    table_.clocks().set_eviction(rule, class_);
+    return true;
+  }
   if (kind == EffectKind::kTickAndSweep) {
     if ((wire & 0xffU & ~std::uint64_t{kWatch | kSearch}) != 0) return false;
     table_.advance(wire >> 8U, class_, (wire & kWatch) != 0);
@@ -270,8 +301,8 @@ bool EffectApplier::put(EffectKind kind, Bytes fields) {
 
 }  // namespace
 
-/// The extra bytes are a KvStoredClock, and then the KvSharedCounts if they are valid. A class
-/// whose clock was never set has none.
+/// The extra bytes are a KvStoredClock, then the KvSharedCounts if they are valid, and then the
+/// EvictionRule if there is one. A class whose clock was never set has none.
 ClassSummary KvClassStorage::summarize(std::uint32_t key_class,
                                        std::vector<std::byte>* extra) const {
   ClassSummary summary{
@@ -286,6 +317,7 @@ ClassSummary KvClassStorage::summarize(std::uint32_t key_class,
   };
   append(object_bytes(KvStoredClock::of(clock)));
   if (clock.watched_until != 0) append(object_bytes(table_.clocks().shared_counts(key_class)));
+  if (const u32le rule = clock.eviction.bits; rule != 0) append(object_bytes(rule));
   return summary;
 }
 
@@ -295,13 +327,16 @@ Status KvClassStorage::load_class(std::uint32_t owner, std::uint32_t key_class,
   CHECK(key_class < kKeyClasses);
   KvStoredClock clock{};
   KvSharedCounts counts;
+  u32le rule = 0;
   if (!extra.empty() &&
       (!take_front(extra, clock) || !clock.sound() ||
-       (clock.watched_until != 0 && !take_front(extra, counts)) || !extra.empty())) {
+       (clock.watched_until != 0 && !take_front(extra, counts)) ||
+       (take_front(extra, rule) && !EvictionRule{rule}.is_valid()) || !extra.empty())) {
     return Error{"the clock of key-value class " + std::to_string(key_class) + " is damaged"};
   }
   table_.index().directory().outdate_scripts();
-  return replace_class(table_, owners_[owner]->owner(), key_class, segments, clock.get(), counts);
+  return replace_class(table_, owners_[owner]->owner(), key_class, segments, clock.get({rule}),
+                       counts);
 }
 
 void KvClassStorage::record_effects(std::uint32_t owner, const Command& command,

@@ -16,6 +16,20 @@ void KvClocks::set_offset(std::int64_t offset, const KeyClasses& classes) {
   store(classes);
 }
 
+void KvClocks::set_eviction(EvictionRule rule, const KeyClasses& classes) {
+  for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
+    if (rule.is_newer_than(clocks_[c].eviction)) clocks_[c].eviction = rule;
+  }
+  store(classes);
+}
+
+ContentHash KvClocks::hash() const {
+  ContentHash sum = KvStoredClock::of(main()).hash();
+  const u32le rule = main().eviction.bits;
+  if (rule != 0) sum.add(dataplane::hash_bytes(object_bytes(rule), 3));
+  return sum;
+}
+
 void KvClocks::restart_shared_counts(std::uint32_t key_class) {
   counts_[key_class] = {};
   KvClassClock& clock = clocks_[key_class];
@@ -37,6 +51,7 @@ void KvClocks::store(const KeyClasses& changed) {
     segment_->common.key_class = kClockClass;
     segment_->kind = KvSegmentKind::kClock;
   }
+  segment_->eviction = main().eviction.bits;
   segment_->stored = KvStoredClock::of(main());
   segment_->common.used_bytes = segment_->bytes();
 }
@@ -57,7 +72,7 @@ void KvClocks::adopt(std::optional<SegmentId> id) {
   clocks_.fill({});
   if (!id) return;
   auto& installed = *reinterpret_cast<KvClock*>(segments_.at(*id));
-  clocks_.fill(installed.stored.get());
+  clocks_.fill(installed.stored.get({installed.eviction}));
   if (installed.stored.watched_until != 0) {
     std::copy_n(installed.shared_counts(), kKeyClasses, counts_.begin());
   }

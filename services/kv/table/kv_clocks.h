@@ -36,7 +36,7 @@ class KvClocks {
   /// segment. It must be a class that the replica holds, since only those have their ticks stored.
   void set_main_class(std::uint32_t key_class) { main_class_ = key_class; }
   const KvClassClock& main() const { return clocks_[main_class_]; }
-  ContentHash hash() const { return KvStoredClock::of(main()).hash(); }
+  ContentHash hash() const;
 
   /// Sets a clock to `now`, unless it is later already. With `watch`, the class keeps shared counts
   /// for a while. The caller calls store() afterwards.
@@ -51,6 +51,8 @@ class KvClocks {
   }
   /// Sets how far the clocks of `classes` are ahead of calendar time.
   void set_offset(std::int64_t offset, const KeyClasses& classes);
+  /// A class keeps its own rule if that is newer.
+  void set_eviction(EvictionRule rule, const KeyClasses& classes);
   void load(std::uint32_t key_class, const KvClassClock& clock, const KvSharedCounts& counts);
 
   /// The counts of a class are valid only while its `watched_until` is not 0.

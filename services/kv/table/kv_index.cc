@@ -122,6 +122,7 @@ void KvIndex::compact(std::uint32_t key_class, std::uint32_t index, SlabSize wan
   const SegmentId fresh =
       create(key_class, segment.first_position, segment.last_position, average, kBucketsMax);
   segment.for_each([&](const KvEntry& entry, std::uint16_t tag) { at(fresh).adopt(entry, tag); });
+  uses_.copy(at(id), at(fresh));
   directory_.set(key_class, index, place_of(fresh, at(fresh)));
   segments_.destroy(id);
 }
@@ -150,6 +151,8 @@ void KvIndex::split(std::uint32_t key_class, std::uint32_t index) {
       at(at(left).heap.live < segment.heap.live / 2 ? left : right).adopt(entry, tag);
     });
   }
+  uses_.copy(at(id), at(left));
+  uses_.copy(at(id), at(right));
   directory_.set(key_class, index, place_of(left, at(left)));
   directory_.insert(key_class, index + 1, place_of(right, at(right)));
   segments_.destroy(id);
@@ -192,6 +195,8 @@ bool KvIndex::merge(std::uint32_t key_class, std::uint32_t index) {
   const auto adopt = [&](const KvEntry& entry, std::uint16_t tag) { at(merged).adopt(entry, tag); };
   at(left).for_each(adopt);
   at(right).for_each(adopt);
+  uses_.copy(at(left), at(merged));
+  uses_.copy(at(right), at(merged));
   directory_.erase(key_class, index + 1);
   directory_.set(key_class, index, place_of(merged, at(merged)));
   segments_.destroy(left);

@@ -14,6 +14,7 @@
 #include <span>
 
 #include "dataplane/prefetch.h"
+#include "services/kv/eviction/use_records.h"
 #include "services/kv/table/kv_directory.h"
 #include "services/kv/table/kv_segment_store.h"
 #include "statemachine/storage/segment_changes.h"
@@ -41,6 +42,7 @@ class KvIndex {
 
   KvDirectory& directory() { return directory_; }
   const KvDirectory& directory() const { return directory_; }
+  UseRecords& uses() { return uses_; }
   KvSegment& at(Place place) const { return segments_.get(id_of(place)); }
 
   Probe locate(std::uint64_t hash) const {
@@ -123,6 +125,7 @@ class KvIndex {
 
   KvSegmentStore& segments_;
   KvDirectory directory_;
+  UseRecords uses_{segments_};
 };
 
 }  // namespace annulus::statemachine::kv

@@ -2,6 +2,7 @@
 
 #include <cstring>
 
+#include "services/kv/eviction/overdraft.h"
 #include "services/kv/kv_journal.h"
 #include "services/kv/kv_topics.h"
 #include "services/kv/table/kv_garbage.h"
@@ -140,7 +141,7 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
                              std::int64_t weight, Extension extension) {
   const std::uint32_t class_index = class_of(hash);
   const std::int64_t growth = weight - (present == nullptr ? 0 : entry_weight(*present));
-  if (growth > 0 && owner.weight + growth > owner.weight_max) {
+  if (growth > 0 && !may_grow_to(owner, owner.weight + growth, owner.weight_max)) {
     ++owner.refusals;
     return false;
   }

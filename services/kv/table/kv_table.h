@@ -25,6 +25,7 @@
 namespace annulus::statemachine::kv {
 
 class KvJournal;
+class Overdraft;
 class UndoLog;
 
 struct KvPlacement {
@@ -57,6 +58,7 @@ class KvTable {
     std::int64_t freed_ahead = 0;        // flushed weight that later writes need not free
     std::uint32_t flush_cursor = 0;      // the class in which the freeing of that goes on
     std::int64_t weight_max = kNoLimit;  // store() lets it grow no further
+    Overdraft* overdraft = nullptr;      // If it is set, it may allow more than the limit.
     std::uint64_t refusals = 0;          // by store(), ever
     std::uint64_t item_accesses = 0;     // in collections and scans, for Level2CommandPrice
     KvJournal* journal = nullptr;        // If it is set, store() and remove() record what they do.

@@ -1,7 +1,10 @@
 // OBJECT and MEMORY USAGE: what tools ask about how a key is stored.
 #include <array>
+#include <string>
 
+#include "services/kv/eviction/victims.h"
 #include "services/redis/call.h"
+#include "services/redis/executor.h"
 #include "services/redis/families.h"
 #include "services/redis/keys/key_transfer.h"
 
@@ -47,16 +50,28 @@ void object_refcount(Call& call) {
   if (inspected_entry(call) != nullptr) call.reply().integer(1);
 }
 
-void object_idletime(Call& call) {
-  if (inspected_entry(call) != nullptr) call.reply().integer(0);
+/// Answers OBJECT FREQ or OBJECT IDLETIME. Without a record, the key looks as if it were new.
+void describe_use(Call& call, bool wants_frequency) {
+  const KvEntry* const entry = inspected_entry(call);
+  if (entry == nullptr) return;
+  const KvTable& table = call.keys().table();
+  const std::uint32_t key_class = class_of(table.place_hash(entry->key_span()));
+  if (wants_frequency != is_lfu(policy_of(table, key_class))) {
+    return call.error(
+        std::string("ERR An LFU maxmemory policy is ") +
+        (wants_frequency ? "not selected, access frequency" : "selected, idle time") +
+        " not tracked. Please note that when switching between policies at runtime LRU and LFU "
+        "data will take some time to adjust.");
+  }
+  UseRecorder& uses = call.executor().uses();
+  const UseTime now = uses.now(key_class);
+  const Use use = uses.inspect(entry->key_span()).value_or(Use{.time = now});
+  call.reply().integer(wants_frequency ? use.frequency_at(now)
+                                       : use.idle_at(now) / (1'000 / kUseTimeMs));
 }
 
-void object_freq(Call& call) {
-  if (inspected_entry(call) == nullptr) return;
-  call.error(
-      "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that "
-      "when switching between policies at runtime LRU and LFU data will take some time to adjust.");
-}
+void object_idletime(Call& call) { describe_use(call, false); }
+void object_freq(Call& call) { describe_use(call, true); }
 
 /// The weight is known exactly, so the number of samples is only checked.
 void memory_usage(Call& call) {
@@ -82,9 +97,9 @@ constexpr auto kObjectCommands = std::to_array<CommandInfo>({
     {"object|refcount", 3, kReads | kHidesContent, kInspectedKey, object_refcount, "2.2.3",
      "generic", "Return 1, because keys never share a value"},
     {"object|idletime", 3, kReads | kHidesContent, kInspectedKey, object_idletime, "2.2.3",
-     "generic", "Return 0, because accesses are not tracked"},
+     "generic", "Return the seconds since a key was last used"},
     {"object|freq", 3, kReads | kHidesContent, kInspectedKey, object_freq, "4.0.0", "generic",
-     "Fail, because accesses are not tracked"},
+     "Return how often a key is used, on a logarithmic scale"},
     {"memory", -2, 0, kNoKeys, nullptr, "4.0.0", "server",
      "Describe the use of memory"},
     {"memory|usage", -3, kReads | kHidesContent, kInspectedKey, memory_usage, "4.0.0", "server",

@@ -227,7 +227,7 @@ struct RestoreOptions {
   bool replaces = false;
   bool is_absolute = false;
 
-  /// IDLETIME and FREQ are only checked, because nothing is evicted.
+  /// IDLETIME and FREQ are only checked. For eviction, a restored key is a new one.
   bool parse(Call& call) {
     std::int64_t idle_time = -1;
     std::int64_t frequency = -1;

@@ -61,7 +61,7 @@ std::string describe_events(EventMask events) {
 }
 
 EventMask effective_events(EventMask events) {
-  const EventMask classes = events & (kClassesInHead | kNewKeyEvents);
+  const EventMask classes = events & (kClassesInHead | kNewKeyEvents | kEvictedEvents);
   return classes != 0 && (events & kChannels) != 0 ? classes | (events & kChannels) : 0;
 }
 

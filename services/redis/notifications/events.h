@@ -29,9 +29,8 @@ enum EventFlag : EventMask {
   kKeyspaceChannels = 1U << 8U,  // __keyspace@0__:key, with the event as the message
   kKeyeventChannels = 1U << 9U,  // __keyevent@0__:event, with the key as the message
   kNewKeyEvents = 1U << 10U,
-  // There is no eviction and there are no modules, so these two never occur.
-  kEvictedEvents = 1U << 11U,
-  kModuleEvents = 1U << 12U,
+  kEvictedEvents = 1U << 11U,  // No head has room for it, so it is part of the EvictionRule.
+  kModuleEvents = 1U << 12U,   // There are no modules, so these never occur.
   /// This is no letter of the setting. Proxies add it from kOutputsLevel on.
   kAsOutputs = 1U << 13U,
 };
@@ -55,9 +54,10 @@ std::string describe_events(EventMask events);
 /// Returns 0 if the setting publishes nothing, because it names no channel or no class of events.
 EventMask effective_events(EventMask events);
 
-/// Whether any event but "expired" is wanted.
+/// Whether any event but "expired" and "evicted" is wanted.
 inline bool wants_changes(EventMask events) {
-  return (events & ~(kExpiredEvents | kKeyspaceChannels | kKeyeventChannels | kAsOutputs)) != 0;
+  return (events & ~(kExpiredEvents | kEvictedEvents | kKeyspaceChannels | kKeyeventChannels |
+                     kAsOutputs)) != 0;
 }
 
 /// Returns whether a command is to be sent with the setting. A message is an output if events are,

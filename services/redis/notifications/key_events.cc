@@ -69,6 +69,12 @@ void output_expired_fields(const KvTable::Owner& owner, EventMask wanted, Bytes 
   }
 }
 
+void output_evicted(const KvTable::Owner& owner, EventMask wanted, Bytes stored_key,
+                    std::uint32_t key_class) {
+  const std::optional<KeyEvents::KeyName> key = name_of_stored_key(stored_key);
+  if (key) output_event(owner, wanted, "evicted", *key, key_class);
+}
+
 bool names_expired_key(Call& call) {
   const KvTable& table = call.keys().table();
   bool has_one = false;

@@ -25,6 +25,9 @@ void output_expired(const KvTable::Owner& owner, EventMask wanted, Bytes stored_
 /// Outputs the wanted events of a hash from which a tick removes fields, or all of them.
 void output_expired_fields(const KvTable::Owner& owner, EventMask wanted, Bytes stored_key,
                            std::uint32_t key_class, bool is_removed);
+/// Outputs the event of an evicted key in the wanted channels.
+void output_evicted(const KvTable::Owner& owner, EventMask wanted, Bytes stored_key,
+                    std::uint32_t key_class);
 /// Whether holds_expired() is true of one of the command's keys.
 bool names_expired_key(Call& call);
 

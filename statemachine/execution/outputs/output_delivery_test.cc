@@ -178,10 +178,13 @@ class EventLoad {
  public:
   static constexpr std::uint64_t kValues = 120;
 
-  explicit EventLoad(std::uint64_t seed) : random_(seed), scripts_(seed) {
+  EventLoad(std::uint64_t seed, kv::EvictionPolicy policy) : random_(seed), scripts_(seed) {
     for (std::uint32_t i = 0; i < 24; ++i) keys_.push_back(key_in_class(i * 11));
     batches_ = {{}, {}, plain_batch({{0, 1, open_body(1'024, 8, true), kSystemService}}, 2)};
     add(subscription_body("__key*"));
+    if (const kv::EvictionRule rule = kv::EvictionRule().changed_to(policy, true); rule.evicts()) {
+      add(to_bytes(kv::body_of({.op = kv::KvOp::kSetEviction, .first = rule.bits})));
+    }
     while (batches_.size() <= kValues) {
       if (batches_.size() == kValues / 2) {
         add(system_body(
@@ -265,7 +268,7 @@ class EventLoad {
 };
 
 /// Pass --gtest_repeat and --gtest_shuffle to try further seeds.
-class SeededOutputsTest : public testing::Test {
+class SeededOutputsTest : public testing::TestWithParam<kv::EvictionPolicy> {
  protected:
   SeededOutputsTest() {
     for (std::uint64_t instance = 1; instance <= EventLoad::kValues; ++instance) {
@@ -308,13 +311,17 @@ class SeededOutputsTest : public testing::Test {
   const std::uint64_t seed_ =
       GTEST_FLAG_GET(shuffle) ? testing::UnitTest::GetInstance()->random_seed() : 1;
   std::mt19937_64 random_{seed_};
-  const EventLoad load_{seed_};
+  const EventLoad load_{seed_, GetParam()};
   Replica sequential_{0};
 };
+INSTANTIATE_TEST_SUITE_P(All, SeededOutputsTest,
+                         testing::Values(kv::EvictionPolicy::kNone,
+                                         kv::EvictionPolicy::kAllKeysLru));
 
-TEST_F(SeededOutputsTest, EveryModeGivesSequentialResults) {
+TEST_P(SeededOutputsTest, EveryModeGivesSequentialResults) {
   if (seed_ == 1) {
-    EXPECT_GT(sequential_.kv().refusals(), 0U) << "the store must fill up";
+    EXPECT_EQ(sequential_.kv().refusals() != 0, GetParam() == kv::EvictionPolicy::kNone)
+        << "the store must fill up, and refuse writes unless it evicts";
   }
   for (const auto& [workers, execution] : std::vector<std::pair<std::uint32_t, std::string>>{
            {1, "ranges"}, {2, "ranges"}, {8, "ranges"}, {4, "graph"}, {4, "bitmap"}}) {
@@ -331,7 +338,7 @@ TEST_F(SeededOutputsTest, EveryModeGivesSequentialResults) {
   }
 }
 
-TEST_F(SeededOutputsTest, WorkersOnThreadsGiveSequentialResults) {
+TEST_P(SeededOutputsTest, WorkersOnThreadsGiveSequentialResults) {
   Replica replica(0, {.workers = 3});
   std::vector<std::jthread> threads;
   for (dataplane::Stage* worker : replica.engine().other_workers()) {
@@ -351,7 +358,7 @@ TEST_F(SeededOutputsTest, WorkersOnThreadsGiveSequentialResults) {
   expect_sequential_results(replica);
 }
 
-TEST_F(SeededOutputsTest, AReplicaReplaysTailsAndExecutesWhileItLoads) {
+TEST_P(SeededOutputsTest, AReplicaReplaysTailsAndExecutesWhileItLoads) {
   constexpr std::uint64_t kImagesAt = 10;
   for (const std::uint64_t root_at : {20, 30, 40, 100}) {
     SCOPED_TRACE(root_at);

@@ -21,15 +21,16 @@ void OutputWriter::select(const Descriptor& descriptor) {
 
 /// Commands, and the parts of a group, lie in the batch in their order.
 std::array<std::uint32_t, 3> OutputWriter::order_of(std::uint32_t rank) const {
+  const std::byte* const body = place_ != nullptr ? place_ : body_;
   const std::span<const std::byte> batch = descriptor_->batch.bytes();
-  if (lies_in(body_, batch)) return {static_cast<std::uint32_t>(body_ - batch.data()), 0, rank};
-  const auto whole = std::ranges::find_if(descriptor_->shared, [this](const SharedCommand& shared) {
-    return lies_in(body_, shared.command.body);
+  if (lies_in(body, batch)) return {static_cast<std::uint32_t>(body - batch.data()), 0, rank};
+  const auto whole = std::ranges::find_if(descriptor_->shared, [body](const SharedCommand& shared) {
+    return lies_in(body, shared.command.body);
   });
   CHECK(whole != descriptor_->shared.end());
   const auto* const header = reinterpret_cast<const std::byte*>(whole->header);
   return {static_cast<std::uint32_t>(header - batch.data()),
-          static_cast<std::uint32_t>(body_ - whole->command.body.data()), rank};
+          static_cast<std::uint32_t>(body - whole->command.body.data()), rank};
 }
 
 void OutputWriter::add(std::uint32_t rank, std::initializer_list<std::string_view> fields) {

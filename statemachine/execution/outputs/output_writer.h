@@ -28,6 +28,9 @@ class OutputWriter {
 
   /// The following outputs belong to the command with this body, as the service was given it.
   void begin_command(std::span<const std::byte> body) { body_ = body.data(); }
+  /// For a command that is in no batch: its outputs are ordered as if its body began at this byte
+  /// of another one. Null ends that.
+  void place_at(const std::byte* byte) { place_ = byte; }
   /// Adds one output, which consists of `fields`. The outputs of a command are delivered by rank,
   /// and then as they were added. If it is divided, different key classes need different ranks.
   void add(std::uint32_t rank, std::initializer_list<std::string_view> fields);
@@ -44,6 +47,7 @@ class OutputWriter {
   const Descriptor* descriptor_ = nullptr;
   OutputBuffer* buffer_ = nullptr;
   const std::byte* body_ = nullptr;
+  const std::byte* place_ = nullptr;
   std::uint8_t service_ = 0;
 };
 

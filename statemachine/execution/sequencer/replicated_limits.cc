@@ -220,6 +220,7 @@ void ReplicatedLimits::publish() {
     each.gauges[LimitGauge::kUsedBytes].set(each.service->used_bytes());
     each.gauges[LimitGauge::kLimitBytes].set(each.limit_bytes);
     each.gauges[LimitGauge::kReservedBytes].set(each.configured_bytes);
+    each.gauges[LimitGauge::kCanFreeSpace].set(each.service->can_free_space() ? 1 : 0);
   }
 }
 

@@ -31,7 +31,13 @@ struct LimitOptions {
   bool logs = true;  // changes are reported on stderr
 };
 
-enum class LimitGauge : std::uint8_t { kUsedBytes, kLimitBytes, kReservedBytes, kCount };
+enum class LimitGauge : std::uint8_t {
+  kUsedBytes,
+  kLimitBytes,
+  kReservedBytes,
+  kCanFreeSpace,
+  kCount
+};
 
 class ReplicatedLimits {
  public:
@@ -90,6 +96,6 @@ class ReplicatedLimits {
 
 template <>
 struct annulus::dataplane::CounterNames<annulus::statemachine::LimitGauge> {
-  static constexpr std::array<const char*, 3> names = {"used_bytes", "limit_bytes",
-                                                       "reserved_bytes"};
+  static constexpr std::array<const char*, 4> names = {"used_bytes", "limit_bytes",
+                                                       "reserved_bytes", "can_free_space"};
 };

@@ -87,9 +87,7 @@ void Executor::add(const Task& task) {
                            task.header->service == service_ && task.verdict == verdict_;
   if (!joins_queue || queued_ == kQueuedMax) flush();
   if (const SharedCommand* const shared = task.shared) {
-    const bool read_only = is_read(*shared->header);
-    return answer(shared->index, *shared->header, shared->home,
-                  caller_.execute(shared->service, shared->command, read_only));
+    return execute_whole(task, shared->service, shared->command, shared->home);
   }
   if (task.verdict == Verdict::kRepeat) return repeat(task);
   if (task.header != nullptr && caller_.router().knows(task.header->service)) {
@@ -100,8 +98,18 @@ void Executor::add(const Task& task) {
     return;
   }
   if (!is_valid(task)) return refuse(task.index);
-  answer(task.index, *task.header, home_of(task.key_class),
-         caller_.execute(kSystemService, task.command(), is_read(*task.header)));
+  execute_whole(task, kSystemService, task.command(), home_of(task.key_class));
+}
+
+/// Executes a shared command or an atomic group. One that has escaped has no memory set aside.
+void Executor::execute_whole(const Task& task, std::uint8_t service, const Command& command,
+                             ClassId home) {
+  const CommandHeader& header = task.shared != nullptr ? *task.shared->header : *task.header;
+  const bool has_escaped = task.shared != nullptr && task.shared->guess == Guess::kExecuted;
+  const bool may_overdraw = (descriptor_->is_uncharged || has_escaped) && overdrafts_.are_allowed();
+  if (may_overdraw) overdrafts_.begin();
+  answer(task.index_in_batch(), header, home, caller_.execute(service, command, is_read(header)));
+  if (may_overdraw) overdrafts_.repay({service, command.body});
 }
 
 /// Without a cached answer nothing is sent: the session's floor has passed the command since.
@@ -163,7 +171,21 @@ void Executor::execute_queued() {
     --count;
     answer(places_[count].index, *commands_[count].header, places_[count].key_class, {});
   }
+  if (descriptor_->is_uncharged && overdrafts_.are_allowed()) [[unlikely]] {
+    return execute_with_overdrafts(count);
+  }
   if (count != 0) answer_queued(caller_.execute(service_, {commands_.data(), count}));
+}
+
+/// Each command is moved to the front of the queue, where answer_queued() looks for it.
+[[gnu::noinline]] void Executor::execute_with_overdrafts(std::uint32_t count) {
+  for (std::uint32_t i = 0; i < count; ++i) {
+    commands_[0] = commands_[i];
+    places_[0] = places_[i];
+    overdrafts_.begin();
+    answer_queued(caller_.execute(service_, {commands_.data(), 1}));
+    overdrafts_.repay({service_, commands_[0].body});
+  }
 }
 
 /// Refuses the queued commands that are not valid, and returns how many are left.

@@ -11,6 +11,7 @@
 
 #include "statemachine/execution/descriptor_reader.h"
 #include "statemachine/execution/execution_context.h"
+#include "statemachine/execution/worker/overdrafts.h"
 #include "statemachine/execution/worker/reply_writer.h"
 #include "statemachine/execution/worker/service_caller.h"
 
@@ -75,7 +76,9 @@ class alignas(64) Executor {
   static constexpr std::uint32_t kQueuedMax = ServiceCaller::kCommandsMax;
 
   void repeat(const Task& task);
+  void execute_whole(const Task& task, std::uint8_t service, const Command& command, ClassId home);
   void execute_queued();
+  void execute_with_overdrafts(std::uint32_t count);
   std::uint32_t drop_invalid(std::uint32_t count);
   void answer_queued(const Replies& replies);
   void answer_one_by_one(const Replies& replies);
@@ -101,6 +104,7 @@ class alignas(64) Executor {
   WorkerCounters& counters_;
   ServiceCaller caller_;
   ReplyWriter writer_;
+  Overdrafts overdrafts_{context_.services, caller_};
   const Descriptor* descriptor_ = nullptr;
   bool replying_ = false;
   std::optional<std::uint64_t> writer_position_;  // of the descriptor whose replies it collects

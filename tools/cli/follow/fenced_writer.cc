@@ -39,6 +39,13 @@ Result<FencedWriter> FencedWriter::connect(std::vector<RedisPortOptions> proxies
   if (!connected && problems.find(": LOADING") == std::string::npos) return Error{problems};
   if (!connected) connected = writer.reconnect(Error{problems});
   if (!connected) return connected.error();
+  const Result<std::string> policy = writer.port_->info_text("memory", "maxmemory_policy");
+  if (!policy) return policy.error();
+  if (*policy != "noeviction") {
+    return Error{"the cluster's maxmemory-policy is " + *policy +
+                 ", so it could lose keys that the source still changes; run CONFIG SET "
+                 "maxmemory-policy noeviction, and set it back after the cut-over"};
+  }
   const Result<std::uint64_t> partitions = writer.port_->info_number("annulus", "partitions");
   if (!partitions) return partitions.error();
   if (*partitions > 1) {

@@ -114,7 +114,7 @@ void find_full_stores(const Figures& figures, Findings& findings) {
   for (const StoreUse& store : store_uses(figures)) {
     const double share =
         static_cast<double>(store.used_bytes) / static_cast<double>(store.limit_bytes);
-    if (share < kStoreNearlyFull) continue;
+    if (share < kStoreNearlyFull || store.can_evict) continue;
     findings.push_back(
         {Level::kProblem, "memory",
          "The store " + store.service + " is " + (share < kStoreFull ? "nearly full" : "full") +
@@ -240,7 +240,8 @@ std::vector<StoreUse> store_uses(const Figures& figures) {
     if (key.name != "limit_bytes" || !key.stage.starts_with(kServiceStage) || limit == 0) continue;
     const StoreUse use{
         key.stage.substr(kServiceStage.size()),
-        static_cast<std::uint64_t>(figures.value({key.node, key.stage, "used_bytes"})), limit};
+        static_cast<std::uint64_t>(figures.value({key.node, key.stage, "used_bytes"})), limit,
+        figures.value({key.node, key.stage, "can_free_space"}) != 0};
     const auto known = std::ranges::find(stores, use.service, &StoreUse::service);
     if (known == stores.end()) {
       stores.push_back(use);

@@ -15,6 +15,7 @@ struct StoreUse {
   std::string service;
   std::uint64_t used_bytes = 0;
   std::uint64_t limit_bytes = 0;  // never 0
+  bool can_evict = false;
 };
 /// Returns the fullest store of each service that has a limit.
 std::vector<StoreUse> store_uses(const Figures& figures);

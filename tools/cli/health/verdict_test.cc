@@ -96,6 +96,15 @@ TEST_F(VerdictTest, AWorkerThatEndsNoTurnIsBusy) {
   EXPECT_EQ(worst().text, "The limit is replica1.worker, which is busy 100 % on CPU 0.");
 }
 
+TEST_F(VerdictTest, AFullStoreIsNoProblemWhileItCanEvict) {
+  const std::string healthy = causes();
+  set("replica1", "service.kv", "limit_bytes", 100);
+  set("replica1", "service.kv", "used_bytes", 94);
+  EXPECT_EQ(worst().cause, "memory");
+  set("replica1", "service.kv", "can_free_space", 1);
+  EXPECT_EQ(causes(), healthy);
+}
+
 TEST_F(VerdictTest, ALimitHidesThoseThatItCauses) {
   set("acceptor1", "coordinator", "link_full", 1'000);
   EXPECT_EQ(causes(), "network");

@@ -118,6 +118,8 @@ constexpr Metric kMetrics[] = {
      "What the key-value store of this replica counts towards its memory limit."},
     {"service.kv", "limit_bytes", "", "kv_limit_bytes", "gauge", 1,
      "The key-value store's memory limit, at which writes are refused."},
+    {"service.kv", "can_free_space", "", "kv_can_evict", "gauge", 1,
+     "1 if the key-value store has enough keys that its eviction policy may remove."},
     {"service.btree", "used_bytes", "", "btree_used_bytes", "gauge", 1,
      "What the B-tree of this replica counts towards its memory limit."},
     {"service.btree", "limit_bytes", "", "btree_limit_bytes", "gauge", 1,

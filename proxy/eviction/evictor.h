@@ -1,0 +1,90 @@
+// Keeps the store below its limit while there is an eviction policy. In each round it surveys a
+// replica, and orders the victims and the reads that this one names. The thread's writes wait once
+// they have used up the last round's allowance, so they do not outrun the eviction. Each thread has
+// one, which also copies a changed policy from the settings to the partitions.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "proxy/cluster/session_pool.h"
+
+namespace annulus::proxy {
+
+class Evictor {
+ public:
+  /// The tags of its commands have this bit.
+  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 56U;
+
+  /// A body of `whole_bytes_max` fits one batch.
+  Evictor(const ThreadState& state, SessionPool& sessions, std::uint32_t whole_bytes_max)
+      : state_(state), sessions_(sessions), whole_bytes_max_(whole_bytes_max) {}
+
+  /// Whether the cluster has ever had a policy. If not, admits() and charge() are not needed.
+  bool is_in_use() const { return state_.eviction.bits != 0; }
+  /// Returns false if a write has to wait. `place` may be that of several partitions.
+  bool admits(std::uint32_t place, std::uint32_t body_bytes, Nanos now);
+  /// An admitted write was sent.
+  void charge(std::uint32_t place, std::uint32_t body_bytes);
+  /// Withdraws the allowances, and begins new rounds.
+  void on_limit_changed();
+
+  void poll(Nanos now) {
+    if (is_in_use()) advance(now);
+  }
+  Nanos deadline(Nanos now) const { return is_in_use() ? earliest_work(now) : kNever; }
+  void on_answer(const statemachine::Completion& completion, Nanos now);
+
+ private:
+  enum class Step : std::uint8_t { kIdle, kSettingRule, kSurveying, kEvicting };
+
+  struct Partition {
+    /// The partitions of a group share their memory, so the first one acts for all.
+    std::uint32_t leader = 0;
+    std::optional<std::uint8_t> group;
+
+    Step step = Step::kIdle;
+    std::deque<std::vector<std::byte>> unsent;
+    std::uint32_t in_flight = 0;
+    bool has_failed = false;   // in this step
+    bool is_outdated = false;  // The rule or the limit has changed during this round.
+    bool needs_rule = false;
+
+    bool is_urgent = false;
+    bool is_busy = false;
+    bool has_writes = false;  // since the last survey
+    /// One more than the thread's commands up to the last survey, or 0 if that has found work.
+    std::uint64_t commands_seen = 0;
+    Nanos surveyed_at = 0;
+    Nanos retry_at = 0;
+
+    std::int64_t allowance_bytes = 0;  // of the last survey
+    std::int64_t credit_bytes = 0;     // that is left
+    std::int64_t waiting_bytes = 0;    // of the largest write that waits
+    std::int64_t surveyed_bytes = 0;   // of the write for which this round makes room
+    Nanos held_since = kNever;
+  };
+
+  bool follow_settings();
+  std::span<Partition> partitions_of(std::uint32_t place);
+  Nanos due_at(std::uint32_t place) const;
+  Nanos earliest_work(Nanos now) const;
+  void advance(Nanos now);
+  void begin_round(std::uint32_t place, Nanos now);
+  void send(std::uint32_t place, Nanos now);
+  bool take_survey(Partition& partition, std::span<const std::byte> answer);
+  void queue_evictions(Partition& partition, std::span<const std::byte> victims,
+                       std::span<const std::byte> uses) const;
+  static void end_round(Partition& partition, Nanos now);
+
+  const ThreadState& state_;
+  SessionPool& sessions_;
+  const std::uint32_t whole_bytes_max_;
+  statemachine::kv::EvictionRule rule_;  // that it has last seen in the settings
+  std::vector<Partition> partitions_;
+};
+
+}  // namespace annulus::proxy

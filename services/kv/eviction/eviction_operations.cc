@@ -1,0 +1,145 @@
+// The native operations of eviction_protocol.h.
+#include <algorithm>
+#include <vector>
+
+#include "services/kv/eviction/victim_sampler.h"
+#include "services/kv/eviction/victims.h"
+#include "services/kv/native/families.h"
+#include "services/redis/pubsub/hub_receiver.h"
+
+namespace annulus::statemachine::kv::native {
+namespace {
+
+/// Several proxies write at a time, and each may use up its allowance before its next survey.
+constexpr std::int64_t kAllowancesPerMargin = 4;
+/// This bounds the victims and the uses of a survey, for which all workers wait.
+constexpr std::size_t kSurveyItemsMax = 8'192;
+
+/// The result is empty for a worker that owns no class of this replica.
+KeyClasses existing_classes(const Operation& op) {
+  return {op.context.classes.first, std::min(op.context.classes.last, kKeyClasses - 1)};
+}
+
+/// Turns the records on or off by the rule, which a restarted replica does only now. Returns
+/// whether there is a policy.
+bool follow_rule(const Operation& op) {
+  const KeyClasses classes = existing_classes(op);
+  if (classes.first > classes.last) return false;
+  const bool evicts = op.table.clocks()[classes.first].eviction.evicts();
+  op.context.uses.read_clock();
+  op.table.index().uses().set_on(evicts, op.context.uses.now(classes.first));
+  return evicts;
+}
+
+EvictionRule oldest_rule(const Operation& op) {
+  const KeyClasses classes = existing_classes(op);
+  EvictionRule oldest = op.table.clocks().main().eviction;
+  for (std::uint32_t c = classes.first; c <= classes.last; ++c) {
+    const EvictionRule rule = op.table.clocks()[c].eviction;
+    if (oldest.is_newer_than(rule)) oldest = rule;
+  }
+  return oldest;
+}
+
+std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, SurveyHead& head) {
+  const KeyClasses classes = existing_classes(op);
+  VictimSampler sampler(op.table, op.context.uses, classes);
+  const VictimSampler::Estimate& estimate = sampler.estimate();
+  op.table.index().uses().adapt_sharing_period(estimate.mean_idle);
+
+  const std::int64_t limit = op.table.limit();
+  const std::int64_t used = op.table.directory().total_weight(classes);
+  const std::int64_t margin = eviction_margin(op.table);
+  // A restarted replica lets the others, which know the keys better, name victims first.
+  std::int64_t wanted_free = estimate.lacks_records ? margin / 2 : margin;
+  if ((op.command.flags & kLeaveRoomForEvents) != 0) {
+    wanted_free += static_cast<std::int64_t>(redis::HubReceiver(op.table, classes).reserve_bytes());
+  }
+  // If keys without a TTL fill nearly all of the store, the others must keep some of the rest.
+  const std::int64_t usable = covers_all_keys(policy_of(op.table, classes.first))
+                                  ? limit
+                                  : limit - used + estimate.keys * estimate.mean_weight;
+  const std::int64_t waiting = std::min<std::int64_t>(op.command.first, UINT32_MAX);
+  const std::int64_t fitting = waiting <= usable ? waiting : 0;
+  wanted_free = fitting + std::clamp<std::int64_t>((usable - fitting) / 3, 0, wanted_free);
+
+  // All proxies see a large excess at the same time, so each takes only a part of it.
+  std::int64_t excess = used + wanted_free - limit;
+  std::vector<Victim> victims;
+  excess -= sampler.choose(std::min(excess, std::max(margin, excess / 3)), count_max, victims);
+  const bool is_behind = !victims.empty() && excess > margin / kAllowancesPerMargin;
+  head.allowance_bytes = static_cast<std::uint64_t>(
+      (is_behind ? std::max<std::int64_t>(margin - excess, 0) : margin) / kAllowancesPerMargin);
+  head.victims = static_cast<std::uint32_t>(victims.size());
+  head.is_behind = is_behind ? 1 : 0;
+  head.is_busy = 2 * used > limit ? 1 : 0;
+  return victims;
+}
+
+/// It takes the latest uses of a class first.
+std::vector<SharedUse> take_unshared(const Operation& op, std::size_t count_max) {
+  const KeyClasses classes = existing_classes(op);
+  const std::uint32_t count = classes.last - classes.first + 1;
+  const std::uint32_t start = op.context.uses.random() % count;
+  std::vector<SharedUse> uses;
+  for (std::uint32_t i = 0; i < count; ++i) {
+    std::vector<SharedUse>& queue =
+        op.table.index().uses().of_class(classes.first + (start + i) % count).unshared;
+    for (; !queue.empty() && uses.size() < count_max; queue.pop_back()) {
+      uses.push_back(queue.back());
+    }
+  }
+  return uses;
+}
+
+}  // namespace
+
+void set_eviction(const Operation& op) {
+  const EvictionRule rule{static_cast<std::uint32_t>(op.command.first)};
+  if (op.replies.feature_level() < kEvictionLevel || op.command.first != rule.bits ||
+      !rule.is_valid()) {
+    return op.done(CommandStatus::kMalformed);
+  }
+  op.table.clocks().set_eviction(rule, op.context.classes);
+  follow_rule(op);
+  op.done(CommandStatus::kOk);
+}
+
+/// Its answer differs between replicas, so it must come as a read, of which nothing is kept.
+void survey(const Operation& op) {
+  if (op.header == nullptr || (op.header->flags & kReadOnly) == 0) {
+    return op.done(CommandStatus::kMalformed);
+  }
+  const std::span<std::byte> room = op.replies.reserve(op.replies.reply_bytes_max());
+  SurveyHead head{};
+  head.rule = oldest_rule(op).bits;
+  head.first_class = static_cast<std::uint8_t>(op.context.classes.first);
+  std::byte* end = room.data() + sizeof head;
+  if (follow_rule(op) && (op.command.flags & kHeadOnly) == 0) {
+    const std::size_t count_max = std::min(
+        kSurveyItemsMax, (room.size() - sizeof head) / (sizeof(Victim) + sizeof(SharedUse)));
+    const std::vector<Victim> victims = plan_eviction(op, count_max, head);
+    const std::vector<SharedUse> uses = take_unshared(op, count_max);
+    if (uses.size() == count_max) head.is_busy = 1;
+    end = detail::write(end, std::as_bytes(std::span{victims}));
+    end = detail::write(end, std::as_bytes(std::span{uses}));
+  }
+  detail::write(room.data(), head);
+  op.done(CommandStatus::kOk, static_cast<std::uint32_t>(end - room.data()));
+}
+
+void evict(const Operation& op) {
+  const KvCommand& command = op.command;
+  if (op.replies.feature_level() < kEvictionLevel || command.value.size() % sizeof(Victim) != 0 ||
+      command.expected.size() % sizeof(SharedUse) != 0) {
+    return op.done(CommandStatus::kMalformed);
+  }
+  if (follow_rule(op)) {
+    op.context.uses.note_shared(wire_items<SharedUse>(command.expected), op.context.classes);
+  }
+  remove_victims(op.table, op.owner, wire_items<Victim>(command.value), op.context.classes,
+                 redis::events_of(command));
+  op.done(CommandStatus::kOk);
+}
+
+}  // namespace annulus::statemachine::kv::native

@@ -1,0 +1,167 @@
+#include "services/kv/eviction/overdraft.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "services/kv/eviction/victims.h"
+#include "services/redis/routing.h"
+
+namespace annulus::statemachine::kv {
+namespace {
+
+/// Segments are reserved for the headroom. A small store may take this much instead, because it has
+/// two spare segments for each class, and only one class splits at a time.
+constexpr std::int64_t kOverdraftBytesLeast = 32 << 20;
+constexpr std::size_t kRepaidVictimsMax = 65'536;
+
+struct OverdrawingWrite {
+  std::vector<std::uint64_t> locators;  // of its keys, sorted
+  redis::EventMask events = 0;
+};
+
+OverdrawingWrite examine_write(const KvTable& table, std::uint8_t service,
+                               std::span<const AtomicCommand> parts) {
+  OverdrawingWrite write;
+  const auto add = [&write](std::uint64_t hash) {
+    write.locators.push_back((hash & kLocatorBits) | tag_of(hash));
+  };
+  for (const AtomicCommand& part : parts) {
+    if (part.service != service) continue;
+    if (const redis::ParsedBody parsed(part.body); parsed.valid()) {
+      redis::for_each_key_hash(table, parsed, add);
+      if (parsed.has_outputs()) write.events |= redis::events_of(parsed.head());
+    } else if (KvCommand command; decode(part.body, command) == CommandStatus::kOk) {
+      if (!command.key.empty()) add(table.place_hash(command.key));
+      Bytes key;
+      Bytes value;
+      for (ItemReader items(command); items.next(key, value);) add(table.place_hash(key));
+      write.events |= redis::events_of(command);
+    }
+  }
+  std::ranges::sort(write.locators);
+  return write;
+}
+
+/// Collects evictable entries in the order of their locators, until they weigh enough.
+class OrderedVictims {
+ public:
+  OrderedVictims(const KvTable& table, std::span<const std::uint64_t> spared, std::int64_t weight)
+      : table_(table), spared_(spared), weight_left_(weight) {}
+
+  std::vector<Victim> collect_from(std::uint64_t start) && {
+    const std::uint32_t position = position_of(start);
+    for (std::uint32_t i = 0; i < kKeyClasses && !has_enough(); ++i) {
+      const std::uint32_t key_class = (class_of(start) + i) % kKeyClasses;
+      if (evictable_count(table_, key_class) == 0) continue;
+      collect(key_class, position, UINT32_MAX);
+      if (position != 0) collect(key_class, 0, position - 1);
+    }
+    return std::move(victims_);
+  }
+
+ private:
+  struct Found {
+    Victim victim;
+    const KvEntry* entry;
+  };
+
+  bool has_enough() const { return weight_left_ <= 0 || victims_.size() == kRepaidVictimsMax; }
+  void collect(std::uint32_t key_class, std::uint32_t first, std::uint32_t last);
+  void take_found();
+
+  const KvTable& table_;
+  const std::span<const std::uint64_t> spared_;
+  std::int64_t weight_left_;
+  std::vector<Found> found_;
+  std::vector<Victim> victims_;
+};
+
+/// Sibling segments hold the same positions, so their entries are ordered together.
+void OrderedVictims::collect(std::uint32_t key_class, std::uint32_t first, std::uint32_t last) {
+  const EvictionPolicy policy = policy_of(table_, key_class);
+  const std::span<const Place> places = table_.directory().places(key_class);
+  std::size_t at = table_.index().locate(key_class, first).index;
+  while (at > 0 && start_of(places[at - 1]) == start_of(places[at])) --at;
+  for (; at < places.size() && start_of(places[at]) <= last && !has_enough(); ++at) {
+    const KvSegment& segment = table_.index().at(places[at]);
+    const auto look_at = [&](const KvEntry& entry, std::uint16_t tag) {
+      if (entry.position < first || entry.position > last) return;
+      if (!is_evictable(policy, segment, entry)) return;
+      found_.push_back({victim_of(key_class, entry, tag), &entry});
+    };
+    if (may_have_evictable(policy, segment)) segment.for_each(look_at);
+    if (at + 1 == places.size() || start_of(places[at + 1]) != start_of(places[at])) take_found();
+  }
+}
+
+void OrderedVictims::take_found() {
+  const auto is_later = [](const Found& a, const Found& b) {
+    if (a.victim.locator != b.victim.locator) return a.victim.locator > b.victim.locator;
+    return as_text(a.entry->key_span()) > as_text(b.entry->key_span());
+  };
+  std::ranges::make_heap(found_, is_later);
+  for (; !found_.empty() && !has_enough(); found_.pop_back()) {
+    std::ranges::pop_heap(found_, is_later);
+    if (std::ranges::binary_search(spared_, found_.back().victim.locator.get())) continue;
+    victims_.push_back(found_.back().victim);
+    weight_left_ -= entry_weight(*found_.back().entry);
+  }
+}
+
+}  // namespace
+
+void Overdraft::begin(std::int64_t weight) {
+  free_up_to_ = std::max(weight, table_.limit());
+  allowed_ = 0;
+}
+
+bool Overdraft::allows(std::int64_t weight) {
+  // A write can take the TTL from the keys that were to pay for it. Such debts must not add up.
+  const bool is_repayable = covers_all_keys(table_.clocks().main().eviction.policy());
+  const std::int64_t base = is_repayable ? free_up_to_ : table_.limit();
+  // A replica with too little memory for the limit has to stop at its first refusal.
+  if (table_.limit() > table_.reserved() ||
+      weight > std::max(with_headroom(table_.limit()), base + kOverdraftBytesLeast)) {
+    return false;
+  }
+  const std::int64_t needed = std::max<std::int64_t>(weight - free_up_to_, 1);
+  // A script asks again for each of its writes, so it gets more than it needs if it can.
+  for (const std::int64_t wanted : {2 * needed, needed}) {
+    if (needed > allowed_ && has_evictable(wanted)) allowed_ = wanted;
+  }
+  return needed <= allowed_;
+}
+
+bool Overdraft::has_evictable(std::int64_t weight) const {
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    if (evictable_count(table_, c) == 0) continue;
+    const EvictionPolicy policy = policy_of(table_, c);
+    for (const Place place : table_.directory().places(c)) {
+      const KvSegment& segment = table_.index().at(place);
+      if (!may_have_evictable(policy, segment)) continue;
+      segment.for_each([&](const KvEntry& entry, std::uint16_t /*tag*/) {
+        if (weight > 0 && is_evictable(policy, segment, entry)) weight -= entry_weight(entry);
+      });
+      if (weight <= 0) return true;
+    }
+  }
+  return false;
+}
+
+bool Overdraft::make_repayment(std::int64_t weight, std::span<const AtomicCommand> write,
+                               std::vector<std::byte>& body) const {
+  const std::int64_t owed = weight - free_up_to_;
+  if (owed <= 0) return false;
+  const OverdrawingWrite examined = examine_write(table_, service_, write);
+  const std::uint64_t start =
+      dataplane::hash_bytes(write[0].body, static_cast<std::uint64_t>(weight));
+  std::vector<Victim> victims = OrderedVictims(table_, examined.locators, owed).collect_from(start);
+  if (victims.empty()) victims = OrderedVictims(table_, {}, owed).collect_from(start);
+  const KvRequest request{.op = KvOp::kEvict, .value = std::as_bytes(std::span{victims})};
+  body.resize(body_bytes(request));
+  encode(request, body);
+  redis::set_native_events(body, examined.events);
+  return !victims.empty();
+}
+
+}  // namespace annulus::statemachine::kv

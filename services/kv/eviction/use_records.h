@@ -1,0 +1,103 @@
+// One replica's record of when and how often each key was used. It lies beside the segments, with
+// one Use for each slot, and is neither hashed nor stored. It takes no memory until a policy is
+// set. A worker may use what concerns its own classes.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <mutex>
+#include <vector>
+
+#include "dataplane/prefetch.h"
+#include "services/kv/eviction/eviction_protocol.h"
+#include "services/kv/table/kv_segment_store.h"
+
+namespace annulus::statemachine::kv {
+
+/// A time in units of kUseTimeMs, which wraps around after 198 days.
+using UseTime = std::uint32_t;
+constexpr std::uint32_t kUseTimeMs = 4;
+
+struct Use {
+  static constexpr std::uint8_t kFirstFrequency = 5;
+
+  UseTime idle_at(UseTime now) const {
+    // A use up to a day in the future means that the machine's clock was set back.
+    return time - now < 86'400'000 / kUseTimeMs ? 0 : now - time;
+  }
+  /// The frequency falls by one each minute.
+  std::uint8_t frequency_at(UseTime now) const {
+    constexpr UseTime kMinute = 60'000 / kUseTimeMs;
+    const UseTime minutes = (time % kMinute + idle_at(now)) / kMinute;
+    return minutes < frequency ? static_cast<std::uint8_t>(frequency - minutes) : 0;
+  }
+
+  UseTime time = 0;
+  std::uint16_t tag = 0;  // If it is not that of the slot, the record is of an earlier entry.
+  std::uint8_t frequency = kFirstFrequency;  // on Redis's logarithmic scale
+  bool is_unshared = false;                  // The last read did not fit into the class's queue.
+};
+
+class UseRecords {
+ public:
+  struct alignas(64) OfClass {
+    std::vector<SharedUse> unshared;
+    /// The VictimSampler goes on at this slot of the segment with this index.
+    std::uint32_t next_place = 0;
+    std::uint32_t next_slot = 0;
+  };
+
+  explicit UseRecords(const KvSegmentStore& segments) : segments_(segments) {}
+
+  /// Any worker may call these two. The others need that it is on, or has been.
+  bool is_on() const { return is_on_.load(std::memory_order_acquire); }
+  void set_on(bool wanted, UseTime now);
+
+  /// The record may be that of an earlier entry.
+  Use& at(const KvSegment& segment, const KvSegment::Slot& slot) {
+    std::vector<Use>& all = of_segment(segment);
+    const auto bucket = static_cast<std::size_t>(slot.bucket - segment.buckets());
+    if (bucket * KvBucket::kSlots >= all.size()) [[unlikely]] {
+      all.reserve(std::size_t{segment.bucket_count} * KvBucket::kSlots);
+      all.resize(std::size_t{segment.bucket_count} * KvBucket::kSlots);
+    }
+    return all[bucket * KvBucket::kSlots + slot.index];
+  }
+  /// An entry without a record gets the tag 0, and a time just before the recording began.
+  Use get(const KvSegment& segment, const KvSegment::Slot& slot) {
+    const Use use = at(segment, slot);
+    return use.tag == slot.bucket->tag[slot.index] ? use : Use{.time = began_at_ - 1};
+  }
+  void prefetch(const KvSegment& segment, std::uint32_t bucket) {
+    const std::vector<Use>& all = of_segment(segment);
+    const std::size_t first = std::size_t{bucket} * KvBucket::kSlots;
+    if (first >= all.size()) return;
+    dataplane::prefetch_to_write(&all[first]);
+    dataplane::prefetch_to_write(&all[first + 8]);
+  }
+  /// Copies the records of the entries that `to` has adopted from `from`, if it is on.
+  void copy(KvSegment& from, KvSegment& to);
+
+  OfClass& of_class(std::uint32_t key_class) { return classes_[key_class]; }
+  /// Of the reads of a key in each period of 2^bits units, the other replicas hear of the first.
+  std::uint32_t sharing_period_bits() const { return sharing_period_bits_; }
+  /// Makes that period short beside the keys' mean idle time. All other workers must be waiting.
+  void adapt_sharing_period(UseTime mean_idle);
+
+ private:
+  std::vector<Use>& of_segment(const KvSegment& segment) {
+    const auto offset = segment.base() - segments_.get(SegmentId{0}).base();
+    return records_[static_cast<std::size_t>(offset) / kSegmentBytes];
+  }
+
+  const KvSegmentStore& segments_;
+  /// set_on() stores it after it has made the lists, and is_on() loads it before they are used.
+  std::atomic<bool> is_on_{false};
+  std::once_flag once_;
+  UseTime began_at_ = 0;
+  std::uint32_t sharing_period_bits_ = 1;
+  std::vector<std::vector<Use>> records_;  // by segment id
+  std::vector<OfClass> classes_;
+};
+
+}  // namespace annulus::statemachine::kv

@@ -1,0 +1,126 @@
+#!/usr/bin/env python3
+"""Eviction on three durable servers, and with partitions.
+
+usage: redis_eviction.py ANNULUS
+"""
+
+import sys
+import time
+
+from harness.nodes import perform
+from harness.servers import Server, encode
+from harness.waiting import eventually
+from three_proxies import SERVERS, Client, ThreeProxies
+
+LIMIT = 4 << 20
+VALUE = "v" * 4_000  # About 1,000 keys fill the store.
+
+
+def info(client, field):
+    return client("INFO").split(f"\n{field}:")[1].split()[0]
+
+
+def policy(client):
+    return client("CONFIG", "GET", "maxmemory-policy")[1]
+
+
+def fill(client, prefix, count, *options):
+    keys = [f"{prefix}:{i}" for i in range(count)]
+    client.send(b"".join(encode("SET", key, VALUE, *options) for key in keys))
+    assert {client.next() for _ in keys} == {"OK"}
+    return keys
+
+
+def hot_keys_survive(writer, reader):
+    hot = fill(writer, "hot", 50)
+    for turn in range(25):
+        assert reader("TOUCH", *hot) == len(hot), turn
+        fill(writer, turn, 100)
+        time.sleep(0.01)
+    assert LIMIT * 0.8 < int(info(writer, "used_memory")) <= LIMIT
+
+
+def policy_comes_from_the_file(cluster):
+    """Reads through one server protect keys from the writes through another."""
+    cluster.config.services = [{"name": "kv", "memory_mb": 4, "maxmemory_policy": "allkeys-lru"}]
+    cluster.write_file()
+    cluster.start_all("--bootstrap")
+    clients = [Client(port) for port in cluster.redis_ports]
+    eventually("all have the policy", lambda: {policy(each) for each in clients} == {"allkeys-lru"})
+    hot_keys_survive(*clients[:2])
+    assert info(clients[2], "maxmemory_policy") == "allkeys-lru"
+    clients[0].fails("OOM", "SETRANGE", "huge", LIMIT, "v")
+    assert clients[0]("DBSIZE") > 800
+
+
+def uses_are_shown(cluster):
+    """OBJECT shows the uses through any server, except those after CLIENT NO-TOUCH."""
+    first, second, _ = map(Client, cluster.redis_ports)
+    first.fails("ERR CONFIG SET failed", "CONFIG", "SET", "maxmemory-policy", "lru")
+    first.ok("CONFIG", "SET", "maxmemory-policy", "ALLKEYS-LFU")
+    first.ok("MSET", "read", 1, "touched", 1, "unused", 1)
+    first("RPUSH", "list", 1)
+    first.fails("ERR An LFU maxmemory policy is selected", "OBJECT", "IDLETIME", "read")
+    for _ in range(3):
+        second("EXISTS", "unused"), second("TTL", "unused"), second("TYPE", "list")
+    second.ok("CLIENT", "NO-TOUCH", "ON")
+    assert (second("GET", "unused"), second("LLEN", "list")) == ("1", 1)
+    eventually("TOUCH counts",
+               lambda: second("TOUCH", "touched") and first("OBJECT", "FREQ", "touched") > 5)
+    second("RESET")
+    eventually("GET counts", lambda: second("GET", "read") and first("OBJECT", "FREQ", "read") > 5)
+    assert max(second("OBJECT", "FREQ", key) for key in ("unused", "list")) <= 5
+
+
+def evictions_are_announced(cluster):
+    """Each evicted key has one event and fails a WATCH, and keys without a TTL stay."""
+    writer, subscriber, watcher = map(Client, cluster.redis_ports)
+    writer.ok("FLUSHALL")
+    writer.ok("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+    writer.ok("CONFIG", "SET", "notify-keyspace-events", "Ee")
+    subscriber("SUBSCRIBE", "__keyevent@0__:evicted")
+    kept = [*fill(writer, "kept", 199), "hash"]
+    assert writer("HSETEX", "hash", "EX", 3_600, "FIELDS", 1, "field", "v") == 1
+    cached = fill(writer, "cached", 900, "EX", 3_600)
+    watcher.ok("WATCH", cached[-1])
+    # A proxy cannot foresee this growth, so the replicas evict for it.
+    assert writer("SETRANGE", "large", 3_000_000, "v") == 3_000_001
+    writer.ok("CONFIG", "SET", "maxmemory", "3500kb")
+    assert sorted(subscriber.next()[2] for _ in cached) == sorted(cached)
+    watcher.ok("MULTI")
+    assert watcher("EXEC") is None
+    writer.fails("OOM", "SET", "more", VALUE)
+    assert writer("EXISTS", "large", *kept) == writer("DBSIZE") == 201
+
+
+def latest_change_holds(cluster):
+    """A restart keeps the keys and what CONFIG SET has chosen, until the file is changed."""
+    cluster.kill(*SERVERS)
+    cluster.start_all()
+    client = Client(cluster.redis_ports[0])
+    assert (client("DBSIZE"), policy(client)) == (201, "volatile-lru")
+    cluster.config.services[0]["maxmemory_policy"] = "allkeys-random"
+    cluster.write_file()
+    cluster.restart(SERVERS[2])
+    eventually("keys are evicted", lambda: client("DBSIZE") < 201)
+    client.ok("CONFIG", "SET", "maxmemory-policy", "noeviction")
+    client.fails("OOM", "SETRANGE", "other", 3_500_000, "v")
+    cluster.stop()
+
+
+def partitions_evict(cluster):
+    """Each group of partitions stays below its own limit."""
+    with Server([cluster.annulus, "dev", "--partitions", "2", "--memory-mb", "4", "--port",
+                 "{port}"]) as server:
+        client = Client(server.port)
+        client.ok("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        hot_keys_survive(client, client)
+        client.ok("MSET", *(word for i in range(200) for word in (i, VALUE)))
+        assert LIMIT * 1.6 < int(info(client, "used_memory_dataset")) <= 2 * LIMIT
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    sys.exit(perform(ThreeProxies(sys.argv[1]), policy_comes_from_the_file, uses_are_shown,
+                     evictions_are_announced, latest_change_holds, partitions_evict))
