@@ -165,6 +165,11 @@ def restart(dev):
         report = run(ANNULUS, "inspect", "checkpoint", dev.directory / name, "--json", code=None)
         return max(map(int, re.findall(r'"instance": (\d+)', report)), default=0)
 
+    # The checkpoints have to be written before the fields expire.
+    dev.kill_all()
+    file = dev.directory / "cluster.toml"
+    file.write_text(re.sub(r'name = "replica\d"\n', r"\g<0>replay_mb = 1\n", file.read_text()))
+    dev = start_cluster(dev.directory)
     with PatientClient(dev) as annulus:
         annulus("FLUSHALL")
         fill(annulus)
@@ -175,9 +180,10 @@ def restart(dev):
         executed = max(gauge(each, "worker", "executed_instance")
                        for each in snapshots(ANNULUS, dev.directory, *REPLICAS).values())
         eventually("all replicas have a checkpoint",
-                   lambda: annulus.run_all([["SET", "filler", "x" * 900_000]] * 10)
-                   or all(checkpointed(name) >= executed for name in REPLICAS))
+                   lambda: annulus("SET", "filler", "x" * 900_000)
+                   and all(checkpointed(name) >= executed for name in REPLICAS))
         annulus("DEL", "filler")
+        print(f"the crash comes {end_ms - now_ms(annulus)} ms before the fields expire")
     dev.kill_all()
     with PatientClient(start_cluster(dev.directory)) as annulus:
         eventually("the memory is free",

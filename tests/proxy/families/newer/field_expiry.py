@@ -4,6 +4,7 @@ reply depends on a server's clock."""
 from families import Command, shape, unordered_pairs
 
 FAR_SECONDS = 4_000_000_000
+BAD_TIMES = ["x", -1, 2**63]
 
 
 def any_error(reply):
@@ -24,7 +25,7 @@ def counted(draw, names, with_values=False):
 def absolute_time(draw, per_second):
     """It is in whole seconds, because Redis and Valkey round differently."""
     if draw.rarely(40):
-        return draw.choice(["x", -1, 2**63])
+        return draw.choice(BAD_TIMES)
     return (1 if draw.rarely(8) else FAR_SECONDS + draw.randrange(6)) * per_second
 
 
@@ -52,9 +53,13 @@ def commands(draw):
     fields = counted(draw, names)
     conditions = draw.choice([[], [], draw.some("NX", "XX", "GT", "LT")])
     if_present = draw.choice([[], [], [], ["FNX"], ["FXX"], ["NX"], ["XX"], ["FNX", "FXX"]])
+    time = time_option(draw, "KEEPTTL")
+    # Valkey does not read the time if the key's condition fails.
+    if time and time[-1] in BAD_TIMES:
+        if_present = []
     return [draw.choice([
-        *[Command(["HSETEX", key, *if_present, *time_option(draw, "KEEPTTL"),
-                   *counted(draw, names, with_values=True)], any_error)] * 3,
+        *[Command(["HSETEX", key, *if_present, *time, *counted(draw, names, with_values=True)],
+                  any_error)] * 3,
         Command(["HEXPIREAT", key, absolute_time(draw, 1), *conditions, *fields], any_error),
         Command(["HPEXPIREAT", key, absolute_time(draw, 1_000), *conditions, *fields], any_error),
         Command(["HGETEX", key, *time_option(draw, "PERSIST"), *fields], any_error),
