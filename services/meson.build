@@ -150,6 +150,8 @@ services_sources = {
     'redis/pubsub/pubsub.cc',
     'redis/pubsub/pubsub_hub.cc',
     'redis/proxy_rows.cc',
+    'redis/quoted_words.cc',
+    'redis/script_info.cc',
   ),
   'lua': files(
     'lua/libraries/bit_library.cc',
@@ -261,6 +263,7 @@ unit_tests += {
       'lua/interpreter_test.cc',
       'lua/libraries/rounded_math_test.cc',
       'lua/script_commands_test.cc',
+      'redis/version_test.cc',
     ), [services], [dependency('lua5.1', required: get_option('tests'), disabler: true)]],
   'lua_machine': [files('lua/machine_test.cc'), [services], [], lua_headers],
   'kv_classes': [files(

@@ -103,6 +103,14 @@ foreach name, options : {'': [], '_workers': ['--workers', '0-1'], '_partitions'
   test('redis_families' + name, python,
        args: [files('proxy/redis_families.py'), '--', annulus, 'dev', '--port', '{port}'] + options,
        suite: 'cluster', timeout: 600, env: python_env)
+  test('valkey_families' + name, python,
+       args: [files('proxy/redis_families.py'), '--valkey', '--', annulus, 'dev', '--port', '{port}']
+             + options,
+       suite: 'cluster', timeout: 600, env: python_env)
+endforeach
+foreach name : ['redis_introspection', 'valkey_writes']
+  test(name, python, args: [files('proxy' / name + '.py'), annulus], suite: 'cluster', timeout: 300,
+       env: python_env)
 endforeach
 foreach name, options : {
   '': [],

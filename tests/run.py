@@ -76,6 +76,7 @@ DEFAULT = [
     "release/servers_memif", "release/sim_throughput", "release/sim_liveness",
     # Faults that must not pass silently.
     "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
+    "release/redis_introspection", "release/valkey_families",
     "release/lost_disk", "release/sim_founding", "release/redis_sentinel",
     # The simulator covers every layer up to recovery. The others handle bytes from the network.
     "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",

@@ -29,7 +29,7 @@ const std::map<std::string_view, Group>& command_groups() {
       {"string",
        {"string number",
         "$K|$K $V|$K 1|$K 1.5|$K 0 -1|$K 99 $V|$K $B x|$K $V GET|"
-        "$K EX 99|$K $L|$K $L IDX|*$K|*k#,v"}},
+        "$K EX 99|$K $L|$K $L IDX|*$K|*k#,v|$K $V IFEQ $V|2 $K $V $L $V XX EX 99"}},
       {"bitmap",
        {"string",
         "$K|$K 1|$K 0|$K 7 1|$K 0 -1 BIT|NOT d $K|XOR d $K $L|$K GET u8 0|"

@@ -119,7 +119,8 @@ void generate_password(redis::Arguments options, RespWriter& writer) {
   writer.bulk(digits.substr(0, static_cast<std::size_t>(bits + 3) / 4));
 }
 
-void show_log(AclLog& log, redis::Arguments options, Nanos now, RespWriter& writer) {
+void show_log(ThreadState& state, redis::Arguments options, Nanos now, RespWriter& writer) {
+  AclLog& log = state.shared.acl_log;
   std::int64_t count = 10;
   if (!options.empty() && equals_ignoring_case(options[0], "RESET")) {
     log.clear();
@@ -128,7 +129,8 @@ void show_log(AclLog& log, redis::Arguments options, Nanos now, RespWriter& writ
   if (!options.empty() && !parse_integer(options[0], count)) {
     return writer.error(redis::kNotInteger);
   }
-  log.write(static_cast<std::size_t>(std::max<std::int64_t>(count, 0)), now, writer);
+  log.write(static_cast<std::size_t>(std::max<std::int64_t>(count, 0)),
+            state.feature_level >= redis::kRedis72Level, now, writer);
 }
 
 void dry_run(const User* user, redis::Arguments options, RespWriter& writer) {
@@ -181,7 +183,7 @@ void execute_acl_command(ThreadState& state, const CommandInfo& command, redis::
   if (name == "genpass") return generate_password(options, writer);
   if (name == "getuser") return write_user(settings.find_user(options[0]).get(), writer);
   if (name == "list" || name == "users") return list_users(settings, name == "list", writer);
-  if (name == "log") return show_log(state.shared.acl_log, options, now, writer);
+  if (name == "log") return show_log(state, options, now, writer);
   if (name == "whoami") return writer.bulk(caller.user_name());
   writer.error(
       "ERR This Redis instance is not configured to use an ACL file. Users are part of the "

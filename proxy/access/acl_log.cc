@@ -26,6 +26,8 @@ void AclLog::add(Entry entry, std::size_t entries_max) {
   const auto same = std::find_if(entries_.begin(), end, [&entry](const Entry& earlier) {
     return identity_of(earlier) == identity_of(entry) && entry.at - earlier.at <= kMergedAgeMax;
   });
+  entry.id = same != end ? same->id : id_next_++;
+  entry.created_unix_ms = same != end ? same->created_unix_ms : entry.updated_unix_ms;
   if (same != end) {
     entry.count += same->count;
     entries_.erase(same);
@@ -34,13 +36,13 @@ void AclLog::add(Entry entry, std::size_t entries_max) {
   entries_.resize(std::min(entries_.size(), entries_max));
 }
 
-void AclLog::write(std::size_t entries_max, Nanos now, RespWriter& writer) const {
+void AclLog::write(std::size_t entries_max, bool with_ids, Nanos now, RespWriter& writer) const {
   const std::lock_guard lock(mutex_);
   const std::size_t count = std::min(entries_.size(), entries_max);
   writer.array(count);
   for (std::size_t i = 0; i < count; ++i) {
     const Entry& entry = entries_[i];
-    writer.map(7);
+    writer.map(with_ids ? 10 : 7);
     writer.bulk("count");
     writer.count(entry.count);
     for (const std::string_view text : std::initializer_list<std::string_view>{
@@ -53,6 +55,13 @@ void AclLog::write(std::size_t entries_max, Nanos now, RespWriter& writer) const
     writer.resp3() ? writer.raw("," + std::string(age.view()) + "\r\n") : writer.bulk(age.view());
     writer.bulk("client-info");
     writer.bulk(entry.client);
+    if (!with_ids) continue;
+    writer.bulk("entry-id");
+    writer.integer(entry.id);
+    writer.bulk("timestamp-created");
+    writer.integer(entry.created_unix_ms);
+    writer.bulk("timestamp-last-updated");
+    writer.integer(entry.updated_unix_ms);
   }
 }
 

@@ -23,17 +23,21 @@ class AclLog {
     std::string client;  // its line in CLIENT LIST
     Nanos at = 0;
     std::uint64_t count = 1;
+    std::int64_t id = 0;
+    std::int64_t created_unix_ms = 0;
+    std::int64_t updated_unix_ms = 0;
   };
 
   /// It takes the place of a recent entry for the same refusal, and adds that one's count.
   void add(Entry entry, std::size_t entries_max);
-  /// Writes the newest entries first.
-  void write(std::size_t entries_max, Nanos now, RespWriter& writer) const;
+  /// Writes the newest entries first. Ids and calendar times are new in Redis 7.2.
+  void write(std::size_t entries_max, bool with_ids, Nanos now, RespWriter& writer) const;
   void clear();
 
  private:
   mutable std::mutex mutex_;
   std::deque<Entry> entries_;  // newest first
+  std::int64_t id_next_ = 0;
 };
 
 }  // namespace annulus::proxy

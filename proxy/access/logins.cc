@@ -16,6 +16,7 @@ void add_to_log(ThreadState& state, const Connection& connection, AclLog::Entry 
   if (entry.context.empty()) entry.context = connection.transaction.open() ? "multi" : "toplevel";
   entry.client = client_line(state.shared, connection, entry.at);
   entry.client.pop_back();  // its line end
+  entry.updated_unix_ms = state.unix_time_us() / 1'000;
   state.shared.acl_log.add(std::move(entry), state.shared.settings.acl_log_entries_max());
 }
 

@@ -12,6 +12,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/administration/thread_pause.h"
 #include "proxy/connection/connection_table.h"
+#include "services/redis/version.h"
 #include "statemachine/execution/wait_gauge_names.h"
 
 namespace annulus::proxy {
@@ -88,7 +89,7 @@ void describe_memory(const ThreadState& state, const StoreFacts& store, Text& te
 void describe_server(const ThreadState& state, Nanos now, Text& text) {
   const Nanos uptime = now - state.started_at;
   text.section("Server");
-  text.field("redis_version", kRedisVersion);
+  text.field("redis_version", reported_redis_version(state));
   text.field("redis_mode", "standalone");
   text.field("annulus_version", ANNULUS_RELEASE);
   text.field("annulus_mode", state.shared.is_replicated ? "replicated" : "client-server");
@@ -277,7 +278,13 @@ void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& te
 
 }  // namespace
 
+std::string_view reported_redis_version(const ThreadState& state) {
+  const bool is_known = state.shared.cluster_settings->is_known;
+  return redis::version_at(is_known ? state.feature_level : redis::kRedis72Level).text;
+}
+
 bool reports_keys(const CommandInfo& command, redis::Arguments arguments) {
+  if (command.name == "memory|stats") return true;
   return command.id == CommandId::kInfo && wanted(arguments, "keyspace");
 }
 
@@ -287,6 +294,7 @@ bool reports_scripts(const CommandInfo& command, redis::Arguments arguments) {
 }
 
 bool reports_memory(const CommandInfo& command, redis::Arguments arguments) {
+  if (command.name == "memory|stats") return true;
   return (command.id == CommandId::kInfo && wanted(arguments, "memory")) ||
          (command.id == CommandId::kConfigGet && asks_for(arguments, "maxmemory"));
 }

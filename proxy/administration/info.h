@@ -10,8 +10,8 @@
 
 namespace annulus::proxy {
 
-/// The Redis release whose replies and error texts the proxy gives.
-constexpr std::string_view kRedisVersion = "7.0.15";
+/// It follows the cluster's feature level, and is the newest until the proxy knows that.
+std::string_view reported_redis_version(const ThreadState& state);
 
 /// What the cluster has said about the key-value store for one command, if it has answered.
 struct StoreFacts {

@@ -1,4 +1,5 @@
 // What the proxy sends before and after the cluster reaches the level of the Redis types.
+#include "proxy/commands/command_errors.h"
 #include "services/redis/settings/settings_protocol.h"
 #include "tests/support/proxy_fixture.h"
 
@@ -89,6 +90,24 @@ TEST_F(ProxyLevelTest, RefusesWhatIsNewUntilTheClusterIsUpgraded) {
   upgrade();
   pass(kSecond);
   expect_answer(socket, "HSET h f v\r\nTYPE h\r\n", ":1\r\n+hash\r\n");
+}
+
+TEST_F(ProxyLevelTest, ReportsAndSendsRedis72OnlyAtLevelFour) {
+  for (const auto& store : stores_) store->level = redis::kRedis72Level - 1;
+  start();
+  Socket socket(proxy_->port());
+  const auto refusal = [](const char* name) {
+    return "-" + level_4_error(*find_command(name)) + "\r\n";
+  };
+  const std::string lines =
+      "MSETEX 1 k 1\r\nSET k 2 IFEQ 1\r\nDELIFEQ k 2\r\nZRANK z m WITHSCORE\r\nLOLWUT\r\n";
+  expect_answer(socket, lines,
+                refusal("msetex") + "-ERR syntax error\r\n" + refusal("delifeq") +
+                    refusal("zrank") + "$18\r\nRedis ver. 7.0.15\n\r\n");
+  EXPECT_EQ(redis_bodies(), 0u);
+  for (const auto& store : stores_) store->level = redis::kRedis72Level;
+  pass(2 * kSecond);
+  expect_answer(socket, lines, ":1\r\n+OK\r\n:1\r\n*-1\r\n$17\r\nRedis ver. 7.2.4\n\r\n");
 }
 
 TEST_F(ProxyLevelTest, UsersAndNotificationsNeedLevelThree) {

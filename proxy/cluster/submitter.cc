@@ -19,7 +19,9 @@ Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client
       memory_(memory),
       replies_(replies),
       publishers_(publishers),
-      whole_bytes_max_(whole_bytes_max) {}
+      whole_bytes_max_(whole_bytes_max) {
+  request_.follow_feature_level(state.feature_level);
+}
 
 template <typename Command>
 std::uint32_t Submitter::place_of(const Command& command) {

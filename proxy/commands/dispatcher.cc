@@ -322,6 +322,7 @@ bool Dispatcher::reset(Connection& connection) {
   subscribers_.forget(connection);
   connection.discard_transaction(memory_.chunks());
   connection.database = 0;
+  connection.keep_unread = false;
   connection.name.clear();
   connection.set_user(nullptr);
   connection.resp3 = connection.stale_reads = connection.no_touch = false;

@@ -3,6 +3,7 @@
 #include "proxy/access/acl_commands.h"
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/config.h"
+#include "proxy/administration/diagnostics.h"
 #include "proxy/administration/server_commands.h"
 #include "services/redis/databases.h"
 
@@ -149,6 +150,8 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
       return config_set(state_, arguments, now, writer);
     case CommandId::kServer:
       return execute_server_command(state_, command, arguments, now, writer);
+    case CommandId::kDiagnostic:
+      return execute_diagnostic_command(state_, command.name, arguments, store, writer);
     case CommandId::kCommand:
     case CommandId::kCommandCount:
     case CommandId::kCommandDocs:
@@ -173,12 +176,11 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
     resp3 = version == 3;
   }
   std::string_view name;
+  std::optional<Credentials> credentials;
   for (std::size_t i = 2; i < arguments.size(); ++i) {
     const std::size_t more = arguments.size() - 1 - i;
     if (equals_ignoring_case(arguments[i], "AUTH") && more >= 2) {
-      const std::string_view error =
-          authenticate(connection, {arguments[i + 1], arguments[i + 2]}, now);
-      if (!error.empty()) return writer.error(error);
+      credentials = Credentials{arguments[i + 1], arguments[i + 2]};
       i += 2;
     } else if (equals_ignoring_case(arguments[i], "SETNAME") && more >= 1) {
       name = arguments[++i];
@@ -187,6 +189,8 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
       return writer.error("ERR Syntax error in HELLO option " + in_quotes(arguments[i]));
     }
   }
+  const std::string_view error = credentials ? authenticate(connection, *credentials, now) : "";
+  if (!error.empty()) return writer.error(error);
   const bool is_off = !connection.is_sentinel &&
                       !state_.shared.cluster_settings->find_user(kDefaultUser)->is_enabled;
   if (connection.user == nullptr && (is_off || has_password(connection))) {
@@ -202,7 +206,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
   writer.bulk("server");
   writer.bulk("redis");
   writer.bulk("version");
-  writer.bulk(kRedisVersion);
+  writer.bulk(reported_redis_version(state_));
   writer.bulk("proto");
   writer.integer(resp3 ? 3 : 2);
   writer.bulk("id");

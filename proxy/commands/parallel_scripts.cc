@@ -32,12 +32,10 @@ redis::Arguments ParallelScripts::rewrite(const CommandInfo& command, redis::Arg
 }
 
 const ParallelScripts::Known* ParallelScripts::learn(std::string_view text) {
+  if (text.size() > lua::kScriptBytesMax) return nullptr;
   const lua::Shebang shebang = lua::parse_shebang(text);
   // A script that writes beside other commands cannot run in a full store.
-  if (!shebang.declared_keys || (shebang.allow_oom && !shebang.no_writes) ||
-      text.size() > lua::kScriptBytesMax) {
-    return nullptr;
-  }
+  if (!shebang.declared_keys || (shebang.allow_oom && !shebang.no_writes)) return nullptr;
   const lua::Digest digest = lua::sha1(text);
   if (const Known* const known = find(digest.text())) return known->text == text ? known : nullptr;
   by_digest_.emplace(digest.text(), Known{std::string(text), shebang.no_writes});

@@ -95,8 +95,8 @@ void Request::prepare_status() {
 }
 
 void Request::prepare_redis(const CommandInfo& command, redis::Arguments arguments) {
-  level_use_ = command.has(redis::kSinceLevel4) ? redis::LevelUse::kRequiresLevel4
-                                                : redis::LevelUse::kRequires;
+  level_use_ = command.needs_level_4(arguments.size()) ? redis::LevelUse::kRequiresLevel4
+                                                       : redis::LevelUse::kRequires;
   redis_.seed = redis_.seed + 1;
   redis_.time = static_cast<std::uint64_t>(time_.now_ms());
   redis_.flags = resp3_ ? redis::kResp3 : 0;
@@ -128,15 +128,22 @@ std::string_view Request::prepare(const CommandInfo& command, redis::Arguments a
     return error;
   }
   if (command.id != CommandId::kNone) return prepare_own(command, arguments);
-  if (command.has(redis::kSetsFieldExpiry)) return prepare_field_expiry(command, arguments);
+  if (command.has(redis::kSetsExpiry)) return prepare_with_expiry(command, arguments);
   command.group == "scripting" ? prepare_script(command, arguments)
                                : prepare_redis(command, arguments);
   return {};
 }
 
-std::string_view Request::prepare_field_expiry(const CommandInfo& command,
-                                               redis::Arguments arguments) {
+std::string_view Request::prepare_with_expiry(const CommandInfo& command,
+                                              redis::Arguments arguments) {
   prepare_redis(command, arguments);
+  if (command.name == "msetex") {
+    for (auto i = 2 + 2 * redis::counted_keys(arguments, 1).size(); i < arguments.size(); ++i) {
+      const bool is_absolute = native_.is(i, "EXAT") || native_.is(i, "PXAT");
+      if (is_absolute && is_wrong()) return redis::kWrongClockError;
+    }
+    return {};
+  }
   if (command.group == "hash") {
     const bool is_absolute = redis::FieldArguments::parse(command, arguments).is_absolute;
     return is_absolute && is_wrong() ? redis::kWrongClockError : std::string_view();
@@ -190,7 +197,7 @@ void Request::add_btree_clear() {
 
 bool Request::sets_expiry() const {
   if (shape_ == ReplyShape::kResp &&
-      (native_.command().has(redis::kSetsFieldExpiry) || native_.command().group == "scripting")) {
+      (native_.command().has(redis::kSetsExpiry) || native_.command().group == "scripting")) {
     return true;
   }
   const KvOp op = native_.request.op;

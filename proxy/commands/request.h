@@ -95,6 +95,8 @@ class Request final : private redis::SenderClock {
     at_redis_level_ = true;
     native_.set_redis_level(true);
   }
+  /// `level` outlives this.
+  void follow_feature_level(const std::uint16_t& level) { native_.follow_feature_level(level); }
   redis::LevelUse level_use() const { return std::max(level_use_, native_.level_use()); }
 
   /// Asks for the number of keys, or at redis::kRedisLevel for the KvDatabaseCounts, for a command
@@ -140,7 +142,7 @@ class Request final : private redis::SenderClock {
   void begin(const CommandInfo& command, redis::Arguments arguments);
   void prepare_redis(const CommandInfo& command, redis::Arguments arguments);
   void prepare_script(const CommandInfo& command, redis::Arguments arguments);
-  std::string_view prepare_field_expiry(const CommandInfo& command, redis::Arguments arguments);
+  std::string_view prepare_with_expiry(const CommandInfo& command, redis::Arguments arguments);
   std::string_view prepare_own(const CommandInfo& command, redis::Arguments arguments);
   std::string_view prepare_config_set(redis::Arguments arguments);
   std::string_view prepare_script_budget(redis::Arguments arguments);

@@ -10,6 +10,7 @@
 #include "dataplane/hosts/host_id.h"
 #include "proxy/administration/info.h"
 #include "proxy/commands/command_errors.h"
+#include "services/redis/version.h"
 
 namespace annulus::proxy {
 namespace {
@@ -173,7 +174,7 @@ void SentinelQueries::write_info(RespWriter& writer) const {
   const Entry& master = directory_.shown_master();
   const std::size_t proxies = directory_.all().size();
   writer.verbatim(
-      "# Server\r\nredis_version:" + std::string(kRedisVersion) +
+      "# Server\r\nredis_version:" + std::string(redis::version_at(redis::kRedis72Level).text) +
       "\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n"
       "master0:name=" +
       options_.master_name + ",status=" + (directory_.master() != nullptr ? "ok" : "odown") +

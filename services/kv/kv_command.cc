@@ -111,10 +111,11 @@ CommandStatus decode(Bytes body, KvCommand& command, std::uint32_t value_bytes_m
     return CommandStatus::kMalformed;
   }
   const std::uint32_t arguments = argument_count(command.op);
+  const bool may_expect = info.has(native::kHasExpected) || info.has(native::kHasScope) ||
+                          (info.has(native::kStores) && (head.flags & kIfEqual) != 0);
   if (rest.size() != arguments * 8 + key_bytes + value_bytes + expected_bytes ||
       (key_bytes != 0) != has_key(command.op) ||
-      (value_bytes != 0 && !info.has(native::kHasValue)) ||
-      (expected_bytes != 0 && !info.has(native::kHasExpected) && !info.has(native::kHasScope))) {
+      (value_bytes != 0 && !info.has(native::kHasValue)) || (expected_bytes != 0 && !may_expect)) {
     return CommandStatus::kMalformed;
   }
   if (arguments >= 1) command.first = read_integer(rest.data());

@@ -33,6 +33,12 @@ struct KvDatabaseCounts {
 constexpr std::uint16_t kOutputsLevel = 4;
 /// The feature level of kByValue.
 constexpr std::uint16_t kFenceLevel = 4;
+/// The feature level of the following two flags, which only the Redis port uses.
+constexpr std::uint16_t kComparisonsLevel = 4;
+/// For kPut and kPutTimed: only if the key has the value in `expected`.
+constexpr auto kIfEqual = KvFlag{32};
+/// For kScan: an empty pattern matches the empty key, instead of all keys.
+constexpr auto kStrictPattern = KvFlag{4};
 /// The bits of KvHead::wide that hold the wanted events; see redis/notifications/events.h.
 constexpr std::uint8_t kEventBits = 0xfc;
 /// From kEvictionLevel on, a read may have this bit in KvHead::wide. A kExist counts as a use of

@@ -66,12 +66,18 @@ inline bool KvExecutor::needs_events(const Staged& staged) const {
                                                        Replies& replies) {
   if (owner_.feature_level < kOutputsLevel) return replies.done(CommandStatus::kMalformed);
   redis::KeyEvents events(context_, staged.command);
+  bool accepts_old_value = (staged.command.flags & kNotExists) == 0;
+  if ((staged.command.flags & kIfEqual) != 0 && (staged.command.flags & kReturnOld) != 0) {
+    const KvEntry* const old = table_.find(staged.probe, staged.command.key);
+    accepts_old_value &=
+        old != nullptr && !old->is_collection() && table_.value_of(old) == staged.command.expected;
+  }
   native::execute(context_, staged.command, staged.probe, header, replies);
   // The engine drops a long reply that it has no memory for. That reply is the key's old value, so
-  // the command has succeeded unless it needed an absent key.
+  // the command has succeeded unless it needed an absent key, or another value.
   const CommandStatus status = replies.entries().back().status;
   if (status == CommandStatus::kOk ||
-      (status == CommandStatus::kReplyDropped && (staged.command.flags & kNotExists) == 0)) {
+      (status == CommandStatus::kReplyDropped && accepts_old_value)) {
     events.add_native(staged.command);
   }
   events.publish_all();

@@ -30,6 +30,7 @@ Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, con
       permissions_(permissions),
       budgets_(budgets),
       is_level2_(script.executor().feature_level() < kMeteredLevel),
+      has_level_4_(script.executor().feature_level() >= kRedis72Level),
       memory_(memory) {
   constexpr std::size_t kUsualArguments = 8;
   arguments_.reserve(kUsualArguments);
@@ -51,15 +52,20 @@ bool Bridge::roll_back() {
 
 const CommandInfo* Bridge::find() const {
   const CommandInfo* const command = find_command(arguments_);
-  if (command == nullptr || script_.executor().feature_level() >= kRedis72Level) return command;
+  if (command == nullptr || has_level_4_) return command;
   // Replicas of earlier releases do not know it, and all must give the same error.
   const bool is_new = command->has(kSinceLevel4) || (is_level2_ && command->has(kSinceLevel3));
   return is_new ? nullptr : command;
 }
 
+bool Bridge::fits_arity(const CommandInfo& command) const {
+  return command.accepts(arguments_.size()) &&
+         (has_level_4_ || !command.needs_level_4(arguments_.size()));
+}
+
 std::optional<acl::Refusal> Bridge::check_user(const CommandInfo& command) const {
   if (!user_) return std::nullopt;
-  if (command.accepts(arguments_.size())) return user_->check(command, arguments_);
+  if (fits_arity(command)) return user_->check(command, arguments_);
   return acl::Refusal{acl::Refusal::Reason::kCommand, command.name};
 }
 
@@ -115,10 +121,11 @@ Ending Bridge::settle_budgets() {
 /// Returns nothing if the script may call the command.
 std::string_view Bridge::refusal(const CommandInfo* command) {
   if (command == nullptr) return "ERR Unknown Redis command called from script";
-  if (!command->accepts(arguments_.size())) {
+  if (!fits_arity(*command)) {
     return "ERR Wrong number of args calling Redis command from script";
   }
-  if (command->has(kNotInScripts) || !command->runs_on_replicas()) {
+  if (command->has(kNotInScripts) || !command->runs_on_replicas() ||
+      (!has_level_4_ && command->has(kInScriptsSinceLevel4))) {
     return "ERR This Redis command is not allowed from script";
   }
   if (const std::optional<acl::Refusal> refused = check_user(*command)) {

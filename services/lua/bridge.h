@@ -60,6 +60,7 @@ class Bridge {
   std::uint64_t random(std::uint64_t bound) { return script_.random(bound); }
 
  private:
+  bool fits_arity(const CommandInfo& command) const;
   std::string_view refusal(const CommandInfo* command);
   bool stays_within_keys(const CommandInfo& command) const;
   Call::Outcome run(const CommandInfo& command, Output& reply);
@@ -71,6 +72,7 @@ class Bridge {
   std::string user_error_;
   Budgets budgets_;
   const bool is_level2_;
+  const bool has_level_4_;
   std::span<char> memory_;
   std::vector<std::string_view> sorted_keys_;  // only if the script has declared them
   std::vector<std::string_view> arguments_;

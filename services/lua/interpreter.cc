@@ -130,10 +130,12 @@ std::string length_error(std::string_view subject, std::string_view text) {
 
 }  // namespace
 
-Interpreter::Interpreter(Pricing pricing)
-    : machine_(pricing), command_reply_(new char[Bridge::kCommandReplyBytesMax]) {
-  const Ending ending = machine_.run({}, [](lua_State* state) {
-    open_sandbox(state);
+Interpreter::Interpreter(std::uint16_t feature_level)
+    : feature_level_(feature_level),
+      machine_(feature_level < kMeteredLevel ? Pricing::kLevel2 : Pricing::kMetered),
+      command_reply_(new char[Bridge::kCommandReplyBytesMax]) {
+  const Ending ending = machine_.run({}, [feature_level](lua_State* state) {
+    open_sandbox(state, feature_level);
     lua_pushcfunction(state, describe_error);
     CHECK(lua_gettop(state) == kHandlerSlot);
   });
@@ -151,7 +153,7 @@ const Script* Interpreter::compile(std::string_view text, Output& reply) {
     reply.error(length_error("script", text));
     return nullptr;
   }
-  Script script{std::string(text), sha1(text), parse_shebang(text), {}};
+  Script script{std::string(text), sha1(text), parse_shebang(text, feature_level_), {}};
   std::string error = script.shebang.error;
   if (error.empty()) {
     script.image = build_image(text.substr(script.shebang.bytes), "@user_script",
@@ -175,7 +177,7 @@ const Library* Interpreter::compile_library(std::string_view text, Output& reply
     reply.error(length_error("library", text));
     return nullptr;
   }
-  const Shebang shebang = parse_library_shebang(text);
+  const Shebang shebang = parse_library_shebang(text, feature_level_);
   Library library{std::string(text), shebang.name, {}, {}};
   std::string error = shebang.error;
   if (error.empty()) {

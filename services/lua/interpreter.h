@@ -43,7 +43,7 @@ struct Invocation {
 
 class Interpreter {
  public:
-  explicit Interpreter(Pricing pricing);
+  explicit Interpreter(std::uint16_t feature_level);
 
   // The result is valid until one of these is called again. If it is null, an error was written.
   const Script* compile(std::string_view text, Output& reply);
@@ -70,6 +70,7 @@ class Interpreter {
   void run_image(const Image& image, std::string_view name, const Invocation& invocation,
                  Call& call, const Prepare& prepare);
 
+  const std::uint16_t feature_level_;
   Machine machine_;
   Image sandbox_image_;
   /// By the hash of the text. They are never iterated.

@@ -1,6 +1,9 @@
 #include "services/lua/lazy_interpreter.h"
 
+#include <algorithm>
+
 #include "services/lua/interpreter.h"
+#include "services/redis/body.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 
@@ -8,9 +11,9 @@ LazyInterpreter::LazyInterpreter() = default;
 LazyInterpreter::~LazyInterpreter() = default;
 
 Interpreter& LazyInterpreter::get(std::uint16_t feature_level) {
-  const Pricing pricing = feature_level < kMeteredLevel ? Pricing::kLevel2 : Pricing::kMetered;
-  std::unique_ptr<Interpreter>& interpreter = interpreters_[static_cast<std::size_t>(pricing)];
-  if (interpreter == nullptr) interpreter = std::make_unique<Interpreter>(pricing);
+  const std::uint16_t level = std::clamp(feature_level, kRedisLevel, kRedis72Level);
+  std::unique_ptr<Interpreter>& interpreter = interpreters_.at(level - kRedisLevel);
+  if (interpreter == nullptr) interpreter = std::make_unique<Interpreter>(level);
   return *interpreter;
 }
 

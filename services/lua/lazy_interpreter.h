@@ -18,8 +18,8 @@ class LazyInterpreter {
   Interpreter& get(std::uint16_t feature_level);
 
  private:
-  /// By Pricing. Strings have other hashes in each, so they cannot share compiled scripts.
-  std::array<std::unique_ptr<Interpreter>, 2> interpreters_;
+  /// One for each feature level. Their sandboxes differ, so they cannot share compiled scripts.
+  std::array<std::unique_ptr<Interpreter>, 3> interpreters_;
 };
 
 }  // namespace annulus::statemachine::kv::redis::lua

@@ -179,7 +179,7 @@ void hide_string_metatable(lua_State* state, int globals) {
 
 }  // namespace
 
-void open_sandbox(lua_State* state) {
+void open_sandbox(lua_State* state, std::uint16_t feature_level) {
   if (Machine::running().pricing() == Pricing::kMetered) {
     // Every run would copy the garbage that tables leave when they grow, and would rebuild a full
     // table of globals for KEYS and ARGV.
@@ -193,11 +193,18 @@ void open_sandbox(lua_State* state) {
        {std::pair{"string", &push_string_library}, std::pair{"table", &push_table_library},
         std::pair{"math", &push_math_library}, std::pair{"bit", &push_bit_library},
         std::pair{"struct", &push_struct_library}, std::pair{"cjson", &push_json_library},
-        std::pair{"cmsgpack", &push_msgpack_library}, std::pair{"redis", &push_redis_library}}) {
+        std::pair{"cmsgpack", &push_msgpack_library}}) {
     push(state);
     make_view(state);
     lua_setfield(state, globals, name);
   }
+  push_redis_library(state, feature_level);
+  make_view(state);
+  if (feature_level >= kRedis72Level) {
+    lua_pushvalue(state, -1);
+    lua_setfield(state, globals, "server");
+  }
+  lua_setfield(state, globals, "redis");
   lua_getfield(state, globals, "coroutine");
   make_view(state);
   lua_setfield(state, globals, "coroutine");

@@ -2,8 +2,9 @@
 
 #include <algorithm>
 #include <optional>
+#include <vector>
 
-#include "services/redis/command.h"
+#include "services/redis/quoted_words.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -16,6 +17,22 @@ std::string_view take_until(std::string_view& text, std::string_view separators)
   const std::string_view word = text.substr(0, text.find_first_of(separators));
   text.remove_prefix(std::min(text.size(), word.size() + 1));
   return word;
+}
+
+/// The words may lie in `memory`. There are none if the quotes are not balanced.
+std::vector<std::string_view> shebang_words(std::string_view line, std::uint16_t feature_level,
+                                            std::string& memory) {
+  std::vector<std::string_view> words;
+  if (feature_level >= kRedis72Level) {
+    memory.resize(line.size());
+    if (!split_quoted_words(line, memory.data(), words)) words.clear();
+    return words;
+  }
+  while (!line.empty()) {
+    const std::string_view word = take_until(line, kShebangSpaces);
+    if (!word.empty()) words.push_back(word);
+  }
+  return words;
 }
 
 Shebang wrong_shebang(std::string_view reason, std::string_view word = {}) {
@@ -32,17 +49,15 @@ bool set_flag(Shebang& shebang, std::string_view flag) {
 
 }  // namespace
 
-Shebang parse_shebang(std::string_view script) {
+Shebang parse_shebang(std::string_view script, std::uint16_t feature_level) {
   if (!script.starts_with("#!")) return {};
   Shebang shebang{.bytes = script.find('\n')};
   if (shebang.bytes == std::string_view::npos) return wrong_shebang("Invalid script shebang");
-  std::string_view line = script.substr(0, shebang.bytes);
-  if (const std::string_view engine = take_until(line, kShebangSpaces); engine != "#!lua") {
-    return wrong_shebang("Unexpected engine in script shebang: ", engine);
-  }
-  while (!line.empty()) {
-    std::string_view option = take_until(line, kShebangSpaces);
-    if (option.empty()) continue;
+  std::string memory;
+  const auto words = shebang_words(script.substr(0, shebang.bytes), feature_level, memory);
+  if (words.empty()) return wrong_shebang("Invalid engine in script shebang");
+  if (words[0] != "#!lua") return wrong_shebang("Unexpected engine in script shebang: ", words[0]);
+  for (std::string_view option : Arguments(words).subspan(1)) {
     if (!option.starts_with("flags=")) return wrong_shebang("Unknown lua shebang option: ", option);
     for (take_until(option, "="); !option.empty();) {
       const std::string_view flag = take_until(option, ",");
@@ -53,17 +68,17 @@ Shebang parse_shebang(std::string_view script) {
   return shebang;
 }
 
-Shebang parse_library_shebang(std::string_view library) {
+Shebang parse_library_shebang(std::string_view library, std::uint16_t feature_level) {
   constexpr std::string_view kNameOption = "name=";
   if (!library.starts_with("#!")) return wrong_shebang("Missing library metadata");
   const std::size_t bytes = library.find('\n');
   if (bytes == std::string_view::npos) return wrong_shebang("Invalid library metadata");
-  std::string_view line = library.substr(2, bytes - 2);
-  const std::string_view engine = take_until(line, kShebangSpaces);
+  std::string memory;
+  const auto words = shebang_words(library.substr(0, bytes), feature_level, memory);
+  if (words.empty()) return wrong_shebang("Invalid library metadata");
+  const std::string_view engine = words[0].substr(2);
   std::optional<std::string_view> name;
-  while (!line.empty()) {
-    const std::string_view option = take_until(line, kShebangSpaces);
-    if (option.empty()) continue;
+  for (const std::string_view option : Arguments(words).subspan(1)) {
     if (!equals_ignoring_case(option.substr(0, kNameOption.size()), kNameOption)) {
       return wrong_shebang("Invalid metadata value given: ", option);
     }

@@ -6,6 +6,8 @@
 #include <string>
 #include <string_view>
 
+#include "services/redis/command.h"
+
 namespace annulus::statemachine::kv::redis::lua {
 
 struct Shebang {
@@ -21,8 +23,10 @@ struct Shebang {
   std::string error;
 };
 
-Shebang parse_shebang(std::string_view script);
-Shebang parse_library_shebang(std::string_view library);
+// Words may be quoted from kRedis72Level on.
+Shebang parse_shebang(std::string_view script, std::uint16_t feature_level = kRedis72Level);
+Shebang parse_library_shebang(std::string_view library,
+                              std::uint16_t feature_level = kRedis72Level);
 
 /// Returns the error reply if a library or a function cannot have this name, or else nothing.
 std::string_view name_error(std::string_view name);

@@ -76,8 +76,12 @@ enum Trait : std::uint32_t {
   kUsuallyKeepsToKeys = 1U << 24U,
   /// Below kRedis72Level, neither scripts nor replicas know it, and no proxy sends it.
   kSinceLevel4 = 1U << 25U,
-  /// It can give the fields of a hash expiry times.
-  kSetsFieldExpiry = 1U << 30U,
+  /// Below that level, it behaves as if it had kNotInScripts.
+  kInScriptsSinceLevel4 = 1U << 26U,
+  /// Below that level, it takes only the least number of arguments that its arity allows.
+  kOptionsSinceLevel4 = 1U << 27U,
+  /// It is not translated, and can give keys or the fields of a hash expiry times.
+  kSetsExpiry = 1U << 30U,
 };
 
 /// With this feature level, the commands and options that are newer than Redis 7.0 begin.
@@ -144,6 +148,11 @@ struct CommandInfo {
   }
   bool may_touch_any_key(Arguments arguments) const {
     return has(kAnyKey) || (needs_any_key != nullptr && needs_any_key(arguments));
+  }
+  /// Whether earlier releases know no such command with this number of arguments.
+  bool needs_level_4(std::size_t arguments) const {
+    return (traits & (kSinceLevel4 | kOptionsSinceLevel4)) != 0 &&
+           (has(kSinceLevel4) || arguments > static_cast<std::size_t>(-arity));
   }
   bool accepts(std::size_t arguments) const {
     return arity >= 0 ? arguments == static_cast<std::size_t>(arity)

@@ -48,6 +48,7 @@ enum class CommandId : std::uint8_t {
   kCommandGetKeys,
   kCommandInfo,
   kCommandList,
+  kDiagnostic,
   kConfigGet,
   kConfigSet,
   kClientKill,

@@ -31,10 +31,12 @@ std::string_view translate_flush(Translation& t) {
                         {has_several ? KvScope::kEvery : t.database()});
 }
 
-/// To the store an empty pattern means all keys, so an empty one becomes a set without members.
-Bytes native_pattern(std::string_view pattern) {
-  if (pattern.empty()) return as_bytes("[]");
-  return pattern == "*" ? Bytes{} : as_bytes(pattern);
+/// To the store an empty pattern means all keys. Below the level of kStrictPattern, an empty one
+/// therefore becomes a set without members.
+void set_pattern(Translation& t, std::string_view pattern) {
+  if (pattern.empty() && !t.at_level_4()) pattern = "[]";
+  t.request.flags = pattern.empty() ? kStrictPattern : 0;
+  t.request.value = pattern == "*" ? Bytes{} : as_bytes(pattern);
 }
 
 /// Narrows `scope` to a type. Returns false if no key can have that type.
@@ -62,7 +64,7 @@ std::string_view translate_scan(Translation& t) {
       if (!parse_integer(t[i + 1], count)) return kNotInteger;
       if (count < 1) return kSyntaxError;
     } else if (t.is(i, "MATCH")) {
-      t.request.value = native_pattern(t[i + 1]);
+      set_pattern(t, t[i + 1]);
     } else if (t.is(i, "TYPE")) {
       may_match = select_type(t, t[i + 1], scope);
     } else {
@@ -76,7 +78,7 @@ std::string_view translate_scan(Translation& t) {
 }
 
 std::string_view translate_keys(Translation& t) {
-  t.request.value = native_pattern(t[1]);
+  set_pattern(t, t[1]);
   t.request.last = kAllKeys;
   return t.finish_scope(KvOp::kScan, NativeShape::kKeys, {t.database()});
 }

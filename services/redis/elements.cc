@@ -35,14 +35,23 @@ bool ElementScan::parse_cursor(Call& call) {
 }
 
 bool ElementScan::parse_options(Call& call) {
-  for (std::size_t i = 3; i < call.size(); i += 2) {
+  for (std::size_t i = 3; i < call.size(); ++i) {
+    const bool is_for_hash = call.is(i, "novalues");
+    if ((is_for_hash || call.is(i, "noscores")) && call.keys().feature_level() >= kRedis72Level) {
+      with_values = false;
+      if (call.command().name == (is_for_hash ? "hscan" : "zscan")) continue;
+      call.error(is_for_hash ? "ERR NOVALUES option can only be used in HSCAN"
+                             : "ERR NOSCORES option can only be used in ZSCAN");
+      return false;
+    }
     const bool is_count = call.is(i, "count");
     if (i + 1 < call.size() && is_count && !call.integer(i + 1, count)) return false;
     if (i + 1 == call.size() || count < 1 || (!is_count && !call.is(i, "match"))) {
       call.error(kSyntaxError);
       return false;
     }
-    if (!is_count) pattern = call[i + 1];
+    ++i;
+    if (!is_count) pattern = call[i];
   }
   return true;
 }
@@ -61,6 +70,7 @@ void scan_elements(Call& call, KvType type, std::string_view prefix,
   if (!scan.parse_cursor(call)) return;
   Collection* const collection = call.open(1, type);
   if (collection == nullptr || (!collection->empty() && !scan.parse_options(call))) return;
+  if (!scan.with_values) write_value = nullptr;
   std::string start(prefix);
   append_element_hash(start, static_cast<std::uint32_t>(scan.cursor));
   // As in Redis, a small collection is returned at once.

@@ -46,6 +46,7 @@ struct ElementScan {
   std::uint64_t cursor = 0;
   std::int64_t count = 10;
   std::optional<std::string_view> pattern;
+  bool with_values = true;  // or scores
 
   // Each of these replies with an error if it returns false.
   bool parse_cursor(Call& call);

@@ -20,7 +20,8 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   const std::uint16_t level = replies.feature_level();
   static_assert(kOutputsLevel == kRedis72Level);
   if (!parsed.valid() ||
-      (level < kOutputsLevel && (parsed.has_outputs() || parsed.command().has(kSinceLevel4))) ||
+      (level < kOutputsLevel &&
+       (parsed.has_outputs() || parsed.command().needs_level_4(parsed.arguments().size()))) ||
       (level < kSettingsLevel && (level < kRedisLevel || parsed.needs_settings_level()))) {
     return replies.done(CommandStatus::kMalformed);
   }

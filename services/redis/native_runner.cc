@@ -9,6 +9,7 @@
 #include "services/redis/body.h"
 #include "services/redis/call.h"
 #include "services/redis/executor.h"
+#include "services/redis/keyspace_clock.h"
 #include "services/redis/notifications/key_events.h"
 #include "services/redis/translation.h"
 
@@ -31,6 +32,7 @@ KvCommand command_of(const KvRequest& request, std::vector<std::byte>& body) {
                     .uses_headroom = (request.flags & kUsesHeadroom) != 0,
                     .key = request.key,
                     .value = request.value,
+                    .expected = request.expected,
                     .first = request.first,
                     .last = request.last};
   body.clear();
@@ -68,26 +70,20 @@ void execute_nested(native::Context& context, const KvCommand& command, std::int
 
 }  // namespace
 
-class NativeRunner::Workspace final : public SenderClock {
+class NativeRunner::Workspace {
  public:
   Workspace(const Keyspace& keys, std::size_t its_answer_bytes)
-      : answer_bytes(its_answer_bytes),
-        answer(std::make_unique_for_overwrite<std::byte[]>(its_answer_bytes)),
-        keys_(keys) {
+      : clock(keys),
+        answer_bytes(its_answer_bytes),
+        answer(std::make_unique_for_overwrite<std::byte[]>(its_answer_bytes)) {
     translation.set_redis_level(true);
   }
 
-  std::int64_t now_ms() override { return static_cast<std::int64_t>(keys_.now()); }
-  std::int64_t offset_ms() override { return keys_.clock_offset(); }
-  bool is_wrong() override { return false; }
-
-  Translation translation{*this};
+  KeyspaceClock clock;
+  Translation translation{clock};
   std::vector<std::byte> body;
   const std::size_t answer_bytes;
   const std::unique_ptr<std::byte[]> answer;
-
- private:
-  const Keyspace& keys_;
 };
 
 NativeRunner::NativeRunner(native::Context& context) : context_(context) {}
@@ -103,6 +99,7 @@ void NativeRunner::run(Call& call) {
   const std::uint32_t answer_bytes_max = outer_->reply_bytes_max();
   if (workspace_ == nullptr || workspace_->answer_bytes < padded(answer_bytes_max)) {
     workspace_ = std::make_unique<Workspace>(call.keys(), padded(answer_bytes_max));
+    workspace_->translation.follow_feature_level(context_.owner.feature_level);
   }
   Translation& translation = workspace_->translation;
   translation.set_database(call.keys().database());

@@ -6,6 +6,7 @@
 #include "services/redis/command_id.h"
 #include "services/redis/databases.h"
 #include "services/redis/families.h"
+#include "services/redis/script_info.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -34,6 +35,16 @@ void select_in_script(Call& call) {
   call.reply().ok();
 }
 
+/// The script has not ended, so no replica counts as having its writes.
+void wait_in_script(Call& call) {
+  std::int64_t number = 0;
+  if (!call.integer(1, number) ||
+      !call.integer(2, number, "ERR timeout is not an integer or out of range")) {
+    return;
+  }
+  number < 0 ? call.error("ERR timeout is negative") : call.reply().integer(0);
+}
+
 /// The cluster's calendar time, which has whole milliseconds.
 void time_on_replica(Call& call) {
   const std::uint64_t ms = call.keys().calendar_time();
@@ -46,6 +57,12 @@ constexpr CommandInfo acl_row(std::string_view name, std::int8_t arity, std::uin
                               std::string_view summary) {
   return in_proxy(Id::kAcl, {name, arity, traits | kAboutUsers | kSinceLevel3, kNoKeys, nullptr,
                              name == "acl|dryrun" ? "7.0.0" : "6.0.0", "server", summary});
+}
+
+constexpr CommandInfo diagnostic_row(std::string_view name, std::int8_t arity, std::uint32_t traits,
+                                     std::string_view since, std::string_view summary) {
+  return in_proxy(Id::kDiagnostic,
+                  {name, arity, traits | kSinceLevel4, kNoKeys, nullptr, since, "server", summary});
 }
 
 // clang-format off
@@ -77,7 +94,8 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
      {"import.fence", -3, kReads | kDangerous | kOrdered | kSinceLevel4, {1, -1, 2}, nullptr,
      "7.0.0", "transactions",
      "Run a transaction only in the partitions whose keys have these values"}),
-    in_proxy(Id::kWait, {"wait", 3, 0, kNoKeys, nullptr, "3.0.0", "generic",
+    in_proxy(Id::kWait,
+     {"wait", 3, kInScriptsSinceLevel4, kNoKeys, wait_in_script, "3.0.0", "generic",
      "Return at once, because acknowledged writes are already replicated"}),
     in_proxy(Id::kWait, {"waitaof", 4, kSinceLevel3, kNoKeys, nullptr, "7.2.0", "generic",
      "Return at once on how many disks acknowledged writes are"}),
@@ -103,7 +121,8 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
      "Return the Unix time in seconds and microseconds"},
     in_proxy(Id::kReset, {"reset", 1, kFast | kNoAuth, kNoKeys, nullptr, "6.2.0", "connection",
      "Put this connection back into the state of a new one"}),
-    in_proxy(Id::kInfo, {"info", -1, kDangerous, kNoKeys, nullptr, "1.0.0", "server",
+    in_proxy(Id::kInfo,
+     {"info", -1, kDangerous | kInScriptsSinceLevel4, kNoKeys, info_in_script, "1.0.0", "server",
      "Describe the proxy and the store"}),
     {"client", -2, 0, kNoKeys, nullptr, "2.4.0", "connection",
      "Inspect or change connections"},
@@ -145,9 +164,12 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
     in_proxy(Id::kCommandCount, {"command|count", 2, 0, kNoKeys, nullptr, "2.8.13", "server",
      "Count the supported commands"}),
     in_proxy(Id::kCommandDocs, {"command|docs", -2, 0, kNoKeys, nullptr, "7.0.0", "server",
-     "Return the summaries of commands"}),
+     "Return the summaries and the arguments of commands"}),
     in_proxy(Id::kCommandGetKeys, {"command|getkeys", -3, 0, kNoKeys, nullptr, "2.8.13", "server",
      "Return the keys among the arguments of a command"}),
+    in_proxy(Id::kCommandGetKeys,
+     {"command|getkeysandflags", -3, kSinceLevel4, kNoKeys, nullptr, "7.0.0", "server",
+     "Return the keys of a command, and whether it reads or changes them"}),
     in_proxy(Id::kCommandInfo, {"command|info", -2, 0, kNoKeys, nullptr, "2.8.13", "server",
      "Return the arity, flags and key positions of commands"}),
     in_proxy(Id::kCommandList, {"command|list", -2, 0, kNoKeys, nullptr, "7.0.0", "server",
@@ -203,6 +225,15 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
      "Return an empty map"}),
     in_proxy(Id::kHelp, {"latency|help", 2, 0, kNoKeys, nullptr, "2.8.13", "server",
      "List the subcommands of LATENCY"}),
+    diagnostic_row("latency|doctor", 2, kAdmin, "2.8.13", "Say where to find a diagnosis"),
+    diagnostic_row("latency|graph", 3, kAdmin, "2.8.13", "Report that an event has no samples"),
+    diagnostic_row("latency|history", 3, kAdmin, "2.8.13", "Return an empty list"),
+    diagnostic_row("latency|reset", -2, kAdmin, "2.8.13", "Return 0, because there are no events"),
+    diagnostic_row("memory|doctor", 2, 0, "4.0.0", "Say where to find a diagnosis"),
+    diagnostic_row("memory|malloc-stats", 2, 0, "4.0.0", "Report that the allocator has none"),
+    diagnostic_row("memory|purge", 2, 0, "4.0.0", "Do nothing; accepted for compatibility"),
+    diagnostic_row("memory|stats", 2, 0, "4.0.0", "Return the bytes and the keys in the store"),
+    diagnostic_row("lolwut", -1, kReads | kFast, "5.0.0", "Return the version"),
     {"acl", -2, kSinceLevel3, kNoKeys, nullptr, "6.0.0", "server",
      "Manage users and their permissions"},
     acl_row("acl|cat", -2, 0, "List the categories, or the commands in one"),

@@ -69,7 +69,7 @@ std::string_view Translation::read_time(TimeForm form, std::string_view amount, 
 /// `marked_keys_` has the capacity, so the keys before this one stay where they are.
 Bytes Translation::mark(std::string_view name) {
   if (!needs_mark(database_, name)) return as_bytes(name);
-  level_use_ = LevelUse::kRequires;
+  level_use_ = std::max(level_use_, LevelUse::kRequires);
   const std::size_t begin = marked_keys_.size();
   marked_keys_.append(kSpaceMark).append(1, static_cast<char>(database_)).append(name);
   return as_bytes(std::string_view(marked_keys_).substr(begin));

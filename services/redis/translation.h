@@ -52,6 +52,8 @@ class Translation {
   // These hold for the following commands.
   void set_database(std::uint8_t database) { database_ = database; }
   void set_redis_level(bool is_reached) { at_redis_level_ = is_reached; }
+  /// `level` outlives this. Without one, commands are translated for kRedis72Level.
+  void follow_feature_level(const std::uint16_t& level) { feature_level_ = &level; }
   void set_seed(std::uint64_t seed) { random_ = seed; }
 
   /// The number of arguments fits the command's arity.
@@ -86,6 +88,9 @@ class Translation {
   std::uint64_t random();
   /// Asking makes the request depend on the level.
   bool at_redis_level();
+  bool at_level_4() const { return feature_level_ == nullptr || *feature_level_ >= kRedis72Level; }
+  /// A command with kSinceLevel4 calls this.
+  void require_level_4() { level_use_ = LevelUse::kRequiresLevel4; }
 
   /// Reads into the request when the key expires. Zero or less is an error unless `allows_past`.
   std::string_view read_time(TimeForm form, std::string_view amount, bool allows_past);
@@ -122,6 +127,7 @@ class Translation {
   SenderClock& clock_;
   const CommandInfo* command_ = nullptr;
   Arguments arguments_;
+  const std::uint16_t* feature_level_ = nullptr;
   std::uint8_t database_ = 0;
   bool at_redis_level_ = false;
   bool is_beyond_limits_ = false;

@@ -331,6 +331,9 @@ CASES = {
                             ["CLIENT", "GETNAME"], ["EXEC"]],
     "quit": [["SET", "a", "1"], ["QUIT"], ["GET", "a"]],
     "quit in multi": [["MULTI"], ["SET", "a", "1"], ["QUIT"]],
+    "empty pattern": [["SET", "", "v"], ["SET", "k", "v"], ["KEYS", ""], ["KEYS", "[]"]],
+    "negative zero": [["ZADD", "z", "-0", "a"], ["ZSCORE", "z", "a"],
+                      ["ZUNIONSTORE", "z", "1", "z", "WEIGHTS", "-1"], ["ZPOPMIN", "z"]],
     "inline": [b"PING\r\n", b"SET k \"a b\"\n", b"  GET   k  \r\n", b"\r\n", b"ECHO 'x\\'y'\r\n",
                b"ECHO \"\\x41\\n\\q\"\r\n", b"get\r\n", b"ECHO \"\"\r\n", b"*0\r\n", b"*-1\r\n",
                b"MULTI\r\nSET x 1\r\nEXEC\r\n", b"ECHO a\"b c\"\r\n", b"ECHO \x0bx\x0c\r\n"],
@@ -350,7 +353,8 @@ BROKEN = [
 
 
 def masked(data):
-    """Without what must differ: connection ids."""
+    """Without what must differ: connection ids and the version."""
+    data = re.sub(rb"version\r\n\$\d\r\n7\.[\d.]+", b"version #", data)
     return re.sub(rb"(\$2\r\nid\r\n):\d+", rb"\1:#", data)
 
 

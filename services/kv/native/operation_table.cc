@@ -41,7 +41,7 @@ void take_first_answer(const Merge& merge) {
   answer(merge.replies, CommandStatus::kOk, merge.parts[0].bytes);
 }
 
-constexpr std::uint8_t kPutFlags = kNotExists | kExists | kReturnOld;
+constexpr std::uint8_t kPutFlags = kNotExists | kExists | kReturnOld | kIfEqual;
 constexpr std::uint16_t kStoresValue = kStores | kHasValue;
 
 // clang-format off
@@ -94,7 +94,8 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kCount, kHasScope | kDivides, 0, count, 0, nullptr, merge_counts},
     {KvOp::kCountExpiring, kDivides, 0, count_expiring, 0, nullptr, merge_counts},
     {KvOp::kClear, kHasScope | kDivides | kNoInverse, 0, clear, 0, nullptr, take_first_answer},
-    {KvOp::kScan, kHasScope | kHasValue | kHasOffset, kAround, scan, 0, nullptr, merge_keys},
+    {KvOp::kScan, kHasScope | kHasValue | kHasOffset, kAround | kStrictPattern, scan, 0, nullptr,
+     merge_keys},
 });
 // clang-format on
 

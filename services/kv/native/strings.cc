@@ -61,6 +61,13 @@ bool cut(std::int64_t size, std::int64_t& first, std::int64_t& last) {
 }  // namespace
 
 void put(const Operation& op) {
+  bool is_refused = op.has(kNotExists) && op.entry != nullptr;
+  if (op.has(kIfEqual)) [[unlikely]] {
+    if (op.replies.feature_level() < kComparisonsLevel) return op.done(CommandStatus::kMalformed);
+    if (op.entry == nullptr) return op.done(CommandStatus::kNotFound);
+    if (op.entry->is_collection()) return op.done(CommandStatus::kWrongType);
+    is_refused |= op.value() != op.command.expected;
+  }
   std::uint32_t reply_bytes = 0;
   if (op.has(kReturnOld) && op.entry != nullptr) {
     if (op.entry->is_collection()) return op.done(CommandStatus::kWrongType);
@@ -70,9 +77,7 @@ void put(const Operation& op) {
     room[0] = std::byte{1};
     op.value().copy(0, room.subspan(1));
   }
-  if (op.has(kNotExists) && op.entry != nullptr) {
-    return op.done(CommandStatus::kRefused, reply_bytes);
-  }
+  if (is_refused) return op.done(CommandStatus::kRefused, reply_bytes);
   if (op.has(kExists) && op.entry == nullptr) return op.done(CommandStatus::kNotFound);
   const bool is_timed = op.command.op == KvOp::kPutTimed && !op.has(kKeepExpiry);
   const Expiry kept = op.has(kKeepExpiry) ? op.expiry() : kNoExpiry;

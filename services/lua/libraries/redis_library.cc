@@ -1,4 +1,4 @@
-// The library `redis`, as Redis 7.0 has it. Its errors are tables with the field `err`.
+// The library `redis`, which Valkey calls `server`. Its errors are tables with the field `err`.
 #include <array>
 #include <charconv>
 #include <utility>
@@ -10,6 +10,7 @@
 #include "services/lua/libraries/library.h"
 #include "services/lua/sha1.h"
 #include "services/redis/command_table.h"
+#include "services/redis/version.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -153,12 +154,11 @@ constexpr auto kRedisConstants = std::to_array<std::pair<const char*, int>>({
     {"REPL_SLAVE", 2},
     {"REPL_REPLICA", 2},
     {"REPL_ALL", 3},
-    {"REDIS_VERSION_NUM", 0x07000f},
 });
 
 }  // namespace
 
-void push_redis_library(lua_State* state) {
+void push_redis_library(lua_State* state, std::uint16_t feature_level) {
   lua_createtable(state, 0, 32);
   set_functions(state, {{"acl_check_cmd", redis_acl_check_cmd},
                         {"breakpoint", return_boolean<false>},
@@ -177,7 +177,10 @@ void push_redis_library(lua_State* state) {
     lua_pushinteger(state, value);
     lua_setfield(state, -2, name);
   }
-  lua_pushliteral(state, "7.0.15");
+  const RedisVersion version = version_at(feature_level);
+  lua_pushinteger(state, version.number);
+  lua_setfield(state, -2, "REDIS_VERSION_NUM");
+  lua_pushlstring(state, version.text.data(), version.text.size());
   lua_setfield(state, -2, "REDIS_VERSION");
 }
 

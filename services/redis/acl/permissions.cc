@@ -49,16 +49,6 @@ bool allows_command(const Selector& selector, const CommandInfo& command, Argume
   return selector.allows_other_commands;
 }
 
-KeyRights rights_for(const CommandInfo& command, Arguments arguments, bool is_first_key) {
-  if (command.key_rights != nullptr) return command.key_rights(arguments);
-  if (!command.has(kWrites)) return command.has(kHidesContent) ? 0 : kReadRight;
-  const KeyRights changes = kWriteRight | (command.has(kRevealsContent) ? kReadRight : 0);
-  if (command.has(kStoresInFirstKey)) return is_first_key ? changes : kReadRight;
-  if (!command.has(kStoresInLastKey)) return changes;
-  if (!is_first_key) return kWriteRight;
-  return command.has(kRevealsContent) ? changes : kReadRight;
-}
-
 bool allows_key(const Selector& selector, std::string_view name, KeyRights rights) {
   return std::ranges::any_of(selector.keys, [&](const Selector::KeyPattern& key) {
     return (key.rights & rights) == rights && matches_glob(key.pattern, name);
@@ -136,6 +126,16 @@ void decode_rule(std::string_view rule, Selector& selector) {
 }
 
 }  // namespace
+
+KeyRights rights_for(const CommandInfo& command, Arguments arguments, bool is_first_key) {
+  if (command.key_rights != nullptr) return command.key_rights(arguments);
+  if (!command.has(kWrites)) return command.has(kHidesContent) ? 0 : kReadRight;
+  const KeyRights changes = kWriteRight | (command.has(kRevealsContent) ? kReadRight : 0);
+  if (command.has(kStoresInFirstKey)) return is_first_key ? changes : kReadRight;
+  if (!command.has(kStoresInLastKey)) return changes;
+  if (!is_first_key) return kWriteRight;
+  return command.has(kRevealsContent) ? changes : kReadRight;
+}
 
 std::string_view take_field(std::string_view& text, char separator) {
   const std::string_view field = text.substr(0, text.find(separator));

@@ -54,6 +54,9 @@ struct Permissions {
   std::vector<Selector> selectors = std::vector<Selector>(1);
 };
 
+/// It reads the arguments only if the command has `key_rights`.
+KeyRights rights_for(const CommandInfo& command, Arguments arguments, bool is_first_key);
+
 /// Takes the text before the next separator, and that separator, off the front of `text`.
 std::string_view take_field(std::string_view& text, char separator);
 

@@ -153,7 +153,7 @@ bool FieldArgumentParser::read_option_of_set_or_get(bool is_set) {
 FieldArguments FieldArguments::parse(const CommandInfo& command, Arguments arguments) {
   FieldArguments result;
   FieldArgumentParser parser(command, arguments, result);
-  if (!command.has(kSetsFieldExpiry)) {
+  if (!command.has(kSetsExpiry)) {
     parser.read_only_fields();
   } else if (command.name == "hsetex" || command.name == "hgetex") {
     parser.read_set_or_get(command.name == "hsetex");

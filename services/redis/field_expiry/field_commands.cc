@@ -214,7 +214,7 @@ constexpr std::uint32_t kFieldWrite = kWrites | kFast | kSinceLevel4;
 constexpr CommandInfo field_expire_row(std::string_view name, std::string_view summary) {
   return {name,
           -6,
-          kFieldWrite | kSetsFieldExpiry,
+          kFieldWrite | kSetsExpiry,
           kFirstKey,
           FieldCall::run<&FieldCall::expire>,
           "7.4.0",
@@ -252,10 +252,10 @@ constexpr auto kFieldExpiryCommands = std::to_array<CommandInfo>({
     {"hgetdel", -5, kFieldWrite | kRevealsContent, kFirstKey,
      FieldCall::run<&FieldCall::get_and_delete>, "8.0.0", "hash",
      "Return the values of fields, and remove the fields"},
-    {"hgetex", -5, kFieldWrite | kRevealsContent | kSetsFieldExpiry, kFirstKey,
+    {"hgetex", -5, kFieldWrite | kRevealsContent | kSetsExpiry, kFirstKey,
      FieldCall::run<&FieldCall::get_and_expire>, "8.0.0", "hash",
      "Return the values of fields, and change when they expire", field_expiry_growth<false>},
-    {"hsetex", -6, kFieldWrite | kDenyOom | kSetsFieldExpiry, kFirstKey,
+    {"hsetex", -6, kFieldWrite | kDenyOom | kSetsExpiry, kFirstKey,
      FieldCall::run<&FieldCall::set_and_expire>, "8.0.0", "hash",
      "Store fields in a hash, with a condition or an expiry time", field_expiry_growth<true>},
 });

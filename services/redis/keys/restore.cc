@@ -302,7 +302,7 @@ void restore_piece(Call& call) {
   call.reply().ok();
 }
 
-constexpr std::uint32_t kRestoreTraits = kWrites | kDenyOom | kDangerous | kSetsFieldExpiry;
+constexpr std::uint32_t kRestoreTraits = kWrites | kDenyOom | kDangerous | kSetsExpiry;
 constexpr std::uint32_t kTimedRestoreTraits =
     kRestoreTraits | kInternal | kNotInScripts | kSinceLevel4;
 

@@ -373,6 +373,8 @@ constexpr KeyRange kKeysBeforeTimeout{1, -2, 1};
 constexpr std::uint32_t kMovesElement =
     kWrites | kDenyOom | kForConsumers | kRevealsContent | kStoresInLastKey;
 
+constexpr std::uint32_t kBlocksOnList = kBlocking | kInScriptsSinceLevel4;
+
 // clang-format off
 constexpr auto kListCommands = std::to_array<CommandInfo>({
     {"lpush", -3, kWrites | kDenyOom | kFast, kFirstKey, lpush, "1.0.0", "list",
@@ -387,9 +389,9 @@ constexpr auto kListCommands = std::to_array<CommandInfo>({
      "Take elements from the left end of a list"},
     {"rpop", -2, kWrites | kFast | kRevealsContent, kFirstKey, rpop, "1.0.0", "list",
      "Take elements from the right end of a list"},
-    {"blpop", -3, kWrites | kBlocking | kNotInScripts | kRevealsContent, kKeysBeforeTimeout, blpop,
+    {"blpop", -3, kWrites | kBlocksOnList | kRevealsContent, kKeysBeforeTimeout, blpop,
      "2.0.0", "list", "Take the leftmost element of the first list that has one, or wait for it"},
-    {"brpop", -3, kWrites | kBlocking | kNotInScripts | kRevealsContent, kKeysBeforeTimeout, brpop,
+    {"brpop", -3, kWrites | kBlocksOnList | kRevealsContent, kKeysBeforeTimeout, brpop,
      "2.0.0", "list", "Take the rightmost element of the first list that has one, or wait for it"},
     {"lmpop", -4, kWrites | kRevealsContent, kNoKeys, lmpop, "7.0.0", "list",
      "Take elements from the first list that has any", nullptr, lmpop_keys},
@@ -397,11 +399,11 @@ constexpr auto kListCommands = std::to_array<CommandInfo>({
      "Take elements from the first list that has any, or wait for them", nullptr, blmpop_keys},
     {"lmove", 5, kMovesElement, kFirstTwoKeys, lmove, "6.2.0", "list",
      "Move an element from an end of one list to an end of another", move_growth},
-    {"blmove", 6, kMovesElement | kBlocking | kNotInScripts, kFirstTwoKeys, lmove, "6.2.0",
+    {"blmove", 6, kMovesElement | kBlocksOnList, kFirstTwoKeys, lmove, "6.2.0",
      "list", "Move an element from one list to another, or wait for it", move_growth},
     {"rpoplpush", 3, kMovesElement, kFirstTwoKeys, rpoplpush, "1.2.0", "list",
      "Move the rightmost element of one list to the left end of another", move_growth},
-    {"brpoplpush", 4, kMovesElement | kBlocking | kNotInScripts, kFirstTwoKeys, rpoplpush,
+    {"brpoplpush", 4, kMovesElement | kBlocksOnList, kFirstTwoKeys, rpoplpush,
      "2.2.0", "list", "Move the rightmost element to the left end of a list, or wait for it",
      move_growth},
     {"llen", 2, kReads | kFast | kHidesContent, kFirstKey, llen, "1.0.0", "list",

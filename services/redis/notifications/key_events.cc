@@ -179,6 +179,7 @@ void KeyEvents::add_native(const KvCommand& command) {
     case KvOp::kRemove:
     case KvOp::kRemoveMany:
     case KvOp::kReadAndRemove:
+    case KvOp::kCompareAndRemove:
       // A key that is gone afterwards gets only its "del".
       for (const NamedKey& key : keys_) {
         events_.push_back({kStringEvents, "set", key, EventStyle::kResult});

@@ -42,8 +42,11 @@ bool has_head(std::string_view key, std::string_view entry) {
          std::memcmp(key.data(), entry.data(), kEntryHeadBytes) == 0;
 }
 
-std::string_view value_for(double score) {
-  return score == 0 && std::signbit(score) ? kMinusZeroValue : "";
+/// Redis drops the sign in all but large sets. A sign that an earlier level has stored is ignored.
+bool keeps_sign_of_zero(const Collection& items) { return items.feature_level() < kRedis72Level; }
+
+std::string_view value_for(const Collection& items, double score) {
+  return score == 0 && std::signbit(score) && keeps_sign_of_zero(items) ? kMinusZeroValue : "";
 }
 
 std::string_view member_key(double score, std::string_view member, ItemKey& key) {
@@ -90,7 +93,7 @@ bool SortedSet::is_large() const {
 ScoredMember SortedSet::at(std::uint64_t rank) const {
   Item item = items_->at(rank);
   const double score = take_score_code(item.key);
-  return {item.key, item.value.empty() ? score : -0.0};
+  return {item.key, item.value.empty() || !keeps_sign_of_zero(*items_) ? score : -0.0};
 }
 
 std::optional<SortedSet::Place> SortedSet::find(std::string_view member) const {
@@ -158,7 +161,7 @@ void SortedSet::insert(std::string_view member, double score) {
   ItemKey old_of_next;
   ItemKey new_of_next;
   if (affects_next) entry_key(rank, rank >= border, old_of_next);
-  items_->insert(rank, {key, value_for(score)});
+  items_->insert(rank, {key, value_for(*items_, score)});
   ++*size_;
   if (rank <= border) ++border;
   const std::string_view entry = entry_key(rank, rank >= border, room);
@@ -196,7 +199,7 @@ bool SortedSet::rescore(const Place& place, std::string_view member, double scor
   const std::uint64_t rank = items_->lower_bound(key);
   NextEntry displaced;
   const std::size_t locator_bytes = compare_with_neighbours(key, rank, rank, displaced);
-  items_->insert(rank, {key, value_for(score)});
+  items_->insert(rank, {key, value_for(*items_, score)});
   rewrite_entry(displaced.without.text(), displaced.with.text());
   ItemKey entry;
   rewrite_entry(place.entry, entry_of(place.hash, key.substr(0, locator_bytes), entry), order > 0);

@@ -1,6 +1,6 @@
 // The layout of a sorted set in a Collection. The members come first, in their order. The key of a
 // member's item is the code of its score (score_code.h) and then the member; the value is empty, or
-// "-" for a score of minus zero. An index follows, which finds a member's score from its hash.
+// "-" for a minus zero below level 4. An index follows, which finds a member's score from its hash.
 #pragma once
 
 #include <cstdint>

@@ -151,11 +151,16 @@ void zmscore(Call& call) {
 }
 
 void write_rank(Call& call, bool is_reversed) {
+  const bool with_score = call.size() > 3;
+  if (call.size() > 4) return call.arity_error();
+  if (with_score && !call.is(3, "withscore")) return call.error(kSyntaxError);
   const std::optional<SortedSet> set = open_sorted_set(call, 1);
   if (!set) return;
   const std::optional<std::uint64_t> rank = set->rank_of(call[2]);
-  if (!rank) return call.reply().null();
+  if (!rank) return with_score ? call.reply().null_array() : call.reply().null();
+  if (with_score) call.reply().array(2);
   call.reply().count(is_reversed ? set->size() - 1 - *rank : *rank);
+  if (with_score) call.reply().real(set->at(*rank).score);
 }
 
 void zrank(Call& call) { write_rank(call, false); }
@@ -198,8 +203,8 @@ void zscan(Call& call) {
     const ScoredMember scored = set->at(uses_index ? set->rank_at(i) : i);
     if (!scan.matches(scored.member)) continue;
     reply.bulk(scored.member);
-    reply.bulk(NumberText(scored.score).view());
-    written += 2;
+    if (scan.with_values) reply.bulk(NumberText(scored.score).view());
+    written += scan.with_values ? 2 : 1;
   }
   reply.array_at(mark, written);
 }
@@ -218,10 +223,10 @@ constexpr auto kSortedSetMemberCommands = std::to_array<CommandInfo>({
      "Return the score of a member"},
     {"zmscore", -3, kReads | kFast, kFirstKey, zmscore, "6.2.0", "sorted-set",
      "Return the scores of several members"},
-    {"zrank", 3, kReads | kFast, kFirstKey, zrank, "2.0.0", "sorted-set",
+    {"zrank", -3, kReads | kFast | kOptionsSinceLevel4, kFirstKey, zrank, "2.0.0", "sorted-set",
      "Count the members that come before a member"},
-    {"zrevrank", 3, kReads | kFast, kFirstKey, zrevrank, "2.0.0", "sorted-set",
-     "Count the members that come after a member"},
+    {"zrevrank", -3, kReads | kFast | kOptionsSinceLevel4, kFirstKey, zrevrank, "2.0.0",
+     "sorted-set", "Count the members that come after a member"},
     {"zrandmember", -2, kReads, kFirstKey, zrandmember, "6.2.0", "sorted-set",
      "Return members that are chosen at random"},
     {"zscan", -3, kReads, kFirstKey, zscan, "2.8.0", "sorted-set",

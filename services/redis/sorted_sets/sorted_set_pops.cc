@@ -116,16 +116,18 @@ void bzmpop_keys(Arguments arguments, std::vector<Key>& keys) {
   add_counted_keys(arguments, 2, keys);
 }
 
+constexpr std::uint32_t kBlocksOnSortedSet = kBlocking | kInScriptsSinceLevel4;
+
 // clang-format off
 constexpr auto kSortedSetPopCommands = std::to_array<CommandInfo>({
     {"zpopmin", -2, kWrites | kFast | kRevealsContent, kFirstKey, zpopmin, "5.0.0", "sorted-set",
      "Remove and return the members with the lowest scores"},
     {"zpopmax", -2, kWrites | kFast | kRevealsContent, kFirstKey, zpopmax, "5.0.0", "sorted-set",
      "Remove and return the members with the highest scores"},
-    {"bzpopmin", -3, kWrites | kFast | kBlocking | kNotInScripts | kRevealsContent, {1, -2, 1},
+    {"bzpopmin", -3, kWrites | kFast | kBlocksOnSortedSet | kRevealsContent, {1, -2, 1},
      bzpopmin, "5.0.0", "sorted-set",
      "Remove and return the member with the lowest score, or wait for one"},
-    {"bzpopmax", -3, kWrites | kFast | kBlocking | kNotInScripts | kRevealsContent, {1, -2, 1},
+    {"bzpopmax", -3, kWrites | kFast | kBlocksOnSortedSet | kRevealsContent, {1, -2, 1},
      bzpopmax, "5.0.0", "sorted-set",
      "Remove and return the member with the highest score, or wait for one"},
     {"zmpop", -4, kWrites | kRevealsContent, kNoKeys, zmpop, "7.0.0", "sorted-set",

@@ -70,7 +70,7 @@ TEST(SortedSets, AddHonoursItsOptions) {
   EXPECT_EQ(redis("ZADD z 7 a x b"), "-ERR value is not a valid float");
   EXPECT_EQ(redis("ZINCRBY z inf b"), "inf");
   EXPECT_EQ(redis("ZINCRBY z -inf b"), "-ERR resulting score is not a number (NaN)");
-  EXPECT_EQ(redis("ZMSCORE z a b c d"), "[3 inf -0 nil]");
+  EXPECT_EQ(redis("ZMSCORE z a b c d"), "[3 inf 0 nil]");
   EXPECT_EQ(redis("ZREVRANK z c"), ":2");
   EXPECT_EQ(redis("ZREM z a b c d"), ":3");
   EXPECT_EQ(redis.service().used_bytes(), 0U);

@@ -116,14 +116,18 @@ bool resolve_source(Call& call, const ReadRequest& request, std::string_view id,
   source.items = call.keys().open(source.key, KvType::kStream);
   if (source.items == nullptr) return fail(kWrongTypeError);
   Stream stream(*source.items);
+  const bool wants_last = id == "+" && call.keys().feature_level() >= kRedis72Level;
   if (!request.group) {
     if (id == ">") {
       return fail(
           "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
           "<consumer> option.");
     }
-    if (!parsed && id != "$") return fail(kInvalidStreamId);
+    if (!parsed && id != "$" && !wants_last) return fail(kInvalidStreamId);
     source.after = parsed.value_or(stream.counters().last_id);
+    if (wants_last && stream.length() != 0) {
+      source.after = stream.length() == 1 ? kLowestStreamId : stream.id_at(stream.length() - 2);
+    }
     return true;
   }
   const std::optional<StreamGroup> group = StreamGroup::find(stream, *request.group);
@@ -134,11 +138,12 @@ bool resolve_source(Call& call, const ReadRequest& request, std::string_view id,
     return fail("NOGROUP No such key '" + std::string(source.key) + "' or consumer group '" +
                 std::string(*request.group) + "' in XREADGROUP with GROUP option");
   }
-  if (id == "$") {
-    return fail(
-        "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of "
-        "this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID "
-        "would just return an empty result set.");
+  if (id == "$" || wants_last) {
+    const std::string subject = "The " + std::string(id) + " ID ";
+    return fail("ERR " + subject +
+                "is meaningless in the context of XREADGROUP: you want to read the history of this "
+                "consumer by specifying a proper ID, or use the > ID to get new messages. " +
+                subject + "would just return an empty result set.");
   }
   if (!parsed && id != ">") return fail(kInvalidStreamId);
   // Redis takes the highest id for ">".

@@ -7,6 +7,7 @@
 #include "services/redis/call.h"
 #include "services/redis/extended_precision.h"
 #include "services/redis/families.h"
+#include "services/redis/keyspace_clock.h"
 #include "services/redis/strings/lcs.h"
 #include "services/redis/translation.h"
 
@@ -22,12 +23,13 @@ constexpr auto kTimeOptions = std::to_array<TimeOption>({{"EX", {true, false}},
                                                          {"EXAT", {true, true}},
                                                          {"PXAT", {false, true}}});
 
-/// What may follow the value of SET, or the key of GETEX.
+/// What may follow the value of SET, the values of MSETEX, or the key of GETEX.
 struct StringOptions {
   std::uint8_t flags = 0;  // of KvFlag
   bool persists = false;
   const TimeOption* time = nullptr;
   std::string_view amount;
+  std::string_view expected;
 
   bool has(KvFlag flag) const { return (flags & flag) != 0; }
 };
@@ -48,10 +50,14 @@ bool parse_string_options(Arguments arguments, bool is_set, StringOptions& optio
     } else if (!is_set) {
       if (!is("PERSIST") || has_time) return false;
       options.persists = true;
-    } else if (is("NX") && !options.has(kExists)) {
+    } else if (is("NX") && !options.has(kExists) && !options.has(kIfEqual)) {
       options.flags |= kNotExists;
-    } else if (is("XX") && !options.has(kNotExists)) {
+    } else if (is("XX") && !options.has(kNotExists) && !options.has(kIfEqual)) {
       options.flags |= kExists;
+    } else if (is("IFEQ") && (options.flags & (kExists | kNotExists | kIfEqual)) == 0) {
+      if (++i == arguments.size()) return false;
+      options.flags |= kIfEqual;
+      options.expected = arguments[i];
     } else if (is("GET")) {
       options.flags |= kReturnOld;
     } else if (is("KEEPTTL") && !has_time) {
@@ -68,7 +74,9 @@ std::string_view translate_get(Translation& t) { return t.finish(KvOp::kRead, Na
 [[gnu::noinline]] std::string_view set_with_options(Translation& t) {
   StringOptions options;
   if (!parse_string_options(t.arguments().subspan(3), true, options)) return kSyntaxError;
+  if (options.has(kIfEqual) && !t.at_level_4()) return kSyntaxError;
   t.request.flags = options.flags;
+  t.request.expected = as_bytes(options.expected);
   if (options.time != nullptr) {
     const std::string_view error = t.read_time(options.time->form, options.amount, false);
     if (!error.empty()) return error;
@@ -105,6 +113,12 @@ std::string_view translate_write(Translation& t) {
 
 std::string_view translate_getdel(Translation& t) {
   return t.finish(KvOp::kReadAndRemove, NativeShape::kBulk);
+}
+
+std::string_view translate_delifeq(Translation& t) {
+  t.require_level_4();
+  t.request.expected = as_bytes(t[2]);
+  return t.finish(KvOp::kCompareAndRemove, NativeShape::kOneOrZero);
 }
 
 std::string_view translate_strlen(Translation& t) {
@@ -167,6 +181,79 @@ std::string_view translate_mset(Translation& t) {
   return t.finish_items(KvOp::kPutMany, kShape, t.arguments().subspan(1));
 }
 
+/// Returns the keys and values of MSETEX, or none if their number is wrong.
+Arguments counted_pairs(Arguments arguments) {
+  const std::size_t words = 2 * counted_keys(arguments, 1).size();
+  return words + 2 <= arguments.size() ? arguments.subspan(2, words) : Arguments();
+}
+
+void keys_of_msetex(Arguments arguments, std::vector<Key>& keys) {
+  const Arguments pairs = counted_pairs(arguments);
+  for (std::size_t i = 0; i < pairs.size(); i += 2) keys.emplace_back(pairs[i]);
+}
+
+std::uint32_t msetex_growth(Arguments arguments) {
+  const Arguments pairs = counted_pairs(arguments);
+  std::uint64_t sum = 0;
+  for (std::size_t i = 0; i < pairs.size(); i += 2) {
+    sum += entry_weight(kMarkedPrefixBytes + pairs[i].size(),
+                        pairs[i + 1].size() + KvEntry::kExtensionBytes);
+  }
+  return static_cast<std::uint32_t>(std::min<std::uint64_t>(sum, kUnboundedGrowth - 1));
+}
+
+/// Checks the time and the values as SET does. Returns false after an error.
+bool check_msetex(Call& call, Arguments pairs, const StringOptions& options, Expiry& expiry) {
+  KeyspaceClock clock(call.keys());
+  Translation t(clock);
+  t.set_redis_level(true);
+  t.begin(call.command(), call.arguments());
+  std::string_view error;
+  if (options.time != nullptr) error = t.read_time(options.time->form, options.amount, false);
+  for (std::size_t i = 1; i < pairs.size() && error.empty(); i += 2) {
+    if (t.is_too_long(pairs[i].size())) error = t.value_error(pairs[i].size());
+  }
+  if (!error.empty()) {
+    t.is_beyond_limits() ? call.limit_error(error) : call.error(error);
+  } else if (options.time != nullptr) {
+    const std::int64_t from = options.time->form.absolute ? clock.offset_ms() : clock.now_ms();
+    expiry = static_cast<Expiry>(std::max<std::int64_t>(from + t.request.last, 1));
+  }
+  return error.empty();
+}
+
+void msetex(Call& call) {
+  std::int64_t count = 0;
+  if (!parse_integer(call[1], count) || count < 1 || count > INT32_MAX) {
+    return call.error("ERR invalid numkeys value or out of range");
+  }
+  const Arguments pairs = counted_pairs(call.arguments());
+  StringOptions options;
+  if (pairs.empty() ||
+      !parse_string_options(call.arguments().subspan(2 + pairs.size()), true, options) ||
+      options.has(kReturnOld) || options.has(kIfEqual)) {
+    return call.error(kSyntaxError);
+  }
+  Expiry expiry = kNoExpiry;
+  if (!check_msetex(call, pairs, options, expiry)) return;
+  Keyspace& keys = call.keys();
+  const bool has_condition = options.has(kExists) || options.has(kNotExists);
+  for (std::size_t i = 0; has_condition && i < pairs.size(); i += 2) {
+    if (keys.type_of(pairs[i]).has_value() != options.has(kExists)) return call.reply().integer(0);
+  }
+  for (std::size_t i = 0; i < pairs.size(); i += 2) {
+    const Key key(pairs[i]);
+    if (expiry != kNoExpiry && expiry <= keys.now()) {
+      keys.remove(key);
+    } else {
+      keys.set_string(key, pairs[i + 1], options.has(kKeepExpiry) ? keys.expiry_of(key) : expiry);
+    }
+    call.notify(kStringEvents, "set", key, EventStyle::kResult);
+    if (expiry != kNoExpiry) call.notify(kGenericEvents, "expire", key, EventStyle::kResult);
+  }
+  call.reply().integer(1);
+}
+
 void incrbyfloat(Call& call) {
   Keyspace& keys = call.keys();
   const std::optional<KvType> type = keys.type_of(call[1]);
@@ -216,6 +303,9 @@ constexpr auto kStringCommands = std::to_array<CommandInfo>({
     translated(translate_getdel,
      {"getdel", 2, kWrites | kFast | kRevealsContent, kFirstKey, nullptr, "6.2.0", "string",
      "Remove a key, and return the value that it had"}),
+    translated(translate_delifeq,
+     {"delifeq", 3, kWrites | kFast | kSinceLevel4, kFirstKey, nullptr, "9.0.0",
+     "string", "Remove a key if it has a certain value"}),
     translated(translate_getex,
      {"getex", -2, kWrites | kFast | kRevealsContent, kFirstKey, nullptr, "6.2.0", "string",
      "Return a key's value, and optionally change when it expires"}),
@@ -227,6 +317,9 @@ constexpr auto kStringCommands = std::to_array<CommandInfo>({
     translated(translate_mset<NativeShape::kOneOrZero, kNotExists>,
      {"msetnx", -3, kStores, kKeysAndValues, nullptr, "1.0.1", "string",
      "Store several keys and values, unless any of the keys exists"}),
+    {"msetex", -4, kStores | kSetsExpiry | kSinceLevel4, kNoKeys, msetex, "8.4.0", "string",
+     "Store several keys and values, optionally with a condition and an expiry time",
+     msetex_growth, keys_of_msetex},
     translated(translate_incr<false>,
      {"incr", 2, kStores | kFast | kRevealsContent, kFirstKey, nullptr, "1.0.0", "string",
      "Add 1 to the integer in a key"}),

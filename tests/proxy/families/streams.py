@@ -16,6 +16,8 @@ def masked_info(reply, name=None):
         return reply
     if name == b"pending":
         return kind, [entry[:-2] + entry[-1:] for _, entry in content]
+    if len(content) > 1 and content[-2][1] in (b"inactive", b"active-time"):
+        content = content[:-2]  # Redis 7.0 lacks these.
     names = [None] + [text if isinstance(text, bytes) and at % 2 == 0 else None
                       for at, (_, text) in enumerate(content)]
     return kind, [masked_info(element, before) for element, before in zip(content, names)]
@@ -42,6 +44,12 @@ def some_id(draw, *special):
         return draw.choice(special)
     ms = max(0, advance(draw) - draw.randrange(draw.choice([6, 40])))
     return draw.choice([ms, f"{ms}-0", f"{ms}-1"])
+
+
+def read_id(draw, *special):
+    """Redis 7.0 does not read from "+"."""
+    chosen = some_id(draw, *special)
+    return "-" if chosen == "+" else chosen
 
 
 def some_ids(draw):
@@ -87,7 +95,7 @@ def entry_commands(draw, key, keys):
         Command(["XTRIM", key, *trimming(draw)]),
         Command(["XSETID", key, some_id(draw), *counters]),
         Command(["XREAD", *count, *(draw.some("NOACK", ["BLOCK", -1]) if draw.rarely(8) else []),
-                 "STREAMS", *keys, *(some_id(draw, "$") for _ in keys)]),
+                 "STREAMS", *keys, *(read_id(draw, "$") for _ in keys)]),
         Command(["XINFO", "STREAM", key, *draw.some("FULL", ["FULL", *count])], masked_info),
         Command(["DEL", key] if draw.rarely(10) else ["EXISTS", key]),
     ]
@@ -108,7 +116,7 @@ def group_commands(draw, key, keys):
         Command(["XGROUP", "DESTROY", key, group] if draw.rarely(5) else
                 ["XGROUP", draw.choice(["CREATECONSUMER", "DELCONSUMER"]), key, group, consumer]),
         Command([*read, *(">" for _ in keys)]),
-        Command([*read, *(some_id(draw, ">", 0) for _ in keys)]),
+        Command([*read, *(read_id(draw, ">", 0) for _ in keys)]),
         Command(["XACK", key, group, *some_ids(draw)]),
         Command(["XPENDING", key, group]),
         Command(["XPENDING", key, group, *draw.some(["IDLE", idle]), bound(draw, "-"),

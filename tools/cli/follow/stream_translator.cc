@@ -90,6 +90,7 @@ Status StreamTranslator::translate(std::string_view encoded) {
 /// Redis 7 sends only absolute times in milliseconds. Redis 6 sends what its client has written.
 Status StreamTranslator::translate_write(std::string_view encoded) {
   if (is(0, "SET") && words_.size() > 3) return add_set();
+  if (is(0, "MSETEX")) return add_msetex();
   if (words_.size() > 2) {
     if (is(0, "HSETEX") || is(0, "HGETEX") || is(0, "HPEXPIREAT") || is(0, "HPEXPIRE") ||
         is(0, "HEXPIREAT") || is(0, "HEXPIRE")) {
@@ -126,6 +127,28 @@ void StreamTranslator::note_sentinel(std::string_view message) {
   std::erase_if(sentinels_,
                 [&](const auto& known) { return known.second.sentinel_id == fields[2]; });
   sentinels_[fields[0] + ":" + fields[1]] = {fields[2], fields[5] + ":" + fields[6], offset_};
+}
+
+/// It becomes a SET for each key, which works at every feature level and with partitions. The
+/// source sends it only if its condition held.
+Status StreamTranslator::add_msetex() {
+  const std::size_t options = 2 + 2 * statemachine::kv::redis::counted_keys(words_, 1).size();
+  if (options == 2 || options > words_.size()) {
+    return Error{"the source's stream is damaged (MSETEX has a wrong number of keys)"};
+  }
+  RedisPort::Words set{"SET", "", ""};
+  for (std::size_t i = options; i < words_.size(); ++i) {
+    if (!is(i, "NX") && !is(i, "XX")) set.push_back(words_[i]);
+  }
+  const RedisPort::Words all = words_;
+  for (std::size_t i = 2; i < options; i += 2) {
+    words_ = set;
+    words_[1] = all[i];
+    words_[2] = all[i + 1];
+    split_long_transaction(all[i].size() + all[i + 1].size());
+    if (Status added = add_set(); !added) return added;
+  }
+  return {};
 }
 
 Status StreamTranslator::add_set() {

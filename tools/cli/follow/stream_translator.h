@@ -55,6 +55,7 @@ class StreamTranslator {
   Status add_set();
   Status add_field_command();
   Status add_restore();
+  Status add_msetex();
   void add_with_exact_trimming();
   Status add_with_held_time(std::size_t index, std::int64_t unit_ms);
   void split_long_transaction(std::size_t next_bytes);

@@ -2,10 +2,15 @@
 #include <fnmatch.h>
 
 #include <algorithm>
+#include <array>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "proxy/commands/local_commands.h"
+#include "proxy/introspection/command_syntax.h"
+#include "proxy/introspection/key_specs.h"
+#include "proxy/introspection/syntax_tree.h"
 
 namespace annulus::proxy {
 namespace {
@@ -34,54 +39,106 @@ std::vector<std::string_view> category_names_of(const CommandInfo& command) {
   return names;
 }
 
-/// Some commands have `find_keys` only to name another database or an internal key.
-bool has_movable_keys(const CommandInfo& command) {
-  return command.find_keys != nullptr && command.name != "move" && command.name != "copy" &&
-         !command.name.starts_with("script") && command.group != "pubsub";
+/// As in Redis, a script or a message is neither a read nor a write.
+std::vector<std::string_view> flag_names_of(const CommandInfo& command) {
+  if (command.is_container()) return {};
+  const acl::CategoryMask categories = acl::categories_of(command);
+  const auto is_in = [categories](std::string_view category) {
+    return (categories & acl::find_category(category)) != 0;
+  };
+  const bool runs_script = command.group == "scripting" && !command.is_subcommand();
+  const bool needs_no_data = !is_replicated(command) || is_in("pubsub");
+  const auto flags = std::to_array<std::pair<std::string_view, bool>>({
+      {"write", is_in("write")},
+      {"readonly", is_in("read") || (runs_script && command.has(redis::kReads))},
+      {"denyoom", command.has(redis::kDenyOom) || command.name == "function|restore"},
+      {"admin", is_in("admin") && command.name != "role" && command.name != "lastsave"},
+      {"pubsub", is_in("pubsub")},
+      {"noscript", command.has(redis::kNotInScripts)},
+      {"blocking", is_in("blocking")},
+      {"loading", needs_no_data},
+      {"stale", needs_no_data},
+      {"fast", is_in("fast")},
+      {"no_auth", command.has(redis::kNoAuth)},
+      {"no_mandatory_keys", runs_script},
+      {"no_multi", command.has(redis::kNotInMulti)},
+      {"movablekeys", has_movable_keys(command)},
+  });
+  std::vector<std::string_view> names;
+  for (const auto& [name, applies] : flags) {
+    if (applies) names.push_back(name);
+  }
+  return names;
 }
 
 void write_command_info(const CommandInfo& command, RespWriter& writer) {
   writer.array(10);
   writer.bulk(command.name);
   writer.integer(command.arity);
-  std::vector<std::string_view> flags;
-  if (command.has(redis::kWrites)) flags.push_back("write");
-  if (command.has(redis::kReads)) flags.push_back("readonly");
-  if (command.has(redis::kDenyOom)) flags.push_back("denyoom");
-  if (command.has(redis::kFast)) flags.push_back("fast");
-  if (command.has(redis::kAdmin)) flags.push_back("admin");
-  if (command.has(redis::kNotInScripts)) flags.push_back("noscript");
-  if (command.has(redis::kBlocking)) flags.push_back("blocking");
-  if (has_movable_keys(command)) flags.push_back("movablekeys");
-  if (command.has(redis::kNotInMulti)) flags.push_back("no_multi");
-  if (command.has(redis::kNoAuth)) flags.push_back("no_auth");
+  const std::vector<std::string_view> flags = flag_names_of(command);
   writer.set(flags.size());
   for (std::string_view flag : flags) writer.simple(flag);
-  writer.integer(command.keys.first);
-  writer.integer(command.keys.last);
-  writer.integer(command.keys.step);
+  const redis::KeyRange keys = reported_key_range(command);
+  writer.integer(keys.first);
+  writer.integer(keys.last);
+  writer.integer(keys.step);
   const auto categories = category_names_of(command);
   writer.set(categories.size());
   for (std::string_view category : categories) {
     writer.simple("@" + std::string(category));
   }
   writer.array(0);  // tips
-  writer.array(0);  // key specifications
+  write_key_specs(command, writer);
   const auto subcommands = subcommands_of(command);
   writer.array(subcommands.size());
   for (const CommandInfo* subcommand : subcommands) write_command_info(*subcommand, writer);
 }
 
+/// `keys` counts the keys so far, each of which has a specification in COMMAND INFO.
+void write_arguments(const std::vector<SyntaxNode>& nodes, std::uint64_t& keys,
+                     RespWriter& writer) {
+  writer.bulk("arguments");
+  writer.array(nodes.size());
+  for (const SyntaxNode& node : nodes) {
+    const auto write_text = [&writer](std::string_view name, std::string_view text) {
+      writer.bulk(name);
+      writer.bulk(text);
+    };
+    std::vector<std::string_view> flags;
+    if (node.is_optional) flags.emplace_back("optional");
+    if (node.is_repeated) flags.emplace_back("multiple");
+    if (node.repeats_token) flags.emplace_back("multiple_token");
+    const bool is_key = node.type == "key";
+    writer.map(3 + (is_key ? 1 : 0) + (node.token.empty() ? 0 : 1) + (flags.empty() ? 0 : 1));
+    write_text("name", node.name);
+    write_text("type", node.type);
+    if (node.children.empty()) write_text("display_text", node.name);
+    if (is_key) {
+      writer.bulk("key_spec_index");
+      writer.count(keys++);
+    }
+    if (!node.token.empty()) write_text("token", node.token);
+    if (!flags.empty()) {
+      writer.bulk("flags");
+      writer.set(flags.size());
+      for (const std::string_view flag : flags) writer.simple(flag);
+    }
+    if (!node.children.empty()) write_arguments(node.children, keys, writer);
+  }
+}
+
 void write_docs(const CommandInfo& command, RespWriter& writer) {
   const auto subcommands = subcommands_of(command);
   writer.bulk(command.name);
-  writer.map(subcommands.empty() ? 3 : 4);
+  const std::vector<SyntaxNode> arguments = parse_syntax(syntax_of(command));
+  writer.map(3 + (arguments.empty() ? 0 : 1) + (subcommands.empty() ? 0 : 1));
   writer.bulk("summary");
   writer.bulk(command.summary);
   writer.bulk("since");
   writer.bulk(command.since);
   writer.bulk("group");
   writer.bulk(command.group);
+  if (std::uint64_t keys = 0; !arguments.empty()) write_arguments(arguments, keys, writer);
   if (subcommands.empty()) return;
   writer.bulk("subcommands");
   writer.map(subcommands.size());
@@ -91,9 +148,9 @@ void write_docs(const CommandInfo& command, RespWriter& writer) {
 /// A command by name, or a subcommand by "container|name".
 const CommandInfo* find_any(std::string_view name) {
   const std::size_t bar = name.find('|');
-  if (bar == std::string_view::npos) return find_command(name);
-  const CommandInfo* container = find_command(name.substr(0, bar));
-  return container == nullptr ? nullptr : find_subcommand(*container, name.substr(bar + 1));
+  const CommandInfo* const command = find_command(name.substr(0, bar));
+  if (command == nullptr || command->has(redis::kInternal)) return nullptr;
+  return bar == std::string_view::npos ? command : find_subcommand(*command, name.substr(bar + 1));
 }
 
 void write_all_info(RespWriter& writer) {
@@ -128,59 +185,15 @@ void write_list(redis::Arguments options, RespWriter& writer) {
   for (std::string_view name : names) writer.bulk(name);
 }
 
-/// COMMAND GETKEYS
-void write_keys(redis::Arguments arguments, RespWriter& writer) {
-  const CommandInfo* const command = find_command(arguments);
-  if (command == nullptr) return writer.error("ERR Invalid command specified");
-  if (command->keys.first == 0 && !has_movable_keys(*command)) {
-    return writer.error("ERR The command has no key arguments");
-  }
-  if (!command->accepts(arguments.size())) {
-    return writer.error("ERR Invalid number of arguments specified for command");
-  }
-  std::vector<std::string_view> names;
-  redis::for_each_key(*command, arguments, [&](const redis::Key& key) {
-    // MOVE names one argument in two databases.
-    const bool is_repeated = !names.empty() && names.back().data() == key.name.data();
-    if (key.space != statemachine::kv::kInternalSpace && !is_repeated) names.push_back(key.name);
-  });
-  if (names.empty() && command->group != "scripting") {
-    return writer.error("ERR Invalid arguments specified for command");
-  }
-  writer.array(names.size());
-  for (const std::string_view name : names) writer.bulk(name);
-}
-
-/// What may follow a subcommand's name.
-std::string_view operands_of(CommandId id) {
-  constexpr std::pair<CommandId, std::string_view> kOperands[] = {
-      {CommandId::kClientSetName, " <name>"},
-      {CommandId::kClientSetInfo, " (LIB-NAME|LIB-VER) <value>"},
-      {CommandId::kClientList, " [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)|ID <client-id> [...]]"},
-      {CommandId::kClientNoEvict, " (ON|OFF)"},
-      {CommandId::kClientNoTouch, " (ON|OFF)"},
-      {CommandId::kClientReply, " (ON|OFF|SKIP)"},
-      {CommandId::kCommandDocs, " [<command-name> ...]"},
-      {CommandId::kCommandInfo, " [<command-name> ...]"},
-      {CommandId::kCommandGetKeys, " <full-command>"},
-      {CommandId::kCommandList, " [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]"},
-      {CommandId::kConfigGet, " <pattern> [<pattern> ...]"},
-      {CommandId::kConfigSet, " <parameter> <value>"},
-  };
-  for (const auto& [known, operands] : kOperands) {
-    if (known == id) return operands;
-  }
-  return {};
-}
-
 }  // namespace
 
 void command_help(std::string_view container, RespWriter& writer) {
   std::vector<std::string> lines = {upper_case(container) +
                                     " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"};
   for (const CommandInfo* command : subcommands_of(*find_command(container))) {
+    const std::string syntax(syntax_of(*command));
     lines.push_back(upper_case(command->name.substr(container.size() + 1)) +
-                    std::string(command->keys.first == 2 ? " <key>" : operands_of(command->id)));
+                    (syntax.empty() ? "" : " ") + syntax);
     lines.push_back("    " + std::string(command->summary));
   }
   writer.array(lines.size());
@@ -194,7 +207,7 @@ void command_introspection(const CommandInfo& command, redis::Arguments argument
     case CommandId::kCommandCount:
       return writer.integer(static_cast<std::int64_t>(count_commands()));
     case CommandId::kCommandGetKeys:
-      return write_keys(named, writer);
+      return write_keys_of(named, command.name.ends_with("flags"), writer);
     case CommandId::kCommandList:
       return write_list(named, writer);
     case CommandId::kCommandInfo:
@@ -211,7 +224,9 @@ void command_introspection(const CommandInfo& command, redis::Arguments argument
         if (named.empty() && !each->is_subcommand()) found.push_back(each);
       }
       for (std::string_view name : named) {
-        if (const CommandInfo* each = find_any(name)) found.push_back(each);
+        // A repeated name must not multiply a long reply.
+        const CommandInfo* const each = find_any(name);
+        if (each != nullptr && std::ranges::count(found, each) == 0) found.push_back(each);
       }
       writer.map(found.size());
       for (const CommandInfo* each : found) write_docs(*each, writer);
