@@ -45,6 +45,8 @@ enum class ProxyCounter : std::uint8_t {
   kPopsLost,            // such commands whose elements could not be put back
   kSwitchesPublished,   // on the Sentinel port
   kAccessDenied,        // commands and logins that ACL LOG has recorded
+  kInvalidations,       // messages for the caches of clients
+  kChangeFeedBreaks,    // times that clients had to drop their caches, because changes were missed
   kSessionsOpened,
   kConnectionsMoved,  // between threads, because of blocking commands
   kClockSkewSeconds,  // between this machine and the cluster; 0 while they agree
@@ -102,6 +104,8 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "pops_lost",
                "switches_published",
                "access_denied",
+               "invalidations",
+               "change_feed_breaks",
                "sessions_opened",
                "connections_moved",
                "clock_skew_seconds",

@@ -71,6 +71,14 @@ foreach name, sources : {
     'sentinel/sentinel_events.cc',
     'sentinel/sentinel_queries.cc',
   ),
+  'tracking': files(
+    'tracking/change_feed.cc',
+    'tracking/invalidation_sender.cc',
+    'tracking/invalidator.cc',
+    'tracking/tracker.cc',
+    'tracking/tracking.cc',
+    'tracking/tracking_table.cc',
+  ),
   'tls': files(
     'tls/tls_context.cc',
     'tls/tls_handshakes.cc',

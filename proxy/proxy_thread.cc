@@ -31,7 +31,7 @@ statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
   client.sessions_max = std::max(client.sessions_max, 2 * sessions);
   client.session_window_max =
       std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
-  client.ordered_streams = options.connections_max();
+  client.ordered_streams = options.stream(OwnStream::kChanges) + 1;
   client.streams = options.stream(OwnStream::kCount);
   return client;
 }
@@ -110,6 +110,7 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   sweeper_.poll(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
+  tracking_.poll(now);
   health_.poll(now);
   if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
   connections_.close_idle(now);
@@ -152,6 +153,7 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
                 subscribers_.deadline(now), publishers_.deadline(now), memory_.deadline(),
                 health_.deadline(now), settings_.deadline(now), sweeper_.deadline()});
   deadline = std::min(deadline, submitter_.evictor().deadline(now));
+  deadline = std::min(deadline, changes_.deadline(now));
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
   if (sentinel_ != nullptr) deadline = std::min(deadline, sentinel_->deadline(now));
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
@@ -322,6 +324,7 @@ void ProxyThread::destroy(Connection& connection) {
   if (connection.waiter != 0) blocked_.forget(connection);
   if (connection.is_sentinel) sentinel_->forget(connection);
   subscribers_.forget(connection);
+  tracking_.forget(connection);
   replies_.forget(connection);
   connection.discard_transaction(memory_.chunks());
   trim_input(connection, kClosedInputKeptMax);
@@ -341,14 +344,19 @@ void ProxyThread::on_completions(std::span<const Completion> completions, Nanos 
       state_.counters[ProxyCounter::kErrorReplies].add();
     }
     if (status != CommandStatus::kOutcomeUnknown) sessions_.set_cluster_silent(false);
-    replies_.complete(completion, now, [&](Connection& connection, Slot& slot, RespWriter& writer) {
-      if (status == CommandStatus::kOk || status == CommandStatus::kNotFound) {
-        connection.has_moved &= client_.map() != nullptr;
-      }
-      memory_.note_reply(connection, slot.reply_units, completion.reply.size());
-      dispatcher_.render(connection, slot, completion, now, writer);
-    });
+    if (!tracking_.take(completion, now)) complete(completion, now);
   }
+}
+
+void ProxyThread::complete(const Completion& completion, Nanos now) {
+  const CommandStatus status = completion.status;
+  replies_.complete(completion, now, [&](Connection& connection, Slot& slot, RespWriter& writer) {
+    if (status == CommandStatus::kOk || status == CommandStatus::kNotFound) {
+      connection.has_moved &= client_.map() != nullptr;
+    }
+    memory_.note_reply(connection, slot.reply_units, completion.reply.size());
+    dispatcher_.render(connection, slot, completion, now, writer);
+  });
 }
 
 /// Routes the reply to a command that has no slot to the part that has sent it.
@@ -357,6 +365,7 @@ void ProxyThread::complete_own(const Completion& completion, Nanos now) {
   if ((tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
   if ((tag & HubClient::kTagBit) != 0) return subscribers_.hub_client().on_answer(completion, now);
   if ((tag & PublishThrottle::kTagBit) != 0) return publishers_.on_answer(completion, now);
+  if ((tag & ChangeFeed::kTagBit) != 0) return changes_.on_answer(completion, now);
   if (tag == SettingsSync::kTag) return settings_.on_answer(completion, now);
   if ((tag & ExpirySweeper::kTagBit) != 0) return sweeper_.on_answer(completion, now);
   if ((tag & Evictor::kTagBit) != 0) return submitter_.evictor().on_answer(completion, now);
@@ -387,6 +396,7 @@ void ProxyThread::on_hints(std::span<const std::uint64_t> topics, Nanos now) {
   for (const std::uint64_t topic : topics) {
     blocked_.on_hint(topic, now);
     settings_.on_hint(topic, now);
+    changes_.on_hint(topic);
     subscribers_.hub_client().on_hint(topic);
   }
 }

@@ -15,6 +15,7 @@
 #include "proxy/health/health_monitor.h"
 #include "proxy/notifications/expiry_sweeper.h"
 #include "proxy/sentinel/sentinel.h"
+#include "proxy/tracking/tracking.h"
 
 namespace annulus::proxy {
 
@@ -25,7 +26,9 @@ struct ThreadClient {
   dataplane::Transport* transport = nullptr;
 };
 
-class ProxyThread final : public dataplane::Stage, private statemachine::CompletionSink {
+class ProxyThread final : public dataplane::Stage,
+                          private statemachine::CompletionSink,
+                          private Tracking::Sink {
  public:
   /// Only the first thread has a `listener`.
   ProxyThread(ThreadState& state, Listener* listener, const ThreadClient& client,
@@ -64,6 +67,7 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
   void destroy(Connection& connection);
 
   void on_completions(std::span<const statemachine::Completion> completions, Nanos now) override;
+  void complete(const statemachine::Completion& completion, Nanos now) override;
   void complete_own(const statemachine::Completion& completion, Nanos now);
   bool has_room_for(std::uint64_t tag, std::uint64_t bytes) override;
   void on_hints(std::span<const std::uint64_t> topics, Nanos now) override;
@@ -87,6 +91,8 @@ class ProxyThread final : public dataplane::Stage, private statemachine::Complet
   BlockedCommands blocked_{state_, client_, clock_, connections_, replies_};
   Subscribers subscribers_{state_, client_, clock_.time(), connections_, memory_, replies_};
   PublishThrottle publishers_{state_, client_, clock_.time(), sessions_, replies_.slot_count()};
+  ChangeFeed changes_{state_, client_, sessions_, clock_.time()};
+  Tracking tracking_{state_, changes_, connections_, memory_, replies_, *this};
   SettingsSync settings_{state_, client_, sessions_, connections_, replies_};
   ExpirySweeper sweeper_{state_, sessions_, clock_};
   Submitter submitter_;

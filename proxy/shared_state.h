@@ -30,8 +30,8 @@ struct ThreadState;
 constexpr std::uint64_t kSubscriptionsMax = 1'000'000;
 
 /// The streams of a thread's own commands. They are apart because a write holds its whole batch
-/// back for the earlier reads of its stream.
-enum class OwnStream : std::uint8_t { kReads, kWrites, kHub, kCount };
+/// back for the earlier reads of its stream. Only the first is an ordered stream.
+enum class OwnStream : std::uint8_t { kChanges, kReads, kWrites, kHub, kCount };
 
 struct ProxyOptions {
   /// Returns the limit of both ports together. Every Connection::index is below it.

@@ -21,6 +21,7 @@ class BlockedCommands;
 class ConnectionTable;
 class Sentinel;
 class Subscribers;
+class Tracking;
 
 struct ThreadState {
   /// Adds itself to the threads of `proxy`.
@@ -53,12 +54,14 @@ struct ThreadState {
   const ProxyOptions options = shared.options;  // a copy, which saves each command a load
   std::mutex turn_mutex;                        // The thread holds it during each of its turns.
   ConnectionTable* connections = nullptr;
+  Tracking* tracking = nullptr;
   BlockedCommands* blocked = nullptr;
   Subscribers* subscribers = nullptr;
   Sentinel* sentinel = nullptr;       // Only the first thread can have one.
   bool closes_sentinel_port = false;  // The Sentinel sets it, and the Listener follows.
   /// The proxy is stopping, and no longer waits for the Sentinels to name its successor.
   bool is_draining = false;
+  bool tracks_keys = false;  // Its clients wait to hear of changed and expired keys.
 
   redis::EventMask events = 0;      // that writes publish; it changes only under a ThreadPause
   std::uint16_t feature_level = 0;  // as of the last reading of the settings

@@ -132,6 +132,10 @@ struct Completion {
   // Of a kStaleRead whose answer may be stale: the instance of the order as of which it is. 0: no
   // command that was answered before it was submitted is missing.
   consensus::Instance stale_as_of{};
+  // For ClientOptions::ordered_streams. A read reflects all instances up to this one, and a write
+  // was executed in this instance or an earlier one. It is 0 if that is not known.
+  consensus::Instance as_of{};
+  std::uint64_t write_id = 0;  // It tells a write from all others, and is 0 for a read.
 };
 
 /// Receives completions, in bursts, from within Client::poll(). May submit from there.

@@ -171,6 +171,15 @@ class Replies {
   /// neither a reply nor the state may depend on it.
   OutputWriter* outputs() const { return outputs_; }
   void set_outputs(OutputWriter* outputs) { outputs_ = outputs; }
+  /// The instance in which the commands are executed, and the header of their atomic group if they
+  /// have one. A replay has neither, so the state and the replies to writes must not depend on
+  /// them.
+  std::uint64_t instance() const { return instance_; }
+  const CommandHeader* group() const { return group_; }
+  void set_origin(std::uint64_t instance, const CommandHeader* group) {
+    instance_ = instance;
+    group_ = group;
+  }
 
  private:
   [[gnu::noinline]] void done_long(CommandStatus status, std::uint32_t bytes) {
@@ -200,6 +209,8 @@ class Replies {
   std::uint16_t version_ = 1;
   HintSink* hints_ = nullptr;
   OutputWriter* outputs_ = nullptr;
+  std::uint64_t instance_ = 0;
+  const CommandHeader* group_ = nullptr;
 };
 
 /// The versions of a service that a program can execute; see Replies::version(). A new cluster

@@ -46,6 +46,7 @@ FOREIGN_OPTIONS = {"--base", "--functions", "--single",
 ELSEWHERE = {
     ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/network/readme_dpdk.py",
     ("docs/redis/applications.md", "Job queues"): "settings, used by tests/apps/libraries.py",
+    ("docs/redis/caching.md", "Clients"): "settings, used by tests/apps/libraries.py",
     ("docs/redis/failover.md", "Sentinel"): "settings, used by tests/apps/failover.py",
     ("docs/redis/applications.md", "Messaging and rate limits"): "settings, used by libraries.py",
     ("docs/redis/applications.md", "Sessions and caches"): "settings, used by applications.py",

@@ -129,6 +129,8 @@ foreach name : ['redis_notifications', 'redis_permissions', 'redis_sentinel', 'r
   test(name, python, args: [files('proxy' / name + '.py'), annulus], suite: 'cluster', timeout: 300,
        env: python_env)
 endforeach
+test('redis_tracking', python, args: [files('proxy/redis_tracking.py'), annulus], suite: 'cluster',
+     is_parallel: false, timeout: 300, env: python_env)
 test('redis_migration', python, args: [files('proxy/redis_migration.py'), annulus],
      suite: 'cluster', timeout: 600, env: python_env)
 test('redis_following', python, args: [files('proxy/redis_following.py'), annulus],
@@ -150,7 +152,7 @@ foreach name : ['django', 'node', 'php']
        env: python_env)
 endforeach
 foreach name : ['bullmq', 'bullmq_drain', 'bullmq_full_store', 'celery', 'rq', 'sidekiq', 'socketio',
-                'rate_limiter']
+                'rate_limiter', 'node_cache', 'python_cache']
   test('application_' + name, python,
        args: [files('apps/libraries.py'), annulus, name], suite: 'cluster', timeout: 400,
        env: python_env)

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "proxy/administration/thread_pause.h"
+#include "proxy/tracking/tracker.h"
 
 namespace annulus::proxy {
 namespace {
@@ -138,7 +139,8 @@ std::string client_line(const SharedState& shared, const Connection& connection,
   field("idle", seconds(connection.active_at));
   const std::string flags = std::string(connection.subscribes() ? "P" : "") +
                             (connection.transaction.open() ? "x" : "") +
-                            (connection.blocked ? "b" : "") + (connection.stale_reads ? "r" : "") +
+                            (connection.blocked ? "b" : "") + tracking_flags(connection) +
+                            (connection.stale_reads ? "r" : "") +
                             (connection.keep_unread ? "e" : "") + (connection.no_touch ? "T" : "");
   field("flags", flags.empty() ? "N" : flags);
   field("db", std::to_string(connection.database));
@@ -153,6 +155,7 @@ std::string client_line(const SharedState& shared, const Connection& connection,
   field("cmd",
         connection.last_command == nullptr ? "NULL" : std::string(connection.last_command->name));
   field("user", std::string(connection.user_name()));
+  field("redir", std::to_string(redirect_of(connection)));
   field("resp", connection.resp3 ? "3" : "2");
   field("lib-name", connection.lib_name);
   field("lib-ver", connection.lib_version);

@@ -12,6 +12,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/administration/thread_pause.h"
 #include "proxy/connection/connection_table.h"
+#include "proxy/tracking/tracking.h"
 #include "services/redis/version.h"
 #include "statemachine/execution/wait_gauge_names.h"
 
@@ -152,6 +153,7 @@ void describe_clients(const ThreadPause& pause, const SharedState& shared, Text&
   text.field("connected_clients", connected);
   text.field("maxclients", shared.settings.clients_max());
   text.field("blocked_clients", blocked);
+  text.field("tracking_clients", tracking_totals(pause.threads()).clients);
 }
 
 void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now, Text& text) {
@@ -178,6 +180,10 @@ void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now
   text.field("evicted_clients", count(ProxyCounter::kCloseOutputStalled));
   if (store.scripts) text.field("evicted_scripts", store.scripts->evicted);
   text.field("total_forks", 0);
+  const TrackingTotals tracked = tracking_totals(pause.threads());
+  text.field("tracking_total_keys", tracked.keys);
+  text.field("tracking_total_items", tracked.items);
+  text.field("tracking_total_prefixes", tracked.prefixes);
   text.field("total_error_replies", errors);
 }
 

@@ -26,7 +26,7 @@ struct KeptParameter {
 
 constexpr std::string_view kChoices[] = {"no", "yes", "clients"};
 
-// Settings reads the first five by position. The others tune how Redis lays out or frees its
+// Settings reads the first six by position. The others tune how Redis lays out or frees its
 // memory.
 constexpr KeptParameter kKeptParameters[] = {
     {"slowlog-log-slower-than", "", ValueForm::kInteger, 10'000, -1},
@@ -34,6 +34,7 @@ constexpr KeptParameter kKeptParameters[] = {
     {"acllog-max-len", "", ValueForm::kInteger, 128, 0, AclLog::kEntriesMax},
     {"maxclients", "", ValueForm::kInteger, 0, 1, UINT32_MAX},
     {"timeout", "", ValueForm::kInteger, 0, 0, INT32_MAX},
+    {"tracking-table-max-keys", "", ValueForm::kInteger, 1'000'000},
     {"hash-max-listpack-entries", "hash-max-ziplist-entries", ValueForm::kInteger, 512},
     {"hash-max-listpack-value", "hash-max-ziplist-value", ValueForm::kMemory, 64},
     {"list-max-listpack-size", "list-max-ziplist-size", ValueForm::kInteger, -2, INT32_MIN,

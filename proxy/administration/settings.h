@@ -49,10 +49,12 @@ class Settings {
   std::size_t acl_log_entries_max() const { return static_cast<std::size_t>(values_[2]); }
   std::uint32_t clients_max() const { return static_cast<std::uint32_t>(values_[kMaxClients]); }
   std::int64_t idle_timeout_seconds() const { return values_[kTimeout]; }
+  std::size_t tracked_keys_max() const { return static_cast<std::size_t>(values_[kTrackedKeys]); }
 
  private:
   static constexpr std::size_t kMaxClients = 3;
   static constexpr std::size_t kTimeout = 4;
+  static constexpr std::size_t kTrackedKeys = 5;
 
   std::vector<std::int64_t> initial_;
   std::vector<std::int64_t> values_;

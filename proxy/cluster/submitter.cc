@@ -133,7 +133,7 @@ Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_l
 
 bool Submitter::submit_request(Connection& connection, Nanos now) {
   const bool stale = connection.stale_reads && !connection.has_moved &&
-                     request_.flags() == statemachine::kReadOnly;
+                     connection.tracker == nullptr && request_.flags() == statemachine::kReadOnly;
   const Outcome outcome =
       submit(connection, request_, stale ? statemachine::kStaleRead : request_.flags(),
              request_.shape(), now);

@@ -11,6 +11,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/resp/reply.h"
 #include "proxy/sentinel/sentinel.h"
+#include "proxy/tracking/tracking.h"
 #include "services/redis/streams/stream_reads.h"
 
 namespace annulus::proxy {
@@ -104,8 +105,7 @@ void Dispatcher::reject(Connection& connection, const CommandInfo& command,
   if (command.id != CommandId::kExec) return replies_.reject(connection, error);
   connection.discard_transaction(memory_.chunks());  // EXEC ends it, whatever is wrong.
   if (error.starts_with("ERR ")) error.remove_prefix(4);
-  replies_.answer_error(connection,
-                        "EXECABORT Transaction discarded because of: " + std::string(error));
+  replies_.reject(connection, "EXECABORT Transaction discarded because of: " + std::string(error));
 }
 
 Gate Dispatcher::check_access(Connection& connection, const CommandInfo& command, Nanos now) {
@@ -138,7 +138,9 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   }
   const std::uint32_t pending = connection.pending;
   const std::uint64_t errors = statistics.errors().total();
-  if (!execute(connection, *command, now)) return false;
+  const bool is_done = connection.tracker == nullptr ? execute(connection, *command, now)
+                                                     : execute_tracked(connection, *command, now);
+  if (!is_done) return false;
   if (connection.pending > pending && !replies_.last_slot(connection).done) {
     replies_.last_trace(connection).begin(*command, arguments_.all(), now);
   } else {
@@ -147,6 +149,20 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
     state_.record(trace, &connection, statistics.errors().total() > errors, now);
   }
   return true;
+}
+
+[[gnu::noinline]] bool Dispatcher::execute_tracked(Connection& connection,
+                                                   const CommandInfo& command, Nanos now) {
+  if (!state_.tracking->admit(connection, command, now)) return false;
+  const std::uint32_t pending = connection.pending;
+  submitter_.request().set_lists_reads(connection.tracker->caches_next());
+  const bool is_done = execute(connection, command, now);
+  submitter_.request().set_lists_reads(false);
+  if (is_done && connection.tracker != nullptr) {
+    const bool is_sent = connection.pending > pending && !replies_.last_slot(connection).done;
+    state_.tracking->on_executed(connection, command, arguments_.all(), is_sent);
+  }
+  return is_done;
 }
 
 bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nanos now) {
@@ -205,6 +221,9 @@ bool Dispatcher::execute_local(Connection& connection, const CommandInfo& comman
   }
   if (command.id == CommandId::kSubscribe || command.id == CommandId::kUnsubscribe) {
     return change_subscriptions(connection, command, now);
+  }
+  if (command.id == CommandId::kClientTracking) {
+    return state_.tracking->configure(connection, arguments, now);
   }
   if (command.id == CommandId::kAcl) {
     if (SettingsSync::Edit edit = acl_edit(command, arguments)) {
@@ -321,6 +340,7 @@ bool Dispatcher::reset(Connection& connection) {
   if (connection.settling) return false;
   subscribers_.forget(connection);
   connection.discard_transaction(memory_.chunks());
+  state_.tracking->turn_off(connection);
   connection.database = 0;
   connection.keep_unread = false;
   connection.name.clear();

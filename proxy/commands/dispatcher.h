@@ -39,6 +39,7 @@ class Dispatcher {
   // These return false if the connection must wait. The command is then looked at again.
   bool check_and_execute(Connection& connection, Nanos now);
   bool execute(Connection& connection, const CommandInfo& command, Nanos now);
+  bool execute_tracked(Connection& connection, const CommandInfo& command, Nanos now);
   bool execute_replicated(Connection& connection, const CommandInfo& command, Nanos now);
   bool execute_local(Connection& connection, const CommandInfo& command, Nanos now);
   bool set_cluster_parameter(Connection& connection, const CommandInfo& command,

@@ -5,6 +5,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/administration/diagnostics.h"
 #include "proxy/administration/server_commands.h"
+#include "proxy/tracking/tracker.h"
 #include "services/redis/databases.h"
 
 namespace annulus::proxy {
@@ -18,6 +19,7 @@ void select(std::string_view index, Connection& connection, RespWriter& writer) 
 }  // namespace
 
 redis::LevelUse LocalCommands::level_use(const CommandInfo& command, redis::Arguments arguments) {
+  if (command.id == CommandId::kClientTracking) return redis::LevelUse::kRequiresLevel4;
   std::uint8_t database = 0;
   if (command.id == CommandId::kSelect) redis::parse_database(arguments[1], database);
   if (database != 0) return redis::LevelUse::kRequires;
@@ -136,6 +138,11 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
       return writer.ok();
     case CommandId::kWait:
       return wait(arguments, writer);
+    case CommandId::kClientTracking:
+    case CommandId::kClientTrackingInfo:
+    case CommandId::kClientCaching:
+    case CommandId::kClientGetRedir:
+      return execute_tracking_command(command, arguments, connection, writer);
     case CommandId::kUnwatch:
       return writer.ok();
     case CommandId::kSelect:

@@ -169,6 +169,7 @@ void Request::prepare_script(const CommandInfo& command, redis::Arguments argume
   begin(*redis::find_command(sent), sent);
   prepare_redis(native_.command(), sent);
   if (is_restricted) redis_.flags |= redis::kRestricted;
+  if (lists_reads_) redis_.flags |= redis::kListsReads;
 }
 
 /// For the commands with redis::kOrdered, and a CONFIG SET for the cluster.

@@ -76,6 +76,8 @@ class Request final : private redis::SenderClock {
     resp3_ = resp3;
     user_ = user;
   }
+  /// The following scripts report the keys that they read.
+  void set_lists_reads(bool lists_reads) { lists_reads_ = lists_reads; }
   /// The following writes publish these effective keyspace events.
   void set_events(redis::EventMask events) { events_ = events; }
   /// From now on, reads say whether they count as uses of their keys. This needs kEvictionLevel.
@@ -171,6 +173,7 @@ class Request final : private redis::SenderClock {
   bool marks_uses_ = false;
   bool is_no_touch_ = false;
   bool resp3_ = false;
+  bool lists_reads_ = false;
   bool unsupported_ = false;
   std::uint8_t service_ = 0;
   std::uint8_t flags_ = 0;

@@ -22,6 +22,8 @@
 
 namespace annulus::proxy {
 
+struct Tracker;
+
 constexpr std::uint32_t kNone = 0xffffffff;
 
 /// Which ConnectionQueues hold a connection. A flag stays set when the connection is reused.
@@ -48,10 +50,11 @@ struct Connection {
   bool muted() const { return reply_off || reply_skip; }
   bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
   /// Returns whether another thread could take it over once its replies are sent. Subscriptions,
-  /// transactions and what stale reads have seen are tied to this thread.
+  /// transactions, tracking and what stale reads have seen are tied to this thread.
   bool can_move() const {
     return !subscribes() && !transaction.open() && watched.empty() && !stale_reads &&
-           !input.is_long() && !write_blocked && !hung_up && !ended;
+           !input.is_long() && !write_blocked && !hung_up && !ended && tracker == nullptr &&
+           !is_redirect_target;
   }
 
   // These two return the number of bytes. If the socket has failed, they set `close_reason` and
@@ -97,6 +100,7 @@ struct Connection {
   bool is_unrestricted = false;
   bool has_read_settings = false;  // for the command that waits; see SettingsSync::read_for()
   bool resp3 = false;
+  bool is_redirect_target = false;       // It gets the invalidations of another connection.
   bool stale_reads = false;              // READONLY
   bool has_moved = false;                // This thread's client does not know yet what it has seen.
   std::uint16_t flushes_until_move = 0;  // 0 if it stays; see ProxyThread::move_if_due()
@@ -130,6 +134,7 @@ struct Connection {
   std::uint64_t waiter = 0;                      // its ticket in BlockedCommands, or 0
   std::array<std::uint32_t, 3> subscriptions{};  // by ChannelKind
   std::shared_ptr<const User> user;              // null until it has logged in
+  std::shared_ptr<Tracker> tracker;              // null unless CLIENT TRACKING is on
   Transaction transaction;
   WatchedKeys watched;
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "proxy/resp/reply.h"
+#include "proxy/tracking/tracker.h"
 
 namespace annulus::proxy {
 
@@ -90,6 +91,7 @@ void ReplyQueue::answer_error(Connection& connection, std::string_view error) {
 void ReplyQueue::reject(Connection& connection, std::string_view error) {
   answer_error(connection, error);
   if (connection.transaction.open()) connection.transaction.fail();
+  if (connection.tracker != nullptr) connection.tracker->is_exception = false;
 }
 
 void ReplyQueue::record(const statemachine::Completion& completion, const Connection* connection,

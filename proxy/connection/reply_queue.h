@@ -80,6 +80,8 @@ class ReplyQueue final : private DirectOutput {
   /// Writes what has no slot: a message, or the reply for a parked connection.
   void send(Connection& connection, std::string_view resp,
             statemachine::CommandStatus status = statemachine::CommandStatus::kOk);
+  /// Makes forget() free a slot whose answer has come, but was not given to complete().
+  void abandon(std::uint64_t tag) { slots_[tag].done = true; }
   /// Drops the replies of a connection that is being freed.
   void forget(Connection& connection);
 

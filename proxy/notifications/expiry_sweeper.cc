@@ -2,14 +2,13 @@
 
 #include <algorithm>
 #include <array>
-#include <utility>
 
 namespace annulus::proxy {
 namespace {
 
 /// Redis looks for expired keys as often.
 constexpr Nanos kSweepInterval = 100 * kMillisecond;
-/// Without events nobody waits for a key's removal, which only frees memory. The interval then
+/// If nobody waits for a key's removal, that only frees memory. The interval then
 /// grows with the time since the last command.
 constexpr Nanos kSilentIntervalMin = kSecond;
 constexpr Nanos kSilentIntervalMax = 10 * kSecond;
@@ -22,11 +21,14 @@ void ExpirySweeper::sweep(Nanos now) {
   const bool may_send =
       is_needed() && clock_.is_settled() && proxy_health(state_.shared) == Health::kReady;
   partitions_.resize(state_.partitions);
-  const bool is_switched = std::exchange(had_events_, has_events()) != has_events();
+  was_awaited_ = is_awaited();
   due_at_ = kNever;
   for (std::uint32_t place = 0; place < partitions_.size(); ++place) {
     Partition& partition = partitions_[place];
-    if (now >= partition.due_at || (is_switched && partition.due_at != kNever)) {
+    if (is_awaited() && partition.due_at != kNever) {
+      partition.due_at = std::min(partition.due_at, partition.sent_at + kSweepInterval);
+    }
+    if (now >= partition.due_at) {
       partition = {now, may_send && send(place, now) ? kNever : now + kSweepInterval};
     }
     due_at_ = std::min(due_at_, partition.due_at);
@@ -49,7 +51,7 @@ void ExpirySweeper::on_answer(const statemachine::Completion& completion, Nanos 
   namespace kv = statemachine::kv;
   const auto place = static_cast<std::uint32_t>(completion.tag);
   Partition& partition = partitions_[place];
-  Nanos pause = has_events() ? kSweepInterval
+  Nanos pause = is_awaited() ? kSweepInterval
                              : std::clamp(now - clock_.told_at(place), kSilentIntervalMin,
                                           kSilentIntervalMax);
   // The event of an expired field is of this class.

@@ -1,5 +1,6 @@
 // Has the cluster search for expired keys at intervals, also if nobody sends commands. It does so
-// more often while their events are on or a backlog is left, and not at all if no key expires.
+// more often while clients are told of them or a backlog is left, and otherwise not at all if no
+// key expires.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +19,7 @@ class ExpirySweeper {
       : state_(state), sessions_(sessions), clock_(clock) {}
 
   void poll(Nanos now) {
-    if (now >= due_at_ || has_events() != had_events_) sweep(now);
+    if (now >= due_at_ || is_awaited() != was_awaited_) sweep(now);
   }
   Nanos deadline() const { return is_needed() ? due_at_ : kNever; }
   void on_answer(const statemachine::Completion& completion, Nanos now);
@@ -30,9 +31,11 @@ class ExpirySweeper {
   };
 
   bool has_events() const { return (state_.events & redis::kExpiredEvents) != 0; }
+  bool is_awaited() const { return has_events() || state_.tracks_keys; }
   bool has_searches() const { return state_.feature_level >= statemachine::kv::kOutputsLevel; }
   bool is_needed() const {
-    return has_events() ? state_.is_first() : has_searches() && clock_.may_have_expiry();
+    if (has_events()) return state_.is_first();
+    return state_.tracks_keys || (has_searches() && clock_.may_have_expiry());
   }
   void sweep(Nanos now);
   bool send(std::uint32_t place, Nanos now);
@@ -43,7 +46,7 @@ class ExpirySweeper {
   /// Each is swept by itself, so that a group that is down delays no other.
   std::vector<Partition> partitions_;
   Nanos due_at_ = 0;  // the earliest of theirs
-  bool had_events_ = false;
+  bool was_awaited_ = false;
 };
 
 }  // namespace annulus::proxy

@@ -28,10 +28,19 @@ bool changes_subscriptions(const CommandInfo& command) {
 
 /// Returns the row of a command that this port shares with the Redis port, or null.
 const CommandInfo* find_shared_command(redis::Arguments arguments) {
-  constexpr std::array kIds = {
-      CommandId::kPing,          CommandId::kAuth,          CommandId::kHello,
-      CommandId::kQuit,          CommandId::kClientId,      CommandId::kClientGetName,
-      CommandId::kClientSetName, CommandId::kClientSetInfo, CommandId::kInfo};
+  constexpr std::array kIds = {CommandId::kPing,
+                               CommandId::kAuth,
+                               CommandId::kHello,
+                               CommandId::kQuit,
+                               CommandId::kClientId,
+                               CommandId::kClientGetName,
+                               CommandId::kClientSetName,
+                               CommandId::kClientSetInfo,
+                               CommandId::kInfo,
+                               CommandId::kClientTracking,
+                               CommandId::kClientTrackingInfo,
+                               CommandId::kClientCaching,
+                               CommandId::kClientGetRedir};
   const CommandInfo* const command = find_command(arguments);
   const bool is_shared =
       command != nullptr && (std::ranges::count(kIds, command->id) != 0 ||

@@ -257,6 +257,7 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
       }
     } else if (next_replies(reply, note.replies, one, answer)) {
       const auto shape = static_cast<ReplyShape>(note.shape);
+      if (shape == ReplyShape::kResp) local.take_read_keys(answer);
       if (const auto refusal = take_refusal(shape, answer)) local.on_refusal(*refusal);
       render_reply(shape, one, answer, writer);
     } else {

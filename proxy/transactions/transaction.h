@@ -85,6 +85,8 @@ class LocalExecutor {
   virtual void execute(std::span<const std::string_view> arguments, RespWriter& writer) = 0;
   /// Takes a reply that the client does not see, for the local command that is executed next.
   virtual void learn(ReplyShape /*shape*/, std::span<const std::byte> /*reply*/) {}
+  /// Takes the note of the keys that a script has read off its reply, if there is one.
+  virtual void take_read_keys(std::span<const std::byte>& /*reply*/) {}
   /// A script has called a command that its user may not run.
   virtual void on_refusal(const acl::Refusal& /*refusal*/) {}
 };

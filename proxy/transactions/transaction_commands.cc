@@ -4,6 +4,7 @@
 
 #include "proxy/access/logins.h"
 #include "proxy/resp/reply.h"
+#include "proxy/tracking/tracker.h"
 #include "services/redis/databases.h"
 
 namespace annulus::proxy {
@@ -64,6 +65,9 @@ class QueuedCommands final : public LocalExecutor {
     if (shape == ReplyShape::kScriptUsage) {
       store_.scripts = kv::decode_as<redis::lua::ScriptUsage>(reply);
     }
+  }
+  void take_read_keys(std::span<const std::byte>& reply) override {
+    if (connection_.tracker != nullptr) connection_.tracker->reply_keys.take_note(reply);
   }
   void on_refusal(const acl::Refusal& refusal) override {
     log_refusal(state_, connection_, refusal, true, now_);

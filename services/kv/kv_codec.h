@@ -101,6 +101,11 @@ enum class KvOp : std::uint8_t {
   kSetEviction = 52,
   kSurvey = 53,
   kEvict = 54,
+
+  // Proxies send these two for client-side caching; see docs/internals/caching.md.
+  kLogChanges = 60,   // no key; first: the sender's time; nothing
+  kReadChanges = 61,  // no key; first: an instance; last: key classes; the keys that have changed
+                      // since. kNotFound: there is no log. kTooLarge: it has not kept them all
 };
 constexpr std::int64_t kAllKeys = INT64_MAX;
 constexpr std::int64_t kMoreExpired = std::int64_t{1} << 62;
@@ -232,7 +237,7 @@ constexpr bool has_key(KvOp op) {
   return !has_items(op) && op != KvOp::kCount && op != KvOp::kClear && op != KvOp::kTime &&
          op != KvOp::kScan && op != KvOp::kCountExpiring && op != KvOp::kStatus &&
          op != KvOp::kSetOffset && op != KvOp::kSetEviction && op != KvOp::kSurvey &&
-         op != KvOp::kEvict;
+         op != KvOp::kEvict && op != KvOp::kLogChanges && op != KvOp::kReadChanges;
 }
 
 /// Changes nothing: set CommandFlag kReadOnly in the command's header.
@@ -248,6 +253,7 @@ constexpr bool read_only(KvOp op) {
     case KvOp::kSurvey:
     case KvOp::kStatus:
     case KvOp::kReadClock:
+    case KvOp::kReadChanges:
     case KvOp::kExpiry:
     case KvOp::kScan:
     case KvOp::kReadBit:
@@ -269,11 +275,13 @@ constexpr std::uint32_t argument_count(KvOp op) {
     case KvOp::kReadAndExpire:
     case KvOp::kScan:
     case KvOp::kWriteBit:
+    case KvOp::kReadChanges:
     case KvOp::kCountBits:
     case KvOp::kCompareAndExpire:
       return 2;
     case KvOp::kIncrement:
     case KvOp::kWriteRange:
+    case KvOp::kLogChanges:
     case KvOp::kTime:
     case KvOp::kSetOffset:
     case KvOp::kSetEviction:

@@ -132,6 +132,8 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   HintSink* const outer_hints = owner_.hints;
   if (outer_hints == nullptr) owner_.hints = replies.hints();
   OutputWriter* const outputs = owner_.outputs = replies.outputs();
+  owner_.instance = replies.instance();
+  owner_.group = replies.group();
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
     // Loop by loop over all commands, so that each loop's cache misses overlap.
@@ -158,7 +160,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       if (version != owner_.version && staged.single_key) {
         staged.probe = table_.locate(staged.probe.hash);
       }
-      const CommandHeader* const header = commands[begin + i].header;
+      const CommandHeader* const header = owner_.command = commands[begin + i].header;
       const std::uint64_t time = reader_time(header);
       if (time != 0) KvClocks::earliest_live_expiry = ~std::uint64_t{0};
       if (outputs != nullptr) outputs->begin_command(commands[begin + i].body);
@@ -173,6 +175,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   }
   owner_.hints = outer_hints;
   owner_.outputs = nullptr;
+  owner_.command = owner_.group = nullptr;
   undo_.stop();
   context_.trim();
 }

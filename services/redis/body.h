@@ -23,6 +23,8 @@ enum BodyFlag : std::uint8_t {
   kResp3 = 1,
   /// The sender can wait. See Call::block().
   kMayBlock = 2,
+  /// Scripts never block. From feature level 4 on, the bit asks them for a note of their ReadKeys.
+  kListsReads = kMayBlock,
   /// The sender repeats a command that has blocked. See Call::has_waited().
   kHasWaited = 4,
   // The following ones need kSettingsLevel.

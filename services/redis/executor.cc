@@ -11,6 +11,16 @@
 #include "services/redis/routing.h"
 
 namespace annulus::statemachine::kv::redis {
+namespace {
+
+/// The reply must not be cached without the note, so it overflows if that does not fit.
+void prepend_note(std::string_view note, Output& reply) {
+  const std::size_t before = reply.written().size();
+  reply.prepend_if_room(note);
+  if (reply.written().size() == before) reply.raw(note);
+}
+
+}  // namespace
 
 static_assert(sizeof(BodyHead) >= kMarkedPrefixBytes, "a short body has no key that is too long");
 
@@ -51,6 +61,10 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   owner_.journal = nullptr;
   if (!refusal_note_.empty()) [[unlikely]] {
     reply.prepend_if_room(std::exchange(refusal_note_, {}));
+  }
+  if (reads_) [[unlikely]] {
+    prepend_note(reads_->note(), reply);
+    reads_.reset();
   }
   DCHECK(owner_.weight <= declared_weight_max_);
   if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
@@ -167,9 +181,20 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
   } else if (accepts_keys(call)) {
     // A script cannot be charged for walking over flushed entries, so it may do that only once.
     if (command.has(kAnyKey)) free_all_flushed(table_, owner_, keys_.classes());
+    if ((outer_->head().flags & kListsReads) != 0) note_reads(command, arguments);
     run(call, growth_of(command, arguments));
   }
   return call.outcome();
+}
+
+[[gnu::noinline]] void Executor::note_reads(const CommandInfo& command, Arguments arguments) {
+  if (feature_level() < kChangeLogLevel || outer_->command().group != "scripting" ||
+      !command.has(kReads) || command.has(kWrites)) {
+    return;
+  }
+  ReadKeys& reads = reads_ ? *reads_ : reads_.emplace();
+  for_each_key(command, arguments,
+               [&reads](const Key& key) { reads.add(key.name, ReadKeys::kNoteBytesMax); });
 }
 
 /// Without a limit the engine has made sure that the declared growth fits, so the result is the

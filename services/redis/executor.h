@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "services/kv/changes/read_keys.h"
 #include "services/kv/kv_journal.h"
 #include "services/kv/native/operation.h"
 #include "services/kv/undo/savepoint.h"
@@ -83,6 +84,7 @@ class Executor {
   void run(Call& call, std::uint32_t growth);
   void call_function(Call& call);
   void call_and_notify(Call& call);
+  void note_reads(const CommandInfo& command, Arguments arguments);
   void reclaim_what_was_added();
 
   KvTable& table_;
@@ -100,6 +102,7 @@ class Executor {
   bool owns_partition_ = false;  // The outer command may touch any key.
   bool is_collecting_events_ = false;
   std::string refusal_note_;
+  std::optional<ReadKeys> reads_;  // of a script with kListsReads
   std::int64_t weight_max_ = 0;
   std::int64_t declared_weight_max_ = 0;  // by the growth in the command's route
   std::int64_t occupied_before_ = 0;      // by the owner, when the outer command began

@@ -2,6 +2,7 @@
 
 #include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/batch/write_id.h"
 
 namespace annulus::statemachine {
 
@@ -53,7 +54,8 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   }
   if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream);
   push({command.tag, SessionHandle{command.session}, status, reply, now - command.submitted,
-        stale_as_of});
+        stale_as_of, consensus::Instance{batch.position / 2},
+        command.sequence == 0 ? 0 : write_id_of(session.id, command.sequence)});
 }
 
 void CompletionQueue::finish_read(ReadTicket read, const ReadQueues::Answer& answer, Nanos now) {

@@ -102,8 +102,10 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
     stream.position = answer.position;
   }
   const PendingCommand& command = read.command;
+  // A positioned read has an even position, and reflects only a part of its instance.
+  const consensus::Instance as_of{(std::max<std::uint64_t>(answer.position, 1) - 1) / 2};
   completions.push_back({command.tag, SessionHandle{command.session}, answer.status, answer.reply,
-                         now - command.submitted, answer.stale_as_of});
+                         now - command.submitted, answer.stale_as_of, as_of});
 
   end_attempt(stream, read, State::kFree);
   memory_bytes_ -= sizeof(Read) + read.bytes;

@@ -115,8 +115,7 @@ struct GuessCounts {
 struct alignas(64) Descriptor {
   enum class State : std::uint8_t { kDecided, kProposed, kCancelled };
 
-  /// The sequencer changes kProposed with a release store, and workers read it with acquire. It
-  /// sets `recipient.instance` before it stores kDecided.
+  /// The sequencer changes kProposed with a release store, and workers read it with acquire.
   std::atomic<State> state{State::kDecided};
   std::uint64_t position = 0;  // in the ring; it only grows
   Recipient recipient;

@@ -112,8 +112,7 @@ def install_node_packages(directory, packages):
 def node_command(directory, name, its_settings):
     """Copies a program next to the installed packages, with the settings in their place."""
     text = (HERE / name).read_text()
-    place = "// Here stand the settings of docs/redis/applications.md.\n"
-    assert text.count(place) == 1
+    place, = re.findall(r"// Here stand the settings of docs/redis/\w+\.md\.\n", text)
     Path(directory, name).write_text(text.replace(place, its_settings))
     return ["node", f"{directory}/{name}"]
 

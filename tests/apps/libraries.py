@@ -80,10 +80,10 @@ def require_python_package(name):
 
 # Each of these prepares the directory. It returns the command of the program that checks, followed
 # by that of the worker, if there is one.
-def node_library(program, settings_with):
+def node_library(program, settings_with, page="applications.md"):
     def prepare(directory, port):
         install_node_packages(directory, PACKAGES)
-        return [node_command(directory, program, settings(settings_with, port))]
+        return [node_command(directory, program, settings(settings_with, port, page))]
     return prepare
 
 
@@ -111,11 +111,26 @@ def sidekiq(directory, port):
     return [["ruby", program], ["sidekiq", "--require", program, "--concurrency", "3"]]
 
 
+def python_cache(directory, port):
+    """Debian's redis-py has no cache yet, so a newer one comes from conda-forge."""
+    python = sys.executable
+    if subprocess.run([python, "-c", "import redis.cache"], capture_output=True).returncode != 0:
+        install = ["micromamba", "create", "-q", "-y", "-p", f"{directory}/python", "-c",
+                   "conda-forge", "redis-py=7.4"]
+        if shutil.which("micromamba") is None or subprocess.run(install).returncode != 0:
+            skip("redis-py 5.1 or later is missing: install that, or micromamba")
+        python = f"{directory}/python/bin/python"
+    Path(directory, "cache_settings.py").write_text(settings("CacheConfig", port, "caching.md"))
+    return [[python, str(HERE / "python_cache_application.py")]]
+
+
 LIBRARIES = {
     "bullmq": node_library("bullmq_application.mjs", "const connection ="),
     "bullmq_drain": node_library("bullmq_drain.mjs", "const connection ="),
     "bullmq_full_store": node_library("bullmq_full_store.mjs", "const connection ="),
     "celery": celery,
+    "node_cache": node_library("node_cache_application.mjs", "clientSideCache", "caching.md"),
+    "python_cache": python_cache,
     "rq": rq,
     "sidekiq": sidekiq,
     "socketio": node_library("socketio_application.mjs", "createAdapter("),

@@ -147,6 +147,8 @@ void add_chaos_command(CLI::App& app, int& status) {
       ->check(CLI::ExistingFile);
   chaos->add_option("--namespaces", arguments->run.namespaces,
                     "With veth: the prefix of the network namespaces' names");
+  chaos->add_option("--drop-invalidations", arguments->run.drop_period,
+                    "Test the check of caches: drop one in so many invalidations");
   chaos->add_option("--json", arguments->json, "Also write the report to this file");
   chaos->add_flag("--keep", arguments->keep,
                   "Keep the directory (logs, faults, history) even if the run passes");

@@ -141,9 +141,9 @@ std::optional<Reply> take_reply(std::string_view& input) {
   if (end == std::string_view::npos) return std::nullopt;
   Reply reply{input[0], input.substr(1, end - 1)};
   input.remove_prefix(end + 2);
-  if (reply.type != '$' && reply.type != '*') return reply;
+  if (std::string_view("$*%>").find(reply.type) == std::string_view::npos) return reply;
   if (reply.text == "-1") return Reply{'_'};
-  const std::size_t count = leading_number(reply.text);
+  const std::size_t count = std::size_t{leading_number(reply.text)} * (reply.type == '%' ? 2 : 1);
   if (reply.type == '$') {
     if (input.size() < count + 2) return std::nullopt;
     reply.text = input.substr(0, count);

@@ -16,7 +16,7 @@ std::string value_of(const Key& key, TransactionId writer);
 bool decode_value(std::string_view value, Access& access);
 bool decode_length(std::uint64_t length, Access& access);
 
-/// A reply of RESP2, which points into its input.
+/// A reply of RESP2, or a map or a push of RESP3, which points into its input.
 struct Reply {
   char type = 0;  // the first byte, or '_' for a null
   std::string_view text;

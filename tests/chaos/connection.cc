@@ -22,7 +22,7 @@ void Connection::submit(Transaction transaction) {
 void Connection::poll(std::vector<const Transaction*>& ended) {
   if (!is_open()) return open();
   if (pending_.empty() && !subscribes_) return;
-  const bool is_alive = transfer();
+  const bool is_alive = transfer(link_->descriptor(), output_, input_);
   while (take_replies(ended)) {
   }
   if (is_alive) return;
@@ -43,17 +43,16 @@ void Connection::open() {
   output_ = subscribes_ ? "PSUBSCRIBE __keyevent@0__:*\r\n" : "";
 }
 
-bool Connection::transfer() {
-  const int socket = link_->descriptor();
-  if (!output_.empty()) {
+bool transfer(int socket, std::string& output, std::string& input) {
+  if (!output.empty()) {
     // recv() reports a broken connection too, after the replies that have still arrived.
-    const ssize_t sent = send(socket, output_.data(), output_.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
-    if (sent > 0) output_.erase(0, sent);
+    const ssize_t sent = send(socket, output.data(), output.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (sent > 0) output.erase(0, sent);
   }
   for (char part[65'536];;) {
     const ssize_t received = recv(socket, part, sizeof part, MSG_DONTWAIT);
     if (received <= 0) return received < 0 && errno == EAGAIN;
-    input_.append(part, received);
+    input.append(part, received);
   }
 }
 

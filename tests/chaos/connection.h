@@ -6,6 +6,9 @@
 
 namespace annulus::chaos {
 
+/// Sends and receives what it can without waiting. Returns false if the connection is lost.
+bool transfer(int socket, std::string& output, std::string& input);
+
 class Connection {
  public:
   Connection(const Network& network, std::uint32_t server, History& history)
@@ -30,8 +33,6 @@ class Connection {
   };
 
   void open();
-  /// Returns false if the connection is lost.
-  bool transfer();
   bool take_replies(std::vector<const Transaction*>& ended);
 
   const Network& network_;

@@ -44,7 +44,11 @@ void Load::poll() {
   native_->poll(ended);
   for (Connection& connection : connections_) connection.poll(ended);
   for (Connection& subscriber : subscribers_) subscriber.poll(ended);
+  for (CachingClient& cache : caches_) cache.poll();
   for (const Transaction* each : ended) {
+    if (!caches_.empty() && phase_ == Phase::kRunning) {
+      caches_[each->id % caches_.size()].read(each->accesses.front().key);
+    }
     if (each->outcome == Outcome::kAnswered) {
       Nanos& served = served_[each->client][each->writes()];
       served = std::max(served, each->sent);

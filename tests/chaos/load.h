@@ -2,6 +2,7 @@
 // cannot take is dropped, so an outage is not followed by a flood.
 #pragma once
 
+#include "tests/chaos/caching_client.h"
 #include "tests/chaos/connection.h"
 #include "tests/chaos/native_client.h"
 #include "tests/chaos/workload.h"
@@ -14,6 +15,8 @@ class Load {
        std::unique_ptr<NativeClient> native, bool subscribes, History& history);
 
   void poll();
+  /// These clients read some of the keys that the others have just used.
+  std::vector<CachingClient>& caches() { return caches_; }
   /// A silent client sends no new transactions.
   void set_silent(std::uint32_t client, bool is_silent) { is_silent_[client] = is_silent; }
   bool is_silent() const { return std::ranges::count(is_silent_, false) == 0; }
@@ -42,6 +45,7 @@ class Load {
   const std::unique_ptr<NativeClient> native_;
   std::vector<Connection> connections_;
   std::vector<Connection> subscribers_;
+  std::vector<CachingClient> caches_;
   Phase phase_ = Phase::kRunning;
   std::array<bool, kNativeClient + 1> is_silent_{};
   bool is_throttled_ = false;

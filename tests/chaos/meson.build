@@ -16,6 +16,7 @@ foreach name, sources : {
     'report.cc',
   ),
   'running': files(
+    'caching_client.cc',
     'connection.cc',
     'damage.cc',
     'driver.cc',

@@ -15,6 +15,7 @@ struct RunOptions {
   std::uint64_t seed = 0;
   double rate = 400;
   std::uint32_t timeout_seconds = 60;
+  std::uint32_t drop_period = 0;
   std::vector<std::string> faults;
   std::string program;
   std::string namespaces;

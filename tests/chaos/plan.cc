@@ -22,6 +22,7 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   settings.reads = random.below(4) == 0 ? "ordered" : "index";
   settings.replay_mb = one_or_more(2);
   settings.hash_tags = random.below(3) != 0 && settings.partitions == 1;
+  settings.caching = (seed & 2U) != 0;
   return settings;
 }
 
@@ -29,6 +30,7 @@ std::string describe(const Settings& settings) {
   std::string text = "partitions " + std::to_string(settings.partitions) + ", workers " +
                      std::to_string(settings.workers) + ", proxy threads " +
                      std::to_string(settings.proxy_threads) + ", reads " + settings.reads;
+  if (settings.caching) text += ", caching clients";
   for (const std::string& stage : settings.stages) text += ", " + stage + " stage";
   if (settings.hash_tags) text += ", hash tags";
   return text + (settings.notifications ? ", notifications" : "");

@@ -17,6 +17,7 @@ struct Settings {
   std::uint32_t workers = 1;
   std::uint32_t proxy_threads = 1;
   std::vector<std::string> stages;  // the optional ones
+  bool caching = false;
   bool notifications = false;
   std::string reads;
   std::uint32_t replay_mb = 0;

@@ -126,6 +126,10 @@ void print_report(const RunOptions& options, const RunReport& report) {
   for (const auto& [error, count] : summary.errors) {
     std::printf("%9zu times: %.80s\n", count, error.c_str());
   }
+  if (report.settings.caching) {
+    std::printf("%9" PRIu64 " times a cached value was confirmed\n",
+                report.cached_values_confirmed);
+  }
   std::printf("\nelections %" PRIu64 ", lost connections %" PRIu64 ", notifications %" PRIu64
               ", replicas with equal states %u\n%s",
               report.elections, report.connections_lost, report.notifications,
@@ -157,6 +161,7 @@ Status write_report(const RunOptions& options, const RunReport& report, const st
               {"elections_won", report.elections},
               {"connections_lost", report.connections_lost},
               {"notifications", report.notifications},
+              {"cached_values_confirmed", report.cached_values_confirmed},
               {"longest_stall_ms", longest_stall_ms(report)},
               {"replicas_equal", report.replicas_equal},
               {"operations_judged", report.interrupted ? 0 : report.history.size()},

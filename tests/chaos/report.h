@@ -24,6 +24,7 @@ struct RunReport {
   std::uint64_t elections = 0;
   std::uint64_t connections_lost = 0;
   std::uint64_t notifications = 0;
+  std::uint64_t cached_values_confirmed = 0;
   std::uint32_t replicas_equal = 0;
   History history;
   Verdict verdict;

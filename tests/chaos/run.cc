@@ -61,6 +61,7 @@ class Run {
   Status set_notifications(const char* events) const;
   Status start();
   void inject_faults();
+  void check_caches();
   void compare_replicas();
 
   const RunOptions& options_;
@@ -129,6 +130,11 @@ Status Run::start() {
       options_, network_, Workload(options_.seed, std::move(tag_partitions)),
       std::make_unique<NativeClient>(config, std::move(transport).value(), report_.history),
       report_.settings.notifications, report_.history));
+  for (std::uint32_t server = 0; server < kServers && report_.settings.caching; ++server) {
+    using Mode = CachingClient::Mode;
+    const auto mode = static_cast<Mode>((options_.seed + server) % static_cast<int>(Mode::kCount));
+    load_->caches().emplace_back(network_, server, mode, options_.drop_period);
+  }
   return {};
 }
 
@@ -162,6 +168,18 @@ void Run::inject_faults() {
     }
     if (!report_.failures.empty()) report_.failures.back() += " (" + describe(fault) + ")";
   }
+}
+
+/// The cluster is quiet. The clients then leave, because their proxies would keep ordering ticks.
+void Run::check_caches() {
+  for (CachingClient& cache : load_->caches()) {
+    cache.check_all();
+    driver_.await("a read of every cached key",
+                  [&] { return cache.is_idle() ? Status{} : Error{"replies are missing"}; });
+    if (!cache.failure().empty()) driver_.expect(Error{cache.failure()});
+    report_.cached_values_confirmed += cache.confirmed();
+  }
+  load_->caches().clear();
 }
 
 void Run::compare_replicas() {
@@ -208,6 +226,7 @@ Status Run::execute() {
     // Proxies would keep ordering commands that expire keys, and the replicas would never rest.
     driver_.await("notifications to end", [&] { return set_notifications(""); });
   }
+  check_caches();
   compare_replicas();
   report_.duration = run_time();
   report_.elections = servers_.count_log_lines("became the coordinator");
@@ -220,6 +239,7 @@ Status Run::execute() {
 
 Result<RunReport> run_chaos(const RunOptions& options, const tools::StopSignals& signals) {
   RunReport report{.settings = draw_settings(options.seed, options.partitions)};
+  report.settings.caching |= options.drop_period != 0;
   if (Status ran = Run(options, signals, report).execute(); !ran) return ran.error();
   if (!report.interrupted) report.verdict = verify(report.history);
   return report;

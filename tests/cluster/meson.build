@@ -168,6 +168,7 @@ foreach name, arguments : {
                   'deaf,pause,one-way,kill-all,damaged-checkpoint'],
   'chaos_memif_long': ['run', 'memif', 'disk', '3', '60'],
   'chaos_planted': ['planted', 'udp', 'disk', '4', '5'],
+  'chaos_stale': ['stale', 'udp', 'memory', '2', '3'],
   'chaos_outage': ['outage', 'memif', 'memory', '1', '60'],
   'chaos_unprivileged': ['unprivileged', 'udp', 'disk', '5', '5'],
   'chaos_interrupted': ['interrupted', 'memif', 'disk', '5', '60'],

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "services/kv/changes/change_operations.h"
 #include "services/kv/kv_decimal.h"
 #include "services/kv/native/families.h"
 
@@ -90,6 +91,9 @@ constexpr auto kRows = std::to_array<OperationInfo>({
      take_first_answer},
     {KvOp::kEvict, kHasValue | kHasExpected | kDivides | kNoInverse, 0, evict, 0, nullptr,
      take_first_answer},
+    {KvOp::kLogChanges, kDivides | kNoInverse | kHasOffset, 0, log_changes, 0, nullptr,
+     take_first_answer},
+    {KvOp::kReadChanges, kDivides | kHasOffset, 0, read_changes, 0, nullptr, merge_changes},
 
     {KvOp::kCount, kHasScope | kDivides, 0, count, 0, nullptr, merge_counts},
     {KvOp::kCountExpiring, kDivides, 0, count_expiring, 0, nullptr, merge_counts},

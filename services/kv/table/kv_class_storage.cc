@@ -109,6 +109,8 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status,
       return add_to_all(EffectKind::kSetEviction, command.first);
     case KvOp::kEvict:
       return record_victims(wire_items<Victim>(command.value));
+    case KvOp::kLogChanges:
+      return;
     case KvOp::kClear:
       return record_clear();
     case KvOp::kPutMany:

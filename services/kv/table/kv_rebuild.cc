@@ -155,6 +155,7 @@ Status replace_class(KvTable& table, KvTable::Owner& owner, std::uint32_t key_cl
 Status adopt_class(KvTable& table, std::uint32_t key_class, std::span<const SegmentId> ids,
                    std::int64_t& weight) {
   KvSegmentStore& segments = table.segments();
+  table.change_log().stop(key_class);
   std::vector<SegmentId> of_entries;
   std::vector<SegmentId> of_pieces;
   std::vector<SegmentId> of_long_values;

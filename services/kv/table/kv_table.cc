@@ -8,6 +8,7 @@
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/undo/undo_log.h"
 #include "services/kv/work_meter.h"
+#include "statemachine/batch/write_id.h"
 
 namespace annulus::statemachine::kv {
 
@@ -74,7 +75,22 @@ void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_cl
   journal.put(class_of(hash), *entry, table.value_of(entry));
 }
 
+[[gnu::noinline]] void add_to_log(ChangeLog& log, const KvTable::Owner& owner,
+                                  std::uint32_t key_class, Bytes key) {
+  if (owner.is_undoing || space_of(as_text(key)) == kInternalSpace) return;
+  const CommandHeader* const write = owner.group != nullptr ? owner.group : owner.command;
+  log.add(key_class, owner.instance,
+          write == nullptr ? 0 : write_id_of(write->session, write->sequence), key);
+  if (owner.hints != nullptr) owner.hints->raise(kChangesTopic);
+}
+
 }  // namespace
+
+inline void KvTable::log_change(const Owner& owner, std::uint32_t key_class, Bytes key) {
+  if (change_log_.is_on(key_class)) [[unlikely]] {
+    add_to_log(change_log_, owner, key_class, key);
+  }
+}
 
 /// Inlining makes a worker about 5 % faster on small updates (perf/micro/worker_bench.cc).
 [[gnu::flatten]] bool KvTable::store(Owner& owner, Probe probe, Bytes key, Bytes value,
@@ -129,6 +145,7 @@ void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, Byte
   index_.directory().weight(class_index) += growth;
   watches_.note_change(hash);
   raise_hint(owner, hash);
+  log_change(owner, class_index, key);
   segments_.before_write(found.segment);
   const ClassSums sums(index_.directory(), audit_, class_index);
   sums.remove(*present);
@@ -179,6 +196,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   const ClassSums sums(index_.directory(), audit_, class_of(probe.hash));
   segments_.before_write(probe.segment);
   watches_.note_change(probe.hash);
+  log_change(owner, sums.key_class, key);
   sums.remove(*present);
   write_value(sums, pieces_, *present, shape, value, extension, present->first_piece());
   probe.segment->note_expiry(extension);
@@ -203,6 +221,7 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
     expiry = earlier_expiry(expiry, field_times_in(value.data()).first);
     sums.directory.count_timed_hash(class_index, key, 1);
   }
+  log_change(owner, class_index, key);
   if (!slot && directory().has_flushed(class_index)) free_flushed_key(*this, probe, key);
   const SlabSize size = entry_size(entry_bytes(key.size(), value_bytes, extension_bytes));
   const SlabSize old_size = present == nullptr ? SlabSize{} : entry_size(*present);
@@ -276,6 +295,7 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   KvClass& key_class = sums.state;
   segments_.before_write(&segment);
   const KvEntry& entry = *segment.entry(slot);
+  log_change(owner, class_index, entry.key_span());
   sums.remove(entry);
   owner.weight -= entry_weight(entry);
   index_.directory().weight(class_index) -= entry_weight(entry);
@@ -307,6 +327,7 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
   }
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     if (owner.journal != nullptr) owner.journal->clear_class(c, kept);
+    log_change(owner, c, {});
     const std::uint64_t entries = index_.directory().state(c).entries;
     count_work(entries == 0 ? 1'000 : kSegmentWalkWork + 32 * entries);
     const SpaceMask used = directory().used_spaces(c);
@@ -359,6 +380,7 @@ std::int64_t KvTable::remove(const KeyClasses& classes) {
       segments_.destroy(id);
     }
     weight += forget_class(c);
+    change_log_.stop(c);
   }
   return weight;
 }
@@ -377,6 +399,7 @@ void KvTable::advance(std::uint64_t now, const KeyClasses& classes, bool watch) 
     const std::uint64_t before = clocks_[c].now;
     clocks_.advance(c, now, watch);
     watches_.on_tick(c, before, watch);
+    if (change_log_.is_on(c)) change_log_.on_tick(c, clocks_[c].now);
   }
   clocks_.store(classes);
 }

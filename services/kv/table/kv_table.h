@@ -13,6 +13,7 @@
 #include <cstdint>
 #include <limits>
 
+#include "services/kv/changes/change_log.h"
 #include "services/kv/collections/table_trees.h"
 #include "services/kv/kv_pieces.h"
 #include "services/kv/kv_tag.h"
@@ -33,6 +34,8 @@ struct KvPlacement {
   bool is_partitioned = false;  // The cluster has partitions, even if this replica holds them all.
 };
 
+/// This is one class because every write must keep all of its parts in step. A third of its methods
+/// only return those parts.
 class KvTable {
  public:
   using Probe = KvIndex::Probe;
@@ -68,6 +71,10 @@ class KvTable {
     std::int64_t keys = 0;               // It counts single entries that were added or removed.
     HintSink* hints = nullptr;           // If it is set, it hears of changes; see kv_topics.h.
     OutputWriter* outputs = nullptr;     // See Replies::outputs().
+    // The ChangeLog notes where a change comes from; see Replies::instance().
+    std::uint64_t instance = 0;
+    const CommandHeader* command = nullptr;
+    const CommandHeader* group = nullptr;
 
     /// Live and discarded weight together. Only its change during a command has a meaning.
     std::int64_t occupied() const { return weight + discarded; }
@@ -137,10 +144,13 @@ class KvTable {
   const TableTrees& trees() const { return trees_; }
   KvClocks& clocks() { return clocks_; }
   const KvClocks& clocks() const { return clocks_; }
+  ChangeLog& change_log() { return change_log_; }
   KvWatches& watches() { return watches_; }
   const KvWatches& watches() const { return watches_; }
 
  private:
+  /// An empty key stands for a flush.
+  void log_change(const Owner& owner, std::uint32_t key_class, Bytes key);
   bool account(Owner& owner, std::uint64_t hash, const KvEntry* present, std::int64_t weight,
                Extension extension);
   bool write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Extension extension,
@@ -160,6 +170,7 @@ class KvTable {
   KvClocks clocks_{segments_};
   KvWatches watches_{segments_, index_.directory(), clocks_};
   KvAudit audit_;
+  ChangeLog change_log_;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -201,7 +201,7 @@ void Sequencer::take_unordered(Delivery&& delivery) {
 /// Returns true if the workers already have the decided value as a proposed one.
 bool Sequencer::confirm(const Delivery& delivery) {
   const std::uint64_t position = context_.ring.end() - proposed_.published();
-  if (!proposed_.confirm(delivery.value)) return false;
+  if (!proposed_.confirm(delivery)) return false;
   Descriptor& descriptor = context_.ring.at(position);
   DCHECK(is_proposed(descriptor));
   if (context_.options.local_reads != nullptr)
@@ -210,7 +210,6 @@ bool Sequencer::confirm(const Delivery& delivery) {
   sessions_.end_batch();
   proposed_.on_decided(delivery.instance, !has_writes(descriptor.runs));
   descriptor.ends_value = true;
-  descriptor.recipient.instance = delivery.instance;
   descriptor.state.store(Descriptor::State::kDecided, std::memory_order_release);
   return true;
 }
@@ -255,7 +254,7 @@ bool Sequencer::publish_proposed(const Delivery& delivery) {
     add_positioned_reads();
     CHECK(find_index(value_.delivery.bytes.bytes(), index));
     Descriptor& descriptor = describe_indexed(index);
-    descriptor.recipient.instance = delivery.instance;  // for the report of a slow command
+    descriptor.recipient.instance = delivery.instance;
     is_published = publisher_.publish_proposed();
     is_published ? sessions_.speculate(index.runs) : descriptor.clear();
   }

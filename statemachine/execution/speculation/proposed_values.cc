@@ -45,8 +45,12 @@ void ProposedValues::add(consensus::Delivery&& delivery, Nanos now) {
   values_.push_back(std::move(delivery));
 }
 
-bool ProposedValues::confirm(const consensus::Value& decided) {
-  if (published_ == 0 || values_.front().value != decided) return false;
+/// The instance must be the same too, because services have seen it in Replies::instance().
+bool ProposedValues::confirm(const consensus::Delivery& decided) {
+  if (published_ == 0 || values_.front().value != decided.value ||
+      values_.front().instance != decided.instance) {
+    return false;
+  }
   values_.pop_front();
   --published_;
   credit_ = std::min(credit_ + 1, kCreditMax);

@@ -35,7 +35,7 @@ class ProposedValues {
   /// How many are with the workers. Their descriptors are the last ones in the ring.
   std::uint32_t published() const { return published_; }
   /// Returns true if the decided value is the oldest published one, which then leaves the queue.
-  bool confirm(const consensus::Value& decided);
+  bool confirm(const consensus::Delivery& decided);
   /// All published ones were cancelled. They may be published again.
   void on_cancelled();
   /// Call it for every decided value, after the two above.

@@ -75,6 +75,13 @@ TEST_P(SpeculationTest, ConfirmedWriteIsExecutedOnceAndItsAnswerIsCached) {
   EXPECT_EQ(used(), 1u);
 }
 
+TEST_P(SpeculationTest, ValueThatIsDecidedInAnotherInstanceIsExecutedAgain) {
+  propose({append(2, "!")}, sequence_ + 1, 2);
+  decide({append(2, "!")});
+  EXPECT_EQ(value_of("k"), "old!");
+  EXPECT_EQ(undone(), 1u);
+}
+
 TEST_P(SpeculationTest, WritesAreUndoneInReverseOrderIfAnotherValueIsDecided) {
   const TestCommand insert{session_, 4, to_bytes(btree::insert_body(7, "v")), kBtree};
   propose({append(2, "a"), append(3, "b"), insert}, kNeverDecided);

@@ -27,11 +27,10 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   caller_.set_mode(mode);
   caller_.tails().select(descriptor);
   caller_.outputs().select(descriptor);
-  caller_.trace().set_instance(descriptor.recipient.instance);
+  caller_.set_instance(descriptor.recipient.instance);
   caller_.hints().begin(replying_, descriptor.position);
 }
 
-/// The recipient is read only now, because that of a proposed batch changes when it is decided.
 ReplyWriter& Executor::writer() {
   if (writer_position_ != descriptor_->position) {
     writer_position_ = descriptor_->position;

@@ -65,6 +65,7 @@ void ServiceCaller::begin_replies(std::uint8_t service) {
                                                  : options.reply_bytes_max);
   long_replies_.expect({});
   replies_.set_versions(active.level(), active.of_service(service));
+  replies_.set_origin(replayed_ == nullptr ? raw(instance_) : 0, group_);
   replies_.set_hints(hints_.sink());
   replies_.set_outputs(replayed_ == nullptr ? outputs_.for_service(service) : nullptr);
 }
@@ -106,7 +107,9 @@ Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, boo
   if (service == kSystemService) {
     trace_.begin_group();
     group_reader_ = reader_time(command.header) != 0 ? command.header : nullptr;
+    group_ = command.header;
     const Outcome outcome = execute_group(command.body, read_only);
+    group_ = nullptr;
     trace_.end_group();
     return outcome;
   }
@@ -124,7 +127,9 @@ std::optional<Outcome> ServiceCaller::attempt(std::uint8_t service, const Comman
     return only_reply();
   }
   trace_.begin_group();
+  group_ = command.header;
   const std::optional<Outcome> outcome = attempt_group(command, read_only, held);
+  group_ = nullptr;
   trace_.end_group();
   counters_[WorkerCounter::kAtomicGroups].add(outcome ? 1 : 0);
   return outcome;

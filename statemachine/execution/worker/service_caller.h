@@ -47,6 +47,10 @@ class ServiceCaller {
   static std::uint64_t memory_bytes(const EngineOptions& options);
 
   void set_mode(Mode mode) { mode_ = mode; }
+  void set_instance(consensus::Instance instance) {
+    instance_ = instance;
+    trace_.set_instance(instance);
+  }
   /// Commands are executed under these versions instead of the active ones. Null ends that.
   void replay_under(const consensus::Versions* versions) { replayed_ = versions; }
   TailWriter& tails() { return tails_; }
@@ -111,6 +115,7 @@ class ServiceCaller {
   HintWriter hints_;
   OutputWriter outputs_{worker_};
   Mode mode_ = Mode::kShared;
+  consensus::Instance instance_{};
   const consensus::Versions* replayed_ = nullptr;
   ReplyMemory memory_;
   dataplane::Slice scratch_;
@@ -122,6 +127,7 @@ class ServiceCaller {
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept
   std::array<Command, kCommandsMax> group_commands_;
   const CommandHeader* group_reader_ = nullptr;  // of a group that has a reader_time()
+  const CommandHeader* group_ = nullptr;         // while its parts are executed
   Inverses group_inverses_;
   std::vector<KeyClasses> guessed_classes_;
 };

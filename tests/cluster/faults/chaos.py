@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """`annulus chaos` in short: it ends well, finds what is planted, and leaves nothing behind.
 
-usage: chaos.py ANNULUS run|interrupted|killed|planted|outage|unprivileged
+usage: chaos.py ANNULUS run|interrupted|killed|planted|stale|outage|unprivileged
                 TRANSPORT DURABILITY SEED SECONDS [FURTHER OPTIONS]
        chaos.py ANNULUS veth veth DURABILITY SEED SECONDS     (under netns.sh --kernel 6 6 1500)
 """
@@ -55,6 +55,7 @@ def run(words, parent):
     assert faults >= 3, told
     assert told["native"]["answered"] > 20 and told["proxy"]["answered"] > 200, told
     assert told["replicas_equal"] >= 3, told
+    assert "caching" not in told["settings"] or told["cached_values_confirmed"] > 20, told
     os.remove(report)
     assert not os.listdir(parent), os.listdir(parent)
 
@@ -101,6 +102,13 @@ def planted(words, parent):
     assert kept and "differs at" in Path(kept.group(1), "violation.txt").read_text(), output
 
 
+def stale(words, parent):
+    """Some invalidations are dropped on their way to the caches."""
+    chaos, _ = start([*words, "--faults", "pause", "--drop-invalidations", "20"], parent)
+    chaos.wait(timeout=200)
+    assert chaos.returncode == 1 and "has a stale value" in chaos.output(), chaos.output()
+
+
 def outage(words, parent):
     """A server freezes for good, which no reply in the history shows."""
     chaos, _ = start([*words, "--faults", "delay", "--timeout", "15"], parent)
@@ -128,7 +136,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="annulus-") as parent:
         try:
             {"run": run, "interrupted": interrupted, "killed": killed, "planted": planted,
-             "outage": outage, "unprivileged": unprivileged}[how](words, parent)
+             "stale": stale, "outage": outage, "unprivileged": unprivileged}[how](words, parent)
         except BaseException:
             for kept in Path(parent).glob("annulus-chaos-*"):
                 show_logs(kept)
