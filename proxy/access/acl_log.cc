@@ -21,6 +21,7 @@ auto identity_of(const AclLog::Entry& entry) {
 
 void AclLog::add(Entry entry, std::size_t entries_max) {
   const std::lock_guard lock(mutex_);
+  ++totals_[entry.reason];
   const auto end =
       entries_.begin() + static_cast<std::ptrdiff_t>(std::min(entries_.size(), kMergedEntriesMax));
   const auto same = std::find_if(entries_.begin(), end, [&entry](const Entry& earlier) {
@@ -68,6 +69,17 @@ void AclLog::write(std::size_t entries_max, bool with_ids, Nanos now, RespWriter
 void AclLog::clear() {
   const std::lock_guard lock(mutex_);
   entries_.clear();
+}
+
+std::uint64_t AclLog::total(std::string_view reason) const {
+  const std::lock_guard lock(mutex_);
+  const auto found = totals_.find(reason);
+  return found == totals_.end() ? 0 : found->second;
+}
+
+void AclLog::reset_totals() {
+  const std::lock_guard lock(mutex_);
+  totals_.clear();
 }
 
 }  // namespace annulus::proxy

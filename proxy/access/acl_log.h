@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <mutex>
 #include <string>
 
@@ -33,10 +34,14 @@ class AclLog {
   /// Writes the newest entries first. Ids and calendar times are new in Redis 7.2.
   void write(std::size_t entries_max, bool with_ids, Nanos now, RespWriter& writer) const;
   void clear();
+  /// Counts the refusals for one reason, including those whose entries are gone.
+  std::uint64_t total(std::string_view reason) const;
+  void reset_totals();
 
  private:
   mutable std::mutex mutex_;
   std::deque<Entry> entries_;  // newest first
+  std::map<std::string_view, std::uint64_t> totals_;
   std::int64_t id_next_ = 0;
 };
 

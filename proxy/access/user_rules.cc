@@ -27,12 +27,12 @@ constexpr std::string_view kAbsentCommands =
     "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk arcount ardel ardelrange "
     "arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring "
     "arscan arseek arset delex digest hotkeys hotkeys|get hotkeys|help hotkeys|reset "
-    "hotkeys|start hotkeys|stop increx msetex trimslots vadd vcard vdim vemb "
+    "hotkeys|start hotkeys|stop increx trimslots vadd vcard vdim vemb "
     "vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex "
     "xidmprecord xnack "
     // Valkey 8 to 9.1
     "client|capa client|import-source clusterscan commandlog commandlog|get commandlog|help "
-    "commandlog|len commandlog|reset delifeq script|show";
+    "commandlog|len commandlog|reset script|show";
 
 bool is_known_command(std::string_view name) {
   for (std::string_view rest = kAbsentCommands; !rest.empty();) {

@@ -185,6 +185,11 @@ void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now
   text.field("tracking_total_items", tracked.items);
   text.field("tracking_total_prefixes", tracked.prefixes);
   text.field("total_error_replies", errors);
+  const AclLog& refusals = pause.threads().front()->shared.acl_log;
+  text.field("acl_access_denied_auth", refusals.total("auth"));
+  text.field("acl_access_denied_cmd", refusals.total("command"));
+  text.field("acl_access_denied_key", refusals.total("key"));
+  text.field("acl_access_denied_channel", refusals.total("channel"));
 }
 
 /// These are the times of the whole process, which may host other nodes, too.

@@ -92,6 +92,7 @@ void execute_server_command(ThreadState& state, const CommandInfo& command,
   } else if (name.starts_with("slowlog|")) {
     execute_slow_log(state, name, arguments, now, writer);
   } else if (name == "config|resetstat") {
+    state.shared.acl_log.reset_totals();
     const ThreadPause pause(state, now);
     for (ThreadState* thread : pause.threads()) thread->statistics.reset();
     writer.ok();

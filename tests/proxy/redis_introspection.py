@@ -107,6 +107,9 @@ def check_logins(annulus):
     assert abs(first["timestamp-created"] / 1_000 - time.time()) < 100
     assert (first["timestamp-created"] <= second["timestamp-created"] <=
             first["timestamp-last-updated"])
+    assert "denied_auth:3\r\nacl_access_denied_cmd:0" in annulus("INFO", "stats")
+    annulus.ok("CONFIG", "RESETSTAT")
+    assert "denied_auth:0" in annulus("INFO", "stats")
     annulus.ok("CLIENT", "NO-EVICT", "ON")
     annulus("RESET")
     assert " flags=N " in annulus("CLIENT", "INFO")
