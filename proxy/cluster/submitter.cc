@@ -78,7 +78,7 @@ Submitter::Outcome Submitter::submit(Connection& connection, const Command& comm
   const Outcome outcome =
       submit_to_session(connection, place, service, flags, command.body_bytes(), now, body);
   if (outcome != Outcome::kSent) return outcome;
-  if (needs_room) evictor_.charge(place, command.body_bytes());
+  if (needs_room) evictor_.charge(connection, place, command.body_bytes());
   if (load.bytes != 0) publishers_.on_submitted(replies_.free_slot(), place, load);
   replies_.add_slot(connection, shape,
                     ReplyMemory::reply_units(connection, command.reply_bytes_likely()));

@@ -56,12 +56,24 @@ std::span<Evictor::Partition> Evictor::partitions_of(std::uint32_t place) {
   return {&partitions_[place], 1};
 }
 
+std::int64_t Evictor::long_bytes_in_flight() {
+  std::erase_if(long_writes_, [](const LongWrite& write) {
+    const Connection& sender = *write.connection;
+    return sender.id != write.connection_id || sender.pending == 0 || !sender.wants_long;
+  });
+  std::int64_t sum = 0;
+  for (const LongWrite& write : long_writes_) sum += write.bytes;
+  return sum;
+}
+
 bool Evictor::admits(std::uint32_t place, std::uint32_t body_bytes, Nanos now) {
   if (!follow_settings()) return true;
   const std::int64_t growth = likely_growth(body_bytes);
+  const std::int64_t unseen = body_bytes > whole_bytes_max_ ? long_bytes_in_flight() : 0;
   bool is_admitted = true;
   for (const Partition& each : partitions_of(place)) {
     Partition& leader = partitions_[each.leader];
+    if (unseen > leader.allowance_bytes) return false;
     if (rule_.evicts() ? growth <= leader.credit_bytes : !leader.needs_rule) continue;
     leader.waiting_bytes = std::max(leader.waiting_bytes, growth);
     leader.held_since = std::min(leader.held_since, now);
@@ -70,7 +82,11 @@ bool Evictor::admits(std::uint32_t place, std::uint32_t body_bytes, Nanos now) {
   return is_admitted;
 }
 
-void Evictor::charge(std::uint32_t place, std::uint32_t body_bytes) {
+void Evictor::charge(const Connection& connection, std::uint32_t place, std::uint32_t body_bytes) {
+  if (!rule_.evicts()) return;
+  if (body_bytes > whole_bytes_max_) {
+    long_writes_.push_back({&connection, connection.id, body_bytes});
+  }
   const std::span<Partition> partitions = partitions_of(place);
   for (const Partition& each : partitions) {
     Partition& leader = partitions_[each.leader];

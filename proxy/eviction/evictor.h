@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "proxy/cluster/session_pool.h"
+#include "proxy/connection/connection.h"
 
 namespace annulus::proxy {
 
@@ -28,7 +29,7 @@ class Evictor {
   /// Returns false if a write has to wait. `place` may be that of several partitions.
   bool admits(std::uint32_t place, std::uint32_t body_bytes, Nanos now);
   /// An admitted write was sent.
-  void charge(std::uint32_t place, std::uint32_t body_bytes);
+  void charge(const Connection& connection, std::uint32_t place, std::uint32_t body_bytes);
   /// Withdraws the allowances, and begins new rounds.
   void on_limit_changed();
 
@@ -68,6 +69,14 @@ class Evictor {
     Nanos held_since = kNever;
   };
 
+  /// It goes in pieces, which a survey can overtake. Its connection sends nothing else meanwhile.
+  struct LongWrite {
+    const Connection* connection;
+    std::uint64_t connection_id;
+    std::uint32_t bytes;
+  };
+
+  std::int64_t long_bytes_in_flight();
   bool follow_settings();
   std::span<Partition> partitions_of(std::uint32_t place);
   Nanos due_at(std::uint32_t place) const;
@@ -85,6 +94,7 @@ class Evictor {
   const std::uint32_t whole_bytes_max_;
   statemachine::kv::EvictionRule rule_;  // that it has last seen in the settings
   std::vector<Partition> partitions_;
+  std::vector<LongWrite> long_writes_;
 };
 
 }  // namespace annulus::proxy

@@ -115,8 +115,11 @@ def partitions_evict(cluster):
         client = Client(server.port)
         client.ok("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
         hot_keys_survive(client, client)
-        client.ok("MSET", *(word for i in range(200) for word in (i, VALUE)))
         assert LIMIT * 1.6 < int(info(client, "used_memory_dataset")) <= 2 * LIMIT
+        # Each group makes room for the whole of this write, which is larger than the margin.
+        client.ok("MSET", *(word for i in range(200) for word in (i, VALUE)))
+        assert client("EXISTS", *range(200)) == 200
+        assert int(info(client, "used_memory")) <= LIMIT
 
 
 if __name__ == "__main__":

@@ -61,6 +61,7 @@ std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, Su
                                   : limit - used + estimate.keys * estimate.mean_weight;
   const std::int64_t waiting = std::min<std::int64_t>(op.command.first, UINT32_MAX);
   const std::int64_t fitting = waiting <= usable ? waiting : 0;
+  wanted_free += 2 * std::min(fitting, margin);  // Other proxies may admit such writes too.
   wanted_free = fitting + std::clamp<std::int64_t>((usable - fitting) / 3, 0, wanted_free);
 
   // All proxies see a large excess at the same time, so each takes only a part of it.

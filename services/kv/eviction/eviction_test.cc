@@ -103,6 +103,19 @@ TEST_F(EvictionTest, KeysThatAnotherReplicaReadsSurviveAndNoBatchIsExclusive) {
   expect_same_state();
 }
 
+TEST_F(EvictionTest, AFewLargeColdKeysGoBeforeManySmallHotOnes) {
+  set_policy(EvictionPolicy::kAllKeysLru);
+  value_ = "v";
+  for (int round = 0; round < 10; ++round) {
+    decide({write(kv_body(KvOp::kWriteRange, "large" + std::to_string(round), "v", 200'000))});
+    wait(100);
+    fill("hot", 200);
+    order(survey(first_));
+    ASSERT_EQ(left_of("hot", 200), 200) << round;
+  }
+  EXPECT_EQ(left_of("large", 10), 4);
+}
+
 TEST_F(EvictionTest, VolatileTtlTakesTheKeysThatExpireFirst) {
   set_policy(EvictionPolicy::kVolatileTtl);
   fill("kept", 100);

@@ -47,9 +47,15 @@ std::int64_t VictimSampler::choose(std::int64_t weight, std::size_t count_max,
   count = std::min(count, (candidates_.size() + kSamplePerVictim - 1) / kSamplePerVictim);
   std::ranges::nth_element(candidates_, candidates_.begin() + static_cast<std::ptrdiff_t>(count),
                            std::greater(), &Candidate::coldness);
+  candidates_.resize(count);
+  std::int64_t offered = 0;
+  for (const Candidate& candidate : candidates_) offered += entry_weight(*candidate.entry);
+  // Their order matters if only some of them are needed, as when a few are large.
+  if (offered > weight + weight / 8) {
+    std::ranges::sort(candidates_, std::greater(), &Candidate::coldness);
+  }
   std::int64_t chosen = 0;
   for (std::size_t i = 0; i < count && chosen < weight; ++i) {
-    __builtin_prefetch(candidates_[std::min(i + 16, count - 1)].entry);
     const Candidate& candidate = candidates_[i];
     victims.push_back(victim_of(candidate.key_class, *candidate.entry, candidate.tag));
     chosen += entry_weight(*candidate.entry);
