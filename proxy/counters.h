@@ -21,6 +21,7 @@ enum class ProxyCounter : std::uint8_t {
   kCloseNoMemory,          // the pool of reply memory ran empty
   kCloseShutdown,          // the proxy ended
   kCloseKilled,            // by CLIENT KILL, or by a change of its user
+  kCloseSlowMonitor,       // it has not read the lines of MONITOR
   kCloseSlowSubscriber,    // it has not read its messages
   kCloseSubscriptionLost,  // the proxy cannot deliver all of its messages
   kCloseCutOff,            // it is to ask a Sentinel for another proxy
@@ -80,6 +81,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "close_no_memory",
                "close_shutdown",
                "close_killed",
+               "close_slow_monitor",
                "close_slow_subscriber",
                "close_subscription_lost",
                "close_cut_off",

@@ -43,6 +43,15 @@ foreach name, sources : {
     'administration/slow_log.cc',
     'administration/thread_pause.cc',
   ),
+  'debugging': files(
+    'debugging/client_pause.cc',
+    'debugging/hit_counts.cc',
+    'debugging/latency_histogram.cc',
+    'debugging/latency_reports.cc',
+    'debugging/monitor_line.cc',
+    'debugging/monitors.cc',
+    'debugging/store_history.cc',
+  ),
   'requests': files(
     'commands/command_errors.cc',
     'commands/parallel_scripts.cc',
@@ -105,7 +114,10 @@ unit_tests += {
       'transactions/watch_test.cc',
       'resp/resp_parser_test.cc',
     ), [proxy]],
-  'proxy_administration': [files('administration/administration_test.cc'), [proxy], [], release],
+  'proxy_administration': [files(
+      'administration/administration_test.cc',
+      'debugging/statistics_test.cc',
+    ), [proxy], [], release],
   'proxy_failover': [files(
       'health/health_test.cc',
       'sentinel/peer_probes_test.cc',

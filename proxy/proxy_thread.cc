@@ -104,6 +104,8 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   retry_waiting(waiting_long_, now);
   std::uint32_t work = events.count + serve_publishers(now);
   work += serve_ready(now);
+  client_pause_.poll(now);
+  monitors_.poll();
   clock_.poll(submitter_.partition_budget().wants_status(), now);
   submitter_.probe_level(now);
   settings_.poll(now);
@@ -155,6 +157,7 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
   deadline = std::min(deadline, submitter_.evictor().deadline(now));
   deadline = std::min(deadline, changes_.deadline(now));
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
+  deadline = std::min(deadline, client_pause_.ends_at());
   if (sentinel_ != nullptr) deadline = std::min(deadline, sentinel_->deadline(now));
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
@@ -326,6 +329,7 @@ void ProxyThread::destroy(Connection& connection) {
   subscribers_.forget(connection);
   tracking_.forget(connection);
   replies_.forget(connection);
+  monitors_.forget(connection);
   connection.discard_transaction(memory_.chunks());
   trim_input(connection, kClosedInputKeptMax);
   connections_.release(connection);
@@ -364,6 +368,7 @@ void ProxyThread::complete_own(const Completion& completion, Nanos now) {
   const std::uint64_t tag = completion.tag;
   if ((tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
   if ((tag & HubClient::kTagBit) != 0) return subscribers_.hub_client().on_answer(completion, now);
+  if ((tag & ClientPause::kTagBit) != 0) return client_pause_.on_answer(completion);
   if ((tag & PublishThrottle::kTagBit) != 0) return publishers_.on_answer(completion, now);
   if ((tag & ChangeFeed::kTagBit) != 0) return changes_.on_answer(completion, now);
   if (tag == SettingsSync::kTag) return settings_.on_answer(completion, now);
@@ -371,6 +376,7 @@ void ProxyThread::complete_own(const Completion& completion, Nanos now) {
   if ((tag & Evictor::kTagBit) != 0) return submitter_.evictor().on_answer(completion, now);
   if (tag == ClusterLevel::kTag) return submitter_.on_level_answer(completion.status, now);
   if (const auto status = clock_.on_answer(completion, now)) {
+    state_.shared.store_history.note_size(status->used_bytes);
     submitter_.partition_budget().learn(*status, clock_.status_asked_at());
     state_.shared.store_limit_bytes = status->limit_bytes;
     follow_store_limit();

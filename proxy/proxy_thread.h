@@ -12,6 +12,8 @@
 #include "dataplane/stage.h"
 #include "proxy/commands/dispatcher.h"
 #include "proxy/connection/listener.h"
+#include "proxy/debugging/client_pause.h"
+#include "proxy/debugging/monitors.h"
 #include "proxy/health/health_monitor.h"
 #include "proxy/notifications/expiry_sweeper.h"
 #include "proxy/sentinel/sentinel.h"
@@ -88,6 +90,8 @@ class ProxyThread final : public dataplane::Stage,
   ConnectionTable connections_{state_};
   ReplyMemory memory_{state_, connections_};
   ReplyQueue replies_{state_, connections_, memory_.chunks(), sessions_.in_flight_max()};
+  ClientPause client_pause_{state_, sessions_, connections_};
+  Monitors monitors_{state_, connections_, memory_, replies_};
   BlockedCommands blocked_{state_, client_, clock_, connections_, replies_};
   Subscribers subscribers_{state_, client_, clock_.time(), connections_, memory_, replies_};
   PublishThrottle publishers_{state_, client_, clock_.time(), sessions_, replies_.slot_count()};

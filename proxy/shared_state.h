@@ -16,6 +16,7 @@
 #include "proxy/administration/settings.h"
 #include "proxy/commands/request.h"
 #include "proxy/counters.h"
+#include "proxy/debugging/store_history.h"
 #include "proxy/sentinel/reported_role.h"
 #include "proxy/sentinel/sentinel_options.h"
 #include "proxy/settings/cluster_settings.h"
@@ -76,6 +77,8 @@ struct ProxyOptions {
 };
 
 struct SharedState {
+  /// Returns whether every write is synced to disks before it is answered.
+  bool is_durable() const { return options.is_durable && is_replicated; }
   std::string listen_address() const { return dataplane::with_port(options.address, port); }
   std::atomic<std::uint32_t>& clients_open(bool is_sentinel) {
     return is_sentinel ? sentinel_clients_open : redis_clients_open;
@@ -133,6 +136,7 @@ struct SharedState {
   /// SettingsSync stores and loads it on any thread. It publishes nothing.
   std::atomic<Nanos> settings_read_at{0};
   AclLog acl_log{};
+  StoreHistory store_history{};
 
   /// The first thread copies the sums of all threads' counters here.
   dataplane::Counters<ProxyCounter> totals{};

@@ -18,7 +18,9 @@
 namespace annulus::proxy {
 
 class BlockedCommands;
+class ClientPause;
 class ConnectionTable;
+class Monitors;
 class Sentinel;
 class Subscribers;
 class Tracking;
@@ -55,6 +57,8 @@ struct ThreadState {
   std::mutex turn_mutex;                        // The thread holds it during each of its turns.
   ConnectionTable* connections = nullptr;
   Tracking* tracking = nullptr;
+  ClientPause* client_pause = nullptr;
+  Monitors* monitors = nullptr;
   BlockedCommands* blocked = nullptr;
   Subscribers* subscribers = nullptr;
   Sentinel* sentinel = nullptr;       // Only the first thread can have one.
@@ -67,6 +71,9 @@ struct ThreadState {
   std::uint16_t feature_level = 0;  // as of the last reading of the settings
   statemachine::kv::EvictionRule eviction;  // of the settings; it changes like `events`
   bool refuses_commands = false;            // that must be ordered
+  /// The monitors of the whole proxy, and one more during CLIENT PAUSE. Monitors and ClientPause
+  /// change it, and the Dispatcher loads it for each command. It publishes nothing.
+  std::atomic<std::uint32_t> observers{0};
   /// HealthMonitor stores these two. proxy_health() and Proxy::is_drained() load them on any
   /// thread. They publish nothing.
   alignas(64) std::atomic<Health> health{Health::kStarting};

@@ -175,6 +175,7 @@ services_sources = {
     'lua/libraries/table_library.cc',
     'lua/bridge.cc',
     'lua/function_commands.cc',
+    'lua/function_payloads.cc',
     'lua/function_registry.cc',
     'lua/function_store.cc',
     'lua/interpreter.cc',

@@ -123,6 +123,8 @@ foreach name, options : {
 endforeach
 test('redis_input_memory', python, args: [files('proxy/redis_input_memory.py'), annulus],
      suite: 'cluster', timeout: 120, env: python_env)
+test('redis_debugging', python, args: [files('proxy/redis_debugging.py'), annulus],
+     suite: 'cluster', timeout: 300, env: python_env)
 test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus],
      suite: 'cluster', is_parallel: false, timeout: 900, env: python_env)
 foreach name : ['redis_notifications', 'redis_permissions', 'redis_sentinel', 'redis_users']

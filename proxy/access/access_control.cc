@@ -16,7 +16,8 @@ bool needs_known_users(const Connection& connection, const CommandInfo& command)
   }
   return is_replicated(command) || command.id == CommandId::kSubscribe ||
          command.id == CommandId::kWatch || command.id == CommandId::kConfigSet ||
-         command.id == CommandId::kAcl || command.id == CommandId::kClientTracking;
+         command.id == CommandId::kAcl || command.id == CommandId::kMonitor ||
+         command.id == CommandId::kClientPause || command.id == CommandId::kClientTracking;
 }
 
 }  // namespace

@@ -21,6 +21,11 @@ void add_to_log(ThreadState& state, const Connection& connection, AclLog::Entry 
 }
 
 bool may_go_on(const ThreadState& thread, const Connection& connection, const User& user) {
+  constexpr std::string_view kMonitorName = "monitor";
+  if (connection.is_monitor &&
+      user.permissions.check(*find_command(kMonitorName), {&kMonitorName, 1})) {
+    return false;
+  }
   if (connection.waiter != 0) {
     const redis::ParsedBody blocked(thread.blocked->body_of(connection));
     if (user.permissions.check(blocked.command(), blocked.arguments())) return false;

@@ -137,10 +137,11 @@ std::string client_line(const SharedState& shared, const Connection& connection,
   field("name", connection.name);
   field("age", seconds(connection.opened_at));
   field("idle", seconds(connection.active_at));
-  const std::string flags = std::string(connection.subscribes() ? "P" : "") +
+  const std::string flags = std::string(connection.is_monitor ? "O" : "") +
+                            (connection.subscribes() ? "P" : "") +
                             (connection.transaction.open() ? "x" : "") +
-                            (connection.blocked ? "b" : "") + tracking_flags(connection) +
-                            (connection.stale_reads ? "r" : "") +
+                            (connection.blocked || connection.is_held ? "b" : "") +
+                            tracking_flags(connection) + (connection.stale_reads ? "r" : "") +
                             (connection.keep_unread ? "e" : "") + (connection.no_touch ? "T" : "");
   field("flags", flags.empty() ? "N" : flags);
   field("db", std::to_string(connection.database));

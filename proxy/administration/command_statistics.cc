@@ -10,6 +10,10 @@ CommandStatistics::CommandStatistics(const dataplane::Counters<ProxyCounter>& co
   for (const CommandInfo* command : all_commands()) rows_[index_of(*command)].command = command;
 }
 
+void CommandStatistics::add_histogram(Row& row) {
+  row.latencies = std::make_unique<LatencyHistogram>();
+}
+
 void CommandStatistics::sample(Nanos now) {
   const bool first = newer_.at == kNever;
   if (!first && now - newer_.at < kSecond) return;
@@ -27,6 +31,7 @@ std::uint64_t CommandStatistics::commands_per_second(Nanos now) const {
 void CommandStatistics::reset() {
   for (Row& each : rows_) each = {.command = each.command};
   errors_ = {};
+  hit_counts_ = {};
   for (std::size_t i = 0; i < at_reset_.size(); ++i) at_reset_[i] = counters_.values()[i].get();
 }
 

@@ -4,12 +4,15 @@
 
 #include <array>
 #include <cstdint>
+#include <memory>
 #include <vector>
 
 #include "dataplane/clock.h"
 #include "proxy/administration/error_counts.h"
 #include "proxy/commands/command_table.h"
 #include "proxy/counters.h"
+#include "proxy/debugging/hit_counts.h"
+#include "proxy/debugging/latency_histogram.h"
 
 namespace annulus::proxy {
 
@@ -21,6 +24,7 @@ class CommandStatistics {
     Nanos waited = 0;            // for the cluster, by all calls together
     std::uint64_t rejected = 0;  // refused before execution; these are not among the calls
     std::uint64_t failed = 0;    // calls that were answered with an error
+    std::unique_ptr<LatencyHistogram> latencies{};  // null until the first call
   };
 
   /// `counters` outlives this.
@@ -28,16 +32,24 @@ class CommandStatistics {
 
   void count_call(const CommandInfo& command, Nanos waited, bool failed) {
     Row& row = rows_[index_of(command)];
-    ++row.calls;
+    if (row.calls++ == 0) [[unlikely]] {
+      add_histogram(row);
+    }
+    row.latencies->add(waited);
     row.waited += waited;
     row.failed += failed ? 1 : 0;
   }
   void count_rejected(const CommandInfo& command) { ++rows_[index_of(command)].rejected; }
+  /// The last command that was given to the cluster is not that of a client.
+  void discount_replicated_command() {
+    ++at_reset_[static_cast<std::size_t>(ProxyCounter::kCommandsReplicated)];
+  }
   /// To be called at least about once a second, for commands_per_second().
   void sample(Nanos now);
   void reset();
 
   const Row& row(const CommandInfo& command) const { return rows_[index_of(command)]; }
+  HitCounts& hit_counts() { return hit_counts_; }
   ErrorCounts& errors() { return errors_; }
   const ErrorCounts& errors() const { return errors_; }
   /// By how much a counter has grown since the last reset.
@@ -59,6 +71,7 @@ class CommandStatistics {
   static constexpr std::size_t kRowBits = 11;
   static constexpr std::size_t kRows = std::size_t{1} << kRowBits;
 
+  static void add_histogram(Row& row);
   /// Returns the place of the command's row, or the free place where it belongs.
   std::size_t index_of(const CommandInfo& command) const {
     const auto address = reinterpret_cast<std::uintptr_t>(&command);
@@ -71,6 +84,7 @@ class CommandStatistics {
 
   const dataplane::Counters<ProxyCounter>& counters_;
   std::vector<Row> rows_;  // a hash table of all commands, by their address
+  HitCounts hit_counts_;
   ErrorCounts errors_;
   std::array<std::uint64_t, static_cast<std::size_t>(ProxyCounter::kCount)> at_reset_{};
   Sample older_;

@@ -17,13 +17,16 @@ std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
   return {
       {"acl-pubsub-default", "resetchannels"},
       {"aclfile", ""},
-      {"appendonly", "no"},
+      {"appendfsync", shared.is_durable() ? "always" : "no"},
+      {"appendonly", shared.is_durable() ? "yes" : "no"},
       {"bind", shared.options.address},
-      // Only a subscriber is closed merely for the size of its unread output.
+      // Only a subscriber or a monitor is closed merely for the size of its unread output.
       {"client-output-buffer-limit",
        "normal 0 0 0 slave 0 0 0 pubsub " + std::to_string(kSubscriberOutputBytesMax) + " 0 0"},
       {"client-query-buffer-limit", std::to_string(kCommandBytesMax)},
       {"databases", std::to_string(statemachine::kv::kDatabases)},
+      {"latency-tracking", "yes"},
+      {"latency-tracking-info-percentiles", "50 99 99.9"},
       {"lfu-decay-time", "1"},
       {"lfu-log-factor", "10"},
       {"maxmemory", store.status ? std::to_string(store.status->limit_bytes.get()) : ""},

@@ -12,6 +12,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/administration/thread_pause.h"
 #include "proxy/connection/connection_table.h"
+#include "proxy/debugging/latency_reports.h"
 #include "proxy/tracking/tracking.h"
 #include "services/redis/version.h"
 #include "statemachine/execution/wait_gauge_names.h"
@@ -20,7 +21,7 @@ namespace annulus::proxy {
 namespace {
 
 bool wanted(redis::Arguments arguments, std::string_view section) {
-  const bool by_default = section != "commandstats";
+  const bool by_default = section != "commandstats" && section != "latencystats";
   if (arguments.size() == 1) return by_default;
   for (std::string_view argument : arguments.subspan(1)) {
     if (equals_ignoring_case(argument, section) ||
@@ -71,6 +72,9 @@ void describe_memory(const ThreadState& state, const StoreFacts& store, Text& te
   if (store.status) {
     text.field("used_memory", store.status->used_bytes);
     text.field("used_memory_human", mebibytes(store.status->used_bytes));
+    const std::uint64_t peak = state.shared.store_history.note_size(store.status->used_bytes);
+    text.field("used_memory_peak", peak);
+    text.field("used_memory_peak_human", mebibytes(peak));
     text.field("used_memory_dataset", store.status->total_bytes);
     text.field("maxmemory", store.status->limit_bytes);
     text.field("maxmemory_human", mebibytes(store.status->limit_bytes));
@@ -107,7 +111,7 @@ void describe_server(const ThreadState& state, Nanos now, Text& text) {
   text.field("uptime_in_days", static_cast<std::uint64_t>(uptime / kSecond / 86'400));
 }
 
-/// Annulus has neither of Redis's files. Clients wait for `loading` to be 0.
+/// The acceptors' logs stand for Redis's append-only file. Clients wait for `loading` to be 0.
 void describe_persistence(const SharedState& shared, Text& text) {
   text.section("Persistence");
   text.field("loading", 0);
@@ -115,9 +119,12 @@ void describe_persistence(const SharedState& shared, Text& text) {
   text.field("rdb_bgsave_in_progress", 0);
   text.field("rdb_last_save_time", std::to_string(shared.started_unix_seconds));
   text.field("rdb_saves", 0);
-  text.field("aof_enabled", 0);
+  text.field("aof_enabled", shared.is_durable() ? 1 : 0);
   text.field("aof_rewrite_in_progress", 0);
   text.field("aof_rewrite_scheduled", 0);
+  // Health checks read these two. A write that no majority can store is not acknowledged.
+  text.field("aof_last_bgrewrite_status", "ok");
+  text.field("aof_last_write_status", "ok");
 }
 
 void describe_replication(const ReportedRole& role, Text& text) {
@@ -146,7 +153,7 @@ void describe_clients(const ThreadPause& pause, const SharedState& shared, Text&
   for (const ThreadState* thread : pause.threads()) {
     for (const Connection& connection : thread->connections->all()) {
       connected += connection.is_listed() ? 1 : 0;
-      blocked += connection.blocked ? 1 : 0;
+      blocked += connection.blocked || connection.is_held ? 1 : 0;
     }
   }
   text.section("Clients");
@@ -154,6 +161,21 @@ void describe_clients(const ThreadPause& pause, const SharedState& shared, Text&
   text.field("maxclients", shared.settings.clients_max());
   text.field("blocked_clients", blocked);
   text.field("tracking_clients", tracking_totals(pause.threads()).clients);
+}
+
+void describe_key_counts(const ThreadPause& pause, Text& text) {
+  std::uint64_t hits = 0;
+  std::uint64_t misses = 0;
+  for (ThreadState* thread : pause.threads()) {
+    hits += thread->statistics.hit_counts().hits();
+    misses += thread->statistics.hit_counts().misses();
+  }
+  const StoreHistory::Counts removals =
+      pause.threads().front()->shared.store_history.removals_since_reset();
+  text.field("keyspace_hits", hits);
+  text.field("keyspace_misses", misses);
+  text.field("expired_keys", removals.expired);
+  text.field("evicted_keys", removals.evicted);
 }
 
 void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now, Text& text) {
@@ -176,7 +198,7 @@ void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now
   text.field("total_net_input_bytes", count(ProxyCounter::kBytesIn));
   text.field("total_net_output_bytes", count(ProxyCounter::kBytesOut));
   text.field("rejected_connections", count(ProxyCounter::kRefuseClientsMax));
-  text.field("evicted_keys", 0);
+  describe_key_counts(pause, text);
   text.field("evicted_clients", count(ProxyCounter::kCloseOutputStalled));
   if (store.scripts) text.field("evicted_scripts", store.scripts->evicted);
   text.field("total_forks", 0);
@@ -226,6 +248,14 @@ void describe_commands(const ThreadPause& pause, Text& text) {
                "calls=" + std::to_string(row.calls) + ",usec=" + std::to_string(waited_us) +
                    ",usec_per_call=" + mean + ",rejected_calls=" + std::to_string(row.rejected) +
                    ",failed_calls=" + std::to_string(row.failed));
+  }
+}
+
+void describe_latencies(const ThreadPause& pause, Text& text) {
+  text.section("Latencystats");
+  for (const CommandInfo* command : all_commands()) {
+    const std::string value = latency_percentiles(pause, *command);
+    if (!value.empty()) text.field("latency_percentiles_usec_" + std::string(command->name), value);
   }
 }
 
@@ -299,7 +329,7 @@ bool reports_keys(const CommandInfo& command, redis::Arguments arguments) {
   return command.id == CommandId::kInfo && wanted(arguments, "keyspace");
 }
 
-/// `INFO stats` alone does not wait for the cluster, and so lacks evicted_scripts.
+/// The question stops all workers, so `INFO stats` alone lacks evicted_scripts.
 bool reports_scripts(const CommandInfo& command, redis::Arguments arguments) {
   return command.id == CommandId::kInfo && wanted(arguments, "memory");
 }
@@ -308,6 +338,11 @@ bool reports_memory(const CommandInfo& command, redis::Arguments arguments) {
   if (command.name == "memory|stats") return true;
   return (command.id == CommandId::kInfo && wanted(arguments, "memory")) ||
          (command.id == CommandId::kConfigGet && asks_for(arguments, "maxmemory"));
+}
+
+bool needs_removals(const CommandInfo& command, redis::Arguments arguments) {
+  return (command.id == CommandId::kInfo && wanted(arguments, "stats")) ||
+         (command.id == CommandId::kServer && command.name == "config|resetstat");
 }
 
 void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts& store, Nanos now,
@@ -323,6 +358,7 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
   if (wanted(arguments, "cpu")) describe_cpu(text);
   if (wanted(arguments, "commandstats")) describe_commands(pause, text);
   if (wanted(arguments, "errorstats")) describe_errors(pause, text);
+  if (wanted(arguments, "latencystats")) describe_latencies(pause, text);
   if (wanted(arguments, "cluster")) {
     text.section("Cluster");
     text.field("cluster_enabled", 0);

@@ -25,6 +25,8 @@ struct StoreFacts {
 bool reports_keys(const CommandInfo& command, redis::Arguments arguments);
 bool reports_scripts(const CommandInfo& command, redis::Arguments arguments);
 bool reports_memory(const CommandInfo& command, redis::Arguments arguments);
+/// Returns whether the command reports or resets the counts of the StoreHistory.
+bool needs_removals(const CommandInfo& command, redis::Arguments arguments);
 
 void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts& store, Nanos now,
                 RespWriter& writer);

@@ -5,6 +5,7 @@
 
 #include "proxy/administration/config.h"
 #include "proxy/administration/thread_pause.h"
+#include "proxy/debugging/latency_reports.h"
 
 namespace annulus::proxy {
 namespace {
@@ -36,8 +37,6 @@ void write_role(const ReportedRole& role, RespWriter& writer) {
 void answer_constant(std::string_view name, RespWriter& writer) {
   if (name == "latency|latest" || name == "module|list") {
     writer.array(0);
-  } else if (name == "latency|histogram") {
-    writer.map(0);
   } else if (name == "cluster") {
     writer.error("ERR This instance has cluster support disabled");
   } else if (name == "shutdown") {
@@ -91,10 +90,13 @@ void execute_server_command(ThreadState& state, const CommandInfo& command,
     write_role(reported_role(state.shared), writer);
   } else if (name.starts_with("slowlog|")) {
     execute_slow_log(state, name, arguments, now, writer);
+  } else if (name == "latency|histogram") {
+    write_latency_histograms(ThreadPause(state, now), arguments.subspan(2), writer);
   } else if (name == "config|resetstat") {
     state.shared.acl_log.reset_totals();
     const ThreadPause pause(state, now);
     for (ThreadState* thread : pause.threads()) thread->statistics.reset();
+    state.shared.store_history.reset_removals();
     writer.ok();
   } else if (name == "config|rewrite") {
     config_rewrite(state.shared.settings, writer);

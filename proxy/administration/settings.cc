@@ -58,8 +58,8 @@ constexpr KeptParameter kKeptParameters[] = {
 };
 
 constexpr std::string_view kDurabilityReason =
-    "Annulus writes no RDB or AOF files; set durability = \"disk\" in the cluster's configuration, "
-    "and take backups with 'annulus backup'";
+    "Annulus writes no RDB or AOF files; durability in the cluster's configuration says whether "
+    "writes are synced to disk, and 'annulus backup' takes backups";
 constexpr std::string_view kScriptTimeReason =
     "scripts are limited by script-instruction-budget, because time differs between replicas";
 constexpr std::string_view kScriptBudgetReason =
@@ -137,6 +137,8 @@ std::string refuse_fixed(std::string_view name, std::string_view value,
     const bool same = present->first == "requirepass" || present->first == kEventsParameter
                           ? value == present->second
                           : equals_ignoring_case(value, present->second);
+    // Programs that turn persistence off only to gain speed also run on a durable cluster.
+    if (present->first == "appendonly" && equals_ignoring_case(value, "no")) return {};
     if (same) return {};
   }
   const auto* const reason = std::ranges::find_if(kRefusalReasons, named);

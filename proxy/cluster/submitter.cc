@@ -34,8 +34,10 @@ template std::uint32_t Submitter::place_of(const Request&);
 
 /// `command` is a Request or a Transaction.
 template <typename Command>
-Submitter::Outcome Submitter::submit(Connection& connection, const Command& command,
-                                     std::uint8_t flags, ReplyShape shape, Nanos now) {
+[[gnu::always_inline]] inline Submitter::Outcome Submitter::submit(Connection& connection,
+                                                                   const Command& command,
+                                                                   std::uint8_t flags,
+                                                                   ReplyShape shape, Nanos now) {
   if (state_.refuses_commands && flags != statemachine::kStaleRead) [[unlikely]] {
     return Outcome::kUnready;
   }
@@ -150,6 +152,17 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
   const Outcome outcome = submit(connection, transaction, transaction.flags(), shape, now);
   if (outcome == Outcome::kSent) replies_.last_slot(connection).bytes = transaction.take_notes();
   return outcome;
+}
+
+[[gnu::cold]] bool Submitter::ask_for_removals(Connection& connection, Nanos now) {
+  if (connection.pending != 0 && replies_.last_slot(connection).shape == ReplyShape::kRemovals) {
+    return true;
+  }
+  request_.prepare_removals();
+  const Outcome outcome =
+      submit(connection, request_, statemachine::kReadOnly, ReplyShape::kRemovals, now);
+  if (outcome == Outcome::kSent) state_.statistics.discount_replicated_command();
+  return outcome != Outcome::kWait;
 }
 
 void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes) {

@@ -51,6 +51,9 @@ class Submitter {
   /// After kSent, the connection's last slot has the transaction's notes. It answers nothing.
   Outcome submit_transaction(Connection& connection, Transaction& transaction, ReplyShape shape,
                              Nanos now);
+  /// Has the StoreHistory updated before the connection's next read is answered, if the cluster
+  /// takes commands. Returns false if the connection must wait.
+  bool ask_for_removals(Connection& connection, Nanos now);
   /// Answers a command of `body_bytes` with the reason why it was not sent.
   void refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes);
 

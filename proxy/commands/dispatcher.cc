@@ -9,6 +9,8 @@
 #include "proxy/access/logins.h"
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/config.h"
+#include "proxy/debugging/client_pause.h"
+#include "proxy/debugging/monitors.h"
 #include "proxy/resp/reply.h"
 #include "proxy/sentinel/sentinel.h"
 #include "proxy/tracking/tracking.h"
@@ -115,6 +117,16 @@ Gate Dispatcher::check_access(Connection& connection, const CommandInfo& command
   return gate;
 }
 
+/// Only while ThreadState::observers is not 0 can this stop a command.
+Gate Dispatcher::check_observed(Connection& connection, const CommandInfo& command, Nanos now) {
+  if (connection.is_monitor && (command.has(redis::kReads) || command.has(redis::kWrites))) {
+    reject(connection, command, "ERR Replica can't interact with the keyspace");
+    return Gate::kRefused;
+  }
+  return state_.client_pause->holds(connection, command, arguments_.all(), now) ? Gate::kWait
+                                                                                : Gate::kOpen;
+}
+
 bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
   if (connection.is_sentinel) [[unlikely]] {
     state_.sentinel->execute(connection, arguments_.all(), now);
@@ -136,6 +148,11 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
       answer_in_subscriber_mode(connection, *command)) {
     return true;
   }
+  const bool is_observed = state_.observers.load(std::memory_order_relaxed) != 0;
+  if (is_observed) [[unlikely]] {
+    const Gate gate = check_observed(connection, *command, now);
+    if (gate != Gate::kOpen) return gate == Gate::kRefused;
+  }
   const std::uint32_t pending = connection.pending;
   const std::uint64_t errors = statistics.errors().total();
   const bool is_done = connection.tracker == nullptr ? execute(connection, *command, now)
@@ -147,6 +164,9 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
     CommandTrace trace;
     trace.begin(*command, arguments_.all(), now);
     state_.record(trace, &connection, statistics.errors().total() > errors, now);
+  }
+  if (is_observed) [[unlikely]] {
+    state_.monitors->show(connection, *command, arguments_.all());
   }
   return true;
 }
@@ -230,8 +250,10 @@ bool Dispatcher::execute_local(Connection& connection, const CommandInfo& comman
       return change_settings(connection, std::move(edit), now);
     }
   }
+  if (command.id == CommandId::kMonitor) return state_.monitors->add(connection);
   if (command.id == CommandId::kUnwatch) connection.watched.clear(memory_.chunks());
-  if (reports_keys(command, arguments) || reports_memory(command, arguments)) {
+  if (reports_keys(command, arguments) || reports_memory(command, arguments) ||
+      needs_removals(command, arguments)) {
     return transactions_.report(connection, command, arguments, now);
   }
   replies_.answer(connection, [&](RespWriter& writer) {
@@ -344,6 +366,7 @@ bool Dispatcher::reset(Connection& connection) {
   connection.database = 0;
   connection.keep_unread = false;
   connection.name.clear();
+  state_.monitors->forget(connection);
   connection.set_user(nullptr);
   connection.resp3 = connection.stale_reads = connection.no_touch = false;
   connection.reply_off = connection.reply_skip_next = false;
@@ -375,6 +398,10 @@ void Dispatcher::render(Connection& connection, Slot& slot,
     clock_.time().set_offset(statemachine::kv::decode_integer(completion.reply));
   } else if (slot.shape == ReplyShape::kLimit) {
     submitter_.evictor().on_limit_changed();
+  } else if (slot.shape == ReplyShape::kRemovals) {
+    if (completion.status != CommandStatus::kOk) return;
+    return state_.shared.store_history.note_removals(
+        statemachine::kv::decode_as<statemachine::kv::KvRemovals>(completion.reply));
   }
   if (connection.several && completion.status == CommandStatus::kNoSpace) {
     slot.bytes.clear(memory_.chunks());

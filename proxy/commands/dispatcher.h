@@ -52,6 +52,7 @@ class Dispatcher {
   bool moves_to_block(Connection& connection);
   const CommandInfo* look_up(Connection& connection);
   Gate check_access(Connection& connection, const CommandInfo& command, Nanos now);
+  Gate check_observed(Connection& connection, const CommandInfo& command, Nanos now);
   void reject(Connection& connection, const CommandInfo& command, std::string_view error);
   bool answer_in_subscriber_mode(Connection& connection, const CommandInfo& command);
   void choose_replies(Connection& connection, std::string_view mode);

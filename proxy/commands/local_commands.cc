@@ -5,6 +5,7 @@
 #include "proxy/administration/config.h"
 #include "proxy/administration/diagnostics.h"
 #include "proxy/administration/server_commands.h"
+#include "proxy/debugging/client_pause.h"
 #include "proxy/tracking/tracker.h"
 #include "services/redis/databases.h"
 
@@ -108,7 +109,7 @@ void LocalCommands::wait(redis::Arguments arguments, RespWriter& writer) const {
   if (number < 0) return writer.error("ERR timeout is negative");
   const std::int64_t replicas = state_.shared.is_replicated ? state_.acceptors / 2 : 0;
   if (!is_about_disks) return writer.integer(replicas);
-  const bool is_durable = state_.options.is_durable && state_.shared.is_replicated;
+  const bool is_durable = state_.shared.is_durable();
   if (local != 0 && !is_durable) {
     return writer.error(
         "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
@@ -155,6 +156,8 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
       return config_get(state_.shared, arguments, store, writer);
     case CommandId::kConfigSet:
       return config_set(state_, arguments, now, writer);
+    case CommandId::kClientPause:
+      return execute_client_pause(state_, arguments, now, writer);
     case CommandId::kServer:
       return execute_server_command(state_, command, arguments, now, writer);
     case CommandId::kDiagnostic:

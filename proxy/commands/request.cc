@@ -6,7 +6,10 @@
 #include <random>
 
 #include "proxy/administration/settings.h"
+#include "proxy/debugging/hit_counts.h"
+#include "services/kv/kv_removals.h"
 #include "services/lua/budgets.h"
+#include "services/lua/internal_commands.h"
 #include "services/redis/field_expiry/field_arguments.h"
 #include "services/redis/keys/restore.h"
 
@@ -94,6 +97,15 @@ void Request::prepare_status() {
   shape_ = ReplyShape::kStatus;
 }
 
+void Request::prepare_removals() {
+  prepare_status();
+  native_.request.flags = statemachine::kv::kRemovalsFlag;
+}
+
+std::uint32_t Request::lookups() const {
+  return count_lookups(native_.command(), native_.arguments().size());
+}
+
 void Request::prepare_redis(const CommandInfo& command, redis::Arguments arguments) {
   level_use_ = command.needs_level_4(arguments.size()) ? redis::LevelUse::kRequiresLevel4
                                                        : redis::LevelUse::kRequires;
@@ -159,6 +171,11 @@ std::string_view Request::prepare_with_expiry(const CommandInfo& command,
 
 void Request::prepare_script(const CommandInfo& command, redis::Arguments arguments) {
   redis::Arguments sent = scripts_.rewrite(command, arguments);
+  if (command.name == "function|restore") {
+    renamed_arguments_.assign(sent.begin(), sent.end());
+    renamed_arguments_[0] = redis::lua::kRestoreFunctionsCommand;
+    sent = renamed_arguments_;
+  }
   const bool is_restricted =
       user_ != nullptr && !user_->is_unrestricted && command.find_keys != nullptr;
   if (is_restricted) {

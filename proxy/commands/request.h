@@ -36,6 +36,7 @@ enum class ReplyShape : std::uint8_t {
   kWatch,          // +OK; the proxy keeps the reply
   kLimit,          // +OK; refused with the largest possible limit
   kOffset,         // +OK; the proxy keeps the reply
+  kRemovals,       // nothing; the proxy keeps the reply
   kResp,           // the reply as it is
   // See transaction.h:
   kTransaction,  // an array of such replies
@@ -62,6 +63,8 @@ constexpr ReplyShape native_shape(redis::NativeShape shape) {
 /// Whether it is a CONFIG GET or CONFIG SET of one script budget, which becomes SCRIPT BUDGET.
 bool configures_script_budget(const CommandInfo& command, redis::Arguments arguments);
 
+/// This is one class because every kind of command fills in the same body, shape and flags, which
+/// the Submitter and transactions then read without knowing the kind.
 class Request final : private redis::SenderClock {
  public:
   /// `time` outlives this.
@@ -106,6 +109,8 @@ class Request final : private redis::SenderClock {
   void prepare_key_count();
   /// Asks for the store's KvStatus, for a command of the proxy's own.
   void prepare_status();
+  /// Asks for the store's KvRemovals. It cannot be part of a transaction.
+  void prepare_removals();
   /// Asks for the ScriptUsage, for INFO. See script_usage.h for where it may be sent.
   void prepare_script_usage();
   /// Asks for what WATCH has to keep (KvOp::kWatchKeys). As prepare().
@@ -123,6 +128,8 @@ class Request final : private redis::SenderClock {
     return service_ == services_.kv && shape_ != ReplyShape::kResp &&
            (native_.request.op == statemachine::kv::KvOp::kCount || shape_ == ReplyShape::kStatus);
   }
+  /// See count_lookups().
+  std::uint32_t lookups() const;
   /// It lets a key expire some time.
   bool sets_expiry() const;
   PublishLoad publish_load() const {

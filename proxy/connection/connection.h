@@ -54,7 +54,7 @@ struct Connection {
   bool can_move() const {
     return !subscribes() && !transaction.open() && watched.empty() && !stale_reads &&
            !input.is_long() && !write_blocked && !hung_up && !ended && tracker == nullptr &&
-           !is_redirect_target;
+           !is_redirect_target && !is_monitor && !is_held;
   }
 
   // These two return the number of bytes. If the socket has failed, they set `close_reason` and
@@ -94,6 +94,8 @@ struct Connection {
   bool no_touch = false;         // CLIENT NO-TOUCH: its reads do not count for eviction.
   bool parked = false;           // It takes no command until ConnectionTable::resume().
   bool blocked = false;          // Its blocking command has found nothing.
+  bool is_held = false;          // Its next command waits for the end of CLIENT PAUSE.
+  bool is_monitor = false;       // It has sent MONITOR.
   bool is_sentinel = false;      // It came to the Sentinel port.
   /// Its user may do everything, so AccessControl need not look at its commands. Only that class
   /// sets it.

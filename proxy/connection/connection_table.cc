@@ -206,7 +206,8 @@ void ConnectionTable::close_idle(Nanos now) {
     if (!connection.open() || connection.is_sentinel || connection.subscribes()) continue;
     const bool waits_for_proxy = connection.pending != 0 || connection.parked ||
                                  connection.queued.waiting || connection.queued.ready ||
-                                 connection.queued.dirty;
+                                 connection.queued.dirty || connection.is_held ||
+                                 connection.is_monitor;
     if (waits_for_proxy || now <= connection.active_at + timeout) continue;
     connection.out.empty() ? close_after_replies(connection, ProxyCounter::kCloseIdle)
                            : abort(connection, ProxyCounter::kCloseIdle);

@@ -99,11 +99,17 @@ void ReplyQueue::record(const statemachine::Completion& completion, const Connec
   using statemachine::CommandStatus;
   CommandTrace& trace = traces_[completion.tag];
   if (trace.command == nullptr) return;
+  const ReplyShape shape = slots_[completion.tag].shape;
+  if (is_looked_up_value(shape)) {
+    state_.statistics.hit_counts().add_value(completion.status);
+  } else if (const std::uint32_t lookups = count_lookups(*trace.command, trace.argument_count)) {
+    state_.statistics.hit_counts().add(lookups, shape, completion.status, completion.reply);
+  }
   if (completion.status == CommandStatus::kNoSpace) {
     state_.statistics.count_rejected(*trace.command);
   } else {
     // An error among the replies of a transaction is not an error of EXEC.
-    const bool failed = wrote_error && (slots_[completion.tag].shape != ReplyShape::kTransaction ||
+    const bool failed = wrote_error && (shape != ReplyShape::kTransaction ||
                                         completion.status != CommandStatus::kOk);
     state_.record(trace, connection, failed, now);
   }

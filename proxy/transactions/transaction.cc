@@ -6,6 +6,7 @@
 #include <memory>
 #include <vector>
 
+#include "proxy/debugging/hit_counts.h"
 #include "proxy/resp/reply.h"
 #include "statemachine/conditional_group.h"
 
@@ -20,10 +21,12 @@ using statemachine::ReplyEntry;
 
 /// How one queued command is answered; after a local one's note, its arguments: length and bytes.
 struct Note {
+  std::uint32_t arguments() const { return local != 0 ? count.get() : 0; }
+
   std::uint8_t local;
   std::uint8_t shape;
   u16le replies;  // parts of the atomic command that it stands for
-  u16le arguments;
+  u16le count;    // of a local command's arguments, or of a replicated one's lookups
 };
 
 /// No command has this name. In a local note, the text of an error follows it.
@@ -84,7 +87,7 @@ std::uint32_t count_notes(std::span<const char> flat) {
   for (Cursor notes(flat); !notes.done();) {
     const Note note = notes.take<Note>();
     count += answered(note) ? 1 : 0;
-    for (std::uint32_t i = 0; i < note.arguments; ++i) notes.take(notes.take<u32le>());
+    for (std::uint32_t i = 0; i < note.arguments(); ++i) notes.take(notes.take<u32le>());
   }
   return count;
 }
@@ -109,6 +112,7 @@ bool Transaction::add(ChunkPool& pool, const Request& request, std::span<std::by
   request.encode(scratch.first(bytes));
   Note note{};
   note.shape = static_cast<std::uint8_t>(request.shape());
+  note.count = static_cast<std::uint16_t>(request.lookups());
   note.replies = static_cast<std::uint16_t>(
       compound ? reinterpret_cast<const AtomicHead*>(scratch.data())->count.get() : 1);
   const ReplyShape shape = request.shape();
@@ -151,7 +155,7 @@ bool Transaction::add_local(ChunkPool& pool, std::span<const std::string_view> a
   if (total > kNotesBytesMax || arguments.size() > UINT16_MAX) return false;
   Note note{};
   note.local = 1;
-  note.arguments = static_cast<std::uint16_t>(arguments.size());
+  note.count = static_cast<std::uint16_t>(arguments.size());
   bool fits = notes_.append(pool, view_of(&note, sizeof(note)));
   for (std::string_view argument : arguments) {
     const u32le bytes = static_cast<std::uint32_t>(argument.size());
@@ -244,7 +248,7 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
   for (Cursor notes(flat); !notes.done();) {
     const Note note = notes.take<Note>();
     arguments.clear();
-    for (std::uint32_t i = 0; i < note.arguments; ++i) {
+    for (std::uint32_t i = 0; i < note.arguments(); ++i) {
       arguments.push_back(notes.take(notes.take<u32le>()));
     }
     CommandStatus one{};
@@ -259,6 +263,9 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
       const auto shape = static_cast<ReplyShape>(note.shape);
       if (shape == ReplyShape::kResp) local.take_read_keys(answer);
       if (const auto refusal = take_refusal(shape, answer)) local.on_refusal(*refusal);
+      if (note.count != 0 || is_looked_up_value(shape)) {
+        local.on_reply(note.count, shape, one, answer);
+      }
       render_reply(shape, one, answer, writer);
     } else {
       writer.error(error_text(CommandStatus::kReplyDropped));

@@ -87,6 +87,10 @@ class LocalExecutor {
   virtual void learn(ReplyShape /*shape*/, std::span<const std::byte> /*reply*/) {}
   /// Takes the note of the keys that a script has read off its reply, if there is one.
   virtual void take_read_keys(std::span<const std::byte>& /*reply*/) {}
+  /// Takes the reply to a replicated command that may be a hit or a miss.
+  virtual void on_reply(std::uint32_t /*lookups*/, ReplyShape /*shape*/,
+                        statemachine::CommandStatus /*status*/,
+                        std::span<const std::byte> /*reply*/) {}
   /// A script has called a command that its user may not run.
   virtual void on_refusal(const acl::Refusal& /*refusal*/) {}
 };

@@ -69,6 +69,10 @@ class QueuedCommands final : public LocalExecutor {
   void take_read_keys(std::span<const std::byte>& reply) override {
     if (connection_.tracker != nullptr) connection_.tracker->reply_keys.take_note(reply);
   }
+  void on_reply(std::uint32_t lookups, ReplyShape shape, statemachine::CommandStatus status,
+                std::span<const std::byte> reply) override {
+    state_.statistics.hit_counts().add(lookups, shape, status, reply);
+  }
   void on_refusal(const acl::Refusal& refusal) override {
     log_refusal(state_, connection_, refusal, true, now_);
   }
@@ -190,7 +194,9 @@ bool TransactionCommands::add_local(Transaction& transaction, const CommandInfo&
     request_.prepare_key_count();
     if (!add_request(transaction)) return false;
   }
-  if (reports_memory(command, arguments)) {
+  // Any request makes the command wait for the answer to Submitter::ask_for_removals().
+  if (reports_memory(command, arguments) ||
+      (!transaction.open() && needs_removals(command, arguments))) {
     request_.prepare_status();
     if (!add_request(transaction)) return false;
   }
@@ -244,6 +250,9 @@ void TransactionCommands::refuse(Connection& connection, Outcome outcome, std::u
 
 bool TransactionCommands::report(Connection& connection, const CommandInfo& command,
                                  redis::Arguments arguments, Nanos now) {
+  if (needs_removals(command, arguments) && !submitter_.ask_for_removals(connection, now)) {
+    return false;
+  }
   Transaction parts;
   const Outcome outcome =
       add_local(parts, command, arguments)

@@ -68,6 +68,27 @@ TEST_F(KvExpiryTest, TheClockNeverGoesBack) {
   EXPECT_TRUE(hashes_agree(service_));
 }
 
+TEST_F(KvExpiryTest, AnExpiredKeyCountsOnceHoweverItIsRemoved) {
+  for (const char* key : {"same size", "resized", "swept", "prolonged"}) put(key, "v", 10);
+  put("prolonged", "v", 1'000);
+  run(body_of({.op = KvOp::kTime, .flags = kNoSweep, .first = kStart + 10}));
+  put("same size", "w", 1'000);
+  put("resized", std::string(100, 'w'), 1'000);
+  run(key_body(KvOp::kRemove, "prolonged"));
+  set_time(kStart + 20);
+
+  const std::string question = body_of({.op = KvOp::kStatus, .flags = kRemovalsFlag});
+  EXPECT_EQ(run(question).status, CommandStatus::kMalformed) << "the reply to a write is stored";
+  CommandHeader header{};
+  header.flags = kReadOnly;
+  const Command command{&header, bytes(question)};
+  std::vector<std::byte> memory(kReplyBytesLeast);
+  std::vector<Replies::Entry> entries(1);
+  Replies replies(memory, entries, kReplyBytesLeast);
+  service_.execute({&command, 1}, replies);
+  EXPECT_EQ(decode_as<KvRemovals>(replies.bytes(entries[0])).expired.get(), 3U);
+}
+
 TEST_F(KvExpiryTest, AnEntryEndsWhenTheClockComesToIt) {
   put("k", "v", 100);
   EXPECT_EQ(left("k"), 100);

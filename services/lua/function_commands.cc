@@ -4,7 +4,9 @@
 #include <string>
 
 #include "services/kv/kv_glob.h"
+#include "services/lua/function_payloads.h"
 #include "services/lua/function_store.h"
+#include "services/lua/internal_commands.h"
 #include "services/lua/script_call.h"
 #include "services/lua/script_store.h"
 #include "services/redis/executor.h"
@@ -55,9 +57,7 @@ void function_load(Call& call) {
       call.executor().interpreter().compile_library(call.arguments().back(), call.reply());
   if (library == nullptr) return;
   lua::FunctionStore store(call.keys());
-  if (!store.is_usable()) {
-    return call.error("ERR this partition has no place for libraries; use EVAL instead");
-  }
+  if (!store.is_usable()) return call.error(lua::FunctionStore::kUnusableError);
   if (!may_replace && store.code_of(library->name)) {
     return call.error("ERR Library '" + library->name + "' already exists");
   }
@@ -78,6 +78,9 @@ void function_delete(Call& call) {
 }
 
 void function_flush(Call& call) {
+  if (call.size() > 3 && call.executor().feature_level() >= kRedis72Level) {
+    return call.error(lua::function_arity_error(call[1]));
+  }
   if (call.size() > 3 || (call.size() == 3 && !call.is(2, "sync") && !call.is(2, "async"))) {
     return call.error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
   }
@@ -164,10 +167,18 @@ void function_stats(Call& call) {
 
 void function_kill(Call& call) { call.error("NOTBUSY No scripts in execution right now."); }
 
-void refuse_function_payload(Call& call) {
-  call.error(
-      "ERR libraries cannot be dumped or restored in the binary format of Redis; copy them with "
-      "FUNCTION LIST WITHCODE and FUNCTION LOAD");
+void script_only_reads(Call& call) {
+  const std::string name = lua::in_lower_case(call[2]);
+  bool only_reads = false;
+  if (call.is(1, "fcall")) {
+    lua::FunctionStore store(call.keys());
+    for (const lua::Function& each : store.functions_of(store.find_library_of(name).value_or(""))) {
+      only_reads |= each.only_reads() && equals_ignoring_case(each.name, name);
+    }
+  } else if (const auto text = lua::ScriptStore(call.keys()).find(name)) {
+    only_reads = lua::parse_shebang(*text).no_writes;
+  }
+  call.reply().integer(only_reads ? 1 : 0);
 }
 
 constexpr std::uint32_t kAnyFunction = kNotInScripts | kAnyKey;
@@ -194,10 +205,16 @@ constexpr auto kFunctionCommands = std::to_array<CommandInfo>({
      "Count the libraries and functions"},
     {"function|kill", 2, kReads | kNotInScripts, kNoKeys, function_kill, "7.0.0", "scripting",
      "Report that no function is running; budgets end functions instead"},
-    {"function|dump", 2, kReads | kNotInScripts, kNoKeys, refuse_function_payload, "7.0.0",
-     "scripting", "Refused; use FUNCTION LIST WITHCODE"},
-    {"function|restore", -3, kWrites | kNotInScripts, kNoKeys, refuse_function_payload, "7.0.0",
-     "scripting", "Refused; use FUNCTION LOAD"},
+    {"function|dump", 2, kReads | kAnyFunction, kNoKeys, lua::dump_functions, "7.0.0",
+     "scripting", "Return all libraries in the form that FUNCTION RESTORE takes"},
+    // Proxies send kRestoreFunctionsCommand in its place.
+    {"function|restore", -3, kWrites | kNotInScripts, kNoKeys, lua::refuse_function_payload,
+     "7.0.0", "scripting", "Store the libraries that FUNCTION DUMP has returned"},
+    {lua::kRestoreFunctionsCommand, -3, kWrites | kDenyOom | kAllCopies | kInternal | kSinceLevel4,
+     kNoKeys, lua::restore_functions, "0.5.0", "scripting", "Execute FUNCTION RESTORE",
+     unbounded_growth},
+    {lua::kOnlyReadsCommand, 3, kReads | kAnyFunction | kInternal | kSinceLevel4, kNoKeys,
+     script_only_reads, "0.5.0", "scripting", "Tell whether a script has the flag no-writes"},
 });
 // clang-format on
 

@@ -1,4 +1,7 @@
+#include "services/lua/internal_commands.h"
 #include "services/lua/script_harness.h"
+#include "services/rdb/crc64.h"
+#include "services/rdb/encoder.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -78,7 +81,58 @@ TEST(Functions, AreListedAndCounted) {
   EXPECT_EQ(redis("FUNCTION STATS"),
             "{running_script nil engines {LUA {libraries_count :2 functions_count :3}}}");
   EXPECT_CONTAINS(redis("FUNCTION KILL"), "-NOTBUSY");
+}
+
+std::string restore_payload(ScriptHarness& redis, const std::string& payload) {
+  return redis->run({std::string(lua::kRestoreFunctionsCommand), "restore", payload, "FLUSH"});
+}
+
+std::string with_footer(std::string payload) {
+  rdb::append_little_endian(payload, rdb::kWrittenVersion, 2);
+  rdb::append_little_endian(payload, rdb::crc64(payload), rdb::kChecksumBytes);
+  return payload;
+}
+
+TEST(Functions, ARestoreStoresAllLibrariesOrNone) {
+  ScriptHarness redis(1U << 20U);
+  const auto entry = [](const std::string& code) {
+    std::string bytes(1, static_cast<char>(rdb::Opcode::kFunction));
+    rdb::append_string(bytes, code);
+    return bytes;
+  };
+  load(redis, one_function("old", ""));
+  const std::string before = redis("FUNCTION DUMP");
+  const std::string first = entry(one_function("f", "return 1"));
+  const std::string filler(600'000, ' ');
+  const std::vector<std::pair<std::string, std::string>> cases = {
+      {first, "Library 'f' already exists"},
+      {entry(library_text("g", "redis.register_function('F', type)")), "Function F already exists"},
+      {entry(library_text("g", "+")), "Error compiling function"},
+      {first.substr(0, 9), "Failed loading library payload"},
+      {"\xf6", "Pre-GA function format"},
+      {entry(one_function("g", filler)) + entry(one_function("h", filler)), "(no_space)"},
+  };
+  for (const auto& [rest, error] : cases) {
+    EXPECT_CONTAINS(restore_payload(redis, with_footer(first + rest)), error);
+    EXPECT_EQ(redis("FUNCTION DUMP"), before);
+  }
+  EXPECT_EQ(restore_payload(redis, with_footer(first)), "OK");
+  EXPECT_EQ(redis("FUNCTION DUMP"), with_footer(first));
+  EXPECT_EQ(redis("FCALL f 0"), ":1");
+}
+
+TEST(Functions, PayloadsAndErrorTextsOfRedisBeginWithLevel4) {
+  ScriptHarness redis;
+  const std::string calls = library_text("a", "redis.call('PING')");
+  redis->set_feature_level(3);
   EXPECT_CONTAINS(redis("FUNCTION DUMP"), "FUNCTION LIST WITHCODE");
+  EXPECT_CONTAINS(redis("FUNCTION RESTORE x"), "FUNCTION LIST WITHCODE");
+  EXPECT_EQ(restore_payload(redis, with_footer("")), "(malformed)");
+  EXPECT_CONTAINS(redis("FUNCTION FLUSH SYNC x"), "only supports");
+  EXPECT_CONTAINS(load(redis, calls), ":2: a library can use commands");
+  redis->set_feature_level(4);
+  EXPECT_CONTAINS(redis("FUNCTION FLUSH SYNC x"), "wrong number of arguments for 'FLUSH'");
+  EXPECT_CONTAINS(load(redis, calls), "nonexistent global variable 'call'");
 }
 
 TEST(Functions, AWrongLibraryIsRefusedAndChangesNothing) {

@@ -31,6 +31,8 @@ struct Function {
 struct FunctionRegistry {
   /// By the name in lower case, because FCALL ignores case.
   std::map<std::string, Function> by_name;
+  /// Whether errors of the top-level code begin with Redis's words, as from feature level 4 on.
+  bool has_errors_of_redis = false;
 };
 
 std::string in_lower_case(std::string_view name);

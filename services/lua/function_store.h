@@ -18,6 +18,9 @@ namespace annulus::statemachine::kv::redis::lua {
 
 class FunctionStore {
  public:
+  static constexpr std::string_view kUnusableError =
+      "ERR this partition has no place for libraries; use EVAL instead";
+
   explicit FunctionStore(Keyspace& keys) : keys_(keys) {}
 
   /// Whether it holds a copy. A program that embeds the service can prevent that, by storing a

@@ -246,6 +246,7 @@ Image Interpreter::build_image(std::string_view source, const char* chunk_name,
 std::string Interpreter::register_functions(Library& library) {
   constexpr std::size_t kMessageBytesMax = 1'024;
   const char* message = nullptr;
+  library.functions.has_errors_of_redis = feature_level_ >= kRedis72Level;
   machine_.set_registry(&library.functions);
   machine_.restore(library.image);
   Budgets budgets = kLibraryBudgets;
@@ -259,9 +260,12 @@ std::string Interpreter::register_functions(Library& library) {
   machine_.set_registry(nullptr);
   std::string error;
   if (ending != Ending::kFinished) {
-    error = "ERR the top-level code of the library has exceeded its budget of " +
-            std::to_string(budgets.instructions) + " instructions and " +
-            std::to_string(budgets.memory_bytes) + " bytes; move work into its functions";
+    const bool is_timeout =
+        library.functions.has_errors_of_redis && ending == Ending::kOutOfInstructions;
+    error.append(is_timeout ? "ERR FUNCTION LOAD timeout: " : "ERR ");
+    error += "the top-level code of the library has exceeded its budget of " +
+             std::to_string(budgets.instructions) + " instructions and " +
+             std::to_string(budgets.memory_bytes) + " bytes; move work into its functions";
   } else if (message != nullptr) {
     error.append("ERR Error registering functions: ")
         .append(std::string_view(message).substr(0, kMessageBytesMax));

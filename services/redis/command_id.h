@@ -56,6 +56,8 @@ enum class CommandId : std::uint8_t {
   kConfigGet,
   kConfigSet,
   kClientKill,
+  kClientPause,  // also CLIENT UNPAUSE
+  kMonitor,
   kAcl,
   kServer,  // proxy::ServerCommands tells these apart by name.
 };

@@ -147,7 +147,8 @@ def walk(annulus, port, commands):
     spy, walker = Client(port), Client(port, "walker", "")
     spy("PSUBSCRIBE", "[^o]*")
     for name, row in command_table(annulus).items():
-        if name in WHOLE_DATABASE | SESSION:
+        # As in Redis, these two are for administrators, and ignore the patterns of keys.
+        if name in WHOLE_DATABASE | SESSION | {"monitor", "client|pause"}:
             continue
         for words in attempts(name, row, commands.get(name, []), secrets, draw):
             # Nothing blocks or subscribes in a transaction or a script, but both check first.

@@ -30,6 +30,7 @@ void remove_victims(KvTable& table, KvTable::Owner& owner, std::span<const Victi
     if (entry->expired(clock.now) && !entry->ends_with_fields()) {
       redis::output_expired(owner, events, key, key_class);
     } else {
+      table.removals().count_evicted(key_class);
       if (clock.eviction.raises_events()) redis::output_evicted(owner, events, key, key_class);
     }
     table.remove(owner, table.locate(table.place_hash(key)), key);

@@ -49,13 +49,18 @@ KvClassClock reported_clock(const Operation& op) {
   return holds_any ? op.table.clocks()[classes.first] : KvClassClock{};
 }
 
+/// Only such a reply may differ between replicas.
+bool is_reply_unstored(const Operation& op) {
+  return op.header != nullptr && (op.header->flags & kReadOnly) != 0;
+}
+
 /// Fills in only the fields that concern time.
 KvStatus clock_status(const Operation& op, const KvClassClock& clock) {
-  const bool kept_nowhere = op.header != nullptr && (op.header->flags & kReadOnly) != 0;
   KvStatus status{};
   status.time = clock.now;
   status.offset = static_cast<std::uint64_t>(clock.offset);
-  status.replica_time = kept_nowhere && op.context.clock != nullptr ? op.context.clock() : 0;
+  status.replica_time =
+      is_reply_unstored(op) && op.context.clock != nullptr ? op.context.clock() : 0;
   return status;
 }
 
@@ -158,6 +163,10 @@ void set_offset(const Operation& op) {
 void read_clock(const Operation& op) { answer_with(op.replies, clock_status(op, op.clock())); }
 
 void report_status(const Operation& op) {
+  if ((op.command.flags & kRemovalsFlag) != 0) {
+    if (!is_reply_unstored(op)) return op.done(CommandStatus::kMalformed);
+    return answer_with(op.replies, op.table.removals().sum(op.context.classes));
+  }
   const KvDirectory& directory = op.table.directory();
   KvStatus status = clock_status(op, reported_clock(op));
   status.used_bytes = status.total_bytes =
@@ -180,6 +189,11 @@ void merge_times(const Merge& merge) {
 
 /// The parts are either all of the workers of one replica, or all of whole partitions.
 void merge_status(const Merge& merge) {
+  if ((merge.command.flags & kRemovalsFlag) != 0) {
+    KvRemovals sum{};
+    for (const PartAnswer& part : merge.parts) sum += decode_as<KvRemovals>(part.bytes);
+    return answer_with(merge.replies, sum);
+  }
   const bool of_workers = merge.parts[0].bytes.size() == sizeof(KvStatusPart);
   const auto status_of = [of_workers](const PartAnswer& part) {
     return of_workers ? decode_as<KvStatusPart>(part.bytes).status

@@ -74,7 +74,7 @@ constexpr auto kRows = std::to_array<OperationInfo>({
      merge_times},
     {KvOp::kSetOffset, kDivides | kNoInverse, 0, set_offset, 0, nullptr, take_first_answer},
     {KvOp::kReadClock, kAnyType, 0, read_clock},
-    {KvOp::kStatus, kDivides, 0, report_status, 0, nullptr, merge_status},
+    {KvOp::kStatus, kDivides, kRemovalsFlag, report_status, 0, nullptr, merge_status},
 
     {KvOp::kExist, kDivides, 0, exist, 0, nullptr, merge_counts},
     {KvOp::kReadMany, kDivides, 0, read_many, 0, nullptr, merge_reads},

@@ -69,6 +69,14 @@ void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_cl
   if (!owner.is_undoing) owner.discarded += trees[key_class].discard(tree);
 }
 
+/// Takes an entry that is being removed or replaced.
+void count_if_expired(KvTable& table, const KvTable::Owner& owner, const KvEntry& entry,
+                      std::uint32_t key_class) {
+  if (entry.expires() && entry.expiry() <= table.clocks()[key_class].now && !owner.is_undoing) {
+    table.removals().count_expired(key_class);
+  }
+}
+
 [[gnu::noinline]] void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash,
                                      Bytes key) {
   const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
@@ -174,6 +182,7 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   if (present->has_field_times()) [[unlikely]] {
     index_.directory().count_timed_hash(class_index, present->key_span(), -1);
   }
+  count_if_expired(*this, owner, *present, class_index);
   // A collection has taken over the key's tree, unless it could not see it.
   if (present->tree() != nullptr &&
       (extension <= kExpiryMax || clocks_.has_expired(*present, class_index))) {
@@ -193,6 +202,7 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
                           present->tail_bytes == value.size() && present->pieces() == pieces_kept &&
                           (extension | present->extension()) <= kExpiryMax;
   if (!keeps_size) return resize_entry(owner, probe, slot, key, value, extension, pieces_kept);
+  if (extension != 0) count_if_expired(*this, owner, *present, class_of(probe.hash));
   const ClassSums sums(index_.directory(), audit_, class_of(probe.hash));
   segments_.before_write(probe.segment);
   watches_.note_change(probe.hash);
@@ -305,6 +315,7 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   if (entry.has_field_times()) [[unlikely]] {
     sums.directory.count_timed_hash(class_index, entry.key_span(), -1);
   }
+  count_if_expired(*this, owner, entry, class_index);
   if (entry.tree() != nullptr && !keeps_tree)
     discard_tree(trees_, owner, class_index, *entry.tree());
   PieceRef first_piece = entry.first_piece();

@@ -21,6 +21,7 @@
 #include "services/kv/table/kv_clocks.h"
 #include "services/kv/table/kv_index.h"
 #include "services/kv/table/kv_watches.h"
+#include "services/kv/table/removal_counts.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine::kv {
@@ -147,6 +148,7 @@ class KvTable {
   ChangeLog& change_log() { return change_log_; }
   KvWatches& watches() { return watches_; }
   const KvWatches& watches() const { return watches_; }
+  RemovalCounts& removals() { return removals_; }
 
  private:
   /// An empty key stands for a flush.
@@ -171,6 +173,7 @@ class KvTable {
   KvWatches watches_{segments_, index_.directory(), clocks_};
   KvAudit audit_;
   ChangeLog change_log_;
+  RemovalCounts removals_;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -1,4 +1,5 @@
 #include "services/lua/libraries/library.h"
+#include "services/lua/function_registry.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -14,12 +15,14 @@ void charge_top_values(lua_State* state, int count) {
 
 }  // namespace
 
-Bridge& bridge_of(lua_State* state) {
+Bridge& bridge_of(lua_State* state, const char* name) {
   Bridge* const bridge = Machine::running().bridge();
-  if (bridge == nullptr) {
-    fail(state, "a library can use commands and random numbers only inside a function");
-  }
-  return *bridge;
+  if (bridge != nullptr) return *bridge;
+  constexpr const char* kAdvice =
+      "a library can use commands and random numbers only inside a function";
+  const FunctionRegistry* const registry = Machine::running().registry();
+  if (registry == nullptr || !registry->has_errors_of_redis) fail(state, kAdvice);
+  fail(state, "Script attempted to access nonexistent global variable '%s': %s", name, kAdvice);
 }
 
 std::string_view text_at(lua_State* state, int index) {

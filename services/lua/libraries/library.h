@@ -36,7 +36,8 @@ template <typename... Values>
 }
 
 /// Raises an error in the top-level code of a library, whose result must follow from its text.
-Bridge& bridge_of(lua_State* state);
+/// `name` is the variable that Redis does not have there.
+Bridge& bridge_of(lua_State* state, const char* name);
 
 /// The value must be a string or a number. A zero byte follows the text.
 std::string_view text_at(lua_State* state, int index);

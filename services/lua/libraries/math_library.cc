@@ -23,7 +23,7 @@ Generator& generator_of(lua_State* state) {
 
 double next_fraction(lua_State* state) {
   Generator& generator = generator_of(state);
-  if (!generator.has_seed) generator = {true, bridge_of(state).random(kRandomStates)};
+  if (!generator.has_seed) generator = {true, bridge_of(state, "math").random(kRandomStates)};
   generator.bits = (generator.bits * 0x5deece66d + 0xb) % kRandomStates;
   return static_cast<double>((generator.bits >> 17U) % INT32_MAX) / INT32_MAX;
 }

@@ -55,7 +55,7 @@ std::string_view collect_arguments(lua_State* state, Bridge& bridge) {
 
 template <bool kRaisesErrors>
 int redis_call(lua_State* state) {
-  Bridge& bridge = bridge_of(state);
+  Bridge& bridge = bridge_of(state, kRaisesErrors ? "call" : "pcall");
   Machine::running().collect_garbage(state);
   if (const std::string_view error = collect_arguments(state, bridge); !error.empty()) {
     push_error(state, error);
@@ -71,7 +71,7 @@ int redis_call(lua_State* state) {
 }
 
 int redis_acl_check_cmd(lua_State* state) {
-  Bridge& bridge = bridge_of(state);
+  Bridge& bridge = bridge_of(state, "acl_check_cmd");
   if (const std::string_view error = collect_arguments(state, bridge); !error.empty()) {
     return raise_error(state, error);
   }
@@ -122,7 +122,7 @@ int redis_setresp(lua_State* state) {
     return raise_error(state, "ERR redis.setresp() requires one argument.");
   const std::int64_t version = to_integer(lua_tonumber(state, 1));
   if (version != 2 && version != 3) return raise_error(state, "ERR RESP version must be 2 or 3.");
-  bridge_of(state).set_resp3(version == 3);
+  bridge_of(state, "setresp").set_resp3(version == 3);
   return 0;
 }
 
