@@ -64,7 +64,7 @@ def valkeys(args: argparse.Namespace, count: int, *options: str) -> Iterator[int
             stack.enter_context(running(
                 Path(directory), args.server, "--bind", HOST, "--port", port, "--save", "",
                 "--repl-diskless-sync-delay", 0, *options,
-                "--client-output-buffer-limit", "replica", 0, 0, 0,
+                "--client-output-buffer-limit", "replica", 0, 0, 0, "--repl-backlog-size", "1mb",
                 *(("--replicaof", HOST, first) if port != first else ())))
         wait_for(first, "SET ready 1", ["OK"])
         for port in range(first, first + count):
