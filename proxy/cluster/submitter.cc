@@ -5,6 +5,7 @@
 
 #include "proxy/commands/command_errors.h"
 #include "proxy/resp/reply.h"
+#include "proxy/tracking/tracking.h"
 
 namespace annulus::proxy {
 
@@ -161,8 +162,13 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
   request_.prepare_removals();
   const Outcome outcome =
       submit(connection, request_, statemachine::kReadOnly, ReplyShape::kRemovals, now);
-  if (outcome == Outcome::kSent) state_.statistics.discount_replicated_command();
-  return outcome != Outcome::kWait;
+  if (outcome != Outcome::kSent) return outcome != Outcome::kWait;
+  state_.statistics.discount_replicated_command();
+  // Tracking holds back the answers behind this one, so it must see this one too.
+  if (connection.tracker != nullptr) {
+    state_.tracking->on_executed(connection, *connection.last_command, {}, true);
+  }
+  return true;
 }
 
 void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes) {

@@ -218,6 +218,7 @@ def main():
         compare(restored(annulus.port, redis.port), restored(redis.port, annulus.port))
         monitor_hides_and_bounds(annulus.port, client)
         pause_ends_by_itself(annulus.port, client)
+        client.ok("CLIENT", "TRACKING", "ON")  # Its answers take another way through the proxy.
         store_figures(client)
         evictions_are_counted(client)
 
