@@ -72,6 +72,16 @@ def uses_are_shown(cluster):
     assert max(second("OBJECT", "FREQ", key) for key in ("unused", "list")) <= 5
 
 
+def no_piece_revives_an_evicted_hash(cluster):
+    """An import must not leave only the last fields of a hash."""
+    client = Client(cluster.redis_ports[0])
+    client("HSETEX", "source", "EX", 3_600, "FIELDS", 1, "field", "v")
+    piece = client("DUMP", "source").encode("latin-1")
+    for name, wanted in (("volatile-lru", "OK"), ("allkeys-lru", "-ERR no such key")):
+        client.ok("CONFIG", "SET", "maxmemory-policy", name)
+        assert client("RESTORE.PIECE", name, piece) == wanted
+
+
 def evictions_are_announced(cluster):
     """Each evicted key has one event and fails a WATCH, and keys without a TTL stay."""
     writer, subscriber, watcher = map(Client, cluster.redis_ports)
@@ -126,4 +136,5 @@ if __name__ == "__main__":
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     sys.exit(perform(ThreeProxies(sys.argv[1]), policy_comes_from_the_file, uses_are_shown,
-                     evictions_are_announced, latest_change_holds, partitions_evict))
+                     no_piece_revives_an_evicted_hash, evictions_are_announced,
+                     latest_change_holds, partitions_evict))

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "services/kv/eviction/victims.h"
 #include "services/rdb/value_reader.h"
 #include "services/redis/elements.h"
 #include "services/redis/executor.h"
@@ -283,13 +284,23 @@ void restore(Call& call) {
   call.reply().ok();
 }
 
+/// An import gives a key its TTL after the last piece, so the volatile policies leave it alone.
+bool may_be_evicted_between_pieces(Call& call) {
+  const KvTable& table = call.keys().table();
+  const StoredKey stored(call.keys().database(), call[1]);
+  return covers_all_keys(policy_of(table, class_of(table.place_hash(stored.bytes()))));
+}
+
 void restore_piece(Call& call) {
   rdb::Payload payload(call[2], call.keys().feature_level() >= kRedis72Level);
   const std::optional<ValueScale> scale = weigh_payload(call, payload);
   if (!scale) return;
   std::optional<KvType> type = call.keys().type_of(call[1]);
-  // All fields of the earlier pieces may have expired.
-  if (!type && payload.has_field_times()) type = KvType::kHash;
+  // All fields of the earlier pieces may have expired. If they were evicted instead, a new hash
+  // would lack them without anybody noticing.
+  if (!type && payload.has_field_times() && !may_be_evicted_between_pieces(call)) {
+    type = KvType::kHash;
+  }
   if (!type) return call.error(kNoSuchKey);
   if (type != payload.type() || type == KvType::kString) return call.error(kWrongTypeError);
   if (type == KvType::kStream &&
