@@ -156,7 +156,7 @@ constexpr const char* kListFunctions = R"(
   local names = {}
   for name, value in pairs(_G) do
     if type(value) == 'function' then names[#names + 1] = name end
-    if type(value) == 'table' and name ~= '_G' then
+    if type(value) == 'table' and name ~= '_G' and name ~= 'server' then
       for field, member in pairs(value) do
         if type(member) == 'function' then names[#names + 1] = name .. '.' .. field end
       end

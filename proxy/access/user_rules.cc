@@ -16,10 +16,8 @@ constexpr std::string_view kUnknownName = "Unknown command or category name in A
 
 /// Rules that were written for Redis may name these commands and categories, which Annulus lacks.
 constexpr std::string_view kAbsentCommands =
-    "asking command|getkeysandflags debug failover latency|doctor latency|graph "
-    "latency|history latency|reset lolwut memory|doctor memory|malloc-stats memory|purge "
-    "memory|stats migrate module|load module|loadex module|unload pfdebug pfselftest psync "
-    "replconf replicaof slaveof sync "
+    "asking debug failover migrate module|load module|loadex module|unload pfdebug pfselftest "
+    "psync replconf replicaof slaveof sync "
     // Redis 6
     "host: post stralgo "
     // Redis 7.4 to 8.8
