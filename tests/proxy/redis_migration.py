@@ -116,7 +116,7 @@ def content(client, key):
     kind = client("TYPE", key)
     if kind == b"stream":
         facts = client("XINFO", "STREAM", key, "FULL", "COUNT", 1)
-        for group in facts[-1]:  # Redis 7.0 has no active-time.
+        for group in facts[-1]:  # Newer sources add active-time.
             group[-1] = [consumer[:8] for consumer in group[-1]]
         return (facts[:2], facts[6:], client("XINFO", "GROUPS", key),
                 [entry[:2] + entry[3:] for group in facts[-1]

@@ -60,12 +60,6 @@ void write_pending_list(Output& reply, const StreamGroup& group, std::uint64_t c
   }
 }
 
-/// A consumer's seen time is that of its last success, which Redis 7.2 calls its active time. The
-/// new field comes last, because programs may find the others by their positions.
-bool shows_activity(const Stream& stream) {
-  return stream.items().feature_level() >= kRedis72Level;
-}
-
 void write_full_group(Output& reply, const Stream& stream, const StreamGroup& group,
                       std::uint64_t count) {
   reply.map(7);
@@ -77,11 +71,10 @@ void write_full_group(Output& reply, const Stream& stream, const StreamGroup& gr
   reply.array(consumers);
   for (std::uint64_t i = 0; i < consumers && !reply.overflowed(); ++i) {
     const StreamConsumer consumer = group.consumer_at(i);
-    reply.map(shows_activity(stream) ? 5 : 4);
+    reply.map(4);
     write_property(reply, "name", consumer.name);
     write_property(reply, "seen-time", consumer.seen_time_ms);
     write_pending_list(reply, group, consumer.number, count);
-    if (shows_activity(stream)) write_property(reply, "active-time", consumer.seen_time_ms);
   }
 }
 
@@ -160,12 +153,10 @@ void xinfo_consumers(Call& call) {
   reply.array(consumers);
   for (std::uint64_t i = 0; i < consumers && !reply.overflowed(); ++i) {
     const StreamConsumer consumer = group->consumer_at(i);
-    reply.map(shows_activity(*stream) ? 4 : 3);
+    reply.map(3);
     write_property(reply, "name", consumer.name);
     write_property(reply, "pending", group->pending(consumer.number).size);
-    const std::uint64_t idle_ms = now - std::min(now, consumer.seen_time_ms);
-    write_property(reply, "idle", idle_ms);
-    if (shows_activity(*stream)) write_property(reply, "inactive", idle_ms);
+    write_property(reply, "idle", now - std::min(now, consumer.seen_time_ms));
   }
 }
 
