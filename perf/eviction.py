@@ -127,7 +127,8 @@ def annulus_hits(args: argparse.Namespace, policy: str,
                 writer = Link(HOST, cluster.port + 2, PATIENCE_S)
             rates.append(use_as_cache(reader, writer, trace, args.seconds / PHASES))
         expect_equal_hashes(cluster, writer)
-        return rates, int(writer.call("DBSIZE")[0])
+        resident = int(writer.call("DBSIZE")[0])
+    return rates, resident
 
 
 def valkey_hits(args: argparse.Namespace, policy: str, traces: list[list[bytes]],
@@ -168,7 +169,7 @@ def set_rate(args: argparse.Namespace, policy: str, port: int) -> float:
         subprocess.run(f"redis-benchmark -h {HOST} -p {port} -t set -c 48 -P {args.pipeline} -q "
                        f"-d {SET_VALUE_BYTES} -r 1000000000 -n {count}".split(),
                        check=True, stdout=subprocess.DEVNULL)
-    rate = args.sets / (time.monotonic() - began)
+    rate: float = args.sets / (time.monotonic() - began)
     if info(link, "evicted_keys") - evicted < args.sets / 2:
         sys.exit(f"the server at port {port} has evicted too few keys")
     return rate

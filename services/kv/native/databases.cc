@@ -71,25 +71,23 @@ class KeysWriter {
 struct ScanFilter {
   SpaceMask spaces;
   std::uint8_t type;
-  std::optional<std::string_view> pattern;
+  std::string_view pattern;
+  bool has_pattern;  // The empty pattern matches only the empty key.
 
   std::optional<std::string_view> name_if_wanted(const KvEntry& entry) const {
     std::string_view name = as_text(entry.key_span());
     if ((spaces & mask_of_space(space_of(name))) == 0) return std::nullopt;
     if (type != KvScope::kEvery && entry.type() != KvType{type}) return std::nullopt;
     if (spaces != kAllSpaces) name = name_of(name);
-    if (pattern && !matches_glob(*pattern, name)) return std::nullopt;
+    if (has_pattern && !matches_glob(pattern, name)) return std::nullopt;
     return name;
   }
   bool wants_all_of(SpaceMask used) const {
-    return !pattern && type == KvScope::kEvery && (used & ~spaces) == 0;
+    return !has_pattern && type == KvScope::kEvery && (used & ~spaces) == 0;
   }
 };
 
-std::optional<std::string_view> pattern_of(const Operation& op) {
-  if (op.command.value.empty() && !op.has(kStrictPattern)) return std::nullopt;
-  return as_text(op.command.value);
-}
+
 
 /// Answers if it returns false.
 bool accepts_scope(const Operation& op) {
@@ -157,11 +155,12 @@ void scan(const Operation& op) {
   const bool all = op.command.last == kAllKeys;
   const std::uint64_t wanted =
       op.command.last < 1 ? 1 : static_cast<std::uint64_t>(op.command.last);
-  const ScanFilter filter{spaces, scope_of(op.command).type, pattern_of(op)};
+  const ScanFilter filter{spaces, scope_of(op.command).type, as_text(op.command.value),
+                          !op.command.value.empty() || op.has(kStrictPattern)};
   KeysWriter keys(op.replies.reserve(op.replies.reply_bytes_max()));
   bool around = op.has(kAround);
   // A random key must be found among any number of keys of other databases.
-  const bool must_find_one = around && !filter.pattern;
+  const bool must_find_one = around && !filter.has_pattern;
   std::uint64_t looked_at = 0;
   std::uint64_t returned = 0;
   auto at = std::max(static_cast<std::uint64_t>(op.command.first), start);
