@@ -98,7 +98,7 @@ class ProxyThread final : public dataplane::Stage,
   ChangeFeed changes_{state_, client_, sessions_, clock_.time()};
   Tracking tracking_{state_, changes_, connections_, memory_, replies_, *this};
   SettingsSync settings_{state_, client_, sessions_, connections_, replies_};
-  ExpirySweeper sweeper_{state_, sessions_, clock_};
+  ExpirySweeper sweeper_{state_, sessions_, clock_, settings_};
   Submitter submitter_;
   Dispatcher dispatcher_{state_,     connections_, memory_,      replies_, clock_,
                          submitter_, blocked_,     subscribers_, settings_};

@@ -36,6 +36,7 @@ void ExpirySweeper::sweep(Nanos now) {
 }
 
 bool ExpirySweeper::send(std::uint32_t place, Nanos now) {
+  if (!settings_.ensure_current(now)) return false;  // They say whether a removal raises an event.
   if (has_searches()) return clock_.send_search(place, kTagBit | place, now);
   clock_.tell_time(nullptr, place, now);
   const auto time = static_cast<std::uint64_t>(clock_.time().now_ms());

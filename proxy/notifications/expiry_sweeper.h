@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "proxy/cluster/clock_sync.h"
+#include "proxy/settings/settings_sync.h"
 
 namespace annulus::proxy {
 
@@ -15,8 +16,9 @@ class ExpirySweeper {
   /// The tags of its commands have this bit.
   static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 59U;
 
-  ExpirySweeper(const ThreadState& state, SessionPool& sessions, ClockSync& clock)
-      : state_(state), sessions_(sessions), clock_(clock) {}
+  ExpirySweeper(const ThreadState& state, SessionPool& sessions, ClockSync& clock,
+                SettingsSync& settings)
+      : state_(state), sessions_(sessions), clock_(clock), settings_(settings) {}
 
   void poll(Nanos now) {
     if (now >= due_at_ || is_awaited() != was_awaited_) sweep(now);
@@ -43,6 +45,7 @@ class ExpirySweeper {
   const ThreadState& state_;
   SessionPool& sessions_;
   ClockSync& clock_;
+  SettingsSync& settings_;
   /// Each is swept by itself, so that a group that is down delays no other.
   std::vector<Partition> partitions_;
   Nanos due_at_ = 0;  // the earliest of theirs

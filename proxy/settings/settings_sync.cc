@@ -110,14 +110,22 @@ void SettingsSync::advance(Nanos now) {
   if (!readers_.empty() || !changes_.empty() || is_reading_due(now)) read(now);
 }
 
+bool SettingsSync::reads_periodically() const {
+  return state_.shared.cluster_settings->version != 0 ||
+         total_count(state_.shared, ProxyCounter::kConnectionsOpen) != 0;
+}
+
 bool SettingsSync::is_reading_due(Nanos now) const {
-  const ClusterSettings& settings = *state_.shared.cluster_settings;
   if (now < read_at_ || state_.options.services.kv == 0) return false;
-  // Even without clients it removes expired keys, and must know whether that raises events.
-  const bool sweeps = state_.feature_level >= statemachine::kv::kOutputsLevel;
-  return !settings.is_known ||
-         (can_ask() && (settings.version != 0 || is_hinted_ || sweeps ||
-                        total_count(state_.shared, ProxyCounter::kConnectionsOpen) != 0));
+  return !state_.shared.cluster_settings->is_known ||
+         (can_ask() && (is_hinted_ || reads_periodically()));
+}
+
+bool SettingsSync::ensure_current(Nanos now) {
+  const Nanos age = now - state_.shared.settings_read_at.load(std::memory_order_relaxed);
+  if (age <= kReadInterval || reads_periodically()) return true;
+  if (step_ == Step::kIdle && can_ask()) read(now);
+  return false;
 }
 
 void SettingsSync::read(Nanos now) {

@@ -37,6 +37,8 @@ class SettingsSync {
 
   /// Returns whether the proxy has not tried to read the settings lately, or has never read them.
   bool is_outdated(Nanos now) const;
+  /// Returns false, and reads the settings, if a proxy without clients may have missed a change.
+  bool ensure_current(Nanos now);
   /// Parks a connection until the settings were read again, for a second at most, and then sets
   /// Connection::has_read_settings. Returns false if the cluster cannot be asked now.
   bool read_for(Connection& connection, Nanos now);
@@ -67,6 +69,7 @@ class SettingsSync {
 
   bool can_ask() const;
   void advance(Nanos now);
+  bool reads_periodically() const;
   bool is_reading_due(Nanos now) const;
   void read(Nanos now);
   void write(Nanos now);

@@ -13,6 +13,7 @@ from contextlib import ExitStack
 from families import Command, Draw
 from harness.nodes import perform
 from harness.servers import Server, encode, redis_server
+from harness.waiting import eventually
 from redis_families import all_families, first_difference, receive, send
 from three_proxies import Client, ThreeProxies
 
@@ -107,6 +108,22 @@ def each_expiry_is_published_once(cluster):
     cluster.wait_until_healthy()
 
 
+def proxy_without_clients_loses_no_expiry(cluster):
+    """A proxy that still removes expired keys learns that events were turned on elsewhere."""
+    cluster.start_all("--bootstrap")
+    with Client(cluster.redis_ports[0]) as departed:
+        departed.ok("SET", "lasting", "v", "EX", 1_000)
+    writer = Client(cluster.redis_ports[1])
+    subscriber = listen(cluster.redis_ports[1], "__keyevent@0__:expired")
+    writer.ok("CONFIG", "SET", "notify-keyspace-events", "Ex")
+    count = 4_000
+    writer.send(b"".join(encode("SET", key, "v", "PX", 1 + key) for key in range(count)))
+    assert all(writer.next() == "OK" for _ in range(count))
+    time.sleep(count / 1_000)
+    eventually("all keys have expired", lambda: writer("DBSIZE") == 1)
+    assert len(events_so_far(writer, subscriber)[0]) == count
+
+
 def ended_script_publishes_nothing(cluster):
     """A script that is ended takes its events back with its writes."""
     writer, subscriber = Client(cluster.redis_ports[0]), listen(cluster.redis_ports[1])
@@ -196,6 +213,8 @@ def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     compare_with_redis(sys.argv[1])
+    if failed := perform(ThreeProxies(sys.argv[1]), proxy_without_clients_loses_no_expiry):
+        return failed
     return perform(ThreeProxies(sys.argv[1]), setting_is_shared, each_expiry_is_published_once,
                    ended_script_publishes_nothing, full_store_refuses_the_same,
                    waitaof_counts_disks, partitions_publish, idle_cluster_frees_expired_keys)

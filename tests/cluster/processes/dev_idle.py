@@ -45,13 +45,21 @@ def turns_per_second(annulus, directory):
     return most / (time.monotonic() - begun)
 
 
+def reads(annulus, directory):
+    return sum(group["values"].get("reads_by_index", 0)
+               for snapshot in snapshots(annulus, directory).values()
+               for group in snapshot["groups"] if group["node"] == "proxy1")
+
+
 def sleeps_while_idle(annulus, directory, pids):
     time.sleep(1)
+    reads_before = reads(annulus, directory)
     begun, cpu = time.monotonic(), cpu_seconds(pids)
     # An idle proxy still orders a few commands of its own, and cores poll for 100 ms after each.
     rate = statistics.median(turns_per_second(annulus, directory) for _ in range(8))
     share = (cpu_seconds(pids) - cpu) / (time.monotonic() - begun)
     print(f"idle: {100 * share:.1f} % of a core, {rate:.0f} turns a second on the busiest")
+    assert reads(annulus, directory) <= reads_before + 1, "a proxy without clients keeps reading"
     assert share < CPU_SHARE_MAX and rate < TURNS_PER_SECOND_MAX
 
 
