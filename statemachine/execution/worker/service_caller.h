@@ -47,7 +47,8 @@ class ServiceCaller {
   static std::uint64_t memory_bytes(const EngineOptions& options);
 
   void set_mode(Mode mode) { mode_ = mode; }
-  void set_instance(consensus::Instance instance) {
+  /// The trace keeps the address of `instance`, so it must outlive the following calls.
+  void set_instance(const consensus::Instance& instance) {
     instance_ = instance;
     trace_.set_instance(instance);
   }
