@@ -35,7 +35,9 @@ Route route_of(const KvService& service, const std::string& body) {
 /// command that cannot be divided.
 class Owners {
  public:
-  Owners(KvService& service, std::uint64_t seed) : service_(service), random_(seed) {}
+  Owners(KvService& service, std::uint64_t seed) : service_(service), random_(seed) {
+    replies_.set_versions(consensus::kNewestLevel, 1);
+  }
 
   std::vector<Answer> run(const std::vector<std::string>& bodies) {
     choose_ranges();

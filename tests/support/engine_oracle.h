@@ -31,6 +31,7 @@ class EngineOracle {
   EngineOracle(std::uint64_t seed, std::uint32_t stretches, bool with_scripts = false)
       : random_(seed), stream_(seed, kv::KvOp::kWatchKeys) {
     if (with_scripts) scripts_.emplace(seed);
+    harness_.set_feature_level(level());
     open_sessions();
     for (std::uint32_t stretch = 0; stretch < stretches; ++stretch) {
       if (stretch == 3 || stretch == 5) request_limits(stretch == 3);
@@ -64,6 +65,8 @@ class EngineOracle {
   };
 
   std::uint64_t below(std::uint64_t bound) { return random_() % bound; }
+
+  std::uint16_t level() const { return scripts_ ? consensus::kNewestLevel : 1; }
 
   void open_sessions() {
     std::vector<Step> steps;
@@ -281,9 +284,9 @@ class EngineOracle {
     const std::vector<AtomicCommand> parts = parts_of(command);
     if (command.service != kSystemService) return execute_part(parts[0]);
     const auto& head = *reinterpret_cast<const AtomicHead*>(command.body.data());
-    const std::uint16_t level = scripts_ ? consensus::kNewestLevel : 1;
     for (const std::uint8_t service : {kKv, kBtree}) {
-      if (all_or_nothing(head) && !services_[service]->memory_limit()->has_room_for(parts, level)) {
+      if (all_or_nothing(head) &&
+          !services_[service]->memory_limit()->has_room_for(parts, level())) {
         return {CommandStatus::kNoSpace, ""};
       }
     }

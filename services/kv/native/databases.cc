@@ -87,7 +87,10 @@ struct ScanFilter {
   }
 };
 
-
+ScanFilter scan_filter_of(const Operation& op, SpaceMask spaces) {
+  const std::string_view pattern = as_text(op.command.value);
+  return {spaces, scope_of(op.command).type, pattern, !pattern.empty() || op.has(kStrictPattern)};
+}
 
 /// Answers if it returns false.
 bool accepts_scope(const Operation& op) {
@@ -155,8 +158,7 @@ void scan(const Operation& op) {
   const bool all = op.command.last == kAllKeys;
   const std::uint64_t wanted =
       op.command.last < 1 ? 1 : static_cast<std::uint64_t>(op.command.last);
-  const ScanFilter filter{spaces, scope_of(op.command).type, as_text(op.command.value),
-                          !op.command.value.empty() || op.has(kStrictPattern)};
+  const ScanFilter filter = scan_filter_of(op, spaces);
   KeysWriter keys(op.replies.reserve(op.replies.reply_bytes_max()));
   bool around = op.has(kAround);
   // A random key must be found among any number of keys of other databases.
