@@ -171,8 +171,17 @@ class Applications:
 
         def results():
             return cluster.redis("server1", "-n", self.celery_results, "MGET", *keys)
-        self.wait("Celery has stored every result",
-                  lambda: results().count('"status"') == len(keys))
+        try:
+            self.wait("Celery has stored every result",
+                      lambda: results().count('"status"') == len(keys))
+        except AssertionError as error:
+            stored, done = results(), set(self.numbers("celery", "done"))
+            has_run = {number: number in done
+                       for number in self.numbers("celery", "accepted")[:len(keys)]
+                       if f'"job{number}"' not in stored}
+            unacked = re.findall(r'"id": "job(\d+)"', cluster.redis("server1", "HVALS", "unacked"))
+            raise AssertionError(f"jobs without a result, and whether they have run: {has_run}; "
+                                 f"unacknowledged: {unacked}") from error
         failed = [result for result in results().splitlines() if '"SUCCESS"' not in result]
         assert not failed, f"Celery jobs have failed: {failed}"
 
