@@ -305,7 +305,7 @@ def a_writer_that_wants_no_replies_may_leave_when_it_has_sent(port):
 @check
 def what_is_missing_here_spoils_the_whole_transaction(port):
     """Redis would execute these: to drop one and run the others would break all or nothing."""
-    missing = [["MEMORY", "DOCTOR"], ["SET", "t", "v" * 16_777_217],
+    missing = [["CLIENT", "TRACKING", "ON"], ["SET", "t", "v" * 16_777_217],
                ["SETRANGE", "t", 16_777_216, "x"], ["INCR", "k" * 1_025]]
     with Connection(port) as connection:
         connection.call("DEL", "t", "u")
