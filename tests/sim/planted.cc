@@ -30,7 +30,7 @@ struct Found {
   std::uint64_t seed;
 };
 constexpr Found kRecorded[] = {
-    {Defect::kLearnerTakesLatestValue, 3},
+    {Defect::kLearnerTakesLatestValue, 12},
     {Defect::kAcceptorVotesWithoutValue, 2},
     {Defect::kAcceptorForgetsPromise, 15},
     {Defect::kQuorumOneTooFew, 1},
