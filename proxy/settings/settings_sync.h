@@ -1,7 +1,7 @@
 // Keeps SharedState::cluster_settings up to date, and changes them for clients. Each thread has
 // one, and whichever reads a new version applies it to all threads. The first thread also reads
 // when a hint says so, and once a second. A proxy without clients in a cluster without settings
-// reads nothing, so that the cluster stays idle.
+// reads only before it removes expired keys, so that the cluster stays idle.
 #pragma once
 
 #include <cstdint>

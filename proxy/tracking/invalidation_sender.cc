@@ -8,7 +8,7 @@
 namespace annulus::proxy {
 namespace {
 
-/// If more waits for one connection, it is told to drop everything instead.
+/// A connection with more queued invalidations than this gets one flush message instead.
 constexpr std::size_t kMailBytesMax = 1U << 20U;
 
 }  // namespace

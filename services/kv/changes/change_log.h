@@ -1,6 +1,6 @@
 // The keys that have changed in the last seconds, with their instances, while a proxy holds a lease
 // for that. It is no part of the replicated state, so it is neither hashed nor stored, and a reader
-// is told if it does not reach back far enough. Each class's log belongs to the owner of the class.
+// gets an error if it asks for older changes. Each class's log belongs to the owner of the class.
 #pragma once
 
 #include <array>

@@ -79,7 +79,7 @@ class UseRecords {
   void copy(KvSegment& from, KvSegment& to);
 
   OfClass& of_class(std::uint32_t key_class) { return classes_[key_class]; }
-  /// Of the reads of a key in each period of 2^bits units, the other replicas hear of the first.
+  /// Only the first read of a key in each period of 2^bits units is sent to the other replicas.
   std::uint32_t sharing_period_bits() const { return sharing_period_bits_; }
   /// Makes that period short beside the keys' mean idle time. All other workers must be waiting.
   void adapt_sharing_period(UseTime mean_idle);

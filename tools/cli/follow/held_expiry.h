@@ -1,7 +1,7 @@
 // While a cluster follows a source, only the source may decide that a key has expired, because a
 // write that prolongs the key may still be on its way. So every expiry time in the cluster is held
 // back by a constant, the source's DEL removes the key, and the cut-over subtracts the constant.
-// The same holds for the fields of a hash, which the source removes with HDEL.
+// The expiry times of hash fields are also held back, and the source removes fields with HDEL.
 #pragma once
 
 #include <algorithm>
