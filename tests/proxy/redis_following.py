@@ -23,10 +23,10 @@ from harness.nodes import Nodes, perform
 from harness.page import Page
 from harness.ports import free_port
 from harness.process import Process, kill
-from harness.servers import SKIPPED, Server, encode
+from harness.servers import SKIPPED, Connection, Server, encode, reply_end
 from harness.waiting import eventually
-from redis_migration import (ANNULUS, LIBRARY, REDIS_OPTIONS, Client, Relay, clock_ms, content,
-                             expect, expect_same, fill, run)
+from redis_migration import (ANNULUS, LIBRARY, REDIS_OPTIONS, Client, clock_ms, content, expect,
+                             expect_same, fill, run)
 from redis_tls import running
 
 PAGE = Page(ROOT, "docs/redis/following.md")
@@ -283,14 +283,51 @@ def move_under_load(cluster):
         print(f"{load.rounds} rounds of writes")
 
 
+class HoldingRelay:
+    """Forwards one connection to a proxy, and holds back the tenth command of a name until
+    `may_resume`. All earlier commands are answered by then, so none waits in the cluster."""
+
+    def __init__(self, target, name):
+        self.listener = socket.create_server(("127.0.0.1", free_port()))
+        self.port, self.target = self.listener.getsockname()[1], target
+        self.has_paused, self.may_resume = threading.Event(), threading.Event()
+        threading.Thread(target=self.serve, args=(name,), daemon=True).start()
+
+    def serve(self, name):
+        unread, seen = b"", 0
+        with self.listener.accept()[0] as near, Connection(self.target, timeout=120) as far:
+            while data := near.recv(1 << 20):
+                unread += data
+                while end := reply_end(unread, 0):
+                    command, unread = unread[:end], unread[end:]
+                    seen += command.split(b"\r\n", 3)[2] == name
+                    if seen == 10:
+                        self.has_paused.set()
+                        self.may_resume.wait()
+                        return self.forward(near, far.socket, command + unread)
+                    far.send(command)
+                    near.sendall(far.reply())
+
+    @staticmethod
+    def forward(near, far, held):
+        def copy(source, sink):
+            with suppress(OSError):
+                while data := source.recv(1 << 16):
+                    sink.sendall(data)
+        threading.Thread(target=copy, args=(far, near), daemon=True).start()
+        far.sendall(held)
+        copy(near, far)
+        far.shutdown(socket.SHUT_RDWR)
+
+
 def import_and_export_while_unready(cluster):
     """An export and an import repeat the commands that a proxy refuses."""
     with cluster.client() as annulus, Client(annulus) as impatient:
-        for command, done in (("export", "Exported"), ("import", "Imported")):
-            relay = Relay(annulus.port, 100_000, pauses=True)
+        for command, sent, done in (("export", b"DUMP.PIECE", "Exported"),
+                                    ("import", b"RESTORE", "Imported")):
+            relay = HoldingRelay(annulus.port, sent)
             process = Process([ANNULUS, command, "all.rdb", "--port", relay.port])
             assert relay.has_paused.wait(120)
-            annulus("DBSIZE")  # What the relay has passed on is answered by now.
             cluster.running["server2"].send_signal(signal.SIGSTOP)
             try:
                 eventually("the proxy is unready", lambda: impatient("PING").startswith(b"-LOAD"))
