@@ -87,6 +87,11 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
     return {};
   }
+  // A worker that took a job now might not have the time to record it.
+  if (state_.is_draining) {
+    connections_.close_after_replies(connection, ProxyCounter::kCloseShutdown);
+    return {};
+  }
   std::vector<std::byte> body(request.body_bytes());
   request.encode(body);
   const std::uint64_t keys = count_keys(body);
@@ -110,6 +115,11 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   waiter.ends_at = now + state_.options.deadline;
   head_of(waiter.body).flags |= kv::redis::kMayBlock;
   join_lines(waiter);
+  // All threads read the flags beside this one, so it is written only once.
+  std::atomic<bool>& serves_job_queues = state_.shared.serves_job_queues;
+  if (waiter.removes_elements && !serves_job_queues.load(std::memory_order_relaxed)) {
+    serves_job_queues.store(true, std::memory_order_relaxed);
+  }
   if (std::ranges::any_of(waiter.lines,
                           [this](auto line) { return is_being_woken(line->second); })) {
     set_timer(waiter, now + kDeferredMax);

@@ -11,6 +11,9 @@ namespace {
 constexpr Nanos kQuietMomentWait = kSecond;
 /// A stopping master serves as usual at most this long while other Sentinels still name it.
 constexpr Nanos kHandoverWait = 200 * kMillisecond;
+/// Celery and RQ pop a job and then record that they have it, often on another connection. So other
+/// connections stay open this much longer than those that wait in a blocking command.
+constexpr Nanos kJobRecordWait = 500 * kMillisecond;
 /// A new connection has this long for READONLY or INFO before a proxy that is cut off closes it.
 constexpr Nanos kStrandedGrace = 500 * kMillisecond;
 constexpr Nanos kStrandedInterval = 50 * kMillisecond;
@@ -72,22 +75,27 @@ void HealthMonitor::log(Health health) {
                static_cast<int>(text.size()), text.data());
 }
 
-/// Commands are never refused here. A client whose connection is closed between two requests sends
+/// Commands get no error here. A client whose connection is closed between two requests sends
 /// the next one to another proxy, whereas it would report an error to its application.
 void HealthMonitor::drain(Nanos now) {
   stopping_since_ = std::min(stopping_since_, now);
-  if (now - stopping_since_ < kHandoverWait &&
+  if (!state_.is_draining && now - stopping_since_ < kHandoverWait &&
       state_.shared.is_named_by_peer.load(std::memory_order_relaxed)) {
     return;
   }
-  const bool is_overdue = now - stopping_since_ >= kQuietMomentWait;
+  if (!state_.is_draining) {
+    const bool awaits_records = state_.shared.serves_job_queues.load(std::memory_order_relaxed);
+    closes_from_ = now + (awaits_records ? kJobRecordWait : 0);
+  }
+  const bool is_overdue = now - closes_from_ >= kQuietMomentWait;
   // The first turn tells Sentinel's clients and the other proxies, and the next one sends that and
   // closes the Redis port.
   bool has_work = !std::exchange(state_.is_draining, true) || blocked_.has_undelivered();
   for (Connection& connection : connections_.all()) {
     if (!connection.open() || connection.is_sentinel) continue;
     has_work = true;
-    if (is_overdue || connection.closing || is_quiet(connection)) {
+    const bool may_close = now >= closes_from_ || connection.waiter != 0;
+    if (is_overdue || connection.closing || (may_close && is_quiet(connection))) {
       connections_.close_after_replies(connection, ProxyCounter::kCloseShutdown);
       connections_.dirty().push(connection);  // No event says that its replies have arrived.
     }

@@ -39,6 +39,7 @@ class HealthMonitor {
   bool has_started_ = false;
   Health logged_ = Health::kReady;
   Nanos stopping_since_ = kNever;
+  Nanos closes_from_ = kNever;
   Nanos close_stranded_at_ = 0;
 };
 

@@ -187,6 +187,28 @@ TEST_F(HealthTest, StopFinishesCommandsAndTransactionsThenCloses) {
   EXPECT_TRUE(run_until({&in_multi}, [&] { return in_multi.closed && proxy_->is_drained(); }));
 }
 
+TEST_F(HealthTest, StopLetsAWorkerRecordItsJobAndGivesItNoOther) {
+  start();
+  Socket popper(proxy_->port());
+  Socket waiter(proxy_->port());
+  Socket recorder(proxy_->port());
+  waiter.queue(encode({"BLPOP", "other", "0"}));
+  waiter.send_some();
+  call(recorder, {"RPUSH", "jobs", "a", "b"});
+  EXPECT_TRUE(call(popper, {"BLPOP", "jobs", "0"}).ends_with("a\r\n"));
+  proxy_->begin_stop();
+  ASSERT_FALSE(run_until(
+      {&recorder, &waiter}, [&] { return recorder.closed; }, 300, kMillisecond));
+  EXPECT_TRUE(waiter.closed);
+  popper.queue(encode({"BLPOP", "jobs", "0"}));
+  ASSERT_TRUE(run_until(
+      {&popper}, [&] { return popper.closed; }, 10'000'000, 1));
+  EXPECT_EQ(call(recorder, {"HSET", "taken", "a", "1"}), ":1\r\n");
+  EXPECT_EQ(call(recorder, {"LLEN", "jobs"}), ":1\r\n");
+  EXPECT_TRUE(run_until(
+      {&recorder}, [&] { return recorder.closed; }, 10'000'000));
+}
+
 TEST_F(HealthTest, StopDoesNotWaitForAClusterThatIsGone) {
   start();
   Socket socket(proxy_->port());
