@@ -93,24 +93,27 @@ std::string with_footer(std::string payload) {
   return payload;
 }
 
+std::string payload_entry(const std::string& code) {
+  std::string bytes(1, static_cast<char>(rdb::Opcode::kFunction));
+  rdb::append_string(bytes, code);
+  return bytes;
+}
+
 TEST(Functions, ARestoreStoresAllLibrariesOrNone) {
   ScriptHarness redis(1U << 20U);
-  const auto entry = [](const std::string& code) {
-    std::string bytes(1, static_cast<char>(rdb::Opcode::kFunction));
-    rdb::append_string(bytes, code);
-    return bytes;
-  };
   load(redis, one_function("old", ""));
   const std::string before = redis("FUNCTION DUMP");
-  const std::string first = entry(one_function("f", "return 1"));
+  const std::string first = payload_entry(one_function("f", "return 1"));
   const std::string filler(600'000, ' ');
   const std::vector<std::pair<std::string, std::string>> cases = {
       {first, "Library 'f' already exists"},
-      {entry(library_text("g", "redis.register_function('F', type)")), "Function F already exists"},
-      {entry(library_text("g", "+")), "Error compiling function"},
+      {payload_entry(library_text("g", "redis.register_function('F', type)")),
+       "Function F already exists"},
+      {payload_entry(library_text("g", "+")), "Error compiling function"},
       {first.substr(0, 9), "Failed loading library payload"},
       {"\xf6", "Pre-GA function format"},
-      {entry(one_function("g", filler)) + entry(one_function("h", filler)), "(no_space)"},
+      {payload_entry(one_function("g", filler)) + payload_entry(one_function("h", filler)),
+       "(no_space)"},
   };
   for (const auto& [rest, error] : cases) {
     EXPECT_CONTAINS(restore_payload(redis, with_footer(first + rest)), error);
@@ -119,6 +122,24 @@ TEST(Functions, ARestoreStoresAllLibrariesOrNone) {
   EXPECT_EQ(restore_payload(redis, with_footer(first)), "OK");
   EXPECT_EQ(redis("FUNCTION DUMP"), with_footer(first));
   EXPECT_EQ(redis("FCALL f 0"), ":1");
+}
+
+TEST(Functions, TheLibrariesOfARestoreShareOneBudget) {
+  ScriptHarness redis;
+  const auto payload = [](int libraries, const std::string& top_level) {
+    std::string entries;
+    for (int i = 0; i < libraries; ++i) {
+      entries += payload_entry(one_function("f" + std::to_string(i), "") + top_level);
+    }
+    return with_footer(entries);
+  };
+  const std::string slow = payload(5, " for i = 1, 40000000 do end");
+  const std::string error = restore_payload(redis, slow);
+  EXPECT_CONTAINS(error, "FUNCTION RESTORE timeout");
+  EXPECT_EQ(redis("FUNCTION DUMP"), with_footer(""));
+  // A replica that has compiled the libraries before must stop at the same one.
+  EXPECT_EQ(restore_payload(redis, slow), error);
+  EXPECT_EQ(restore_payload(redis, payload(1'000, "")), "OK");
 }
 
 TEST(Functions, PayloadsAndErrorTextsOfRedisBeginWithLevel4) {

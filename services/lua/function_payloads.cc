@@ -67,6 +67,12 @@ class RestoredLibraries {
 
   /// Reserving room after each library also bounds the memory of those that are kept here.
   bool add(std::string_view code) {
+    if (instructions_ > Budgets{}.instructions) {
+      return refuse("ERR FUNCTION RESTORE timeout: the first " + std::to_string(libraries_.size()) +
+                    " libraries have used up its budget of " +
+                    std::to_string(Budgets{}.instructions) +
+                    " instructions; load them one at a time with FUNCTION LOAD");
+    }
     const Library* const library =
         call_.executor().interpreter().compile_library(code, call_.reply());
     if (library == nullptr) return false;
@@ -78,6 +84,7 @@ class RestoredLibraries {
       return refuse("ERR Function " + function.name + " already exists");
     }
     libraries_[library->name] = {library->text, library->name, library->functions, {}};
+    instructions_ += library->instructions;
     growth_ += store_.growth_of(*library);
     return call_.reserve(growth_);
   }
@@ -87,6 +94,7 @@ class RestoredLibraries {
   std::map<std::string, Library> libraries_;  // without their images
   std::set<std::string> function_names_;      // in lower case
   std::uint64_t growth_ = 0;
+  std::uint64_t instructions_ = 0;
 };
 
 }  // namespace

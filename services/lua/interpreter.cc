@@ -18,6 +18,7 @@ enum StackSlot : int { kGlobalsSlot = 1, kHandlerSlot, kScriptSlot };
 
 /// When the compiled scripts and libraries of an owner exceed this, it drops them all.
 constexpr std::size_t kCompiledBytesMax = 32U << 20U;
+constexpr std::size_t kImageBytesPerInstruction = 8;
 
 /// Turns an error into a table of its text, and of the source and the line where it was raised.
 int describe_error(lua_State* state) {
@@ -179,6 +180,7 @@ const Library* Interpreter::compile_library(std::string_view text, Output& reply
   }
   const Shebang shebang = parse_library_shebang(text, feature_level_);
   Library library{std::string(text), shebang.name, {}, {}};
+  compile_instructions_ = 0;
   std::string error = shebang.error;
   if (error.empty()) {
     library.image = build_image(text.substr(shebang.bytes), "@user_function",
@@ -189,6 +191,9 @@ const Library* Interpreter::compile_library(std::string_view text, Output& reply
     reply.error(error);
     return nullptr;
   }
+  // Copying images is most of the work for a short library.
+  library.instructions =
+      compile_instructions_ + library.image.memory.size() / kImageBytesPerInstruction;
   std::size_t bytes = library.text.size() + library.image.memory.size();
   for (const auto& [name, function] : library.functions.by_name) {
     bytes += sizeof(function) + 2 * name.size() + function.description.value_or("").size();
@@ -206,6 +211,16 @@ void Interpreter::make_room(std::size_t bytes) {
   compiled_bytes_ += bytes;
 }
 
+template <typename Work>
+Ending Interpreter::run_counted(const Budgets& budgets, const Work& work) {
+  const Ending ending = machine_.run(budgets, work);
+  if (ending == Ending::kFinished && machine_.pricing() == Pricing::kMetered) {
+    const auto left = static_cast<std::uint64_t>(std::max<std::int64_t>(work_left, 0));
+    compile_instructions_ += budgets.instructions - left / kInstructionWork;
+  }
+  return ending;
+}
+
 /// The compiler leaves much garbage, which every run would copy. So the image is made by loading
 /// the compiler's output into a fresh state.
 Image Interpreter::build_image(std::string_view source, const char* chunk_name,
@@ -213,7 +228,7 @@ Image Interpreter::build_image(std::string_view source, const char* chunk_name,
   std::string bytecode;
   const char* message = nullptr;
   machine_.restore(sandbox_image_);
-  Ending ending = machine_.run({}, [&](lua_State* state) {
+  Ending ending = run_counted({}, [&](lua_State* state) {
     const auto append = [](lua_State* /*state*/, const void* bytes, std::size_t size, void* to) {
       static_cast<std::string*>(to)->append(static_cast<const char*>(bytes), size);
       return 0;
@@ -226,7 +241,7 @@ Image Interpreter::build_image(std::string_view source, const char* chunk_name,
   });
   if (ending == Ending::kFinished && message == nullptr) {
     machine_.restore(sandbox_image_);
-    ending = machine_.run({}, [&](lua_State* state) {
+    ending = run_counted({}, [&](lua_State* state) {
       if (luaL_loadbuffer(state, bytecode.data(), bytecode.size(), chunk_name) != 0) {
         message = lua_tostring(state, -1);
       } else if (machine_.pricing() == Pricing::kMetered) {
@@ -252,7 +267,7 @@ std::string Interpreter::register_functions(Library& library) {
   Budgets budgets = kLibraryBudgets;
   // The same code is charged more than at level 2, whose libraries must still load.
   if (machine_.pricing() == Pricing::kMetered) budgets.instructions = Budgets{}.instructions;
-  const Ending ending = machine_.run(budgets, [&message](lua_State* state) {
+  const Ending ending = run_counted(budgets, [&message](lua_State* state) {
     if (lua_pcall(state, 0, 0, kHandlerSlot) == 0) return;
     if (lua_istable(state, -1)) lua_rawgeti(state, -1, 1);
     message = lua_tostring(state, -1);

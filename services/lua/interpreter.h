@@ -32,6 +32,8 @@ struct Library {
   FunctionRegistry functions;
   /// The state after the top-level code has run.
   Image image;
+  /// What compiling it and running its top-level code has cost, from kMeteredLevel on.
+  std::uint64_t instructions = 0;
 };
 
 struct Invocation {
@@ -64,6 +66,9 @@ class Interpreter {
   Image build_image(std::string_view source, const char* chunk_name, std::string_view error_prefix,
                     std::string& error);
   std::string register_functions(Library& library);
+  /// Does what Machine::run() does, and adds the cost to `compile_instructions_`.
+  template <typename Work>
+  Ending run_counted(const Budgets& budgets, const Work& work);
   void make_room(std::size_t bytes);
   /// `prepare(state)` leaves a function and its arguments above the error handler.
   template <typename Prepare>
@@ -77,6 +82,7 @@ class Interpreter {
   std::unordered_map<std::uint64_t, Script> scripts_;
   std::unordered_map<std::uint64_t, Library> libraries_;
   std::size_t compiled_bytes_ = 0;
+  std::uint64_t compile_instructions_ = 0;
   /// Only the pages that replies reach are ever committed.
   std::unique_ptr<char[]> command_reply_;
 };
