@@ -4,9 +4,14 @@
 usage: redis_eviction.py ANNULUS
 """
 
+import os
+import random
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
+from harness.config import table
 from harness.nodes import perform
 from harness.servers import Server, encode
 from harness.waiting import eventually
@@ -115,6 +120,74 @@ def latest_change_holds(cluster):
     eventually("keys are evicted", lambda: client("DBSIZE") < 201)
     client.ok("CONFIG", "SET", "maxmemory-policy", "noeviction")
     client.fails("OOM", "SETRANGE", "other", 3_500_000, "v")
+
+
+def mixed_commands(chance):
+    """Some of these grow the store by much more than their size, so the replicas evict, too."""
+    def key(kind):
+        return f"{kind}:{int(chance.paretovariate(0.3)) % 3_000}"
+    field, script = chance.randrange(20), "return redis.call('SET', KEYS[1], ('s'):rep(30000))"
+    return [["SET", key("string"), VALUE], ["GET", key("string")], ["HGET", key("hash"), field],
+            ["HSETEX", key("hash"), "EX", 3_600, "FIELDS", 1, field, VALUE],
+            ["ZADD", key("ranking"), field, VALUE + str(field)], ["EVAL", script, 1, key("string")],
+            ["MULTI"], ["COPY", key("hash"), key("copy"), "REPLACE"],
+            ["SETRANGE", key("string"), 50_000, "v"], ["EXEC"],
+            ["MSET", key("string"), VALUE, key("string"), VALUE], ["DEL", key("ranking")]]
+
+
+def write_until(stopping, port, seed):
+    chance = random.Random(seed)
+    with Client(port) as client:
+        while not stopping.is_set():
+            commands = mixed_commands(chance)
+            client.send(b"".join(encode(*command) for command in commands))
+            for command in commands:
+                reply = client.next()
+                for text in map(str, reply if isinstance(reply, list) else [reply]):
+                    assert text != "closed" and not text.startswith("-"), (command[:2], text)
+
+
+def own_keys(port):
+    """Returns the keys of the replica beside this proxy."""
+    with Client(port) as client:
+        client.ok("READONLY")
+        return frozenset(client("KEYS", "*"))
+
+
+def replicas_agree_through_kills(cluster):
+    """Replicas with different numbers of workers evict the same keys, behind several threads."""
+    cluster.stop()
+    cluster.config.process |= {"proxy_threads": 2, "idle": "sleep", "speculate_writes": "on"}
+    cluster.config.nodes["proxy3"] |= {"wait_while_unready": True, "command_deadline_ms": 60_000}
+    cpus = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
+    cluster.file.write_text(cluster.config.text(table("[cores]", **{'"replica2.worker"': cpus})))
+    cluster.start_all()
+    port, stopping = cluster.redis_ports[2], threading.Event()
+    client = Client(port)
+    client.ok("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write_until, stopping, port, seed) for seed in range(4)]
+
+        def evict_more():
+            wanted = int(info(client, "evicted_keys")) + 1_000
+            eventually("keys are evicted", lambda: any(writer.done() for writer in writers)
+                       or int(info(client, "evicted_keys")) > wanted)
+        try:
+            for server, name in zip(SERVERS, ("allkeys-lru", "allkeys-lfu")):
+                client.ok("CONFIG", "SET", "maxmemory-policy", name)
+                evict_more()
+                cluster.kill(server)
+                evict_more()
+                cluster.start(server)
+                cluster.wait_until_healthy()
+            evict_more()
+        finally:
+            stopping.set()
+    for writer in writers:
+        writer.result()
+    eventually("the replicas agree", lambda: len(set(map(own_keys, cluster.redis_ports))) == 1)
+    assert 0 < int(info(client, "used_memory")) <= LIMIT
+    cluster.wait_until_healthy()  # It is not if state hashes have differed.
     cluster.stop()
 
 
@@ -137,4 +210,4 @@ if __name__ == "__main__":
         sys.exit(__doc__)
     sys.exit(perform(ThreeProxies(sys.argv[1]), policy_comes_from_the_file, uses_are_shown,
                      no_piece_revives_an_evicted_hash, evictions_are_announced,
-                     latest_change_holds, partitions_evict))
+                     latest_change_holds, replicas_agree_through_kills, partitions_evict))
