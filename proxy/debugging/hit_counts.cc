@@ -8,8 +8,9 @@ namespace annulus::proxy {
 namespace {
 
 /// Returns whether a reply in RESP has only nulls, zeros, empty aggregates, the type "none" or the
-/// TTL -2.
+/// TTL -2, or is the end of an empty scan.
 bool shows_nothing(std::string_view reply) {
+  if (reply == "*2\r\n$1\r\n0\r\n*0\r\n") return true;
   while (reply.size() >= 3) {
     const char type = reply[0];
     const bool is_aggregate = type == '*' || type == '%' || type == '~';

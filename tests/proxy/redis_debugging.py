@@ -159,6 +159,7 @@ def hits_and_misses(port):
                          "HGET no f", "HGETALL no", "HGETALL h", "HMGET no a b", "HMGET h a f",
                          "LRANGE no 0 1", "LLEN l", "LLEN no", "TYPE no", "TTL s", "GETEX s EX 99",
                          "GETDEL no", "SET s v", "INCR n", "RPUSH l b", "DEL no", "DBSIZE",
+                         "HSCAN no 0", "HSCAN h 0",
                          "MULTI, GET s, PING, MGET no no, SET s v, HGET h f, EXEC"):
             run(client, "CONFIG RESETSTAT," + commands)
             stats = info(client, "stats")
