@@ -118,7 +118,7 @@ struct SharedState {
   /// Whether another Sentinel takes this proxy for the master. Sentinel::poll() stores it, and
   /// HealthMonitor loads it. It publishes nothing.
   std::atomic<bool> is_named_by_peer{false};
-  /// Whether a client has ever sent a blocking pop. BlockedCommands stores it, and HealthMonitor
+  /// Whether a client has ever sent a blocking write. BlockedCommands stores it, and HealthMonitor
   /// loads it. It publishes nothing.
   std::atomic<bool> serves_job_queues{false};
   /// Each ReplyMemory adds what it uses in coarse steps, and reads the sum. It publishes nothing.

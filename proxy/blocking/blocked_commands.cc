@@ -6,6 +6,7 @@
 #include <cstring>
 
 #include "proxy/resp/reply.h"
+#include "proxy/tracking/tracking.h"
 #include "services/kv/kv_topics.h"
 #include "services/redis/body.h"
 #include "services/redis/call.h"
@@ -117,7 +118,8 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   join_lines(waiter);
   // All threads read the flags beside this one, so it is written only once.
   std::atomic<bool>& serves_job_queues = state_.shared.serves_job_queues;
-  if (waiter.removes_elements && !serves_job_queues.load(std::memory_order_relaxed)) {
+  if (waiter.flags != statemachine::kReadOnly &&
+      !serves_job_queues.load(std::memory_order_relaxed)) {
     serves_job_queues.store(true, std::memory_order_relaxed);
   }
   if (std::ranges::any_of(waiter.lines,
@@ -288,6 +290,7 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   }
   if (!waiter.muted)
     replies_.send(*waiter.connection, kv::as_text(completion.reply), completion.status);
+  if (client.tracker != nullptr) state_.tracking->on_unblocked(client);
   remove(waiter);
 }
 
@@ -379,6 +382,7 @@ void BlockedCommands::end_unserved(Waiter& waiter) {
     reply = "-" + std::string(kNotExecuted) + "\r\n";
   }
   if (waiter.ending != Ending::kHungUp && !waiter.muted) replies_.send(connection, reply);
+  if (connection.tracker != nullptr) state_.tracking->on_unblocked(connection);
   remove(waiter);
 }
 

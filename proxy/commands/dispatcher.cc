@@ -221,9 +221,10 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
     replies_.answer_error(connection, error);
     return true;
   }
-  // BlockedCommands can repeat a command before later ones run, but serves no client that has left.
-  const bool may_be_repeated =
-      redis::may_deliver_too_much(command, arguments) && !connection.hung_up && !connection.ended;
+  // BlockedCommands can repeat a command before later ones run, but serves no client that has left,
+  // and none while the proxy stops.
+  const bool may_be_repeated = redis::may_deliver_too_much(command, arguments) &&
+                               !connection.hung_up && !connection.ended && !state_.is_draining;
   const bool may_block = BlockedCommands::may_block(command, arguments);
   if (may_block && moves_to_block(connection)) return false;
   if (may_be_repeated || may_block) return start_blocking(connection, now);

@@ -195,7 +195,7 @@ TEST_F(HealthTest, StopLetsAWorkerRecordItsJobAndGivesItNoOther) {
   waiter.queue(encode({"BLPOP", "other", "0"}));
   waiter.send_some();
   call(recorder, {"RPUSH", "jobs", "a", "b"});
-  EXPECT_TRUE(call(popper, {"BLPOP", "jobs", "0"}).ends_with("a\r\n"));
+  EXPECT_TRUE(call(popper, {"BRPOPLPUSH", "jobs", "moved", "0"}).ends_with("b\r\n"));
   proxy_->begin_stop();
   ASSERT_FALSE(run_until(
       {&recorder, &waiter}, [&] { return recorder.closed; }, 300, kMillisecond));
@@ -203,7 +203,9 @@ TEST_F(HealthTest, StopLetsAWorkerRecordItsJobAndGivesItNoOther) {
   popper.queue(encode({"BLPOP", "jobs", "0"}));
   ASSERT_TRUE(run_until(
       {&popper}, [&] { return popper.closed; }, 10'000'000, 1));
-  EXPECT_EQ(call(recorder, {"HSET", "taken", "a", "1"}), ":1\r\n");
+  EXPECT_EQ(call(recorder, {"HSET", "taken", "b", "1"}), ":1\r\n");
+  EXPECT_TRUE(call(recorder, {"XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">"})
+                  .starts_with("-NOGROUP"));
   EXPECT_EQ(call(recorder, {"LLEN", "jobs"}), ":1\r\n");
   EXPECT_TRUE(run_until(
       {&recorder}, [&] { return recorder.closed; }, 10'000'000));

@@ -81,6 +81,7 @@ void Tracking::turn_off(Connection& connection) {
 void Tracking::forget(Connection& connection) {
   if (connection.is_sentinel) return;
   sender_.forget(connection);
+  blocked_.erase(&connection);
   writers_.erase(&connection);
   parked_.erase(&connection);
   caught_up_.erase(&connection);
@@ -133,9 +134,17 @@ void Tracking::on_executed(Connection& connection, const CommandInfo& command,
   if (connection.transaction.open()) return;
   if (!command.name.starts_with("client|")) tracker.is_exception = false;
   statemachine::kv::ReadKeys keys = std::exchange(tracker.queued_keys, {});
-  if (!is_sent) return;
-  commands_[connection.slots_last] = {std::move(keys), runs_script(command), feed_.rounds(),
-                                      feed_.reported_through()};
+  if (!is_sent && connection.waiter == 0) return;
+  Command& awaited = is_sent ? commands_[connection.slots_last] : blocked_[&connection];
+  awaited = {std::move(keys), runs_script(command), feed_.rounds(), feed_.reported_through()};
+}
+
+/// The reply counts as being as old as the command, because a timeout has no position of its own.
+void Tracking::on_unblocked(Connection& connection) {
+  const auto entry = blocked_.extract(&connection);
+  if (entry.empty()) return;
+  const Command& command = entry.mapped();
+  invalidator_.on_read(connection, command.keys, command.reported_through, command.rounds_before);
 }
 
 bool Tracking::take_if_tracked(const statemachine::Completion& completion, Nanos now) {

@@ -36,6 +36,8 @@ class Tracking {
   /// Call it after that command. If `is_sent`, it has the connection's last slot.
   void on_executed(Connection& connection, const CommandInfo& command, redis::Arguments arguments,
                    bool is_sent);
+  /// Call it when a blocking command of a tracking client has got its reply.
+  void on_unblocked(Connection& connection);
   /// Returns true if the answer is for a tracking client. The sink then gets it now or later.
   bool take(const statemachine::Completion& completion, Nanos now) {
     return !commands_.empty() && take_if_tracked(completion, now);
@@ -81,6 +83,7 @@ class Tracking {
   InvalidationSender sender_;
   Invalidator invalidator_{state_, feed_, sender_};
   std::unordered_map<std::uint64_t, Command> commands_;  // by slot
+  std::map<Connection*, Command> blocked_;               // A blocking command has no slot.
   std::set<Connection*> writers_;                        // Their next reply waits for a round.
   std::map<Connection*, std::uint64_t> parked_;          // with the round that each waits for
   std::set<Connection*> caught_up_;                      // Their next command has had its round.

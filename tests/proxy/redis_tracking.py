@@ -118,6 +118,24 @@ def every_change_invalidates(cluster):
         check_changes(cache, cluster.writer)
 
 
+def blocking_reads_are_tracked(cluster):
+    """XREAD BLOCK tracks its stream, whether it finds an entry at once, later or never."""
+    for entries_before, entries_later, timeout in ((1, 0, 0), (0, 1, 0), (0, 0, 10)):
+        key = f"stream:{entries_before}:{entries_later}"
+        with cluster.cache() as cache:
+            for _ in range(entries_before):
+                cluster.writer("XADD", key, "*", "f", "v")
+            cache.send(encode("XREAD", "BLOCK", timeout, "STREAMS", key, 0))
+            for _ in range(entries_later):
+                with Client(cluster.redis_ports[0]) as observer:
+                    eventually("it waits", lambda: "blocked_clients:1" in observer("INFO"))
+                cluster.writer("XADD", key, "*", "f", "v")
+            assert (cache.next() is None) == (timeout != 0)
+            cache.dropped.clear()  # Only a message behind the reply removes it from a cache.
+            cluster.writer("XADD", key, "*", "f", "v")
+            cache.expect(key)
+
+
 def modes_choose_the_keys(cluster):
     """OPTIN, OPTOUT, BCAST and scripts decide what is tracked, and RESET ends it."""
     with cluster.cache("OPTIN") as chosen, cluster.cache("OPTOUT") as others, \
@@ -256,7 +274,7 @@ def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     return perform(Cluster(sys.argv[1]), replies_are_those_of_redis, every_change_invalidates,
-                   modes_choose_the_keys, own_writes_invalidate_at_once,
+                   blocking_reads_are_tracked, modes_choose_the_keys, own_writes_invalidate_at_once,
                    no_invalidation_overtakes_a_reply, messages_are_redirected, table_is_bounded,
                    eviction_invalidates, cut_off_proxy_drops_everything, replica_fails_over,
                    partitions_and_workers_report)
