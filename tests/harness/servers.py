@@ -75,7 +75,7 @@ def valkey_program():
         if not is_recent_valkey(program) and shutil.which("micromamba"):
             shutil.rmtree(home / "9.1", ignore_errors=True)
             subprocess.run(["micromamba", "create", "-q", "-y", "-p", home / "9.1", "-c",
-                            "conda-forge", "valkey-server=9.1"], timeout=120)
+                            "conda-forge", "valkey-server=9.1.0"], timeout=120)
     if not is_recent_valkey(program):
         print("Valkey 9.1 is missing: install micromamba, or set ANNULUS_VALKEY to a valkey-server")
         sys.exit(SKIPPED)

@@ -83,6 +83,12 @@ class PatientClient(Client):
             return not (isinstance(reply, bytes) and reply.startswith(b"-LOADING")) and [reply]
         return eventually(f"{words[0]} is executed", attempt)[0]
 
+    def key_count(self):
+        """A proxy that is not ready answers INFO without that section."""
+        text = eventually("INFO counts the keys",
+                          lambda: b"# Keyspace" in (told := self("INFO", "keyspace")) and told)
+        return sum(int(part.split(b",")[0]) for part in text.split(b"keys=")[1:])
+
 
 @contextmanager
 def source(*options):
@@ -305,8 +311,15 @@ class HoldingRelay:
                         self.has_paused.set()
                         self.may_resume.wait()
                         return self.forward(near, far.socket, command + unread)
-                    far.send(command)
-                    near.sendall(far.reply())
+                    near.sendall(self.execute(far, command))
+
+    @staticmethod
+    def execute(far, command):
+        """The client is to see no refusal before the one that the test causes."""
+        def attempt():
+            far.send(command)
+            return not (reply := far.reply()).startswith(b"-LOADING") and reply
+        return eventually("the command is executed", attempt)
 
     @staticmethod
     def forward(near, far, held):

@@ -116,12 +116,12 @@ class Site(Nodes):
 
     def ask(self, *words):
         """A command that may be repeated."""
-        for _ in range(20):
+        def attempt():
             try:
-                return self.redis.execute_command(*words)
-            except redis.ResponseError as error:
+                return [self.redis.execute_command(*words)]
+            except (redis.ResponseError, redis.BusyLoadingError) as error:
                 assert UNSURE.search(str(error)), error
-        raise AssertionError(f"no answer to {words[0]}")
+        return eventually(f"{words[0]} is answered", attempt)[0]
 
     def groups(self):
         return json.loads(self.status("--json"))["partitions"]

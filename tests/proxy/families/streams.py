@@ -16,7 +16,7 @@ def masked_info(reply, name=None):
         return reply
     if name == b"pending":
         return kind, [entry[:-2] + entry[-1:] for _, entry in content]
-    
+
     names = [None] + [text if isinstance(text, bytes) and at % 2 == 0 else None
                       for at, (_, text) in enumerate(content)]
     return kind, [masked_info(element, before) for element, before in zip(content, names)]
