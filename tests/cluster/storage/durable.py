@@ -159,12 +159,18 @@ def damage_is_mended(cluster, annulus, directory, port, written):
     log = f"{directory}/acceptor1/acceptor.log"
     code, found = inspect(annulus, log)
     assert code == 0 and found["intact"], found
-    with open(log, "r+b") as file:
-        # A block's first record lies here. The rest of it may be padding, which holds no data.
-        file.seek((16 + found["blocks_used"] // 3) * 4096 + 100)
-        file.write(b"rotten")
-    code, found = inspect(annulus, log)
-    assert code == 1 and not found["intact"] and found["missing"], found
+    first = 16 + found["blocks_used"] // 3
+    # Around an election, a block may hold only a promise, or votes that a later block repeats.
+    for block in range(first, first + 100, 10):
+        with open(log, "r+b") as file:
+            # A block's first record lies here. The rest of it may be padding, which holds no data.
+            file.seek(block * 4096 + 100)
+            file.write(b"rotten")
+        code, found = inspect(annulus, log)
+        assert code == 1 and not found["intact"], found
+        if found["missing"]:
+            break
+    assert found["missing"], found
     for name in WITH_PROXY:
         cluster.start(name)
     wait_served(port)
