@@ -21,6 +21,7 @@ RELEASES = {
     "06c1935": ["samples.py"],
     "bf9661c": ["samples.py", "samples_types.py"],
     "c91cf31": ["samples.py", "samples_types.py", "samples_users.py"],
+    "1d09a289": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
 }
 FIRST_RELEASE, *_, LAST_RELEASE = RELEASES
 KEPT = ROOT / "build-releases"

@@ -29,6 +29,7 @@ from releases import FIRST_RELEASE, RELEASES
 
 # The scripts do not check this setting, because only some samples of a release have it.
 WITH_EXPIRY_EVENTS = {"dev-disk-c91cf31-p1.tar.xz", "backup-c91cf31.tar.xz"}
+WITH_HASH_TAGS = {"backup-1d09a289.tar.xz"}  # `annulus dev` reads the setting from its directory.
 
 
 def expect_contents(sample, commit, clients, is_restart):
@@ -64,7 +65,8 @@ def backup_opens(sample, commit, annulus, directory):
     run("tar", "-xf", sample, "-C", backup)
     cluster = Nodes(annulus, directory)
     new_id = re.search(r"id = (0x\w+)", cluster.run("backup", "verify", backup))[1]
-    config = Config(directory, WITH_PROXY, id=Literal(new_id), durability="disk", log_mb=16)
+    config = Config(directory, WITH_PROXY, id=Literal(new_id), durability="disk", log_mb=16,
+                    hash_tags=sample.name in WITH_HASH_TAGS or None)
     cluster.file.write_text(config.text())
     for name in (*ACCEPTORS, *REPLICAS):
         cluster.run("restore", "--config", cluster.file, "--name", name, "--from", backup)
