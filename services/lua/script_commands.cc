@@ -37,7 +37,7 @@ void run_script(Call& call, const lua::Script& script, lua::Invocation& invocati
 /// Reads are not ordered on every replica, so they can neither store a script nor count as its use.
 bool may_evict_scripts(Call& call) {
   return call.command().has(kWrites) &&
-         call.executor().feature_level() >= lua::ScriptStore::kEvictionLevel;
+         call.executor().feature_level() >= lua::ScriptStore::kEvictsTextsLevel;
 }
 
 /// Returns the copy of a stored script, and counts its use. Returns null if there is no such
