@@ -13,7 +13,7 @@
 // Level 1 is what release 0.2 does. Level 2 adds the Redis commands that replicas execute
 // (services/redis/), with their data types, and longer values and replies. Level 3
 // changes what scripts pay for, and several limits. Level 4 lets reads use the coordinator's index.
-// docs/operating/upgrading.md lists the changes.
+// Level 5 gives each founding an identity. docs/operating/upgrading.md lists the changes.
 #pragma once
 
 #include <algorithm>
@@ -28,7 +28,7 @@
 namespace annulus::consensus {
 
 constexpr std::uint16_t kOldestLevel = 1;
-constexpr std::uint16_t kNewestLevel = 4;
+constexpr std::uint16_t kNewestLevel = 5;
 /// The newest level that this program offers, which in a release is kNewestLevel.
 std::uint16_t offered_level();
 
