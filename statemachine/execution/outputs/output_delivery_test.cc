@@ -136,6 +136,42 @@ TEST_F(OutputsTest, TheEventsOfAScriptMakeNoWorkerWait) {
   EXPECT_EQ(first_.count(WorkerCounter::kEscaped), 0U);
 }
 
+TEST_F(OutputsTest, AScriptThatEscapesToTheHubFollowsEarlierOutputs) {
+  // Without events, its message is no output, and goes straight to the hub.
+  const Bytes publish = redis_body({"eval", "redis.call('publish', 'p', 'hello')", "1", b_});
+  decide({write(publish)});
+  EXPECT_EQ(messages(), "p=hello");
+  first_.stalled = {7};
+  decide({set(a_)});
+  decide({write(publish)});
+  // The first worker stops last, in the turn in which the earlier batch is retired.
+  first_.stalled = {0};
+  first_.poll();
+  first_.stalled.clear();
+  EXPECT_EQ(messages(), "a=set p=hello");
+  EXPECT_EQ(first_.count(WorkerCounter::kEscaped), 1U);
+}
+
+// A cut without the image of a whole service does not wait until the workers are idle.
+TEST_F(OutputsTest, ACutContainsTheOutputsOfAllBatchesBeforeIt) {
+  first_.stalled = {7};
+  decide({set(a_)});
+  const auto hub_at_cut = [this](Replica& replica) {
+    CHECK(replica.deliveries.push({DeliveryKind::kCut, Instance{instance_}}));
+    replica.poll();
+    replica.stalled.clear();
+    replica.poll();
+    StorageLink& link = replica.storage();
+    CHECK(link.sealed_cuts.front() != nullptr);
+    return (*link.sealed_cuts.front())
+        ->pieces[link.units.unit_of(class_id(kKv, 0))]
+        .summary.value();
+  };
+  const ClassSummary sealed = hub_at_cut(first_);
+  EXPECT_EQ(sealed, first_.kv().class_storage()->summarize(0, nullptr));
+  EXPECT_EQ(sealed, hub_at_cut(second_));
+}
+
 TEST_F(OutputsTest, AReadThatPassesAProposalSeesTheDecidedOutputs) {
   first_.stalled = {7};
   decide({set(a_)});

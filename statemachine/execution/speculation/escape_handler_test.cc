@@ -146,5 +146,37 @@ TEST_F(ProposedScriptTest, ASingleWorkerRunsAScriptBeforeItsDecision) {
   EXPECT_EQ(first_.count(WorkerCounter::kAnsweredEarly), 1U);
 }
 
+/// The last worker is stalled, and the proposed batch conflicts with no read.
+class ReadBesideGuessTest : public GuessedScriptTest {
+ protected:
+  ReadBesideGuessTest()
+      : GuessedScriptTest(
+            {.workers = 3, .speculate = Speculate::kEverything, .is_upgraded = true}) {}
+
+  /// `write` is decided, and the read then arrives behind a proposed batch.
+  Answer read_after(const TestCommand& write, Bytes body) {
+    first_.stalled = {2};
+    decide({write});
+    first_.push(batch({read(middle_)}, 900), value_id(900), instance_ + 1, DeliveryKind::kProposed);
+    first_.poll();
+    deliver(first_, DeliveryKind::kRead, {{0, 0, std::move(body), kKv, kReadOnly}}, 901);
+    resume_all();
+    return first_.answer(901);
+  }
+};
+
+TEST_F(ReadBesideGuessTest, AReadDoesNotPassAScriptThatMayStillEscape) {
+  EXPECT_EQ(read_after(script(high_, low_), read(low_).body).bytes, "1");
+  EXPECT_EQ(first_.count(WorkerCounter::kEscaped), 1U);
+}
+
+TEST_F(ReadBesideGuessTest, AGuessedReadDoesNotPassTheWritesOfOtherWorkers) {
+  const Bytes get = redis_body({"eval_ro", "return redis.call('get', ARGV[1])", "1", low_, high_});
+  // The first call of a script is never tried on a guess.
+  decide({{0, 0, get, kKv, kReadOnly}});
+  EXPECT_EQ(read_after(put(++writes_, high_, "new"), get).bytes, "$3\r\nnew\r\n");
+  EXPECT_EQ(first_.count(WorkerCounter::kEscaped), 1U);
+}
+
 }  // namespace
 }  // namespace annulus::statemachine

@@ -156,6 +156,30 @@ TEST_P(SpeculationTest, AReadOfOtherKeysPassesWritesThatAreSpeculatedOrWaiting) 
   expect_same_state();
 }
 
+TEST_P(SpeculationTest, AReadDoesNotPassAWriteOfSeveralClasses) {
+  // One worker owns both classes, so it executes the write before the decision.
+  const std::string one = key_in_class(200);
+  const std::string other = key_in_class(201);
+  decide({put(2, other, "old")});
+  propose({{session_, 3, kv_items(kv::KvOp::kPutMany, {one, "new", other, "new"})}}, kNeverDecided);
+  ASSERT_EQ(stored(other), "new");
+  deliver(first_, DeliveryKind::kRead, {{0, 0, read(other).body, kKv, kReadOnly}}, 800);
+  EXPECT_EQ(first_.answer(800).bytes, "old");
+}
+
+TEST_P(SpeculationTest, AReadOfSeveralWorkersIsAnsweredWhileAWriteIsSpeculated) {
+  const std::string low = key_in_class(1);
+  const std::string high = key_in_class(255);
+  decide({put(2, low, "low"), put(3, high, "high")});
+  const TestCommand both{0, 0, kv_items(kv::KvOp::kReadMany, {low, high}), kKv, kReadOnly};
+  const Answer decided = answer_to(both);
+  ASSERT_EQ(decided.status, CommandStatus::kOk);
+  propose({put(4, "k", "new")}, kNeverDecided);
+  ASSERT_EQ(stored("k"), "new");
+  deliver(first_, DeliveryKind::kRead, {both}, 800);
+  EXPECT_EQ(first_.answer(800), decided);
+}
+
 TEST_P(SpeculationTest, APositionedReadIsAnsweredOnlyAtTheFirstExecutionOfItsWrite) {
   constexpr std::uint64_t kValue = 700;
   TestCommand before = read("k");
