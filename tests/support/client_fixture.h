@@ -91,6 +91,7 @@ struct Ended {
   CommandStatus status;
   std::string reply;
   consensus::Instance stale_as_of{};
+  consensus::Instance as_of{};
 };
 
 /// `client_server` is the test's parameter.
@@ -164,8 +165,10 @@ class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
   void on_completions(std::span<const Completion> completions, Nanos) override {
     for (const Completion& c : completions) {
       EXPECT_FALSE(ended_.contains(c.tag)) << "completed twice";
-      ended_[c.tag] = {
-          c.status, {reinterpret_cast<const char*>(c.reply.data()), c.reply.size()}, c.stale_as_of};
+      ended_[c.tag] = {c.status,
+                       {reinterpret_cast<const char*>(c.reply.data()), c.reply.size()},
+                       c.stale_as_of,
+                       c.as_of};
       order_.push_back(c.tag);
     }
   }
