@@ -4,6 +4,7 @@
 #include <cstring>
 #include <utility>
 
+#include "statemachine/batch/router.h"
 #include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
@@ -53,6 +54,8 @@ const PositionedBatches::Replica* PositionedBatches::choose_replica() {
 }
 
 void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& bytes) {
+  CHECK(chosen_ != nullptr);
+  CHECK(copies_.empty() || copies_.back().batch.sequence < (batch.sequence | kPositionedBit));
   const auto order = [](const PositionedRead& read) { return 2 * read.write + read.is_after; };
   if (!std::ranges::is_sorted(batch.positioned, {}, order)) {
     std::ranges::stable_sort(batch.positioned, {}, order);
@@ -93,6 +96,7 @@ inline void PositionedBatches::append(PendingBatch& copy, const CommandHeader& h
   std::byte* const place = &memory_[used_];
   copy.commands.emplace_back(command).offset = used_;
   used_ += command_bytes(header.bytes);
+  DCHECK(used_ <= memory_.size());
   std::memset(&memory_[used_ - 8], 0, 8);
   std::memcpy(place, &header, sizeof header);
   std::ranges::copy(body, place + sizeof header);
@@ -102,6 +106,7 @@ void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& pl
                                     const CommandHeader& write) {
   if (!queues_.awaits(place.read)) return;
   const ReadQueues::Read& read = queues_.at(place.read.slot);
+  DCHECK(read.state == ReadQueues::State::kPositioned && !is_read(write));
   const bool follows_nothing = !place.is_after && write.acked_distance == 0;
   const CommandHeader header{.session = write.session,
                              .sequence = write.sequence + (place.is_after ? 1 : 0),
@@ -145,6 +150,7 @@ void PositionedBatches::check_late(Copy& copy, Nanos now, std::vector<ReadTicket
   const bool is_closed = copy.replica->reads->state() == LocalState::kClosed;
   for (PendingCommand& command : copy.batch.commands) {
     if (command.done) continue;
+    CHECK(command.read && copy.batch.unanswered != 0);
     if (!queues_.awaits(command.read)) {
       command.done = true;
       --copy.batch.unanswered;

@@ -63,6 +63,7 @@ bool ReadDispatcher::make_room(std::uint32_t index, std::uint32_t bytes, Nanos n
 
 void ReadDispatcher::on_write(const PendingCommand& write, bool is_long) {
   ReadQueues::Stream& stream = queues_.stream(write.stream);
+  DCHECK(stream.asked == 0 && (!is_long || stream.first == ReadQueues::kNoRead));
   ++stream.writes;
   ++stream.writes_submitted;
   stream.session = write.session;
@@ -76,12 +77,14 @@ void ReadDispatcher::on_write(const PendingCommand& write, bool is_long) {
 
 inline void ReadDispatcher::position_unsent(ReadQueues::Stream& stream, bool is_after) {
   PendingBatch& batch = *sender_.builder().batch();
+  DCHECK(batch.sequence == stream.write_batch && stream.write_index < batch.count());
   while (stream.unsent != ReadQueues::kNoRead) {
     const ReadQueues::Read& read = queues_.at(stream.unsent);
     batch.positioned.push_back({read.command.read, stream.write_index, is_after});
     batch.positioned_bytes += command_bytes(read.bytes);
     queues_.on_sent(stream, ReadQueues::State::kPositioned);
   }
+  DCHECK(batch.positioned_bytes <= PositionedBatches::kReadBytesMax);
 }
 
 Nanos ReadDispatcher::poll(Nanos now) {
@@ -99,6 +102,7 @@ Nanos ReadDispatcher::poll(Nanos now) {
   const std::uint64_t time = context_.merger == nullptr ? context_.sink.reader_time() : 0;
   std::erase_if(queues_.due(), [&](std::uint32_t index) {
     ReadQueues::Stream& stream = queues_.stream(index);
+    DCHECK(stream.is_due);
     const Nanos again = send_unsent(stream, time, now);
     due = std::min(due, again);
     stream.is_due = again != kNever;
@@ -144,6 +148,7 @@ inline BatchBuilder* ReadDispatcher::admit(const ReadQueues::Read& read, Nanos n
     is_ordering_ = sender_.begin_retry(now);
     if (!is_ordering_) return nullptr;
   }
+  DCHECK(sender_.builder().batch()->positioned.empty());
   reads.on_ordered_submitted(stream);
   return &sender_.builder();
 }

@@ -51,6 +51,40 @@ bool ReadQueues::may_repeat(const Read& read) const {
          DEFECT(kLostReadRepeated);
 }
 
+/// It visits every read, so only expire() calls it, which does that anyway.
+void ReadQueues::check_invariants() const {
+  std::uint64_t bytes = 0;
+  for (const Read& read : reads_) {
+    if (read.state == State::kFree) continue;
+    const Stream& stream = streams_[read.command.stream];
+    CHECK(stream.first != kNoRead);
+    if (stream.first == read.command.read.slot) bytes += check_stream(stream);
+  }
+  CHECK(bytes == memory_bytes_);
+}
+
+/// Returns the memory that the stream's reads take. It must have some.
+std::uint64_t ReadQueues::check_stream(const Stream& stream) const {
+  CHECK(!reads_[stream.first].has_answer);
+  std::uint64_t bytes = 0;
+  std::uint32_t asked = 0;
+  bool is_unsent = false;
+  for (std::uint32_t slot = stream.first; slot != kNoRead; slot = reads_[slot].next) {
+    const Read& read = reads_[slot];
+    is_unsent |= slot == stream.unsent;
+    CHECK(read.state != State::kFree && (read.state == State::kUnsent) == is_unsent);
+    CHECK((read.next == kNoRead) == (slot == stream.last));
+    // Only a position protects a read from the later writes of its stream.
+    CHECK(read.state == State::kPositioned || may_repeat(read));
+    asked += read.state == State::kAsked ? 1 : 0;
+    bytes += sizeof(Read) + read.bytes + (read.has_answer ? read.reply_memory.size() : 0);
+  }
+  CHECK(asked == stream.asked && (asked == 0 || stream.writes == 0));
+  CHECK(is_unsent == (stream.unsent != kNoRead));
+  CHECK(!is_unsent || stream.writes != 0 || stream.is_due);
+  return bytes;
+}
+
 inline void ReadQueues::mark_due(std::uint32_t index) {
   Stream& stream = streams_[index];
   if (stream.is_due || stream.writes != 0 || stream.unsent == kNoRead) return;
@@ -67,6 +101,7 @@ void ReadQueues::on_answer(ReadTicket ticket, const Answer& answer, Nanos now,
                            std::vector<Completion>& completions) {
   if (!awaits(ticket)) return;
   Read& read = reads_[ticket.slot];
+  DCHECK(read.state != State::kFree);
   Stream& stream = streams_[read.command.stream];
   if (stream.first != ticket.slot) {
     read.reply_memory.assign(answer.reply.begin(), answer.reply.end());
@@ -133,6 +168,7 @@ void ReadQueues::rewind(Stream& stream, bool renews_deadlines, Nanos now) {
   stream.unsent = stream.first;
   stream.position = 0;
   mark_due(reads_[stream.first].command.stream);
+  CHECK(check_stream(stream) <= memory_bytes_);
 }
 
 inline void ReadQueues::end_attempt(Stream& stream, Read& read, State next) {
@@ -153,6 +189,7 @@ void ReadQueues::extend_deadlines(std::uint32_t stream, Nanos deadline) {
 }
 
 void ReadQueues::expire(Nanos extension, Nanos now, std::vector<Completion>& completions) {
+  check_invariants();
   next_deadline_ = kNever;
   for (Read& read : reads_) {
     if (read.state == State::kFree || read.state == State::kAsked || read.has_answer) continue;

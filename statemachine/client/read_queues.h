@@ -85,6 +85,8 @@ class ReadQueues {
   /// The stream's first unsent read has been sent in this way.
   void on_sent(Stream& stream, State state) {
     Read& read = reads_[stream.unsent];
+    DCHECK(read.state == State::kUnsent);
+    DCHECK(state == (stream.writes == 0 ? State::kAsked : State::kPositioned));
     read.state = state;
     stream.unsent = read.next;
     stream.asked += state == State::kAsked ? 1 : 0;
@@ -108,6 +110,8 @@ class ReadQueues {
  private:
   static constexpr std::uint64_t kMemoryBytesMax = 64U << 20U;
 
+  void check_invariants() const;
+  std::uint64_t check_stream(const Stream& stream) const;
   void mark_due(std::uint32_t stream);
   void settle_first(Stream& stream, Answer answer, Nanos now, std::vector<Completion>& completions);
   void rewind(Stream& stream, bool renews_deadlines, Nanos now);

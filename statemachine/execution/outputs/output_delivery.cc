@@ -21,6 +21,14 @@ bool depends_on_class(const Descriptor& descriptor, ClassId id) {
          std::ranges::find(descriptor.entries, id, &IndexEntry::id) != descriptor.entries.end();
 }
 
+/// The workers drop the outputs of the commands that they roll back.
+[[maybe_unused]] bool has_only_decided_outputs(const Descriptor& descriptor) {
+  const Descriptor::State state = descriptor.state.load(std::memory_order_relaxed);
+  if (state != Descriptor::State::kCancelled) return state == Descriptor::State::kDecided;
+  return std::ranges::all_of(descriptor.outputs,
+                             [](const OutputBuffer& buffer) { return buffer.weight == 0; });
+}
+
 }  // namespace
 
 bool awaits_outputs(const ExecutionContext& context, const Descriptor& descriptor) {
@@ -32,6 +40,8 @@ bool awaits_outputs(const ExecutionContext& context, const Descriptor& descripto
 
 void OutputDelivery::deliver_all(const Descriptor& descriptor) {
   using Mode = ServiceCaller::Mode;
+  CHECK(descriptor.position == context_.ring.retired());
+  DCHECK(has_only_decided_outputs(descriptor));
   for (const std::uint8_t service : context_.services_with_outputs) {
     DCHECK(context_.ownership.owner_of(context_.receiving_class(service)) == 0);
     deliver(descriptor, service, descriptor.exclusive ? Mode::kExclusive : Mode::kShared);
@@ -40,6 +50,7 @@ void OutputDelivery::deliver_all(const Descriptor& descriptor) {
 
 void OutputDelivery::deliver(const Descriptor& descriptor, std::uint8_t service,
                              ServiceCaller::Mode mode) {
+  CHECK(descriptor.outputs.size() == context_.options.workers);
   std::uint64_t weight = 0;
   for (const OutputBuffer& buffer : descriptor.outputs) weight += buffer.weight;
   const OutputReceiver& receiver = *context_.services[service]->owned()->output_receiver();
@@ -58,15 +69,22 @@ void OutputDelivery::deliver(const Descriptor& descriptor, std::uint8_t service,
 void OutputDelivery::merge(const Descriptor& descriptor, std::uint8_t service) {
   sources_.clear();
   for (const OutputBuffer& buffer : descriptor.outputs) {
+    CHECK(buffer.weight == buffer.bytes.size() + buffer.items.size() * OutputBuffer::kItemWeight);
     for (const OutputBuffer::Item& item : buffer.items) {
+      DCHECK(item.offset + item.size <= buffer.bytes.size());
       if (item.service == service) sources_.push_back({&item, buffer.bytes.data() + item.offset});
     }
   }
-  // Outputs with the same order come from one buffer.
   const auto key = [](const Source& each) { return std::tie(each.item->order, each.item->offset); };
   if (!std::ranges::is_sorted(sources_, {}, key) && !DEFECT(kOutputsMisordered)) {
     std::ranges::sort(sources_, {}, key);
   }
+  // Outputs with the same order come from one buffer, or replicas could merge them differently.
+  const auto is_ambiguous = [](const Source& one, const Source& next) {
+    return one.item->order == next.item->order &&
+           one.bytes - one.item->offset != next.bytes - next.item->offset;
+  };
+  DCHECK(std::ranges::adjacent_find(sources_, is_ambiguous) == sources_.end());
   merged_.clear();
   for (const Source& source : sources_) {
     merged_.insert(merged_.end(), source.bytes, source.bytes + source.item->size);

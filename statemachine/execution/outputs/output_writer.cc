@@ -15,6 +15,7 @@ bool lies_in(const std::byte* byte, std::span<const std::byte> bytes) {
 }  // namespace
 
 void OutputWriter::select(const Descriptor& descriptor) {
+  DCHECK(!descriptor.growth.has_outputs || worker_ < descriptor.outputs.size());
   descriptor_ = &descriptor;
   buffer_ = descriptor.growth.has_outputs ? &descriptor.outputs[worker_] : nullptr;
 }
@@ -34,6 +35,7 @@ std::array<std::uint32_t, 3> OutputWriter::order_of(std::uint32_t rank) const {
 }
 
 void OutputWriter::add(std::uint32_t rank, std::initializer_list<std::string_view> fields) {
+  DCHECK(buffer_ != nullptr && buffer_ == &descriptor_->outputs[worker_]);
   std::size_t size = 0;
   for (const std::string_view field : fields) size += field.size();
   buffer_->weight += size + OutputBuffer::kItemWeight;

@@ -10,9 +10,13 @@ bool EscapeHandler::poll() {
   const CommandPlace place = board.escape();
   if (place == kNowhere || !board.have_all_stopped(place) || !executor_.is_ready()) return false;
   Descriptor& descriptor = context_.ring.at(place.position());
+  CHECK(descriptor.state.load(std::memory_order_relaxed) == Descriptor::State::kDecided);
+  CHECK(!context_.bypass.is_busy());
+  // The command may touch a receiving class, which must have the outputs of all earlier batches.
   if (context_.ring.retired() < descriptor.outputs_end) return false;
   const auto command = std::ranges::find(descriptor.shared, place.index(), &SharedCommand::index);
   CHECK(command != descriptor.shared.end());
+  CHECK(command->guess == Guess::kTry || command->guess == Guess::kEscape);
 
   bool keeps_guessing = true;
   if (std::exchange(command->guess, Guess::kExecuted) == Guess::kTry) {

@@ -19,7 +19,8 @@ const CommandHeader* header_of(const Task& task) {
 
 bool ReadBypass::publish(DescriptorRing& ring, std::uint32_t proposed,
                          std::uint32_t ownership_version) {
-  CHECK(!is_busy_);
+  CHECK(!is_busy_ && proposed != 0 && proposed <= ring.end() - ring.retired());
+  CHECK(ring.next().runs.empty() && ring.next().guesses.all() == 0);
   // Workers meet, and collect parts, only in the order of the ring.
   const auto has_one_owner = [](const SharedCommand& command) {
     return command.owners == std::uint64_t{1} << command.collector;
@@ -42,6 +43,7 @@ bool ReadBypass::publish(DescriptorRing& ring, std::uint32_t proposed,
 }
 
 bool ReadBypass::retire() {
+  DCHECK(served_.load(std::memory_order_relaxed) <= workers_);
   if (is_busy_ && served_.load(std::memory_order_acquire) == workers_) {
     is_busy_ = false;
     descriptor_.clear();
@@ -55,6 +57,7 @@ bool ReadBypass::is_untouched(DescriptorRing& ring, std::uint32_t proposed) {
   std::bitset<1'024> classes;
   writes_.clear();
   for (std::uint64_t at = ring.end() - proposed; at != ring.end(); ++at) {
+    DCHECK(ring.at(at).state.load(std::memory_order_relaxed) == Descriptor::State::kProposed);
     DescriptorReader reader(ring.at(at));
     for (Task task; reader.next(kEverything, task);) {
       if (header_of(task) == nullptr || is_read(*header_of(task))) continue;
