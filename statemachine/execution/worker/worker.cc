@@ -17,6 +17,26 @@ constexpr std::uint32_t kTasksPerTurn = 256;
 
 const ClassFilter kEveryClass = ClassFilter::everything();
 
+[[maybe_unused]] bool may_follow(Worker::State state, Worker::State next) {
+  using enum Worker::State;
+  // An escape or a cancellation may end any state.
+  if (next == kClosed || next == state) return true;
+  switch (state) {
+    case kClosed:
+      return next == kStopped || next == kReading;
+    case kStopped:
+    case kFailed:
+      return next == kReading;
+    case kReading:
+      return next == kHolding || next == kMeeting || next == kFailed;
+    case kHolding:
+      return next == kReading || next == kMeeting || next == kFailed;
+    case kMeeting:
+      return next == kReading || next == kFailed;
+  }
+  return false;
+}
+
 }  // namespace
 
 Worker::Worker(ExecutionContext& context, Executor& executor, std::uint32_t number,
@@ -27,6 +47,29 @@ Worker::Worker(ExecutionContext& context, Executor& executor, std::uint32_t numb
       bit_(std::uint64_t{1} << number),
       collector_(executor, number, unmerged),
       speculation_(context, executor, collector_, number) {}
+
+inline void Worker::enter(State next) {
+  DCHECK(may_follow(state_, next));
+  state_ = next;
+}
+
+/// A turn may have only one command, so release builds check nothing here.
+inline void Worker::check_invariants() const {
+  DCHECK(state_ != State::kReading);
+  DCHECK(is_open() == (filter_ != nullptr));
+  DCHECK(!is_open() || (position_ < opened_end_ && next_index_ == task_.index_in_batch()));
+  DCHECK(state_ != State::kStopped || (speculation_.empty() && collector_.empty()));
+  // A worker can roll back only what it has done alone.
+  DCHECK(state_ != State::kMeeting ||
+         (speculation_.empty() && task_.shared != nullptr && !task_.shared->divided &&
+          (task_.shared->owners & bit_) != 0 && task_.shared->owners != bit_));
+  // The sequencer must not retire a descriptor that the worker still refers to.
+  DCHECK(finished() <= position_ && position_ <= context_.ring.published());
+  DCHECK(speculation_.empty() || (finished() <= speculation_.oldest_position() &&
+                                  speculation_.newest_position() <= position_));
+  DCHECK(collector_.empty() || finished() <= collector_.oldest_position());
+  DCHECK(context_.bypass.published() - bypassed_ <= 1);
+}
 
 dataplane::PollResult Worker::poll(Nanos now) {
   // These are read first, so that the state of all earlier descriptors is at least as new.
@@ -51,6 +94,7 @@ dataplane::PollResult Worker::poll(Nanos now) {
     if (!speculation_.empty()) finished = std::min(finished, speculation_.oldest_position());
     finished_.store(finished, std::memory_order_release);
   }
+  check_invariants();
   const bool awaits_guess = !speculation_.empty() && state_at(speculation_.oldest_position()) !=
                                                          Descriptor::State::kProposed;
   const bool is_idle = sent && last == Step::kIdle && collector_.empty() && !awaits_guess;
@@ -76,9 +120,10 @@ Worker::Step Worker::step(std::uint64_t published, std::uint64_t bypassed) {
   if (number_ == 0 && awaits_outputs(context_, descriptor)) {
     return is_decided ? Step::kWaiting : Step::kIdle;
   }
-  is_tentative_ = !is_decided || !speculation_.is_settled();
-  if (descriptor.seals == nullptr) return execute(descriptor, is_decided);
-  return is_tentative_ ? Step::kWaiting : seal(descriptor);
+  Certainty certainty = Certainty::kProposed;
+  if (is_decided) certainty = speculation_.is_settled() ? Certainty::kFinal : Certainty::kTentative;
+  if (descriptor.seals == nullptr) return execute(descriptor, certainty);
+  return certainty == Certainty::kFinal ? seal(descriptor) : Step::kWaiting;
 }
 
 /// Rolls back or commits one tentative batch if it can. The sequencer cancels all undecided batches
@@ -97,15 +142,17 @@ void Worker::roll_back(CommandPlace first) {
 
 /// The worker is at the escaped command or beyond it. It reads that batch anew when it resumes.
 Worker::Step Worker::stop_at(CommandPlace escape) {
-  if (place() != escape || filter_ != nullptr) {
+  if (place() != escape || is_open()) {
     roll_back(escape);
     close();
     position_ = escape.position();
     next_index_ = escape.index();
     return Step::kProgress;
   }
-  if (speculation_.is_settled() && collector_.empty())
+  if (speculation_.is_settled() && collector_.empty()) {
+    enter(State::kStopped);
     context_.guesses.set_stopped(number_, escape);
+  }
   return Step::kWaiting;
 }
 
@@ -137,11 +184,12 @@ Worker::Step Worker::serve_bypass() {
 
 void Worker::open(Descriptor& descriptor) {
   executor_.select(descriptor);
-  if (filter_ != nullptr) return;
+  if (is_open()) return;
+  enter(State::kReading);
   filter_ = &filter_for(descriptor);
   reader_ = DescriptorReader(descriptor);
-  while (next_index_ != 0 && !holds_task_ && reader_.next(*filter_, task_)) {
-    holds_task_ = task_.index_in_batch() >= next_index_;
+  while (next_index_ != 0 && state_ == State::kReading && reader_.next(*filter_, task_)) {
+    if (task_.index_in_batch() >= next_index_) enter(State::kHolding);
   }
   if (position_ < opened_end_) return;
   opened_end_ = position_ + 1;
@@ -153,12 +201,8 @@ Worker::Step Worker::close() {
   ++position_;
   filter_ = nullptr;
   next_index_ = 0;
-  holds_task_ = has_arrived_ = has_failed_ = false;
+  enter(State::kClosed);
   return Step::kProgress;
-}
-
-inline bool Worker::has_task() {
-  return std::exchange(holds_task_, false) || reader_.next(*filter_, task_);
 }
 
 bool Worker::is_alone_in(const Descriptor& descriptor, const SharedCommand& command) const {
@@ -208,24 +252,30 @@ inline bool Worker::execute_task(Descriptor& descriptor, bool has_images) {
   return true;
 }
 
-Worker::Step Worker::execute(Descriptor& descriptor, bool is_decided) {
+/// Returns false if task_ has to wait.
+inline bool Worker::try_task(Descriptor& descriptor, bool has_images, Certainty& certainty) {
+  if (has_images && certainty != Certainty::kProposed && copies_.is_spent()) return false;
+  if (task_.shared != nullptr && task_.shared->guess != Guess::kNone) {
+    return pass_guess(descriptor, *task_.shared, certainty);
+  }
+  return certainty == Certainty::kFinal ? execute_task(descriptor, has_images)
+                                        : speculate(descriptor);
+}
+
+Worker::Step Worker::execute(Descriptor& descriptor, Certainty certainty) {
   open(descriptor);
   const bool has_images = context_.storage.images_begun.load(std::memory_order_relaxed) != 0;
-  for (; has_task(); ++tasks_in_turn_) {
+  for (; state_ != State::kReading || reader_.next(*filter_, task_); ++tasks_in_turn_) {
     next_index_ = task_.index_in_batch();
-    if (has_images && is_decided && copies_.is_spent()) {
-      holds_task_ = true;
-    } else if (task_.shared != nullptr && task_.shared->guess != Guess::kNone) {
-      holds_task_ = !pass_guess(descriptor, *task_.shared, is_decided);
-    } else {
-      holds_task_ = !(is_tentative_ ? speculate(descriptor) : execute_task(descriptor, has_images));
+    if (!try_task(descriptor, has_images, certainty)) {
+      if (state_ == State::kReading) enter(State::kHolding);
+      executor_.flush();
+      return certainty == Certainty::kProposed ? Step::kIdle : Step::kWaiting;
     }
-    if (holds_task_) break;
-    has_failed_ = false;
+    enter(State::kReading);
   }
   executor_.flush();
-  if (holds_task_) return is_decided ? Step::kWaiting : Step::kIdle;
-  if (is_tentative_) speculation_.hold(position_);
+  if (certainty != Certainty::kFinal) speculation_.hold(position_);
   return close();
 }
 
@@ -238,31 +288,36 @@ bool Worker::speculate(Descriptor& descriptor) {
 }
 
 bool Worker::attempt(const Descriptor& descriptor) {
-  if (has_failed_ || speculation_.is_full() || context_.guesses.escape() <= place()) return false;
-  has_failed_ = !speculation_.execute(descriptor, task_);
-  return !has_failed_;
+  if (state_ == State::kFailed || speculation_.is_full() || context_.guesses.escape() <= place()) {
+    return false;
+  }
+  if (speculation_.execute(descriptor, task_)) return true;
+  enter(State::kFailed);
+  return false;
 }
 
 /// Does this worker's share of a guessed command. Returns false if it has to wait there.
-bool Worker::pass_guess(Descriptor& descriptor, SharedCommand& command, bool is_decided) {
+bool Worker::pass_guess(Descriptor& descriptor, SharedCommand& command, Certainty& certainty) {
   if (command.guess == Guess::kExecuted) return true;
   executor_.flush();
   bool has_passed = true;
   if (command.guess == Guess::kEscape) {
-    has_failed_ = true;
+    enter(State::kFailed);
     has_passed = false;
   } else if ((command.owners & bit_) == 0) {
     speculation_.depend_on(place());
-    is_tentative_ = true;
-  } else if (!has_arrived_ && !collector_.may_add_part()) {
+    certainty = std::min(certainty, Certainty::kTentative);
+  } else if (state_ != State::kMeeting && !collector_.may_add_part()) {
     has_passed = false;
   } else if (command.owners == bit_) {
     has_passed = attempt(descriptor);
-    is_tentative_ = true;
+    certainty = std::min(certainty, Certainty::kTentative);
   } else {
-    has_passed = !is_tentative_ && meet(descriptor, command);
+    has_passed = certainty == Certainty::kFinal && meet(descriptor, command);
   }
-  if (has_failed_ && is_decided) context_.guesses.report_escape(place());
+  if (state_ == State::kFailed && certainty != Certainty::kProposed) {
+    context_.guesses.report_escape(place());
+  }
   if (has_passed && command.collector == number_ && command.owners != bit_) {
     collector_.expect(descriptor, command);
   }
@@ -272,7 +327,7 @@ bool Worker::pass_guess(Descriptor& descriptor, SharedCommand& command, bool is_
 /// Returns false if it has to wait for another worker, and is to be called again.
 bool Worker::take_part(Descriptor& descriptor, SharedCommand& command) {
   if ((command.owners & bit_) != 0) {
-    if (!has_arrived_ && !collector_.may_add_part()) return false;
+    if (state_ != State::kMeeting && !collector_.may_add_part()) return false;
     if (command.divided) {
       KeyClasses classes = owned_.classes(command.service);
       classes.last = std::min(classes.last, context_.services[command.service]->key_classes() - 1);
@@ -291,7 +346,8 @@ bool Worker::take_part(Descriptor& descriptor, SharedCommand& command) {
 /// The first of the owners executes the command when all have arrived. The others wait for that.
 bool Worker::meet(Descriptor& descriptor, SharedCommand& command) {
   const std::atomic_ref arrived(command.arrived);
-  if (!std::exchange(has_arrived_, true)) {
+  if (state_ != State::kMeeting) {
+    enter(State::kMeeting);
     // Pairs with the load below: the executing owner sees what this one did to its classes.
     arrived.fetch_add(1, std::memory_order_release);
     ++tasks_in_turn_;
@@ -313,7 +369,6 @@ bool Worker::meet(Descriptor& descriptor, SharedCommand& command) {
       context_.wait_causes.note({command.service, command.command.body}, 1);
     }
   }
-  has_arrived_ = false;
   return true;
 }
 

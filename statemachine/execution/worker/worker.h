@@ -17,6 +17,16 @@ namespace annulus::statemachine {
 
 class Worker {
  public:
+  /// Where it is in the descriptor at its position. Serving the ReadBypass does not change that.
+  enum class State : std::uint8_t {
+    kClosed,   // It has not begun the descriptor, or has gone back to an escape in it.
+    kStopped,  // It has told the EscapeHandler that it is at the escape, with nothing tentative.
+    kReading,  // It takes one task after another. No turn ends in this state.
+    kHolding,  // It has read a task that has to wait.
+    kMeeting,  // It has arrived at the meeting of its task, and waits for the other owners.
+    kFailed,   // Its task cannot be tentative. It waits until that is final or has escaped.
+  };
+
   Worker(ExecutionContext& context, Executor& executor, std::uint32_t number,
          std::span<UnmergedBytes> unmerged);
 
@@ -33,6 +43,16 @@ class Worker {
     kWaiting,  // for another worker
   };
 
+  /// Whether what it executes next may have to be rolled back. Later values are more certain.
+  enum class Certainty : std::uint8_t {
+    kProposed,   // The descriptor is not decided.
+    kTentative,  // It is decided, but follows work that is not committed or a guess that is open.
+    kFinal,
+  };
+
+  void enter(State next);
+  void check_invariants() const;
+  bool is_open() const { return state_ != State::kClosed && state_ != State::kStopped; }
   Step step(std::uint64_t published, std::uint64_t bypassed);
   Descriptor::State state_at(std::uint64_t position) const {
     return context_.ring.at(position).state.load(std::memory_order_acquire);
@@ -45,14 +65,14 @@ class Worker {
   Step serve_bypass();
   void open(Descriptor& descriptor);
   Step close();
-  bool has_task();
-  Step execute(Descriptor& descriptor, bool is_decided);
+  Step execute(Descriptor& descriptor, Certainty certainty);
+  bool try_task(Descriptor& descriptor, bool has_images, Certainty& certainty);
   bool execute_task(Descriptor& descriptor, bool has_images);
   Step seal(Descriptor& descriptor);
   void execute_beside_images(const Task& task);
   bool speculate(Descriptor& descriptor);
   bool attempt(const Descriptor& descriptor);
-  bool pass_guess(Descriptor& descriptor, SharedCommand& command, bool is_decided);
+  bool pass_guess(Descriptor& descriptor, SharedCommand& command, Certainty& certainty);
   bool is_alone_in(const Descriptor& descriptor, const SharedCommand& command) const;
   bool is_involved_in(const SharedCommand& command) const;
   bool take_part(Descriptor& descriptor, SharedCommand& command);
@@ -68,17 +88,14 @@ class Worker {
   std::uint32_t ownership_version_ = 0;
 
   // How far it has got.
+  State state_ = State::kClosed;
   std::uint64_t position_ = 0;
   std::uint32_t next_index_ = 0;  // It has dealt with the commands of that batch below this one.
   std::uint64_t opened_end_ = 0;  // follows the furthest position that it has ever opened
   std::uint64_t bypassed_ = 0;    // batches of the ReadBypass that it has served
-  const ClassFilter* filter_ = nullptr;  // null until the descriptor at position_ is opened
+  const ClassFilter* filter_ = nullptr;  // It is set while the descriptor is open.
   DescriptorReader reader_;
   Task task_;
-  bool holds_task_ = false;    // task_ was read and has not been done
-  bool has_arrived_ = false;   // at the meeting of task_
-  bool has_failed_ = false;    // task_ was attempted, and cannot be tentative
-  bool is_tentative_ = false;  // What it executes next may have to be rolled back.
   std::uint32_t tasks_in_turn_ = 0;
   CopyBudget copies_;  // of this turn
 
