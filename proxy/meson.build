@@ -5,6 +5,7 @@ foreach name, sources : {
   'connections': files(
     'administration/info.cc',
     'cluster/clock_sync.cc',
+    'cluster/cluster_level.cc',
     'cluster/cluster_time.cc',
     'cluster/partition_budget.cc',
     'cluster/session_pool.cc',
@@ -123,6 +124,12 @@ unit_tests += {
       'sentinel/peer_probes_test.cc',
       'sentinel/proxy_directory_test.cc',
       'sentinel/sentinel_test.cc',
+    ), [proxy]],
+  'proxy_jobs': [files(
+      'debugging/client_pause_test.cc',
+      'eviction/evictor_test.cc',
+      'jobs/job_list_test.cc',
+      'settings/settings_sync_test.cc',
     ), [proxy]],
   'proxy_threads': [files('threads_test.cc'), [proxy]],
   'proxy_waiting': [files('blocking_and_pubsub_test.cc'), [proxy]],

@@ -96,24 +96,15 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   clock_.repair_if_wanted(now);
   const ConnectionTable::Events events = connections_.poll_events(now);
   if (listener_ != nullptr) listener_->poll(events.can_accept, now);
-  blocked_.poll(now);
-  subscribers_.poll(now);
-  publishers_.poll(now);
-  submitter_.evictor().poll(now);  // It comes first, since clients may fill all sessions.
+  jobs_.poll<TurnPhase::kBeforeCommands>(now);
   retry_waiting(waiting_, now);
   retry_waiting(waiting_long_, now);
   std::uint32_t work = events.count + serve_publishers(now);
   work += serve_ready(now);
-  client_pause_.poll(now);
-  monitors_.poll();
-  clock_.poll(submitter_.partition_budget().wants_status(), now);
-  submitter_.probe_level(now);
-  settings_.poll(now);
-  sweeper_.poll(now);
+  jobs_.poll<TurnPhase::kAfterCommands>(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
-  tracking_.poll(now);
-  health_.poll(now);
+  jobs_.poll<TurnPhase::kAfterAnswers>(now);
   if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
   connections_.close_idle(now);
   work += client.work + connections_.dirty().size();
@@ -150,14 +141,9 @@ void ProxyThread::maintain(Nanos now) {
 
 Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
   if (connections_.has_work()) return now;
-  Nanos deadline =
-      std::min({client_deadline, maintained_at_ + kSecond, blocked_.deadline(now),
-                subscribers_.deadline(now), publishers_.deadline(now), memory_.deadline(),
-                health_.deadline(now), settings_.deadline(now), sweeper_.deadline()});
-  deadline = std::min(deadline, submitter_.evictor().deadline(now));
-  deadline = std::min(deadline, changes_.deadline(now));
+  Nanos deadline = std::min(
+      {client_deadline, maintained_at_ + kSecond, jobs_.deadline(now), memory_.deadline()});
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
-  deadline = std::min(deadline, client_pause_.ends_at());
   if (sentinel_ != nullptr) deadline = std::min(deadline, sentinel_->deadline(now));
   for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
     if (waiting->empty()) continue;
@@ -337,8 +323,8 @@ void ProxyThread::destroy(Connection& connection) {
 
 void ProxyThread::on_completions(std::span<const Completion> completions, Nanos now) {
   for (const Completion& completion : completions) {
-    if (completion.tag >= kNone) {
-      complete_own(completion, now);
+    if (BackgroundJob::is_job_tag(completion.tag)) {
+      jobs_.on_answer(completion, now);
       continue;
     }
     const CommandStatus status = completion.status;
@@ -363,24 +349,11 @@ void ProxyThread::complete(const Completion& completion, Nanos now) {
   });
 }
 
-/// Routes the reply to a command that has no slot to the part that has sent it.
-void ProxyThread::complete_own(const Completion& completion, Nanos now) {
-  const std::uint64_t tag = completion.tag;
-  if ((tag & BlockedCommands::kTagBit) != 0) return blocked_.on_answer(completion, now);
-  if ((tag & HubClient::kTagBit) != 0) return subscribers_.hub_client().on_answer(completion, now);
-  if ((tag & ClientPause::kTagBit) != 0) return client_pause_.on_answer(completion);
-  if ((tag & PublishThrottle::kTagBit) != 0) return publishers_.on_answer(completion, now);
-  if ((tag & ChangeFeed::kTagBit) != 0) return changes_.on_answer(completion, now);
-  if (tag == SettingsSync::kTag) return settings_.on_answer(completion, now);
-  if ((tag & ExpirySweeper::kTagBit) != 0) return sweeper_.on_answer(completion, now);
-  if ((tag & Evictor::kTagBit) != 0) return submitter_.evictor().on_answer(completion, now);
-  if (tag == ClusterLevel::kTag) return submitter_.on_level_answer(completion.status, now);
-  if (const auto status = clock_.on_answer(completion, now)) {
-    state_.shared.store_history.note_size(status->used_bytes);
-    submitter_.partition_budget().learn(*status, clock_.status_asked_at());
-    state_.shared.store_limit_bytes = status->limit_bytes;
-    follow_store_limit();
-  }
+void ProxyThread::on_status(const statemachine::kv::KvStatus& status, Nanos asked_at) {
+  state_.shared.store_history.note_size(status.used_bytes);
+  submitter_.partition_budget().learn(status, asked_at);
+  state_.shared.store_limit_bytes = status.limit_bytes;
+  follow_store_limit();
 }
 
 /// A thread that has only subscribers asks for no status, so it relies on the other threads.
@@ -393,18 +366,14 @@ void ProxyThread::follow_store_limit() {
 
 /// A long reply stays with the cluster until it is the next one for its connection, and fits.
 bool ProxyThread::has_room_for(std::uint64_t tag, std::uint64_t bytes) {
-  const Connection* const connection = tag < kNone ? replies_.connection_of(tag) : nullptr;
+  if (BackgroundJob::is_job_tag(tag)) return true;
+  const Connection* const connection = replies_.connection_of(tag);
   return connection == nullptr ||
          (connection->slots_first == tag && memory_.fits_long_reply(*connection, bytes));
 }
 
 void ProxyThread::on_hints(std::span<const std::uint64_t> topics, Nanos now) {
-  for (const std::uint64_t topic : topics) {
-    blocked_.on_hint(topic, now);
-    settings_.on_hint(topic, now);
-    changes_.on_hint(topic);
-    subscribers_.hub_client().on_hint(topic);
-  }
+  for (const std::uint64_t topic : topics) jobs_.on_hint(topic, now);
 }
 
 }  // namespace annulus::proxy

@@ -15,6 +15,7 @@
 #include "proxy/debugging/client_pause.h"
 #include "proxy/debugging/monitors.h"
 #include "proxy/health/health_monitor.h"
+#include "proxy/jobs/job_list.h"
 #include "proxy/notifications/expiry_sweeper.h"
 #include "proxy/sentinel/sentinel.h"
 #include "proxy/tracking/tracking.h"
@@ -30,7 +31,8 @@ struct ThreadClient {
 
 class ProxyThread final : public dataplane::Stage,
                           private statemachine::CompletionSink,
-                          private Tracking::Sink {
+                          private Tracking::Sink,
+                          private ClockSync::StatusSink {
  public:
   /// Only the first thread has a `listener`.
   ProxyThread(ThreadState& state, Listener* listener, const ThreadClient& client,
@@ -70,7 +72,8 @@ class ProxyThread final : public dataplane::Stage,
 
   void on_completions(std::span<const statemachine::Completion> completions, Nanos now) override;
   void complete(const statemachine::Completion& completion, Nanos now) override;
-  void complete_own(const statemachine::Completion& completion, Nanos now);
+  bool wants_status() const override { return submitter_.partition_budget().wants_status(); }
+  void on_status(const statemachine::kv::KvStatus& status, Nanos asked_at) override;
   bool has_room_for(std::uint64_t tag, std::uint64_t bytes) override;
   void on_hints(std::span<const std::uint64_t> topics, Nanos now) override;
   std::uint64_t reader_time() override {
@@ -86,7 +89,7 @@ class ProxyThread final : public dataplane::Stage,
   statemachine::PartitionedClient client_;
   const int transport_descriptor_ = client_.wait_descriptor();
   SessionPool sessions_{state_, client_};
-  ClockSync clock_{state_, client_, sessions_};
+  ClockSync clock_{state_, client_, sessions_, *this};
   ConnectionTable connections_{state_};
   ReplyMemory memory_{state_, connections_};
   ReplyQueue replies_{state_, connections_, memory_.chunks(), sessions_.in_flight_max()};
@@ -104,6 +107,23 @@ class ProxyThread final : public dataplane::Stage,
                          submitter_, blocked_,     subscribers_, settings_};
   HealthMonitor health_{state_, client_, sessions_, clock_, connections_, blocked_};
   std::unique_ptr<Sentinel> sentinel_;
+  /// The jobs of each TurnPhase are polled in this order.
+  JobList<BlockedCommands, Subscribers, HubClient, PublishThrottle, Evictor, ClientPause, Monitors,
+          ClockSync, ClusterLevel, SettingsSync, ExpirySweeper, ChangeFeed, Tracking, HealthMonitor>
+      jobs_{blocked_,
+            subscribers_,
+            subscribers_.hub_client(),
+            publishers_,
+            submitter_.evictor(),
+            client_pause_,
+            monitors_,
+            clock_,
+            submitter_.level(),
+            settings_,
+            sweeper_,
+            changes_,
+            tracking_,
+            health_};
 
   // These connections have stopped at a command that the cluster did not take. Long commands have
   // their own queue, so that the others need not wait for them.

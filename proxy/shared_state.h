@@ -130,7 +130,7 @@ struct SharedState {
   std::atomic<std::uint32_t> sentinel_clients_open{0};
   SharedBudget long_input_budget{options.long_input_bytes};
   SharedBudget subscription_budget{kSubscriptionsMax};
-  /// The store's limit as any thread has last heard it, or 0. ProxyThread::complete_own() stores it
+  /// The store's limit as any thread has last heard it, or 0. ProxyThread::on_status() stores it
   /// and follow_store_limit() loads it. It publishes nothing.
   std::atomic<std::uint64_t> store_limit_bytes{0};
   /// ThreadState::record() increments it, and SLOWLOG reads it under a ThreadPause.

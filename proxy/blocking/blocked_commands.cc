@@ -168,7 +168,7 @@ void BlockedCommands::end_early(Connection& connection, Ending ending) {
 void BlockedCommands::forget(Connection& connection) {
   Waiter& waiter = waiters_.at(connection.waiter);
   if (waiter.state == State::kInFlight && waiter.removes_elements) {
-    undelivered_.adopt(kTagBit | waiter.ticket, waiter.place, std::move(waiter.body));
+    undelivered_.adopt(tag_for(waiter.ticket), waiter.place, std::move(waiter.body));
   }
   remove(waiter);
 }
@@ -245,10 +245,9 @@ void BlockedCommands::send_queued(Nanos now) {
     }
     head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
     if (waiter.flags != statemachine::kReadOnly) set_events(head_of(waiter.body), state_.events);
-    const statemachine::SubmitOutcome outcome =
-        sessions_.submit({waiter.place, waiter.flags, waiter.connection->index,
-                          kTagBit | waiter.ticket, waiter.body},
-                         now);
+    const statemachine::SubmitOutcome outcome = sessions_.submit(
+        {waiter.place, waiter.flags, waiter.connection->index, tag_for(waiter.ticket), waiter.body},
+        now);
     if (outcome == statemachine::SubmitOutcome::kBusy) return;
     waiter.state = State::kInFlight;
     set_timer(waiter, kNever);
@@ -260,10 +259,10 @@ void BlockedCommands::send_queued(Nanos now) {
 
 void BlockedCommands::on_answer(const statemachine::Completion& completion, Nanos now) {
   using statemachine::CommandStatus;
-  const auto found = waiters_.find(completion.tag & ~(kTagBit | kExpiryTagBit));
+  const auto found = waiters_.find(id_of(completion) & ~kExpiryIdBit);
   if (found == waiters_.end()) return undelivered_.on_answer(completion);
   Waiter& waiter = found->second;
-  if ((completion.tag & kExpiryTagBit) != 0) {
+  if ((id_of(completion) & kExpiryIdBit) != 0) {
     return learn_expiry(waiter, kv::as_text(completion.reply), now);
   }
   Connection& client = *waiter.connection;
@@ -355,7 +354,7 @@ void BlockedCommands::ask_expiry(const Waiter& waiter, Nanos now) {
     kv::redis::encode(head, question, body);
     sessions_.submit(
         {waiter.place, statemachine::kReadOnly, state_.options.stream(OwnStream::kReads),
-         kTagBit | kExpiryTagBit | waiter.ticket, body},
+         tag_for(kExpiryIdBit | waiter.ticket), body},
         now);
   });
 }

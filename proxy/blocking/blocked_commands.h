@@ -20,13 +20,13 @@
 #include "proxy/cluster/clock_sync.h"
 #include "proxy/cluster/dedicated_sessions.h"
 #include "proxy/connection/reply_queue.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
-class BlockedCommands final : private ConnectionTable::CloseObserver {
+class BlockedCommands final : public BackgroundJob, private ConnectionTable::CloseObserver {
  public:
-  /// The tags of its attempts have this bit.
-  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 63U;
+  static constexpr TurnPhase kPhase = TurnPhase::kBeforeCommands;
   /// Each window reserves half a MiB in the cluster, which is the most that a session can.
   static constexpr DedicatedSessions::Options kSessions{
       .sessions_max = 16, .window = 8, .reply_bytes = 65'000};
@@ -54,11 +54,11 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
   /// The connection is being freed.
   void forget(Connection& connection);
 
-  void on_hint(std::uint64_t topic, Nanos now);
-  void on_answer(const statemachine::Completion& completion, Nanos now);
-  /// Call it before new commands are read, so that those who were woken come first.
-  void poll(Nanos now);
-  Nanos deadline(Nanos now) const;
+  void on_hint(std::uint64_t topic, Nanos now) override;
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
+  /// It runs before new commands are read, so that those who were woken come first.
+  void poll(Nanos now) override;
+  Nanos deadline(Nanos now) const override;
   /// Returns whether elements may have to be put back for a client that has left.
   bool has_undelivered() const { return !undelivered_.empty(); }
 
@@ -66,8 +66,8 @@ class BlockedCommands final : private ConnectionTable::CloseObserver {
   /// Tickets rise in the order in which commands arrive.
   using Ticket = std::uint64_t;
 
-  /// The tag of a question for a key's TTL has this bit, too.
-  static constexpr std::uint64_t kExpiryTagBit = std::uint64_t{1} << 60U;
+  /// The id of an attempt is its ticket. That of a question for a key's TTL also has this bit.
+  static constexpr std::uint64_t kExpiryIdBit = std::uint64_t{1} << (kIdBits - 1);
 
   struct Line {
     std::set<Ticket> waiters;

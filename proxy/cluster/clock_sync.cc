@@ -23,10 +23,7 @@ constexpr Nanos kRepairInterval = 60 * kSecond;
 /// From this feature level on, every replica compares the keys of a read with its proxy's time.
 constexpr std::uint16_t kReaderTimeLevel = 4;
 
-constexpr std::uint64_t kTimeTag = kNone;
-constexpr std::uint64_t kStatusTag = std::uint64_t{1} << 32 | kNone;
-constexpr std::uint64_t kRepairTag = std::uint64_t{2} << 32 | kNone;
-constexpr std::uint64_t kClockTag = std::uint64_t{3} << 32 | kNone;
+enum OwnCommand : std::uint8_t { kTimeId, kStatusId, kRepairId, kClockId };
 
 }  // namespace
 
@@ -84,8 +81,8 @@ void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
     std::span<std::byte> body;
     const auto outcome =
         client_.submit(place, session != nullptr ? *session : group.current(),
-                       state_.options.services.kv, 0, body_bytes(request), kTimeTag, now, body,
-                       state_.options.deadline, state_.options.stream(OwnStream::kWrites));
+                       state_.options.services.kv, 0, body_bytes(request), tag_for(kTimeId), now,
+                       body, state_.options.deadline, state_.options.stream(OwnStream::kWrites));
     if (outcome != statemachine::SubmitOutcome::kAccepted) {
       if (session != nullptr) return;
       continue;
@@ -128,7 +125,7 @@ bool ClockSync::submit(const statemachine::kv::KvRequest& request, std::uint64_t
                               now);
 }
 
-void ClockSync::poll(bool needs_status, Nanos now) {
+void ClockSync::poll(Nanos now) {
   if (state_.options.services.kv == 0) return;
   replicas_check_time_ = client_.lanes().front()->feature_level() >= kReaderTimeLevel;
   send_wanted_ticks(now);
@@ -142,49 +139,49 @@ void ClockSync::poll(bool needs_status, Nanos now) {
     status_wanted_ |= state_.skew_ms != 0;
   }
   if (status_pending_ || repairing_) return;
-  if (!status_wanted_ && time_.known() && status_known_ && !needs_status) return;
+  if (!status_wanted_ && time_.known() && status_known_ && !sink_.wants_status()) return;
   const auto key = std::as_bytes(std::span{kProbeKey});
   status_pending_ = !time_.known() && replicas_read_clock_
-                        ? submit({.op = KvOp::kReadClock, .key = key}, kClockTag, now)
-                        : submit({.op = KvOp::kStatus}, kStatusTag, now);
+                        ? submit({.op = KvOp::kReadClock, .key = key}, tag_for(kClockId), now)
+                        : submit({.op = KvOp::kStatus}, tag_for(kStatusId), now);
   if (!status_pending_) return;
   status_wanted_ = false;
   status_asked_at_ = now;
 }
 
-std::optional<statemachine::kv::KvStatus> ClockSync::on_answer(
-    const statemachine::Completion& completion, Nanos now) {
+void ClockSync::on_answer(const statemachine::Completion& completion, Nanos now) {
   namespace kv = statemachine::kv;
+  const std::uint64_t id = id_of(completion);
   const bool is_ok = completion.status == statemachine::CommandStatus::kOk;
-  if (completion.tag == kTimeTag) --ticks_in_flight_;
-  if (completion.tag == kTimeTag && is_ok) time_.learn(kv::decode_integer(completion.reply));
-  if (completion.tag == kRepairTag) repairing_ = false;
-  if (completion.tag != kStatusTag && completion.tag != kClockTag) return std::nullopt;
+  if (id == kTimeId) --ticks_in_flight_;
+  if (id == kTimeId && is_ok) time_.learn(kv::decode_integer(completion.reply));
+  if (id == kRepairId) repairing_ = false;
+  if (id != kStatusId && id != kClockId) return;
   status_pending_ = false;
-  if (completion.tag == kClockTag && completion.status == statemachine::CommandStatus::kMalformed) {
+  if (id == kClockId && completion.status == statemachine::CommandStatus::kMalformed) {
     replicas_read_clock_ = false;
   }
-  if (!is_ok) return std::nullopt;
+  if (!is_ok) return;
   sessions_.set_cluster_silent(false);
   const auto status = kv::decode_as<kv::KvStatus>(completion.reply);
   time_.learn(status, (now - status_asked_at_) / kMillisecond + 1);
   // Only the status says whether a wrong clock may be repaired, and no key must get an expiry time
   // before that is decided.
-  repair_undecided_ = completion.tag == kClockTag && time_.cluster_is_wrong();
-  if (completion.tag == kClockTag) return std::nullopt;
+  repair_undecided_ = id == kClockId && time_.cluster_is_wrong();
+  if (id == kClockId) return;
   status_known_ = true;
   state_.expiring_keys = status.expiring;
   may_have_expiry_ = status.expiring != 0;
   // While no key has an expiry time, a repair does no harm and needs no operator.
   repair_wanted_ =
       !may_have_expiry_ && now - repaired_at_ >= kRepairInterval && time_.cluster_is_wrong();
-  return status;
+  sink_.on_status(status, status_asked_at_);
 }
 
 void ClockSync::repair_if_wanted(Nanos now) {
   if (!std::exchange(repair_wanted_, false)) return;
   const std::int64_t offset = time_.offset_to_machine();
-  if (!submit({.op = KvOp::kSetOffset, .first = offset}, kRepairTag, now)) return;
+  if (!submit({.op = KvOp::kSetOffset, .first = offset}, tag_for(kRepairId), now)) return;
   std::fprintf(stderr,
                "warning: the cluster's clock is %lld s away from the clocks of this proxy and of "
                "the replicas. No key has an expiry time, so the proxy corrects it\n",

@@ -5,18 +5,29 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
 #include <vector>
 
 #include "proxy/cluster/cluster_time.h"
 #include "proxy/cluster/session_pool.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
-class ClockSync {
+class ClockSync final : public BackgroundJob {
  public:
-  ClockSync(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions)
-      : state_(state), client_(client), sessions_(sessions) {}
+  class StatusSink {
+   public:
+    /// Returns whether the store's status is needed before it is due.
+    virtual bool wants_status() const = 0;
+    virtual void on_status(const statemachine::kv::KvStatus& status, Nanos asked_at) = 0;
+
+   protected:
+    ~StatusSink() = default;
+  };
+
+  ClockSync(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
+            StatusSink& sink)
+      : state_(state), client_(client), sessions_(sessions), sink_(sink) {}
 
   ClusterTime& time() { return time_; }
   /// Commands of the store wait until this is true.
@@ -44,12 +55,9 @@ class ClockSync {
 
   /// Sets the cluster's calendar time to this machine's, if the last status has called for that.
   void repair_if_wanted(Nanos now);
-  /// Publishes the clock's skew, and asks for the store's status if that is due or `needs_status`.
-  void poll(bool needs_status, Nanos now);
-  /// Returns the store's status if this is the answer to a request for it.
-  std::optional<statemachine::kv::KvStatus> on_answer(const statemachine::Completion& completion,
-                                                      Nanos now);
-  Nanos status_asked_at() const { return status_asked_at_; }
+  /// Publishes the clock's skew, and asks for the store's status if that is due or wanted.
+  void poll(Nanos now) override;
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
 
  private:
   static constexpr Nanos kLongAgo = -3'600 * kSecond;
@@ -73,6 +81,7 @@ class ClockSync {
   ThreadState& state_;
   statemachine::PartitionedClient& client_;
   SessionPool& sessions_;
+  StatusSink& sink_;
   ClusterTime time_;
   /// The last entry is for all partitions together.
   std::vector<Ticks> ticks_{client_.lanes().size()};

@@ -4,10 +4,12 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string_view>
+#include <utility>
 
-#include "dataplane/clock.h"
-#include "statemachine/batch.h"
+#include "proxy/cluster/session_pool.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
@@ -15,10 +17,10 @@ constexpr std::string_view kUpgradeNeeded =
     "ERR this needs feature level 2, and the cluster is at level 1: run `annulus cluster upgrade` "
     "once all nodes have this release";
 
-class ClusterLevel {
+class ClusterLevel final : public BackgroundJob {
  public:
-  /// The probe has this tag, which no slot and no other command has.
-  static constexpr std::uint64_t kTag = std::uint64_t{16} << 32 | UINT32_MAX;
+  ClusterLevel(SessionPool& sessions, std::function<void()> on_reached)
+      : sessions_(sessions), on_reached_(std::move(on_reached)) {}
 
   bool is_reached() const { return is_reached_; }
   /// Returns whether the cluster is known to be below the level. If not, a probe is sent, and the
@@ -28,19 +30,19 @@ class ClusterLevel {
     return now < below_until_;
   }
 
-  /// The probe goes to all partitions, and has the first status among theirs that is an error.
-  bool wants_probe() const { return is_wanted_ && !is_probing_; }
-  void on_probe_sent() { is_probing_ = true; }
-  void on_probe_answered(statemachine::CommandStatus status, Nanos now) {
-    is_probing_ = is_wanted_ = false;
-    is_reached_ = status == statemachine::CommandStatus::kOk;
-    if (status == statemachine::CommandStatus::kMalformed) below_until_ = now + kTrustedFor;
+  void poll(Nanos now) override {
+    if (is_wanted_ && !is_probing_) send_probe(now);
   }
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
 
  private:
   /// For this long an answer that the level is not reached is used without asking again.
   static constexpr Nanos kTrustedFor = 500 * kMillisecond;
 
+  void send_probe(Nanos now);
+
+  SessionPool& sessions_;
+  const std::function<void()> on_reached_;
   bool is_reached_ = false;
   bool is_wanted_ = false;
   bool is_probing_ = false;

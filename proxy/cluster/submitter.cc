@@ -1,6 +1,5 @@
 #include "proxy/cluster/submitter.h"
 
-#include <array>
 #include <string>
 
 #include "proxy/commands/command_errors.h"
@@ -240,27 +239,6 @@ Gate Submitter::ask_level(Connection& connection, redis::LevelUse use, Nanos now
   if (use != redis::LevelUse::kRequires) return Gate::kOpen;
   replies_.reject(connection, kUpgradeNeeded);
   return Gate::kRefused;
-}
-
-/// Partitions that do not hold the key check the level first, and their kOtherPartition is left out
-/// of the answer.
-void Submitter::probe_level(Nanos now) {
-  if (!level_.wants_probe()) return;
-  constexpr std::array<std::string_view, 2> kProbe = {"TYPE", kProbeKey};
-  placed_.resize(redis::body_bytes(kProbe));
-  redis::encode({}, kProbe, placed_);
-  if (sessions_.submit_own(statemachine::PartitionMap::kSeveral, statemachine::kReadOnly, placed_,
-                           ClusterLevel::kTag, now)) {
-    level_.on_probe_sent();
-  }
-}
-
-void Submitter::on_level_answer(statemachine::CommandStatus status, Nanos now) {
-  level_.on_probe_answered(status, now);
-  if (level_.is_reached()) request_.on_redis_level();
-  if (level_.is_reached() || status == statemachine::CommandStatus::kMalformed) {
-    sessions_.set_cluster_silent(false);
-  }
 }
 
 }  // namespace annulus::proxy

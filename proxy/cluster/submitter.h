@@ -67,11 +67,10 @@ class Submitter {
   /// Admits a command that parks its connection, and that another part then sends.
   Gate prepare_to_park(Connection& connection, Nanos now);
 
-  void probe_level(Nanos now);
-  void on_level_answer(statemachine::CommandStatus status, Nanos now);
+  ClusterLevel& level() { return level_; }
   PartitionBudget& partition_budget() { return budget_; }
+  const PartitionBudget& partition_budget() const { return budget_; }
   Evictor& evictor() { return evictor_; }
-  const Evictor& evictor() const { return evictor_; }
   void trim_memory() {
     if (placed_.capacity() > InputBuffer::kBlockBytes) placed_ = std::vector<std::byte>();
   }
@@ -96,7 +95,7 @@ class Submitter {
   ReplyQueue& replies_;
   PublishThrottle& publishers_;
   const std::uint32_t whole_bytes_max_;
-  ClusterLevel level_;
+  ClusterLevel level_{sessions_, [this] { request_.on_redis_level(); }};
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
   Evictor evictor_{state_, sessions_, whole_bytes_max_};
   Request request_{state_.options.services, clock_.time()};

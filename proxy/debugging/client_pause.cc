@@ -85,20 +85,20 @@ bool ClientPause::may_write(const Transaction& transaction) {
 
 void ClientPause::send_questions(Nanos now) {
   for (auto& [key, script] : scripts_) {
-    if (script.tag != 0) continue;
+    if (script.id != 0) continue;
     const std::array<std::string_view, 3> question{redis::lua::kOnlyReadsCommand, key.first,
                                                    key.second};
     std::vector<std::byte> body(redis::body_bytes(question));
     redis::encode({}, question, body);
-    if (!sessions_.submit_own(0, statemachine::kReadOnly, body, tag_last_ + 1, now)) return;
-    script.tag = ++tag_last_;
+    if (!sessions_.submit_own(0, statemachine::kReadOnly, body, tag_for(id_last_ + 1), now)) return;
+    script.id = ++id_last_;
   }
 }
 
 /// A script whose question has failed waits as a write does.
-void ClientPause::on_answer(const statemachine::Completion& completion) {
+void ClientPause::on_answer(const statemachine::Completion& completion, Nanos /*now*/) {
   if (statemachine::kv::as_text(completion.reply) != ":1\r\n") return;
-  for (auto& [key, script] : scripts_) script.only_reads |= script.tag == completion.tag;
+  for (auto& [key, script] : scripts_) script.only_reads |= script.id == id_of(completion);
   retry_held();
 }
 
@@ -137,7 +137,7 @@ void execute_client_pause(ThreadState& state, redis::Arguments arguments, Nanos 
   const ThreadPause all(state, now);
   for (const ThreadState* thread : all.threads()) {
     ClientPause& pause = *thread->client_pause;
-    if (mode == ClientPause::Mode::kOff || now >= pause.ends_at()) pause.end();
+    if (mode == ClientPause::Mode::kOff || now >= pause.deadline(now)) pause.end();
     if (mode != ClientPause::Mode::kOff) pause.extend(mode, ends_at);
   }
   writer.ok();

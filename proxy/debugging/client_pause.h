@@ -11,13 +11,12 @@
 
 #include "proxy/cluster/session_pool.h"
 #include "proxy/connection/connection_table.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
-class ClientPause {
+class ClientPause final : public BackgroundJob {
  public:
-  /// The tags of its questions have this bit.
-  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 55U;
   enum class Mode : std::uint8_t { kOff, kWrites, kAll };
 
   ClientPause(ThreadState& state, SessionPool& sessions, ConnectionTable& connections)
@@ -31,17 +30,17 @@ class ClientPause {
   /// Begins a pause. One that has begun becomes neither shorter nor weaker.
   void extend(Mode mode, Nanos ends_at);
   void end();
-  /// Returns kNever without a pause.
-  Nanos ends_at() const { return ends_at_; }
 
-  void poll(Nanos now) {
+  void poll(Nanos now) override {
     if (mode_ != Mode::kOff) now >= ends_at_ ? end() : send_questions(now);
   }
-  void on_answer(const statemachine::Completion& completion);
+  /// Returns the end of the pause, or kNever without one.
+  Nanos deadline(Nanos /*now*/) const override { return ends_at_; }
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
 
  private:
   struct Script {
-    std::uint64_t tag = 0;  // of its question, or 0 if that has to be sent
+    std::uint64_t id = 0;  // of its question, or 0 if that has to be sent
     bool only_reads = false;
   };
 
@@ -57,7 +56,7 @@ class ClientPause {
   Nanos ends_at_ = kNever;
   /// The scripts that were called during this pause, by the command and its first argument.
   std::map<std::pair<std::string_view, std::string>, Script> scripts_;
-  std::uint64_t tag_last_ = kTagBit;
+  std::uint64_t id_last_ = 0;
 };
 
 /// Executes CLIENT PAUSE or CLIENT UNPAUSE for all threads.

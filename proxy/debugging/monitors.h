@@ -10,10 +10,11 @@
 
 #include "proxy/connection/reply_memory.h"
 #include "proxy/connection/reply_queue.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
-class Monitors {
+class Monitors final : public BackgroundJob {
  public:
   Monitors(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
            ReplyQueue& replies)
@@ -27,7 +28,7 @@ class Monitors {
   void forget(Connection& connection);
   /// Shows a command that this thread has accepted to the monitors of all threads.
   void show(const Connection& client, const CommandInfo& command, redis::Arguments arguments);
-  void poll() {
+  void poll(Nanos /*now*/) override {
     if (!receivers_.empty()) deliver();
   }
 

@@ -159,13 +159,13 @@ void Evictor::send(std::uint32_t place, Nanos now) {
       flags = statemachine::kReadOnly;
       if (partition.has_writes) flags = statemachine::kOrderedRead;
     }
-    if (!sessions_.submit_own(place, flags, partition.unsent.front(), kTagBit | place, now)) return;
+    if (!sessions_.submit_own(place, flags, partition.unsent.front(), tag_for(place), now)) return;
     if (partition.step == Step::kSurveying) partition.has_writes = false;
   }
 }
 
 void Evictor::on_answer(const statemachine::Completion& completion, Nanos now) {
-  Partition& partition = partitions_[static_cast<std::uint32_t>(completion.tag)];
+  Partition& partition = partitions_[id_of(completion)];
   --partition.in_flight;
   partition.has_failed |=
       completion.status != statemachine::CommandStatus::kOk ||

@@ -12,13 +12,13 @@
 
 #include "proxy/cluster/session_pool.h"
 #include "proxy/connection/connection.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
-class Evictor {
+class Evictor final : public BackgroundJob {
  public:
-  /// The tags of its commands have this bit.
-  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 56U;
+  static constexpr TurnPhase kPhase = TurnPhase::kBeforeCommands;
 
   /// A body of `whole_bytes_max` fits one batch.
   Evictor(const ThreadState& state, SessionPool& sessions, std::uint32_t whole_bytes_max)
@@ -33,11 +33,11 @@ class Evictor {
   /// Withdraws the allowances, and begins new rounds.
   void on_limit_changed();
 
-  void poll(Nanos now) {
+  void poll(Nanos now) override {
     if (is_in_use()) advance(now);
   }
-  Nanos deadline(Nanos now) const { return is_in_use() ? earliest_work(now) : kNever; }
-  void on_answer(const statemachine::Completion& completion, Nanos now);
+  Nanos deadline(Nanos now) const override { return is_in_use() ? earliest_work(now) : kNever; }
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
 
  private:
   enum class Step : std::uint8_t { kIdle, kSettingRule, kSurveying, kEvicting };

@@ -5,18 +5,20 @@
 
 #include "consensus/proposer/order_watch.h"
 #include "proxy/blocking/blocked_commands.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
-class HealthMonitor {
+class HealthMonitor final : public BackgroundJob {
  public:
+  static constexpr TurnPhase kPhase = TurnPhase::kAfterAnswers;
+
   HealthMonitor(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
                 const ClockSync& clock, ConnectionTable& connections,
                 const BlockedCommands& blocked);
 
-  /// Call it after the client has been polled, and before replies are sent.
-  void poll(Nanos now);
-  Nanos deadline(Nanos now) const {
+  void poll(Nanos now) override;
+  Nanos deadline(Nanos now) const override {
     return stopping_since_ == kNever ? kNever : now + kMillisecond;
   }
   /// Returns whether the acceptors have answered just now, and not only within the tolerance.

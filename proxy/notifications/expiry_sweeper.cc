@@ -37,7 +37,7 @@ void ExpirySweeper::sweep(Nanos now) {
 
 bool ExpirySweeper::send(std::uint32_t place, Nanos now) {
   if (!settings_.ensure_current(now)) return false;  // They say whether a removal raises an event.
-  if (has_searches()) return clock_.send_search(place, kTagBit | place, now);
+  if (has_searches()) return clock_.send_search(place, tag_for(place), now);
   clock_.tell_time(nullptr, place, now);
   const auto time = static_cast<std::uint64_t>(clock_.time().now_ms());
   redis::BodyHead head{.seed = static_cast<std::uint32_t>(now), .time = time};
@@ -45,12 +45,12 @@ bool ExpirySweeper::send(std::uint32_t place, Nanos now) {
   const std::array arguments{redis::kExpireKeysCommand};
   std::vector<std::byte> body(redis::body_bytes(arguments));
   redis::encode(head, arguments, body);
-  return sessions_.submit_own(place, 0, body, kTagBit | place, now);
+  return sessions_.submit_own(place, 0, body, tag_for(place), now);
 }
 
 void ExpirySweeper::on_answer(const statemachine::Completion& completion, Nanos now) {
   namespace kv = statemachine::kv;
-  const auto place = static_cast<std::uint32_t>(completion.tag);
+  const auto place = static_cast<std::uint32_t>(id_of(completion));
   Partition& partition = partitions_[place];
   Nanos pause = is_awaited() ? kSweepInterval
                              : std::clamp(now - clock_.told_at(place), kSilentIntervalMin,

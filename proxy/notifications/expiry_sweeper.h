@@ -7,24 +7,22 @@
 #include <vector>
 
 #include "proxy/cluster/clock_sync.h"
+#include "proxy/jobs/background_job.h"
 #include "proxy/settings/settings_sync.h"
 
 namespace annulus::proxy {
 
-class ExpirySweeper {
+class ExpirySweeper final : public BackgroundJob {
  public:
-  /// The tags of its commands have this bit.
-  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 59U;
-
   ExpirySweeper(const ThreadState& state, SessionPool& sessions, ClockSync& clock,
                 SettingsSync& settings)
       : state_(state), sessions_(sessions), clock_(clock), settings_(settings) {}
 
-  void poll(Nanos now) {
+  void poll(Nanos now) override {
     if (now >= due_at_ || is_awaited() != was_awaited_) sweep(now);
   }
-  Nanos deadline() const { return is_needed() ? due_at_ : kNever; }
-  void on_answer(const statemachine::Completion& completion, Nanos now);
+  Nanos deadline(Nanos /*now*/) const override { return is_needed() ? due_at_ : kNever; }
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
 
  private:
   struct Partition {

@@ -90,7 +90,7 @@ std::vector<std::byte> HubClient::body_of(std::string_view command, const Hub& h
 }
 
 std::uint64_t HubClient::tag_of(const Hub& hub, std::uint32_t serial) const {
-  return kTagBit | std::uint64_t{generation_} << 40U | std::uint64_t{hub.key_class} << 32U | serial;
+  return tag_for(std::uint64_t{generation_} << 40U | std::uint64_t{hub.key_class} << 32U | serial);
 }
 
 void HubClient::update(Hub& hub, HubAction action, Ticket ticket,
@@ -112,11 +112,11 @@ void HubClient::send_unsent(Nanos now) {
   }
 }
 
-void HubClient::on_hint(std::uint64_t topic) {
+void HubClient::on_hint(std::uint64_t topic, Nanos /*now*/) {
   for (Hub& hub : hubs_) hub.may_have_news |= topic == hub.topic || topic == consensus::kEveryTopic;
 }
 
-void HubClient::poll(bool is_needed, bool may_read, Nanos now) {
+void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
   const bool renews = now >= renew_at_;
   if (renews) {
     renew_at_ = now + kRenewalInterval;
@@ -148,8 +148,8 @@ Nanos HubClient::deadline(Nanos now) const {
 }
 
 void HubClient::on_answer(const statemachine::Completion& completion, Nanos now) {
-  const auto key_class = static_cast<std::uint8_t>(completion.tag >> 32U);
-  const auto serial = static_cast<std::uint32_t>(completion.tag);
+  const auto key_class = static_cast<std::uint8_t>(id_of(completion) >> 32U);
+  const auto serial = static_cast<std::uint32_t>(id_of(completion));
   const auto hub = std::ranges::find(hubs_, key_class, &Hub::key_class);
   if (hub == hubs_.end() || completion.tag != tag_of(*hub, serial)) return;
   hub->heard_at = now;

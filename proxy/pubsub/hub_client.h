@@ -13,16 +13,15 @@
 
 #include "proxy/cluster/cluster_time.h"
 #include "proxy/cluster/dedicated_sessions.h"
+#include "proxy/jobs/background_job.h"
 #include "proxy/pubsub/hub_commands.h"
 
 namespace annulus::proxy {
 
 using statemachine::kv::redis::ChannelKind;
 
-class HubClient {
+class HubClient final : public BackgroundJob {
  public:
-  /// The tags of its commands have this bit.
-  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 62U;
   static constexpr DedicatedSessions::Options kSessions{.window = 256, .reply_bytes = 64};
 
   /// Changes of subscriptions are numbered in their order.
@@ -59,12 +58,12 @@ class HubClient {
   Ticket change(std::span<const Count> counts, bool adds, Nanos now);
   void set_store_limit(std::uint64_t bytes) { log_bytes_max_ = hub_log_bytes_max(bytes); }
 
-  void on_hint(std::uint64_t topic);
-  void on_answer(const statemachine::Completion& completion, Nanos now);
-  /// It leaves the hubs some time after `is_needed` has become false. Without `may_read` it
-  /// leaves new messages in the hubs.
-  void poll(bool is_needed, bool may_read, Nanos now);
-  Nanos deadline(Nanos now) const;
+  void on_hint(std::uint64_t topic, Nanos now) override;
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
+  /// Subscribers calls it in every turn. It leaves the hubs some time after `is_needed` has become
+  /// false. Without `may_read` it leaves new messages in the hubs.
+  void follow_hubs(bool is_needed, bool may_read, Nanos now);
+  Nanos deadline(Nanos now) const override;
 
  private:
   using HubAction = statemachine::kv::redis::HubAction;

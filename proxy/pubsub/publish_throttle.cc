@@ -106,14 +106,14 @@ void PublishThrottle::ask(Hub& hub, Nanos now) {
   const std::vector<std::byte> question = hub_command_body(
       redis::kHubReadCommand, {.key_class = hub.address.key_class, .member = redis::kNoHubMember},
       time_.now_ms());
-  const std::uint64_t tag = kTagBit | static_cast<std::uint64_t>(&hub - hubs_.data());
+  const std::uint64_t tag = tag_for(static_cast<std::uint64_t>(&hub - hubs_.data()));
   hub.is_asking =
       sessions_.submit_own(hub.address.place, statemachine::kReadOnly, question, tag, now);
   if (hub.is_asking) hub.asked_bytes = hub.completed_bytes;
 }
 
 void PublishThrottle::on_answer(const statemachine::Completion& completion, Nanos now) {
-  Hub& hub = hubs_[completion.tag & ~kTagBit];
+  Hub& hub = hubs_[id_of(completion)];
   hub.is_asking = false;
   hub.ask_again_at = now + kQuestionInterval;
   if (completion.status != statemachine::CommandStatus::kOk) return;

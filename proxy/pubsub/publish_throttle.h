@@ -10,14 +10,14 @@
 
 #include "proxy/cluster/cluster_time.h"
 #include "proxy/cluster/session_pool.h"
+#include "proxy/jobs/background_job.h"
 #include "proxy/pubsub/hub_commands.h"
 
 namespace annulus::proxy {
 
-class PublishThrottle {
+class PublishThrottle final : public BackgroundJob {
  public:
-  /// The tags of its own commands have this bit.
-  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 61U;
+  static constexpr TurnPhase kPhase = TurnPhase::kBeforeCommands;
 
   PublishThrottle(const ThreadState& state, const statemachine::PartitionedClient& client,
                   ClusterTime& time, SessionPool& sessions, std::size_t slots);
@@ -37,9 +37,9 @@ class PublishThrottle {
   Connection* release(Nanos now);
 
   /// Asks the hubs for their backlogs, where that is due.
-  void poll(Nanos now);
-  void on_answer(const statemachine::Completion& completion, Nanos now);
-  Nanos deadline(Nanos now) const;
+  void poll(Nanos now) override;
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
+  Nanos deadline(Nanos now) const override;
 
  private:
   struct Parked {

@@ -177,7 +177,7 @@ void Subscribers::poll(Nanos now) {
   std::erase_if(sending_, [](const auto& entry) {
     return !is_sending(*entry.first) || entry.first->bytes_sent >= entry.second;
   });
-  hub_client_.poll(!clients_.empty(), sending_.empty(), now);
+  hub_client_.follow_hubs(!clients_.empty(), sending_.empty(), now);
 }
 
 /// Calls `visit` with the subscribers of each name that matches, and with the name of a pattern.

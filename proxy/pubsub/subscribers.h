@@ -15,12 +15,15 @@
 
 #include "proxy/connection/reply_memory.h"
 #include "proxy/connection/reply_queue.h"
+#include "proxy/jobs/background_job.h"
 #include "proxy/pubsub/hub_client.h"
 
 namespace annulus::proxy {
 
-class Subscribers final : private HubClient::Sink {
+class Subscribers final : public BackgroundJob, private HubClient::Sink {
  public:
+  static constexpr TurnPhase kPhase = TurnPhase::kBeforeCommands;
+
   Subscribers(const ThreadState& state, statemachine::PartitionedClient& client, ClusterTime& time,
               ConnectionTable& connections, const ReplyMemory& memory, ReplyQueue& replies);
 
@@ -38,8 +41,8 @@ class Subscribers final : private HubClient::Sink {
                 const std::function<bool(ChannelKind, std::string_view)>& is_wanted) const;
 
   HubClient& hub_client() { return hub_client_; }
-  void poll(Nanos now);
-  Nanos deadline(Nanos now) const { return lowered_.empty() ? hub_client_.deadline(now) : now; }
+  void poll(Nanos now) override;
+  Nanos deadline(Nanos now) const override { return lowered_.empty() ? kNever : now; }
 
  private:
   template <typename Value>

@@ -167,7 +167,7 @@ bool SettingsSync::submit(redis::Arguments arguments, std::uint8_t flags, Nanos 
                 body);
   const std::uint8_t service = state_.options.services.kv;
   const std::uint32_t place = client_.map() == nullptr ? 0 : client_.map()->place(service, body);
-  return sessions_.submit_own(place, flags, body, kTag, now);
+  return sessions_.submit_own(place, flags, body, tag_for(), now);
 }
 
 void SettingsSync::on_answer(const statemachine::Completion& completion, Nanos now) {

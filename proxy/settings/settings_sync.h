@@ -11,15 +11,13 @@
 
 #include "proxy/cluster/session_pool.h"
 #include "proxy/connection/reply_queue.h"
+#include "proxy/jobs/background_job.h"
 #include "proxy/settings/cluster_settings.h"
 
 namespace annulus::proxy {
 
-class SettingsSync {
+class SettingsSync final : public BackgroundJob {
  public:
-  /// Its commands have this tag, which no slot and no other command has.
-  static constexpr std::uint64_t kTag = std::uint64_t{17} << 32U | UINT32_MAX;
-
   struct Outcome {
     std::string error{};  // If there is one, the edit is discarded.
     std::string reply = "+OK\r\n";
@@ -45,15 +43,15 @@ class SettingsSync {
   /// Parks a connection that has no pending commands until the change is made, and answers it.
   void change_for(Connection& connection, Edit edit, Nanos now);
 
-  void poll(Nanos now) {
+  void poll(Nanos now) override {
     if (now >= read_at_ || !readers_.empty() || !changes_.empty()) advance(now);
   }
-  Nanos deadline(Nanos now) const {
+  Nanos deadline(Nanos now) const override {
     if (!readers_.empty() || !changes_.empty()) return now + kMillisecond;
     return read_at_ > now ? read_at_ : kNever;
   }
-  void on_hint(std::uint64_t topic, Nanos now);
-  void on_answer(const statemachine::Completion& completion, Nanos now);
+  void on_hint(std::uint64_t topic, Nanos now) override;
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
 
  private:
   enum class Step : std::uint8_t { kIdle, kReading, kWriting, kSpreading };

@@ -20,7 +20,7 @@ constexpr Nanos kUnhintedInterval = 100 * kMillisecond;
 /// A proxy that is cut off leaves its clients' caches stale for at most this long.
 constexpr Nanos kFeedSilenceMax = 2 * kSecond;
 constexpr Nanos kLeaseInterval = static_cast<Nanos>(kv::kChangeLeaseMs) * kMillisecond / 4;
-constexpr std::uint64_t kLeaseTagBit = 1U << 16U;
+constexpr std::uint64_t kLeaseIdBit = 1U << 16U;
 
 void decode_changes(std::string_view reply, ChangeFeed::Round& round) {
   for (kv::KvChange change{}; redis::take_wire(reply, change);) {
@@ -61,7 +61,7 @@ std::uint64_t ChangeFeed::reported_through() const {
   return slowest == partitions_.end() ? 0 : slowest->cursor;
 }
 
-void ChangeFeed::on_hint(std::uint64_t topic) {
+void ChangeFeed::on_hint(std::uint64_t topic, Nanos /*now*/) {
   is_hinted_ |= topic == kv::kChangesTopic || topic == consensus::kEveryTopic;
 }
 
@@ -102,7 +102,7 @@ bool ChangeFeed::submit(const kv::KvRequest& request, std::size_t index, Nanos n
     std::span<std::byte> body;
     const auto outcome = client_.submit(
         partitions_[index].place, session, options.services.kv, reads ? statemachine::kReadOnly : 0,
-        kv::body_bytes(request), kTagBit | (reads ? 0 : kLeaseTagBit) | index, now, body,
+        kv::body_bytes(request), tag_for((reads ? 0 : kLeaseIdBit) | index), now, body,
         options.deadline, options.stream(reads ? OwnStream::kChanges : OwnStream::kWrites));
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
     kv::encode(request, body);
@@ -113,8 +113,8 @@ bool ChangeFeed::submit(const kv::KvRequest& request, std::size_t index, Nanos n
 }
 
 void ChangeFeed::on_answer(const statemachine::Completion& completion, Nanos now) {
-  Partition& partition = partitions_[completion.tag % kLeaseTagBit];
-  if ((completion.tag & kLeaseTagBit) != 0) {
+  Partition& partition = partitions_[id_of(completion) % kLeaseIdBit];
+  if ((id_of(completion) & kLeaseIdBit) != 0) {
     const bool is_renewed = completion.status == CommandStatus::kOk;
     partition.lease_due_at = now + (is_renewed ? kLeaseInterval : kUnhintedInterval);
     has_failed_ = false;

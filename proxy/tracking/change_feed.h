@@ -11,6 +11,7 @@
 
 #include "proxy/cluster/cluster_time.h"
 #include "proxy/cluster/session_pool.h"
+#include "proxy/jobs/background_job.h"
 
 namespace annulus::proxy {
 
@@ -20,11 +21,8 @@ struct KeyChange {
   std::uint64_t write_id = 0;
 };
 
-class ChangeFeed {
+class ChangeFeed final : public BackgroundJob {
  public:
-  /// The tags of its commands have this bit.
-  static constexpr std::uint64_t kTagBit = std::uint64_t{1} << 52U;
-
   enum class State : std::uint8_t {
     kOff,
     kStarting,
@@ -55,14 +53,14 @@ class ChangeFeed {
   /// The rounds so far have reported all changes up to this instance.
   std::uint64_t reported_through() const;
 
-  void on_hint(std::uint64_t topic);
-  void on_answer(const statemachine::Completion& completion, Nanos now);
+  void on_hint(std::uint64_t topic, Nanos now) override;
+  void on_answer(const statemachine::Completion& completion, Nanos now) override;
   // These two need a state other than kOff.
   /// Returns the round that has just ended, or the news that the feed has broken.
   std::optional<Round> take_round(Nanos now);
   void send(Nanos now);
 
-  Nanos deadline(Nanos now) const { return state_ == State::kOff ? kNever : due_at(now); }
+  Nanos deadline(Nanos now) const override { return state_ == State::kOff ? kNever : due_at(now); }
 
  private:
   enum class Step : std::uint8_t { kUnsent, kSent, kAnswered };

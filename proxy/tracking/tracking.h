@@ -10,12 +10,15 @@
 #include <unordered_map>
 #include <vector>
 
+#include "proxy/jobs/background_job.h"
 #include "proxy/tracking/invalidator.h"
 
 namespace annulus::proxy {
 
-class Tracking {
+class Tracking final : public BackgroundJob {
  public:
+  static constexpr TurnPhase kPhase = TurnPhase::kAfterAnswers;
+
   class Sink {
    public:
     /// Writes the reply to a connection's command.
@@ -48,7 +51,7 @@ class Tracking {
   /// Call it when a connection is closed, before the ReplyQueue forgets it.
   void forget(Connection& connection);
 
-  void poll(Nanos now) {
+  void poll(Nanos now) override {
     if (feed_.state() != ChangeFeed::State::kOff) follow_feed(now);
     if (sender_.has_targets()) sender_.deliver_mail();
   }
