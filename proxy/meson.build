@@ -54,10 +54,12 @@ foreach name, sources : {
     'debugging/store_history.cc',
   ),
   'requests': files(
+    'commands/btree_commands.cc',
     'commands/command_errors.cc',
     'commands/parallel_scripts.cc',
     'commands/password.cc',
     'commands/request.cc',
+    'commands/request_builder.cc',
     'introspection/command_introspection.cc',
     'introspection/command_syntax.cc',
     'introspection/key_specs.cc',

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "proxy/thread_state.h"
+#include "services/lua/script_usage.h"
 
 namespace annulus::proxy {
 

@@ -20,7 +20,7 @@ Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client
       replies_(replies),
       publishers_(publishers),
       whole_bytes_max_(whole_bytes_max) {
-  request_.follow_feature_level(state.feature_level);
+  builder_.follow_feature_level(state.feature_level);
 }
 
 template <typename Command>
@@ -135,14 +135,14 @@ Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_l
 
 bool Submitter::submit_request(Connection& connection, Nanos now) {
   const bool stale = connection.stale_reads && !connection.has_moved &&
-                     connection.tracker == nullptr && request_.flags() == statemachine::kReadOnly;
+                     connection.tracker == nullptr && request().flags() == statemachine::kReadOnly;
   const Outcome outcome =
-      submit(connection, request_, stale ? statemachine::kStaleRead : request_.flags(),
-             request_.shape(), now);
+      submit(connection, request(), stale ? statemachine::kStaleRead : request().flags(),
+             request().shape(), now);
   if (outcome == Outcome::kSent) {
-    memory_.note_value(request_.long_value_bytes());
+    memory_.note_value(request().long_value_bytes());
   } else if (outcome != Outcome::kWait) {
-    refuse(connection, outcome, request_.body_bytes());
+    refuse(connection, outcome, request().body_bytes());
   }
   return outcome != Outcome::kWait;
 }
@@ -158,9 +158,9 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
   if (connection.pending != 0 && replies_.last_slot(connection).shape == ReplyShape::kRemovals) {
     return true;
   }
-  request_.prepare_removals();
+  builder_.prepare_removals();
   const Outcome outcome =
-      submit(connection, request_, statemachine::kReadOnly, ReplyShape::kRemovals, now);
+      submit(connection, request(), statemachine::kReadOnly, ReplyShape::kRemovals, now);
   if (outcome != Outcome::kSent) return outcome != Outcome::kWait;
   state_.statistics.discount_replicated_command();
   // Tracking holds back the answers behind this one, so it must see this one too.

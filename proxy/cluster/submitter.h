@@ -10,6 +10,7 @@
 #include "proxy/cluster/clock_sync.h"
 #include "proxy/cluster/cluster_level.h"
 #include "proxy/cluster/partition_budget.h"
+#include "proxy/commands/request_builder.h"
 #include "proxy/connection/reply_memory.h"
 #include "proxy/connection/reply_queue.h"
 #include "proxy/eviction/evictor.h"
@@ -41,10 +42,11 @@ class Submitter {
             std::uint32_t whole_bytes_max);
 
   /// The caller prepares each command in this.
-  Request& request() { return request_; }
+  RequestBuilder& builder() { return builder_; }
+  const Request& request() const { return builder_.request(); }
   bool is_long(std::uint32_t body_bytes) const { return body_bytes > whole_bytes_max_; }
   /// Returns the request's place among the partitions.
-  std::uint32_t request_place() { return place_of(request_); }
+  std::uint32_t request_place() { return place_of(request()); }
 
   /// Sends the request, or answers it with an error. Returns false if the connection must wait.
   bool submit_request(Connection& connection, Nanos now);
@@ -95,10 +97,10 @@ class Submitter {
   ReplyQueue& replies_;
   PublishThrottle& publishers_;
   const std::uint32_t whole_bytes_max_;
-  ClusterLevel level_{sessions_, [this] { request_.on_redis_level(); }};
+  ClusterLevel level_{sessions_, [this] { builder_.on_redis_level(); }};
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
   Evictor evictor_{state_, sessions_, whole_bytes_max_};
-  Request request_{state_.options.services, clock_.time()};
+  RequestBuilder builder_{state_.options.services, clock_.time()};
   std::vector<std::byte> placed_;  // the body whose place was found last
 };
 

@@ -7,7 +7,7 @@
 
 #include "proxy/commands/command_table.h"
 #include "proxy/commands/local_commands.h"
-#include "proxy/commands/request.h"
+#include "proxy/commands/request_builder.h"
 #include "proxy/resp/byte_chain.h"
 #include "proxy/resp/reply.h"
 #include "proxy/resp/resp_writer.h"
@@ -139,16 +139,16 @@ class Preparer {
     words_ = words;
     views_.assign(words_.begin(), words_.end());
     const CommandInfo* command = redis::find_command(views_);
-    const std::string error(request->prepare(*command, views_));
+    const std::string error(builder->prepare(*command, views_));
     if (error.empty()) {
-      body.assign(request->body_bytes(), '\0');
-      request->encode(std::as_writable_bytes(std::span{body}));
+      body.assign(builder->request().body_bytes(), '\0');
+      builder->request().encode(std::as_writable_bytes(std::span{body}));
     }
     return error;
   }
   ClusterTime time;
-  std::unique_ptr<Request> request =
-      std::make_unique<Request>(ServiceIds{.kv = 1, .btree = 2}, time);
+  std::unique_ptr<RequestBuilder> builder =
+      std::make_unique<RequestBuilder>(ServiceIds{.kv = 1, .btree = 2}, time);
   std::string body;
 
  private:
@@ -159,19 +159,19 @@ class Preparer {
 TEST(Request, EncodesTheCommandsOfBothServices) {
   Preparer p;
   EXPECT_EQ(p.prepare({"GET", "k"}), "");
-  EXPECT_EQ(p.request->service(), 1);
-  EXPECT_EQ(p.request->flags(), statemachine::kReadOnly);
-  EXPECT_EQ(p.request->shape(), native_shape(NativeShape::kBulk));
+  EXPECT_EQ(p.builder->request().service(), 1);
+  EXPECT_EQ(p.builder->request().flags(), statemachine::kReadOnly);
+  EXPECT_EQ(p.builder->request().shape(), native_shape(NativeShape::kBulk));
   EXPECT_EQ(p.body.substr(8), "k");
   EXPECT_EQ(p.prepare({"SET", "k", "value", "nx", "GET"}), "");
-  EXPECT_EQ(p.request->flags(), 0);
-  EXPECT_EQ(p.request->shape(), native_shape(NativeShape::kOldValue));
+  EXPECT_EQ(p.builder->request().flags(), 0);
+  EXPECT_EQ(p.builder->request().shape(), native_shape(NativeShape::kOldValue));
   EXPECT_EQ(p.body.substr(8), "kvalue");
   EXPECT_EQ(p.prepare({"BT.INSERT", "18446744073709551615", "v"}), "");
-  EXPECT_EQ(p.request->service(), 2);
+  EXPECT_EQ(p.builder->request().service(), 2);
   EXPECT_EQ(p.prepare({"BT.RANGE", "-", "+", "LIMIT", "3"}), "");
-  EXPECT_EQ(p.request->flags(), statemachine::kReadOnly);
-  EXPECT_EQ(p.request->shape(), ReplyShape::kBtreeRange);
+  EXPECT_EQ(p.builder->request().flags(), statemachine::kReadOnly);
+  EXPECT_EQ(p.builder->request().shape(), ReplyShape::kBtreeRange);
 }
 
 TEST(Request, RefusesWhatTheServicesCannotTake) {
@@ -181,7 +181,7 @@ TEST(Request, RefusesWhatTheServicesCannotTake) {
   EXPECT_EQ(p.prepare({"SET", longest_key, longest_value}), "");
   EXPECT_EQ(p.prepare({"SET", longest_key + "k", "v"}),
             "ERR key is too long: 1025 bytes, at most 1024");
-  p.request->set_database(1);
+  p.builder->set_database(1);
   EXPECT_EQ(p.prepare({"MSET", "a", "1", longest_key.substr(7), "2"}),
             "ERR key is too long: 1017 bytes, at most 1016 outside database 0");
   EXPECT_EQ(p.prepare({"APPEND", "k", longest_value + "v"}),
@@ -206,7 +206,7 @@ TEST(Request, TellsWhatIsMissingHereFromWhatRedisRefusesToo) {
                                                          {"DEL", std::string(1'025, 'k')}};
   for (const auto& words : missing) {
     EXPECT_NE(p.prepare(words), "") << words[0];
-    EXPECT_TRUE(p.request->unsupported()) << words[0];
+    EXPECT_TRUE(p.builder->unsupported()) << words[0];
   }
   const std::vector<std::vector<std::string>> wrong = {{"SET", "k", "v", "EX", "0"},
                                                        {"SET", "k", "v", "FOO"},
@@ -215,7 +215,7 @@ TEST(Request, TellsWhatIsMissingHereFromWhatRedisRefusesToo) {
                                                        {"GETRANGE", "k", "0", "x"}};
   for (const auto& words : wrong) {
     EXPECT_NE(p.prepare(words), "") << words[0];
-    EXPECT_FALSE(p.request->unsupported()) << words[0];
+    EXPECT_FALSE(p.builder->unsupported()) << words[0];
   }
 }
 
@@ -233,7 +233,7 @@ TEST(Request, SendsAScriptWithDeclaredKeysAsItsTextOnceThatIsKnown) {
   EXPECT_EQ(sent_as({"EVALSHA", digest, "1", "k"}), "eval_keys");
   EXPECT_NE(p.body.find(script), std::string::npos);
   EXPECT_EQ(sent_as({"EVALSHA_RO", digest, "1", "k"}), "eval_keys_ro");
-  EXPECT_EQ(p.request->flags(), statemachine::kReadOnly);
+  EXPECT_EQ(p.builder->request().flags(), statemachine::kReadOnly);
   sent_as({"SCRIPT", "FLUSH"});
   EXPECT_EQ(sent_as({"EVALSHA", digest, "1", "k"}), "evalsha");
   for (const std::string other : {"return 1", "#!lua flags=declared-keys,allow-oom\nreturn 1"}) {
@@ -253,7 +253,7 @@ TEST(Request, RefusesAnExpiryTimeThatCannotBeStored) {
                                              {"SETEX", "k", "99999999999999", "v"},
                                              {"GETEX", "k", "EX", "99999999999999"}}) {
     EXPECT_EQ(p.prepare(words).substr(0, 24), "ERR invalid expire time:") << words[0];
-    EXPECT_TRUE(p.request->unsupported());
+    EXPECT_TRUE(p.builder->unsupported());
   }
 }
 
@@ -311,11 +311,11 @@ TEST(Transaction, IsOneAtomicCommandAndOneArray) {
   std::vector<std::byte> scratch(65'536);
   transaction.begin();
   p.prepare({"SET", "k", "v"});
-  ASSERT_TRUE(transaction.add(pool, *p.request, scratch, 1'000));
+  ASSERT_TRUE(transaction.add(pool, p.builder->request(), scratch, 1'000));
   const std::string_view echo[] = {"ECHO", "between"};
   ASSERT_TRUE(transaction.add_local(pool, echo));
   p.prepare({"GET", "k"});
-  ASSERT_TRUE(transaction.add(pool, *p.request, scratch, 1'000));
+  ASSERT_TRUE(transaction.add(pool, p.builder->request(), scratch, 1'000));
   EXPECT_EQ(transaction.flags(), 0);
   std::string body(transaction.body_bytes(), '\0');
   transaction.encode(std::as_writable_bytes(std::span{body}));
@@ -349,8 +349,8 @@ TEST(Transaction, IsOneAtomicCommandAndOneArray) {
 TEST(Request, FlushAllIsOneAtomicCommandOfBothServices) {
   Preparer p;
   EXPECT_EQ(p.prepare({"FLUSHALL", "ASYNC"}), "");
-  EXPECT_EQ(p.request->service(), statemachine::kSystemService);
-  EXPECT_EQ(p.request->flags(), 0);
+  EXPECT_EQ(p.builder->request().service(), statemachine::kSystemService);
+  EXPECT_EQ(p.builder->request().flags(), 0);
   std::vector<statemachine::AtomicCommand> parts(4);
   std::uint32_t count = 0;
   ASSERT_TRUE(statemachine::parse_atomic(std::as_bytes(std::span{p.body}), parts, count));
@@ -361,10 +361,10 @@ TEST(Request, FlushAllIsOneAtomicCommandOfBothServices) {
   EXPECT_EQ(parts[1].body[0], static_cast<std::byte>(statemachine::btree::BtreeOp::kClear));
 
   EXPECT_EQ(p.prepare({"FLUSHDB"}), "");
-  EXPECT_EQ(p.request->service(), 1);
-  p.request = std::make_unique<Request>(ServiceIds{.kv = 1}, p.time);
+  EXPECT_EQ(p.builder->request().service(), 1);
+  p.builder = std::make_unique<RequestBuilder>(ServiceIds{.kv = 1}, p.time);
   EXPECT_EQ(p.prepare({"FLUSHALL"}), "");
-  EXPECT_EQ(p.request->service(), 1);
+  EXPECT_EQ(p.builder->request().service(), 1);
 }
 
 TEST(Transaction, TakesThePartsOfFlushAllAndAnswersItOnce) {
@@ -375,7 +375,7 @@ TEST(Transaction, TakesThePartsOfFlushAllAndAnswersItOnce) {
   for (const std::vector<std::string>& words :
        {std::vector<std::string>{"FLUSHALL"}, {"BT.COUNT", "0", "9"}, {"FLUSHALL"}}) {
     p.prepare(words);
-    ASSERT_TRUE(transaction.add(pool, *p.request, scratch, 1'000));
+    ASSERT_TRUE(transaction.add(pool, p.builder->request(), scratch, 1'000));
   }
   std::string body(transaction.body_bytes(), '\0');
   transaction.encode(std::as_writable_bytes(std::span{body}));
@@ -414,10 +414,10 @@ TEST(Transaction, OfReadsIsARead) {
   Transaction transaction;
   std::vector<std::byte> scratch(65'536);
   p.prepare({"GET", "k"});
-  ASSERT_TRUE(transaction.add(pool, *p.request, scratch, 1'000));
+  ASSERT_TRUE(transaction.add(pool, p.builder->request(), scratch, 1'000));
   EXPECT_EQ(transaction.flags(), statemachine::kReadOnly);
   p.prepare({"DEL", "k"});
-  ASSERT_TRUE(transaction.add(pool, *p.request, scratch, 1'000));
+  ASSERT_TRUE(transaction.add(pool, p.builder->request(), scratch, 1'000));
   EXPECT_EQ(transaction.flags(), 0);
   transaction.clear(pool);
 }
@@ -429,7 +429,7 @@ TEST(Transaction, IsBounded) {
   std::vector<std::byte> scratch(65'536);
   p.prepare({"SET", "k", std::string(1'000, 'v')});
   std::uint32_t added = 0;
-  while (transaction.add(pool, *p.request, scratch, 10'000)) ++added;
+  while (transaction.add(pool, p.builder->request(), scratch, 10'000)) ++added;
   EXPECT_EQ(added, 9u);
   EXPECT_LE(transaction.body_bytes(), 10'000u);
   const std::string_view large[] = {"ECHO", std::string_view(p.body)};
@@ -439,7 +439,7 @@ TEST(Transaction, IsBounded) {
   EXPECT_LT(local, 1'100u);
   transaction.clear(pool);
   p.prepare({"GET", "k"});
-  for (added = 0; transaction.add(pool, *p.request, scratch);) ++added;
+  for (added = 0; transaction.add(pool, p.builder->request(), scratch);) ++added;
   EXPECT_EQ(added, statemachine::kAtomicPartsMax);
   transaction.clear(pool);
   EXPECT_EQ(pool.available(), pool.count());

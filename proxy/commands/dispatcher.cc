@@ -175,9 +175,9 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
                                                    const CommandInfo& command, Nanos now) {
   if (!state_.tracking->admit(connection, command, now)) return false;
   const std::uint32_t pending = connection.pending;
-  submitter_.request().set_lists_reads(connection.tracker->caches_next());
+  submitter_.builder().set_lists_reads(connection.tracker->caches_next());
   const bool is_done = execute(connection, command, now);
-  submitter_.request().set_lists_reads(false);
+  submitter_.builder().set_lists_reads(false);
   if (is_done && connection.tracker != nullptr) {
     const bool is_sent = connection.pending > pending && !replies_.last_slot(connection).done;
     state_.tracking->on_executed(connection, command, arguments_.all(), is_sent);
@@ -199,9 +199,9 @@ bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nan
     connections_.close_after_replies(connection, ProxyCounter::kCloseQuit);
     return true;
   }
-  submitter_.request().set_client(connection.resp3, connection.user.get());
-  submitter_.request().set_events(state_.events);
-  if (state_.eviction.evicts()) submitter_.request().mark_uses(connection.no_touch);
+  submitter_.builder().set_client(connection.resp3, connection.user.get());
+  submitter_.builder().set_events(state_.events);
+  if (state_.eviction.evicts()) submitter_.builder().mark_uses(connection.no_touch);
   if (connection.transaction.open())
     return transactions_.queue(connection, command, arguments_.all(), now);
   return is_replicated(command) || configures_script_budget(command, arguments_.all())
@@ -211,12 +211,12 @@ bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nan
 
 bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& command, Nanos now) {
   const redis::Arguments arguments = arguments_.all();
-  Request& request = submitter_.request();
-  request.set_database(connection.database);
-  const std::string_view error = request.prepare(command, arguments);
-  const Gate gate = submitter_.pass_level(connection, request.level_use(), now);
+  RequestBuilder& builder = submitter_.builder();
+  builder.set_database(connection.database);
+  const std::string_view error = builder.prepare(command, arguments);
+  const Gate gate = submitter_.pass_level(connection, builder.level_use(), now);
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
-  if (request.sets_expiry()) clock_.note_expiry(now);
+  if (builder.request().sets_expiry()) clock_.note_expiry(now);
   if (!error.empty()) {
     replies_.answer_error(connection, error);
     return true;
@@ -282,7 +282,7 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
   const std::array alone{all[0], all[1], all[argument], all[argument + 1]};
   const std::string_view error = connection.transaction.open()
                                      ? kNotInTransaction
-                                     : submitter_.request().prepare(command, alone);
+                                     : submitter_.builder().prepare(command, alone);
   if (!error.empty()) {
     replies_.reject(connection, error);
     return true;

@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "proxy/commands/request.h"
+#include "proxy/commands/reply_shape.h"
 #include "proxy/resp/resp_writer.h"
 #include "statemachine/batch.h"
 

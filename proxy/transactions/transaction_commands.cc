@@ -119,9 +119,9 @@ bool TransactionCommands::watch(Connection& connection, redis::Arguments argumen
     replies_.answer_error(connection, "ERR WATCH inside MULTI is not allowed");
     return true;
   }
-  request_.set_database(connection.database);
-  const std::string_view error = request_.prepare_watch(arguments);
-  const Gate gate = submitter_.pass_level(connection, request_.level_use(), now);
+  builder_.set_database(connection.database);
+  const std::string_view error = builder_.prepare_watch(arguments);
+  const Gate gate = submitter_.pass_level(connection, builder_.level_use(), now);
   if (gate == Gate::kRefused) connection.watched.fail();
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
   const auto keys = static_cast<std::uint32_t>(arguments.size() - 1);
@@ -153,15 +153,15 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
     transaction.expect_fence();
   }
   const bool replicated = is_replicated(command);
-  request_.set_database(connection.queued_database);
-  const std::string_view error = replicated ? request_.prepare(command, arguments) : "";
+  builder_.set_database(connection.queued_database);
+  const std::string_view error = replicated ? builder_.prepare(command, arguments) : "";
   const redis::LevelUse use =
-      replicated ? request_.level_use() : LocalCommands::level_use(command, arguments);
+      replicated ? builder_.level_use() : LocalCommands::level_use(command, arguments);
   const Gate gate = submitter_.pass_level(connection, use, now);
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
   if (command.id == CommandId::kSelect)
     redis::parse_database(arguments[1], connection.queued_database);
-  if (!error.empty() && request_.unsupported()) {
+  if (!error.empty() && builder_.unsupported()) {
     // Redis would execute it, and its client counts on all or nothing.
     replies_.reject(connection, error);
     return true;
@@ -174,8 +174,8 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
                       : replicated   ? add_request(transaction)
                                      : add_local(transaction, command, arguments));
     if (replicated && error.empty()) {
-      if (request_.sets_expiry()) clock_.note_expiry(now);
-      memory_.note_value(request_.long_value_bytes());
+      if (builder_.request().sets_expiry()) clock_.note_expiry(now);
+      memory_.note_value(builder_.request().long_value_bytes());
     }
   }
   if (queued) {
@@ -191,18 +191,18 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
 bool TransactionCommands::add_local(Transaction& transaction, const CommandInfo& command,
                                     redis::Arguments arguments) {
   if (reports_keys(command, arguments)) {
-    request_.prepare_key_count();
+    builder_.prepare_key_count();
     if (!add_request(transaction)) return false;
   }
   // Any request makes the command wait for the answer to Submitter::ask_for_removals().
   if (reports_memory(command, arguments) ||
       (!transaction.open() && needs_removals(command, arguments))) {
-    request_.prepare_status();
+    builder_.prepare_status();
     if (!add_request(transaction)) return false;
   }
   // After MULTI, the answer could become replicated state.
   if (!transaction.open() && reports_scripts(command, arguments)) {
-    request_.prepare_script_usage();
+    builder_.prepare_script_usage();
     if (!add_request(transaction)) return false;
   }
   return transaction.add_local(chunks_, arguments);

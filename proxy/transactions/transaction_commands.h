@@ -43,7 +43,7 @@ class TransactionCommands {
   void refuse(Connection& connection, Submitter::Outcome outcome, std::uint32_t body_bytes,
               Nanos now);
   bool add_request(Transaction& transaction) {
-    return transaction.add(chunks_, request_, scratch_);
+    return transaction.add(chunks_, builder_.request(), scratch_);
   }
   bool add_local(Transaction& transaction, const CommandInfo& command, redis::Arguments arguments);
 
@@ -54,7 +54,7 @@ class TransactionCommands {
   Submitter& submitter_;
   LocalCommands& local_;
   ChunkPool& chunks_ = memory_.chunks();
-  Request& request_ = submitter_.request();
+  RequestBuilder& builder_ = submitter_.builder();
   std::vector<char> notes_;  // of the transaction that is being answered
   std::array<std::byte, InputBuffer::kBlockBytes> scratch_;
 };
