@@ -259,6 +259,7 @@ unit_tests += {
       'redis/keys/tag_placement_test.cc',
       'redis/notifications/notifications_test.cc',
       'redis/pubsub/pubsub_test.cc',
+      'redis/resp_reader_test.cc',
       'redis/strings/strings_test.cc',
     ), [services]],
   'scripts': [files(

@@ -1,10 +1,11 @@
 #include "proxy/blocking/undelivered_elements.h"
 
-#include <algorithm>
 #include <cstdio>
 #include <string>
 #include <string_view>
 #include <utility>
+
+#include "services/redis/resp_reader.h"
 
 namespace annulus::proxy {
 namespace {
@@ -12,15 +13,8 @@ namespace {
 /// Returns the strings and scores of a replica's reply, without the arrays that group them.
 std::vector<std::string_view> leaves_of(std::string_view reply) {
   std::vector<std::string_view> leaves;
-  for (std::size_t end = 0; (end = reply.find("\r\n")) != std::string_view::npos;) {
-    const char type = reply.front();
-    const std::string_view line = reply.substr(1, end - 1);
-    reply.remove_prefix(end + 2);
-    if (type == ',') leaves.push_back(line);
-    std::int64_t bytes = 0;
-    if (type != '$' || !parse_integer(line, bytes) || bytes < 0) continue;
-    leaves.push_back(reply.substr(0, static_cast<std::size_t>(bytes)));
-    reply.remove_prefix(std::min(leaves.back().size() + 2, reply.size()));
+  while (const auto item = redis::take_resp_item(reply)) {
+    if (item->type == '$' || item->type == ',') leaves.push_back(item->text);
   }
   return leaves;
 }

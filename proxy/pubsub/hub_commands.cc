@@ -4,6 +4,7 @@
 
 #include "services/kv/table/kv_directory.h"
 #include "services/redis/body.h"
+#include "services/redis/resp_reader.h"
 
 namespace annulus::proxy {
 
@@ -40,12 +41,9 @@ std::vector<std::byte> hub_command_body(std::string_view command, const hubs::Hu
 std::optional<std::string_view> hub_reply_content(const statemachine::Completion& completion,
                                                   char type) {
   std::string_view reply = statemachine::kv::as_text(completion.reply);
-  if (completion.status != statemachine::CommandStatus::kOk || !reply.starts_with(type) ||
-      !reply.ends_with("\r\n")) {
-    return std::nullopt;
-  }
-  reply.remove_suffix(2);
-  return reply.substr(type == '$' ? reply.find('\n') + 1 : 1);
+  if (completion.status != statemachine::CommandStatus::kOk) return std::nullopt;
+  const auto item = hubs::take_resp_item(reply);
+  return item && item->type == type ? std::optional(item->text) : std::nullopt;
 }
 
 }  // namespace annulus::proxy

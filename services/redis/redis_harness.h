@@ -15,6 +15,7 @@
 #include "services/kv/kv_key_space.h"
 #include "services/redis/body.h"
 #include "services/redis/command_table.h"
+#include "services/redis/resp_reader.h"
 #include "services/redis/translation.h"
 #include "statemachine/service_harness.h"
 
@@ -24,21 +25,14 @@ namespace annulus::statemachine::kv::redis {
 /// an integer as ":1", a double as ",1.5", null as "nil", and aggregates as "[a b]", "{k v}" for a
 /// map and "~[a b]" for a set.
 inline std::string show_reply(std::string_view& resp) {  // NOLINT(misc-no-recursion)
-  const std::size_t end = resp.find("\r\n");
-  if (end == std::string_view::npos) return "(truncated)";
-  const char type = resp[0];
-  std::string line(resp.substr(1, end - 1));
-  resp.remove_prefix(end + 2);
-  if (type == '_' || ((type == '$' || type == '*') && line == "-1")) return "nil";
-  if (type == '+') return line;
-  if (type == '$' || type == '=') {
-    std::string bytes(resp.substr(0, std::stoul(line)));
-    resp.remove_prefix(std::min(resp.size(), bytes.size() + 2));
-    return bytes;
-  }
-  if (type != '*' && type != '%' && type != '~') return type + line;
+  const std::optional<RespItem> item = take_resp_item(resp);
+  if (!item) return "(truncated)";
+  const char type = item->type;
+  if (type == RespItem::kNull) return "nil";
+  if (type == '+' || type == '$' || type == '=') return std::string(item->text);
+  if (type != '*' && type != '%' && type != '~') return type + std::string(item->text);
   std::string all = type == '%' ? "{" : "[";
-  for (std::size_t i = 0; i < std::stoul(line) * (type == '%' ? 2 : 1); ++i) {
+  for (std::uint64_t i = 0; i < item->elements; ++i) {
     all.append(i == 0 ? "" : " ").append(show_reply(resp));
   }
   return (type == '~' ? "~" : "") + all + (type == '%' ? "}" : "]");

@@ -5,6 +5,7 @@
 #include <span>
 
 #include "perf/bench/load/key_chooser.h"
+#include "services/redis/resp_reader.h"
 
 namespace annulus::chaos {
 namespace {
@@ -137,20 +138,10 @@ bool decode_length(std::uint64_t length, Access& access) {
 }
 
 std::optional<Reply> take_reply(std::string_view& input) {
-  const std::size_t end = input.find("\r\n", 1);
-  if (end == std::string_view::npos) return std::nullopt;
-  Reply reply{input[0], input.substr(1, end - 1)};
-  input.remove_prefix(end + 2);
-  if (std::string_view("$*%>").find(reply.type) == std::string_view::npos) return reply;
-  if (reply.text == "-1") return Reply{'_'};
-  const std::size_t count = std::size_t{leading_number(reply.text)} * (reply.type == '%' ? 2 : 1);
-  if (reply.type == '$') {
-    if (input.size() < count + 2) return std::nullopt;
-    reply.text = input.substr(0, count);
-    input.remove_prefix(count + 2);
-    return reply;
-  }
-  while (reply.elements.size() < count) {
+  const auto item = statemachine::kv::redis::take_resp_item(input);
+  if (!item) return std::nullopt;
+  Reply reply{item->type, item->text};
+  while (reply.elements.size() < item->elements) {
     std::optional<Reply> element = take_reply(input);
     if (!element) return std::nullopt;
     reply.elements.push_back(std::move(*element));

@@ -1,5 +1,6 @@
 // Fuzz target: hostile bytes into the Redis protocol parser, whole and cut into pieces. The first
-// byte chooses the size of the pieces; both ways must find the same commands.
+// byte chooses the size of the pieces; both ways must find the same commands. The reader of
+// replies gets the same bytes.
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -8,6 +9,7 @@
 
 #include "dataplane/result.h"
 #include "proxy/resp/resp_parser.h"
+#include "services/redis/resp_reader.h"
 
 namespace {
 
@@ -44,6 +46,16 @@ std::string transcript(std::string_view stream, std::size_t piece, Arguments& ar
   return seen;
 }
 
+/// The reader consumes input exactly if it returns an item.
+void read_as_replies(std::string_view stream) {
+  for (bool has_item = true; has_item;) {
+    const std::size_t before = stream.size();
+    const auto item = annulus::statemachine::kv::redis::take_resp_item(stream);
+    has_item = item.has_value();
+    CHECK(has_item ? stream.size() + item->text.size() < before : stream.size() == before);
+  }
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
@@ -52,5 +64,6 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const std::string_view stream(reinterpret_cast<const char*>(data) + 1, size - 1);
   const std::string whole = transcript(stream, size, *arguments);
   CHECK(whole == transcript(stream, 1 + data[0] % 16, *arguments));
+  read_as_replies(stream);
   return 0;
 }

@@ -5,8 +5,8 @@
 
 #include <algorithm>
 #include <cctype>
-#include <charconv>
 
+#include "services/redis/resp_reader.h"
 #include "tools/cli/process/stopwatch.h"
 
 namespace annulus::bench {
@@ -29,14 +29,9 @@ Error wrong_reply(const SentCommand& command, std::string_view reply) {
 
 /// The length of the first reply, or 0 if it is incomplete. No workload receives arrays.
 std::size_t first_reply_bytes(std::string_view input) {
-  const std::size_t line = input.find('\n') + 1;
-  std::uint32_t value_bytes = 0;
-  if (line == 0 || input[0] != '$' ||
-      std::from_chars(input.begin() + 1, input.end(), value_bytes).ec != std::errc{}) {
-    return line;
-  }
-  const std::size_t bytes = line + value_bytes + 2;
-  return bytes <= input.size() ? bytes : 0;
+  std::string_view rest = input;
+  statemachine::kv::redis::take_resp_item(rest);
+  return input.size() - rest.size();
 }
 
 annulus::Result<tools::RedisLink> open_link(std::uint16_t port) {

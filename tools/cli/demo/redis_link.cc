@@ -3,9 +3,10 @@
 #include <sys/socket.h>
 
 #include <cerrno>
-#include <cstdlib>
 #include <cstring>
 #include <utility>
+
+#include "services/redis/resp_reader.h"
 #include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
@@ -77,36 +78,18 @@ bool RedisLink::read_more() {
   return true;
 }
 
-bool RedisLink::read_line(std::string& reply) {
-  std::size_t end;
-  while ((end = input_.find("\r\n", at_)) == std::string::npos) {
-    if (!read_more()) return false;
-  }
-  reply.append(input_, at_, end - at_);
-  at_ = end + 2;
-  return true;
-}
-
 bool RedisLink::read_reply(std::string& reply) {
-  const std::size_t begin = reply.size();
-  if (!read_line(reply)) return false;
-  const char type = reply[begin];
-  if (type != '$' && type != '*') return true;
-  const long count = std::strtol(reply.c_str() + begin + 1, nullptr, 10);
-  if (type == '*') {
-    for (long i = 0; i < count; ++i) {
-      reply += "\r\n";
-      if (!read_reply(reply)) return false;
+  const std::size_t begin = at_;
+  for (std::uint64_t items_left = 1; items_left > 0;) {
+    std::string_view rest = std::string_view(input_).substr(at_);
+    if (const auto item = statemachine::kv::redis::take_resp_item(rest)) {
+      at_ = input_.size() - rest.size();
+      items_left = items_left - 1 + item->elements;
+    } else if (!read_more()) {
+      return false;
     }
-    return true;
   }
-  if (count < 0) return true;
-  const auto bytes = static_cast<std::size_t>(count);
-  while (input_.size() - at_ < bytes + 2) {
-    if (!read_more()) return false;
-  }
-  reply += "\r\n" + input_.substr(at_, bytes);
-  at_ += bytes + 2;
+  reply.assign(input_, begin, at_ - begin - 2);  // without the last line end
   return true;
 }
 

@@ -39,7 +39,6 @@ class RedisLink {
   explicit RedisLink(dataplane::Descriptor descriptor) : descriptor_(std::move(descriptor)) {}
   Error lost() const;
   bool read_more();
-  bool read_line(std::string& reply);
   bool read_reply(std::string& reply);
 
   dataplane::Descriptor descriptor_;

@@ -9,6 +9,7 @@
 
 #include "proxy/commands/password.h"
 #include "services/kv/kv_key_space.h"
+#include "services/redis/resp_reader.h"
 #include "tools/cli/demo/redis_link.h"
 
 namespace annulus::tools {
@@ -145,37 +146,28 @@ Status RedisPort::repeat_refused() {
 
 Result<FlatReply> RedisPort::read_reply(bool reads_elements) {
   FlatReply reply;
-  for (std::uint64_t left = 1; left > 0; --left) {
-    const Result<std::string> line = take(std::string::npos);
-    if (!line) return line.error();
-    if (line->find_first_of("+-:$*") != 0) {
+  for (std::uint64_t items_left = 1; items_left > 0;) {
+    std::string_view rest = std::string_view(input_).substr(input_used_);
+    const auto item = statemachine::kv::redis::take_resp_item(rest);
+    if (!item) {
+      input_.erase(0, std::exchange(input_used_, 0));
+      if (Status received = connection_->receive(input_); !received) return received.error();
+      continue;
+    }
+    input_used_ = input_.size() - rest.size();
+    --items_left;
+    const char type = item->type;
+    if (type == '-') {
+      reply.error = item->text;
+    } else if (type == '*' && reads_elements) {
+      items_left += item->elements;
+    } else if (type == '+' || type == ':' || type == '$' || type == '*') {
+      reply.values.emplace_back(item->text);
+    } else if (type != statemachine::kv::redis::RespItem::kNull) {
       return Error{address_ + ": the server does not speak the Redis protocol"};
     }
-    const char type = line->front();
-    if (type == '-') reply.error = line->substr(1);
-    if (type == '+' || type == ':') reply.values.push_back(line->substr(1));
-    const std::int64_t count = std::strtoll(line->c_str() + 1, nullptr, 10);
-    if (type == '*' && count > 0 && reads_elements) left += static_cast<std::uint64_t>(count);
-    if (type == '*' && count >= 0 && !reads_elements) reply.values.push_back(line->substr(1));
-    if (type != '$' || count < 0) continue;
-    Result<std::string> bulk = take(static_cast<std::size_t>(count));
-    if (!bulk) return bulk.error();
-    reply.values.push_back(std::move(*bulk));
   }
   return reply;
-}
-
-Result<std::string> RedisPort::take(std::size_t bytes) {
-  for (;;) {
-    const std::string_view rest = std::string_view(input_).substr(input_used_);
-    const std::size_t size = bytes == std::string::npos ? rest.find("\r\n") : bytes;
-    if (size != std::string::npos && size + 2 <= rest.size()) {
-      input_used_ += size + 2;
-      return std::string(rest.substr(0, size));
-    }
-    input_.erase(0, std::exchange(input_used_, 0));
-    if (Status received = connection_->receive(input_); !received) return received.error();
-  }
 }
 
 Result<FlatReply> RedisPort::ask(const Words& words) {

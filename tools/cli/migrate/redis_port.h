@@ -89,8 +89,6 @@ class RedisPort {
   Status log_in(const std::string& password, const RedisPortOptions& options);
   Status repeat_refused();
   Result<FlatReply> read_reply(bool reads_elements = true);
-  /// Takes the next `bytes` bytes, or a line if that is npos, and the line end behind them.
-  Result<std::string> take(std::size_t bytes);
 
   std::unique_ptr<ServerConnection> connection_;
   std::string address_;
