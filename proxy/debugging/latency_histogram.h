@@ -1,5 +1,7 @@
 // The distribution of the times that one command has taken, for INFO latencystats and LATENCY
 // HISTOGRAM. Each doubling of the time has 16 buckets, and none is narrower than a microsecond.
+// Every command updates one, so it is kept smaller and cheaper than a dataplane::Histogram, which
+// has five times as many buckets, tracks its maximum, and can be read by other threads.
 #pragma once
 
 #include <algorithm>
