@@ -87,8 +87,8 @@ class Compose:
                 "-all", "--pdeathsig", "keep", "env", "-i", "-C", self.image["WorkingDir"],
                 *self.image["Env"]]
 
-    def launch(self, name, k):
-        service = SERVICES[name]
+    def launch(self, name, k, service=None):
+        service = service or SERVICES[name]
         commands = [*(["mount", *words] for words in self.mounts(service)),
                     ["exec", "chroot", ".", *self.as_user_of_image(),
                      *service.get("entrypoint", self.image["Entrypoint"]), *service["command"]]]
@@ -120,6 +120,9 @@ class Compose:
 
 
 def exercise(compose):
+    demo = compose.launch("demo", 1, {**SERVICES["init"], "entrypoint": compose.image["Entrypoint"],
+                                      "command": ["demo", "--seconds", "0.1"]})
+    expect(demo.wait(200), 0)
     compose.up()
     for k, name in NAMES.items():
         for published in SERVICES[name]["ports"]:

@@ -7,8 +7,10 @@ usage: demo.py ANNULUS
 import json
 import os
 import re
+import shutil
 import signal
 import socket
+import subprocess
 import sys
 import tomllib
 from pathlib import Path
@@ -99,10 +101,24 @@ def interrupt_leaves_nothing(annulus, directory):
     expect([name for name, pid in pids.items() if Path(f"/proc/{pid}").exists()], [])
 
 
+def runs_without_the_memif_driver(annulus, directory):
+    """The container image has only the drivers on which the package depends."""
+    drivers = list(Path("/usr/lib").glob("*/dpdk/pmds-*"))
+    hide = ["unshare", "--map-root-user", "--mount"]
+    if len(drivers) != 1 or subprocess.run([*hide, "true"], check=False).returncode != 0:
+        print("skipped a case that needs DPDK's drivers and a mount namespace")
+        return
+    for library in drivers[0].glob("librte_mempool_ring.*"):
+        shutil.copy(library, directory)
+    told = run(*hide, "sh", "-ec", 'mount --bind "$1" "$2"; exec "$0" demo --seconds 0.1', annulus,
+               directory, drivers[0], timeout=200)
+    assert "on this machine: UDP" in told and "\nVerified\n" in told, told
+
+
 def main():
     annulus = sys.argv[1]
     for case in (summary_fits_one_screen, json_has_its_keys, damaged_lists_fail_the_run,
-                 interrupt_leaves_nothing):
+                 interrupt_leaves_nothing, runs_without_the_memif_driver):
         with workspace() as directory:
             case(annulus, directory)
     assert "--seconds" in run(annulus, "demo", "--seconds", "nan", code=1)

@@ -2,9 +2,10 @@
 
 #include <algorithm>
 #include <cmath>
+#include <filesystem>
 #include <nlohmann/json.hpp>
 
-#include "dataplane/dpdk/dpdk.h"
+#include "dataplane/dpdk/host_checks.h"
 #include "recovery/uring_disk.h"
 #include "tools/cli/demo/pipelined_load.h"
 #include "tools/cli/dev/local_servers.h"
@@ -18,6 +19,16 @@ constexpr std::uint32_t kReferenceConnections = 48;
 constexpr std::uint32_t kReferenceLogMb = 64;
 /// The limit for the load before the kill and after it, which keeps each list within one reply.
 constexpr double kFailoverPhaseSecondsMax = 2;
+
+/// The Debian package only recommends this driver, so a small system such as the image lacks it.
+bool has_memif_driver() {
+  std::error_code failure;
+  return std::ranges::any_of(
+      std::filesystem::directory_iterator(dataplane::driver_directory(), failure),
+      [](const std::filesystem::directory_entry& entry) {
+        return entry.path().filename().string().starts_with("librte_net_memif.so");
+      });
+}
 
 /// Some file systems lack direct transfers.
 bool can_hold_logs(const std::string& directory) {
@@ -92,7 +103,7 @@ Result<FailoverResult> run_servers_demo(double seconds, const StopSignals& signa
     return Error{"cannot create a directory in $TMPDIR or /tmp; set TMPDIR to a writable one"};
   }
   ProcessClusterOptions options{.directory = directory.path()};
-  options.memif = dataplane::built_with_dpdk();
+  options.memif = has_memif_driver();
   options.disk = can_hold_logs(directory.path());
   options.secret = true;
   options.replicas = kDevServers;
