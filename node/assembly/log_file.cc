@@ -143,7 +143,9 @@ Status expect_logs(const ClusterConfig& cluster) {
 }
 
 bool log_expected(const NodeConfig& node) {
-  return std::filesystem::exists(expected_path(node)) && !std::filesystem::exists(log_path(node));
+  std::error_code failure;  // Opening the log reports a directory that this user cannot enter.
+  return std::filesystem::exists(expected_path(node), failure) &&
+         !std::filesystem::exists(log_path(node), failure) && !failure;
 }
 
 bool log_is_unused(const NodeConfig& node) {
