@@ -3,9 +3,11 @@
 
 #include <strings.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <bit>
+#include <cerrno>
 #include <fstream>
 #include <set>
 #include <sstream>
@@ -572,6 +574,9 @@ Result<Config> load_config(const std::string& path, ServiceNames names) {
   struct stat what {};
   if (stat(path.c_str(), &what) == 0 && S_ISDIR(what.st_mode)) {
     return Error{path + ": is a directory; name the configuration file in it"};
+  }
+  if (access(path.c_str(), R_OK) != 0 && errno == EACCES) {
+    return Error{path + ": cannot be read by this user; run this as root, or as the file's owner"};
   }
   std::ifstream file(path);
   std::stringstream text;

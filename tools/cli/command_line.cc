@@ -58,6 +58,12 @@ std::string unexpected(const CLI::App& app) {
 
 }  // namespace
 
+CLI::Option* add_config_option(CLI::App& command, std::string& file, const std::string& description,
+                               const std::string& names) {
+  file = "/etc/annulus/cluster.toml";
+  return command.add_option(names, file, description)->capture_default_str();
+}
+
 Status expect_writable(const std::string& path, const std::string& option) {
   if (path.empty()) return {};
   const bool existed = std::filesystem::exists(path);
@@ -93,7 +99,7 @@ int run_command_line(CLI::App& app, int argc, char** argv, const int& status) {
     print_error(unexpected(app));
     return 1;
   } catch (const CLI::ParseError& error) {
-    return app.exit(error);
+    return app.exit(error) == 0 ? 0 : 1;  // CLI11 has a status for each kind of mistake.
   }
   return status;
 }

@@ -9,13 +9,19 @@
 
 namespace CLI {
 class App;
-}
+class Option;
+}  // namespace CLI
 
 namespace annulus::tools {
 
 /// Parses, and thereby runs the subcommand, whose exit status is `status`. Returns that of the
 /// process.
 int run_command_line(CLI::App& app, int argc, char** argv, const int& status);
+
+/// Adds an option for the configuration file, whose default is the file of the Debian package.
+CLI::Option* add_config_option(CLI::App& command, std::string& file,
+                               const std::string& description = "Configuration file",
+                               const std::string& names = "--config");
 
 /// Fails if a file cannot be written that is to hold what a long run finds: before that run. "" is
 /// no file. `option` names it.

@@ -22,6 +22,7 @@
 #include "tools/cli/backup/repartition.h"
 #include "tools/cli/backup/same_history.h"
 #include "tools/cli/backup/verification.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/telemetry/telemetry.h"
 
@@ -280,9 +281,7 @@ Status BackupRun::run() {
 }
 
 Status take_backup(const BackupArguments& arguments) {
-  if (arguments.file.empty() || arguments.directory.empty()) {
-    return Error{"backup needs --config FILE and --to DIR; see --help"};
-  }
+  if (arguments.directory.empty()) return Error{"backup needs --to DIR; see --help"};
   const Result<Config> config = load_config(arguments.file);
   if (!config) return config.error();
   if (config->cluster.mode != Mode::kSmr || config->cluster.transport == TransportKind::kLocal) {
@@ -331,7 +330,7 @@ void add_backup_command(CLI::App& app, int& status, const std::string& release) 
   CLI::App* backup = app.add_subcommand(
       "backup", "Copy the state of a running cluster into a directory, as of one instance");
   backup->require_subcommand(0, 1);
-  backup->add_option("--config", arguments->file, "Configuration file");
+  add_config_option(*backup, arguments->file);
   backup->add_option("--to", arguments->directory,
                      "The directory. If it holds an earlier backup, only what is new is copied");
   backup
@@ -355,8 +354,7 @@ void add_backup_command(CLI::App& app, int& status, const std::string& release) 
       "repartition",
       "Convert the backup of a cluster with one partition for one with several, or with hash_tags");
   repartition->add_option("directory", conversion->from, "The backup's directory")->required();
-  repartition->add_option("--config", conversion->file, "Configuration file of the new cluster")
-      ->required();
+  add_config_option(*repartition, conversion->file, "Configuration file of the new cluster");
   repartition->add_option("--to", conversion->to, "An empty directory for the converted backup")
       ->required();
   backup->callback([arguments, conversion, verify, repartition, &status] {

@@ -12,6 +12,7 @@
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/backup/verification.h"
 #include "tools/cli/cluster/cluster_answers.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/config/config_here.h"
 
@@ -119,8 +120,7 @@ void add_restore_command(CLI::App& app, int& status) {
   CLI::App* command = app.add_subcommand(
       "restore",
       "Prepare the directories of this machine's nodes for a new cluster, from a backup");
-  command->add_option("--config", arguments->file, "Configuration file of the new cluster")
-      ->required();
+  add_config_option(*command, arguments->file, "Configuration file of the new cluster");
   command->add_option("--from", arguments->directory, "The backup's directory")->required();
   command->add_option("--name", arguments->name,
                       "The server or nodes to prepare; by default, all with an address of this "

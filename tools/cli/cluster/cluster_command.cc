@@ -311,7 +311,7 @@ void add_change_options(CLI::App& command, ClusterArguments& arguments, ChangeVe
 template <typename Run>
 void set_callback(CLI::App* command, std::shared_ptr<ClusterArguments> arguments, int& status,
                   Run run) {
-  command->add_option("--config", arguments->file, "Configuration file")->required();
+  add_config_option(*command, arguments->file);
   command->add_flag("--json", arguments->json, "Print JSON");
   command->callback([arguments, &status, run] {
     const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);

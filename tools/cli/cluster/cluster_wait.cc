@@ -8,6 +8,7 @@
 #include "node/assembly/server.h"
 #include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/cluster_report_text.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 
 namespace annulus::tools {
@@ -119,7 +120,7 @@ void add_wait_command(CLI::App& cluster, int& status) {
   auto arguments = std::make_shared<WaitArguments>();
   CLI::App* wait = cluster.add_subcommand(
       "wait", "Wait until the cluster is healthy, and would keep serving without any one server");
-  wait->add_option("--config", arguments->file, "Configuration file")->required();
+  add_config_option(*wait, arguments->file);
   wait->add_option("--name", arguments->names,
                    "Wait only for these servers or nodes. Other nodes may be down, as long as the "
                    "cluster can still lose any one server")

@@ -15,6 +15,7 @@
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/cluster/merge_plan.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 
 namespace annulus::tools {
@@ -284,7 +285,7 @@ void add_move_command(CLI::App& cluster, int& status) {
                    "least two for fault tolerance")
       ->delimiter(',')
       ->required();
-  move->add_option("--config", arguments->file, "Configuration file")->required();
+  add_config_option(*move, arguments->file);
   move->add_option("--seconds", arguments->seconds, "Seconds to wait for the move to finish")
       ->capture_default_str();
   move->add_flag("--json", arguments->json, "Print JSON");

@@ -7,6 +7,7 @@
 #include "node/config/program_name.h"
 #include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/member_changes.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/node/members_answer.h"
 
@@ -163,7 +164,7 @@ void add_upgrade_command(CLI::App& cluster, int& status) {
       "upgrade",
       "Raise the feature level and the services' versions to what all nodes support. Older "
       "releases cannot run the cluster afterwards");
-  command->add_option("--config", arguments->file, "Configuration file")->required();
+  add_config_option(*command, arguments->file);
   command
       ->add_option("--level", arguments->level,
                    "The feature level to go to, instead of the highest that all nodes support")

@@ -8,6 +8,7 @@
 #include "node/assembly/node.h"
 #include "node/assembly/transports.h"
 #include "node/config.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/config/config_here.h"
 
@@ -125,14 +126,15 @@ void add_config_command(CLI::App& app, int& status) {
   CLI::App* check_command =
       config->add_subcommand("check",
                              "Report every mistake with its line, and anything that would keep the "
-                             "nodes from starting on this machine; exit 1 if there is a problem");
-  check_command->add_option("file", arguments->file, "Configuration file")->required();
+                             "nodes from starting on this machine, such as settings that differ "
+                             "from those of their data; exit 1 if there is a problem");
+  add_config_option(*check_command, arguments->file, "Configuration file", "file,--config");
   check_command->add_option("--name,--server", arguments->name,
                             "Also check that this server or node can start on this machine");
   check_command->add_flag("--json", arguments->json, "Report as one JSON object");
   CLI::App* show_command = config->add_subcommand(
       "show", "Print the effective configuration, with core plans and memory");
-  show_command->add_option("file", arguments->file, "Configuration file")->required();
+  add_config_option(*show_command, arguments->file, "Configuration file", "file,--config");
   show_command->add_option("--name,--server", arguments->name, "Of this server or node only");
   show_command->callback([arguments, &status] { status = show(*arguments); });
   check_command->callback([arguments, &status] { status = check(*arguments); });

@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "node/assembly/server.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/doctor/machine.h"
 #include "tools/cli/doctor/nodes.h"
@@ -100,19 +101,22 @@ void add_doctor_command(CLI::App& app, int& status) {
       app.add_subcommand("doctor",
                          "Check that this machine can run nodes, and say how to fix each problem. "
                          "It changes nothing, and exits with 1 if a node would not run");
-  CLI::Option* file =
-      doctor->add_option("--config", arguments->file,
-                         "Also check what this configuration's nodes on this machine need");
-  doctor->add_option("--name,--server", arguments->name, "Only this server, or these nodes")
-      ->needs(file);
+  const CLI::Option* const file = tools::add_config_option(
+      *doctor, arguments->file,
+      "Also check what this configuration's nodes on this machine need. The default applies only "
+      "with --name or --try-multicast");
+  doctor->add_option("--name,--server", arguments->name, "Only this server, or these nodes");
   doctor
       ->add_option("--try-multicast", arguments->trial_seconds,
                    "If the cluster uses no multicast, try it for up to this many seconds. Run this "
                    "on all servers at once")
-      ->check(CLI::Range(1, 3'600))
-      ->needs(file);
+      ->check(CLI::Range(1, 3'600));
   doctor->add_flag("--json", arguments->json, "Report as JSON");
-  doctor->callback([arguments, &status] { status = run(*arguments); });
+  doctor->callback([arguments, file, &status] {
+    const bool needs_file = !arguments->name.empty() || arguments->trial_seconds != 0;
+    if (file->count() == 0 && !needs_file) arguments->file.clear();
+    status = run(*arguments);
+  });
 }
 
 }  // namespace annulus::doctor

@@ -4,6 +4,7 @@
 #include "node/assembly/restore.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/node/server_process.h"
 
@@ -81,7 +82,7 @@ void add_node_commands(CLI::App& app, int& status) {
     commands.push_back(proxy);
   }
   for (CLI::App* command : commands) {
-    command->add_option("--config", arguments->file, "Configuration file")->required();
+    add_config_option(*command, arguments->file);
     command
         ->add_option("--name,--server", arguments->name,
                      "The server or node to run, or several of them, such as acceptor1,replica1")

@@ -11,6 +11,7 @@
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
 #include "tools/cli/cluster/cluster_answers.h"
+#include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/recover/survivors.h"
 
@@ -172,7 +173,7 @@ void add_recover_command(CLI::App& cluster, int& status) {
   auto arguments = std::make_shared<RecoverArguments>();
   CLI::App* command = cluster.add_subcommand(
       "recover", "Continue from stopped survivors after a majority of acceptors is lost for good");
-  command->add_option("--config", arguments->file, "Configuration file")->required();
+  add_config_option(*command, arguments->file);
   command
       ->add_option("--name", arguments->names,
                    "The surviving servers or nodes, separated by commas. Their directories must be "
