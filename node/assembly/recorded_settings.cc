@@ -12,6 +12,7 @@
 #include <fstream>
 #include <utility>
 
+#include "node/assembly/log_file.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/services.h"
 #include "recovery/directory.h"
@@ -82,15 +83,31 @@ Result<SettingLines> read_settings(const std::string& path) {
   return lines;
 }
 
+/// The first [[services]] table in a file replaces the default list, which surprises an operator
+/// who only wants to set a memory limit. Returns "" if `changed` is not the name of a service.
+std::string services_advice(const std::string& changed, const SettingLines& recorded) {
+  constexpr std::string_view kName = " name = ";
+  if (changed.find(kName) == std::string::npos) return "";
+  std::string names;
+  for (const std::string& line : recorded) {
+    const std::size_t at = line.find(kName);
+    if (at == std::string::npos) continue;
+    names +=
+        (names.empty() ? "`name = \"" : ", `name = \"") + line.substr(at + kName.size()) + "\"`";
+  }
+  return "Give the file a [[services]] table for each service, in this order: " + names + ". ";
+}
+
 Error changed_setting(const std::string& path, const std::string& recorded,
-                      const SettingLines& present) {
+                      const SettingLines& present, const std::string& advice) {
   const std::string key = recorded.substr(0, recorded.find(" = ")) + " = ";
   const auto now = std::ranges::find_if(present, [&](auto& line) { return line.starts_with(key); });
   return Error{
       path + ": the data was written with `" + recorded + "`, but the configuration " +
       (now == present.end() ? "lacks that" : "says `" + *now + "`") +
-      ". Replaying the log could then give results that differ from those that clients received. "
-      "Restore the setting, or see \"Settings that cannot change\" in the manual"};
+      ". Replaying the log could then give results that differ from those that clients received. " +
+      (advice.empty() ? "Restore the setting, or see" : advice + "See") +
+      " \"Settings that cannot change\" in the manual"};
 }
 
 }  // namespace
@@ -127,8 +144,26 @@ Status record_cluster_id(const std::string& directory, std::uint64_t id) {
 }
 
 Result<RecordedSettings> RecordedSettings::check(const NodeSetup& setup) {
-  const ClusterConfig& cluster = setup.cluster;
-  const NodeConfig& node = setup.node;
+  return check(setup.cluster, setup.node, setup.bootstrap);
+}
+
+Status RecordedSettings::compare(const ClusterConfig& cluster, const NodeConfig& node) {
+  const auto settings = check(cluster, node, /*bootstrap=*/false);
+  if (!settings) return settings.error();
+  if (settings->directory_.empty() || !settings->recorded_.empty()) return {};
+  const std::string path = settings_path(node.directory);
+  const auto foreign = read_settings(path);
+  if (!foreign || foreign->empty()) return {};
+  if (node.kind == NodeKind::kAcceptor ? log_is_unused(node) : checkpoint_is_unused(node)) {
+    return {};
+  }
+  return Error{path + ": the data was written with `" + foreign->front() +
+               "`, but the configuration says `" + settings->lines_.front() +
+               "`. Use that cluster's configuration, or another directory"};
+}
+
+Result<RecordedSettings> RecordedSettings::check(const ClusterConfig& cluster,
+                                                 const NodeConfig& node, bool bootstrap) {
   RecordedSettings settings;
   // Within one process every replica has a directory. Acceptors cannot tell whether the data opens.
   const bool records =
@@ -149,14 +184,14 @@ Result<RecordedSettings> RecordedSettings::check(const NodeSetup& setup) {
   const bool foreign = std::ranges::any_of(*recorded, [&](const std::string& line) {
     return line.starts_with("[cluster] id = ") && line != settings.lines_.front();
   });
-  if (!foreign && !setup.bootstrap) settings.recorded_ = std::move(recorded).value();
+  if (!foreign && !bootstrap) settings.recorded_ = std::move(recorded).value();
   settings.note_upgrade(upgrades ? cluster.services.size() : 0);
   for (const std::string& line : settings.recorded_) {
     if (std::ranges::count(settings.lines_, line) != 0) continue;
     if (line.find(kUpgradeKey) != std::string::npos) continue;
     const std::uint32_t value_bytes = number_after(kValueBytesKey, line);
     if (value_bytes != 0 && value_bytes < cluster.limits.value_bytes) continue;
-    return changed_setting(path, line, settings.lines_);
+    return changed_setting(path, line, settings.lines_, services_advice(line, settings.recorded_));
   }
   if (cluster.has_tags_without_partitions() && !settings.recorded_.empty() &&
       std::ranges::count(settings.recorded_, kHashTagsSetting) == 0) {

@@ -23,6 +23,9 @@ class RecordedSettings {
   /// Reads the node's file, if it has one. Fails if a recorded setting has changed. Additions, such
   /// as one more service or one more skipped command, are accepted.
   static Result<RecordedSettings> check(const NodeSetup& setup);
+  /// Fails if the node would refuse its stored data under this configuration, also because that is
+  /// of another cluster. It changes nothing, so the node may be running.
+  static Status compare(const ClusterConfig& cluster, const NodeConfig& node);
   /// Records the settings of a node whose directory is being made from a backup.
   static Status write_restored(const ClusterConfig& cluster, const NodeConfig& node);
   /// Those of the settings that a replica's stored state depends on in any cluster, a line each.
@@ -41,6 +44,8 @@ class RecordedSettings {
   statemachine::LimitOptions limit_options(const NodeSetup& setup) const;
 
  private:
+  static Result<RecordedSettings> check(const ClusterConfig& cluster, const NodeConfig& node,
+                                        bool bootstrap);
   void note_upgrade(std::size_t services_upgraded);
   Status write_file() const;
 

@@ -3,11 +3,13 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <ctime>
 #include <filesystem>
 
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/host_lookup.h"
+#include "node/assembly/recorded_settings.h"
 #include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
 #include "node/config/secret_file.h"
@@ -74,6 +76,24 @@ std::vector<std::string> faults_of(const Config& config, const NodeConfig& node)
   return found;
 }
 
+/// Without a name, the stored files tell which nodes are here, because an address may be missing or
+/// belong to a DPDK port. They cannot tell if nodes of several machines have the same directory.
+std::vector<std::string> stored_settings_faults(const Config& config, const std::string& name) {
+  const ClusterConfig& cluster = config.cluster;
+  std::vector<const NodeConfig*> known;
+  if (cluster.transport != TransportKind::kDpdk || !name.empty()) known = nodes_here(config, name);
+  std::vector<std::string> found;
+  for (const NodeConfig& node : cluster.nodes) {
+    const bool has_own_directory =
+        std::ranges::count(cluster.nodes, node.directory, &NodeConfig::directory) == 1;
+    if (std::ranges::count(known, &node) == 0 && !(name.empty() && has_own_directory)) continue;
+    if (const Status same = RecordedSettings::compare(cluster, node); !same) {
+      found.push_back(config.path + ": " + node.name + ": " + same.error().message);
+    }
+  }
+  return found;
+}
+
 }  // namespace
 
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name) {
@@ -93,7 +113,7 @@ std::vector<std::string> faults_here(const Config& config, const std::string& na
             ": transport 'local' connects only nodes in the same process, so `annulus node` cannot "
             "use it; set transport = \"udp\" or \"dpdk\" in [cluster]"};
   }
-  std::vector<std::string> all;
+  std::vector<std::string> all = stored_settings_faults(config, name);
   if (config.cluster.transport == TransportKind::kDpdk && name.empty()) return all;
   const std::string& secret = config.cluster.secret_file;
   if (!secret.empty() && !nodes_here(config, name).empty()) {

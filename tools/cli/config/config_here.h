@@ -14,7 +14,8 @@ namespace annulus::tools {
 /// nothing tells whose that is: all of them.
 std::vector<const NodeConfig*> nodes_here(const Config& config, const std::string& name = "");
 
-/// One line for each fault, of those nodes; over dpdk only of `name`. Changes nothing.
+/// One line for each fault of those nodes. Over DPDK and without `name`, it only compares the
+/// settings that are stored here. It changes nothing.
 std::vector<std::string> faults_here(const Config& config, const std::string& name = "");
 
 /// One line for each problem that does not keep those nodes from starting, such as an expired
