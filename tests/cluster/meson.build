@@ -47,6 +47,7 @@ foreach name, command : {
   'monitoring': [files('monitoring/monitoring.py'), annulus],
   'named_settings': [files('configuration/named_settings.py'), annulus],
   'process_log': [files('monitoring/process_log.py'), annulus, dpdk.found() ? 'hub' : []],
+  'raised_limit': [files('configuration/raised_limit.py'), annulus],
   'own_namespace': [files('processes/own_namespace.py'), annulus],
   'publishers': [files('clients/publishers.py'), annulus],
   'publishers_partitions': [files('clients/publishers.py'), annulus, 'partitions'],

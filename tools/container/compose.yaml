@@ -18,11 +18,12 @@ x-server: &server
     init: {condition: service_completed_successfully}
 
 services:
-  # This writes the configuration, the secret and the password at the first start.
+  # This writes the configuration, the secret and the password at the first start. The
+  # default memory limit would suit a server that has the machine to itself.
   init:
     <<: *container
     entrypoint: [sh, -c]
-    command: ["test -e cluster.toml || annulus init server1 server2 server3 --dir ."]
+    command: ["test -e cluster.toml || annulus init server1 server2 server3 --dir . --memory-mb 512"]
     volumes: ["config:/etc/annulus"]
 
   server1:

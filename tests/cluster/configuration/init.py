@@ -4,6 +4,8 @@
 usage: init.py ANNULUS
 """
 
+import os
+import re
 import sys
 import tomllib
 
@@ -25,7 +27,7 @@ def choices_are_safe(annulus, folder):
     told = run(annulus, "init", *HOSTS, "--dir", folder)
     assert "annulus@server3" in told and "warning" not in told, told
     files = contents(folder)
-    assert sum(not line.startswith("#") for line in files["cluster.toml"].splitlines()) <= 25
+    assert sum(not line.startswith("#") for line in files["cluster.toml"].splitlines()) <= 31
     for secret in ("cluster.key", "redis-password"):
         expect((folder / secret).stat().st_mode & 0o777, 0o600)
     shown = long_form(annulus, folder)
@@ -38,6 +40,30 @@ def choices_are_safe(annulus, folder):
            [(f"{host}:26379", str(folder / "redis-password")) for host in HOSTS])
     run(annulus, "init", *HOSTS, "--dir", folder / "second")
     expect(files.items() & contents(folder / "second").items(), set())
+
+
+def memory_limit_is_written_and_printed(annulus, folder):
+    def limit(name, *words):
+        told = run(annulus, "init", *words, "--dir", folder / name)
+        kv, btree = tomllib.loads(contents(folder / name)["cluster.toml"])["services"]
+        expect((kv["name"], btree), ("kv", {"name": "btree", "memory_mb": 512}))
+        assert f"limited to {kv['memory_mb']} MiB" in told, told
+        return kv["memory_mb"]
+
+    expect(limit("given", *HOSTS, "--memory-mb", 100), 100)
+    installed_mb = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") >> 20
+    assert (limit("shared", *["127.0.0.1"] * 3) < limit("chosen", *HOSTS) <= installed_mb / 3)
+
+
+def package_file_is_the_default(annulus, _):
+    """install/units.py uses that file. Here the commands only show their help."""
+    for command in ("node", "proxy", "prepare", "doctor", "config check", "config show", "backup",
+                    "backup repartition", "restore", "cluster status", "cluster wait",
+                    "cluster add", "cluster remove", "cluster replace", "cluster move",
+                    "cluster upgrade", "cluster recover"):
+        told = run(annulus, *command.split(), "--help")
+        assert re.search(r"--config TEXT ?[=\[]/etc/annulus/cluster.toml", told), told
+    assert "--name is required" in run(annulus, "node", code=1)
 
 
 def devices_and_names(annulus, folder):
@@ -70,6 +96,7 @@ def bad_input_writes_nothing(annulus, folder):
                           ([HOSTS[2], "--device", "eth0"], "eth0"),
                           ([HOSTS[2], "--client-hosts", "a,b"], "one host for each"),
                           ([HOSTS[2], "--data-dir", ""], "is empty"),
+                          ([HOSTS[2], "--memory-mb", "0"], "--memory-mb"),
                           ([HOSTS[2], "--metrics-port", "6379"], "--metrics-port"),
                           ([HOSTS[2], "--redis-port", "26379"], "are the same")):
         told = run(annulus, "init", "--dir", folder / "new", *HOSTS[:2], *words, code=1)
@@ -77,7 +104,8 @@ def bad_input_writes_nothing(annulus, folder):
 
 
 if __name__ == "__main__":
-    for case in (choices_are_safe, devices_and_names, nothing_is_overwritten,
+    for case in (choices_are_safe, memory_limit_is_written_and_printed,
+                 package_file_is_the_default, devices_and_names, nothing_is_overwritten,
                  bad_input_writes_nothing):
         with workspace() as directory:
             case(sys.argv[1], directory)

@@ -12,6 +12,7 @@
 #include <optional>
 #include <sstream>
 
+#include "dataplane/cpu_quota.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/restore.h"
 #include "node/config/config_edits.h"
@@ -24,6 +25,8 @@
 namespace annulus::tools {
 namespace {
 
+constexpr std::uint32_t kInitMemoryMbMax = 131'072;  // This is the most that "kv" can hold.
+
 struct InitArguments {
   std::vector<std::string> hosts;
   std::vector<std::string> client_hosts;
@@ -33,6 +36,7 @@ struct InitArguments {
   std::optional<std::string> bind;
   std::map<std::string, std::optional<std::uint32_t>> numbers;  // by key of [server_defaults]
   std::uint32_t metrics_port = 9'464;
+  std::optional<std::uint32_t> memory_mb;
 };
 
 struct NewFile {
@@ -86,8 +90,46 @@ Result<std::vector<NewServer>> servers_to_create(const InitArguments& given) {
   return servers;
 }
 
+struct MemoryChoice {
+  std::string service;
+  std::uint32_t memory_mb;
+  std::string reason;
+};
+
+/// The store gets a third of the memory. Some commands may exceed the limit by 40 %, blocks are
+/// partly filled, and a server has buffers and a second service.
+MemoryChoice choose_memory(const InitArguments& given, const std::vector<NewServer>& servers) {
+  const std::string service = std::ranges::count(service_names(), "kv") != 0 ? "kv" : "btree";
+  if (given.memory_mb) return {service, *given.memory_mb, "as --memory-mb says"};
+  std::uint64_t bytes = static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES)) *
+                        static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
+  if (const std::uint64_t limit = dataplane::memory_limit_bytes(); limit != 0) {
+    bytes = std::min(bytes, limit);
+  }
+  const std::uint64_t sharing = is_loopback_host(servers.front().host) ? servers.size() : 1;
+  constexpr std::uint64_t kStepMb = 64;
+  const std::uint64_t share_mb = (bytes >> 20U) / 3 / sharing / kStepMb * kStepMb;
+  return {
+      service,
+      static_cast<std::uint32_t>(std::clamp<std::uint64_t>(share_mb, kStepMb, kInitMemoryMbMax)),
+      "which suits " + (sharing == 1 ? "a server" : std::to_string(sharing) + " servers") +
+          " in the " + std::to_string(bytes >> 20U) + " MiB of memory here"};
+}
+
+/// Every service is listed, because a file with any such table runs only the listed services.
+std::string service_tables(const MemoryChoice& memory) {
+  std::string text = "\n# These are the most MiB of data on each server. Keep the tables' order.\n";
+  for (const std::string& name : service_names()) {
+    text += "[[services]]\nname = " + toml_string(name) + "\nmemory_mb = " +
+            std::to_string(name == memory.service ? memory.memory_mb : ServiceConfig{}.memory_mb) +
+            "\n";
+  }
+  return text;
+}
+
 /// Returns the file up to its first server.
-std::string initial_settings(const InitArguments& given, const NewServer& first) {
+std::string initial_settings(const InitArguments& given, const NewServer& first,
+                             const MemoryChoice& memory) {
   std::string text =
       "# Every server has a copy of this folder. See \"Configuration\" in the manual.\n"
       "[cluster]\nid = " +
@@ -99,6 +141,7 @@ std::string initial_settings(const InitArguments& given, const NewServer& first)
       "dissemination = \"fanout\"   # This needs no multicast.\n"
       "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n"
       "# encrypt = true           # Packets are authenticated in any case.\n";
+  text += service_tables(memory);
   std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
   if (metrics == "::") metrics = "[::]";
   text += "\n[process]\nproxy_threads = \"auto\"\nmetrics = " +
@@ -163,13 +206,12 @@ void print_next_commands(const InitArguments& given, const std::vector<NewServer
   const std::string written =
       given.folder.find(' ') == std::string::npos ? given.folder : "'" + given.folder + "'";
   const std::string folder = is_local ? written : "/etc/annulus";
-  const std::string config = " --config " + folder + "/cluster.toml";
+  const std::string config = is_local ? " --config " + folder + "/cluster.toml" : "";
   const auto machine = [&given](const NewServer& server) {
     if (!server.client_host.empty()) return server.client_host;
     return given.devices.empty() ? server.host : server.name;
   };
   std::ostringstream out;
-  out << "Wrote cluster.toml, cluster.key and redis-password to " << given.folder << ".\n\n";
   if (is_local) {
     out << "Start the servers:\n";
     for (const NewServer& server : servers) {
@@ -195,7 +237,8 @@ void print_next_commands(const InitArguments& given, const std::vector<NewServer
 Status initialize(const InitArguments& given) {
   const auto servers = servers_to_create(given);
   if (!servers) return servers.error();
-  std::string text = initial_settings(given, servers->front());
+  const MemoryChoice memory = choose_memory(given, *servers);
+  std::string text = initial_settings(given, servers->front(), memory);
   for (const NewServer& server : *servers) {
     const Result<std::string> longer = with_server_table(text, server);
     if (!longer) return longer.error();
@@ -228,6 +271,11 @@ Status initialize(const InitArguments& given) {
                  "warning: the servers have no Sentinel ports, because clients cannot connect to a "
                  "DPDK port; give each server a 'client_host', as --client-hosts does\n");
   }
+  std::printf(
+      "Wrote cluster.toml, cluster.key and redis-password to %s.\n\n"
+      "The store '%s' is limited to %u MiB, %s.\n"
+      "To change that, edit memory_mb in cluster.toml.\n\n",
+      given.folder.c_str(), memory.service.c_str(), memory.memory_mb, memory.reason.c_str());
   print_next_commands(given, *servers);
   return {};
 }
@@ -272,6 +320,10 @@ void add_init_command(CLI::App& app, int& status) {
       ->capture_default_str();
   init->add_option("--log-mb", given->numbers["log_mb"],
                    "The size of each server's log in MiB (default: 1024)");
+  init->add_option("--memory-mb", given->memory_mb,
+                   "The most data that the store holds, in MiB (default: a third of this machine's "
+                   "memory, which servers on the loopback interface share)")
+      ->check(CLI::Range(1U, kInitMemoryMbMax));
   init->callback([given, &status] { status = exit_status(initialize(*given)); });
 }
 
