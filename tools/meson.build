@@ -35,6 +35,7 @@ foreach name, sources : {
     'cli/keygen/keygen_command.cc',
     'cli/migrate/migrate_commands.cc',
     'cli/node/node_command.cc',
+    'cli/prepare/prepare_command.cc',
     'cli/recover/recover_command.cc',
     'cli/top/top_command.cc',
     'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
@@ -138,6 +139,7 @@ foreach name, sources : {
     'cli/node/node_start.cc',
     'cli/node/predecessor.cc',
     'cli/node/server_view.cc',
+    'cli/prepare/data_directory.cc',
     'cli/process/log_channel.cc',
     'cli/process/process_log.cc',
     'cli/process/reserved_ports.cc',

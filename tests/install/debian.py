@@ -129,7 +129,7 @@ def serve_from_init(machine, readme, running):
         systemctl reload annulus@server1
         until journalctl --unit annulus@server1 | grep -q ': reloaded'; do sleep 0.2; done""")
     machine.run(f"""systemctl disable --now {units}
-        rm -r /etc/annulus /var/lib/annulus /var/lib/private/annulus""")
+        rm -r /etc/annulus /var/lib/annulus""")
 
 
 def main():

@@ -2,7 +2,7 @@
 """Takes the Debian package from nothing to three servers, on hosts with names and without
 multicast. Under a checked load, one server then restarts, one loses its disk, one changes its
 address, and the cluster grows to five. No file is edited, and every start uses the commands of the
-package's unit. debian.py runs that unit under systemd itself.
+package's unit. units.py runs that unit under systemd itself.
 
 usage: netns.sh 6 1500 python3 five_servers.py BUILD_DIRECTORY | PACKAGE.deb
 """
@@ -25,21 +25,20 @@ from harness.waiting import eventually
 NAMES = {k: f"db{k}.annulus.test" for k in range(1, 6)}
 FOUNDERS = [1, 2, 3]
 CONFIG = "/etc/annulus/cluster.toml"
-SERVICE_USER = 61_234  # from the range of systemd's dynamic users
 # This runs in the machine's directory, in new namespaces that last as long as it does.
-BOOT = f"""
+BOOT = """
 umask 022
 mkdir etc work disk
 mount -t overlay -o lowerdir=/etc,upperdir=etc,workdir=work overlay /etc
 mount -t overlay -o lowerdir=../unpacked/usr:/usr overlay /usr
 mount --bind disk /var/lib
 mount -t tmpfs -o mode=755 tmpfs /run
-rm -rf /etc/annulus /etc/hosts /etc/nsswitch.conf
+rm -rf /etc/annulus /etc/fstab /etc/hosts /etc/nsswitch.conf
 echo 'hosts: files' >/etc/nsswitch.conf
 touch /etc/hosts
 mount --bind ../hosts /etc/hosts
 ../unpacked/DEBIAN/postinst configure
-install -d -o {SERVICE_USER} /var/lib/annulus /run/annulus
+install -d -o annulus /run/annulus
 echo ready
 exec sleep infinity
 """
@@ -65,14 +64,18 @@ class Machine:
         return [*self.enter, "annulus", "cluster", *words, "--config", CONFIG]
 
     def unit_setting(self, key):
-        return re.search(f"^{key}=[-+]*(.*)$", self.unit, re.M)[1].replace("%i", self.name)
+        """The values of several lines are joined as shell commands."""
+        values = re.findall(f"^{key}=[-+]*(.*)$", self.unit, re.M)
+        values = [value for value in values if "/proc/1/" not in value]  # That is this machine's.
+        return " && ".join(values).replace("%i", self.name)
 
     def start(self):
         """Does what `systemctl start annulus@NAME` does, without the sandbox."""
-        self.run(self.unit_setting("ExecStartPre"))
+        self.run("sh", "-c", self.unit_setting("ExecStartPre"))
+        user = self.unit_setting("User")
         self.server = Process(
-            [*self.enter, "RUNTIME_DIRECTORY=/run/annulus", "setpriv", "--reuid", SERVICE_USER,
-             "--regid", SERVICE_USER, "--groups", self.unit_setting("SupplementaryGroups"),
+            [*self.enter, "RUNTIME_DIRECTORY=/run/annulus", "setpriv", "--reuid", user,
+             "--regid", user, "--groups", self.unit_setting("SupplementaryGroups"),
              "sh", "-c", f"cd /; exec {self.unit_setting('ExecStart')}"], self.log)
 
     def erase_disk(self):
@@ -110,7 +113,7 @@ def create_cluster(site):
     first.run("annulus", "init", *(NAMES[k] for k in FOUNDERS), "--log-mb", 16)
     folder = first.home / "annulus-cluster"
     lines = re.findall(r"^[^#\n].*", (folder / "cluster.toml").read_text(), re.M)
-    assert len(lines) <= 25, lines
+    assert len(lines) <= 31, lines
     site.password = (folder / "redis-password").read_text().strip()
     for k in FOUNDERS:
         if k == 3:

@@ -11,6 +11,8 @@ test('debian', python, args: [files('debian.py'), meson.project_build_root(),
      env: python_env)
 test('debian13', python, args: [files('debian13.py'), meson.project_source_root()],
      suite: 'install', timeout: 3600, env: python_env)
+test('units', python, args: [files('units.py'), annulus], suite: 'cluster', timeout: 600,
+     env: python_env)
 netns = find_program('../cluster/netns.sh')
 test('five_servers', netns,
      args: ['6', '1500', python.full_path(), files('five_servers.py'), meson.project_build_root()],

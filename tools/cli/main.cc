@@ -52,7 +52,7 @@ annulus::AddCommand bench_subcommand(const std::string& name, const std::string&
 int main(int argc, char** argv) {
   return annulus::main(
       argc, argv, {annulus::kv_service(), annulus::btree_service()},
-      {annulus::tools::add_demo_command,
+      {annulus::tools::add_prepare_command, annulus::tools::add_demo_command,
        bench_subcommand("bench", "Run a benchmark and print its results"),
        annulus::command("sim", "Run simulated clusters with random faults and check the results",
                         run_simulator),
