@@ -114,8 +114,8 @@ if dpdk.found() and dpdk.version().version_compare('>=23.11')
 endif
 import('pkgconfig').generate(
   name: 'annulus', description: 'State-machine replication by Ring Paxos', subdirs: 'annulus',
-  requires: ['libcrypto', 'liblz4', 'liblzf', 'libssl', 'liburing', 'libzstd', 'mpfr',
-             'ncurses', 'tomlplusplus'],
+  requires: ['libcrypto', 'liblz4', 'liblzf', 'libmicrohttpd', 'libssl', 'liburing', 'libzstd',
+             'mpfr', 'ncurses', 'tomlplusplus'],
   variables: {'allocator': jemalloc.found() ? '-ljemalloc' : '-lc'},
   libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}'] +
              (has_ipsec_mb ? ['-lIPSec_MB'] : []) + (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],

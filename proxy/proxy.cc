@@ -10,7 +10,8 @@
 namespace annulus::proxy {
 namespace {
 
-constexpr std::uint32_t kOtherDescriptors = 64;  // for log files, transports and epoll
+/// The first term is for log files, transports and epoll, and the second for the metrics port.
+constexpr std::uint32_t kOtherDescriptors = 64 + 32;
 constexpr std::uint32_t kDescriptorsPerThread = 4;
 
 /// Raises the limit on open files for the connections of both ports. If that fails, it lowers their

@@ -1,5 +1,6 @@
 cli11 = dependency('CLI11')
 json = dependency('nlohmann_json')
+microhttpd = dependency('libmicrohttpd')
 ncurses = dependency('ncurses')
 commit = vcs_tag(command: ['git', 'describe', '--always', '--dirty'], fallback: meson.project_version(),
                  input: 'commit.cc.in', output: 'commit.cc', replace_string: '@COMMIT@')
@@ -146,18 +147,20 @@ foreach name, sources : {
     'cli/process/signals.cc',
     'cli/process/sockets.cc',
     'cli/telemetry/heap_statistics.cc',
-    'cli/telemetry/http_exchange.cc',
+    'cli/telemetry/http_server.cc',
     'cli/telemetry/metrics.cc',
     'cli/telemetry/metrics_ports.cc',
     'cli/telemetry/request_guard.cc',
     'cli/telemetry/request_proof.cc',
+    'cli/telemetry/socket_request.cc',
   ),
 }
-  tools_parts += static_library(name, sources, dependencies: [cli11, json, ncurses], cpp_args: release,
+  tools_parts += static_library(name, sources, dependencies: [cli11, json, microhttpd, ncurses],
+                                cpp_args: release,
                                 kwargs: here + {'override_options': together + talking})
 endforeach
 tools = static_library('tools', files('cli/dev/local_servers.cc', 'cli/demo/traffic.cc'), link_whole: tools_parts,
-                       link_with: remote, dependencies: ncurses, kwargs: here)
+                       link_with: remote, dependencies: [microhttpd, ncurses], kwargs: here)
 
 # Names under which programs know the headers of node/.
 public_headers += {'tools': files(

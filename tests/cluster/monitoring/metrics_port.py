@@ -1,16 +1,20 @@
 #!/usr/bin/env python3
-"""The metrics port only reads, and a process has the same port whatever the order of the starts.
+"""The metrics port only reads, answers ordinary HTTP beside any number of idle clients, and is the
+same whatever the order of the starts.
 
 usage: metrics_port.py ANNULUS
 """
 
 import json
 import re
+import resource
 import socket
 import sys
 import time
 import urllib.error
 import urllib.request
+from contextlib import ExitStack
+from pathlib import Path
 
 from harness.nodes import ConfiguredNodes, perform
 from harness.ports import free_port
@@ -115,8 +119,62 @@ def port_only_reads(cluster):
         ask(cluster.directory, "acceptor1", remove_replica2).get("replicas", [])) == 1)
 
 
+def exchange(port, request, delay=0):
+    """Returns the head and the body of the response."""
+    with socket.create_connection(("127.0.0.1", port), timeout=20) as connection:
+        time.sleep(delay)
+        connection.sendall(request.encode())
+        head, _, body = connection.makefile("rb").read().decode().partition("\r\n\r\n")
+        return head, body
+
+
+def ordinary_http_is_answered(cluster):
+    """That includes HEAD, late requests and large cookies."""
+    def request(line, headers="", delay=0):
+        return exchange(cluster.first, f"{line} HTTP/1.1\r\nHost: a\r\n{headers}\r\n", delay)
+
+    head, script = request("GET /status.js", f"Cookie: a={'x' * 4000}; b={'x' * 4000}\r\n")
+    assert " 200 " in head and "text/javascript" in head, head
+    head, body = request("HEAD /status.js")
+    assert f"Content-Length: {len(script.encode())}" in head and body == "", head
+    assert request("GET /status.js", delay=1.5)[1] == script
+    assert "history" in json.loads(request("GET /status.json?history")[1])
+    assert "history" not in json.loads(request("GET /status.json")[1])
+    assert " 405 " in request("POST /metrics", "Content-Length: 0\r\n")[0]
+    assert " 400 " in request("GET /metrics", "no colon\r\n")[0]
+    assert " 200 " in exchange(cluster.first, "GET /metrics HTTP/1.0\r\n\r\n")[0]
+
+
+def idle_clients_delay_nobody(cluster):
+    """They send nothing, send a part of a request, or do not read."""
+    port, pid = cluster.first, cluster.running["acceptor1"].pid
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+
+    def descriptors():
+        return len(list(Path(f"/proc/{pid}/fd").iterdir()))
+
+    before = descriptors()
+    with ExitStack() as stack:
+        for sent in [b"GET /metrics HTTP/1.0\r\n\r\n"] * 50 + [b"", b"GET /rea"] * 600:
+            idle = stack.enter_context(socket.socket())
+            idle.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
+            idle.connect(("127.0.0.1", port))
+            idle.sendall(sent)
+        for _ in range(40):
+            stack.enter_context(socket.socket(socket.AF_UNIX)).connect(
+                str(cluster.directory / "acceptor1.sock"))
+        seconds = []
+        for _ in range(5):
+            began = time.monotonic()
+            assert get(port, "/ready")[0] == 503  # The process has no proxy.
+            seconds.append(time.monotonic() - began)
+            assert descriptors() < before + 60
+        assert min(seconds) < 0.5 and max(seconds) < 4, seconds
+        eventually("the idle clients are closed", lambda: descriptors() <= before)
+
+
 def slow_client_is_cut_off(cluster):
-    """A request that trickles in does not hold up the node's main thread."""
+    """A request that trickles in does not keep its connection."""
     with socket.create_connection(("127.0.0.1", cluster.first)) as slow:
         try:
             for _ in range(200):
@@ -129,4 +187,5 @@ def slow_client_is_cut_off(cluster):
 
 if __name__ == "__main__":
     sys.exit(perform(Scraped(sys.argv[1]), own_settings_are_kept, start_order_does_not_matter,
-                     heap_is_reported, port_only_reads, slow_client_is_cut_off))
+                     heap_is_reported, port_only_reads, ordinary_http_is_answered,
+                     idle_clients_delay_nobody, slow_client_is_cut_off))

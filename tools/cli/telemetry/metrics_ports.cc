@@ -1,5 +1,7 @@
 #include "tools/cli/telemetry/metrics_ports.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 
@@ -31,6 +33,9 @@ Descriptor listen_at(const Endpoint& endpoint) {
   if (listener.get() < 0) return {};
   const int on = 1;
   setsockopt(listener.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  // A connection whose request is late waits in the kernel, where newer ones do not push it out.
+  const int defer_seconds = 1;
+  setsockopt(listener.get(), IPPROTO_TCP, TCP_DEFER_ACCEPT, &defer_seconds, sizeof defer_seconds);
   if (!address.bind(listener.get()) || listen(listener.get(), SOMAXCONN) != 0) return {};
   return listener;
 }

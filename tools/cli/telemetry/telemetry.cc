@@ -7,6 +7,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
@@ -20,6 +21,9 @@ namespace {
 using dataplane::Histogram;
 using dataplane::Registry;
 using Json = nlohmann::json;
+
+/// A unix socket drops its oldest connection if more than this many have not sent their requests.
+constexpr std::size_t kIncompleteRequestsMax = 16;
 
 constexpr const char* kRuntimeRemedy =
     "set 'runtime' in [process], or --runtime of `annulus dev`, to a directory that this user can "
@@ -37,7 +41,7 @@ Result<sockaddr_un> unix_address(const std::string& path) {
   return address;
 }
 
-void answer_readiness(const Registry& registry, TelemetryReply& reply) {
+HttpResponse readiness(const Registry& registry) {
   bool has_proxy = false;
   std::string faults;
   for (const Registry::Gauge& gauge : registry.gauges()) {
@@ -46,35 +50,34 @@ void answer_readiness(const Registry& registry, TelemetryReply& reply) {
     if (gauge.read() == 0) faults += gauge.node + " is not ready; its answer to PING says why\n";
   }
   if (!has_proxy) faults = "no proxy runs in this process\n";
-  if (faults.empty()) return reply.send("ready\n", "text/plain");
-  reply.send(faults, "text/plain", "503 Service Unavailable");
-}
-
-bool answer_published(const TelemetryServer::Publications& published, HttpRequest& request) {
-  const auto found = published.find(request.path);
-  if (found == published.end()) return false;
-  request.reply.send(found->second.answer(request.query), found->second.content_type);
-  return true;
+  if (faults.empty()) return {"ready\n"};
+  return {.body = faults, .status = 503};
 }
 
 /// The metrics port has no password, so this function is given only what anybody may read.
 /// It cannot reach the handlers of the telemetry sockets, which change the membership, pause a
 /// worker or send packets.
-void answer_metrics_request(int listener, const Registry& registry, const std::string& process,
-                            const TelemetryServer::Publications& published) {
-  std::optional<HttpRequest> request = accept_request(listener);
-  if (!request || answer_published(published, *request)) return;
-  if (request->path == "/metrics") {
-    request->reply.send(prometheus_text(registry), kPrometheusContentType);
-  } else if (request->path == "/json") {
-    request->reply.send(snapshot_json(registry, process));
-  } else if (request->path == "/ready") {
-    answer_readiness(registry, request->reply);
-  } else {
-    request->reply.send(
-        "This port is read-only. It serves / (status), /metrics (Prometheus), /json and /ready.\n",
-        "text/plain", "404 Not Found");
+HttpResponse answer_metrics_request(const std::string& path, const std::string& query,
+                                    const Registry& registry, const std::string& process,
+                                    const TelemetryServer::Publications& published) {
+  if (const auto found = published.find(path); found != published.end()) {
+    return {found->second.answer(query), found->second.content_type};
   }
+  if (path == "/metrics") return {prometheus_text(registry), kPrometheusContentType};
+  if (path == "/json") return {snapshot_json(registry, process), "application/json"};
+  if (path == "/ready") return readiness(registry);
+  return {.body =
+              "This port is read-only. It serves / (status), /metrics (Prometheus), /json and "
+              "/ready.\n",
+          .status = 404};
+}
+
+/// Returns the timeout for poll(2).
+int milliseconds_until(std::chrono::steady_clock::time_point time) {
+  if (time == std::chrono::steady_clock::time_point::max()) return -1;
+  const auto left =
+      std::chrono::ceil<std::chrono::milliseconds>(time - std::chrono::steady_clock::now());
+  return static_cast<int>(std::max<std::int64_t>(left.count(), 0));
 }
 
 Json histogram_json(const Registry::NamedHistogram& named) {
@@ -160,6 +163,13 @@ Result<std::unique_ptr<TelemetryServer>> TelemetryServer::open(const Registry& r
                                                                const MetricsAddress& metrics) {
   std::unique_ptr<TelemetryServer> server(new TelemetryServer(registry, process, directory));
   if (Status opened = server->metrics_ports_.open(metrics); !opened) return opened.error();
+  if (server->metrics().port == 0) return server;
+  auto http = HttpServer::start([&registry, process, &published = server->published_](
+                                    const std::string& path, const std::string& query) {
+    return answer_metrics_request(path, query, registry, process, published);
+  });
+  if (!http) return http.error();
+  server->http_ = std::move(http).value();
   return server;
 }
 
@@ -221,52 +231,82 @@ void TelemetryServer::remove_socket(const std::string& node) {
 }
 
 bool TelemetryServer::serve(int stop_descriptor, int timeout_ms) {
-  const auto begun = std::chrono::steady_clock::now();
-  while (true) {
-    int left = timeout_ms;
-    if (timeout_ms >= 0) {
-      left -= static_cast<int>((std::chrono::steady_clock::now() - begun) /
-                               std::chrono::milliseconds(1));
-      if (left < 0) return false;
-    }
+  using Clock = std::chrono::steady_clock;
+  const Clock::time_point end = timeout_ms < 0
+                                    ? Clock::time_point::max()
+                                    : Clock::now() + std::chrono::milliseconds(timeout_ms);
+  bool handed_over = false;
+  do {
     metrics_ports_.refresh();
+    const std::vector<int> listeners = metrics_ports_.listeners();
+    Clock::time_point wake_at = http_ != nullptr ? std::min(end, http_->deadline()) : end;
     std::vector<pollfd> waiting = {{stop_descriptor, POLLIN, 0}};
-    for (const auto& each : sockets_) waiting.push_back({each.second.listener.get(), POLLIN, 0});
-    for (const int listener : metrics_ports_.listeners()) waiting.push_back({listener, POLLIN, 0});
-    if (poll(waiting.data(), waiting.size(), left) == 0) return false;
-    if ((waiting[0].revents & POLLIN) != 0) return true;
-    bool handed_over = false;
-    auto polled = waiting.begin() + 1;
+    const auto watch = [&](int descriptor) { waiting.push_back({descriptor, POLLIN, 0}); };
+    const auto is_readable = [&](int descriptor) {
+      return std::ranges::find(waiting, descriptor, &pollfd::fd)->revents != 0;
+    };
     for (const auto& [node, socket] : sockets_) {
-      if (((polled++)->revents & POLLIN) != 0) handed_over |= answer_one(node, socket);
+      watch(socket.listener.get());
+      for (const SocketRequest& request : socket.requests) {
+        watch(request.descriptor());
+        wake_at = std::min(wake_at, request.deadline());
+      }
     }
-    for (; polled != waiting.end(); ++polled) {
-      if ((polled->revents & POLLIN) == 0) continue;
-      answer_metrics_request(polled->fd, registry_, process_, published_);
+    for (const int listener : listeners) watch(listener);
+    if (http_ != nullptr) watch(http_->descriptor());
+    poll(waiting.data(), waiting.size(), milliseconds_until(wake_at));
+    if ((waiting[0].revents & POLLIN) != 0) return true;
+    for (const int listener : listeners) {
+      if (is_readable(listener)) http_->accept_from(listener);
     }
-    if (handed_over) return false;
-  }
+    if (http_ != nullptr &&
+        (is_readable(http_->descriptor()) || Clock::now() >= http_->deadline())) {
+      http_->poll();
+    }
+    for (auto& [node, socket] : sockets_) {
+      handed_over |= serve_socket(node, socket, is_readable(socket.listener.get()));
+    }
+  } while (!handed_over && Clock::now() < end);
+  return false;
 }
 
-bool TelemetryServer::answer_one(const std::string& node, const Socket& socket) {
-  std::optional<HttpRequest> request = accept_request(socket.listener.get());
-  if (!request || answer_published(published_, *request)) return false;
-  TelemetryReply& reply = request->reply;
-  if (const auto later = later_answers_.find(request->path); later != later_answers_.end()) {
-    later->second(request->query, std::move(reply));
+bool TelemetryServer::serve_socket(const std::string& node, Socket& socket, bool can_accept) {
+  if (can_accept) {
+    const int client =
+        accept4(socket.listener.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    if (client >= 0) socket.requests.emplace_back(dataplane::Descriptor(client));
+  }
+  bool handed_over = false;
+  socket.requests.remove_if([&](SocketRequest& request) {
+    if (!request.receive()) return false;
+    handed_over |= answer(node, socket.answers, request);
+    return true;
+  });
+  if (socket.requests.size() > kIncompleteRequestsMax) socket.requests.pop_front();
+  return handed_over;
+}
+
+bool TelemetryServer::answer(const std::string& node, const Answers& answers,
+                             SocketRequest& request) {
+  const std::string path = request.path();
+  TelemetryReply reply = request.take_reply();
+  if (const auto later = later_answers_.find(path); later != later_answers_.end()) {
+    later->second(request.query(), std::move(reply));
     return true;
   }
-  if (request->path == "/json") {
+  if (const auto found = published_.find(path); found != published_.end()) {
+    reply.send(found->second.answer(request.query()), found->second.content_type);
+  } else if (path == "/json") {
     std::set<std::string> others = nodes_;
     others.erase(node);
     reply.send(snapshot_json(registry_, node, others));
-  } else if (request->path == "/metrics") {
+  } else if (path == "/metrics") {
     reply.send(prometheus_text(registry_), kPrometheusContentType);
-  } else if (const auto own = socket.answers.find(request->path); own != socket.answers.end()) {
-    reply.send(own->second(request->query));
+  } else if (const auto own = answers.find(path); own != answers.end()) {
+    reply.send(own->second(request.query()));
   } else {
     std::string paths = "/json /metrics";
-    for (const auto& each : socket.answers) paths += " " + each.first;
+    for (const auto& each : answers) paths += " " + each.first;
     reply.send("This socket serves: " + paths + "\n", "text/plain", "404 Not Found");
   }
   return false;

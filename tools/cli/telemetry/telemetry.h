@@ -5,6 +5,7 @@
 
 #include <chrono>
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <set>
@@ -15,8 +16,9 @@
 #include "dataplane/result.h"
 #include "dataplane/transport.h"
 #include "dataplane/udp/udp_socket.h"
-#include "tools/cli/telemetry/http_exchange.h"
+#include "tools/cli/telemetry/http_server.h"
 #include "tools/cli/telemetry/metrics_ports.h"
+#include "tools/cli/telemetry/socket_request.h"
 
 namespace annulus::tools {
 
@@ -109,12 +111,14 @@ class TelemetryServer {
   struct Socket {
     dataplane::Descriptor listener;
     Answers answers;
+    std::list<SocketRequest> requests = {};  // These are incomplete, and the oldest comes first.
   };
 
   TelemetryServer(const dataplane::Registry& registry, std::string process, std::string directory)
       : registry_(registry), process_(std::move(process)), directory_(std::move(directory)) {}
-  /// Returns whether the request was handed over to be answered later.
-  bool answer_one(const std::string& node, const Socket& socket);
+  /// These two return whether a request was handed over to be answered later.
+  bool serve_socket(const std::string& node, Socket& socket, bool can_accept);
+  bool answer(const std::string& node, const Answers& answers, SocketRequest& request);
 
   const dataplane::Registry& registry_;
   const std::string process_;
@@ -124,6 +128,7 @@ class TelemetryServer {
   std::set<std::string> nodes_;            // that have or had a socket
   std::map<std::string, LaterAnswer> later_answers_;
   Publications published_;
+  std::unique_ptr<HttpServer> http_;  // null without a metrics port
 };
 
 /// Sends `GET what`, and returns the connection for the reply. Its calls block for `patience`.

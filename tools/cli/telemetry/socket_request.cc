@@ -1,17 +1,17 @@
-#include "tools/cli/telemetry/http_exchange.h"
+#include "tools/cli/telemetry/socket_request.h"
 
 #include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
 #include <array>
+#include <cerrno>
 #include <chrono>
 #include <string_view>
 
 namespace annulus::tools {
 namespace {
 
-constexpr std::chrono::milliseconds kRequestTimeout{200};
 constexpr std::chrono::milliseconds kReplyTimeout{1'000};
 constexpr std::size_t kRequestBytesMax = 4'096;
 
@@ -40,30 +40,34 @@ void TelemetryReply::send(const std::string& body, const std::string& type,
   }
 }
 
-std::optional<HttpRequest> accept_request(int listener) {
-  const int client = accept4(listener, nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
-  if (client < 0) return std::nullopt;
-  HttpRequest request{.reply = TelemetryReply(dataplane::Descriptor(client))};
-  const auto deadline = std::chrono::steady_clock::now() + kRequestTimeout;
-  std::string text;
+bool SocketRequest::receive() {
   std::array<char, 1'024> part{};
-  while (text.find("\r\n\r\n") == std::string::npos && text.size() < kRequestBytesMax &&
-         ready_by(client, POLLIN, deadline)) {
-    const ssize_t received = recv(client, part.data(), part.size(), 0);
+  while (text_.find("\r\n\r\n") == std::string::npos && text_.size() < kRequestBytesMax) {
+    const ssize_t received = recv(client_.get(), part.data(), part.size(), 0);
+    if (received < 0 && errno == EAGAIN) return std::chrono::steady_clock::now() >= deadline_;
     if (received <= 0) break;
-    text.append(part.data(), static_cast<std::size_t>(received));
+    text_.append(part.data(), static_cast<std::size_t>(received));
   }
-  // A browser connects in advance, and would take a reply for that of its next request.
-  if (text.empty()) return std::nullopt;
+  return true;
+}
+
+std::string SocketRequest::target() const {
   constexpr std::string_view kGet = "GET ";
-  const std::size_t end = text.find_first_of(" \r\n", kGet.size());
+  const std::size_t end = text_.find_first_of(" \r\n", kGet.size());
   // A query that was cut off could be taken for another one.
-  if (!text.starts_with(kGet) || end == std::string::npos) return request;
-  const std::string target = text.substr(kGet.size(), end - kGet.size());
-  const std::size_t mark = target.find('?');
-  request.path = target.substr(0, mark);
-  if (mark != std::string::npos) request.query = target.substr(mark + 1);
-  return request;
+  if (!text_.starts_with(kGet) || end == std::string::npos) return "";
+  return text_.substr(kGet.size(), end - kGet.size());
+}
+
+std::string SocketRequest::path() const {
+  const std::string whole = target();
+  return whole.substr(0, whole.find('?'));
+}
+
+std::string SocketRequest::query() const {
+  const std::string whole = target();
+  const std::size_t mark = whole.find('?');
+  return mark == std::string::npos ? "" : whole.substr(mark + 1);
 }
 
 }  // namespace annulus::tools
