@@ -81,7 +81,7 @@ std::uint64_t memory_limit_bytes(const std::string& membership, const std::strin
   constexpr std::uint64_t kUnlimited = std::uint64_t{1} << 62U;
   std::uint64_t least = kUnlimited;
   for (const std::string& group : control_groups(membership, groups, "memory")) {
-    for (const char* file : {"/memory.max", "/memory.limit_in_bytes"}) {
+    for (const char* file : {"/memory.max", "/memory.high", "/memory.limit_in_bytes"}) {
       std::uint64_t bytes = 0;
       if (std::ifstream(group + file) >> bytes) least = std::min(least, bytes);
     }

@@ -13,6 +13,7 @@ double cpu_quota(const std::string& membership = "/proc/self/cgroup",
                  const std::string& groups = "/sys/fs/cgroup");
 
 /// Returns the lowest memory limit of the process's group and those above it, or 0 if none has one.
+/// memory.high counts too, because the kernel throttles a process above it.
 std::uint64_t memory_limit_bytes(const std::string& membership = "/proc/self/cgroup",
                                  const std::string& groups = "/sys/fs/cgroup");
 

@@ -84,6 +84,15 @@ TEST_F(CpuQuota, MemoryLimitsAreReadInBothVersions) {
   EXPECT_EQ(memory("4:memory:/d\n1:cpu:/c\n0::/"), 0U);
 }
 
+TEST_F(CpuQuota, TheThrottlingThresholdIsAMemoryLimitToo) {
+  write("groups/a/memory.high", "2097152");
+  write("groups/a/b/memory.high", "max");
+  write("groups/a/b/memory.max", "4194304");
+  write("groups/a/c/memory.max", "1048576");
+  EXPECT_EQ(memory("0::/a/b"), 2'097'152U);
+  EXPECT_EQ(memory("0::/a/c"), 1'048'576U);
+}
+
 TEST_F(CpuQuota, WithoutGroupsThereIsNone) {
   EXPECT_DOUBLE_EQ(quota(""), 0);
   EXPECT_DOUBLE_EQ(cpu_quota("/absent", "/absent"), 0);

@@ -97,8 +97,9 @@ std::string memory_limit_warning(const ClusterConfig& cluster, std::size_t repli
   if (limit_mb == 0 || allowed_mb < limit_mb) return "";
   return "'memory_mb' in [[services]] allows " + std::to_string(allowed_mb) +
          " MiB of data here, but the cgroup's memory limit is " + std::to_string(limit_mb) +
-         " MiB, so the kernel may kill the process before writes are refused; lower 'memory_mb', "
-         "or raise the limit of the container or the systemd unit";
+         " MiB, so the kernel may throttle or kill the process before writes are refused; lower "
+         "'memory_mb', or raise the limit of the container, or MemoryHigh and MemoryMax of the "
+         "systemd unit";
 }
 
 std::vector<std::string> config_warnings(const ClusterConfig& cluster, const ProcessConfig& process,
