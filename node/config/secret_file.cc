@@ -5,15 +5,14 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <condition_variable>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
 #include <map>
-#include <thread>
+#include <mutex>
 #include <utility>
 
-#include "dataplane/threads.h"
+#include "dataplane/periodic_thread.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/config/program_name.h"
 
@@ -40,51 +39,34 @@ bool write_keys(int file, const Keyring& keyring) {
 class SecretWatcher {
  public:
   SecretWatcher(std::string path, const Keyring& keyring)
-      : path_(std::move(path)), keyring_(keyring) {}
-  SecretWatcher(const SecretWatcher&) = delete;
-  SecretWatcher& operator=(const SecretWatcher&) = delete;
-  ~SecretWatcher() {
-    {
-      const std::lock_guard lock(mutex_);
-      stopping_ = true;
-    }
-    wake_.notify_one();
-    if (thread_.joinable()) thread_.join();
-  }
+      : path_(std::move(path)), keyring_(keyring), applied_(format_keyring(keyring)) {}
 
   Status start() {
-    return dataplane::start_background_thread(thread_, "secret-watch", "to watch " + path_,
-                                              [this] { run(); });
+    return thread_.start("secret-watch", "to watch " + path_, kRereadEvery, [this] { reread(); });
   }
   const dataplane::auth::SharedKeyring& keyring() const { return keyring_; }
 
  private:
-  void run() {
-    std::string applied = format_keyring(keyring_.load());
-    std::string last_read = applied;
-    std::unique_lock lock(mutex_);
-    while (!wake_.wait_for(lock, kRereadEvery, [this] { return stopping_; })) {
-      const Result<Keyring> read = read_secret_file(path_);
-      const std::string outcome = read ? format_keyring(*read) : read.error().message;
-      // A file that is being copied may be incomplete, so it has to read the same twice.
-      if (std::exchange(last_read, outcome) != outcome || outcome == applied) continue;
-      applied = outcome;
-      if (read) {
-        keyring_.store(*read);
-        std::fprintf(stderr, "note: %s: reloaded; %s\n", path_.c_str(), describe(*read).c_str());
-      } else {
-        std::fprintf(stderr, "warning: %s. This process keeps its %s\n", outcome.c_str(),
-                     describe(keyring_.load()).c_str());
-      }
+  void reread() {
+    const Result<Keyring> read = read_secret_file(path_);
+    const std::string outcome = read ? format_keyring(*read) : read.error().message;
+    // A file that is being copied may be incomplete, so it has to read the same twice.
+    if (std::exchange(last_read_, outcome) != outcome || outcome == applied_) return;
+    applied_ = outcome;
+    if (read) {
+      keyring_.store(*read);
+      std::fprintf(stderr, "note: %s: reloaded; %s\n", path_.c_str(), describe(*read).c_str());
+    } else {
+      std::fprintf(stderr, "warning: %s. This process keeps its %s\n", outcome.c_str(),
+                   describe(keyring_.load()).c_str());
     }
   }
 
   const std::string path_;
   dataplane::auth::SharedKeyring keyring_;
-  std::mutex mutex_;
-  std::condition_variable wake_;
-  bool stopping_ = false;
-  std::thread thread_;
+  std::string applied_;
+  std::string last_read_ = applied_;
+  dataplane::PeriodicThread thread_;
 };
 
 }  // namespace

@@ -5,8 +5,6 @@
 #include <ctime>
 #include <utility>
 
-#include "dataplane/threads.h"
-
 namespace annulus::proxy {
 namespace {
 
@@ -21,9 +19,11 @@ Result<std::unique_ptr<TlsReloader>> TlsReloader::start(const TlsFiles& files) {
   if (!context) return context.error();
   std::unique_ptr<TlsReloader> reloader(
       new TlsReloader(files, std::move(contents).value(), std::move(context).value()));
-  const Status started =
-      dataplane::start_background_thread(reloader->thread_, "tls-watch", "to watch the TLS files",
-                                         [self = reloader.get()] { self->watch(); });
+  const Status started = reloader->thread_.emplace().start(
+      "tls-watch", "to watch the TLS files", kTlsFileCheckInterval, [self = reloader.get()] {
+        self->check_files();
+        self->warn_of_dates();
+      });
   if (!started) return started.error();
   return reloader;
 }
@@ -39,12 +39,7 @@ TlsReloader::TlsReloader(TlsFiles files, TlsContents contents, std::unique_ptr<T
 }
 
 TlsReloader::~TlsReloader() {
-  {
-    const std::lock_guard lock(mutex_);
-    stopping_ = true;
-  }
-  stop_requested_.notify_one();
-  if (thread_.joinable()) thread_.join();
+  thread_.reset();
   delete newer_.load(std::memory_order_relaxed);
 }
 
@@ -53,14 +48,6 @@ const TlsContext& TlsReloader::context() {
     current_.reset(newer);
   }
   return *current_;
-}
-
-void TlsReloader::watch() {
-  std::unique_lock lock(mutex_);
-  while (!stop_requested_.wait_for(lock, kTlsFileCheckInterval, [this] { return stopping_; })) {
-    check_files();
-    warn_of_dates();
-  }
 }
 
 /// Compares contents instead of modification times, which a copy or a changed link may preserve.

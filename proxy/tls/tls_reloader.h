@@ -5,14 +5,13 @@
 
 #include <array>
 #include <atomic>
-#include <condition_variable>
 #include <cstdint>
 #include <memory>
-#include <mutex>
+#include <optional>
 #include <string>
-#include <thread>
 
 #include "dataplane/counters.h"
+#include "dataplane/periodic_thread.h"
 #include "proxy/tls/tls_context.h"
 
 namespace annulus::proxy {
@@ -39,7 +38,6 @@ class TlsReloader {
 
  private:
   TlsReloader(TlsFiles files, TlsContents contents, std::unique_ptr<TlsContext> context);
-  void watch();
   void check_files();
   Status reload(const TlsContents& contents);
   void report(const Status& status);
@@ -62,10 +60,7 @@ class TlsReloader {
   bool dates_reported_ = false;
   dataplane::Counters<TlsFileCounter> counters_;
 
-  std::mutex mutex_;
-  std::condition_variable stop_requested_;
-  bool stopping_ = false;  // guarded by mutex_
-  std::thread thread_;
+  std::optional<dataplane::PeriodicThread> thread_;
 };
 
 }  // namespace annulus::proxy
