@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstring>
@@ -88,6 +89,11 @@ std::int64_t seconds_since_1970(const ASN1_TIME* time) {
   return ASN1_TIME_to_tm(time, &parts) == 1 ? timegm(&parts) : 0;
 }
 
+TlsValidity::Period period_of(const X509* certificate, const std::string& subject) {
+  return {subject, seconds_since_1970(X509_get0_notBefore(certificate)),
+          seconds_since_1970(X509_get0_notAfter(certificate))};
+}
+
 }  // namespace
 
 Result<TlsContents> read_tls_files(const TlsFiles& files) {
@@ -112,14 +118,25 @@ std::string certificate_time_text(std::int64_t time) {
   return {text.data(), std::strftime(text.data(), text.size(), "%F %T UTC", &parts)};
 }
 
-std::string TlsValidity::problem(const std::string& path, std::int64_t time) const {
-  if (includes(time)) return "";
-  if (time > end) {
-    return path + ": the TLS certificate expired at " + certificate_time_text(end) +
-           ", so clients refuse it; replace it with a new one";
+std::string TlsValidity::problem(std::int64_t time) const {
+  for (const Period& period : periods) {
+    if (time > period.end) {
+      return period.subject + " expired at " + certificate_time_text(period.end) +
+             ", so clients cannot connect; replace it with a new one";
+    }
+    if (time < period.begin) {
+      return period.subject + " is not valid before " + certificate_time_text(period.begin) +
+             ", so clients cannot connect until then; check this machine's clock";
+    }
   }
-  return path + ": the TLS certificate is not valid before " + certificate_time_text(begin) +
-         ", so clients refuse it until then; check this machine's clock";
+  return "";
+}
+
+std::string TlsValidity::warning(std::int64_t time) const {
+  const Period& first = *std::ranges::min_element(periods, {}, &Period::end);
+  if (time > first.end || first.end - time > kWarningSeconds) return "";
+  return first.subject + " expires at " + certificate_time_text(first.end) +
+         "; replace it before then";
 }
 
 std::string take_openssl_error() {
@@ -195,8 +212,11 @@ Status TlsContext::use_certificate(const std::string& path, const std::string& p
                  "); use one that is signed with SHA-256 or better, for an ECDSA key or an RSA " +
                  "key of at least 2,048 bits"};
   }
-  validity_ = {.begin = seconds_since_1970(X509_get0_notBefore(own)),
-               .end = seconds_since_1970(X509_get0_notAfter(own))};
+  validity_.periods.push_back(period_of(own, path + ": the TLS certificate"));
+  for (std::size_t i = 1; i < chain->size(); ++i) {
+    validity_.periods.push_back(period_of(
+        (*chain)[i].get(), path + ": certificate " + std::to_string(i + 1) + " of the TLS chain"));
+  }
   return {};
 }
 
@@ -227,7 +247,13 @@ Status TlsContext::require_client_certificates(const std::string& path, const st
   const auto authorities = parse_certificates(path, pem);
   if (!authorities) return authorities.error();
   X509_STORE* const store = SSL_CTX_get_cert_store(handle_);
+  // A bundle may keep authorities that have expired, so it is valid while any of them is.
+  TlsValidity::Period& bundle = validity_.periods.emplace_back(
+      period_of(authorities->front().get(), path + ": the clients' CA certificate"));
   for (const OwnedCertificate& authority : *authorities) {
+    const TlsValidity::Period period = period_of(authority.get(), "");
+    bundle.begin = std::min(bundle.begin, period.begin);
+    bundle.end = std::max(bundle.end, period.end);
     if (X509_STORE_add_cert(store, authority.get()) != 1 ||
         SSL_CTX_add_client_CA(handle_, authority.get()) != 1) {
       return Error{path + ": OpenSSL refuses a certificate (" + take_openssl_error() +

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "dataplane/result.h"
 
@@ -32,14 +33,25 @@ struct TlsContents {
 /// Fails if a file cannot be read, or if every user of the machine can access the key.
 Result<TlsContents> read_tls_files(const TlsFiles& files);
 
-/// When a certificate is valid, in seconds since 1970.
+/// When the certificates of a proxy let clients connect. Times are in seconds since 1970.
 struct TlsValidity {
-  std::int64_t begin = 0;
-  std::int64_t end = 0;
+  static constexpr std::int64_t kWarningSeconds = std::int64_t{7} * 86'400;
 
-  bool includes(std::int64_t time) const { return begin <= time && time <= end; }
-  /// Explains why clients refuse the certificate in `path` at `time`; empty if they do not.
-  std::string problem(const std::string& path, std::int64_t time) const;
+  struct Period {
+    std::string subject;  // It begins a message, as in "proxy.crt: the TLS certificate".
+    std::int64_t begin = 0;
+    std::int64_t end = 0;
+  };
+
+  /// When the proxy's own certificate expires.
+  std::int64_t own_end() const { return periods.front().end; }
+  /// Explains why clients cannot connect at `time`; empty if they can.
+  std::string problem(std::int64_t time) const;
+  /// Says what expires within kWarningSeconds after `time`; empty if nothing does.
+  std::string warning(std::int64_t time) const;
+
+  /// Those of the proxy's own certificate, of each intermediate one, and of the clients' CAs.
+  std::vector<Period> periods;
 };
 
 /// A time in seconds since 1970, as "2030-01-31 12:00:00 UTC".

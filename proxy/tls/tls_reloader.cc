@@ -22,7 +22,7 @@ Result<std::unique_ptr<TlsReloader>> TlsReloader::start(const TlsFiles& files) {
   const Status started = reloader->thread_.emplace().start(
       "tls-watch", "to watch the TLS files", kTlsFileCheckInterval, [self = reloader.get()] {
         self->check_files();
-        self->warn_of_dates();
+        self->check_dates();
       });
   if (!started) return started.error();
   return reloader;
@@ -34,8 +34,9 @@ TlsReloader::TlsReloader(TlsFiles files, TlsContents contents, std::unique_ptr<T
       loaded_(std::move(contents)),
       seen_(loaded_),
       validity_(current_->validity()) {
-  counters_[TlsFileCounter::kCertificateExpiry].set(static_cast<std::uint64_t>(validity_.end));
-  warn_of_dates();
+  counters_[TlsFileCounter::kCertificateExpiry].set(
+      static_cast<std::uint64_t>(validity_.own_end()));
+  check_dates();
 }
 
 TlsReloader::~TlsReloader() {
@@ -64,18 +65,18 @@ Status TlsReloader::reload(const TlsContents& contents) {
   if (!context) return context.error();
   const TlsValidity validity = context.value()->validity();
   const std::int64_t now = std::time(nullptr);
-  if (validity_.includes(now) && !validity.includes(now)) {
-    return Error{validity.problem(files_.certificate, now)};
+  if (validity_.problem(now).empty() && !validity.problem(now).empty()) {
+    return Error{validity.problem(now)};
   }
   delete newer_.exchange(context.value().release(), std::memory_order_release);
   loaded_ = contents;
   validity_ = validity;
   failure_.clear();
-  dates_reported_ = false;
-  counters_[TlsFileCounter::kCertificateExpiry].set(static_cast<std::uint64_t>(validity.end));
+  dates_reported_.clear();
+  counters_[TlsFileCounter::kCertificateExpiry].set(static_cast<std::uint64_t>(validity.own_end()));
   counters_[TlsFileCounter::kReloads].add();
   std::fprintf(stderr, "the TLS files were reloaded; the certificate in %s expires at %s\n",
-               files_.certificate.c_str(), certificate_time_text(validity.end).c_str());
+               files_.certificate.c_str(), certificate_time_text(validity.own_end()).c_str());
   return {};
 }
 
@@ -94,10 +95,14 @@ void TlsReloader::report(const Status& status) {
                failure.c_str());
 }
 
-void TlsReloader::warn_of_dates() {
-  const std::string problem = validity_.problem(files_.certificate, std::time(nullptr));
-  const bool reported = std::exchange(dates_reported_, !problem.empty());
-  if (!problem.empty() && !reported) std::fprintf(stderr, "warning: %s\n", problem.c_str());
+void TlsReloader::check_dates() {
+  const std::int64_t now = std::time(nullptr);
+  const std::string problem = validity_.problem(now);
+  const std::string text = problem.empty() ? validity_.warning(now) : problem;
+  counters_[TlsFileCounter::kCertificateInvalid].set(problem.empty() ? 0 : 1);
+  counters_[TlsFileCounter::kCertificateExpiring].set(problem.empty() && !text.empty() ? 1 : 0);
+  if (std::exchange(dates_reported_, text) == text || text.empty()) return;
+  std::fprintf(stderr, "warning: %s\n", text.c_str());
 }
 
 }  // namespace annulus::proxy

@@ -20,7 +20,9 @@ namespace annulus::proxy {
 enum class TlsFileCounter : std::uint8_t {
   kCertificateExpiry,  // of the certificate in use, in seconds since 1970
   kReloads,
-  kReloadFailing,  // 1 while the files cannot be used
+  kReloadFailing,        // 1 while the files cannot be used
+  kCertificateInvalid,   // 1 while TlsValidity has a problem
+  kCertificateExpiring,  // 1 while it has a warning
   kCount,
 };
 
@@ -41,7 +43,7 @@ class TlsReloader {
   void check_files();
   Status reload(const TlsContents& contents);
   void report(const Status& status);
-  void warn_of_dates();
+  void check_dates();
 
   const TlsFiles files_;
 
@@ -57,7 +59,7 @@ class TlsReloader {
   TlsContents seen_;  // at the previous check
   TlsValidity validity_;
   std::string failure_;  // as it was reported last
-  bool dates_reported_ = false;
+  std::string dates_reported_;
   dataplane::Counters<TlsFileCounter> counters_;
 
   std::optional<dataplane::PeriodicThread> thread_;
@@ -69,5 +71,6 @@ template <>
 struct annulus::dataplane::CounterNames<annulus::proxy::TlsFileCounter> {
   static constexpr std::array<const char*,
                               static_cast<std::size_t>(annulus::proxy::TlsFileCounter::kCount)>
-      names = {"certificate_expiry", "reloads", "reload_failing"};
+      names = {"certificate_expiry", "reloads", "reload_failing", "certificate_invalid",
+               "certificate_expiring"};
 };

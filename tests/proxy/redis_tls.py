@@ -339,6 +339,46 @@ def certificates_are_replaced():
         shell(f"{ANNULUS} cluster status --config cluster.toml --check")
 
 
+def dates_are_part_of_the_health_check():
+    def status(*words):
+        return subprocess.run([ANNULUS, "cluster", "status", "--config", "cluster.toml", *words],
+                              capture_output=True, text=True, check=False)
+
+    def becomes(code, text, logged):
+        def look():
+            done = status("--check")
+            return done.returncode == code and text in done.stdout and logged in log.read_text()
+        eventually(f"status {code} with '{text}' and '{logged}'", look)
+
+    def use(certificates, key, authority="ca.crt"):
+        shell(f"cat {certificates} > dated/proxy.crt; cp {key} dated/proxy.key; "
+              f"cat {authority} > dated/ca.crt")
+
+    invalid = "proxy1: a TLS certificate has expired or is not valid yet"
+    issue("early", before="faketime -f +30d")
+    shell("mkdir dated")
+    use("early.crt", "early.key")
+    configure(PAGE.file("TLS on servers").replace("/etc/annulus", "dated"))
+    shell("rm -rf acceptor1 replica1")
+    start = f"{ANNULUS} node --config cluster.toml --name acceptor1,replica1,proxy1 --bootstrap"
+    with running(start) as log:
+        becomes(4, invalid, "the TLS certificate is not valid before")
+        use("proxy.crt expired.crt", "proxy.key")
+        becomes(4, invalid, "certificate 2 of the TLS chain expired at")
+        use("proxy.crt", "proxy.key", authority="expired.crt")
+        becomes(4, invalid, "the clients' CA certificate expired at")
+        issue("soon", command="${SIGNED/365/3}")
+        use("soon.crt", "soon.key", authority="expired.crt ca.crt")
+        becomes(0, "warning: proxy1: a TLS certificate expires within", "replace it before then")
+        assert "expires at" in shell(f"{ANNULUS} config check cluster.toml")
+        issue("brief", before=f"faketime -f -{86400 - 10}", command="${SIGNED/365/1}")
+        use("brief.crt", "brief.key")
+        becomes(4, invalid, "the TLS certificate expired at")
+        use("proxy.crt", "proxy.key")
+        eventually("the check passes", lambda: status("--check").returncode == 0)
+        expect(json.loads(status("--json").stdout)["warnings"], [])
+
+
 def main():
     missing = [tool for tool in ("openssl", "redis-cli", "faketime") if not shutil.which(tool)]
     if missing or shell("/usr/bin/python3 -c 'import redis'", check=False):
@@ -347,7 +387,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
         os.chdir(directory)
         for scenario in (trying_it, client_certificates, mistakes_are_explained,
-                         certificates_are_replaced):
+                         certificates_are_replaced, dates_are_part_of_the_health_check):
             scenario()
             print(scenario.__name__, flush=True)
     return 0

@@ -169,7 +169,9 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of a memory limit"
       - alert: AnnulusCertificateExpires
-        expr: annulus_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        expr: >
+          annulus_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+            or annulus_tls_certificate_expiring > 0 or annulus_tls_certificate_invalid > 0
         labels: {severity: warning}
         annotations:
           summary: "The TLS certificate of {{ $labels.node }} of {{ $labels.job }} must be renewed"

@@ -239,6 +239,17 @@ json problems_of(const json& node, const json& report, bool ordered) {
   return problems;
 }
 
+void add_warnings(json& report) {
+  json warnings = json::array();
+  for (const json& node : report["nodes"]) {
+    if (!node["told"].contains("warnings")) continue;
+    for (const json& key : node["told"]["warnings"]) {
+      warnings.push_back(display_name(node) + ": " + fault_sentence(key));
+    }
+  }
+  report["warnings"] = std::move(warnings);
+}
+
 void add_problems(json& report, bool ordered) {
   for (json& node : report["nodes"]) {
     node["problems"] = problems_of(node, report, ordered);
@@ -395,6 +406,7 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
       !report["logs_full"].get<bool>() && std::any_of(nodes.begin(), nodes.end(), executes_now);
   report["waits"] = json::array();
   add_problems(report, ordered);
+  add_warnings(report);
   add_disks(report);
   // An acceptor that refuses this machine's questions may be serving everybody else.
   const bool any_refuses = std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {

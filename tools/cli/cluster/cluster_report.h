@@ -13,8 +13,8 @@ namespace annulus::tools {
 ///  "coordinator": name or null, "decided",
 ///  "nodes": [{"name", "kind", "address", "id", "member", "standing", "lag", "silent_seconds",
 ///             "executed_probe", "problems": [sentence...], "told": NodeStatus::text()}],
-///  "waits": [sentence...], "stop_risks": [sentence...], "members": as to_json(Configuration),
-///  "by_node": {name: MembersAnswer}, "refusals": {name: Peers}}
+///  "waits": [sentence...], "warnings": [sentence...], "stop_risks": [sentence...],
+///  "members": as to_json(Configuration), "by_node": {name: MembersAnswer}, "refusals": {name: Peers}}
 /// "waits" has the problems of all nodes, and those of the cluster as a whole. Only answers with a
 /// probe can show that the cluster serves. "stop_risks" names the servers that must not stop.
 nlohmann::json make_report(const Config& config, const ClusterAnswers& answers);

@@ -145,6 +145,9 @@ void print_report(const json& report) {
   }
   if (report.contains("partitions")) print_groups(report["partitions"]);
   for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());
+  for (const json& warning : report["warnings"]) {
+    std::printf("warning: %s\n", warning.get<std::string>().c_str());
+  }
   print_stop_risks(report);
   for (const auto& [name, answer] : report["by_node"].items()) {
     if (!answer.value("majority_lost", false)) continue;

@@ -140,8 +140,11 @@ std::vector<std::string> warnings_here(const Config& config, const std::string& 
     if (node->tls.cert_file.empty()) continue;
     const auto tls = load_tls(node->tls);
     if (!tls) continue;  // faults_here() reports it
-    const std::string problem = (*tls)->validity().problem(node->tls.cert_file, std::time(nullptr));
-    if (!problem.empty()) all.push_back(node->name + ": " + problem);
+    const proxy::TlsValidity& validity = (*tls)->validity();
+    const std::int64_t now = std::time(nullptr);
+    for (const std::string& text : {validity.problem(now), validity.warning(now)}) {
+      if (!text.empty()) all.push_back(node->name + ": " + text);
+    }
   }
   return all;
 }

@@ -105,7 +105,8 @@ void find_faults(const Figures& figures, Findings& findings) {
     if (std::string_view(fault.gauge) == kSlowDiskGauge) continue;  // find_slow_disks() has it.
     for (const auto& [node, value] : figures.by_node(fault.stage, fault.gauge)) {
       if (value == 0) continue;
-      findings.push_back({Level::kProblem, fault.key(), node + ": " + fault.sentence + "."});
+      findings.push_back({fault.is_warning ? Level::kNote : Level::kProblem, fault.key(),
+                          node + ": " + fault.sentence + "."});
     }
   }
 }
@@ -222,7 +223,8 @@ void find_limits(const ClusterView& view, const Period& period, Findings& findin
   if (stage && stage->level == Level::kLimit) return findings.push_back(*stage);
   if (is_explained) return;
   if (const auto device = find_busy_device(view, period)) return findings.push_back(*device);
-  if (!stage || !findings.empty()) return;
+  const auto is_note = [](const Finding& finding) { return finding.level == Level::kNote; };
+  if (!stage || !std::ranges::all_of(findings, is_note)) return;
   if (static_cast<double>(period.recorded("client_ns").at(0.5)) >= kSlowReplyNanos) {
     const bool is_crowded = period.total_rate("core", "stalled_nanos") >= kCrowdedStallNanos;
     stage->advice = is_crowded

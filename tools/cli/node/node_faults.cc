@@ -41,6 +41,15 @@ constexpr NodeFault kNodeFaults[] = {
     {"storage", "files_missing",
      "a file in the node's directory was deleted, moved or truncated, so a restart would not find "
      "it; keep the node running, and see in its log whether it can write the file again"},
+    {"tls", "certificate_invalid",
+     "a TLS certificate has expired or is not valid yet, so clients cannot connect; replace the "
+     "file that the proxy's log names, or correct this machine's clock"},
+    {"tls", "certificate_expiring",
+     "a TLS certificate expires within 7 days; replace the file that the proxy's log names", true},
+    {"tls", "reload_failing",
+     "the TLS files cannot be used, so the proxy keeps its previous certificate, and a restart may "
+     "fail; its log has the reason",
+     true},
 };
 
 }  // namespace

@@ -13,6 +13,8 @@ struct NodeFault {
   const char* gauge;
   /// What is wrong and how to fix it. It is printed after "NODE: ", without a final full stop.
   const char* sentence;
+  /// A warning is logged and printed too, but the node counts as healthy.
+  bool is_warning = false;
 
   /// "stage.gauge": how a node names the fault in its status.
   std::string key() const { return std::string(stage) + "." + gauge; }

@@ -161,9 +161,12 @@ void NodeStatus::read_figures() {
 
 void NodeStatus::follow_faults() {
   for (const NodeFault& fault : node_faults()) {
+    std::set<std::string>& present = fault.is_warning ? warnings_ : faults_;
     if (figure(fault.stage, fault.gauge) != 0) {
-      if (faults_.insert(fault.key()).second) print_error(node_.name + ": " + fault.sentence);
-    } else if (faults_.erase(fault.key()) != 0) {
+      // Whoever raises a warning logs it, with details that the sentence lacks.
+      const bool is_new = present.insert(fault.key()).second;
+      if (is_new && !fault.is_warning) print_error(node_.name + ": " + fault.sentence);
+    } else if (present.erase(fault.key()) != 0 && !fault.is_warning) {
       std::printf("%s: the fault '%s' has cleared\n", node_.name.c_str(), fault.gauge);
     }
   }
@@ -193,6 +196,7 @@ void NodeStatus::renew() {
   }
   follow_faults();
   if (!faults_.empty()) told["faults"] = faults_;
+  if (!warnings_.empty()) told["warnings"] = warnings_;
   if (consensus::AcceptorNode* const acceptor = runs_.acceptor(); acceptor != nullptr) {
     told["standing"] = to_string(acceptor->standing());
     const consensus::Configuration members = consensus::decode(acceptor->board().read(), {});

@@ -52,8 +52,8 @@ class NodeStatus {
 
   /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds},
   /// "large_packets_lost_to": address, "supports": {"oldest_feature_level", "feature_level",
-  /// "service_versions"}, "faults": [NodeFault::key()...] and "never_heard": [address...] if there
-  /// are any}, and of an acceptor
+  /// "service_versions"}, "faults" and "warnings": [NodeFault::key()...] and "never_heard":
+  /// [address...] if there are any}, and of an acceptor
   /// {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates", "decided",
   /// "floor", "log": {"free_bytes", "full_percent", "full", "slow_write_ms"}}, of a replica
   /// {"decided", "position", "recovering", "gets_nothing", "cannot_write", "slow_command",
@@ -106,6 +106,7 @@ class NodeStatus {
   consensus::VersionHandshake& handshake_;
   std::map<std::pair<std::string, std::string>, std::uint64_t> figures_;  // by stage and name
   std::set<std::string> faults_;  // NodeFault::key() of each that is present
+  std::set<std::string> warnings_;
   std::string waits_;
   std::string text_;
   Clock::time_point renew_at_;
