@@ -29,6 +29,7 @@ foreach name, sources : {
     'access/acl_commands.cc',
     'access/acl_log.cc',
     'access/logins.cc',
+    'access/password_watcher.cc',
     'access/user.cc',
     'access/user_rules.cc',
     'eviction/evictor.cc',

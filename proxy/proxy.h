@@ -42,6 +42,7 @@ class Proxy {
   }
   /// Returns null without TLS.
   const TlsReloader* tls_reloader() const { return listener_->tls_reloader(); }
+  bool has_unusable_password_file() const { return listener_->has_unusable_password_file(); }
 
  private:
   Proxy(const ProxyOptions& options, std::span<const ThreadClient> clients,

@@ -70,7 +70,8 @@ struct ProxyOptions {
   bool is_durable = false;  // The acceptors write their votes to disk.
   /// The default user has this password, or none if it is empty, until ACL SETUSER changes that
   /// user.
-  std::string password;
+  std::string password;                 // It is the one at the start; see SharedState::password.
+  std::string password_file;            // If one is named, the proxy follows its changes.
   bool overrides_default_user = false;  // The password holds even then, with all rights.
   TlsFiles tls;                         // If any file is named, both ports accept only TLS.
   std::optional<SentinelOptions> sentinel;
@@ -102,6 +103,8 @@ struct SharedState {
 
   // These change only under a ThreadPause.
   Settings settings{options.clients_max, options.idle_timeout_seconds};
+  std::string password = options.password;
+  std::string sentinel_password = options.sentinel ? options.sentinel->password : "";
   ReportedRole role_while_ready{.is_master = true};
   std::shared_ptr<const ClusterSettings> cluster_settings{};
   std::int64_t slow_log_id_first = 0;  // Older entries count as deleted.

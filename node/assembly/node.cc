@@ -366,6 +366,8 @@ class ProxyHost final : public Node {
     registry.add(name(), "proxy", proxy_->counters());
     registry.add({name(), "proxy", "ready",
                   [this] { return std::uint64_t{proxy_->health() == proxy::Health::kReady}; }});
+    registry.add({name(), "proxy", "password_reload_failing",
+                  [this] { return std::uint64_t{proxy_->has_unusable_password_file()}; }});
     if (const auto* tls = proxy_->tls_reloader()) registry.add(name(), "tls", tls->counters());
     for (std::size_t i = 0; i < clients_.size(); ++i) {
       const proxy::ProxyThread& thread = *proxy_->threads()[i];

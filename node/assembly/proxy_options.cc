@@ -61,6 +61,7 @@ Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
     auto password = proxy::password_of_file(node.sentinel.password_file);
     if (!password) return password.error();
     options.password = std::move(password).value();
+    options.password_file = node.sentinel.password_file;
   }
   for (const NodeConfig& other : cluster.nodes) {
     if (other.sentinel.listen.port == 0 || other.id == node.id) continue;
@@ -93,6 +94,7 @@ Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const No
   auto password = proxy::read_password(node.password_file);
   if (!password) return password.error();
   options.password = std::move(password).value();
+  options.password_file = node.password_file;
   options.tls = {node.tls.cert_file, node.tls.key_file, node.tls.client_ca_file};
   if (node.sentinel.listen.port == 0) return options;
   auto sentinel = sentinel_options(cluster, node);

@@ -1,8 +1,10 @@
 #include "proxy/access/logins.h"
 
+#include <cstdio>
 #include <utility>
 
 #include "proxy/administration/client_commands.h"
+#include "proxy/administration/thread_pause.h"
 #include "proxy/pubsub/subscribers.h"
 
 namespace annulus::proxy {
@@ -83,11 +85,28 @@ void log_refusal(ThreadState& state, const Connection& connection, const acl::Re
               .at = now});
 }
 
+void warn_of_unused_password(const ClusterSettings& settings, const std::string& password) {
+  if (password.empty() || are_valid(settings, {kDefaultUser, password})) return;
+  std::fputs(
+      "warning: the proxy's password is not used, because ACL SETUSER has changed the default "
+      "user; set override_default_user if you are locked out\n",
+      stderr);
+}
+
+void change_own_password(ThreadState& state, const std::string& password, Nanos now) {
+  const ThreadPause pause(state, now);
+  auto settings = std::make_shared<ClusterSettings>(*state.shared.cluster_settings);
+  settings->own_default_user = std::make_shared<const User>(User::with_all_rights(password));
+  warn_of_unused_password(*settings, password);
+  state.shared.password = password;
+  state.shared.cluster_settings = std::move(settings);
+}
+
 void review_logins(ThreadState& thread, const ClusterSettings& before,
                    const ClusterSettings& after) {
   // Until the users are known, clients log in with the proxy's own password.
   const bool were_wrongly_admitted =
-      !before.is_known && !are_valid(after, {kDefaultUser, thread.options.password});
+      !before.is_known && !are_valid(after, {kDefaultUser, thread.shared.password});
   for (Connection& connection : thread.connections->all()) {
     if (!connection.open() || connection.is_sentinel || connection.user == nullptr) continue;
     const std::shared_ptr<const User> user = after.find_user(connection.user->name);

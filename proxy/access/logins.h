@@ -32,4 +32,9 @@ void log_refusal(ThreadState& state, const Connection& connection, const acl::Re
 void review_logins(ThreadState& thread, const ClusterSettings& before,
                    const ClusterSettings& after);
 
+/// Warns if the default user does not take the proxy's own password, which its operator may expect.
+void warn_of_unused_password(const ClusterSettings& settings, const std::string& password);
+/// Gives all threads the new password of the proxy's file. Open connections stay logged in.
+void change_own_password(ThreadState& state, const std::string& password, Nanos now);
+
 }  // namespace annulus::proxy

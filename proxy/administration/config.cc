@@ -37,7 +37,7 @@ std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
       {kEventsParameter, redis::describe_events(settings.events)},
       {"port", std::to_string(shared.port)},
       {"proto-max-bulk-len", std::to_string(statemachine::kv::kValueBytesMax)},
-      {"requirepass", has_own_password ? shared.options.password : ""},
+      {"requirepass", has_own_password ? shared.password : ""},
       {"save", ""},
       {"tcp-keepalive", "60"},
   };

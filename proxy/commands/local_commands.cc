@@ -53,7 +53,7 @@ void LocalCommands::ping(redis::Arguments arguments, const Connection& connectio
 /// Returns whether the default user of the connection's port has a password.
 bool LocalCommands::has_password(const Connection& connection) const {
   if (connection.is_sentinel && state_.options.sentinel) {
-    return !state_.options.sentinel->password.empty();
+    return !state_.shared.sentinel_password.empty();
   }
   return !state_.shared.cluster_settings->find_user(kDefaultUser)->needs_no_password;
 }
@@ -64,8 +64,7 @@ std::string_view LocalCommands::authenticate(Connection& connection, const Crede
   if (!connection.is_sentinel || !state_.options.sentinel) {
     return log_in(state_, connection, credentials, now);
   }
-  auto user =
-      std::make_shared<const User>(User::with_all_rights(state_.options.sentinel->password));
+  auto user = std::make_shared<const User>(User::with_all_rights(state_.shared.sentinel_password));
   if (credentials.user != kDefaultUser || !user->accepts(credentials.password)) {
     return kWrongPassword;
   }

@@ -72,24 +72,34 @@ Result<std::string> parse_password(std::string text, const std::string& source) 
                  ": has a control character, or is UTF-16 without a byte order mark; save the "
                  "password as one line of UTF-8"};
   }
-  if (text.front() == ' ' || text.back() == ' ') {
-    std::fprintf(
-        stderr,
-        "warning: %s: the password begins or ends with a space, which clients must send too\n",
-        source.c_str());
-  }
   return text;
 }
 
 }  // namespace
 
+void warn_of_spaces(const std::string& password, const std::string& source) {
+  if (!password.starts_with(' ') && !password.ends_with(' ')) return;
+  std::fprintf(
+      stderr,
+      "warning: %s: the password begins or ends with a space, which clients must send too\n",
+      source.c_str());
+}
+
 Result<std::string> password_of_environment() {
   const char* const password = std::getenv("ANNULUS_PASSWORD");
   if (password == nullptr || *password == '\0') return std::string();
-  return parse_password(password, "$ANNULUS_PASSWORD");
+  Result<std::string> parsed = parse_password(password, "$ANNULUS_PASSWORD");
+  if (parsed) warn_of_spaces(*parsed, "$ANNULUS_PASSWORD");
+  return parsed;
 }
 
 Result<std::string> password_of_file(const std::string& path) {
+  Result<std::string> password = password_of_file_quietly(path);
+  if (password) warn_of_spaces(*password, path);
+  return password;
+}
+
+Result<std::string> password_of_file_quietly(const std::string& path) {
   // O_NONBLOCK keeps this from waiting for the writer of a pipe.
   const dataplane::Descriptor file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
   if (file.get() < 0) {

@@ -17,6 +17,9 @@ Result<std::string> password_of_environment();
 
 /// The password in `path`. Fails if others than the file's owner and group may read or write it.
 Result<std::string> password_of_file(const std::string& path);
+/// These are the two halves of password_of_file(), for a caller that reads the file repeatedly.
+Result<std::string> password_of_file_quietly(const std::string& path);
+void warn_of_spaces(const std::string& password, const std::string& source);
 
 /// The password in `path`, or that of the environment if `path` is empty.
 Result<std::string> read_password(const std::string& path);

@@ -6,6 +6,8 @@
 #include <cerrno>
 #include <cstdio>
 #include <utility>
+#include "proxy/access/logins.h"
+#include "proxy/administration/thread_pause.h"
 
 namespace annulus::proxy {
 namespace {
@@ -35,6 +37,7 @@ Status Listener::open() {
     if (!handshakes) return handshakes.error();
     handshakes_ = std::move(handshakes).value();
   }
+  if (Status watched = watch_passwords(); !watched) return watched;
   SharedState& shared = state_.shared;
   shared.port = options.port;
   if (Status listening = listen_at(options.address, shared.port, redis_socket_); !listening) {
@@ -43,6 +46,36 @@ Status Listener::open() {
   if (!options.sentinel) return {};
   shared.sentinel_port = options.sentinel->self.sentinel_port;
   return listen_at(options.sentinel->address, shared.sentinel_port, sentinel_socket_);
+}
+
+Status Listener::watch_passwords() {
+  const auto watch = [](const auto& port, std::unique_ptr<PasswordWatcher>& watcher) -> Status {
+    if (port.password_file.empty()) return {};
+    auto started = PasswordWatcher::start(port.password_file, port.password);
+    if (!started) return started.error();
+    watcher = std::move(started).value();
+    return {};
+  };
+  if (Status watched = watch(state_.options, redis_password_); !watched) return watched;
+  return state_.options.sentinel ? watch(*state_.options.sentinel, sentinel_password_) : Status();
+}
+
+void Listener::follow_passwords(Nanos now) {
+  if (redis_password_ != nullptr) {
+    if (const auto password = redis_password_->take_change()) {
+      change_own_password(state_, *password, now);
+    }
+  }
+  if (sentinel_password_ == nullptr) return;
+  if (const auto password = sentinel_password_->take_change()) {
+    const ThreadPause pause(state_, now);
+    state_.shared.sentinel_password = *password;
+  }
+}
+
+bool Listener::has_unusable_password_file() const {
+  return (redis_password_ != nullptr && redis_password_->is_failing()) ||
+         (sentinel_password_ != nullptr && sentinel_password_->is_failing());
 }
 
 /// If `port` is 0, it is set to a free one.
@@ -92,6 +125,7 @@ void Listener::watch_sockets(bool is_watched) {
 }
 
 void Listener::poll(bool can_accept, Nanos now) {
+  follow_passwords(now);
   if (now >= accept_again_at_) {
     accept_again_at_ = kNever;
     watch_sockets(true);

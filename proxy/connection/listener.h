@@ -7,6 +7,7 @@
 #include <memory>
 #include <string>
 
+#include "proxy/access/password_watcher.h"
 #include "proxy/connection/connection_table.h"
 #include "proxy/tls/tls_handshakes.h"
 
@@ -16,7 +17,7 @@ class Listener {
  public:
   explicit Listener(ThreadState& state) : state_(state) {}
 
-  /// Loads the TLS files, listens, and sets the ports of SharedState.
+  /// Loads the TLS files, watches the password files, listens, and sets the ports of SharedState.
   Status open();
   /// Makes new clients and their handshakes wake the thread.
   void attach();
@@ -27,8 +28,12 @@ class Listener {
   const TlsReloader* tls_reloader() const {
     return handshakes_ != nullptr ? &handshakes_->reloader() : nullptr;
   }
+  /// Any thread may ask.
+  bool has_unusable_password_file() const;
 
  private:
+  Status watch_passwords();
+  void follow_passwords(Nanos now);
   Status listen_at(const std::string& host, std::uint16_t& port, dataplane::Descriptor& listening);
   void stop_listening(dataplane::Descriptor& socket);
   void watch_sockets(bool is_watched);
@@ -42,6 +47,9 @@ class Listener {
   dataplane::Descriptor redis_socket_;
   dataplane::Descriptor sentinel_socket_;
   std::unique_ptr<TlsHandshakes> handshakes_;  // null without TLS
+  // These are null without a file.
+  std::unique_ptr<PasswordWatcher> redis_password_;
+  std::unique_ptr<PasswordWatcher> sentinel_password_;
   Nanos accept_again_at_ = kNever;
   Nanos listen_again_at_ = 0;
   std::uint64_t connection_id_last_ = 0;

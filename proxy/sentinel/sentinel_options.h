@@ -29,7 +29,8 @@ struct AnnouncedProxy {
 
 struct SentinelOptions {
   std::string address = "127.0.0.1";
-  std::string password;  // If it is empty, anybody may ask.
+  std::string password;            // If it is empty, anybody may ask.
+  std::string password_file = {};  // If one is named, the proxy follows its changes.
   std::string master_name = "annulus";
   /// The proxy listens at `self.sentinel_port`. If that is 0, it chooses a free port.
   AnnouncedProxy self;

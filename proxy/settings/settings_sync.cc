@@ -37,15 +37,6 @@ std::uint64_t settings_topic() {
   return kv::topic_of(kv::StoredKey(kv::kInternalSpace, redis::settings_key()));
 }
 
-/// Whoever changes the password's file expects an effect.
-void warn_of_unused_password(const ClusterSettings& settings, const std::string& password) {
-  if (password.empty() || are_valid(settings, {kDefaultUser, password})) return;
-  std::fputs(
-      "warning: the proxy's password is not used, because ACL SETUSER has changed the default "
-      "user; set override_default_user if you are locked out\n",
-      stderr);
-}
-
 void set_events_of(ThreadState& thread, std::uint16_t feature_level) {
   thread.feature_level = feature_level;
   thread.eviction = thread.shared.cluster_settings->eviction;
@@ -224,7 +215,7 @@ void SettingsSync::install(std::uint64_t version, std::string_view text, Nanos n
     after->version = version;
     after->decode(text);
     shared.cluster_settings = after;
-    if (!before->is_known) warn_of_unused_password(*after, state_.options.password);
+    if (!before->is_known) warn_of_unused_password(*after, shared.password);
     for (ThreadState* thread : pause.threads()) {
       set_events_of(*thread, feature_level_);
       review_logins(*thread, *before, *after);

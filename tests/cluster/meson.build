@@ -46,6 +46,7 @@ foreach name, command : {
   'metrics_port': [files('monitoring/metrics_port.py'), annulus],
   'monitoring': [files('monitoring/monitoring.py'), annulus],
   'named_settings': [files('configuration/named_settings.py'), annulus],
+  'password_files': [files('configuration/password_files.py'), annulus],
   'process_log': [files('monitoring/process_log.py'), annulus, dpdk.found() ? 'hub' : []],
   'raised_limit': [files('configuration/raised_limit.py'), annulus],
   'own_namespace': [files('processes/own_namespace.py'), annulus],

@@ -41,6 +41,10 @@ constexpr NodeFault kNodeFaults[] = {
     {"storage", "files_missing",
      "a file in the node's directory was deleted, moved or truncated, so a restart would not find "
      "it; keep the node running, and see in its log whether it can write the file again"},
+    {"proxy", "password_reload_failing",
+     "a password file cannot be used, so the proxy keeps its previous password, and a restart may "
+     "fail; its log has the reason",
+     true},
     {"tls", "certificate_invalid",
      "a TLS certificate has expired or is not valid yet, so clients cannot connect; replace the "
      "file that the proxy's log names, or correct this machine's clock"},

@@ -127,6 +127,8 @@ constexpr Metric kMetrics[] = {
     {"proxy", "clock_skew_seconds", "", "clock_skew_seconds", "gauge", 1,
      "How far the proxy's machine is from the cluster's clock; 0 if within 10 s."},
     {"proxy", "connections_open", "", "connections", "gauge", 1, "Redis clients connected now."},
+    {"proxy", "password_reload_failing", "", "password_reload_failing", "gauge", 1,
+     "1 while a password file of the proxy cannot be used; it keeps the previous password."},
     {"tls", "certificate_expiry", "", "tls_certificate_expiry_timestamp_seconds", "gauge", 1,
      "When the certificate that the proxy presents expires, in seconds since 1970."},
     {"tls", "certificate_invalid", "", "tls_certificate_invalid", "gauge", 1,
