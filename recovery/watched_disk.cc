@@ -5,6 +5,7 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstdio>
+#include <ctime>
 #include <mutex>
 #include <optional>
 #include <thread>
@@ -13,6 +14,7 @@
 #include "dataplane/counters.h"
 #include "dataplane/threads.h"
 #include "recovery/held_file.h"
+#include "recovery/transfer_stall.h"
 
 namespace annulus::recovery {
 namespace {
@@ -30,6 +32,13 @@ constexpr std::uint64_t kAllNeeded = UINT64_MAX;
 
 /// What becomes of transfers that have not begun yet.
 enum class Flow : std::uint8_t { kOpen, kPaused, kWritesFail };
+
+/// This clock costs a few nanoseconds, so a polling core may read it in every turn.
+Nanos coarse_time() {
+  timespec now{};
+  clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
+  return now.tv_sec * kSecond + now.tv_nsec;
+}
 
 /// A disk whose transfers another thread can pause, in order to put another disk in its place.
 class SwappableDisk : public Disk {
@@ -70,7 +79,10 @@ class SwappableDisk : public Disk {
   }
   void shorten(std::uint64_t bytes) override { needed_.store(bytes, std::memory_order_relaxed); }
 
-  void start(const Transfer& transfer) override { waiting_.push_back(transfer); }
+  void start(const Transfer& transfer) override {
+    waiting_.push_back(transfer);
+    stall_->on_started();
+  }
 
   void submit() override {
     const std::unique_lock lock(mutex_, std::try_to_lock);
@@ -81,18 +93,17 @@ class SwappableDisk : public Disk {
   }
 
   std::uint32_t done(std::span<TransferDone> into) override {
-    const std::unique_lock lock(mutex_, std::try_to_lock);
-    if (!lock) return 0;
-    std::uint32_t count = disk_->done(into);
-    for (const TransferDone& each : into.first(count)) {
-      const auto found = std::ranges::find(running_, each.token);
-      if (found != running_.end()) running_.erase(found);
-    }
-    for (; count < into.size() && !refused_.empty(); refused_.pop_back()) {
-      into[count++] = {refused_.back(), -ESTALE};
+    const std::uint32_t count = collect(into);
+    // While the flow is paused, transfers wait for the copy of the file and not for the disk.
+    if (count != 0 || !in_place()) {
+      stall_->on_progress(count);
+    } else if (stall_->is_waiting()) {
+      stall_->on_idle_poll(coarse_time());
     }
     return count;
   }
+  /// It may outlive the disk.
+  std::shared_ptr<const TransferStall> stall() const { return stall_; }
 
   // The other thread calls these.
 
@@ -131,6 +142,20 @@ class SwappableDisk : public Disk {
   }
 
  private:
+  std::uint32_t collect(std::span<TransferDone> into) {
+    const std::unique_lock lock(mutex_, std::try_to_lock);
+    if (!lock) return 0;
+    std::uint32_t count = disk_->done(into);
+    for (const TransferDone& each : into.first(count)) {
+      const auto found = std::ranges::find(running_, each.token);
+      if (found != running_.end()) running_.erase(found);
+    }
+    for (; count < into.size() && !refused_.empty(); refused_.pop_back()) {
+      into[count++] = {refused_.back(), -ESTALE};
+    }
+    return count;
+  }
+
   void start_waiting(Flow flow) {
     for (const Transfer& transfer : waiting_) {
       const bool refused = transfer.write && flow == Flow::kWritesFail;
@@ -144,6 +169,7 @@ class SwappableDisk : public Disk {
 
   const std::uint64_t bytes_;
   const std::string name_;
+  const std::shared_ptr<TransferStall> stall_ = std::make_shared<TransferStall>();
   std::vector<Transfer> waiting_;       // polling core only
   std::vector<std::uint32_t> refused_;  // tokens; polling core only
   // The core reads it under the mutex, so it sees a pause before drained() can be true.
@@ -185,6 +211,8 @@ class WatchedDisk final : public SwappableDisk {
         {node, "storage", "files_missing", [health] { return health->files_missing.load(); }});
     registry.add(
         {node, "storage", "files_rewritten", [health] { return health->files_rewritten.load(); }});
+    registry.add(
+        {node, "storage", "stalled_seconds", [watch = stall()] { return watch->seconds(); }});
   }
 
  private:

@@ -10,6 +10,7 @@
 #include <fstream>
 #include <thread>
 
+#include "recovery/transfer_stall.h"
 #include "recovery/uring_disk.h"
 
 namespace annulus::recovery {
@@ -18,6 +19,22 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr std::uint64_t kWatchedBlocks = 64;
+
+TEST(TransferStallTest, CountsOnlyWhileTheCorePolls) {
+  TransferStall stall;
+  stall.on_started();
+  stall.on_started();
+  stall.on_idle_poll(kSecond);
+  stall.on_idle_poll(100 * kSecond);
+  EXPECT_EQ(stall.seconds(), 0U);
+  for (Nanos second = 101; second <= 105; ++second) stall.on_idle_poll(second * kSecond);
+  EXPECT_EQ(stall.seconds(), 6U);
+  stall.on_progress(1);
+  EXPECT_EQ(stall.seconds(), 0U);
+  EXPECT_TRUE(stall.is_waiting());
+  stall.on_progress(1);
+  EXPECT_FALSE(stall.is_waiting());
+}
 
 class WatchedDiskTest : public testing::Test {
  protected:

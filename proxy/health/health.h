@@ -26,8 +26,8 @@ constexpr std::string_view explain(Health health) {
   constexpr std::string_view kTexts[] = {
       "is ready",
       "has had no answer from the cluster yet",
-      "cannot get commands ordered: the coordinator does not propose them; see whether the "
-      "acceptors' logs are full",
+      "cannot get commands ordered: the coordinator does not propose them; see whether a "
+      "disk hangs or a log has no space, as `annulus cluster status` tells",
       "cannot get commands ordered: the coordinator or a majority of the acceptors does not "
       "answer; see that they run, and that the proxy reaches them",
       "is stopping; connect to another one",

@@ -463,10 +463,11 @@ LogProgress AcceptorLog::poll(Nanos now) {
   if (!failure_.empty()) return {.failed = true};
   make_room();
   submit(now);
-  warn_of_space(now);
   // An unfinished write counts too, so that the first slow flush is noticed while it lasts.
   const Nanos unfinished_for =
       groups_head_ == groups_tail_ ? 0 : now - groups_[groups_head_ % options_.depth].begun;
+  // Writes that hang keep their space, and the advice for a full log would not help.
+  if (unfinished_for < kWarnAfter / 2) warn_of_space(now);
   return {.durable = durable_number(),
           .space = space(),
           .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reader_.busy() ||

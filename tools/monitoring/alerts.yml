@@ -111,7 +111,7 @@ groups:
             The log of {{ $labels.node }} of {{ $labels.job }} is
             {{ $value | humanizePercentage }} full
       - alert: AnnulusLogStalled
-        expr: annulus_log_stalled_seconds > 0
+        expr: annulus_log_stalled_seconds > 0 or annulus_disk_stalled_seconds > 0
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.node }} of {{ $labels.job }} completes no writes"

@@ -228,7 +228,8 @@ json problems_of(const json& node, const json& report, bool ordered) {
                        node["address"].get<std::string>() + " to " +
                        told["large_packets_lost_to"].get<std::string>());
   }
-  if (told.contains("log") && told["log"]["full_percent"] >= kNearlyFullPercent) {
+  if (told.contains("log") && told["log"]["full_percent"] >= kNearlyFullPercent &&
+      !has_hung_disk(node)) {
     const std::string replicas = held_back_by(report["nodes"], told["floor"]);
     problems.push_back(
         name + ": its log is " + told["log"]["full_percent"].dump() + " % full" +
@@ -325,7 +326,7 @@ bool blocked_by_full_logs(const json& nodes, std::size_t acceptors) {
       static_cast<std::size_t>(std::count_if(nodes.begin(), nodes.end(), [](const json& node) {
         const json& told = node["told"];
         return node["member"].get<bool>() && told.contains("log") &&
-               told["log"].value("full", false);
+               told["log"].value("full", false) && !has_hung_disk(node);
       }));
   return full != 0 && 2 * acceptors_running(nodes) <= acceptors + 2 * full;
 }
@@ -445,6 +446,14 @@ json current_report(const Config& config) {
 }
 
 int unhealthy_exit_status(const json& report) { return report["serves"].get<bool>() ? 4 : 5; }
+
+bool has_hung_disk(const json& node) {
+  if (!node["told"].contains("faults")) return false;
+  const json& faults = node["told"]["faults"];
+  return std::any_of(faults.begin(), faults.end(), [](const json& key) {
+    return key == "order.log_stalled_seconds" || key == "cluster.disk_hangs";
+  });
+}
 
 std::size_t acceptors_running(const json& nodes) {
   return count(nodes, "acceptor", {"member", "coordinates"});

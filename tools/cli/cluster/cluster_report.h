@@ -14,7 +14,8 @@ namespace annulus::tools {
 ///  "nodes": [{"name", "kind", "address", "id", "member", "standing", "lag", "silent_seconds",
 ///             "executed_probe", "problems": [sentence...], "told": NodeStatus::text()}],
 ///  "waits": [sentence...], "warnings": [sentence...], "stop_risks": [sentence...],
-///  "members": as to_json(Configuration), "by_node": {name: MembersAnswer}, "refusals": {name: Peers}}
+///  "members": as to_json(Configuration), "by_node": {name: MembersAnswer}, "refusals": {name:
+///  Peers}}
 /// "waits" has the problems of all nodes, and those of the cluster as a whole. Only answers with a
 /// probe can show that the cluster serves. "stop_risks" names the servers that must not stop.
 nlohmann::json make_report(const Config& config, const ClusterAnswers& answers);
@@ -25,6 +26,9 @@ nlohmann::json current_report(const Config& config);
 
 /// For scripts: 4 if the cluster executes commands, and 5 if it does not.
 int unhealthy_exit_status(const nlohmann::json& report);
+
+/// Whether one of a report's "nodes" says that its disk completes nothing.
+bool has_hung_disk(const nlohmann::json& node);
 
 /// How many members of a report's "nodes" take part.
 std::size_t acceptors_running(const nlohmann::json& nodes);

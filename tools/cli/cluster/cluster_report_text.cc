@@ -48,6 +48,25 @@ std::string storage_text(const json& told) {
   return text;
 }
 
+/// Names the hung disks if they explain an outage: those of acceptors that the majority needs, and
+/// those of replicas whose checkpoints the full logs wait for.
+std::string hung_disks_text(const json& report) {
+  std::string names;
+  std::size_t count = 0;
+  std::size_t acceptors = 0;
+  for (const json& node : report["nodes"]) {
+    if (!node["member"].get<bool>() || !has_hung_disk(node)) continue;
+    names += (count++ == 0 ? "" : ", ") +
+             node[node["name"] == "-" ? "address" : "name"].get<std::string>();
+    if (node["kind"] == "acceptor") ++acceptors;
+  }
+  const bool cost_majority =
+      acceptors != 0 && 2 * acceptors_running(report["nodes"]) <=
+                            report["members"]["acceptors"].size() + 2 * acceptors;
+  if (!cost_majority && (count == acceptors || !report["logs_full"].get<bool>())) return "";
+  return count == 1 ? "the disk of " + names + " hangs" : "the disks of " + names + " hang";
+}
+
 std::string reason_for_not_serving(const json& report) {
   const json& nodes = report["nodes"];
   const bool some_execute = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
@@ -56,6 +75,7 @@ std::string reason_for_not_serving(const json& report) {
   if (report["slow_command"].get<bool>()) return "a replica is executing a slow command";
   if (!report["majority"].get<bool>()) return "there is no majority of acceptors";
   if (replicas_running(nodes) == 0) return "there is no replica";
+  if (std::string hung = hung_disks_text(report); !hung.empty()) return hung;
   if (report["logs_full"].get<bool>()) return "the acceptors' logs are full";
   std::size_t slow_disks = 0;
   for (const json& node : nodes) {

@@ -8,8 +8,12 @@ constexpr NodeFault kNodeFaults[] = {
      "the replica cannot write its checkpoint; free space on its disk or replace the disk (its log "
      "has the reason)"},
     {"order", "log_stalled_seconds",
-     "a write to the acceptor's log has not completed for seconds, so the acceptor does not vote; "
-     "stop no other acceptor, and check its disk and the kernel's log (dmesg)"},
+     "the acceptor's disk hangs: a write to the acceptor's log has not completed for seconds, so "
+     "the acceptor does not vote; stop no other acceptor, and check its disk and the kernel's log "
+     "(dmesg)"},
+    {"cluster", "disk_hangs",
+     "the node's disk hangs: no read or write has completed for seconds; check the disk and the "
+     "kernel's log (dmesg)"},
     {"cluster", "slow_log_write_ms",
      "the acceptor's disk is slow: most writes to its log take more than 100 ms; check what else "
      "uses the disk, the limits of its volume, and the kernel's log (dmesg)"},

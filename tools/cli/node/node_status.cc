@@ -123,6 +123,10 @@ NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
   add("majority", [this] { return std::uint64_t{peers_.majority()}; });
   add("silent_nodes", [this] { return std::uint64_t{peers_.silent().size()}; });
   add("output_lines_dropped", log_lines_dropped);
+  // An acceptor that cannot vote has a fault of its own, which says more.
+  add("disk_hangs", [this] {
+    return std::uint64_t{disk_hangs() && figure("order", "log_stalled_seconds") == 0};
+  });
   if (node.kind == NodeKind::kAcceptor) {
     add("slow_log_write_ms", [this] { return slow_disk_.slow_write_ms(); });
   }
@@ -307,14 +311,18 @@ void NodeStatus::note_motions() {
   const std::uint64_t needed =
       consensus::log_reserve(batch_bytes) + consensus::log_cost(batch_bytes);
   // Both figures are 0 without a log, and until the acceptor has published them.
-  const bool full =
-      figure("order", "log_full_percent") != 0 && figure("order", "log_free_bytes") < needed;
+  const bool full = figure("order", "log_full_percent") != 0 &&
+                    figure("order", "log_free_bytes") < needed && !disk_hangs();
   log_full_.note(full ? 1 : 0);
 }
 
 /// Under load a log may be full for a moment, until the replicas' next checkpoints are written.
 bool NodeStatus::log_stays_full() const {
   return log_full_.value != 0 && !log_full_.within(std::chrono::seconds(1));
+}
+
+bool NodeStatus::disk_hangs() const {
+  return figure("storage", "stalled_seconds") != 0 || figure("order", "log_stalled_seconds") != 0;
 }
 
 bool NodeStatus::writes_fetched() const { return figure("checkpoint", "owed") != 0; }
@@ -352,9 +360,10 @@ void NodeStatus::note_checkpoint() {
   if (held == checkpoint_) return;
   const bool first = std::exchange(checkpoint_, held) == 0;
   checkpoint_at_ = std::chrono::system_clock::now();
+  if (!first) return;
   std::error_code failure;
   const auto written = std::filesystem::last_write_time(checkpoint_path(node_), failure);
-  if (first && !failure) {
+  if (!failure) {
     checkpoint_at_ = std::chrono::time_point_cast<std::chrono::system_clock::duration>(
         std::chrono::file_clock::to_sys(written));
   }
@@ -393,6 +402,7 @@ std::string NodeStatus::acceptor_misses() const {
   if (runs_.standing() == consensus::Standing::kMajorityLost) {
     return "cannot be admitted: too many acceptors have lost their votes";
   }
+  if (disk_hangs()) return "waits for its disk";
   if (!runs_.acceptor()->settled()) return "waits to learn what was decided before it joined";
   if (log_stays_full()) return "waits for free space in its log";
   return figure("order", "coordinator") == 0 ? "waits for an acceptor that coordinates" : "";

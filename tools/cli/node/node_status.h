@@ -87,6 +87,7 @@ class NodeStatus {
   bool writes_fetched() const;
   bool lacks_state() const;
   bool log_stays_full() const;
+  bool disk_hangs() const;
   bool gets_nothing() const;
   void log_missing_state(Clock::time_point now);
   std::uint64_t follow_partitions();

@@ -88,6 +88,8 @@ constexpr Metric kMetrics[] = {
      "Checkpoints that the replica has committed; each adds only what is new."},
     {"checkpoint", "failed", "", "checkpoint_failures_total", "counter", 1,
      "Checkpoints that could not be written."},
+    {"storage", "stalled_seconds", "", "disk_stalled_seconds", "gauge", 1,
+     "For how long the node's disk has completed no read or write; 0 below five seconds."},
     {"storage", "files_missing", "", "files_missing", "gauge", 1,
      "Files that the node has open but that are no longer at their paths."},
     {"storage", "files_rewritten", "", "files_rewritten_total", "counter", 1,
@@ -132,7 +134,8 @@ constexpr Metric kMetrics[] = {
     {"tls", "certificate_expiry", "", "tls_certificate_expiry_timestamp_seconds", "gauge", 1,
      "When the certificate that the proxy presents expires, in seconds since 1970."},
     {"tls", "certificate_invalid", "", "tls_certificate_invalid", "gauge", 1,
-     "1 while the proxy's certificate, its chain or the client CA has expired or is not valid yet."},
+     "1 while the proxy's certificate, its chain or the client CA has expired or is not valid "
+     "yet."},
     {"tls", "certificate_expiring", "", "tls_certificate_expiring", "gauge", 1,
      "1 while the proxy's certificate, its chain or the client CA expires within 7 days."},
     {"tls", "reloads", "", "tls_reloads_total", "counter", 1,
