@@ -1,39 +1,71 @@
 #include "tests/chaos/faulty_file.h"
 
 #include <fcntl.h>
-#include <linux/fuse.h>
-#include <poll.h>
+#include <fuse.h>
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstring>
-#include <map>
-#include <vector>
+#include <chrono>
 
 #include "dataplane/threads.h"
-#include "tests/chaos/history.h"
 
 namespace annulus::chaos {
-namespace {
 
-constexpr std::uint32_t kFuseWriteBytesMax = 128 << 10;
+struct FaultyFile::Operations {
+  static constexpr std::size_t kWriteBytesMax = 128 << 10;
 
-template <typename T>
-T fuse_argument(const char* bytes) {
-  T value;
-  std::memcpy(&value, bytes, sizeof value);
-  return value;
-}
+  static FaultyFile& self() { return *static_cast<FaultyFile*>(fuse_get_context()->private_data); }
+  static int file() { return self().file_.get(); }
+  static int outcome(ssize_t result) { return result < 0 ? -errno : static_cast<int>(result); }
 
-template <typename T>
-std::string fuse_result(const T& value) {
-  return {reinterpret_cast<const char*>(&value), sizeof value};
-}
-
-}  // namespace
+  static void* init(fuse_conn_info* connection, fuse_config* config) {
+    // Without asynchronous transfers, the kernel sends the parts of a long write one after another.
+    connection->want = 0;
+    connection->max_write = kWriteBytesMax;
+    config->attr_timeout = 3'600;
+    return &self();
+  }
+  static int getattr(const char*, struct stat* about, fuse_file_info*) {
+    return outcome(fstat(file(), about));
+  }
+  static int truncate(const char*, off_t bytes, fuse_file_info*) {
+    return outcome(ftruncate(file(), bytes));
+  }
+  static int allocate(const char*, int mode, off_t offset, off_t bytes, fuse_file_info*) {
+    if (const int error = self().space_error()) return error;
+    return outcome(fallocate(file(), mode, offset, bytes));
+  }
+  static int read(const char*, char* into, std::size_t bytes, off_t offset, fuse_file_info*) {
+    if (const int error = self().transient_error(Call::kRead)) return error;
+    return outcome(pread(file(), into, bytes, offset));
+  }
+  /// The kernel can store wrong bytes when it continues a partial write to FUSE. So no write is
+  /// short, and only the first part of a long one gets a transient error.
+  static int write(const char*, const char* from, std::size_t bytes, off_t offset,
+                   fuse_file_info*) {
+    if (const int error = self().space_error()) return error;
+    if (!self().write_continues_) {
+      if (const int error = self().transient_error(Call::kWrite)) return error;
+    }
+    self().write_continues_ = bytes == kWriteBytesMax;
+    const ssize_t written = pwrite(file(), from, bytes, offset);
+    return std::cmp_equal(written, bytes) ? static_cast<int>(written) : -EIO;
+  }
+  /// The machine does not crash, so its page cache is as good as a disk.
+  static int sync(const char*, int, fuse_file_info*) {
+    if (const int error = self().transient_error(Call::kSync)) return error;
+    if (self().sync_delay_ != 0) ++self().disturbed_calls_;
+    const auto begun = std::chrono::steady_clock::now();
+    while (std::chrono::steady_clock::now() - begun <
+           std::chrono::nanoseconds(self().sync_delay_.load())) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(5));
+    }
+    return 0;
+  }
+};
 
 Status use_private_mounts() {
   if (unshare(CLONE_NEWNS) != 0 || mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) {
@@ -44,113 +76,64 @@ Status use_private_mounts() {
 }
 
 Result<std::unique_ptr<FaultyFile>> FaultyFile::mount(const std::string& path) {
+  constexpr fuse_operations kOperations{.getattr = Operations::getattr,
+                                        .truncate = Operations::truncate,
+                                        .read = Operations::read,
+                                        .write = Operations::write,
+                                        .fsync = Operations::sync,
+                                        .init = Operations::init,
+                                        .fallocate = Operations::allocate};
   std::unique_ptr<FaultyFile> file(new FaultyFile);
   file->file_ = dataplane::Descriptor(open(path.c_str(), O_RDWR | O_CLOEXEC));
-  file->device_ = dataplane::Descriptor(open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK));
-  const std::string options = "fd=" + std::to_string(file->device_.get()) +
-                              ",rootmode=100000,user_id=" + std::to_string(getuid()) +
-                              ",group_id=" + std::to_string(getgid());
-  if (file->file_.get() < 0 || ::mount("chaos", path.c_str(), "fuse", 0, options.c_str()) != 0) {
-    return Error{path + ": cannot mount FUSE (" + std::strerror(errno) +
-                 "); leave out slow and full disks with --faults"};
+  fuse_args arguments{};
+  fuse_opt_add_arg(&arguments, "faulty-file");
+  file->fuse_ = fuse_new(&arguments, &kOperations, sizeof kOperations, file.get());
+  fuse_opt_free_args(&arguments);
+  if (file->file_.get() < 0 || file->fuse_ == nullptr ||
+      fuse_mount(file->fuse_, path.c_str()) != 0) {
+    return Error{path + ": cannot mount FUSE; leave out slow and full disks with --faults"};
   }
   file->path_ = path;
-  const Status started = dataplane::start_background_thread(
-      file->thread_, "faulty-file", "to serve a file", [self = file.get()] { self->serve(); });
+  const Status started =
+      dataplane::start_background_thread(file->thread_, "faulty-file", "to serve a file",
+                                         [session = file->fuse_] { fuse_loop_mt(session, 0); });
   if (!started) return started.error();
   return file;
 }
 
 FaultyFile::~FaultyFile() {
-  // MNT_FORCE aborts the connection, which ends serve().
+  // MNT_FORCE aborts the connection, which ends the loop.
   if (!path_.empty()) CHECK(umount2(path_.c_str(), MNT_FORCE | MNT_DETACH) == 0);
+  heal();
   if (thread_.joinable()) thread_.join();
+  if (!path_.empty()) fuse_unmount(fuse_);
+  if (fuse_ != nullptr) fuse_destroy(fuse_);
+}
+
+std::size_t FaultyFile::transient_error_kinds() {
+  const std::lock_guard lock(mutex_);
+  return transient_errors_.size();
 }
 
 std::uint64_t FaultyFile::heal() {
   sync_delay_ = 0;
-  is_full_ = false;
+  is_full_ = is_flaky_ = false;
   return disturbed_calls_.exchange(0);
 }
 
-void FaultyFile::serve() {
-  std::vector<char> request(2 * kFuseWriteBytesMax);
-  std::multimap<Nanos, std::uint64_t> syncs;  // by their time of arrival
-  while (true) {
-    while (!syncs.empty() && syncs.begin()->first + sync_delay_ <= run_time()) {
-      reply(syncs.extract(syncs.begin()).mapped(), 0, "");
-    }
-    pollfd wait{device_.get(), POLLIN, 0};
-    poll(&wait, 1, syncs.empty() ? -1 : 5);
-    if (read(device_.get(), request.data(), request.size()) < 0) {
-      if (errno == ENODEV) return;
-      continue;
-    }
-    const auto header = fuse_argument<fuse_in_header>(request.data());
-    if (header.opcode == FUSE_FSYNC) {
-      // The machine does not crash, so its page cache is as good as a disk.
-      syncs.emplace(run_time(), header.unique);
-      if (sync_delay_ != 0) ++disturbed_calls_;
-      continue;
-    }
-    std::string result;
-    const int error = execute(header.opcode, request.data() + sizeof header, result);
-    reply(header.unique, error, error == 0 ? result : "");
-  }
+int FaultyFile::transient_error(Call call) {
+  const std::lock_guard lock(mutex_);
+  if (!is_flaky_ || random_() % 10 >= 4) return 0;
+  const int error = random_() % 2 == 0 ? EAGAIN : EINTR;
+  transient_errors_.emplace(call, error);
+  ++disturbed_calls_;
+  return -error;
 }
 
-int FaultyFile::execute(std::uint32_t opcode, const char* body, std::string& result) {
-  if (is_full_ && (opcode == FUSE_WRITE || opcode == FUSE_FALLOCATE)) {
-    ++disturbed_calls_;
-    return ENOSPC;
-  }
-  switch (opcode) {
-    case FUSE_INIT:
-      result = fuse_result(fuse_init_out{.major = 7, .minor = 26, .max_write = kFuseWriteBytesMax});
-      return 0;
-    case FUSE_OPEN:
-      result = fuse_result(fuse_open_out{});
-      return 0;
-    case FUSE_SETATTR: {
-      const auto in = fuse_argument<fuse_setattr_in>(body);
-      if ((in.valid & FATTR_SIZE) != 0 && ftruncate(file_.get(), in.size) != 0) return errno;
-      [[fallthrough]];
-    }
-    case FUSE_GETATTR: {
-      const auto size = static_cast<std::uint64_t>(lseek(file_.get(), 0, SEEK_END));
-      result = fuse_result(fuse_attr_out{
-          .attr_valid = 3'600,
-          .attr = {
-              .ino = 1, .size = size, .blocks = size / 512, .mode = S_IFREG | 0600, .nlink = 1}});
-      return 0;
-    }
-    case FUSE_FALLOCATE: {
-      const auto in = fuse_argument<fuse_fallocate_in>(body);
-      return fallocate(file_.get(), in.mode, in.offset, in.length) == 0 ? 0 : errno;
-    }
-    case FUSE_READ: {
-      const auto in = fuse_argument<fuse_read_in>(body);
-      result.resize(in.size);
-      const ssize_t bytes = pread(file_.get(), result.data(), in.size, in.offset);
-      if (bytes < 0) return errno;
-      result.resize(bytes);
-      return 0;
-    }
-    case FUSE_WRITE: {
-      const auto in = fuse_argument<fuse_write_in>(body);
-      result = fuse_result(fuse_write_out{.size = in.size});
-      return pwrite(file_.get(), body + sizeof in, in.size, in.offset) == in.size ? 0 : EIO;
-    }
-    default:
-      return ENOSYS;
-  }
-}
-
-void FaultyFile::reply(std::uint64_t request, int error, const std::string& result) const {
-  const auto bytes = static_cast<std::uint32_t>(sizeof(fuse_out_header) + result.size());
-  const std::string message = fuse_result(fuse_out_header{bytes, -error, request}) + result;
-  // The kernel refuses the reply to a request that was aborted, or that takes none.
-  [[maybe_unused]] const ssize_t written = write(device_.get(), message.data(), message.size());
+int FaultyFile::space_error() {
+  if (!is_full_) return 0;
+  ++disturbed_calls_;
+  return -ENOSPC;
 }
 
 }  // namespace annulus::chaos

@@ -9,6 +9,12 @@ chaos_checks = static_library('chaos_checks',
     'workload.cc',
   ), link_with: dataplane, kwargs: here + {'override_options': together + talking})
 
+fuse = declare_dependency(dependencies: dependency('fuse3'), compile_args: '-DFUSE_USE_VERSION=31')
+faulty_file = static_library('faulty_file', 'faulty_file.cc', link_with: dataplane,
+                             dependencies: fuse, kwargs: here)
+faulty_file_server = executable('faulty-file', 'faulty_file_main.cc', link_with: faulty_file,
+                                kwargs: here)
+
 chaos_parts = []
 foreach name, sources : {
   'command': files(
@@ -20,7 +26,6 @@ foreach name, sources : {
     'connection.cc',
     'damage.cc',
     'driver.cc',
-    'faulty_file.cc',
     'injector.cc',
     'load.cc',
     'native_client.cc',
@@ -33,7 +38,7 @@ foreach name, sources : {
                                 cpp_args: dpdk.found() ? [] : ['-DANNULUS_WITHOUT_DPDK'],
                                 kwargs: here + {'override_options': together + talking})
 endforeach
-chaos = static_library('chaos', link_whole: chaos_parts, link_with: [chaos_checks, tools],
+chaos = static_library('chaos', link_whole: chaos_parts, link_with: [chaos_checks, faulty_file, tools],
                        kwargs: here)
 
 unit_tests += {

@@ -27,7 +27,7 @@ foreach name, command : {
   'dev_idle_udp': [files('processes/dev_idle.py'), annulus, '--processes'],
   'durable': [files('storage/durable.py'), annulus],
   'file_systems_btrfs': [files('storage/file_systems.py'), annulus, 'btrfs'],
-  'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse'],
+  'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse', faulty_file_server],
   'first_start': [files('configuration/first_start.py'), annulus],
   'fragile_service': [files('faults/fragile.py'), fragile],
   'hash_tags': [files('configuration/hash_tags.py'), annulus],
@@ -93,9 +93,9 @@ foreach name, command : {
                     '--secret'],
   'server_traffic_memif': [files('processes/server_traffic.py'), annulus, 'memif'],
   'servers_memif': [files('processes/three_servers.py'), annulus, 'memif'],
-  'slow_disks': [files('storage/slow_disks.py'), annulus],
+  'slow_disks': [files('storage/slow_disks.py'), annulus, faulty_file_server],
   'state_transfer_memif': [files('faults/state_transfer.py'), annulus, 'memif'],
-  'verdicts': [files('monitoring/verdicts.py'), annulus],
+  'verdicts': [files('monitoring/verdicts.py'), annulus, faulty_file_server],
 } : {})
   test(name, python, args: command, suite: 'cluster', timeout: 300, env: python_env)
 endforeach
@@ -103,7 +103,7 @@ endforeach
 foreach name, command : {
   'checkpoints': [files('storage/checkpoints.py'), annulus],
   'durable': [files('storage/durable.py'), annulus],
-  'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse'],
+  'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse', faulty_file_server],
 }
   test(name + '_without_io_uring', python, args: [without_io_uring, python.full_path(), command],
        suite: 'cluster', timeout: 300, env: python_env)

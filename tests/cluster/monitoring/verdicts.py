@@ -2,7 +2,7 @@
 """The reference cluster gets one fault after another. `annulus top` and an open status page must
 each name the cause within 5 s, and drop it once it has ended. The test needs root.
 
-usage: verdicts.py ANNULUS
+usage: verdicts.py ANNULUS FAULTY_FILE
 """
 
 import os
@@ -91,9 +91,9 @@ def saturated_worker(cluster):
 
 def slow_disk(cluster, disk):
     with cluster.load("SET", "k", "v"):
-        disk.sync_seconds = 0.2
+        disk.delay_syncs(0.2)
         with cluster.naming(r"The disk of acceptor1 is slow: a write takes [\d.]+ m?s"):
-            disk.sync_seconds = 0
+            disk.delay_syncs(0)
 
 
 def cpu_quota(cluster, group):
@@ -131,7 +131,7 @@ def main():
     use_private_mounts()
     with cpu_group() as group, workspace() as home, ExitStack() as stack:
         browser = stack.enter_context(Browser(home / "browser"))
-        disk = stack.enter_context(SlowDisk(home / "disk"))
+        disk = stack.enter_context(SlowDisk(sys.argv[2], home / "disk"))
         run("mkdir", disk.directory / "acceptor1", home / "dev")
         (home / "dev/acceptor1").symlink_to(disk.directory / "acceptor1")
         dev = stack.enter_context(Dev(

@@ -2,7 +2,8 @@
 """An acceptor's log on a file system that misbehaves. There is only one acceptor, so no other can
 make up for it. The test needs root.
 
-usage: file_systems.py ANNULUS fuse|btrfs
+usage: file_systems.py ANNULUS btrfs
+       file_systems.py ANNULUS fuse FAULTY_FILE
 """
 
 import random
@@ -48,8 +49,8 @@ def transient_errors_are_repeated(cluster):
     with cluster.connect("--bootstrap"):
         cluster.kill("server1")
     wait_for_files(cluster.directory, NODES)
-    with FaultyFile(cluster.log_file) as log:
-        log.is_flaky = True
+    with FaultyFile(sys.argv[3], cluster.log_file) as log:
+        log.make_flaky()
         with cluster.connect() as client:
             write_values(client)
         cluster.kill("server1")
@@ -57,16 +58,16 @@ def transient_errors_are_repeated(cluster):
         with cluster.connect() as client:
             assert all(client("GET", key) == value for key, value in VALUES.items())
         cluster.kill("server1")
-        assert len(log.faults) == 6, log.faults
+        expect(log.transient_error_kinds(), 6)
 
 
 def slow_disk_is_named(cluster):
     """The status names it for as long as it is slow."""
-    with FaultyFile(cluster.log_file) as log, cluster.connect():
-        log.sync_seconds = 0.15
+    with FaultyFile(sys.argv[3], cluster.log_file) as log, cluster.connect():
+        log.delay_syncs(0.15)
         cluster.status_says("acceptor1: the acceptor's disk is slow", "writes take ")
         assert not cluster.healthy()
-        log.sync_seconds = 0
+        log.delay_syncs(0)
         cluster.wait_until_healthy()
         cluster.kill("server1")
 

@@ -2,7 +2,7 @@
 """All disks of the reference cluster suddenly become slow. Writes slow down and get no errors, and
 no polling thread waits for a disk. The test needs root.
 
-usage: slow_disks.py ANNULUS
+usage: slow_disks.py ANNULUS FAULTY_FILE
 """
 
 import re
@@ -89,7 +89,8 @@ def write_for_a_while(dev, pauses):
 def main():
     use_private_mounts()
     with workspace() as home, ExitStack() as stack:
-        disks = [stack.enter_context(SlowDisk(home / f"disk{i}")) for i in (1, 2, 3)]
+        disks = [stack.enter_context(SlowDisk(sys.argv[2], home / f"disk{i}"))
+                 for i in (1, 2, 3)]
         (home / "dev").mkdir()
         for i, disk in enumerate(disks, 1):
             for node in (f"acceptor{i}", f"replica{i}"):
@@ -103,17 +104,17 @@ def main():
             sys.argv[1], "--processes", "--transport", "memif", "--durability", "disk", "--secret",
             "--replicas", 3, "--log-mb", 16, directory=home / "dev")).wait_until_ready()
         for disk in disks:
-            disk.sync_seconds = 0.1
+            disk.delay_syncs(0.1)
         assert read_beside_writers(dev) < 0.025, "reads wait for flushes"
         for disk in disks:
-            disk.sync_seconds = FLUSH_SECONDS
+            disk.delay_syncs(FLUSH_SECONDS)
         assert 1 <= write_for_a_while(dev, pauses=(0.01, 0.01, 0.01)) < 3
         # Writes now arrive at all times, while another program has the journals committed.
         for disk in disks:
             stack.enter_context(Process(["sh", "-c", COMMIT_OFTEN, disk.directory]))
         write_for_a_while(dev, pauses=(0.01, 0.05, 0.1))
         for disk in disks:
-            disk.sync_seconds = 0
+            disk.delay_syncs(0)
     return 0
 
 
