@@ -33,6 +33,7 @@ foreach name, command : {
   'hash_tags': [files('configuration/hash_tags.py'), annulus],
   'health': [files('monitoring/health.py'), annulus],
   'history': [files('storage/history.py'), annulus],
+  'hung_disks': [files('storage/hung_disks.py'), annulus, faulty_file_server],
   'identity': [files('configuration/identity.py'), annulus],
   'init': [files('configuration/init.py'), annulus],
   'kv_client': [files('clients/kv_client.py'), annulus, kv_client],
