@@ -25,6 +25,7 @@ TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/proxy/redis_sources.py",
            ROOT / "tests/cluster/membership/automatic_start.py",
            ROOT / "tests/proxy/redis_tls.py",
+           ROOT / "tests/cluster/configuration/password_files.py",
            ROOT / "tests/proxy/redis_users.py",
            ROOT / "tests/cluster/operations/runbooks.py",
            ROOT / "tests/cluster/operations/upgrade.py"]
