@@ -60,6 +60,11 @@ def a_read_before_an_unlock_misses_the_next_holder(dev, _client):
     def hub(command):
         run(ANNULUS, "hub", "--dir", dev.directory / "hub", "--tell", command)
 
+    def takes_lock(client):
+        # During a failover, SET may get an error and still take effect.
+        client("SET", "lock", 2, "NX")
+        return client("GET", "lock") == "2"
+
     answers = []
     for near in (1, 2, 3):
         with Client(dev.port + near - 1) as first, Client(dev.port + near % 3) as second:
@@ -67,12 +72,13 @@ def a_read_before_an_unlock_misses_the_next_holder(dev, _client):
             for other in {1, 2, 3} - {near}:
                 hub(f"cut {other} {near}")
             first.send(encode("GET", "data") + encode("DEL", "lock"))
-            if any(second("SET", "lock", 2, "NX") == "OK" for _ in range(50)):
-                second("SET", "data", "second")
+            eventually("the second client gets the lock", lambda c=second: takes_lock(c))
+            eventually("it writes", lambda c=second: c("SET", "data", "second") == "OK")
             hub("heal")
-            answers.append(first.reply())
+            answers.append(Client.parse(first.reply().decode()))
             first.reply()
-    assert b"second" not in b"".join(answers), answers
+    # A read may pass its deadline while its server is cut off.
+    assert {each for each in answers if not str(each).startswith("-")} == {"first"}, answers
 
 
 def main():
