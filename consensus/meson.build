@@ -48,6 +48,8 @@ consensus_sources = {
     'stages/acceptor_node.cc',
     'stages/founding_node.cc',
     'membership/founding.cc',
+    'stages/founding_check_node.cc',
+    'membership/founding_check.cc',
     'stages/node_reporting.cc',
     'wire/group_feed.cc',
     'wire/index_report.cc',

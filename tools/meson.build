@@ -132,7 +132,7 @@ foreach name, sources : {
     'cli/doctor/pci_port.cc',
     'cli/hub/hub_control.cc',
     'cli/node/automatic_start.cc',
-    'cli/node/founding_check.cc',
+    'cli/node/bootstrap_start.cc',
     'cli/node/founding_files.cc',
     'cli/node/node_faults.cc',
     'cli/node/node_members.cc',

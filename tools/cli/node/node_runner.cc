@@ -199,7 +199,7 @@ void NodeRunner::finish_start() {
   print_start(*context_);
   readiness_.emplace(name_, kind_, context_->peers, *status_);
   if (!context_->needs_founding_check) return serve();
-  founding_ = std::make_unique<FoundingCheck>(*context_);
+  founding_ = std::make_unique<BootstrapStart>(*context_);
   phase_ = Phase::kFounding;
 }
 
@@ -207,15 +207,15 @@ void NodeRunner::check_founding() {
   if (context_->cancelled) return end({});
   status_->renew();
   switch (founding_->poll()) {
-    case FoundingCheck::Verdict::kPending:
+    case consensus::FoundingCheck::Verdict::kPending:
       return;
-    case FoundingCheck::Verdict::kNoQuorum:
+    case consensus::FoundingCheck::Verdict::kNoQuorum:
       // Whoever starts the acceptors one after another must not be held up by the first.
       return readiness_->look();
-    case FoundingCheck::Verdict::kFound:
+    case consensus::FoundingCheck::Verdict::kFound:
       founding_.reset();
       return serve();
-    case FoundingCheck::Verdict::kJoin:
+    case consensus::FoundingCheck::Verdict::kJoin:
       close_node();
       if (Status prepared = prepare_to_join(*context_); !prepared) return end(prepared);
       return begin_start();

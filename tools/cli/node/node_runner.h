@@ -7,7 +7,7 @@
 #include <memory>
 #include <optional>
 
-#include "tools/cli/node/founding_check.h"
+#include "tools/cli/node/bootstrap_start.h"
 #include "tools/cli/node/node_start.h"
 #include "tools/cli/node/node_status.h"
 #include "tools/cli/telemetry/request_guard.h"
@@ -88,7 +88,7 @@ class NodeRunner {
   std::unique_ptr<NodeContext> context_;
   std::future<Result<std::unique_ptr<Node>>> start_;
   std::unique_ptr<Node> node_;
-  std::unique_ptr<FoundingCheck> founding_;
+  std::unique_ptr<BootstrapStart> founding_;
   std::optional<NodeStatus> status_;
   std::optional<Readiness> readiness_;
   Phase phase_ = Phase::kStarting;
