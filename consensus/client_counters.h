@@ -37,6 +37,7 @@ enum class PortCounter : std::uint8_t {
   kDropBadMessage,      // the type's own validation failed
   kDropOwnFrame,        // came back to its sender
   kRelayed,
+  kDropOtherFounding,
   kCount,
 };
 

@@ -19,6 +19,7 @@ consensus_sources = {
     'coordinator/index_reporter.cc',
     'coordinator/roll_call.cc',
     'membership/membership.cc',
+    'membership/replacement_poll.cc',
     'coordinator/submit_streams.cc',
     'coordinator/support_poll.cc',
     'versions.cc',
@@ -51,6 +52,7 @@ consensus_sources = {
     'stages/founding_check_node.cc',
     'membership/founding_check.cc',
     'stages/node_reporting.cc',
+    'wire/founding_filter.cc',
     'wire/group_feed.cc',
     'wire/index_report.cc',
     'wire/port.cc',
@@ -75,7 +77,12 @@ public_headers += {'consensus': files(
 unit_tests += {
   'address_book': [files('membership/address_book_test.cc'), [consensus]],
   'feed': [files('wire/group_feed_threads_test.cc'), [consensus]],
-  'founding': [files('membership/founding_test.cc'), [consensus]],
+  'founding': [files(
+      'membership/founding_check_test.cc',
+      'membership/founding_test.cc',
+      'membership/replacement_poll_test.cc',
+      'wire/founding_filter_test.cc',
+    ), [consensus]],
   'hints': [files('learner/hints_test.cc'), [consensus]],
   'offered_replies': [files('learner/offered_replies_test.cc'), [consensus]],
   'consensus': [files(

@@ -90,6 +90,8 @@ struct Configuration {
   Dissemination dissemination = Dissemination::kMulticast;
   /// An upgrade raises them. They come last, since programs may initialize the others by position.
   Versions versions = {};
+  /// The identity, once it has been decided. It never changes.
+  FoundingId founding = kNoFounding;
 
   int majority() const { return static_cast<int>(acceptors.size()) / 2 + 1; }
   std::optional<std::uint32_t> acceptor_index(NodeId id) const;

@@ -114,6 +114,25 @@ struct OrderMark {
   bool operator==(const OrderMark&) const = default;
 };
 
+/// Tells apart the clusters that were created from one configuration file. It is a random number
+/// that is decided with feature level 5. Its highest bit is set, and the next one says that it was
+/// the cluster's first value.
+enum class FoundingId : std::uint64_t {};
+constexpr FoundingId kNoFounding{0};       // of a client, or of a node without data
+constexpr FoundingId kUnnamedFounding{1};  // of data from before its cluster had an identity
+constexpr std::uint64_t raw(FoundingId a) { return static_cast<std::uint64_t>(a); }
+constexpr FoundingId make_founding_id(std::uint64_t random, bool is_first_value) {
+  return FoundingId{(std::uint64_t{is_first_value ? 3U : 2U} << 62U) | random >> 2U};
+}
+constexpr bool is_named(FoundingId a) { return raw(a) >> 63U != 0; }
+constexpr bool is_named_from_birth(FoundingId a) { return raw(a) >> 62U == 3; }
+/// Whether data of the two cannot be of one cluster. Data without an identity may be that of a
+/// member which was down while its cluster got one.
+constexpr bool are_different(FoundingId a, FoundingId b) {
+  if (a == b || a == kNoFounding || b == kNoFounding) return false;
+  return (is_named(a) && is_named(b)) || is_named_from_birth(a) || is_named_from_birth(b);
+}
+
 /// A place in the order that survives merging of rings (checkpoint ids, session floors).
 struct Position {
   std::uint16_t ring = 0;

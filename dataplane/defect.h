@@ -134,6 +134,8 @@ enum class Defect : std::uint8_t {
   kOutputsMisordered,     // the outputs of a batch are delivered by worker, not in its order
   kMajorityFounds,        // a cluster is created when only a majority of its founders is empty
   kWipedFounderVotes,     // a founder that lost its disk is taken for a late one
+  kFoundingIgnored,       // a node takes the frames of another founding of its cluster
+  kReplacedUnasked,       // an empty acceptor's replacement is proposed while no majority runs
   kCount,
 };
 
@@ -261,6 +263,8 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "outputs-misordered",
     "majority-founds",
     "wiped-founder-votes",
+    "founding-ignored",
+    "replaced-unasked",
 };
 
 #ifdef ANNULUS_SIMULATION

@@ -46,7 +46,7 @@ struct FrameHeader {
   u32le config_epoch;
   u32le payload_bytes;
   u64le sender_epoch;  // a sender's sequence restarts only under a new epoch
-  u64le sequence;
+  u64le sequence;      // No receiver needs it, so members send their consensus::FoundingId instead.
   u64le payload_hash;  // XXH3 of the payload; 0 without payload
 };
 static_assert(sizeof(FrameHeader) == 64 && alignof(FrameHeader) == 1);

@@ -140,6 +140,7 @@ foreach name, sources : {
     'cli/node/node_start.cc',
     'cli/node/predecessor.cc',
     'cli/node/server_view.cc',
+    'cli/node/stored_data.cc',
     'cli/prepare/data_directory.cc',
     'cli/process/log_channel.cc',
     'cli/process/process_log.cc',

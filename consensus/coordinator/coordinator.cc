@@ -303,7 +303,7 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
     const SubmitStreams::Ready* ready = recovering ? nullptr : streams_.front();
     if (!recovering && ready == nullptr && !wanted_) break;
     // Not sooner, because a first start can be repeated as long as the logs are empty.
-    if (next_ == kFirstInstance && !recovering) want_founding_versions();
+    if (!recovering) want_founding_values();
     if (next_ - decided_below_ >= options_.window) {
       counters_[CoordinatorCounter::kWindowFull].add();
       break;
@@ -810,12 +810,20 @@ void Coordinator::finish_move(Nanos now) {
 }
 
 /// It does not poll the members, since a cluster may begin while some of them are down.
-void Coordinator::want_founding_versions() {
-  if (configuration_.versions.covers(options_.founding_versions)) return;
+/// A cluster that is restored or recovered has its versions already, and needs only an identity.
+void Coordinator::want_founding_values() {
+  const bool is_new =
+      next_ == kFirstInstance && !configuration_.versions.covers(options_.founding_versions);
+  if (!is_new && (wanted_ || !lacks_founding_id(configuration_))) return;
   wanted_ = Change{.operation = raw(ballot_),
                    .verb = ChangeVerb::kUpgrade,
                    .kind = JoinKind::kAcceptor,
-                   .versions = options_.founding_versions};
+                   .versions = is_new ? options_.founding_versions : configuration_.versions};
+}
+
+bool Coordinator::lacks_founding_id(const Configuration& members) const {
+  return !is_named(members.founding) && members.versions.level() >= kFoundingIdLevel &&
+         options_.founding_random != 0;
 }
 
 /// (Configurations are the one thing that is allocated: members seldom change.)
@@ -823,7 +831,12 @@ bool Coordinator::propose_change(Nanos now, Effects& effects) {
   if (wanted_->verb == ChangeVerb::kUpgrade && decided_below_ != next_) return false;
   Slice bytes = pool_.allocate();
   if (!bytes) return false;
-  const Configuration next = changed(configuration_, *wanted_, next_, acceptor_.trimmed_below());
+  Configuration next = changed(configuration_, *wanted_, next_, acceptor_.trimmed_below());
+  // No other change can overtake an upgrade, so every identity in the order is the cluster's.
+  if (wanted_->verb == ChangeVerb::kUpgrade && lacks_founding_id(next)) {
+    const bool is_first_value = next_ == kFirstInstance && configuration_.epoch == 1;
+    next.founding = make_founding_id(options_.founding_random, is_first_value);
+  }
   encode(next, bytes);
   const Value value{{kMembership, raw(ballot_), next.epoch},
                     dataplane::hash_bytes(bytes.bytes()),

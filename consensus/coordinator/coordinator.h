@@ -51,6 +51,8 @@ struct CoordinatorOptions {
   Nanos replica_gone = kSecond;         // one that is silent for so long holds up no log
   /// What a new cluster runs. If that is more than the first versions, its first value says so.
   Versions founding_versions = {};
+  /// A random number, which becomes the identity of a cluster that needs one. 0 proposes none.
+  std::uint64_t founding_random = 0;
 };
 
 enum class CoordinatorCounter : std::uint8_t {
@@ -187,7 +189,8 @@ class Coordinator {
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
   void end_term();
   void begin_phase1(Nanos now, Effects& effects);
-  void want_founding_versions();
+  void want_founding_values();
+  bool lacks_founding_id(const Configuration& members) const;
   bool propose_change(Nanos now, Effects& effects);
   void send_phase1a(Nanos now, Effects& effects);
   void retry_phase1(Nanos now, Effects& effects);

@@ -10,6 +10,7 @@
 #include "consensus/learner/learner.h"
 #include "consensus/verification/history_check.h"
 #include "consensus/verification/state_exchange.h"
+#include "consensus/wire/founding_filter.h"
 #include "dataplane/stage.h"
 
 namespace annulus::consensus {
@@ -25,8 +26,9 @@ class ReplicaRecovery {
     StateExchange& exchange;
     dataplane::SpscRing<Delivery>& deliveries;
     dataplane::BufferPool& pool;  // for values
+    FoundingFilter& founding;
   };
-  /// It may tell the learner where to begin, and the mark of what is stored.
+  /// It may tell the learner where to begin, and the mark and the founding of what is stored.
   using Maker = std::function<std::unique_ptr<ReplicaRecovery>(const Setting&)>;
 
   struct Standing {

@@ -32,6 +32,12 @@ class JoinRequests {
     });
   }
   void forget_lost() { lost_ = {}; }
+  /// The acceptor at this address speaks as a member again, so its disk has come back.
+  void forget_lost(const Endpoint& endpoint) {
+    for (Request& each : lost_) {
+      if (each.from == endpoint) each = {};
+    }
+  }
 
   void note_candidate(const Endpoint& from, const Join& join, Nanos now) {
     Request* place = std::ranges::find(candidates_, from, &Request::from);

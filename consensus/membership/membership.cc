@@ -140,14 +140,23 @@ Versions versions_at(std::span<const std::byte> bytes, const WireConfiguration& 
   return from_wire(*reinterpret_cast<const WireVersions*>(&bytes[versions_offset(m)]));
 }
 
+FoundingId founding_at(std::span<const std::byte> bytes, const WireConfiguration& m) {
+  if ((m.trailers & WireConfiguration::kHasFounding) == 0) return kNoFounding;
+  const std::size_t offset = versions_offset(m) + sizeof(WireVersions);
+  return FoundingId{reinterpret_cast<const u64le*>(&bytes[offset])->get()};
+}
+
 /// A later feature level may append to a configuration, and its number must still be read.
 bool has_valid_size(std::span<const std::byte> bytes, const WireConfiguration& m) {
   const bool has_versions = (m.trailers & WireConfiguration::kHasVersions) != 0;
-  const std::size_t size = versions_offset(m) + (has_versions ? sizeof(WireVersions) : 0);
+  const bool has_founding = (m.trailers & WireConfiguration::kHasFounding) != 0;
+  const std::size_t size = versions_offset(m) + (has_versions ? sizeof(WireVersions) : 0) +
+                           (has_founding ? sizeof(u64le) : 0);
   if (bytes.size() < size || !versions_at(bytes, m).covers({})) return false;
-  return versions_at(bytes, m).level() > kNewestLevel ||
-         (bytes.size() == size &&
-          m.trailers <= (WireConfiguration::kHasMerge | WireConfiguration::kHasVersions));
+  const std::uint16_t level = versions_at(bytes, m).level();
+  if (has_founding && (level < kFoundingIdLevel || !is_named(founding_at(bytes, m)))) return false;
+  return level > kNewestLevel ||
+         (bytes.size() == size && m.trailers < 2 * WireConfiguration::kHasFounding);
 }
 
 GroupMerge merge_in(std::span<const std::byte> bytes, const WireConfiguration& head) {
@@ -202,6 +211,7 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
   const GroupMerge& merge = configuration.merge;
   if (merge.number != 0) m.trailers |= WireConfiguration::kHasMerge;
   if (configuration.versions != Versions{}) m.trailers |= WireConfiguration::kHasVersions;
+  if (is_named(configuration.founding)) m.trailers |= WireConfiguration::kHasFounding;
   std::memcpy(out.data(), &m, sizeof m);
   std::size_t at = sizeof m;
   const auto put = [&](const auto& member) {
@@ -224,6 +234,7 @@ std::size_t encode(const Configuration& configuration, std::span<std::byte> out)
                   static_cast<std::uint16_t>(merge.takers)});
   }
   if ((m.trailers & WireConfiguration::kHasVersions) != 0) put(to_wire(configuration.versions));
+  if (is_named(configuration.founding)) put(u64le{raw(configuration.founding)});
   return at;
 }
 
@@ -255,12 +266,18 @@ Configuration decode(std::span<const std::byte> bytes, const Configuration& curr
   }
   if ((m.trailers & WireConfiguration::kHasMerge) != 0) next.merge = merge_in(bytes, m);
   next.versions = versions_at(bytes, m);
+  next.founding = founding_at(bytes, m);
   return next;
 }
 
 Versions versions_in(std::span<const std::byte> bytes) {
   if (!valid_configuration(bytes)) return {};
   return versions_at(bytes, *reinterpret_cast<const WireConfiguration*>(bytes.data()));
+}
+
+FoundingId founding_in(std::span<const std::byte> bytes) {
+  if (!valid_configuration(bytes)) return kNoFounding;
+  return founding_at(bytes, *reinterpret_cast<const WireConfiguration*>(bytes.data()));
 }
 
 std::uint64_t fingerprint(const Configuration& configuration, std::uint64_t settings) {

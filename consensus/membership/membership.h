@@ -48,12 +48,15 @@
 
 namespace annulus::consensus {
 
+/// From this feature level on, a configuration has a FoundingId.
+constexpr std::uint16_t kFoundingIdLevel = 5;
+
 struct WireConfiguration {
   u32le epoch;
   std::uint8_t acceptors;
   std::uint8_t learners;
   std::uint8_t retired;   // 1: after the members is, for each learner, where it was retired
-  std::uint8_t trailers;  // kHasMerge, kHasVersions
+  std::uint8_t trailers;  // kHasMerge, kHasVersions, kHasFounding
   u64le from;
   u64le base;
   std::array<u64le, 8> operations;
@@ -61,6 +64,7 @@ struct WireConfiguration {
 
   static constexpr std::uint8_t kHasMerge = 1;     // WireMerge
   static constexpr std::uint8_t kHasVersions = 2;  // WireVersions; without it, all are 1
+  static constexpr std::uint8_t kHasFounding = 4;  // u64le, a FoundingId
 };
 struct WireMember {
   u32le id;
@@ -78,7 +82,7 @@ struct WireMerge {
 /// As a message, and as the bytes of a value: it fits one frame.
 constexpr std::size_t kConfigurationBytesMax =
     sizeof(WireConfiguration) + (kAcceptorsMax + kLearnersMax) * sizeof(WireMember) +
-    kLearnersMax * sizeof(u64le) + sizeof(WireMerge) + sizeof(WireVersions);
+    kLearnersMax * sizeof(u64le) + sizeof(WireMerge) + sizeof(WireVersions) + sizeof(u64le);
 static_assert(kConfigurationBytesMax <= dataplane::kMessageBytesMax);
 
 bool valid_configuration(std::span<const std::byte> bytes);
@@ -92,6 +96,12 @@ inline void encode(const Configuration& configuration, Slice& out) {
 Configuration decode(std::span<const std::byte> bytes, const Configuration& current);
 /// The versions of an encoded configuration, or the first ones if it is not valid.
 Versions versions_in(std::span<const std::byte> bytes);
+/// The founding whose data a node with this configuration holds, as far as that shows it.
+inline FoundingId founding_of(const Configuration& members) {
+  return is_named(members.founding) || members.epoch == 1 ? members.founding : kUnnamedFounding;
+}
+/// The identity in an encoded configuration, or kNoFounding if it has none or is not valid.
+FoundingId founding_in(std::span<const std::byte> bytes);
 
 struct Change {
   std::uint64_t operation = 0;

@@ -88,6 +88,8 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
     // The order of a cluster that is restored from a backup begins after the backup's instance.
     acceptor_.on_trimmed({raw(configuration_.from)}, 0);
   }
+  note_founding();
+  port_.set_filter(founding_);
   take_place();
   expect_level_of(configuration_);
   board_.publish(configuration_);
@@ -125,7 +127,7 @@ std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
   port_.feed(feeds_replicas() ? options_.feeds : std::span<GroupFeed* const>());
-  if (failed() || (log_ != nullptr && !poll_log(now))) {
+  if (failed() || !check_founding() || (log_ != nullptr && !poll_log(now))) {
     publish_index();
     Port::release(port_.receive(now));
     return port_.finish_turn(now, {});
@@ -267,6 +269,23 @@ bool AcceptorNode::poll_log(Nanos now) {
 /// A coordinator that cannot accept cannot propose, and leaves that to the others.
 bool AcceptorNode::log_full() const {
   return log_ != nullptr && progress_.space < log_cost(options_.value_bytes_max);
+}
+
+/// An acceptor adopts a decided configuration before it counts its instance as chosen, so one that
+/// has chosen values and no identity holds older data.
+void AcceptorNode::note_founding() {
+  founding_.learn(founding_of(configuration_));
+  if (acceptor_.chosen_below() > kFirstInstance) founding_.learn(kUnnamedFounding);
+}
+
+/// Stops the node and returns false if most acceptors run another founding.
+bool AcceptorNode::check_founding() {
+  if (founding_.own() == kNoFounding) note_founding();
+  if (!founding_.is_outvoted()) return true;
+  if (options_.report) options_.report(std::string("has stopped, because ") + kOtherFounding);
+  failed_.store(true, std::memory_order_relaxed);
+  effects_.clear();
+  return false;
 }
 
 /// Returns whether the acceptor may take part. One that is refused stops for good.
@@ -426,6 +445,7 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
     if (in.type == MessageType::kJoin) joins_.note_lost(in.from, now);
     return;
   }
+  if (standing() == Standing::kMajorityLost) note_member(in, now);
   if (!history_check_.confirmed() || in.type == MessageType::kHistoryAsk ||
       in.type == MessageType::kHistoryAnswer)
     return;
@@ -517,11 +537,7 @@ void AcceptorNode::take(const Received& in, Nanos now) {
       election_.on_pre_vote(in, now, effects_);
       break;
     case MessageType::kPreVoteAnswer:
-      if (message<PreVoteAnswer>(in.frame).question == kNoQuestion) {
-        roll_call_.on_answer(in.sender());
-      } else {
-        election_.on_pre_vote_answer(in, now);
-      }
+      on_pre_vote_answer(in, now);
       break;
     default:
       if (!take_request(in, now)) counters_[NodeCounter::kDropNotForUs].add();
@@ -533,6 +549,13 @@ void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
   acceptor_.on_phase1a(in, effects_);
   coordinator_.observe(acceptor_.promised());  // not the message's: it may have been refused
   election_.on_promised(acceptor_.promised(), now);
+}
+
+void AcceptorNode::on_pre_vote_answer(const Received& in, Nanos now) {
+  const std::uint32_t question = message<PreVoteAnswer>(in.frame).question;
+  if (question == kNoQuestion) return roll_call_.on_answer(in.sender());
+  if (!ReplacementPoll::is_own(question)) return election_.on_pre_vote_answer(in, now);
+  replacement_poll_.on_answer(in.sender(), question, now);
 }
 
 void AcceptorNode::on_decision(const Received& in, Nanos now) {
@@ -671,6 +694,7 @@ void AcceptorNode::keep_adopted(Nanos now) {
 void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   drain(now);
   const Configuration before = std::exchange(configuration_, next);
+  note_founding();
   if (newer_ && newer_->epoch <= configuration_.epoch) {
     acceptor_.set_newer(nullptr);
     newer_.reset();
@@ -812,12 +836,25 @@ void AcceptorNode::on_join(const Received& in, Nanos now) {
   joins_.note_lost(in.from, now);
   standing_.store(majority_left(now) ? Standing::kMember : Standing::kMajorityLost,
                   std::memory_order_relaxed);
+  if (!coordinator_.active()) return;
+  const auto place = static_cast<std::uint32_t>(before - members.begin());
+  if (!replacement_poll_.on_request(place, m.incarnation, self_, now, effects_) &&
+      !DEFECT(kReplacedUnasked)) {
+    return;
+  }
   const Change change{.operation = m.incarnation,
                       .verb = ChangeVerb::kReplace,
                       .kind = JoinKind::kAcceptor,
                       .member = before->id,
                       .comes = {kNoNode, in.from, m.incarnation}};
-  if (coordinator_.active()) coordinator_.change(change, now);
+  coordinator_.change(change, now);
+}
+
+/// An acceptor that was started without its disk may have been started again with it.
+void AcceptorNode::note_member(const Received& in, Nanos now) {
+  if (!configuration_.acceptor_index(in.sender())) return;
+  joins_.forget_lost(in.from);
+  if (majority_left(now)) standing_.store(Standing::kMember, std::memory_order_relaxed);
 }
 
 /// Whether a majority of the acceptors may still know their votes, as far as this one has heard.

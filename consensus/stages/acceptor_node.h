@@ -17,9 +17,11 @@
 #include "consensus/membership/address_book.h"
 #include "consensus/membership/join_requests.h"
 #include "consensus/membership/membership.h"
+#include "consensus/membership/replacement_poll.h"
 #include "consensus/stages/node_reporting.h"
 #include "consensus/verification/anchor_lookup.h"
 #include "consensus/verification/history_check.h"
+#include "consensus/wire/founding_filter.h"
 #include "consensus/wire/founding_messages.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
@@ -85,8 +87,8 @@ class AcceptorNode final : public dataplane::Stage {
   /// has it. One thread at a time; false while it is still at the last one.
   bool ask_change(const Change& change);
 
-  /// Its log has failed or holds another history, or it lacks the cluster's feature level: it says
-  /// nothing any more. Any thread.
+  /// Its log has failed or holds another history or founding, or it lacks the cluster's feature
+  /// level: it says nothing any more. Any thread.
   bool failed() const { return failed_.load(std::memory_order_relaxed); }
   /// Any thread.
   Standing standing() const { return standing_.load(std::memory_order_relaxed); }
@@ -105,6 +107,7 @@ class AcceptorNode final : public dataplane::Stage {
   const Acceptor& acceptor() const { return acceptor_; }
   const HistoryCheck& history_check() const { return history_check_; }
   std::uint32_t epoch() const { return configuration_.epoch; }
+  FoundingId founding() const { return founding_.own(); }
   const Coordinator& coordinator() const { return coordinator_; }
   void add_counters(dataplane::Registry& registry, const std::string& node);
   /// Bytes of all pools and tables, as a sum with its terms.
@@ -121,6 +124,8 @@ class AcceptorNode final : public dataplane::Stage {
   void drain(Nanos now);
   void publish_index();
   bool poll_log(Nanos now);
+  void note_founding();
+  bool check_founding();
   bool check_history(Nanos now);
   bool passes_history_check(const Received& in, Nanos now);
   Nanos submit_log(Nanos now);
@@ -143,12 +148,14 @@ class AcceptorNode final : public dataplane::Stage {
   Nanos poll_nonmember(Nanos now);
   bool take_request(const Received& in, Nanos now);
   void on_join(const Received& in, Nanos now);
+  void note_member(const Received& in, Nanos now);
   bool majority_left(Nanos now) const;
   void on_change(Change change, Nanos now);
   void forward_change(Nanos now);
   bool can_coordinate(Nanos now) const;
   void elect(Nanos now);
   void on_phase1a(const Received& in, Nanos now);
+  void on_pre_vote_answer(const Received& in, Nanos now);
   void on_decision(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_pull(const Received& in, Nanos now);
@@ -160,6 +167,7 @@ class AcceptorNode final : public dataplane::Stage {
   AddressBook addresses_ = options_.addresses;
   std::uint32_t self_;  // as long as it is a member
   dataplane::BufferPool pool_;
+  FoundingFilter founding_{configuration_};
   Port port_;
   Backlog backlog_;
   Nanos lagging_since_ = kNever;
@@ -190,6 +198,7 @@ class AcceptorNode final : public dataplane::Stage {
   std::uint64_t incarnation_ = 0;
   Nanos join_at_ = 0;
   JoinRequests joins_;
+  ReplacementPoll replacement_poll_{configuration_};
   dataplane::SpscRing<Change> changes_{2};  // from ask_change()
   Nanos change_at_ = kNever;
   Nanos change_since_ = 0;

@@ -31,6 +31,13 @@ std::uint32_t learner_index(const Configuration& configuration, NodeId id) {
   return *index;
 }
 
+/// A cluster that is born with an identity delivers it before any other value.
+void note_older_data(Learner& learner, FoundingFilter& founding) {
+  if (founding.own() == kNoFounding && learner.history().mark().below > kFirstInstance) {
+    founding.learn(kUnnamedFounding);
+  }
+}
+
 }  // namespace
 
 LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration& configuration,
@@ -45,9 +52,14 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
       reads_(configuration_, options.identity.epoch),
       rings_(rings) {
   if (rings_.recovery && !options.client_server) {
-    recovery_ = rings_.recovery(
-        {configuration_, self_, learner_, history_check_, *rings_.state, rings_.deliveries, pool_});
+    recovery_ = rings_.recovery({configuration_, self_, learner_, history_check_, *rings_.state,
+                                 rings_.deliveries, pool_, founding_});
   }
+  note_older_data(learner_, founding_);
+  if (founding_.own() == kNoFounding) founding_.learn(options.founding);
+  founding_.learn(configuration_.founding);
+  founding_.learn_from_frames();
+  port_.set_filter(founding_);
   if (options.durable && !options.client_server) history_check_.start();
   if (configuration_.epoch > 1) expect_support(configuration_.versions);
   // The acceptors may remember that it was fed before it restarted.
@@ -147,8 +159,10 @@ std::uint32_t LearnerNode::take_from_feed(Nanos now) {
   for (; taken < Port::kBurst; ++taken) {
     const Received* const in = options_.feed->front();
     if (in == nullptr) break;
-    feed_watch_.on_frame(*in, now);
-    handle(*in, now);
+    if (founding_.admits(*in, now)) {
+      feed_watch_.on_frame(*in, now);
+      handle(*in, now);
+    }
     options_.feed->pop();
   }
   const std::uint64_t repaired = learner_.counters()[LearnerCounter::kValuesRepaired].get();
@@ -288,9 +302,10 @@ void LearnerNode::tell_ahead() {
 /// instead. Only the versions in a change concern the worker.
 bool LearnerNode::next_learned(Delivery& delivery) {
   while (learner_.next(delivery)) {
-    if (!delivery.value.membership() || versions_in(delivery.bytes.bytes()) != Versions{}) {
-      return true;
-    }
+    if (!delivery.value.membership()) return true;
+    // The frames that decide an identity do not carry it yet, and a checkpoint must not lack it.
+    founding_.learn(founding_in(delivery.bytes.bytes()));
+    if (versions_in(delivery.bytes.bytes()) != Versions{}) return true;
   }
   return false;
 }
@@ -508,6 +523,12 @@ void LearnerNode::follow_partitions(Nanos now) {
 /// Checks the replica's history against the acceptors' and its state against the other replicas'.
 /// Returns when to be called again.
 Nanos LearnerNode::run_checks(Nanos now) {
+  note_older_data(learner_, founding_);
+  if (founding_.is_outvoted()) {
+    if (options_.report) options_.report(std::string("has stopped, because ") + kOtherFounding);
+    stop_.store(Stop::kRefused, std::memory_order_relaxed);
+    return now;
+  }
   if (effects_.room() < kAcceptorsMax + kLearnersMax) port_.send(now, effects_);
   history_check_.tick(options_.identity.node, {}, now, effects_);
   if (history_check_.refusal() != HistoryCheck::Refusal::kNone) {

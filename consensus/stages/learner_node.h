@@ -20,6 +20,7 @@
 #include "consensus/verification/history_check.h"
 #include "consensus/verification/state_comparison.h"
 #include "consensus/wire/feed_watch.h"
+#include "consensus/wire/founding_filter.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
 
@@ -41,6 +42,8 @@ struct LearnerNodeOptions {
   GroupFeed* feed = nullptr;
   /// From the clients of its process, or null. It outlives the node.
   LocalReads* local_reads = nullptr;
+  /// Whose data its server holds. It counts if the replica has stored nothing itself.
+  FoundingId founding = kNoFounding;
 };
 
 class LearnerNode final : public dataplane::Stage {
@@ -77,8 +80,8 @@ class LearnerNode final : public dataplane::Stage {
   bool current() const { return standing().is_current; }
   /// The members do not list it any more: it says nothing, and executes nothing. Any thread.
   bool removed() const { return removed_.load(std::memory_order_relaxed); }
-  /// It holds another history than the acceptors, its state does not fit it, or it lacks the
-  /// cluster's versions, and it has stopped. Any thread.
+  /// It holds another history or founding than the acceptors, its state does not fit it, or it
+  /// lacks the cluster's versions, and it has stopped. Any thread.
   bool refused() const { return stop_.load(std::memory_order_relaxed) == Stop::kRefused; }
   /// Its state was found to be wrong, and it has stopped. Any thread.
   bool diverged() const { return stop_.load(std::memory_order_relaxed) == Stop::kDiverged; }
@@ -124,6 +127,7 @@ class LearnerNode final : public dataplane::Stage {
   std::atomic<bool> removed_{false};     // only ever becomes true: nothing is published through it
   std::atomic<Stop> stop_{Stop::kNone};  // is set once: nothing is published through it
   dataplane::BufferPool pool_;
+  FoundingFilter founding_{configuration_};
   Port port_;
   FeedWatch feed_watch_;
   Backlog backlog_;

@@ -1,8 +1,11 @@
 #include "consensus/wire/port.h"
 
 #include <algorithm>
+#include <cstring>
 
 #include "consensus/test_level.h"
+#include "consensus/wire/check_messages.h"
+#include "consensus/wire/founding_filter.h"
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/version_handshake.h"
 #include "dataplane/counter_names.h"
@@ -101,6 +104,11 @@ std::span<Received> Port::receive(Nanos now) {
     out.from = rx.from;
     out.head = std::move(rx.head);
     if (is_of_test_level) out.type = MessageType::kDecision;
+    if (filter_ != nullptr && !filter_->admits(out, now)) [[unlikely]] {
+      refuse_other_founding(out, now);
+      release({&out, 1});
+      continue;
+    }
     if (out.type == MessageType::kGreeting || out.type == MessageType::kGreetingAnswer) {
       if (handshake != nullptr) handshake->on_greeting(out, *this, now);
       continue;
@@ -115,6 +123,23 @@ std::span<Received> Port::receive(Nanos now) {
     rx_[i].payload.reset();
   }
   return {received_.data(), valid};
+}
+
+/// The answers tell the sender that this node runs another founding. An acceptor of an earlier
+/// release knows no identities, but stops if a majority finds that its anchor differs.
+void Port::refuse_other_founding(const Received& in, Nanos now) {
+  counters_[PortCounter::kDropOtherFounding].add();
+  if (identity_.handshake != nullptr) identity_.handshake->on_other_founding(in, *this, now);
+  if (in.type != MessageType::kHistoryAsk) return;
+  const HistoryAnswer answer{.below = raw(kFirstInstance),
+                             .starting = 1,
+                             .verdict = static_cast<std::uint8_t>(AnchorVerdict::kDiffers)};
+  Outgoing out;
+  out.to = in.from;
+  out.type = MessageType::kHistoryAnswer;
+  out.message_bytes = sizeof answer;
+  std::memcpy(out.message(), &answer, sizeof answer);
+  send(now, out);
 }
 
 void Port::release(std::span<Received> burst) {
@@ -225,6 +250,7 @@ void Port::seal(Outgoing& out, std::uint16_t flags) {
   const bool is_of_test_level = kHasTestLevel && out.type == MessageType::kDecision &&
                                 configuration_.versions.level() >= kTestLevel;
   const MessageType type = is_of_test_level ? MessageType::kTestLevelDecision : out.type;
+  const FoundingId founding = filter_ != nullptr ? filter_->own() : kNoFounding;
   seal_frame(header, static_cast<std::uint8_t>(type), out.message_bytes, out.payload.size(),
              out.payload_hash,
              {.cluster = identity_.cluster,
@@ -232,7 +258,7 @@ void Port::seal(Outgoing& out, std::uint16_t flags) {
               .ring = identity_.ring,
               .config_epoch = configuration_.epoch,
               .sender_epoch = identity_.epoch,
-              .sequence = ++sequence_},
+              .sequence = is_named(founding) ? raw(founding) : ++sequence_},
              flags);
 }
 
@@ -295,4 +321,4 @@ void Port::send_to_group(Nanos now, Outgoing& out) {
 COUNTER_NAMES(consensus::PortCounter, "drop_truncated", "drop_bad_magic", "drop_bad_version",
               "drop_bad_flags", "drop_foreign_cluster", "drop_foreign_ring", "drop_trailing_bytes",
               "drop_bad_checksum", "drop_bad_payload_hash", "drop_secret_mismatch",
-              "drop_bad_message", "drop_own_frame", "relayed");
+              "drop_bad_message", "drop_own_frame", "relayed", "drop_other_founding");

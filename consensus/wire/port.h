@@ -19,6 +19,7 @@
 
 namespace annulus::consensus {
 
+class FoundingFilter;
 class GroupFeed;
 class VersionHandshake;
 
@@ -83,6 +84,8 @@ class Port {
 
   /// From now on, the proposals and decisions that it receives or sends go to `feeds` too.
   void feed(std::span<GroupFeed* const> feeds) { feeds_ = feeds; }
+  /// From now on, it drops what `filter` does not admit, and sends the filter's identity.
+  void set_filter(FoundingFilter& filter) { filter_ = &filter; }
   /// Frames to all leave out a learner that is fed by the acceptor of its server.
   void set_learner_fed(std::uint32_t learner, bool is_fed);
 
@@ -95,6 +98,7 @@ class Port {
   dataplane::Counters<PortCounter>& counters() { return counters_; }
 
  private:
+  void refuse_other_founding(const Received& in, Nanos now);
   void relay(Nanos now, const Received& received);
   template <typename Send>
   void along_dissemination_ring(NodeId origin, const Send& send) const;
@@ -116,6 +120,7 @@ class Port {
   // The configuration epoch and the id under which the transport last heard who is in the group.
   std::optional<std::pair<std::uint32_t, NodeId>> group_named_;
   bool group_has_link_ = false;
+  FoundingFilter* filter_ = nullptr;  // Clients have none.
   std::span<GroupFeed* const> feeds_;
   std::bitset<kLearnersMax> fed_learners_;
   std::array<dataplane::RxFrame, kBurst> rx_;

@@ -42,6 +42,8 @@ std::string to_string(const Heard& heard, std::uint64_t own_cluster) {
       return "uses key " + key + ", which the secret file of this process does not have";
     case Discord::kBadTag:
       return "and this process cannot verify some of each other's packets";
+    case Discord::kFounding:
+      return "holds the data of another founding of the cluster";
     case Discord::kNone:
     case Discord::kSettings:
       break;
@@ -220,6 +222,17 @@ void VersionHandshake::on_secret_mismatch(const dataplane::RxFrame& rx, Port& po
   } else if (settings_bytes_ != 0) {
     greet(rx.from, MessageType::kGreetingAnswer, false, port, now);
   }
+  heard_.push(std::move(heard));
+}
+
+void VersionHandshake::on_other_founding(const Received& in, Port& port, Nanos now) {
+  if (in.type == MessageType::kGreeting) {
+    greet(in.from, MessageType::kGreetingAnswer, false, port, now);
+  }
+  if (!take_notice(in.from, now)) return;
+  Heard heard;
+  heard.from = in.from;
+  heard.discord = Discord::kFounding;
   heard_.push(std::move(heard));
 }
 

@@ -32,6 +32,7 @@ enum class Discord : std::uint8_t {
   kKeyOnlyHere,  // Both have a secret, but the other lacks the key with which this side seals.
   kKeyOnlyThere,
   kBadTag,
+  kFounding,
 };
 
 /// What another node, or a client, said of itself.
@@ -85,6 +86,8 @@ class VersionHandshake {
   void on_greeting(const Received& in, Port& port, Nanos now);
   /// A frame that was dropped for `fault`.
   void on_refused(const dataplane::RxFrame& rx, dataplane::FrameFault fault, Port& port, Nanos now);
+  /// A frame that the port's FoundingFilter has dropped.
+  void on_other_founding(const Received& in, Port& port, Nanos now);
   /// Of a client's: asks a node how it stands. The answer is heard, with that as its text; of a
   /// node of an older release, or one that is being started, with its settings.
   void ask(const Endpoint& to, Port& port, Nanos now);

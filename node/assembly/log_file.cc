@@ -3,10 +3,13 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
+#include <span>
+#include <vector>
 
 #include "consensus/membership/address_book.h"
 #include "dataplane/core_loop.h"
@@ -122,6 +125,29 @@ void warn_if_copy_on_write(const std::string& path) {
   close(file);
 }
 
+const recovery::Superblock& superblock_in(const std::vector<std::byte>& block) {
+  return *reinterpret_cast<const recovery::Superblock*>(block.data());
+}
+
+/// Returns the whole block, or nothing if no copy can be read.
+std::vector<std::byte> newest_superblock(const NodeConfig& node) {
+  if (node.directory.empty()) return {};
+  const auto disk = UringDisk::open_to_read(log_path(node));
+  if (!disk) return {};
+  const auto identity = recovery::read_identity(**disk);
+  std::vector<std::byte> block(recovery::kBlockBytes);
+  std::vector<std::byte> newest;
+  for (std::uint64_t copy = 0; identity && copy < 2; ++copy) {
+    if (!(*disk)->read(recovery::kSuperblockAt[copy] * recovery::kBlockBytes, block)) continue;
+    const auto state = check_block(block, recovery::BlockKind::kSuperblock, *identity, copy);
+    if (state != recovery::BlockState::kValid) continue;
+    if (newest.empty() || superblock_in(block).revision > superblock_in(newest).revision) {
+      newest = block;
+    }
+  }
+  return newest;
+}
+
 }  // namespace
 
 std::string log_path(const NodeConfig& node) { return node.directory + "/acceptor.log"; }
@@ -156,20 +182,23 @@ bool log_is_unused(const NodeConfig& node) {
 }
 
 std::optional<recovery::Superblock> read_superblock(const NodeConfig& node) {
-  if (node.directory.empty()) return std::nullopt;
-  const auto disk = UringDisk::open_to_read(log_path(node));
-  if (!disk) return std::nullopt;
-  const auto identity = recovery::read_identity(**disk);
-  std::vector<std::byte> block(recovery::kBlockBytes);
-  std::optional<recovery::Superblock> newest;
-  for (std::uint64_t copy = 0; identity && copy < 2; ++copy) {
-    if (!(*disk)->read(recovery::kSuperblockAt[copy] * recovery::kBlockBytes, block)) continue;
-    const auto state = check_block(block, recovery::BlockKind::kSuperblock, *identity, copy);
-    const auto& found = *reinterpret_cast<const recovery::Superblock*>(block.data());
-    if (state != recovery::BlockState::kValid) continue;
-    if (!newest || found.revision > newest->revision) newest = found;
+  const std::vector<std::byte> block = newest_superblock(node);
+  return block.empty() ? std::nullopt : std::optional(superblock_in(block));
+}
+
+consensus::FoundingId logged_founding(const ClusterConfig& cluster, const NodeConfig& node) {
+  const std::vector<std::byte> block = newest_superblock(node);
+  if (block.empty() || superblock_in(block).header.cluster != cluster.id) {
+    return consensus::kNoFounding;
   }
-  return newest;
+  const recovery::Superblock& superblock = superblock_in(block);
+  const auto rest = std::span(block).subspan(recovery::configuration_at(superblock));
+  const auto members =
+      rest.first(std::min<std::size_t>(rest.size(), superblock.configuration_bytes));
+  if (const auto founding = consensus::founding_in(members); is_named(founding)) return founding;
+  const bool has_data =
+      !members.empty() || superblock.chosen_below > raw(consensus::kFirstInstance);
+  return has_data ? consensus::kUnnamedFounding : consensus::kNoFounding;
 }
 
 std::uint64_t initial_members_hash(const consensus::Configuration& initial_members) {

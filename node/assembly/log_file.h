@@ -30,6 +30,10 @@ bool log_is_unused(const NodeConfig& node);
 /// be read; open_log() then says why.
 std::optional<recovery::Superblock> read_superblock(const NodeConfig& node);
 
+/// The founding whose data the node's log holds. It is kNoFounding if the log is missing, empty,
+/// unreadable or of another cluster.
+consensus::FoundingId logged_founding(const ClusterConfig& cluster, const NodeConfig& node);
+
 /// How a log identifies the acceptors that the cluster was created with.
 std::uint64_t initial_members_hash(const consensus::Configuration& initial_members);
 

@@ -169,6 +169,7 @@ class AcceptorHost final : public Node {
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
     options.coordinator.founding_versions = options.identity.support.newest;
+    options.coordinator.founding_random = dataplane::random_epoch();
     options.report = report_on_stderr(setup.node.name);
     options.acceptor.fragment_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
     options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
@@ -305,6 +306,7 @@ class ReplicaHost final : public Node {
     options.identity.support = support_of(setup);
     if (!setup.feeds.empty()) options.feed = setup.feeds.front();
     if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
+    options.founding = setup.founding;
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);
     return options;

@@ -61,6 +61,8 @@ struct NodeSetup {
   consensus::LocalReplies* local_replies = nullptr;
   /// A proxy has one for each replica of its process, and such a replica has its own.
   std::vector<consensus::LocalReads*> local_reads = {};
+  /// Replicas: see consensus::LearnerNodeOptions.
+  consensus::FoundingId founding = consensus::kNoFounding;
 };
 
 /// The stages of one node, without threads.

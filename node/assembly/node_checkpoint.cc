@@ -26,6 +26,23 @@ bool checkpoint_is_unused(const NodeConfig& node) {
   return true;
 }
 
+consensus::FoundingId checkpointed_founding(const ClusterConfig& cluster, const NodeConfig& node) {
+  consensus::FoundingId founding = consensus::kNoFounding;
+  const auto disk = recovery::UringDisk::open_to_read(checkpoint_path(node));
+  for (std::uint32_t copy = 0; disk && copy < 2; ++copy) {
+    std::array<std::byte, recovery::kBlockBytes> block{};
+    const auto found = recovery::read_head(**disk, copy, block);
+    const auto& head = *reinterpret_cast<const recovery::RootHead*>(block.data());
+    if (!found || *found != recovery::HeadState::kValid) continue;
+    if (head.prefix.cluster != state_id(cluster)) continue;
+    if (head.prefix.version == recovery::kCheckpointVersion && head.founding != 0) {
+      return consensus::FoundingId{head.founding.get()};
+    }
+    if (head.prefix.instance != 0) founding = consensus::kUnnamedFounding;
+  }
+  return founding;
+}
+
 Result<std::unique_ptr<recovery::Disk>> open_growing_checkpoint(const std::string& path) {
   // The file takes space only as far as it is written, so its file system is the real limit.
   constexpr std::uint64_t kFileBytesMax = std::uint64_t{1} << 50U;

@@ -100,6 +100,7 @@ Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
   const consensus::OrderMark mark{Instance{store->head().mark_below.get()},
                                   consensus::OrderHash{store->head().mark_hash.get()}};
   setting.learner.history().resume(mark);
+  setting.founding.learn(consensus::FoundingId{store->head().founding.get()});
 }
 
 void Recoverer::enter(State next, Nanos now) {

@@ -186,7 +186,7 @@ class CutSizeTest : public testing::Test {
     OpenedFile file = open_state_file(std::move(disk), {}, options, replica_.engine()).value();
     file.catalog.units[1].record.weight = live_bytes;
     const consensus::ReplicaRecovery::Setting setting{
-        members_, 0, learner_, check_, replica_.exchange, replica_.deliveries, pool_};
+        members_, 0, learner_, check_, replica_.exchange, replica_.deliveries, pool_, founding_};
     checkpointer_.emplace(setting, replica_.storage(), std::move(file), options);
   }
   bool is_cut_due_after(std::uint32_t bytes) {
@@ -198,6 +198,7 @@ class CutSizeTest : public testing::Test {
   const consensus::Configuration members_ = support::configuration(3);
   dataplane::BufferPool pool_{16, support::kValueBytesMax};
   consensus::Learner learner_{members_, 0, {}, pool_};
+  consensus::FoundingFilter founding_{members_};
   consensus::HistoryCheck check_{members_, learner_.history(),
                                  consensus::HistoryCheck::Role::kReplica};
   std::optional<Checkpointer> checkpointer_;

@@ -167,6 +167,7 @@ void Checkpointer::prepare_store_turn(bool is_verified) {
   const consensus::HistoryCheck& check = setting_.check;
   turn_.mark = check.may_copy_state() ? std::optional(check.history().mark()) : std::nullopt;
   turn_.is_verified = is_verified;
+  if (store_ && is_named(setting_.founding.own())) store_->set_founding(setting_.founding.own());
 }
 
 /// The store also has work that no deadline announces, such as images that have become due.

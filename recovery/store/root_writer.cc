@@ -35,7 +35,8 @@ void RootWriter::begin(const Catalog& catalog, std::uint64_t cut, std::vector<Ex
                 .order_bytes = catalog.order_bytes,
                 .mark_below = raw(mark.below),
                 .mark_hash = raw(mark.hash),
-                .index = {.cut = cut}};
+                .index = {.cut = cut},
+                .founding = raw(founding_)};
   next_head_.prefix.version = kCheckpointVersion;
   next_head_.prefix.copy = head_.prefix.copy == 0 ? 1 : 0;
   next_head_.prefix.revision = head_.prefix.revision + 1;

@@ -33,6 +33,9 @@ class RootWriter {
   /// The next root writes all its manifests anew.
   void distrust_manifests() { rewrites_manifests_ = true; }
 
+  /// The heads that are begun from now on have this identity.
+  void set_founding(consensus::FoundingId founding) { founding_ = founding; }
+
   /// All extents of the catalog are durable. `added` are those that the last call did not have.
   /// The catalog must not change while is_writing().
   void begin(const Catalog& catalog, std::uint64_t cut, std::vector<Extent> added,
@@ -59,6 +62,7 @@ class RootWriter {
   SpaceMap& space_;
   const std::uint32_t pack_bytes_;
   RootHead head_;
+  consensus::FoundingId founding_{head_.founding.get()};
   std::vector<Extent> parts_;  // of head_, its index included
   bool rewrites_manifests_ = false;
 

@@ -121,6 +121,10 @@ Result<OpenedFile> open_state_file(std::unique_ptr<Disk> disk, const CheckpointI
                  *damage + ")");
   }
   if (!heads.empty()) file.root.head.prefix.revision = prefix_of(heads[0]).revision;
+  // What is left of a damaged root may still be used, so it keeps its identity.
+  if (!heads.empty() && prefix_of(heads[0]).version == kCheckpointVersion) {
+    file.root.head.founding = reinterpret_cast<const RootHead*>(heads[0].data())->founding;
+  }
   if (is_found) return file;
   if (is_used) {
     options.tell("warning: " + name +

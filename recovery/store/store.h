@@ -84,6 +84,7 @@ class Store {
   bool keep_from(std::optional<std::uint64_t> revision, std::uint64_t bytes_max);
   bool has_readers() const { return images_.defers_rewrites(); }
 
+  void set_founding(consensus::FoundingId founding) { roots_.set_founding(founding); }
   /// No root is written without a `mark`. Returns true when one has become durable.
   bool poll(Nanos now, const std::optional<consensus::OrderMark>& mark);
   Nanos deadline(Nanos now) const;

@@ -103,6 +103,7 @@ struct RootHead {
   u64le mark_below;   // an OrderMark at or after the instance
   u64le mark_hash;
   Extent index;
+  u64le founding;  // the cluster's consensus::FoundingId; 0 before it has one
 };
 
 enum class HeadState : std::uint8_t { kUnused, kValid, kDamaged };

@@ -147,6 +147,8 @@ constexpr Found kRecorded[] = {
     {Defect::kEscapeNotRolledBack, 19},
     {Defect::kMajorityFounds, 6},
     {Defect::kWipedFounderVotes, 27},
+    {Defect::kFoundingIgnored, 1},
+    {Defect::kReplacedUnasked, 1},
     {Defect::kLaggardCoordinates, 25},
     {Defect::kDeafCoordinatorStays, 7},
     {Defect::kTimeoutsIgnoreDisks, 11},
@@ -160,7 +162,8 @@ RunOptions run_for(Defect defect, std::uint64_t seed) {
           .liveness = defect == Defect::kLaggardCoordinates ||
                       defect == Defect::kDeafCoordinatorStays ||
                       defect == Defect::kTimeoutsIgnoreDisks,
-          .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes};
+          .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
+                      defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

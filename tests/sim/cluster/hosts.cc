@@ -135,6 +135,7 @@ void Hosts::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOption
   if (plan_.is_founded_upgraded || (needs_level && !plan_.has_next_release())) {
     options.coordinator.founding_versions = options.identity.support.newest;
   }
+  options.coordinator.founding_random = Rng(options.identity.epoch + acceptor).next() | 1U;
   if (machine.feed != nullptr) options.feeds = {machine.feed.get()};
   machine.node = std::make_unique<consensus::AcceptorNode>(options, machines_.bootstrap(),
                                                            *machine.transport, machine.log.get());

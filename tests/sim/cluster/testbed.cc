@@ -31,6 +31,14 @@ void tell_nobody(const std::string& /*text*/) {}
 
 Endpoint host_endpoint(std::uint32_t host) { return {0x0a000001 + host, 7'000}; }
 
+std::vector<Endpoint> other_acceptors(std::uint32_t host) {
+  std::vector<Endpoint> others;
+  for (std::uint32_t other = 0; other < Testbed::kFirstReplica; ++other) {
+    if (other != host) others.push_back(host_endpoint(other));
+  }
+  return others;
+}
+
 consensus::AcceptorNodeOptions default_acceptor_options(std::uint32_t frame_bytes) {
   consensus::AcceptorNodeOptions options;
   options.value_bytes_max = kLimits.value_bytes;
@@ -91,7 +99,8 @@ struct Testbed::Host {
 struct Testbed::Acceptor : Host {
   std::unique_ptr<recovery::AcceptorLog> log;
   std::optional<consensus::AcceptorNode> node;
-  std::optional<consensus::FoundingNode> founding;  // in its place
+  std::optional<consensus::FoundingNode> founding;             // in its place
+  std::optional<consensus::FoundingCheckNode> founding_check;  // in its place
 };
 struct Testbed::Replica : Host {
   statemachine::kv::KvService service{{kLoadService, kServiceBytes}};
@@ -207,8 +216,10 @@ void Testbed::start_acceptor(std::uint32_t host, std::uint64_t incarnation) {
   options.identity = {options_.identity.cluster, 0, host_id(host), starts_};
   const bool bootstrap = platters_[host] == nullptr;
   options.coordinate = host == kCoordinator && bootstrap && incarnation == 0;
-  if (options_.starts_empty)
-    options.coordinator.founding_versions = options.identity.support.newest;
+  if (options_.starts_empty) {
+    options.coordinator.founding_versions = consensus::Versions::at_level(founding_level_);
+    options.coordinator.founding_random = Rng(starts_).next() | 1U;
+  }
   if (options_.has_feeds) {
     options.coordinator.founding_versions =
         consensus::Versions::at_level(consensus::kGroupFeedLevel);
@@ -273,6 +284,7 @@ void Testbed::start_replica(std::uint32_t host, recovery::StartFrom start) {
   }
   auto learner = default_learner_options();
   learner.feed = feed_of(host - kFeedDistance);
+  learner.founding = server_foundings_[host];
   learner.durable = options_.log_blocks != 0;
   learner.identity = {options_.identity.cluster, 0, host_id(host), starts_};
   machine.node.emplace(
@@ -348,15 +360,25 @@ const consensus::Founding& Testbed::start_founding(std::uint32_t host,
   Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
   connect(host, machine);
   founding.self = host_id(host);
-  consensus::FoundingNodeOptions options{
-      {.cluster = options_.identity.cluster, .epoch = starts_}, founding, {}};
-  for (std::uint32_t other = 0; other < kFirstReplica; ++other) {
-    if (other != host) options.acceptors.push_back(host_endpoint(other));
-  }
+  const consensus::FoundingNodeOptions options{
+      {.cluster = options_.identity.cluster, .epoch = starts_}, founding, other_acceptors(host)};
   consensus::FoundingNode& node =
       machine.founding.emplace(options, configuration_, *machine.transport, now());
   world_.add_stage(&node, host, host);
   return node.founding();
+}
+
+const consensus::FoundingCheck& Testbed::start_founding_check(std::uint32_t host) {
+  network().revive(host);
+  Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
+  connect(host, machine);
+  const consensus::FoundingCheckNodeOptions options{
+      .identity = {options_.identity.cluster, 0, host_id(host), starts_},
+      .acceptors = other_acceptors(host)};
+  consensus::FoundingCheckNode& node =
+      machine.founding_check.emplace(options, configuration_, *machine.transport, now());
+  world_.add_stage(&node, host, host);
+  return node.check();
 }
 
 void Testbed::restart_client(std::uint32_t index) {

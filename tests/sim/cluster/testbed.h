@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/founding_check_node.h"
 #include "consensus/stages/founding_node.h"
 #include "consensus/stages/learner_node.h"
 #include "recovery/recovery_roles.h"
@@ -48,6 +49,7 @@ struct TestbedOptions {
   bool starts_empty = false;
 };
 
+/// This is one class because it owns every host, and its methods only start, stop or show one.
 class Testbed {
  public:
   static constexpr std::uint32_t kMtu = 1'500;
@@ -81,6 +83,14 @@ class Testbed {
   /// Runs a FoundingNode in place of a stopped acceptor, until stop_node().
   const consensus::Founding& start_founding(std::uint32_t host,
                                             consensus::FoundingOptions founding);
+  /// Runs a FoundingCheckNode in place of a stopped acceptor, until stop_node().
+  const consensus::FoundingCheck& start_founding_check(std::uint32_t host);
+  /// With `starts_empty`, the acceptors that start from now on create a cluster at this level.
+  void set_founding_level(std::uint16_t level) { founding_level_ = level; }
+  /// Sets LearnerNodeOptions::founding for the next starts of a replica.
+  void set_server_founding(std::uint32_t host, consensus::FoundingId founding) {
+    server_foundings_[host] = founding;
+  }
   void restart_replica(std::uint32_t host) {
     stop_node(host);
     start_node(host);
@@ -149,7 +159,9 @@ class Testbed {
   std::map<std::uint32_t, std::shared_ptr<Platter>> platters_;  // These three are by host.
   std::map<std::uint32_t, std::unique_ptr<Acceptor>> acceptors_;
   std::map<std::uint32_t, std::unique_ptr<Replica>> replicas_;
-  std::map<std::uint32_t, std::uint32_t> fallbacks_;  // by host
+  std::map<std::uint32_t, std::uint32_t> fallbacks_;                 // by host
+  std::map<std::uint32_t, consensus::FoundingId> server_foundings_;  // by host
+  std::uint16_t founding_level_ = consensus::kNewestLevel;
   std::vector<std::unique_ptr<Client>> clients_;
 };
 

@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <array>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "consensus/stages/founding_node.h"
@@ -13,16 +15,177 @@
 namespace annulus::sim {
 namespace {
 
+constexpr std::uint32_t kServers = 3;
+constexpr std::uint32_t kKeysPerWriter = 4;
+constexpr Nanos kHealedWithin = 5 * kSecond;
+/// The logs are small, so that a cluster soon trims what another founding could compare.
+constexpr std::uint32_t kFoundingLogBlocks = 512;
+
+/// What is on a server's disk.
+struct Volume {
+  std::uint64_t token = 0;
+  std::optional<consensus::Founders> founders;
+  // The testbed has these two while the volume is mounted.
+  std::shared_ptr<Platter> log;
+  std::shared_ptr<Platter> checkpoints;
+};
+
+/// Does for three servers what `annulus node` does around their stages.
+class FoundingServers {
+ public:
+  FoundingServers(Testbed& bed, Rng& luck, RunReport& report, Nanos quiet_period)
+      : bed_(bed), luck_(luck), report_(report), quiet_period_(quiet_period) {}
+
+  /// Whether an acceptor without a log starts with --bootstrap instead of --auto.
+  void set_bootstraps(bool bootstraps) { bootstraps_ = bootstraps; }
+  void set_crashes_before_log(std::uint32_t server, bool crashes) {
+    servers_[server].crashes_before_log = crashes;
+  }
+
+  void start(std::uint32_t server) {
+    Server& own = servers_[server];
+    if (std::exchange(own.is_up, true)) return;
+    note(server, "starts");
+    if (bed_.platter(server) != nullptr) {
+      start_acceptor(server, 0);
+    } else if (bootstraps_) {
+      own.check = &bed_.start_founding_check(server);
+    } else {
+      if (own.volume.token == 0) own.volume.token = luck_.next() | 1U;
+      own.volume.founders.reset();
+      own.founding =
+          &bed_.start_founding(server, {.token = own.volume.token, .quiet_period = quiet_period_});
+    }
+    const std::uint32_t replica = bed_.replicas()[server];
+    bed_.set_server_founding(
+        replica, has_acceptor(server) ? bed_.acceptor(server).founding() : consensus::kNoFounding);
+    bed_.start_node(replica);
+  }
+
+  void crash(std::uint32_t server) {
+    Server& own = servers_[server];
+    if (!own.is_up) return;
+    note(server, has_acceptor(server) ? "crashes" : "crashes without a log");
+    ++report_.faults[static_cast<std::size_t>(FaultKind::kCrash)];
+    own.is_up = false;
+    own.founding = nullptr;
+    own.check = nullptr;
+    bed_.stop_node(server);
+    bed_.stop_node(bed_.replicas()[server]);
+  }
+
+  /// Crashes the server and gives it another volume. Returns the one that it had.
+  Volume exchange_volume(std::uint32_t server, Volume next, const std::string& event) {
+    crash(server);
+    note(server, event);
+    Volume former = std::exchange(servers_[server].volume, {next.token, next.founders, {}, {}});
+    former.log = std::exchange(bed_.platter(server), std::move(next.log));
+    former.checkpoints =
+        std::exchange(bed_.platter(bed_.replicas()[server]), std::move(next.checkpoints));
+    return former;
+  }
+
+  bool has_acceptor(std::uint32_t server) const {
+    const Server& own = servers_[server];
+    return own.is_up && own.founding == nullptr && own.check == nullptr;
+  }
+
+  bool are_all_members() const {
+    for (std::uint32_t server = 0; server < kServers; ++server) {
+      if (!has_acceptor(server)) return false;
+      const consensus::AcceptorNode& node = bed_.acceptor(server);
+      if (node.standing() != consensus::Standing::kMember || !node.acceptor().settled() ||
+          node.epoch() != bed_.acceptor(0).epoch()) {
+        return false;
+      }
+    }
+    return true;
+  }
+
+  /// Runs the cluster, and starts the acceptors of which it turns out how they must start.
+  bool run_until(const std::function<bool()>& done, Nanos limit) {
+    const Nanos end = bed_.now() + limit;
+    const auto stops = [&] { return needs_start(0) || needs_start(1) || needs_start(2) || done(); };
+    while (!done() && bed_.run_until(stops, end - bed_.now())) {
+      for (std::uint32_t server = 0; server < kServers; ++server) {
+        if (needs_start(server)) has_acceptor(server) ? rejoin(server) : follow_verdict(server);
+      }
+    }
+    return done();
+  }
+
+ private:
+  using Verdict = consensus::Founding::Verdict;
+  using CheckVerdict = consensus::FoundingCheck::Verdict;
+
+  struct Server {
+    Volume volume;
+    bool is_up = false;
+    bool crashes_before_log = false;
+    // One of these is set while it runs without a log.
+    const consensus::Founding* founding = nullptr;
+    const consensus::FoundingCheck* check = nullptr;
+  };
+
+  bool needs_start(std::uint32_t server) const {
+    const Server& own = servers_[server];
+    if (own.founding != nullptr) return own.founding->verdict() != Verdict::kWait;
+    if (own.check != nullptr) return own.check->verdict() >= CheckVerdict::kFound;
+    return own.is_up && bed_.acceptor(server).standing() == consensus::Standing::kRemoved;
+  }
+
+  void start_acceptor(std::uint32_t server, std::uint64_t incarnation) {
+    Volume& volume = servers_[server].volume;
+    bed_.start_node(server, incarnation);
+    volume.token = 0;
+    if (volume.founders) bed_.acceptor(server).set_founders(*volume.founders);
+  }
+
+  void follow_verdict(std::uint32_t server) {
+    Server& own = servers_[server];
+    const bool is_founder = own.check != nullptr ? own.check->verdict() == CheckVerdict::kFound
+                                                 : own.founding->verdict() == Verdict::kFounder;
+    note(server, std::string(is_founder ? "is a founder" : "joins") +
+                     (own.check != nullptr ? " under --bootstrap" : ""));
+    if (is_founder && own.founding != nullptr) own.volume.founders = own.founding->founders();
+    if (own.crashes_before_log) return crash(server);
+    own.founding = nullptr;
+    own.check = nullptr;
+    bed_.stop_node(server);
+    start_acceptor(server, is_founder ? 0 : luck_.next() | 1U);
+  }
+
+  void rejoin(std::uint32_t server) {
+    note(server, "sets the log of a replaced member aside");
+    bed_.stop_node(server);
+    bed_.platter(server) = nullptr;
+    start_acceptor(server, luck_.next() | 1U);
+  }
+
+  void note(std::uint32_t server, const std::string& event) {
+    ++report_.counters["a server " + event];
+    bed_.world().trace().note(bed_.now(), "server " + std::to_string(server) + " " + event);
+  }
+
+  Testbed& bed_;
+  Rng& luck_;
+  RunReport& report_;
+  const Nanos quiet_period_;
+  bool bootstraps_ = false;
+  std::array<Server, kServers> servers_{};
+};
+
 class FoundingScenario {
  public:
   explicit FoundingScenario(const RunOptions& options)
       : rng_(options.seed),
+        variant_(~options.seed),
         luck_(options.seed ^ (options.schedule + 1) << 32U),
         bed_({.clients = 1,
               .dissemination = pick(
                   rng_, {consensus::Dissemination::kMulticast, consensus::Dissemination::kFanout}),
               .replicas = kServers,
-              .log_blocks = 4'096,
+              .log_blocks = kFoundingLogBlocks,
               .seed = luck_.next(),
               .starts_empty = true}),
         quiet_period_(rng_.chance(100'000) ? consensus::FoundingOptions{}.quiet_period : 0),
@@ -31,12 +194,21 @@ class FoundingScenario {
   }
 
   RunReport run() {
+    // Under --bootstrap, a lost disk and one that was never used would create a second cluster.
+    const bool bootstraps = variant_.chance(200'000);
+    servers_.set_bootstraps(bootstraps);
+    if (variant_.chance(250'000)) bed_.set_founding_level(consensus::kFoundingIdLevel - 1);
     const std::int64_t rounds = rng_.between(2, 8);
     const std::int64_t disk_lost_in = rng_.between(1, rounds);
-    for (std::int64_t round = 0; round < rounds; ++round) disturb(round == disk_lost_in);
+    for (std::int64_t round = 0; round < rounds; ++round) {
+      disturb(round == disk_lost_in && !bootstraps);
+    }
     const Nanos healed_at = bed_.now();
-    heal();
-    check_end();
+    if (check_end()) {
+      unmount_disks();
+      check_end();
+    }
+    if (!unrefused_.empty()) fail(unrefused_);
     report_.failure = bed_.failure();
     report_.simulated = bed_.now();
     report_.healed = bed_.now() - healed_at;
@@ -46,39 +218,22 @@ class FoundingScenario {
   }
 
  private:
-  using Verdict = consensus::Founding::Verdict;
-  static constexpr std::uint32_t kServers = 3;
-  static constexpr std::uint32_t kKeysPerWriter = 4;
-  static constexpr Nanos kHealedWithin = 5 * kSecond;
-
-  struct Server {
-    // These two are on its disk, beside the log.
-    std::uint64_t token = 0;
-    std::optional<consensus::Founders> founders;
-    bool is_up = false;
-    bool crashes_before_log = false;
-    const consensus::Founding* founding = nullptr;  // while it runs without a log
-
-    bool has_acceptor() const { return is_up && founding == nullptr; }
-    bool has_verdict() const {
-      return founding != nullptr && founding->verdict() != Verdict::kWait;
-    }
-  };
+  using Order = std::array<std::uint32_t, kServers>;
 
   /// Most rounds leave one server down, so that different majorities follow each other.
   void disturb(bool loses_disk) {
     const std::uint32_t victim = any_server();
-    if (loses_disk || rng_.chance(300'000)) crash(victim);
-    if (loses_disk) lose_disk(victim);
+    if (loses_disk || rng_.chance(300'000)) servers_.crash(victim);
+    if (loses_disk) servers_.exchange_volume(victim, {}, "loses its disk");
     const std::uint32_t down = rng_.chance(600'000) ? any_server() : kServers;
-    if (down != kServers) crash(down);
+    if (down != kServers) servers_.crash(down);
     draw_links();
     const std::uint32_t first = any_server();
     for (std::uint32_t i = 0; i < kServers; ++i) {
       const std::uint32_t server = (first + i) % kServers;
-      servers_[server].crashes_before_log = rng_.chance(250'000);
-      if (server != down) start(server);
-      run_until([] { return false; }, rng_.between(0, 15'000) * kMicrosecond);
+      servers_.set_crashes_before_log(server, rng_.chance(250'000));
+      if (server != down) servers_.start(server);
+      run_for(rng_.between(0, 15'000) * kMicrosecond);
     }
     write(rng_.chance(250'000) ? rng_.between(0, 30) * kMillisecond : quiet_period_ + kSecond);
   }
@@ -98,84 +253,103 @@ class FoundingScenario {
     bed_.world().set_base(std::move(links));
   }
 
-  void heal() {
-    bed_.world().heal();
-    for (std::uint32_t server = 0; server < kServers; ++server) {
-      servers_[server].crashes_before_log = false;
-      start(server);
-    }
-  }
-
-  void check_end() {
-    if (!run_until([this] { return are_all_members(); }, kHealedWithin)) {
-      return fail("liveness: all servers run, but not all become members");
-    }
-    crash(any_server());
+  /// Heals everything. Returns whether all is well, with one server down.
+  bool check_end() {
+    if (!start_all()) return fail("liveness: all servers run, but not all become members");
+    servers_.crash(any_server());
     if (!write(kHealedWithin)) return fail("liveness: two of the members do not serve");
     for (Load load : acknowledged_) {
       load.reads = true;
       if (execute(load, kHealedWithin) == load.commands) continue;
       return fail("durability: an acknowledged write cannot be read");
     }
+    return bed_.failure().empty();
   }
 
-  bool are_all_members() const {
+  bool start_all() {
+    bed_.world().heal();
     for (std::uint32_t server = 0; server < kServers; ++server) {
-      if (!servers_[server].has_acceptor()) return false;
-      const consensus::AcceptorNode& node = bed_.acceptor(server);
-      if (node.standing() != consensus::Standing::kMember || !node.acceptor().settled() ||
-          node.epoch() != bed_.acceptor(0).epoch()) {
-        return false;
-      }
+      servers_.set_crashes_before_log(server, false);
+      servers_.start(server);
     }
-    return true;
+    return run_until([this] { return servers_.are_all_members(); }, kHealedWithin);
   }
 
-  void start(std::uint32_t server) {
-    Server& own = servers_[server];
-    if (std::exchange(own.is_up, true)) return;
-    note(server, "starts");
-    bed_.start_node(bed_.replicas()[server]);
-    if (bed_.platter(server) != nullptr) return start_acceptor(server, 0);
-    if (own.token == 0) own.token = luck_.next() | 1U;
-    own.founders.reset();
-    own.founding =
-        &bed_.start_founding(server, {.token = own.token, .quiet_period = quiet_period_});
+  void unmount_disks() {
+    if (!start_all()) return;
+    const std::uint32_t first = any_server();
+    const std::uint32_t step = 1 + static_cast<std::uint32_t>(rng_.below(kServers - 1));
+    const Order order{first, (first + step) % kServers, (first + 2 * step) % kServers};
+    switch (variant_.below(4)) {
+      case 0:
+        return unmount_one(order);
+      case 1:
+        return unmount_beside_dead_server(order);
+      case 2:
+        return unmount_majority(order);
+      default:
+        return unmount_all(order);
+    }
   }
 
-  void start_acceptor(std::uint32_t server, std::uint64_t incarnation) {
-    Server& own = servers_[server];
-    bed_.start_node(server, incarnation);
-    own.token = 0;
-    if (own.founders) bed_.acceptor(server).set_founders(*own.founders);
+  /// The volume returns before, while or after the server is replaced.
+  void unmount_one(const Order& order) {
+    Volume volume = unmount(order[0]);
+    servers_.start(order[0]);
+    run_for(pick(rng_, {5, 20, 500}) * rng_.between(0, 1'000) * kMicrosecond);
+    mount(order[0], std::move(volume));
   }
 
-  void follow_verdict(std::uint32_t server) {
-    Server& own = servers_[server];
-    const bool is_founder = own.founding->verdict() == Verdict::kFounder;
-    note(server, is_founder ? "is a founder" : "joins");
-    if (is_founder) own.founders = own.founding->founders();
-    if (own.crashes_before_log) return crash(server);
-    own.founding = nullptr;
-    bed_.stop_node(server);
-    start_acceptor(server, is_founder ? 0 : luck_.next() | 1U);
+  void unmount_beside_dead_server(const Order& order) {
+    servers_.crash(order[0]);
+    write(kHealedWithin);
+    Volume volume = unmount(order[1]);
+    servers_.start(order[1]);
+    run_for(rng_.between(0, 1'000) * kMillisecond);
+    mount(order[1], std::move(volume));
+    if (!write(kHealedWithin)) fail("liveness: two servers have their disks, and do not serve");
   }
 
-  void crash(std::uint32_t server) {
-    if (!servers_[server].is_up) return;
-    note(server, servers_[server].has_acceptor() ? "crashes" : "crashes without a log");
-    ++report_.faults[static_cast<std::size_t>(FaultKind::kCrash)];
-    servers_[server].is_up = false;
-    servers_[server].founding = nullptr;
-    bed_.stop_node(server);
-    bed_.stop_node(bed_.replicas()[server]);
+  void unmount_majority(const Order& order) {
+    // Under --bootstrap, two empty servers may create a cluster before the third answers.
+    servers_.set_bootstraps(false);
+    std::array<Volume, 2> volumes{unmount(order[0]), unmount(order[1])};
+    for (std::uint32_t i = 0; i < volumes.size(); ++i) servers_.start(order[i]);
+    run_for(rng_.between(0, 500) * kMillisecond);
+    for (std::uint32_t i = 0; i < volumes.size(); ++i) {
+      mount(order[i], std::move(volumes[i]));
+      run_for(rng_.between(0, 200) * kMillisecond);
+    }
   }
 
-  void lose_disk(std::uint32_t server) {
-    note(server, "loses its disk");
-    servers_[server] = {};
-    bed_.platter(server) = nullptr;
-    bed_.platter(bed_.replicas()[server]) = nullptr;
+  /// The servers create a second cluster, and get their volumes back by a rolling restart.
+  void unmount_all(const Order& order) {
+    std::array<Volume, kServers> volumes{unmount(0), unmount(1), unmount(2)};
+    has_two_clusters_ = true;
+    bed_.set_founding_level(consensus::kNewestLevel);
+    start_all();
+    const auto values = static_cast<std::uint32_t>(pick(rng_, {1, 200}));
+    execute({.value_bytes = 8'192, .keys = 8, .commands = values, .outstanding_max = 1},
+            2 * kHealedWithin);
+    start_all();
+    for (const std::uint32_t server : order) {
+      mount(server, std::move(volumes[server]));
+      run_for(rng_.between(300, 1'000) * kMillisecond);
+      const bool has_stopped =
+          bed_.acceptor(server).failed() && bed_.learner(bed_.replicas()[server]).refused();
+      if (server == order[0] && !has_stopped) unrefused_ = "T27: another founding is not refused";
+    }
+    for (const std::uint32_t server : order) servers_.crash(server);
+    has_two_clusters_ = false;
+  }
+
+  Volume unmount(std::uint32_t server) {
+    return servers_.exchange_volume(server, {}, "is without its volume");
+  }
+
+  void mount(std::uint32_t server, Volume volume) {
+    servers_.exchange_volume(server, std::move(volume), "gets its volume back");
+    servers_.start(server);
   }
 
   /// Returns whether all keys were written. They go one at a time, so the first ones are those that
@@ -204,20 +378,18 @@ class FoundingScenario {
   }
 
   bool run_until(const std::function<bool()>& done, Nanos limit) {
-    const Nanos end = bed_.now() + limit;
-    const auto has_verdict = [this] { return std::ranges::any_of(servers_, &Server::has_verdict); };
-    while (!done() && bed_.run_until([&] { return has_verdict() || done(); }, end - bed_.now())) {
-      for (std::uint32_t server = 0; server < kServers; ++server) {
-        if (servers_[server].has_verdict()) follow_verdict(server);
-      }
-    }
-    check_agreement();
-    return done();
+    const bool is_done = servers_.run_until(done, limit);
+    if (!has_two_clusters_) check_agreement();
+    return is_done;
+  }
+
+  void run_for(Nanos duration) {
+    run_until([] { return false; }, duration);
   }
 
   void check_agreement() {
     for (std::uint32_t server = 0; server < kServers; ++server) {
-      if (!servers_[server].has_acceptor()) continue;
+      if (!servers_.has_acceptor(server)) continue;
       if (bed_.acceptor(server).failed()) fail("agreement: an acceptor holds another history");
       const consensus::Acceptor& acceptor = bed_.acceptor(server).acceptor();
       for (auto i = consensus::kFirstInstance; i < acceptor.chosen_below(); ++i) {
@@ -230,18 +402,20 @@ class FoundingScenario {
   }
 
   std::uint32_t any_server() { return static_cast<std::uint32_t>(rng_.below(kServers)); }
-  void fail(const std::string& what) { bed_.world().failure().set(what); }
-  void note(std::uint32_t server, const std::string& event) {
-    ++report_.counters["a server " + event];
-    bed_.world().trace().note(bed_.now(), "server " + std::to_string(server) + " " + event);
+  bool fail(const std::string& what) {
+    bed_.world().failure().set(what);
+    return false;
   }
 
-  Rng rng_;   // draws the faults, which are the same under every schedule
-  Rng luck_;  // draws everything else
+  Rng rng_;      // draws the faults, which are the same under every schedule
+  Rng variant_;  // draws how the cluster is created, and which disks are absent
+  Rng luck_;     // draws everything else
   Testbed bed_;
   const Nanos quiet_period_;  // Safety must not depend on it, so it is usually 0.
   RunReport report_;
-  std::array<Server, kServers> servers_{};
+  FoundingServers servers_{bed_, luck_, report_, quiet_period_};
+  bool has_two_clusters_ = false;
+  std::string unrefused_;  // It is reported last, because lost data says more.
   std::vector<Load> acknowledged_;
   std::map<consensus::Instance, consensus::Value> decided_;
 };

@@ -20,7 +20,7 @@ constexpr Nanos kWaitReportEvery = 500 * kMillisecond;
 /// Returns "" if nothing on this machine forbids a new cluster.
 std::string reason_not_to_create(const NodeContext& context) {
   const ClusterConfig& cluster = context.config.cluster;
-  if (context.flags.server_has_data) return "a replica of this server has data";
+  if (!context.flags.data_found.empty()) return context.flags.data_found;
   if (has_joiners(cluster)) return "the configuration has members with joins = true";
   if (is_restored_id(cluster.id)) return "the cluster's id is that of a restored backup";
   if (check_initial_members(cluster)) return "";

@@ -2,9 +2,11 @@
 
 #include <algorithm>
 #include <optional>
+#include <set>
 #include <thread>
 
 #include "consensus/membership/membership.h"
+#include "consensus/wire/founding_filter.h"
 #include "dataplane/random_epoch.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/member_addresses.h"
@@ -22,9 +24,17 @@ constexpr Nanos kReplicaWaitsAfterChange = 250 * kMillisecond;
 /// An acceptor that has to ask cannot start without an answer. The others may be starting, too.
 constexpr Nanos kAcceptorWaits = 10 * kSecond;
 constexpr Nanos kAskMembersEvery = 5 * kMillisecond;
+/// Every start after a power cut takes this much longer.
+constexpr Nanos kFoundingWaits = 30 * kMillisecond;
+constexpr Nanos kWaitsAfterOtherFounding = 500 * kMillisecond;
 
-/// Returns the first answer of any acceptor in the file.
-std::optional<Configuration> ask_for_members(NodeContext& context, Nanos patience) {
+struct MembersHeard {
+  /// The first answer of an acceptor whose founding may be that of the node's data.
+  std::optional<Configuration> members;
+  bool is_outvoted = false;  // Most acceptors in the file run another founding.
+};
+
+MembersHeard ask_acceptors(NodeContext& context, Nanos patience) {
   const ClusterConfig& cluster = context.config.cluster;
   const Configuration contacts = client_configuration(cluster);
   consensus::Port port(*context.transport,
@@ -33,9 +43,12 @@ std::optional<Configuration> ask_for_members(NodeContext& context, Nanos patienc
   const auto effects = std::make_unique<consensus::Effects>();
   dataplane::TscClock clock;
   std::optional<Configuration> answer;
-  const Nanos until = clock.now() + patience;
-  for (Nanos ask_at = 0; !answer && clock.now() < until && !context.cancelled;) {
+  std::set<dataplane::Endpoint> foreign;
+  const auto is_outvoted = [&] { return std::ssize(foreign) >= contacts.majority(); };
+  const Nanos begun = clock.now();
+  for (Nanos ask_at = 0; !answer && !is_outvoted() && !context.cancelled;) {
     const Nanos now = clock.now();
+    if (now - begun >= std::max(patience, foreign.empty() ? 0 : kWaitsAfterOtherFounding)) break;
     if (now >= ask_at) {
       ask_at = now + kAskMembersEvery;
       for (const consensus::Member& each : contacts.acceptors) {
@@ -50,11 +63,19 @@ std::optional<Configuration> ask_for_members(NodeContext& context, Nanos patienc
     for (const consensus::Received& in : burst) {
       if (in.type != consensus::MessageType::kConfiguration) continue;
       Configuration told = consensus::decode(in.frame.message, contacts);
-      if (!answer || told.epoch > answer->epoch) answer = std::move(told);
+      if (are_different(context.founding, founding_of(told))) {
+        foreign.insert(in.from);
+      } else if (!answer || told.epoch > answer->epoch) {
+        answer = std::move(told);
+      }
     }
     consensus::Port::release(burst);
   }
-  return answer;
+  return {std::move(answer), is_outvoted()};
+}
+
+std::optional<Configuration> ask_for_members(NodeContext& context, Nanos patience) {
+  return ask_acceptors(context, patience).members;
 }
 
 void choose_for_replica(NodeContext& context) {
@@ -98,6 +119,15 @@ void choose_for_acceptor(NodeContext& context) {
 }
 
 }  // namespace
+
+Status expect_same_founding(NodeContext& context) {
+  if (context.founding == consensus::kNoFounding ||
+      context.config.cluster.mode == Mode::kClientServer ||
+      !ask_acceptors(context, kFoundingWaits).is_outvoted) {
+    return {};
+  }
+  return Error{context.node.name + " does not start, because " + consensus::kOtherFounding};
+}
 
 void choose_members(NodeContext& context) {
   if (context.config.cluster.mode == Mode::kClientServer) return;

@@ -6,6 +6,10 @@
 
 namespace annulus::tools {
 
+/// Fails if most acceptors say at once that they run another founding than that of the node's data.
+/// The node would find that out by itself, but only after it has opened its files for writing.
+Status expect_same_founding(NodeContext& context);
+
 /// Sets `context.ring`, and the id of a replica, for a node that is about to be made. It may ask
 /// the acceptors, and waits for them briefly.
 void choose_members(NodeContext& context);

@@ -119,6 +119,10 @@ std::string Peers::refusal(const Heard& heard) const {
     case Discord::kWireVersion:
       return what + to_string(heard, config_.cluster.id) +
              ": they ignore each other's messages. Run the same release on all nodes and clients";
+    case Discord::kFounding:
+      return what + to_string(heard, config_.cluster.id) +
+             ": they ignore each other's messages. Check that all servers have their disks "
+             "mounted, and see \"Another founding\" in the manual";
     case Discord::kCluster:
     case Discord::kRing:
       break;

@@ -286,13 +286,21 @@ void NodeRunner::on_removed() {
     if (warn_if_misplaced(context_->node, *node_->members())) return leave();
   }
   tell_standing(name_, consensus::Standing::kRemoved, standing_);
-  tell_way_back(context_->config, context_->node);
+  if (kind_ != NodeKind::kAcceptor || !will_rejoin(*context_, *node_->acceptor())) {
+    tell_way_back(context_->config, context_->node);
+  }
   if (kind_ != NodeKind::kAcceptor) return leave();
   phase_ = Phase::kLeaving;
   phase_began_ = Clock::now();
 }
 
 void NodeRunner::leave() {
+  if (kind_ == NodeKind::kAcceptor && !context_->cancelled &&
+      will_rejoin(*context_, *node_->acceptor())) {
+    close_node();
+    prepare_to_rejoin(*context_);
+    return begin_start();
+  }
   // A replica starts in a later epoch only if the cluster has just given it its place.
   const bool placed = kind_ == NodeKind::kReplica && context_->ring.epoch > 1;
   if (placed || admitted_ || context_->peers.confirmed_member()) return end({});

@@ -17,6 +17,7 @@
 #include "tools/cli/node/founding_files.h"
 #include "tools/cli/node/node_members.h"
 #include "tools/cli/node/node_status.h"
+#include "tools/cli/node/stored_data.h"
 
 namespace annulus::tools {
 namespace {
@@ -136,7 +137,8 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .feeds = context.feeds,
                     .thread_transports = thread_transports,
                     .local_replies = context.local_replies,
-                    .local_reads = context.local_reads},
+                    .local_reads = context.local_reads,
+                    .founding = context.founding},
                    [&] { return std::move(services); });
 }
 
@@ -148,10 +150,15 @@ StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const N
       std::ranges::any_of(server.nodes, [](const NodeConfig& each) {
         return each.kind == NodeKind::kAcceptor && lacks_log(each);
       })) {
-    given.server_has_data = std::ranges::any_of(server.nodes, [](const NodeConfig& each) {
+    const bool has_checkpoint = std::ranges::any_of(server.nodes, [](const NodeConfig& each) {
       return each.kind == NodeKind::kReplica && !each.directory.empty() &&
              !checkpoint_is_unused(each);
     });
+    if (has_checkpoint) {
+      given.data_found = "a replica of this server has data";
+    } else if (const std::string place = find_data_nearby(cluster, server); !place.empty()) {
+      given.data_found = place + " holds data of this cluster";
+    }
     given.bootstrap = node.kind == NodeKind::kReplica;
   }
   if (node.kind == NodeKind::kAcceptor) return given;
@@ -187,6 +194,7 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (!first) return first.error();
     if (context.node.kind == NodeKind::kAcceptor) context.ring = std::move(first).value();
   }
+  if (Status same = expect_same_founding(context); !same) return same.error();
   resume_joining(context);
   const ClusterConfig& cluster = context.config.cluster;
   const bool has_log =
@@ -237,6 +245,22 @@ Status prepare_to_join(NodeContext& context) {
   if (!failure) return {};
   return Error{path + ": holds no votes, but cannot be deleted (" + failure.message() +
                "); move it away, and start the acceptor with --join"};
+}
+
+bool will_rejoin(const NodeContext& context, const consensus::AcceptorNode& removed) {
+  if (!context.flags.automatic || context.config.cluster.durability != Durability::kDisk) {
+    return false;
+  }
+  const auto acceptors = consensus::decode(removed.board().read(), context.ring).acceptors;
+  return std::ranges::count(acceptors, context.node.address, &consensus::Member::endpoint) != 0;
+}
+
+void prepare_to_rejoin(NodeContext& context) {
+  context.flags = {.join = true};
+  context.ring = ring_configuration(context.config.cluster);
+  context.initial_members_unknown = false;
+  std::printf("%s: was replaced while its server ran without this disk, so it joins again\n",
+              context.node.name.c_str());
 }
 
 void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told) {

@@ -21,8 +21,8 @@ struct StartFlags {
   std::string restore = {};
   /// An acceptor without a log finds out by itself whether to bootstrap or to join.
   bool automatic = false;
-  /// flags_for() sets this for such an acceptor if a replica of its process has a checkpoint.
-  bool server_has_data = false;
+  /// For such an acceptor, flags_for() says here what data of the cluster its server has, if any.
+  std::string data_found = {};
 };
 
 /// Which of the flags `given` to `server` apply to `node`. They are meant for acceptors. A replica
@@ -43,9 +43,10 @@ struct NodeContext {
   std::vector<std::unique_ptr<dataplane::Transport>> thread_transports;  // see NodeSetup
   recovery::StartFrom start_from = recovery::StartFrom::kBestRoot;       // for a replica
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
-  std::vector<consensus::GroupFeed*> feeds;          // see NodeSetup
-  consensus::LocalReplies* local_replies = nullptr;  // see NodeSetup
-  std::vector<consensus::LocalReads*> local_reads;   // see NodeSetup
+  std::vector<consensus::GroupFeed*> feeds;                 // see NodeSetup
+  consensus::LocalReplies* local_replies = nullptr;         // see NodeSetup
+  std::vector<consensus::LocalReads*> local_reads;          // see NodeSetup
+  consensus::FoundingId founding = consensus::kNoFounding;  // see founding_on_disk()
   consensus::Configuration ring;
   bool initial_members_unknown = false;  // see NodeSetup
   /// Set by start_node() if the node must not be polled before it has passed a FoundingCheck.
@@ -65,6 +66,12 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
 /// Makes the next start_node() ask for admission, and deletes the acceptor's empty log. Call it
 /// after a FoundingCheck has said so, once the node has been destroyed.
 Status prepare_to_join(NodeContext& context);
+
+/// Whether an acceptor that is no member any more runs with --auto, and was replaced at its own
+/// address. That happens when its server once starts without its disk.
+bool will_rejoin(const NodeContext& context, const consensus::AcceptorNode& removed);
+/// Makes the next start_node() set that acceptor's log aside and ask for admission.
+void prepare_to_rejoin(NodeContext& context);
 
 /// Prints the node's place among the members, unless that is what was `told` last.
 void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told);

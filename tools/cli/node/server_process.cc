@@ -19,6 +19,7 @@
 #include "tools/cli/node/node_runner.h"
 #include "tools/cli/node/predecessor.h"
 #include "tools/cli/node/server_view.h"
+#include "tools/cli/node/stored_data.h"
 #include "tools/cli/process/process_log.h"
 #include "tools/cli/process/signals.h"
 
@@ -210,6 +211,7 @@ void ServerProcess::start_nodes(NodeKind kind) {
     if (node.kind != kind || stopping_) continue;
     auto context =
         std::make_unique<NodeContext>(config_, node, std::move(transports_[i]), node_flags_[i]);
+    context->founding = founding_on_disk(config_.cluster, server_, node);
     context->feeds = feeds_of(node);
     for (auto& [replica, reads] : local_reads_) {
       if (node.kind == NodeKind::kProxy || node.name == replica)
@@ -342,6 +344,9 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
     return exit_status(found.error());
   }
   await_predecessor(config, server);
+  if (const Status own = flags.join ? Status() : expect_own_disks(config.cluster, server); !own) {
+    return exit_status(own.error());
+  }
   const Result<dataplane::Descriptor> claim = claim_device(config, server);
   if (!claim) return exit_status(claim.error());
   Config laid_out = config;

@@ -82,6 +82,7 @@ Status StoppedCheckpoint::hand_over(std::uint64_t state_id) {
     if (head.prefix.version > recovery::kImportedVersionLast) {
       head.mark_below = head.prefix.instance + 1;
       head.mark_hash = raw(consensus::kNoOrderHash);
+      head.founding = raw(consensus::kNoFounding);
     }
     head.prefix.checksum = recovery::checksum_of(block);
     Status written = disk_->write(recovery::kHeadAt[copy] * recovery::kBlockBytes, block);

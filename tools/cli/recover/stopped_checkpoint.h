@@ -20,8 +20,8 @@ class StoppedCheckpoint {
   /// The state_id() that it was written with.
   std::uint64_t state_id() const { return state_id_; }
 
-  /// Rewrites the heads for the cluster with that state_id(), and without the hash of the former
-  /// cluster's order. It may be interrupted and repeated.
+  /// Rewrites the heads for the cluster with that state_id(), and without the former cluster's
+  /// identity and the hash of its order. It may be interrupted and repeated.
   Status hand_over(std::uint64_t state_id);
 
  private:

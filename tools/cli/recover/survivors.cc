@@ -100,8 +100,29 @@ Result<Survivors> Survivors::open(const ClusterConfig& cluster,
     if (node->kind != NodeKind::kReplica) continue;
     if (Status opened = survivors.open_checkpoint(*node); !opened) return opened.error();
   }
+  if (Status same = survivors.expect_one_founding(); !same) return same.error();
   if (Status same = survivors.expect_one_history(); !same) return same.error();
   return survivors;
+}
+
+Status Survivors::expect_one_founding() const {
+  std::vector<std::pair<const NodeConfig*, consensus::FoundingId>> found;
+  found.reserve(acceptors_.size() + replicas_.size());
+  for (const NodeConfig* node : acceptors_)
+    found.emplace_back(node, logged_founding(*cluster_, *node));
+  // A checkpoint that an interrupted recovery has handed over counts as no founding.
+  for (const Replica& each : replicas_) {
+    found.emplace_back(each.node, checkpointed_founding(*cluster_, *each.node));
+  }
+  for (const auto& [node, founding] : found) {
+    for (const auto& [other, its_founding] : found) {
+      if (!are_different(founding, its_founding)) continue;
+      return Error{node->directory + " and " + other->directory +
+                   " hold different commands, because they are from different foundings of the "
+                   "cluster. Leave the wrong one out of --name"};
+    }
+  }
+  return {};
 }
 
 /// Running nodes refuse data of another cluster with the same id by the hash of the order. A

@@ -41,6 +41,7 @@ class Survivors {
   explicit Survivors(const ClusterConfig& cluster) : cluster_(&cluster) {}
   Status open_logs(const std::vector<const NodeConfig*>& nodes);
   Status open_checkpoint(const NodeConfig& node);
+  Status expect_one_founding() const;
   Status expect_one_history();
   Result<bool> contradict(consensus::OrderMark from, consensus::OrderMark to);
   Status convert(const RecoveryPlan& plan, const std::string& draft);
