@@ -15,6 +15,7 @@ foreach name, command : {
   'automatic_start_udp': [files('membership/automatic_start.py'), annulus, 'udp'],
   'backup_versions_disk': [files('operations/backup_versions.py'), two_releases, 'disk'],
   'backup_versions_memory': [files('operations/backup_versions.py'), two_releases, 'memory'],
+  'volumes': [files('membership/volumes.py'), annulus],
   'checkpoints': [files('storage/checkpoints.py'), annulus],
   'clocks': [files('faults/clocks.py'), annulus],
   'cluster_status': [files('monitoring/status.py'), annulus],

@@ -3,7 +3,9 @@ test('compat_samples', python, args: [files('samples.py'), annulus], suite: 'com
 test('compat_examples', python, args: [files('examples.py'), meson.project_build_root()],
      depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'compat',
      timeout: 900, env: python_env)
-# Its first run also compiles the last release.
+# The first run of these also compiles a release.
+test('compat_older_volumes', python, args: [files('older_volumes.py'), annulus], suite: 'compat',
+     timeout: 3600, env: python_env)
 test('compat_rolling_upgrade', python,
      args: [files('rolling_upgrade.py'), annulus, dpdk.found() ? 'memif' : 'udp'],
      suite: 'compat', is_parallel: false, timeout: 3600, env: python_env)
