@@ -73,9 +73,9 @@ Status ProxyThread::open() {
   if (listener_ == nullptr) return {};
   listener_->attach();
   if (state_.options.sentinel) {
-    sentinel_ = std::make_unique<Sentinel>(*state_.options.sentinel,
-                                           client_.lanes().front()->peer_beacons(), state_,
-                                           connections_, replies_);
+    client_.lanes().front()->attach(beacons_);
+    sentinel_ = std::make_unique<Sentinel>(*state_.options.sentinel, beacons_, state_, connections_,
+                                           replies_);
     state_.sentinel = sentinel_.get();
   }
   return {};

@@ -29,9 +29,9 @@
 #include "statemachine/batch.h"
 
 namespace annulus::consensus {
+class ClientRole;
 class LocalReads;
 class OrderWatch;
-class PeerBeacons;
 class VersionHandshake;
 }  // namespace annulus::consensus
 
@@ -233,9 +233,10 @@ class Client final : public dataplane::Stage {
   void listen(std::uint64_t topic);
   void unlisten(std::uint64_t topic);
 
-  /// Proxies use these two, and each begins its work when it is first asked for.
+  /// Proxies judge their health by it. It begins its work when it is first asked for.
   const consensus::OrderWatch& order_watch();
-  consensus::PeerBeacons& peer_beacons();
+  /// Lets a role of the engine use this client's port. It must live until the last poll().
+  void attach(consensus::ClientRole& role);
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "client"; }

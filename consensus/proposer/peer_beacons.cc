@@ -17,6 +17,7 @@ std::optional<PeerBeacons::IntroducedPeer> PeerBeacons::take_introduced() {
 }
 
 void PeerBeacons::on_configuration(const Configuration& members) {
+  if (members.epoch == 0) return;
   acceptors_count_ = members.acceptors.size();
   CHECK(acceptors_count_ <= acceptors_.size());
   std::ranges::transform(members.acceptors, acceptors_.begin(), &Member::endpoint);
@@ -62,13 +63,18 @@ Nanos PeerBeacons::poll(Nanos now, Effects& effects) {
   return round_at_;
 }
 
-void PeerBeacons::on_frame(const Member& from, const dataplane::Frame& frame) {
-  const std::size_t bytes = frame.message.size();
-  if (bytes == sizeof(Beacon)) return on_beacon(from.id, message<Beacon>(frame));
-  if (bytes == sizeof(LongBeacon)) return on_long_beacon(from.id, message<LongBeacon>(frame));
-  if (from.id == kNoNode || introduced_count_ == introduced_.size()) return;
-  introduced_[introduced_count_++] = {from, message<Introduction>(frame)};
-  ++received_;
+bool PeerBeacons::on_frame(const Received& in) {
+  if (in.type != MessageType::kBeacon) return false;
+  const std::size_t bytes = in.frame.message.size();
+  if (bytes == sizeof(Beacon)) {
+    on_beacon(in.sender(), message<Beacon>(in.frame));
+  } else if (bytes == sizeof(LongBeacon)) {
+    on_long_beacon(in.sender(), message<LongBeacon>(in.frame));
+  } else if (in.sender() != kNoNode && introduced_count_ < introduced_.size()) {
+    introduced_[introduced_count_++] = {{in.sender(), in.from}, message<Introduction>(in.frame)};
+    ++received_;
+  }
+  return true;
 }
 
 void PeerBeacons::on_beacon(NodeId from, const Beacon& beacon) {

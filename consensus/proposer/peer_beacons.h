@@ -7,8 +7,7 @@
 #include <optional>
 #include <vector>
 
-#include "consensus/effects.h"
-#include "consensus/ring.h"
+#include "consensus/proposer/client_role.h"
 #include "consensus/wire/introduction.h"
 #include "consensus/wire/long_beacon.h"
 
@@ -25,7 +24,7 @@ struct PeerState {
   bool hears_master = false;
 };
 
-class PeerBeacons {
+class PeerBeacons final : public ClientRole {
  public:
   static constexpr Nanos kInterval = 100 * kMillisecond;
   /// A peer is silent once it has sent nothing for this many whole rounds.
@@ -42,8 +41,8 @@ class PeerBeacons {
   void add_peer(const Member& member);
   void set_introduction(const Introduction& own) { introduction_ = own; }
   std::optional<IntroducedPeer> take_introduced();
-  void on_configuration(const Configuration& members);
-  /// Returns false until on_configuration() has been called.
+  void on_configuration(const Configuration& members) override;
+  /// Returns false until the cluster has said who its members are.
   bool lacks_acceptor(const Endpoint& endpoint) const;
   void set_own_state(const PeerState& state);
   /// Returns null if the peer is silent.
@@ -54,9 +53,8 @@ class PeerBeacons {
   bool has_unsent() const { return told_ < peers_.size(); }
 
   /// Sends as many beacons as `effects` has room for. Returns when to call it again.
-  Nanos poll(Nanos now, Effects& effects);
-  /// `frame` is a valid beacon of any form.
-  void on_frame(const Member& from, const dataplane::Frame& frame);
+  Nanos poll(Nanos now, Effects& effects) override;
+  bool on_frame(const Received& in) override;
   void on_beacon(NodeId from, const Beacon& beacon);
   void on_long_beacon(NodeId from, const LongBeacon& beacon);
 

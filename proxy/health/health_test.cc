@@ -127,7 +127,7 @@ TEST_F(HealthTest, ConnectionsStayWhileNoOtherProxyIsReadyEither) {
   start();
   Socket socket(proxy_->port());
   alive_ = false;
-  auto& beacons = proxy_->threads().front()->client().lanes().front()->peer_beacons();
+  auto& beacons = proxy_->threads().front()->peer_beacons();
   for (int i = 0; i < 2'000; ++i) {
     beacons.on_beacon(consensus::NodeId{99}, {0});
     turn(kMillisecond);

@@ -4,12 +4,13 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "consensus/latency.h"
 #include "consensus/membership/membership.h"
+#include "consensus/proposer/client_role.h"
 #include "consensus/proposer/hint_listener.h"
 #include "consensus/proposer/order_watch.h"
-#include "consensus/proposer/peer_beacons.h"
 #include "dataplane/counter_names.h"
 #include "dataplane/random_epoch.h"
 #include "statemachine/client/batch_timeouts.h"
@@ -67,17 +68,16 @@ class Client::Impl {
       std::swap(context.configuration, other);
       sender.proposer().on_configuration(other, now);
       sender.reads().reader().on_configuration();
-      if (beacons) beacons->on_configuration(context.configuration);
+      for (consensus::ClientRole* const role : roles) role->on_configuration(context.configuration);
     } else if (in.type == MessageType::kSubmitAck) {
       const auto& ack = consensus::message<consensus::SubmitAck>(in.frame);
       sender.proposer().on_submit_ack(from, ack, now);
       if (order_watch && ack.epoch == context.options.epoch) order_watch->on_ack(from, ack);
-    } else if (in.type == MessageType::kBeacon) {
-      if (beacons) beacons->on_frame({from, in.from}, in.frame);
     } else if (in.type == MessageType::kHints && listener != nullptr) {
       const auto& hints = consensus::message<consensus::Hints>(in.frame);
       context.sink.on_hints(listener->on_hints(from, hints), now);
-    } else {
+    } else if (std::ranges::none_of(roles, [&](auto* role) { return role->on_frame(in); }) &&
+               in.type != MessageType::kBeacon) {  // Proxies without a Sentinel get beacons too.
       context.count(ClientCounter::kMessageDropUnwanted);
     }
   }
@@ -87,7 +87,11 @@ class Client::Impl {
     context.reserve_effects(now);
     Nanos due = kNever;
     if (order_watch) due = order_watch->poll(sender.proposer().idle_probe(), now, context.effects);
-    return beacons ? std::min(due, beacons->poll(now, context.effects)) : due;
+    for (consensus::ClientRole* const role : roles) {
+      context.reserve_effects(now);
+      due = std::min(due, role->poll(now, context.effects));
+    }
+    return due;
   }
 
   SubmitOutcome refuse(SubmitOutcome outcome) {
@@ -116,7 +120,7 @@ class Client::Impl {
   BatchTimeouts timeouts{context, sender, completions, replies};
   std::unique_ptr<consensus::HintListener> listener{};  // It is null until the first listen().
   std::optional<consensus::OrderWatch> order_watch{};
-  std::optional<consensus::PeerBeacons> beacons{};
+  std::vector<consensus::ClientRole*> roles{};
   consensus::ConfigurationNews news{};
   std::string refusal{};
   Nanos wake_by = kNever;   // as poll() returned last
@@ -268,8 +272,9 @@ const consensus::OrderWatch& Client::order_watch() {
   auto& watch = impl_->order_watch;
   return watch ? *watch : watch.emplace(impl_->context.configuration);
 }
-consensus::PeerBeacons& Client::peer_beacons() {
-  return impl_->beacons ? *impl_->beacons : impl_->beacons.emplace();
+void Client::attach(consensus::ClientRole& role) {
+  impl_->roles.push_back(&role);
+  role.on_configuration(impl_->context.configuration);
 }
 int Client::wait_descriptor() const { return impl_->context.transport.wait_descriptor(); }
 std::uint32_t Client::outstanding() const { return impl_->completions.outstanding(); }
