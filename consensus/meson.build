@@ -10,6 +10,13 @@ consensus_sources = {
     'verification/history_check.cc',
     'verification/order_history.cc',
   ),
+  'clock': files(
+    'clock/clock_poll.cc',
+    'clock/clock_witness.cc',
+    'clock/cluster_clock.cc',
+    'clock/host_clock.cc',
+    'clock/majority_time.cc',
+  ),
   'coordinator': files(
     'membership/candidate.cc',
     'coordinator/coordinator.cc',
@@ -76,6 +83,7 @@ public_headers += {'consensus': files(
 
 unit_tests += {
   'address_book': [files('membership/address_book_test.cc'), [consensus]],
+  'clock': [files('clock/cluster_clock_test.cc', 'clock/majority_time_test.cc'), [consensus]],
   'feed': [files('wire/group_feed_threads_test.cc'), [consensus]],
   'founding': [files(
       'membership/founding_check_test.cc',

@@ -132,6 +132,8 @@ enum class Defect : std::uint8_t {
   kFallbackMixesRoots,    // a recovery uses a class of another root without its missing commands
   kEscapeNotRolledBack,   // what followed a command that left its guessed classes stays executed
   kOutputsMisordered,     // the outputs of a batch are delivered by worker, not in its order
+  kOneServerTellsTime,    // a client takes the time from the clocks of its own server
+  kLagTakenForDowntime,   // a client that starts moves a provisional clock up to calendar time
   kMajorityFounds,        // a cluster is created when only a majority of its founders is empty
   kWipedFounderVotes,     // a founder that lost its disk is taken for a late one
   kFoundingIgnored,       // a node takes the frames of another founding of its cluster
@@ -261,6 +263,8 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "fallback-mixes-roots",
     "escape-not-rolled-back",
     "outputs-misordered",
+    "one-server-tells-time",
+    "lag-taken-for-downtime",
     "majority-founds",
     "wiped-founder-votes",
     "founding-ignored",

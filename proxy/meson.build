@@ -6,7 +6,6 @@ foreach name, sources : {
     'administration/info.cc',
     'cluster/clock_sync.cc',
     'cluster/cluster_level.cc',
-    'cluster/cluster_time.cc',
     'cluster/partition_budget.cc',
     'cluster/session_pool.cc',
     'cluster/submitter.cc',
@@ -107,7 +106,6 @@ proxy = static_library('proxy', link_whole: proxy_parts, link_with: services,
 
 unit_tests += {
   'proxy': [files(
-      'cluster/cluster_time_test.cc',
       'commands/commands_test.cc',
       'commands/password_test.cc',
       'connection/input_buffer_test.cc',

@@ -93,7 +93,6 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
     maintained_at_ = now - kMaintenanceInterval;
   }
   if (now - maintained_at_ >= kMaintenanceInterval) maintain(now);
-  clock_.repair_if_wanted(now);
   const ConnectionTable::Events events = connections_.poll_events(now);
   if (listener_ != nullptr) listener_->poll(events.can_accept, now);
   jobs_.poll<TurnPhase::kBeforeCommands>(now);

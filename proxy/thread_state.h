@@ -9,6 +9,7 @@
 #include <ctime>
 #include <mutex>
 
+#include "consensus/clock/cluster_clock.h"
 #include "proxy/administration/command_statistics.h"
 #include "proxy/administration/slow_log.h"
 #include "proxy/counters.h"
@@ -37,9 +38,7 @@ struct ThreadState {
   bool is_first() const { return shared.threads.front() == this; }
   /// Returns the calendar time by which keys expire.
   std::int64_t unix_time_us() const {
-    timespec time{};
-    clock_gettime(CLOCK_REALTIME, &time);
-    return time.tv_sec * 1'000'000 + time.tv_nsec / 1'000 - skew_ms * 1'000;
+    return clock != nullptr ? clock->calendar_us() : consensus::system_host_clock().calendar_us();
   }
   /// Records the command of `trace` as answered. `connection` is null if its client has left.
   void record(const CommandTrace& trace, const Connection* connection, bool failed, Nanos now) {
@@ -87,7 +86,7 @@ struct ThreadState {
   std::uint32_t partitions = 1;
   std::uint32_t acceptors = 0;  // 0 while it is not known
   std::uint64_t expiring_keys = 0;
-  std::int64_t skew_ms = 0;  // by which this machine's calendar clock is ahead; see ClusterTime
+  const consensus::ClusterClock* clock = nullptr;
 };
 
 /// Returns the sum of a counter over all threads. Any thread may call it.

@@ -7,6 +7,7 @@ services_sources = {
     'btree/btree_tree.cc',
   ),
   'kv': files(
+    'kv/clock_keeper.cc',
     'kv/kv.cc',
     'kv/table/kv_class_storage.cc',
     'kv/table/kv_clocks.cc',

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/clock/majority_time.h"
 #include "consensus/wire/group_feed.h"
 #include "dataplane/defect.h"
 
@@ -397,6 +398,13 @@ void AcceptorNode::refresh_figures(Nanos now) {
   for (std::uint32_t i = 0; i < route.size(); ++i)
     digits = digits * kRouteFigureBase + route.at(i) + 1;
   figures_[OrderFigure::kRoute].set(route.fits(configuration_) ? digits : 0);
+  const std::int64_t skew_ms = clock_witness_.skew_ms(now);
+  const auto ahead_ms = static_cast<std::uint64_t>(std::max<std::int64_t>(skew_ms, 0));
+  const auto behind_ms = static_cast<std::uint64_t>(std::max<std::int64_t>(-skew_ms, 0));
+  figures_[OrderFigure::kClockAheadMs].set(ahead_ms);
+  figures_[OrderFigure::kClockBehindMs].set(behind_ms);
+  const std::uint64_t off_ms = ahead_ms + behind_ms;
+  figures_[OrderFigure::kClockSkewSeconds].set(off_ms > kClockToleranceMs ? off_ms / 1'000 : 0);
   if (log_ == nullptr) return;
   figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.retention().blocking_replica()));
   figures_[OrderFigure::kLogFreeBytes].set(progress_.space);
@@ -532,6 +540,9 @@ void AcceptorNode::take(const Received& in, Nanos now) {
       break;
     case MessageType::kIndexAsk:
       index_reporter_.on_ask(in, effects_);
+      break;
+    case MessageType::kClockAsk:
+      clock_witness_.on_ask(in, now, effects_);
       break;
     case MessageType::kPreVote:
       election_.on_pre_vote(in, now, effects_);

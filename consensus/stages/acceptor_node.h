@@ -9,6 +9,7 @@
 
 #include "consensus/acceptor/acceptor.h"
 #include "consensus/acceptor/log_stall.h"
+#include "consensus/clock/clock_witness.h"
 #include "consensus/coordinator/coordinator.h"
 #include "consensus/coordinator/election.h"
 #include "consensus/coordinator/index_reporter.h"
@@ -46,6 +47,8 @@ struct AcceptorNodeOptions {
   AddressBook addresses = {};
   /// One for each replica of its process. They outlive the node.
   std::vector<GroupFeed*> feeds = {};
+  /// It must outlive the node.
+  const HostClock* clock = &system_host_clock();
 };
 
 /// A node's place among the members.
@@ -178,6 +181,7 @@ class AcceptorNode final : public dataplane::Stage {
   RollCall roll_call_{configuration_};
   AnchorLookup anchors_{acceptor_};
   HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
+  ClockWitness clock_witness_{*options_.clock};
   Effects effects_;
   AcceptorLog* const log_;  // null: votes live in memory
   LogProgress progress_;

@@ -47,6 +47,9 @@ enum class OrderFigure : std::uint8_t {
   kFloorHeldBy,        // the id of the replica that the log is kept for; 0: none
   kLogStalledSeconds,  // see LogStall::duration()
   kRoute,              // of an acceptor: the way of the votes for the last decided instance
+  kClockAheadMs,       // of an acceptor: how far its calendar clock is from the cluster's time
+  kClockBehindMs,
+  kClockSkewSeconds,  // the same distance if it is beyond the tolerance, and otherwise 0
   kCount,
 };
 /// Each digit of kRoute in this base is an acceptor's index plus 1. The coordinator comes last.

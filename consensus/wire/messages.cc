@@ -5,6 +5,7 @@
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
 #include "consensus/wire/check_messages.h"
+#include "consensus/wire/clock_messages.h"
 #include "consensus/wire/founding_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
@@ -177,6 +178,17 @@ bool valid_index_answer(const Frame& frame) {
          m.decided.below <= m.index;
 }
 
+bool valid_clock_message(const Frame& frame) {
+  constexpr auto kEnd = static_cast<std::uint64_t>(kClockReadingEnd);
+  if (static_cast<MessageType>(frame.header->type) == MessageType::kClockAnswer) {
+    return bare<ClockAnswer>(frame) && message<ClockAnswer>(frame).asked_at_us < kEnd &&
+           message<ClockAnswer>(frame).calendar_us < kEnd;
+  }
+  if (!bare<ClockAsk>(frame)) return false;
+  const auto& m = message<ClockAsk>(frame);
+  return m.asked_at_us < kEnd && m.has_skew <= 1 && m.reserved == decltype(m.reserved){};
+}
+
 bool valid_founding_answer(const Frame& frame) {
   if (!bare<FoundingAnswer>(frame)) return false;
   const auto& m = message<FoundingAnswer>(frame);
@@ -241,6 +253,9 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
              message<ReplyChunk>(frame).bytes == frame.payload.size();
     case MessageType::kQueryDone:
       return bare<QueryDone>(frame);
+    case MessageType::kClockAsk:
+    case MessageType::kClockAnswer:
+      return valid_clock_message(frame);
     case MessageType::kBeacon:
       if (bare<Introduction>(frame)) return message<Introduction>(frame).is_valid();
       if (bare<LongBeacon>(frame)) {

@@ -96,11 +96,13 @@ enum class MessageType : std::uint8_t {
   kReplyPull = 44,      // client -> replica: send chunks of a long reply (long_reply_messages.h)
   kReplyChunk = 45,     // and back
   kQueryDone = 46,      // replica -> proposer: I have dealt with your query
+  kClockAsk = 47,       // client -> acceptors: what time is it? (clock_messages.h)
+  kClockAnswer = 48,    // and back
   // No member of the cluster takes the types from here on up to 198.
   kBeacon = 128,             // proxy -> proxies: am I ready? (peer_beacons.h)
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 46;
+constexpr std::uint8_t kMessageTypeLast = 48;
 
 constexpr std::uint32_t kAcceptorsMax = 15;
 constexpr std::uint32_t kRingMax = 8;  // f+1 of 2f+1

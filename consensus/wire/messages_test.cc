@@ -4,6 +4,7 @@
 
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
+#include "consensus/wire/clock_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/long_reply_messages.h"
@@ -117,6 +118,8 @@ class MessagesTest : public testing::Test {
     add(MessageType::kReplyPull, ReplyPull{7ull, 9ull, 3ull, 2u, 0, {}});
     add(MessageType::kReplyChunk, ReplyChunk{7ull, 9ull, 2u, 100u}, chunk);
     add(MessageType::kQueryDone, QueryDone{{7u, 8ull, 2ull}});
+    add(MessageType::kClockAsk, ClockAsk{7ull, 8ull, 1, {}});
+    add(MessageType::kClockAnswer, ClockAnswer{7ull, 8ull, 9ull});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

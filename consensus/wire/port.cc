@@ -59,6 +59,8 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kSupportAsk:
     case MessageType::kSupportAnswer:
     case MessageType::kListen:
+    case MessageType::kClockAsk:
+    case MessageType::kClockAnswer:
       return dataplane::Priority::kDatagram;
     default:
       return dataplane::Priority::kControl;

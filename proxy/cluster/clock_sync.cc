@@ -5,6 +5,7 @@
 #include <bit>
 #include <cstdio>
 #include <cstdlib>
+#include <string>
 #include <utility>
 
 namespace annulus::proxy {
@@ -18,14 +19,21 @@ constexpr Nanos kTellInterval = 10 * kMillisecond;
 constexpr Nanos kUnusedInterval = 100 * kMillisecond;
 /// The status says whether any key expires. It is asked for sooner while none is known to.
 constexpr Nanos kAskInterval = kSecond;
-/// Proxies on machines that disagree must not keep the cluster busy with repairs.
-constexpr Nanos kRepairInterval = 60 * kSecond;
 /// From this feature level on, every replica compares the keys of a read with its proxy's time.
 constexpr std::uint16_t kReaderTimeLevel = 4;
 
-enum OwnCommand : std::uint8_t { kTimeId, kStatusId, kRepairId, kClockId };
+enum OwnCommand : std::uint8_t { kTimeId, kKeeperId };
 
 }  // namespace
+
+ClockSync::ClockSync(ThreadState& state, statemachine::PartitionedClient& client,
+                     SessionPool& sessions, StatusSink& sink)
+    : state_(state), client_(client), sessions_(sessions), sink_(sink) {
+  state.clock = &time_;
+  if (state.shared.is_replicated && state.options.services.kv != 0) {
+    client.lanes().front()->attach(time_.poll());
+  }
+}
 
 void ClockSync::tell_time(const statemachine::SessionHandle* session, std::uint32_t place,
                           Nanos now) {
@@ -43,7 +51,7 @@ bool ClockSync::precedes_read(std::uint32_t place, bool counts_keys, Nanos now) 
   if (may_have_expiry_ && now - ticks_of(place).sent_at >= kUnusedInterval) {
     tell_time(nullptr, place, now);
   }
-  status_wanted_ |= now - status_asked_at_ >= kAskInterval;
+  ask_status_if_old(now);
   return false;
 }
 
@@ -68,7 +76,7 @@ void ClockSync::send_wanted_ticks(Nanos now) {
 void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint32_t place,
                           Nanos now) {
   SessionPool::Group& group = sessions_.group(false);
-  if (!time_.known()) return;
+  if (!keeper_.is_settled()) return;
   const statemachine::kv::KvRequest request{
       .op = KvOp::kTime,
       // A tick without outputs must leave the keys and their events to the ExpirySweeper.
@@ -91,7 +99,8 @@ void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
     ticks_of(place) = {now, static_cast<std::uint64_t>(request.first)};
     ++ticks_in_flight_;
     state_.counters[ProxyCounter::kTimesTold].add();
-    status_wanted_ |= !is_in_use(now) || now - status_asked_at_ >= kAskInterval;
+    if (!is_in_use(now)) keeper_.want_status();
+    ask_status_if_old(now);
     return;
   }
 }
@@ -108,12 +117,16 @@ bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {
   namespace kv = statemachine::kv;
   std::array<std::byte, sizeof(kv::KvHead) + sizeof(u64le)> body{};
   encode_tick({.op = KvOp::kTime, .flags = kv::kSearch, .first = time_.now_ms()}, body);
-  status_wanted_ |= now - status_asked_at_ >= kAskInterval;
+  ask_status_if_old(now);
   return sessions_.submit_own(place, 0, body, tag, now);
 }
 
+void ClockSync::ask_status_if_old(Nanos now) {
+  if (now - keeper_.status_asked_at() >= kAskInterval) keeper_.want_status();
+}
+
 /// Sends a request to its key's partition, or to all if it has no key.
-bool ClockSync::submit(const statemachine::kv::KvRequest& request, std::uint64_t tag, Nanos now) {
+bool ClockSync::submit(const statemachine::kv::KvRequest& request, Nanos now) {
   std::array<std::byte, 128> memory{};
   CHECK(body_bytes(request) <= memory.size());
   const auto body = std::span(memory).first(body_bytes(request));
@@ -121,74 +134,42 @@ bool ClockSync::submit(const statemachine::kv::KvRequest& request, std::uint64_t
   const std::uint32_t place = request.key.empty() || client_.map() == nullptr
                                   ? statemachine::PartitionMap::kSeveral
                                   : client_.map()->place(state_.options.services.kv, body);
-  return sessions_.submit_own(place, read_only(request.op) ? statemachine::kReadOnly : 0, body, tag,
-                              now);
+  return sessions_.submit_own(place, read_only(request.op) ? statemachine::kReadOnly : 0, body,
+                              tag_for(kKeeperId), now);
 }
 
 void ClockSync::poll(Nanos now) {
   if (state_.options.services.kv == 0) return;
   replicas_check_time_ = client_.lanes().front()->feature_level() >= kReaderTimeLevel;
   send_wanted_ticks(now);
-  if (now - skew_checked_at_ >= kAskInterval) {
-    skew_checked_at_ = now;
-    state_.skew_ms = time_.skew_ms();
-    if (state_.is_first()) {  // The threads' counters are added up.
-      state_.counters[ProxyCounter::kClockSkewSeconds].set(
-          static_cast<std::uint64_t>(std::abs(state_.skew_ms)) / 1'000);
-    }
-    status_wanted_ |= state_.skew_ms != 0;
+  if (sink_.wants_status()) keeper_.want_status();
+  if (const auto request = keeper_.poll(now); request && submit(*request, now)) {
+    keeper_.on_submitted(*request, now);
   }
-  if (status_pending_ || repairing_) return;
-  if (!status_wanted_ && time_.known() && status_known_ && !sink_.wants_status()) return;
-  const auto key = std::as_bytes(std::span{kProbeKey});
-  status_pending_ = !time_.known() && replicas_read_clock_
-                        ? submit({.op = KvOp::kReadClock, .key = key}, tag_for(kClockId), now)
-                        : submit({.op = KvOp::kStatus}, tag_for(kStatusId), now);
-  if (!status_pending_) return;
-  status_wanted_ = false;
-  status_asked_at_ = now;
+  // The threads' counters are added up, so only one of them publishes the skew.
+  if (now - skew_published_at_ >= kAskInterval && state_.is_first()) {
+    skew_published_at_ = now;
+    state_.counters[ProxyCounter::kClockSkewSeconds].set(
+        static_cast<std::uint64_t>(std::abs(time_.skew_ms())) / 1'000);
+  }
 }
 
 void ClockSync::on_answer(const statemachine::Completion& completion, Nanos now) {
-  namespace kv = statemachine::kv;
-  const std::uint64_t id = id_of(completion);
   const bool is_ok = completion.status == statemachine::CommandStatus::kOk;
-  if (id == kTimeId) --ticks_in_flight_;
-  if (id == kTimeId && is_ok) time_.learn(kv::decode_integer(completion.reply));
-  if (id == kRepairId) repairing_ = false;
-  if (id != kStatusId && id != kClockId) return;
-  status_pending_ = false;
-  if (id == kClockId && completion.status == statemachine::CommandStatus::kMalformed) {
-    replicas_read_clock_ = false;
+  if (id_of(completion) == kTimeId) {
+    --ticks_in_flight_;
+    if (is_ok) time_.learn_time(statemachine::kv::decode_integer(completion.reply));
+    return;
   }
-  if (!is_ok) return;
-  sessions_.set_cluster_silent(false);
-  const auto status = kv::decode_as<kv::KvStatus>(completion.reply);
-  time_.learn(status, (now - status_asked_at_) / kMillisecond + 1);
-  // Only the status says whether a wrong clock may be repaired, and no key must get an expiry time
-  // before that is decided.
-  repair_undecided_ = id == kClockId && time_.cluster_is_wrong();
-  if (id == kClockId) return;
-  status_known_ = true;
-  state_.expiring_keys = status.expiring;
-  may_have_expiry_ = status.expiring != 0;
-  // While no key has an expiry time, a repair does no harm and needs no operator.
-  repair_wanted_ =
-      !may_have_expiry_ && now - repaired_at_ >= kRepairInterval && time_.cluster_is_wrong();
-  sink_.on_status(status, status_asked_at_);
-}
-
-void ClockSync::repair_if_wanted(Nanos now) {
-  if (!std::exchange(repair_wanted_, false)) return;
-  const std::int64_t offset = time_.offset_to_machine();
-  if (!submit({.op = KvOp::kSetOffset, .first = offset}, tag_for(kRepairId), now)) return;
-  std::fprintf(stderr,
-               "warning: the cluster's clock is %lld s away from the clocks of this proxy and of "
-               "the replicas. No key has an expiry time, so the proxy corrects it\n",
-               static_cast<long long>(std::abs(time_.skew_ms()) / 1'000));
-  time_.set_offset(offset);
-  repairing_ = true;
-  repaired_at_ = now;
+  if (is_ok) sessions_.set_cluster_silent(false);
+  if (const auto status = keeper_.on_answer(completion.status, completion.reply, now)) {
+    state_.expiring_keys = status->expiring;
+    may_have_expiry_ = status->expiring != 0;
+    sink_.on_status(*status, keeper_.status_asked_at());
+  }
+  if (const std::string warning = keeper_.take_warning(); !warning.empty()) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
 }
 
 }  // namespace annulus::proxy

@@ -54,6 +54,9 @@ template <typename Command>
     } else {
       clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place, now);
     }
+  } else if (flags == 0) {
+    // A read of a key may be executed next to this write, and then goes by the ordered clock.
+    clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place, now);
   }
   const bool in_pieces = is_long(command.body_bytes());
   const bool several = place == statemachine::PartitionMap::kSeveral;

@@ -146,7 +146,7 @@ class Preparer {
     }
     return error;
   }
-  ClusterTime time;
+  consensus::ClusterClock time;
   std::unique_ptr<RequestBuilder> builder =
       std::make_unique<RequestBuilder>(ServiceIds{.kv = 1, .btree = 2}, time);
   std::string body;

@@ -396,7 +396,7 @@ void Dispatcher::render(Connection& connection, Slot& slot,
     connection.watched.on_answer(memory_.chunks(), completion.status,
                                  statemachine::kv::as_text(completion.reply));
   } else if (slot.shape == ReplyShape::kOffset && completion.status == CommandStatus::kOk) {
-    clock_.time().set_offset(statemachine::kv::decode_integer(completion.reply));
+    clock_.time().learn_offset(statemachine::kv::decode_integer(completion.reply));
   } else if (slot.shape == ReplyShape::kLimit) {
     submitter_.evictor().on_limit_changed();
   } else if (slot.shape == ReplyShape::kRemovals) {

@@ -5,6 +5,7 @@
 #include "proxy/administration/settings.h"
 #include "proxy/commands/btree_commands.h"
 #include "proxy/resp/resp_parser.h"
+#include "services/kv/clock_keeper.h"
 #include "services/kv/kv_removals.h"
 #include "services/lua/budgets.h"
 #include "services/lua/internal_commands.h"
@@ -16,7 +17,7 @@ namespace annulus::proxy {
 
 using statemachine::kv::KvOp;
 
-RequestBuilder::RequestBuilder(ServiceIds services, ClusterTime& time)
+RequestBuilder::RequestBuilder(ServiceIds services, consensus::ClusterClock& time)
     : time_(time), request_(services, *this) {
   std::random_device entropy;
   request_.redis_head().seed = entropy();
@@ -198,10 +199,9 @@ std::string_view RequestBuilder::prepare_config_set(redis::Arguments arguments) 
   const std::string_view name = arguments[2];
   if (equals_ignoring_case(name, "cluster-time")) {
     if (!equals_ignoring_case(arguments[3], "now")) {
-      return "ERR cluster-time can only be set to 'now', which is the time on this proxy's machine";
+      return "ERR cluster-time can only be set to 'now', which is the time on the servers' clocks";
     }
-    native().request = {.op = statemachine::kv::KvOp::kSetOffset,
-                        .first = time_.offset_to_machine()};
+    native().request = statemachine::kv::offset_request(time_.corrected_offset());
     request_.finish_native(ReplyShape::kOffset);
     return {};
   }

@@ -10,8 +10,8 @@
 #include <string_view>
 #include <vector>
 
+#include "consensus/clock/cluster_clock.h"
 #include "proxy/access/user.h"
-#include "proxy/cluster/cluster_time.h"
 #include "proxy/commands/parallel_scripts.h"
 #include "proxy/commands/request.h"
 
@@ -23,7 +23,7 @@ bool configures_script_budget(const CommandInfo& command, redis::Arguments argum
 class RequestBuilder final : private redis::SenderClock {
  public:
   /// `time` outlives this.
-  RequestBuilder(ServiceIds services, ClusterTime& time);
+  RequestBuilder(ServiceIds services, consensus::ClusterClock& time);
 
   /// The next command is of a client with this protocol and user. Null may do everything.
   void set_client(bool resp3, const User* user) {
@@ -75,8 +75,8 @@ class RequestBuilder final : private redis::SenderClock {
 
  private:
   std::int64_t now_ms() override { return time_.now_ms(); }
-  std::int64_t offset_ms() override { return time_.offset_ms(); }
-  bool is_wrong() override { return time_.cluster_is_wrong(); }
+  std::int64_t offset_ms() override { return time_.offset().ms; }
+  bool is_wrong() override { return time_.is_wrong(); }
 
   redis::Translation& native() { return request_.translation(); }
   void begin(const CommandInfo& command, redis::Arguments arguments);
@@ -91,7 +91,7 @@ class RequestBuilder final : private redis::SenderClock {
   std::string_view prepare_fence(redis::Arguments arguments);
   std::string_view prepare_btree();
 
-  ClusterTime& time_;
+  consensus::ClusterClock& time_;
   Request request_;
   redis::LevelUse level_use_{};
   bool unsupported_ = false;

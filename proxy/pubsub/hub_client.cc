@@ -26,7 +26,7 @@ constexpr Nanos kReportDelay = 20 * kMillisecond;
 }  // namespace
 
 HubClient::HubClient(statemachine::PartitionedClient& client, std::uint8_t service,
-                     std::uint32_t stream, ClusterTime& time, Sink& sink)
+                     std::uint32_t stream, consensus::ClusterClock& time, Sink& sink)
     : client_(client),
       service_(service),
       stream_(stream),

@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "proxy/cluster/cluster_time.h"
+#include "consensus/clock/cluster_clock.h"
 #include "proxy/cluster/dedicated_sessions.h"
 #include "proxy/jobs/background_job.h"
 #include "proxy/pubsub/hub_commands.h"
@@ -52,7 +52,7 @@ class HubClient final : public BackgroundJob {
 
   /// Its commands belong to the client's stream `stream`.
   HubClient(statemachine::PartitionedClient& client, std::uint8_t service, std::uint32_t stream,
-            ClusterTime& time, Sink& sink);
+            consensus::ClusterClock& time, Sink& sink);
 
   /// Sets how many clients subscribe to some names. Unless `adds`, each count is lower than before.
   Ticket change(std::span<const Count> counts, bool adds, Nanos now);
@@ -111,7 +111,7 @@ class HubClient final : public BackgroundJob {
   statemachine::PartitionedClient& client_;
   const std::uint8_t service_;
   const std::uint32_t stream_;
-  ClusterTime& time_;
+  consensus::ClusterClock& time_;
   Sink& sink_;
   DedicatedSessions sessions_;
   std::uint32_t log_bytes_max_ = statemachine::kv::redis::kHubLogBytesMax;

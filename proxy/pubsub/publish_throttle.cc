@@ -24,8 +24,9 @@ constexpr std::uint64_t kWindowBytesMin = 16'384;
 }  // namespace
 
 PublishThrottle::PublishThrottle(const ThreadState& state,
-                                 const statemachine::PartitionedClient& client, ClusterTime& time,
-                                 SessionPool& sessions, std::size_t slots)
+                                 const statemachine::PartitionedClient& client,
+                                 consensus::ClusterClock& time, SessionPool& sessions,
+                                 std::size_t slots)
     : time_(time),
       sessions_(sessions),
       deadline_(state.options.deadline),

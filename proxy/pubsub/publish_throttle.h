@@ -8,7 +8,7 @@
 #include <deque>
 #include <vector>
 
-#include "proxy/cluster/cluster_time.h"
+#include "consensus/clock/cluster_clock.h"
 #include "proxy/cluster/session_pool.h"
 #include "proxy/jobs/background_job.h"
 #include "proxy/pubsub/hub_commands.h"
@@ -20,7 +20,7 @@ class PublishThrottle final : public BackgroundJob {
   static constexpr TurnPhase kPhase = TurnPhase::kBeforeCommands;
 
   PublishThrottle(const ThreadState& state, const statemachine::PartitionedClient& client,
-                  ClusterTime& time, SessionPool& sessions, std::size_t slots);
+                  consensus::ClusterClock& time, SessionPool& sessions, std::size_t slots);
 
   void set_store_limit(std::uint64_t bytes);
 
@@ -71,7 +71,7 @@ class PublishThrottle final : public BackgroundJob {
   void ask(Hub& hub, Nanos now);
   void settle(std::uint32_t slot);
 
-  ClusterTime& time_;
+  consensus::ClusterClock& time_;
   SessionPool& sessions_;
   /// A hub that has not answered for this long delays nobody, so that commands fail in time.
   const Nanos deadline_;

@@ -21,8 +21,8 @@ bool is_sending(const Connection& connection) {
 }  // namespace
 
 Subscribers::Subscribers(const ThreadState& state, statemachine::PartitionedClient& client,
-                         ClusterTime& time, ConnectionTable& connections, const ReplyMemory& memory,
-                         ReplyQueue& replies)
+                         consensus::ClusterClock& time, ConnectionTable& connections,
+                         const ReplyMemory& memory, ReplyQueue& replies)
     : budget_(state.shared.subscription_budget),
       connections_(connections),
       memory_(memory),

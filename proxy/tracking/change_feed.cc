@@ -79,7 +79,7 @@ void ChangeFeed::send(Nanos now) {
   }
   for (std::size_t i = 0; i < partitions_.size(); ++i) {
     Partition& partition = partitions_[i];
-    if (now >= partition.lease_due_at && time_.known() &&
+    if (now >= partition.lease_due_at && time_.is_known() &&
         submit({.op = kv::KvOp::kLogChanges, .first = time_.now_ms()}, i, now)) {
       partition.lease_sent_at = now;
       partition.lease_due_at = kNever;

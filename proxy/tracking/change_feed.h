@@ -9,7 +9,7 @@
 #include <string_view>
 #include <vector>
 
-#include "proxy/cluster/cluster_time.h"
+#include "consensus/clock/cluster_clock.h"
 #include "proxy/cluster/session_pool.h"
 #include "proxy/jobs/background_job.h"
 
@@ -36,7 +36,7 @@ class ChangeFeed final : public BackgroundJob {
   };
 
   ChangeFeed(ThreadState& thread, statemachine::PartitionedClient& client, SessionPool& sessions,
-             ClusterTime& time)
+             consensus::ClusterClock& time)
       : thread_(thread), client_(client), sessions_(sessions), time_(time) {}
 
   State state() const { return state_; }
@@ -87,7 +87,7 @@ class ChangeFeed final : public BackgroundJob {
   ThreadState& thread_;
   statemachine::PartitionedClient& client_;
   SessionPool& sessions_;
-  ClusterTime& time_;
+  consensus::ClusterClock& time_;
   std::vector<Partition> partitions_;
   State state_ = State::kOff;
   bool is_reading_ = false;

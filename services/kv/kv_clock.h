@@ -24,25 +24,33 @@ struct alignas(64) KvClassClock {
   std::uint64_t watched_since = 0;  // when changes began to be counted, last; never the same twice
   std::uint64_t watched_until = 0;  // 0: they are not counted now
   std::int64_t offset = 0;          // `now` minus calendar time; see KvOp::kSetOffset
-  EvictionRule eviction{};  // It is set like `offset`, but stored apart from the KvStoredClock.
+  EvictionRule eviction{};      // It is set like `offset`, but stored apart from the KvStoredClock.
+  bool is_provisional = false;  // It is set with `offset`; see consensus::ClockOffset.
   bool operator==(const KvClassClock&) const = default;
 };
 
 /// A KvClassClock as it is stored and hashed.
 struct KvStoredClock {
+  static constexpr std::uint64_t kProvisionalBit = std::uint64_t{1} << 63U;
+
   u64le now;
-  u64le turns;
+  u64le turns;  // From feature level 5 on, it may have kProvisionalBit.
   u64le watched_since;
   u64le watched_until;
   u64le offset;
 
   static KvStoredClock of(const KvClassClock& clock) {
-    return {clock.now, clock.turns, clock.watched_since, clock.watched_until,
-            static_cast<std::uint64_t>(clock.offset)};
+    return {clock.now, clock.turns | (clock.is_provisional ? kProvisionalBit : 0),
+            clock.watched_since, clock.watched_until, static_cast<std::uint64_t>(clock.offset)};
   }
   KvClassClock get(EvictionRule eviction) const {
-    return {now,     turns, watched_since, watched_until, static_cast<std::int64_t>(offset.get()),
-            eviction};
+    return {now,
+            turns & ~kProvisionalBit,
+            watched_since,
+            watched_until,
+            static_cast<std::int64_t>(offset.get()),
+            eviction,
+            (turns & kProvisionalBit) != 0};
   }
   ContentHash hash() const {
     const Bytes all = std::as_bytes(std::span{this, 1});

@@ -95,8 +95,8 @@ enum class KvOp : std::uint8_t {
   kWatchKeys = 36,  // items: keys; the items of a kUnchanged, which then notices the changes of
                     // exactly these keys. It is a write, but never kNoSpace. A key stays registered
                     // for 30 minutes at least, unless 4,094 others of its key class follow it
-  kReadClock = 37,  // KvStatus with only `time`, `offset` and `replica_time`. The key just selects
-                    // the key class that answers, so a loading replica needs no other class
+  kReadClock = 37,  // KvClockReading. The key just selects the key class that answers, so a loading
+                    // replica needs no other class
   // Proxies send these three from feature level 4 on; see eviction/eviction_protocol.h.
   kSetEviction = 52,
   kSurvey = 53,
@@ -130,6 +130,8 @@ enum KvFlag : std::uint8_t {
   kSearch = 4,  // kTime, from feature level 4 on: it looks for expired keys in the whole store, and
                 // adds kMoreExpired to its answer if it may have left some
 
+  kProvisional = 1,  // kSetOffset, from feature level 5 on: see consensus::ClockOffset
+
   kUsesHeadroom = 128,  // any op: it is refused at with_headroom() instead of at the limit
 };
 
@@ -149,6 +151,17 @@ struct KvStatus {
   /// itself and as kReadOnly, because any other reply becomes replicated state.
   u64le replica_time;
 };
+
+/// The reply of kReadClock. It can also be read as a KvStatus, of which it has the last three
+/// fields.
+struct KvClockReading {
+  u64le is_provisional;  // 1 if the last kSetOffset had kProvisional
+  std::array<u64le, 3> zero;
+  u64le time;
+  u64le offset;
+  u64le replica_time;
+};
+static_assert(sizeof(KvClockReading) == sizeof(KvStatus));
 
 /// Why kIncrement or kAddDecimal was refused.
 enum class KvRefusal : std::uint8_t {

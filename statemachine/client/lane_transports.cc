@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "consensus/wire/clock_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/long_reply_messages.h"
 #include "consensus/wire/messages.h"
@@ -31,6 +32,9 @@ std::uint64_t answered_epoch(const dataplane::RxFrame& frame) {
   }
   if (type == MessageType::kReplyChunk && message.size() >= sizeof(consensus::ReplyChunk)) {
     return reinterpret_cast<const consensus::ReplyChunk*>(message.data())->epoch;
+  }
+  if (type == MessageType::kClockAnswer && message.size() >= sizeof(consensus::ClockAnswer)) {
+    return reinterpret_cast<const consensus::ClockAnswer*>(message.data())->epoch;
   }
   // A stale reply begins as any does.
   const bool reply = type == MessageType::kReply || type == MessageType::kStaleReply;

@@ -18,6 +18,7 @@ foreach name, command : {
   'volumes': [files('membership/volumes.py'), annulus],
   'checkpoints': [files('storage/checkpoints.py'), annulus],
   'clocks': [files('faults/clocks.py'), annulus],
+  'server_clocks': [files('faults/server_clocks.py'), annulus],
   'cluster_status': [files('monitoring/status.py'), annulus],
   'configuration': [files('configuration/configuration.py'), annulus],
   'restart': [files('processes/restart.py'), annulus],

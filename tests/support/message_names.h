@@ -55,7 +55,9 @@ inline const char* to_string(MessageType type) {
                                            "hints",
                                            "reply_pull",
                                            "reply_chunk",
-                                           "query_done"};
+                                           "query_done",
+                                           "clock_ask",
+                                           "clock_answer"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

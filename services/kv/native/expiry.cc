@@ -1,6 +1,7 @@
 // The native operations that set or return when a key expires, and those of the ordered clock.
 #include <algorithm>
 
+#include "consensus/clock/cluster_clock.h"
 #include "services/kv/collections/collection.h"
 #include "services/kv/native/families.h"
 #include "services/kv/table/kv_expiry.h"
@@ -156,11 +157,21 @@ void set_time(const Operation& op) {
 }
 
 void set_offset(const Operation& op) {
-  op.table.clocks().set_offset(op.command.first, op.context.part.value_or(KeyClasses{}));
+  if (op.has(kProvisional) && op.replies.feature_level() < consensus::kProvisionalTimeLevel) {
+    return op.done(CommandStatus::kMalformed);
+  }
+  op.table.clocks().set_offset(op.command.first, op.has(kProvisional),
+                               op.context.part.value_or(KeyClasses{}));
   answer_integer(op.replies, static_cast<std::uint64_t>(op.command.first));
 }
 
-void read_clock(const Operation& op) { answer_with(op.replies, clock_status(op, op.clock())); }
+void read_clock(const Operation& op) {
+  const KvStatus status = clock_status(op, op.clock());
+  answer_with(op.replies, KvClockReading{.is_provisional = op.clock().is_provisional ? 1U : 0U,
+                                         .time = status.time,
+                                         .offset = status.offset,
+                                         .replica_time = status.replica_time});
+}
 
 void report_status(const Operation& op) {
   if ((op.command.flags & kRemovalsFlag) != 0) {

@@ -72,7 +72,8 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kExpiry, kAnyType, 0, read_expiry},
     {KvOp::kTime, kDivides | kNoInverse, kWatch | kNoSweep | kSearch, set_time, 0, nullptr,
      merge_times},
-    {KvOp::kSetOffset, kDivides | kNoInverse, 0, set_offset, 0, nullptr, take_first_answer},
+    {KvOp::kSetOffset, kDivides | kNoInverse, kProvisional, set_offset, 0, nullptr,
+     take_first_answer},
     {KvOp::kReadClock, kAnyType, 0, read_clock},
     {KvOp::kStatus, kDivides, kRemovalsFlag, report_status, 0, nullptr, merge_status},
 

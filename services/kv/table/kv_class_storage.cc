@@ -32,6 +32,7 @@ enum class EffectKind : std::uint8_t {
   kTickAndSweep = 11,      // from kOutputsLevel on: the time, as a number above a byte of KvFlags
   kSetEviction = 16,       // the bits of the rule, as a number
   kEvict = 17,             // Victims
+  kSetProvisionalOffset = 18,  // the offset, as a number
 };
 static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
 
@@ -104,7 +105,9 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status,
           (command.flags & kWatch) != 0 ? EffectKind::kTickAndWatch : EffectKind::kTick,
           command.first);
     case KvOp::kSetOffset:
-      return add_to_all(EffectKind::kSetOffset, command.first);
+      return add_to_all((command.flags & kProvisional) != 0 ? EffectKind::kSetProvisionalOffset
+                                                            : EffectKind::kSetOffset,
+                        command.first);
     case KvOp::kSetEviction:
       return add_to_all(EffectKind::kSetEviction, command.first);
     case KvOp::kEvict:
@@ -215,6 +218,7 @@ bool EffectApplier::apply(Bytes effect) {
     case EffectKind::kTickWithoutSweep:
     case EffectKind::kTickAndSweep:
     case EffectKind::kSetOffset:
+    case EffectKind::kSetProvisionalOffset:
     case EffectKind::kSetEviction:
       return set_clock(kind, effect);
     case EffectKind::kEvict:
@@ -275,9 +279,11 @@ bool EffectApplier::set_clock(EffectKind kind, Bytes digits) {
     return true;
   }
   const auto number = static_cast<std::int64_t>(wire.get());
-  if (number > kTimeMax || number < (kind == EffectKind::kSetOffset ? -kTimeMax : 0)) return false;
-  if (kind == EffectKind::kSetOffset) {
-    table_.clocks().set_offset(number, class_);
+  const bool is_provisional = kind == EffectKind::kSetProvisionalOffset;
+  const bool is_offset = is_provisional || kind == EffectKind::kSetOffset;
+  if (number > kTimeMax || number < (is_offset ? -kTimeMax : 0)) return false;
+  if (is_offset) {
+    table_.clocks().set_offset(number, is_provisional, class_);
   } else {
     table_.advance(wire, class_, kind == EffectKind::kTickAndWatch);
     if (kind != EffectKind::kTickWithoutSweep) sweep_expired(table_, owner_, class_);

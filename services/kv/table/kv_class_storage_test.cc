@@ -181,5 +181,34 @@ TEST(KvClassStorage, OneLoadedClassTellsTheTime) {
   EXPECT_EQ(status.offset.get(), 30u);
 }
 
+TEST(KvClassStorage, AProvisionalClockIsHashedStoredAndReplayed) {
+  KvService original({.limit_bytes = kAmpleBytes});
+  KvService loaded({.limit_bytes = kAmpleBytes});
+  ServiceHarness harness;
+  const std::string ask = key_body(KvOp::kReadClock, key_in(original, 7, "a"));
+  const auto is_provisional = [&](KvService& service) {
+    return decode_as<KvClockReading>(bytes(harness.run(service, ask).bytes)).is_provisional == 1;
+  };
+  const std::string mark = body_of({.op = KvOp::kSetOffset, .flags = kProvisional});
+  harness.run(original, tick(5'000));
+  const auto clock_hash = [&original] {
+    std::vector<ContentHash> hashes(kKeyClasses);
+    original.hashes(hashes);
+    return hashes[kClockClass];
+  };
+  const ContentHash before = clock_hash();
+  harness.run(original, mark);
+  EXPECT_NE(clock_hash(), before);
+  harness.run(original, tick(6'000));
+  ASSERT_TRUE(copy_class(original, loaded, 0, 7).ok());
+  EXPECT_TRUE(is_provisional(loaded));
+  EXPECT_TRUE(loaded.class_storage()->apply_effect(0, 7, bytes("\3")));
+  EXPECT_FALSE(is_provisional(loaded));
+  EXPECT_TRUE(loaded.class_storage()->apply_effect(0, 7, bytes("\22" + integer(-30))));
+  EXPECT_TRUE(is_provisional(loaded));
+  harness.set_feature_level(4);
+  EXPECT_EQ(harness.run(original, mark).status, CommandStatus::kMalformed);
+}
+
 }  // namespace
 }  // namespace annulus::statemachine::kv

@@ -9,9 +9,10 @@ namespace {
 constexpr std::uint32_t kOutsideClasses = kKeyClasses;
 }  // namespace
 
-void KvClocks::set_offset(std::int64_t offset, const KeyClasses& classes) {
+void KvClocks::set_offset(std::int64_t offset, bool is_provisional, const KeyClasses& classes) {
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
     clocks_[c].offset = offset;
+    clocks_[c].is_provisional = is_provisional;
   }
   store(classes);
 }

@@ -50,7 +50,7 @@ class KvClocks {
     clock.watched_until = clock.now + kWatchedMs;
   }
   /// Sets how far the clocks of `classes` are ahead of calendar time.
-  void set_offset(std::int64_t offset, const KeyClasses& classes);
+  void set_offset(std::int64_t offset, bool is_provisional, const KeyClasses& classes);
   /// A class keeps its own rule if that is newer.
   void set_eviction(EvictionRule rule, const KeyClasses& classes);
   void load(std::uint32_t key_class, const KvClassClock& clock, const KvSharedCounts& counts);

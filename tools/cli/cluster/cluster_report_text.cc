@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cmath>
 #include <cstdio>
 #include <map>
 
@@ -153,6 +154,16 @@ void print_stop_risks(const json& report) {
   }
 }
 
+void print_wrong_clocks(const json& nodes) {
+  for (const json& node : nodes) {
+    if (!node["told"].contains("clock_ahead_ms")) continue;
+    const auto ms = node["told"]["clock_ahead_ms"].get<double>();
+    std::printf("note: the clock of %s is %.0f s %s the cluster's clock\n",
+                node["name"].get<std::string>().c_str(), std::abs(ms) / 1'000,
+                ms > 0 ? "ahead of" : "behind");
+  }
+}
+
 void print_report(const json& report) {
   std::printf("%s\n", report_summary(report).c_str());
   std::printf("configuration %u, in force from instance %llu\n",
@@ -168,6 +179,7 @@ void print_report(const json& report) {
   for (const json& warning : report["warnings"]) {
     std::printf("warning: %s\n", warning.get<std::string>().c_str());
   }
+  print_wrong_clocks(report["nodes"]);
   print_stop_risks(report);
   for (const auto& [name, answer] : report["by_node"].items()) {
     if (!answer.value("majority_lost", false)) continue;

@@ -3,6 +3,11 @@
 namespace annulus::tools {
 namespace {
 
+constexpr const char* kWrongClock =
+    "this machine's clock differs from the cluster's clock by more than 10 s; synchronize it. If "
+    "the clocks of all machines are right, the cluster's clock is wrong: run CONFIG SET "
+    "cluster-time now";
+
 constexpr NodeFault kNodeFaults[] = {
     {"cluster", "checkpoint_failing",
      "the replica cannot write its checkpoint; free space on its disk or replace the disk (its log "
@@ -35,10 +40,8 @@ constexpr NodeFault kNodeFaults[] = {
     {"audit", "corrupt",
      "the replica has stopped answering, because its state does not match its own hash; check its "
      "memory and its services, then stop it, move its directory away and start it again"},
-    {"proxy", "clock_skew_seconds",
-     "this machine's clock differs from the cluster's clock by more than 10 s, so the proxy does "
-     "not follow it; synchronize the clocks of all proxies and replicas. If they are right, the "
-     "cluster's clock is wrong: run CONFIG SET cluster-time now"},
+    {"order", "clock_skew_seconds", kWrongClock},
+    {"proxy", "clock_skew_seconds", kWrongClock},
     {"device", "out_of_service",
      "the server's DPDK port has stopped working and is being reset; if this lasts, see the log, "
      "and restart the server or its machine"},

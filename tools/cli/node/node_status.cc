@@ -213,6 +213,9 @@ void NodeStatus::renew() {
     told["coordinates"] = figure("order", "coordinates") != 0;
     told["decided"] = figure("order", "decided_instance");
     told["floor"] = figure("order", "floor_instance");
+    const auto clock_ahead_ms = static_cast<std::int64_t>(figure("order", "clock_ahead_ms") -
+                                                          figure("order", "clock_behind_ms"));
+    if (clock_ahead_ms / 1'000 != 0) told["clock_ahead_ms"] = clock_ahead_ms;
     if (config_.cluster.durability == Durability::kDisk) {
       told["log"] = {{"free_bytes", figure("order", "log_free_bytes")},
                      {"full_percent", figure("order", "log_full_percent")},

@@ -1,0 +1,31 @@
+// An acceptor's part in the cluster's time. It answers each ClockPoll with its calendar clock, and
+// remembers how far those polls have found that clock to be off.
+#pragma once
+
+#include <cstdint>
+
+#include "consensus/clock/host_clock.h"
+#include "consensus/effects.h"
+#include "consensus/wire/port.h"
+
+namespace annulus::consensus {
+
+class ClockWitness {
+ public:
+  /// A skew is forgotten once no poll has confirmed it for this long.
+  static constexpr Nanos kSkewLifetime = 5 * kSecond;
+
+  /// `host` must outlive it.
+  explicit ClockWitness(const HostClock& host) : host_(host) {}
+
+  void on_ask(const Received& in, Nanos now, Effects& effects);
+  /// Returns how far this machine's clock is ahead of the cluster's time, or 0 if that is unknown.
+  std::int64_t skew_ms(Nanos now) const { return now < skew_expires_at_ ? skew_ms_ : 0; }
+
+ private:
+  const HostClock& host_;
+  std::int64_t skew_ms_ = 0;
+  Nanos skew_expires_at_ = 0;
+};
+
+}  // namespace annulus::consensus

@@ -1,0 +1,30 @@
+// The messages by which a client reads the calendar clocks of the acceptors (clock_poll.h). They
+// need no feature level: an acceptor of an earlier release only counts the question as dropped.
+#pragma once
+
+#include <array>
+#include <cstdint>
+
+#include "dataplane/wire_int.h"
+
+namespace annulus::consensus {
+
+/// Clock readings are microseconds below this bound, so that their differences cannot overflow.
+constexpr std::int64_t kClockReadingEnd = std::int64_t{1} << 61;
+
+struct ClockAsk {
+  u64le asked_at_us;  // on the sender's steady clock
+  u64le skew_ms;      // signed: how far the receiver's last reading was ahead of the cluster's time
+  std::uint8_t has_skew;  // 0 if the sender lacks that reading or that time
+  std::array<std::uint8_t, 7> reserved;
+};
+static_assert(sizeof(ClockAsk) == 24);
+
+struct ClockAnswer {
+  u64le epoch;        // of the client that has asked
+  u64le asked_at_us;  // as in the question
+  u64le calendar_us;  // since 1970
+};
+static_assert(sizeof(ClockAnswer) == 24);
+
+}  // namespace annulus::consensus
