@@ -64,6 +64,7 @@ foreach name, sources : {
     'workloads/key_generator.cc',
     'workloads/workload.cc',
   ),
+  'clocks': files('faults/clock_scenario.cc', 'workloads/expiry_client.cc'),
   'redis_workload': files('workloads/redis_commands.cc', 'workloads/redis_workload.cc'),
   'incidents': files('faults/damaged_roots.cc', 'faults/incidents.cc', 'workloads/load_client.cc',
                      'cluster/testbed.cc'),

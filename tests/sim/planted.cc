@@ -149,6 +149,8 @@ constexpr Found kRecorded[] = {
     {Defect::kWipedFounderVotes, 27},
     {Defect::kFoundingIgnored, 1},
     {Defect::kReplacedUnasked, 1},
+    {Defect::kOneServerTellsTime, 1},
+    {Defect::kLagTakenForDowntime, 1},
     {Defect::kLaggardCoordinates, 25},
     {Defect::kDeafCoordinatorStays, 7},
     {Defect::kTimeoutsIgnoreDisks, 11},
@@ -158,12 +160,13 @@ constexpr Found kRecorded[] = {
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
 RunOptions run_for(Defect defect, std::uint64_t seed) {
-  return {.seed = seed,
-          .liveness = defect == Defect::kLaggardCoordinates ||
-                      defect == Defect::kDeafCoordinatorStays ||
-                      defect == Defect::kTimeoutsIgnoreDisks,
-          .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
-                      defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked};
+  return {
+      .seed = seed,
+      .liveness = defect == Defect::kLaggardCoordinates ||
+                  defect == Defect::kDeafCoordinatorStays || defect == Defect::kTimeoutsIgnoreDisks,
+      .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
+                  defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked,
+      .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

@@ -4,6 +4,7 @@
 #include <cstdio>
 
 #include "tests/sim/checkers/rare_paths.h"
+#include "tests/sim/faults/clock_scenario.h"
 #include "tests/sim/faults/founding_scenario.h"
 #include "tests/sim/faults/incidents.h"
 #include "tests/sim/faults/liveness_scenario.h"
@@ -148,6 +149,7 @@ std::uint32_t planned_faults(const RunOptions& options) {
 }
 
 RunReport run_seed(const RunOptions& options) {
+  if (options.clocks) return run_clocks(options);
   if (options.founding) return run_founding(options);
   RunReport report;
   report.seed = options.seed;

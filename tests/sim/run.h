@@ -24,12 +24,14 @@ struct RunOptions {
   bool liveness = false;
   /// The whole run is that of faults/founding_scenario.h instead.
   bool founding = false;
+  /// The whole run is that of faults/clock_scenario.h instead.
+  bool clocks = false;
   /// If not empty, only these of the planned faults happen, by number; what else the seed decides
   /// stays as it is.
   std::vector<std::uint32_t> only;
   bool tell = false;  // keep a transcript
 
-  bool has_own_faults() const { return liveness || founding; }
+  bool has_own_faults() const { return liveness || founding || clocks; }
 };
 
 struct RunReport {

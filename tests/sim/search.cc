@@ -24,6 +24,7 @@ std::string replay_command(const RunOptions& options) {
   std::string text = "annulus sim --seed " + std::to_string(options.seed);
   if (options.schedule != 0) text += " --schedule " + std::to_string(options.schedule);
   if (options.mix) text += " --mix";
+  if (options.clocks) text += " --clocks";
   if (options.liveness) text += " --liveness";
   if (options.founding) text += " --founding";
   for (std::size_t i = 0; i < options.only.size(); ++i) {
@@ -46,6 +47,7 @@ bool swarm(double minutes, const RunOptions& mode) {
     RunOptions options;
     options.seed = seed;
     options.mix = !mode.has_own_faults();
+    options.clocks = mode.clocks;
     options.liveness = mode.liveness;
     options.founding = mode.founding;
     const auto [failure, has_rolled_back] = run_in_child(options);

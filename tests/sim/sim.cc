@@ -26,6 +26,7 @@ constexpr const char* kUsage =
     "       annulus sim --swarm MINUTES | [--mix] --shrink S\n"
     "       annulus sim --planted [NAME] | --replay-planted [I/N] | [--mix] --twice S\n"
     "       annulus sim --liveness [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
+    "       annulus sim --clocks [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --founding [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --light SECONDS\n"
     "\n"
@@ -35,6 +36,8 @@ constexpr const char* kUsage =
     "                    crash. Before --seed, --seeds, --shrink or --twice\n"
     "  --liveness        heal only a majority, leave all other faults in place, and require that\n"
     "                    writes succeed in time. Before --swarm or --twice\n"
+    "  --clocks          give keys times to live on three servers with wrong clocks, crashes and\n"
+    "                    power cuts. Before --swarm or --twice\n"
     "  --founding        start three empty servers in any order, with crashes, a lost disk\n"
     "                    and disks that are absent for a while. Before --swarm or --twice\n"
     "  --schedule K      the seed's cluster, load and faults under another order of polls\n"
@@ -219,6 +222,10 @@ int run_sim(int argc, char** argv) {
     }
     if (option == "--liveness" || option == "--founding") {
       (option == "--liveness" ? options.run.liveness : options.run.founding) = true;
+      continue;
+    }
+    if (option == "--clocks") {
+      options.run.clocks = true;
       continue;
     }
     ++i;

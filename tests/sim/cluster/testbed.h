@@ -47,6 +47,8 @@ struct TestbedOptions {
   std::map<std::uint32_t, std::shared_ptr<Platter>> platters = {};
   /// The constructor starts no node, and the cluster will be created at the newest feature level.
   bool starts_empty = false;
+  /// The clocks of the acceptors' machines, by host. They outlive the testbed.
+  std::vector<const consensus::HostClock*> clocks = {};
 };
 
 /// This is one class because it owns every host, and its methods only start, stop or show one.
