@@ -129,6 +129,9 @@ void add_chaos_command(CLI::App& app, int& status) {
   chaos->add_option("--rate", arguments->run.rate, "Commands, transactions and scripts per second")
       ->check(CLI::Range(10.0, 100'000.0))
       ->capture_default_str();
+  chaos->add_flag("--everything", arguments->run.everything,
+                  "Use all at once: several workers, speculation, events, eviction, expiring "
+                  "fields and wrong clocks");
   std::vector<std::string> names;
   for (const FaultType& type : fault_types()) names.emplace_back(type.name);
   chaos

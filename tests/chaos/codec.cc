@@ -164,6 +164,11 @@ std::vector<Words> commands_of(const Transaction& transaction) {
   return commands;
 }
 
+bool is_caused_by_fault(std::string_view error) {
+  // EXECABORT follows the error of a queued command.
+  return error.starts_with("EXECABORT") || outcome_of_error(error, true) != Outcome::kUnexpected;
+}
+
 void decode_replies(const std::vector<Reply>& replies, bool is_followed, Transaction& transaction) {
   const Reply& last = replies.back();
   const bool watches = transaction.form == Form::kWatch;

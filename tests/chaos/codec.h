@@ -29,5 +29,7 @@ std::vector<std::vector<std::string>> commands_of(const Transaction& transaction
 /// Sets the outcome and the results from one reply for each command. `is_followed` says that the
 /// connection has sent a later command, which allows the proxy to fail a read.
 void decode_replies(const std::vector<Reply>& replies, bool is_followed, Transaction& transaction);
+/// Whether a fault of the cluster may cause this error for a pipelined command.
+bool is_caused_by_fault(std::string_view error);
 
 }  // namespace annulus::chaos

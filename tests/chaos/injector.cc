@@ -11,7 +11,16 @@ bool Injector::run() {
   if (fault_.noise) driver_.expect(network_.disturb(*fault_.noise, fault_));
   driver_.set_idle(fault_.begins_idle);
   if (fault_.begins_idle) driver_.sleep(kSecond / 2);
+  if (kind_ != kClockAtStart) set_clock(true);
   switch (kind_) {
+    case kClockAtStart:
+      stop(victim_);
+      set_clock(true);
+      start(victim_);
+      break;
+    case kClockStep:
+      hold();
+      break;
     case kKill:
     case kTerminate:
     case kDamagedLog:
@@ -42,6 +51,7 @@ bool Injector::run() {
   driver_.set_idle(false);
   if (fault_.noise) driver_.sleep(kSecond);
   driver_.expect(network_.heal(fault_));
+  if (fault_.clock) correct_clock();
   return kind_ < kSlowDisk || effects_on_files_ != 0;
 }
 
@@ -52,6 +62,21 @@ void Injector::hold() {
       "service during the fault",
       {fault_.servers.begin() + fault_.type->disabled_servers, fault_.servers.end()},
       fault_.type->disabled_servers == 0 ? Urgency::kNormal : Urgency::kFailover);
+}
+
+void Injector::set_clock(bool is_wrong) {
+  if (!fault_.clock) return;
+  const auto& [server, offset_seconds] = *fault_.clock;
+  driver_.expect(servers_.clocks().set(server, is_wrong ? offset_seconds : 0));
+}
+
+/// All servers first serve with the wrong clock for a while. The next fault may make another clock
+/// wrong, so this one has to be right again by then.
+void Injector::correct_clock() {
+  driver_.await_recovery();
+  driver_.sleep(Clocks::kStepDelay + 2 * kSecond);
+  set_clock(false);
+  driver_.sleep(Clocks::kStepDelay);
 }
 
 void Injector::await_end(std::uint32_t server) {

@@ -16,6 +16,8 @@ class Injector {
 
  private:
   void hold();
+  void set_clock(bool is_wrong);
+  void correct_clock();
   void await_end(std::uint32_t server);
   void stop(std::uint32_t server, int signal = SIGKILL);
   void start(std::uint32_t server, bool mounts_files = false);

@@ -45,6 +45,7 @@ void Load::poll() {
   for (Connection& connection : connections_) connection.poll(ended);
   for (Connection& subscriber : subscribers_) subscriber.poll(ended);
   for (CachingClient& cache : caches_) cache.poll();
+  for (std::size_t i = 0; i < feature_clients_.size(); ++i) feature_clients_[i].poll(is_silent_[i]);
   for (const Transaction* each : ended) {
     if (!caches_.empty() && phase_ == Phase::kRunning) {
       caches_[each->id % caches_.size()].read(each->accesses.front().key);
@@ -78,6 +79,7 @@ std::uint64_t Load::send_burst() {
 
 void Load::finish() {
   phase_ = Phase::kDraining;
+  feature_clients_.clear();
   unread_ = workload_.final_reads();
 }
 

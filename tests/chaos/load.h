@@ -4,6 +4,7 @@
 
 #include "tests/chaos/caching_client.h"
 #include "tests/chaos/connection.h"
+#include "tests/chaos/feature_client.h"
 #include "tests/chaos/native_client.h"
 #include "tests/chaos/workload.h"
 
@@ -17,6 +18,8 @@ class Load {
   void poll();
   /// These clients read some of the keys that the others have just used.
   std::vector<CachingClient>& caches() { return caches_; }
+  /// With --everything there is one for each server, until the workload ends.
+  std::deque<FeatureClient>& feature_clients() { return feature_clients_; }
   /// A silent client sends no new transactions.
   void set_silent(std::uint32_t client, bool is_silent) { is_silent_[client] = is_silent; }
   bool is_silent() const { return std::ranges::count(is_silent_, false) == 0; }
@@ -46,6 +49,7 @@ class Load {
   std::vector<Connection> connections_;
   std::vector<Connection> subscribers_;
   std::vector<CachingClient> caches_;
+  std::deque<FeatureClient> feature_clients_;
   Phase phase_ = Phase::kRunning;
   std::array<bool, kNativeClient + 1> is_silent_{};
   bool is_throttled_ = false;

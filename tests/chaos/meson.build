@@ -2,6 +2,7 @@
 chaos_checks = static_library('chaos_checks',
   files(
     'codec.cc',
+    'feature_checks.cc',
     'history.cc',
     'plan.cc',
     'precedence_graph.cc',
@@ -23,9 +24,11 @@ foreach name, sources : {
   ),
   'running': files(
     'caching_client.cc',
+    'clocks.cc',
     'connection.cc',
     'damage.cc',
     'driver.cc',
+    'feature_client.cc',
     'injector.cc',
     'load.cc',
     'native_client.cc',
@@ -44,6 +47,7 @@ chaos = static_library('chaos', link_whole: chaos_parts, link_with: [chaos_check
 unit_tests += {
   'chaos': [files(
       'codec_test.cc',
+      'feature_checks_test.cc',
       'plan_test.cc',
       'verify_test.cc',
     ), [chaos_checks]],

@@ -26,6 +26,18 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   return settings;
 }
 
+void add_everything(std::uint64_t seed, double transactions, Settings& settings) {
+  constexpr const char* kPolicies[] = {"volatile-lru", "volatile-lfu", "volatile-random",
+                                       "volatile-ttl"};
+  // The transactions' keys have no TTL, so they stay. Each adds about half of this many bytes.
+  constexpr double kBytesPerTransaction = 40;
+  settings.workers = std::max(settings.workers, 2U);
+  settings.notifications = settings.always_speculates = true;
+  settings.reads = "index";
+  settings.eviction_policy = kPolicies[bench::Random(~seed).below(std::size(kPolicies))];
+  settings.memory_mb = 16 + static_cast<std::uint32_t>(transactions * kBytesPerTransaction / 1e6);
+}
+
 std::string describe(const Settings& settings) {
   std::string text = "partitions " + std::to_string(settings.partitions) + ", workers " +
                      std::to_string(settings.workers) + ", proxy threads " +
@@ -33,6 +45,9 @@ std::string describe(const Settings& settings) {
   if (settings.caching) text += ", caching clients";
   for (const std::string& stage : settings.stages) text += ", " + stage + " stage";
   if (settings.hash_tags) text += ", hash tags";
+  if (settings.memory_mb != 0) {
+    text += ", " + settings.eviction_policy + " at " + std::to_string(settings.memory_mb) + " MiB";
+  }
   return text + (settings.notifications ? ", notifications" : "");
 }
 
@@ -50,6 +65,8 @@ std::span<const FaultType> fault_types() {
       {kMute, "mute", kHub, 1},
       {kOneWay, "one-way", kHub, 2},
       {kNoMulticast, "no-multicast", kBridge, 1},
+      {kClockAtStart, "clock-at-start", kClocks, 1},
+      {kClockStep, "clock-step", kClocks, 0},
       {kLoss, "loss", kHub, 0},
       {kDelay, "delay", kHub, 0},
       {kReorder, "reorder", kHub, 0},
@@ -64,12 +81,21 @@ std::span<const FaultType> fault_types() {
   return kTypes;
 }
 
+bool Fault::may_outvote_right_clocks() const {
+  if (!clock || type->requirement == Requirement::kClocks) return false;
+  return type->disabled_servers != 1 || clock->server != servers[0];
+}
+
 std::string describe(const Fault& fault) {
   std::string text = std::string(fault.type->name) + ": servers";
   for (const std::uint32_t server : fault.servers) text += " " + std::to_string(server + 1);
   text += ", " + std::to_string(fault.duration / kMillisecond) + " ms, strength " +
           std::to_string(std::lround(100 * fault.strength)) + " %";
   if (fault.begins_idle) text += ", idle";
+  if (fault.clock) {
+    text += ", the clock of " + std::to_string(fault.clock->server + 1) + " off by " +
+            std::to_string(fault.clock->offset_seconds) + " s";
+  }
   if (!fault.noise) return text;
   return text + ", with " + std::ranges::find(fault_types(), *fault.noise, &FaultType::kind)->name;
 }
@@ -106,6 +132,15 @@ Fault Plan::next() {
     std::swap(fault.servers[0], *std::ranges::find(fault.servers, server_with_bad_log_));
     // Damage to the last record looks like a torn write, so the others must first take it over.
     fault.awaits_service = true;
+  }
+  const bool is_of_clock = fault.type->requirement == Requirement::kClocks;
+  const bool has_clocks =
+      std::ranges::count(types_, Requirement::kClocks, &FaultType::requirement) != 0;
+  if (is_of_clock || (has_clocks && random_.below(3) == 0)) {
+    // The offset lies between five seconds and ten years.
+    const auto seconds = static_cast<std::int64_t>(5 * std::pow(63e6, std::pow(random_.unit(), 2)));
+    fault.clock = {fault.servers[is_of_clock ? 0 : random_.below(kServers)],
+                   random_.below(2) == 0 ? seconds : -seconds};
   }
   return fault;
 }

@@ -22,9 +22,15 @@ struct Settings {
   std::string reads;
   std::uint32_t replay_mb = 0;
   bool hash_tags = false;
+  // Only --everything sets these three.
+  bool always_speculates = false;
+  std::string eviction_policy = {};
+  std::uint32_t memory_mb = 0;
 };
 /// With 0 `partitions`, the seed chooses their number too.
 Settings draw_settings(std::uint64_t seed, std::uint32_t partitions);
+/// Turns on all features, for a run that sends so many transactions.
+void add_everything(std::uint64_t seed, double transactions, Settings& settings);
 std::string describe(const Settings& settings);
 
 enum class FaultKind : std::uint8_t {
@@ -38,6 +44,8 @@ enum class FaultKind : std::uint8_t {
   kMute,
   kOneWay,
   kNoMulticast,
+  kClockAtStart,
+  kClockStep,
   // These four are the noise that can accompany any fault.
   kLoss,
   kDelay,
@@ -52,7 +60,7 @@ enum class FaultKind : std::uint8_t {
   kDamagedCheckpoints,
 };
 
-enum class Requirement : std::uint8_t { kNone, kDisks, kMounts, kLinks, kHub, kBridge };
+enum class Requirement : std::uint8_t { kNone, kDisks, kMounts, kLinks, kHub, kBridge, kClocks };
 
 struct FaultType {
   FaultKind kind;
@@ -62,6 +70,11 @@ struct FaultType {
   std::uint32_t disabled_servers;
 };
 std::span<const FaultType> fault_types();
+
+struct WrongClock {
+  std::uint32_t server = 0;
+  std::int64_t offset_seconds = 0;  // A positive one is ahead.
+};
 
 struct Fault {
   const FaultType* type = nullptr;
@@ -75,6 +88,11 @@ struct Fault {
   /// A disturbance of all links that lasts through the fault and the restarts.
   std::optional<FaultKind> noise;
   std::uint64_t seed = 0;  // for the choices that only one kind has
+  /// It lasts through the fault and the restarts, and may accompany any fault.
+  std::optional<WrongClock> clock = {};
+
+  /// Whether it may leave no majority of running servers with right clocks, beside a wrong one.
+  bool may_outvote_right_clocks() const;
 };
 std::string describe(const Fault& fault);
 

@@ -34,6 +34,18 @@ TEST(ChaosPlan, DamagesTheLogOfOnlyOneServer) {
   EXPECT_EQ(victims.size(), 1U);
 }
 
+TEST(ChaosPlan, WrongClocksAreAheadAndBehindBySecondsToYears) {
+  Plan plan = plan_with_all_faults(1);
+  std::set<std::int64_t> offsets;
+  for (int i = 0; i < 1'000; ++i) {
+    if (const Fault fault = plan.next(); fault.clock) offsets.insert(fault.clock->offset_seconds);
+  }
+  constexpr std::int64_t kYear = 31'536'000;
+  EXPECT_LT(*offsets.begin(), -kYear);
+  EXPECT_GT(*offsets.rbegin(), kYear);
+  EXPECT_EQ(*offsets.lower_bound(-4), 5);
+}
+
 TEST(ChaosPlan, SeedsVaryEverySetting) {
   for (const char* setting : {"partitions 1", "workers 1", "proxy threads 1", "ordered",
                               "transport", "storage", "receiver", "notifications"}) {

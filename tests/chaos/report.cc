@@ -130,6 +130,10 @@ void print_report(const RunOptions& options, const RunReport& report) {
     std::printf("%9" PRIu64 " times a cached value was confirmed\n",
                 report.cached_values_confirmed);
   }
+  if (!report.rare_paths.empty()) std::printf("\nrare paths\n");
+  for (const auto& [what, count] : report.rare_paths) {
+    std::printf("  %-48s %" PRIu64 "%s\n", what.c_str(), count, count == 0 ? "  NEVER" : "");
+  }
   std::printf("\nelections %" PRIu64 ", lost connections %" PRIu64 ", notifications %" PRIu64
               ", replicas with equal states %u\n%s",
               report.elections, report.connections_lost, report.notifications,
@@ -171,6 +175,7 @@ Status write_report(const RunOptions& options, const RunReport& report, const st
               {"interrupted", report.interrupted},
               {"passed", !report.failed()},
               {"faults", json::array()}};
+  for (const auto& [what, count] : report.rare_paths) all["rare_paths"][what] = count;
   for (const auto& [anomaly, example] : report.verdict.anomalies) {
     all["violations"].push_back(describe(anomaly));
   }

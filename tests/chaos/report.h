@@ -26,6 +26,8 @@ struct RunReport {
   std::uint64_t notifications = 0;
   std::uint64_t cached_values_confirmed = 0;
   std::uint32_t replicas_equal = 0;
+  /// With --everything: each rare path, and how often it was taken.
+  std::vector<std::pair<std::string, std::uint64_t>> rare_paths = {};
   History history;
   Verdict verdict;
   std::vector<std::string> failures;  // other than those of the verdict

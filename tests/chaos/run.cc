@@ -10,9 +10,25 @@
 namespace annulus::chaos {
 namespace {
 
+/// The paths of the engine that --everything reports, and their counters in the group "worker".
+constexpr std::pair<const char*, const char*> kEnginePaths[] = {
+    {"commands shared out among workers", "sections"},
+    {"command at which several workers met", "meetings"},
+    {"command divided among workers", "divided"},
+    {"batch executed alone", "exclusive"},
+    {"script run on a guessed route", "guessed"},
+    {"script escaped from its guessed route", "escaped"},
+    {"command executed before it was decided", "answered_early"},
+    {"write rolled back", "rolled_back"},
+    {"read that passed speculated writes", "reads_bypassing"},
+};
+
 /// Returns what the run lacks for a requirement, or an empty text.
-std::string missing_for(Requirement requirement, const RunOptions& options, const Status& mounts) {
+std::string missing_for(Requirement requirement, const RunOptions& options, const Status& mounts,
+                        const Clocks& clocks) {
   using enum Requirement;
+  if (requirement == kClocks && !options.everything) return "--everything";
+  if (requirement == kClocks && !clocks.has_library()) return "libfaketime (Debian: faketime)";
   if ((requirement == kDisks || requirement == kMounts) && !options.has_disks()) {
     return "--durability disk";
   }
@@ -61,6 +77,8 @@ class Run {
   Status set_notifications(const char* events) const;
   Status start();
   void inject_faults();
+  bool inject(const Fault& fault);
+  void check_features();
   void check_caches();
   void compare_replicas();
 
@@ -69,6 +87,8 @@ class Run {
   std::vector<const FaultType*> types_;
   const Network network_;
   Servers servers_;
+  FeatureChecks features_;
+  std::map<std::string, std::uint64_t> worker_counts_;
   std::optional<Load> load_;
   Driver driver_;
 };
@@ -79,7 +99,7 @@ Status Run::choose_faults() {
   for (const FaultType& type : fault_types()) {
     const bool is_named = std::ranges::count(options_.faults, type.name) != 0;
     if (!is_named && !options_.faults.empty()) continue;
-    const std::string missing = missing_for(type.requirement, options_, mounts);
+    const std::string missing = missing_for(type.requirement, options_, mounts, servers_.clocks());
     if (missing.empty()) {
       types_.push_back(&type);
       continue;
@@ -135,6 +155,10 @@ Status Run::start() {
     const auto mode = static_cast<Mode>((options_.seed + server) % static_cast<int>(Mode::kCount));
     load_->caches().emplace_back(network_, server, mode, options_.drop_period);
   }
+  for (std::uint32_t server = 0; server < kServers && options_.everything; ++server) {
+    load_->feature_clients().emplace_back(network_, server, report_.settings, options_.seed,
+                                          features_);
+  }
   return {};
 }
 
@@ -155,9 +179,10 @@ void Run::inject_faults() {
     if (driver_.is_over()) return;
     const Fault fault = plan.next();
     const Nanos begun = note(describe(fault));
-    const bool had_effect = Injector(fault, servers_, network_, driver_).run();
+    const bool had_effect = inject(fault);
     const Nanos removed = note(had_effect ? "removed" : "had no effect");
     driver_.await_recovery();
+    driver_.expect(features_.status());
     const Nanos recovered = note(driver_.is_over() ? "the run ends" : "recovered");
     if (had_effect) {
       report_.faults.push_back(
@@ -168,6 +193,34 @@ void Run::inject_faults() {
     }
     if (!report_.failures.empty()) report_.failures.back() += " (" + describe(fault) + ")";
   }
+}
+
+/// Returns false if the fault had no effect.
+bool Run::inject(const Fault& fault) {
+  if (options_.everything) servers_.add_worker_counts(worker_counts_);
+  if (fault.may_outvote_right_clocks()) features_.begin_excuse(run_time());
+  features_.set_clock_wrong(fault.clock.has_value());
+  const bool had_effect = Injector(fault, servers_, network_, driver_).run();
+  features_.set_clock_wrong(false);
+  if (fault.may_outvote_right_clocks()) features_.end_excuse(run_time());
+  return had_effect;
+}
+
+/// The load goes on until each check has had something to judge.
+void Run::check_features() {
+  const auto count_of = [this](const char* what) {
+    return features_.counts().contains(what) ? features_.counts().at(what) : 0;
+  };
+  for (const char* what : kRequiredCases) {
+    driver_.await("a rare path", [&] { return count_of(what) != 0 ? Status{} : Error{what}; });
+  }
+  driver_.expect(features_.status());
+  servers_.add_worker_counts(worker_counts_);
+  for (const auto& [what, counter] : kEnginePaths) {
+    report_.rare_paths.emplace_back(what, worker_counts_[counter]);
+  }
+  for (const char* what : kRequiredCases) report_.rare_paths.emplace_back(what, count_of(what));
+  report_.rare_paths.emplace_back(kJudgedWithWrongClock, count_of(kJudgedWithWrongClock));
 }
 
 /// The cluster is quiet. The clients then leave, because their proxies would keep ordering ticks.
@@ -219,6 +272,7 @@ Status Run::execute() {
                   [&] { return load_->notifications() != 0 ? Status{} : Error{"none came"}; });
   }
   inject_faults();
+  if (options_.everything) check_features();
   load_->finish();
   driver_.await("the last replies and a read of every key",
                 [&] { return load_->is_finished() ? Status{} : Error{"see history.txt"}; });
@@ -239,6 +293,9 @@ Status Run::execute() {
 
 Result<RunReport> run_chaos(const RunOptions& options, const tools::StopSignals& signals) {
   RunReport report{.settings = draw_settings(options.seed, options.partitions)};
+  if (options.everything) {
+    add_everything(options.seed, options.minutes * 60 * options.rate, report.settings);
+  }
   report.settings.caching |= options.drop_period != 0;
   if (Status ran = Run(options, signals, report).execute(); !ran) return ran.error();
   if (!report.interrupted) report.verdict = verify(report.history);

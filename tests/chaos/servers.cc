@@ -5,8 +5,11 @@
 #include <sys/file.h>
 #include <sys/wait.h>
 
+#include <algorithm>
 #include <fstream>
+#include <iterator>
 #include <nlohmann/json.hpp>
+#include <utility>
 
 #include "dataplane/core_map.h"
 #include "node/assembly/log_file.h"
@@ -51,6 +54,9 @@ Status Servers::prepare(Settings& settings) {
   if (!(std::ofstream(config_.path) << tools::to_toml(config_) << std::flush)) {
     return Error{config_.path + ": cannot be written; set TMPDIR to a directory with free space"};
   }
+  for (std::uint32_t server = 0; server < kServers && fakes_clocks(); ++server) {
+    if (Status set = clocks_.set(server, 0); !set) return set;
+  }
   if (options_.transport != "memif") return {};
   std::vector<std::string> hub = cluster->hub_arguments();
   hub.insert(hub.end(), {"--idle", "sleep"});
@@ -66,6 +72,12 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
   if (!options_.has_disks()) std::erase(settings.stages, "storage");
   for (const std::string& stage : settings.stages) config_.process.cores[stage] = "auto";
   config_.process.reads = settings.reads;
+  if (settings.always_speculates) config_.process.speculate_writes = "on";
+  for (tools::ServiceConfig& service : config_.cluster.services) {
+    if (service.name != "kv" || settings.memory_mb == 0) continue;
+    service.memory_mb = settings.memory_mb;
+    service.maxmemory_policy = settings.eviction_policy;
+  }
   config_.cluster.partitions = settings.partitions;
   if (!options_.program.empty()) settings.hash_tags = false;  // That release may not know the key.
   config_.cluster.hash_tags = settings.hash_tags;
@@ -98,7 +110,9 @@ Status Servers::start(std::uint32_t server, bool mounts_files) {
   const std::string& name = servers_[server].name;
   std::vector<std::string> arguments = {"node", "--config", config_.path, "--name", name};
   if (founded_.insert(server).second) arguments.emplace_back("--bootstrap");
-  family_.start(name, std::move(arguments), network_.command_prefix(server), options_.program);
+  std::vector<std::string> prefix = network_.command_prefix(server);
+  if (fakes_clocks()) std::ranges::copy(clocks_.command_prefix(server), std::back_inserter(prefix));
+  family_.start(name, std::move(arguments), std::move(prefix), options_.program);
   return {};
 }
 
@@ -167,6 +181,26 @@ std::uint64_t Servers::count_log_lines(std::string_view text) const {
     for (std::string line; std::getline(log, line);) count += line.find(text) != std::string::npos;
   }
   return count;
+}
+
+void Servers::add_worker_counts(std::map<std::string, std::uint64_t>& counts) {
+  for (const tools::NodeConfig& node : config_.cluster.nodes) {
+    if (node.kind != tools::NodeKind::kReplica) continue;
+    const auto text = tools::fetch_telemetry(tools::telemetry_path(options_.directory, node.name));
+    nlohmann::json json = nlohmann::json::parse(text ? *text : "", nullptr, false);
+    if (!json.is_object()) continue;
+    std::map<std::string, std::uint64_t> sums;
+    for (const nlohmann::json& group : json["groups"]) {
+      if (group["stage"] != "worker") continue;
+      for (const auto& each : group["values"].items()) {
+        sums[each.key()] += each.value().get<std::uint64_t>();
+      }
+    }
+    for (const auto& [name, sum] : sums) {
+      const std::uint64_t last = std::exchange(last_counts_[node.name + "." + name], sum);
+      counts[name] += sum >= last ? sum - last : sum;
+    }
+  }
 }
 
 }  // namespace annulus::chaos

@@ -2,8 +2,10 @@
 // their hub. Nothing here waits for them, so that the load can continue.
 #pragma once
 
+#include <map>
 #include <set>
 
+#include "tests/chaos/clocks.h"
 #include "tests/chaos/faulty_file.h"
 #include "tests/chaos/network.h"
 #include "tools/cli/dev/process_cluster.h"
@@ -13,13 +15,17 @@ namespace annulus::chaos {
 class Servers {
  public:
   Servers(const RunOptions& options, const Network& network)
-      : options_(options), network_(network), family_(options.directory, SIGKILL) {}
+      : options_(options),
+        network_(network),
+        clocks_(options.directory),
+        family_(options.directory, SIGKILL) {}
 
   /// Writes the configuration and starts the hub. It removes from `settings` what the machine or
   /// the transport cannot provide.
   Status prepare(Settings& settings);
   bool is_hub_ready() const;
   const tools::Config& config() const { return config_; }
+  const Clocks& clocks() const { return clocks_; }
 
   /// With `mounts_files`, its log and checkpoints are faulty files until it ends.
   Status start(std::uint32_t server, bool mounts_files = false);
@@ -37,12 +43,18 @@ class Servers {
     return faulty_files_[server];
   }
   std::uint64_t count_log_lines(std::string_view text) const;
+  /// Adds what the replicas' workers have counted since the last call. It misses what a server
+  /// has counted between that call and its end.
+  void add_worker_counts(std::map<std::string, std::uint64_t>& counts);
 
  private:
   void apply(Settings& settings, std::uint32_t groups);
+  bool fakes_clocks() const { return options_.everything && clocks_.has_library(); }
 
   const RunOptions& options_;
   const Network& network_;
+  const Clocks clocks_;
+  std::map<std::string, std::uint64_t> last_counts_;  // by node and counter
   tools::Config config_;
   std::vector<tools::Server> servers_;
   pid_t terminating_ = 0;  // the process that got SIGTERM
