@@ -54,8 +54,9 @@ enum CommandFlag : std::uint8_t {
 /// Before each command's body. Header and body together are padded with zeros to a multiple of 8.
 struct CommandHeader {
   u64le session;   // 0: none (reads; engine commands that are idempotent by themselves)
-  u64le sequence;  // of writes within the session, from 1; of a read: that of the write to come
-                   // after it; kOpenSession: the proposer's number for it
+  u64le sequence;  // A write's number in its session, from 1. It does not identify a read, which
+                   // has the number of the next write, or without a session its client's time.
+                   // A kOpenSession has its proposer's number for the request.
   u32le bytes;     // of the body, without padding
   u16le acked_distance;  // sequence - acked_below: every sequence below acked_below was answered
                          // (T9) Of a read: which one it is before that write, and kNoWriteAwaited

@@ -9,6 +9,7 @@
 
 #include "dataplane/wire_int.h"
 #include "statemachine/batch.h"
+#include "statemachine/batch/command_sequence.h"
 
 namespace annulus::statemachine {
 
@@ -75,7 +76,8 @@ struct SessionRun {
   std::uint64_t end() const { return first + count; }
   std::uint64_t floor() const { return end() - unanswered; }
   bool contains(const CommandHeader& write) const {
-    return write.session == session && write.sequence - first < count;
+    const WriteName name = write_name(write);
+    return name.session == session && name.sequence - first < count;
   }
 };
 static_assert(sizeof(SessionRun) == 20);

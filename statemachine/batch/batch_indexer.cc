@@ -70,11 +70,12 @@ std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint3
 inline bool BatchIndexer::add_to_run(const CommandHeader& header, std::uint32_t& number) {
   if (is_read(header)) {
     const bool awaits_write = (header.acked_distance & kNoWriteAwaited) == 0 && header.session != 0;
-    return !awaits_write || header.sequence <= runs_[run_of(header)].end();
+    return !awaits_write || read_position(header).next_write <= runs_[run_of(header)].end();
   }
   number = run_of(header);
   SessionRun& run = runs_[number];
-  if (header.sequence != run.end() || header.acked_distance >= kSessionWindowMax) return false;
+  if (write_name(header).sequence != run.end() || header.acked_distance >= kSessionWindowMax)
+    return false;
   // The floor is the highest that any write of the run reports.
   std::uint32_t unanswered = header.acked_distance + 1U;
   if (run.count != 0) unanswered = std::min(unanswered, run.unanswered + 1U);
@@ -90,13 +91,15 @@ inline std::uint32_t BatchIndexer::run_of(const CommandHeader& header) {
                                                                   : find_or_begin_run(header);
 }
 
-/// A new run begins at the command's number.
+/// A new run begins at the write, or at the write that follows the read.
 std::uint32_t BatchIndexer::find_or_begin_run(const CommandHeader& header) {
   const std::size_t mask = run_by_session_.size() - 1;
   for (std::size_t at = header.session & mask;; at = (at + 1) & mask) {
     std::uint16_t& place = run_by_session_[at];
     if (place == 0) {
-      runs_.push_back({header.session, header.sequence, 0, 0});
+      const std::uint64_t first =
+          is_read(header) ? read_position(header).next_write : write_name(header).sequence;
+      runs_.push_back({header.session, first, 0, 0});
       place = static_cast<std::uint16_t>(runs_.size());
     }
     if (runs_[place - 1U].session == header.session) return place - 1U;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "statemachine/batch/batch_index.h"
+#include "statemachine/batch/command_sequence.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine {
@@ -24,7 +25,6 @@ struct RoutingServices {
 inline SystemCommand system_kind(std::span<const std::byte> body) {
   return static_cast<SystemCommand>(body.empty() ? std::byte{0} : body[0]);
 }
-inline bool is_read(const CommandHeader& header) { return (header.flags & kReadOnly) != 0; }
 inline bool has_valid_flags(const CommandHeader& header) {
   return (header.flags & ~kReadOnly) == 0;
 }

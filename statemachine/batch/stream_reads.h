@@ -5,6 +5,7 @@
 #include <cstdint>
 
 #include "statemachine/batch.h"
+#include "statemachine/batch/command_sequence.h"
 
 namespace annulus::statemachine {
 
@@ -17,13 +18,6 @@ constexpr bool is_positioned_batch(std::uint64_t sequence) { return sequence >> 
 constexpr std::uint16_t kAtPosition = 0xffff;
 /// The client has given up the earlier writes of the session that are still missing.
 constexpr std::uint16_t kAtOrBeforePosition = 0xfffe;
-
-/// A read without a session has its client's time in place of a sequence. This returns 0 for every
-/// other command.
-inline std::uint64_t reader_time(const CommandHeader* header) {
-  const bool has_time = header != nullptr && header->flags == kReadOnly && header->session == 0;
-  return has_time ? header->sequence.get() : 0;
-}
 
 /// The read has touched something that expires between the ordered clock and its reader_time().
 constexpr CommandStatus kClockBehind{99};

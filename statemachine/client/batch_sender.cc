@@ -123,8 +123,9 @@ CommandHeader BatchSender::renewed(CommandHeader header, const PendingCommand& c
   ClientSession& session = sessions_[command.session];
   const bool is_write = command.sequence != 0;
   session.settling |= is_write;
-  header.acked_distance = is_write ? session.acked_distance(command.sequence)
-                                   : session.read_place(header.sequence, header.acked_distance);
+  header.acked_distance =
+      is_write ? session.acked_distance(command.sequence)
+               : session.read_place(read_position(header).next_write, header.acked_distance);
   return header;
 }
 

@@ -109,7 +109,7 @@ void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& pl
   DCHECK(read.state == ReadQueues::State::kPositioned && !is_read(write));
   const bool follows_nothing = !place.is_after && write.acked_distance == 0;
   const CommandHeader header{.session = write.session,
-                             .sequence = write.sequence + (place.is_after ? 1 : 0),
+                             .sequence = write_name(write).sequence + (place.is_after ? 1 : 0),
                              .bytes = read.bytes,
                              .acked_distance = follows_nothing ? kAtOrBeforePosition : kAtPosition,
                              .service = read.service,

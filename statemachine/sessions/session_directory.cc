@@ -3,12 +3,14 @@
 #include <algorithm>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/command_sequence.h"
 
 namespace annulus::statemachine {
 namespace {
 
 std::uint64_t floor_reported_by(const CommandHeader& command) {
-  return command.sequence - std::min<std::uint64_t>(command.acked_distance, command.sequence);
+  const std::uint64_t sequence = write_name(command).sequence;
+  return sequence - std::min<std::uint64_t>(command.acked_distance, sequence);
 }
 
 SessionOpener opener_of(const SessionRecord& record) {
@@ -75,7 +77,7 @@ void SessionDirectory::cancel_speculation(std::span<const SessionRun> runs) {
 Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instance activity) {
   SessionRecord* const record = find_mutable(write.session);
   if (record == nullptr) return Admission::kNoSuchSession;
-  const std::uint64_t sequence = write.sequence;
+  const std::uint64_t sequence = write_name(write).sequence;
   raise_floor(*record, floor_reported_by(write));
   if (sequence < record->floor) {
     return DEFECT(kStaleExecuted) ? Admission::kExecute : Admission::kStale;
@@ -210,11 +212,12 @@ CommandStatus SessionDirectory::add_piece(const CommandHeader& write, const Piec
   SessionRecord* const record = find_mutable(write.session);
   if (record == nullptr) return CommandStatus::kNoSuchSession;
   raise_floor(*record, floor_reported_by(write));
-  if (write.sequence < record->floor) return CommandStatus::kStaleSequence;
-  if (write.sequence - record->floor >= record->window) return CommandStatus::kMalformed;
-  if (was_executed(write.session, write.sequence)) return CommandStatus::kStaleSequence;
+  const std::uint64_t sequence = write_name(write).sequence;
+  if (sequence < record->floor) return CommandStatus::kStaleSequence;
+  if (sequence - record->floor >= record->window) return CommandStatus::kMalformed;
+  if (was_executed(write.session, sequence)) return CommandStatus::kStaleSequence;
   long_commands_.limit_segments(memory_.segments_left());
-  const CommandStatus status = long_commands_.add(write.session, write.sequence, head, piece);
+  const CommandStatus status = long_commands_.add(write.session, sequence, head, piece);
   if (status == CommandStatus::kOk) note_activity(*record, activity);
   return status;
 }

@@ -8,6 +8,7 @@
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/undo/undo_log.h"
 #include "services/kv/work_meter.h"
+#include "statemachine/batch/command_sequence.h"
 #include "statemachine/batch/write_id.h"
 
 namespace annulus::statemachine::kv {
@@ -88,7 +89,7 @@ void count_if_expired(KvTable& table, const KvTable::Owner& owner, const KvEntry
   if (owner.is_undoing || space_of(as_text(key)) == kInternalSpace) return;
   const CommandHeader* const write = owner.group != nullptr ? owner.group : owner.command;
   log.add(key_class, owner.instance,
-          write == nullptr ? 0 : write_id_of(write->session, write->sequence), key);
+          write == nullptr ? 0 : write_id_of(write->session, write_name(*write).sequence), key);
   if (owner.hints != nullptr) owner.hints->raise(kChangesTopic);
 }
 

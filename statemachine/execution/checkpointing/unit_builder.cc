@@ -222,7 +222,7 @@ void UnitBuilder::replay_queued() {
   for (std::uint32_t i = 0; i < count; ++i) {
     const Replies::Entry& reply = replies.entries()[i];
     const CachedAnswer answer{.session = commands_[i].header->session,
-                              .sequence = commands_[i].header->sequence,
+                              .sequence = write_name(*commands_[i].header).sequence,
                               .bytes = reply.bytes,
                               .status = reply.status,
                               .partitions = records_[i]->partitions,

@@ -227,8 +227,8 @@ std::vector<bool> WaitingCommands::current_units() const {
     for (const Waiter& waiter : std::span(unit.fifo).subspan(unit.first)) {
       const SharedCommand* const command = waiter.task.shared;
       if (command == nullptr || is_read(*command->header)) continue;
-      const CommandHeader& header = *command->header;
-      if (context_.state.sessions.floors().is_needed(header.session, header.sequence)) {
+      const WriteName write = write_name(*command->header);
+      if (context_.state.sessions.floors().is_needed(write.session, write.sequence)) {
         is_current[table_.unit_of(command->home)] = false;
       }
     }

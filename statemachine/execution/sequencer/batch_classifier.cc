@@ -16,16 +16,18 @@ bool is_long_command(const Command& command) {
 /// Whether a read would see all that its session wrote before it. A batch that was lost with its
 /// coordinator may still be to come.
 bool sees_own_writes(const SessionDirectory& sessions, const CommandHeader& read) {
+  const ReadPosition position = read_position(read);
   return (read.acked_distance & kNoWriteAwaited) != 0 ||
-         sessions.has_reached(read.session, read.sequence) || DEFECT(kCommandOvertakes);
+         sessions.has_reached(position.session, position.next_write) || DEFECT(kCommandOvertakes);
 }
 
 /// Whether the write before a positioned read has been executed, and the one after it has not.
 bool is_at_position(const SessionDirectory& sessions, const CommandHeader& read) {
-  const SessionRecord* const session = sessions.find(read.session);
+  const ReadPosition position = read_position(read);
+  const SessionRecord* const session = sessions.find(position.session);
   if (session == nullptr) return false;
-  return session->next == read.sequence ||
-         (session->next < read.sequence && read.acked_distance == kAtOrBeforePosition);
+  return session->next == position.next_write ||
+         (session->next < position.next_write && read.acked_distance == kAtOrBeforePosition);
 }
 
 }  // namespace
@@ -136,8 +138,9 @@ void BatchClassifier::classify_long(const Command& command) {
     }
   }
   // The pieces of a command that came too early are kept for when it comes again.
-  if (state_.sessions.has_reached(header.session, header.sequence) && !DEFECT(kLongCommandLeft)) {
-    state_.sessions.long_commands().drop(header.session, header.sequence);
+  const WriteName write = write_name(header);
+  if (state_.sessions.has_reached(write.session, write.sequence) && !DEFECT(kLongCommandLeft)) {
+    state_.sessions.long_commands().drop(write.session, write.sequence);
   }
 }
 
@@ -151,8 +154,8 @@ std::optional<AtomicCommand> BatchClassifier::gather(const Command& command) {
   }
   auto memory = std::make_unique_for_overwrite<std::byte[]>(head.total);
   const std::span<std::byte> body{memory.get(), head.total.get()};
-  const CommandHeader& header = *command.header;
-  if (!state_.sessions.long_commands().gather(header.session, header.sequence, body)) return {};
+  const WriteName write = write_name(*command.header);
+  if (!state_.sessions.long_commands().gather(write.session, write.sequence, body)) return {};
   descriptor_->long_bodies.push_back(std::move(memory));
   return AtomicCommand{head.service, body};
 }
@@ -167,7 +170,8 @@ void BatchClassifier::classify_queried(const Command& command) {
   }
   if (!placer_.is_placeable(command) && !is_long_command(command)) return;
   if (!is_read(header)) {
-    if (!state_.sessions.was_executed(header.session, header.sequence)) return;
+    const WriteName write = write_name(header);
+    if (!state_.sessions.was_executed(write.session, write.sequence)) return;
     if (DEFECT(kRepliesBySubstitute) && !is_long_command(command)) {
       placer_.place(*descriptor_, next_, command);
       return;
@@ -212,11 +216,11 @@ bool BatchClassifier::admit(const Command& command) {
 
 void BatchClassifier::repeat(const Command& command) {
   if (!descriptor_->replying) return;
-  const CommandHeader& header = *command.header;
+  const WriteName write = write_name(*command.header);
   // A merge of groups leaves an answer of each group, here or in the command's class.
-  if (state_.answers.find(kSequencerClass, header.session, header.sequence) != nullptr) {
+  if (state_.answers.find(kSequencerClass, write.session, write.sequence) != nullptr) {
     state_.answers.for_each_in(kSequencerClass, [&](const CachedAnswer& cached) {
-      if (cached.session != header.session || cached.sequence != header.sequence) return;
+      if (WriteName{cached.session, cached.sequence} != write) return;
       answer({cached.status, cached.reply()}, cached.partitions);
     });
     if (state_.merges == 0) return;
@@ -243,7 +247,7 @@ void BatchClassifier::answer(Outcome outcome, std::uint8_t partitions) {
 void BatchClassifier::answer_and_cache(const CommandHeader& header, Outcome outcome) {
   if (job_.importer != nullptr) return;
   const CachedAnswer cached{.session = header.session,
-                            .sequence = header.sequence,
+                            .sequence = write_name(header).sequence,
                             .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
                             .status = outcome.status,
                             .partitions = descriptor_->recipient.partitions,

@@ -16,7 +16,8 @@ bool has_zero_padding(const Head& head) {
 }
 
 SessionOpener opener_of_request(const Command& command, const BatchHeader& batch) {
-  return {consensus::NodeId{batch.proposer.get()}, batch.epoch, command.header->sequence};
+  return {consensus::NodeId{batch.proposer.get()}, batch.epoch,
+          open_request_number(*command.header)};
 }
 
 }  // namespace

@@ -115,11 +115,11 @@ void Executor::execute_whole(const Task& task, std::uint8_t service, const Comma
 void Executor::repeat(const Task& task) {
   const std::uint64_t neighbour = DEFECT(kCachedReplyOfNeighbour) ? 1 : 0;
   AnswerCache& answers = context_.state.answers;
-  const CommandHeader& header = *task.header;
+  const WriteName write = write_name(*task.header);
   const CachedAnswer* cached =
-      answers.find(task.key_class, header.session, header.sequence + neighbour);
+      answers.find(task.key_class, write.session, write.sequence + neighbour);
   if (cached == nullptr && neighbour != 0) {
-    cached = answers.find(task.key_class, header.session, header.sequence);
+    cached = answers.find(task.key_class, write.session, write.sequence);
   }
   if (cached == nullptr) return;
   // The replica that was to answer may have died, and the command's hints with it.
@@ -221,7 +221,7 @@ inline void Executor::cache(ClassId home, const Command& write, bool is_unrecord
   const bool claims_all = DEFECT(kOldAnswerDivided);
   const CachedAnswer answer{
       .session = header.session,
-      .sequence = header.sequence,
+      .sequence = write_name(header).sequence,
       .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
       .status = outcome.status,
       .partitions = claims_all ? std::uint8_t{0} : descriptor_->recipient.partitions,

@@ -35,7 +35,7 @@ void PartCollector::add_part(Descriptor& descriptor, SharedCommand& command, std
 bool PartCollector::expects(const CommandHeader& write) const {
   return std::ranges::any_of(expected_, [&write](const Expected& expected) {
     const CommandHeader& header = *expected.command->header;
-    return header.session == write.session && header.sequence == write.sequence;
+    return !is_read(header) && write_name(header) == write_name(write);
   });
 }
 
