@@ -47,12 +47,13 @@ struct ReplyFrame {
   /// The other kinds are described in long_reply_messages.h.
   enum class Kind : std::uint8_t {
     kStream,
-    /// The payload is a reply that the next frame offers, and is not sent. `content_hash` is its
-    /// ticket, and `fragment.bytes` the size of its chunks.
+    /// The payload is a reply that the next frame offers, and is not sent. It has a `ticket`, and
+    /// `message.fragment.bytes` is the size of its chunks.
     kOffered,
     kQueryDone,  // Only `message.value` is set.
   };
   Kind kind = Kind::kStream;
+  std::uint64_t ticket = 0;
 };
 
 /// The frames of all workers. Each worker produces into a ring of its own, and the network stage

@@ -452,8 +452,7 @@ void LearnerNode::take_notice(ReplyFrame& notice, Nanos now) {
   if (notice.kind == ReplyFrame::Kind::kQueryDone) {
     effects_.send_now(notice.to, MessageType::kQueryDone, QueryDone{reply.value});
   } else {
-    offered_.add(notice.to, reply.content_hash, reply.fragment.bytes, std::move(notice.payload),
-                 now);
+    offered_.add(notice.to, notice.ticket, reply.fragment.bytes, std::move(notice.payload), now);
   }
 }
 

@@ -334,17 +334,40 @@ struct Hold {
   u64le full;   // percent of the log that is used, if that is why
 };
 
+/// Holds the last instance that was executed for a reply stream, or 0 from a release that does not
+/// tell it. In a stream of several frames, the instance is XORed with the XXH3 of the whole stream,
+/// so that the frames of different streams have different stamps.
+class ReplyStamp {
+ public:
+  ReplyStamp() = default;
+  explicit ReplyStamp(Instance executed) : bits_(raw(executed)) {}
+
+  /// Turns the stamp of a single frame into that of several frames, or back.
+  ReplyStamp toggled(std::uint64_t stream_hash) const {
+    return ReplyStamp(Instance{bits_ ^ stream_hash});
+  }
+  /// The stamp must be that of a single frame.
+  Instance instance() const { return Instance{bits_.get()}; }
+  /// Is the same in all frames of one stream.
+  std::uint64_t stream_key() const { return bits_; }
+
+ private:
+  u64le bits_;
+};
+
 /// One fragment of a reply stream of a value; see statemachine/batch.h for the stream. A replica
 /// that answers with more than one stream numbers them; each can be read by itself.
 struct Reply {
   WireValueId value;
-  u64le content_hash;  // the last instance executed for it, 0 where the release does not tell. Of
-                       // several frames: that, exclusive or XXH3 of the whole stream
-  u16le replica;       // learner(), fetches() and partitions()
+  ReplyStamp stamp;
+  u16le replica;  // learner(), fetches() and partitions()
   u16le stream;
   u32le bytes;  // of the whole stream
   WireFragment fragment;
 
+  /// The last instance that was executed for the stream. It is 0 if the stream has several frames,
+  /// because then only the whole stream tells it.
+  Instance instance_if_whole() const { return fragment.count == 1 ? stamp.instance() : Instance{}; }
   /// Index of who replies.
   std::uint16_t learner() const { return replica & 0x7f; }
   /// The sender is of an earlier release and lacks part of its state, so another is asked next.

@@ -104,8 +104,7 @@ void ReadBatches::on_reply(PendingBatch& batch, const consensus::Received& in) {
     stale_served_ = true;
     return;
   }
-  const auto& message = consensus::message<consensus::Reply>(in.frame);
-  batch.as_of = message.fragment.count == 1 ? Instance{message.content_hash.get()} : Instance{};
+  batch.as_of = consensus::message<consensus::Reply>(in.frame).instance_if_whole();
 }
 
 /// After an answer that names no instance, the next stale read asks for the latest state and learns

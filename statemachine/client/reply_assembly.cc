@@ -7,7 +7,7 @@ namespace annulus::statemachine {
 bool ReplyAssembly::Stream::is_of(const consensus::Reply& message,
                                   const consensus::Fragment& cut) const {
   const bool same =
-      content_hash == message.content_hash && number == message.stream && bytes == message.bytes;
+      key == message.stamp.stream_key() && number == message.stream && bytes == message.bytes;
   return !fragments.complete() && value == consensus::from_wire(message.value) &&
          (same || DEFECT(kReplyPartsMixed)) && fragments.is_cut_as(cut.count, cut.bytes);
 }
@@ -29,7 +29,7 @@ ReplyAssembly::Outcome ReplyAssembly::add(const consensus::Reply& message,
     if (!place->memory) place->memory = pool_.allocate();
     if (!place->memory) return Outcome::kRefused;
     place->value = consensus::from_wire(message.value);
-    place->content_hash = message.content_hash;
+    place->key = message.stamp.stream_key();
     place->number = message.stream;
     place->bytes = message.bytes;
     place->fragments = {fragment.count, fragment.bytes};

@@ -17,8 +17,8 @@ namespace annulus::statemachine {
 /// The last instance executed for a stream that is whole.
 inline consensus::Instance executed_for(const consensus::Reply& message,
                                         std::span<const std::byte> stream) {
-  const std::uint64_t hash = message.fragment.count == 1 ? 0 : dataplane::hash_bytes(stream);
-  return consensus::Instance{message.content_hash ^ hash};
+  if (message.fragment.count == 1) return message.stamp.instance();
+  return message.stamp.toggled(dataplane::hash_bytes(stream)).instance();
 }
 
 class ReplyAssembly {
@@ -37,7 +37,7 @@ class ReplyAssembly {
   static constexpr std::uint32_t kFragmentsMax = 1'024;
   struct Stream {
     consensus::ValueId value;
-    std::uint64_t content_hash = 0;
+    std::uint64_t key = 0;
     std::uint16_t number = 0;
     std::uint32_t bytes = 0;
     std::uint64_t added = 0;                          // turn of the last frame

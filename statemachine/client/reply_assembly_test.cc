@@ -23,7 +23,7 @@ class ReplyAssemblyTest : public testing::Test {
     const Fragment fragment = consensus::cut(bytes, kFragmentBytes, index);
     consensus::Reply message{};
     message.value = consensus::to_wire(consensus::ValueId{consensus::NodeId{9}, 1, 7});
-    message.content_hash = static_cast<std::uint64_t>(fill);
+    message.stamp = message.stamp.toggled(static_cast<std::uint64_t>(fill));
     message.replica = replica;
     message.bytes = bytes;
     message.fragment = consensus::to_wire(fragment);

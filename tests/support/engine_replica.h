@@ -149,7 +149,7 @@ class Replica {
     for (const consensus::ReplyFrame* frame; (frame = replies.front()) != nullptr; replies.pop()) {
       if (frame->kind != consensus::ReplyFrame::Kind::kStream) continue;
       const consensus::Reply& message = frame->message;
-      const StreamName name{message.value.sequence, message.content_hash};
+      const StreamName name{message.value.sequence, message.stamp.stream_key()};
       if (message.fragment.count == 1) {
         take_stream(message, kv::text(frame->payload.bytes()));
       } else if ((partial_[name] += kv::text(frame->payload.bytes())).size() == message.bytes) {
@@ -237,7 +237,7 @@ class Replica {
   using StreamName = std::pair<std::uint64_t, std::uint64_t>;
 
   void take_stream(const consensus::Reply& message, const std::string& stream) {
-    names[message.value.sequence].insert(message.content_hash);
+    names[message.value.sequence].insert(message.stamp.stream_key());
     for (std::size_t at = 0; at < stream.size();) {
       ReplyEntry entry;
       std::memcpy(&entry, stream.data() + at, sizeof entry);

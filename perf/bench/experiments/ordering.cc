@@ -165,7 +165,7 @@ class Sink final : public dataplane::Stage {
     const std::uint32_t bytes = entry.size();
     replies_.push({LocalRing::endpoint(LocalRing::kProposer),
                    Reply{.value = to_wire(delivery.value.id),
-                         .content_hash = std::uint64_t{0},
+                         .stamp = {},
                          .replica = static_cast<std::uint16_t>(learner_),
                          .stream = std::uint16_t{0},
                          .bytes = bytes,

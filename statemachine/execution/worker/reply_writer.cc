@@ -176,7 +176,7 @@ void ReplyWriter::queue(dataplane::Slice stream) {
   Pending& pending = place < pending_.size() ? pending_[place] : pending_.emplace_back();
   consensus::Reply& message = pending.frame.message;
   message.value = consensus::to_wire(recipient_.value);
-  message.content_hash = raw(recipient_.instance);
+  message.stamp = consensus::ReplyStamp(recipient_.instance);
   message.replica = static_cast<std::uint16_t>(recipient_.partitions << 8U | replica_);
   message.stream = stream_number_++;
   message.bytes = stream.size();
@@ -222,8 +222,8 @@ bool ReplyWriter::push_fragments(Pending& pending) {
     if (out_.full()) return false;
     consensus::ReplyFrame frame{.to = pending.frame.to,
                                 .payload = std::move(pending.offered),
-                                .kind = consensus::ReplyFrame::Kind::kOffered};
-    frame.message.content_hash = pending.ticket;
+                                .kind = consensus::ReplyFrame::Kind::kOffered,
+                                .ticket = pending.ticket};
     frame.message.fragment.bytes = fragment_bytes_;
     out_.push(std::move(frame));
   }
@@ -232,8 +232,8 @@ bool ReplyWriter::push_fragments(Pending& pending) {
   for (; pending.next_fragment < count; ++pending.next_fragment) {
     if (out_.full()) return false;
     if (pending.next_fragment == 0 && count > 1) {
-      u64le& hash = pending.frame.message.content_hash;
-      hash = hash ^ dataplane::hash_bytes(pending.frame.payload.bytes());
+      consensus::ReplyStamp& stamp = pending.frame.message.stamp;
+      stamp = stamp.toggled(dataplane::hash_bytes(pending.frame.payload.bytes()));
     }
     const consensus::Fragment fragment =
         consensus::cut(bytes, fragment_bytes_, pending.next_fragment);

@@ -98,7 +98,7 @@ void BackupAttempt::receive(const consensus::Received& in, Nanos now) {
   if (in.type == consensus::MessageType::kReply && instance_ == consensus::Instance{}) {
     const auto& reply = consensus::message<consensus::Reply>(in.frame);
     if (reply.value.epoch == port_.identity().epoch && reply.value.sequence == markers_sent_) {
-      instance_ = consensus::Instance{reply.content_hash.get()};
+      instance_ = reply.instance_if_whole();
     }
   }
   for (SourceLink& source : sources_) {
