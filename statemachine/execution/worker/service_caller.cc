@@ -104,15 +104,7 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
 }
 
 Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, bool read_only) {
-  if (service == kSystemService) {
-    trace_.begin_group();
-    group_reader_ = reader_time(command.header) != 0 ? command.header : nullptr;
-    group_ = command.header;
-    const Outcome outcome = execute_group(command.body, read_only);
-    group_ = nullptr;
-    trace_.end_group();
-    return outcome;
-  }
+  if (service == kSystemService) return *execute_group(command, read_only, nullptr);
   execute(service, {&command, 1});
   if (!read_only && tails_.is_recording()) {
     tails_.add_changes(service, command, entries_[0].status, nullptr);
@@ -122,46 +114,9 @@ Outcome ServiceCaller::execute(std::uint8_t service, const Command& command, boo
 
 std::optional<Outcome> ServiceCaller::attempt(std::uint8_t service, const Command& command,
                                               bool read_only, const Attempt& held) {
-  if (service != kSystemService) {
-    if (!attempt_one(service, command, !read_only, held)) return std::nullopt;
-    return only_reply();
-  }
-  trace_.begin_group();
-  group_ = command.header;
-  const std::optional<Outcome> outcome = attempt_group(command, read_only, held);
-  group_ = nullptr;
-  trace_.end_group();
-  counters_[WorkerCounter::kAtomicGroups].add(outcome ? 1 : 0);
-  return outcome;
-}
-
-/// A group that is malformed, or whose reply is too large, is left to execute_group().
-std::optional<Outcome> ServiceCaller::attempt_group(const Command& group, bool read_only,
-                                                    const Attempt& held) {
-  const auto parts = router_.parts_of({kSystemService, group.body});
-  if (!parts) return std::nullopt;
-  const auto only_reads = [this](const AtomicCommand& part) { return router_.only_reads(part); };
-  if (read_only && !std::ranges::all_of(*parts, only_reads)) return std::nullopt;
-  const CommandHeader* const reader = reader_time(group.header) != 0 ? group.header : nullptr;
-  const bool has_condition = conditional(*reinterpret_cast<const AtomicHead*>(group.body.data()));
-  std::uint32_t used = 0;
-  bool drops_long = false;
-  for (std::size_t i = 0; i < parts->size(); ++i) {
-    const AtomicCommand& part = (*parts)[i];
-    if (held.inverses.bytes() > kGroupInverseBytesMax ||
-        !attempt_one(part.service, {reader, part.body}, !read_only && !only_reads(part), held)) {
-      return std::nullopt;
-    }
-    const CommandStatus status = entries_[0].status;
-    if (reader != nullptr && status == kClockBehind) return Outcome{kClockBehind, {}};
-    if (i == 0 && has_condition && status != CommandStatus::kOk) {
-      return Outcome{CommandStatus::kRefused, {}};
-    }
-    const bool is_complete = append_to_group(parts->size() - i, used, drops_long);
-    has_long_group_ |= used > dataplane::Mapping::kGrain;
-    if (!is_complete) return std::nullopt;
-  }
-  return Outcome{CommandStatus::kOk, {group_reply_.data(), used}};
+  if (service == kSystemService) return execute_group(command, read_only, &held);
+  if (!attempt_one(service, command, !read_only, held)) return std::nullopt;
+  return only_reply();
 }
 
 bool ServiceCaller::attempt_one(std::uint8_t service, const Command& command, bool writes,
@@ -242,68 +197,88 @@ dataplane::Slice ServiceCaller::take_replies() {
   return taken;
 }
 
-Outcome ServiceCaller::execute_group(std::span<const std::byte> body, bool read_only) {
-  const auto parts = router_.parts_of({kSystemService, body});
+/// One replica may execute a group tentatively and another one after its decision, so both take
+/// this path. Only a tentative group, which has `held`, can end without an outcome. It does so
+/// where a decided group would be refused as a whole or would lose a reply.
+std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool read_only,
+                                                    const Attempt* held) {
+  trace_.begin_group();
+  group_ = group.header;
+  std::optional<Outcome> outcome;
+  const auto parts = router_.parts_of({kSystemService, group.body});
   const auto only_reads = [this](const AtomicCommand& part) { return router_.only_reads(part); };
-  if (!parts || (read_only && !std::ranges::all_of(*parts, only_reads))) {
+  if (parts && (!read_only || std::ranges::all_of(*parts, only_reads))) {
+    const auto& head = *reinterpret_cast<const AtomicHead*>(group.body.data());
+    if (mode_ != Mode::kExclusive || !all_or_nothing(head) || read_only || has_room_for(*parts)) {
+      outcome = execute_parts(*parts, head, read_only, held);
+      group_inverses_.release();
+    } else if (held == nullptr) {
+      outcome = Outcome{CommandStatus::kNoSpace, {}};
+    }
+    counters_[WorkerCounter::kAtomicGroups].add(outcome ? 1 : 0);
+  } else if (held == nullptr) {
     counters_[WorkerCounter::kMalformedCommands].add();
-    return {CommandStatus::kMalformed, {}};
+    outcome = Outcome{CommandStatus::kMalformed, {}};
   }
-  counters_[WorkerCounter::kAtomicGroups].add();
-  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
-  if (mode_ == Mode::kExclusive && all_or_nothing(head) && !read_only && !has_room_for(*parts)) {
-    return {CommandStatus::kNoSpace, {}};
-  }
-  OutputBuffer* const outputs = outputs_.buffer();
-  const OutputBuffer::Mark before = outputs != nullptr ? outputs->mark() : OutputBuffer::Mark{};
-  const Outcome outcome = execute_parts(*parts, head, read_only);
-  const bool was_taken_back = outcome.status == CommandStatus::kTooLarge;
-  if (was_taken_back && outputs != nullptr) outputs->rewind(before);
-  group_inverses_.release();
+  group_ = nullptr;
+  trace_.end_group();
   return outcome;
 }
 
-Outcome ServiceCaller::execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
-                                     bool read_only) {
+std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicCommand> parts,
+                                                    const AtomicHead& head, bool read_only,
+                                                    const Attempt* held) {
+  const CommandHeader* const reader = reader_time(group_) != 0 ? group_ : nullptr;
+  OutputBuffer* const outputs = outputs_.buffer();
+  const OutputBuffer::Mark before = outputs != nullptr ? outputs->mark() : OutputBuffer::Mark{};
   std::uint32_t used = 0;
   bool drops_long = false;
   // Effects are read from the state, so they are recorded before the next part changes it.
   const bool records = !read_only && tails_.is_recording();
   bool is_condition = conditional(head);
-  bool is_undoable = all_or_nothing(head) && !read_only && versions().level() >= kWholeReplyLevel &&
-                     is_in_one_partition(context_, parts);
+  bool is_undoable = held == nullptr && all_or_nothing(head) && !read_only &&
+                     versions().level() >= kWholeReplyLevel && is_in_one_partition(context_, parts);
   for (std::span<const AtomicCommand> rest = parts; !rest.empty(); is_condition = false) {
-    const bool is_single = is_condition || records || is_undoable;
-    const bool writes = (records || is_undoable) && !router_.only_reads(rest[0]);
+    const std::uint8_t service = rest[0].service;
+    const bool tracks_writes = held != nullptr || records || is_undoable;
+    const bool writes = tracks_writes && !read_only && !router_.only_reads(rest[0]);
     if (is_undoable && writes && !keep_inverse(rest[0])) {
       is_undoable = false;
       group_inverses_.release();
     }
-    const std::size_t most = std::min<std::size_t>(is_single ? 1 : kCommandsMax, rest.size());
+    const std::size_t most =
+        is_condition || tracks_writes ? 1 : std::min<std::size_t>(kCommandsMax, rest.size());
     std::size_t count = 0;
-    for (; count < most && rest[count].service == rest[0].service; ++count) {
-      group_commands_[count] = {group_reader_, rest[count].body};
+    for (; count < most && rest[count].service == service; ++count) {
+      group_commands_[count] = {reader, rest[count].body};
     }
-    execute(rest[0].service, {group_commands_.data(), count});
-    if (group_reader_ != nullptr &&
+    if (held == nullptr) {
+      execute(service, {group_commands_.data(), count});
+      if (records && writes) {
+        tails_.add_changes(service, group_commands_[0], entries_[0].status, nullptr);
+      }
+    } else if (held->inverses.bytes() > kGroupInverseBytesMax ||
+               !attempt_one(service, group_commands_[0], writes, *held)) {
+      return std::nullopt;
+    }
+    if (reader != nullptr &&
         std::ranges::count(replies_.entries(), kClockBehind, &Replies::Entry::status) != 0) {
-      return {kClockBehind, {}};
-    }
-    if (records && writes) {
-      tails_.add_changes(rest[0].service, group_commands_[0], entries_[0].status, nullptr);
+      return Outcome{kClockBehind, {}};
     }
     if (is_condition && entries_[0].status != CommandStatus::kOk) {
-      return {CommandStatus::kRefused, {}};
+      return Outcome{CommandStatus::kRefused, {}};
     }
     const bool is_complete = append_to_group(rest.size(), used, drops_long);
     has_long_group_ |= used > dataplane::Mapping::kGrain;
     rest = rest.subspan(count);
-    if (is_undoable && !is_complete) {
+    if (!is_complete && held != nullptr) return std::nullopt;
+    if (!is_complete && is_undoable) {
       take_back(parts.first(parts.size() - rest.size()));
-      return {CommandStatus::kTooLarge, {}};
+      if (outputs != nullptr) outputs->rewind(before);
+      return Outcome{CommandStatus::kTooLarge, {}};
     }
   }
-  return {CommandStatus::kOk, {group_reply_.data(), used}};
+  return Outcome{CommandStatus::kOk, {group_reply_.data(), used}};
 }
 
 /// The tail of a service that is not stored by class could not forget the write.

@@ -93,13 +93,12 @@ class ServiceCaller {
     return replayed_ != nullptr ? *replayed_ : context_.state.versions.active();
   }
   Outcome only_reply() const;
-  Outcome execute_group(std::span<const std::byte> body, bool read_only);
-  std::optional<Outcome> attempt_group(const Command& group, bool read_only, const Attempt& held);
+  std::optional<Outcome> execute_group(const Command& group, bool read_only, const Attempt* held);
   bool attempt_one(std::uint8_t service, const Command& command, bool writes, const Attempt& held);
   bool execute_guessed(std::uint8_t service, const Command& command, std::uint64_t owners);
   bool has_room_for(std::span<const AtomicCommand> group) const;
-  Outcome execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
-                        bool read_only);
+  std::optional<Outcome> execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
+                                       bool read_only, const Attempt* held);
   bool keep_inverse(const AtomicCommand& part);
   void take_back(std::span<const AtomicCommand> parts);
   bool append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
@@ -127,8 +126,7 @@ class ServiceCaller {
   dataplane::Mapping group_reply_;
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept
   std::array<Command, kCommandsMax> group_commands_;
-  const CommandHeader* group_reader_ = nullptr;  // of a group that has a reader_time()
-  const CommandHeader* group_ = nullptr;         // while its parts are executed
+  const CommandHeader* group_ = nullptr;  // while its parts are executed
   Inverses group_inverses_;
   std::vector<KeyClasses> guessed_classes_;
 };
