@@ -36,6 +36,7 @@ struct Delivery {
   dataplane::Slice bytes;               // all of the value, contiguous; its hash was verified
   Nanos received = 0;                   // when its first frame arrived
   OrderHash order_hash = kNoOrderHash;  // of all values through this one, if the learner knows it
+  bool is_replayed = false;             // It was ordered before the replica started.
 };
 
 /// Worker to network stage: one frame to send to a client.

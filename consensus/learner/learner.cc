@@ -66,7 +66,11 @@ void Learner::on_phase2a(const Received& in, Nanos now) {
       mark_chosen(*place);
     }
   }
-  on_decided(from_wire(m.decided));
+  const Decided decided = from_wire(m.decided);
+  on_decided(decided);
+  if (decided.below > decided.from) {
+    replayed_below_ = std::min(replayed_below_, std::max(seen_below_, decided_below_));
+  }
 }
 
 void Learner::add_fragment(Slot& place, const Value& value, const Fragment& fragment,
@@ -123,7 +127,13 @@ void Learner::on_decided(const Decided& decided) {
 
 void Learner::on_decision(const Received& in, Nanos now) {
   on_coordinator(now);
-  on_decided(from_wire(message<Decision>(in.frame).decided));
+  const auto& m = message<Decision>(in.frame);
+  const Decided decided = from_wire(m.decided);
+  on_decided(decided);
+  // An acceptor that answers a pull may only know of an earlier term.
+  if (m.within_us != 0 && decided.below > decided.from) {
+    replayed_below_ = std::min(replayed_below_, std::max(seen_below_, decided_below_));
+  }
 }
 
 void Learner::on_value(const Received& in, Nanos now) {
@@ -186,6 +196,7 @@ bool Learner::next_proposed(Delivery& delivery) {
     if (!concerns) continue;
     delivery = {DeliveryKind::kProposed, place.instance, value, place.assembly.bytes(),
                 place.first_seen};
+    delivery.is_replayed = place.instance < replayed_below_;
     return true;
   }
 }
@@ -226,6 +237,7 @@ bool Learner::next(Delivery& delivery) {
       delivery.bytes = place.assembly.bytes();
       delivery.received = place.first_seen;
       delivery.order_hash = history_.at(next_).value_or(kNoOrderHash);
+      delivery.is_replayed = instance < replayed_below_;
       place.assembly.reset();
       return true;
     }

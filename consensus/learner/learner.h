@@ -170,6 +170,9 @@ class Learner {
   Instance seen_below_ = kFirstInstance;     // one past the highest instance heard of
   Instance decided_below_ = kFirstInstance;  // highest watermark over all ballots
   Instance trimmed_below_ = kFirstInstance;
+  // Where the order stood when this learner started. A new coordinator first repeats the proposals
+  // of its predecessor, so this is known only once it has decided something.
+  Instance replayed_below_{~std::uint64_t{0}};
   Decided decided_;                 // at the highest ballot heard
   Instance reported_ = Instance{};  // credit told last
   bool lacks_state_ = false;

@@ -189,6 +189,26 @@ TEST_F(LearnerTest, PulledValueOfTheDecidedBallotNeedsNoOneToCallItChosen) {
   EXPECT_EQ(delivered(), (Sequences{1}));
 }
 
+TEST_F(LearnerTest, MarksWhatWasOrderedBeforeItStartedAsReplayed) {
+  start(3, kAllPartitions);
+  const auto is_next_replayed = [this] {
+    Delivery delivery;
+    EXPECT_TRUE(learner_->next(delivery));
+    return delivery.is_replayed;
+  };
+  value(at(1), ballot(1), frames_.content(1), true);
+  EXPECT_TRUE(is_next_replayed());
+  // A new coordinator waits for credit, and then repeats two proposals of the one before it.
+  decide(ballot(2), 2, 2);
+  propose(at(2), frames_.content(2), ballot(2), {ballot(2), at(2), at(2)});
+  propose(at(3), frames_.content(3), ballot(2), {ballot(2), at(2), at(2)});
+  propose(at(4), frames_.content(4), ballot(2), {ballot(2), at(2), at(3)});
+  propose(at(5), frames_.content(5), ballot(2), {ballot(2), at(2), at(4)});
+  decide(ballot(2), 2, 6);
+  for (int instance = 2; instance <= 4; ++instance) EXPECT_TRUE(is_next_replayed()) << instance;
+  EXPECT_FALSE(is_next_replayed());
+}
+
 // --- Partitions
 
 TEST_F(LearnerTest, SkipsOnlyByTheMaskOfTheDecidedValue) {

@@ -43,7 +43,7 @@ void ValueLog::push(const Delivery& delivery) {
   const std::uint64_t bytes = cost(delivery.bytes.size());
   if (count_ == 0 || tail_ + bytes > grain_) begin_grain();
   std::byte* place = at(grain(count_ - 1).index, tail_);
-  const Record head{delivery.instance, delivery.received, delivery.value};
+  const Record head{delivery.instance, delivery.received, delivery.value, delivery.is_replayed};
   std::memcpy(place, &head, sizeof head);
   std::memcpy(place + sizeof head, delivery.bytes.data(), delivery.bytes.size());
   tail_ += bytes;
@@ -72,6 +72,7 @@ bool ValueLog::pop(Delivery& delivery, dataplane::BufferPool& pool) {
   std::memcpy(bytes.mutable_data(), &head + 1, bytes.size());
   delivery = {consensus::DeliveryKind::kDecided, head.instance, head.value, std::move(bytes),
               head.received};
+  delivery.is_replayed = head.is_replayed;
   advance();
   return true;
 }

@@ -52,6 +52,7 @@ class ValueLog {
     Instance instance;
     Nanos received;
     Value value;
+    bool is_replayed;
   };
   static_assert(sizeof(Record) % 64 == 0);
   struct Grain {

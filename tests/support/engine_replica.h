@@ -111,14 +111,18 @@ class Replica {
   Replica& operator=(const Replica&) = delete;
 
   void push(const Bytes& bytes, const consensus::ValueId& id, std::uint64_t instance,
-            DeliveryKind kind = DeliveryKind::kDecided) {
+            DeliveryKind kind = DeliveryKind::kDecided, bool is_replayed = false) {
     dataplane::Slice slice = pool_.allocate();
     CHECK(slice && bytes.size() <= slice.size());
     std::copy(bytes.begin(), bytes.end(), slice.mutable_data());
     slice.truncate(static_cast<std::uint32_t>(bytes.size()));
     const consensus::Value value{id, dataplane::hash_bytes(bytes), consensus::kAllPartitions,
                                  slice.size()};
-    CHECK(deliveries.push({kind, Instance{instance}, value, std::move(slice), 0}));
+    CHECK(deliveries.push({.kind = kind,
+                           .instance = Instance{instance},
+                           .value = value,
+                           .bytes = std::move(slice),
+                           .is_replayed = is_replayed}));
   }
   /// Pushes the change of membership that activates these versions.
   void push_upgrade(const consensus::Versions& versions, std::uint64_t instance) {

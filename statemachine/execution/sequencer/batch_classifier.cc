@@ -60,6 +60,13 @@ bool BatchClassifier::begin_unreadable(std::uint32_t count) {
   return true;
 }
 
+bool BatchClassifier::has_reads(std::span<const std::byte> batch) {
+  std::uint32_t count = 0;
+  return parse_batch(batch, commands_, count) &&
+         std::any_of(commands_.begin(), commands_.begin() + count,
+                     [](const Command& command) { return is_read(*command.header); });
+}
+
 void BatchClassifier::fill(Descriptor& descriptor) {
   descriptor_ = &descriptor;
   descriptor.first_command = next_;

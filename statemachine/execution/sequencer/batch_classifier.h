@@ -37,6 +37,9 @@ class BatchClassifier {
   /// For a batch of `count` commands that cannot be unpacked. Each is answered kMalformed.
   bool begin_unreadable(std::uint32_t count);
 
+  /// Whether the batch has a read. It may be called only while done().
+  bool has_reads(std::span<const std::byte> batch);
+
   bool done() const { return next_ == count_; }
   /// Whether the next command needs all workers to be idle.
   bool is_at_barrier() const {

@@ -373,9 +373,12 @@ void Sequencer::publish(Descriptor& descriptor, bool is_last) {
   publisher_.publish();
 }
 
-bool Sequencer::replies_to(const Delivery& delivery) const {
+/// Old reads are not replayed, because one that has crashed the service would do so at every start.
+/// A client that still waits for their batch sends a query.
+bool Sequencer::replies_to(const Delivery& delivery) {
   const std::uint16_t replier = value_.header->replier;
   if (delivery.kind == DeliveryKind::kDirect) return replier != kNoReplica;
+  if (delivery.is_replayed && classifier_.has_reads(value_.delivery.bytes.bytes())) return false;
   return replier == kAnyReplica || replier == context_.options.replies.replica;
 }
 

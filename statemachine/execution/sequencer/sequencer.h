@@ -81,7 +81,7 @@ class Sequencer {
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
   void publish(Descriptor& descriptor, bool is_last);
-  bool replies_to(const consensus::Delivery& delivery) const;
+  bool replies_to(const consensus::Delivery& delivery);
   bool concerns_replica(const consensus::Value& value) const;
   consensus::Instance activity_of(const consensus::Delivery& delivery) const;
 
