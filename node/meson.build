@@ -6,6 +6,7 @@ embed = static_library('embed', files(
     'embedding/cluster_progress.cc',
     'embedding/cluster_upgrade.cc',
     'config/config.cc',
+    'assembly/call_guard.cc',
     'assembly/guarded_service.cc',
     'assembly/log_file.cc',
     'assembly/member_addresses.cc',
@@ -19,6 +20,7 @@ embed = static_library('embed', files(
     'assembly/replica_settings.cc',
     'assembly/restore.cc',
     'assembly/routing.cc',
+    'assembly/running_call.cc',
     'assembly/services.cc',
     'assembly/slow_command_watch.cc',
     'assembly/wait_gauges.cc',
@@ -65,6 +67,7 @@ unit_tests += {
   'sessions': [files(
       'embedding/sessions_test.cc',
     ), [embed]],
+  'call_guard': [files('assembly/call_guard_test.cc'), [embed]],
   'slow_command_watch': [files('assembly/slow_command_watch_test.cc'), [embed]],
   'node': [files(
       'config/config_advice_test.cc',

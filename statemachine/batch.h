@@ -108,6 +108,7 @@ enum class CommandStatus : std::uint8_t {
   kSessionsFull = 9,     // the session table is full
   kOtherPartition = 10,  // needs keys that the partition does not hold: nothing of it was executed
   kWrongType = 11,       // the key holds a kind of value that the command does not work on
+  kFailed = 12,          // the service threw an exception, and nothing was changed
   kOutcomeUnknown =
       100,         // the deadline passed: may or may not have been executed. Client side only
   kNotSent = 101,  // refused before it was sent. Client side only

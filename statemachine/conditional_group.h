@@ -1,5 +1,6 @@
 // An atomic group whose first part is a condition: unless that is answered kOk, nothing else of the
-// group is executed, and the group is answered kRefused, without replies.
+// group is executed, and the group is answered kRefused, without replies. If the condition is
+// answered kFailed, so is the group.
 #pragma once
 
 #include "statemachine/batch.h"

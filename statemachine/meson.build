@@ -82,7 +82,6 @@ statemachine_sources = {
     'sessions/session_memory.cc',
   ),
   'state': files(
-    'state_machine.cc',
     'storage/copy_check.cc',
     'storage/engine_state.cc',
     'storage/segment.cc',
@@ -95,7 +94,10 @@ statemachine_sources = {
     'storage/storage_check.cc',
   ),
 }
-statemachine_parts = []
+# This file is compiled with exceptions, because those of a read pass through it.
+machine_service = static_library('machine_service', 'state_machine.cc', kwargs: here + {
+  'cpp_args': ['-fno-rtti', '-fno-semantic-interposition']})
+statemachine_parts = [machine_service]
 foreach name, sources : statemachine_sources
   statemachine_parts += static_library(name, sources, kwargs: library)
 endforeach

@@ -43,7 +43,8 @@ class StateMachine {
   virtual Reply execute(std::string_view command) = 0;
 
   /// Whether execute() changes nothing for this command: then one replica executes it, not all, and
-  /// clients may send it with kReadOnly. Says the same whatever the state.
+  /// clients may send it with kReadOnly. Says the same whatever the state. If execute() throws
+  /// for such a command, the client gets CommandStatus::kFailed.
   virtual bool reads_only(std::string_view /*command*/) const { return false; }
 
   virtual void save(StateWriter& out) const = 0;
@@ -57,10 +58,14 @@ class StateMachine {
   std::uint16_t service_version() const { return service_version_; }
   /// Calls execute() as a replica does under that version.
   Reply execute_at_version(std::uint16_t version, std::string_view command) {
+    // A read may throw, and save() must not see the version afterwards.
+    struct Reset {
+      std::uint16_t& field;
+      ~Reset() { field = 0; }
+    };
     service_version_ = version;
-    Reply reply = execute(command);
-    service_version_ = 0;
-    return reply;
+    const Reset reset{service_version_};
+    return execute(command);
   }
 
  private:

@@ -14,7 +14,7 @@ on_threads = ['dataplane', 'embedded', 'feed', 'outputs', 'owners', 'parallel', 
 # These run a second time against a proxy with several threads; see support/proxy_fixture.h.
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
-for_people = ['bench', 'chaos', 'node', 'tools']
+for_people = ['bench', 'call_guard', 'chaos', 'node', 'tools']
 with_services = ['backup', 'clients', 'engine', 'outputs', 'parallel', 'pauses', 'statemachine',
                  'store']
 unit_programs = {}

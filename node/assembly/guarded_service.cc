@@ -1,15 +1,11 @@
 #include "node/assembly/guarded_service.h"
 
-#include <unistd.h>
-
 #include <algorithm>
-#include <csignal>
 #include <cstdio>
-#include <cstring>
-#include <exception>
-#include <string_view>
+#include <limits>
+#include <utility>
 
-#include "dataplane/hash.h"
+#include "node/assembly/call_guard.h"
 #include "statemachine/class_storage.h"
 #include "statemachine/copy_check.h"
 #include "statemachine/owned_service.h"
@@ -21,146 +17,6 @@ using statemachine::Command;
 using statemachine::CommandStatus;
 using statemachine::Replies;
 using statemachine::Service;
-
-constexpr std::string_view kBodyMark = "body:";
-constexpr std::size_t kBytesShown = 32;
-
-/// What a thread executes at the moment; read by the handler of the signal that ends it.
-struct Run {
-  const char* service;
-  std::span<const Command> commands;
-  const Replies* replies;  // null during a call about a single command that does not execute it
-  std::uint32_t answered_before;
-  const char* storage_call = nullptr;  // set during a call that concerns a class, not a command
-  std::uint32_t key_class = 0;
-};
-thread_local const Run* running = nullptr;
-
-/// Text without memory of the heap, for signal handlers.
-class Text {
- public:
-  Text& operator<<(std::string_view text) {
-    const std::size_t bytes = std::min(text.size(), sizeof text_ - used_);
-    std::memcpy(text_ + used_, text.data(), bytes);
-    used_ += bytes;
-    return *this;
-  }
-  Text& number(std::uint64_t value, unsigned base = 10, std::size_t digits = 1) {
-    char reversed[20];
-    std::size_t count = 0;
-    for (; value != 0 || count < digits; value /= base) {
-      reversed[count++] = "0123456789abcdef"[value % base];
-    }
-    while (count > 0) *this << std::string_view(&reversed[--count], 1);
-    return *this;
-  }
-  std::string_view text() const { return {text_, used_}; }
-
- private:
-  char text_[1'024];
-  std::size_t used_ = 0;
-};
-
-void name_command(Text& text, const Command& command) {
-  if (command.header != nullptr) {
-    text.number(command.header->session) << ":";
-    text.number(command.header->sequence);
-  } else {
-    (text << kBodyMark).number(dataplane::hash_bytes(command.body), 16, 16);
-  }
-}
-
-/// Says what the thread was at, if it was executing a command of a service.
-void tell(std::string_view what) {
-  if (running == nullptr) return;
-  const Run& run = *running;
-  const std::size_t at = run.replies == nullptr ? 0 : run.replies->count() - run.answered_before;
-  Text text;
-  text << "\nerror: service '" << run.service << "' ";
-  if (run.storage_call != nullptr) {
-    text << "ended this process (" << what << ") in " << run.storage_call << " of key class ";
-    text.number(run.key_class) << "\n";
-  } else if (at < run.commands.size()) {
-    const Command& command = run.commands[at];
-    text << "ended this process (" << what << ") on command ";
-    name_command(text, command);
-    (text << ", ").number(command.body.size()) << " bytes:";
-    for (const std::byte byte : command.body.first(std::min(kBytesShown, command.body.size()))) {
-      (text << " ").number(static_cast<std::uint64_t>(byte), 16, 2);
-    }
-    text << (command.body.size() > kBytesShown ? " ..." : "")
-         << "\n  Every replica that executes it will crash, at every start. To skip the command, "
-            "write skip = [\"";
-    name_command(text, command);
-    text << "\"] in the service's [[services]] table on all nodes, and restart them all. The "
-            "command is then refused\n";
-  } else {
-    text << "ended this process (" << what << ") after it had answered its commands\n";
-  }
-  (void)!write(STDERR_FILENO, text.text().data(), text.text().size());
-}
-
-/// What both kinds of service have in common.
-class Guard {
- public:
-  Guard(std::string name, std::vector<std::string> skip)
-      : name_(std::move(name)), skip_(std::move(skip)) {}
-
-  /// `execute` is called for stretches of commands that are not passed over.
-  template <typename Execute>
-  void run(std::span<const Command> commands, Replies& replies, Execute execute) const {
-    if (skip_.empty()) return watched(commands, replies, execute);
-    std::size_t first = 0;
-    for (std::size_t i = 0; i < commands.size(); ++i) {
-      if (!skipped(commands[i])) continue;
-      if (i > first) watched(commands.subspan(first, i - first), replies, execute);
-      replies.done(CommandStatus::kRefused);
-      first = i + 1;
-    }
-    if (first < commands.size()) watched(commands.subspan(first), replies, execute);
-  }
-  bool skipped(const Command& command) const {
-    return !skip_.empty() &&
-           std::find(skip_.begin(), skip_.end(), command_name(command)) != skip_.end();
-  }
-  /// Calls the service about a command without executing it, and names the command on a crash.
-  template <typename Call>
-  void about(const Command& command, Call call) const {
-    watched({name_.c_str(), {&command, 1}, nullptr, 0}, call);
-  }
-  /// Makes a call of the service's ClassStorage, and names it and the class on a crash.
-  template <typename Call>
-  void about_class(const char* storage_call, std::uint32_t key_class, Call call) const {
-    watched({name_.c_str(), {}, nullptr, 0, storage_call, key_class}, call);
-  }
-
- private:
-  template <typename Execute>
-  void watched(std::span<const Command> commands, Replies& replies, Execute execute) const {
-    watched({name_.c_str(), commands, &replies, replies.count()},
-            [&] { execute(commands, replies); });
-  }
-  template <typename Call>
-  static void watched(const Run& run, Call call) {
-    running = &run;
-    try {
-      call();
-    } catch (const std::exception& thrown) {
-      end((Text() << "it threw: " << thrown.what()).text());
-    } catch (...) {
-      end("it threw");
-    }
-    running = nullptr;
-  }
-  [[noreturn]] static void end(std::string_view what) {
-    tell(what);
-    running = nullptr;
-    std::abort();
-  }
-
-  const std::string name_;
-  const std::vector<std::string> skip_;
-};
 
 /// Looks at the first copy of a service's state, unless that would take long.
 class FirstCopy {
@@ -205,20 +61,21 @@ class FirstCopy {
   Status found_;
 };
 
-/// Hands everything on but commands.
+/// Where the service throws instead of describing a command, that command may touch everything.
 template <typename Base>
 class Guarded : public Base {
  public:
-  Guarded(std::unique_ptr<Service> service, Guard guard, MakeService make,
-          const statemachine::ServiceVersions& versions)
+  Guarded(std::unique_ptr<Service> service, const std::string& name, std::vector<std::string> skip,
+          MakeService make, const statemachine::ServiceVersions& versions, bool is_built_in)
       : versions_(versions),
         service_(std::move(service)),
-        guard_(std::move(guard)),
+        guard_(*service_, name, std::move(skip), is_built_in),
         first_copy_(*service_, std::move(make)) {}
 
   const char* name() const override { return service_->name(); }
   void footprint(std::span<const std::byte> body, statemachine::Footprint& into) const override {
-    service_->footprint(body, into);
+    if (guard_.describe("footprint()", [&] { service_->footprint(body, into); })) return;
+    into.add({0, std::numeric_limits<std::uint64_t>::max(), true});
   }
   void execute(std::span<const Command> commands, Replies& replies) override {
     guard_.run(commands, replies, [this](std::span<const Command> some, Replies& answers) {
@@ -259,59 +116,53 @@ class Guarded : public Base {
  protected:
   const statemachine::ServiceVersions versions_;
   const std::unique_ptr<Service> service_;
-  const Guard guard_;
+  mutable CallGuard guard_;
   FirstCopy first_copy_;
 };
 
 /// Has no state of its own, so any number of threads may call it.
 class GuardedStorage final : public statemachine::ClassStorage {
  public:
-  GuardedStorage(statemachine::OwnedService& service, const Guard& guard)
+  GuardedStorage(statemachine::OwnedService& service, CallGuard& guard)
       : service_(service), guard_(guard) {}
 
   statemachine::ClassSummary summarize(std::uint32_t key_class,
                                        std::vector<std::byte>* extra) const override {
-    statemachine::ClassSummary summary;
-    guard_.about_class("summarize()", key_class,
-                       [&] { summary = service_.class_storage()->summarize(key_class, extra); });
-    return summary;
+    return RunningCall(guard_.name(), "summarize()", key_class).make([&] {
+      return service_.class_storage()->summarize(key_class, extra);
+    });
   }
   Status load_class(std::uint32_t owner, std::uint32_t key_class,
                     std::span<const statemachine::SegmentId> segments,
                     std::span<const std::byte> extra) override {
-    Status status;
-    guard_.about_class("load_class()", key_class, [&] {
-      status = service_.class_storage()->load_class(owner, key_class, segments, extra);
+    return RunningCall(guard_.name(), "load_class()", key_class).make([&] {
+      return service_.class_storage()->load_class(owner, key_class, segments, extra);
     });
-    return status;
   }
-  /// A command that was skipped has changed nothing, and may crash the service here too.
+  /// A command that the guard has refused has changed nothing, and may crash the service here too.
   void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
                       const statemachine::KeyClasses& classes,
                       statemachine::EffectSink& effects) override {
-    if (guard_.skipped(command)) return;
-    guard_.about(command, [&] {
+    if (guard_.was_refused(command, status)) return;
+    RunningCall(guard_.name(), command).make([&] {
       service_.class_storage()->record_effects(owner, command, status, classes, effects);
     });
   }
   bool apply_effect(std::uint32_t owner, std::uint32_t key_class,
                     std::span<const std::byte> effect) override {
-    bool applied = false;
-    guard_.about_class("apply_effect()", key_class, [&] {
-      applied = service_.class_storage()->apply_effect(owner, key_class, effect);
+    return RunningCall(guard_.name(), "apply_effect()", key_class).make([&] {
+      return service_.class_storage()->apply_effect(owner, key_class, effect);
     });
-    return applied;
   }
   bool free_some(std::uint32_t key_class) override {
-    bool freed = false;
-    guard_.about_class("free_some()", key_class,
-                       [&] { freed = service_.class_storage()->free_some(key_class); });
-    return freed;
+    return RunningCall(guard_.name(), "free_some()", key_class).make([&] {
+      return service_.class_storage()->free_some(key_class);
+    });
   }
 
  private:
   statemachine::OwnedService& service_;
-  const Guard& guard_;
+  CallGuard& guard_;
 };
 
 class GuardedOwned final : public Guarded<statemachine::OwnedService> {
@@ -319,10 +170,19 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   using Guarded::Guarded;
   void route(std::span<const Command> commands,
              std::span<statemachine::Route> routes) const override {
-    service_->owned()->route(commands, routes);
+    if (guard_.describe("route()", [&] { service_->owned()->route(commands, routes); })) return;
+    if (commands.size() == 1) {
+      routes[0] = {0, last_class_, std::numeric_limits<std::uint32_t>::max()};
+      return;
+    }
+    for (std::size_t i = 0; i < commands.size(); ++i)
+      route(commands.subspan(i, 1), routes.subspan(i, 1));
   }
   bool list_classes(const Command& command, std::vector<std::uint32_t>& classes) const override {
-    return service_->owned()->list_classes(command, classes);
+    bool is_listed = false;
+    guard_.describe("list_classes()",
+                    [&] { is_listed = service_->owned()->list_classes(command, classes); });
+    return is_listed;
   }
   void set_owners(std::uint32_t owners) override { service_->owned()->set_owners(owners); }
   void execute_owned(std::uint32_t owner, std::span<const Command> commands,
@@ -333,7 +193,10 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   }
   std::optional<statemachine::RouteGuess> guess_route(
       const Command& command, std::vector<std::uint32_t>& classes) const override {
-    return service_->owned()->guess_route(command, classes);
+    std::optional<statemachine::RouteGuess> guess;
+    guard_.describe("guess_route()",
+                    [&] { guess = service_->owned()->guess_route(command, classes); });
+    return guess;
   }
   bool execute_guessed(std::uint32_t owner, const Command& command,
                        std::span<const statemachine::KeyClasses> classes,
@@ -345,10 +208,14 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
     return has_stayed;
   }
   std::string name_of_command(std::span<const std::byte> body) const override {
-    return service_->owned()->name_of_command(body);
+    std::string text;
+    guard_.describe("name_of_command()", [&] { text = service_->owned()->name_of_command(body); });
+    return text;
   }
   bool divides(const Command& command) const override {
-    return service_->owned()->divides(command);
+    bool is_divided = false;
+    guard_.describe("divides()", [&] { is_divided = service_->owned()->divides(command); });
+    return is_divided;
   }
   void execute_part(std::uint32_t owner, const Command& command,
                     const statemachine::KeyClasses& classes, Replies& replies) override {
@@ -356,21 +223,13 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
       service_->owned()->execute_part(owner, some[0], classes, answers);
     });
   }
-  /// Where it is passed over, no part has an answer to put together.
   void merge(const Command& command, std::span<const statemachine::PartAnswer> parts,
              Replies& replies) const override {
-    for (const statemachine::PartAnswer& part : parts) {
-      if (part.status != CommandStatus::kOk) return replies.done(part.status);
-    }
-    service_->owned()->merge(command, parts, replies);
+    guard_.merge(command, parts, replies);
   }
-  /// A command that is skipped may crash the service here too, so it waits for its decision.
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override {
-    if (guard_.skipped(command)) return false;
-    bool made = false;
-    guard_.about(command, [&] { made = service_->owned()->make_inverse(owner, command, inverse); });
-    return made;
+    return guard_.make_inverse(owner, command, inverse);
   }
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override {
     service_->owned()->apply_inverse(owner, inverse);
@@ -383,10 +242,14 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
     return service_->owned()->hold(classes);
   }
   statemachine::KeyClasses needs(const Command& command) const override {
-    return service_->owned()->needs(command);
+    statemachine::KeyClasses needed{0, last_class_};
+    guard_.describe("needs()", [&] { needed = service_->owned()->needs(command); });
+    return needed;
   }
   bool spreads(const Command& command) const override {
-    return service_->owned()->spreads(command);
+    bool is_spread = false;
+    guard_.describe("spreads()", [&] { is_spread = service_->owned()->spreads(command); });
+    return is_spread;
   }
   std::uint64_t room() const override { return service_->owned()->room(); }
   std::uint64_t unfreed_bytes() const override { return service_->owned()->unfreed_bytes(); }
@@ -399,47 +262,22 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   }
 
  private:
+  const std::uint32_t last_class_ = std::max(service_->key_classes(), 1U) - 1;
   GuardedStorage storage_{*service_->owned(), guard_};
 };
 
 }  // namespace
 
-void report_running_command(int signal) {
-  tell(signal == SIGABRT ? "abort" : signal == SIGFPE ? "arithmetic" : "memory");
-}
-
-std::string command_name(const Command& command) {
-  Text text;
-  name_command(text, command);
-  return std::string(text.text());
-}
-
-Status check_command_name(const std::string& name) {
-  const auto only = [](std::string_view text, const char* characters) {
-    return !text.empty() && text.find_first_not_of(characters) == std::string_view::npos;
-  };
-  const std::size_t colon = name.find(':');
-  const std::string_view rest = std::string_view(name).substr(std::min(colon, name.size() - 1) + 1);
-  const bool good = name.starts_with(kBodyMark)
-                        ? rest.size() == 16 && only(rest, "0123456789abcdef")
-                        : colon != std::string::npos && only(name.substr(0, colon), "0123456789") &&
-                              only(rest, "0123456789");
-  if (good) return {};
-  return Error{
-      "'" + name +
-      "' names no command; copy the id from the replica's crash message, such as \"81:17\""};
-}
-
 std::unique_ptr<Service> guard_service(std::unique_ptr<Service> service, const std::string& name,
                                        std::vector<std::string> skip, MakeService make,
-                                       const statemachine::ServiceVersions& versions) {
-  Guard guard(name, std::move(skip));
+                                       const statemachine::ServiceVersions& versions,
+                                       bool is_built_in) {
   if (service->owned() != nullptr) {
-    return std::make_unique<GuardedOwned>(std::move(service), std::move(guard), std::move(make),
-                                          versions);
+    return std::make_unique<GuardedOwned>(std::move(service), name, std::move(skip),
+                                          std::move(make), versions, is_built_in);
   }
-  return std::make_unique<Guarded<Service>>(std::move(service), std::move(guard), std::move(make),
-                                            versions);
+  return std::make_unique<Guarded<Service>>(std::move(service), name, std::move(skip),
+                                            std::move(make), versions, is_built_in);
 }
 
 }  // namespace annulus::tools

@@ -7,6 +7,7 @@
 #include <array>
 #include <csignal>
 
+#include "node/assembly/running_call.h"
 #include "services/btree/btree.h"
 #include "services/btree/btree_command_stream.h"
 #include "statemachine/class_storage.h"

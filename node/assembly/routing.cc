@@ -2,6 +2,9 @@
 
 #include <algorithm>
 #include <string_view>
+#include <utility>
+
+#include "node/assembly/guarded_service.h"
 
 namespace annulus::tools {
 namespace {
@@ -16,7 +19,10 @@ void add_routing_service(RoutingServices& routing, const ServiceMaker* maker,
                          const ClusterConfig& cluster) {
   routing.hash_tags = cluster.has_tags_without_partitions();
   const ServiceSetup setup{static_cast<std::uint8_t>(routing.by_id.size()), kRoutingMemoryBytes};
-  const auto& service = routing.by_id.emplace_back(maker == nullptr ? nullptr : maker->make(setup));
+  auto& service = routing.by_id.emplace_back(maker == nullptr ? nullptr : maker->make(setup));
+  // A command on which route() throws is left to the replicas, which answer it.
+  if (service != nullptr && !maker->redis)
+    service = guard_service(std::move(service), maker->name, {});
   if (service == nullptr || service->owned() == nullptr) return;
   if (routing.hash_tags) service->owned()->use_hash_tags();
   // A divided service may route otherwise, as the key-value store does by hash tags.

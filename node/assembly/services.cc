@@ -35,8 +35,8 @@ std::unique_ptr<statemachine::Service> make_guarded(const ServiceMaker& maker,
                                                     const ServiceSetup& setup,
                                                     const std::vector<std::string>& skip) {
   const auto make = [make = maker.make, setup] { return make(setup); };
-  return guard_service(make(), maker.name, skip, maker.redis ? MakeService() : make,
-                       maker.versions);
+  return guard_service(make(), maker.name, skip, maker.redis ? MakeService() : make, maker.versions,
+                       maker.redis);
 }
 
 std::uint64_t machine_time_ms() {

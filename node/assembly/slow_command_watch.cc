@@ -4,7 +4,7 @@
 #include <cstdio>
 
 #include "dataplane/threads.h"
-#include "node/assembly/guarded_service.h"
+#include "node/assembly/running_call.h"
 #include "services/kv/kv_description.h"
 #include "statemachine/batch/router.h"
 
@@ -92,8 +92,9 @@ void SlowCommandWatch::identify(Worker& worker) {
                                                  std::to_string(copy->body.size()) + " bytes)";
   worker.command = in_group ? "a transaction with " + what : what;
   // A read has the sequence number of the next write, which must not be skipped in its place.
-  if (copy->header && statemachine::is_read(*copy->header)) return;
-  worker.skip_name = command_name({copy->header ? &*copy->header : nullptr, copy->body});
+  const statemachine::Command command{copy->header ? &*copy->header : nullptr, copy->body};
+  if (is_sent_as_read(command, copy->group ? &*copy->group : nullptr)) return;
+  worker.skip_name = command_name(command);
 }
 
 void SlowCommandWatch::report_running(Worker& worker) {

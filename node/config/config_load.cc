@@ -15,7 +15,7 @@
 #include "consensus/wire/messages.h"
 #include "dataplane/core_map.h"
 #include "dataplane/hosts/host_id.h"
-#include "node/assembly/guarded_service.h"
+#include "node/assembly/running_call.h"
 #include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
 #include "node/config/initial_members.h"

@@ -1,11 +1,13 @@
 #include "node/remote_cluster.h"
 
 #include <algorithm>
+#include <exception>
 
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/host_lookup.h"
 #include "node/assembly/node.h"
+#include "node/assembly/running_call.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
 #include "node/services.h"
@@ -115,7 +117,14 @@ Result<statemachine::BlockingClient::Reply> RemoteCluster::call(const std::strin
     if (!made) return made.error();
     impl_->caller = *made;
   }
-  if (impl_->reads_only(*id, command)) {
+  bool is_read = false;
+  try {
+    is_read = impl_->reads_only(*id, command);
+  } catch (...) {
+    return Error{"service '" + service + "' cannot tell whether the command only reads (" +
+                 describe_exception(std::current_exception()) + "), so the command was not sent"};
+  }
+  if (is_read) {
     auto reply =
         impl_->caller->call(*id, statemachine::kReadOnly, std::as_bytes(std::span(command)));
     // The nodes may have other code, by which it writes: then it was not executed.
@@ -128,9 +137,9 @@ bool RemoteCluster::Impl::reads_only(std::uint8_t service, std::string_view comm
   const auto [entry, first] = asked.try_emplace(service);
   if (first) {
     const ServiceConfig& named = config.cluster.services[service - 1];
-    const std::vector<std::string>& known = service_names();
-    if (std::ranges::count(known, named.name) != 0) {
-      entry->second = std::move(service_factory({named})()[1]);
+    for (const ServiceMaker& maker : offered_services()) {
+      if (maker.name != named.name) continue;
+      entry->second = maker.make({service, std::uint64_t{named.memory_mb} << 20U});
     }
   }
   return entry->second != nullptr && only_reads(*entry->second, std::as_bytes(std::span(command)));

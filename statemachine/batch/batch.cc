@@ -67,8 +67,9 @@ const char* to_string(CommandStatus status) {
                                            "reply_dropped",
                                            "sessions_full",
                                            "other_partition",
-                                           "wrong_type"};
-  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kWrongType) + 1);
+                                           "wrong_type",
+                                           "failed"};
+  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kFailed) + 1);
   if (status == CommandStatus::kOutcomeUnknown) return "outcome_unknown";
   if (status == CommandStatus::kNotSent) return "not_sent";
   const auto index = static_cast<std::size_t>(status);

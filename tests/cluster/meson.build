@@ -31,6 +31,7 @@ foreach name, command : {
   'file_systems_btrfs': [files('storage/file_systems.py'), annulus, 'btrfs'],
   'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse', faulty_file_server],
   'first_start': [files('configuration/first_start.py'), annulus],
+  'fragile_reads': [files('faults/fragile_reads.py'), fragile],
   'fragile_service': [files('faults/fragile.py'), fragile],
   'hash_tags': [files('configuration/hash_tags.py'), annulus],
   'health': [files('monitoring/health.py'), annulus],

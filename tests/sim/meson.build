@@ -19,6 +19,7 @@ if not sanitized
   foreach name : compiled_once
     simulation_parts += services_part_by_name[name]
   endforeach
+  simulation_parts += machine_service
 endif
 simulated_engine = simulation_parts
 foreach name, sources : {

@@ -53,15 +53,17 @@ std::optional<CallTrace::CommandCopy> CallTrace::copy_command(const Position& po
   CommandCopy copy{.service = service_.load(std::memory_order_acquire)};
   const Command* const commands = commands_.load(std::memory_order_acquire);
   Command command;
+  Replies replies({}, {}, kReplyBytesLeast);
   // The length of the body can be trusted only after this check.
   if (commands == nullptr || !copy_from_worker(command, commands + position.index) ||
-      !is_in_call(position.call)) {
+      !copy_from_worker(replies, &replies_) || !is_in_call(position.call)) {
     return std::nullopt;
   }
   copy.body.resize(command.body.size());
   const bool copied =
       copy_from_worker(copy.body.data(), command.body.data(), copy.body.size()) &&
-      (command.header == nullptr || copy_from_worker(copy.header.emplace(), command.header));
+      (command.header == nullptr || copy_from_worker(copy.header.emplace(), command.header)) &&
+      (replies.group() == nullptr || copy_from_worker(copy.group.emplace(), replies.group()));
   if (!copied || !is_in_call(position.call)) return std::nullopt;
   return copy;
 }

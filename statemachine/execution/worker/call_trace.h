@@ -30,6 +30,7 @@ class CallTrace {
   struct CommandCopy {
     const Service* service = nullptr;
     std::optional<CommandHeader> header;
+    std::optional<CommandHeader> group;  // of the atomic group that the command is a part of
     std::vector<std::byte> body;
   };
 

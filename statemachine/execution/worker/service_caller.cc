@@ -266,7 +266,8 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
       return Outcome{kClockBehind, {}};
     }
     if (is_condition && entries_[0].status != CommandStatus::kOk) {
-      return Outcome{CommandStatus::kRefused, {}};
+      const bool has_failed = entries_[0].status == CommandStatus::kFailed;
+      return Outcome{has_failed ? CommandStatus::kFailed : CommandStatus::kRefused, {}};
     }
     const bool is_complete = append_to_group(rest.size(), used, drops_long);
     has_long_group_ |= used > dataplane::Mapping::kGrain;

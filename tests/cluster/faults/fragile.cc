@@ -1,5 +1,5 @@
-// The nodes and the client of a service that ends its process on some commands; see fragile.py
-// and dpdk_client.py.
+// The nodes and the client of a service that ends its process on some commands; see fragile.py,
+// fragile_reads.py and dpdk_client.py.
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
@@ -45,14 +45,16 @@ int share_port(const std::vector<std::string>& arguments) {
   return 0;
 }
 
-/// CONFIG COMMAND: sends it, and prints how it ended.
+/// CONFIG COMMAND [FLAGS]: sends it, and prints how it ended.
 int send(const std::vector<std::string>& arguments) {
   const auto cluster = annulus::RemoteCluster::open(arguments.at(0));
   if (!cluster) return fail(cluster.error());
   const auto client = cluster.value()->make_blocking_client();
   if (!client) return fail(client.error());
   const auto command = static_cast<std::byte>(std::atoi(arguments.at(1).c_str()));
-  const auto reply = client.value()->call(1, 0, {&command, 1}, 10 * annulus::kSecond);
+  const auto flags =
+      static_cast<std::uint8_t>(arguments.size() > 2 ? std::atoi(arguments[2].c_str()) : 0);
+  const auto reply = client.value()->call(1, flags, {&command, 1}, 10 * annulus::kSecond);
   if (!reply) return fail(reply.error());
   const std::size_t count =
       reply->bytes.empty() ? 0 : std::to_integer<std::size_t>(reply->bytes[0]);
@@ -68,6 +70,6 @@ int main(int argc, char** argv) {
                          [](const annulus::ServiceSetup& setup) {
                            return std::make_unique<annulus::FragileService>(setup.id);
                          }}},
-                       {annulus::command("send", "CONFIG COMMAND", send),
+                       {annulus::command("send", "CONFIG COMMAND [FLAGS]", send),
                         annulus::command("share-port", "CONFIG ADDRESS DEVICE", share_port)});
 }

@@ -14,7 +14,7 @@
 #include <string_view>
 
 #include "dataplane/result.h"
-#include "node/assembly/guarded_service.h"
+#include "node/assembly/running_call.h"
 #include "tools/cli/process/process_log.h"
 
 namespace annulus::tools {
