@@ -184,9 +184,12 @@ std::uint64_t Stream::entries_added_until(StreamId id) const {
   return now.entries_added - length() + (id == first ? 1 : 0);
 }
 
-std::uint64_t Stream::entries_read_with(StreamId id, std::uint64_t entries_read) const {
-  if (entries_read != kUnknownCount && !has_deletions_from(id)) return entries_read + 1;
-  return entries_added_until(id);
+std::uint64_t Stream::entries_read_with(std::uint64_t index, StreamId id,
+                                        std::uint64_t entries_read) const {
+  if (entries_read == kUnknownCount || has_deletions_from(id)) return entries_added_until(id);
+  if (items_->feature_level() < kExactLagLevel) return entries_read + 1;
+  // Entries that were removed before the group got them count as read.
+  return head_.entries_added - (length() - 1 - index);
 }
 
 std::optional<std::int64_t> Stream::lag(StreamId last_delivered, std::uint64_t entries_read) const {
@@ -195,7 +198,10 @@ std::optional<std::int64_t> Stream::lag(StreamId last_delivered, std::uint64_t e
     entries_read = entries_added_until(last_delivered);
   }
   if (entries_read == kUnknownCount) return std::nullopt;
-  return static_cast<std::int64_t>(head_.entries_added - entries_read);
+  // The group's count may be outdated by a trim, or may have been imported with such an error.
+  return static_cast<std::int64_t>(items_->feature_level() < kExactLagLevel
+                                       ? head_.entries_added - entries_read
+                                       : after(last_delivered).size);
 }
 
 }  // namespace annulus::statemachine::kv::redis

@@ -91,9 +91,11 @@ class Stream {
   std::uint64_t round_down_to_blocks(std::uint64_t count) const;
   std::uint64_t block_count() const;
 
-  /// How many entries a group has read once it is given `id`, if it had read `entries_read` before.
-  std::uint64_t entries_read_with(StreamId id, std::uint64_t entries_read) const;
-  /// How many entries a group has yet to read, if that is known.
+  /// How many entries a group has read once it is given the entry `id` at `index`, if it had read
+  /// `entries_read` before.
+  std::uint64_t entries_read_with(std::uint64_t index, StreamId id,
+                                  std::uint64_t entries_read) const;
+  /// How many entries a group has yet to read. It returns nothing where Redis does not know that.
   std::optional<std::int64_t> lag(StreamId last_delivered, std::uint64_t entries_read) const;
 
   // These are for StreamGroup.
@@ -102,6 +104,9 @@ class Stream {
   std::uint64_t new_number();
 
  private:
+  /// Below this feature level, an entry that is removed unread stays in a group's lag for ever.
+  static constexpr std::uint16_t kExactLagLevel = 5;
+
   struct Head {
     stream_items::FixedId last_id;
     stream_items::FixedId max_deleted_id;

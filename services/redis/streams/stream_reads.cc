@@ -218,7 +218,7 @@ void record_delivery(Call& call, const ReadRequest& request, const ReadSource& s
   GroupPosition position = group.position();
   for (std::uint64_t index = source.entries.first; index < source.entries.next(); ++index) {
     const StreamId id = stream.id_at(index);
-    position = {id, stream.entries_read_with(id, position.entries_read)};
+    position = {id, stream.entries_read_with(index, id, position.entries_read)};
     if (!request.skips_pending) group.put_pending({id, consumer, now, 1});
   }
   group.set_position(position);

@@ -1,5 +1,6 @@
 #include <string>
 
+#include "services/lua/script_harness.h"
 #include "services/redis/redis_harness.h"
 #include "services/redis/streams/stream_call.h"
 
@@ -167,6 +168,41 @@ TEST(StreamGroups, TheLagIsUnknownBeforeADeletedEntry) {
   EXPECT_TRUE(redis("XINFO GROUPS s").ends_with("entries-read :1 lag nil}]"));
   redis("XREADGROUP GROUP g c STREAMS s >");
   EXPECT_TRUE(redis("XINFO GROUPS s").ends_with("entries-read :4 lag :0}]"));
+}
+
+TEST(StreamGroups, EntriesThatAreRemovedUnreadLeaveTheLag) {
+  for (const std::string removal : {"XTRIM s MAXLEN 3", "XTRIM s MINID 7", "XDEL s 1 2 3 4 5 6"}) {
+    SCOPED_TRACE(removal);
+    RedisHarness redis;
+    add_entries(redis, 1, 9);
+    redis("XGROUP CREATE s g 0");
+    redis("XREADGROUP GROUP g c COUNT 2 NOACK STREAMS s >");
+    redis(removal);
+    EXPECT_CONTAINS(redis("XINFO GROUPS s"), "entries-read :2 lag :3]");
+    redis("XREADGROUP GROUP g c COUNT 1 NOACK STREAMS s >");
+    EXPECT_CONTAINS(redis("XINFO STREAM s FULL"), "entries-read :7 lag :2 ");
+    redis("XTRIM s MAXLEN 0");
+    EXPECT_CONTAINS(redis("XINFO GROUPS s"), "lag :0]");
+    add_entries(redis, 10, 11);
+    redis("XREADGROUP GROUP g c NOACK STREAMS s >");
+    EXPECT_CONTAINS(redis("XINFO GROUPS s"), "entries-read :11 lag :0]");
+  }
+}
+
+TEST(StreamGroups, ALagThatWasWrongAtLevel4IsRightAfterTheUpgrade) {
+  RedisHarness redis;
+  redis.set_feature_level(4);
+  add_entries(redis, 1, 9);
+  redis("XGROUP CREATE s g 0");
+  redis("XREADGROUP GROUP g c COUNT 2 NOACK STREAMS s >");
+  redis("XTRIM s MAXLEN 3");
+  redis("XREADGROUP GROUP g c NOACK STREAMS s >");
+  EXPECT_CONTAINS(redis("XINFO GROUPS s"), "entries-read :5 lag :4]");
+  redis.set_feature_level(5);
+  EXPECT_CONTAINS(redis("XINFO GROUPS s"), "lag :0]");
+  add_entries(redis, 10, 10);
+  redis("XREADGROUP GROUP g c NOACK STREAMS s >");
+  EXPECT_CONTAINS(redis("XINFO GROUPS s"), "entries-read :10 lag :0]");
 }
 
 TEST(StreamGroups, RemovingAConsumerOrAGroupFreesAllThatItHad) {

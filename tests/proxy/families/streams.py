@@ -4,6 +4,8 @@ servers differ."""
 from families import Command
 
 MASKED = {b"radix-tree-keys", b"radix-tree-nodes", b"seen-time", b"idle"}
+# Redis 7.0 miscounts these once an entry is removed unread. Whether they are known is compared.
+MASKED |= {b"entries-read", b"lag"}
 HIGHEST = 2**64 - 1
 
 
@@ -123,7 +125,7 @@ def group_commands(draw, key, keys):
         Command(["XCLAIM", key, group, consumer, idle, *some_ids(draw), *claiming]),
         Command(["XAUTOCLAIM", key, group, consumer, idle, bound(draw, "-"), *count,
                  *draw.some("JUSTID")]),
-        Command(["XINFO", "GROUPS", key]),
+        Command(["XINFO", "GROUPS", key], masked_info),
         Command(["XINFO", "CONSUMERS", key, group], masked_info),
     ]
 
