@@ -142,6 +142,8 @@ test('redis_field_expiry', python, args: [files('proxy/redis_field_expiry.py'), 
      suite: 'cluster', timeout: 600, env: python_env)
 test('redis_sources', python, args: [files('proxy/redis_sources.py'), annulus],
      suite: 'cluster', timeout: 600, env: python_env)
+test('redis_following_results', python, args: [files('proxy/redis_following_results.py'), annulus],
+     suite: 'cluster', timeout: 300, env: python_env)
 test('redis_eviction', python, args: [files('proxy/redis_eviction.py'), annulus], suite: 'cluster',
      timeout: 300, env: python_env)
 test('redis_full_store', find_program('/usr/bin/python3', 'python3'),

@@ -7,6 +7,11 @@
 #include "statemachine/partition_map.h"
 
 namespace annulus::tools {
+namespace {
+
+constexpr const char* kOpenResultsMark = " open";
+
+}  // namespace
 
 std::vector<std::string> bookmark_keys(std::uint32_t partitions) {
   namespace kv = statemachine::kv;
@@ -29,6 +34,7 @@ std::optional<Bookmark> Bookmark::parse(const std::string& text) {
       bookmark.position.replication_id >> bookmark.position.offset >> bookmark.database >>
       bookmark.sentinels;
   bookmark.phase = Phase{phase};
+  bookmark.has_open_results = text.ends_with(kOpenResultsMark);
   const bool is_known = bookmark.phase == Phase::kLoading || bookmark.phase == Phase::kFollowing ||
                         bookmark.phase == Phase::kDiverged || bookmark.phase == Phase::kCuttingOver;
   if (!is_known || bookmark.database >= statemachine::kv::kDatabases || bookmark.text() != text) {
@@ -40,7 +46,8 @@ std::optional<Bookmark> Bookmark::parse(const std::string& text) {
 std::string Bookmark::text() const {
   return std::to_string(owner) + " " + std::to_string(steps) + " " + static_cast<char>(phase) +
          " " + position.replication_id + " " + std::to_string(position.offset) + " " +
-         std::to_string(database) + (sentinels == 0 ? "" : " " + std::to_string(sentinels));
+         std::to_string(database) + (sentinels == 0 ? "" : " " + std::to_string(sentinels)) +
+         (has_open_results ? kOpenResultsMark : "");
 }
 
 }  // namespace annulus::tools

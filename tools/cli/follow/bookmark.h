@@ -47,6 +47,8 @@ struct Bookmark {
   std::uint64_t database = 0;
   /// How many Sentinels have announced themselves in the stream. The text omits a count of 0.
   std::uint64_t sentinels = 0;
+  /// Whether the stream has had a command that may store another result here than on the source.
+  bool has_open_results = false;
 };
 
 }  // namespace annulus::tools

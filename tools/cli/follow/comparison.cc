@@ -15,6 +15,8 @@ namespace {
 constexpr std::size_t kComparedKeysMax = 4'000;
 constexpr std::uint64_t kComparedBytes = 1U << 20U;
 constexpr std::uint64_t kPrintedDifferencesMax = 100;
+/// An inexact value is replaced in one transaction, so that an interruption leaves no part of it.
+constexpr std::uint64_t kInexactBytesMax = 16U << 20U;
 
 std::uint64_t hash_key_name(std::uint64_t database, std::string_view name) {
   return hash_text(name, hash_text({}, database));
@@ -64,7 +66,8 @@ Status Comparison::run(const RdbFile& snapshot) {
         key->expiry_ms >= kExpiryHoldMs) {
       report(key->description() + " is beyond what Annulus holds");
     } else {
-      queued_.push_back({*key, digest.result(), digest.take_expiring_fields()});
+      queued_.push_back(
+          {*key, digest.result(), digest.take_expiring_fields(), digest.outline(), digest.bytes()});
     }
   }
   if (Status read = reader.status(); !read) {
@@ -129,12 +132,24 @@ Result<Comparison::Difference> Comparison::difference(const Wanted& wanted, Flat
     if (!next) return next.error();
     piece = std::move(*next);
   }
-  if (digest.result() != wanted.digest) return Difference{"has another value"};
+  if (digest.result() != wanted.digest) {
+    if (!is_inexact(wanted, digest)) return Difference{"has another value"};
+    inexact_keys_.emplace(key.database, key.name);
+  }
   const std::int64_t expiry_ms = std::strtoll(piece.values[1].c_str(), nullptr, 10);
   const bool is_equal = !key.expiry_ms     ? expiry_ms == -1
                         : has_exact_times_ ? expiry_ms == held_expiry(*key.expiry_ms)
                                            : expiry_ms >= kExpiryHoldMs;
   return is_equal ? difference_of_fields(wanted, digest) : Difference{"has another expiry time"};
+}
+
+/// Later commands can carry an open result to other keys, so its own key says nothing.
+bool Comparison::is_inexact(const Wanted& wanted, const ValueDigest& present) const {
+  using statemachine::kv::KvType;
+  if (wanted.bytes > kInexactBytesMax) return false;
+  if (wanted.key.type == KvType::kList) return has_open_results_;
+  return wanted.key.type == KvType::kSortedSet &&
+         (has_open_results_ || wanted.outline.is_near(present.outline()));
 }
 
 Comparison::Difference Comparison::difference_of_fields(const Wanted& wanted,

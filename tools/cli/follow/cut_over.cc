@@ -4,6 +4,7 @@
 
 #include "tools/cli/follow/comparison.h"
 #include "tools/cli/follow/expiry_release.h"
+#include "tools/cli/follow/snapshot_loader.h"
 #include "tools/cli/follow/source_checks.h"
 #include "tools/cli/follow/source_connection.h"
 #include "tools/cli/follow/write_watch.h"
@@ -103,10 +104,11 @@ Result<SourceState> wait_for_follower(const SourceOptions& source, FencedWriter&
   }
 }
 
-/// Returns the snapshot that the cluster equals, and leaves `watch` on the writes after it. A
-/// snapshot shows one instant, and takes the source less time than a command for each key would.
+/// Returns the snapshot that the cluster equals apart from `inexact_keys`, and leaves `watch` on
+/// the writes after it. A snapshot shows one instant, and takes the source less time than a command
+/// for each key would.
 Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& writer,
-                                 std::optional<WriteWatch>& watch) {
+                                 std::optional<WriteWatch>& watch, KeyNames& inexact_keys) {
   const SourceOptions& source = options.source;
   const Result<SourceState> before = wait_for_follower(source, writer);
   if (!before) return before.error();
@@ -136,7 +138,8 @@ Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& wri
     const Result<SourceState> now = read_source_state(source);
     return now ? Result<std::int64_t>(now->time_ms) : now.error();
   };
-  Comparison comparison(*port, clock, state->major_version >= kExactTimesVersion);
+  Comparison comparison(*port, clock, state->major_version >= kExactTimesVersion,
+                        writer.bookmark()->has_open_results);
   if (Status compared = comparison.run(*snapshot); !compared) return compared.error();
   if (Status named = expect_named(); !named) return named.error();
   if (Status quiet = expect_no_writes(*watch, source); !quiet) return quiet.error();
@@ -148,7 +151,18 @@ Result<RdbFile> confirm_equality(const FollowOptions& options, FencedWriter& wri
   // The watch overlooks deletions, so the cluster must get those.
   if (state = wait_for_follower(source, writer); !state) return state.error();
   say("Both sides are equal, with " + keys_text(comparison.keys()) + ".");
+  inexact_keys = comparison.inexact_keys();
   return snapshot;
+}
+
+Status copy_inexact_keys(FencedWriter& writer, const RdbFile& snapshot, const KeyNames& keys) {
+  const auto& [database, name] = *keys.begin();
+  say("Copying " + keys_text(keys.size()) + " from the snapshot, such as the " +
+      rdb::FileKey{.database = database, .name = name}.description() +
+      ", because geo searches and SORT can store slightly different results on the two sides.");
+  SnapshotLoader loader(snapshot, writer.has_field_expiry());
+  const Status checked = loader.check();
+  return checked ? loader.replace(writer, keys) : checked;
 }
 
 Status finish_cut_over(FencedWriter& writer, const RdbFile* snapshot) {
@@ -167,8 +181,9 @@ Status cut_over(const FollowOptions& options, FencedWriter& writer) {
   if (Status ready = expect_ready(writer.bookmark()); !ready) return ready;
   std::optional<RdbFile> snapshot;
   std::optional<WriteWatch> watch;
+  KeyNames inexact_keys;
   if (!options.skips_comparison) {
-    Result<RdbFile> equal = confirm_equality(options, writer, watch);
+    Result<RdbFile> equal = confirm_equality(options, writer, watch, inexact_keys);
     if (!equal) return Error{equal.error().message + ". The cut-over has not begun."};
     snapshot.emplace(std::move(*equal));
   }
@@ -179,6 +194,7 @@ Status cut_over(const FollowOptions& options, FencedWriter& writer) {
   // The follower may have applied writes until now, and the snapshot has no times for those.
   if (done && watch) done = expect_no_writes(*watch, options.source);
   watch.reset();
+  if (done && !inexact_keys.empty()) done = copy_inexact_keys(writer, *snapshot, inexact_keys);
   if (done) done = finish_cut_over(writer, snapshot ? &*snapshot : nullptr);
   if (!done) {
     return Error{done.error().message + ". The cut-over is not complete. " +

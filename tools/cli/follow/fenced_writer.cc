@@ -160,7 +160,8 @@ Status FencedWriter::take_over(const Decide& decide) {
 }
 
 Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
-                           std::string_view replication_id, std::uint64_t sentinels) {
+                           std::string_view replication_id, std::uint64_t sentinels,
+                           bool has_open_results) {
   const Error replaced{"another process has taken over from this one, or has deleted the key " +
                        std::string(kBookmarkKey)};
   if (!is_owner()) return replaced;
@@ -176,7 +177,8 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
                                                   phase,
                                                   {std::string(replication_id), end.offset},
                                                   end.database,
-                                                  std::max(sentinels, bookmark_->sentinels)});
+                                                  std::max(sentinels, bookmark_->sentinels),
+                                                  has_open_results || bookmark_->has_open_results});
     if (!objection) return objection.error();
     if (!is_owner()) return replaced;
     if (do_copies_differ()) {

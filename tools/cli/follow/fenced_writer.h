@@ -41,10 +41,10 @@ class FencedWriter {
   Status take_over(const Decide& decide);
   /// Writes the complete steps of the batch, and drops them from it. If a command fails, the
   /// bookmark of a follower becomes kDiverged, because the stream cannot be resumed. The
-  /// bookmark's count of Sentinels never falls.
+  /// bookmark's count of Sentinels never falls, and its open results stay.
   Status write(CommandBatch& batch, Bookmark::Phase phase,
-               std::string_view replication_id = StreamPosition::kNoId,
-               std::uint64_t sentinels = 0);
+               std::string_view replication_id = StreamPosition::kNoId, std::uint64_t sentinels = 0,
+               bool has_open_results = false);
   /// Makes the next follower begin with a snapshot. Returns `reason`, with that advice.
   Error abandon(const Error& reason);
 

@@ -146,6 +146,9 @@ TEST(Bookmark, ReadsOnlyWhatItHasWritten) {
   const Bookmark written{UINT64_MAX, 2, Bookmark::Phase::kFollowing, {"abc", 4}, 15};
   EXPECT_EQ(Bookmark::parse(written.text()).value_or(Bookmark{}).text(), written.text());
   EXPECT_EQ(Bookmark::parse("1 2 F a 4 5 6").value_or(Bookmark{}).sentinels, 6U);
+  for (const char* text : {"1 2 F a 4 5 open", "1 2 F a 4 5 6 open"}) {
+    EXPECT_TRUE(Bookmark::parse(text).value_or(Bookmark{}).has_open_results) << text;
+  }
   for (const char* text :
        {"", "1 2 X abc 4 5", "1 2 F abc 4 16", "1 2 F abc 4", "1 2 F a 4 5 6 7"}) {
     EXPECT_FALSE(Bookmark::parse(text)) << text;
@@ -183,6 +186,19 @@ TEST(ValueDigest, DependsOnTheOrderOfAListButNotOfASet) {
   };
   EXPECT_NE(digest(KvType::kList, "a", "b"), digest(KvType::kList, "b", "a"));
   EXPECT_EQ(digest(KvType::kSet, "a", "b"), digest(KvType::kSet, "b", "a"));
+}
+
+TEST(ValueDigest, OutlinesAreNearOnlyIfFractionalScoresDifferInTheirLastBits) {
+  const auto outline = [](double first, double second, std::string_view last_member = "b") {
+    ValueDigest value(KvType::kSortedSet);
+    EXPECT_TRUE(value.on_member("a", first).ok() && value.on_member(last_member, second).ok());
+    return value.outline();
+  };
+  EXPECT_TRUE(outline(1.5, 2.5).is_near(outline(1.5 + 1e-15, 2.5 - 1e-15)));
+  EXPECT_FALSE(outline(1.5, 2.5).is_near(outline(1.5, 2.5 + 1e-9)));
+  EXPECT_FALSE(outline(1.5, 2.5).is_near(outline(2.5, 1.5)));
+  EXPECT_FALSE(outline(1.5, 2.5).is_near(outline(1.5, 2.5, "c")));
+  EXPECT_FALSE(outline(1.5, 4e15).is_near(outline(1.5, 4e15 + 1)));
 }
 
 TEST(ValueDigest, CountsAGroupOnceHoweverManyPiecesHaveIt) {

@@ -203,7 +203,8 @@ class Follower {
       idle.end_step(applied.position.offset);
       Status written =
           writer_.write(bytes->empty() ? idle : translator.batch(), Bookmark::Phase::kFollowing,
-                        receiver.progress().received.replication_id, translator.sentinels().size());
+                        receiver.progress().received.replication_id, translator.sentinels().size(),
+                        translator.has_open_results());
       if (!written) return written;
     }
     return {};

@@ -23,7 +23,6 @@ Status add_piece(const rdb::FileKey& key, const std::string& payload, bool is_fi
   } else {
     batch.add({"RESTORE.PIECE", key.name, payload});
   }
-  batch.end_step();
   return {};
 }
 
@@ -62,6 +61,7 @@ Status SnapshotLoader::load(FencedWriter& writer, const StreamPosition& start,
       "loading",
       [&](const rdb::FileKey& key, const std::string& payload, bool is_first, bool) -> Status {
         if (Status added = add_piece(key, payload, is_first, batch); !added) return added;
+        batch.end_step();
         if (!batch.is_full()) return {};
         return is_wanted() ? write() : Error{"the snapshot is out of date"};
       });
@@ -77,6 +77,31 @@ Status SnapshotLoader::load(FencedWriter& writer, const StreamPosition& start,
   say("Loaded " + keys_text(summary_.keys) + " and " + libraries_text(summary_.libraries.size()) +
       ".");
   return {};
+}
+
+Status SnapshotLoader::replace(FencedWriter& writer, const KeyNames& keys) {
+  Result<RedisPort> port = writer.open_port();
+  if (!port) return port.error();
+  // The source may have deleted a key since its snapshot.
+  KeyNames present;
+  for (const auto& [database, name] : keys) {
+    if (Status selected = port->select(database); !selected) return selected;
+    const Result<FlatReply> exists = port->call({"EXISTS", name});
+    if (!exists) return exists.error();
+    if (exists->number(0) != 0) present.emplace(database, name);
+  }
+  CommandBatch batch;
+  const auto write = [&] { return writer.write(batch, Bookmark::Phase::kCuttingOver); };
+  const Status read = pieces_.read(
+      "copying",
+      [&](const rdb::FileKey& key, const std::string& payload, bool is_first, bool is_last) {
+        if (!present.contains({key.database, key.name})) return Status();
+        if (Status added = add_piece(key, payload, is_first, batch); !added || !is_last)
+          return added;
+        batch.end_step();
+        return batch.is_full() ? write() : Status();
+      });
+  return read ? write() : read;
 }
 
 }  // namespace annulus::tools

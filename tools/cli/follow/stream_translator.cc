@@ -84,6 +84,7 @@ Status StreamTranslator::translate(std::string_view encoded) {
   ++writes_;
   const bool is_deletion = is(0, "DEL") || is(0, "UNLINK") || is(0, "HDEL");
   if (!is_message && !is_deletion && !is(0, "PFCOUNT")) ++updates_;
+  has_open_results_ |= leaves_result_open();
   return translate_write(encoded);
 }
 
@@ -255,6 +256,20 @@ void StreamTranslator::split_long_transaction(std::size_t next_bytes) {
   if (commands == 0 || (commands < kStepCommandsMax && bytes <= kStepBytesMax)) return;
   say("A transaction or script of the source is too long for one transaction, and is split.");
   batch_.end_step(offset_);
+}
+
+/// COUNT chooses among places at the same distance, or with ANY among all. SORT does not order
+/// elements whose texts under BY are equal.
+bool StreamTranslator::leaves_result_open() const {
+  const auto has_option = [this](std::string_view option) {
+    for (std::size_t i = 2; i < words_.size(); ++i) {
+      if (is(i, option)) return true;
+    }
+    return false;
+  };
+  if (is(0, "SORT")) return has_option("BY") && has_option("ALPHA");
+  return (is(0, "GEOSEARCHSTORE") || is(0, "GEORADIUS") || is(0, "GEORADIUSBYMEMBER")) &&
+         has_option("COUNT");
 }
 
 bool StreamTranslator::is(std::size_t index, std::string_view word) const {

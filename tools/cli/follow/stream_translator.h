@@ -47,6 +47,9 @@ class StreamTranslator {
   /// How many of those were neither deletions nor messages, nor caused by a read.
   std::uint64_t updates() const { return updates_; }
   const SentinelAnnouncements& sentinels() const { return sentinels_; }
+  /// Whether a command has stored a result for which Redis leaves the order or the choice of
+  /// elements open.
+  bool has_open_results() const { return has_open_results_; }
 
  private:
   Status translate(std::string_view encoded);
@@ -59,6 +62,7 @@ class StreamTranslator {
   void add_with_exact_trimming();
   Status add_with_held_time(std::size_t index, std::int64_t unit_ms);
   void split_long_transaction(std::size_t next_bytes);
+  bool leaves_result_open() const;
   bool is(std::size_t index, std::string_view word) const;
 
   CommandBatch batch_;
@@ -68,6 +72,7 @@ class StreamTranslator {
   SentinelAnnouncements sentinels_;
   bool is_in_transaction_ = false;
   bool has_field_times_ = false;
+  bool has_open_results_ = false;
   std::string input_;
   proxy::RespParser parser_;
   std::unique_ptr<proxy::Arguments> arguments_ = std::make_unique<proxy::Arguments>();

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <cmath>
 #include <numeric>
 
 #include "dataplane/hash.h"
@@ -9,6 +10,9 @@
 
 namespace annulus::tools {
 namespace {
+
+/// A payload takes at most about so much for an element, besides its text.
+constexpr std::uint64_t kElementOverheadBytes = 16;
 
 std::uint64_t hash_stream_id(ValueDigest::StreamId id, std::uint64_t seed) {
   return hash_text(statemachine::kv::redis::StreamIdText(id).view(), seed);
@@ -32,6 +36,12 @@ std::uint64_t hash_text(std::string_view text, std::uint64_t seed) {
   return dataplane::hash_bytes(std::as_bytes(std::span(text)), seed);
 }
 
+/// Distances differ by a few units in the last place, and by more near the opposite side of the
+/// earth. The tolerance is some thousand units.
+bool ValueDigest::Outline::is_near(const Outline& other) const {
+  return hash == other.hash && std::abs(fractions - other.fractions) <= 1e-12L * magnitudes;
+}
+
 std::uint64_t ValueDigest::result() const {
   return hash_stream_id(last_id_, std::accumulate(groups_.begin(), groups_.end(), sum_));
 }
@@ -44,6 +54,7 @@ std::vector<ValueDigest::ExpiringField> ValueDigest::take_expiring_fields() {
 Status ValueDigest::on_element(std::string_view element) {
   using statemachine::kv::KvType;
   if (type_ == KvType::kList) ++list_length_;
+  bytes_ += element.size() + kElementOverheadBytes;
   sum_ += type_ == KvType::kString ? hash_string_value(element)
                                    : hash_text(element, hash_text({}, list_length_));
   return {};
@@ -62,7 +73,19 @@ Status ValueDigest::on_field(std::string_view field, std::string_view value,
 
 Status ValueDigest::on_member(std::string_view member, double score) {
   // Redis's compact encoding drops the sign of a zero.
-  sum_ += hash_text(member, hash_text({}, score == 0 ? 0 : std::bit_cast<std::uint64_t>(score)));
+  const std::uint64_t hash =
+      hash_text(member, hash_text({}, score == 0 ? 0 : std::bit_cast<std::uint64_t>(score)));
+  sum_ += hash;
+  bytes_ += member.size() + kElementOverheadBytes;
+  if (score == std::trunc(score)) {
+    outline_.hash += hash;
+    return {};
+  }
+  const std::uint64_t member_hash = hash_text(member, 0);
+  const long double weighted = score * (1 + static_cast<long double>(member_hash) * 0x1p-64L);
+  outline_.hash += member_hash;
+  outline_.fractions += weighted;
+  outline_.magnitudes += std::abs(weighted);
   return {};
 }
 

@@ -18,6 +18,16 @@ class ValueDigest final : public rdb::ValueSink {
  public:
   using StreamId = statemachine::kv::redis::StreamId;
 
+  /// What stays of a sorted set if the last bits of its fractional scores change.
+  struct Outline {
+    bool is_near(const Outline& other) const;
+
+    std::uint64_t hash = 0;  // of the members, and of the scores that are integers
+    // The sums of the other scores and of their magnitudes, each with a weight from its member.
+    long double fractions = 0;
+    long double magnitudes = 0;
+  };
+
   explicit ValueDigest(statemachine::kv::KvType type) : type_(type) {}
 
   /// The expiry time of a field, and a hash of its name and value.
@@ -27,6 +37,9 @@ class ValueDigest final : public rdb::ValueSink {
   std::uint64_t result() const;
   /// Returns them in ascending order.
   std::vector<ExpiringField> take_expiring_fields();
+  const Outline& outline() const { return outline_; }
+  /// About how large a list or a sorted set is.
+  std::uint64_t bytes() const { return bytes_; }
 
   Status on_element(std::string_view element) override;
   Status on_field(std::string_view field, std::string_view value, std::int64_t expiry_ms) override;
@@ -39,6 +52,8 @@ class ValueDigest final : public rdb::ValueSink {
   statemachine::kv::KvType type_;
   std::uint64_t sum_ = 0;
   std::uint64_t list_length_ = 0;
+  std::uint64_t bytes_ = 0;
+  Outline outline_;
   StreamId last_id_;
   std::set<std::uint64_t> groups_;  // Several pieces may have the same group.
   std::vector<ExpiringField> expiring_fields_;
