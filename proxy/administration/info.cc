@@ -175,6 +175,9 @@ void describe_key_counts(const ThreadPause& pause, Text& text) {
   text.field("keyspace_hits", hits);
   text.field("keyspace_misses", misses);
   text.field("expired_keys", removals.expired);
+  // Redis and Valkey have different names for this count.
+  text.field("expired_subkeys", removals.expired_fields);
+  text.field("expired_fields", removals.expired_fields);
   text.field("evicted_keys", removals.evicted);
 }
 

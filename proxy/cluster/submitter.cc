@@ -161,7 +161,7 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
   if (connection.pending != 0 && replies_.last_slot(connection).shape == ReplyShape::kRemovals) {
     return true;
   }
-  builder_.prepare_removals();
+  builder_.prepare_removals(state_.feature_level);
   const Outcome outcome =
       submit(connection, request(), statemachine::kReadOnly, ReplyShape::kRemovals, now);
   if (outcome != Outcome::kSent) return outcome != Outcome::kWait;

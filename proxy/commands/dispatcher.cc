@@ -402,7 +402,7 @@ void Dispatcher::render(Connection& connection, Slot& slot,
   } else if (slot.shape == ReplyShape::kRemovals) {
     if (completion.status != CommandStatus::kOk) return;
     return state_.shared.store_history.note_removals(
-        statemachine::kv::decode_as<statemachine::kv::KvRemovals>(completion.reply));
+        statemachine::kv::KvRemovals::decode(completion.reply));
   }
   if (connection.several && completion.status == CommandStatus::kNoSpace) {
     slot.bytes.clear(memory_.chunks());

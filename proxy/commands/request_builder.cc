@@ -78,9 +78,11 @@ void RequestBuilder::prepare_status() {
   request_.finish_native(ReplyShape::kStatus);
 }
 
-void RequestBuilder::prepare_removals() {
+void RequestBuilder::prepare_removals(std::uint16_t feature_level) {
+  namespace kv = statemachine::kv;
   prepare_status();
-  native().request.flags = statemachine::kv::kRemovalsFlag;
+  native().request.flags =
+      feature_level >= kv::kFullRemovalsLevel ? kv::kFullRemovalsFlag : kv::kRemovalsFlag;
 }
 
 void RequestBuilder::prepare_script_usage() {

@@ -59,7 +59,7 @@ class RequestBuilder final : private redis::SenderClock {
   /// Asks for the store's KvStatus, for a command of the proxy's own.
   void prepare_status();
   /// Asks for the store's KvRemovals. It cannot be part of a transaction.
-  void prepare_removals();
+  void prepare_removals(std::uint16_t feature_level);
   /// Asks for the ScriptUsage, for INFO. See script_usage.h for where it may be sent.
   void prepare_script_usage();
   /// Asks for what WATCH has to keep (KvOp::kWatchKeys). As prepare().

@@ -1,4 +1,4 @@
-// What INFO says about the store's past: its peak size, and the keys that have expired or were
+// What INFO says about the store's past: its peak size, and what has expired or was
 // evicted. All threads of a proxy share it. Any replica may answer, and each counts from its own
 // start, so this class joins their counts into totals that never fall.
 #pragma once
@@ -16,6 +16,7 @@ class StoreHistory {
   struct Counts {
     std::uint64_t expired = 0;
     std::uint64_t evicted = 0;
+    std::uint64_t expired_fields = 0;
   };
 
   /// Returns the highest size so far.

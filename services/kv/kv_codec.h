@@ -128,7 +128,8 @@ enum KvFlag : std::uint8_t {
   kWatch = 1,    // kTime: changes are counted for a minute from now on, for kVersions
   kNoSweep = 2,  // kTime, from feature level 3 on and without kWatch: it removes no expired key
   kSearch = 4,  // kTime, from feature level 4 on: it looks for expired keys in the whole store, and
-                // adds kMoreExpired to its answer if it may have left some
+                // adds kMoreExpired to its answer if it may have left some. With kNoSweep, it
+                // instead frees more of the memory of deleted keys than other ticks do
 
   kProvisional = 1,  // kSetOffset, from feature level 5 on: see consensus::ClockOffset
 

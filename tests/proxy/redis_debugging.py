@@ -167,6 +167,21 @@ def hits_and_misses(port):
     return counts
 
 
+def expired_fields_are_counted(client):
+    """A field counts once, whether it is swept, overwritten, or the last one of its hash."""
+    run(client, "FLUSHALL, CONFIG RESETSTAT, HSET swept kept v, HSET rewritten kept v")
+    run(client, "HSET past a v b v c v, HPEXPIREAT past 1 FIELDS 1 a, HGETDEL past FIELDS 1 b")
+    for key, count in (("swept", 3), ("rewritten", 1), ("small", 2), ("large", 500)):
+        client("HSETEX", key, "PX", 30, "FIELDS", count, *(i // 2 for i in range(2 * count)))
+    eventually("the field has expired", lambda: client("HSETNX", "rewritten", 0, "v") == 1)
+    eventually("all are counted", lambda: int(info(client, "stats")["expired_subkeys"]) >= 507)
+    stats = info(client, "stats")
+    expect([stats[f"expired_{name}"] for name in ("subkeys", "fields", "keys")],
+           ["507", "507", "0"])
+    client.ok("CONFIG", "RESETSTAT")
+    expect(info(client, "stats")["expired_subkeys"], "0")
+
+
 def store_figures(client):
     run(client, "FLUSHALL, CONFIG RESETSTAT")
     for number in range(20):
@@ -221,6 +236,7 @@ def main():
         pause_ends_by_itself(annulus.port, client)
         client.ok("CLIENT", "TRACKING", "ON")  # Its answers take another way through the proxy.
         store_figures(client)
+        expired_fields_are_counted(client)
         evictions_are_counted(client)
 
 

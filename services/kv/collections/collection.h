@@ -45,6 +45,10 @@ class Collection {
   /// Whether it is a hash whose first item has FieldTimes.
   bool has_field_times() const { return has_field_times_; }
   FieldTimes field_times() const;
+  /// Counts fields that are removed because their time has passed, for INFO.
+  void count_expired_fields(std::uint64_t count) {
+    table_->removals().count_expired_fields(class_of(hash_), count);
+  }
 
   std::uint64_t size() const { return tree_ ? tree_->head().count.get() : packed().count(); }
   bool empty() const { return size() == 0; }

@@ -1,5 +1,7 @@
 // The native operations that set or return when a key expires, and those of the ordered clock.
 #include <algorithm>
+#include <cstddef>
+#include <cstring>
 
 #include "consensus/clock/cluster_clock.h"
 #include "services/kv/collections/collection.h"
@@ -65,8 +67,25 @@ KvStatus clock_status(const Operation& op, const KvClassClock& clock) {
   return status;
 }
 
+bool asks_for_removals(const KvCommand& command) {
+  return (command.flags & (kRemovalsFlag | kFullRemovalsFlag)) != 0;
+}
+
+void answer_removals(const KvCommand& command, const KvRemovals& removals, Replies& replies) {
+  const bool is_full = (command.flags & kFullRemovalsFlag) != 0;
+  const std::uint32_t bytes = is_full ? sizeof removals : offsetof(KvRemovals, expired_fields);
+  std::memcpy(replies.reserve(bytes).data(), &removals, bytes);
+  replies.done(CommandStatus::kOk, bytes);
+}
+
 /// Returns true if a tick with kSearch may have left expired keys.
 bool sweep_at_tick(const Operation& op) {
+  if (op.has(kNoSweep) && op.has(kSearch)) {
+    // These free about 4 MB, in a few milliseconds at most.
+    constexpr int kFreeingSteps = 8;
+    for (int i = 0; i < kFreeingSteps; ++i) collect_garbage(op.table, op.owner, op.context.classes);
+    return false;
+  }
   if (op.has(kNoSweep) || op.replies.feature_level() < kOutputsLevel) {
     (op.has(kNoSweep) ? collect_garbage : sweep_expired)(op.table, op.owner, op.context.classes);
     return false;
@@ -174,9 +193,11 @@ void read_clock(const Operation& op) {
 }
 
 void report_status(const Operation& op) {
-  if ((op.command.flags & kRemovalsFlag) != 0) {
+  if (asks_for_removals(op.command)) {
     if (!is_reply_unstored(op)) return op.done(CommandStatus::kMalformed);
-    return answer_with(op.replies, op.table.removals().sum(op.context.classes));
+    KvRemovals removals = op.table.removals().sum(op.context.classes);
+    removals.unfreed_bytes = static_cast<std::uint64_t>(garbage_weight(op.table));
+    return answer_removals(op.command, removals, op.replies);
   }
   const KvDirectory& directory = op.table.directory();
   KvStatus status = clock_status(op, reported_clock(op));
@@ -200,10 +221,10 @@ void merge_times(const Merge& merge) {
 
 /// The parts are either all of the workers of one replica, or all of whole partitions.
 void merge_status(const Merge& merge) {
-  if ((merge.command.flags & kRemovalsFlag) != 0) {
+  if (asks_for_removals(merge.command)) {
     KvRemovals sum{};
-    for (const PartAnswer& part : merge.parts) sum += decode_as<KvRemovals>(part.bytes);
-    return answer_with(merge.replies, sum);
+    for (const PartAnswer& part : merge.parts) sum += KvRemovals::decode(part.bytes);
+    return answer_removals(merge.command, sum, merge.replies);
   }
   const bool of_workers = merge.parts[0].bytes.size() == sizeof(KvStatusPart);
   const auto status_of = [of_workers](const PartAnswer& part) {

@@ -78,6 +78,16 @@ void count_if_expired(KvTable& table, const KvTable::Owner& owner, const KvEntry
   }
 }
 
+/// Takes an entry with kHasFieldTimes that is being removed or replaced.
+[[gnu::noinline]] void forget_timed_hash(KvTable& table, const KvTable::Owner& owner,
+                                         const KvEntry& entry, std::uint32_t key_class) {
+  table.index().directory().count_timed_hash(key_class, entry.key_span(), -1);
+  if (entry.expired(table.clocks()[key_class].now) && entry.ends_with_fields() &&
+      !owner.is_undoing) {
+    table.removals().count_expired_fields(key_class, field_times_in(entry.tail()).count);
+  }
+}
+
 [[gnu::noinline]] void record_stored(const KvTable& table, KvJournal& journal, std::uint64_t hash,
                                      Bytes key) {
   const KvEntry* const entry = table.find_even_expired(table.locate(hash), key);
@@ -181,7 +191,7 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   if (present->is_collection()) raise_hint(owner, hash);
   key_class.expiring -= present->expires() ? 1 : 0;
   if (present->has_field_times()) [[unlikely]] {
-    index_.directory().count_timed_hash(class_index, present->key_span(), -1);
+    forget_timed_hash(*this, owner, *present, class_index);
   }
   count_if_expired(*this, owner, *present, class_index);
   // A collection has taken over the key's tree, unless it could not see it.
@@ -314,7 +324,7 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   --owner.keys;
   key_class.expiring -= entry.expires() ? 1 : 0;
   if (entry.has_field_times()) [[unlikely]] {
-    sums.directory.count_timed_hash(class_index, entry.key_span(), -1);
+    forget_timed_hash(*this, owner, entry, class_index);
   }
   count_if_expired(*this, owner, entry, class_index);
   if (entry.tree() != nullptr && !keeps_tree)

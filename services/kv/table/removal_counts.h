@@ -1,5 +1,5 @@
-// How many expired and evicted keys a replica has removed since it started, for INFO. The counts
-// are not part of the replicated state, and an undo does not take them back.
+// How many expired keys and fields, and evicted keys, a replica has removed since it started, for
+// INFO. The counts are not part of the replicated state, and an undo does not take them back.
 #pragma once
 
 #include <array>
@@ -16,11 +16,14 @@ class RemovalCounts {
   void set_origin(std::uint64_t origin) { origin_ = origin; }
   void count_expired(std::uint32_t key_class) { ++classes_[key_class].expired; }
   void count_evicted(std::uint32_t key_class) { ++classes_[key_class].evicted; }
+  void count_expired_fields(std::uint32_t key_class, std::uint64_t count) {
+    classes_[key_class].expired_fields += count;
+  }
 
   KvRemovals sum(const KeyClasses& classes) const {
     KvRemovals total{};
     for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {
-      total += {origin_, classes_[c].expired, classes_[c].evicted};
+      total += {origin_, classes_[c].expired, classes_[c].evicted, classes_[c].expired_fields, 0};
     }
     return total;
   }
@@ -29,6 +32,7 @@ class RemovalCounts {
   struct Counts {
     std::uint64_t expired = 0;
     std::uint64_t evicted = 0;
+    std::uint64_t expired_fields = 0;
   };
 
   std::uint64_t origin_ = 0;

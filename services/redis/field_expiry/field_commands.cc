@@ -42,7 +42,7 @@ class FieldCall {
   using enum FieldArguments::Option;
 
   FieldCall(Call& call, Collection& hash, const FieldArguments& arguments)
-      : call_(call), arguments_(arguments), fields_(hash), had_key_(!hash.empty()) {}
+      : call_(call), arguments_(arguments), hash_(hash), fields_(hash), had_key_(!hash.empty()) {}
 
   bool resolve_time();
   bool meets_condition(Expiry before) const;
@@ -52,6 +52,7 @@ class FieldCall {
 
   Call& call_;
   const FieldArguments& arguments_;
+  Collection& hash_;
   Fields fields_;
   bool had_key_;
   Expiry expiry_ = kNoExpiry;
@@ -105,6 +106,7 @@ void FieldCall::finish() {
   if (fields_.has_removed_expired()) call_.notify(kHashEvents, "hexpired", call_[1]);
   if (has_set_values_) call_.notify(kHashEvents, "hset", call_[1]);
   if (applied_ == 0) return;
+  if (deletes_ && expiry_ != kNoExpiry) hash_.count_expired_fields(applied_);
   call_.notify(kHashEvents, deletes_ ? "hdel" : has_new_times ? "hexpire" : "hpersist", call_[1]);
 }
 

@@ -46,8 +46,7 @@ bool Fields::put(std::string_view field, std::string_view value, Expiry expiry) 
   Expiry before = timer_of(position);
   if (items_.has_passed(before)) {
     // The field's place in the order of insertion must not depend on whether it was swept.
-    erase(position.rank, std::exchange(before, kNoExpiry));
-    has_removed_expired_ = true;
+    erase_expired(position.rank, std::exchange(before, kNoExpiry));
     position = search(field);
   }
   store(position, value);
@@ -73,6 +72,12 @@ bool Fields::remove(std::string_view field) {
 void Fields::erase(std::uint64_t rank, Expiry expiry) {
   items_.erase(rank);
   if (!timers_.empty()) timers_.change(key_, expiry, kNoExpiry);
+}
+
+void Fields::erase_expired(std::uint64_t rank, Expiry expiry) {
+  erase(rank, expiry);
+  items_.count_expired_fields(1);
+  has_removed_expired_ = true;
 }
 
 bool Fields::set_expiry(std::string_view field, Expiry expiry) {
@@ -101,8 +106,7 @@ std::uint64_t Fields::remove_expired(std::uint64_t budget) {
     const std::uint64_t weight = items_.weight();
     const Position position = search(element_in(timers_.earliest_key()));
     CHECK(position.found);
-    erase(position.rank, expiry);
-    has_removed_expired_ = true;
+    erase_expired(position.rank, expiry);
     cost += 1 + (weight - items_.weight()) / kBytesPerCost;
   }
   return cost;

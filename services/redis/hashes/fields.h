@@ -67,6 +67,7 @@ class Fields {
   bool put_with_timers(std::string_view field, std::string_view value, Expiry expiry);
   void change_timer(Expiry before, Expiry after);
   void erase(std::uint64_t rank, Expiry expiry);
+  void erase_expired(std::uint64_t rank, Expiry expiry);
 
   Collection& items_;
   FieldTimers timers_;
