@@ -6,6 +6,7 @@ foreach name, sources : {
     'administration/info.cc',
     'cluster/clock_sync.cc',
     'cluster/cluster_level.cc',
+    'cluster/garbage_collector.cc',
     'cluster/partition_budget.cc',
     'cluster/session_pool.cc',
     'cluster/submitter.cc',

@@ -10,6 +10,7 @@
 #include <string>
 
 #include "dataplane/stage.h"
+#include "proxy/cluster/garbage_collector.h"
 #include "proxy/commands/dispatcher.h"
 #include "proxy/connection/listener.h"
 #include "proxy/debugging/client_pause.h"
@@ -108,10 +109,12 @@ class ProxyThread final : public dataplane::Stage,
                          submitter_, blocked_,     subscribers_, settings_};
   HealthMonitor health_{state_, client_, sessions_, clock_, connections_, blocked_};
   consensus::PeerBeacons beacons_;
+  GarbageCollector garbage_{state_, sessions_};
   std::unique_ptr<Sentinel> sentinel_;
   /// The jobs of each TurnPhase are polled in this order.
   JobList<BlockedCommands, Subscribers, HubClient, PublishThrottle, Evictor, ClientPause, Monitors,
-          ClockSync, ClusterLevel, SettingsSync, ExpirySweeper, ChangeFeed, Tracking, HealthMonitor>
+          ClockSync, ClusterLevel, SettingsSync, ExpirySweeper, GarbageCollector, ChangeFeed,
+          Tracking, HealthMonitor>
       jobs_{blocked_,
             subscribers_,
             subscribers_.hub_client(),
@@ -123,6 +126,7 @@ class ProxyThread final : public dataplane::Stage,
             submitter_.level(),
             settings_,
             sweeper_,
+            garbage_,
             changes_,
             tracking_,
             health_};
