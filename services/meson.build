@@ -44,6 +44,7 @@ services_sources = {
   'kv_eviction': files(
     'kv/eviction/eviction_operations.cc',
     'kv/eviction/overdraft.cc',
+    'kv/eviction/use_exchange.cc',
     'kv/eviction/use_recorder.cc',
     'kv/eviction/use_records.cc',
     'kv/eviction/victim_sampler.cc',
@@ -232,7 +233,7 @@ unit_tests += {
       'kv/table/kv_garbage_test.cc',
       'kv/table/kv_index_test.cc',
     ), [services]],
-  'eviction': [files('kv/eviction/eviction_test.cc'), [services]],
+  'eviction': [files('kv/eviction/eviction_test.cc', 'kv/eviction/overdraft_test.cc'), [services]],
   'owners': [files(
       'btree/btree_owners_test.cc',
       'btree/btree_storage_test.cc',

@@ -11,11 +11,14 @@ namespace {
 /// Between two statuses a proxy admits this fraction of the limit, so the headroom suffices for six
 /// proxies that all write to the same partition.
 constexpr std::uint64_t kAdmittedShare = 16;
+/// Eviction removes an overdraft in less time.
+constexpr Nanos kOverdraftTimeMax = kSecond;
 
 }  // namespace
 
 PartitionBudget::Verdict PartitionBudget::judge(std::uint8_t service,
-                                                std::span<const std::byte> body, Nanos now) {
+                                                std::span<const std::byte> body, bool evicts,
+                                                Nanos now) {
   namespace kv = statemachine::kv;
   parts_.assign(1, {service, body});
   if (service == statemachine::kSystemService) {
@@ -39,13 +42,15 @@ PartitionBudget::Verdict PartitionBudget::judge(std::uint8_t service,
   // The bound on growth can be far too high, so it does not decide about a refusal.
   const bool fits = used_bytes_ + std::min<std::uint64_t>(growth, body.size()) <= limit_bytes_;
   const std::uint64_t share_bytes = limit_bytes_ / kAdmittedShare / threads_;
+  full_since_ = fits ? kNever : std::min(full_since_, now);
   if (fits && (admitted_bytes_ == 0 || admitted_bytes_ + growth <= share_bytes)) {
     admitted_bytes_ += growth;
     waiting_since_ = kNever;
     return Verdict::kAdmit;
   }
   // Keys may have been deleted since the last status.
-  if (fits || waiting_since_ == kNever) waiting_since_ = std::max(now, asked_at_ + 1);
+  const bool may_fit_soon = fits || (evicts && now - full_since_ < kOverdraftTimeMax);
+  if (may_fit_soon || waiting_since_ == kNever) waiting_since_ = std::max(now, asked_at_ + 1);
   if (wants_status()) return Verdict::kWait;
   waiting_since_ = kNever;
   return Verdict::kRefuse;

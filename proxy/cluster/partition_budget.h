@@ -25,8 +25,9 @@ class PartitionBudget {
   PartitionBudget(std::uint8_t kv_service, std::size_t threads)
       : kv_service_(kv_service), threads_(threads) {}
 
-  /// Judges a command of the key-value store, or an atomic group.
-  Verdict judge(std::uint8_t service, std::span<const std::byte> body, Nanos now);
+  /// Judges a command of the key-value store, or an atomic group. In a store that `evicts`, it
+  /// refuses only once the store has stayed full for a while.
+  Verdict judge(std::uint8_t service, std::span<const std::byte> body, bool evicts, Nanos now);
   /// Lets the command that was just admitted use the headroom. `body` is a copy of what was judged.
   void grant_headroom(std::span<std::byte> body) const;
 
@@ -41,6 +42,7 @@ class PartitionBudget {
   std::uint64_t admitted_bytes_ = 0;  // since the last status
   Nanos asked_at_ = 0;                // of the last status
   Nanos waiting_since_ = kNever;
+  Nanos full_since_ = kNever;  // No write has fitted since then.
   std::vector<statemachine::AtomicCommand> parts_;
   std::vector<std::size_t> growing_;  // where the commands that may grow begin in the body
 };

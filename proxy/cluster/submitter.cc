@@ -75,7 +75,8 @@ template <typename Command>
     return Outcome::kWait;
   }
   if (several) {
-    const PartitionBudget::Verdict verdict = budget_.judge(service, placed_, now);
+    const PartitionBudget::Verdict verdict =
+        budget_.judge(service, placed_, state_.eviction.evicts(), now);
     if (verdict == PartitionBudget::Verdict::kRefuse) return Outcome::kNoSpace;
     if (verdict == PartitionBudget::Verdict::kWait) return wait_or_time_out(connection, in_pieces);
   }

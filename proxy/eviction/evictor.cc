@@ -15,6 +15,8 @@ constexpr Nanos kBusySurveyInterval = 10 * kMillisecond;
 constexpr Nanos kCalmSurveyInterval = 100 * kMillisecond;
 /// Native clients can fill the store while the proxies are idle.
 constexpr Nanos kIdleSurveyInterval = kSecond;
+/// A replica that has restarted in a busy store waits only briefly for the records of the others.
+constexpr Nanos kIdleBusySurveyInterval = 200 * kMillisecond;
 /// After this time writes go ahead without an allowance, and the replicas evict for them.
 constexpr Nanos kEvictionWaitMax = kSecond;
 
@@ -90,7 +92,8 @@ void Evictor::charge(const Connection& connection, std::uint32_t place, std::uin
   const std::span<Partition> partitions = partitions_of(place);
   for (const Partition& each : partitions) {
     Partition& leader = partitions_[each.leader];
-    leader.credit_bytes -= likely_growth(body_bytes) / std::ssize(partitions);
+    leader.credit_bytes -=
+        std::max(likely_growth(body_bytes), leader.charge_bytes_min) / std::ssize(partitions);
     leader.has_writes = true;
   }
 }
@@ -110,7 +113,9 @@ Nanos Evictor::due_at(std::uint32_t place) const {
   if (has_traffic && is_leader) {
     return partition.surveyed_at + (partition.is_busy ? kBusySurveyInterval : kCalmSurveyInterval);
   }
-  return has_traffic || state_.is_first() ? partition.surveyed_at + kIdleSurveyInterval : kNever;
+  if (!has_traffic && !state_.is_first()) return kNever;
+  return partition.surveyed_at +
+         (partition.is_busy ? kIdleBusySurveyInterval : kIdleSurveyInterval);
 }
 
 Nanos Evictor::earliest_work(Nanos now) const {
@@ -144,7 +149,9 @@ void Evictor::begin_round(std::uint32_t place, Nanos now) {
   partition.surveyed_at = now;
   partition.surveyed_bytes = partition.waiting_bytes;
   partition.commands_seen = 1 + state_.counters[ProxyCounter::kCommandsReplicated].get();
-  const auto flags = static_cast<std::uint8_t>((state_.events != 0 ? kv::kLeaveRoomForEvents : 0) |
+  partition.has_exchange = state_.feature_level >= kv::kHotKeysLevel;
+  const auto flags = static_cast<std::uint8_t>((partition.has_exchange ? kv::kWithExchange : 0) |
+                                               (state_.events != 0 ? kv::kLeaveRoomForEvents : 0) |
                                                (partition.leader != place ? kv::kHeadOnly : 0));
   partition.unsent.push_back(
       eviction_body({.op = kv::KvOp::kSurvey, .flags = flags, .first = partition.surveyed_bytes}));
@@ -175,9 +182,11 @@ void Evictor::on_answer(const statemachine::Completion& completion, Nanos now) {
 
 /// Returns false if the answer is malformed.
 bool Evictor::take_survey(Partition& partition, std::span<const std::byte> answer) {
+  partition.step = Step::kEvicting;
   if (answer.size() < sizeof(kv::SurveyHead)) return false;
   const auto head = kv::decode_as<kv::SurveyHead>(answer.first(sizeof(kv::SurveyHead)));
   answer = answer.subspan(sizeof head);
+  if (partition.has_exchange && !take_exchange(partition, answer)) return false;
   const std::size_t victim_bytes = head.victims * sizeof(kv::Victim);
   if (answer.size() < victim_bytes) return false;
 
@@ -189,21 +198,55 @@ bool Evictor::take_survey(Partition& partition, std::span<const std::byte> answe
     }
   }
   partition.needs_rule |= rule_.is_newer_than({head.rule});
+  // No allowance means that the whole margin is gone. Each round then admits one write, and their
+  // number doubles with each round that has had writes and is not behind.
+  if (head.allowance_bytes == 0) {
+    partition.charge_bytes_min = std::max(partition.charge_bytes_min, partition.allowance_bytes);
+  } else if (head.is_behind == 0 && partition.credit_bytes < partition.allowance_bytes) {
+    partition.charge_bytes_min /= 2;
+  }
   partition.allowance_bytes =
       static_cast<std::int64_t>(head.allowance_bytes / state_.shared.threads.size());
   partition.is_urgent = head.is_behind != 0;
   partition.is_busy = head.is_busy != 0;
   if (!answer.empty()) partition.commands_seen = 0;
-  partition.step = Step::kEvicting;
   queue_evictions(partition, answer.first(victim_bytes), answer.subspan(victim_bytes));
   return true;
 }
 
+/// Takes the ExchangeHead and its PassedUses off `answer`. Returns false if they are malformed.
+bool Evictor::take_exchange(Partition& partition, std::span<const std::byte>& answer) const {
+  if (answer.size() < sizeof(kv::ExchangeHead)) return false;
+  const auto head = kv::decode_as<kv::ExchangeHead>(answer.first(sizeof(kv::ExchangeHead)));
+  const std::size_t passed_bytes = head.passed_uses * sizeof(kv::PassedUse);
+  if (answer.size() < sizeof head + passed_bytes) return false;
+  std::span<const std::byte> passed = answer.subspan(sizeof head, passed_bytes);
+  answer = answer.subspan(sizeof head + passed_bytes);
+
+  if (head.wants_exchange != 0) {
+    partition.unsent.push_back(
+        eviction_body({.op = kv::KvOp::kEvict, .flags = kv::kBeginExchange}));
+  }
+  if (head.is_receiving != 0 || !passed.empty()) partition.commands_seen = 0;
+  while (!passed.empty()) {
+    kv::KvRequest request{.op = kv::KvOp::kEvict, .flags = kv::kHasPassedUses};
+    request.expected =
+        passed.first(std::min(passed.size(), items_bytes_max(sizeof(kv::PassedUse))));
+    passed = passed.subspan(request.expected.size());
+    partition.unsent.push_back(eviction_body(request));
+  }
+  return true;
+}
+
+/// Returns how many bytes of whole items one kEvict carries.
+std::size_t Evictor::items_bytes_max(std::size_t item_bytes) const {
+  return (std::min(whole_bytes_max_ / 2, kv::kNarrowValueBytesMax) - sizeof(kv::KvHead)) /
+         item_bytes * item_bytes;
+}
+
 void Evictor::queue_evictions(Partition& partition, std::span<const std::byte> victims,
                               std::span<const std::byte> uses) const {
-  const std::size_t room =
-      (std::min(whole_bytes_max_ / 2, kv::kNarrowValueBytesMax) - sizeof(kv::KvHead)) /
-      sizeof(kv::Victim) * sizeof(kv::Victim);
+  const std::size_t room = items_bytes_max(sizeof(kv::Victim));
   while (!victims.empty() || !uses.empty()) {
     kv::KvRequest request{.op = kv::KvOp::kEvict};
     request.value = victims.first(std::min(victims.size(), room));

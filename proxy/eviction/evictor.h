@@ -1,5 +1,6 @@
 // Keeps the store below its limit while there is an eviction policy. In each round it surveys a
-// replica, and orders the victims and the reads that this one names. The thread's writes wait once
+// replica, and orders the victims and the reads that this one names, and any records that it passes
+// on to the other replicas (services/kv/eviction/use_exchange.h). The thread's writes wait once
 // they have used up the last round's allowance, so they do not outrun the eviction. Each thread has
 // one, which also copies a changed policy from the settings to the partitions.
 #pragma once
@@ -53,6 +54,7 @@ class Evictor final : public BackgroundJob {
     bool has_failed = false;   // in this step
     bool is_outdated = false;  // The rule or the limit has changed during this round.
     bool needs_rule = false;
+    bool has_exchange = false;  // The survey in flight has kWithExchange.
 
     bool is_urgent = false;
     bool is_busy = false;
@@ -64,8 +66,11 @@ class Evictor final : public BackgroundJob {
 
     std::int64_t allowance_bytes = 0;  // of the last survey
     std::int64_t credit_bytes = 0;     // that is left
-    std::int64_t waiting_bytes = 0;    // of the largest write that waits
-    std::int64_t surveyed_bytes = 0;   // of the write for which this round makes room
+    /// Each write is charged at least this. It is raised when writes have added far more than their
+    /// size, as SETBIT, COPY and scripts can.
+    std::int64_t charge_bytes_min = 0;
+    std::int64_t waiting_bytes = 0;   // of the largest write that waits
+    std::int64_t surveyed_bytes = 0;  // of the write for which this round makes room
     Nanos held_since = kNever;
   };
 
@@ -85,6 +90,8 @@ class Evictor final : public BackgroundJob {
   void begin_round(std::uint32_t place, Nanos now);
   void send(std::uint32_t place, Nanos now);
   bool take_survey(Partition& partition, std::span<const std::byte> answer);
+  bool take_exchange(Partition& partition, std::span<const std::byte>& answer) const;
+  std::size_t items_bytes_max(std::size_t item_bytes) const;
   void queue_evictions(Partition& partition, std::span<const std::byte> victims,
                        std::span<const std::byte> uses) const;
   static void end_round(Partition& partition, Nanos now);

@@ -1,6 +1,7 @@
 #include "services/kv/kv.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "services/kv/eviction/victims.h"
 #include "services/kv/kv_description.h"
@@ -196,7 +197,7 @@ void KvService::begin_overdraft() {
 
 bool KvService::make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) {
   owners_[0]->owner().overdraft = nullptr;
-  return overdraft_.make_repayment(total_weight(), write, body);
+  return overdraft_.make_repayment(total_weight(), owners_[0]->owner().feature_level, write, body);
 }
 
 /// The margin shrinks when keys without a TTL have taken nearly all of the store.
@@ -238,8 +239,13 @@ SegmentChanges KvService::changes() const {
 /// All of it is the first owner's: that one executes when nobody else does, and knows how near the
 /// limit is.
 void KvService::set_weight(std::int64_t weight) {
-  for (const auto& owner : owners_) owner->set_weight(0);
+  std::int64_t reported = 0;
+  for (const auto& owner : owners_) {
+    owner->set_weight(0);
+    reported += std::exchange(owner->owner().reported_weight, 0);
+  }
   owners_[0]->set_weight(weight);
+  owners_[0]->owner().reported_weight = reported;
 }
 
 bool KvService::divides(const Command& command) const {

@@ -148,10 +148,10 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   KvTable table_;
   redis::lua::ScriptCopies script_copies_{table_.directory()};
   KeyClasses held_;
-  Overdraft overdraft_{table_, options_.service};
+  redis::HubReceiver hub_receiver_{table_, held_};
+  Overdraft overdraft_{table_, hub_receiver_, options_.service};
   std::vector<std::unique_ptr<KvExecutor>> owners_;
   KvClassStorage class_storage_{table_, held_, owners_};
-  redis::HubReceiver hub_receiver_{table_, held_};
 };
 
 }  // namespace annulus::statemachine::kv

@@ -151,7 +151,8 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       KvIndex::prefetch_entry(staged_[i].probe,
                               entry_bytes(command.key.size(), command.value.size(), 0));
     }
-    const bool records_uses = table_.index().uses().is_on();
+    const bool records_uses =
+        table_.index().uses().is_on() && !context_.uses.is_replaying(commands[begin].header);
     if (records_uses) prepare_recording({staged_.data(), size});
     const std::uint64_t version = owner_.version;
     for (std::size_t i = 0; i < size; ++i) {
@@ -176,6 +177,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   owner_.hints = outer_hints;
   owner_.outputs = nullptr;
   owner_.command = owner_.group = nullptr;
+  context_.uses.follow_fill();
   undo_.stop();
   context_.trim();
 }

@@ -171,8 +171,8 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
   GrowthBound bound(table, held, value_bytes_max);
   for_each_growing([&](const KvCommand& command, auto) { bound.add(command); });
   const std::int64_t bounded = bound.bytes() + redis.growth;
-  return fits(bounded) ||
-         (overdraft != nullptr && overdraft->allows(weight + bounded + redis.events));
+  return fits(bounded) || (overdraft != nullptr &&
+                           overdraft->allows(weight + bounded + redis.events, feature_level));
 }
 
 }  // namespace annulus::statemachine::kv

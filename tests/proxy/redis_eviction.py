@@ -98,7 +98,7 @@ def evictions_are_announced(cluster):
     assert writer("HSETEX", "hash", "EX", 3_600, "FIELDS", 1, "field", "v") == 1
     cached = fill(writer, "cached", 900, "EX", 3_600)
     watcher.ok("WATCH", cached[-1])
-    # A proxy cannot foresee this growth, so the replicas evict for it.
+    # A proxy cannot foresee this growth, so the write overdraws.
     assert writer("SETRANGE", "large", 3_000_000, "v") == 3_000_001
     writer.ok("CONFIG", "SET", "maxmemory", "3500kb")
     assert sorted(subscriber.next()[2] for _ in cached) == sorted(cached)
@@ -120,6 +120,36 @@ def latest_change_holds(cluster):
     eventually("keys are evicted", lambda: client("DBSIZE") < 201)
     client.ok("CONFIG", "SET", "maxmemory-policy", "noeviction")
     client.fails("OOM", "SETRANGE", "other", 3_500_000, "v")
+
+
+def hot_keys_survive_a_switch_restarts_and_an_overdraft(cluster):
+    """Only the second server has seen the reads, and it had no policy then."""
+    client = Client(cluster.redis_ports[1])
+    client.ok("FLUSHALL")
+    client.ok("CONFIG", "SET", "maxmemory", 0)
+    hot = fill(client, "hot", 50)
+    fill(client, "cold", 900)
+    time.sleep(0.1)
+    assert client("MGET", *hot) == [VALUE] * len(hot)
+    read_at = time.monotonic()
+    time.sleep(2)
+    client.ok("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+
+    def knows_the_reads(port):
+        with Client(port) as asker:
+            asker.ok("READONLY")
+            idle = [asker("OBJECT", "IDLETIME", key) for key in hot]
+            return all(each in range(2, 999) and abs(time.monotonic() - read_at - each) < 1.5
+                       for each in idle)
+    for server, port in zip(SERVERS, cluster.redis_ports):
+        cluster.restart(server)
+        cluster.wait_until_healthy()
+        eventually(f"{server} has the records", lambda: knows_the_reads(port))
+    client = Client(cluster.redis_ports[0])
+    client.send(b"".join(encode("SETBIT", f"seen:{day}", 800_000, 1) for day in range(20)))
+    assert {client.next() for _ in range(20)} == {0}
+    eventually("the overdraft is evicted", lambda: int(info(client, "used_memory")) <= LIMIT)
+    assert client("EXISTS", *hot) == len(hot)
 
 
 def mixed_commands(chance):
@@ -186,7 +216,7 @@ def replicas_agree_through_kills(cluster):
     for writer in writers:
         writer.result()
     eventually("the replicas agree", lambda: len(set(map(own_keys, cluster.redis_ports))) == 1)
-    assert 0 < int(info(client, "used_memory")) <= LIMIT
+    eventually("the overdraft is evicted", lambda: 0 < int(info(client, "used_memory")) <= LIMIT)
     cluster.wait_until_healthy()  # It is not if state hashes have differed.
     cluster.stop()
 
@@ -210,4 +240,5 @@ if __name__ == "__main__":
         sys.exit(__doc__)
     sys.exit(perform(ThreeProxies(sys.argv[1]), policy_comes_from_the_file, uses_are_shown,
                      no_piece_revives_an_evicted_hash, evictions_are_announced,
-                     latest_change_holds, replicas_agree_through_kills, partitions_evict))
+                     latest_change_holds, hot_keys_survive_a_switch_restarts_and_an_overdraft,
+                     replicas_agree_through_kills, partitions_evict))

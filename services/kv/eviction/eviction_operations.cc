@@ -21,13 +21,16 @@ KeyClasses existing_classes(const Operation& op) {
 }
 
 /// Turns the records on or off by the rule, which a restarted replica does only now. Returns
-/// whether there is a policy.
+/// whether there is a policy, and false in a replay.
 bool follow_rule(const Operation& op) {
   const KeyClasses classes = existing_classes(op);
-  if (classes.first > classes.last) return false;
+  if (classes.first > classes.last || op.context.uses.is_replaying(op.header)) return false;
   const bool evicts = op.table.clocks()[classes.first].eviction.evicts();
   op.context.uses.read_clock();
-  op.table.index().uses().set_on(evicts, op.context.uses.now(classes.first));
+  UseRecords& records = op.table.index().uses();
+  if (evicts && !records.has(UseRecords::kHasPolicy))
+    op.table.use_exchange().note_missing_records();
+  records.set_reason(UseRecords::kHasPolicy, evicts, op.context.uses.now(classes.first));
   return evicts;
 }
 
@@ -41,7 +44,12 @@ EvictionRule oldest_rule(const Operation& op) {
   return oldest;
 }
 
-std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, SurveyHead& head) {
+bool is_half_full(const Operation& op) {
+  return 2 * op.table.directory().total_weight(existing_classes(op)) > op.table.limit();
+}
+
+std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, bool is_receiving,
+                                  SurveyHead& head) {
   const KeyClasses classes = existing_classes(op);
   VictimSampler sampler(op.table, op.context.uses, classes);
   const VictimSampler::Estimate& estimate = sampler.estimate();
@@ -51,7 +59,7 @@ std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, Su
   const std::int64_t used = op.table.directory().total_weight(classes);
   const std::int64_t margin = eviction_margin(op.table);
   // A restarted replica lets the others, which know the keys better, name victims first.
-  std::int64_t wanted_free = estimate.lacks_records ? margin / 2 : margin;
+  std::int64_t wanted_free = estimate.lacks_records || is_receiving ? margin / 2 : margin;
   if ((op.command.flags & kLeaveRoomForEvents) != 0) {
     wanted_free += static_cast<std::int64_t>(redis::HubReceiver(op.table, classes).reserve_bytes());
   }
@@ -66,6 +74,11 @@ std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, Su
 
   // All proxies see a large excess at the same time, so each takes only a part of it.
   std::int64_t excess = used + wanted_free - limit;
+  if (excess > 0 && is_receiving &&
+      op.table.use_exchange().delays_victims(op.context.uses.now(classes.first))) {
+    head.is_behind = 1;
+    return {};
+  }
   std::vector<Victim> victims;
   excess -= sampler.choose(std::min(excess, std::max(margin, excess / 3)), count_max, victims);
   const bool is_behind = !victims.empty() && excess > margin / kAllowancesPerMargin;
@@ -73,7 +86,6 @@ std::vector<Victim> plan_eviction(const Operation& op, std::size_t count_max, Su
       (is_behind ? std::max<std::int64_t>(margin - excess, 0) : margin) / kAllowancesPerMargin);
   head.victims = static_cast<std::uint32_t>(victims.size());
   head.is_behind = is_behind ? 1 : 0;
-  head.is_busy = 2 * used > limit ? 1 : 0;
   return victims;
 }
 
@@ -115,28 +127,54 @@ void survey(const Operation& op) {
   SurveyHead head{};
   head.rule = oldest_rule(op).bits;
   head.first_class = static_cast<std::uint8_t>(op.context.classes.first);
-  std::byte* end = room.data() + sizeof head;
+  const bool has_exchange = (op.command.flags & kWithExchange) != 0;
+  ExchangeHead exchange{};
+  const std::size_t head_bytes = sizeof head + (has_exchange ? sizeof exchange : 0);
+  std::byte* end = room.data() + head_bytes;
   if (follow_rule(op) && (op.command.flags & kHeadOnly) == 0) {
-    const std::size_t count_max = std::min(
-        kSurveyItemsMax, (room.size() - sizeof head) / (sizeof(Victim) + sizeof(SharedUse)));
-    const std::vector<Victim> victims = plan_eviction(op, count_max, head);
+    constexpr std::size_t kItemBytes = sizeof(PassedUse) + sizeof(Victim) + sizeof(SharedUse);
+    const std::size_t count_max =
+        std::min(kSurveyItemsMax, (room.size() - head_bytes) / kItemBytes);
+    std::vector<PassedUse> passed;
+    if (has_exchange) {
+      const KeyClasses classes = existing_classes(op);
+      const UseTime now = op.context.uses.now(classes.first);
+      exchange = op.table.use_exchange().report(is_half_full(op), now);
+      passed = op.table.use_exchange().take(classes, count_max, now);
+      exchange.passed_uses = static_cast<std::uint32_t>(passed.size());
+    }
+    const std::vector<Victim> victims =
+        plan_eviction(op, count_max, exchange.is_receiving != 0, head);
     const std::vector<SharedUse> uses = take_unshared(op, count_max);
-    if (uses.size() == count_max) head.is_busy = 1;
+    head.is_busy = is_half_full(op) || uses.size() == count_max || !passed.empty() ? 1 : 0;
+    end = detail::write(end, std::as_bytes(std::span{passed}));
     end = detail::write(end, std::as_bytes(std::span{victims}));
     end = detail::write(end, std::as_bytes(std::span{uses}));
   }
   detail::write(room.data(), head);
+  if (has_exchange) detail::write(room.data() + sizeof head, exchange);
   op.done(CommandStatus::kOk, static_cast<std::uint32_t>(end - room.data()));
 }
 
 void evict(const Operation& op) {
   const KvCommand& command = op.command;
-  if (op.replies.feature_level() < kEvictionLevel || command.value.size() % sizeof(Victim) != 0 ||
-      command.expected.size() % sizeof(SharedUse) != 0) {
+  const bool begins_exchange = (command.flags & kBeginExchange) != 0;
+  const bool has_passed_uses = (command.flags & kHasPassedUses) != 0;
+  const std::uint16_t level = begins_exchange || has_passed_uses ? kHotKeysLevel : kEvictionLevel;
+  if (op.replies.feature_level() < level || command.value.size() % sizeof(Victim) != 0 ||
+      command.expected.size() % (has_passed_uses ? sizeof(PassedUse) : sizeof(SharedUse)) != 0) {
     return op.done(CommandStatus::kMalformed);
   }
   if (follow_rule(op)) {
-    op.context.uses.note_shared(wire_items<SharedUse>(command.expected), op.context.classes);
+    const KeyClasses classes = existing_classes(op);
+    const UseTime now = op.context.uses.now(classes.first);
+    if (begins_exchange) op.table.use_exchange().begin(classes, now);
+    if (has_passed_uses) {
+      op.table.use_exchange().merge(op.table, wire_items<PassedUse>(command.expected), classes,
+                                    now);
+    } else {
+      op.context.uses.note_shared(wire_items<SharedUse>(command.expected), classes);
+    }
   }
   remove_victims(op.table, op.owner, wire_items<Victim>(command.value), op.context.classes,
                  redis::events_of(command));

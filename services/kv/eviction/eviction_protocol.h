@@ -2,7 +2,7 @@
 //
 //   kSetEviction  `first` has the bits of an EvictionRule, which replaces an older one.
 //   kSurvey       `first` is the size of a write that waits for room. It answers a SurveyHead.
-//   kEvict        `value` has Victims, and `expected` has SharedUses.
+//   kEvict        `value` has Victims, and `expected` has SharedUses or PassedUses.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +15,14 @@ namespace annulus::statemachine::kv {
 
 enum SurveyFlag : std::uint8_t {
   kLeaveRoomForEvents = 1,
-  kHeadOnly = 2,  // The sender gets this replica's victims and uses through another partition.
+  kHeadOnly = 2,      // The sender gets this replica's victims and uses through another partition.
+  kWithExchange = 4,  // An ExchangeHead follows the SurveyHead. It is sent from kHotKeysLevel on.
+};
+
+/// These need kHotKeysLevel; see use_exchange.h.
+enum EvictFlag : std::uint8_t {
+  kBeginExchange = 1,
+  kHasPassedUses = 2,
 };
 
 /// A locator has those bits of a key's hash that the table keeps: the class, the position and the
@@ -40,6 +47,13 @@ struct SharedUse {
 };
 static_assert(sizeof(SharedUse) == 8);
 
+/// One replica's record of a key, for the other replicas.
+struct PassedUse {
+  u64le bits;  // as in a SharedUse
+  u32le idle;  // a UseTime, which is relative because the machines' clocks may differ
+};
+static_assert(sizeof(PassedUse) == 12);
+
 /// The Victims follow, and SharedUses fill the rest of the answer.
 struct SurveyHead {
   u64le allowance_bytes;  // So much may a proxy write once the victims are gone.
@@ -50,6 +64,14 @@ struct SurveyHead {
   std::uint8_t is_busy;      // The store is more than half full, or uses are piling up.
 };
 static_assert(sizeof(SurveyHead) == 19);
+
+/// The PassedUses follow, before the Victims.
+struct ExchangeHead {
+  u32le passed_uses;
+  std::uint8_t wants_exchange;  // The proxy is to order kBeginExchange.
+  std::uint8_t is_receiving;    // The replica still expects records.
+};
+static_assert(sizeof(ExchangeHead) == 6);
 
 /// Leaves out an incomplete item at the end.
 template <typename Item>

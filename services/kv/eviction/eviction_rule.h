@@ -8,6 +8,9 @@
 namespace annulus::statemachine::kv {
 
 constexpr std::uint16_t kEvictionLevel = 4;
+/// From this feature level on, a write leaves a moderate overdraft to the proxies, and replicas
+/// exchange their records of use.
+constexpr std::uint16_t kHotKeysLevel = 5;
 
 /// These numbers are stored.
 enum class EvictionPolicy : std::uint8_t {
@@ -29,6 +32,9 @@ constexpr std::string_view name_of(EvictionPolicy policy) {
 }
 constexpr bool covers_all_keys(EvictionPolicy policy) {
   return policy >= EvictionPolicy::kAllKeysLru;
+}
+constexpr bool is_random(EvictionPolicy policy) {
+  return policy == EvictionPolicy::kVolatileRandom || policy == EvictionPolicy::kAllKeysRandom;
 }
 constexpr bool is_lfu(EvictionPolicy policy) {
   return policy == EvictionPolicy::kVolatileLfu || policy == EvictionPolicy::kAllKeysLfu;

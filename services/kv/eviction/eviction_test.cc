@@ -79,6 +79,31 @@ class EvictionTest : public EngineFixture {
               CommandStatus::kOk);
   }
 
+  /// Surveys until no victims are named.
+  void evict_all_excess() {
+    for (Survey found; (found = survey(first_)).head.victims != 0;) order(found);
+  }
+  /// One round of a proxy that takes part in exchanges. Returns the number of victims.
+  std::uint32_t exchange_round(Replica& replica) {
+    const std::string bytes =
+        ask(replica, to_bytes(kv::body_of({.op = KvOp::kSurvey, .flags = kv::kWithExchange})))
+            .bytes;
+    kv::Bytes rest = kv::bytes(bytes);
+    const auto take = [&rest](std::size_t size) {
+      return std::exchange(rest, rest.subspan(size)).first(size);
+    };
+    const auto head = kv::decode_as<kv::SurveyHead>(take(sizeof(kv::SurveyHead)));
+    const auto exchange = kv::decode_as<kv::ExchangeHead>(take(sizeof(kv::ExchangeHead)));
+    if (exchange.wants_exchange != 0) run({.op = KvOp::kEvict, .flags = kv::kBeginExchange});
+    EXPECT_EQ(run({.op = KvOp::kEvict,
+                   .flags = kv::kHasPassedUses,
+                   .expected = take(exchange.passed_uses * sizeof(kv::PassedUse))}),
+              CommandStatus::kOk);
+    const kv::Bytes victims = take(head.victims * sizeof(kv::Victim));
+    run({.op = KvOp::kEvict, .value = victims, .expected = rest});
+    return head.victims;
+  }
+
   std::string value_ = std::string(4'096, 'v');
   kv::EvictionRule rule_;
   std::uint64_t writes_ = 0;
@@ -116,6 +141,51 @@ TEST_F(EvictionTest, AFewLargeColdKeysGoBeforeManySmallHotOnes) {
   EXPECT_EQ(left_of("large", 10), 4);
 }
 
+TEST_F(EvictionTest, AnOverdraftIsPaidWithColdKeys) {
+  for (const EvictionPolicy policy : {EvictionPolicy::kAllKeysLru, EvictionPolicy::kVolatileLru}) {
+    set_policy(policy);
+    fill("cold", 200, kHour);
+    wait(100);
+    fill("hot", 30, kHour);
+    for (const std::string key : {"big0", "big1", "big2", "big3"}) {
+      ASSERT_EQ(status_of(write(kv_body(KvOp::kWriteRange, key, "v", 100'000))),
+                CommandStatus::kOk);
+    }
+    evict_all_excess();
+    EXPECT_EQ(left_of("hot", 30) + left_of("big", 4), 34) << name_of(policy);
+    EXPECT_LE(first_.kv().used_bytes(), kLimit);
+    expect_same_state();
+    run({.op = KvOp::kClear});
+  }
+}
+
+TEST_F(EvictionTest, WithoutSurveysTheOverdraftStaysBounded) {
+  set_policy(EvictionPolicy::kAllKeysLru);
+  fill("k", 700);
+  EXPECT_LE(first_.kv().used_bytes(), 2 * kLimit);
+  expect_same_state();
+}
+
+TEST_F(EvictionTest, ANewPolicyKnowsTheReadsThatAnyReplicaOfANearlyFullStoreHasServed) {
+  fill("hot", 20);
+  fill("cold", 225);
+  wait(5'000);
+  for (int i = 0; i < 20; ++i) ask(second_, kv_body(KvOp::kRead, "hot" + std::to_string(i)));
+  EXPECT_EQ(ask(first_, redis_body({"object", "idletime", "cold224"})).bytes, ":0\r\n");
+  wait(2'000);
+  set_policy(EvictionPolicy::kAllKeysLru);
+  EXPECT_EQ(exchange_round(first_) + exchange_round(second_), 0U) << "both wait for records";
+  exchange_round(second_);
+  EXPECT_EQ(ask(first_, redis_body({"object", "idletime", "hot0"})).bytes, ":2\r\n");
+  wait(1'000);
+  for (int round = 0; round < 15; ++round) {
+    fill("new" + std::to_string(round) + ":", 10);
+    EXPECT_GT(exchange_round(first_), 0U);
+  }
+  EXPECT_EQ(left_of("hot", 20), 20);
+  expect_same_state();
+}
+
 TEST_F(EvictionTest, VolatileTtlTakesTheKeysThatExpireFirst) {
   set_policy(EvictionPolicy::kVolatileTtl);
   fill("kept", 100);
@@ -147,6 +217,7 @@ TEST_F(EvictionTest, AWriteAtTheLimitFailsOnlyIfEvictableKeysCannotMakeRoom) {
   set_policy(EvictionPolicy::kVolatileLru);
   fill("kept", 100);
   fill("cached", 300, kHour);
+  evict_all_excess();
   EXPECT_LE(first_.kv().used_bytes(), kLimit);
   const std::int64_t cached = left_of("cached", 300);
   EXPECT_EQ(survey(first_, 700'000).head.is_behind, 0);
@@ -155,6 +226,8 @@ TEST_F(EvictionTest, AWriteAtTheLimitFailsOnlyIfEvictableKeysCannotMakeRoom) {
   EXPECT_EQ(left_of("cached", 300), cached);
   EXPECT_EQ(status_of(write(kv_body(KvOp::kWriteRange, "big0", "v", 600'000))), CommandStatus::kOk);
   for (int i = 0; set("more" + std::to_string(i)) == CommandStatus::kOk; ++i) ASSERT_LT(i, 20);
+  evict_all_excess();
+  EXPECT_LE(first_.kv().used_bytes(), kLimit);
   EXPECT_EQ(left_of("cached", 300), 0);
   EXPECT_EQ(left_of("kept", 100) + left_of("big", 1), 101);
   EXPECT_FALSE(first_.kv().can_free_space());
@@ -176,8 +249,8 @@ TEST_F(EvictionTest, WritesThatDropTheirTtlCannotGrowTheStoreForEver) {
     }
     decide({write(doubling)});
   }
-  EXPECT_GT(first_.kv().used_bytes(), 16 * kLimit);
-  EXPECT_LE(first_.kv().used_bytes(), 33 * kLimit);
+  EXPECT_GT(first_.kv().used_bytes(), kLimit);
+  EXPECT_LE(first_.kv().used_bytes(), 4 * kLimit);
 }
 
 TEST_F(EvictionTest, AScriptLosesNoKeyWhileItRunsAndKeepsItsOwnAndTheInternalOnes) {
@@ -204,6 +277,7 @@ TEST_F(EvictionTest, ATransactionAtTheLimitIsExecutedWhole) {
   make_all_or_nothing(*reinterpret_cast<AtomicHead*>(group.data()));
   EXPECT_EQ(status_of(write(group, kSystemService)), CommandStatus::kOk);
   EXPECT_EQ(left_of("t", 3), 3);
+  evict_all_excess();
   EXPECT_LE(first_.kv().used_bytes(), kLimit);
 }
 
@@ -236,6 +310,17 @@ TEST(EvictionLevelTest, NothingOfItExistsBelowItsLevel) {
     ServiceHarness harness;
     EXPECT_EQ(harness.run(service, body).status, CommandStatus::kOk);
     harness.set_feature_level(kv::kEvictionLevel - 1);
+    EXPECT_EQ(harness.run(service, body).status, CommandStatus::kMalformed);
+  }
+}
+
+TEST(EvictionLevelTest, AtLevel4NoExchangeExists) {
+  kv::KvService service({.limit_bytes = 1U << 20U});
+  for (const std::uint8_t flags : {kv::kBeginExchange, kv::kHasPassedUses}) {
+    const std::string body = kv::body_of({.op = KvOp::kEvict, .flags = flags});
+    ServiceHarness harness;
+    EXPECT_EQ(harness.run(service, body).status, CommandStatus::kOk);
+    harness.set_feature_level(kv::kHotKeysLevel - 1);
     EXPECT_EQ(harness.run(service, body).status, CommandStatus::kMalformed);
   }
 }

@@ -115,7 +115,7 @@ void Overdraft::begin(std::int64_t weight) {
   allowed_ = 0;
 }
 
-bool Overdraft::allows(std::int64_t weight) {
+bool Overdraft::allows(std::int64_t weight, std::uint16_t feature_level) {
   // A write can take the TTL from the keys that were to pay for it. Such debts must not add up.
   const bool is_repayable = covers_all_keys(table_.clocks().main().eviction.policy());
   const std::int64_t base = is_repayable ? free_up_to_ : table_.limit();
@@ -125,32 +125,44 @@ bool Overdraft::allows(std::int64_t weight) {
     return false;
   }
   const std::int64_t needed = std::max<std::int64_t>(weight - free_up_to_, 1);
+  if (needed <= allowed_) return true;
+  // The evictable keys must also pay for the excess that earlier writes have left.
+  const std::int64_t older_excess =
+      feature_level >= kHotKeysLevel ? free_up_to_ - table_.limit() : 0;
+  const std::int64_t available = evictable_weight() - older_excess;
   // A script asks again for each of its writes, so it gets more than it needs if it can.
-  for (const std::int64_t wanted : {2 * needed, needed}) {
-    if (needed > allowed_ && has_evictable(wanted)) allowed_ = wanted;
-  }
+  if (needed <= available) allowed_ = 2 * needed <= available ? 2 * needed : needed;
   return needed <= allowed_;
 }
 
-bool Overdraft::has_evictable(std::int64_t weight) const {
+std::int64_t Overdraft::evictable_weight() const {
+  std::int64_t weight = 0;
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
     if (evictable_count(table_, c) == 0) continue;
-    const EvictionPolicy policy = policy_of(table_, c);
-    for (const Place place : table_.directory().places(c)) {
-      const KvSegment& segment = table_.index().at(place);
-      if (!may_have_evictable(policy, segment)) continue;
-      segment.for_each([&](const KvEntry& entry, std::uint16_t /*tag*/) {
-        if (weight > 0 && is_evictable(policy, segment, entry)) weight -= entry_weight(entry);
-      });
-      if (weight <= 0) return true;
-    }
+    weight += table_.directory().client_weight(c, !covers_all_keys(policy_of(table_, c)));
   }
-  return false;
+  return weight;
 }
 
-bool Overdraft::make_repayment(std::int64_t weight, std::span<const AtomicCommand> write,
+/// It is half of what one write may overdraw, so that the other half remains for the next write.
+std::int64_t Overdraft::tolerated_excess(std::uint16_t feature_level) const {
+  if (feature_level < kHotKeysLevel || is_random(table_.clocks().main().eviction.policy()))
+    return 0;
+  const std::int64_t limit = table_.limit();
+  const std::int64_t headroom = with_headroom(limit) - limit;
+  const std::int64_t tolerated = std::min(std::max(headroom, kOverdraftBytesLeast) / 2, limit);
+  // Events reach their subscribers only while the headroom has room for the log of messages to
+  // fill up, and for one more delivery.
+  if (!hub_.wants_outputs()) return tolerated;
+  const auto reserve = static_cast<std::int64_t>(hub_.reserve_bytes());
+  return std::clamp<std::int64_t>(headroom - 2 * reserve, 0, tolerated);
+}
+
+bool Overdraft::make_repayment(std::int64_t weight, std::uint16_t feature_level,
+                               std::span<const AtomicCommand> write,
                                std::vector<std::byte>& body) const {
-  const std::int64_t owed = weight - free_up_to_;
+  const std::int64_t owed =
+      weight - std::max(free_up_to_, table_.limit() + tolerated_excess(feature_level));
   if (owed <= 0) return false;
   const OverdrawingWrite examined = examine_write(table_, service_, write);
   const std::uint64_t start =

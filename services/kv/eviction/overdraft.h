@@ -1,7 +1,8 @@
-// Lets one write pass the memory limit by as much as evictable keys weigh, and then names the
-// victims that pay for it (MemoryLimit::begin_overdraft()). No key thus vanishes in the middle of a
-// script or a transaction. All replicas must decide alike, so it cannot go by the UseRecords: it
-// takes keys in the order of their hashes, from a place that changes with each write.
+// Lets one write pass the memory limit by as much as evictable keys weigh, so that no key vanishes
+// in the middle of a script or a transaction (MemoryLimit::begin_overdraft()). A moderate excess is
+// left to the proxies, which evict cold keys. For the rest it names victims itself. All replicas
+// must decide alike, so it cannot go by the UseRecords: it takes keys in the order of their hashes,
+// from a place that changes with each write.
 #pragma once
 
 #include <cstdint>
@@ -9,27 +10,31 @@
 #include <vector>
 
 #include "services/kv/table/kv_table.h"
+#include "statemachine/execution/outputs/output_receiver.h"
 
 namespace annulus::statemachine::kv {
 
 class Overdraft {
  public:
-  /// `table` outlives it. No other worker may execute anything while it is used.
-  Overdraft(const KvTable& table, std::uint8_t service) : table_(table), service_(service) {}
+  /// `table` and `hub` outlive it. No other worker may execute anything while it is used.
+  Overdraft(const KvTable& table, const OutputReceiver& hub, std::uint8_t service)
+      : table_(table), hub_(hub), service_(service) {}
 
   /// A write begins while the state has this weight.
   void begin(std::int64_t weight);
   /// Whether the write may take the state to `weight`. What was allowed once stays allowed.
-  [[gnu::noinline]] bool allows(std::int64_t weight);
+  [[gnu::noinline]] bool allows(std::int64_t weight, std::uint16_t feature_level);
   /// Makes a kEvict for the write that has left the state at `weight`. Returns false if nothing is
   /// owed, or if no key may be evicted.
-  bool make_repayment(std::int64_t weight, std::span<const AtomicCommand> write,
-                      std::vector<std::byte>& body) const;
+  bool make_repayment(std::int64_t weight, std::uint16_t feature_level,
+                      std::span<const AtomicCommand> write, std::vector<std::byte>& body) const;
 
  private:
-  bool has_evictable(std::int64_t weight) const;
+  std::int64_t evictable_weight() const;
+  std::int64_t tolerated_excess(std::uint16_t feature_level) const;
 
   const KvTable& table_;
+  const OutputReceiver& hub_;
   const std::uint8_t service_;
   /// A write pays only for its own growth. Proxies remove any older excess, with better victims.
   std::int64_t free_up_to_ = 0;
@@ -38,7 +43,8 @@ class Overdraft {
 
 /// Whether the owner's weight may grow to `weight`.
 inline bool may_grow_to(const KvTable::Owner& owner, std::int64_t weight, std::int64_t weight_max) {
-  return weight <= weight_max || (owner.overdraft != nullptr && owner.overdraft->allows(weight));
+  return weight <= weight_max ||
+         (owner.overdraft != nullptr && owner.overdraft->allows(weight, owner.feature_level));
 }
 
 }  // namespace annulus::statemachine::kv

@@ -39,12 +39,21 @@ bool counts_as_use(const redis::CommandInfo& command) {
 
 }  // namespace
 
+[[gnu::noinline]] void UseRecorder::report_fill() {
+  const std::int64_t growth = owner_.weight - std::exchange(owner_.reported_weight, owner_.weight);
+  reported_limit_ = table_.limit();
+  read_clock();
+  table_.index().uses().report_growth(growth, reported_limit_,
+                                      static_cast<UseTime>(machine_ms_ / kUseTimeMs));
+}
+
 void UseRecorder::note(Bytes key, std::uint64_t hash, bool is_read, bool is_new) {
   KvTable::Probe probe = table_.locate(hash);
   const KvSegment::Slot slot = table_.index().find_slot(probe, key);
   if (!slot || space_of(as_text(key)) == kInternalSpace) return;
   const std::uint32_t key_class = class_of(hash);
   UseRecords& records = table_.index().uses();
+  const EvictionRule rule = table_.clocks()[key_class].eviction;
   Use& use = records.at(*probe.segment, slot);
   const Use before = std::exchange(use, {.time = now(key_class), .tag = tag_of(hash)});
   bool is_news = is_new || before.tag != use.tag;
@@ -52,11 +61,12 @@ void UseRecorder::note(Bytes key, std::uint64_t hash, bool is_read, bool is_new)
     use.frequency = before.frequency_at(use.time);
     const auto above =
         static_cast<std::uint32_t>(std::max(use.frequency - Use::kFirstFrequency, 0));
-    is_news = is_lfu(table_.clocks()[key_class].eviction.policy()) && use.frequency != UINT8_MAX &&
+    is_news = (is_lfu(rule.policy()) || !rule.evicts()) && use.frequency != UINT8_MAX &&
               random() % (above * kFrequencyLogFactor + 1) == 0;
     if (is_news) ++use.frequency;
   }
-  if (!is_read) return;
+  // No proxy surveys a store without a policy. Its replicas exchange their records later.
+  if (!is_read || !rule.evicts()) return;
   // The tag shifts the periods, so that they do not end for all keys at once.
   is_news |= ((before.time + use.tag) ^ (use.time + use.tag)) >> records.sharing_period_bits() != 0;
   if (!is_news && !before.is_unshared) return;
@@ -104,8 +114,8 @@ void UseRecorder::note_shared(std::span<const SharedUse> uses, const KeyClasses&
 }
 
 std::optional<Use> UseRecorder::inspect(Bytes key) {
-  if (!is_recording() || command_->header == nullptr ||
-      (command_->header->flags & kReadOnly) == 0) {
+  if (!is_recording() || !table_.index().uses().has(UseRecords::kHasPolicy) ||
+      command_->header == nullptr || (command_->header->flags & kReadOnly) == 0) {
     return std::nullopt;
   }
   KvTable::Probe probe = table_.locate(table_.place_hash(key));

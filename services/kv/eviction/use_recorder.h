@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <cstdlib>
 #include <optional>
 
 #include "services/kv/kv_command.h"
@@ -17,7 +18,7 @@ using MachineClock = std::uint64_t (*)();
 class UseRecorder {
  public:
   /// Without a `clock` it goes by the ordered one.
-  UseRecorder(KvTable& table, const KvTable::Owner& owner, MachineClock clock)
+  UseRecorder(KvTable& table, KvTable::Owner& owner, MachineClock clock)
       : table_(table), owner_(owner), clock_(clock) {}
 
   void read_clock() { machine_ms_ = clock_ != nullptr ? clock_() : 0; }
@@ -25,6 +26,21 @@ class UseRecorder {
   UseTime now(std::uint32_t key_class) const {
     const std::uint64_t ms = clock_ != nullptr ? machine_ms_ : table_.clocks()[key_class].now;
     return static_cast<UseTime>(ms / kUseTimeMs);
+  }
+
+  /// Whether stored writes are being replayed, in which case the machine's clock does not tell when
+  /// their keys were used. `header` may be null.
+  bool is_replaying(const CommandHeader* header) const {
+    return owner_.instance == 0 && clock_ != nullptr &&
+           (header == nullptr || (header->flags & kReadOnly) == 0);
+  }
+  /// Call it after each run of commands. It turns the records on in a nearly full store. Workers
+  /// cannot read each other's weights, so each reports its own whenever that has changed enough.
+  void follow_fill() {
+    if (std::abs(owner_.weight - owner_.reported_weight) > reported_limit_ / kFillSteps ||
+        reported_limit_ != table_.limit()) [[unlikely]] {
+      report_fill();
+    }
   }
 
   /// These two enclose each command while the records are on.
@@ -43,7 +59,7 @@ class UseRecorder {
   void note_shared(std::span<const SharedUse> uses, const KeyClasses& classes);
 
   /// Returns the record of a key that exists. Replicas differ in it, so there is none for a command
-  /// whose answer becomes replicated state.
+  /// whose answer becomes replicated state. There is none without a policy either.
   std::optional<Use> inspect(Bytes key);
   /// These numbers differ between replicas.
   std::uint32_t random() {
@@ -52,13 +68,17 @@ class UseRecorder {
   }
 
  private:
+  static constexpr std::int64_t kFillSteps = 256;
+
+  void report_fill();
   void note(Bytes key, std::uint64_t hash, bool is_read, bool is_new);
 
   KvTable& table_;
-  const KvTable::Owner& owner_;
+  KvTable::Owner& owner_;
   const MachineClock clock_;
   const Command* command_ = nullptr;
   std::int64_t keys_before_ = 0;
+  std::int64_t reported_limit_ = 0;
   std::uint64_t machine_ms_ = 0;
   std::uint64_t random_ = 0;
 };

@@ -5,14 +5,26 @@
 
 namespace annulus::statemachine::kv {
 
-void UseRecords::set_on(bool wanted, UseTime now) {
-  if (wanted == is_on()) return;
+void UseRecords::set_reason(Reason reason, bool holds, UseTime now) {
+  if (holds == has(reason)) return;
   std::call_once(once_, [&] {
     records_.resize(segments_.count_max());
     classes_.resize(kKeyClasses);
-    began_at_ = now;
+    began_at_.store(now, std::memory_order_relaxed);
   });
-  is_on_.store(wanted, std::memory_order_release);
+  if (holds) {
+    reasons_.fetch_or(reason, std::memory_order_release);
+  } else {
+    reasons_.fetch_and(static_cast<std::uint8_t>(~reason), std::memory_order_release);
+  }
+}
+
+void UseRecords::report_growth(std::int64_t growth, std::int64_t limit, UseTime now) {
+  const std::int64_t weight =
+      growth + reported_weight_.fetch_add(growth, std::memory_order_relaxed);
+  // The gap keeps a store near the threshold from losing its records again and again.
+  const std::int64_t percent = has(kIsNearlyFull) ? 70 : 75;
+  set_reason(kIsNearlyFull, weight > limit / 100 * percent, now);
 }
 
 void UseRecords::copy(KvSegment& from, KvSegment& to) {

@@ -1,6 +1,6 @@
 // One replica's record of when and how often each key was used. It lies beside the segments, with
-// one Use for each slot, and is neither hashed nor stored. It takes no memory until a policy is
-// set. A worker may use what concerns its own classes.
+// one Use for each slot, and is neither hashed nor stored. It takes no memory until it is
+// first turned on. A worker may use what concerns its own classes.
 #pragma once
 
 #include <atomic>
@@ -47,11 +47,20 @@ class UseRecords {
     std::uint32_t next_slot = 0;
   };
 
+  /// The records are on while one of these holds.
+  enum Reason : std::uint8_t {
+    kHasPolicy = 1,
+    kIsNearlyFull = 2,  // A policy that is set now would have to choose victims at once.
+  };
+
   explicit UseRecords(const KvSegmentStore& segments) : segments_(segments) {}
 
-  /// Any worker may call these two. The others need that it is on, or has been.
-  bool is_on() const { return is_on_.load(std::memory_order_acquire); }
-  void set_on(bool wanted, UseTime now);
+  /// Any worker may call these four. The others need that it is on, or has been.
+  bool is_on() const { return reasons_.load(std::memory_order_acquire) != 0; }
+  bool has(Reason reason) const { return (reasons_.load(std::memory_order_acquire) & reason) != 0; }
+  void set_reason(Reason reason, bool holds, UseTime now);
+  /// Adds to what the store is known to weigh, and sets kIsNearlyFull by the sum.
+  void report_growth(std::int64_t growth, std::int64_t limit, UseTime now);
 
   /// The record may be that of an earlier entry.
   Use& at(const KvSegment& segment, const KvSegment::Slot& slot) {
@@ -63,10 +72,16 @@ class UseRecords {
     }
     return all[bucket * KvBucket::kSlots + slot.index];
   }
-  /// An entry without a record gets the tag 0, and a time just before the recording began.
+  /// An entry without a record gets the tag 0, and a time just before that of all records.
   Use get(const KvSegment& segment, const KvSegment::Slot& slot) {
     const Use use = at(segment, slot);
-    return use.tag == slot.bucket->tag[slot.index] ? use : Use{.time = began_at_ - 1};
+    if (use.tag == slot.bucket->tag[slot.index]) return use;
+    return {.time = began_at_.load(std::memory_order_relaxed) - 1};
+  }
+  /// Another replica has passed on a record that is `idle` old.
+  void note_passed(UseTime idle, UseTime now) {
+    const Use first{.time = began_at_.load(std::memory_order_relaxed)};
+    if (idle > first.idle_at(now)) began_at_.store(now - idle, std::memory_order_relaxed);
   }
   void prefetch(const KvSegment& segment, std::uint32_t bucket) {
     const std::vector<Use>& all = of_segment(segment);
@@ -91,10 +106,12 @@ class UseRecords {
   }
 
   const KvSegmentStore& segments_;
-  /// set_on() stores it after it has made the lists, and is_on() loads it before they are used.
-  std::atomic<bool> is_on_{false};
+  /// set_reason() changes it after it has made the lists, and is_on() loads it before their use.
+  std::atomic<std::uint8_t> reasons_{0};
   std::once_flag once_;
-  UseTime began_at_ = 0;
+  // These two are estimates that guard no other memory, so they need no ordering.
+  std::atomic<UseTime> began_at_{0};
+  std::atomic<std::int64_t> reported_weight_{0};
   std::uint32_t sharing_period_bits_ = 1;
   std::vector<std::vector<Use>> records_;  // by segment id
   std::vector<OfClass> classes_;

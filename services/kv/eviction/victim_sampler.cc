@@ -129,8 +129,7 @@ void VictimSampler::consider(std::uint32_t key_class, KvSegment& segment,
     coldness |= (std::uint64_t{UINT8_MAX} - use.frequency_at(now_)) << 32U;
   } else if (policy == EvictionPolicy::kVolatileTtl) {
     coldness = kExpiryMax - entry.expiry();
-  } else if (policy == EvictionPolicy::kVolatileRandom ||
-             policy == EvictionPolicy::kAllKeysRandom) {
+  } else if (is_random(policy)) {
     coldness = recorder_.random();
   }
   candidates_.push_back({coldness, &entry, idle, slot.bucket->tag[slot.index],

@@ -89,10 +89,10 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kUnchanged, 0, kByValue, check_versions, 0, nullptr, take_first_answer},
 
     {KvOp::kSetEviction, kDivides | kNoInverse, 0, set_eviction, 0, nullptr, take_first_answer},
-    {KvOp::kSurvey, kHasOffset, kLeaveRoomForEvents | kHeadOnly, survey, 0, nullptr,
+    {KvOp::kSurvey, kHasOffset, kLeaveRoomForEvents | kHeadOnly | kWithExchange, survey, 0, nullptr,
      take_first_answer},
-    {KvOp::kEvict, kHasValue | kHasExpected | kDivides | kNoInverse, 0, evict, 0, nullptr,
-     take_first_answer},
+    {KvOp::kEvict, kHasValue | kHasExpected | kDivides | kNoInverse,
+     kBeginExchange | kHasPassedUses, evict, 0, nullptr, take_first_answer},
     {KvOp::kLogChanges, kDivides | kNoInverse | kHasOffset, 0, log_changes, 0, nullptr,
      take_first_answer},
     {KvOp::kReadChanges, kDivides | kHasOffset, 0, read_changes, 0, nullptr, merge_changes},

@@ -119,7 +119,9 @@ std::int64_t KvDirectory::total_weight(const KeyClasses& classes) const {
   sign > 0 ? totals.hash.add(entry.hash) : totals.hash.remove(entry.hash);
   totals.weight += sign * entry_weight(entry);
   totals.entries += static_cast<std::uint32_t>(sign);
-  if (entry.expires()) totals.expiring += static_cast<std::uint32_t>(sign);
+  if (!entry.expires()) return;
+  totals.expiring += static_cast<std::uint32_t>(sign);
+  totals.expiring_weight += sign * entry_weight(entry);
 }
 
 [[gnu::noinline]] void KvDirectory::count_timed_hash(std::uint32_t key_class, Bytes key, int sign) {
@@ -137,6 +139,7 @@ std::int64_t KvDirectory::take_off_spaces(std::uint32_t key_class, SpaceMask kep
   const auto add = [&](const KvSpaceTotals& totals, int sign) {
     all.hash.sum += static_cast<Uint128>(sign) * totals.hash.sum;
     weight.bytes += sign * totals.weight;
+    weight.expiring_bytes += sign * totals.expiring_weight;
     all.entries += static_cast<std::uint32_t>(sign) * totals.entries;
     all.expiring += static_cast<std::uint32_t>(sign) * totals.expiring;
   };
@@ -144,7 +147,7 @@ std::int64_t KvDirectory::take_off_spaces(std::uint32_t key_class, SpaceMask kep
   const bool keeps_space_0 = (kept & mask_of_space(0)) != 0;
   if (!keeps_space_0) {
     all.hash = beside_entries;
-    weight.bytes = all.entries = all.expiring = 0;
+    weight.bytes = weight.expiring_bytes = all.entries = all.expiring = 0;
   }
   for (std::uint8_t space = 1; space < kKeySpaces; ++space) {
     const bool is_kept = (kept & mask_of_space(space)) != 0;

@@ -55,6 +55,7 @@ struct KvClass {
 struct KvSpaceTotals {
   ContentHash hash;
   std::int64_t weight = 0;
+  std::int64_t expiring_weight = 0;
   std::uint32_t entries = 0;
   std::uint32_t expiring = 0;
 };
@@ -87,7 +88,18 @@ class KvDirectory {
   const KvClass& state(std::uint32_t key_class) const { return near_row(key_class)->state; }
   /// What the entries of a class weigh.
   std::int64_t& weight(std::uint32_t key_class) { return weights_[key_class].bytes; }
+  /// The part of weight() that the entries with an expiry time have.
+  std::int64_t& expiring_weight(std::uint32_t key_class) {
+    return weights_[key_class].expiring_bytes;
+  }
   std::int64_t total_weight(const KeyClasses& classes) const;
+  /// What the entries of a class outside the internal key space weigh, or only those that expire.
+  std::int64_t client_weight(std::uint32_t key_class, bool only_expiring) const {
+    const Weight& all = weights_[key_class];
+    const KvSpaceTotals& internal = all.spaces[kInternalSpace];
+    return only_expiring ? all.expiring_bytes - internal.expiring_weight
+                         : all.bytes - internal.weight;
+  }
   /// Adds an entry to the totals of its key space, or with a `sign` of -1 takes it off.
   void count_in_space(std::uint32_t key_class, const KvEntry& entry, int sign) {
     if (*entry.key() == static_cast<std::byte>(kSpaceMark[0])) [[unlikely]] {
@@ -163,6 +175,7 @@ class KvDirectory {
   // Not in the rows, whose first cache line is for what every command needs.
   struct alignas(64) Weight {
     std::int64_t bytes = 0;
+    std::int64_t expiring_bytes = 0;
     std::int64_t flushed_bytes = 0;
     std::uint32_t flush_cursor = 0;
     std::uint32_t timed_hashes = 0;

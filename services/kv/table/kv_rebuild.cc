@@ -30,6 +30,7 @@ Status adopt_entries(KvTable& table, std::uint32_t key_class, std::vector<Segmen
     state.expiring += sum.expiring;
     state.hash += sum.hash;
     directory.weight(key_class) += sum.weight;
+    directory.expiring_weight(key_class) += sum.expiring_weight;
     directory.add_flushed_weight(key_class, sum.flushed_weight);
     weight += sum.weight;
     if (sum.pieces > 0) of_long_values.push_back(id);
@@ -41,6 +42,7 @@ Status adopt_entries(KvTable& table, std::uint32_t key_class, std::vector<Segmen
       if (entry.has_field_times()) directory.count_timed_hash(key_class, entry.key_span(), 1);
     });
   }
+  if (!of_entries.empty()) table.use_exchange().note_missing_records();
   if (!of_entries.empty() && segments.get(of_entries.back()).last_position != ~0u) {
     return Error{"the last segment of key class " + std::to_string(key_class) + " is missing"};
   }

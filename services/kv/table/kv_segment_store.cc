@@ -54,7 +54,9 @@ Status KvSegmentStore::check(SegmentId id, bool by_tag) {
     sum.hash.add(entry.hash);
     sum.weight += entry_weight(entry);
     ++sum.entries;
-    sum.expiring += entry.expires() ? 1 : 0;
+    if (!entry.expires()) return;
+    ++sum.expiring;
+    sum.expiring_weight += entry_weight(entry);
   });
   return {};
 }

@@ -16,6 +16,7 @@ class KvSegmentStore : public SegmentStore {
   struct Summary {
     ContentHash hash;
     std::int64_t weight = 0;
+    std::int64_t expiring_weight = 0;
     std::int64_t flushed_weight = 0;  // see KvDirectory::flushed_weight()
     std::uint32_t entries = 0;
     std::uint32_t expiring = 0;

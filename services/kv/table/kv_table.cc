@@ -70,6 +70,13 @@ void discard_tree(TableTrees& trees, KvTable::Owner& owner, std::uint32_t key_cl
   if (!owner.is_undoing) owner.discarded += trees[key_class].discard(tree);
 }
 
+/// Adds an entry with an expiry time to the totals, or with a `sign` of -1 takes it off.
+void count_expiring(KvDirectory& directory, std::uint32_t key_class, std::int64_t weight,
+                    int sign) {
+  directory.state(key_class).expiring += static_cast<std::uint32_t>(sign);
+  directory.expiring_weight(key_class) += sign * weight;
+}
+
 /// Takes an entry that is being removed or replaced.
 void count_if_expired(KvTable& table, const KvTable::Owner& owner, const KvEntry& entry,
                       std::uint32_t key_class) {
@@ -162,6 +169,9 @@ void KvTable::store_collection(Owner& owner, const Probe& probe, Bytes key, Byte
       tree_weight(tree_in(value.data())) - tree_weight(tree_in(present->tail()));
   owner.weight += growth;
   index_.directory().weight(class_index) += growth;
+  if ((extension & kExpiryMax) != kNoExpiry) {
+    index_.directory().expiring_weight(class_index) += growth;
+  }
   watches_.note_change(hash);
   raise_hint(owner, hash);
   log_change(owner, class_index, key);
@@ -184,12 +194,13 @@ inline bool KvTable::account(Owner& owner, std::uint64_t hash, const KvEntry* pr
   owner.weight += growth;
   index_.directory().weight(class_index) += growth;
   watches_.note_change(hash);
-  KvClass& key_class = index_.directory().state(class_index);
-  key_class.expiring += (extension & kExpiryMax) != kNoExpiry ? 1 : 0;
+  if ((extension & kExpiryMax) != kNoExpiry) {
+    count_expiring(index_.directory(), class_index, weight, 1);
+  }
   if (extension > kExpiryMax) raise_hint(owner, hash);
   if (present == nullptr || !present->extended()) return true;
   if (present->is_collection()) raise_hint(owner, hash);
-  key_class.expiring -= present->expires() ? 1 : 0;
+  if (present->expires()) count_expiring(index_.directory(), class_index, weight - growth, -1);
   if (present->has_field_times()) [[unlikely]] {
     forget_timed_hash(*this, owner, *present, class_index);
   }
@@ -322,7 +333,7 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   index_.directory().weight(class_index) -= entry_weight(entry);
   --key_class.entries;
   --owner.keys;
-  key_class.expiring -= entry.expires() ? 1 : 0;
+  if (entry.expires()) count_expiring(sums.directory, class_index, entry_weight(entry), -1);
   if (entry.has_field_times()) [[unlikely]] {
     forget_timed_hash(*this, owner, entry, class_index);
   }

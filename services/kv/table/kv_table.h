@@ -15,6 +15,7 @@
 
 #include "services/kv/changes/change_log.h"
 #include "services/kv/collections/table_trees.h"
+#include "services/kv/eviction/use_exchange.h"
 #include "services/kv/kv_pieces.h"
 #include "services/kv/kv_tag.h"
 #include "services/kv/table/kv_audit.h"
@@ -57,6 +58,7 @@ class KvTable {
     /// By how much the entries weigh more since it began; below zero if it removed more than it
     /// added. The sum over all owners is the weight of the state.
     std::int64_t weight = 0;
+    std::int64_t reported_weight = 0;  // see UseRecorder::follow_fill()
     /// The weight that its commands have turned into garbage, less what they have reclaimed.
     std::int64_t discarded = 0;
     std::int64_t freed_ahead = 0;        // flushed weight that later writes need not free
@@ -149,6 +151,7 @@ class KvTable {
   KvWatches& watches() { return watches_; }
   const KvWatches& watches() const { return watches_; }
   RemovalCounts& removals() { return removals_; }
+  UseExchange& use_exchange() { return use_exchange_; }
 
  private:
   /// An empty key stands for a flush.
@@ -174,6 +177,7 @@ class KvTable {
   KvAudit audit_;
   ChangeLog change_log_;
   RemovalCounts removals_;
+  UseExchange use_exchange_{index_};
 };
 
 }  // namespace annulus::statemachine::kv
