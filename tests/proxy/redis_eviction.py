@@ -123,24 +123,26 @@ def latest_change_holds(cluster):
 
 
 def hot_keys_survive_a_switch_restarts_and_an_overdraft(cluster):
-    """Only the second server has seen the reads, and it had no policy then."""
+    """Only one replica has seen the reads, and it had no policy then."""
     client = Client(cluster.redis_ports[1])
     client.ok("FLUSHALL")
     client.ok("CONFIG", "SET", "maxmemory", 0)
     hot = fill(client, "hot", 50)
-    fill(client, "cold", 900)
-    time.sleep(0.1)
+    fill(client, "cold", 800)
+    written_last = fill(client, "last", 50)
+    time.sleep(3)
     assert client("MGET", *hot) == [VALUE] * len(hot)
-    read_at = time.monotonic()
-    time.sleep(2)
     client.ok("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 
     def knows_the_reads(port):
+        keys = written_last + hot
         with Client(port) as asker:
             asker.ok("READONLY")
-            idle = [asker("OBJECT", "IDLETIME", key) for key in hot]
-            return all(each in range(2, 999) and abs(time.monotonic() - read_at - each) < 1.5
-                       for each in idle)
+            asker.send(b"".join(encode("OBJECT", "IDLETIME", key) for key in keys))
+            idle = [asker.next() for _ in keys]
+        return (all(isinstance(each, int) for each in idle)
+                and min(idle[:len(written_last)]) > max(idle[len(written_last):]))
+    eventually("all have the records", lambda: all(map(knows_the_reads, cluster.redis_ports)))
     for server, port in zip(SERVERS, cluster.redis_ports):
         cluster.restart(server)
         cluster.wait_until_healthy()
