@@ -34,7 +34,9 @@ constexpr std::uint32_t kOrdinaryValueBytes = 48 * 1024;
 class Request {
  public:
   /// `clock` outlives this.
-  Request(ServiceIds services, redis::SenderClock& clock) : services_(services), native_(clock) {}
+  Request(ServiceIds services, redis::SenderClock& clock) : services_(services), native_(clock) {
+    if (services_.kv == 0) services_.kv = kAbsentService;
+  }
 
   /// The system service for what is an atomic command itself (FLUSHALL), and for a limit.
   std::uint8_t service() const { return service_; }
@@ -89,6 +91,10 @@ class Request {
   void add_btree_clear();
 
  private:
+  /// Without a key-value store, its commands name a service that replicas refuse. The id 0 would
+  /// make them commands of the engine.
+  static constexpr std::uint8_t kAbsentService = 255;
+
   PublishLoad redis_publish_load() const;
   PublishLoad native_publish_load() const {
     return has_native_events_ ? load_of_native_events() : PublishLoad{};
