@@ -134,6 +134,13 @@ enum class Defect : std::uint8_t {
   kOutputsMisordered,     // the outputs of a batch are delivered by worker, not in its order
   kOneServerTellsTime,    // a client takes the time from the clocks of its own server
   kLagTakenForDowntime,   // a client that starts moves a provisional clock up to calendar time
+  kHubReadTooEarly,       // a subscriber's read does not wait for the events of earlier writes
+  kDelEventMissing,       // a collection that loses its last element raises no "del"
+  kExpiredEventMissing,   // a write replaces an expired key without raising "expired"
+  kExpiredFieldRead,      // a hash field is found until it is swept, although it has expired
+  kLastingKeyEvicted,     // a volatile policy evicts a key that has no TTL
+  kChangedVictimEvicted,  // a key is evicted although it has changed since the survey
+  kOverdraftNotRepaid,    // nothing is evicted after a write that has passed the memory limit
   kMajorityFounds,        // a cluster is created when only a majority of its founders is empty
   kWipedFounderVotes,     // a founder that lost its disk is taken for a late one
   kFoundingIgnored,       // a node takes the frames of another founding of its cluster
@@ -265,6 +272,13 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "outputs-misordered",
     "one-server-tells-time",
     "lag-taken-for-downtime",
+    "hub-read-too-early",
+    "del-event-missing",
+    "expired-event-missing",
+    "expired-field-read",
+    "lasting-key-evicted",
+    "changed-victim-evicted",
+    "overdraft-not-repaid",
     "majority-founds",
     "wiped-founder-votes",
     "founding-ignored",

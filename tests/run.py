@@ -74,7 +74,7 @@ DEFAULT = [
     # One test each of failover, chaos, restart from disk, old data and DPDK.
     "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
     "release/servers_memif", "release/sim_throughput", "release/sim_liveness",
-    "release/sim_clocks",
+    "release/sim_clocks", "release/sim_everything",
     # Faults that must not pass silently.
     "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
     "release/fragile_reads", "release/redis_introspection", "release/valkey_families",

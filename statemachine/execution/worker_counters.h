@@ -49,6 +49,7 @@ enum class WorkerCounter : std::uint8_t {
   kQueriesAnswered,
   kQueriesUnanswered,  // nothing was known of their commands
   kReads,              // commands that were answered without a place in the order
+  kReadsBypassing,     // those of them that passed speculated writes without a rollback
   kStateHashes,
   kStatesCopied,     // images of whole services
   kStatesInstalled,  // loads that were completed

@@ -44,7 +44,7 @@ struct Lengths {
 inline Lengths read_lengths(Reader& reader) {
   Lengths lengths{};
   lengths.key = reader.number(1);
-  const bool wide = reader.number(1) != 0;
+  const bool wide = (reader.number(1) & 1U) != 0;
   lengths.value = reader.number(2);
   lengths.expected = reader.number(2);
   if (!wide) return lengths;
@@ -60,7 +60,7 @@ template <typename F>
 void for_items(Bytes body, F each) {
   Reader reader(body);
   reader.number(3);
-  const bool wide = reader.number(1) != 0;
+  const bool wide = (reader.number(1) & 1U) != 0;
   reader.number(2);
   const auto count = reader.number(2);
   for (std::uint64_t i = 0; i < count; ++i) {

@@ -178,6 +178,7 @@ class Witness {
         if (!executed_.insert(operation.id).second) return "executed twice: " + describe(operation);
         const bool bad_time = judge_time(operation, taken_[i]);
         if (!judge_reply(operation) || bad_time) return complaints_[operation.id];
+        for (const std::string& key : order_[i].evicted) model_.evict(key);
         judge_open_reads(taken_[i]);
         judge_unplaced(i + 1);
       }

@@ -47,8 +47,9 @@ std::vector<std::vector<Operation>> independent_parts(std::span<const Operation>
 struct Placed {
   std::uint64_t operation = 0;  // Operation::id
   Nanos latest = 0;
-  std::optional<Limits> limits = {};  // in force at this place, if any were ordered before it
-  std::uint16_t feature_level = 1;    // under which a write is executed
+  std::optional<Limits> limits = {};      // in force at this place, if any were ordered before it
+  std::uint16_t feature_level = 1;        // under which a write is executed
+  std::vector<std::string> evicted = {};  // These keys go with the write, or right after it.
 };
 
 /// Verifies that executing `order` explains every reply, and that each operation's place was taken

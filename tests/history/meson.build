@@ -3,6 +3,7 @@ history_sources = files(
   'linearizability.cc',
   'model.cc',
   'redis_collections.cc',
+  'redis_field_expiry.cc',
   'redis_model.cc',
   'redis_streams.cc',
   'watch_model.cc',

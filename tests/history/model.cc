@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "consensus/test_level.h"
@@ -59,6 +60,31 @@ bool is_atomic(Bytes body) {
   return !body.empty() && body[0] == std::byte{static_cast<std::uint8_t>(SystemCommand::kAtomic)};
 }
 
+/// The events that a successful native write raises for each of its keys.
+std::vector<std::string> event_names(KvOp op) {
+  switch (op) {
+    case KvOp::kPut:
+    case KvOp::kPutMany:
+      return {"set"};
+    case KvOp::kPutTimed:
+      return {"set", "expire"};
+    case KvOp::kExpire:
+      return {"expire"};
+    case KvOp::kIncrement:
+      return {"incrby"};
+    case KvOp::kAppend:
+      return {"append"};
+    case KvOp::kWriteRange:
+      return {"setrange"};
+    case KvOp::kRemove:
+    case KvOp::kRemoveMany:
+    case KvOp::kReadAndRemove:
+      return {"del"};
+    default:
+      return {};
+  }
+}
+
 }  // namespace
 
 Outcome Model::apply(std::uint8_t service, Bytes body, std::string_view seen) {
@@ -68,7 +94,7 @@ Outcome Model::apply(std::uint8_t service, Bytes body, std::string_view seen) {
     // Only reads have such replies, so there is nothing to take back.
     if (outcome.reply.size() > reply_bytes_max_) outcome = {CommandStatus::kTooLarge, ""};
   } else if (service == kKvService) {
-    outcome = statemachine::kv::has_items(kv_op(body)) ? apply_kv_items(body) : apply_kv(body);
+    outcome = apply_native(body, seen);
   } else if (service == kBtreeService) {
     outcome = apply_btree(body);
   } else {
@@ -76,6 +102,31 @@ Outcome Model::apply(std::uint8_t service, Bytes body, std::string_view seen) {
     outcome = apply_atomic(body);
   }
   return outcome;
+}
+
+Outcome Model::apply_native(Bytes body, std::string_view seen) {
+  const KvOp op = kv_op(body);
+  if (op == KvOp::kSurvey) return {CommandStatus::kOk, std::string(seen)};
+  if (op == KvOp::kSetEviction || op == KvOp::kEvict) return {};
+  Events own;
+  std::set<std::string> present;
+  if (events_ != nullptr && !event_names(op).empty()) {
+    for (const std::string& name : touched(kKvService, body)) {
+      const std::string key = name.substr(std::string_view("kv ").size());
+      if (contains(key)) present.insert(key);
+      for (const std::string& event : event_names(op)) own.push_back({key, event});
+    }
+  }
+  Outcome outcome = statemachine::kv::has_items(op) ? apply_kv_items(body) : apply_kv(body);
+  if (events_ != nullptr && outcome.status == CommandStatus::kOk) {
+    append_events(own, std::move(present), std::bind_front(&Model::contains, this), *events_);
+  }
+  return outcome;
+}
+
+void Model::evict(const std::string& key) {
+  if (const auto found = kv_.find(key); found != kv_.end()) remove(found);
+  redis_.remove(key);
 }
 
 std::uint64_t Model::end_of(const std::string& key) const {
@@ -103,6 +154,7 @@ bool Model::store(const std::string& key, std::string value, std::uint64_t end) 
 
 void Model::remove(std::map<std::string, std::string>::iterator entry, bool has_expired) {
   if (!has_expired) watches_.note_change(entry->first);
+  if (has_expired && events_ != nullptr) events_->push_back({entry->first, "expired"});
   kv_weight_ -= kv_weight_of(entry->first);
   kv_ends_.erase(entry->first);
   kv_.erase(entry);
@@ -513,6 +565,11 @@ std::vector<std::string> touched(std::uint8_t service, Bytes body) {
     for (std::string& key : touched(part_service, part)) keys.push_back(std::move(key));
   });
   return keys;
+}
+
+void for_each_part(std::uint8_t service, Bytes body,
+                   const std::function<void(std::uint8_t service, Bytes part)>& each) {
+  service == statemachine::kSystemService ? for_parts(body, each) : each(service, body);
 }
 
 bool changes_nothing(std::uint8_t service, Bytes body) {

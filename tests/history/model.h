@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <span>
 #include <string>
@@ -52,12 +53,26 @@ class Model {
   /// the order in SMEMBERS, the model makes the same one if that is allowed.
   Outcome apply(std::uint8_t service, Bytes body, std::string_view seen = {});
 
+  /// From now on, commands append their keyspace events to `events`. A tick appends "expired" for
+  /// each key that it ends, also by its last field, and "hexpired" for a hash that keeps some.
+  void record_events(Events* events) {
+    events_ = events;
+    redis_.record_events(events);
+  }
+  bool contains(const std::string& key) const { return kv_.contains(key) || redis_.contains(key); }
+  bool has_expiry(const std::string& key) const {
+    return kv_ends_.contains(key) || redis_.has_expiry(key);
+  }
+  /// The model does not choose victims, so it has to be told of them.
+  void evict(const std::string& key);
+
   /// Order of insertion does not matter; equal states have equal hashes. There must be no keys of
   /// Redis commands.
   std::uint64_t hash() const;
   std::size_t entries() const { return kv_.size() + btree_.size(); }
 
  private:
+  Outcome apply_native(Bytes body, std::string_view seen);
   Outcome apply_kv(Bytes body);
   Outcome apply_kv_items(Bytes body);
   Outcome move(Bytes body);
@@ -88,6 +103,7 @@ class Model {
   std::map<std::string, std::string> kv_;
   std::map<std::string, std::uint64_t> kv_ends_;  // of those that have one
   std::uint64_t kv_now_ = 0;
+  Events* events_ = nullptr;
   WatchModel watches_;
   RedisModel redis_;
   std::map<std::uint64_t, std::string> btree_;
@@ -101,6 +117,10 @@ class Model {
 /// What of the state a command can see or change, for splitting a history into independent parts:
 /// names of keys; "*kv" and "*bt" stand for all of a service.
 std::vector<std::string> touched(std::uint8_t service, Bytes body);
+
+/// Calls `each` for the parts of an atomic command, or for any other command itself.
+void for_each_part(std::uint8_t service, Bytes body,
+                   const std::function<void(std::uint8_t service, Bytes part)>& each);
 
 /// True if the command changes nothing, whatever the state.
 bool changes_nothing(std::uint8_t service, Bytes body);

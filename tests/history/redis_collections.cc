@@ -46,6 +46,7 @@ template <typename Container>
 std::string remove_named(Call& call, Container& container) {
   std::size_t removed = 0;
   for (std::size_t i = 2; i < call.size(); ++i) removed += container.erase(call[i]);
+  if (removed != 0) call.notify(call[0]);
   return integer(removed);
 }
 
@@ -55,7 +56,9 @@ std::string pop_or_block(Call& call) {
   for (std::size_t i = 1; i + 1 < call.size(); ++i) {
     Type* const collection = call.open<Type>(i);
     if (collection == nullptr && !call.has_waited) return kWrongType;
-    if (collection != nullptr && !collection->empty()) return kPop(call[i], *collection);
+    if (collection == nullptr || collection->empty()) continue;
+    call.notify(call[0].substr(1), i);  // The event has the name of the command without its "b".
+    return kPop(call[i], *collection);
   }
   return call.block(kNullArray);
 }
@@ -72,11 +75,13 @@ std::string take_element(List& list, bool is_left) {
 
 std::string push(Call& call, List& list) {
   for (std::size_t i = 2; i < call.size(); ++i) put_element(list, call[0] == "lpush", call[i]);
+  call.notify(call[0]);
   return integer(list.size());
 }
 
 std::string pop(Call& call, List& list) {
   if (list.empty()) return kNullArray;
+  call.notify(call[0]);
   Words taken;
   while (!list.empty() && std::ssize(taken) < call.number(2)) {
     taken.push_back(bulk(take_element(list, call[0] == "lpop")));
@@ -96,6 +101,8 @@ std::string lmove(Call& call) {
   if (target == nullptr) return kWrongType;
   const std::string element = take_element(*source, call[3] == "left");
   put_element(*target, call[4] == "left", element);
+  call.notify(call[4] == "left" ? "lpush" : "rpush", 2);
+  call.notify(call[3] == "left" ? "lpop" : "rpop");
   return bulk(element);
 }
 
@@ -110,6 +117,7 @@ std::string lrange(Call& call, List& list) {
 
 std::string ltrim(Call& call, List& list) {
   const Ranks ranks(call, 2, list.size());
+  if (!list.empty()) call.notify("ltrim");
   list = List(list.begin() + ranks.first, list.begin() + ranks.next);
   return kOk;
 }
@@ -119,15 +127,21 @@ std::string lset(Call& call, List& list) {
   const std::int64_t rank = call.number(2) + (call.number(2) < 0 ? std::ssize(list) : 0);
   if (rank < 0 || rank >= std::ssize(list)) return "-ERR index out of range\r\n";
   *(list.begin() + rank) = call[3];
+  call.notify("lset");
   return kOk;
 }
 
 /// The count is always 0, which means all.
-std::string lrem(Call& call, List& list) { return integer(std::erase(list, call[3])); }
+std::string lrem(Call& call, List& list) {
+  const std::size_t removed = std::erase(list, call[3]);
+  if (removed != 0) call.notify("lrem");
+  return integer(removed);
+}
 
 std::string sadd(Call& call, Set& set) {
   const std::size_t before = set.size();
   set.members.insert(call.words.begin() + 2, call.words.end());
+  if (set.size() != before) call.notify("sadd");
   return integer(set.size() - before);
 }
 
@@ -142,6 +156,7 @@ std::string smembers(Call& call, Set& set) {
 
 std::string spop(Call& call, Set& set) {
   if (set.empty()) return kNull;
+  call.notify("spop");
   const auto is_seen = [&call](const std::string& member) { return bulk(member) == call.seen; };
   if (std::erase_if(set.members, is_seen) != 0) return std::string(call.seen);
   ++set.popped_unseen;
@@ -152,8 +167,10 @@ std::string smove(Call& call, Set& source) {
   if (source.empty()) return integer(0);
   Set* const target = call.open<Set>(2);
   if (target == nullptr) return kWrongType;
+  if (target == &source) return integer(source.members.count(call[3]));
   if (source.members.erase(call[3]) == 0) return integer(0);
-  target->members.insert(call[3]);
+  call.notify("srem");
+  if (target->members.insert(call[3]).second) call.notify("sadd", 2);
   return integer(1);
 }
 
@@ -165,13 +182,23 @@ std::string sunionstore(Call& call) {
     all.members.insert(set->members.begin(), set->members.end());
   }
   call.keys[call[1]] = {all};
+  call.notify(all.empty() ? "del" : call[0]);
   return integer(all.size());
 }
 
 std::string hset(Call& call, Hash& hash) {
   const std::size_t before = hash.size();
-  for (std::size_t i = 2; i < call.size(); i += 2) hash[call[i]] = call[i + 1];
+  for (std::size_t i = 2; i < call.size(); i += 2) {
+    hash[call[i]] = call[i + 1];
+    call.keys[call[1]].field_expiry.erase(call[i]);
+  }
+  call.notify("hset");
   return integer(hash.size() - before);
+}
+
+std::string hdel(Call& call, Hash& hash) {
+  for (std::size_t i = 2; i < call.size(); ++i) call.keys[call[1]].field_expiry.erase(call[i]);
+  return remove_named(call, hash);
 }
 
 std::string hget(Call& call, Hash& hash) {
@@ -182,6 +209,7 @@ std::string hget(Call& call, Hash& hash) {
 std::string hincrby(Call& call, Hash& hash) {
   std::string& value = hash.try_emplace(call[2], "0").first->second;
   value = std::to_string(std::stoll(value) + call.number(3));
+  call.notify("hincrby");
   return ":" + value + "\r\n";
 }
 
@@ -217,11 +245,17 @@ std::string with_scores(const Ranking& ranking) {
 
 std::string zadd(Call& call, SortedSet& set) {
   const std::size_t before = set.size();
-  for (std::size_t i = 2; i < call.size(); i += 2) set[call[i + 1]] = call.number(i);
+  bool has_changed = false;
+  for (std::size_t i = 2; i < call.size(); i += 2) {
+    has_changed |= !set.contains(call[i + 1]) || set[call[i + 1]] != call.number(i);
+    set[call[i + 1]] = call.number(i);
+  }
+  if (has_changed) call.notify("zadd");
   return integer(set.size() - before);
 }
 
 std::string zincrby(Call& call, SortedSet& set) {
+  if (call.number(2) != 0 || !set.contains(call[3])) call.notify("zincr");
   return bulk(std::to_string(set[call[3]] += call.number(2)));
 }
 
@@ -244,6 +278,7 @@ std::string zrangebyscore(Call& call, SortedSet& set) {
 std::string zremrangebyrank(Call& call, SortedSet& set) {
   const Ranking removed = between_ranks(call, 2, set);
   for (const auto& [score, member] : removed) set.erase(member);
+  if (!removed.empty()) call.notify(call[0]);
   return integer(removed.size());
 }
 
@@ -253,6 +288,7 @@ std::string zrangestore(Call& call) {
   SortedSet stored;
   for (const auto& [score, member] : between_ranks(call, 3, *source)) stored[member] = score;
   call.keys[call[1]] = {stored};
+  call.notify(stored.empty() ? "del" : call[0]);
   return integer(stored.size());
 }
 
@@ -260,6 +296,7 @@ std::string zpopmin(Call& call, SortedSet& set) {
   Ranking lowest = ranking_of(set);
   lowest.resize(std::min(lowest.size(), static_cast<std::size_t>(call.number(2))));
   for (const auto& [score, member] : lowest) set.erase(member);
+  if (!lowest.empty()) call.notify(call[0]);
   return with_scores(lowest);
 }
 
@@ -291,7 +328,7 @@ constexpr Command kCollectionCommands[] = {
     {"smembers", false, typed<Set, smembers>},
     {"scard", false, typed<Set, count_elements<Set>>},
     {"hset", true, typed<Hash, hset>},
-    {"hdel", true, typed<Hash, remove_named<Hash>>},
+    {"hdel", true, typed<Hash, hdel>},
     {"hincrby", true, typed<Hash, hincrby>},
     {"hget", false, typed<Hash, hget>},
     {"hgetall", false, typed<Hash, hgetall>},

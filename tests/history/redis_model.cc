@@ -8,7 +8,10 @@ namespace annulus::history {
 namespace redis {
 namespace {
 
-std::string del(Call& call) { return integer(call.keys.erase(call[1])); }
+std::string del(Call& call) {
+  call.notify("del");
+  return integer(call.keys.erase(call[1]));
+}
 
 std::string type(Call& call) {
   constexpr const char* kNames[] = {"string", "list", "set", "hash", "zset", "stream"};
@@ -21,6 +24,10 @@ std::string rename_key(Call& call) {
   auto source = call.keys.extract(call[1]);
   if (source.empty()) return kNoSuchKey;
   call.keys[call[2]] = std::move(source.mapped());
+  if (call[1] == call[2]) return kOk;
+  call.notify("new", 2);
+  call.notify("rename_from");
+  call.notify("rename_to", 2);
   return kOk;
 }
 
@@ -29,6 +36,8 @@ std::string copy_key(Call& call) {
   if (call[1] == call[2]) return "-ERR source and destination objects are the same\r\n";
   if (!call.keys.contains(call[1])) return integer(0);
   call.keys[call[2]] = call.keys[call[1]];
+  call.notify("new", 2);
+  call.notify("copy_to", 2);
   return integer(1);
 }
 
@@ -36,6 +45,7 @@ std::string copy_key(Call& call) {
 std::string pexpire(Call& call) {
   if (!call.keys.contains(call[1])) return integer(0);
   call.keys[call[1]].expiry = call.now + static_cast<std::uint64_t>(call.number(2));
+  call.notify("expire");
   return integer(1);
 }
 
@@ -45,14 +55,30 @@ std::string pttl(Call& call) {
   return expiry == 0 ? integer(-1) : integer(expiry - std::min(expiry, call.now));
 }
 
+/// There is always one subscriber.
+std::string publish(Call& call) {
+  call.notify(call[2]);
+  return integer(1);
+}
+
+/// The model has no log of messages. The simulator's EventChecker judges these replies.
+std::string use_hub(Call& call) { return std::string(call.seen); }
+
 constexpr Command kKeyCommands[] = {
-    {"del", true, del},         {"rename", true, rename_key}, {"copy", true, copy_key},
-    {"pexpire", true, pexpire}, {"type", false, type},        {"pttl", false, pttl},
+    {"del", true, del},
+    {"rename", true, rename_key},
+    {"copy", true, copy_key},
+    {"pexpire", true, pexpire},
+    {"type", false, type},
+    {"pttl", false, pttl},
+    {"publish", true, publish},
+    {"pubsub-update", true, use_hub},
+    {"pubsub-read", false, use_hub},
 };
 
 const Command& find_command(const std::string& name) {
-  for (const auto commands :
-       {std::span<const Command>(kKeyCommands), collection_commands(), stream_commands()}) {
+  for (const auto commands : {std::span<const Command>(kKeyCommands), collection_commands(),
+                              field_expiry_commands(), stream_commands()}) {
     const auto found = std::ranges::find(commands, std::string_view(name), &Command::name);
     if (found != commands.end()) return *found;
   }
@@ -126,9 +152,17 @@ Outcome RedisModel::apply(const RedisRequest& request, std::string_view seen) {
 
 std::string RedisModel::execute(redis::Call& call) {
   if (call[0] == "script") return manage_scripts(call);
-  std::string reply =
-      call[0].starts_with("eval") ? run_script(call) : redis::find_command(call[0]).execute(call);
+  if (call[0].starts_with("eval")) return run_script(call);
+  std::set<std::string> present;
+  for (const std::string& word : call.words) {
+    if (events_ != nullptr && contains(word)) present.insert(word);
+  }
+  std::string reply = redis::find_command(call[0]).execute(call);
   std::erase_if(keys_, [](const auto& each) { return redis::is_empty_collection(each.second); });
+  if (events_ != nullptr) {
+    append_events(call.events, std::move(present), std::bind_front(&RedisModel::contains, this),
+                  *events_);
+  }
   return reply;
 }
 
@@ -193,9 +227,27 @@ Outcome RedisModel::apply_native(statemachine::kv::KvOp op, const std::string& k
 
 void RedisModel::set_time(std::uint64_t now) {
   now_ = now;
-  std::erase_if(keys_, [now](const auto& each) {
-    return each.second.expiry != 0 && each.second.expiry <= now;
-  });
+  for (auto at = keys_.begin(); at != keys_.end();) {
+    auto& [key, entry] = *at;
+    bool has_lost_fields = false;
+    for (auto field = entry.field_expiry.begin(); field != entry.field_expiry.end();) {
+      const bool is_due = field->second <= now;
+      if (is_due) std::get<redis::Hash>(entry.value).erase(field->first);
+      has_lost_fields |= is_due;
+      field = is_due ? entry.field_expiry.erase(field) : std::next(field);
+    }
+    const bool is_gone =
+        (entry.expiry != 0 && entry.expiry <= now) || redis::is_empty_collection(entry);
+    if (events_ != nullptr && (is_gone || has_lost_fields)) {
+      events_->push_back({key, is_gone ? "expired" : "hexpired"});
+    }
+    at = is_gone ? keys_.erase(at) : std::next(at);
+  }
+}
+
+bool RedisModel::has_expiry(const std::string& key) const {
+  const auto found = keys_.find(key);
+  return found != keys_.end() && found->second.expiry != 0;
 }
 
 }  // namespace annulus::history

@@ -55,8 +55,13 @@ class RedisModel {
   Outcome apply_native(statemachine::kv::KvOp op, const std::string& key, const std::string& value,
                        std::int64_t first, std::int64_t last);
 
-  /// Removes the keys that have expired by this time of the ordered clock.
+  /// Removes the keys and fields that have expired by this time of the ordered clock.
   void set_time(std::uint64_t now);
+  /// See Model::record_events().
+  void record_events(Events* events) { events_ = events; }
+  bool contains(const std::string& key) const { return keys_.contains(key); }
+  bool has_expiry(const std::string& key) const;
+  void remove(const std::string& key) { keys_.erase(key); }
   void clear() { keys_.clear(); }
   std::size_t size() const { return keys_.size(); }
 
@@ -66,6 +71,7 @@ class RedisModel {
   std::string run_script(redis::Call& call);
 
   redis::Keys keys_;
+  Events* events_ = nullptr;
   std::uint64_t now_ = 0;
   bool has_commands_script_ = false;  // for EVALSHA
 };

@@ -1,5 +1,5 @@
 // What the model of Redis keeps, in standard containers, and what its commands work with. The
-// commands are in redis_collections.cc and redis_streams.cc, and RedisModel calls them.
+// commands are in the other redis_*.cc files, and RedisModel calls them.
 #pragma once
 
 #include <cstdint>
@@ -12,6 +12,8 @@
 #include <utility>
 #include <variant>
 #include <vector>
+
+#include "tests/history/event_model.h"
 
 namespace annulus::history::redis {
 
@@ -50,7 +52,8 @@ struct Stream {
 
 struct Entry {
   std::variant<std::string, List, Set, Hash, SortedSet, Stream> value;
-  std::uint64_t expiry = 0;  // 0: never
+  std::uint64_t expiry = 0;                                // 0: never
+  std::map<std::string, std::uint64_t> field_expiry = {};  // of those fields that have one
 };
 using Keys = std::map<std::string, Entry>;
 
@@ -87,6 +90,10 @@ struct Call {
   Type* open(std::size_t index) {
     return std::get_if<Type>(&keys.try_emplace(words[index], Entry{Type{}}).first->second.value);
   }
+  /// Raises an event of the key in an argument.
+  void notify(const std::string& name, std::size_t index = 1) {
+    events.push_back({words[index], name});
+  }
   /// For a blocking command that has found nothing. Returns `otherwise` if its sender cannot wait.
   std::string block(const std::string& otherwise) {
     is_blocked = may_block;
@@ -100,6 +107,7 @@ struct Call {
   bool may_block = false;
   bool has_waited = false;
   bool is_blocked = false;
+  Events events = {};
 };
 
 struct Command {
@@ -117,6 +125,7 @@ std::string typed(Call& call) {
 }
 
 std::span<const Command> collection_commands();
+std::span<const Command> field_expiry_commands();
 std::span<const Command> stream_commands();
 
 }  // namespace annulus::history::redis

@@ -34,6 +34,7 @@ std::string xadd(Call& call, Stream& stream) {
   stream.exists = true;
   stream.last = std::max<Stream::Id>({call.now, 0}, {stream.last.first, stream.last.second + 1});
   stream.entries[stream.last].assign(call.words.begin() + 3, call.words.end());
+  call.notify("xadd");
   return id_reply(stream.last);
 }
 
@@ -42,12 +43,15 @@ std::string xtrim(Call& call, Stream& stream) {
   const std::int64_t excess =
       std::max<std::int64_t>(std::ssize(stream.entries) - call.number(3), 0);
   stream.entries.erase(stream.entries.begin(), std::next(stream.entries.begin(), excess));
+  if (excess != 0) call.notify("xtrim");
   return integer(excess);
 }
 
 /// XDEL key id
 std::string xdel(Call& call, Stream& stream) {
-  return integer(stream.entries.erase(parse_id(call[2])));
+  if (stream.entries.erase(parse_id(call[2])) == 0) return integer(0);
+  call.notify("xdel");
+  return integer(1);
 }
 
 std::string xlen(Call& /*call*/, Stream& stream) { return integer(stream.entries.size()); }
@@ -69,8 +73,10 @@ std::string xgroup(Call& call) {
   if (call[1] == "create") {
     stream->exists = true;
     const bool is_new = stream->groups.try_emplace(call[3]).second;
+    if (is_new) call.notify("xgroup-create", 2);
     return is_new ? kOk : "-BUSYGROUP Consumer Group name already exists\r\n";
   }
+  if (stream->groups.contains(call[3])) call.notify("xgroup-destroy", 2);
   if (stream->exists) return integer(stream->groups.erase(call[3]));
   return "-ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want "
          "to use the MKSTREAM option to create an empty stream automatically.\r\n";

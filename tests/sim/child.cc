@@ -3,13 +3,39 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cstdio>
+#include <sstream>
+#include <string>
+#include <string_view>
+#include <utility>
 
 namespace annulus::sim {
 namespace {
 
-constexpr int kPassedWithRollback = 64;  // an exit status
+/// The counters follow this line, and what nodes have said precedes it.
+constexpr std::string_view kCountersMark = "\ncounters:\n";
+
+RunReport report_of_failure(std::string failure) {
+  RunReport report;
+  report.failure = std::move(failure);
+  return report;
+}
+
+RunReport report_of_success(const std::string& text) {
+  RunReport report;
+  std::istringstream lines(text.substr(text.rfind(kCountersMark) + kCountersMark.size()));
+  for (std::string name; lines >> name;) lines >> report.counters[name];
+  return report;
+}
+
+/// Returns what the child tells its parent.
+std::string text_of(const RunReport& report) {
+  if (!report.failure.empty()) return report.failure.substr(0, report.failure.find('\n'));
+  std::string text(kCountersMark);
+  for (const auto& [name, value] : report.counters)
+    text += name + " " + std::to_string(value) + "\n";
+  return text;
+}
 
 std::string last_line(std::string text) {
   while (text.ends_with('\n')) text.pop_back();
@@ -18,9 +44,9 @@ std::string last_line(std::string text) {
 
 }  // namespace
 
-ChildOutcome run_in_child(const RunOptions& options, Defect defect) {
+RunReport run_in_child(const RunOptions& options, Defect defect) {
   int ends[2];
-  if (pipe(ends) != 0) return {"pipe() failed"};
+  if (pipe(ends) != 0) return report_of_failure("pipe() failed");
   std::fflush(nullptr);
   const pid_t child = fork();
   if (child == 0) {
@@ -28,11 +54,9 @@ ChildOutcome run_in_child(const RunOptions& options, Defect defect) {
     dup2(ends[1], STDERR_FILENO);
     planted_defect = defect;
     const RunReport report = run_seed(options);
-    const std::string& failure = report.failure;
-    const std::size_t line = std::min(failure.find('\n'), failure.size());
-    if (write(ends[1], failure.data(), line) < 0) _exit(2);
-    if (!failure.empty()) _exit(1);
-    _exit(report.rolled_back() ? kPassedWithRollback : 0);
+    const std::string told = text_of(report);
+    if (write(ends[1], told.data(), told.size()) != std::ssize(told)) _exit(2);
+    _exit(report.failure.empty() ? 0 : 1);
   }
   close(ends[1]);
   std::string text;
@@ -43,12 +67,11 @@ ChildOutcome run_in_child(const RunOptions& options, Defect defect) {
   close(ends[0]);
   int status = 0;
   waitpid(child, &status, 0);
-  if (status == 0) return {};
-  if (WIFEXITED(status) && WEXITSTATUS(status) == kPassedWithRollback) return {"", true};
+  if (status == 0) return report_of_success(text);
   if (text.empty()) text = "ended with status " + std::to_string(status);
   // The verdict of a checker, or of a CHECK, comes last: what nodes said before is no failure.
   const std::string verdict = last_line(text);
-  return {WIFSIGNALED(status) ? "crash: " + verdict : verdict};
+  return report_of_failure(WIFSIGNALED(status) ? "crash: " + verdict : verdict);
 }
 
 }  // namespace annulus::sim

@@ -67,6 +67,8 @@ foreach name, sources : {
   ),
   'clocks': files('faults/clock_scenario.cc', 'workloads/expiry_client.cc'),
   'redis_workload': files('workloads/redis_commands.cc', 'workloads/redis_workload.cc'),
+  'everything_workload': files('workloads/everything_workload.cc'),
+  'events': files('checkers/event_checker.cc', 'checkers/hub_log.cc'),
   'incidents': files('faults/damaged_roots.cc', 'faults/incidents.cc', 'workloads/load_client.cc',
                      'cluster/testbed.cc'),
   'seen': history_sources,

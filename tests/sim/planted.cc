@@ -145,6 +145,13 @@ constexpr Found kRecorded[] = {
     {Defect::kCollectionNotUndone, 19},
     {Defect::kRemovalNotUndone, 71},
     {Defect::kEscapeNotRolledBack, 19},
+    {Defect::kHubReadTooEarly, 1},
+    {Defect::kDelEventMissing, 1},
+    {Defect::kExpiredEventMissing, 1},
+    {Defect::kExpiredFieldRead, 1},
+    {Defect::kLastingKeyEvicted, 1},
+    {Defect::kChangedVictimEvicted, 1},
+    {Defect::kOverdraftNotRepaid, 1},
     {Defect::kMajorityFounds, 6},
     {Defect::kWipedFounderVotes, 27},
     {Defect::kFoundingIgnored, 1},
@@ -166,7 +173,8 @@ RunOptions run_for(Defect defect, std::uint64_t seed) {
                   defect == Defect::kDeafCoordinatorStays || defect == Defect::kTimeoutsIgnoreDisks,
       .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
                   defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked,
-      .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime};
+      .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
+      .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <span>
 
 #include "tests/sim/checkers/rare_paths.h"
 #include "tests/sim/faults/clock_scenario.h"
@@ -54,13 +55,28 @@ bool report_rollbacks(std::uint64_t rolled_back, std::uint64_t seeds) {
   return is_enough;
 }
 
+bool report_rare_paths(const RunOptions& mode, const std::map<std::string, std::uint64_t>& counters,
+                       std::uint64_t seeds) {
+  using Paths = std::span<const RarePath>;
+  bool has_all = true;
+  for (const RarePath& path : mode.everything ? Paths(kEverythingPaths) : Paths(kRarePaths)) {
+    const auto found = counters.find(path.counter);
+    const unsigned long long count = found == counters.end() ? 0 : found->second;
+    std::printf("  %-48s %llu%s\n", path.what, count, count == 0 ? "  NEVER" : "");
+    has_all &= count != 0;
+  }
+  return has_all || seeds < (mode.everything ? kSeedsForEverythingPaths : kSeedsForRarePaths);
+}
+
 namespace {
 
 /// Everything that a seed decides before the first poll.
 struct Scene {
   explicit Scene(const RunOptions& options)
       : rng(options.seed),
-        plan(options.liveness ? draw_liveness_plan(rng) : draw_plan(rng)),
+        plan(options.liveness     ? draw_liveness_plan(rng)
+             : options.everything ? draw_everything_plan(rng)
+                                  : draw_plan(rng)),
         world(rng.next() ^ options.schedule * 0x9e3779b97f4a7c15ull, plan.packet_bytes_max),
         cluster(world, plan, options.liveness ? liveness_load(plan) : load(options), rng.fork()) {
     if (options.liveness) return;
@@ -162,7 +178,7 @@ RunReport run_seed(const RunOptions& options) {
 
   collect(cluster.hosts().registry(), report);
   report.failure = world.failure().what();
-  if (report.failure.empty() && !options.liveness) {
+  if (report.failure.empty() && !options.liveness && !options.everything) {
     report.failure = run_incident(options.seed, options.schedule);
   }
   report.trace_hash = world.trace().hash();

@@ -26,6 +26,8 @@ struct RunOptions {
   bool founding = false;
   /// The whole run is that of faults/clock_scenario.h instead.
   bool clocks = false;
+  /// The cluster and its load have all features at once; see draw_everything_plan().
+  bool everything = false;
   /// If not empty, only these of the planned faults happen, by number; what else the seed decides
   /// stays as it is.
   std::vector<std::uint32_t> only;
@@ -55,6 +57,11 @@ struct RunReport {
 /// Prints in how many of some seeds writes were rolled back. Returns false if that is less than a
 /// tenth, unless the seeds are too few to tell.
 bool report_rollbacks(std::uint64_t rolled_back, std::uint64_t seeds);
+
+/// Prints how often some seeds have taken the rare paths of their mode. Returns false if they never
+/// took one, unless they are too few to tell.
+bool report_rare_paths(const RunOptions& mode, const std::map<std::string, std::uint64_t>& counters,
+                       std::uint64_t seeds);
 
 RunReport run_seed(const RunOptions& options);
 

@@ -4,6 +4,7 @@
 
 #include <chrono>
 #include <cstdio>
+#include <map>
 #include <numeric>
 #include <vector>
 
@@ -27,6 +28,7 @@ std::string replay_command(const RunOptions& options) {
   if (options.clocks) text += " --clocks";
   if (options.liveness) text += " --liveness";
   if (options.founding) text += " --founding";
+  if (options.everything) text += " --everything";
   for (std::size_t i = 0; i < options.only.size(); ++i) {
     text += (i == 0 ? " --only " : ",") + std::to_string(options.only[i]);
   }
@@ -41,6 +43,7 @@ bool swarm(double minutes, const RunOptions& mode) {
   std::uint64_t seeds = 0;
   std::uint64_t failed = 0;
   std::uint64_t rolled_back = 0;
+  std::map<std::string, std::uint64_t> counters;
   while (seconds() < minutes * 60) {
     std::uint32_t seed = 0;
     CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
@@ -50,20 +53,24 @@ bool swarm(double minutes, const RunOptions& mode) {
     options.clocks = mode.clocks;
     options.liveness = mode.liveness;
     options.founding = mode.founding;
-    const auto [failure, has_rolled_back] = run_in_child(options);
+    options.everything = mode.everything;
+    const RunReport report = run_in_child(options);
+    const std::string& failure = report.failure;
     ++seeds;
-    rolled_back += has_rolled_back;
+    rolled_back += report.rolled_back();
+    for (const auto& [name, value] : report.counters) counters[name] += value;
     if (failure.empty()) continue;
     ++failed;
     std::printf("FAILED %s\n  replay: %s\n", failure.substr(0, 300).c_str(),
                 replay_command(options).c_str());
     std::fflush(stdout);
   }
+  const bool has_all_paths = !mode.everything || report_rare_paths(mode, counters, seeds);
   const bool rolls_back = mode.has_own_faults() || report_rollbacks(rolled_back, seeds);
   std::printf("%llu seeds, %llu failed, %.0f s, %.0f seeds an hour\n",
               static_cast<unsigned long long>(seeds), static_cast<unsigned long long>(failed),
               seconds(), static_cast<double>(seeds) * 3'600 / seconds());
-  return failed == 0 && rolls_back;
+  return failed == 0 && rolls_back && has_all_paths;
 }
 
 bool shrink(const RunOptions& whole) {

@@ -10,7 +10,6 @@
 #include <map>
 #include <string>
 
-#include "tests/sim/checkers/rare_paths.h"
 #include "tests/sim/light.h"
 #include "tests/sim/planted.h"
 #include "tests/sim/run.h"
@@ -28,6 +27,7 @@ constexpr const char* kUsage =
     "       annulus sim --liveness [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --clocks [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --founding [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
+    "       annulus sim --everything [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --light SECONDS\n"
     "\n"
     "  --seed S          one simulated run; the same seed gives the same trace hash\n"
@@ -40,6 +40,9 @@ constexpr const char* kUsage =
     "                    power cuts. Before --swarm or --twice\n"
     "  --founding        start three empty servers in any order, with crashes, a lost disk\n"
     "                    and disks that are absent for a while. Before --swarm or --twice\n"
+    "  --everything      use all at once: several workers, guessed scripts, events, speculation,\n"
+    "                    eviction and expiring fields. Fails if a rare path was never taken in 10\n"
+    "                    seeds or more. Before --swarm, --shrink or --twice\n"
     "  --schedule K      the seed's cluster, load and faults under another order of polls\n"
     "  --only LIST       of the planned faults only these happen: numbers, separated by commas.\n"
     "                    Before --seed or --shrink\n"
@@ -87,18 +90,6 @@ void print_counters(const Counts& counters) {
     std::printf("  %-48s %llu\n", name.c_str(), ull(value));
 }
 
-/// False if one stayed at zero.
-bool print_rare_paths(const Counts& counters) {
-  bool all = true;
-  for (const RarePath& path : kRarePaths) {
-    const auto found = counters.find(path.counter);
-    const std::uint64_t count = found == counters.end() ? 0 : found->second;
-    std::printf("  %-48s %llu%s\n", path.what, ull(count), count == 0 ? "  NEVER" : "");
-    all &= count != 0;
-  }
-  return all;
-}
-
 int run_range(const Options& options) {
   const auto started = std::chrono::steady_clock::now();
   Counts counters;
@@ -131,16 +122,15 @@ int run_range(const Options& options) {
   print_faults(faults);
   std::printf("slowest to finish after the last fault: %lld ms\n",
               static_cast<long long>(slowest / kMillisecond));
-  bool all = print_rare_paths(counters);
+  bool all = report_rare_paths(options.run, counters, seeds);
   all &= report_rollbacks(rolled_back, seeds);
   if (options.verbose) print_counters(counters);
   const double seconds =
       std::chrono::duration<double>(std::chrono::steady_clock::now() - started).count();
-  const bool judged = seeds >= kSeedsForRarePaths;
   std::printf("%llu seeds, %llu failed%s, %.1f s, %.0f seeds an hour\n", ull(seeds), ull(failed),
-              judged && !all ? ", a rare path was never taken" : "", seconds,
+              all ? "" : ", a rare path was never taken", seconds,
               static_cast<double>(seeds) * 3'600 / seconds);
-  return failed != 0 || (judged && !all) ? 1 : 0;
+  return failed != 0 || !all ? 1 : 0;
 }
 
 int run_twice(const RunOptions& run) {
@@ -184,6 +174,17 @@ bool parse_list(const char* text, std::vector<std::uint32_t>& list) {
   }
 }
 
+/// Returns null unless the option is one without a value.
+bool* find_flag(const std::string& option, Options& options) {
+  if (option == "--verbose") return &options.verbose;
+  if (option == "--mix") return &options.run.mix;
+  if (option == "--liveness") return &options.run.liveness;
+  if (option == "--founding") return &options.run.founding;
+  if (option == "--clocks") return &options.run.clocks;
+  if (option == "--everything") return &options.run.everything;
+  return nullptr;
+}
+
 int usage_error(const std::string& what) {
   std::fprintf(stderr, "annulus sim: %s\n\n%s", what.c_str(), kUsage);
   return 2;
@@ -216,16 +217,11 @@ int run_sim(int argc, char** argv) {
       }
       return replay_planted(part - 1, parts) ? 0 : 1;
     }
-    if (option == "--verbose" || option == "--mix") {
-      (option == "--mix" ? options.run.mix : options.verbose) = true;
-      continue;
-    }
-    if (option == "--liveness" || option == "--founding") {
-      (option == "--liveness" ? options.run.liveness : options.run.founding) = true;
-      continue;
-    }
-    if (option == "--clocks") {
-      options.run.clocks = true;
+    if (bool* const flag = find_flag(option, options)) {
+      *flag = true;
+      if (options.run.everything && options.run.has_own_faults()) {
+        return usage_error("--everything is a mode of its own; leave out the other mode");
+      }
       continue;
     }
     ++i;

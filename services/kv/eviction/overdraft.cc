@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/defect.h"
 #include "services/kv/eviction/victims.h"
 #include "services/redis/routing.h"
 
@@ -163,7 +164,7 @@ bool Overdraft::make_repayment(std::int64_t weight, std::uint16_t feature_level,
                                std::vector<std::byte>& body) const {
   const std::int64_t owed =
       weight - std::max(free_up_to_, table_.limit() + tolerated_excess(feature_level));
-  if (owed <= 0) return false;
+  if (owed <= 0 || DEFECT(kOverdraftNotRepaid)) return false;
   const OverdrawingWrite examined = examine_write(table_, service_, write);
   const std::uint64_t start =
       dataplane::hash_bytes(write[0].body, static_cast<std::uint64_t>(weight));

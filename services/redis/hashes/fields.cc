@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "dataplane/defect.h"
 #include "services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -16,7 +17,8 @@ Position Fields::search(std::string_view field) {
 
 std::optional<std::string_view> Fields::find(std::string_view field) {
   const Position position = search(field);
-  if (!position.found || items_.has_passed(timer_of(position))) return std::nullopt;
+  if (!position.found) return std::nullopt;
+  if (items_.has_passed(timer_of(position)) && !DEFECT(kExpiredFieldRead)) return std::nullopt;
   return items_.at(position.rank).value;
 }
 

@@ -32,6 +32,9 @@ bool depends_on_class(const Descriptor& descriptor, ClassId id) {
 }  // namespace
 
 bool awaits_outputs(const ExecutionContext& context, const Descriptor& descriptor) {
+  if (DEFECT(kHubReadTooEarly) && !descriptor.is_ordered && descriptor.seals == nullptr) {
+    return false;
+  }
   return context.ring.retired() < descriptor.outputs_end &&
          std::ranges::any_of(context.services_with_outputs, [&](std::uint8_t service) {
            return depends_on_class(descriptor, context.receiving_class(service));

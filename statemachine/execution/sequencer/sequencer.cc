@@ -191,6 +191,7 @@ void Sequencer::take_unordered(Delivery&& delivery) {
   // An escape could still undo what the workers have, so reads do not pass guesses.
   if (proposed_.published() != 0 && !publisher_.has_guesses() && descriptor.guesses.all() == 0 &&
       context_.bypass.publish(context_.ring, proposed_.published(), context_.ownership.version())) {
+    counters_[WorkerCounter::kReadsBypassing].add(value_.commands);
     value_ = {};
     return;
   }

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "tests/sim/checkers/event_checker.h"
 #include "tests/sim/checkers/replay.h"
 #include "tests/sim/checkers/stale_reads.h"
 #include "tests/sim/cluster/node_options.h"
@@ -78,6 +79,7 @@ const FinalChecks::Reference& FinalChecks::reference(PartitionMask partitions) {
     if (chosen.known && (plan_.divided() || intersects(chosen.value.mask, partitions))) {
       lone.execute(instance, chosen);
       result.sessions.push_back(replica.engine.state().engine.sessions.count());
+      if (plan_.has_everything) hub_log_.observe(raw(instance), replica.kv);
     }
   }
   statemachine::StateHashes hashes;
@@ -113,6 +115,7 @@ void FinalChecks::check_linearizable() {
   counted_["history.of_several_partitions"] = replay.of_several();
   counted_["history.refused_by_partitions"] = replay.refused_by_partitions();
   if (world_.failure().failed() || plan_.redis_fills_store()) return;
+  if (plan_.has_everything) return check_with_events(replay);
   const std::uint32_t reply_bytes_max = plan_.longest_reply_bytes();
   const std::string wrong =
       check_witness(replay.operations(), replay.placed(), reply_bytes_max, plan_.limits);
@@ -133,6 +136,18 @@ void FinalChecks::check_linearizable() {
                            describe(part.front()));
     }
   }
+}
+
+/// The model gets no memory limit, because eviction must make room for every write.
+void FinalChecks::check_with_events(const Replay& replay) {
+  Failure& failure = world_.failure();
+  reference(consensus::kAllPartitions);
+  if (failure.failed()) return;
+  const std::vector<Placed> order = EventChecker(replay, hub_log_, failure, counted_).run();
+  if (failure.failed()) return;
+  const std::string wrong = check_witness(replay.operations(), order, plan_.longest_reply_bytes());
+  if (!wrong.empty()) return failure.set("linearizability: " + wrong);
+  counted_["events.readings"] = hub_log_.check_subscribers(replay);
 }
 
 void FinalChecks::check_states() {

@@ -6,6 +6,7 @@
 #include <map>
 #include <vector>
 
+#include "tests/sim/checkers/hub_log.h"
 #include "tests/sim/cluster/hosts.h"
 
 namespace annulus::sim {
@@ -14,7 +15,11 @@ class FinalChecks {
  public:
   /// All arguments outlive it.
   FinalChecks(World& world, const ClusterPlan& plan, Hosts& hosts)
-      : world_(world), plan_(plan), hosts_(hosts), machines_(hosts.machines()) {}
+      : world_(world),
+        plan_(plan),
+        hosts_(hosts),
+        machines_(hosts.machines()),
+        hub_log_(plan.limits.kv, world.failure()) {}
 
   /// Sets the world's failure at the first violation.
   void run();
@@ -29,6 +34,7 @@ class FinalChecks {
   const Reference& reference(consensus::PartitionMask partitions);
   void check_sessions();
   void check_linearizable();
+  void check_with_events(const Replay& replay);
   void check_states();
   void check_replies_kept();
   void check_memory();
@@ -39,6 +45,7 @@ class FinalChecks {
   Hosts& hosts_;
   Machines& machines_;
   std::map<consensus::PartitionMask, Reference> references_;
+  HubLog hub_log_;  // It stays empty unless the plan has everything.
   NamedCounts counted_;
 };
 

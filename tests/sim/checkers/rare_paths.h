@@ -159,4 +159,34 @@ constexpr RarePath kRarePaths[] = {
     {"long reply fetched", "client.replies_fetched"},
 };
 
+/// In the mode with everything, most seeds take each of these paths, so a few seeds are enough.
+constexpr std::uint64_t kSeedsForEverythingPaths = 10;
+
+constexpr RarePath kEverythingPaths[] = {
+    {"commands shared out among workers", "worker.sections"},
+    {"command at which several workers met", "worker.meetings"},
+    {"command divided among workers", "worker.divided"},
+    {"key classes given to another worker", "worker.owners_moved"},
+    {"batch executed alone", "worker.exclusive"},
+    {"script run on a guessed route", "worker.guessed"},
+    {"script escaped from its guessed route", "worker.escaped"},
+    {"command executed before it was decided", "worker.answered_early"},
+    {"write rolled back", "worker.rolled_back"},
+    {"read that passed speculated writes", "worker.reads_bypassing"},
+    {"read next to a write of its stream", "client.reads_positioned"},
+    {"event that the model expected", "events.compared"},
+    {"events read by a subscriber", "events.readings"},
+    {"key expired", "events.keys_expired"},
+    {"expired key replaced before its sweep", "events.expired_keys_replaced"},
+    {"fields of a hash expired", "events.fields_expired"},
+    {"hash ended with its last field", "events.hashes_ended"},
+    {"key evicted after a survey", "eviction.by_survey"},
+    {"key evicted for a write beyond the limit", "eviction.by_overdraft"},
+    {"key evicted by a volatile policy", "eviction.by_volatile_policy"},
+    {"victim spared because it had changed", "eviction.changed_victims_spared"},
+    {"state written to a replica's disk", "checkpoint.done"},
+    {"key class loaded from a replica's own disk", "loader.bytes_from_disk"},
+    {"state of another replica installed", "state_receiver.installed"},
+};
+
 }  // namespace annulus::sim

@@ -62,6 +62,7 @@ std::string ClusterPlan::describe() const {
                                : "") +
          (has_redis ? ", Redis commands" : "") + (has_long_replies ? " with long replies" : "") +
          (redis_fills_store() ? " in a full store" : "") + (has_events() ? " with events" : "") +
+         (has_everything ? ", eviction at " + std::to_string(limits.kv >> 10U) + " KiB" : "") +
          (has_ordered_streams ? ", ordered streams" : "") +
          (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
@@ -341,6 +342,29 @@ ClusterPlan draw_plan(Rng& rng) {
                        Rng(Rng(rng).next() ^ 0x114fb).coin();
   draw_redis_sizes(Rng(Rng(rng).next() ^ 0x4ed15), plan);
   if (plan.strands_replicas) plan.reads = statemachine::Reads::kIndex;
+  return plan;
+}
+
+/// The network, the disks and the rest are those of an ordinary seed that can carry this load.
+ClusterPlan draw_everything_plan(Rng& rng) {
+  const bool has_disks = rng.chance(750'000);
+  const auto is_suitable = [has_disks](const ClusterPlan& plan) {
+    return !plan.partitioned() && !plan.divided() && !plan.crowded && !plan.has_next_release() &&
+           (has_disks ? plan.checkpoints : !plan.durable) &&
+           (plan.links == Links::kNone || plan.host.megabits_per_second >= 10'000);
+  };
+  ClusterPlan plan = draw_plan(rng);
+  while (!is_suitable(plan)) plan = draw_plan(rng);
+  plan.has_everything = plan.has_redis = plan.has_long_replies = plan.has_ordered_streams = true;
+  plan.reads = statemachine::Reads::kIndex;
+  plan.stale_ppm = 0;  // The check of stale reads knows no eviction.
+  plan.limits.kv = static_cast<std::uint64_t>(rng.between(2'500'000, 4'000'000));
+  // A third replica keeps its own settings, which may be any.
+  for (EnginePlan& engine : std::span(plan.engines).first(2)) {
+    engine.workers = std::max(engine.workers, pick(rng, {2U, 3U, 4U}));
+    engine.execution = EnginePlan{}.execution;
+    engine.speculate = statemachine::Speculate::kEverything;
+  }
   return plan;
 }
 

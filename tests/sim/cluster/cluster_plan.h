@@ -113,10 +113,14 @@ struct ClusterPlan {
   bool has_ordered_streams = false;
   bool has_redis = false;         // Most commands are Redis's; see redis_workload.h.
   bool has_long_replies = false;  // Clients fetch them. Only with `has_redis`.
+  /// All features are in use at once; see everything_workload.h. Every replica has all keys.
+  bool has_everything = false;
   /// Redis commands meet the memory limit. The model does not know what collections weigh, so
   /// replies are not judged, but only the states of the replicas.
-  bool redis_fills_store() const { return has_redis && limits.kv < ClusterPlan{}.limits.kv; }
-  /// The model knows no events, and their hub depends on the partitions that a replica holds.
+  bool redis_fills_store() const {
+    return has_redis && !has_everything && limits.kv < ClusterPlan{}.limits.kv;
+  }
+  /// Only the states show these events. Their hub depends on the partitions that a replica holds.
   bool has_events() const { return redis_fills_store() && moves_at == 0 && merges_at == 0; }
   std::uint32_t longest_reply_bytes() const {
     return has_long_replies ? kLongReplyBytesMax : reply_bytes_max;
@@ -142,6 +146,7 @@ struct ClusterPlan {
   std::string describe() const;
 };
 ClusterPlan draw_plan(Rng& rng);
+ClusterPlan draw_everything_plan(Rng& rng);
 
 struct LoadPlan {
   std::uint32_t commands = 0;  // in all, over all clients

@@ -36,7 +36,7 @@ RedisWorkloadOptions redis_options(const ClusterPlan& plan) {
           .has_one_clock = !plan.partitioned(),
           .may_store_scripts = plan.moves_at == 0 && plan.merges_at == 0,
           .has_one_script_store = !plan.partitioned() && !plan.divided(),
-          .has_long_list = plan.has_long_replies,
+          .has_long_list = plan.has_long_replies && !plan.has_everything,
           .is_unjudged = plan.redis_fills_store(),
           .has_events = plan.has_events()};
 }
@@ -59,6 +59,7 @@ void set_workload(const ClusterPlan& plan, SimClientOptions& options) {
     options.workload.btree_keys = 300;
   }
   if (plan.has_redis) options.redis = redis_options(plan);
+  if (plan.has_everything) options.evicting_limit_bytes = plan.limits.kv;
 }
 
 }  // namespace

@@ -33,6 +33,10 @@ SimClient::SimClient(const SimClientOptions& options, const consensus::Configura
       client_(options.client, configuration, transport, *this),
       sessions_(sessions_of(options.kind)) {
   if (options.redis) redis_.emplace(rng_.fork(), options.space, *options.redis);
+  if (options.evicting_limit_bytes != 0) {
+    everything_.emplace(rng_.fork(), workload_, *redis_, options.evicting_limit_bytes,
+                        options.redis->body_bytes_max);
+  }
   open_sessions();
 }
 
@@ -71,6 +75,7 @@ bool SimClient::may_submit(const Draw& draw) const {
 }
 
 Draw SimClient::draw_any(const std::string& writer) {
+  if (everything_) return everything_->draw(writer, submitted_);
   if (options_.across) return workload_.draw_across(writer);
   if (redis_ && options_.has_redis_level() && rng_.chance(kRedisPpm)) return redis_->draw(writer);
   return workload_.draw(options_.space, writer);
@@ -202,6 +207,7 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
     recorded.operation.outcome = {completion.status, as_string(completion.reply)};
     workload_.on_reply(recorded.operation);
     if (redis_) redis_->on_reply(recorded.operation, history_.redis);
+    if (everything_) everything_->on_reply(recorded.operation);
   }
 }
 

@@ -12,6 +12,7 @@
 
 #include "statemachine/client.h"
 #include "tests/history/linearizability.h"
+#include "tests/sim/workloads/everything_workload.h"
 #include "tests/sim/workloads/redis_workload.h"
 #include "tests/sim/workloads/workload.h"
 #include "tests/sim/world/network.h"
@@ -90,6 +91,8 @@ struct SimClientOptions {
   /// If it is set, most commands are Redis's while `has_redis_level()` is true.
   std::optional<RedisWorkloadOptions> redis;
   std::function<bool()> has_redis_level;
+  /// Not 0: EverythingWorkload draws the commands, for a store with this limit. It needs `redis`.
+  std::uint64_t evicting_limit_bytes = 0;
 };
 
 class SimClient final : public dataplane::Stage, public statemachine::CompletionSink {
@@ -133,6 +136,7 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
   Rng rng_;
   Workload workload_;
   std::optional<RedisWorkload> redis_;
+  std::optional<EverythingWorkload> everything_;
   History& history_;
   Trace& trace_;
   statemachine::Client client_;

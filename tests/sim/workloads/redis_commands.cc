@@ -218,6 +218,23 @@ Words RedisCommands::draw_hash() {
   return {"hlen", name};
 }
 
+Words RedisCommands::draw_field_expiry() {
+  const std::uint64_t choice = rng_.below(100);
+  const std::string name = key(kHash);
+  if (choice < 10) return {"hpersist", name, "FIELDS", "1", shared_element()};
+  if (choice < 25) return {"hpttl", name, "FIELDS", "1", shared_element()};
+  if (choice < 40) return {"hget", name, shared_element()};
+  const bool sets = choice < 75;
+  const Words fields = with_some({}, [this, sets] {
+    return sets ? Words{shared_element(), own_element()} : Words{shared_element()};
+  });
+  Words words = sets ? Words{"hsetex", name, "PX"} : Words{"hpexpire", name};
+  words.insert(words.end(),
+               {number(1, 40), "FIELDS", std::to_string(fields.size() / (sets ? 2 : 1))});
+  words.insert(words.end(), fields.begin(), fields.end());
+  return words;
+}
+
 Words RedisCommands::draw_sorted_set() {
   const std::uint64_t choice = rng_.below(100);
   const std::string name = key(kSortedSet);

@@ -36,6 +36,8 @@ class RedisCommands {
   void set_scope(Scope scope) { scope_ = std::move(scope); }
   Words draw();
   Words draw_blocking();
+  /// A command that sets or reads when the fields of a hash expire.
+  Words draw_field_expiry();
   /// One of many other commands, for a run whose replies are not judged.
   Words draw_unmodelled();
   /// Now and then it is a key of another type.

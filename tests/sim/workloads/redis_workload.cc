@@ -17,6 +17,13 @@ constexpr std::uint32_t kLongListElements = 1'300;
 constexpr std::uint32_t kLongListElementBytes = 850;
 constexpr std::size_t kBlockedMax = 4;
 
+/// Such a command may need more than a script with declared keys may add.
+bool copies_collection(const Words& words) {
+  return words[0] == "copy" || words[0].ends_with("store");
+}
+
+}  // namespace
+
 Draw encode_redis(const wire::BodyHead& head, const Words& words) {
   const std::vector<std::string_view> arguments(words.begin(), words.end());
   Draw draw{kKvService, false, std::string(wire::body_bytes(arguments), '\0')};
@@ -25,18 +32,10 @@ Draw encode_redis(const wire::BodyHead& head, const Words& words) {
   return draw;
 }
 
-/// Appends a command to the arguments of kCommandsScript.
 void add_to_script(Words& arguments, const Words& command) {
   arguments.push_back(std::to_string(command.size()));
   arguments.insert(arguments.end(), command.begin(), command.end());
 }
-
-/// Such a command may need more than a script with declared keys may add.
-bool copies_collection(const Words& words) {
-  return words[0] == "copy" || words[0].ends_with("store");
-}
-
-}  // namespace
 
 Draw RedisWorkload::encode(const Words& words, std::uint8_t flags) {
   return with_events(encode_redis({.flags = flags,

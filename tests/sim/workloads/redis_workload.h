@@ -15,6 +15,10 @@ namespace annulus::sim {
 
 using statemachine::kv::redis::kRedisLevel;
 
+Draw encode_redis(const statemachine::kv::redis::BodyHead& head, const Words& words);
+/// Appends a command to the arguments of kCommandsScript.
+void add_to_script(Words& arguments, const Words& command);
+
 struct RedisWorkloadOptions {
   std::uint32_t body_bytes_max = 20'000;
   /// Every replica sees each command that is for all of the state, such as a tick of the clock.
@@ -47,10 +51,12 @@ class RedisWorkload {
   Draw draw(const std::string& writer);
   /// Tells it the reply to any command of its client.
   void on_reply(const Operation& operation, Counts& counts);
+  Draw encode(const Words& words, std::uint8_t flags = 0);
+  /// The client's time, which its commands carry.
+  std::int64_t now() const { return now_; }
 
  private:
   Draw draw_any(const std::string& writer);
-  Draw encode(const Words& words, std::uint8_t flags = 0);
   Draw with_events(Draw draw) const;
   Draw draw_for_events(const std::string& writer);
   Words draw_command();
