@@ -176,6 +176,7 @@ constexpr RarePath kEverythingPaths[] = {
     {"read next to a write of its stream", "client.reads_positioned"},
     {"event that the model expected", "events.compared"},
     {"events read by a subscriber", "events.readings"},
+    {"time told by a majority beside a wrong clock", "time.checked"},
     {"key expired", "events.keys_expired"},
     {"expired key replaced before its sweep", "events.expired_keys_replaced"},
     {"fields of a hash expired", "events.fields_expired"},

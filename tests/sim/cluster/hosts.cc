@@ -73,6 +73,7 @@ Hosts::Hosts(World& world, const ClusterPlan& plan, const LoadPlan& load, Rng rn
       deliveries_(machines_.bootstrap(), checker_.proposals(), world.failure()),
       upgrade_(machines_, plan, world, Rng(Rng(rng_).next() ^ 0x0b9ade)) {
   if (plan.secret) intruder_ = std::make_unique<Intruder>(world, kCluster, network_rng_.fork());
+  if (plan.has_everything) clocks_ = std::make_unique<WrongClocks>(world, network_rng_.next());
   add_acceptors();
   add_learners();
   add_clients(load);
@@ -127,6 +128,7 @@ void Hosts::add_acceptors() {
 
 void Hosts::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOptions options) {
   AcceptorMachine& machine = machines_.acceptors[acceptor];
+  if (clocks_ != nullptr) options.clock = &clocks_->of(acceptor);
   // An acceptor that waits to be admitted would hear of an upgrade that it was not asked about.
   const bool is_member = options.incarnation == 0 && !plan_.changes;
   options.identity.support = upgrade_.choose_release(acceptor, is_member);
@@ -237,6 +239,7 @@ void Hosts::add_clients(const LoadPlan& load) {
     options.has_redis_level = [this] {
       return machines_.members().versions.level() >= kRedisLevel;
     };
+    options.clocks = clocks_.get();
     machine.epoch = options.client.epoch;
     if (plan_.has_ordered_streams && machine.epoch % 5 != 0) {
       const std::uint32_t replica = i % machines_.replica_count();
@@ -484,6 +487,7 @@ void Hosts::restart_learner(std::uint32_t learner, recovery::StartFrom start) {
 
 void Hosts::count(NamedCounts& counters) const {
   for (const auto& [name, value] : counted_) counters[name] += value;
+  if (clocks_ != nullptr) counters["time.checked"] += clocks_->checks();
   for (const auto& [name, value] : history_.redis) counters[name] += value;
   upgrade_.count(counters);
   counters["history.completed"] = history_.completed;

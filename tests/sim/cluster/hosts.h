@@ -17,6 +17,7 @@
 #include "tests/sim/cluster/machines.h"
 #include "tests/sim/cluster/rolling_upgrade.h"
 #include "tests/sim/faults/foreigner.h"
+#include "tests/sim/faults/wrong_clocks.h"
 #include "tests/sim/world/world.h"
 
 namespace annulus::sim {
@@ -89,6 +90,7 @@ class Hosts {
   std::vector<NetworkObserver*> observers_;
   dataplane::Registry registry_;
   History history_;
+  std::unique_ptr<WrongClocks> clocks_;  // It is null if the clients keep no time.
   Machines machines_;
   ProtocolChecker checker_;
   DeliveryChecker deliveries_;

@@ -37,6 +37,11 @@ SimClient::SimClient(const SimClientOptions& options, const consensus::Configura
     everything_.emplace(rng_.fork(), workload_, *redis_, options.evicting_limit_bytes,
                         options.redis->body_bytes_max);
   }
+  if (options.clocks != nullptr) {
+    clock_.emplace(options.clocks->of(options.index));
+    clock_->learn(0, {}, 0);  // The cluster is new.
+    client_.attach(clock_->poll());
+  }
   open_sessions();
 }
 
@@ -150,6 +155,8 @@ bool SimClient::submit_one(Nanos now) {
 }
 
 dataplane::PollResult SimClient::poll(Nanos now, std::uint32_t budget) {
+  if (clock_) clock_->update(now);
+  if (clock_ && clock_->is_known()) redis_->advance_to(options_.clocks->check(*clock_));
   std::uint32_t work = 0;
   while (submitted_ < options_.commands && submit_at_ <= now && work < budget) {
     if (!submit_one(now)) {

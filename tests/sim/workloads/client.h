@@ -12,6 +12,7 @@
 
 #include "statemachine/client.h"
 #include "tests/history/linearizability.h"
+#include "tests/sim/faults/wrong_clocks.h"
 #include "tests/sim/workloads/everything_workload.h"
 #include "tests/sim/workloads/redis_workload.h"
 #include "tests/sim/workloads/workload.h"
@@ -91,6 +92,8 @@ struct SimClientOptions {
   /// If it is set, most commands are Redis's while `has_redis_level()` is true.
   std::optional<RedisWorkloadOptions> redis;
   std::function<bool()> has_redis_level;
+  /// If it is set, the client keeps the time as a proxy does, and its Redis commands carry that.
+  WrongClocks* clocks = nullptr;
   /// Not 0: EverythingWorkload draws the commands, for a store with this limit. It needs `redis`.
   std::uint64_t evicting_limit_bytes = 0;
 };
@@ -140,6 +143,7 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
   History& history_;
   Trace& trace_;
   statemachine::Client client_;
+  std::optional<consensus::ClusterClock> clock_;
   std::vector<Session> sessions_;
   bool has_next_ = false;
   Draw next_;

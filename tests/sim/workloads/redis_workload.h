@@ -2,6 +2,7 @@
 // transactions, scripts, the attempts of blocking commands, and ticks of the ordered clock.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -54,8 +55,12 @@ class RedisWorkload {
   Draw encode(const Words& words, std::uint8_t flags = 0);
   /// The client's time, which its commands carry.
   std::int64_t now() const { return now_; }
+  /// It is at least so many milliseconds after the start of the run.
+  void advance_to(std::int64_t elapsed_ms) { now_ = std::max(now_, kStartMs + elapsed_ms); }
 
  private:
+  static constexpr std::int64_t kStartMs = 1'000;
+
   Draw draw_any(const std::string& writer);
   Draw with_events(Draw draw) const;
   Draw draw_for_events(const std::string& writer);
@@ -69,7 +74,7 @@ class RedisWorkload {
   Rng rng_;
   RedisWorkloadOptions options_;
   RedisCommands commands_;
-  std::int64_t now_ = 1'000;
+  std::int64_t now_ = kStartMs;
   std::deque<Words> blocked_;  // commands that found nothing, and are to be sent again
 };
 
