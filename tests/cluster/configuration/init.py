@@ -53,6 +53,12 @@ def memory_limit_is_written_and_printed(annulus, folder):
     expect(limit("given", *HOSTS, "--memory-mb", 100), 100)
     installed_mb = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") >> 20
     assert (limit("shared", *["127.0.0.1"] * 3) < limit("chosen", *HOSTS) <= installed_mb / 3)
+    limit("large", "127.0.0.1", "--data-dir", "data")
+    file = folder / "large/cluster.toml"
+    file.write_text(file.read_text().replace('"btree"\nmemory_mb = 512',
+                                             f'"btree"\nmemory_mb = {min(installed_mb, 1 << 20)}'))
+    told = run(annulus, "config", "check", file)
+    assert "before writes are refused" in told or installed_mb > 1 << 20, told
 
 
 def package_file_is_the_default(annulus, _):
