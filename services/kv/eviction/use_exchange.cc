@@ -15,6 +15,12 @@ constexpr UseTime kVictimDelayMax = 900 / kUseTimeMs;
 /// This bounds the pause of a survey where few keys have records.
 constexpr std::uint32_t kExchangedBucketsMax = 4'096;
 
+/// A replica that catches up with the log takes old commands for new uses. So its records from
+/// before its request are doubtful, unless they are of its own reads or have come from a peer.
+bool is_doubtful(const Use& use, UseTime requested_at, UseTime now) {
+  return !use.is_unshared && use.idle_at(now) >= now - requested_at;
+}
+
 }  // namespace
 
 void UseExchange::begin(const KeyClasses& classes, UseTime now) {
@@ -35,7 +41,10 @@ void UseExchange::merge(const KvTable& table, std::span<const PassedUse> uses,
     for_each_match(table, passed.bits, [&](KvSegment& segment, const KvSegment::Slot& slot) {
       Use& own = records.at(segment, slot);
       if (own.tag != other.tag) own = other;
-      if (passed.idle < own.idle_at(now)) {
+      if (is_doubtful(own, reported_at_, now)) {
+        own = other;
+        own.is_unshared = true;
+      } else if (passed.idle < own.idle_at(now)) {
         own.frequency = std::max(own.frequency_at(other.time), other.frequency);
         own.time = other.time;
       } else {
@@ -86,11 +95,13 @@ void UseExchange::take_bucket(std::uint32_t key_class, UseTime now, std::vector<
     cursor = {.is_open = last != UINT32_MAX, .position = last + 1};
     return;
   }
+  const bool is_own_exchange = is_receiving_ || now - reported_at_ < kVictimDelayMax;
   KvBucket& bucket = segment->buckets()[cursor.bucket++];
   for (std::uint32_t i = 0; i < KvBucket::kSlots; ++i) {
     const KvSegment::Slot slot{&bucket, i};
     const Use use = index_.uses().at(*segment, slot);
     if (use.tag == 0 || use.tag != bucket.tag[i]) continue;
+    if (is_own_exchange && is_doubtful(use, reported_at_, now)) continue;
     const std::uint64_t locator = victim_of(key_class, *segment->entry(slot), use.tag).locator;
     uses.push_back({SharedUse::of(locator, use.frequency).bits, use.idle_at(now)});
   }

@@ -1,7 +1,7 @@
 // Brings the UseRecords of the replicas together. A replica that has loaded its keys has no
 // records, and one that has had no policy knows only its own reads. Such a replica asks for an
 // exchange in a survey. Every replica then passes on all its records, some in each survey, and
-// proxies order them like victims. Each replica keeps the later of two records of a key.
+// proxies order them like victims. Each replica keeps the later of two sound records of a key.
 #pragma once
 
 #include <array>

@@ -65,8 +65,11 @@ void UseRecorder::note(Bytes key, std::uint64_t hash, bool is_read, bool is_new)
               random() % (above * kFrequencyLogFactor + 1) == 0;
     if (is_news) ++use.frequency;
   }
-  // No proxy surveys a store without a policy. Its replicas exchange their records later.
-  if (!is_read || !rule.evicts()) return;
+  if (!is_read) return;
+  if (!rule.evicts()) {
+    use.is_unshared = true;  // No proxy surveys this store, so the read waits for an exchange.
+    return;
+  }
   // The tag shifts the periods, so that they do not end for all keys at once.
   is_news |= ((before.time + use.tag) ^ (use.time + use.tag)) >> records.sharing_period_bits() != 0;
   if (!is_news && !before.is_unshared) return;

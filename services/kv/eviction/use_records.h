@@ -35,7 +35,8 @@ struct Use {
   UseTime time = 0;
   std::uint16_t tag = 0;  // If it is not that of the slot, the record is of an earlier entry.
   std::uint8_t frequency = kFirstFrequency;  // on Redis's logarithmic scale
-  bool is_unshared = false;                  // The last read did not fit into the class's queue.
+  /// Other replicas may lack the last use: it was not queued, or has come in an exchange.
+  bool is_unshared = false;
 };
 
 class UseRecords {
