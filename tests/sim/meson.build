@@ -3,8 +3,7 @@
 simulated = library + {'cpp_args': library['cpp_args'] + sim_args}
 # The sources of these parts contain neither DEFECT nor DCHECK, so the simulator links their
 # production objects. A DCHECK that they inline from a header runs only in the sanitizer builds.
-compiled_once = ['lua', 'rdb', 'redis_extended_precision', 'redis_keys', 'redis_pubsub',
-                 'redis_sorted_sets', 'redis_streams']
+compiled_once = ['lua', 'rdb', 'redis_extended_precision', 'redis_sorted_sets', 'redis_streams']
 simulation_parts = []
 if not sanitized
   simulation_parts += [lua_core, thread_starter]
