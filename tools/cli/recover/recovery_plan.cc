@@ -213,7 +213,6 @@ Configuration SurvivingLogs::recovered_members(const RecoveryPlan& plan,
   next.base = plan.first;
   acceptor.id = consensus::NodeId{consensus::kFirstAssignedId + next.epoch};
   next.acceptors = {acceptor};
-  next.founding = consensus::kNoFounding;  // The recovered cluster decides an identity of its own.
   return next;
 }
 

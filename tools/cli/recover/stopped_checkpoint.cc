@@ -71,7 +71,7 @@ Result<StoppedCheckpoint> StoppedCheckpoint::open(const std::string& path) {
   return file;
 }
 
-Status StoppedCheckpoint::hand_over(std::uint64_t state_id) {
+Status StoppedCheckpoint::hand_over(std::uint64_t state_id, consensus::FoundingId founding) {
   for (std::uint32_t copy = 0; copy < 2; ++copy) {
     HeadBytes block{};
     const auto state = recovery::read_head(*disk_, copy, block);
@@ -82,7 +82,7 @@ Status StoppedCheckpoint::hand_over(std::uint64_t state_id) {
     if (head.prefix.version > recovery::kImportedVersionLast) {
       head.mark_below = head.prefix.instance + 1;
       head.mark_hash = raw(consensus::kNoOrderHash);
-      head.founding = raw(consensus::kNoFounding);
+      head.founding = raw(founding);
     }
     head.prefix.checksum = recovery::checksum_of(block);
     Status written = disk_->write(recovery::kHeadAt[copy] * recovery::kBlockBytes, block);

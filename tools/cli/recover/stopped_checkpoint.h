@@ -20,9 +20,9 @@ class StoppedCheckpoint {
   /// The state_id() that it was written with.
   std::uint64_t state_id() const { return state_id_; }
 
-  /// Rewrites the heads for the cluster with that state_id(), and without the former cluster's
-  /// identity and the hash of its order. It may be interrupted and repeated.
-  Status hand_over(std::uint64_t state_id);
+  /// Rewrites the heads for the cluster with that state_id() and identity, and without the hash of
+  /// the former cluster's order. It may be interrupted and repeated.
+  Status hand_over(std::uint64_t state_id, consensus::FoundingId founding);
 
  private:
   StoppedCheckpoint() = default;

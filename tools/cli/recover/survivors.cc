@@ -326,7 +326,8 @@ Status Survivors::carry_out(const RecoveryPlan& plan) {
 Status Survivors::convert(const RecoveryPlan& plan, const std::string& draft) {
   for (std::size_t i = 0; i < replicas_.size(); ++i) {
     if (plan.checkpoints[i] != CheckpointUse::kKept) continue;
-    if (Status handed = replicas_[i].file.hand_over(new_state_id()); !handed) return handed;
+    if (Status handed = replicas_[i].file.hand_over(new_state_id(), plan.members.founding); !handed)
+      return handed;
     Status recorded = record_new_id(*replicas_[i].node, new_cluster_id_);
     if (!recorded) return recorded;
   }
