@@ -85,8 +85,11 @@ class ClockScenario {
     }
     rng_.chance(700'000) ? set_wrong(suspect_) : set_error(suspect_, 0);
     if (!keeps_majority_) rng_.chance(200'000) ? set_wrong(other) : set_error(other, 0);
-    bed_.run_for(cuts_power ? pick(rng_, {1, 5, 30, 600}) * kSecond
-                            : rng_.between(0, 1'500) * kMillisecond);
+    if (cuts_power) {
+      ledger_.downtime += pick(rng_, {1, 5, 30, 600}) * kSecond;
+    } else {
+      bed_.run_for(rng_.between(0, 1'500) * kMillisecond);
+    }
     const std::uint32_t stays_down = rng_.coin() ? (keeps_majority_ ? suspect_ : other) : kServers;
     const std::uint32_t first = any_server();
     for (std::uint32_t i = 0; i < kServers; ++i) {
@@ -173,7 +176,7 @@ class ClockScenario {
                               "server " + std::to_string(server) + " " + event + detail);
   }
   Server new_server() {
-    return {SimHostClock([this] { return bed_.now(); })};
+    return {SimHostClock([this] { return bed_.now() + ledger_.downtime; })};
   }
 
   Rng rng_;   // draws the faults, which are the same under every schedule

@@ -64,7 +64,7 @@ bool ExpiryClient::submit(const kv::KvRequest& request, Tag tag, Nanos now) {
 
 void ExpiryClient::send_command(Nanos now) {
   send_at_ = now + rng_.between(10, 120) * kMillisecond;
-  const std::int64_t true_ms = true_time_ms(now);
+  const std::int64_t true_ms = true_time_ms(now + ledger_.downtime);
   const std::int64_t time = clock_.now_ms();
   // Stream ids are made from this time.
   const std::int64_t error_ms = time - clock_.offset().ms - true_ms;
@@ -103,7 +103,7 @@ void ExpiryClient::on_completions(std::span<const statemachine::Completion> comp
       pending_.reset();
     } else {
       ExpiryLedger::Key& key = pending_->key;
-      key.due_until_ms = key.due_from_ms + true_time_ms(now) - pending_->sent_ms;
+      key.due_until_ms = key.due_from_ms + true_time_ms(now + ledger_.downtime) - pending_->sent_ms;
       if (is_ok) ledger_.keys.push_back(key);
       pending_.reset();
     }
@@ -117,7 +117,7 @@ void ExpiryClient::check_expiry(const statemachine::Completion& completion, Nano
   const ExpiryLedger::Key& key = pending_->key;
   const auto left_ms = static_cast<std::int64_t>(
       is_present ? kv::decode_as<kv::KvExpiry>(completion.reply).left.get() : 0);
-  const std::int64_t early_ms = key.due_from_ms - (true_time_ms(now) + left_ms);
+  const std::int64_t early_ms = key.due_from_ms - (true_time_ms(now + ledger_.downtime) + left_ms);
   const std::int64_t late_ms = pending_->sent_ms + left_ms - key.due_until_ms;
   if (early_ms > kSlackMs) {
     ledger_.failure.set("time: " + key.name + " expires " + std::to_string(early_ms) + " ms early");

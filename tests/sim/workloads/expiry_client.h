@@ -29,6 +29,8 @@ struct ExpiryLedger {
   /// No key may ever expire early. While this is true, none may expire late either.
   bool expects_punctual_expiry = true;
   bool expects_right_calendar = true;
+  /// Simulated time does not advance while no node runs, so true time is ahead of it by this much.
+  Nanos downtime = 0;
   std::uint64_t names_used = 0;
   std::uint64_t keys_checked = 0;
   std::uint64_t offsets_stored = 0;
