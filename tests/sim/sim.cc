@@ -41,7 +41,7 @@ constexpr const char* kUsage =
     "  --founding        start three empty servers in any order, with crashes, a lost disk\n"
     "                    and disks that are absent for a while. Before --swarm or --twice\n"
     "  --everything      use all at once: several workers, guessed scripts, events, speculation,\n"
-    "                    eviction and expiring fields. Fails if a rare path was never taken in 10\n"
+    "                    eviction and expiring fields. Fails if a rare path was never taken in 6\n"
     "                    seeds or more. Before --swarm, --shrink or --twice\n"
     "  --schedule K      the seed's cluster, load and faults under another order of polls\n"
     "  --only LIST       of the planned faults only these happen: numbers, separated by commas.\n"

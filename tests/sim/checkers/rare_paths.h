@@ -160,7 +160,7 @@ constexpr RarePath kRarePaths[] = {
 };
 
 /// In the mode with everything, most seeds take each of these paths, so a few seeds are enough.
-constexpr std::uint64_t kSeedsForEverythingPaths = 10;
+constexpr std::uint64_t kSeedsForEverythingPaths = 6;
 
 constexpr RarePath kEverythingPaths[] = {
     {"commands shared out among workers", "worker.sections"},
