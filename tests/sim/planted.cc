@@ -145,7 +145,7 @@ constexpr Found kRecorded[] = {
     {Defect::kCollectionNotUndone, 19},
     {Defect::kRemovalNotUndone, 71},
     {Defect::kEscapeNotRolledBack, 19},
-    {Defect::kHubReadTooEarly, 1},
+    {Defect::kHubReadTooEarly, 2},
     {Defect::kDelEventMissing, 1},
     {Defect::kExpiredEventMissing, 1},
     {Defect::kExpiredFieldRead, 1},

@@ -50,6 +50,15 @@ void ask_for_events(std::span<std::byte> body, Rng& rng) {
   }
 }
 
+/// The field is often read or written just after it has expired. Half of these hashes end with it.
+Words draw_for_brief_field(Rng& rng, const std::string& writer) {
+  const std::uint64_t number = rng.below(4);
+  const std::string name = std::string(kRedisKeyPrefix) + "brief" + std::to_string(number);
+  if (rng.coin()) return {"hget", name, "brief"};
+  if (number % 2 == 0 && rng.chance(200'000)) return {"hset", name, "lasting", writer};
+  return {"hsetex", name, "PX", std::to_string(rng.between(1, 10)), "FIELDS", "1", "brief", writer};
+}
+
 }  // namespace
 
 Draw hub_read(std::uint64_t cursor) {
@@ -97,13 +106,8 @@ Draw EverythingWorkload::draw_any(const std::string& writer) {
   if (choice < 9) return draw_cache_entry(writer);
   if (choice < 14) return draw_cache_read();
   if (choice < 26) return draw_script(writer);
-  if (choice < 34) return redis_.encode(commands_.draw_field_expiry());
-  if (choice < 36) {
-    // These keys have nothing else, so they end with their field, or are written just after that.
-    const std::string name = std::string(kRedisKeyPrefix) + "brief" + std::to_string(rng_.below(4));
-    const std::string ttl_ms = std::to_string(rng_.between(1, 10));
-    return redis_.encode({"hsetex", name, "PX", ttl_ms, "FIELDS", "1", "field", writer});
-  }
+  if (choice < 31) return redis_.encode(commands_.draw_field_expiry());
+  if (choice < 36) return redis_.encode(draw_for_brief_field(rng_, writer));
   if (choice < 37) return redis_.encode({"publish", "news", writer});
   if (choice < 39) return to_draw(kv::KvRequest{.op = kv::KvOp::kTime, .first = redis_.now()});
   return choice < 75 ? redis_.draw(writer) : native_.draw(kCommonKeys, writer);
