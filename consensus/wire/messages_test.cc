@@ -127,7 +127,7 @@ class MessagesTest : public testing::Test {
   struct WireReplyMaker {
     explicit WireReplyMaker(const Content& content)
         : message{to_wire(content.value.id),
-                  3ull,
+                  ReplyStamp(Instance{3}),
                   std::uint16_t{0},
                   std::uint16_t{0},
                   100u,
