@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include "consensus/wire/founding_filter.h"
 #include "recovery/recovery_roles.h"
 #include "recovery/store/state_file.h"
 #include "tests/support/engine_replica.h"
@@ -31,7 +32,7 @@ class BackupMarkerTest : public testing::TestWithParam<bool> {
       file = open_state_file(std::move(disk), {}, options.store, replica_.engine()).value();
     }
     roles_ = recovery_roles(replica_.storage(), std::move(file), options)(
-        {members_, 0, learner_, check_, replica_.exchange, replica_.deliveries, pool_});
+        {members_, 0, learner_, check_, replica_.exchange, replica_.deliveries, pool_, founding_});
     decide(100);
   }
   ~BackupMarkerTest() override { replica_.poll(); }
@@ -96,6 +97,7 @@ class BackupMarkerTest : public testing::TestWithParam<bool> {
   const consensus::Configuration members_ = support::configuration(3);
   dataplane::BufferPool pool_{16, support::kValueBytesMax};
   consensus::Learner learner_{members_, 0, {}, pool_};
+  consensus::FoundingFilter founding_{members_};
   consensus::HistoryCheck check_{members_, learner_.history(),
                                  consensus::HistoryCheck::Role::kReplica};
   consensus::Effects effects_;
