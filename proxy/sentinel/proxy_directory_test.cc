@@ -69,8 +69,11 @@ class ProxyDirectoryTest : public testing::Test {
     const std::uint32_t to = out.to.address;
     if (!peers_.contains(to) || cuts_.contains({from, to})) return;
     if (out.message_bytes != sizeof(consensus::Beacon) && (from == older_ || to == older_)) return;
-    peers_[to]->beacons.on_frame({consensus::NodeId{from}, {from, 4'002}},
-                                 {.message = {out.message(), out.message_bytes}});
+    const dataplane::FrameHeader header{.sender = from};
+    peers_[to]->beacons.on_frame(
+        {.from = {from, 4'002},
+         .frame = {.header = &header, .message = {out.message(), out.message_bytes}},
+         .type = out.type});
   }
   /// Returns the master that each running proxy names, or a dash.
   std::string named() const {
