@@ -44,10 +44,14 @@ bool SocketRequest::receive() {
   std::array<char, 1'024> part{};
   while (text_.find("\r\n\r\n") == std::string::npos && text_.size() < kRequestBytesMax) {
     const ssize_t received = recv(client_.get(), part.data(), part.size(), 0);
-    if (received < 0 && errno == EAGAIN) return std::chrono::steady_clock::now() >= deadline_;
+    if (received < 0 && errno == EAGAIN && std::chrono::steady_clock::now() < deadline_) {
+      return false;
+    }
     if (received <= 0) break;
     text_.append(part.data(), static_cast<std::size_t>(received));
   }
+  // A client that has asked nothing gets no reply.
+  if (text_.empty()) shutdown(client_.get(), SHUT_RDWR);
   return true;
 }
 
