@@ -439,8 +439,10 @@ TEST_F(WaitingTest, ProxyStopsAskingAfterItsLastWaiterAndSubscriber) {
   pass(2 * kSecond);
   const std::uint64_t before = commands_sent();
   pass(3 * kSecond);
-  // The fixture's connection is still open, so the proxy reads the users once a second.
-  EXPECT_EQ(commands_sent(), before + 3);
+  // The fixture's connection is still open, so the proxy reads the users once a second. It also
+  // asks for the store's garbage every two seconds, which falls once or twice into this time.
+  EXPECT_GE(commands_sent(), before + 3 + 1);
+  EXPECT_LE(commands_sent(), before + 3 + 2);
   EXPECT_EQ(call("PUBSUB CHANNELS"), "*0\r\n");
 }
 
