@@ -146,6 +146,10 @@ TEST(Membership, BoardShowsWhatWasPublishedLast) {
 
 class ChangingRing : public RingTest {
  protected:
+  /// The first request of an empty acceptor starts a poll of the members, and its second one is
+  /// granted. So many turns lie between them.
+  static constexpr int kTurnsBetweenRequests = 500;
+
   void begin() {
     start(Dissemination::kMulticast);
     run(5);
@@ -175,7 +179,7 @@ TEST_F(ChangingRing, AcceptorWithoutMemoryIsAdmittedUnderAnotherIdentity) {
   begin();
   restart_without_memory(2, 1'234);
   EXPECT_EQ(ring_->acceptors[2]->standing(), Standing::kJoining);
-  run(200);
+  run(kTurnsBetweenRequests + 200);
   EXPECT_EQ(ring_->acceptors[2]->standing(), Standing::kMember);
   for (std::uint32_t i = 0; i < 3; ++i) {
     EXPECT_EQ(members(i).epoch, 2u) << i;
@@ -193,7 +197,7 @@ TEST_F(ChangingRing, AcceptorWithoutMemoryIsAdmittedUnderAnotherIdentity) {
 TEST_F(ChangingRing, ClusterIsAtFullStrengthOnceItIsAdmitted) {
   begin();
   restart_without_memory(2, 1'234);
-  run(200);
+  run(kTurnsBetweenRequests + 200);
   stopped_[1] = true;
   for (std::uint64_t s = 11; s <= 20; ++s) submit(s, 100);
   run(2'000);
@@ -204,7 +208,7 @@ TEST_F(ChangingRing, ClusterIsAtFullStrengthOnceItIsAdmitted) {
 TEST_F(ChangingRing, NewcomerHoldsWhatTheOthersRetain) {
   begin();
   restart_without_memory(1, 55);
-  run(300);
+  run(kTurnsBetweenRequests + 300);
   const Acceptor& newcomer = ring_->acceptors[1]->acceptor();
   ASSERT_TRUE(newcomer.settled());
   ASSERT_GT(raw(newcomer.chosen_below()), 10u);
@@ -325,7 +329,7 @@ TEST_F(ChangingRing, OneAfterAnotherMayLoseItsMemory) {
   for (std::uint32_t round = 0; round < 9; ++round) {
     const std::uint32_t i = 1 + round % 2;  // the coordinator stays
     restart_without_memory(i, 100 + round);
-    run(400);
+    run(5 * kTurnsBetweenRequests + 400);  // Polls are four requests apart.
     ASSERT_EQ(ring_->acceptors[i]->standing(), Standing::kMember) << round;
     ASSERT_EQ(members(0).epoch, 2 + round);
   }
