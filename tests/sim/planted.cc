@@ -157,7 +157,7 @@ constexpr Found kRecorded[] = {
     {Defect::kFoundingIgnored, 1},
     {Defect::kReplacedUnasked, 6},
     {Defect::kOneServerTellsTime, 1},
-    {Defect::kLagTakenForDowntime, 1},
+    {Defect::kLagTakenForDowntime, 30},
     {Defect::kLaggardCoordinates, 25},
     {Defect::kDeafCoordinatorStays, 7},
     {Defect::kTimeoutsIgnoreDisks, 11},
