@@ -60,6 +60,7 @@ ELSEWHERE = {
     ("docs/operating/performance.md", "Repeating the run"): "by tests/performance_page.py",
     ("docs/internals/testing.md", "Testing"): "runs this test",
     ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
+    ("docs/internals/testing.md", "Everything at once"): "by the test sim_everything",
     ("docs/internals/testing.md", "Chaos"): "by the tests chaos_*, for seconds",
 }
 
