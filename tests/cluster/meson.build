@@ -16,6 +16,7 @@ foreach name, command : {
   'backup_versions_disk': [files('operations/backup_versions.py'), two_releases, 'disk'],
   'backup_versions_memory': [files('operations/backup_versions.py'), two_releases, 'memory'],
   'volumes': [files('membership/volumes.py'), annulus],
+  'btree_only': [files('configuration/btree_only.py'), annulus],
   'checkpoints': [files('storage/checkpoints.py'), annulus],
   'clocks': [files('faults/clocks.py'), annulus],
   'server_clocks': [files('faults/server_clocks.py'), annulus],
@@ -105,6 +106,7 @@ foreach name, command : {
 endforeach
 
 foreach name, command : {
+  'btree_only': [files('configuration/btree_only.py'), annulus],
   'checkpoints': [files('storage/checkpoints.py'), annulus],
   'durable': [files('storage/durable.py'), annulus],
   'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse', faulty_file_server],
