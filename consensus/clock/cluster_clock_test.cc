@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <cstdlib>
 #include <cstring>
 #include <optional>
 
@@ -96,7 +97,7 @@ TEST_F(ClusterClockTest, OwnServerThatStartsAheadIsOutvotedAndNamed) {
   start(kNoon - 60'000, {}, 600);
   EXPECT_NEAR(ahead(), 0, kRounding);
   EXPECT_NEAR(static_cast<double>(clock_.skew_ms()), 2 * kHour, kRounding);
-  EXPECT_NEAR(static_cast<double>(clock_.calendar_us() / 1'000 - true_ms()), 0, kRounding);
+  EXPECT_LE(std::abs(clock_.calendar_us() - true_ms() * 1'000), 3'000);
   EXPECT_FALSE(clock_.is_wrong());
   EXPECT_NEAR(static_cast<double>(asks_[2].skew_ms), 2 * kHour, kRounding);
   EXPECT_TRUE(asks_[0].has_skew == 1 && asks_[0].skew_ms == 0);

@@ -93,7 +93,7 @@ class Tally final : public OwnedService {
  private:
   /// Returns the first byte, unless the command is to fail in this function.
   static char check(std::span<const std::byte> body, std::string_view function) {
-    const std::string_view text = kv::text(body);
+    const std::string text = kv::text(body);
     if (text.substr(1) == function) throw std::runtime_error("no " + std::string(function));
     if (function == "execute") {
       if (text.ends_with("abort")) std::abort();
