@@ -2,9 +2,11 @@
 #pragma once
 
 #include <cstddef>
+#include <optional>
 #include <span>
 #include <string_view>
 
+#include "proxy/access/user.h"
 #include "proxy/commands/reply_shape.h"
 #include "proxy/resp/resp_writer.h"
 #include "statemachine/batch.h"
