@@ -1,6 +1,7 @@
 #include "proxy/cluster/garbage_collector.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "services/kv/kv_codec.h"
 #include "services/kv/kv_removals.h"
@@ -9,6 +10,8 @@ namespace annulus::proxy {
 namespace {
 
 constexpr Nanos kGarbageQuestionInterval = 2 * kSecond;
+/// A command can leave garbage until its deadline, so the questions go on for longer than that.
+constexpr Nanos kGarbageQuestionPeriod = 15 * kSecond;
 /// Less garbage is left to the ordinary writes and ticks, because a replica keeps even more than
 /// this in free blocks.
 constexpr std::uint64_t kGarbageBytesLeast = 4U << 20U;
@@ -18,13 +21,21 @@ constexpr Nanos kPausePerFreeingTick = 2;
 
 }  // namespace
 
+bool GarbageCollector::may_have_garbage(Nanos now) {
+  const std::uint64_t commands = total_count(state_.shared, ProxyCounter::kCommandsReplicated);
+  if (std::exchange(commands_seen_, commands) != commands || state_.expiring_keys != 0) {
+    asks_until_ = now + kGarbageQuestionPeriod;
+  }
+  return now < asks_until_;
+}
+
 void GarbageCollector::send_due(Nanos now) {
   due_at_ = kNever;
   if (!state_.is_first() || state_.options.services.kv == 0) return;
   // A replica may be loading until the store has reported its limit.
   const bool may_send = state_.feature_level >= statemachine::kv::kFullRemovalsLevel &&
                         state_.shared.store_limit_bytes != 0 && !state_.refuses_commands;
-  if (!may_send) {
+  if (!may_have_garbage(now) || !may_send) {
     due_at_ = now + kGarbageQuestionInterval;
     return;
   }
@@ -63,6 +74,7 @@ void GarbageCollector::on_answer(const statemachine::Completion& completion, Nan
   } else if (statemachine::kv::KvRemovals::decode(completion.reply).unfreed_bytes >=
              kGarbageBytesLeast) {
     partition.has_garbage = true;
+    asks_until_ = now + kGarbageQuestionPeriod;
     pause = 0;
   }
   partition.due_at = now + pause;

@@ -1,6 +1,7 @@
 // Has the replicas free the memory of deleted keys, also if nobody sends commands. Replicas free
 // large collections and flushed databases only in steps, at writes and at ticks. So the first
 // thread asks each partition at intervals how much is left, and sends ticks until that is little.
+// It stops asking while the proxy is idle and no key can expire.
 #pragma once
 
 #include <cstdint>
@@ -29,6 +30,7 @@ class GarbageCollector final : public BackgroundJob {
     Nanos due_at = 0;  // kNever while a command is in flight
   };
 
+  bool may_have_garbage(Nanos now);
   void send_due(Nanos now);
   bool send(std::uint32_t place, Nanos now);
 
@@ -36,6 +38,8 @@ class GarbageCollector final : public BackgroundJob {
   SessionPool& sessions_;
   std::vector<Partition> partitions_;
   Nanos due_at_ = 0;  // the earliest of theirs
+  std::uint64_t commands_seen_ = 0;
+  Nanos asks_until_ = 0;
 };
 
 }  // namespace annulus::proxy
