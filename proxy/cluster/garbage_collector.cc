@@ -10,8 +10,8 @@ namespace annulus::proxy {
 namespace {
 
 constexpr Nanos kGarbageQuestionInterval = 2 * kSecond;
-/// A command can leave garbage until its deadline, so the questions go on for longer than that.
-constexpr Nanos kGarbageQuestionPeriod = 15 * kSecond;
+/// A command leads to one question, an interval after it was noticed, when it has been executed.
+constexpr Nanos kGarbageQuestionPeriod = 2 * kGarbageQuestionInterval - 1;
 /// Less garbage is left to the ordinary writes and ticks, because a replica keeps even more than
 /// this in free blocks.
 constexpr std::uint64_t kGarbageBytesLeast = 4U << 20U;
@@ -22,11 +22,12 @@ constexpr Nanos kPausePerFreeingTick = 2;
 }  // namespace
 
 bool GarbageCollector::may_have_garbage(Nanos now) {
+  const bool was_active = now < asks_until_;
   const std::uint64_t commands = total_count(state_.shared, ProxyCounter::kCommandsReplicated);
   if (std::exchange(commands_seen_, commands) != commands || state_.expiring_keys != 0) {
     asks_until_ = now + kGarbageQuestionPeriod;
   }
-  return now < asks_until_;
+  return was_active;
 }
 
 void GarbageCollector::send_due(Nanos now) {
