@@ -15,7 +15,7 @@ constexpr UseTime kVictimDelayMax = 900 / kUseTimeMs;
 /// This bounds the pause of a survey where few keys have records.
 constexpr std::uint32_t kExchangedBucketsMax = 4'096;
 
-/// A replica that catches up with the log takes old commands for new uses. So its records from
+/// A replica that catches up with the log takes the replay for new uses. So its records from
 /// before its request are doubtful, unless they are of its own reads or have come from a peer.
 bool is_doubtful(const Use& use, UseTime requested_at, UseTime now) {
   return !use.is_unshared && use.idle_at(now) >= now - requested_at;
