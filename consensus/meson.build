@@ -54,6 +54,7 @@ consensus_sources = {
     'stages/learner_node.cc',
     'wire/messages.cc',
     'stages/acceptor_node.cc',
+    'stages/change_requests.cc',
     'stages/founding_node.cc',
     'membership/founding.cc',
     'stages/founding_check_node.cc',

@@ -10,10 +10,6 @@
 namespace annulus::consensus {
 namespace {
 
-constexpr Nanos kChangeInterval = 20 * kMillisecond;
-/// An upgrade ends the way back, so a request for one must not wait until its operator has left.
-constexpr Nanos kUpgradeWaitsMax = 2 * kSecond;
-
 /// Longer values are assembled in a node's own buffers: one for each place that may hold one.
 std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
   const auto feeds = static_cast<std::uint32_t>(options.feeds.size());
@@ -39,12 +35,6 @@ AcceptorOptions durable(AcceptorOptions options, bool durable) {
 Configuration last_kept(const Configuration& configuration, const AcceptorLog* log) {
   if (log == nullptr || log->recovered().configuration.empty()) return configuration;
   return decode(log->recovered().configuration, configuration);
-}
-
-bool has(const Configuration& members, std::uint64_t incarnation) {
-  const auto is_it = [&](const auto& each) { return each.incarnation == incarnation; };
-  return std::ranges::any_of(members.acceptors, is_it) ||
-         std::ranges::any_of(members.learners, is_it);
 }
 
 bool concerns_votes(const Received& in) {
@@ -158,7 +148,8 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   if (!check_history(now)) {
     return port_.finish_turn(now, {work, std::min(history_check_.deadline(), submit_log(now))});
   }
-  forward_change(now);
+  if (effects_.room() < Effects::kPerStepMax) drain(now);
+  requests_.forward(acceptor_.promised(), now, effects_);
   if (effects_.room() < 2 * Effects::kPerStepMax) drain(now);
   const bool heard = backlog_.heard(drained);
   bool is_lagging = !drained;
@@ -221,8 +212,8 @@ void AcceptorNode::publish_index() {
 }
 
 Nanos AcceptorNode::deadline() const {
-  return std::min({acceptor_.deadline(), coordinator_.deadline(), election_.deadline(), change_at_,
-                   roll_call_.deadline(), history_check_.deadline()});
+  return std::min({acceptor_.deadline(), coordinator_.deadline(), election_.deadline(),
+                   requests_.deadline(), roll_call_.deadline(), history_check_.deadline()});
 }
 
 // --- The log
@@ -450,7 +441,7 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
   if (!member()) {
     counters_[NodeCounter::kDropNoMember].add();
     // It cannot admit another acceptor that has lost its votes, but it counts it.
-    if (in.type == MessageType::kJoin) joins_.note_lost(in.from, now);
+    if (in.type == MessageType::kJoin) requests_.joins().note_lost(in.from, now);
     return;
   }
   if (standing() == Standing::kMajorityLost) note_member(in, now);
@@ -566,7 +557,7 @@ void AcceptorNode::on_pre_vote_answer(const Received& in, Nanos now) {
   const std::uint32_t question = message<PreVoteAnswer>(in.frame).question;
   if (question == kNoQuestion) return roll_call_.on_answer(in.sender());
   if (!ReplacementPoll::is_own(question)) return election_.on_pre_vote_answer(in, now);
-  replacement_poll_.on_answer(in.sender(), question, now);
+  requests_.replacement_poll().on_answer(in.sender(), question, now);
 }
 
 void AcceptorNode::on_decision(const Received& in, Nanos now) {
@@ -716,10 +707,10 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   for (std::uint32_t i = 0; i < kLearnersMax; ++i) port_.set_learner_fed(i, false);
   if (standing() == Standing::kJoining) return begin_membership(now);
   if (!member()) return;
-  joins_.forget_lost();  // A majority has decided.
+  requests_.joins().forget_lost();  // A majority has decided.
   // A node that came has what it asked for, and one that left has to ask again.
-  joins_.forget_candidates(before);
-  joins_.forget_candidates(configuration_);
+  requests_.joins().forget_candidates(before);
+  requests_.joins().forget_candidates(configuration_);
   standing_.store(Standing::kMember, std::memory_order_relaxed);
   const auto place = configuration_.acceptor_index(port_.identity().node);
   if (place || !DEFECT(kRemovedVotes)) self_ = place.value_or(kAcceptorsMax);
@@ -783,7 +774,7 @@ void AcceptorNode::begin_membership(Nanos now) {
   acceptor_.on_configuration(configuration_, self_, now);
   coordinator_.on_configuration(configuration_, self_, now, effects_);
   election_.on_configuration(self_);
-  joins_.forget_lost();
+  requests_.joins().forget_lost();
   in_vain_.store(false, std::memory_order_relaxed);
   standing_.store(Standing::kMember, std::memory_order_relaxed);
 }
@@ -803,7 +794,7 @@ Nanos AcceptorNode::poll_nonmember(Nanos now) {
     for (const Member& each : configuration_.acceptors) {
       effects_.send_now(each.endpoint, MessageType::kJoin, join);
     }
-    in_vain_.store(!majority_left(now), std::memory_order_relaxed);
+    in_vain_.store(!requests_.has_majority_left(false, now), std::memory_order_relaxed);
   }
   drain(now);
   return join_at_;
@@ -815,109 +806,33 @@ Nanos AcceptorNode::poll_nonmember(Nanos now) {
 bool AcceptorNode::take_request(const Received& in, Nanos now) {
   switch (in.type) {
     case MessageType::kJoin:
-      on_join(in, now);
+      if (requests_.on_join(in, self_, now, effects_)) judge_majority(now);
       return true;
     case MessageType::kChange:
-      on_change(from_wire(message<ChangeRequest>(in.frame)), now);
+      requests_.on_change(from_wire(message<ChangeRequest>(in.frame)), now, effects_);
       return true;
     case MessageType::kSupportAsk:
       SupportPoll::answer(in, port_.identity().support.newest, effects_);
       return true;
     case MessageType::kSupportAnswer:
-      support_poll_.on_answer(in);
+      requests_.support_poll().on_answer(in);
       return true;
     default:
       return false;
   }
 }
 
-void AcceptorNode::on_join(const Received& in, Nanos now) {
-  counters_[NodeCounter::kJoinsSeen].add();
-  const auto& m = message<Join>(in.frame);
-  if (m.config_epoch != configuration_.epoch || has(configuration_, m.incarnation)) {
-    ConfigurationNews::tell(in.from, configuration_, effects_);
-    return;
-  }
-  const auto& members = configuration_.acceptors;
-  const auto before = std::ranges::find(members, in.from, &Member::endpoint);
-  if (m.kind != static_cast<std::uint8_t>(JoinKind::kAcceptor) || before == members.end()) {
-    return joins_.note_candidate(in.from, m, now);
-  }
-  // The request comes from a member's address, so that member is dead.
-  joins_.note_lost(in.from, now);
-  standing_.store(majority_left(now) ? Standing::kMember : Standing::kMajorityLost,
-                  std::memory_order_relaxed);
-  if (!coordinator_.active()) return;
-  const auto place = static_cast<std::uint32_t>(before - members.begin());
-  if (!replacement_poll_.on_request(place, m.incarnation, self_, now, effects_) &&
-      !DEFECT(kReplacedUnasked)) {
-    return;
-  }
-  const Change change{.operation = m.incarnation,
-                      .verb = ChangeVerb::kReplace,
-                      .kind = JoinKind::kAcceptor,
-                      .member = before->id,
-                      .comes = {kNoNode, in.from, m.incarnation}};
-  coordinator_.change(change, now);
-}
-
 /// An acceptor that was started without its disk may have been started again with it.
 void AcceptorNode::note_member(const Received& in, Nanos now) {
   if (!configuration_.acceptor_index(in.sender())) return;
-  joins_.forget_lost(in.from);
-  if (majority_left(now)) standing_.store(Standing::kMember, std::memory_order_relaxed);
+  requests_.joins().forget_lost(in.from);
+  judge_majority(now);
 }
 
-/// Whether a majority of the acceptors may still know their votes, as far as this one has heard.
-bool AcceptorNode::majority_left(Nanos now) const {
-  const Endpoint self = port_.transport().endpoint();
-  const auto left = std::ranges::count_if(configuration_.acceptors, [&](const Member& each) {
-    return (member() || each.endpoint != self) && !joins_.is_lost(each.endpoint, now);
-  });
-  return left >= configuration_.majority();
-}
-
-void AcceptorNode::on_change(Change change, Nanos now) {
-  if (!coordinator_.active()) return;  // it will be asked for again, of whoever is
-  if (change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace) {
-    const auto incarnation = joins_.candidate(change.comes.endpoint, change.kind, now);
-    if (!incarnation) return;  // The node has not asked to be admitted yet.
-    change.comes.incarnation = *incarnation;
-  }
-  if (change.verb == ChangeVerb::kUpgrade && !DEFECT(kUpgradeUnasked)) {
-    drain(now);
-    if (!support_poll_.all_support(change.versions, now, effects_)) return;
-  }
-  const ChangeVerdict verdict = coordinator_.change(change, now);
-  if (verdict != ChangeVerdict::kAllowed) counters_[NodeCounter::kChangesRefused].add();
-}
-
-bool AcceptorNode::ask_change(const Change& change) { return changes_.push(Change(change)); }
-
-/// Passes on what this node was asked for until its configuration has it, or forbids it.
-void AcceptorNode::forward_change(Nanos now) {
-  const Change* change = changes_.front();
-  if (change == nullptr || (change_at_ != kNever && now < change_at_)) return;
-  const ChangeVerdict verdict = judge(configuration_, *change);
-  if (change_at_ == kNever) change_since_ = now;
-  // A merge or an upgrade waits for members that may be dead, and the next change may be their
-  // removal.
-  const bool is_upgrade = change->verb == ChangeVerb::kUpgrade;
-  const bool gives_way = ((is_upgrade || change->verb == ChangeVerb::kMove) &&
-                          changes_.size() > 1 && change_at_ != kNever) ||
-                         (is_upgrade && now - change_since_ >= kUpgradeWaitsMax);
-  if (verdict != ChangeVerdict::kAllowed || gives_way) {
-    changes_.pop();
-    change_at_ = kNever;
-    return;
-  }
-  change_at_ = now + kChangeInterval;
-  if (coordinator_.active()) return on_change(*change, now);
-  const Ballot highest = std::max(acceptor_.promised(), coordinator_.highest_seen());
-  const auto coordinator = configuration_.acceptor_index(coordinator_of(highest));
-  if (!coordinator || *coordinator == self_) return;
-  effects_.send_now(configuration_.acceptors[*coordinator].endpoint, MessageType::kChange,
-                    to_wire(*change));
+void AcceptorNode::judge_majority(Nanos now) {
+  const bool has_majority = requests_.has_majority_left(true, now);
+  standing_.store(has_majority ? Standing::kMember : Standing::kMajorityLost,
+                  std::memory_order_relaxed);
 }
 
 }  // namespace annulus::consensus

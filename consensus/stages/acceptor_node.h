@@ -14,17 +14,14 @@
 #include "consensus/coordinator/election.h"
 #include "consensus/coordinator/index_reporter.h"
 #include "consensus/coordinator/roll_call.h"
-#include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/address_book.h"
-#include "consensus/membership/join_requests.h"
 #include "consensus/membership/membership.h"
-#include "consensus/membership/replacement_poll.h"
+#include "consensus/stages/change_requests.h"
 #include "consensus/stages/node_reporting.h"
 #include "consensus/verification/anchor_lookup.h"
 #include "consensus/verification/history_check.h"
 #include "consensus/wire/founding_filter.h"
 #include "consensus/wire/founding_messages.h"
-#include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
 
 namespace annulus::consensus {
@@ -88,7 +85,7 @@ class AcceptorNode final : public dataplane::Stage {
 
   /// Asks the coordinator, whoever that is, for a change of members: again until the configuration
   /// has it. One thread at a time; false while it is still at the last one.
-  bool ask_change(const Change& change);
+  bool ask_change(const Change& change) { return requests_.ask(change); }
 
   /// Its log has failed or holds another history or founding, or it lacks the cluster's feature
   /// level: it says nothing any more. Any thread.
@@ -150,11 +147,8 @@ class AcceptorNode final : public dataplane::Stage {
   void on_configuration_news(const Received& in, Nanos now);
   Nanos poll_nonmember(Nanos now);
   bool take_request(const Received& in, Nanos now);
-  void on_join(const Received& in, Nanos now);
   void note_member(const Received& in, Nanos now);
-  bool majority_left(Nanos now) const;
-  void on_change(Change change, Nanos now);
-  void forward_change(Nanos now);
+  void judge_majority(Nanos now);
   bool can_coordinate(Nanos now) const;
   void elect(Nanos now);
   void on_phase1a(const Received& in, Nanos now);
@@ -201,15 +195,10 @@ class AcceptorNode final : public dataplane::Stage {
   ConfigurationBoard board_;
   std::uint64_t incarnation_ = 0;
   Nanos join_at_ = 0;
-  JoinRequests joins_;
-  ReplacementPoll replacement_poll_{configuration_};
-  dataplane::SpscRing<Change> changes_{2};  // from ask_change()
-  Nanos change_at_ = kNever;
-  Nanos change_since_ = 0;
-  SupportPoll support_poll_{configuration_, port_.identity()};
   Nanos figures_at_ = 0;
   dataplane::Counters<OrderFigure> figures_;
   dataplane::Counters<NodeCounter> counters_;
+  ChangeRequests requests_{configuration_, port_, coordinator_, counters_};
 };
 
 }  // namespace annulus::consensus

@@ -1,0 +1,98 @@
+#include "consensus/stages/change_requests.h"
+
+#include <algorithm>
+
+#include "dataplane/defect.h"
+
+namespace annulus::consensus {
+namespace {
+
+constexpr Nanos kChangeInterval = 20 * kMillisecond;
+/// An upgrade ends the way back, so a request for one must not wait until its operator has left.
+constexpr Nanos kUpgradeWaitsMax = 2 * kSecond;
+
+bool has_incarnation(const Configuration& members, std::uint64_t incarnation) {
+  const auto is_it = [&](const auto& each) { return each.incarnation == incarnation; };
+  return std::ranges::any_of(members.acceptors, is_it) ||
+         std::ranges::any_of(members.learners, is_it);
+}
+
+}  // namespace
+
+void ChangeRequests::forward(Ballot promised, Nanos now, Effects& effects) {
+  const Change* change = asked_.front();
+  if (change == nullptr || (forward_at_ != kNever && now < forward_at_)) return;
+  const ChangeVerdict verdict = judge(members_, *change);
+  if (forward_at_ == kNever) forwarded_since_ = now;
+  // A merge or an upgrade waits for members that may be dead, and the next change may be their
+  // removal.
+  const bool is_upgrade = change->verb == ChangeVerb::kUpgrade;
+  const bool gives_way = ((is_upgrade || change->verb == ChangeVerb::kMove) && asked_.size() > 1 &&
+                          forward_at_ != kNever) ||
+                         (is_upgrade && now - forwarded_since_ >= kUpgradeWaitsMax);
+  if (verdict != ChangeVerdict::kAllowed || gives_way) {
+    asked_.pop();
+    forward_at_ = kNever;
+    return;
+  }
+  forward_at_ = now + kChangeInterval;
+  if (coordinator_.active()) return on_change(*change, now, effects);
+  const NodeId owner = coordinator_of(std::max(promised, coordinator_.highest_seen()));
+  const auto coordinator = members_.acceptor_index(owner);
+  if (!coordinator || owner == port_.identity().node) return;
+  effects.send_now(members_.acceptors[*coordinator].endpoint, MessageType::kChange,
+                   to_wire(*change));
+}
+
+bool ChangeRequests::on_join(const Received& in, std::uint32_t self, Nanos now, Effects& effects) {
+  counters_[NodeCounter::kJoinsSeen].add();
+  const auto& m = message<Join>(in.frame);
+  if (m.config_epoch != members_.epoch || has_incarnation(members_, m.incarnation)) {
+    ConfigurationNews::tell(in.from, members_, effects);
+    return false;
+  }
+  const auto& acceptors = members_.acceptors;
+  const auto before = std::ranges::find(acceptors, in.from, &Member::endpoint);
+  if (m.kind != static_cast<std::uint8_t>(JoinKind::kAcceptor) || before == acceptors.end()) {
+    joins_.note_candidate(in.from, m, now);
+    return false;
+  }
+  joins_.note_lost(in.from, now);
+  if (!coordinator_.active()) return true;
+  const auto place = static_cast<std::uint32_t>(before - acceptors.begin());
+  if (replacement_poll_.on_request(place, m.incarnation, self, now, effects) ||
+      DEFECT(kReplacedUnasked)) {
+    const Change change{.operation = m.incarnation,
+                        .verb = ChangeVerb::kReplace,
+                        .kind = JoinKind::kAcceptor,
+                        .member = before->id,
+                        .comes = {kNoNode, in.from, m.incarnation}};
+    coordinator_.change(change, now);
+  }
+  return true;
+}
+
+void ChangeRequests::on_change(Change change, Nanos now, Effects& effects) {
+  if (!coordinator_.active()) return;  // The request is repeated to whoever coordinates.
+  if (change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace) {
+    const auto incarnation = joins_.candidate(change.comes.endpoint, change.kind, now);
+    if (!incarnation) return;  // The node has not asked to be admitted yet.
+    change.comes.incarnation = *incarnation;
+  }
+  if (change.verb == ChangeVerb::kUpgrade && !DEFECT(kUpgradeUnasked) &&
+      !support_poll_.all_support(change.versions, now, effects)) {
+    return;
+  }
+  const ChangeVerdict verdict = coordinator_.change(change, now);
+  if (verdict != ChangeVerdict::kAllowed) counters_[NodeCounter::kChangesRefused].add();
+}
+
+bool ChangeRequests::has_majority_left(bool is_member, Nanos now) const {
+  const Endpoint self = port_.transport().endpoint();
+  const auto left = std::ranges::count_if(members_.acceptors, [&](const Member& each) {
+    return (is_member || each.endpoint != self) && !joins_.is_lost(each.endpoint, now);
+  });
+  return left >= members_.majority();
+}
+
+}  // namespace annulus::consensus

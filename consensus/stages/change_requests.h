@@ -1,0 +1,57 @@
+// Takes the requests for changes of members that reach an acceptor, from operators and from nodes
+// that ask to be admitted, and passes them to the coordinator once they may be proposed. The
+// acceptor's stage owns it.
+#pragma once
+
+#include "consensus/coordinator/coordinator.h"
+#include "consensus/coordinator/support_poll.h"
+#include "consensus/membership/join_requests.h"
+#include "consensus/membership/membership.h"
+#include "consensus/membership/replacement_poll.h"
+#include "consensus/stages/node_reporting.h"
+#include "dataplane/spsc_ring.h"
+
+namespace annulus::consensus {
+
+/// The methods that take effects need room for Effects::kPerStepMax frames.
+class ChangeRequests {
+ public:
+  /// All arguments outlive it.
+  ChangeRequests(const Configuration& members, const Port& port, Coordinator& coordinator,
+                 dataplane::Counters<NodeCounter>& counters)
+      : members_(members), port_(port), coordinator_(coordinator), counters_(counters) {}
+
+  /// Queues an operator's request. One other thread at a time may call it. It returns false while
+  /// earlier requests fill the queue.
+  bool ask(const Change& change) { return asked_.push(Change(change)); }
+  /// Passes the oldest queued request on, until the configuration has it or forbids it. `promised`
+  /// is the ballot of the node's acceptor.
+  void forward(Ballot promised, Nanos now, Effects& effects);
+  Nanos deadline() const { return forward_at_; }
+
+  /// Returns whether the request comes from the address of an acceptor, which has therefore lost
+  /// its votes. `self` is this node's index among the acceptors.
+  bool on_join(const Received& in, std::uint32_t self, Nanos now, Effects& effects);
+  void on_change(Change change, Nanos now, Effects& effects);
+
+  /// Whether a majority of the acceptors may still know their votes, as far as this node has heard.
+  bool has_majority_left(bool is_member, Nanos now) const;
+
+  JoinRequests& joins() { return joins_; }
+  ReplacementPoll& replacement_poll() { return replacement_poll_; }
+  SupportPoll& support_poll() { return support_poll_; }
+
+ private:
+  const Configuration& members_;
+  const Port& port_;
+  Coordinator& coordinator_;
+  dataplane::Counters<NodeCounter>& counters_;
+  JoinRequests joins_;
+  ReplacementPoll replacement_poll_{members_};
+  SupportPoll support_poll_{members_, port_.identity()};
+  dataplane::SpscRing<Change> asked_{2};
+  Nanos forward_at_ = kNever;
+  Nanos forwarded_since_ = 0;
+};
+
+}  // namespace annulus::consensus
