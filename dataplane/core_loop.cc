@@ -172,6 +172,10 @@ CoreLoop::Turn CoreLoop::turn(Nanos now) {
     if (cycles > counters[StageCounter::kLongestTurnCycles].get()) {
       counters[StageCounter::kLongestTurnCycles].set(cycles);
     }
+    if (cycles > long_turn_cycles_) [[unlikely]] {
+      counters[StageCounter::kLongTurns].add();
+      counters[StageCounter::kLongTurnCycles].add(cycles);
+    }
     done.work += result.work;
     done.deadline = std::min(done.deadline, result.deadline);
   }

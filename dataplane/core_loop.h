@@ -81,7 +81,7 @@ class CoreLoop {
   const LoopOptions& options() const { return options_; }
   const Counters<LoopCounter>& counters() const { return counters_; }
   /// Length of every stall, in nanoseconds. The machine's doing, or a turn that took too long:
-  /// StageCounter::kLongestTurnCycles tells which.
+  /// StageCounter::kLongTurns tells which.
   const Histogram& stalls() const { return stalls_; }
 
  private:
@@ -98,6 +98,8 @@ class CoreLoop {
   std::vector<Stage*> stages_;
   LoopOptions options_;
   Clock& clock_;
+  const std::uint64_t long_turn_cycles_ =
+      static_cast<std::uint64_t>(kLongTurn * TscClock::cycles_per_nano());
   std::shared_ptr<SharedActivity> activity_;  // null unless idle backoff is enabled
   bool woken_ = false;                        // some stage's input ends a rest
   std::atomic<bool> stopped_{false};  // the loop only stops: nothing is published through it

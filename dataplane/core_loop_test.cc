@@ -69,6 +69,25 @@ TEST(CoreLoop, PollsInOrderWithBudgetAndOneTimeATurn) {
   EXPECT_EQ(count(loop, LoopCounter::kStalls), 0u);
 }
 
+TEST(CoreLoop, CountsTheLongTurnsOfTheStageThatTookThem) {
+  ManualClock clock;
+  CoreLoop* running = nullptr;
+  int turns = 0;
+  ScriptedStage stage([&](Nanos, std::uint32_t) {
+    if (++turns <= 2) std::this_thread::sleep_for(std::chrono::nanoseconds(2 * kLongTurn));
+    if (turns == 1'000) running->stop();
+    return PollResult{};
+  });
+  CoreLoop loop({&stage}, {.idle = IdlePolicy::kSpin}, clock);
+  running = &loop;
+  loop.run();
+  const Counters<StageCounter>& counters = stage.stage_counters();
+  EXPECT_GE(counters[StageCounter::kLongTurns].get(), 2u);
+  EXPECT_LT(counters[StageCounter::kLongTurns].get(), 500u);
+  EXPECT_GT(counters[StageCounter::kLongTurnCycles].get(),
+            counters[StageCounter::kLongestTurnCycles].get());
+}
+
 TEST(CoreLoop, CountsAStallAndItsLength) {
   ManualClock clock;
   CoreLoop* running = nullptr;

@@ -17,6 +17,9 @@ struct PollResult {
   Nanos deadline = kNever;
 };
 
+/// A stage that takes longer for one turn adds noticeably to the latency of all others on its core.
+constexpr Nanos kLongTurn = kMillisecond;
+
 /// Kept for each stage by whoever polls it.
 enum class StageCounter : std::uint8_t {
   kTurns,
@@ -25,6 +28,8 @@ enum class StageCounter : std::uint8_t {
   kUsefulCycles,  // cycles of useful turns
   kIdleCycles,
   kLongestTurnCycles,
+  kLongTurns,       // turns of more than kLongTurn, which may include time without the CPU
+  kLongTurnCycles,  // their sum
   kCount,
 };
 

@@ -185,7 +185,7 @@ std::map<std::int64_t, Figures> figures_by_pid(const std::vector<std::string>& s
 
 void add_stages(const std::vector<Period>& periods, Screen& screen) {
   std::vector<Screen> rows = {
-      {"NODE", "STAGE", "CPU", "BUSY", "ITEMS/S", "BATCH", "QUEUED", "LONGEST TURN"}};
+      {"NODE", "STAGE", "CPU", "BUSY", "ITEMS/S", "BATCH", "QUEUED", "LONG/S", "LONGEST"}};
   for (const Period& period : periods) {
     for (const StageLoad& load : stage_loads(period)) {
       const auto key = [&](const char* name) {
@@ -197,6 +197,7 @@ void add_stages(const std::vector<Period>& periods, Screen& screen) {
           {load.node, load.stage, std::to_string(load.cpu), percent_text(load.busy),
            count_text(period.rate(key("items"))), rounded_text(period.growth(key("items")) / turns),
            count_text(now.value(key("deliveries_waiting")) + now.value(key("replies_waiting"))),
+           count_text(period.rate(key("long_turns"))),
            duration_text(1e9 * now.value(key("longest_turn_cycles")) / now.cycles_per_second)});
     }
   }

@@ -116,6 +116,21 @@ TEST(Top, ShowsFaultsAndHowFullTheStoreIs) {
   EXPECT_FALSE(any_line_has(lines, {"replica2"}));
 }
 
+TEST(Top, ShowsTheLongTurnsOfAStage) {
+  dataplane::Registry registry;
+  dataplane::Counters<StageCounter> stage;
+  registry.add("acceptor1", "stage.acceptor", stage);
+  registry.add({"acceptor1", "stage.acceptor", "cpu", [] { return std::uint64_t{1}; }});
+  const std::string before = snapshot_json(registry, "acceptor1");
+  const auto stage_lines = [&] {
+    return render_tables({before}, {snapshot_json(registry, "acceptor1")});
+  };
+  const std::vector<std::string> calm = stage_lines();
+  stage[StageCounter::kLongTurns].add(3);
+  EXPECT_TRUE(any_line_has(calm, {"STAGE", "LONG/S"}));
+  EXPECT_NE(stage_lines(), calm);
+}
+
 TEST(Top, AProcessStartedAgainCountsFromZero) {
   dataplane::Registry registry;
   dataplane::Counters<StageCounter> stage;
