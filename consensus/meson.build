@@ -2,6 +2,7 @@ consensus_sources = {
   'acceptor': files(
     'acceptor/acceptor.cc',
     'acceptor/instance_window.cc',
+    'acceptor/lease_grant.cc',
     'acceptor/log_repair.cc',
     'acceptor/log_retention.cc',
     'membership/address_book.cc',
@@ -23,7 +24,9 @@ consensus_sources = {
     'coordinator/promise_tracker.cc',
     'coordinator/credit.cc',
     'coordinator/election.cc',
+    'coordinator/handover.cc',
     'coordinator/index_reporter.cc',
+    'coordinator/lease_holder.cc',
     'coordinator/roll_call.cc',
     'membership/membership.cc',
     'membership/replacement_poll.cc',
@@ -36,6 +39,7 @@ consensus_sources = {
     'learner/hint_sender.cc',
     'learner/index_questions.cc',
     'learner/learner.cc',
+    'learner/lease_check.cc',
     'learner/local_reads.cc',
     'learner/local_replies.cc',
     'learner/offered_replies.cc',
@@ -93,6 +97,11 @@ unit_tests += {
       'wire/founding_filter_test.cc',
     ), [consensus]],
   'hints': [files('learner/hints_test.cc'), [consensus]],
+  'leases': [files(
+      'acceptor/lease_grant_test.cc',
+      'coordinator/handover_test.cc',
+      'coordinator/lease_holder_test.cc',
+    ), [consensus]],
   'offered_replies': [files('learner/offered_replies_test.cc'), [consensus]],
   'consensus': [files(
       'acceptor/acceptor_durable_test.cc',

@@ -13,7 +13,8 @@
 // Level 1 is what release 0.2 does. Level 2 adds the Redis commands that replicas execute
 // (services/redis/), with their data types, and longer values and replies. Level 3
 // changes what scripts pay for, and several limits. Level 4 lets reads use the coordinator's index.
-// Level 5 gives each founding an identity. docs/operating/upgrading.md lists the changes.
+// Level 5 gives each founding an identity, and adds read leases and planned handovers.
+// docs/operating/upgrading.md lists the changes.
 #pragma once
 
 #include <algorithm>

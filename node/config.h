@@ -156,6 +156,8 @@ struct ClusterConfig {
   bool sentinel_replica_role = false;  // The proxies other than the master report that role.
   /// Keys with the same hash tag share a key class, and so a worker. Partitions imply that.
   bool hash_tags = false;
+  /// The server or acceptor that coordinates whenever it can. If it is empty, the master's does.
+  std::string preferred_coordinator = {};
 
   /// Only then does `hash_tags` change what is stored and sent.
   bool has_tags_without_partitions() const { return hash_tags && partitions == 1; }
@@ -164,6 +166,8 @@ struct ClusterConfig {
   const ServerConfig* find_server(const std::string& name) const;
   /// The server that lists the node; null if none does.
   const ServerConfig* server_of(const std::string& node) const;
+  /// Whether `preferred_coordinator` names this acceptor or its server.
+  bool prefers(const NodeConfig& acceptor) const;
   /// The nodes' names, for messages: "acceptor1, acceptor2, replica1".
   std::string names() const;
 };
@@ -191,7 +195,8 @@ struct ProcessConfig {
   bool speculation = true;
   bool compress = false;  // batches, where that pays, by proxies and clients
   /// How proxies and clients have commands executed that only read: "ordered", or "index", which is
-  /// statemachine::Reads::kIndex.
+  /// statemachine::Reads::kIndex. With "lease", the replicas of a server also use its acceptor's
+  /// lease.
   std::string reads = "index";
   /// Replicas verify their state in the background and compare its hash with each other.
   bool verify_state = true;

@@ -121,6 +121,9 @@ struct SharedState {
   /// Whether another Sentinel takes this proxy for the master. Sentinel::poll() stores it, and
   /// HealthMonitor loads it. It publishes nothing.
   std::atomic<bool> is_named_by_peer{false};
+  /// Whether its own Sentinel names this proxy. Sentinel::poll() stores it, and Proxy::is_master()
+  /// loads it. It publishes nothing.
+  std::atomic<bool> is_master{false};
   /// Whether a client has ever sent a blocking write. BlockedCommands stores it, and HealthMonitor
   /// loads it. It publishes nothing.
   std::atomic<bool> serves_job_queues{false};

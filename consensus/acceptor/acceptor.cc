@@ -65,6 +65,11 @@ bool Acceptor::promise(Ballot ballot, Effects& effects) {
   return true;
 }
 
+bool Acceptor::would_promise(const Phase1A& m) const {
+  return m.ballot > raw(promised_) &&
+         m.fingerprint == fingerprint(configuration_, options_.fingerprint);
+}
+
 void Acceptor::on_phase1a(const Received& in, Effects& effects) {
   const auto& m = message<Phase1A>(in.frame);
   const Ballot ballot{m.ballot.get()};

@@ -76,6 +76,8 @@ class Acceptor {
   /// whole majority, because one of them has accepted the last decided instance.
   bool is_far_behind() const { return chosen_below() + kUndecidedMax < decided_.below; }
 
+  /// Returns whether on_phase1a() would promise a higher ballot than before.
+  bool would_promise(const Phase1A& m) const;
   void on_phase1a(const Received& in, Effects& effects);
   void on_phase2a(const Received& in, Nanos now, Effects& effects);
   void on_phase2b(const Received& in, Nanos now, Effects& effects);

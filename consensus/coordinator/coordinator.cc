@@ -291,6 +291,8 @@ void Coordinator::flush(Nanos now, Effects& effects) {
   // coordinator that is cut off from the others.
   if (state_ == State::kActive || state_ == State::kCollecting)
     streams_.flush(ballot_, now, effects);
+  if (state_ == State::kIdle && coordinator_of(highest_seen_) != coordinator_of(ballot_))
+    streams_.redirect(highest_seen_, effects);
 }
 
 void Coordinator::propose_all(Nanos now, Effects& effects) {

@@ -106,6 +106,8 @@ class Coordinator {
   bool active() const { return state_ == State::kActive; }
   bool idle() const { return state_ == State::kIdle; }
   Ballot ballot() const { return ballot_; }
+  /// Whether it has proposed a change of members, which will end this term.
+  bool changes_members() const { return barrier_ != kNoBarrier; }
   /// Its log has no room for commands: until then others are to see whether theirs have.
   Nanos yields_until() const { return yields_until_; }
   /// Of any coordinator, as far as heard.

@@ -49,7 +49,7 @@ Nanos Election::slack() const {
 
 Nanos Election::missed_from() const {
   const Nanos for_flush = std::min(promise_time_ / kFlushesPerPromiseMax, kLateForFlushMax);
-  return expected_by() + (awaits_candidate_ ? 0 : for_flush);
+  return std::max(expected_by() + (awaits_candidate_ ? 0 : for_flush), lease_ends_);
 }
 
 /// How many are to suspect the coordinator before this node does. It is itself the last.
@@ -127,6 +127,12 @@ void Election::on_log(bool is_promise_pending, Nanos flush_time, Nanos now) {
   if (promise_time < promise_time_) deadline_ = std::min(deadline_, now);
   is_promise_pending_ = is_promise_pending;
   promise_time_ = promise_time;
+}
+
+void Election::on_lease(Nanos remaining, Nanos now) {
+  const Nanos ends = own_time(now) + remaining;
+  if (ends < lease_ends_) deadline_ = std::min(deadline_, now);
+  lease_ends_ = ends;
 }
 
 /// Its coordinator may have taken over long ago: nothing is measured by it.

@@ -24,6 +24,7 @@
 //   node misses nobody. Only a majority with faster disks can therefore replace a working
 //   candidate.
 // - A takeover costs five flushes or more, so a coordinator may be late by one, up to a limit.
+// - A node misses nobody while a lease binds it, because it could not promise a new ballot.
 #pragma once
 
 #include <cstdint>
@@ -61,6 +62,8 @@ class Election {
   void announce(Ballot ballot, Effects& effects);
   /// Takes the state of the acceptor's log in every turn; see LogProgress::flush_time.
   void on_log(bool is_promise_pending, Nanos flush_time, Nanos now);
+  /// A lease binds the node's acceptor for `remaining`, which replaces any earlier time.
+  void on_lease(Nanos remaining, Nanos now);
   void on_pre_vote(const Received& in, Nanos now, Effects& effects);
   void on_pre_vote_answer(const Received& in, Nanos now);
   /// The node's configuration has changed; `self` is its place there.
@@ -117,6 +120,7 @@ class Election {
   Nanos spoke_ = 0;  // as heard_, but only of its own words
   Nanos within_;     // promised then
   Nanos deposed_due_ = 0;
+  Nanos lease_ends_ = 0;
   WorstDelay lateness_;       // of the coordinator's words
   Nanos takeover_;            // running mean: from a promise to the first word of who asked for it
   bool taking_over_ = false;  // that word is to come

@@ -75,6 +75,20 @@ class ElectionTest : public ::testing::Test {
   Nanos now_ = kSecond;
 };
 
+TEST_F(ElectionTest, NobodyIsMissedUntilALeaseEndsOrIsReleased) {
+  start(3, 1);
+  settle();
+  election_->on_lease(40 * kMillisecond, now_);
+  pass(39 * kMillisecond);
+  EXPECT_TRUE(questions().empty());
+  EXPECT_FALSE(grants(2));
+  election_->on_lease(40 * kMillisecond, now_);
+  pass(10 * kMillisecond);
+  election_->on_lease(0, now_);
+  pass(2 * kMillisecond);
+  EXPECT_FALSE(questions().empty());
+}
+
 TEST_F(ElectionTest, WhoeverKeepsItsWordIsNotSuspected) {
   start(3, 1);
   for (int i = 0; i < 1'000; ++i) {

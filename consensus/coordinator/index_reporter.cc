@@ -39,10 +39,11 @@ void IndexReporter::on_ask(const Received& in, Effects& effects) {
   effects.send_now(in.from, MessageType::kIndexAnswer, answer).is_datagram = true;
 }
 
-void IndexReporter::publish(NodeId self) {
+void IndexReporter::publish(NodeId self, std::int64_t lease_ends_us) {
   if (feeds_.empty()) return;
   const bool answers = self != kNoNode && acceptor_.knows_all_accepts();
-  const IndexReport own = answers ? report(self) : IndexReport{};
+  IndexReport own = answers ? report(self) : IndexReport{};
+  if (own.index != kNoIndex) own.lease_ends_us = lease_ends_us;
   if (own == published_) return;
   published_ = own;
   for (GroupFeed* const feed : feeds_) feed->index_board().publish(own);

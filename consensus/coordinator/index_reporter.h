@@ -26,8 +26,8 @@ class IndexReporter {
   /// Answers an IndexAsk, unless the acceptor may have missed a decision.
   void on_ask(const Received& in, Effects& effects);
   /// Updates the boards of the feeds. The stage must call it before it sends any frame. `self` is
-  /// kNoNode while the node takes no part.
-  void publish(NodeId self);
+  /// kNoNode while the node takes no part. The lease is that of the coordinator's ballot.
+  void publish(NodeId self, std::int64_t lease_ends_us = 0);
 
  private:
   IndexReport report(NodeId self) const;

@@ -18,6 +18,7 @@ SubmitStreams::SubmitStreams(const SubmitOptions& options, dataplane::BufferPool
   CHECK(std::has_single_bit(options.proposers_max) && options.proposers_max <= 32'768);
   CHECK(std::has_single_bit(options.window));
   ack_due_.reserve(options.proposers_max);
+  forgotten_.reserve(options.proposers_max);
   for (std::uint32_t i = 0; i < streams_.size(); ++i) {
     streams_[i].pending_first = i * options.window;
   }
@@ -236,9 +237,19 @@ void SubmitStreams::flush(Ballot ballot, Nanos, Effects& effects) {
   }
 }
 
+/// These are datagrams, because many of the proposers may have gone long ago.
+void SubmitStreams::redirect(Ballot ballot, Effects& effects) {
+  for (; !forgotten_.empty() && effects.room() > 0; forgotten_.pop_back()) {
+    const SubmitAck ack{.epoch = forgotten_.back().epoch, .ballot = raw(ballot)};
+    effects.send_now(forgotten_.back().endpoint, MessageType::kSubmitAck, ack).is_datagram = true;
+  }
+}
+
 void SubmitStreams::clear() {
+  forgotten_.clear();
   for (Stream& stream : streams_) {
     if (!stream.used) continue;
+    forgotten_.push_back({stream.endpoint, stream.key.epoch});
     for (std::uint32_t i = 0; i < options_.window; ++i) pending(stream, i).assembly.reset();
     const std::uint32_t first = stream.pending_first;
     stream = Stream{};

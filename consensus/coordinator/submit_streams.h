@@ -59,6 +59,9 @@ class SubmitStreams {
 
   /// Forgets every proposer: they will send again what they have not got replies for.
   void clear();
+  /// Tells the proposers that the last clear() has forgotten who coordinates now, so that they need
+  /// no timeout to find out. Each is told once, as far as `effects` has room.
+  void redirect(Ballot ballot, Effects& effects);
 
   dataplane::Counters<SubmitCounter>& counters() { return counters_; }
 
@@ -79,6 +82,11 @@ class SubmitStreams {
     std::uint64_t probed_below = 0;  // of a probe that the next acknowledgement answers
     Nanos active = 0;
     std::uint32_t pending_first = 0;  // its window in pending_
+  };
+
+  struct Forgotten {
+    Endpoint endpoint;
+    std::uint64_t epoch = 0;
   };
 
   Pending& pending(const Stream& stream, std::uint64_t sequence) {
@@ -106,6 +114,7 @@ class SubmitStreams {
   std::uint32_t ready_head_ = 0;
   std::uint32_t ready_count_ = 0;
   std::vector<std::uint16_t> ack_due_;
+  std::vector<Forgotten> forgotten_;
   Ready front_;
   dataplane::Counters<SubmitCounter> counters_;
 };

@@ -256,5 +256,17 @@ TEST_F(SubmitMemoryTest, AcknowledgedValuesAreNotGivenUp) {
   EXPECT_EQ(sequences(), (Sequences{1, 2, 3, 4}));
 }
 
+TEST_F(SubmitStreamsTest, TheProposersOfAnEndedTermAreToldTheNextBallotOnce) {
+  submit(1, 1, 0);
+  submit(1, 1, 1);
+  streams_->clear();
+  streams_->redirect(ballot(2, 1), effects_);
+  streams_->redirect(ballot(3, 1), effects_);
+  const std::vector<SubmitAck> told = acks();
+  ASSERT_EQ(told.size(), 2U);
+  EXPECT_EQ(told[0].ballot, raw(ballot(2, 1)));
+  EXPECT_EQ(told[0].epoch, 9U);
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -65,7 +65,7 @@ void ReadIndex::tick(const View& view, Nanos now, Effects& effects) {
     questions_.forget_responders();
     repeated_at_ = now;
     deadline_ = late_at();
-  } else if (at(next_ - 1).question > questions_.last() &&
+  } else if (!at(next_ - 1).is_leased && at(next_ - 1).question > questions_.last() &&
              questions_.last() - answered_last_ < kQuestionsMax) {
     counters_[ReadIndexCounter::kQuestions].add();
   } else {
@@ -77,6 +77,16 @@ void ReadIndex::tick(const View& view, Nanos now, Effects& effects) {
 
 void ReadIndex::on_answer(const Received& in) {
   if (questions_.on_answer(in)) lower_indexes();
+}
+
+void ReadIndex::on_leased_index(Instance index) {
+  if (index == kNoIndex) return;
+  for (std::uint64_t i = decided_next_; i < next_; ++i) {
+    Read& read = at(i);
+    if (read.below == kNoIndex) counters_[ReadIndexCounter::kLeased].add();
+    read.below = std::min(read.below, index);
+    read.is_leased = true;
+  }
 }
 
 /// Every valid index stays valid, so each batch keeps the lowest that it has had.
@@ -127,4 +137,4 @@ bool ReadIndex::next(Instance delivered_below, Delivery& delivery) {
 }  // namespace annulus::consensus
 
 COUNTER_NAMES(consensus::ReadIndexCounter, "batches", "questions", "repeated", "released",
-              "drop_full", "stale", "skipped_accepts");
+              "drop_full", "stale", "skipped_accepts", "leased");

@@ -24,6 +24,7 @@ enum class ReadIndexCounter : std::uint8_t {
   kDropFull,        // too many wait: the client asks another replica
   kStale,           // batches that may be stale, received
   kSkippedAccepts,  // batches that a coordinator's index spared the wait for undecided writes
+  kLeased,          // batches that got their index from a lease
   kCount,
 };
 
@@ -54,6 +55,11 @@ class ReadIndex {
   /// One that may be stale, as of `from` or later. If too many wait, the oldest is dropped.
   void add_stale(const Value& value, const Slice& bytes, Instance from, Nanos now);
   void on_answer(const Received& in);
+  /// Returns whether a batch still waits for its first index.
+  bool lacks_index() { return decided_next_ != next_ && at(next_ - 1).below == kNoIndex; }
+  /// Takes an index that a lease has made valid after the last add(). No question is then asked,
+  /// unless a batch becomes late.
+  void on_leased_index(Instance index);
   /// What its configuration refers to has changed.
   void on_configuration();
 
@@ -74,6 +80,7 @@ class ReadIndex {
     Instance below{};  // all instances before it come first
     bool tells = false;
     std::uint64_t question = 0;  // the first that is sent after its arrival
+    bool is_leased = false;
   };
   static Delivery release(Read& read);
   Read& at(std::uint64_t number) { return reads_[number % kBatchesMax]; }

@@ -341,5 +341,26 @@ TEST_F(ReadIndexTest, WhereTooManyStaleReadsWaitTheOldestGoes) {
   EXPECT_EQ(count(ReadIndexCounter::kDropFull), 1u);
 }
 
+TEST_F(ReadIndexTest, ALeasedIndexServesOnlyEarlierReadsAndCostsNoQuestion) {
+  EXPECT_FALSE(reads_.lacks_index());
+  read(1);
+  reads_.on_leased_index(kNoIndex);
+  EXPECT_TRUE(reads_.lacks_index());
+  reads_.on_leased_index(at(7));
+  EXPECT_FALSE(reads_.lacks_index());
+  EXPECT_TRUE(asked().empty());
+  EXPECT_TRUE(released(6).empty());
+  read(2);
+  EXPECT_FALSE(asked().empty());
+  EXPECT_EQ(released(kAccepted), std::vector<std::uint64_t>{1});
+}
+
+TEST_F(ReadIndexTest, ALeasedIndexThatIsNotDecidedInTimeIsAskedForAfterAll) {
+  read(1);
+  reads_.on_leased_index(at(7));
+  now_ += 10 * kMillisecond;
+  EXPECT_FALSE(asked().empty());
+}
+
 }  // namespace
 }  // namespace annulus::consensus

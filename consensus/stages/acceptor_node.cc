@@ -5,10 +5,16 @@
 
 #include "consensus/clock/majority_time.h"
 #include "consensus/wire/group_feed.h"
+#include "consensus/wire/lease_messages.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
 namespace {
+
+/// Stands for the next ballot of this node, which is above every one that it has heard of.
+constexpr Ballot kEveryBallot{~std::uint64_t{0}};
+/// How often a node that is to run Phase 1 looks whether a lease still binds it.
+constexpr Nanos kLeaseLookEvery = kMillisecond;
 
 /// Longer values are assembled in a node's own buffers: one for each place that may hold one.
 std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
@@ -44,6 +50,11 @@ bool concerns_votes(const Received& in) {
       return message<PreVote>(in.frame).question != kNoQuestion;
     case MessageType::kPreVoteAnswer:
       return message<PreVoteAnswer>(in.frame).question != kNoQuestion;
+    case MessageType::kLeaseAsk:  // A release may arrive after the change that it was sent for.
+      return message<LeaseAsk>(in.frame).releases == 0;
+    case MessageType::kLeaseAnswer:
+    case MessageType::kSuccessorAsk:
+    case MessageType::kSuccessorAnswer:
     case MessageType::kPhase1A:
     case MessageType::kPhase1B:
     case MessageType::kPhase2A:
@@ -75,6 +86,7 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
   if (log_ != nullptr) {
     acceptor_.restore(log_->recovered());
     history_check_.start();
+    if (configuration_.versions.level() >= kLeaseLevel) lease_grant_.assume_granted();
   } else if (options.incarnation == 0 && configuration_.from != kFirstInstance) {
     // The order of a cluster that is restored from a backup begins after the backup's instance.
     acceptor_.on_trimmed({raw(configuration_.from)}, 0);
@@ -91,6 +103,9 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
   registry.add(node, "acceptor", acceptor_.counters());
   registry.add(node, "coordinator", coordinator_.counters());
   registry.add(node, "election", election_.counters());
+  registry.add(node, "handover", handover_.counters());
+  registry.add(node, "lease", lease_.counters());
+  registry.add(node, "lease_grant", lease_grant_.counters());
   registry.add(node, "submit", coordinator_.submit_counters());
   registry.add(node, "port", port_.counters());
   port_.transport().register_counters(registry, node);
@@ -161,6 +176,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   note_lag(is_lagging, now);
   run_timers(heard, now);
   coordinator_.flush(now, effects_);
+  keep_role(now);
   if (effects_.room() < 2) drain(now);
   if (acceptor_.settled() != settled()) {
     settled_.store(acceptor_.settled(), std::memory_order_relaxed);
@@ -172,6 +188,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
                                  : acceptor_.chosen_configuration() != nullptr;
   dataplane::PollResult turn =
       port_.finish_turn(now, {work, at_once ? now : std::min(deadline(), submit_log(now))});
+  if (start_election_) turn.deadline = std::min(turn.deadline, now + kLeaseLookEvery);
   if (coordinator_.waits_for_link() && port_.link_to_all().room_bytes != 0) turn.deadline = now;
   return turn;
 }
@@ -208,12 +225,14 @@ void AcceptorNode::drain(Nanos now) {
 
 void AcceptorNode::publish_index() {
   const bool takes_part = member() && !failed() && history_check_.confirmed();
-  index_reporter_.publish(takes_part ? port_.identity().node : kNoNode);
+  index_reporter_.publish(takes_part ? port_.identity().node : kNoNode,
+                          lease_.ends_us(coordinator_.ballot()));
 }
 
 Nanos AcceptorNode::deadline() const {
   return std::min({acceptor_.deadline(), coordinator_.deadline(), election_.deadline(),
-                   requests_.deadline(), roll_call_.deadline(), history_check_.deadline()});
+                   requests_.deadline(), roll_call_.deadline(), history_check_.deadline(),
+                   handover_.deadline(), lease_.deadline()});
 }
 
 // --- The log
@@ -361,8 +380,12 @@ bool AcceptorNode::can_coordinate(Nanos now) const {
 void AcceptorNode::elect(Nanos now) {
   const bool able = can_coordinate(now);
   if (!able && !coordinator_.idle()) coordinator_.resign();
+  if (const auto bound_for = lease_grant_.take_change()) election_.on_lease(*bound_for, now);
   const bool missed = election_.tick(!coordinator_.idle(), now, effects_, able);
-  if ((std::exchange(start_election_, false) || missed) && able) {
+  start_election_ &= able;
+  if (start_election_) keep_lease(now);
+  if ((start_election_ || missed) && able && !lease_grant_.defers(kEveryBallot)) {
+    start_election_ = false;
     coordinator_.observe(election_.ballot());
     coordinator_.start(now, effects_);
     election_.on_promised(coordinator_.ballot(), now);
@@ -373,6 +396,30 @@ void AcceptorNode::elect(Nanos now) {
                   effects_);
   coordinator_.set_present(roll_call_.present());
   if (roll_call_.is_cut_off() && !DEFECT(kDeafCoordinatorStays)) coordinator_.resign();
+}
+
+Handover::State AcceptorNode::handover_state() const {
+  const bool may_hand_over =
+      coordinator_.active() && configuration_.versions.level() >= kHandoverLevel;
+  return {may_hand_over ? coordinator_.ballot() : kNoBallot, acceptor_.chosen_below(),
+          progress_.flush_time};
+}
+
+void AcceptorNode::keep_role(Nanos now) {
+  if (effects_.room() < Effects::kPerStepMax) drain(now);
+  const bool has_failed = handover_.tick(handover_state(), self_, now, effects_);
+  keep_lease(now);
+  // The lease that it has released for a successor can be had again only with a new ballot.
+  start_election_ |=
+      has_failed && !handover_.is_giving_up() && lease_.has_released(coordinator_.ballot());
+}
+
+/// Needs room for two frames to each acceptor.
+void AcceptorNode::keep_lease(Nanos now) {
+  const bool may_hold = coordinator_.active() && !coordinator_.changes_members() &&
+                        !handover_.is_giving_up() && !start_election_ &&
+                        configuration_.versions.level() >= kLeaseLevel;
+  lease_.tick(may_hold ? coordinator_.ballot() : kNoBallot, self_, now, effects_);
 }
 
 void AcceptorNode::refresh_figures(Nanos now) {
@@ -416,6 +463,8 @@ bool AcceptorNode::is_upkeep(const Received& in) const {
     case MessageType::kTrimmed:
     case MessageType::kPreVote:
     case MessageType::kPreVoteAnswer:
+    case MessageType::kSuccessorAsk:
+    case MessageType::kSuccessorAnswer:
       return true;
     case MessageType::kDecision:  // one without news is a heartbeat
       return Instance{message<Decision>(in.frame).decided.below.get()} <= acceptor_.chosen_below();
@@ -493,13 +542,9 @@ void AcceptorNode::take(const Received& in, Nanos now) {
     case MessageType::kPhase1B:
       coordinator_.on_phase1b(in, now, effects_);
       break;
-    case MessageType::kPhase2A: {
-      const Ballot ballot{message<Phase2A>(in.frame).ballot.get()};
-      coordinator_.observe(ballot);
-      election_.on_coordinator(in.sender(), ballot, kBusySilence, now);
-      acceptor_.on_phase2a(in, now, effects_);
+    case MessageType::kPhase2A:
+      on_phase2a(in, now);
       break;
-    }
     case MessageType::kPhase2B:
       if (coordinator_.active() &&
           Ballot{message<Phase2B>(in.frame).ballot.get()} == coordinator_.ballot()) {
@@ -535,22 +580,78 @@ void AcceptorNode::take(const Received& in, Nanos now) {
     case MessageType::kClockAsk:
       clock_witness_.on_ask(in, now, effects_);
       break;
-    case MessageType::kPreVote:
-      election_.on_pre_vote(in, now, effects_);
-      break;
-    case MessageType::kPreVoteAnswer:
-      on_pre_vote_answer(in, now);
-      break;
     default:
-      if (!take_request(in, now)) counters_[NodeCounter::kDropNotForUs].add();
+      if (!take_for_role(in, now) && !take_request(in, now)) {
+        counters_[NodeCounter::kDropNotForUs].add();
+      }
       break;
   }
 }
 
+/// Returns false unless the message belongs to an election, a handover or a lease.
+bool AcceptorNode::take_for_role(const Received& in, Nanos now) {
+  switch (in.type) {
+    case MessageType::kPreVote:
+      election_.on_pre_vote(in, now, effects_);
+      return true;
+    case MessageType::kPreVoteAnswer:
+      on_pre_vote_answer(in, now);
+      return true;
+    case MessageType::kSuccessorAsk:
+      on_successor_ask(in, now);
+      return true;
+    case MessageType::kSuccessorAnswer:
+      handover_.on_answer(in);
+      return true;
+    case MessageType::kLeaseAsk:
+      on_lease_ask(in);
+      return true;
+    case MessageType::kLeaseAnswer:
+      lease_.on_answer(in);
+      return true;
+    default:
+      return false;
+  }
+}
+
+void AcceptorNode::on_successor_ask(const Received& in, Nanos now) {
+  const Ballot ballot{message<SuccessorAsk>(in.frame).ballot.get()};
+  coordinator_.observe(ballot);
+  const bool is_latest = ballot >= std::max(coordinator_.highest_seen(), acceptor_.promised());
+  const bool is_able = is_latest && !start_election_ && can_coordinate(now);
+  start_election_ |= handover_.on_ask(in, handover_state(), is_able, effects_);
+}
+
+void AcceptorNode::on_lease_ask(const Received& in) {
+  const auto& m = message<LeaseAsk>(in.frame);
+  const Ballot ballot{m.ballot.get()};
+  if (m.releases != 0) return lease_grant_.release(ballot);
+  coordinator_.observe(ballot);  // A candidate with a lower ballot would raise it by itself.
+  if (!acceptor_.knows_all_accepts() || !lease_grant_.grant(ballot, acceptor_.promised())) return;
+  const LeaseAnswer answer{m.ballot, m.asked_at_us};
+  effects_.send_now(in.from, MessageType::kLeaseAnswer, answer).is_datagram = true;
+}
+
+/// Only Phase 1 has to wait for a lease. A proposal at a higher ballot shows that it has ended.
 void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
+  if (const auto& m = message<Phase1A>(in.frame); acceptor_.would_promise(m)) {
+    const Ballot ballot{m.ballot.get()};
+    coordinator_.observe(ballot);
+    keep_lease(now);  // A holder gives its lease up for the candidate.
+    if (lease_grant_.defers(ballot)) return;
+    if (effects_.room() < Effects::kPerStepMax) drain(now);
+  }
   acceptor_.on_phase1a(in, effects_);
   coordinator_.observe(acceptor_.promised());  // not the message's: it may have been refused
   election_.on_promised(acceptor_.promised(), now);
+}
+
+void AcceptorNode::on_phase2a(const Received& in, Nanos now) {
+  const Ballot ballot{message<Phase2A>(in.frame).ballot.get()};
+  coordinator_.observe(ballot);
+  election_.on_coordinator(in.sender(), ballot, kBusySilence, now);
+  handover_.on_coordinator(ballot);
+  acceptor_.on_phase2a(in, now, effects_);
 }
 
 void AcceptorNode::on_pre_vote_answer(const Received& in, Nanos now) {
@@ -565,6 +666,7 @@ void AcceptorNode::on_decision(const Received& in, Nanos now) {
   const Decided decided = from_wire(m.decided);
   coordinator_.observe(decided.ballot);
   election_.on_coordinator(in.sender(), decided.ballot, m.within_us * kMicrosecond, now);
+  handover_.on_coordinator(decided.ballot);
   acceptor_.on_decided(decided, now);
 }
 

@@ -12,7 +12,9 @@
 #include "consensus/clock/clock_witness.h"
 #include "consensus/coordinator/coordinator.h"
 #include "consensus/coordinator/election.h"
+#include "consensus/coordinator/handover.h"
 #include "consensus/coordinator/index_reporter.h"
+#include "consensus/coordinator/lease_holder.h"
 #include "consensus/coordinator/roll_call.h"
 #include "consensus/membership/address_book.h"
 #include "consensus/membership/membership.h"
@@ -80,8 +82,11 @@ class AcceptorNode final : public dataplane::Stage {
   /// Lets it tell acceptors with empty disks who founded the cluster. Before the first poll.
   void set_founders(const Founders& founders) { founders_ = founders; }
 
-  /// Makes this node run Phase 1 at its next poll.
+  /// Makes this node run Phase 1 at its next poll, or as soon as no lease binds it.
   void start_election() { start_election_ = true; }
+  /// Other threads may only call the methods that allow it.
+  Handover& handover() { return handover_; }
+  const Handover& handover() const { return handover_; }
 
   /// Asks the coordinator, whoever that is, for a change of members: again until the configuration
   /// has it. One thread at a time; false while it is still at the last one.
@@ -116,6 +121,7 @@ class AcceptorNode final : public dataplane::Stage {
  private:
   void handle(const Received& in, Nanos now);
   void take(const Received& in, Nanos now);
+  bool take_for_role(const Received& in, Nanos now);
   bool is_upkeep(const Received& in) const;
   void run_timers(bool heard, Nanos now);
   Nanos deadline() const;
@@ -151,7 +157,13 @@ class AcceptorNode final : public dataplane::Stage {
   void judge_majority(Nanos now);
   bool can_coordinate(Nanos now) const;
   void elect(Nanos now);
+  Handover::State handover_state() const;
+  void keep_role(Nanos now);
+  void keep_lease(Nanos now);
+  void on_lease_ask(const Received& in);
+  void on_successor_ask(const Received& in, Nanos now);
   void on_phase1a(const Received& in, Nanos now);
+  void on_phase2a(const Received& in, Nanos now);
   void on_pre_vote_answer(const Received& in, Nanos now);
   void on_decision(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed, Nanos now);
@@ -173,6 +185,9 @@ class AcceptorNode final : public dataplane::Stage {
   IndexReporter index_reporter_{configuration_, acceptor_, coordinator_, options_.feeds};
   Election election_;
   RollCall roll_call_{configuration_};
+  Handover handover_{configuration_};
+  LeaseGrant lease_grant_{*options_.clock};
+  LeaseHolder lease_{configuration_, *options_.clock, lease_grant_, options_.feeds};
   AnchorLookup anchors_{acceptor_};
   HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
   ClockWitness clock_witness_{*options_.clock};

@@ -62,6 +62,9 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
   port_.set_filter(founding_);
   if (options.durable && !options.client_server) history_check_.start();
   if (configuration_.epoch > 1) expect_support(configuration_.versions);
+  if (options_.feed != nullptr && options_.lease_clock != nullptr) {
+    lease_.emplace(options_.feed->index_board(), *options_.lease_clock);
+  }
   // The acceptors may remember that it was fed before it restarted.
   if (options_.feed != nullptr) learner_.set_fed(false);
 }
@@ -388,6 +391,9 @@ Nanos LearnerNode::serve_reads(Nanos now) {
   if (effects_.room() < kAcceptorsMax) port_.send(now, effects_);
   // Reports from the board do not pass the check for another history, as frames do.
   const bool has_board = options_.feed != nullptr && !history_check_.has_conflicts();
+  if (has_board && lease_ && reads_.lacks_index()) {
+    reads_.on_leased_index(lease_->index(configuration_.epoch));
+  }
   reads_.tick({learner_.ballot(), std::max(learner_.decided_below(), learner_.delivered_below()),
                has_board ? &options_.feed->index_board() : nullptr},
               now, effects_);

@@ -4,12 +4,14 @@
 
 #include <atomic>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "consensus/coordinator/submit_streams.h"
 #include "consensus/learner/delivery.h"
 #include "consensus/learner/hint_sender.h"
 #include "consensus/learner/learner.h"
+#include "consensus/learner/lease_check.h"
 #include "consensus/learner/local_reads.h"
 #include "consensus/learner/offered_replies.h"
 #include "consensus/learner/pending_queries.h"
@@ -44,6 +46,8 @@ struct LearnerNodeOptions {
   LocalReads* local_reads = nullptr;
   /// Whose data its server holds. It counts if the replica has stored nothing itself.
   FoundingId founding = kNoFounding;
+  /// If this and `feed` are set, reads use the lease of that acceptor. It outlives the node.
+  const HostClock* lease_clock = nullptr;
 };
 
 class LearnerNode final : public dataplane::Stage {
@@ -139,6 +143,7 @@ class LearnerNode final : public dataplane::Stage {
   PendingQueries queries_;
   OfferedReplies offered_;
   ReadIndex reads_;
+  std::optional<LeaseCheck> lease_;
   /// The next instance to deliver when the replica was last caught up. It is 0 until then.
   Instance caught_up_below_{};
   Nanos local_read_at_ = 0;

@@ -25,6 +25,9 @@ struct IndexReport {
   Ballot promised = kUnreportedBallot;
   /// It is set if the acceptor coordinates at `promised`, and has finished Phase 1.
   Instance index = kNoIndex;
+  /// Until this time on the machine's steady clock, `index` is valid without a quorum's answers. It
+  /// is 0 without a lease, and never leaves the process.
+  std::int64_t lease_ends_us = 0;
 
   bool operator==(const IndexReport&) const = default;
 };
@@ -53,6 +56,14 @@ class alignas(64) IndexBoard {
   /// Returns nothing if the report is empty or is being written. It never waits for the acceptor.
   std::optional<IndexReport> read() const;
 
+  /// The replica has reads that a lease would serve.
+  void wish_lease() {
+    if (!wishes_lease_.load(std::memory_order_relaxed))
+      wishes_lease_.store(true, std::memory_order_relaxed);
+  }
+  /// Returns whether it has said so since the acceptor's last call.
+  bool take_lease_wish() { return wishes_lease_.exchange(false, std::memory_order_relaxed); }
+
  private:
   using Words = std::array<std::uint64_t, sizeof(IndexReport) / 8>;
 
@@ -60,6 +71,7 @@ class alignas(64) IndexBoard {
   // the words are being written.
   std::atomic<std::uint64_t> version_{0};
   std::array<std::atomic<std::uint64_t>, Words{}.size()> words_{};
+  alignas(64) std::atomic<bool> wishes_lease_{false};  // It publishes nothing.
 };
 
 }  // namespace annulus::consensus

@@ -7,9 +7,11 @@
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/clock_messages.h"
 #include "consensus/wire/founding_messages.h"
+#include "consensus/wire/handover_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/introduction.h"
+#include "consensus/wire/lease_messages.h"
 #include "consensus/wire/long_beacon.h"
 #include "consensus/wire/long_reply_messages.h"
 
@@ -189,6 +191,39 @@ bool valid_clock_message(const Frame& frame) {
   return m.asked_at_us < kEnd && m.has_skew <= 1 && m.reserved == decltype(m.reserved){};
 }
 
+bool valid_lease_message(const Frame& frame) {
+  constexpr auto kEnd = static_cast<std::uint64_t>(kClockReadingEnd);
+  if (static_cast<MessageType>(frame.header->type) == MessageType::kLeaseAnswer) {
+    return bare<LeaseAnswer>(frame) && message<LeaseAnswer>(frame).ballot != 0 &&
+           message<LeaseAnswer>(frame).asked_at_us < kEnd;
+  }
+  if (!bare<LeaseAsk>(frame)) return false;
+  const auto& m = message<LeaseAsk>(frame);
+  return m.ballot != 0 && m.asked_at_us < kEnd && m.releases <= 1 &&
+         m.reserved == decltype(m.reserved){};
+}
+
+bool valid_handover_message(const Frame& frame) {
+  if (static_cast<MessageType>(frame.header->type) == MessageType::kSuccessorAnswer) {
+    if (!bare<SuccessorAnswer>(frame)) return false;
+    const auto& m = message<SuccessorAnswer>(frame);
+    return m.ballot != 0 && Preference{m.preference} <= Preference::kNamed &&
+           m.reserved == decltype(m.reserved){};
+  }
+  if (!bare<SuccessorAsk>(frame)) return false;
+  const auto& m = message<SuccessorAsk>(frame);
+  return m.ballot != 0 && m.takes_over <= 1 && m.reserved == decltype(m.reserved){};
+}
+
+bool valid_beacon(const Frame& frame) {
+  if (bare<Introduction>(frame)) return message<Introduction>(frame).is_valid();
+  if (bare<LongBeacon>(frame)) {
+    const auto& m = message<LongBeacon>(frame);
+    return (m.is_ready | m.is_full | m.hears_master) <= 1;
+  }
+  return bare<Beacon>(frame) && message<Beacon>(frame).is_ready <= 1;
+}
+
 bool valid_founding_answer(const Frame& frame) {
   if (!bare<FoundingAnswer>(frame)) return false;
   const auto& m = message<FoundingAnswer>(frame);
@@ -256,13 +291,14 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kClockAsk:
     case MessageType::kClockAnswer:
       return valid_clock_message(frame);
+    case MessageType::kLeaseAsk:
+    case MessageType::kLeaseAnswer:
+      return valid_lease_message(frame);
+    case MessageType::kSuccessorAsk:
+    case MessageType::kSuccessorAnswer:
+      return valid_handover_message(frame);
     case MessageType::kBeacon:
-      if (bare<Introduction>(frame)) return message<Introduction>(frame).is_valid();
-      if (bare<LongBeacon>(frame)) {
-        const auto& m = message<LongBeacon>(frame);
-        return (m.is_ready | m.is_full | m.hears_master) <= 1;
-      }
-      return bare<Beacon>(frame) && message<Beacon>(frame).is_ready <= 1;
+      return valid_beacon(frame);
     default:
       return false;
   }

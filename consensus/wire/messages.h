@@ -85,24 +85,28 @@ enum class MessageType : std::uint8_t {
   kStaleRead = 31,       // client -> replica: like kRead, but the answer may be stale
   kStaleReply = 32,      // and back: like kReply, as of a given instance
   // 33 to 35 are retired.
-  kSubmitProbe = 36,    // proposer -> acceptors: who coordinates, and which values has it got?
-  kHistoryAsk = 37,     // node -> acceptors: is your order the same as mine? (check_messages.h)
-  kHistoryAnswer = 38,  // and back
-  kStateHash = 39,      // replica -> replicas: the hash of my state at an instance
-  kSupportAsk = 40,     // coordinator -> members: which versions can you run? (support_poll.h)
-  kSupportAnswer = 41,  // and back
-  kListen = 42,         // client -> replicas: tell me of these topics (hint_messages.h)
-  kHints = 43,          // and back: these may have changed
-  kReplyPull = 44,      // client -> replica: send chunks of a long reply (long_reply_messages.h)
-  kReplyChunk = 45,     // and back
-  kQueryDone = 46,      // replica -> proposer: I have dealt with your query
-  kClockAsk = 47,       // client -> acceptors: what time is it? (clock_messages.h)
-  kClockAnswer = 48,    // and back
+  kSubmitProbe = 36,      // proposer -> acceptors: who coordinates, and which values has it got?
+  kHistoryAsk = 37,       // node -> acceptors: is your order the same as mine? (check_messages.h)
+  kHistoryAnswer = 38,    // and back
+  kStateHash = 39,        // replica -> replicas: the hash of my state at an instance
+  kSupportAsk = 40,       // coordinator -> members: which versions can you run? (support_poll.h)
+  kSupportAnswer = 41,    // and back
+  kListen = 42,           // client -> replicas: tell me of these topics (hint_messages.h)
+  kHints = 43,            // and back: these may have changed
+  kReplyPull = 44,        // client -> replica: send chunks of a long reply (long_reply_messages.h)
+  kReplyChunk = 45,       // and back
+  kQueryDone = 46,        // replica -> proposer: I have dealt with your query
+  kClockAsk = 47,         // client -> acceptors: what time is it? (clock_messages.h)
+  kClockAnswer = 48,      // and back
+  kLeaseAsk = 49,         // coordinator -> acceptors: grant a read lease (lease_messages.h)
+  kLeaseAnswer = 50,      // and back
+  kSuccessorAsk = 51,     // coordinator -> acceptors: can you take over? (handover_messages.h)
+  kSuccessorAnswer = 52,  // and back
   // No member of the cluster takes the types from here on up to 198.
   kBeacon = 128,             // proxy -> proxies: am I ready? (peer_beacons.h)
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 48;
+constexpr std::uint8_t kMessageTypeLast = 52;
 
 constexpr std::uint32_t kAcceptorsMax = 15;
 constexpr std::uint32_t kRingMax = 8;  // f+1 of 2f+1

@@ -5,8 +5,10 @@
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
 #include "consensus/wire/clock_messages.h"
+#include "consensus/wire/handover_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
+#include "consensus/wire/lease_messages.h"
 #include "consensus/wire/long_reply_messages.h"
 
 #include <gtest/gtest.h>
@@ -120,6 +122,10 @@ class MessagesTest : public testing::Test {
     add(MessageType::kQueryDone, QueryDone{{7u, 8ull, 2ull}});
     add(MessageType::kClockAsk, ClockAsk{7ull, 8ull, 1, {}});
     add(MessageType::kClockAnswer, ClockAnswer{7ull, 8ull, 9ull});
+    add(MessageType::kLeaseAsk, LeaseAsk{7ull, 8ull, 1, {}});
+    add(MessageType::kLeaseAnswer, LeaseAnswer{7ull, 8ull});
+    add(MessageType::kSuccessorAsk, SuccessorAsk{7ull, 8ull, 9u, 1, {}});
+    add(MessageType::kSuccessorAnswer, SuccessorAnswer{7ull, 3, {}});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

@@ -142,6 +142,10 @@ class AcceptorHost final : public Node {
   bool failed() const override { return stage_.failed(); }
   consensus::Standing standing() const override { return stage_.standing(); }
   consensus::AcceptorNode* acceptor() override { return &stage_; }
+  void begin_stop() override { stage_.handover().set_preference(consensus::Preference::kDeclines); }
+  bool is_drained() const override {
+    return failed() || standing() != consensus::Standing::kMember || !stage_.handover().is_needed();
+  }
   std::vector<Stage*> stages() override { return {&stage_}; }
   void add_counters(dataplane::Registry& registry) override {
     stage_.add_counters(registry, name());
@@ -307,6 +311,7 @@ class ReplicaHost final : public Node {
     if (!setup.feeds.empty()) options.feed = setup.feeds.front();
     if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
     options.founding = setup.founding;
+    if (setup.process.reads == "lease") options.lease_clock = &consensus::system_host_clock();
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);
     return options;
@@ -363,6 +368,7 @@ class ProxyHost final : public Node {
   }
   void begin_stop() override { proxy_->begin_stop(); }
   bool is_drained() const override { return proxy_->is_drained(); }
+  bool is_master() const override { return proxy_->is_master(); }
   void add_counters(dataplane::Registry& registry) override {
     proxy_->set_registry(registry);
     registry.add(name(), "proxy", proxy_->counters());
@@ -442,7 +448,7 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
   options.batch_bytes = std::min(options.batch_bytes, options.value_bytes_max);
   options.client_server = cluster.mode == Mode::kClientServer;
   if (compress) options.compress_from = statemachine::kCompressFrom;
-  if (reads == "index") options.reads = statemachine::Reads::kIndex;
+  if (reads == "index" || reads == "lease") options.reads = statemachine::Reads::kIndex;
   options.routing = make_routing(cluster);
   if (cluster.partitions > 1 && !cluster.services.empty()) {
     options.map = make_partition_map(cluster, service_factory(cluster.services));

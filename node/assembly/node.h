@@ -84,9 +84,12 @@ class Node {
   /// Lets a successor open a replica's files while this one still exists. It must not be polled any
   /// more, and counts as failed.
   virtual void close_files() {}
-  /// Makes a proxy finish its commands and close its connections. It must still be polled.
+  /// Makes a proxy finish its commands and close its connections, and a coordinator hand over. It
+  /// must still be polled.
   virtual void begin_stop() {}
   virtual bool is_drained() const { return true; }
+  /// Whether it is a proxy to which its own Sentinel sends the clients.
+  virtual bool is_master() const { return false; }
   /// Its place among the members. One that is removed takes no part any more.
   virtual consensus::Standing standing() const { return consensus::Standing::kMember; }
   /// The members as a replica last heard of them; null of others. Only while it is not polled.

@@ -93,6 +93,9 @@ class Writer {
     }
     if (!shared && cluster.sentinel_spread) out_ << "sentinel_spread = true\n";
     if (!shared && cluster.sentinel_replica_role) out_ << "sentinel_replica_role = true\n";
+    if (!shared && !cluster.preferred_coordinator.empty()) {
+      out_ << "preferred_coordinator = " << std::quoted(cluster.preferred_coordinator) << "\n";
+    }
     out_ << "\n[limits]\n";
     const Limits& limits = cluster.limits;
     out_ << "window = " << limits.window << "\nretain = " << limits.retain
@@ -262,6 +265,13 @@ const ServerConfig* ClusterConfig::server_of(const std::string& node) const {
     if (std::ranges::count(server.nodes, node) != 0) return &server;
   }
   return nullptr;
+}
+
+bool ClusterConfig::prefers(const NodeConfig& acceptor) const {
+  const ServerConfig* const server = server_of(acceptor.name);
+  return acceptor.kind == NodeKind::kAcceptor &&
+         (acceptor.name == preferred_coordinator ||
+          (server != nullptr && server->name == preferred_coordinator));
 }
 
 std::string ClusterConfig::names() const {

@@ -37,7 +37,7 @@ namespace {
 using consensus::NodeId;
 using dataplane::Endpoint;
 
-const std::vector<std::string> kWaysToRead = {"ordered", "index"};
+const std::vector<std::string> kWaysToRead = {"ordered", "index", "lease"};
 const std::vector<std::string> kIdlePolicies = {"auto", "spin", "yield", "sleep", "doze"};
 constexpr std::uint64_t kPartitionLast = 63;
 
@@ -126,6 +126,7 @@ class Loader {
                   "it");
     }
     secret(reader);
+    reader.text("preferred_coordinator", out.preferred_coordinator);
     read_sentinel_policy(reader, out);
     reader.text("sentinel_name", out.sentinel_name);
     if (!is_plain_name(out.sentinel_name)) {
@@ -484,7 +485,7 @@ class Loader {
     if (process != nullptr && (*process)["reads"].value<std::string>() == "stale") {
       reader.note("reads",
                   "'reads' in [process] is 'stale', which each connection must choose for itself, "
-                  "with the command READONLY; write 'ordered' or 'index' here");
+                  "with the command READONLY; write 'lease', 'index' or 'ordered' here");
     } else {
       reader.choice("reads", kWaysToRead, reads);
     }

@@ -132,6 +132,15 @@ std::vector<std::string> config_warnings(const ClusterConfig& cluster, const Pro
         program_name() + " keygen FILE`");
   }
   warn_of_weaker_proxies(cluster, warnings);
+  // This is no error, so that the servers still start after the named one has been removed.
+  if (!cluster.preferred_coordinator.empty() &&
+      std::ranges::none_of(cluster.nodes,
+                           [&](const auto& node) { return cluster.prefers(node); })) {
+    warnings.push_back(
+        "'preferred_coordinator' in [cluster] has no effect, because '" +
+        cluster.preferred_coordinator +
+        "' is neither an acceptor nor a server with one; correct or delete that line");
+  }
   if (cluster.mode == Mode::kSmr && process.reads == "ordered") {
     warnings.emplace_back(
         "with reads = \"ordered\" in [process], every read goes to all servers and into their "

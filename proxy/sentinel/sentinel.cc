@@ -134,6 +134,7 @@ void Sentinel::poll(bool is_connected, Nanos now) {
   const bool has_alternative = directory_.may_peer_be_ready();
   shared.has_alternative.store(has_alternative, std::memory_order_relaxed);
   shared.is_named_by_peer.store(directory_.is_named_by_peer(), std::memory_order_relaxed);
+  shared.is_master.store(directory_.master() == &directory_.self(), std::memory_order_relaxed);
   // Lettuce asks the next Sentinel only if it cannot connect to this one.
   state_.closes_sentinel_port =
       health >= Health::kStalled && has_alternative && directory_.master() == nullptr;

@@ -19,7 +19,8 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
     if (random.below(3) == 0) settings.stages.emplace_back(stage);
   }
   settings.notifications = random.below(3) == 0;
-  settings.reads = random.below(4) == 0 ? "ordered" : "index";
+  constexpr const char* kReads[] = {"ordered", "index", "lease", "lease"};
+  settings.reads = kReads[random.below(std::size(kReads))];
   settings.replay_mb = one_or_more(2);
   settings.hash_tags = random.below(3) != 0 && settings.partitions == 1;
   settings.caching = (seed & 2U) != 0;
@@ -33,7 +34,7 @@ void add_everything(std::uint64_t seed, double transactions, Settings& settings)
   constexpr double kBytesPerTransaction = 40;
   settings.workers = std::max(settings.workers, 2U);
   settings.notifications = settings.always_speculates = true;
-  settings.reads = "index";
+  settings.reads = "lease";
   settings.eviction_policy = kPolicies[bench::Random(~seed).below(std::size(kPolicies))];
   settings.memory_mb = 16 + static_cast<std::uint32_t>(transactions * kBytesPerTransaction / 1e6);
 }

@@ -34,6 +34,7 @@ foreach name, command : {
   'first_start': [files('configuration/first_start.py'), annulus],
   'fragile_reads': [files('faults/fragile_reads.py'), fragile],
   'fragile_service': [files('faults/fragile.py'), fragile],
+  'handover': [files('operations/handover.py'), annulus],
   'hash_tags': [files('configuration/hash_tags.py'), annulus],
   'health': [files('monitoring/health.py'), annulus],
   'history': [files('storage/history.py'), annulus],

@@ -57,7 +57,11 @@ inline const char* to_string(MessageType type) {
                                            "reply_chunk",
                                            "query_done",
                                            "clock_ask",
-                                           "clock_answer"};
+                                           "clock_answer",
+                                           "lease_ask",
+                                           "lease_answer",
+                                           "successor_ask",
+                                           "successor_answer"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

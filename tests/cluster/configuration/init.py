@@ -27,7 +27,7 @@ def choices_are_safe(annulus, folder):
     told = run(annulus, "init", *HOSTS, "--dir", folder)
     assert "annulus@server3" in told and "warning" not in told, told
     files = contents(folder)
-    assert sum(not line.startswith("#") for line in files["cluster.toml"].splitlines()) <= 31
+    assert sum(not line.startswith("#") for line in files["cluster.toml"].splitlines()) <= 32
     for secret in ("cluster.key", "redis-password"):
         expect((folder / secret).stat().st_mode & 0o777, 0o600)
     shown = long_form(annulus, folder)

@@ -156,6 +156,7 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   if (options.servers) group_into_servers(cluster);
   if (options.memif) connect_to_hub(cluster, directory);
   config.process.runtime = directory;
+  config.process.reads = "lease";
   return config;
 }
 

@@ -144,10 +144,12 @@ std::string initial_settings(const InitArguments& given, const NewServer& first,
   text += service_tables(memory);
   std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
   if (metrics == "::") metrics = "[::]";
-  text += "\n[process]\nproxy_threads = \"auto\"\nmetrics = " +
-          toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
-          "   # This port is read-only, and has no password.\n\n[server_defaults]\npassword_file = "
-          "\"redis-password\"\n";
+  text +=
+      "\n[process]\nproxy_threads = \"auto\"\n"
+      "reads = \"lease\"   # Write \"index\" if a machine's clock can stand still.\nmetrics = " +
+      toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
+      "   # This port is read-only, and has no password.\n\n[server_defaults]\npassword_file = "
+      "\"redis-password\"\n";
   text +=
       "# Without the next line, whoever reaches a Sentinel can make clients switch servers.\n"
       "# sentinel_password_file = \"redis-password\"\n";

@@ -26,7 +26,7 @@ constexpr milliseconds kStepWhileStopping{50};
 constexpr milliseconds kLeavingTakes{2'000};
 /// Less than a service manager waits.
 constexpr milliseconds kGivingTakesMax{60'000};
-/// A client that does not read its replies must not keep a proxy from stopping.
+/// Neither a client that does not read its replies nor a hung disk may keep a node from stopping.
 constexpr milliseconds kDrainingTakesMax{10'000};
 
 /// What the operator should know of how the node runs.
@@ -135,7 +135,7 @@ void NodeRunner::begin_start() {
 NodeRunner::~NodeRunner() { CHECK(phase_ == Phase::kEnded); }
 
 milliseconds NodeRunner::next_step_in() const {
-  if (phase_ == Phase::kStopping && kind_ != NodeKind::kProxy) return kStepWhileStopping;
+  if (phase_ == Phase::kStopping && kind_ == NodeKind::kReplica) return kStepWhileStopping;
   if (phase_ == Phase::kStopping || phase_ == Phase::kFounding) return kStepUntilReady;
   return ready() || phase_ == Phase::kEnded ? kStepWhileServing : kStepUntilReady;
 }
@@ -160,7 +160,7 @@ void NodeRunner::step() {
       if (context_->cancelled || Clock::now() - phase_began_ >= kLeavingTakes) leave();
       break;
     case Phase::kStopping:
-      kind_ == NodeKind::kProxy ? finish_draining() : finish_giving();
+      kind_ == NodeKind::kReplica ? finish_giving() : finish_draining();
       break;
     case Phase::kEnded:
       break;
@@ -174,6 +174,14 @@ void NodeRunner::stop() {
   phase_ = Phase::kStopping;
   phase_began_ = Clock::now();
   node_->begin_stop();
+}
+
+void NodeRunner::set_beside_master(bool is_beside_master) {
+  using consensus::Preference;
+  if (phase_ != Phase::kServing || kind_ != NodeKind::kAcceptor) return;
+  const Preference unnamed = is_beside_master ? Preference::kMaster : Preference::kNone;
+  const bool is_named = context_->config.cluster.prefers(context_->node);
+  node_->acceptor()->handover().set_preference(is_named ? Preference::kNamed : unnamed);
 }
 
 void NodeRunner::finish_start() {
@@ -318,7 +326,6 @@ void NodeRunner::finish_draining() {
 
 /// A replica that is to stop may be the last with the state that another one is fetching.
 void NodeRunner::finish_giving() {
-  if (kind_ != NodeKind::kReplica) return end({});
   const Clock::duration waited = Clock::now() - phase_began_;
   if (waited < kStepWhileStopping) return;
   status_->renew();

@@ -31,7 +31,7 @@ class NodeRunner {
     kFounding,  // an empty acceptor reports its status, but waits for its FoundingCheck
     kServing,
     kLeaving,   // an acceptor that was removed stays until the others have learned of that
-    kStopping,  // a proxy finishes its commands; a replica stays while its state is fetched
+    kStopping,  // see Node::begin_stop(); a replica stays while its state is fetched
     kEnded,     // its stages are not polled any more; see outcome()
   };
 
@@ -48,6 +48,11 @@ class NodeRunner {
   std::chrono::milliseconds next_step_in() const;
   /// Asks the node to end, which may take further steps.
   void stop();
+
+  /// Whether it is a proxy to which the Sentinels send the clients.
+  bool is_master() const { return phase_ == Phase::kServing && node_->is_master(); }
+  /// Tells an acceptor whether its server has that proxy, which draws the coordinator to it.
+  void set_beside_master(bool is_beside_master);
 
   Phase phase() const { return phase_; }
   const std::string& name() const { return name_; }

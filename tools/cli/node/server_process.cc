@@ -270,6 +270,8 @@ void ServerProcess::step() {
   if (relay_ != nullptr) relay_->poll();
   if (tunnel_ != nullptr) tunnel_->poll();
   for (const auto& runner : runners_) step(*runner);
+  const bool has_master = std::ranges::any_of(runners_, &NodeRunner::is_master);
+  for (const auto& runner : runners_) runner->set_beside_master(has_master);
   page_.poll();
   if (stopping_) stop();
   if (!stopping_ && runners_.size() == server_.nodes.size()) announce();

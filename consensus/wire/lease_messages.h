@@ -1,0 +1,34 @@
+// The messages and the constants of read leases (docs/internals/leases.md). All are datagrams,
+// because the next renewal or the end of the lease makes up for a lost one.
+#pragma once
+
+#include <array>
+#include <cstdint>
+
+#include "dataplane/wire_int.h"
+
+namespace annulus::consensus {
+
+/// From this feature level on, every acceptor honours leases.
+constexpr std::uint16_t kLeaseLevel = 5;
+/// How long a grant binds an acceptor, by that acceptor's steady clock. It is part of the level.
+constexpr std::int64_t kLeaseUs = 40'000;
+/// How long the holder relies on a grant, by its own clock and from when it asked. The difference
+/// allows each of the two clocks to run 11 % fast or slow.
+constexpr std::int64_t kLeaseUsableUs = 32'000;
+
+struct LeaseAsk {
+  u64le ballot;
+  u64le asked_at_us;      // on the holder's steady clock
+  std::uint8_t releases;  // 1: the holder will never rely on a grant for this ballot again
+  std::array<std::uint8_t, 7> reserved;
+};
+static_assert(sizeof(LeaseAsk) == 24);
+
+struct LeaseAnswer {
+  u64le ballot;  // Both fields are as in the request. A refusal is not answered.
+  u64le asked_at_us;
+};
+static_assert(sizeof(LeaseAnswer) == 16);
+
+}  // namespace annulus::consensus

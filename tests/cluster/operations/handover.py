@@ -1,0 +1,151 @@
+#!/usr/bin/env python3
+"""On the cluster of `annulus init`, the coordinator follows the master or the named server, hands
+over before it stops, and serves the reads of its server by a lease. No write fails meanwhile.
+
+usage: handover.py ANNULUS
+"""
+
+import re
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from threading import Event
+
+from harness.nodes import Nodes, perform
+from harness.ports import free_port
+from harness.redis_clients import expect
+from harness.servers import Connection
+from harness.telemetry import counter, snapshots
+from harness.waiting import eventually
+
+NUMBERS = (1, 2, 3)
+
+
+class Servers(Nodes):
+    def create(self):
+        self.port, self.sentinel_port = free_port(), free_port()
+        self.run("init", "127.0.0.1", "127.0.0.2", "127.0.0.3", "--dir", self.directory,
+                 "--data-dir", "data", "--log-mb", 32, "--memory-mb", 64, "--port", free_port(),
+                 "--redis-port", self.port, "--sentinel-port", self.sentinel_port,
+                 "--metrics-port", free_port())
+        self.edit("[process]\n", f'[process]\nidle = "sleep"\nruntime = "{self.directory}"\n')
+        for number in NUMBERS:
+            self.start(f"server{number}", "--auto")
+        self.wait_until_healthy()
+
+    def edit(self, old, new):
+        assert old in self.file.read_text()
+        self.file.write_text(self.file.read_text().replace(old, new))
+
+    def connect(self, number):
+        client = Connection(self.port, host=f"127.0.0.{number}")
+        expect(client.call("AUTH", (self.directory / "redis-password").read_text().strip()),
+               b"+OK\r\n")
+        return client
+
+    def ask_sentinel(self, *words):
+        with Connection(self.sentinel_port) as sentinel:
+            return sentinel.call("SENTINEL", *words, "annulus").decode()
+
+    def master(self):
+        found = re.search(r"127\.0\.0\.(\d)", self.ask_sentinel("GET-MASTER-ADDR-BY-NAME"))
+        return found and int(found[1])
+
+    def coordinator(self):
+        found = re.search(r"acceptor(\d) coordinates", self.status())
+        return found and int(found[1])
+
+    def count(self, number, stage, name):
+        server = f"server{number}"
+        return counter(snapshots(self.annulus, self.directory, server)[server], stage, name, True)
+
+    def terminate(self, number):
+        self.running[f"server{number}"].terminate()
+        expect(self.wait_for_exit(f"server{number}"), 0)
+
+    def start_again(self, number):
+        self.start(f"server{number}", "--auto")
+        self.wait_until_ready(f"server{number}")
+        self.wait_until_healthy()
+
+
+@contextmanager
+def writing_through(servers, number):
+    """Every increment must be executed once, and be seen by the read that follows it."""
+    def write():
+        with servers.connect(number) as client:
+            client.call("DEL", "n")
+            count = 0
+            while not has_ended.is_set() or count == 0:
+                count += 1
+                expect(client.call("INCR", "n"), b":%d\r\n" % count)
+                expect(client.call("GET", "n").split()[1], b"%d" % count)
+
+    has_ended = Event()
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            yield
+        finally:
+            has_ended.set()
+        writer.result()
+
+
+def follows_the_master(servers):
+    """The master's server coordinates, also after the master has moved."""
+    servers.create()
+    with writing_through(servers, 1):
+        for _ in NUMBERS:
+            former = eventually("there is a master", servers.master)
+            expect(servers.ask_sentinel("FAILOVER"), "+OK\r\n")
+            eventually("the new master's server coordinates",
+                       lambda former=former: former != servers.master() == servers.coordinator())
+
+
+def reads_use_the_lease(servers):
+    """Only the coordinator's server reads by a lease."""
+    def leased_reads(number):
+        before = servers.count(number, "read_index", "leased")
+        with servers.connect(number) as client:
+            for _ in range(500):
+                client.call("GET", "n")
+        return servers.count(number, "read_index", "leased") - before
+
+    master = servers.master()
+    eventually("most reads use the lease", lambda: leased_reads(master) > 400)
+    eventually("another server uses none", lambda: leased_reads(master % 3 + 1) == 0)
+
+
+def hands_over_before_it_stops(servers):
+    """After SIGTERM another acceptor has taken over by plan."""
+    def is_planned():
+        eventually("the master's server coordinates",
+                   lambda: servers.master() == servers.coordinator())
+        leaving = servers.coordinator()
+        others = [number for number in NUMBERS if number != leaving]
+        before = sum(servers.count(number, "handover", "taken") for number in others)
+        with writing_through(servers, others[1]):
+            servers.terminate(leaving)
+        after = sum(servers.count(number, "handover", "taken") for number in others)
+        servers.start_again(leaving)
+        return after > before
+
+    # On a busy machine the others may miss the coordinator just before it hands over.
+    assert any(is_planned() for _ in range(3))
+
+
+def named_server_outranks_the_master(servers):
+    """`preferred_coordinator` takes effect when that server restarts, and a wrong name is told."""
+    named = servers.master() % 3 + 1
+    servers.edit("[cluster]\n", '[cluster]\npreferred_coordinator = "sever1"\n')
+    assert "'sever1' is neither" in servers.run("config", "check", servers.file)
+    servers.edit("sever1", f"server{named}")
+    servers.terminate(named)
+    servers.start_again(named)
+    eventually("the named server coordinates", lambda: servers.coordinator() == named)
+    assert f'preferred_coordinator = "server{named}"' in servers.run("config", "show", servers.file)
+
+
+if __name__ == "__main__":
+    sys.exit(perform(Servers(sys.argv[1]), follows_the_master, reads_use_the_lease,
+                     hands_over_before_it_stops, named_server_outranks_the_master))
