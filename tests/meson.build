@@ -63,6 +63,7 @@ test('sim_few_seeds', annulus_sim, args: ['--seeds', sanitized ? '41..43' : '41.
 test('sim_founding', annulus_sim, args: ['--founding', '--seeds', '1..100'], suite: 'sim',
      timeout: 600)
 test('sim_clocks', annulus_sim, args: ['--clocks', '--seeds', '1..25'], suite: 'sim', timeout: 600)
+test('sim_leases', annulus_sim, args: ['--leases', '--seeds', '1..15'], suite: 'sim', timeout: 600)
 test('sim_everything', annulus_sim, args: ['--everything', '--seeds', '1..6'], suite: 'sim',
      timeout: 600)
 test('sim_liveness', annulus_sim, args: ['--liveness', '--seeds', '1..30'], suite: 'sim',

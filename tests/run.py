@@ -74,11 +74,12 @@ DEFAULT = [
     # One test each of failover, chaos, restart from disk, old data and DPDK.
     "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
     "release/servers_memif", "release/sim_throughput", "release/sim_liveness",
-    "release/sim_clocks", "release/sim_everything",
+    "release/sim_clocks", "release/sim_leases", "release/sim_everything",
     # Faults that must not pass silently.
     "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
     "release/fragile_reads", "release/redis_introspection", "release/valkey_families",
     "release/lost_disk", "release/sim_founding", "release/redis_sentinel", "release/volumes",
+    "release/handover",
     # The simulator covers every layer up to recovery. The others handle bytes from the network.
     "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",
 ]

@@ -65,6 +65,7 @@ foreach name, sources : {
     'workloads/workload.cc',
   ),
   'clocks': files('faults/clock_scenario.cc', 'workloads/expiry_client.cc'),
+  'leases': files('faults/lease_scenario.cc', 'workloads/order_probe.cc', 'cluster/probed_servers.cc'),
   'redis_workload': files('workloads/redis_commands.cc', 'workloads/redis_workload.cc'),
   'everything_workload': files('workloads/everything_workload.cc'),
   'events': files('checkers/event_checker.cc', 'checkers/hub_log.cc'),

@@ -163,6 +163,10 @@ constexpr Found kRecorded[] = {
     {Defect::kTimeoutsIgnoreDisks, 11},
     {Defect::kLostReadRepeated, 5},
     {Defect::kReadSeesSpeculation, 33},
+    {Defect::kLeaseCountedFromGrant, 2},
+    {Defect::kRestartForgetsLease, 2},
+    {Defect::kLeaseIgnoresPause, 1},
+    {Defect::kLateGrantRevivesLease, 2},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
@@ -174,6 +178,8 @@ RunOptions run_for(Defect defect, std::uint64_t seed) {
       .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
                   defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked,
       .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
+      .leases =
+          defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
       .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid};
 }
 

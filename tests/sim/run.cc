@@ -8,6 +8,7 @@
 #include "tests/sim/faults/clock_scenario.h"
 #include "tests/sim/faults/founding_scenario.h"
 #include "tests/sim/faults/incidents.h"
+#include "tests/sim/faults/lease_scenario.h"
 #include "tests/sim/faults/liveness_scenario.h"
 
 namespace annulus::sim {
@@ -166,6 +167,7 @@ std::uint32_t planned_faults(const RunOptions& options) {
 
 RunReport run_seed(const RunOptions& options) {
   if (options.clocks) return run_clocks(options);
+  if (options.leases) return run_leases(options);
   if (options.founding) return run_founding(options);
   RunReport report;
   report.seed = options.seed;

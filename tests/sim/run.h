@@ -26,6 +26,8 @@ struct RunOptions {
   bool founding = false;
   /// The whole run is that of faults/clock_scenario.h instead.
   bool clocks = false;
+  /// The whole run is that of faults/lease_scenario.h instead.
+  bool leases = false;
   /// The cluster and its load have all features at once; see draw_everything_plan().
   bool everything = false;
   /// If not empty, only these of the planned faults happen, by number; what else the seed decides
@@ -33,7 +35,7 @@ struct RunOptions {
   std::vector<std::uint32_t> only;
   bool tell = false;  // keep a transcript
 
-  bool has_own_faults() const { return liveness || founding || clocks; }
+  bool has_own_faults() const { return liveness || founding || clocks || leases; }
 };
 
 struct RunReport {

@@ -26,6 +26,7 @@ std::string replay_command(const RunOptions& options) {
   if (options.schedule != 0) text += " --schedule " + std::to_string(options.schedule);
   if (options.mix) text += " --mix";
   if (options.clocks) text += " --clocks";
+  if (options.leases) text += " --leases";
   if (options.liveness) text += " --liveness";
   if (options.founding) text += " --founding";
   if (options.everything) text += " --everything";
@@ -51,6 +52,7 @@ bool swarm(double minutes, const RunOptions& mode) {
     options.seed = seed;
     options.mix = !mode.has_own_faults();
     options.clocks = mode.clocks;
+    options.leases = mode.leases;
     options.liveness = mode.liveness;
     options.founding = mode.founding;
     options.everything = mode.everything;

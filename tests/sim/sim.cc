@@ -26,6 +26,7 @@ constexpr const char* kUsage =
     "       annulus sim --planted [NAME] | --replay-planted [I/N] | [--mix] --twice S\n"
     "       annulus sim --liveness [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --clocks [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
+    "       annulus sim --leases [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --founding [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --everything [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --light SECONDS\n"
@@ -38,6 +39,8 @@ constexpr const char* kUsage =
     "                    writes succeed in time. Before --swarm or --twice\n"
     "  --clocks          give keys times to live on three servers with wrong clocks, crashes and\n"
     "                    power cuts. Before --swarm or --twice\n"
+    "  --leases          cut off, pause, replace and kill the holder of a read lease, with clocks\n"
+    "                    that drift. Before --swarm or --twice\n"
     "  --founding        start three empty servers in any order, with crashes, a lost disk\n"
     "                    and disks that are absent for a while. Before --swarm or --twice\n"
     "  --everything      use all at once: several workers, guessed scripts, events, speculation,\n"
@@ -181,6 +184,7 @@ bool* find_flag(const std::string& option, Options& options) {
   if (option == "--liveness") return &options.run.liveness;
   if (option == "--founding") return &options.run.founding;
   if (option == "--clocks") return &options.run.clocks;
+  if (option == "--leases") return &options.run.leases;
   if (option == "--everything") return &options.run.everything;
   return nullptr;
 }

@@ -4,6 +4,7 @@
 #include <bit>
 
 #include "consensus/test_level.h"
+#include "consensus/wire/lease_messages.h"
 #include "dataplane/hash.h"
 #include "tests/sim/checkers/protocol_text.h"
 
@@ -161,6 +162,13 @@ void ProtocolChecker::on_transmit(Nanos now, std::uint32_t sender, const Endpoin
       [[fallthrough]];
     case MessageType::kDecision:
       return on_decided(message<consensus::Decision>(head).decided);
+    case MessageType::kLeaseAsk:
+    case MessageType::kSuccessorAsk:
+      if (const consensus::Configuration* members = membership_.members_of(header.config_epoch);
+          members == nullptr || members->versions.level() < consensus::kLeaseLevel) {
+        failure_.set("upgrade: a lease or a handover is asked for below its feature level");
+      }
+      return;
     case MessageType::kIndexAnswer:
       if (header.message_bytes != sizeof(consensus::LongIndexAnswer)) return;
       return check_index(header.config_epoch, message<consensus::LongIndexAnswer>(head));

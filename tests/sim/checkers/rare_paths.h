@@ -127,6 +127,8 @@ constexpr RarePath kRarePaths[] = {
     {"such a read ordered after all", "client.reads_reordered"},
     {"read answered that may be stale", "client.stale_reads"},
     {"read that did not wait for undecided writes", "read_index.skipped_accepts"},
+    {"read served by a lease", "read_index.leased"},
+    {"coordinator that handed over", "handover.taken"},
     {"index asked for again", "read_index.repeated"},
     {"key-value segment split", "kv.segments_split"},
     {"key-value segments merged", "kv.segments_merged"},

@@ -54,7 +54,8 @@ std::string ClusterPlan::describe() const {
          describe_network() + ", frames " + std::to_string(frame_bytes_max) + " B, values " +
          std::to_string(value_bytes_max) + " B, window " + std::to_string(window) + "/" +
          std::to_string(learner_window) + ", background loss " + std::to_string(base.loss_ppm) +
-         " ppm" + (has_servers ? ", servers" : "") + (crowded ? ", a crowded state" : "") +
+         " ppm" + (has_servers ? ", servers" : "") + (has_leases ? " with leases" : "") +
+         (crowded ? ", a crowded state" : "") +
          (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (merges_at != 0 ? ", then merged" : "") +
          (is_founded_upgraded  ? ", founded at the test level"
@@ -342,6 +343,7 @@ ClusterPlan draw_plan(Rng& rng) {
                        Rng(Rng(rng).next() ^ 0x114fb).coin();
   draw_redis_sizes(Rng(Rng(rng).next() ^ 0x4ed15), plan);
   if (plan.strands_replicas) plan.reads = statemachine::Reads::kIndex;
+  plan.has_leases = plan.has_servers && Rng(Rng(rng).next() ^ 0x1ea5e).chance(700'000);
   return plan;
 }
 

@@ -56,6 +56,7 @@ struct ClusterPlan {
   /// Acceptor i feeds replica i, and every other client has the address of a replica. They still
   /// fail and lose the network one by one, which is harder than a real server makes it.
   bool has_servers = false;
+  bool has_leases = false;  // The replicas of servers use their acceptors' leases.
   Links links = Links::kNone;
   bool secret = false;  // and with it an intruder; only with links
   bool encrypt = false;

@@ -128,7 +128,7 @@ void Hosts::add_acceptors() {
 
 void Hosts::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOptions options) {
   AcceptorMachine& machine = machines_.acceptors[acceptor];
-  if (clocks_ != nullptr) options.clock = &clocks_->of(acceptor);
+  options.clock = clocks_ != nullptr ? &clocks_->of(acceptor) : &right_clock_;
   // An acceptor that waits to be admitted would hear of an upgrade that it was not asked about.
   const bool is_member = options.incarnation == 0 && !plan_.changes;
   options.identity.support = upgrade_.choose_release(acceptor, is_member);
@@ -174,6 +174,7 @@ void Hosts::start_learner(std::uint32_t learner, std::uint32_t node, recovery::S
     machine.local_reads = std::make_unique<consensus::LocalReads>(machine.transport->endpoint());
   }
   options.local_reads = machine.local_reads.get();
+  if (plan_.has_leases) options.lease_clock = &right_clock_;
   machine.state = std::make_unique<consensus::StateExchange>();
   machine.tapped = std::make_unique<DeliveryTap::Ring>(plan_.ring_capacity);
   const bool returns = plan_.durable || std::ranges::count(machines_.returning_nodes(), node) != 0;

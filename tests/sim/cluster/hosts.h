@@ -90,6 +90,7 @@ class Hosts {
   std::vector<NetworkObserver*> observers_;
   dataplane::Registry registry_;
   History history_;
+  SimHostClock right_clock_{[this] { return world_.now(); }};
   std::unique_ptr<WrongClocks> clocks_;  // It is null if the clients keep no time.
   Machines machines_;
   ProtocolChecker checker_;

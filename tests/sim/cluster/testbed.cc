@@ -220,7 +220,7 @@ void Testbed::start_acceptor(std::uint32_t host, std::uint64_t incarnation) {
     options.coordinator.founding_versions = consensus::Versions::at_level(founding_level_);
     options.coordinator.founding_random = Rng(starts_).next() | 1U;
   }
-  if (host < options_.clocks.size()) options.clock = options_.clocks[host];
+  options.clock = host < options_.clocks.size() ? options_.clocks[host] : &right_clock_;
   if (options_.has_feeds) {
     options.coordinator.founding_versions =
         consensus::Versions::at_level(consensus::kGroupFeedLevel);

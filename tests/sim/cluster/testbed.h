@@ -19,6 +19,7 @@
 #include "statemachine/storage/state_auditor.h"
 #include "tests/sim/workloads/load_client.h"
 #include "tests/sim/world/disk.h"
+#include "tests/sim/world/host_clock.h"
 #include "tests/sim/world/world.h"
 
 namespace annulus::sim {
@@ -153,6 +154,7 @@ class Testbed {
 
   const TestbedOptions options_;
   World world_;
+  SimHostClock right_clock_{[this] { return now(); }};
   consensus::Configuration configuration_;
   dataplane::Registry registry_;
   std::vector<LinkQuality> links_;  // by sender, then by receiver

@@ -27,9 +27,7 @@ void FaultInjector::on_fault(const Fault& fault) {
       if (may_lose(fault.a)) hosts_.rejoin(fault.a);
       return;
     case FaultKind::kElection:
-      if (!machines_.acceptors[fault.a].crashed)
-        machines_.acceptors[fault.a].node->start_election();
-      return;
+      return machines_.acceptors[fault.a].crashed ? void() : start_election(fault);
     case FaultKind::kRestart:
       return hosts_.restart(fault.a);
     case FaultKind::kPowerCut:
@@ -53,6 +51,14 @@ void FaultInjector::on_fault(const Fault& fault) {
     default:
       return;
   }
+}
+
+/// In one of three cases the winner hands over at once, as if its server were to stop.
+void FaultInjector::start_election(const Fault& fault) {
+  using consensus::Preference;
+  consensus::AcceptorNode& node = *machines_.acceptors[fault.a].node;
+  node.start_election();
+  node.handover().set_preference(fault.start % 3 == 0 ? Preference::kDeclines : Preference::kNone);
 }
 
 /// Without disks, a majority of acceptors must keep their votes and one replica must keep the

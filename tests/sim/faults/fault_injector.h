@@ -22,6 +22,7 @@ class FaultInjector {
   void disarm() { transfers_.disarm(); }
 
  private:
+  void start_election(const Fault& fault);
   bool may_crash(std::uint32_t node) const;
   bool may_lose(std::uint32_t acceptor) const;
   void lose_source(const Fault& fault, consensus::NodeId asked, std::uint32_t asking);
