@@ -44,6 +44,8 @@ void ClusterClock::refresh(Nanos now) {
   poll_version_ = poll_.version();
   refresh_at_ = now + ClockPoll::kInterval;
   majority_ = poll_.time();
+  // A client that has yet to start must not wait for a stopped acceptor while old ones could serve.
+  has_heard_majority_ &= is_known_;
   has_heard_majority_ |= majority_.agreement != Agreement::kTooFewReadings;
   const bool has_waited = first_read_at_ != kNever && now - first_read_at_ >= kStartPatience;
   const bool acceptors_are_old = !has_heard_majority_ && !can_be_provisional() && has_waited;
@@ -79,6 +81,8 @@ void ClusterClock::start_if_possible(Nanos now) {
 
 /// A large difference is not followed, because all clocks may have been set wrongly.
 void ClusterClock::follow_majority() {
+  // Reading the time skips the milliseconds that are due, and an idle owner never reads it.
+  now_ms();
   excess_ms_ = 0;
   if (!majority_.agrees() || offset_.is_provisional || is_wrong()) return;
   base_ = std::max(base_, vouched_base() + offset_.ms);

@@ -2,59 +2,20 @@
 
 #include <gtest/gtest.h>
 
-#include <array>
 #include <cstdlib>
-#include <cstring>
-#include <optional>
 
-#include "consensus/wire/clock_messages.h"
-#include "tests/support/frames.h"
+#include "consensus/clock/clock_witness.h"
+#include "tests/support/clock_fixture.h"
 
 namespace annulus::consensus {
 namespace {
 
-constexpr std::int64_t kNoon = 1'800'000'000'000;
-constexpr std::int64_t kHour = 3'600'000;
-/// Readings are rounded outward.
-constexpr double kRounding = 3;
-
-class ClusterClockTest : public testing::Test, protected HostClock {
+class ClusterClockTest : public support::ClockFixture {
  protected:
-  static constexpr std::optional<std::int64_t> kDown = std::nullopt;
-
-  ClusterClockTest() { set_level(kProvisionalTimeLevel); }
-
-  std::int64_t calendar_us() const override { return (true_ms() + own_error_) * 1'000; }
-  std::int64_t steady_us() const override { return (5'000 + elapsed_ + steady_gain_) * 1'000; }
-  std::int64_t true_ms() const { return kNoon + elapsed_; }
-  Nanos now() const { return kSecond + elapsed_ * kMillisecond; }
-
-  void set_level(std::uint16_t level) {
-    Configuration members;
-    members.versions = Versions::at_level(level);
-    for (std::uint32_t i = 0; i < errors_.size(); ++i) {
-      members.acceptors.push_back({NodeId{1 + i}, {0x0a000001 + i, 4'000}});
-    }
-    clock_.poll().on_configuration(members);
-  }
-
-  void answer(std::uint32_t acceptor, std::uint64_t asked_at_us, std::int64_t error_ms) {
-    const ClockAnswer m{1ULL, asked_at_us,
-                        static_cast<std::uint64_t>(true_ms() + error_ms) * 1'000};
-    EXPECT_TRUE(
-        clock_.poll().on_frame(frames_.frame(NodeId{1 + acceptor}, MessageType::kClockAnswer, m)));
-  }
-
-  /// Lets time pass, while the acceptors answer at once. The clock must never go back.
+  /// Lets time pass. The clock must never go back.
   void run(std::int64_t ms) {
     for (const std::int64_t end = elapsed_ + ms; elapsed_ < end;) {
-      elapsed_ += 10;
-      effects_.clear();
-      clock_.poll().poll(now(), effects_);
-      for (std::uint32_t i = 0; i < effects_.size(); ++i) {
-        std::memcpy(&asks_[i], effects_.frames()[i].message(), sizeof(ClockAsk));
-        if (errors_[i]) answer(i, asks_[i].asked_at_us, *errors_[i]);
-      }
+      step();
       clock_.update(now());
       ASSERT_GE(clock_.now_ms(), last_ms_);
       last_ms_ = clock_.now_ms();
@@ -64,18 +25,9 @@ class ClusterClockTest : public testing::Test, protected HostClock {
     clock_.learn(ordered_ms, offset, now());
     run(wait_ms);
   }
-  double ahead() { return static_cast<double>(clock_.now_ms() - true_ms()); }
   void store_wanted_offset() { clock_.on_offset_stored(clock_.wanted_offset().value()); }
 
-  std::int64_t elapsed_ = 0;
-  std::int64_t own_error_ = 0;
-  std::int64_t steady_gain_ = 0;
   std::int64_t last_ms_ = 0;
-  std::array<std::optional<std::int64_t>, 3> errors_{0, 0, 0};  // of the acceptors' clocks
-  std::array<ClockAsk, 3> asks_{};
-  support::Frames frames_;
-  Effects effects_;
-  ClusterClock clock_{*this};
 };
 
 TEST_F(ClusterClockTest, DowntimeCountsOnceTheOrderedClockIsRead) {
@@ -160,6 +112,16 @@ TEST_F(ClusterClockTest, SteadyClockThatRunsFastIsSlowedDown) {
   EXPECT_LT(ahead(), 50);
 }
 
+TEST_F(ClusterClockTest, ClientThatNeverAsksForTheTimeIsSlowedDownToo) {
+  start(kNoon);
+  for (int i = 0; i < 2'000; ++i) {
+    steady_gain_ += i % 4 == 0 ? 1 : 0;
+    step();
+    clock_.update(now());
+  }
+  EXPECT_LT(ahead(), 50);
+}
+
 TEST_F(ClusterClockTest, ClusterThatIsFarAheadRunsOnAtItsPace) {
   start(kNoon + kHour, {}, 2'000);
   EXPECT_NEAR(ahead(), kHour, kRounding);
@@ -237,11 +199,60 @@ TEST_F(ClusterClockTest, BesideOldAcceptorsTheEarlierOfTheOwnAndAReplicasClockCo
   EXPECT_FALSE(clock_.wanted_offset() || clock_.needs_ticks());
 }
 
+TEST_F(ClusterClockTest, StartsBesideAnOldAcceptorThoughANewOneHasStoppedSinceItAnswered) {
+  set_level(kProvisionalTimeLevel - 1);
+  errors_ = {0, 0, kDown};
+  run(100);
+  errors_[1] = kDown;
+  run(2'000);
+  start(kNoon - 60'000, {}, 1'100);
+  EXPECT_NEAR(ahead(), 0, kRounding);
+}
+
+TEST_F(ClusterClockTest, ClientThatHasStartedByAMajorityNeverFollowsItsOwnClock) {
+  set_level(kProvisionalTimeLevel - 1);
+  start(kNoon);
+  errors_ = {kDown, kDown, own_error_ = 8'000};
+  run(3'000);
+  EXPECT_NEAR(ahead(), 0, kRounding);
+}
+
 TEST_F(ClusterClockTest, ItsOwnTimeThatComesBackDoesNotPushItAhead) {
   start(kNoon);
   const double before = ahead();
   for (int i = 0; i < 100; ++i) clock_.learn_time(clock_.now_ms() + 1);
   EXPECT_EQ(ahead(), before);
+}
+
+TEST_F(ClusterClockTest, SlowAnswersDoNotMoveItAhead) {
+  start(kNoon);
+  errors_.fill(kDown);
+  run(300);
+  elapsed_ += 5'000;
+  for (std::uint32_t i = 0; i < asks_.size(); ++i) answer(i, asks_[i].asked_at_us, 0);
+  clock_.update(now());
+  EXPECT_NEAR(ahead(), 0, kRounding);
+}
+
+TEST_F(ClusterClockTest, ReadingsStayWithTheirAcceptorsWhenTheMembersChange) {
+  errors_[2] = 8'000;
+  start(kNoon);
+  members_.acceptors.erase(members_.acceptors.begin());
+  members_.acceptors.push_back({support::acceptor_id(3), {}});
+  clock_.poll().on_configuration(members_);
+  EXPECT_EQ(clock_.poll().time().agreement, Agreement::kRough);
+}
+
+TEST_F(ClusterClockTest, WitnessKeepsItsSkewWhileClientsStartAndForgetsItLater) {
+  ClockWitness witness(*this);
+  const auto ask = [&](const ClockAsk& m) {
+    witness.on_ask(frames_.frame(support::proposer_id(0), MessageType::kClockAsk, m), now(),
+                   effects_);
+  };
+  ask({.skew_ms = static_cast<std::uint64_t>(-kHour), .has_skew = 1});
+  ask({});
+  EXPECT_EQ(witness.skew_ms(now()), -kHour);
+  EXPECT_EQ(witness.skew_ms(now() + ClockWitness::kSkewLifetime), 0);
 }
 
 }  // namespace
