@@ -222,6 +222,7 @@ unit_tests += {
     ), [services]],
   'services': [files(
       'btree/btree_test.cc',
+      'kv/clock_keeper_test.cc',
       'kv/kv_expiry_test.cc',
       'kv/table/kv_sweep_test.cc',
       'kv/changes/change_log_test.cc',

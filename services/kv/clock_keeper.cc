@@ -24,8 +24,9 @@ KvRequest offset_request(const consensus::ClockOffset& offset) {
 }
 
 std::optional<KvRequest> ClockKeeper::poll(Nanos now) {
-  // A start must not rest on a reading that is about to be replaced.
+  // A start must not rest on a reading that is about to be replaced, or that could not be renewed.
   if (!clock_.is_known() && outstanding_) return std::nullopt;
+  if (!has_reading_) return next_request(now);
   const bool was_known = clock_.is_known();
   clock_.update(now);
   if (!was_known && clock_.is_wrong() && !clock_.offset().is_provisional) {
@@ -81,6 +82,7 @@ std::optional<KvStatus> ClockKeeper::on_answer(CommandStatus status, Bytes reply
   const KvRequest request = *std::exchange(outstanding_, std::nullopt);
   if (status != CommandStatus::kOk) {
     replicas_read_clock_ &= request.op != KvOp::kReadClock || status != CommandStatus::kMalformed;
+    if (!clock_.is_known()) has_reading_ = false;
     // An offset may have been stored all the same.
     is_status_wanted_ |= request.op == KvOp::kStatus || request.op == KvOp::kSetOffset;
     if (repair_ == Repair::kWanted) repair_ = Repair::kUndecided;
