@@ -32,6 +32,11 @@ TEST_F(FoundingCheckTest, AnyAcceptedValueMakesItJoin) {
   EXPECT_EQ(verdict_at(check_, 1), Verdict::kJoin);
 }
 
+TEST_F(FoundingCheckTest, AnIncompleteAnswerDoesNotShowAnEmptyLog) {
+  check_.on_answer(NodeId{2}, 1, {.below = 1, .accepted_below = 1});
+  EXPECT_EQ(verdict_at(check_, kSecond), Verdict::kNoQuorum);
+}
+
 TEST_F(FoundingCheckTest, DataOfAReplicaRequiresAllAcceptors) {
   check_.on_data();
   check_.on_answer(NodeId{2}, 1, empty_);

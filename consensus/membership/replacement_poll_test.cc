@@ -16,7 +16,7 @@ class ReplacementPollTest : public testing::Test {
     return may_propose;
   }
 
-  const Configuration members_{.acceptors = {{NodeId{1}, {}}, {NodeId{2}, {}}, {NodeId{3}, {}}}};
+  Configuration members_{.acceptors = {{NodeId{1}, {}}, {NodeId{2}, {}}, {NodeId{3}, {}}}};
   ReplacementPoll poll_{members_};
   Effects effects_;
   Nanos now_ = kSecond;
@@ -44,6 +44,24 @@ TEST_F(ReplacementPollTest, AnswersExpire) {
   poll_.on_answer(NodeId{3}, question_, now_);
   now_ += ReplacementPoll::kAnswerCountsFor;
   EXPECT_FALSE(request());
+}
+
+TEST_F(ReplacementPollTest, ADuplicateDoesNotRenewAnAnswer) {
+  request();
+  poll_.on_answer(NodeId{3}, question_, now_);
+  now_ += ReplacementPoll::kAnswerCountsFor;
+  poll_.on_answer(NodeId{3}, question_, now_);
+  EXPECT_FALSE(request());
+}
+
+TEST_F(ReplacementPollTest, AnAnswerDoesNotCountForTheSuccessorOfItsSender) {
+  request();
+  poll_.on_answer(NodeId{3}, question_, now_);
+  members_.acceptors[2].id = NodeId{4};
+  ++members_.epoch;
+  EXPECT_FALSE(request());
+  poll_.on_answer(NodeId{4}, question_, now_);
+  EXPECT_TRUE(request());
 }
 
 }  // namespace

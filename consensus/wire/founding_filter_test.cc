@@ -45,6 +45,20 @@ TEST_F(FoundingFilterTest, ClusterBornWithAnIdentityRefusesOlderData) {
   EXPECT_TRUE(admits(2, kNoFounding, 1)) << "A late founder has no identity yet.";
 }
 
+TEST_F(FoundingFilterTest, OnlyTheFirstProposalMayComeWithoutAnIdentity) {
+  filter_.learn(kBorn);
+  const auto admits_proposal = [this](std::uint64_t instance) {
+    const dataplane::FrameHeader header{.sender = 2, .config_epoch = 1, .sequence = 1};
+    const Phase2A proposal{.instance = instance};
+    Received in;
+    in.frame = {.header = &header, .message = std::as_bytes(std::span(&proposal, 1))};
+    in.type = MessageType::kPhase2A;
+    return filter_.admits(in, now_);
+  };
+  EXPECT_TRUE(admits_proposal(raw(kFirstInstance)));
+  EXPECT_FALSE(admits_proposal(raw(kFirstInstance) + 1));
+}
+
 TEST_F(FoundingFilterTest, ClientsNeedNoIdentity) {
   filter_.learn(kBorn);
   EXPECT_TRUE(admits(0, kNoFounding));
@@ -77,6 +91,15 @@ TEST_F(FoundingFilterTest, OnlyAMajorityAtTheSameTimeOutvotesIt) {
   EXPECT_FALSE(filter_.is_outvoted());
   admits(3, kOtherBorn);
   EXPECT_TRUE(filter_.is_outvoted());
+}
+
+TEST_F(FoundingFilterTest, ForeignAcceptorThatWasReplacedNoLongerCounts) {
+  filter_.learn(kBorn);
+  admits(2, kOtherBorn);
+  members_.acceptors[1] = {NodeId{5}, {5, 1}};
+  ++members_.epoch;
+  admits(3, kOtherBorn);
+  EXPECT_FALSE(filter_.is_outvoted());
 }
 
 TEST_F(FoundingFilterTest, ConfigurationHasAnIdentityOnlyFromItsLevelOn) {
