@@ -88,7 +88,7 @@ test('sim_determinism', annulus_sim, args: ['--twice', '7'], suite: 'sim', timeo
 # The Python tests below import tests/harness.
 python_env = {'PYTHONPATH': meson.current_source_dir()}
 subdir('cluster')
-foreach name : ['redis_connections', 'redis_differential']
+foreach name : ['redis_connections', 'redis_differential', 'redis_stream_lag']
   test(name, python, args: [files('proxy' / name + '.py'), annulus, 'dev', '--port', '{port}'],
        suite: 'cluster', is_parallel: name != 'redis_connections', timeout: 300, env: python_env)
 endforeach

@@ -35,7 +35,7 @@ def receive(connection, commands):
 def first_difference(commands, from_redis, from_annulus):
     """Describes the first command whose replies differ. Returns None if there is none."""
     for command, wanted, got in zip(commands, from_redis, from_annulus):
-        if command.comparable(wanted) != command.comparable(got):
+        if command.comparable(wanted) != command.comparable(got) or not command.is_right(got):
             return (f"{command.words!r:.600}\n"
                     f"  redis-server: {wanted!r:.600}\n  Annulus:      {got!r:.600}")
     return None

@@ -3,7 +3,7 @@ same replies; and the comparison of everything that the two servers hold."""
 
 from families import Command, unordered, unordered_pairs
 from families.sorted_sets import without_minus_zero
-from families.streams import masked_info
+from families.streams import has_true_lags, masked_info
 from harness.servers import Connection
 from redis_families import first_difference, receive, send
 
@@ -62,7 +62,8 @@ def content_of(key, kind):
         b"set": Command(["SMEMBERS", key], unordered),
         b"hash": Command(["HGETALL", key], unordered_pairs),
         b"zset": Command(["ZRANGE", key, 0, -1, "WITHSCORES"], without_minus_zero),
-        b"stream": Command(["XINFO", "STREAM", key, "FULL", "COUNT", 0], masked_info),
+        b"stream": Command(["XINFO", "STREAM", key, "FULL", "COUNT", 0], masked_info,
+                           has_true_lags),
     }[kind]
 
 

@@ -50,6 +50,8 @@ def shape(reply):
 class Command:
     words: list
     comparable: Callable[[Any], Any] = exact
+    # This judges what `comparable` leaves out of Annulus's reply because Redis gets it wrong.
+    is_right: Callable[[Any], bool] = lambda reply: True
 
 
 class Draw(random.Random):

@@ -4,7 +4,8 @@ servers differ."""
 from families import Command
 
 MASKED = {b"radix-tree-keys", b"radix-tree-nodes", b"seen-time", b"idle"}
-# Redis 7.0 miscounts these once an entry is removed unread. Whether they are known is compared.
+# Redis 7.0 miscounts these, so it only decides whether they are null. has_true_lags() and
+# redis_stream_lag.py check the numbers.
 MASKED |= {b"entries-read", b"lag"}
 HIGHEST = 2**64 - 1
 
@@ -22,6 +23,31 @@ def masked_info(reply, name=None):
     names = [None] + [text if isinstance(text, bytes) and at % 2 == 0 else None
                       for at, (_, text) in enumerate(content)]
     return kind, [masked_info(element, before) for element, before in zip(content, names)]
+
+
+def properties(reply):
+    """The names and values in a reply of XINFO."""
+    return {name: value for (_, name), value in zip(reply[1][::2], reply[1][1::2])}
+
+
+def parse_id(reply):
+    return [int(part) for part in reply[1].split(b"-")]
+
+
+def has_true_lags(reply):
+    """Checks the lags in a reply of XINFO STREAM FULL, as far as its list of entries reaches."""
+    stream = properties(reply) if isinstance(reply[1], list) else {}
+    if b"entries" not in stream:
+        return True
+    length = int(stream[b"length"][1])
+    listed = [parse_id(entry[0]) for _, entry in stream[b"entries"][1]]
+    for group in map(properties, stream[b"groups"][1]):
+        kind, lag = group[b"lag"]
+        passed = sum(each <= parse_id(group[b"last-delivered-id"]) for each in listed)
+        is_countable = passed < len(listed) or len(listed) == length
+        if kind == ":" and is_countable and int(lag) != length - passed:
+            return False
+    return True
 
 
 def masked_pending(reply):
@@ -97,7 +123,8 @@ def entry_commands(draw, key, keys):
         Command(["XSETID", key, some_id(draw), *counters]),
         Command(["XREAD", *count, *(draw.some("NOACK", ["BLOCK", -1]) if draw.rarely(8) else []),
                  "STREAMS", *keys, *(read_id(draw, "$") for _ in keys)]),
-        Command(["XINFO", "STREAM", key, *draw.some("FULL", ["FULL", *count])], masked_info),
+        Command(["XINFO", "STREAM", key, *draw.some("FULL", ["FULL", *count])], masked_info,
+                has_true_lags),
         Command(["DEL", key] if draw.rarely(10) else ["EXISTS", key]),
     ]
 
