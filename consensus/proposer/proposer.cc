@@ -191,12 +191,6 @@ Nanos Proposer::backoff(std::uint32_t attempts) const {
   return std::min(timeout << std::min(doublings, 8U), std::max(timeout, kBackoffMax));
 }
 
-/// An election may have to wait for a lease or for disks, so the probes add at most a quarter to an
-/// outage of any length.
-Nanos Proposer::probe_interval() const {
-  return std::min(backoff(probes_), std::max(timer_.timeout(), (probed_at_ - waiting_since_) / 4));
-}
-
 /// The first value that may still be on its way. It could arrive after a probe, which bypasses the
 /// link's window.
 std::uint64_t Proposer::delivered_below() const {
@@ -208,7 +202,13 @@ std::uint64_t Proposer::delivered_below() const {
 }
 
 Nanos Proposer::probe_if_late(Nanos now, Effects& effects) {
-  const Nanos due = std::max({waiting_since_, probed_at_, resumed_at_}) + probe_interval();
+  // An election may have to wait for a lease or for disks, so the probes add at most a quarter to
+  // an outage of any length.
+  const auto interval = [this] {
+    const Nanos waited = probed_at_ - waiting_since_;
+    return std::min(backoff(probes_), std::max(timer_.timeout(), waited / 4));
+  };
+  const Nanos due = std::max({waiting_since_, probed_at_, resumed_at_}) + interval();
   const bool greets_new_target = !confirmed_ && unheard_ == 0 && probes_ < kAttemptsBeforeBackoff;
   if (now < due && !greets_new_target) return due;
   const SubmitProbe probe{raw(options_.node), options_.epoch, oldest_, delivered_below()};
@@ -229,7 +229,7 @@ Nanos Proposer::probe_if_late(Nanos now, Effects& effects) {
   probed_at_ = now;
   if (std::min(probes_, unheard_) >= kUnheardMax) outage_at_ = now;
   ++probes_;
-  return now + probe_interval();
+  return now + interval();
 }
 
 // --- Replies

@@ -147,7 +147,6 @@ class Proposer {
   bool waits_for_busy_replicas(Outstanding& value, Nanos now) const;
   Nanos reply_late_at(const Outstanding& value, Nanos now);
   Nanos backoff(std::uint32_t attempts) const;
-  Nanos probe_interval() const;
   void finish(std::uint64_t sequence);
 
   const ProposerOptions options_;
