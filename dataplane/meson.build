@@ -40,6 +40,7 @@ dataplane_sources = {
   'link': files(
     'link/receiver_set.cc',
     'link/congestion.cc',
+    'link/drain_schedule.cc',
     'link/link_table.cc',
     'link/link_transport.cc',
     'link/packet.cc',
@@ -117,6 +118,10 @@ unit_tests += {
   'link': [files(
       'link/receiver_set_test.cc',
       'link/congestion_test.cc',
+      'link/drain_schedule_test.cc',
+      'link/imperfect_path_test.cc',
       'link/link_transport_test.cc',
+      'link/recipient_test.cc',
+      'link/reorder_window_test.cc',
     ), [dataplane]],
 }

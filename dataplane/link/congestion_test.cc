@@ -18,7 +18,7 @@ class CongestionWindowTest : public ::testing::Test {
   /// Round trips of 100 packets each, of which `lost` are lost.
   void rounds(int count, Nanos queueing, int lost = 0) {
     for (int round = 0; round < count; ++round) {
-      window_.on_limited();
+      window_.on_limited(false);
       for (int i = 0; i < 100; ++i) i < lost ? window_.on_lost() : window_.on_delivered();
       window_.on_delay(queueing, round_trip_, now_ += kRoundTrip);
     }
@@ -43,8 +43,70 @@ TEST_F(CongestionWindowTest, StandingQueueShrinksItButOneLateAcknowledgementDoes
   window_.on_delay(0, round_trip_, now_ + 1);
   EXPECT_FALSE(window_.on_delay(kMillisecond, round_trip_, now_ += kRoundTrip));
   rounds(1, kMillisecond);
-  EXPECT_EQ(window_.bytes(false), before / 2);
+  EXPECT_EQ(window_.bytes(false), before - before / 32);
+  rounds(3, kMillisecond);
+  const std::uint32_t after_four_rounds = window_.bytes(false);
+  rounds(1, kMillisecond);
+  EXPECT_EQ(window_.bytes(false), after_four_rounds / 2);
   rounds(20, kMillisecond);
+  EXPECT_EQ(window_.bytes(false), 16 * kPacket);
+}
+
+TEST_F(CongestionWindowTest, OnlyAnEmptyPathMakesTheCutsSmallAgain) {
+  for (const Nanos between : {Nanos{0}, 20 * kMicrosecond}) {
+    rounds(20, 0);
+    rounds(4, kMillisecond);
+    rounds(1, between);
+    const std::uint32_t before = window_.bytes(true);
+    rounds(1, kMillisecond);
+    EXPECT_EQ(window_.bytes(true) > before * 0.9, between == 0);
+  }
+}
+
+TEST_F(CongestionWindowTest, OnlyOrdinaryFramesCountAsHeldBack) {
+  window_.on_limited(true);
+  window_.on_delay(kMillisecond, round_trip_, now_ += kRoundTrip);
+  EXPECT_FALSE(window_.is_held_back());
+  rounds(1, kMillisecond);
+  EXPECT_TRUE(window_.is_held_back());
+}
+
+TEST_F(CongestionWindowTest, ShortRoundsMayHalveItAtOnce) {
+  rounds(3, 0);
+  const std::uint32_t before = window_.bytes(false);
+  rounds(1, 150 * kMicrosecond);
+  EXPECT_EQ(window_.bytes(false), before / 2);
+}
+
+TEST_F(CongestionWindowTest, DelayTogetherWithLossHalvesItAtOnce) {
+  rounds(3, 0);
+  const std::uint32_t before = window_.bytes(false);
+  rounds(1, kMillisecond, 1);
+  EXPECT_EQ(window_.bytes(false), before / 2);
+}
+
+TEST_F(CongestionWindowTest, OnlyAStandingQueueShrinksAWindowThatIsNotUsedUp) {
+  rounds(3, 0);
+  for (int i = 0; i < 4; ++i) {
+    EXPECT_FALSE(window_.on_delay(kMillisecond, round_trip_, now_ += kRoundTrip));
+  }
+  EXPECT_TRUE(window_.on_delay(kMillisecond, round_trip_, now_ += kRoundTrip));
+}
+
+TEST_F(CongestionWindowTest, DrainHalvesItAndWithholdsTheLeastWindowMeanwhile) {
+  rounds(3, 0);
+  ASSERT_EQ(window_.bytes(false), 128 * kPacket);
+  window_.set_draining(true);
+  rounds(3, 0);
+  EXPECT_EQ(window_.bytes(false), 48 * kPacket);
+  window_.set_draining(false);
+  EXPECT_EQ(window_.bytes(false), 64 * kPacket);
+  rounds(4, 20 * kMicrosecond);
+  EXPECT_EQ(window_.bytes(false), 126 * kPacket) << "three quick steps, and then a slow one";
+  rounds(20, kMillisecond);
+  window_.set_draining(true);
+  EXPECT_EQ(window_.bytes(false), 2 * kPacket);
+  window_.set_draining(false);
   EXPECT_EQ(window_.bytes(false), 16 * kPacket);
 }
 
@@ -59,6 +121,18 @@ TEST_F(CongestionWindowTest, BulkFramesGetAQuarterUnlessThePathIsIdle) {
   EXPECT_EQ(window_.bytes(true), window_.bytes(false) / 4);
   rounds(10, 0);
   EXPECT_EQ(window_.bytes(true), kRoom);
+}
+
+TEST(RoundTripTest, LowestNeedsSamplesOfTwoTurnsInARow) {
+  RoundTrip round_trip;
+  round_trip.add(800, kSecond);
+  EXPECT_EQ(round_trip.lowest(), 800);
+  for (const Nanos sample : {900, 100, 100}) round_trip.add(sample, kSecond + 1);
+  round_trip.add(1'900, kSecond + 2);
+  EXPECT_GT(round_trip.lowest(), 600);
+  round_trip.add(300, kSecond + 3);
+  round_trip.add(200, kSecond + 4);
+  EXPECT_EQ(round_trip.lowest(), 300);
 }
 
 TEST(ForwardDelayTest, TellsTheTwoDirectionsApartWhateverTheClocksSay) {

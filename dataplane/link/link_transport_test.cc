@@ -92,6 +92,16 @@ TEST_F(LinkTest, OnlyTheLostPacketIsSentAgain) {
   EXPECT_EQ(data_packets(1), 21U);
 }
 
+TEST_F(LinkTest, PacketThatClosesAGapIsAcknowledgedAtOnce) {
+  warm_up(0, address(1));
+  send(0, address(1), 2'000);  // Two packets, of which only the second asks for an answer.
+  auto& queue = host(1).device.queue;
+  std::swap(queue[0], queue[1]);
+  queue[1].arrives += kMicrosecond;
+  run(2 * kLatency + 2 * kMicrosecond);
+  EXPECT_FALSE(link_holds_last_payload());
+}
+
 TEST_F(LinkTest, LostTailIsProbedAfterAFewRoundTrips) {
   warm_up(0, address(1));
   int packets = 0;

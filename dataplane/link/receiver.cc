@@ -58,8 +58,11 @@ void LinkReceiver::on_data(const ParsedPacket& packet, const RxFrame& datagram, 
     newest_ = {header.number, header.sent_at, now, unpolled};
   }
   if (packet.has(kMoreWaiting)) context.room.on_busy_packet(counted_in_);
-  // While there is a gap, every arrival is evidence that the sender needs for its repair.
-  const bool urgent = packet.has(kAckNow) || sequence != received_below_;
+  // While there is a gap, every arrival is evidence that the sender needs for its repair. That
+  // includes the one that closes the gap, since the packet that asked for an answer has overtaken
+  // it.
+  const bool urgent =
+      packet.has(kAckNow) || sequence != received_below_ || seen_below_ != received_below_;
   ack_at_ = std::min(ack_at_, urgent ? now : now + packet.data->ack_within_us * kMicrosecond);
   if (sequence < received_below_ || has_arrived(sequence)) {
     context.counters[LinkCounter::kDuplicates].add();

@@ -91,7 +91,7 @@ bool ReceiverSet::note_blocking(Nanos now) {
   for (Member& member : members_) {
     if (!member.active) continue;
     member.delay_caused = std::max<Nanos>(member.delay_caused + (member.blamed ? step : -step), 0);
-    member.blamed = member.blocks && could_go_on;
+    member.blamed = member.blocks && could_go_on && !member.recipient.window_will_open();
     const bool too_slow = member.blamed && member.delay_caused > kDelayCausedMax;
     left |= too_slow && try_exclude(member, now);
   }

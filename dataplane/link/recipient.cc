@@ -9,13 +9,13 @@ namespace {
 /// lower bound is acknowledged as a whole, since many links then share the receiver.
 constexpr std::uint32_t kPacketsPerAckMin = 4;
 constexpr std::uint32_t kPacketsPerAckMax = 16;
-/// A packet may be overtaken by fewer than this many before it counts as lost.
-constexpr std::uint64_t kReorderPackets = 3;
 /// A peer that comes back is found within this time.
 constexpr Nanos kProbeIntervalMax = 50 * kMillisecond;
+
 /// A packet can wait for a receiver's whole gap between two polls. On shared cores it can wait as
-/// long again before and after a software switch. None of these three waits is a network queue.
-constexpr Nanos kSchedulingWaits = 3;
+/// long again before and after a software switch. None of these three waits is a network queue. The
+/// last two are guesses, and are bounded so that a receiver's long pauses do not hide a real queue.
+Nanos scheduling_delay(Nanos unpolled) { return unpolled + std::min(2 * unpolled, kMillisecond); }
 
 }  // namespace
 
@@ -45,8 +45,12 @@ void Recipient::expect_round_trip(const RoundTrip& other) {
 }
 
 void Recipient::on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack_now, Nanos now) {
-  at(next_++) = {number, static_cast<std::uint32_t>(now), static_cast<std::uint16_t>(body_bytes),
-                 State::kSentOnce};
+  at(next_++) = {.number = number,
+                 .sent_at = static_cast<std::uint32_t>(now),
+                 .lost_sent_at = 0,
+                 .body_bytes = static_cast<std::uint16_t>(body_bytes),
+                 .state = State::kSentOnce,
+                 .copy = Copy::kNone};
   in_flight_ += window_cost(body_bytes);
   ack_may_wait_ = !ack_now;
   if (probe_at_ == kNever) restart_probe_timer(now);
@@ -54,14 +58,26 @@ void Recipient::on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack
     probe_at_ = std::min(probe_at_, now + round_trip_.probe_after(false));
 }
 
-void Recipient::on_resent(std::uint64_t sequence, std::uint64_t number, Nanos now) {
+void Recipient::on_resent(std::uint64_t sequence, std::uint64_t number, bool is_side_channel,
+                          Nanos now) {
   Transmission& packet = at(sequence);
+  Copy copy = Copy::kUnknown;
   if (packet.state == State::kLost) {
+    copy = is_side_channel ? Copy::kPresumedLostBesideMulticast : Copy::kPresumedLost;
     --lost_;
     in_flight_ += window_cost(packet.body_bytes);
   }
   ack_may_wait_ = false;
-  packet = {number, static_cast<std::uint32_t>(now), packet.body_bytes, State::kResent};
+  packet = {.number = number,
+            .sent_at = static_cast<std::uint32_t>(now),
+            .lost_sent_at = packet.sent_at,
+            .body_bytes = packet.body_bytes,
+            .state = State::kResent,
+            .copy = copy};
+}
+
+void Recipient::on_copy_sent(std::uint64_t sequence) {
+  if (sequence >= acked_below_ && sequence < next_) at(sequence).copy = Copy::kUnknown;
 }
 
 void Recipient::leave_flight(Transmission& packet, State state) {
@@ -78,19 +94,41 @@ void Recipient::measure(const AckHeader& ack, Nanos now, Counters<LinkCounter>& 
   const Nanos sample = elapsed - ack.held_ns;
   if (sample <= 0) return;  // A clock has jumped or wrapped.
   round_trip_.add(sample, now);
-  const Nanos forward =
-      forward_delay_.add(ack.newest_read_at - ack.newest_sent_at, sample - round_trip_.lowest());
-  const Nanos queueing = forward - kSchedulingWaits * ack.unpolled_ns;
+  const Nanos forward = forward_delay_.add(ack.newest_read_at - ack.newest_sent_at,
+                                           std::max<Nanos>(sample - round_trip_.lowest(), 0));
+  const Nanos queueing = forward - scheduling_delay(ack.unpolled_ns);
   if (window_.on_delay(queueing, round_trip_, now)) {
     counters[LinkCounter::kWindowCuts].add();
   }
+  window_.set_draining(
+      drains_.update(round_trip_, window_.is_held_back(), ack.newest_read_at, now));
 }
 
 bool Recipient::is_overtaken(const Transmission& packet, const AckHeader& ack) const {
   if (packet.state == State::kLost || packet.number > ack.newest_number) return false;
   const Nanos sent_earlier_by = ack.newest_sent_at - packet.sent_at;
-  return packet.number + kReorderPackets <= ack.newest_number ||
-         sent_earlier_by > round_trip_.lowest() / 4;
+  return reorder_window_.is_lost(ack.newest_number - packet.number, sent_earlier_by, round_trip_);
+}
+
+/// Takes a packet that `ack` is the first to cover. Acknowledgements do not report duplicates, but
+/// one that comes too early for the repair shows that the original has arrived.
+void Recipient::detect_reordering(const Transmission& packet, const AckHeader& ack, Nanos now) {
+  if (packet.copy == Copy::kUnknown) return;
+  const bool is_repaired = packet.state == State::kResent;
+  if (is_repaired) {
+    // A receiver does not echo the numbers of the side channel, so only the time can tell there.
+    const Nanos since_repair = static_cast<std::uint32_t>(now) - packet.sent_at;
+    const bool is_too_early = packet.copy == Copy::kPresumedLost
+                                  ? ack.newest_number < packet.number
+                                  : since_repair < round_trip_.lowest() * 3 / 4;
+    if (!is_too_early) return;
+  } else if (packet.number >= newest_acked_number_) {
+    return;
+  }
+  if (packet.state != State::kSentOnce) window_.on_spurious_loss();
+  const std::uint32_t sent_at = is_repaired ? packet.lost_sent_at : packet.sent_at;
+  // It is negative for the packets that a receiver is given when it rejoins, and then ignored.
+  reorder_window_.on_reordered(static_cast<std::int32_t>(newest_acked_sent_at_ - sent_at), now);
 }
 
 void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkCounter>& counters) {
@@ -98,7 +136,7 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkC
   presumed_dead_ = false;
   bool progress = header.newest_number > newest_acked_number_;
   if (progress) {
-    newest_acked_number_ = header.newest_number;
+    reorder_window_.expire(now);
     window_.set_room(header.room_kib * 1'024U);
     // A client that pauses between its calls finds acknowledgements that have waited for it.
     const bool paused = unpolled > std::max(4 * round_trip_.smoothed(), kMillisecond);
@@ -114,6 +152,7 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkC
       black_hole_.on_arrived(packet.body_bytes);
     }
     if (is_covered) {
+      detect_reordering(packet, header, now);
       leave_flight(packet, State::kAcked);
       window_.on_delivered();
       progress = true;
@@ -133,12 +172,17 @@ void Recipient::on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkC
   for (; acked_below_ < next_ && at(acked_below_).state == State::kAcked; ++acked_below_) {
     oldest_losses_ = 0;
   }
+  if (header.newest_number > newest_acked_number_) {
+    newest_acked_number_ = header.newest_number;
+    newest_acked_sent_at_ = header.newest_sent_at;
+  }
   if (progress) restart_probe_timer(now);
 }
 
 std::uint32_t Recipient::bytes_per_ack(bool bulk) const {
-  // The first packet may be the only one that meets no queue, so its round trip matters.
-  if (!round_trip_.measured()) return 0;
+  // The first packet of a link, or of a burst in a drain, may be the only one that meets no queue,
+  // so its round trip matters.
+  if (!round_trip_.measured() || window_.is_draining()) return 0;
   const std::uint32_t window = window_bytes(bulk);
   const std::uint32_t packet = window_.packet_cost();
   return std::min(window,

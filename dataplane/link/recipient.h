@@ -7,8 +7,10 @@
 
 #include "dataplane/link/black_hole_detector.h"
 #include "dataplane/link/congestion.h"
+#include "dataplane/link/drain_schedule.h"
 #include "dataplane/link/link_counters.h"
 #include "dataplane/link/packet.h"
+#include "dataplane/link/reorder_window.h"
 
 namespace annulus::dataplane::links {
 
@@ -23,8 +25,10 @@ class Recipient {
   void restart_at(std::uint64_t next_sequence);
   /// Notes the first transmission of the next sequence number. `ack_now` is the packet's flag.
   void on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack_now, Nanos now);
-  /// Notes a repair or a probe.
-  void on_resent(std::uint64_t sequence, std::uint64_t number, Nanos now);
+  /// Notes a repair or a probe. `is_side_channel` is the packet's flag.
+  void on_resent(std::uint64_t sequence, std::uint64_t number, bool is_side_channel, Nanos now);
+  /// Notes a probe of another receiver, which the multicast brings to this one too.
+  void on_copy_sent(std::uint64_t sequence);
   /// Notes what arrived, and marks as lost what a later packet overtook (RACK, RFC 8985).
   /// `unpolled` is how long the acknowledgement may have waited in this node's own queue.
   void on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkCounter>& counters);
@@ -41,7 +45,9 @@ class Recipient {
   /// After how many bytes the sender should ask for an acknowledgement.
   std::uint32_t bytes_per_ack(bool bulk) const;
   bool window_open(bool bulk) const { return in_flight_ < window_bytes(bulk); }
-  void on_window_limited() { window_.on_limited(); }
+  /// Whether a closed window says nothing about this receiver's speed.
+  bool window_will_open() const { return window_.will_open(); }
+  void on_window_limited(bool bulk) { window_.on_limited(bulk); }
   const RoundTrip& round_trip() const { return round_trip_; }
 
   /// Whether a packet is lost and has not been sent again. Only then is there an oldest_lost().
@@ -69,15 +75,20 @@ class Recipient {
  private:
   static constexpr std::uint32_t kLossesUntilStuck = 8;
   enum class State : std::uint8_t { kSentOnce, kResent, kLost, kAcked };
+  /// What else may bring a packet's data to the receiver, besides its last transmission.
+  enum class Copy : std::uint8_t { kNone, kPresumedLost, kPresumedLostBesideMulticast, kUnknown };
   struct Transmission {
     std::uint64_t number;
     std::uint32_t sent_at;
+    std::uint32_t lost_sent_at;  // Of the transmission that was presumed lost.
     std::uint16_t body_bytes;
     State state;
+    Copy copy;
   };
   Transmission& at(std::uint64_t sequence) { return sent_[sequence % kSequenceSpan]; }
   void measure(const AckHeader& ack, Nanos now, Counters<LinkCounter>& counters);
   bool is_overtaken(const Transmission& packet, const AckHeader& ack) const;
+  void detect_reordering(const Transmission& packet, const AckHeader& ack, Nanos now);
   void leave_flight(Transmission& packet, State state);
   void restart_probe_timer(Nanos now);
 
@@ -85,6 +96,7 @@ class Recipient {
   std::uint64_t acked_below_;
   std::uint64_t next_;
   std::uint64_t newest_acked_number_ = 0;
+  std::uint32_t newest_acked_sent_at_ = 0;
   std::uint32_t in_flight_ = 0;
   std::uint32_t lost_ = 0;
   std::uint64_t lost_from_ = 0;  // No packet below this is marked as lost.
@@ -92,6 +104,8 @@ class Recipient {
   RoundTrip round_trip_;
   ForwardDelay forward_delay_;
   CongestionWindow window_;
+  DrainSchedule drains_;
+  ReorderWindow reorder_window_;
   BlackHoleDetector black_hole_;
 
   Nanos waiting_since_ = 0;

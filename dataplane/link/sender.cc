@@ -114,7 +114,7 @@ bool LinkSender::may_send(bool bulk) {
     if (!member.active) continue;
     Recipient& recipient = member.recipient;
     const bool window_open = recipient.window_open(bulk);
-    if (!window_open) recipient.on_window_limited();
+    if (!window_open) recipient.on_window_limited(bulk);
     member.blocks =
         !window_open || next_ - recipient.acked_below() + kControlReserve >= kSequenceSpan;
     open &= !member.blocks;
@@ -162,9 +162,15 @@ void LinkSender::send_next(Lane lane, const AckPolicy& policy, Nanos now) {
 void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, Nanos now) {
   DataPacket packet{at(sequence).piece, sequence, base_, 0, kAckNow};
   if (inbound_ == nullptr) packet.flags |= kToGroup;
-  if (multicast_ && !is_probe) packet.flags |= kSideChannel;
-  const Endpoint& to = multicast_ && is_probe ? destination_ : member.endpoint;
-  member.recipient.on_resent(sequence, context_.writer.send_data(to, packet, inbound_, now), now);
+  const bool is_side_channel = multicast_ && !is_probe;
+  const bool reaches_all = multicast_ && is_probe;
+  if (is_side_channel) packet.flags |= kSideChannel;
+  if (reaches_all) {
+    for (Member& each : receivers_.members()) each.recipient.on_copy_sent(sequence);
+  }
+  const Endpoint& to = reaches_all ? destination_ : member.endpoint;
+  const std::uint64_t number = context_.writer.send_data(to, packet, inbound_, now);
+  member.recipient.on_resent(sequence, number, is_side_channel, now);
 }
 
 void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled) {
