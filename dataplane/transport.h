@@ -104,6 +104,10 @@ struct ReceiverGroup {
   struct Receiver {
     Endpoint endpoint;
     bool votes = false;
+    /// It does not vote, and the link may go on without it if it alone of its kind is slow.
+    bool may_lag = false;
+    /// It is catching up, and the link waits for it only if it needs its vote.
+    bool is_behind = false;
   };
   /// The destination that names the group in transmit().
   Endpoint name;

@@ -6,10 +6,9 @@
 namespace annulus::dataplane::links {
 namespace {
 
-/// A voter is left behind once it has held up the link for this much longer than it has kept up.
-/// Slow replicas are not: the coordinator waits anyway for a replica that makes progress.
+/// A member is left behind once it has held up the link for this much longer than it has kept up.
 constexpr Nanos kDelayCausedMax = 2 * kMillisecond;
-/// A slow voter stays out for this long, and twice as long each time that it is slow again soon.
+/// A slow member stays out for this long, and twice as long each time that it is slow again soon.
 constexpr Nanos kExcludedFirst = 50 * kMillisecond;
 constexpr Nanos kExcludedMax = kSecond;
 /// A longer step between two calls means that the sender was stalled or idle.
@@ -24,11 +23,15 @@ void ReceiverSet::set(std::span<const ReceiverGroup::Receiver> receivers,
            receivers.end();
   });
   for (const ReceiverGroup::Receiver& receiver : receivers) {
-    if (Member* const known = find(receiver.endpoint)) {
-      known->votes = receiver.votes;
-    } else {
-      members_.push_back({receiver.endpoint, receiver.votes, {packet_bytes_, next_sequence}});
+    Member* member = find(receiver.endpoint);
+    if (member == nullptr) {
+      members_.push_back(
+          {.endpoint = receiver.endpoint, .recipient = {packet_bytes_, next_sequence}});
+      member = &members_.back();
     }
+    member->votes = receiver.votes;
+    member->may_lag = receiver.may_lag;
+    member->is_behind = receiver.is_behind;
   }
   voters_needed_ = voters_needed;
 }
@@ -67,7 +70,7 @@ bool ReceiverSet::try_exclude(Member& member, Nanos now) {
 
 bool ReceiverSet::try_rejoin(Member& member, Nanos now) {
   const bool needed = waits_for_silent() || active_voters() < voters_needed_;
-  if (now < member.may_rejoin_at && !needed) return false;
+  if ((now < member.may_rejoin_at || member.is_behind) && !needed) return false;
   member.active = true;
   counters_[LinkCounter::kReceiversRejoined].add();
   for (Member& other : members_) {
@@ -79,14 +82,18 @@ bool ReceiverSet::try_rejoin(Member& member, Nanos now) {
 bool ReceiverSet::note_blocking(Nanos now) {
   const Nanos step = std::min(now - std::exchange(noted_at_, now), kStepMax);
   std::uint32_t voters_ready = 0;
-  bool replicas_ready = true;
+  std::uint32_t slow_replicas = 0;
+  bool needs_slow_replica = false;
   for (const Member& member : members_) {
     if (!member.active) continue;
     const bool ready = !member.blocks && member.recipient.underused();
     voters_ready += member.votes && ready ? 1 : 0;
-    replicas_ready &= member.votes || ready;
+    if (member.votes || ready) continue;
+    ++slow_replicas;
+    needs_slow_replica |= !member.may_lag;
   }
-  const bool could_go_on = voters_ready >= voters_needed_ && replicas_ready;
+  const bool could_go_on =
+      voters_ready >= voters_needed_ && slow_replicas <= 1 && !needs_slow_replica;
   bool left = false;
   for (Member& member : members_) {
     if (!member.active) continue;
@@ -94,6 +101,7 @@ bool ReceiverSet::note_blocking(Nanos now) {
     member.blamed = member.blocks && could_go_on && !member.recipient.window_will_open();
     const bool too_slow = member.blamed && member.delay_caused > kDelayCausedMax;
     left |= too_slow && try_exclude(member, now);
+    left |= member.active && member.is_behind && member.blocks && try_leave_behind(member);
   }
   return left;
 }

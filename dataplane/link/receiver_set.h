@@ -1,8 +1,9 @@
 // The receivers of one link, and the rule that says which of them the link waits for.
 //
-// A link goes at the pace of its slowest active receiver. It leaves behind one that is silent or
-// stuck, and a voter that holds up the others for long, but never one that a majority needs. Such a
-// receiver still gets what is sent, without repairs, and rejoins when it answers.
+// A link goes at the pace of its slowest active receiver. It leaves behind one that is silent,
+// stuck or catching up, and a voter or a replica that may lag if it holds up the others for long,
+// but never one that a majority needs. Such a receiver still gets what is sent, without repairs,
+// and rejoins when it answers.
 #pragma once
 
 #include <cstdint>
@@ -21,6 +22,8 @@ class ReceiverSet {
     Endpoint endpoint;
     bool votes = false;
     Recipient recipient;
+    bool may_lag = false;
+    bool is_behind = false;
     bool active = true;
     bool blocks = false;     // Its window is closed, as of the last note_blocking().
     bool blamed = false;     // It blocks, while enough of the others are underused.
@@ -49,7 +52,7 @@ class ReceiverSet {
   bool try_exclude(Member& member, Nanos now);
   /// Makes an inactive member that has answered active again, if it may. Returns whether it did.
   bool try_rejoin(Member& member, Nanos now);
-  /// Accounts for the time since the last call, and leaves slow voters behind. The caller has set
+  /// Accounts for the time since the last call, and leaves slow members behind. The caller has set
   /// `blocks` of every member. Returns whether a member was left behind.
   bool note_blocking(Nanos now);
 

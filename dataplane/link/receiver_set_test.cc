@@ -15,9 +15,11 @@ class GroupLinkTest : public support::LinkTest, public ::testing::WithParamInter
     name({1, 2, 3, 4});
     warm_up(0, kGroup);
   }
-  void name(std::initializer_list<std::uint32_t> members) {
+  void name(std::initializer_list<std::uint32_t> members, bool may_lag = false,
+            std::uint32_t behind = 0) {
     ReceiverGroup group{.name = kGroup, .multicast = GetParam(), .voters_needed = 1};
-    for (const std::uint32_t i : members) group.receivers.push_back({address(i), i < 3});
+    for (const std::uint32_t i : members)
+      group.receivers.push_back({address(i), i < 3, i >= 3 && may_lag, i == behind});
     host(0).links->set_group(group);
   }
   void kill(std::initializer_list<std::uint32_t> dead) {
@@ -31,6 +33,18 @@ class GroupLinkTest : public support::LinkTest, public ::testing::WithParamInter
     frames.reserve(8);
     for (int i = 0; i < 8; ++i) frames.push_back(send(0, kGroup, 60'000));
     return frames;
+  }
+  /// Keeps the link full for 6 ms, in which the `slow` hosts seldom run.
+  void send_while_slow(std::initializer_list<std::uint32_t> slow) {
+    for (int step = 0; step < 20; ++step) {
+      while (host(0).links->link_state(kGroup).room_bytes != 0) send(0, kGroup, 60'000);
+      for (const std::uint32_t i : slow) host(i).runs = false;
+      run(300 * kMicrosecond);
+      for (const std::uint32_t i : slow) host(i).runs = true;
+      run(1);
+      sent_.clear();
+    }
+    run(5 * kMillisecond);
   }
 };
 
@@ -98,18 +112,36 @@ TEST_P(GroupLinkTest, HeartbeatsGetOutThoughANeededVoterIsSilent) {
 TEST_P(GroupLinkTest, SlowVoterIsLeftBehindButASlowReplicaIsNot) {
   for (const std::uint32_t slow : {3, 2}) {
     EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 0U);
-    for (int step = 0; step < 20; ++step) {
-      while (host(0).links->link_state(kGroup).room_bytes != 0) send(0, kGroup, 60'000);
-      host(slow).runs = false;
-      run(300 * kMicrosecond);
-      host(slow).runs = true;
-      run(1);
-      sent_.clear();
-    }
-    run(5 * kMillisecond);
+    send_while_slow({slow});
   }
   EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 1U);
   EXPECT_EQ(count(0, LinkCounter::kReceiversRejoined), 0U);
+}
+
+TEST_P(GroupLinkTest, SlowReplicaThatMayLagIsLeftBehindUnlessAnotherIsSlowToo) {
+  name({1, 2, 3, 4}, true);
+  send_while_slow({3, 4});
+  EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 0U);
+  send_while_slow({2, 4});  // the two nodes of one server
+  EXPECT_EQ(count(0, LinkCounter::kReceiversLeftBehind), 2U);
+}
+
+TEST_P(GroupLinkTest, VoterThatIsBehindPacesTheLinkOnlyIfAMajorityNeedsIt) {
+  name({1, 2, 3, 4}, false, 2);
+  host(2).runs = false;
+  const std::vector<Bytes> frames = send_many();
+  run(kMillisecond);
+  EXPECT_EQ(host(1).received, frames);
+  host(2).runs = true;
+  send(0, kGroup, 100, Priority::kControl);
+  run(kMillisecond);
+  EXPECT_EQ(count(0, LinkCounter::kReceiversRejoined), 0U);
+  kill({1});
+  for (int i = 0; i < 10; ++i) {
+    send(0, kGroup, 100, Priority::kControl);
+    run(kMillisecond);
+  }
+  EXPECT_EQ(count(0, LinkCounter::kReceiversRejoined), 1U);
 }
 
 TEST_P(GroupLinkTest, ReplicaThatAnswersButNeverGetsFullPacketsIsLeftBehind) {
