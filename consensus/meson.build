@@ -36,6 +36,7 @@ consensus_sources = {
   ),
   'learner': files(
     'proposer/hint_listener.cc',
+    'learner/catch_up.cc',
     'learner/hint_sender.cc',
     'learner/index_questions.cc',
     'learner/learner.cc',
@@ -88,6 +89,7 @@ public_headers += {'consensus': files(
 
 unit_tests += {
   'address_book': [files('membership/address_book_test.cc'), [consensus]],
+  'catch_up': [files('learner/catch_up_test.cc'), [consensus]],
   'clock': [files('clock/cluster_clock_test.cc', 'clock/majority_time_test.cc'), [consensus]],
   'feed': [files('wire/group_feed_threads_test.cc'), [consensus]],
   'founding': [files(

@@ -26,20 +26,50 @@ Instance trim_point(const Configuration& configuration, std::span<const LearnerP
   return point == Instance{~std::uint64_t{0}} ? kFirstInstance : point;
 }
 
-Instance LogRetention::needed_for_loading(Nanos now) const {
-  constexpr std::uint32_t kProgressRequiredFrom = 70;  // percent
+void LogRetention::on_report(std::uint32_t learner, Instance delivered_below, bool lacks_state,
+                             Nanos now, bool is_losing) {
+  Report& report = reports_[learner];
+  const bool has_moved = delivered_below != report.below || lacks_state != report.lacks_state;
+  report = {.below = delivered_below,
+            .lacks_state = lacks_state,
+            .lags = delivered_below + kUndecidedMax < window_.chosen_below(),
+            .is_losing = is_losing,
+            .heard_at = now,
+            .moved_at = has_moved ? now : report.moved_at};
+}
+
+bool LogRetention::has_two_current_peers(std::uint32_t learner, Nanos now) const {
+  const auto& learners = configuration_.learners;
+  std::uint32_t current = 0;
+  for (std::uint32_t i = 0; i < learners.size(); ++i) {
+    const Report& report = reports_[i];
+    const bool is_peer = i != learner && learners[i].side() == learners[learner].side();
+    const bool is_heard = report.below != Instance{} && now - report.heard_at < kSecond;
+    current += is_peer && is_heard && !report.lacks_state && !report.lags ? 1 : 0;
+  }
+  return current >= 2;
+}
+
+Instance LogRetention::needed_for_catching_up(Nanos now) const {
+  constexpr std::uint32_t kGainRequiredFrom = 60;  // percent
+  constexpr std::uint32_t kProgressRequiredFrom = 70;
   Instance needed{~std::uint64_t{0}};
-  for (const Loading& replica : loading_) {
-    const Nanos since = full_ < kProgressRequiredFrom ? replica.heard_at : replica.moved_at;
-    if (replica.below < window_.trimmed_below() || now - since >= kSecond) continue;
-    needed = std::min(needed, replica.below);
+  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
+    const Report& report = reports_[i];
+    const Nanos since = full_ < kProgressRequiredFrom ? report.heard_at : report.moved_at;
+    if (report.below < window_.trimmed_below() || now - since >= kSecond) continue;
+    bool is_kept = report.lacks_state;
+    if (has_two_current_peers(i, now)) {
+      is_kept = (is_kept || report.lags) && (full_ < kGainRequiredFrom || !report.is_losing);
+    }
+    if (is_kept) needed = std::min(needed, report.below);
   }
   return needed;
 }
 
 Instance LogRetention::trim_limit(Nanos now) const {
   return std::min(
-      {trim_point(configuration_, held_), window_.chosen_below(), needed_for_loading(now)});
+      {trim_point(configuration_, held_), window_.chosen_below(), needed_for_catching_up(now)});
 }
 
 bool LogRetention::can_restart(std::uint32_t learner) const {
@@ -75,7 +105,7 @@ void LogRetention::request_checkpoints(std::uint32_t full, Nanos now, Effects& e
     if (learners[i].id == kNoNode) continue;
     const Instance held = held_below(i);
     // A newer checkpoint frees nothing while the log is kept for a replica that is behind it.
-    bool turn = full >= kTurn && held <= needed_for_loading(now);
+    bool turn = full >= kTurn && held <= needed_for_catching_up(now);
     const bool anyway = full >= (held <= window_.trimmed_below() ? kAllAtTrimPoint : kAll);
     std::uint32_t copies = 0;  // of its state, on disks
     for (std::uint32_t other = 0; other < learners.size(); ++other) {

@@ -14,6 +14,10 @@
 // A replica that is loading a state would have to start over if its next value were trimmed, and
 // under a steady load it would never finish. So the log is kept for it as long as it reports, or,
 // once the log is 70 % full, as long as it makes progress.
+//
+// While two others of its group are current, the order does not wait for a replica (credit.h), so
+// the log is kept in the same way for one that lags. But from 60 % on it is not kept for such a
+// replica if that says that it is losing, because a fuller log slows the order (log_pace.h).
 #pragma once
 
 #include <array>
@@ -44,12 +48,13 @@ class LogRetention {
   void on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now) {
     held_[learner].tell(epoch, below, now);
   }
-  void on_report(std::uint32_t learner, Instance delivered_below, bool lacks_state, Nanos now) {
-    Loading& replica = loading_[learner];
-    const Instance below = lacks_state ? delivered_below : Instance{};
-    replica = {below, now, below == replica.below ? replica.moved_at : now};
+  /// Takes the fields of a LearnerStatus.
+  void on_report(std::uint32_t learner, Instance delivered_below, bool lacks_state, Nanos now,
+                 bool is_losing = false);
+  void forget_learner(std::uint32_t learner) {
+    held_[learner] = {};
+    reports_[learner] = {};
   }
-  void forget_learner(std::uint32_t learner) { held_[learner] = {}; }
   /// Asks those replicas for a checkpoint whose turn it is with a log that is `full` percent full.
   /// A replica that is retired, or whose partitions move, is asked in any case. So is one below the
   /// trim point, unless two others of its group run and could restart from their disks.
@@ -65,18 +70,22 @@ class LogRetention {
   NodeId blocking_replica() const;
 
  private:
-  struct Loading {
-    Instance below{};  // 0 unless the replica lacks its state
+  struct Report {
+    Instance below{};  // 0 if the replica has not reported
+    bool lacks_state = false;
+    bool lags = false;
+    bool is_losing = false;
     Nanos heard_at = 0;
     Nanos moved_at = 0;
   };
 
-  Instance needed_for_loading(Nanos now) const;
+  bool has_two_current_peers(std::uint32_t learner, Nanos now) const;
+  Instance needed_for_catching_up(Nanos now) const;
 
   const Configuration& configuration_;
   const InstanceWindow& window_;
   std::array<LearnerProgress, kLearnersMax> held_{};
-  std::array<Loading, kLearnersMax> loading_{};
+  std::array<Report, kLearnersMax> reports_{};
   std::uint32_t full_ = 0;  // percent of the log, as of the last request
   Nanos request_at_ = 0;
 };

@@ -52,6 +52,7 @@ void Credit::begin_term(Instance next, Nanos now) {
     const bool far = place(i) + window_ + InstanceWindow::kChangesKept < next;
     if (far || !replica.counts) set_lead(replica, kNoLead);
   }
+  choose_optional(next, now);
 }
 
 void Credit::on_report(std::uint32_t learner, std::uint64_t epoch, Instance below, bool holds_state,
@@ -67,6 +68,7 @@ void Credit::on_report(std::uint32_t learner, std::uint64_t epoch, Instance belo
     replica.said = Said::kNothing;  // overtaken by a later report, which may have said otherwise
   }
   if (replica.said == Said::kLacks && lost(below)) leave_behind(replica);  // nothing to keep for it
+  choose_optional(next, now);
 }
 
 void Credit::on_passed_on(std::uint32_t learner, std::uint64_t epoch, Instance below, Instance next,
@@ -87,16 +89,48 @@ void Credit::note_moved(Replica& replica, const LearnerProgress& before, Instanc
   }
   replica.moved = replica.heard = now;
   const Instance below = replica.place.below();
+  const std::uint64_t behind = next > below ? next - below : 0;
+  if (replica.is_optional && !replica.counts && behind > window_ / 2) return;
   // With logs it may have all there ever was to execute first, which nobody waits for.
   replica.counts |=
       acceptor_.keeps_all() ? acceptor_.window().kept_until(below) >= next : !lost(below);
   if (!replica.counts) return;
-  const std::uint64_t behind = next > below ? next - below : 0;
   if (behind <= window_ / 2) return set_lead(replica, window_);
   if (restarted || !before.known()) return;  // it has only said where it is
   const std::uint64_t gained = raw(below) / kShrink - raw(before.below()) / kShrink;
   const std::uint64_t lead = replica.lead - std::min(replica.lead, gained);
   set_lead(replica, std::max(window_, std::clamp(lead, behind, behind + window_ / 2)));
+}
+
+bool Credit::is_current(std::uint32_t learner, Instance next, Nanos now) const {
+  const Replica& replica = replicas_[learner];
+  return replica.said == Said::kHolds && near(learner) && place(learner) + window_ >= next &&
+         silence(learner, now) < kSilentIdle;
+}
+
+/// A move or a merge needs every replica of its groups, so none of them is optional meanwhile.
+void Credit::choose_optional(Instance next, Nanos now) {
+  if (!acceptor_.keeps_all()) return;
+  const auto& learners = configuration_.learners;
+  for (std::uint32_t i = 0; i < learners.size(); ++i) current_[i] = is_current(i, next, now);
+  for (std::uint32_t i = 0; i < learners.size(); ++i) {
+    std::uint32_t others = 0;
+    std::uint32_t ahead = 0;
+    bool is_moving = configuration_.merge.involves(learners[i].partitions);
+    for (std::uint32_t other = 0; other < learners.size(); ++other) {
+      if (learners[other].partitions != learners[i].partitions) continue;
+      is_moving |= learners[other].moves();
+      if (other == i || !current_[other]) continue;
+      ++others;
+      const bool is_ahead = place(other) > place(i) || (place(other) == place(i) && other < i);
+      ahead += is_ahead || !current_[i] ? 1 : 0;
+    }
+    Replica& replica = replicas_[i];
+    may_lag_[i] = others >= 2 && !is_moving;
+    replica.is_optional = may_lag_[i] && ahead >= 2;
+    // If it still counted, the loss of another replica would make the order wait for its backlog.
+    if (replica.is_optional && place(i) + window_ < next) leave_behind(replica);
+  }
 }
 
 void Credit::set_lead(Replica& replica, std::uint64_t lead) const {
@@ -120,6 +154,7 @@ void Credit::on_decided(Instance first, Nanos now) {
 }
 
 Nanos Credit::release(const Front& front, Nanos stall, Nanos now) {
+  choose_optional(front.next, now);
   Nanos again = kMillisecond;
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     Replica& replica = replicas_[i];
@@ -161,6 +196,7 @@ bool Credit::held_elsewhere(std::uint32_t learner, bool alike, const Front& fron
 }
 
 Instance Credit::limit(const Replica& replica, const Front& front) const {
+  if (replica.is_optional) return kUnlimited;
   if (!replica.counts || (DEFECT(kTrailingOutrun) && replica.lead != window_)) return kUnlimited;
   const Instance from = replica.place.below();
   // What was proposed before went as far as it was let.

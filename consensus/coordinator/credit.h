@@ -3,6 +3,8 @@
 //
 // Rule: proposals stay within a lead of each replica that moves, and within what acceptors keep in
 // memory above the floor, which is the lowest place of a replica that counts.
+// - With logs, a replica may lag while two others of its group are current. It then limits nothing
+//   and takes its backlog from the logs. Of the current ones, the two furthest ahead set the pace.
 // - The lead is a learner's window. That of one further back shrinks by a tenth of each step it
 //   takes, so it comes near under any load. One that stands still has none.
 // - A replica counts from when it moves within what is kept, with or without its state, until it
@@ -15,6 +17,7 @@
 #pragma once
 
 #include <array>
+#include <bitset>
 #include <cstdint>
 
 #include "consensus/acceptor/acceptor.h"
@@ -63,6 +66,10 @@ class Credit {
   /// replaced.
   Instance changes_below(NodeId leaving) const;
 
+  /// The replicas of whose groups two others are current.
+  std::bitset<kLearnersMax> may_lag() const { return may_lag_; }
+  /// Those of them that are not current themselves.
+  std::bitset<kLearnersMax> behind() const { return may_lag_ & ~current_; }
   Instance place(std::uint32_t learner) const { return replicas_[learner].place.below(); }
   /// Its window takes whatever is proposed.
   bool near(std::uint32_t learner) const { return replicas_[learner].lead == window_; }
@@ -81,6 +88,7 @@ class Credit {
   struct Replica {
     LearnerProgress place;
     bool counts = false;
+    bool is_optional = false;    // It may lag, and is not one of the two that set the pace.
     Said said = Said::kNothing;  // by this start of it, in this term
     MergeStanding merges = {};
     std::uint64_t lead = kNoLead;
@@ -90,6 +98,8 @@ class Credit {
   };
 
   void note_moved(Replica& replica, const LearnerProgress& before, Instance next, Nanos now);
+  bool is_current(std::uint32_t learner, Instance next, Nanos now) const;
+  void choose_optional(Instance next, Nanos now);
   void set_lead(Replica& replica, std::uint64_t lead) const;
   void leave_behind(Replica& replica) const;
   bool dispensable(std::uint32_t learner, const Front& front, Nanos now) const;
@@ -104,6 +114,8 @@ class Credit {
   const std::uint64_t window_;
   Events events_;
   std::array<Replica, kLearnersMax> replicas_{};
+  std::bitset<kLearnersMax> current_;
+  std::bitset<kLearnersMax> may_lag_;
 };
 
 }  // namespace annulus::consensus
