@@ -238,17 +238,22 @@ void Proposer::on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now
   const bool known = sequence != 0 && sequence < next_ && next_ - sequence <= values_.size();
   if (!known || part.replica >= configuration_.learners.size()) return;
   Outstanding& slot = at(sequence);
-  if (!part.fetches) repliers_.on_reply(part.replica, sequence, !slot.done, now);
+  // An avoided replica neither sets the timeouts, nor prolongs the wait for its later replies.
+  const bool is_avoided = part.is_behind && repliers_.avoid(part.replica, timer_.timeout(), now);
+  if (!is_avoided) repliers_.on_reply(part.replica, sequence, !slot.done, now);
   // Neither an outage nor a replica that was away says how long replies usually take.
-  const bool usual = !slot.repeated && slot.sent_at >= outage_at_ &&
+  const bool usual = !is_avoided && !slot.repeated && slot.sent_at >= outage_at_ &&
                      (!slot.done || now - slot.sent_at < kStandstill);
   if (part.replica == slot.replier && !std::exchange(slot.measured, true) && usual) {
     timer_.record(slot.sent_at, now);
   }
   if (part.more_follows) slot.awaited = part.replica;
   const bool awaited = part.replica == slot.awaited;
+  const bool is_long = slot.arriving;
   if (awaited) slot.arriving = part.more_follows;
-  timer_.on_frame(part.replica, awaited ? slot.asked_at : slot.sent_at, part.more_follows, now);
+  if (!is_avoided || part.more_follows || is_long) {
+    timer_.on_frame(part.replica, awaited ? slot.asked_at : slot.sent_at, part.more_follows, now);
+  }
   if (slot.done) return;
   ordered_below_ = std::max(ordered_below_, sequence + 1);
   // The first reply after an outage ends the backoff.

@@ -68,7 +68,7 @@ class Proposer {
   /// alive, and the value was ordered, as were those before it, unless a new coordinator lost them.
   struct ReplyPart {
     std::uint16_t replica = 0;
-    bool fetches = false;       // The replica may be unable to answer the next value.
+    bool is_behind = false;     // The replica may be unable to answer the next value soon.
     bool more_follows = false;  // The frame is not the last of its reply.
   };
   void on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now);

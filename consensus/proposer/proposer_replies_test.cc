@@ -52,6 +52,16 @@ class MeasuredProposerTest : public ProposerTest {
   Nanos now_ = 0;
 };
 
+TEST_F(MeasuredProposerTest, AReplicaThatIsBehindIsAvoidedUnlessAllAre) {
+  const std::uint64_t first = order({0, 1, 0});
+  proposer().on_reply(first, {.replica = 0, .is_behind = true}, now_);
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(proposer().next_replier(now_), 1);
+  proposer().on_reply(first + 1, {.replica = 1, .is_behind = true}, now_);
+  EXPECT_FALSE(proposer().suspects(1));
+  proposer().on_reply(first + 2, {.replica = 0}, now_);
+  EXPECT_FALSE(proposer().suspects(0));
+}
+
 TEST_F(MeasuredProposerTest, RepliesAdaptTheTimeout) {
   EXPECT_GT(timeout(), kMillisecond);
   EXPECT_LT(timeout(), 3 * kMillisecond);

@@ -18,6 +18,7 @@ constexpr Nanos kReadTimeoutMax = 100 * kMillisecond;
 constexpr Nanos kAvoidFirst = kMillisecond;
 constexpr Nanos kAvoidMax = 10 * kSecond;
 constexpr Nanos kAvoidGrowth = 4;
+constexpr Nanos kAvoidBehind = 200 * kMillisecond;  // at least, for one that says that it is behind
 constexpr Nanos kReadBackoffMax = 250 * kMillisecond;
 
 }  // namespace
@@ -146,6 +147,15 @@ void Reader::send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& ef
 
 void Reader::on_reply(std::uint16_t replica) {
   if (replica < avoided_until_.size()) avoided_until_[replica] = avoided_for_[replica] = 0;
+}
+
+void Reader::on_reply_from_behind(std::uint16_t replica, Nanos now) {
+  const bool has_other = std::ranges::any_of(answerers_.replicas(), [&](std::uint16_t other) {
+    return other != replica && avoided_until_[other] == 0;
+  });
+  if (!has_other || replica >= avoided_until_.size()) return on_reply(replica);
+  avoided_for_[replica] = std::max(avoided_for_[replica], kAvoidBehind);
+  avoided_until_[replica] = now + avoided_for_[replica];
 }
 
 void Reader::on_frame(std::uint64_t sequence, std::uint16_t replica, bool more_follows, Nanos now) {

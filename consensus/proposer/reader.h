@@ -83,6 +83,9 @@ class Reader {
 
   /// Something of a batch was answered, perhaps once it was over: the replica serves reads.
   void on_reply(std::uint16_t replica);
+  /// Takes the place of on_reply() if the replica says that it is behind. It is then avoided,
+  /// unless all others are.
+  void on_reply_from_behind(std::uint16_t replica, Nanos now);
   /// A frame of the reply to a batch that it holds has arrived: see ReplyTimer::on_frame().
   void on_frame(std::uint64_t sequence, std::uint16_t replica, bool more_follows, Nanos now);
   /// It is answered in full.

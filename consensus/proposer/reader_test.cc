@@ -58,6 +58,16 @@ TEST_F(ReaderTest, ReplicasHaveTheirTurn) {
   for (std::uint32_t i = 0; i < 3; ++i) EXPECT_EQ(std::count(to.begin(), to.end(), i), 2);
 }
 
+TEST_F(ReaderTest, AReplicaThatIsBehindIsAvoidedUnlessAllAre) {
+  reader_.on_reply_from_behind(0, now_);
+  for (int i = 0; i < 4; ++i) send();
+  EXPECT_EQ(sent(), (To{1, 2, 1, 2}));
+  reader_.on_reply_from_behind(1, now_);
+  reader_.on_reply_from_behind(2, now_);
+  for (int i = 0; i < 2; ++i) send();
+  EXPECT_EQ(sent(), (To{2, 2}));
+}
+
 TEST_F(ReaderTest, TheReplicaOnItsOwnServerIsAskedUnlessItWasLate) {
   LinkStates transport;
   transport.own = {configuration_.learners[2].endpoint.address, 9};

@@ -95,6 +95,16 @@ bool Repliers::suspect(std::uint16_t replica, Nanos timeout, Nanos now) {
   return true;
 }
 
+bool Repliers::avoid(std::uint16_t replica, Nanos timeout, Nanos now) {
+  std::uint32_t avoided = 1U << replica;
+  for (const std::uint16_t candidate : candidates()) {
+    if (suspects(candidate)) avoided |= 1U << candidate;
+  }
+  if (!can_do_without(avoided)) return false;
+  suspect(replica, timeout, now);
+  return true;
+}
+
 void Repliers::on_reply(std::uint16_t replica, std::uint64_t sequence, bool in_time, Nanos now) {
   Replica& state = replicas_[replica];
   state.heard_at = now;

@@ -1,6 +1,6 @@
 // Chooses which replica answers each value of a proposer. ReplicaRotation gives their order. One
-// that was late is avoided, and now and then a single value finds out whether it answers again.
-// Pure.
+// that was late or says that it is behind is avoided, and now and then a single value finds out
+// whether it answers again. Pure.
 #pragma once
 
 #include <array>
@@ -38,6 +38,8 @@ class Repliers {
   /// Avoids the replica, at first for a few times `timeout`. Returns false if it is avoided
   /// already.
   bool suspect(std::uint16_t replica, Nanos timeout, Nanos now);
+  /// Suspects a replica that is behind. Returns false if no trusted replica could take its place.
+  bool avoid(std::uint16_t replica, Nanos timeout, Nanos now);
   /// The replica has answered. `in_time` says that no other replica's answer came first.
   void on_reply(std::uint16_t replica, std::uint64_t sequence, bool in_time, Nanos now);
 
