@@ -35,6 +35,7 @@
 #include "consensus/coordinator/credit.h"
 #include "consensus/coordinator/log_pace.h"
 #include "consensus/coordinator/promise_tracker.h"
+#include "consensus/coordinator/pull_watch.h"
 #include "consensus/coordinator/relay_watch.h"
 #include "consensus/coordinator/submit_streams.h"
 #include "consensus/membership/membership.h"
@@ -156,6 +157,13 @@ class Coordinator {
   /// `holds_state`: of all before `delivered_below`; others can have it from there.
   void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
                          bool holds_state, Nanos now, const MergeStanding& merges = {});
+  /// Notes who is catching up. Without logs, the link keeps waiting for such an acceptor.
+  void on_pull(const Received& in, Nanos now) {
+    if (acceptor_.keeps_all()) pulls_.on_pull(in, acceptor_.chosen_below(), now);
+  }
+  Laggards laggards(Nanos now) const {
+    return {credit_.may_lag(), credit_.behind(), pulls_.behind(now)};
+  }
 
   /// Proposes what may be proposed, tells decisions, acknowledges. Once per burst.
   void flush(Nanos now, Effects& effects);
@@ -288,6 +296,7 @@ class Coordinator {
   Nanos heartbeat_at_ = kNever;
   Nanos heartbeat_gap_ = kBusySilence / 2;
   RelayWatch relays_;
+  PullWatch pulls_{configuration_};
   Attention attention_;
   bool blocked_ = false;  // a learner's credit keeps values from being proposed
   bool proposed_this_burst_ = false;

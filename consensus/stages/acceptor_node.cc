@@ -683,6 +683,7 @@ void AcceptorNode::on_pull(const Received& in, Nanos now) {
   }
   drain(now);  // so that there is room for all that was asked for
   acceptor_.on_pull(in, effects_);
+  coordinator_.on_pull(in, now);
 }
 
 void AcceptorNode::on_submit(const Received& in, Nanos now) {
@@ -720,11 +721,12 @@ void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
   }
   const auto& m = message<LearnerStatus>(in.frame);
   const Instance below{m.delivered_below.get()};
-  port_.set_learner_fed(*learner, m.is_fed == 1);
+  port_.set_learner_muted(*learner, m.is_muted == 1);
   acceptor_.votes().on_learner_status(*learner, epoch, below, now);
-  acceptor_.retention().on_report(*learner, below, m.lacks_state != 0, now);
+  acceptor_.retention().on_report(*learner, below, m.lacks_state != 0, now, m.is_losing == 1);
   coordinator_.on_learner_status(*learner, epoch, below, m.lacks_state == 0, now,
                                  {m.merges, m.cannot_merge == 0});
+  port_.set_laggards(coordinator_.laggards(now));
   coordinator_.finish_move(now);
 }
 
@@ -805,8 +807,8 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   }
   counters_[NodeCounter::kConfigurations].add();
   board_.publish(configuration_);
-  // A place may have a new replica now. Those that are fed say so again in their next reports.
-  for (std::uint32_t i = 0; i < kLearnersMax; ++i) port_.set_learner_fed(i, false);
+  // A place may have a new replica now. Those that are muted say so again in their next reports.
+  for (std::uint32_t i = 0; i < kLearnersMax; ++i) port_.set_learner_muted(i, false);
   if (standing() == Standing::kJoining) return begin_membership(now);
   if (!member()) return;
   requests_.joins().forget_lost();  // A majority has decided.

@@ -325,8 +325,9 @@ struct LearnerStatus {
   std::uint8_t lacks_state;   // 1: nobody may rely on it for the state of before `delivered_below`
   std::uint8_t cannot_merge;  // see MergeStanding
   u16le merges;
-  std::uint8_t is_fed;  // 1: its server's acceptor receives for it (group_feed.h)
-  std::array<std::uint8_t, 3> reserved;
+  std::uint8_t is_muted;   // 1: it is fed (group_feed.h) or far behind, and wants no frames to all
+  std::uint8_t is_losing;  // see CatchUp; earlier releases send 0 and ignore it
+  std::array<std::uint8_t, 2> reserved;
 };
 
 /// An acceptor that does not know this message keeps its whole log.
@@ -364,7 +365,7 @@ class ReplyStamp {
 struct Reply {
   WireValueId value;
   ReplyStamp stamp;
-  u16le replica;  // learner(), fetches() and partitions()
+  u16le replica;  // learner(), is_behind() and partitions()
   u16le stream;
   u32le bytes;  // of the whole stream
   WireFragment fragment;
@@ -374,9 +375,10 @@ struct Reply {
   Instance instance_if_whole() const { return fragment.count == 1 ? stamp.instance() : Instance{}; }
   /// Index of who replies.
   std::uint16_t learner() const { return replica & 0x7f; }
-  /// The sender is of an earlier release and lacks part of its state, so another is asked next.
-  bool fetches() const { return (replica & kFetches) != 0; }
-  static constexpr std::uint16_t kFetches = 0x80;
+  /// The sender is loading its state or is far behind, so another replica is asked next.
+  bool is_behind() const { return (replica & kBehind) != 0; }
+  void mark_behind() { replica = static_cast<std::uint16_t>(replica | kBehind); }
+  static constexpr std::uint16_t kBehind = 0x80;
   /// For which it answers, by pack_run(); 0: the state is not divided.
   std::uint8_t partitions() const { return static_cast<std::uint8_t>(replica >> 8); }
 };

@@ -195,15 +195,19 @@ void Port::pass_to_feeds(const Endpoint& from, MessageType type,
   for (GroupFeed* const feed : feeds_) feed->push(from, type, header, payload);
 }
 
-void Port::set_learner_fed(std::uint32_t learner, bool is_fed) {
-  if (fed_learners_[learner] == is_fed) return;
-  fed_learners_[learner] = is_fed;
+void Port::set_learner_muted(std::uint32_t learner, bool is_muted) {
+  if (muted_learners_[learner] == is_muted) return;
+  muted_learners_[learner] = is_muted;
   group_named_.reset();
+}
+
+void Port::set_laggards(const Laggards& laggards) {
+  if (std::exchange(laggards_, laggards) != laggards) group_named_.reset();
 }
 
 bool Port::receives_group(std::uint32_t learner) const {
   const NodeId id = configuration_.learners[learner].id;
-  return id != identity_.node && id != kNoNode && !fed_learners_[learner];
+  return id != identity_.node && id != kNoNode && !muted_learners_[learner];
 }
 
 /// Tells the transport who the members are, if they have changed.
@@ -214,11 +218,17 @@ void Port::name_group() {
       .name = group_name(configuration_),
       .multicast = configuration_.dissemination == Dissemination::kMulticast,
       .voters_needed = static_cast<std::uint32_t>(configuration_.majority() - 1)};
-  for (const Member& acceptor : configuration_.acceptors) {
-    if (acceptor.id != identity_.node) group.receivers.push_back({acceptor.endpoint, true});
+  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
+    if (configuration_.acceptors[i].id == identity_.node) continue;
+    group.receivers.push_back({.endpoint = configuration_.acceptors[i].endpoint,
+                               .votes = true,
+                               .is_behind = laggards_.acceptors_behind[i]});
   }
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
-    if (receives_group(i)) group.receivers.push_back({configuration_.learners[i].endpoint, false});
+    if (!receives_group(i)) continue;
+    group.receivers.push_back({.endpoint = configuration_.learners[i].endpoint,
+                               .may_lag = laggards_.learners_that_may_lag[i],
+                               .is_behind = laggards_.learners_behind[i]});
   }
   group_has_link_ = transport_.set_group(group);
 }

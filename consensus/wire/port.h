@@ -59,6 +59,14 @@ class Backlog {
   std::uint32_t turns_ = 0;  // that left something unread, in a row
 };
 
+/// The members whose pace the link to all need not keep, by index. See dataplane::ReceiverGroup.
+struct Laggards {
+  std::bitset<kLearnersMax> learners_that_may_lag;
+  std::bitset<kLearnersMax> learners_behind;
+  std::bitset<kAcceptorsMax> acceptors_behind;
+  bool operator==(const Laggards&) const = default;
+};
+
 class Port {
  public:
   static constexpr std::uint32_t kBurst = 32;
@@ -86,8 +94,9 @@ class Port {
   void feed(std::span<GroupFeed* const> feeds) { feeds_ = feeds; }
   /// From now on, it drops what `filter` does not admit, and sends the filter's identity.
   void set_filter(FoundingFilter& filter) { filter_ = &filter; }
-  /// Frames to all leave out a learner that is fed by the acceptor of its server.
-  void set_learner_fed(std::uint32_t learner, bool is_fed);
+  /// Frames to all leave out a learner that is fed by its server's acceptor, or is far behind.
+  void set_learner_muted(std::uint32_t learner, bool is_muted);
+  void set_laggards(const Laggards& laggards);
 
   dataplane::Transport& transport() { return transport_; }
   const dataplane::Transport& transport() const { return transport_; }
@@ -122,7 +131,8 @@ class Port {
   bool group_has_link_ = false;
   FoundingFilter* filter_ = nullptr;  // Clients have none.
   std::span<GroupFeed* const> feeds_;
-  std::bitset<kLearnersMax> fed_learners_;
+  std::bitset<kLearnersMax> muted_learners_;
+  Laggards laggards_;
   std::array<dataplane::RxFrame, kBurst> rx_;
   std::array<Received, kBurst> received_;
   std::array<dataplane::TxFrame, Effects::kCapacity> tx_;

@@ -51,11 +51,15 @@ ReplyCollector::Awaited ReplyCollector::note_frame(const consensus::Received& in
   if (is_own && consensus::Reader::reads(sequence)) {
     consensus::Reader& reader = sender_.reads().reader();
     is_awaited = reader.holds(sequence);
-    if (!message.fetches()) reader.on_reply(message.learner());
+    if (message.is_behind()) {
+      reader.on_reply_from_behind(message.learner(), now);
+    } else {
+      reader.on_reply(message.learner());
+    }
     if (is_awaited) reader.on_frame(sequence, message.learner(), more_follows, now);
   } else if (is_own) {
     is_awaited = sender_.proposer().outstanding(sequence);
-    sender_.proposer().on_reply(sequence, {message.learner(), message.fetches(), more_follows},
+    sender_.proposer().on_reply(sequence, {message.learner(), message.is_behind(), more_follows},
                                 now);
   }
   sender_.positioned().on_reply(message.learner());
@@ -72,7 +76,7 @@ ReplyCollector::Awaited ReplyCollector::note_frame(const consensus::Received& in
 void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
   const auto& message = consensus::message<consensus::Reply>(in.frame);
   if (is_of_others(message.partitions())) return context_.count(ClientCounter::kReplyDropUnwanted);
-  if (message.learner() < gone_.size()) gone_[message.learner()] = message.fetches();
+  if (message.learner() < gone_.size()) gone_[message.learner()] = false;
   const Awaited awaited = note_frame(in, now);
   const dataplane::Slice& payload = in.frame.payload;
   if (is_offer(message, payload.bytes())) return on_offer(in, awaited, now);
