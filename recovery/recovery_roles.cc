@@ -106,6 +106,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
       storage_.grant_turn();
     }
     deadline = std::min(deadline, checkpointer_.tick(now, effects));
+    count_recovered_bytes();
     if (can_cut()) store_merge();
     if (buffer_.is_bypassed() && can_cut()) {
       position_ = setting_.learner.delivered_below() - 1;
@@ -168,6 +169,16 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     return link_.phase.load(std::memory_order_acquire) ==
            statemachine::StorageLink::Phase::kImporting;
   }
+  /// Writing a fetched state to disk is a part of the recovery, and may hold the replica up.
+  void count_recovered_bytes() {
+    const std::uint64_t written = checkpointer_.counters().file[StoreCounter::kBytesWritten].get();
+    if (checkpointer_.owes_root()) written_while_owing_ += written - written_;
+    written_ = written;
+    const auto& loaded = recoverer_.loader().counters();
+    setting_.learner.catch_up().set_recovered_bytes(loaded[LoaderCounter::kBytesFromDisk].get() +
+                                                    loaded[LoaderCounter::kBytesFromPeers].get() +
+                                                    written_while_owing_);
+  }
   /// A merge is reported once a root has it, because the givers are removed then.
   void store_merge() {
     const consensus::PartitionBoard& board = setting_.exchange.partitions();
@@ -216,6 +227,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   OrderBuffer& buffer_;
   consensus::Instance position_{};  // All up to here is with the engine.
   bool has_handed_over_ = false;
+  std::uint64_t written_ = 0;  // bytes of the state file, as of the last turn
+  std::uint64_t written_while_owing_ = 0;
   consensus::MergeStanding merges_;
   std::uint16_t merges_to_store_ = 0;
   consensus::Instance merged_by_{};  // A root from here on has so many merges.

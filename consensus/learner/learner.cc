@@ -12,6 +12,8 @@ namespace {
 /// Without a word from a coordinator for so long, there may be none. (Idle ones speak more often.)
 constexpr Nanos kNoNews = 250 * kMillisecond;
 constexpr Nanos kAnswerTakesMax = 500 * kMillisecond;
+constexpr Nanos kFollowEvery = 20 * kMillisecond;
+constexpr Nanos kSpareCoordinatorEvery = 500 * kMillisecond;
 constexpr std::uint32_t kProbed = 32;  // instances
 constexpr std::uint32_t kPulledAhead = 64;
 /// A learner without news says where it is this often, for coordinators that are new.
@@ -222,6 +224,7 @@ bool Learner::next(Delivery& delivery) {
     const Instance instance = next_;
     ++next_;
     history_.append(value);
+    catch_up_.on_value(value.bytes);
     if (value.mask == kMergeMask && !DEFECT(kMergeLeavesLearnerNarrow)) [[unlikely]] {
       widen_after(instance);
     }
@@ -246,6 +249,11 @@ bool Learner::next(Delivery& delivery) {
 }
 
 void Learner::tick(Nanos now, Effects& effects, bool heard) {
+  catch_up_.update(next_, decided_below_, now);
+  if (is_muted_ && catch_up_.is_far_behind()) {
+    follow_decisions(now, effects);
+    spare_coordinator(now);
+  }
   // Credit is told after an eighth of the window, or after a while if less has moved.
   const std::uint64_t moved = next_ - reported_;
   if (moved >= slots_.size() / 8 || now >= report_at_) report(now, effects);
@@ -255,6 +263,25 @@ void Learner::tick(Nanos now, Effects& effects, bool heard) {
   repaired_from_ = next_;
   deadline_ = report_at_;
   repair(now, effects);
+}
+
+/// Pulled values tell how far the order is, but a learner whose replica is busy pulls none.
+void Learner::follow_decisions(Nanos now, Effects& effects) {
+  overdue_.raise(decided_below_);
+  if (now < follow_at_) return;
+  follow_at_ = now + kFollowEvery;
+  const Member& acceptor =
+      configuration_.acceptors[follow_turn_++ % configuration_.acceptors.size()];
+  const PullEntry entry{raw(next_), ~std::uint64_t{0}};
+  effects.pull(acceptor.endpoint, PullKind::kDecision, kNoBallot, {&entry, 1});
+}
+
+/// The coordinator's link and core limit the cluster, so a backlog is better taken from another
+/// acceptor. If no other has the values, the retries lead back to the coordinator.
+void Learner::spare_coordinator(Nanos now) {
+  if (now < spare_coordinator_at_ || source().id != coordinator_of(decided_.ballot)) return;
+  spare_coordinator_at_ = now + kSpareCoordinatorEvery;
+  ++acceptor_turn_;
 }
 
 void Learner::report(Nanos now, Effects& effects) {
@@ -272,9 +299,14 @@ void Learner::report(Nanos now, Effects& effects) {
   const std::size_t to = (self_ + other) % count;
   // And each to the coordinator: nobody else can pass on that this learner lives.
   const auto coordinator = configuration_.acceptor_index(coordinator_of(decided_.ballot));
-  const LearnerStatus status{raw(next_),   lacks_state_, !merges_.is_possible,
-                             merges_.done, is_fed_,      {}};
-  const bool to_all = std::exchange(has_feed_news_, false) || lacks_state_;
+  const LearnerStatus status{raw(next_),
+                             lacks_state_,
+                             !merges_.is_possible,
+                             merges_.done,
+                             is_muted_,
+                             catch_up_.is_losing(),
+                             {}};
+  const bool to_all = std::exchange(reports_to_all_, false) || lacks_state_;
   for (std::size_t i = 0; i < count; ++i) {
     if (i != to && coordinator != i && !to_all) continue;
     effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kLearnerStatus, status);
@@ -287,9 +319,9 @@ void Learner::set_lacks_state(bool lacks) {
   schedule(report_at_);
 }
 
-void Learner::set_fed(bool is_fed) {
-  is_fed_ = is_fed;
-  has_feed_news_ = true;
+void Learner::set_muted(bool is_muted) {
+  is_muted_ = is_muted;
+  reports_to_all_ = true;
   report_at_ = 0;
   schedule(report_at_);
 }
@@ -397,9 +429,12 @@ void Learner::probe(Nanos now, Effects& effects) {
   schedule(now + kNoNews);
 }
 
+const Member& Learner::source() const {
+  return configuration_.acceptors[(self_ + acceptor_turn_) % configuration_.acceptors.size()];
+}
+
 void Learner::pull(PullKind kind, std::span<const PullEntry> list, Effects& effects) {
-  const std::size_t acceptor = (self_ + acceptor_turn_) % configuration_.acceptors.size();
-  effects.pull(configuration_.acceptors[acceptor].endpoint, kind, kNoBallot, list);
+  effects.pull(source().endpoint, kind, kNoBallot, list);
 }
 
 }  // namespace annulus::consensus

@@ -8,6 +8,7 @@
 //   the instance, or if an acceptor says that it was chosen. Never "the latest value" (T6).
 // - What is overdue (latency.h) is asked of a preferential acceptor, and of another one each time
 //   that does not help. Only a bounded amount is asked for at once, and the rest as it comes in.
+// - A learner that is far behind and muted pulls everything, including the decisions.
 // - Where nobody proposes or decides, as after a loss of power with full logs, acceptors are asked
 //   for what may follow: they may wait for this replica before they take anything new.
 #pragma once
@@ -17,6 +18,7 @@
 
 #include "consensus/effects.h"
 #include "consensus/latency.h"
+#include "consensus/learner/catch_up.h"
 #include "consensus/learner/delivery.h"
 #include "consensus/membership/partitions.h"
 #include "consensus/ring.h"
@@ -54,6 +56,7 @@ enum class LearnerCounter : std::uint8_t {
   kCount,
 };
 
+/// This is one class because receiving, repairing and delivering all work on one window of slots.
 class Learner {
  public:
   Learner(const Configuration& configuration, std::uint32_t self, const LearnerOptions& options,
@@ -99,9 +102,14 @@ class Learner {
   /// to every acceptor, for whoever coordinates is not to take it for one that can give it.
   void set_lacks_state(bool lacks);
 
-  /// Records whether the local acceptor passes the group's frames to this learner. The learner
-  /// reports a change to all acceptors, because any of them may become the coordinator.
-  void set_fed(bool is_fed);
+  /// Records whether the learner has stopped receiving from the group. The learner reports this to
+  /// all acceptors, because any of them may become the coordinator.
+  void set_muted(bool is_muted);
+  bool is_muted() const { return is_muted_; }
+  /// Whether it is far behind and could do without the group. It must have heard a coordinator
+  /// first, because pulled values do not tell which commands are older than its start.
+  bool can_pull_backlog() const { return catch_up_.is_far_behind() && replayed_below_ != kUnknown; }
+  CatchUp& catch_up() { return catch_up_; }
 
   /// Every instance below was delivered or passed over.
   Instance delivered_below() const { return next_; }
@@ -120,6 +128,8 @@ class Learner {
   dataplane::Counters<LearnerCounter>& counters() { return counters_; }
 
  private:
+  static constexpr Instance kUnknown{~std::uint64_t{0}};
+
   struct Slot {
     Instance instance{};
     Ballot ballot{};  // of the proposal held; 0: nothing yet
@@ -148,6 +158,9 @@ class Learner {
   Nanos pull_at(const Slot& slot) const;
   void pull(PullKind kind, std::span<const PullEntry> list, Effects& effects);
   void probe(Nanos now, Effects& effects);
+  void follow_decisions(Nanos now, Effects& effects);
+  void spare_coordinator(Nanos now);
+  const Member& source() const;
   void on_coordinator(Nanos now) {
     news_at_ = now;
     probed_ = Instance{};
@@ -172,12 +185,12 @@ class Learner {
   Instance trimmed_below_ = kFirstInstance;
   // Where the order stood when this learner started. A new coordinator first repeats the proposals
   // of its predecessor, so this is known only once it has decided something.
-  Instance replayed_below_{~std::uint64_t{0}};
+  Instance replayed_below_ = kUnknown;
   Decided decided_;                 // at the highest ballot heard
   Instance reported_ = Instance{};  // credit told last
   bool lacks_state_ = false;
-  bool is_fed_ = false;
-  bool has_feed_news_ = false;
+  bool is_muted_ = false;
+  bool reports_to_all_ = false;  // the next time
   Nanos report_at_ = 0;
   std::uint32_t reports_ = 0;
   Nanos moved_at_ = 0;               // as was reported
@@ -191,6 +204,10 @@ class Learner {
   std::uint32_t fragments_usual_ = 1;  // of a value
   Nanos deadline_ = 0;
   dataplane::Counters<LearnerCounter> counters_;
+  CatchUp catch_up_{options_.window};
+  Nanos follow_at_ = 0;
+  std::uint32_t follow_turn_ = 0;
+  Nanos spare_coordinator_at_ = 0;
 };
 
 }  // namespace annulus::consensus

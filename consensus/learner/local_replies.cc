@@ -70,6 +70,7 @@ class LocalReplies::ClientEnd final : public dataplane::Transport {
     const std::uint64_t sender = replies_.sender_.load(std::memory_order_relaxed);
     Slice head = sender == 0 ? Slice() : heads_.allocate();
     if (!head) return false;
+    if (replies_.is_behind_.load(std::memory_order_relaxed)) reply.message.mark_behind();
     const bool is_stale = reply.stale != Instance{};
     const StaleReply message{reply.message, raw(reply.stale)};
     const std::uint32_t bytes = is_stale ? sizeof(StaleReply) : sizeof(Reply);

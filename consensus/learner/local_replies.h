@@ -38,6 +38,13 @@ class LocalReplies {
   /// The learner calls this when its replica must not answer. Replies that wait are dropped.
   void close() { open(kNoNode, 0); }
 
+  /// The learner calls this. Replies then say whether their replica is behind.
+  void set_behind(bool is_behind) {
+    if (is_behind_.load(std::memory_order_relaxed) != is_behind) {
+      is_behind_.store(is_behind, std::memory_order_relaxed);
+    }
+  }
+
   /// For a worker: the ring to a client if that is a local one and has room for the reply, or else
   /// null.
   Ring* ring_for(const ReplyFrame& reply, std::uint32_t worker);
@@ -58,6 +65,7 @@ class LocalReplies {
   std::vector<std::unique_ptr<Ring>> rings_;
   // The configuration epoch and the replica's id, or 0 while it is closed. It publishes no data.
   alignas(64) std::atomic<std::uint64_t> sender_{0};
+  std::atomic<bool> is_behind_{false};  // It is advice, and publishes no data either.
 };
 
 }  // namespace annulus::consensus

@@ -65,16 +65,15 @@ LearnerNode::LearnerNode(const LearnerNodeOptions& options, const Configuration&
   if (options_.feed != nullptr && options_.lease_clock != nullptr) {
     lease_.emplace(options_.feed->index_board(), *options_.lease_clock);
   }
-  // The acceptors may remember that it was fed before it restarted.
-  if (options_.feed != nullptr) learner_.set_fed(false);
+  // The acceptors may remember that it was muted before it restarted.
+  if (options_.feed != nullptr || options_.durable) learner_.set_muted(false);
 }
 
 LearnerNode::~LearnerNode() {
   allow_local_replies(false);
-  if (options_.feed == nullptr) return;
-  options_.feed->close();
+  if (options_.feed != nullptr) options_.feed->close();
   // Another node may follow on this transport.
-  if (is_fed()) port_.transport().mute_groups(false);
+  if (learner_.is_muted()) port_.transport().mute_groups(false);
 }
 
 void LearnerNode::add_counters(dataplane::Registry& registry, const std::string& node) {
@@ -144,6 +143,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     const ReplicaRecovery::Standing own = standing();
     learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
     learner_.set_merges(own.merges);
+    note_backlog(own.is_recovering);
     learner_.tick(now, effects_, heard);
     deadline = std::min(deadline, tick_recovery(now, heard));
     const dataplane::PollResult local = take_local_reads(now);
@@ -169,11 +169,21 @@ std::uint32_t LearnerNode::take_from_feed(Nanos now) {
     options_.feed->pop();
   }
   const std::uint64_t repaired = learner_.counters()[LearnerCounter::kValuesRepaired].get();
-  if (feed_watch_.update(options_.feed->is_lagging(), repaired, now)) {
-    port_.transport().mute_groups(is_fed());
-    learner_.set_fed(is_fed());
-  }
+  feed_watch_.update(options_.feed->is_lagging(), repaired, now);
   return taken;
+}
+
+/// A learner that is far behind has to drop new proposals, which would only crowd out the values
+/// that it pulls from the logs. So it leaves the group, as one that is fed does.
+void LearnerNode::note_backlog(bool is_recovering) {
+  is_behind_ = is_recovering || learner_.catch_up().is_far_behind();
+  if (LocalReplies* const local = rings_.replies.local()) local->set_behind(is_behind_);
+  const bool may_leave = options_.durable && configuration_.versions.level() >= kGroupFeedLevel &&
+                         configuration_.dissemination != Dissemination::kRing;
+  const bool is_muted = is_fed() || (may_leave && learner_.can_pull_backlog());
+  if (is_muted == learner_.is_muted()) return;
+  port_.transport().mute_groups(is_muted);
+  learner_.set_muted(is_muted);
 }
 
 /// Only the port goes on, which answers those who ask for the node's status.
@@ -272,6 +282,7 @@ void LearnerNode::refresh_figures(Nanos now) {
   figures_[OrderFigure::kDecidedInstance].set(raw(decided) - 1);
   figures_[OrderFigure::kDeliveredInstance].set(raw(learner_.delivered_below()) - 1);
   figures_[OrderFigure::kRecovering].set(lacks);
+  figures_[OrderFigure::kFallingBehind].set(learner_.catch_up().is_losing());
 }
 
 // --- To the workers
@@ -440,6 +451,7 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
       rings_.replies.pop();
       continue;
     }
+    if (is_behind_) reply->message.mark_behind();
     Outgoing& out = reply->stale == Instance{}
                         ? effects_.send_now(reply->to, MessageType::kReply, reply->message)
                         : effects_.send_now(reply->to, MessageType::kStaleReply,

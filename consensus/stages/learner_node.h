@@ -50,6 +50,7 @@ struct LearnerNodeOptions {
   const HostClock* lease_clock = nullptr;
 };
 
+/// This is one class because one turn connects all roles of a replica to one port and its rings.
 class LearnerNode final : public dataplane::Stage {
  public:
   /// The rings that join it to its worker: `deliveries` leads there, the others come back.
@@ -97,6 +98,7 @@ class LearnerNode final : public dataplane::Stage {
   enum class Stop : std::uint8_t { kNone, kRefused, kDiverged };
 
   std::uint32_t take_from_feed(Nanos now);
+  void note_backlog(bool is_recovering);
   void handle(const Received& in, Nanos now);
   void on_query(const Received& in, Nanos now);
   void add_reads(const LocalReads::Batch& batch, Nanos now);
@@ -146,6 +148,7 @@ class LearnerNode final : public dataplane::Stage {
   std::optional<LeaseCheck> lease_;
   /// The next instance to deliver when the replica was last caught up. It is 0 until then.
   Instance caught_up_below_{};
+  bool is_behind_ = false;  // Its replies say so, and clients then prefer other replicas.
   Nanos local_read_at_ = 0;
   const Rings rings_;
   HintSender hints_{rings_.replies.hints()};

@@ -50,6 +50,7 @@ enum class OrderFigure : std::uint8_t {
   kClockAheadMs,       // of an acceptor: how far its calendar clock is from the cluster's time
   kClockBehindMs,
   kClockSkewSeconds,  // the same distance if it is beyond the tolerance, and otherwise 0
+  kFallingBehind,     // of a replica, 1: see CatchUp::is_losing()
   kCount,
 };
 /// Each digit of kRoute in this base is an acceptor's index plus 1. The coordinator comes last.

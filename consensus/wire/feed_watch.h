@@ -1,5 +1,5 @@
 // Decides whether a replica relies on its feed (group_feed.h), or receives from the group itself.
-// A replica that relied on a late acceptor would be late too, and the coordinator waits for it.
+// A replica that relied on a late acceptor would be late too, and the order may wait for it.
 // Pure.
 #pragma once
 
@@ -32,17 +32,15 @@ class FeedWatch {
     overdue_at_ = now + 2 * announced + kSlack;
   }
 
-  /// `values_repaired` counts the values that the replica has had to pull. Returns whether
-  /// is_fed() has changed.
-  bool update(bool is_lagging, std::uint64_t values_repaired, Nanos now) {
+  /// `values_repaired` counts the values that the replica has had to pull.
+  void update(bool is_lagging, std::uint64_t values_repaired, Nanos now) {
     const bool has_pulled = std::exchange(values_repaired_, values_repaired) != values_repaired;
     if (is_lagging || (is_fed_ && has_pulled)) {
       paused_until_ = now + kLongPause;
     } else if (has_pulled || (is_fed_ && now >= overdue_at_)) {
       paused_until_ = std::max(paused_until_, now + kShortPause);
     }
-    const bool is_fed = now < overdue_at_ && now >= paused_until_;
-    return std::exchange(is_fed_, is_fed) != is_fed;
+    is_fed_ = now < overdue_at_ && now >= paused_until_;
   }
 
   bool is_fed() const { return is_fed_; }
