@@ -106,7 +106,8 @@ Status expect_other_disk(const Config& config, const NodeConfig& goes, const jso
   for (const json& node : nodes) {
     if (node["kind"] != "replica") continue;
     if (own != nodes.end() && partitions(node) != partitions(*own)) continue;
-    const bool has = node["standing"] == "executes" || node["standing"] == "catches up";
+    const bool has = node["standing"] == "executes" || node["standing"] == "catches up" ||
+                     node["standing"] == "left behind";
     runs |= has;
     if (node["name"] == goes.name || (!has && node["standing"] != "recovers")) continue;
     const NodeConfig* const listed = config.cluster.find(node["name"].get<std::string>());

@@ -65,7 +65,7 @@ std::string standing(const json& node, const json& members, bool probed) {
   if (!member) return told.contains("position") ? "no member" : "waits to be admitted";
   if (!told.contains("position")) return "is being started";
   if (told["recovering"].get<bool>()) return "recovers";
-  if (node["lag"] > kNear) return "catches up";
+  if (node["lag"] > kNear) return told.contains("falling_behind") ? "left behind" : "catches up";
   return probed && !node["executed_probe"].get<bool>() ? "stalled" : "executes";
 }
 
@@ -127,7 +127,8 @@ std::size_t count(const json& nodes, const std::string& kind,
 
 bool executes_now(const json& node) {
   return node["executed_probe"].get<bool>() &&
-         (node["standing"] == "executes" || node["standing"] == "catches up");
+         (node["standing"] == "executes" || node["standing"] == "catches up" ||
+          node["standing"] == "left behind");
 }
 
 std::string display_name(const json& node) {
@@ -460,7 +461,7 @@ std::size_t acceptors_running(const json& nodes) {
 }
 
 std::size_t replicas_running(const json& nodes) {
-  return count(nodes, "replica", {"executes", "catches up", "stalled"});
+  return count(nodes, "replica", {"executes", "catches up", "left behind", "stalled"});
 }
 
 }  // namespace annulus::tools

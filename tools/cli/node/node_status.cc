@@ -228,6 +228,7 @@ void NodeStatus::renew() {
     told["decided"] = figure("order", "decided_instance");
     told["position"] = figure("order", "delivered_instance");
     told["recovering"] = lacks_state();
+    if (figure("order", "falling_behind") != 0) told["falling_behind"] = true;
     if (gets_nothing()) told["gets_nothing"] = true;
     if (cannot_write_) told["cannot_write"] = true;
     told["key_classes_missing"] = figure("loader", "classes_missing");
@@ -416,6 +417,11 @@ std::string NodeStatus::replica_misses() const {
   if (figure("stage.worker", "turns") == 0) return "is starting";
   if (gets_nothing())
     return "lacks its state, and no replica provides it: start a replica that has it";
+  if (figure("order", "falling_behind") != 0) {
+    return std::string(lacks_state() ? "recovers its state, but " : "") +
+           "is left behind, because it is slower than the cluster: check its network link, its "
+           "disk and its CPUs, or lower the rate of writes";
+  }
   if (lacks_state()) return "recovers its state";
   if (figure("history", "unconfirmed") != 0) return "checks its state against the acceptors' logs";
   if (writes_fetched()) {

@@ -56,9 +56,9 @@ class NodeStatus {
   /// [address...] if there are any}, and of an acceptor
   /// {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates", "decided",
   /// "floor", "log": {"free_bytes", "full_percent", "full", "slow_write_ms"}}, of a replica
-  /// {"decided", "position", "recovering", "gets_nothing", "cannot_write", "slow_command",
-  /// "checkpoint": {"instance", "bytes", "age_seconds"}, "stores": {service: {"used_bytes",
-  /// "limit_bytes"}}}.
+  /// {"decided", "position", "recovering", "falling_behind", "gets_nothing", "cannot_write",
+  /// "slow_command", "checkpoint": {"instance", "bytes", "age_seconds"}, "stores": {service:
+  /// {"used_bytes", "limit_bytes"}}}.
   const std::string& text() const { return text_; }
 
  private:

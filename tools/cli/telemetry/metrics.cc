@@ -46,6 +46,8 @@ constexpr Metric kMetrics[] = {
     {"order", "recovering", "learner", "recovering", "gauge", 1,
      "1 while the replica lacks or is loading its state, or has not saved a state that it "
      "fetched."},
+    {"order", "falling_behind", "learner", "falling_behind", "gauge", 1,
+     "1 while the replica is far behind and slower than the cluster."},
     {"auth", "current_key", "", "secret_current_key", "gauge", 1,
      "The id of the key with which the node seals its packets."},
     {"auth", "keys", "", "secret_keys", "gauge", 1,
