@@ -85,6 +85,7 @@ if gtest.found() and not sanitized
       'world/disk.cc',
       'faults/faults.cc',
       'faults/faults_apply.cc',
+      'lagging_follower_test.cc',
       'workloads/load_client.cc',
       'world/network.cc',
       'stalled_disk_test.cc',

@@ -45,9 +45,23 @@ std::span<const std::byte> LoadClient::value_of(std::uint64_t command) const {
 Nanos LoadClient::next_offer() const {
   const std::uint64_t outstanding = submitted() - answered_ - timed_out_ - wrong_;
   if (submitted() == load_.commands || outstanding >= load_.outstanding_max) return kNever;
+  return due_at(submitted());
+}
+
+Nanos LoadClient::due_at(std::uint64_t command) const {
   if (load_.per_second == 0) return started_at_;
-  const double seconds = static_cast<double>(submitted()) / load_.per_second;
+  const double seconds = static_cast<double>(command) / load_.per_second;
   return started_at_ + static_cast<Nanos>(seconds * kSecond);
+}
+
+std::vector<Nanos> LoadClient::latencies(Nanos from, Nanos to, Nanos now) const {
+  CHECK(load_.per_second != 0);
+  std::vector<Nanos> found;
+  for (std::uint64_t command = 0; command < load_.commands && due_at(command) < to; ++command) {
+    const Nanos end = command < submitted() ? std::min(completed_at_[command], now) : now;
+    if (due_at(command) >= from) found.push_back(end - due_at(command));
+  }
+  return found;
 }
 
 bool LoadClient::submit(Nanos now) {
@@ -66,7 +80,7 @@ bool LoadClient::submit(Nanos now) {
       static_cast<std::uint32_t>(kv::body_bytes(request)), command, now, body, load_.deadline);
   if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
   kv::encode(request, body);
-  completed_.push_back(false);
+  completed_at_.push_back(kNever);
   return true;
 }
 
@@ -86,10 +100,10 @@ bool LoadClient::is_right(const statemachine::Completion& completion) const {
   return std::ranges::equal(completion.reply, value_of(completion.tag));
 }
 
-void LoadClient::on_completions(std::span<const statemachine::Completion> completions, Nanos) {
+void LoadClient::on_completions(std::span<const statemachine::Completion> completions, Nanos now) {
   for (const statemachine::Completion& completion : completions) {
-    CHECK(completion.tag < completed_.size() && !completed_[completion.tag]);
-    completed_[completion.tag] = true;
+    CHECK(completion.tag < submitted() && completed_at_[completion.tag] == kNever);
+    completed_at_[completion.tag] = now;
     if (completion.status == CommandStatus::kOutcomeUnknown ||
         completion.status == CommandStatus::kNotSent) {
       ++timed_out_;

@@ -51,15 +51,19 @@ class LoadClient final : public dataplane::Stage, public statemachine::Completio
 
   /// Every command of its load has been answered or has timed out.
   bool done() const { return answered_ + timed_out_ + wrong_ == load_.commands; }
-  std::uint64_t submitted() const { return completed_.size(); }
+  std::uint64_t submitted() const { return completed_at_.size(); }
   /// Commands with the right reply.
   std::uint64_t answered() const { return answered_; }
   /// Commands with a wrong status or reply.
   std::uint64_t wrong() const { return wrong_; }
+  /// How long each command has taken or has waited so far, counted from when it was due, for those
+  /// that were due in [from, to). Needs Load::per_second.
+  std::vector<Nanos> latencies(Nanos from, Nanos to, Nanos now) const;
   std::span<const std::byte> value_of(std::uint64_t command) const;
   statemachine::Client& client() { return client_; }
 
  private:
+  Nanos due_at(std::uint64_t command) const;
   Nanos next_offer() const;
   bool submit(Nanos now);
   std::string key_of(std::uint64_t command) const;
@@ -70,8 +74,8 @@ class LoadClient final : public dataplane::Stage, public statemachine::Completio
   std::vector<statemachine::SessionHandle> sessions_;
   Load load_{.commands = 0};
   Nanos started_at_ = 0;
-  std::vector<std::byte> pattern_;  // the value of a key starts at the key's number
-  std::vector<bool> completed_;     // by command
+  std::vector<std::byte> pattern_;   // the value of a key starts at the key's number
+  std::vector<Nanos> completed_at_;  // by command; kNever while it is outstanding
   std::uint64_t answered_ = 0;
   std::uint64_t timed_out_ = 0;
   std::uint64_t wrong_ = 0;
