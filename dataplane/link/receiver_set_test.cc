@@ -185,6 +185,44 @@ TEST_P(GroupLinkTest, ReceiverThatIsNoMemberAnyMoreIsNotWaitedFor) {
   EXPECT_EQ(host(3).received, frames);
 }
 
+TEST_P(GroupLinkTest, ProbeThatFillsTheGapOfAnotherReceiverDoesNotDelayItsRepairs) {
+  std::array<int, 5> packets_until_loss{};
+  lose_ = [&](Packet packet) {
+    if (packet.has_data() && --packets_until_loss[packet.to] == 0) return true;
+    if (packet.to != 4) return false;
+    packet.arrives += 4 * kLatency;  // Host 3 is nearer, and is therefore probed first.
+    host(4).device.queue.push_back(packet);
+    return true;
+  };
+  warm_up(0, kGroup);
+  packets_until_loss[3] = packets_until_loss[4] = 1;
+  send(0, kGroup, 2'000);
+  run(kMillisecond);
+  packets_until_loss[4] = 2;
+  const Bytes frame = send(0, kGroup, 10'000);
+  run(12 * kLatency);
+  EXPECT_EQ(host(4).received.back(), frame);
+}
+
+TEST(ReceiverSetTest, VoterIsNotBlamedWhileItsWindowGrowsQuickly) {
+  Counters<LinkCounter> counters;
+  links::ReceiverSet set(1'472, counters);
+  const std::array<ReceiverGroup::Receiver, 2> voters{{{{1, 7}, true}, {{2, 7}, true}}};
+  set.set(voters, 1, 1);
+  links::ReceiverSet::Member& member = set.members()[0];
+  member.blocks = true;
+  Nanos now = kSecond;
+  for (const bool grows : {true, false}) {
+    if (grows) member.recipient.on_window_limited(false);
+    const links::AckHeader header{.newest_number = grows ? 1U : 2U,
+                                  .newest_sent_at = static_cast<std::uint32_t>(now - kMillisecond),
+                                  .room_kib = 1'000};
+    member.recipient.on_ack({&header, {}}, now, 0, counters);
+    for (int step = 0; step < 10; ++step) set.note_blocking(now += kMillisecond / 2);
+    EXPECT_EQ(member.active, grows);
+  }
+}
+
 INSTANTIATE_TEST_SUITE_P(MulticastOrCopies, GroupLinkTest, ::testing::Bool());
 
 }  // namespace

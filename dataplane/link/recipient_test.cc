@@ -91,6 +91,33 @@ TEST_F(RecipientTest, GapThatTheProbeOfAnotherReceiverFillsShowsNoReordering) {
   EXPECT_TRUE(takes_next_gap_for_loss());
 }
 
+TEST_F(RecipientTest, PacketsThatWereOnlyLateDoNotShrinkTheWindow) {
+  const std::uint32_t window = recipient_.window_bytes(false);
+  for (std::uint64_t i = 11; i <= 60; ++i) recipient_.on_sent(1'000, i, false, sent_at(i));
+  const AckHeader header{.received_below = 1U,
+                         .newest_number = 60U,
+                         .newest_sent_at = static_cast<std::uint32_t>(sent_at(60)),
+                         .room_kib = 1'000};
+  const u64le only_the_last = std::uint64_t{1} << 59;
+  recipient_.on_ack({&header, {&only_the_last, 1}}, sent_at(60) + kRoundTrip, 0, counters_);
+  acknowledge(61, 60, sent_at(61) + kRoundTrip);
+  recipient_.on_sent(1'000, 80, false, sent_at(80));
+  acknowledge(81, 80, sent_at(80) + kRoundTrip);
+  EXPECT_EQ(recipient_.window_bytes(false), window);
+}
+
+TEST_F(RecipientTest, EveryPacketOfADrainAsksForAnAcknowledgement) {
+  int rounds_of_drains = 0;
+  for (std::uint64_t number = 100; number < 10'000; number += 100) {
+    recipient_.on_window_limited(false);
+    acknowledge(number + 1, number, sent_at(number) + kMillisecond);
+    const bool is_draining = recipient_.window_bytes(false) < 3 * 1'472;
+    EXPECT_EQ(recipient_.bytes_per_ack(false) == 0, is_draining);
+    rounds_of_drains += is_draining ? 1 : 0;
+  }
+  EXPECT_GT(rounds_of_drains, 0);
+}
+
 TEST_F(RecipientTest, ReorderingIsForgottenAfterTwoSeconds) {
   acknowledge(11, 10, sent_at(21));
   EXPECT_TRUE(takes_next_gap_for_loss(2 * kSecond / kSpacing + 100));
