@@ -55,9 +55,8 @@ class Servers(Nodes):
         found = re.search(r"acceptor(\d) coordinates", self.status())
         return found and int(found[1])
 
-    def count(self, number, stage, name):
-        server = f"server{number}"
-        return counter(snapshots(self.annulus, self.directory, server)[server], stage, name, True)
+    def count(self, node, stage, name):
+        return counter(snapshots(self.annulus, self.directory, node)[node], stage, name, True)
 
     def terminate(self, number):
         self.running[f"server{number}"].terminate()
@@ -105,11 +104,11 @@ def follows_the_master(servers):
 def reads_use_the_lease(servers):
     """Only the coordinator's server reads by a lease."""
     def leased_reads(number):
-        before = servers.count(number, "read_index", "leased")
+        before = servers.count(f"replica{number}", "read_index", "leased")
         with servers.connect(number) as client:
             for _ in range(500):
                 client.call("GET", "n")
-        return servers.count(number, "read_index", "leased") - before
+        return servers.count(f"replica{number}", "read_index", "leased") - before
 
     master = servers.master()
     eventually("most reads use the lease", lambda: leased_reads(master) > 400)
@@ -118,15 +117,18 @@ def reads_use_the_lease(servers):
 
 def hands_over_before_it_stops(servers):
     """After SIGTERM another acceptor has taken over by plan."""
+    def taken_by(numbers):
+        return sum(servers.count(f"acceptor{number}", "handover", "taken") for number in numbers)
+
     def is_planned():
         eventually("the master's server coordinates",
                    lambda: servers.master() == servers.coordinator())
         leaving = servers.coordinator()
         others = [number for number in NUMBERS if number != leaving]
-        before = sum(servers.count(number, "handover", "taken") for number in others)
+        before = taken_by(others)
         with writing_through(servers, others[1]):
             servers.terminate(leaving)
-        after = sum(servers.count(number, "handover", "taken") for number in others)
+        after = taken_by(others)
         servers.start_again(leaving)
         return after > before
 
