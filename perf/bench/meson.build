@@ -67,6 +67,7 @@ foreach name, sources : {
     'experiments/restart_series.cc',
     'experiments/restart_under_load.cc',
   ),
+  'text': files('result_text.cc'),
   'workers': files(
     'confidence.cc',
     'experiments/execution.cc',
@@ -83,7 +84,7 @@ foreach name, sources : {
   ),
 }
   # These parts set experiments up and report them; the loops that are measured are in the others.
-  effort = name in ['cluster', 'experiments', 'faults', 'network'] ? talking : []
+  effort = name in ['cluster', 'experiments', 'faults', 'network', 'text'] ? talking : []
   bench_parts += static_library(name, sources, dependencies: [absl, cli11, json],
                                 kwargs: here + {
                                   'override_options': together + effort,
@@ -102,6 +103,7 @@ unit_tests += {
       'harness/child_test.cc',
       'harness/redis_benchmark_test.cc',
       'load/key_chooser_test.cc',
+      'result_text_test.cc',
       'harness/udp_loss_test.cc',
       'workloads/checked_commands_test.cc',
     ), [bench]],

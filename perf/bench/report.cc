@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "dataplane/clock.h"
+#include "perf/bench/result_text.h"
 #include "tools/commit.h"
 
 namespace annulus::bench {
@@ -51,59 +52,6 @@ double core_round_trip_ns() {
   other.join();
   std::nth_element(cycles.begin(), cycles.begin() + kRounds / 2, cycles.end());
   return static_cast<double>(cycles[kRounds / 2]) / dataplane::TscClock::cycles_per_nano();
-}
-
-constexpr std::size_t kColumns = 100;  // of a line of the table
-
-std::string rounded(double value) {
-  char text[32];
-  std::snprintf(text, sizeof text, value < 10 ? "%.2f" : "%.0f", value);
-  return text;
-}
-
-std::string scaled(double value) {
-  if (value >= 1e9) return rounded(value / 1e9) + " G";
-  if (value >= 1e6) return rounded(value / 1e6) + " M";
-  if (value >= 1e4) return rounded(value / 1e3) + " k";
-  return rounded(value) + " ";
-}
-
-void print(const Result& result) {
-  std::printf("%-34s %12s%s", (result.experiment + " " + result.label).c_str(),
-              scaled(result.per_second).c_str(), result.unit.c_str());
-  if (result.has_latency) {
-    std::printf("   p50 %s  p99 %s  p99.9 %s  max %s us", rounded(result.latency.p50_us).c_str(),
-                rounded(result.latency.p99_us).c_str(), rounded(result.latency.p999_us).c_str(),
-                rounded(result.latency.max_us).c_str());
-  }
-  if (result.hashes_compared) {
-    std::printf("   state hashes %s", result.state_hashes_equal ? "equal" : "DIFFER");
-  }
-  std::printf("\n");
-  if (!result.cpu_ns_per_command.empty()) {
-    std::printf("    CPU ns a command:");
-    double sum = 0;
-    for (const auto& [role, ns] : result.cpu_ns_per_command) {
-      std::printf(" %s %s", role.c_str(), rounded(ns).c_str());
-      sum += ns;
-    }
-    std::printf(", sum %s\n", rounded(sum).c_str());
-  }
-  std::string line;
-  for (const auto& [name, value] : result.extra) {
-    const std::string one = name + " " + scaled(value);
-    if (line.size() + one.size() > kColumns) {
-      std::printf("    %s\n", line.c_str());
-      line.clear();
-    }
-    line += one.substr(0, one.find_last_not_of(' ') + 1) + "; ";
-  }
-  if (!line.empty()) std::printf("    %s\n", line.c_str());
-  for (const Target& target : result.targets) {
-    std::printf("    target %s [%s]: %s\n", target.text.c_str(), target.estimate.c_str(),
-                target.met ? "met" : "SHORT");
-  }
-  std::fflush(stdout);
 }
 
 }  // namespace
@@ -168,7 +116,8 @@ nlohmann::json to_json(const Result& result) {
 }
 
 Status Report::add(const Result& result) {
-  print(result);
+  std::printf("%s\n", result_text(result).c_str());
+  std::fflush(stdout);
   return record(result);
 }
 

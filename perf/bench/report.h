@@ -21,7 +21,7 @@ struct LatencyFigures {
 };
 LatencyFigures latency_figures(const dataplane::Histogram::Snapshot& snapshot);
 
-/// A figure that was to be reached, with the estimate it was derived from.
+/// A figure that was to be reached, with the estimate it was derived from. Only the JSON has it.
 struct Target {
   std::string text;  // "at least 3.0 M commands/s"
   std::string estimate;
@@ -39,7 +39,7 @@ struct Result {
   std::map<std::string, double> cpu_ns_per_command;  // useful cycles by role
   bool hashes_compared = false;
   bool state_hashes_equal = false;
-  std::map<std::string, double> extra;  // names end in their unit
+  std::map<std::string, double> extra;  // Names end in their unit; result_text.cc words them.
   std::vector<Target> targets;
 };
 

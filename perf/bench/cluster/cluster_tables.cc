@@ -4,6 +4,7 @@
 #include <cstdio>
 
 #include "perf/bench/cluster/capacity_model.h"
+#include "perf/bench/result_text.h"
 
 namespace annulus::bench {
 namespace {
@@ -107,34 +108,33 @@ void add_cluster_targets(const std::string& single, std::size_t load, Result& re
 
 void print_peak(const std::string& system, const Result& result) {
   const auto& extra = result.extra;
-  std::printf("%-33s %7.1f (%6.1f to %6.1f) %5.2f (%4.2f to %4.2f) %7.0f %7.0f\n", system.c_str(),
+  std::printf("%-33s %7.1f (%6.1f to %6.1f) %5.2f (%4.2f to %4.2f) %10.0f %8.0f\n", system.c_str(),
               result.per_second / 1e3, extra.at("per_second_least") / 1e3,
               extra.at("per_second_most") / 1e3, extra.at("ratio"), extra.at("ratio_least"),
               extra.at("ratio_most"), result.latency.p50_us, result.latency.p99_us);
-  std::printf("    each command: CPU ns %.0f, client %.0f; bytes sent %.0f, written %.0f",
+  std::printf("    per command: CPU time %.0f ns, client %.0f ns; %.0f B sent, %.0f B written",
               extra.at("servers_cpu_ns"), extra.at("client_cpu_ns"), extra.at("sent_bytes"),
               extra.at("written_bytes"));
-  if (extra.contains("copied_bytes")) std::printf(", copied %.0f", extra.at("copied_bytes"));
+  if (extra.contains("copied_bytes")) std::printf(", %.0f B copied", extra.at("copied_bytes"));
   std::printf("\n");
   if (!result.cpu_ns_per_command.empty()) {
-    std::printf("    CPU ns of each stage, on its busiest server:");
+    std::printf("    CPU time of each stage, on its busiest server");
+    char separator = ':';
     for (const auto& [stage, ns] : result.cpu_ns_per_command) {
-      std::printf(" %s %.0f", stage.c_str(), ns);
+      std::printf("%c %s %.0f ns", separator, stage.c_str(), ns);
+      separator = ',';
     }
     std::printf("\n");
   }
   if (const double errors = extra.at("error_replies"); errors != 0) {
     std::printf("    %.0f commands were answered with an error and sent again\n", errors);
   }
-  for (const Target& target : result.targets) {
-    std::printf("    target: %s: %s\n", target.text.c_str(), target.met ? "met" : "SHORT");
-  }
 }
 
 Status report_peaks(const std::vector<SystemFigures>& systems, Report& report) {
   for (std::size_t load = 0; load < kClusterLoads.size(); ++load) {
-    std::printf("\n%-33s %26s %20s %7s %7s\n", kClusterLoads[load].label, "thousands a second",
-                "ratio to one server", "p50 us", "p99 us");
+    std::printf("\n%-33s %26s %20s %10s %8s\n", kClusterLoads[load].label, "1,000 commands/s",
+                "ratio to one server", "median, us", "p99, us");
     for (const SystemFigures& system : systems) {
       Result result = peak_result(system, systems[1], load);
       if (&system == &systems.front()) add_cluster_targets(systems[1].name, load, result);
@@ -155,9 +155,10 @@ Status report_curve(const SystemFigures& system, Report& report, std::vector<Pan
     result.label += ", " + std::to_string(percent) + " % of the peak";
     result.extra["offered_per_second"] = offered;
     const LatencyFigures& latency = result.latency;
-    std::printf("%-33s %6d %% %10.1f %10.1f %9.0f %9.0f %9.0f\n",
-                point == 0 ? system.name.c_str() : "", percent, offered / 1e3,
-                result.per_second / 1e3, latency.p50_us, latency.p99_us, latency.p999_us);
+    std::printf("%-33s %6d %% %10s %10s %10.0f %9.0f %9.0f\n",
+                point == 0 ? system.name.c_str() : "", percent, grouped_text(offered).c_str(),
+                grouped_text(result.per_second).c_str(), latency.p50_us, latency.p99_us,
+                latency.p999_us);
     const char* const x_label = "offered load, thousands of commands a second";
     add_point(panels, {"Median latency", x_label, "us"}, system.name, offered / 1e3,
               latency.p50_us);
@@ -182,8 +183,8 @@ Status report_model(const SystemFigures& annulus, std::size_t load, Report& repo
                   .has_latency = false};
     const double disk_mb = capacity.per_second * written_bytes / 1e6;
     result.extra["disk_mb_per_second"] = disk_mb;
-    std::printf("%-23s %5d %6d %9.0f %9.0f  %-9s", kClusterLoads[load].label, cores, gigabits,
-                capacity.per_second / 1e3, disk_mb, capacity.limit.c_str());
+    std::printf("%-23s %5d %6d %11s %10.0f  %-9s", kClusterLoads[load].label, cores, gigabits,
+                grouped_text(capacity.per_second).c_str(), disk_mb, capacity.limit.c_str());
     for (const auto& [stage, threads] : capacity.threads) {
       if (threads > 1) std::printf(" %s %u", stage.c_str(), threads);
       result.extra[stage + "_threads"] = threads;
@@ -199,9 +200,9 @@ Status report_model(const SystemFigures& annulus, std::size_t load, Report& repo
 Status report_cluster(const std::vector<SystemFigures>& systems, Report& report,
                       std::vector<Panel>& panels) {
   if (Status reported = report_peaks(systems, report); !reported) return reported;
-  std::printf("\nLatency against offered load\n%-33s %8s %10s %10s %9s %9s %9s\n",
-              kClusterLoads[kCurveLoad].label, "of peak", "offered k", "done k", "p50 us", "p99 us",
-              "p99.9 us");
+  std::printf("\nLatency against offered load\n%-33s %8s %10s %10s %10s %9s %9s\n",
+              kClusterLoads[kCurveLoad].label, "of peak", "offered/s", "answered/s", "median, us",
+              "p99, us", "p99.9, us");
   for (const SystemFigures& system : systems) {
     if (Status reported = report_curve(system, report, panels); !reported) return reported;
   }
@@ -211,8 +212,8 @@ Status report_cluster(const std::vector<SystemFigures>& systems, Report& report,
   }
   std::printf(
       "\nA MODEL, not a measurement: what these stage costs allow on three larger servers whose\n"
-      "disks keep up\n%-23s %5s %6s %9s %9s  %-9s %s\n",
-      "", "cores", "Gbit/s", "k/s", "disk MB/s", "limit", "threads");
+      "disks keep up\n%-23s %5s %6s %11s %10s  %-9s %s\n",
+      "", "cores", "Gbit/s", "commands/s", "disk, MB/s", "limit", "threads");
   for (std::size_t load = 0; load < kClusterLoads.size(); ++load) {
     if (kClusterLoads[load].pipeline == 1) continue;  // Latency limits these loads.
     if (Status reported = report_model(systems.front(), load, report); !reported) return reported;

@@ -1,7 +1,10 @@
 #include "perf/bench/cluster/comparison.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <vector>
+
+#include "perf/bench/result_text.h"
 
 namespace annulus::bench {
 namespace {
@@ -18,11 +21,15 @@ Status add_round(const std::function<annulus::Result<Rates>()>& run, RatesByRoun
 }  // namespace
 
 Status run_comparison(const Comparison& comparison, std::uint32_t rounds, Report& report) {
-  std::printf("%s\n   ", comparison.title.c_str());
-  for (const auto& [name, value] : comparison.config)
-    std::printf(" %s=%s", name.c_str(), value.c_str());
-  std::printf("\n%-14s %12s %12s  ratio, with the range of %u rounds\n", comparison.unit.c_str(),
-              "Annulus", "other", rounds);
+  std::string settings;
+  for (const auto& [name, value] : comparison.config) {
+    settings += (settings.empty() ? "" : ", ") + name + " " + value;
+  }
+  std::ranges::replace(settings, '_', ' ');
+  std::printf("%s\n    %s\n%-14s %20s %20s  ratio, with the range of %u rounds\n",
+              comparison.title.c_str(), settings.c_str(), "test",
+              ("Annulus, " + comparison.unit).c_str(), ("other, " + comparison.unit).c_str(),
+              rounds);
   std::fflush(stdout);
   RatesByRound ours;
   RatesByRound theirs;
@@ -44,10 +51,9 @@ Status run_comparison(const Comparison& comparison, std::uint32_t rounds, Report
                   .has_latency = false};
     note(result, "ratio", ratio);
     note(result, "other_per_second", other);
-    const bool is_met = ratio.median >= comparison.wanted_ratio;
-    std::printf("%-14s %12.0f %12.0f  %.2f (%.2f to %.2f), %s the target of %.1f\n", test.c_str(),
-                result.per_second, other.median, ratio.median, ratio.least, ratio.most,
-                is_met ? "meets" : "misses", comparison.wanted_ratio);
+    std::printf("%-14s %20s %20s  %.2f (%.2f to %.2f)\n", test.c_str(),
+                grouped_text(result.per_second).c_str(), grouped_text(other.median).c_str(),
+                ratio.median, ratio.least, ratio.most);
     if (Status recorded = report.record(result); !recorded) return recorded;
   }
   return {};

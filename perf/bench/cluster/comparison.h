@@ -17,7 +17,6 @@ struct Comparison {
   std::string title;  // It says what is compared with what.
   std::string unit;
   std::map<std::string, std::string> config;
-  double wanted_ratio = 1;
   /// Each of these starts its servers anew, and verifies the results before it returns them.
   std::function<annulus::Result<Rates>()> run_annulus;
   std::function<annulus::Result<Rates>()> run_other;

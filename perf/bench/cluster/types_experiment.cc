@@ -105,7 +105,6 @@ Status run_types(const TypesOptions& options, Report& report) {
   comparison.title = "three servers, against " + *redis + " with two asynchronous replicas";
   comparison.config["transport"] = options.transport;
   comparison.config["mtu"] = std::to_string(ReferenceCluster::kMtu);
-  comparison.wanted_ratio = 1.5;
   comparison.run_annulus = [&] { return test_three_servers(options); };
   comparison.run_other = [&] { return test_redis(2, options); };
   return run_comparison(comparison, options.rounds, report);

@@ -13,6 +13,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/network_run.h"
 #include "perf/bench/plot.h"
+#include "perf/bench/result_text.h"
 
 namespace annulus::bench {
 namespace {
@@ -113,13 +114,13 @@ void print_conditions(const NetworkOptions& options) {
 }
 
 void print_series(const NetworkSeries& series) {
-  std::printf("\n%-26s %10s %11s %10s %10s %9s %9s\n", series.name().c_str(), "OFFERED/S",
-              "COMMANDS/S", "LEAST", "MOST", "P50 US", "P99 US");
+  std::printf("\n%-26s %10s %11s %10s %10s %10s %9s\n", series.name().c_str(), "offered/s",
+              "commands/s", "lowest/s", "highest/s", "median, us", "p99, us");
   for (std::size_t step = 0; step < series.steps(); ++step) {
     const Spread rate = series.throughput(step);
     const LatencyFigures latency = series.latency(step);
     const auto offered = static_cast<std::uint64_t>(series.offered(step));
-    std::printf("  %-24s %10s %11.0f %10.0f %10.0f %9.0f %9.0f\n",
+    std::printf("  %-24s %10s %11.0f %10.0f %10.0f %10.0f %9.0f\n",
                 step_name(kNetworkSteps[step]).c_str(),
                 offered == 0 ? "-" : std::to_string(offered).c_str(), rate.median, rate.least,
                 rate.most, latency.p50_us, latency.p99_us);
@@ -130,11 +131,11 @@ void print_series(const NetworkSeries& series) {
   } else if (!series.is_dpdk()) {
     std::printf("  The loss rows run without UDP_GRO, so that packets are lost one by one.\n");
   }
-  std::printf("  %-24s %10s %11s %10s %10s %9s\n", "PER COMMAND AT PEAK", "CPU NS", "FRAMES OUT",
-              "FRAMES IN", "BYTES OUT", "BYTES IN");
+  std::printf("  %-24s %10s %11s %10s %10s %10s\n", "per command at the peak", "CPU, ns",
+              "frames out", "frames in", "bytes out", "bytes in");
   for (std::size_t role = 0; role < kNetworkRoles.size(); ++role) {
     const RoleCost cost = series.cost(kPeakStep, role);
-    std::printf("  %-24s %10.0f %11.3f %10.3f %10.1f %9.1f\n", kNetworkRoles[role], cost.cpu_ns,
+    std::printf("  %-24s %10.0f %11.3f %10.3f %10.1f %10.1f\n", kNetworkRoles[role], cost.cpu_ns,
                 cost.frames_sent, cost.frames_received, cost.bytes_sent, cost.bytes_received);
   }
 }
@@ -255,7 +256,10 @@ Status run_network(const NetworkOptions& options, std::vector<Panel>& panels, Re
       "\nsystem calls and preemption included; the client's includes generating the load.\n\n");
   for (const NetworkSeries& series : all.value()) {
     if (!series.is_dpdk()) continue;
-    if (Status added = report.add(target_result(series, all.value())); !added) return added;
+    Result peak = target_result(series, all.value());
+    if (Status recorded = report.record(peak); !recorded) return recorded;
+    peak.label = series.name() + ", peak";
+    std::printf("%s\n", result_text(peak).c_str());
   }
   return {};
 }

@@ -187,8 +187,8 @@ Status RestartSeries::run(const std::vector<RestartCase>& cases, Report& report)
   if (const auto right = load_.read_all(); !right) return right.error();
   if (loader_metrics_absent_) {
     std::printf(
-        "The replicas lack the loader's metrics, so loaded_ms may be too low and has no "
-        "verdict.\n");
+        "The replicas lack the loader's metrics, so the time until everything is loaded may be "
+        "too low.\n");
   }
   std::vector<Panel> panels;
   for (std::size_t i = 0; i < cases.size(); ++i) {

@@ -211,21 +211,20 @@ void compare_speculation(const SpeculationVariant& with, const SpeculationVarian
     result.targets = {{"response time cut by 16.2 % or more", "what DSN'11 reports",
                        cut.median >= kCutWantedPercent}};
   }
-  std::printf(" %5.0f %6.1f (%4.0f, %3.0f) %5.2f (%4.2f, %4.2f) %s",
+  std::printf(" %8.0f %6.1f (%4.0f, %3.0f) %5.2f (%4.2f, %4.2f)",
               result.extra["speculated_percent"], cut.median, cut_interval.low, cut_interval.high,
-              throughput.median, throughput_interval.low, throughput_interval.high,
-              result.targets[0].met ? "met" : "SHORT");
+              throughput.median, throughput_interval.low, throughput_interval.high);
 }
 
 Status report_speculation(const SpeculationOptions& options, const SpeculationLoads& loads,
                           const std::vector<SpeculationVariant>& variants, Report& report) {
   const std::string& label = variants.front().workload.label;
-  std::printf("\n%s\n%5s %-26s %8s %10s %5s %18s %18s %s\n", label.c_str(), "OUT", "", "P50 US",
-              "COMMANDS/S", "EARLY", "CUT %", "THROUGHPUT", "TARGET");
+  std::printf("\n%s\n%9s %-26s %10s %10s %8s %18s %18s\n", label.c_str(), "in flight", "",
+              "median, us", "commands/s", "early, %", "time saved, %", "throughput ratio");
   for (std::size_t load = 0; load < loads.size(); ++load) {
     for (const SpeculationVariant& variant : variants) {
       Result result = speculation_result(variant, load, loads[load]);
-      std::printf("%5u %-26s %8.1f %10.0f", loads[load], variant.name.c_str(),
+      std::printf("%9u %-26s %10.1f %10.0f", loads[load], variant.name.c_str(),
                   result.latency.p50_us, result.per_second);
       if (variant.workload.speculation)
         compare_speculation(variant, variants.front(), load, result);
@@ -275,13 +274,13 @@ Status compare_variants(const SpeculationOptions& options, const std::string& pa
 
 Status run_speculation_parts(const SpeculationOptions& options, Report& report) {
   std::printf(
-      "OUT         commands outstanding; the last number of each table is full load\n"
-      "EARLY       the percentage of executions that preceded their decision\n"
-      "CUT %%       by how much speculation shortens the median response time\n"
-      "THROUGHPUT  with speculation, relative to that without\n"
-      "TARGET      a cut of 16.2 %% as in DSN'11; under full load, 0.99 of the throughput\n"
-      "rounds      %u; figures are medians, with their %s in parentheses\n"
-      "verified    every reply, and the replicas' states at the end of each run\n",
+      "in flight         commands outstanding; the last number of each table is full load\n"
+      "median            the median response time\n"
+      "early             the share of executions that preceded their decision\n"
+      "time saved        by how much speculation shortens the median response time\n"
+      "throughput ratio  with speculation, relative to that without\n"
+      "rounds            %u; figures are medians, with their %s in parentheses\n"
+      "verified          every reply, and the replicas' states at the end of each run\n",
       options.rounds, options.rounds >= kConfidentRoundsMin ? "95 % confidence interval" : "range");
   for (const std::string& part : options.parts) {
     if (part == "hub" && !dataplane::built_with_dpdk()) {

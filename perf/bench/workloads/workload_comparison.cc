@@ -5,6 +5,7 @@
 #include <fstream>
 #include <thread>
 
+#include "perf/bench/result_text.h"
 #include "perf/bench/workloads/ratio_chart.h"
 #include "perf/bench/workloads/workload_client.h"
 
@@ -125,15 +126,15 @@ Status report_workload(const ClientWorkload& workload, const std::vector<Workloa
   chart.rows.push_back({workload.label, ratio, {ours.per_second, theirs.per_second}});
   std::printf("%-18s %5.2f (%5.2f to %5.2f)", workload.name, ratio.median, ratio.least, ratio.most);
   for (const Result& each : {ours, theirs}) {
-    std::printf(" | %7.1f %6.0f %6.0f %7.0f", each.per_second / 1e3, each.latency.p50_us,
-                each.latency.p99_us, each.extra.at("written_bytes"));
+    std::printf(" | %10s %10.0f %7.0f %7.0f", grouped_text(each.per_second).c_str(),
+                each.latency.p50_us, each.latency.p99_us, each.extra.at("written_bytes"));
     if (Status recorded = report.record(each); !recorded) return recorded;
   }
   std::printf("\n");
   if (workload.background_writers != 0) {
-    std::printf("%-41s | %7.1f %21s | %7.1f\n", "    its writers, who cause the disk bytes",
-                spread_of(both[0].background_rates).median / 1e3, "",
-                spread_of(both[1].background_rates).median / 1e3);
+    std::printf("%-41s | %10s %26s | %10s\n", "    its writers, who cause the disk bytes",
+                grouped_text(spread_of(both[0].background_rates).median).c_str(), "",
+                grouped_text(spread_of(both[1].background_rates).median).c_str());
   }
   std::fflush(stdout);
   return {};
@@ -157,10 +158,10 @@ std::array<std::string, 2> chart_notes(const WorkloadComparison& comparison) {
 Status compare_workloads(const WorkloadComparison& comparison, const tools::StopSignals& signals,
                          Report& report) {
   const auto& [ours, theirs] = comparison.contenders;
-  const char* const columns = "    k/s p50 us p99 us  disk B";
+  const char* const columns = "commands/s median, us p99, us disk, B";
   std::printf(
       "\nLatency is that of a whole pipeline. Disk bytes are those of all servers for a command.\n"
-      "%41s | %-29s | %s\n%-18s %-22s | %s | %s\n",
+      "%41s | %-37s | %s\n%-18s %-22s | %s | %s\n",
       "", ours.name.c_str(), theirs.name.c_str(), "workload", "ratio", columns, columns);
   std::fflush(stdout);
   if (Status written = write_logs_once(ours.system, comparison.log_mb, signals); !written)
