@@ -18,6 +18,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/cluster/operations/backup.py",
+           ROOT / "tests/cluster/operations/bench_load.py",
            ROOT / "tests/cluster/membership/growth.py",
            ROOT / "tests/cluster/network/secret_cluster.py",
            ROOT / "tests/proxy/redis_following.py",

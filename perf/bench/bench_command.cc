@@ -51,8 +51,8 @@ void add_all(CLI::App& bench, int& status) {
     std::uint32_t minutes = kMemoryMinutes;
   };
   const auto options = std::make_shared<Options>();
-  CLI::App* app =
-      bench.add_subcommand("all", "Run every experiment with its defaults, one after another");
+  CLI::App* app = bench.add_subcommand(
+      "all", "Run the experiments that start their own clusters, with their defaults");
   app->add_option("--json", options->json, "Append each result to this file as a JSON object");
   app->add_option("--minutes", options->minutes,
                   "Minutes for the `memory` experiment, which runs last")
@@ -99,6 +99,7 @@ void add_bench_command(CLI::App& app, int& status) {
   experiments.push_back(endurance_experiment());
   experiments.push_back(jobs_experiment());
   experiments.push_back(workload_experiment());
+  experiments.insert(experiments.begin(), load_experiment());
   for (const Experiment& each : experiments) add_experiment(*bench, each, status);
   add_all(*bench, status);
   add_list(*bench, experiments);

@@ -29,6 +29,7 @@ void add_bench_command(CLI::App& app, int& status);
 void add_rounds_option(CLI::App& app, std::uint32_t& rounds,
                        const char* help = "Number of rounds; each runs every variant");
 
+Experiment load_experiment();
 Experiment ordering_experiment();
 Experiment workload_experiment();
 Experiment execution_experiment();

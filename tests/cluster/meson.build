@@ -191,6 +191,11 @@ foreach name, arguments : {
   endif
 endforeach
 
+foreach name : ['init', 'dev', 'partitions'] + (dpdk.found() ? ['memif'] : [])
+  test('bench_load_' + name, python, args: [files('operations/bench_load.py'), annulus, name],
+       depends: annulus_bench, suite: 'cluster', timeout: 600, env: python_env)
+endforeach
+
 # Real processes over real and virtual devices.
 netns = find_program('netns.sh')
 test('client_network', netns,

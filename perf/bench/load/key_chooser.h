@@ -2,7 +2,11 @@
 // them (Cooper et al., SoCC 2010). Seeded; the same seed gives the same sequence.
 #pragma once
 
+#include <cmath>
 #include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
 #include <vector>
 
 namespace annulus::bench {
@@ -19,6 +23,8 @@ class Random {
   }
   /// Uniform in [0, 1).
   double unit() { return static_cast<double>(next() >> 11) * 0x1.0p-53; }
+  /// Exponential with a mean of 1, as the gaps between Poisson arrivals are.
+  double exponential() { return -std::log1p(-unit()); }
   static std::uint64_t mix(std::uint64_t z) {
     z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9ull;
     z = (z ^ (z >> 27)) * 0x94d049bb133111ebull;
@@ -48,6 +54,24 @@ class Zipfian {
   double alpha_;
   double eta_;
 };
+
+/// A numbered key is a prefix and this many decimal digits.
+constexpr std::size_t kKeyDigits = 8;
+/// Replaces the last kKeyDigits characters of `key`.
+inline void set_key_number(std::uint64_t number, std::span<char> key) {
+  for (std::size_t i = 1; i <= kKeyDigits; ++i, number /= 10) {
+    key[key.size() - i] = static_cast<char>('0' + number % 10);
+  }
+}
+inline std::string numbered_key(std::string_view prefix, std::uint64_t number) {
+  std::string key(prefix);
+  key.resize(key.size() + kKeyDigits);
+  set_key_number(number, key);
+  return key;
+}
+
+/// What a pass over all keys does with each.
+enum class Sweep : std::uint8_t { kWrite, kRead, kRemove };
 
 enum class Distribution : std::uint8_t { kUniform, kZipfian, kLatest };
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <array>
 #include <bit>
-#include <cmath>
 #include <cstring>
 #include <string>
 #include <string_view>
@@ -19,6 +18,8 @@ namespace annulus::bench {
 namespace {
 
 constexpr std::uint32_t kCommandsPerItem = 64;
+/// A value begins with the mark of its record, which its generation follows.
+constexpr std::size_t kGenerationOffset = sizeof(std::uint64_t);
 
 /// It returns 1 if the first and the last counter agree.
 constexpr std::string_view kCountingScript =
@@ -60,6 +61,17 @@ Load::Load(const LoadOptions& options)
       in_flight_(std::uint64_t{options.clients} * options.window),
       key_(options.key_bytes),
       value_(options.value_bytes) {
+  if (options.service_id == 0) options_.service_id = static_cast<std::uint8_t>(options.service);
+  if (!options.key_prefix.empty()) {
+    const std::string first = numbered_key(options.key_prefix, 0);
+    const auto bytes = std::as_bytes(std::span(first));
+    key_.assign(bytes.begin(), bytes.end());
+    options_.key_bytes = static_cast<std::uint32_t>(key_.size());
+  }
+  if (options.has_generations) {
+    CHECK(options.value_bytes >= kGenerationOffset + sizeof generation_ && options.mix.insert == 0);
+    written_.resize(options.keys);
+  }
   deferred_.reserve(in_flight_.size());
   for (std::uint32_t i = 0; i < in_flight_.size(); ++i) free_.push_back(i);
   // Places of all sessions in turn, so that a burst is spread over them.
@@ -77,7 +89,17 @@ void Load::attach(statemachine::PartitionedClient& client) {
   }
 }
 
+void Load::set_sweep(Sweep sweep) {
+  sweep_op_ = sweep == Sweep::kWrite  ? Op::kInsert
+              : sweep == Sweep::kRead ? Op::kRead
+                                      : Op::kRemove;
+  load_next_ = 0;
+}
+
 void Load::fill_key(std::uint64_t record, std::byte* key) const {
+  if (!options_.key_prefix.empty()) {
+    return set_key_number(record, {reinterpret_cast<char*>(key), options_.key_bytes});
+  }
   // Records are scattered over the key space as YCSB's hashed insert order does.
   const std::uint64_t scattered = Random::mix(record);
   std::memset(key, 0x6b, options_.key_bytes);
@@ -94,6 +116,7 @@ void Load::fill_value(std::uint64_t record, std::byte* value) const {
     std::memset(value, static_cast<int>(record & 0xff), options_.value_bytes);
   }
   std::memcpy(value, &mark, std::min<std::size_t>(options_.value_bytes, sizeof mark));
+  if (!written_.empty()) std::memcpy(value + kGenerationOffset, &generation_, sizeof generation_);
 }
 
 Load::Op Load::draw() {
@@ -141,8 +164,7 @@ void Load::issue_due(Nanos now, std::uint32_t budget) {
       counters_[LoadCounter::kOverdue].add();
       return;
     }
-    // Poisson arrivals: exponential gaps.
-    schedule_ += static_cast<Nanos>(-std::log1p(-chooser_.random().unit()) * gap);
+    schedule_ += static_cast<Nanos>(chooser_.random().exponential() * gap);
   }
 }
 
@@ -167,7 +189,7 @@ bool Load::issue(Nanos intended, Nanos now) {
   const bool loading = phase_.load(std::memory_order_relaxed) == Phase::kLoading;
   if (loading) {
     if (load_next_ == options_.keys) return false;
-    command.op = Op::kInsert;
+    command.op = sweep_op_;
     command.record = load_next_;
   } else {
     // What was drawn stays drawn until there is room for it, or the mix would depend on the room.
@@ -177,6 +199,7 @@ bool Load::issue(Nanos intended, Nanos now) {
     command = *drawn_;
   }
   command.intended = intended;
+  if (!written_.empty()) command.generation_min = written_[command.record].generation;
   command.session = tokens_[token_head_ & (tokens_.size() - 1)];
   // The client is told the true time: it would take what is overdue for unanswered.
   if (!submit(command, now)) return false;
@@ -215,6 +238,10 @@ bool Load::submit(const InFlight& command, Nanos now) {
             static_cast<std::int64_t>(chooser_.random().below(fields) * options_.field_bytes);
         request.value =
             request.value.subspan(static_cast<std::size_t>(request.first), options_.field_bytes);
+      } else if (options_.ttl_ms != 0) {
+        request.op = KvOp::kPutTimed;
+        request.first = store_time_base_ms_ + now / kMillisecond;
+        request.last = options_.ttl_ms;
       }
     }
     return submit_request(request, command, now);
@@ -244,7 +271,7 @@ std::uint32_t Load::place_of(const Request& request) {
   if (client_->map() == nullptr) return 0;
   placed_.resize(body_bytes(request));
   encode(request, placed_);
-  return client_->map()->place(static_cast<std::uint8_t>(options_.service), placed_);
+  return client_->map()->place(options_.service_id, placed_);
 }
 
 template <typename Request>
@@ -253,9 +280,9 @@ bool Load::submit_request(const Request& request, const InFlight& command, Nanos
   std::uint8_t flags = reads(command) || command.op == Op::kScan ? statemachine::kReadOnly : 0;
   if (flags != 0 && options_.stale_reads) flags = statemachine::kStaleRead;
   std::span<std::byte> body;
-  if (client_->submit(place_of(request), sessions_[command.session],
-                      static_cast<std::uint8_t>(options_.service), flags, body_bytes(request),
-                      place, now, body, 0, place) != SubmitOutcome::kAccepted) {
+  if (client_->submit(place_of(request), sessions_[command.session], options_.service_id, flags,
+                      body_bytes(request), place, now, body, 0,
+                      place) != SubmitOutcome::kAccepted) {
     return false;
   }
   encode(request, body);
@@ -269,6 +296,20 @@ bool Load::right_value(std::uint64_t record, std::span<const std::byte> value) c
   return value.size() == options_.value_bytes &&
          std::memcmp(value.data(), &mark,
                      std::min<std::size_t>(options_.value_bytes, sizeof mark)) == 0;
+}
+
+bool Load::right_generation(const InFlight& command, std::span<const std::byte> value) const {
+  if (written_.empty() || written_[command.record].is_doubtful) return true;
+  std::uint32_t generation = 0;
+  std::memcpy(&generation, value.data() + kGenerationOffset, sizeof generation);
+  return generation >= command.generation_min && generation <= generation_;
+}
+
+void Load::note_generation(const InFlight& command, bool is_acknowledged) {
+  if (written_.empty() || reads(command)) return;
+  Written& written = written_[command.record];
+  written.generation = generation_;
+  written.is_doubtful |= !is_acknowledged;
 }
 
 Load::Verdict Load::judge_scan(InFlight& command, const Completion& completion) {
@@ -295,15 +336,16 @@ Load::Verdict Load::judge_scan(InFlight& command, const Completion& completion) 
 }
 
 Load::Verdict Load::judge(InFlight& command, const Completion& completion) {
-  const bool removes = options_.mix.remove > 0;
+  const bool removes = options_.mix.remove > 0 || command.op == Op::kRemove;
   if (completion.status == CommandStatus::kNotFound && removes) return Verdict::kRight;
   if (completion.status != CommandStatus::kOk) return Verdict::kWrong;
   if (command.op == Op::kScan) return judge_scan(command, completion);
   if (reads(command)) {
     if (!right_value(command.record, completion.reply)) return Verdict::kWrong;
+    if (!right_generation(command, completion.reply)) return Verdict::kWrong;
     return command.op == Op::kReadModifyWrite ? Verdict::kGoesOn : Verdict::kRight;
   }
-  if (command.op == Op::kRemove || removes) return Verdict::kRight;
+  if (removes) return Verdict::kRight;
   bool right = false;
   if (options_.service == ServiceKind::kBtree) {
     const bool is_new = command.op == Op::kInsert;
@@ -327,8 +369,12 @@ void Load::on_completions(std::span<const Completion> completions, Nanos now) {
       counters_[LoadCounter::kFailed].add();
     } else {
       verdict = judge(command, completion);
-      if (verdict == Verdict::kWrong) counters_[LoadCounter::kWrong].add();
     }
+    if (verdict == Verdict::kWrong) {
+      counters_[LoadCounter::kWrong].add();
+      wrong_status_ = completion.status;
+    }
+    note_generation(command, completion.status == CommandStatus::kOk);
     if (verdict == Verdict::kGoesOn) {
       // At once, in the same session; the latency of the whole is one figure.
       command.second = true;

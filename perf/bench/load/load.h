@@ -10,6 +10,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <string>
 #include <vector>
 
 #include "dataplane/counters.h"
@@ -53,6 +54,14 @@ struct LoadOptions {
   std::uint64_t seed = 1;
   /// If it is set, an update calls this Redis command, such as EVAL, with a script of 20 HINCRBYs.
   const char* script_command = nullptr;
+  /// The service's id in the cluster, if that is not the value of `service`.
+  std::uint8_t service_id = 0;
+  /// If it is set, the keys of the key-value store are numbered_key()s, whatever `key_bytes` says.
+  std::string key_prefix = {};
+  /// If it is not 0, each write gives its key this time to live. See Load::set_store_time().
+  std::int64_t ttl_ms = 0;
+  /// Reads detect lost writes; see Load::next_generation(). Values need at least 12 bytes.
+  bool has_generations = false;
 };
 
 /// The B-tree's key of a record, a bijection of the low 32 bits: distinct, and spread over the key
@@ -110,7 +119,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   enum class Phase : std::uint8_t {
     kNone,     // never set
     kIdle,     // only completes what is outstanding
-    kLoading,  // inserts every record once, then idles
+    kLoading,  // inserts every record once, or does what set_sweep() says, then idles
     kRunning,  // the mix
   };
   void set_phase(Phase phase) { phase_.store(phase, std::memory_order_release); }
@@ -129,6 +138,17 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
     options_.rate = rate;
     schedule_ = 0;
   }
+  /// Open loop: every command that was due before this time has been submitted.
+  Nanos submitted_until() const { return schedule_; }
+  /// The next kLoading begins at the first record again. Only while settled in kIdle.
+  void set_sweep(Sweep sweep);
+  /// Values carry the generation in which they were written, and a read must not return an older
+  /// one than was acknowledged before it. Only while settled in kIdle.
+  void next_generation() { ++generation_; }
+  /// Times to live count from the store's ordered clock, which shows `time_ms` at `now`.
+  void set_store_time(std::int64_t time_ms, Nanos now) {
+    store_time_base_ms_ = time_ms - now / kMillisecond;
+  }
   static constexpr std::uint32_t kNoLimit = ~std::uint32_t{0};
   /// Keeps fewer commands outstanding than the sessions allow. Only while settled in kIdle.
   void set_outstanding_max(std::uint32_t commands) { outstanding_max_ = commands; }
@@ -141,6 +161,8 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   }
 
   const dataplane::Counters<LoadCounter>& counters() const { return counters_; }
+  /// The status of the last reply that was wrong. For the polling thread.
+  statemachine::CommandStatus wrong_status() const { return wrong_status_; }
   /// From submit, or from the intended start in open loop, to the checked reply.
   const dataplane::Histogram& latency() const { return latency_; }
   /// Of those, the ones during which a watched core stood still.
@@ -151,9 +173,10 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   struct InFlight {
     Nanos intended = 0;
     std::uint64_t record = 0;
-    std::uint64_t from = 0;     // scans: the first key that is still to come
-    std::uint32_t entries = 0;  // scans: how many are still to come
-    std::uint32_t session = 0;  // index into sessions_
+    std::uint64_t from = 0;            // scans: the first key that is still to come
+    std::uint32_t entries = 0;         // scans: how many are still to come
+    std::uint32_t session = 0;         // index into sessions_
+    std::uint32_t generation_min = 0;  // reads: what was acknowledged before they were submitted
     Op op{};
     // The write of a read-modify-write, or the rest of a scan longer than a reply.
     bool second = false;
@@ -164,6 +187,8 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   Verdict judge(InFlight& command, const statemachine::Completion& completion);
   Verdict judge_scan(InFlight& command, const statemachine::Completion& completion);
   bool right_value(std::uint64_t record, std::span<const std::byte> value) const;
+  bool right_generation(const InFlight& command, std::span<const std::byte> value) const;
+  void note_generation(const InFlight& command, bool is_acknowledged);
   void finish(const InFlight& command, Nanos now);
   bool issue(Nanos intended, Nanos now);
   void issue_due(Nanos now, std::uint32_t budget);
@@ -198,6 +223,15 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   std::vector<InFlight> deferred_;   // second halves that the client had no room for yet
   std::optional<InFlight> drawn_;    // the next of the mix
   std::uint64_t load_next_ = 0;
+  Op sweep_op_ = Op::kInsert;
+  struct Written {
+    std::uint32_t generation = 0;  // the last that was acknowledged
+    bool is_doubtful = false;      // An unanswered write may still replace a later one.
+  };
+  std::vector<Written> written_;  // by record; empty without generations
+  std::uint32_t generation_ = 1;
+  std::int64_t store_time_base_ms_ = 0;
+  statemachine::CommandStatus wrong_status_{};
   std::uint32_t outstanding_max_ = kNoLimit;
   std::uint32_t scans_ = 0;  // outstanding
   Nanos schedule_ = 0;       // open loop: when the next command is to start

@@ -31,13 +31,6 @@ struct ValueStamp {
   std::uint32_t version;
 };
 
-std::string name_of_key(std::uint32_t key) {
-  std::string name = "key:00000000";
-  for (std::size_t i = name.size(); key != 0; key /= 10)
-    name[--i] = static_cast<char>('0' + key % 10);
-  return name;
-}
-
 std::uint32_t score_of(std::uint32_t key, std::uint32_t version) {
   return 1 + Random::mix(std::uint64_t{key} << 32 | version) % 1'000'000;
 }
@@ -57,9 +50,10 @@ std::string script_of(CommandFamily family) {
 }
 
 CheckedCommands::CheckedCommands(const ClientWorkload& workload, std::uint32_t keys,
-                                 std::string script_sha)
+                                 std::string script_sha, KeyOptions key_options)
     : workload_(workload),
       script_sha_(std::move(script_sha)),
+      key_options_(std::move(key_options)),
       writers_(workload.background_writers != 0 ? workload.background_writers
                                                 : workload.connections),
       first_writer_(workload.background_writers != 0 ? workload.connections : 0),
@@ -72,6 +66,20 @@ CheckedCommands::CheckedCommands(const ClientWorkload& workload, std::uint32_t k
   value_tail_.resize(workload.value_bytes - sizeof(ValueStamp));
   for (char& byte : value_tail_) byte = static_cast<char>(random_.next());
   value_tail_ += "\r\n";
+  const std::string key_head = "$" + std::to_string(name_of_key(0).size()) + "\r\n";
+  get_head_ = "*2\r\n$3\r\nGET\r\n" + key_head;
+  set_head_ = "*3\r\n$3\r\nSET\r\n" + key_head;
+  if (workload.family != CommandFamily::kStrings) {
+    set_head_ = "*5\r\n$7\r\nEVALSHA\r\n$40\r\n" + script_sha_ + "\r\n$1\r\n1\r\n" + key_head;
+  } else if (key_options_.ttl_seconds != 0) {
+    const std::string ttl = std::to_string(key_options_.ttl_seconds);
+    set_head_ = "*5\r\n$3\r\nSET\r\n" + key_head;
+    set_tail_ = "$2\r\nEX\r\n$" + std::to_string(ttl.size()) + "\r\n" + ttl + "\r\n";
+  }
+}
+
+std::string CheckedCommands::name_of_key(std::uint32_t key) const {
+  return numbered_key(key_options_.prefix, key_options_.first_number + key);
 }
 
 SentCommand CheckedCommands::append_next(std::uint32_t connection, std::string& request) {
@@ -98,14 +106,9 @@ SentCommand CheckedCommands::append_write(std::uint32_t key, std::string& reques
   } else if (workload_.family == CommandFamily::kRateLimiter) {
     tools::append_command({"EVALSHA", script_sha_, "1", name}, request);
   } else {
-    if (workload_.family == CommandFamily::kStrings) {
-      request.append("*3\r\n$3\r\nSET\r\n$12\r\n");
-    } else {
-      request.append("*5\r\n$7\r\nEVALSHA\r\n$40\r\n").append(script_sha_);
-      request.append("\r\n$1\r\n1\r\n$12\r\n");
-    }
-    request.append(name).append("\r\n").append(value_head_);
+    request.append(set_head_).append(name).append("\r\n").append(value_head_);
     request.append(reinterpret_cast<const char*>(&stamp), sizeof stamp).append(value_tail_);
+    request.append(set_tail_);
   }
   return {.key = key,
           .version_min = script_sha_.empty() ? stamp.version : versions_[key].acknowledged + 1,
@@ -116,7 +119,7 @@ SentCommand CheckedCommands::append_read(std::uint32_t key, std::string& request
   if (workload_.family == CommandFamily::kSortedSet) {
     tools::append_command({"ZSCORE", "ranking", name_of_key(key)}, request);
   } else {
-    request.append("*2\r\n$3\r\nGET\r\n$12\r\n").append(name_of_key(key)).append("\r\n");
+    request.append(get_head_).append(name_of_key(key)).append("\r\n");
   }
   return {.key = key, .version_min = versions_[key].acknowledged};
 }
@@ -130,8 +133,12 @@ bool CheckedCommands::accept(const SentCommand& command, std::string_view reply)
   return reply.starts_with(':') && is_possible(command, number_in(reply.substr(1)));
 }
 
+void CheckedCommands::on_failure(const SentCommand& command) {
+  versions_[command.key].is_doubtful |= command.is_write;
+}
+
 bool CheckedCommands::is_possible(const SentCommand& command, std::uint32_t version) const {
-  return version != 0 && version >= command.version_min &&
+  return version != 0 && (version >= command.version_min || versions_[command.key].is_doubtful) &&
          version <= std::min(command.version_max, versions_[command.key].sent);
 }
 

@@ -41,6 +41,32 @@ TEST(CheckedCommands, AReadKeepsItsPlaceAmongTheWritesOfItsConnection) {
   EXPECT_TRUE(commands.accept(read, before));
 }
 
+TEST(CheckedCommands, KeysHaveTheirPrefixAndTimeToLive) {
+  CheckedCommands commands({.connections = 1}, 10, "", {"own:keys:", 500, 60});
+  std::string request;
+  commands.append_write(7, request);
+  EXPECT_TRUE(request.starts_with("*5\r\n$3\r\nSET\r\n$17\r\nown:keys:00000507\r\n$100\r\n"));
+  EXPECT_TRUE(request.ends_with("\r\n$2\r\nEX\r\n$2\r\n60\r\n"));
+  request.clear();
+  commands.append_read(7, request);
+  EXPECT_EQ(request, "*2\r\n$3\r\nGET\r\n$17\r\nown:keys:00000507\r\n");
+}
+
+TEST(CheckedCommands, OnlyAFailedWriteLetsItsKeyHaveAnOlderValue) {
+  CheckedCommands commands({}, 100, "");
+  const std::string older = set_key(commands, 7, true);
+  const std::string newer = set_key(commands, 7, true);
+  std::string request;
+  const SentCommand read = commands.append_read(7, request);
+  commands.on_failure(read);
+  commands.on_failure(commands.append_write(8, request));
+  EXPECT_FALSE(commands.accept(read, older));
+  commands.on_failure(commands.append_write(7, request));
+  EXPECT_TRUE(commands.accept(read, older));
+  EXPECT_TRUE(commands.accept(read, newer));
+  EXPECT_FALSE(commands.accept(read, "$-1\r\n"));
+}
+
 TEST(CheckedCommands, AScriptIsNeitherLostNorRepeated) {
   CheckedCommands commands({.family = CommandFamily::kRateLimiter}, 100, std::string(40, 'a'));
   std::string request;

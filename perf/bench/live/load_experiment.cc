@@ -1,0 +1,399 @@
+// `annulus bench load`: raises an open-loop load on a running cluster in steps, and reports the
+// latency of each step and what the limit was. This file has the options and the order of a run.
+#include <sys/prctl.h>
+
+#include <CLI/CLI.hpp>
+#include <csignal>
+#include <cstdio>
+#include <future>
+#include <optional>
+#include <thread>
+
+#include "perf/bench/experiment.h"
+#include "perf/bench/live/load_plan.h"
+#include "perf/bench/live/load_summary.h"
+#include "perf/bench/live/native_target.h"
+#include "perf/bench/live/redis_target.h"
+#include "perf/bench/plot.h"
+#include "perf/bench/result_text.h"
+#include "statemachine/batch.h"
+#include "tools/cli/command_line.h"
+#include "tools/cli/process/stopwatch.h"
+#include "tools/cli/telemetry/telemetry.h"
+
+namespace annulus::bench {
+namespace {
+
+constexpr std::uint32_t kLiveRateMax = 100'000'000;
+constexpr int kSweepAttempts = 3;
+/// A server judges by its last one to two seconds.
+constexpr double kVerdictSeconds = 2;
+/// The servers are asked after this share of a step, while they are still under load.
+constexpr double kVerdictAt = 0.9;
+
+struct LiveOptions {
+  const CLI::App* command = nullptr;
+  std::string config_file;
+  std::string directory;
+  std::vector<std::string> metrics;
+  NativeTargetOptions native;
+  RedisTargetOptions redis;
+  LoadShape shape;
+  std::uint32_t rate = 1'000;
+  std::uint32_t rate_max = kLiveRateMax;
+  double seconds = 3;
+
+  bool has(const char* option) const { return command->count(option) != 0; }
+  bool uses_redis() const { return has("--host") || has("--port"); }
+};
+
+void print_now(const std::string& text) {
+  std::fputs(text.c_str(), stdout);
+  std::fflush(stdout);
+}
+
+std::string comma_separated(const std::vector<std::string>& names) {
+  std::string text;
+  for (const std::string& name : names) text += (text.empty() ? "" : ", ") + name;
+  return text;
+}
+
+/// One run on a target that is connected and has room for the keys.
+class LiveRun {
+ public:
+  /// `config` is null if only a Redis port was named.
+  LiveRun(const LiveOptions& options, const tools::Config* config, LoadTarget& target,
+          FoundServers servers);
+
+  void print_conditions() const;
+  Status run(Report& report, std::vector<Panel>& panels);
+
+ private:
+  Status sweep(Sweep sweep);
+  annulus::Result<ObservedStep> measure_step(std::uint64_t rate);
+  Status measure_steps(Report& report);
+  Status remove_keys();
+  Result result_of(const ObservedStep& step) const;
+
+  const LiveOptions& options_;
+  const tools::Config* const config_;
+  LoadTarget& target_;
+  const FoundServers servers_;
+  std::map<std::string, std::string> conditions_;
+  std::optional<tools::Stopwatch> since_written_;  // since the last sweep of writes began
+  std::vector<ObservedStep> steps_;
+};
+
+LiveRun::LiveRun(const LiveOptions& options, const tools::Config* config, LoadTarget& target,
+                 FoundServers servers)
+    : options_(options), config_(config), target_(target), servers_(std::move(servers)) {
+  const LoadShape& shape = options.shape;
+  const TargetFacts& facts = target.facts();
+  conditions_ = {
+      {"client", options.uses_redis() ? "redis" : "native"},
+      {"transport", config != nullptr ? to_string(config->cluster.transport) : "unknown"},
+      {"mtu", config != nullptr ? std::to_string(config->cluster.mtu) : "unknown"},
+      {"durability", config != nullptr ? to_string(config->cluster.durability) : facts.durability},
+      {"batch", std::to_string(facts.batch_max)},
+      {"outstanding", std::to_string(facts.outstanding_max)},
+      {"keys", std::to_string(shape.keys)},
+      {"key_bytes", std::to_string(shape.key_prefix.size() + kKeyDigits)},
+      {"value_bytes", std::to_string(shape.value_bytes)},
+      {"read_percent", std::to_string(shape.read_percent)}};
+}
+
+void LiveRun::print_conditions() const {
+  const LoadShape& shape = options_.shape;
+  const auto value = [&](const char* name) { return conditions_.at(name).c_str(); };
+  std::printf("cluster   transport %s, MTU %s, durability %s%s\n", value("transport"), value("mtu"),
+              value("durability"), config_ == nullptr ? "; --config would tell the first two" : "");
+  std::printf("client    %s\n", target_.facts().client.c_str());
+  std::printf("load      %u %% reads, values of %u B, up to %s commands in flight, %g s a step\n",
+              shape.read_percent, shape.value_bytes,
+              grouped_text(target_.facts().outstanding_max).c_str(), options_.seconds);
+  std::printf("keys      %s of %s B, named %s*, with a TTL of %u s\n",
+              grouped_text(shape.keys).c_str(), value("key_bytes"), shape.key_prefix.c_str(),
+              shape.ttl_seconds);
+  std::printf("counters  %s\n", servers_.names.empty()
+                                    ? "none; name the servers with --config, --metrics or --dir"
+                                    : comma_separated(servers_.names).c_str());
+  std::printf("latency   from each command's scheduled time to its reply\n");
+  std::printf("verified  every reply, and all keys after each step\n");
+  if (!servers_.silent.empty()) {
+    std::printf("note      No counters came from %s; check the metrics ports, or use --metrics.\n",
+                comma_separated(servers_.silent).c_str());
+  }
+  if (servers_.has_local || target_.facts().local_process != 0) {
+    std::printf("note      The generator shares this machine with a server, which slows both.\n");
+  }
+  if (options_.seconds * kVerdictAt < kVerdictSeconds && !servers_.names.empty()) {
+    std::printf("note      The servers' figures cover up to 2 s, which is more than a step.\n");
+  }
+  if (config_ != nullptr && config_->cluster.count(tools::NodeKind::kProxy) == 0) {
+    std::printf("note      Keys do not expire without a proxy, so they stay if this is killed.\n");
+  }
+  print_now("\n");
+}
+
+Status LiveRun::sweep(Sweep sweep) {
+  for (int attempt = 1;; ++attempt) {
+    const auto is_complete = target_.sweep(sweep);
+    if (!is_complete) return is_complete.error();
+    if (*is_complete) return {};
+    if (attempt == kSweepAttempts) {
+      return Error{"commands keep timing out or being refused; see 'annulus cluster status'"};
+    }
+    std::this_thread::sleep_for(std::chrono::seconds(1));
+  }
+}
+
+annulus::Result<ObservedStep> LiveRun::measure_step(std::uint64_t rate) {
+  // A step need not write every key, so all get a new TTL before half of the old one has passed.
+  if (!since_written_ ||
+      since_written_->seconds() + options_.seconds > options_.shape.ttl_seconds / 2.0) {
+    since_written_.emplace();
+    if (Status written = sweep(Sweep::kWrite); !written) return written.error();
+  }
+  std::promise<bool> succeeded;
+  auto reports = std::async(std::launch::async, [this, outcome = succeeded.get_future()]() mutable {
+    const auto wait = std::chrono::duration<double>(kVerdictAt * options_.seconds);
+    const bool has_failed = outcome.wait_for(wait) == std::future_status::ready && !outcome.get();
+    return has_failed ? std::vector<ServerReport>{} : fetch_reports(servers_.sources);
+  });
+  const auto load = target_.run(rate, options_.seconds);
+  succeeded.set_value(load.ok());
+  if (!load) return load.error();
+  ObservedStep step{*load, reports.get()};
+  if (Status verified = sweep(Sweep::kRead); !verified) return verified.error();
+  return step;
+}
+
+Status LiveRun::measure_steps(Report& report) {
+  for (RateSearch search(options_.rate, options_.rate_max); search.rate() != 0;
+       search.advance(steps_.back().load.kept_up())) {
+    const auto step = measure_step(search.rate());
+    if (!step && step.error().message == load_key_gone().message && since_written_ &&
+        since_written_->seconds() >= options_.shape.ttl_seconds) {
+      return Error{"the keys expired before the step was verified; raise --ttl, or lower --keys"};
+    }
+    if (!step) return step.error();
+    print_now((steps_.empty() ? step_table_heading() : "") + step_table_row(*step));
+    steps_.push_back(*step);
+    if (Status recorded = report.record(result_of(*step)); !recorded) return recorded;
+  }
+  return {};
+}
+
+Status LiveRun::remove_keys() {
+  const Status removed = sweep(Sweep::kRemove);
+  if (removed) {
+    print_now("The keys of this run have been removed.\n");
+    return {};
+  }
+  return Error{"the keys " + options_.shape.key_prefix + "* could not be removed (" +
+               removed.error().message + "); they expire within " +
+               std::to_string(options_.shape.ttl_seconds) + " s"};
+}
+
+Result LiveRun::result_of(const ObservedStep& step) const {
+  const LoadStep& load = step.load;
+  Result result{.experiment = "load",
+                .label = std::to_string(load.offered_per_second) + " commands/s offered",
+                .config = conditions_,
+                .per_second = load.per_second(),
+                .latency = load.latency};
+  result.extra = {{"offered_per_second", static_cast<double>(load.offered_per_second)},
+                  {"failed_commands", static_cast<double>(load.failed)},
+                  {"kept_up", load.kept_up() ? 1 : 0},
+                  {"generator_busy_percent", 100 * load.generator_busy}};
+  if (const ServerReport* const busiest = step.busiest()) {
+    result.config["busiest_stage"] = busiest->busiest_stage;
+    result.extra["busiest_stage_percent"] = 100 * busiest->busy;
+  }
+  return result;
+}
+
+Status LiveRun::run(Report& report, std::vector<Panel>& panels) {
+  const Status measured = measure_steps(report);
+  if (!steps_.empty()) print_now("\n");
+  Status removed = remove_keys();
+  if (!measured) {
+    return Error{measured.error().message + (removed ? "" : "\n" + removed.error().message)};
+  }
+  const LoadConclusion conclusion =
+      conclude_load(steps_, options_.uses_redis() ? "--connections" : "--outstanding");
+  print_now("\n" + latency_chart(steps_) + "\n" + conclusion.text);
+
+  // The latency of a step that fell behind depends on its length, and would flatten the others.
+  const Panel panel{"Latency against throughput", "commands/s", "latency, ms"};
+  for (const ObservedStep& step : steps_) {
+    if (!step.load.kept_up() && conclusion.best != nullptr) continue;
+    add_point(panels, panel, "median", step.load.per_second(), step.load.latency.p50_us / 1e3);
+    add_point(panels, panel, "p99", step.load.per_second(), step.load.latency.p99_us / 1e3);
+  }
+  Result summary{.experiment = "load", .config = conditions_, .has_latency = false};
+  if (conclusion.best != nullptr) summary = result_of(*conclusion.best);
+  summary.label = "limit";
+  summary.config["limit"] = conclusion.limit;
+  if (Status recorded = report.record(summary); !recorded) return recorded;
+  return removed;
+}
+
+Status check_live_options(const LiveOptions& options) {
+  for (const char* name : {"--user", "--password-file", "--tls", "--connections", "--pipeline"}) {
+    if (options.uses_redis() || !options.has(name)) continue;
+    return Error{std::string(name) + " is for a Redis port; name one with --host or --port"};
+  }
+  for (const char* name : {"--device", "--address", "--eal", "--outstanding", "--batch"}) {
+    if (!options.uses_redis() || !options.has(name)) continue;
+    return Error{std::string(name) + " is for the native client; omit it, or --host and --port"};
+  }
+  if (options.rate > options.rate_max) return Error{"--rate must not exceed --max-rate"};
+  // NaN passes the range check of the option.
+  if (!(options.shape.ttl_seconds >= 4 * options.seconds)) {
+    return Error{"the keys must outlive a step; make --ttl at least four times --seconds"};
+  }
+  return {};
+}
+
+Status run_live_load(LiveOptions options, Report& report, std::vector<Panel>& panels) {
+  if (!options.has("--rate")) options.rate = std::min(options.rate, options.rate_max);
+  if (Status valid = check_live_options(options); !valid) return valid;
+  ReportSearch search{.directory = options.directory};
+  for (const std::string& text : options.metrics) {
+    const auto port = dataplane::parse_endpoint(text);
+    if (!port) return Error{"--metrics: " + port.error().message};
+    search.metrics.push_back(*port);
+  }
+  std::optional<tools::Config> config;
+  if (!options.uses_redis() || options.has("--config")) {
+    auto loaded = tools::load_config(options.config_file, tools::ServiceNames::kAny);
+    if (!loaded) {
+      return Error{loaded.error().message +
+                   (options.has("--config") ? ""
+                                            : "\nName the cluster's file with --config, or a Redis "
+                                              "port with --host and --port.")};
+    }
+    search.config = &config.emplace(std::move(loaded).value());
+    if (search.directory.empty()) search.directory = search.config->process.runtime;
+  }
+  if (search.directory.empty()) search.directory = tools::default_runtime_directory();
+
+  // Neither Ctrl-C nor a closed pipe may end the process before it has removed its keys.
+  const tools::StopSignals signals;
+  (void)std::signal(SIGPIPE, SIG_IGN);
+  // Timers are up to 50 us late by default, which would count as latency.
+  prctl(PR_SET_TIMERSLACK, 1);
+  options.shape.key_prefix = random_key_prefix();
+  const auto target =
+      options.uses_redis()
+          ? open_redis_target(options.redis, options.shape, signals)
+          : open_native_target(*search.config, options.native, options.shape, signals);
+  if (!target) return target.error();
+  const TargetFacts& facts = target.value()->facts();
+  if (Status fits = expect_room(options.shape, facts); !fits) return fits;
+  search.local_process = facts.local_process;
+  LiveRun run(options, search.config, **target, find_servers(search));
+  run.print_conditions();
+  return run.run(report, panels);
+}
+
+void add_step_options(CLI::App& app, LiveOptions& options) {
+  const auto add = [&](const char* name, auto& value, const char* help, const CLI::Range& range) {
+    return app.add_option(name, value, help)->check(range)->group("The load");
+  };
+  add("--rate", options.rate, "Commands a second of the first step; the next steps double it",
+      {1U, kLiveRateMax});
+  add("--max-rate", options.rate_max, "Stop at this rate, even if the cluster keeps up",
+      {1U, kLiveRateMax})
+      ->default_str("");
+  add("--seconds", options.seconds, "Length of each step", {0.1, 3'600.0});
+  add("--read", options.shape.read_percent, "Percentage of reads; the other commands are writes",
+      {0U, 100U});
+  add("--keys", options.shape.keys, "Number of keys", {2U, 10'000'000U});
+  add("--value-bytes", options.shape.value_bytes, "Size of each value", {16U, 1U << 20U});
+  add("--ttl", options.shape.ttl_seconds, "Seconds after which the keys of a killed run expire",
+      {1U, 86'400U});
+}
+
+void add_native_target_options(CLI::App& app, NativeTargetOptions& options) {
+  const auto add = [&](const char* name, auto& value, const char* help) {
+    return app.add_option(name, value, help)->group("The native client, without --host and --port");
+  };
+  add("--outstanding", options.outstanding, "Most commands in flight")
+      ->check(CLI::Range(1, 32'768));
+  add("--batch", options.batch, "Most commands in a batch; by default, the file's batch_commands")
+      ->check(CLI::Range(1U, statemachine::kCommandsPerBatchMax))
+      ->default_str("");
+  add("--address", options.address, "The client's IP:PORT in the cluster's network; DPDK needs it");
+  add("--device", options.device, "A DPDK port that no server uses, such as 0000:01:00.0");
+  add("--eal", options.eal, "A further argument for DPDK, as --eal=ARGUMENT")->default_str("");
+}
+
+/// The options for logging in are those of `annulus import` and `annulus export`.
+void add_redis_target_options(CLI::App& app, RedisTargetOptions& options) {
+  constexpr const char* kGroup = "A Redis port";
+  const auto add = [&](const char* name, auto& value, const char* help) {
+    return app.add_option(name, value, help)->group(kGroup);
+  };
+  tools::ServerOptions& server = options.port.server;
+  add("--host", server.host, "Host of a proxy");
+  add("--port", server.port, "Its Redis port")->check(CLI::Range(1, 65'535));
+  add("--user", options.port.user, "User to log in as; by default, the default user");
+  add("--password-file", options.port.password_file,
+      "File with its password; by default, ANNULUS_PASSWORD is used");
+  CLI::Option* const tls =
+      app.add_flag("--tls", server.tls.is_enabled, "Use TLS, and verify the proxy's certificate")
+          ->group(kGroup);
+  add("--cacert", server.tls.ca_file,
+      "PEM file of the authorities to trust; by default, the system's")
+      ->needs(tls);
+  add("--cacertdir", server.tls.ca_directory,
+      "Directory of such files, prepared by 'openssl rehash'")
+      ->needs(tls);
+  CLI::Option* const certificate =
+      add("--cert", server.tls.certificate_file, "PEM client certificate")->needs(tls);
+  certificate->needs(
+      add("--key", server.tls.key_file, "PEM key of that certificate")->needs(certificate));
+  add("--sni", server.tls.server_name,
+      "Name that the proxy's certificate must have; by default, the host")
+      ->needs(tls);
+  add("--connections", options.connections, "Connections; each has a thread")
+      ->check(CLI::Range(1, 1'000));
+  add("--pipeline", options.pipeline, "Most commands in flight on a connection")
+      ->check(CLI::Range(1, 10'000));
+}
+
+}  // namespace
+
+Experiment load_experiment() {
+  const auto options = std::make_shared<LiveOptions>();
+  const auto panels = std::make_shared<std::vector<Panel>>();
+  const auto add_options = [options](CLI::App& app) {
+    options->command = &app;
+    tools::add_config_option(app, options->config_file,
+                             "The cluster's file. With --host or --port it is optional, and tells "
+                             "where the servers' counters are");
+    app.add_option("--metrics", options->metrics,
+                   "The servers' metrics ports as HOST:PORT,...; by default, those of the file")
+        ->delimiter(',')
+        ->default_str("");
+    app.add_option("--dir", options->directory,
+                   "Directory of this machine's telemetry sockets ('runtime' in [process])");
+    add_step_options(app, *options);
+    add_native_target_options(app, options->native);
+    add_redis_target_options(app, options->redis);
+  };
+  const auto run = [options, panels](Report& report) {
+    Status done = run_live_load(*options, report, *panels);
+    for (Panel& panel : *panels) {
+      for (Curve& curve : panel.curves) std::ranges::sort(curve.points);
+    }
+    return done;
+  };
+  return with_plot(
+      {"load", "Load a running cluster in steps, and find its limit", "1 min", add_options, run},
+      panels);
+}
+
+}  // namespace annulus::bench

@@ -1,0 +1,172 @@
+#include "perf/bench/live/server_reports.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+#include <future>
+#include <nlohmann/json.hpp>
+
+#include "dataplane/hosts/host_id.h"
+#include "dataplane/hosts/resolver.h"
+#include "dataplane/hosts/socket_address.h"
+#include "node/assembly/server.h"
+#include "tools/cli/health/status_page.h"
+#include "tools/cli/process/sockets.h"
+#include "tools/cli/telemetry/telemetry.h"
+
+namespace annulus::bench {
+namespace {
+
+constexpr std::chrono::seconds kReportPatience{2};
+
+/// Returns an empty text if the process does not answer.
+std::string fetch_report_text(const ReportSource& source) {
+  if (!source.socket.empty()) {
+    const auto text = tools::fetch_telemetry(source.socket, tools::kStatusReportPath);
+    return text ? *text : "";
+  }
+  const auto resolved = dataplane::resolve(source.metrics);
+  const auto address = dataplane::SocketAddress::of(resolved ? *resolved : source.metrics);
+  const dataplane::Descriptor connection = address.open_tcp(0);
+  tools::set_timeouts(connection.get(), kReportPatience);
+  const std::string request = std::string("GET ") + tools::kStatusReportPath + " HTTP/1.0\r\n\r\n";
+  if (!address.connect(connection.get()) || !tools::send_all(connection.get(), request)) return "";
+  const std::string reply = tools::receive_all(connection.get());
+  const std::size_t body = reply.find("\r\n\r\n");
+  return body == std::string::npos ? "" : reply.substr(body);
+}
+
+std::vector<std::optional<ServerReport>> ask_sources(const std::vector<ReportSource>& sources) {
+  std::vector<std::future<std::string>> asked;
+  asked.reserve(sources.size());
+  for (const ReportSource& source : sources) asked.push_back(std::async(fetch_report_text, source));
+  std::vector<std::optional<ServerReport>> reports;
+  reports.reserve(sources.size());
+  for (auto& answer : asked) reports.push_back(parse_server_report(answer.get()));
+  return reports;
+}
+
+std::vector<ReportSource> sockets_in(const std::string& directory) {
+  std::vector<ReportSource> sockets;
+  std::error_code failure;
+  for (const auto& entry : std::filesystem::directory_iterator(directory, failure)) {
+    if (entry.is_socket(failure) && entry.path().extension() == ".sock") {
+      sockets.push_back({entry.path()});
+    }
+  }
+  std::ranges::sort(sockets, {}, &ReportSource::socket);
+  return sockets;
+}
+
+/// Returns the name that the cluster has in its reports, or an empty text if it is not known.
+std::string wanted_cluster(const ReportSearch& search, const std::vector<ReportSource>& sockets) {
+  if (search.config != nullptr) {
+    char id[17];
+    std::snprintf(id, sizeof id, "%016llx",
+                  static_cast<unsigned long long>(search.config->cluster.id));
+    return id;
+  }
+  for (const ReportSource& source : sockets) {
+    const auto snapshot = tools::fetch_telemetry(source.socket);
+    const auto json = nlohmann::json::parse(snapshot ? *snapshot : "", nullptr, false);
+    if (!json.contains("pid") || json["pid"] != search.local_process) continue;
+    if (const auto report = parse_server_report(fetch_report_text(source))) return report->cluster;
+  }
+  return "";
+}
+
+}  // namespace
+
+std::optional<ServerReport> parse_server_report(const std::string& json) {
+  try {
+    const auto parsed = nlohmann::json::parse(json);
+    ServerReport report{parsed.at("cluster"), parsed.at("process")};
+    for (const auto& stage : parsed.at("stages")) {
+      const double busy = stage.at("busy");
+      if (busy <= report.busy) continue;
+      report.busy = busy;
+      report.busiest_stage =
+          stage.at("node").get<std::string>() + "." + stage.at("stage").get<std::string>();
+    }
+    for (const auto& finding : parsed.at("findings")) {
+      const std::string name = finding.at("level");
+      const auto level = static_cast<tools::Finding::Level>(
+          std::find(std::begin(tools::kFindingLevels), std::end(tools::kFindingLevels), name) -
+          std::begin(tools::kFindingLevels));
+      if (level >= tools::Finding::Level::kNote) continue;
+      report.findings.push_back(
+          {level, finding.at("cause"), finding.at("text"), finding.at("advice")});
+    }
+    return report;
+  } catch (const nlohmann::json::exception&) {
+    return std::nullopt;
+  }
+}
+
+std::vector<ServerReport> fetch_reports(const std::vector<ReportSource>& sources) {
+  std::vector<ServerReport> reports;
+  for (auto& report : ask_sources(sources)) {
+    if (report) reports.push_back(std::move(*report));
+  }
+  return reports;
+}
+
+std::vector<dataplane::Endpoint> metrics_ports_of(const tools::Config& config) {
+  const dataplane::Endpoint& configured = config.process.metrics;
+  if (configured.port == 0) return {};
+  const std::vector<tools::Server> servers = tools::servers_of(config.cluster);
+  std::vector<dataplane::Endpoint> ports;
+  for (auto server = servers.begin(); server != servers.end(); ++server) {
+    const tools::NodeConfig& first = server->nodes.front();
+    std::uint32_t host = first.address.address;
+    if (config.cluster.transport == tools::TransportKind::kDpdk) {
+      // The kernel does not have the address of a DPDK port, but it has that of the Redis port.
+      host = server->nodes.back().listen.address;
+    }
+    if (dataplane::is_loopback(host) && !dataplane::is_wildcard(configured.address)) {
+      host = configured.address;
+    }
+    // The processes of one machine have consecutive ports.
+    const auto earlier = std::count_if(servers.begin(), server, [&](const tools::Server& other) {
+      return tools::on_same_machine(other.nodes.front(), first);
+    });
+    if (dataplane::is_wildcard(host)) continue;
+    ports.push_back({host, static_cast<std::uint16_t>(configured.port + earlier)});
+  }
+  return ports;
+}
+
+FoundServers find_servers(const ReportSearch& search) {
+  const bool may_be_local = search.config != nullptr || search.local_process != 0;
+  std::vector<ReportSource> sources;
+  if (may_be_local) sources = sockets_in(search.directory);
+  const std::string cluster = wanted_cluster(search, sources);
+  if (cluster.empty()) sources.clear();
+  const bool has_named_ports = !search.metrics.empty() || search.config == nullptr;
+  for (const auto& port : has_named_ports ? search.metrics : metrics_ports_of(*search.config)) {
+    sources.push_back({.metrics = port});
+  }
+  FoundServers found;
+  const auto is_found = [&](const std::string& name) {
+    return std::ranges::count(found.names, name) != 0;
+  };
+  const auto reports = ask_sources(sources);
+  for (std::size_t i = 0; i < sources.size(); ++i) {
+    const bool is_socket = !sources[i].socket.empty();
+    const std::optional<ServerReport>& report = reports[i];
+    if (!report || (!cluster.empty() && report->cluster != cluster)) {
+      if (!is_socket && has_named_ports) found.silent.push_back(to_string(sources[i].metrics));
+    } else if (!is_found(report->process)) {
+      found.sources.push_back(sources[i]);
+      found.names.push_back(report->process);
+      found.has_local |= is_socket;
+    }
+  }
+  if (has_named_ports) return found;
+  for (const tools::Server& server : tools::servers_of(search.config->cluster)) {
+    if (!is_found(server.name)) found.silent.push_back(server.name);
+  }
+  return found;
+}
+
+}  // namespace annulus::bench
