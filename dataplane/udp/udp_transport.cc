@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <bitset>
 #include <cstring>
 #include <utility>
 
@@ -251,8 +252,15 @@ bool UdpTransport::sendable(const TxFrame& frame) {
 void UdpTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   while (!frames.empty()) {
     const std::span<TxFrame> burst = frames.first(std::min<std::size_t>(frames.size(), kBurst));
-    for (const TxFrame& frame : burst) {
-      if (sendable(frame)) enqueue(now, frame);
+    // Only frames to one destination can share a message, and a fanout alternates between several.
+    std::bitset<kBurst> is_taken;
+    for (std::size_t first = 0; first < burst.size(); ++first) {
+      if (is_taken[first]) continue;
+      for (std::size_t i = first; i < burst.size(); ++i) {
+        if (burst[i].to != burst[first].to) continue;
+        is_taken[i] = true;
+        if (sendable(burst[i])) enqueue(now, burst[i]);
+      }
     }
     send_queued(now);
     for (TxFrame& frame : burst) frame.payload.reset();

@@ -88,6 +88,24 @@ bool crossed_as_one(const std::vector<RxFrame>& frames) {
   return frames.size() > 1;
 }
 
+TEST(UdpTransport, FramesThatAlternateBetweenDestinationsCrossAsOneForEach) {
+  auto sender = open_at(node(1));
+  const std::array receivers{open_at(node(2)), open_at(node(3))};
+  const std::array<std::string, 3> heads{"first", "other", "last"};
+  std::vector<TxFrame> burst;
+  for (const std::string& head : heads) {
+    for (const auto& to : receivers)
+      burst.push_back({to->endpoint(), std::as_bytes(std::span(head)), {}});
+  }
+  sender->transmit(0, burst);
+  for (const auto& receiver : receivers) {
+    const std::vector<RxFrame> got = receive(*receiver, heads.size());
+    ASSERT_EQ(got.size(), heads.size());
+    EXPECT_TRUE(crossed_as_one(got));
+    for (std::size_t i = 0; i < heads.size(); ++i) EXPECT_EQ(text_of(got[i].head), heads[i]);
+  }
+}
+
 TEST(UdpTransport, CarriesHeadAndPayloadInOneDatagram) {
   BufferPool pool(1, 64);
   auto a = open_at(node(1));
