@@ -23,7 +23,8 @@ constexpr std::uint32_t kGroupBytes = 256 * 1024;
 constexpr std::uint32_t kReadBytes = 1024 * 1024;
 /// The superblock follows the durable end at this distance, and at rest up to it.
 constexpr std::uint64_t kCoverEvery = kUncoveredMax / 4;
-constexpr Nanos kCoverAtRest = 2 * kMillisecond;
+/// A client that waits for each write returns within this time, also from another zone.
+constexpr Nanos kCoverAtRest = 10 * kMillisecond;
 constexpr Nanos kRestAfterFlushMax = kSecond;
 /// On a disk that flushes faster than this, waking threads for a separate sync costs more than
 /// sharing that sync saves.

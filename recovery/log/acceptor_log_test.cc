@@ -94,6 +94,18 @@ TEST_P(LogFormatsTest, NoSuperblockComesBetweenConsecutiveWritesToASlowDisk) {
   EXPECT_EQ(log_->counters()[LogCounter::kSuperblocks].get(), 1U);
 }
 
+TEST_P(LogFormatsTest, NoSuperblockComesBetweenTheWritesOfAClientInAnotherZone) {
+  format(256);
+  ASSERT_EQ(open(), "");
+  for (std::uint64_t i = 1; i <= 3; ++i) {
+    accept(i, 50, i, 100);
+    log_->submit(now_);
+    ASSERT_EQ(poll(100 * kMicrosecond).durable, i);
+    poll(5 * kMillisecond);
+  }
+  EXPECT_EQ(log_->counters()[LogCounter::kSuperblocks].get(), 0U);
+}
+
 TEST_P(LogFormatsTest, OfTheChosenOnesTheLastComeBack) {
   format(2'048);
   ASSERT_EQ(open(), "");
