@@ -36,6 +36,12 @@ constexpr Nanos kRepeatSlow = 250 * kMillisecond;
 /// what the disks were measured to take, in case the votes are missing for another reason.
 constexpr Nanos kStayForDisks = 10 * kSecond;
 
+/// A takeover takes several times as long as a write, so heartbeats that are closer than one write
+/// would hardly shorten an outage. Each of them costs a packet to every member and one back.
+Nanos heartbeat_gap_min(Nanos write_time, const CoordinatorOptions& options) {
+  return std::min(write_time, options.heartbeat);
+}
+
 bool replica_goes(const Change& change) {
   return change.kind == JoinKind::kReplica &&
          (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace);
@@ -548,7 +554,7 @@ void Coordinator::tell_decisions(Nanos now, Effects& effects) {
     return;
   }
   counters_[CoordinatorCounter::kDecisionsFlushed].add();
-  heartbeat_gap_ = kBusySilence / 2;
+  heartbeat_gap_ = std::max(kBusySilence / 2, heartbeat_gap_min(quorum_time_, options_));
   send_decision(false, now, effects);
 }
 
@@ -582,7 +588,10 @@ void Coordinator::tick(Nanos now, Effects& effects, bool heard) {
   if (now >= heartbeat_at_) {
     counters_[CoordinatorCounter::kHeartbeats].add();
     // Acceptors expect a heartbeat within kBusySilence of a proposal, however late that arrives.
-    if (!link_.holds(now)) heartbeat_gap_ = std::min(2 * heartbeat_gap_, options_.heartbeat);
+    if (!link_.holds(now)) {
+      heartbeat_gap_ = std::clamp(2 * heartbeat_gap_, heartbeat_gap_min(quorum_time_, options_),
+                                  options_.heartbeat);
+    }
     send_decision(true, now, effects);
   }
   schedule(heartbeat_at_);

@@ -149,6 +149,21 @@ TEST_F(CoordinatorTest, HeartbeatRepeatsTheWatermarkSoonAndThenNowAndThen) {
   EXPECT_LE(told.size(), 12u);
 }
 
+TEST_F(CoordinatorTest, HeartbeatsAreNoCloserThanAWriteTakes) {
+  start(3);
+  elect();
+  submit(1, 1);
+  turn();
+  pass(4 * kMillisecond);
+  vote_for(1, 1);
+  effects_.clear();
+  turn();
+  pass(3 * kMillisecond);
+  const auto told = sent(effects_, MessageType::kDecision);
+  ASSERT_EQ(told.size(), 1u);
+  EXPECT_GE(message_of<Decision>(*told[0]).within_us, 8'000u);
+}
+
 // --- Repair
 
 TEST_F(CoordinatorTest, UnreadVotesAreNotMissedAndHeartbeatsDoNotWaitForThem) {

@@ -290,7 +290,10 @@ void Learner::report(Nanos now, Effects& effects) {
   reported_ = next_;
   if (changed) moved_at_ = now;
   const bool lately = waiting || now - moved_at_ < kStatusIdle;
-  report_at_ = now + (changed ? options_.status_interval : lately ? kStatusWaiting : kStatusIdle);
+  // Without a backlog, the coordinator has so much credit left that it can do with fewer reports.
+  const bool is_urgent =
+      changed && next_ + slots_.size() / 32 < std::max(seen_below_, decided_below_);
+  report_at_ = now + (is_urgent ? options_.status_interval : lately ? kStatusWaiting : kStatusIdle);
   schedule(report_at_);
   counters_[LearnerCounter::kStatusSent].add();
   // Every fourth report goes to another acceptor: the preferential one may be dead.

@@ -32,7 +32,7 @@ namespace annulus::consensus {
 struct LearnerOptions {
   std::uint32_t window = 1'024;  // instances held undelivered, a power of two
   PartitionMask partitions = kAllPartitions;
-  Nanos status_interval = 1 * kMillisecond;  // longest delay of a changed credit
+  Nanos status_interval = 1 * kMillisecond;  // between reports, while it works off a backlog
 };
 
 enum class LearnerCounter : std::uint8_t {

@@ -507,6 +507,23 @@ TEST_F(LearnerTest, OneThatIsDoneTellsTheCoordinatorThatItLives) {
   EXPECT_GT(told[endpoint_of(acceptor_id(2)).address], 30);
 }
 
+TEST_F(LearnerTest, CreditIsToldMoreOftenWhileThereIsABacklog) {
+  start();
+  std::uint64_t next = 1;
+  const auto reports_with_backlog = [&](std::uint64_t backlog) {
+    effects_.clear();
+    for (const std::uint64_t end = next + 40; next < end; ++next) {
+      propose(at(next), frames_.content(next), ballot(1), {ballot(1), at(1), at(next)});
+      propose(at(next + backlog), frames_.content(next + backlog), ballot(1));
+      delivered();
+      pass(kMillisecond);
+    }
+    return sent(effects_, MessageType::kLearnerStatus).size();
+  };
+  EXPECT_LE(reports_with_backlog(1), 12u);
+  EXPECT_GE(reports_with_backlog(100), 30u);
+}
+
 TEST_F(LearnerTest, CreditGoesToOthersTooForThePreferentialAcceptorMayBeDead) {
   start(5);
   pass(3 * kSecond);
