@@ -63,7 +63,9 @@ def uses_are_shown(cluster):
     first, second, _ = map(Client, cluster.redis_ports)
     first.fails("ERR CONFIG SET failed", "CONFIG", "SET", "maxmemory-policy", "lru")
     first.ok("CONFIG", "SET", "maxmemory-policy", "ALLKEYS-LFU")
-    first.ok("MSET", "read", 1, "touched", 1, "unused", 1)
+    first.ok("MSET", "read", 1, "touched", 1)
+    # An MSET that is speculated, rolled back and executed again counts as two uses.
+    first.ok("SET", "unused", 1)
     first("RPUSH", "list", 1)
     first.fails("ERR An LFU maxmemory policy is selected", "OBJECT", "IDLETIME", "read")
     for _ in range(3):
