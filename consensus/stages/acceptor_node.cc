@@ -285,7 +285,8 @@ bool AcceptorNode::log_full() const {
 /// An acceptor adopts a decided configuration before it counts its instance as chosen, so one that
 /// has chosen values and no identity holds older data.
 void AcceptorNode::note_founding() {
-  founding_.learn(founding_of(configuration_));
+  // Epoch 0 is only the list of contacts in the config file, which says nothing about any data.
+  if (configuration_.epoch > 0) founding_.learn(founding_of(configuration_));
   if (acceptor_.chosen_below() > kFirstInstance) founding_.learn(kUnnamedFounding);
 }
 
