@@ -58,10 +58,9 @@ Instance LogRetention::needed_for_catching_up(Nanos now) const {
     const Report& report = reports_[i];
     const Nanos since = full_ < kProgressRequiredFrom ? report.heard_at : report.moved_at;
     if (report.below < window_.trimmed_below() || now - since >= kSecond) continue;
-    bool is_kept = report.lacks_state;
-    if (has_two_current_peers(i, now)) {
-      is_kept = (is_kept || report.lags) && (full_ < kGainRequiredFrom || !report.is_losing);
-    }
+    const bool is_worth_space = full_ < kGainRequiredFrom || !report.is_losing;
+    const bool is_kept = is_worth_space ? report.lags || report.lacks_state
+                                        : report.lacks_state && !has_two_current_peers(i, now);
     if (is_kept) needed = std::min(needed, report.below);
   }
   return needed;

@@ -123,5 +123,12 @@ TEST_F(LaggingReplicaTest, TheLogIsKeptForALosingLoadIfOnlyOneOtherIsCurrent) {
   EXPECT_EQ(trimmed_when_full(95), 100U);
 }
 
+TEST_F(LaggingReplicaTest, TheLogIsKeptForItWhileAnotherReplicaLagsToo) {
+  order(kMany, {0, 1});
+  tell(1, 1'000);
+  tell(2, 100);
+  EXPECT_EQ(trimmed_when_full(10), 100U);
+}
+
 }  // namespace
 }  // namespace annulus::consensus
