@@ -166,5 +166,15 @@ TEST_F(HandoverTest, AStoppingCoordinatorTriesOnlyOneSuccessor) {
   EXPECT_FALSE(own().handover.is_needed());
 }
 
+TEST_F(HandoverTest, AnAnswerForAnotherBallotChoosesNobody) {
+  peers_[1].is_reachable = false;
+  const SuccessorAnswer late{raw(ballot(7)), static_cast<std::uint8_t>(Preference::kNamed), {}};
+  for (std::uint32_t i = 0; i < 2 * Handover::kSteadyRoundsMin; ++i) {
+    own().handover.on_answer(frames_.frame(acceptor_id(1), MessageType::kSuccessorAnswer, late));
+    pass(Handover::kRound);
+    ASSERT_FALSE(own().handover.is_giving_up());
+  }
+}
+
 }  // namespace
 }  // namespace annulus::consensus

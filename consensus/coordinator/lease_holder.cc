@@ -58,6 +58,7 @@ void LeaseHolder::on_answer(const Received& in) {
       ballot != ballot_ || (has_released(ballot) && !DEFECT(kLateGrantRevivesLease));
   if (is_late || !acceptor) return counters_[LeaseCounter::kDropLateGrant].add();
   const auto asked_at_us = static_cast<std::int64_t>(m.asked_at_us.get());
+  if (asked_at_us > clock_.steady_us()) return;  // It answers no request of this process.
   count_grant(*acceptor, DEFECT(kLeaseCountedFromGrant) ? clock_.steady_us() : asked_at_us);
 }
 

@@ -124,5 +124,17 @@ TEST_F(LeaseHolderTest, AReplicaUsesTheIndexUntilTheLeaseEndsByThePresentTime) {
   EXPECT_EQ(check.index(1), kNoIndex);
 }
 
+TEST_F(LeaseHolderTest, AGrantForATimeThatHasNotComeIsIgnored) {
+  LeaseAsk ask = renew();
+  ask.asked_at_us = ask.asked_at_us.get() + 1;
+  for (const std::uint32_t acceptor : {1, 2, 3}) grant(acceptor, ask);
+  EXPECT_EQ(holder_.ends_us(ballot_), 0);
+}
+
+TEST_F(LeaseHolderTest, ASlowHolderStopsBeforeAFastAcceptorIsFree) {
+  constexpr std::int64_t kDriftPercent = 11;
+  EXPECT_LE(kLeaseUsableUs * (100 + kDriftPercent), kLeaseUs * (100 - kDriftPercent));
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -417,7 +417,9 @@ void AcceptorNode::keep_role(Nanos now) {
 
 /// Needs room for two frames to each acceptor.
 void AcceptorNode::keep_lease(Nanos now) {
-  const bool may_hold = coordinator_.active() && !coordinator_.changes_members() &&
+  // A value that Phase 1 has recovered may be a change of members, which others can still decide.
+  const bool has_recovered = coordinator_.decided_below() >= coordinator_.recovered_below();
+  const bool may_hold = coordinator_.active() && has_recovered && !coordinator_.changes_members() &&
                         !handover_.is_giving_up() && !start_election_ &&
                         configuration_.versions.level() >= kLeaseLevel;
   lease_.tick(may_hold ? coordinator_.ballot() : kNoBallot, self_, now, effects_);
@@ -626,6 +628,7 @@ void AcceptorNode::on_successor_ask(const Received& in, Nanos now) {
 void AcceptorNode::on_lease_ask(const Received& in) {
   const auto& m = message<LeaseAsk>(in.frame);
   const Ballot ballot{m.ballot.get()};
+  if (coordinator_of(ballot) != in.sender()) return;
   if (m.releases != 0) return lease_grant_.release(ballot);
   coordinator_.observe(ballot);  // A candidate with a lower ballot would raise it by itself.
   if (!acceptor_.knows_all_accepts() || !lease_grant_.grant(ballot, acceptor_.promised())) return;

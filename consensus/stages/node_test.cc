@@ -3,7 +3,9 @@
 
 #include <gtest/gtest.h>
 
+#include "consensus/wire/lease_messages.h"
 #include "tests/support/ring_fixture.h"
+#include "tests/support/set_clock.h"
 
 namespace annulus::consensus {
 namespace {
@@ -91,6 +93,52 @@ TEST_F(RingTest, CoordinatorStepsDownWhenItsAcceptorTakesAPulledValueOfAHigherBa
   port.send(now_, effects);
   run(1);
   EXPECT_FALSE(ring_->acceptors[0]->coordinator().active());
+}
+
+/// Acceptor 0 has coordinated and is silent now, and acceptor 2 is about to run Phase 1.
+class LeasedRingTest : public RingTest {
+ protected:
+  void SetUp() override {
+    AcceptorNodeOptions options;
+    options.clock = &clock;
+    start(Dissemination::kMulticast, options);
+    run(5);
+    stopped_[0] = true;
+  }
+  void ask_for_lease(std::uint32_t from, std::uint32_t to) {
+    Effects effects;
+    const LeaseAsk ask{raw(ring_->acceptors[0]->coordinator().ballot()), 1ULL, 0, {}};
+    effects.send_now(LocalRing::endpoint(to), MessageType::kLeaseAsk, ask).is_datagram = true;
+    Port port(ring_->fabric.transport(from), LocalRing::identity(from), ring_->configuration,
+              65'536);
+    port.send(now_, effects);
+    run(1);
+  }
+  bool wins_within(int turns) {
+    run(turns);
+    return ring_->acceptors[2]->coordinator().active();
+  }
+  void expect_election_to_wait_for(std::uint32_t bound) {
+    ask_for_lease(0, bound);
+    ring_->acceptors[2]->start_election();
+    EXPECT_FALSE(wins_within(50));
+    clock.now_us += kLeaseUs;
+    EXPECT_TRUE(wins_within(800));
+  }
+
+  static inline support::SetClock clock;  // It must outlive the ring.
+};
+
+TEST_F(LeasedRingTest, ACandidateWaitsForTheLeaseThatItHasGranted) {
+  expect_election_to_wait_for(2);
+}
+
+TEST_F(LeasedRingTest, AVoterWaitsForTheLeaseThatItHasGranted) { expect_election_to_wait_for(1); }
+
+TEST_F(LeasedRingTest, OnlyTheOwnerOfABallotGetsALease) {
+  ask_for_lease(LocalRing::kAcceptors, 1);
+  ring_->acceptors[2]->start_election();
+  EXPECT_TRUE(wins_within(50));
 }
 
 }  // namespace

@@ -385,5 +385,15 @@ TEST_F(MessagesTest, LongestValueFitsTheFragmentsAtTheSmallestMtu) {
   EXPECT_LE(cut(kValueBytesMax, each, 0).count, kFragmentsMax);
 }
 
+TEST_F(MessagesTest, AnUnknownPreferenceIsRefused) {
+  const auto is_accepted = [](std::uint8_t preference) {
+    const SuccessorAnswer answer{7ULL, preference, {}};
+    return valid(static_cast<std::uint8_t>(MessageType::kSuccessorAnswer),
+                 {reinterpret_cast<const char*>(&answer), sizeof answer}, {});
+  };
+  EXPECT_TRUE(is_accepted(3));
+  EXPECT_FALSE(is_accepted(4));
+}
+
 }  // namespace
 }  // namespace annulus::consensus

@@ -101,18 +101,23 @@ def follows_the_master(servers):
                        lambda former=former: former != servers.master() == servers.coordinator())
 
 
-def reads_use_the_lease(servers):
-    """Only the coordinator's server reads by a lease."""
-    def leased_reads(number):
-        before = servers.count(f"replica{number}", "read_index", "leased")
-        with servers.connect(number) as client:
-            for _ in range(500):
-                client.call("GET", "n")
-        return servers.count(f"replica{number}", "read_index", "leased") - before
+def leased_reads(servers, number):
+    """Reads 500 times through that server, and returns how many reads used a lease."""
+    before = servers.count(f"replica{number}", "read_index", "leased")
+    with servers.connect(number) as client:
+        for _ in range(500):
+            client.call("GET", "n")
+    return servers.count(f"replica{number}", "read_index", "leased") - before
 
-    master = servers.master()
-    eventually("most reads use the lease", lambda: leased_reads(master) > 400)
-    eventually("another server uses none", lambda: leased_reads(master % 3 + 1) == 0)
+
+def reads_use_the_lease(servers):
+    """Only the coordinator's server reads by a lease. On a busy machine the role may move."""
+    def coordinator():
+        return eventually("there is a coordinator", servers.coordinator)
+
+    eventually("most reads use the lease", lambda: leased_reads(servers, coordinator()) > 400)
+    eventually("another server uses none",
+               lambda: leased_reads(servers, coordinator() % 3 + 1) == 0)
 
 
 def hands_over_before_it_stops(servers):
@@ -148,6 +153,17 @@ def named_server_outranks_the_master(servers):
     assert f'preferred_coordinator = "server{named}"' in servers.run("config", "show", servers.file)
 
 
+def index_uses_no_lease(servers):
+    """With `reads = "index"`, even the coordinator's server relies on no clock."""
+    named = int(re.search(r'preferred_coordinator = "server(\d)"', servers.file.read_text())[1])
+    servers.edit('reads = "lease"', 'reads = "index"')
+    servers.terminate(named)
+    servers.start_again(named)
+    eventually("the named server coordinates", lambda: servers.coordinator() == named)
+    expect(leased_reads(servers, named), 0)
+
+
 if __name__ == "__main__":
     sys.exit(perform(Servers(sys.argv[1]), follows_the_master, reads_use_the_lease,
-                     hands_over_before_it_stops, named_server_outranks_the_master))
+                     hands_over_before_it_stops, named_server_outranks_the_master,
+                     index_uses_no_lease))
