@@ -68,7 +68,7 @@ class LocalReplies::ClientEnd final : public dataplane::Transport {
   /// Returns false if the reply is dropped, in which case its client asks for it again.
   bool make_frame(ReplyFrame& reply, dataplane::RxFrame& frame) {
     const std::uint64_t sender = replies_.sender_.load(std::memory_order_relaxed);
-    Slice head = sender == 0 ? Slice() : heads_.allocate();
+    dataplane::Slice head = sender == 0 ? dataplane::Slice() : heads_.allocate();
     if (!head) return false;
     if (replies_.is_behind_.load(std::memory_order_relaxed)) reply.message.mark_behind();
     const bool is_stale = reply.stale != Instance{};
