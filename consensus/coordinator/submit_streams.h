@@ -59,8 +59,8 @@ class SubmitStreams {
 
   /// Forgets every proposer: they will send again what they have not got replies for.
   void clear();
-  /// Tells the proposers that the last clear() has forgotten who coordinates now, so that they need
-  /// no timeout to find out. Each is told once, as far as `effects` has room.
+  /// Sends the new coordinator's ballot to the proposers that the last clear() removed, so that
+  /// they do not wait for a timeout. It sends each at most one message, while `effects` has room.
   void redirect(Ballot ballot, Effects& effects);
 
   dataplane::Counters<SubmitCounter>& counters() { return counters_; }

@@ -80,7 +80,7 @@ class Recipient {
   struct Transmission {
     std::uint64_t number;
     std::uint32_t sent_at;
-    std::uint32_t lost_sent_at;  // Of the transmission that was presumed lost.
+    std::uint32_t lost_sent_at;  // This is when the copy that was presumed lost was sent.
     std::uint16_t body_bytes;
     State state;
     Copy copy;
