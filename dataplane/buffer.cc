@@ -85,16 +85,16 @@ BufferPool::~BufferPool() {
 }
 
 void BufferPool::touch(std::uint32_t count, std::uint64_t bytes) {
-  CHECK(fresh_ == 0);
   count = std::min(count, count_);
   // Written, so that each page is the pool's own; from the far end, so that what is handed out
-  // first is what was touched last.
-  for (std::uint32_t i = count; i-- != 0;) {
+  // first is what was touched last. A node may have received frames before it knew that it would
+  // touch its memory, so the buffers that were ever handed out are left alone.
+  for (std::uint32_t i = count; i-- > fresh_;) {
     *static_cast<volatile std::byte*>(memory_ + sizeof(Shared) + i * control_stride_) = {};
     const std::size_t begin = data_at_ + i * stride_;
     const std::size_t end = begin + std::clamp<std::size_t>(bytes / count, 1, capacity_);
     for (std::size_t at = (end - 1) / kPageBytes * kPageBytes; at != 0; at -= kPageBytes) {
-      *static_cast<volatile std::byte*>(memory_ + at) = std::byte{0};
+      *static_cast<volatile std::byte*>(memory_ + std::max(at, begin)) = std::byte{0};
       if (at <= begin) break;
     }
   }

@@ -226,5 +226,19 @@ TEST(BufferPool, LastReferencesRaceWithThePoolsEnd) {
   }
 }
 
+TEST(BufferPool, TouchingLeavesTheBuffersAloneThatAreInUse) {
+  for (const std::uint32_t bytes : {1'024U, 65'536U}) {
+    BufferPool pool(16, bytes);
+    std::vector<Slice> used(5);
+    for (Slice& each : used)
+      std::fill_n((each = pool.allocate()).mutable_data(), bytes, std::byte{7});
+    pool.touch(16, pool.bytes());
+    for (const Slice& each : used) {
+      EXPECT_EQ(std::ranges::count(each.bytes(), std::byte{7}), bytes);
+      EXPECT_EQ(each.buffer()->references, 1U);
+    }
+  }
+}
+
 }  // namespace
 }  // namespace annulus::dataplane
