@@ -50,6 +50,7 @@ dataplane_sources = {
     'link/recipient.cc',
     'link/send_queue.cc',
     'link/sender.cc',
+    'link/shortcut.cc',
   ),
   'transport': files(
     'frame.cc',

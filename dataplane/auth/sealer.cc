@@ -7,7 +7,7 @@ namespace annulus::dataplane::auth {
 namespace {
 
 /// This holds a full burst at an MTU of 1,500, and two datagrams of any size.
-constexpr std::size_t kHeadsBytes = std::size_t{128} * 1'024;
+constexpr std::size_t kHeadsBytes = std::size_t{192} * 1'024;
 
 }  // namespace
 

@@ -27,7 +27,7 @@ class Sealer {
   const Salt& salt() const { return name_.salt; }
 
  private:
-  static constexpr std::uint32_t kBurst = 64;
+  static constexpr std::uint32_t kBurst = 128;
   /// No datagram from `number` on was sealed before `at`.
   struct Mark {
     Nanos at = 0;

@@ -11,7 +11,7 @@
 namespace annulus::dataplane {
 namespace {
 
-constexpr std::size_t kBurstFrames = 64;
+constexpr std::size_t kBurstFrames = 128;
 /// How often one receive() reads the device to make up for what it has dropped.
 constexpr std::uint32_t kReadsMax = 8;
 constexpr Nanos kQuestionInterval = 20 * kMillisecond;

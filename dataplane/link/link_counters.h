@@ -28,6 +28,7 @@ enum class LinkCounter : std::uint8_t {
   kDropMalformed,       // Packets with a wrong checksum or inconsistent headers.
   kDropTooManyPeers,    // Packets and frames for which no link could be made.
   kLargePacketsLostTo,  // The pack_endpoint() of a peer that gets only small packets, or 0.
+  kFramesByShortcut,    // Frames sent through memory to a node of the same process.
   kCount,
 };
 

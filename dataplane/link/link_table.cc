@@ -6,19 +6,21 @@
 namespace annulus::dataplane::links {
 namespace {
 
-constexpr std::uint32_t kPacketsPerTurn = PacketWriter::kBurst / 2;
 constexpr Nanos kExpireAfter = 10 * kSecond;
 constexpr Nanos kExpireEvery = kSecond;
 
 }  // namespace
 
 LinkTable::LinkTable(Transport& device, std::uint64_t incarnation, std::uint32_t peers_max,
-                     ReceiveContext& inbound)
+                     std::uint32_t packets_per_turn, ReceiveContext& inbound)
     : device_(device),
       peers_max_(peers_max),
+      packets_per_turn_(packets_per_turn),
       inbound_(inbound),
       parcels_(inbound.pool.capacity()),
-      writer_(device, incarnation, inbound.room, inbound.counters) {}
+      writer_(device, incarnation, inbound.room, inbound.counters) {
+  CHECK(packets_per_turn > 0 && packets_per_turn <= PacketWriter::kBurst);
+}
 
 std::size_t LinkTable::position_of(const Endpoint& endpoint) const {
   const auto endpoint_of = [](const std::unique_ptr<Peer>& peer) { return peer->endpoint; };
@@ -30,6 +32,11 @@ LinkTable::Peer* LinkTable::find(const Endpoint& endpoint) const {
   if (last_used_ != nullptr && last_used_->endpoint == endpoint) return last_used_;
   const std::size_t at = position_of(endpoint);
   return at < peers_.size() && peers_[at]->endpoint == endpoint ? peers_[at].get() : nullptr;
+}
+
+InboundLinks* LinkTable::inbound_from(const Endpoint& endpoint) {
+  Peer* const peer = find(endpoint);
+  return peer != nullptr ? &peer->inbound : nullptr;
 }
 
 LinkTable::Peer* LinkTable::find_or_add(const Endpoint& endpoint, Nanos now) {
@@ -86,7 +93,8 @@ void LinkTable::push(TxFrame& frame, Nanos now) {
   if (peer == nullptr) return;
   std::optional<LinkSender>& sender = peer->outbound.sender;
   if (!sender) {
-    sender.emplace(SendContext{writer_, parcels_, inbound_.counters}, frame.to, peer->inbound);
+    sender.emplace(SendContext{writer_, parcels_, inbound_.counters, *this}, frame.to,
+                   peer->inbound);
   }
   sender->push(frame, now);
   mark_ready(peer->outbound);
@@ -96,7 +104,7 @@ void LinkTable::set_group(const ReceiverGroup& group) {
   if (group_.sender) {
     group_.sender->set_group(group);
   } else {
-    group_.sender.emplace(SendContext{writer_, parcels_, inbound_.counters}, group);
+    group_.sender.emplace(SendContext{writer_, parcels_, inbound_.counters, *this}, group);
   }
   mark_ready(group_);
 }
@@ -114,9 +122,9 @@ void LinkTable::send_ready(Nanos now) {
   for (std::size_t i = 0; i < ready_.size(); ++i) {
     Outbound& link = *ready_[i];
     // The device can only say that it is full once it has been given what was built.
-    if (writer_.pending() >= kPacketsPerTurn) writer_.flush(now);
+    if (writer_.pending() >= packets_per_turn_) writer_.flush(now);
     const bool full = device_.transmit_queue_full();
-    link.in_ready = link.sender->send(full ? 0 : kPacketsPerTurn, now);
+    link.in_ready = link.sender->send(full ? 0 : packets_per_turn_, now);
     timers_at_ = std::min(timers_at_, link.sender->deadline());
     if (!link.in_ready) continue;
     if (full) {

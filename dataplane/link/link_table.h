@@ -11,10 +11,10 @@
 
 namespace annulus::dataplane::links {
 
-class LinkTable {
+class LinkTable final : private InboundFinder {
  public:
   LinkTable(Transport& device, std::uint64_t incarnation, std::uint32_t peers_max,
-            ReceiveContext& inbound);
+            std::uint32_t packets_per_turn, ReceiveContext& inbound);
 
   /// Takes a valid packet. `unpolled` is how long ago the device's queue was last found empty.
   void on_packet(const ParsedPacket& packet, const RxFrame& datagram, Nanos now, Nanos unpolled);
@@ -52,6 +52,7 @@ class LinkTable {
   }
   std::size_t position_of(const Endpoint& endpoint) const;
   Peer* find(const Endpoint& endpoint) const;
+  InboundLinks* inbound_from(const Endpoint& endpoint) override;
   Peer* find_or_add(const Endpoint& endpoint, Nanos now);
   void mark_ready(Outbound& link);
   void on_ack(Outbound& link, const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled);
@@ -62,6 +63,7 @@ class LinkTable {
 
   Transport& device_;
   const std::uint32_t peers_max_;
+  const std::uint32_t packets_per_turn_;
   ReceiveContext& inbound_;
   ParcelPool parcels_;
   PacketWriter writer_;

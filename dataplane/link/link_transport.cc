@@ -20,7 +20,7 @@ LinkTransport::LinkTransport(Transport& device, const LinkOptions& options)
       reassembly_(options.reassembly_buffers, kMtuMax),
       room_(device.receive_queue_frames(), device.frame_bytes_max()),
       inbound_{reassembly_, room_, received_, link_counters_},
-      links_(device, options.incarnation, options.peers_max, inbound_),
+      links_(device, options.incarnation, options.peers_max, options.packets_per_turn, inbound_),
       bursts_max_(device.receive_queue_frames() / kBurst + 1) {
   CHECK(options.incarnation != 0 && options.frame_bytes_max <= kLinkFrameBytesMax);
   CHECK(device.frame_bytes_max() >=
@@ -31,6 +31,22 @@ LinkTransport::LinkTransport(Transport& device, const LinkOptions& options)
 LinkTransport::LinkTransport(std::unique_ptr<Transport> device, const LinkOptions& options)
     : LinkTransport(*device, options) {
   owned_device_ = std::move(device);
+}
+
+void LinkTransport::add_shortcut_to(LinkTransport& receiver) {
+  CHECK(shortcut_out_ == nullptr && &receiver != this);
+  shortcut_out_ = std::make_shared<links::Shortcut>(endpoint(), receiver.endpoint());
+  receiver.shortcuts_in_.push_back(shortcut_out_);
+}
+
+void LinkTransport::receive_from_shortcuts(Nanos now) {
+  for (const auto& shortcut : shortcuts_in_) {
+    RxFrame frame;
+    for (std::uint32_t left = kBurst; left != 0 && shortcut->pop(reassembly_, frame); --left) {
+      received_.push_back(std::exchange(frame, {}));
+      shortcut_used_at_ = now;
+    }
+  }
 }
 
 /// Returns whether the device's queue is empty now.
@@ -59,11 +75,13 @@ bool LinkTransport::receive_burst(Nanos now) {
 std::uint32_t LinkTransport::receive(Nanos now, std::span<RxFrame> frames) {
   // An owner that does not call flush() still acknowledges what it received in earlier calls.
   links_.send(true, now);
+  const bool has_room = received_.size() < frames.size();
   // Callers take a short result to mean that nothing else has arrived.
   for (std::uint32_t bursts = 1; received_.size() < frames.size(); ++bursts) {
     if (receive_burst(now) || bursts == bursts_max_) break;
     if (bursts % kBurstsPerAck == 0) links_.send(true, now);
   }
+  if (has_room) receive_from_shortcuts(now);
   links_.run_timers(now);
   links_.send(false, now);
 
@@ -79,6 +97,9 @@ void LinkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
     if (frame.head.size() > kHeadBytesMax ||
         frame.head.size() + frame.payload.size() > options_.frame_bytes_max) {
       link_counters_[LinkCounter::kDropTooLong].add();
+    } else if (shortcut_out_ != nullptr && shortcut_out_->push(frame)) {
+      link_counters_[LinkCounter::kFramesByShortcut].add();
+      has_sent_by_shortcut_ = true;
     } else if (!frame.head.empty()) {
       links_.push(frame, now);
     }
@@ -91,7 +112,14 @@ Nanos LinkTransport::flush(Nanos now) {
   links_.send(true, now);
   const Nanos device_at = device_.flush(now);
   const bool can_go_on = links_.waits_for_device() && !device_.transmit_queue_full();
-  return can_go_on || !received_.empty() ? now : std::min(device_at, links_.deadline());
+  // The receiver of a shortcut may be on this core, which then must not sleep before its next turn.
+  if (std::exchange(has_sent_by_shortcut_, false) || can_go_on || !received_.empty()) return now;
+  // A shortcut wakes nobody, so its receiver polls it, and less often the longer it is empty.
+  const Nanos shortcuts_at =
+      shortcuts_in_.empty()
+          ? kNever
+          : now + std::clamp(now - shortcut_used_at_, 50 * kMicrosecond, kMillisecond);
+  return std::min({device_at, links_.deadline(), shortcuts_at});
 }
 
 bool LinkTransport::set_group(const ReceiverGroup& group) {
@@ -117,4 +145,4 @@ COUNTER_NAMES(dataplane::LinkCounter, "frames_sent", "frames_received", "frames_
               "ack_packets", "acks_piggybacked", "repairs", "probes", "duplicates", "window_cuts",
               "receivers_left_behind", "receivers_rejoined", "gave_up", "gaps_skipped",
               "drop_queue_full", "drop_too_long", "drop_no_buffer", "drop_malformed",
-              "drop_too_many_peers", "large_packets_lost_to");
+              "drop_too_many_peers", "large_packets_lost_to", "frames_by_shortcut");

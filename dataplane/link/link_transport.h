@@ -10,6 +10,7 @@
 
 #include "dataplane/link/link_counters.h"
 #include "dataplane/link/link_table.h"
+#include "dataplane/link/shortcut.h"
 #include "dataplane/transport.h"
 
 namespace annulus::dataplane {
@@ -27,6 +28,9 @@ struct LinkOptions {
   std::uint32_t reassembly_buffers = 8'192;
   /// How many peers may have links at once. A link that is idle for ten seconds expires.
   std::uint32_t peers_max = 4'096;
+  /// A link sends up to this many packets before the next one has its turn, and the device gets
+  /// them at once. It is at most PacketWriter::kBurst.
+  std::uint32_t packets_per_turn = 32;
 };
 
 /// The owner calls receive() in every turn, which also runs the timers, and flush() at the end of
@@ -36,6 +40,10 @@ class LinkTransport final : public Transport {
   /// `device` must outlive this object.
   LinkTransport(Transport& device, const LinkOptions& options);
   LinkTransport(std::unique_ptr<Transport> device, const LinkOptions& options);
+
+  /// Sends the frames for `receiver`, a node of the same process, through a ring in memory. Call it
+  /// at most once, before either is used. They may be destroyed in any order.
+  void add_shortcut_to(LinkTransport& receiver);
 
   std::uint32_t receive(Nanos now, std::span<RxFrame> frames) override;
   void transmit(Nanos now, std::span<TxFrame> frames) override;
@@ -57,6 +65,7 @@ class LinkTransport final : public Transport {
   static constexpr std::uint32_t kBurst = 32;
 
   bool receive_burst(Nanos now);
+  void receive_from_shortcuts(Nanos now);
 
   std::unique_ptr<Transport> owned_device_;
   Transport& device_;
@@ -70,6 +79,10 @@ class LinkTransport final : public Transport {
   const std::uint32_t bursts_max_;  // One receive() reads at most a full queue.
   std::array<RxFrame, kBurst> burst_;
   Nanos drained_at_ = 0;  // When the device's queue was last found empty.
+  std::shared_ptr<links::Shortcut> shortcut_out_;
+  std::vector<std::shared_ptr<links::Shortcut>> shortcuts_in_;
+  Nanos shortcut_used_at_ = 0;
+  bool has_sent_by_shortcut_ = false;  // since the last flush()
 };
 
 }  // namespace annulus::dataplane

@@ -395,5 +395,45 @@ TEST_F(LinkTest, DatagramsAndOtherVersionsPassUnchanged) {
   EXPECT_EQ(host(1).received, (std::vector<Bytes>{datagram, newer.bytes}));
 }
 
+TEST_F(LinkTest, AShortcutCarriesOnlyTheFramesForItsReceiverAndKeepsNoPayload) {
+  host(0).links->add_shortcut_to(*host(1).links);
+  host(1).keeps_frames = true;
+  const Bytes other = send(0, address(2), 100);
+  const std::vector frames{send(0, address(1), 64, Priority::kDatagram),
+                           send(0, address(1), kLinkFrameBytesMax)};
+  EXPECT_EQ(host(0).links->flush(now_), now_);
+  run(5 * kMillisecond);
+  ASSERT_EQ(host(1).received, frames);
+  EXPECT_EQ(host(1).kept[0].from, address(0));
+  EXPECT_EQ(host(2).received, std::vector{other});
+  EXPECT_EQ(std::ranges::count(sent_, 1U, &Packet::to), 0);
+  EXPECT_FALSE(link_holds_last_payload());
+  EXPECT_LE(host(1).links->flush(now_), now_ + kMillisecond);
+}
+
+TEST_F(LinkTest, AShortcutLosesNothingWhenItIsFullOrItsReceiverHasNoBuffer) {
+  restart(1, {.reassembly_buffers = 4});
+  host(0).links->add_shortcut_to(*host(1).links);
+  std::multiset<Bytes> frames;
+  while (frames.size() < links::Shortcut::kCapacity + 10) frames.insert(send(0, address(1), 200));
+  run(50 * kMillisecond);
+  EXPECT_TRUE(std::multiset(host(1).received.begin(), host(1).received.end()) == frames);
+  EXPECT_EQ(count(0, LinkCounter::kFramesByShortcut), links::Shortcut::kCapacity);
+}
+
+TEST_F(LinkTest, AFanoutCarriesTheAcknowledgementsOfItsReceivers) {
+  host(0).links->set_group(
+      {.name = kGroup, .multicast = false, .receivers = {{address(1)}, {address(2)}}});
+  warm_up(1, address(0));
+  const std::uint64_t ack_packets = count(0, LinkCounter::kAckPackets);
+  send(1, address(0), 100, Priority::kControl);
+  run(2 * kLatency);
+  send(0, kGroup, 100, Priority::kControl);
+  run(5 * kMillisecond);
+  EXPECT_EQ(count(0, LinkCounter::kAckPackets), ack_packets);
+  EXPECT_EQ(count(0, LinkCounter::kAcksPiggybacked), 1U);
+  EXPECT_EQ(count(1, LinkCounter::kProbes), 0U);
+}
+
 }  // namespace
 }  // namespace annulus::dataplane

@@ -22,7 +22,7 @@ struct DataPacket {
 
 class PacketWriter {
  public:
-  static constexpr std::uint32_t kBurst = 64;
+  static constexpr std::uint32_t kBurst = 128;
 
   PacketWriter(Transport& device, std::uint64_t incarnation, const ReceiveRoom& room,
                Counters<LinkCounter>& counters)

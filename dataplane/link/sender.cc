@@ -151,8 +151,13 @@ void LinkSender::send_next(Lane lane, const AckPolicy& policy, Nanos now) {
 
   if (multicast_) sent.number = context_.writer.send_data(destination_, packet, nullptr, now);
   for (Member& member : receivers_.members()) {
-    if (!multicast_)
-      sent.number = context_.writer.send_data(member.endpoint, packet, inbound_, now);
+    if (!multicast_) {
+      // Only the last piece of a frame leaves room for an acknowledgement.
+      InboundLinks* const inbound = inbound_ == nullptr && sent.piece.is_last()
+                                        ? context_.peers.inbound_from(member.endpoint)
+                                        : inbound_;
+      sent.number = context_.writer.send_data(member.endpoint, packet, inbound, now);
+    }
     if (member.active) member.recipient.on_sent(sent.piece.bytes, sent.number, ack_now, now);
   }
 }

@@ -11,11 +11,22 @@
 
 namespace annulus::dataplane::links {
 
+/// Lets a group's link find the acknowledgements that are owed to one of its receivers.
+class InboundFinder {
+ public:
+  /// Returns null if the peer has sent nothing lately.
+  virtual InboundLinks* inbound_from(const Endpoint& endpoint) = 0;
+
+ protected:
+  ~InboundFinder() = default;
+};
+
 /// What the sending ends of all links of a node share.
 struct SendContext {
   PacketWriter& writer;
   ParcelPool& pool;
   Counters<LinkCounter>& counters;
+  InboundFinder& peers;
 };
 
 class LinkSender {

@@ -21,6 +21,8 @@ namespace {
 constexpr std::uint32_t kDatagramBytesMax = kMtuMax - kIpUdpHeaderBytes;
 /// Of the kernel: datagrams that one message may hold.
 constexpr std::uint32_t kSegmentsMax = 64;
+/// A fanout to two peers fills a message for each.
+constexpr std::uint32_t kTransmitBurst = 2 * kSegmentsMax;
 constexpr Nanos kDropCountPeriod = 100 * kMillisecond;
 /// Frames go one by one for so long after a path took them only so.
 constexpr Nanos kApartPeriod = kSecond;
@@ -38,6 +40,8 @@ struct UdpTransport::RxBatch {
   std::array<iovec, kBurst> parts;
   std::array<sockaddr_in, kBurst> addresses;
   std::array<SegmentControl<int>, kBurst> controls;
+  /// So many messages point at ready blocks. The kernel leaves them alone while nothing arrives.
+  std::uint32_t prepared = 0;
 };
 
 /// Frames to send. A message holds one frame, or several of equal size (the last may be shorter) to
@@ -52,14 +56,15 @@ struct UdpTransport::TxBatch {
     std::uint32_t last = 0;     // bytes of the last
     std::uint32_t bytes = 0;    // of all
   };
-  std::array<Message, kBurst> queued;
+  std::array<Message, kTransmitBurst> queued;
   std::uint32_t count = 0;
-  std::array<std::uint8_t, 2 * kBurst> frame_ends{};  // 1: this part is the last of its frame
+  std::array<std::uint8_t, 2 * kTransmitBurst>
+      frame_ends{};  // 1: this part is the last of its frame
   std::uint32_t parts_count = 0;
-  std::array<iovec, 2 * kBurst> parts;
-  std::array<mmsghdr, kBurst> messages;
-  std::array<sockaddr_in, kBurst> addresses;
-  std::array<SegmentControl<std::uint16_t>, kBurst> controls;
+  std::array<iovec, 2 * kTransmitBurst> parts;
+  std::array<mmsghdr, kTransmitBurst> messages;
+  std::array<sockaddr_in, kTransmitBurst> addresses;
+  std::array<SegmentControl<std::uint16_t>, kTransmitBurst> controls;
 };
 
 Result<std::unique_ptr<UdpTransport>> UdpTransport::open(const UdpOptions& options) {
@@ -174,7 +179,8 @@ void UdpTransport::fetch(int socket, std::size_t wanted) {
   const std::uint32_t count = std::min(ready_count_, room);
   if (count == 0) return;
   RxBatch& batch = *rx_;
-  for (std::uint32_t i = 0; i < count; ++i) {
+  for (; batch.prepared < count; ++batch.prepared) {
+    const std::uint32_t i = batch.prepared;
     // All of the block: what others merge does not depend on what we may send.
     batch.parts[i] = {ready_[i].mutable_data(), ready_[i].size()};
     batch.messages[i].msg_hdr = {&batch.addresses[i],
@@ -187,6 +193,7 @@ void UdpTransport::fetch(int socket, std::size_t wanted) {
   }
   const int got = recvmmsg(socket, batch.messages.data(), count, MSG_DONTWAIT, nullptr);
   if (got <= 0) return;
+  batch.prepared = 0;
   arrivals_next_ = 0;
   arrivals_count_ = 0;
   for (int i = 0; i < got; ++i) {
@@ -251,9 +258,10 @@ bool UdpTransport::sendable(const TxFrame& frame) {
 
 void UdpTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   while (!frames.empty()) {
-    const std::span<TxFrame> burst = frames.first(std::min<std::size_t>(frames.size(), kBurst));
+    const std::span<TxFrame> burst =
+        frames.first(std::min<std::size_t>(frames.size(), kTransmitBurst));
     // Only frames to one destination can share a message, and a fanout alternates between several.
-    std::bitset<kBurst> is_taken;
+    std::bitset<kTransmitBurst> is_taken;
     for (std::size_t first = 0; first < burst.size(); ++first) {
       if (is_taken[first]) continue;
       for (std::size_t i = first; i < burst.size(); ++i) {

@@ -151,11 +151,27 @@ Result<std::vector<dataplane::Endpoint>> addresses_to_bind(
 
 /// An acceptor's log and the values that wait for the coordinator hold frames too, so the links get
 /// twice the buffers. They take memory only as they are used.
-std::unique_ptr<dataplane::Transport> with_links(std::unique_ptr<dataplane::Transport> device,
-                                                 std::uint32_t frames) {
-  return std::make_unique<dataplane::LinkTransport>(
-      std::move(device), dataplane::LinkOptions{.incarnation = dataplane::random_epoch(),
-                                                .reassembly_buffers = 2 * frames});
+std::unique_ptr<dataplane::LinkTransport> with_links(const ClusterConfig& cluster,
+                                                     std::unique_ptr<dataplane::Transport> device,
+                                                     std::uint32_t frames) {
+  dataplane::LinkOptions options{.incarnation = dataplane::random_epoch(),
+                                 .reassembly_buffers = 2 * frames};
+  // The kernel takes up to 64 KiB for a peer as one message, and most of its cost is per message.
+  if (cluster.transport == TransportKind::kUdp) {
+    options.packets_per_turn =
+        std::max(options.packets_per_turn, 2 * (dataplane::kMtuMax / cluster.mtu));
+  }
+  return std::make_unique<dataplane::LinkTransport>(std::move(device), options);
+}
+
+/// The other nodes of a server reach its first acceptor through memory. `links` are by node.
+void add_shortcuts(const Server& server, const std::vector<dataplane::LinkTransport*>& links) {
+  const auto acceptor = std::ranges::find(server.nodes, NodeKind::kAcceptor, &NodeConfig::kind);
+  if (acceptor == server.nodes.end()) return;
+  dataplane::LinkTransport& receiver = *links[acceptor - server.nodes.begin()];
+  for (std::size_t i = 0; i < links.size(); ++i) {
+    if (server.nodes[i].kind != NodeKind::kAcceptor) links[i]->add_shortcut_to(receiver);
+  }
 }
 
 }  // namespace
@@ -204,6 +220,7 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
     if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
     if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
   }
+  std::vector<dataplane::LinkTransport*> links;
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
     const NodeConfig& node = server.nodes[i];
     std::unique_ptr<dataplane::Transport> device = std::move(opened.value()[i]);
@@ -216,8 +233,11 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
       device = dataplane::TransportStage::make_front(
           stage, is_dpdk ? dataplane::register_dpdk_thread : nullptr);
     }
-    opened.value()[i] = with_links(std::move(device), frames[i]);
+    auto linked = with_links(cluster, std::move(device), frames[i]);
+    links.push_back(linked.get());
+    opened.value()[i] = std::move(linked);
   }
+  add_shortcuts(server, links);
   return opened;
 }
 

@@ -47,6 +47,12 @@ def replies_stay_on_their_server(annulus, dev, proxy):
     eventually("the workers of the proxy's own replica answer", look, 60)
 
 
+def nodes_reach_their_own_acceptor_through_memory(annulus, dev):
+    names = [*REPLICAS, "proxy1", "proxy2", "proxy3"]
+    found = snapshots(annulus, dev.directory, *names)
+    assert all(counter(found[name], "link", "frames_by_shortcut", required=True) for name in names)
+
+
 def replica_outlives_its_acceptor(annulus, dev):
     run(annulus, "cluster", "remove", "acceptor3", "--config", dev.directory / "cluster.toml")
 
@@ -64,6 +70,7 @@ def main():
                                   "--secret", directory=home / "cluster") as dev:
         dev.wait_until_ready()
         replicas_receive_no_values(annulus, dev)
+        nodes_reach_their_own_acceptor_through_memory(annulus, dev)
         # Over kernel UDP, all servers of one machine have the same address.
         for proxy in range(3 if transport == "memif" else 0):
             replies_stay_on_their_server(annulus, dev, proxy)
