@@ -40,7 +40,16 @@ std::optional<Nanos> RunDelay::read() const {
   return waited;
 }
 
+void ContentionDetector::note_share(Nanos now, Nanos waited) {
+  const Nanos window = now - window_began_;
+  if (window < kShareWindow) return;
+  const Nanos lost = waited - std::exchange(waited_before_window_, waited);
+  if (std::exchange(window_began_, now) != 0 && lost > window / 10)
+    shared_until_ = now + kPeriodMax;
+}
+
 void ContentionDetector::sample(Nanos now, Nanos gap, std::optional<Nanos> waited) {
+  if (waited) note_share(now, *waited);
   // Where the kernel counts, it has to confirm that others had the core during the gap.
   const bool confirmed = !waited || *waited - std::exchange(waited_, *waited) >= gap / 2;
   const Nanos lost = gap >= kGapMin && confirmed ? gap : 0;

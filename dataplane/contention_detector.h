@@ -39,13 +39,20 @@ class ContentionDetector {
   static constexpr Nanos kPeriodMin = 50 * kMillisecond;
   static constexpr Nanos kPeriodMax = kSecond;
 
+  /// A core is shared for kPeriodMax after the thread has waited for a tenth of so long a time.
+  static constexpr Nanos kShareWindow = 20 * kMillisecond;
+
   bool contended() const { return contended_; }
+  /// Whether others use a noticeable part of the core, even if they yield as this thread does.
+  bool is_shared(Nanos now) const { return contended_ || now < shared_until_; }
   /// Whether sample() is due. `gap` is how long the thread did not run although it wanted to.
   bool wants_sample(Nanos now, Nanos gap) const { return gap >= kGapMin || now >= sample_at_; }
   /// `waited` as of RunDelay: it tells others from a host that stood still.
   void sample(Nanos now, Nanos gap, std::optional<Nanos> waited);
 
  private:
+  void note_share(Nanos now, Nanos waited);
+
   bool contended_ = false;
   Nanos period_ = 0;
   Nanos until_ = 0;  // the last period's end
@@ -53,6 +60,9 @@ class ContentionDetector {
   Nanos sampled_at_ = 0;
   Nanos waited_ = 0;
   Nanos lost_ = 0;  // in recent gaps; the time between gaps reduces it
+  Nanos window_began_ = 0;
+  Nanos waited_before_window_ = 0;
+  Nanos shared_until_ = 0;
 };
 
 }  // namespace annulus::dataplane

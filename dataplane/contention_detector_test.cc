@@ -137,5 +137,21 @@ TEST(RunDelay, IsOfThisThreadAndOnlyGrows) {
   EXPECT_GE(delay.read().value(), *before);
 }
 
+TEST(ContentionDetector, ACoreIsSharedWhileOthersTakeATenthOfItInShortTurns) {
+  ContentionDetector watch;
+  Nanos now = kSecond;
+  Nanos waited = 500 * kMilli;
+  const auto is_shared_after = [&](int samples, Nanos percent) {
+    for (; samples > 0; --samples)
+      watch.sample(now += 10 * kMilli, 0, waited += percent * kMilli / 10);
+    return watch.is_shared(now);
+  };
+  EXPECT_FALSE(is_shared_after(10, 8));
+  EXPECT_TRUE(is_shared_after(4, 15));
+  EXPECT_FALSE(watch.contended());
+  EXPECT_TRUE(is_shared_after(50, 0));
+  EXPECT_FALSE(is_shared_after(60, 0));
+}
+
 }  // namespace
 }  // namespace annulus::dataplane

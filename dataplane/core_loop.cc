@@ -10,6 +10,7 @@
 #include <optional>
 #include <utility>
 
+#include "dataplane/core_map.h"
 #include "dataplane/counter_names.h"
 #include "dataplane/idle_backoff.h"
 
@@ -19,6 +20,9 @@ namespace {
 /// How long a loop keeps a core that nobody else seems to want. Yielding costs 0.6 us, so this is
 /// 1 %.
 constexpr Nanos kYieldQuantum = 50 * kMicrosecond;
+/// A loop that has work keeps the core for longer. A command takes several turns, and would wait
+/// for all others after each of them.
+constexpr Nanos kBusyYieldQuantum = 500 * kMicrosecond;
 /// A yield that took longer let somebody else run: 0.6 us is the system call alone, and the
 /// shortest turn of another, with two switches, takes twice this.
 constexpr Nanos kContendedYield = 1'500;
@@ -33,11 +37,20 @@ constexpr Nanos kBlindSleepMin = 50 * kMicrosecond;
 constexpr Nanos kBlindSleepMax = kMillisecond;
 /// Longest rest otherwise; bounds how late stop() is noticed.
 constexpr Nanos kSleepMax = 10 * kMillisecond;
+/// The timers of a loop that all input wakes may be this late. Most of them only look into rings or
+/// send acknowledgements, and each wake-up takes the CPU from others.
+constexpr Nanos kTimerSlack = 500 * kMicrosecond;
 /// Stages of one core whose input is waited for; those beyond are treated as having none.
 constexpr std::size_t kWaitMax = 64;
 
 /// It guards no other memory.
 std::atomic<std::uint32_t> spinning_loops{0};
+
+/// Workers and storage stages get their work from other stages.
+bool can_wait_for_outside_input(const Stage* stage) {
+  const std::string role = role_of(stage->name());
+  return stage->wait_descriptor() >= 0 || role == "worker" || role == "storage";
+}
 
 inline void relax() {
 #if defined(__x86_64__)
@@ -78,6 +91,8 @@ void CoreLoop::set_stages(std::vector<Stage*> stages) {
   stages_ = std::move(stages);
   woken_ = std::any_of(stages_.begin(), stages_.end(),
                        [](const Stage* stage) { return stage->wait_descriptor() >= 0; });
+  is_woken_by_all_input_ =
+      options_.has_all_stages && std::ranges::all_of(stages_, can_wait_for_outside_input);
   stopped_.store(false, std::memory_order_relaxed);
 }
 
@@ -131,6 +146,9 @@ void CoreLoop::run() {
 /// Gives the core to others, if this is the time for it.
 void CoreLoop::offer(Nanos now, const Turn& done) {
   const bool sleeps = options_.idle == IdlePolicy::kSleep;
+  if (is_woken_by_all_input_ && (sleeps || contention_.is_shared(now))) {
+    return wait_for_input(now, done);
+  }
   const bool rests_at_once = contention_.contended() || (sleeps && woken_);
   const Nanos idle_for = now - last_work_;
   const bool rests = contention_.contended()
@@ -141,13 +159,25 @@ void CoreLoop::offer(Nanos now, const Turn& done) {
   // are worth staying awake for a little, not the whole share of a core that others want.
   const bool looks = idle_for < kAwakeAfterWork || !contention_.contended();
   const Nanos until = looks ? done.deadline : std::max(done.deadline, now + kBlindSleepMin);
+  const Nanos quantum = !idle ? kBusyYieldQuantum : contended_ ? 0 : kYieldQuantum;
   if (idle && rests && until > now) {
     sleep(now, until, blind_rest_);
     blind_rest_ = std::min(2 * blind_rest_, kBlindSleepMax);
-  } else if (!rests_at_once && ((idle && contended_) || now - last_yield_ >= kYieldQuantum)) {
+  } else if (!rests_at_once && now - last_yield_ >= quantum) {
     yield(now);
   } else if (idle) {
     relax();
+  }
+}
+
+void CoreLoop::wait_for_input(Nanos now, const Turn& done) {
+  if (done.work != 0) return;
+  if (done.deadline > now) {
+    sleep(now, std::max(done.deadline, now + kTimerSlack), kBlindSleepMax);
+  } else if (now - last_work_ < kAwakeAfterWork || !contention_.contended()) {
+    yield(now);
+  } else {
+    sleep(now, now + kBlindSleepMin, kBlindSleepMin);
   }
 }
 

@@ -21,7 +21,7 @@ struct SharedActivity;
 /// What a core does between turns.
 enum class IdlePolicy : std::uint8_t {
   kSpin,  // never leaves: for a core that nothing else wants. Catastrophic on a shared one.
-  // Offers the core to others every 50 us, and whenever idle while others take the offer. As long
+  // Offers the core to others now and then, and whenever idle while others take the offer. As long
   // as others are there that keep it for whole slices, as the kernel lets them after a yield, it
   // does not yield, and rests in the kernel as soon as it is idle.
   kYield,
@@ -51,6 +51,9 @@ struct LoopOptions {
   std::uint32_t budget = 32;
   /// A longer gap between turns, less what was slept on purpose, is a stall.
   Nanos stall_threshold = kMillisecond;
+  /// No other thread gives its stages work. On a shared CPU, it can then sleep until a descriptor
+  /// is readable, without looking into the rings among its stages.
+  bool has_all_stages = false;
 };
 
 class CoreLoop {
@@ -92,6 +95,7 @@ class CoreLoop {
   Turn turn(Nanos now);
   void note_gap(Nanos gap);
   void offer(Nanos now, const Turn& done);
+  void wait_for_input(Nanos now, const Turn& done);
   void yield(Nanos now);
   void sleep(Nanos now, Nanos deadline, Nanos blind_max);
 
@@ -102,6 +106,7 @@ class CoreLoop {
       static_cast<std::uint64_t>(kLongTurn * TscClock::cycles_per_nano());
   std::shared_ptr<SharedActivity> activity_;  // null unless idle backoff is enabled
   bool woken_ = false;                        // some stage's input ends a rest
+  bool is_woken_by_all_input_ = false;
   std::atomic<bool> stopped_{false};  // the loop only stops: nothing is published through it
   ContentionDetector contention_;     // others want the core
   Nanos last_work_ = 0;

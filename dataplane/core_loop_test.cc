@@ -137,7 +137,7 @@ TEST(CoreLoop, YieldOffersAnUncontendedCoreOnceAQuantum) {
     running = &loop;
     loop.run();
     // The first idle turn cannot know yet that nobody else is there.
-    EXPECT_EQ(count(loop, LoopCounter::kYields), work != 0 ? 20u : 21u);
+    EXPECT_EQ(count(loop, LoopCounter::kYields), work != 0 ? 2u : 21u);
     EXPECT_EQ(count(loop, LoopCounter::kSleeps), 0u);
   }
 }
@@ -293,6 +293,34 @@ TEST(IdlePolicy, ParsesWhatItPrints) {
   const Result<IdlePolicy> wrong = parse_idle_policy("Spin");
   ASSERT_FALSE(wrong);
   EXPECT_EQ(wrong.error().message, "'Spin' is not an idle policy; write spin, yield or sleep");
+}
+
+TEST(CoreLoop, OneThatAllInputWakesDoesNotWakeForEachShortTimer) {
+  const int silent = eventfd(0, EFD_CLOEXEC);
+  const auto shortest_sleep = [silent](bool has_all_stages, int second_descriptor) {
+    TscClock clock;
+    CoreLoop* running = nullptr;
+    Nanos polled_at = clock.now() - kSecond;
+    Nanos shortest = kNever;
+    int turns = 0;
+    ScriptedStage first([&](Nanos now, std::uint32_t) {
+      shortest = std::min(shortest, now - std::exchange(polled_at, now));
+      if (++turns == 200) running->stop();
+      return PollResult{0, now + 20 * kMicrosecond};
+    });
+    ScriptedStage second([](Nanos, std::uint32_t) { return PollResult{}; });
+    first.descriptor = silent;
+    second.descriptor = second_descriptor;
+    CoreLoop loop({&first, &second}, {.idle = IdlePolicy::kSleep, .has_all_stages = has_all_stages},
+                  clock);
+    running = &loop;
+    loop.run();
+    return shortest;
+  };
+  EXPECT_GT(shortest_sleep(true, silent), 450 * kMicrosecond);
+  EXPECT_LT(shortest_sleep(true, -1), 450 * kMicrosecond);
+  EXPECT_LT(shortest_sleep(false, silent), 450 * kMicrosecond);
+  close(silent);
 }
 
 }  // namespace

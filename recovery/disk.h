@@ -15,7 +15,8 @@
 
 namespace annulus::dataplane {
 class Registry;
-}
+class WaitSet;
+}  // namespace annulus::dataplane
 
 namespace annulus::recovery {
 
@@ -85,6 +86,9 @@ class Disk {
   virtual void submit() = 0;  // also what makes writes durable: call it after done(), too
   /// Those that are done since the last call, as many as fit: into room for kTransfersMax, all.
   virtual std::uint32_t done(std::span<TransferDone> into) = 0;
+  /// Makes the set readable whenever done() has work. Returns false if the disk can only be polled.
+  /// Call it after attach().
+  virtual bool wake_through(const std::shared_ptr<dataplane::WaitSet>& /*waits*/) { return false; }
 
   static constexpr std::uint32_t kTransfersMax = 64;
 };

@@ -48,6 +48,8 @@ class IoQueue {
   /// Returns the oldest completion, which stays in the queue until pop().
   virtual std::optional<IoCompletion> peek() = 0;
   virtual void pop() = 0;
+  /// A descriptor that polls readable while there is a completion, or -1.
+  virtual int wait_descriptor() const { return -1; }
 };
 
 }  // namespace annulus::recovery

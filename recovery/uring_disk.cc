@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "dataplane/threads.h"
+#include "dataplane/wait_set.h"
 #include "recovery/file_calls.h"
 #include "recovery/log/shared_sync.h"
 #include "recovery/thread_queue.h"
@@ -156,6 +157,10 @@ class FileDisk final : public Disk {
     if (!queue) return queue.error();
     queue_ = std::move(queue).value();
     return {};
+  }
+
+  bool wake_through(const std::shared_ptr<dataplane::WaitSet>& waits) override {
+    return waits->add(queue_->wait_descriptor());
   }
 
   void start(const Transfer& transfer) override {

@@ -95,6 +95,8 @@ class UringQueue final : public IoQueue {
     --submitted_;
   }
 
+  int wait_descriptor() const override { return ring_.ring_fd; }
+
  private:
   void prepare_transfer(io_uring_sqe* entry, const IoOperation& operation) const {
     const Transfer& transfer = operation.transfer;

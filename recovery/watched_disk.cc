@@ -73,6 +73,12 @@ class SwappableDisk : public Disk {
     return disk_->attach(memory);
   }
 
+  bool wake_through(const std::shared_ptr<dataplane::WaitSet>& waits) override {
+    const std::lock_guard lock(mutex_);
+    waits_ = waits;
+    return disk_->wake_through(waits);
+  }
+
   std::uint64_t length() const override {
     const std::lock_guard lock(mutex_);
     return disk_->length();
@@ -138,6 +144,7 @@ class SwappableDisk : public Disk {
       if (Status attached = made.value()->attach(*memory_); !attached) return attached;
     }
     disk_ = std::move(made).value();
+    if (waits_ != nullptr) disk_->wake_through(waits_);
     return {};
   }
 
@@ -179,6 +186,7 @@ class SwappableDisk : public Disk {
   mutable std::mutex mutex_;  // guards the members below; the polling core only tries it
   std::unique_ptr<Disk> disk_;
   std::optional<std::span<std::byte>> memory_;
+  std::shared_ptr<dataplane::WaitSet> waits_;
   std::vector<std::uint32_t> running_;  // tokens
 };
 

@@ -1,6 +1,7 @@
 #include "recovery/watched_disk.h"
 
 #include <gtest/gtest.h>
+#include <poll.h>
 
 #include <array>
 #include <cerrno>
@@ -10,6 +11,7 @@
 #include <fstream>
 #include <thread>
 
+#include "dataplane/wait_set.h"
 #include "recovery/transfer_stall.h"
 #include "recovery/uring_disk.h"
 
@@ -179,6 +181,28 @@ TEST_F(WatchedDiskTest, TruncatedFileTakesNoWrites) {
   fs::resize_file(path_, 0);
   ASSERT_TRUE(writes_fail());
   EXPECT_EQ(health_->files_missing, 1U);
+}
+
+TEST_F(WatchedDiskTest, AFinishedWriteWakesItsCoreAlsoAfterTheFileWasRewritten) {
+  open();
+  const auto waits = std::make_shared<dataplane::WaitSet>();
+  if (!disk_->wake_through(waits)) GTEST_SKIP() << "io_uring is not available";
+  const auto expect_wake_up = [&] {
+    pollfd wait{waits->descriptor(), POLLIN, 0};
+    EXPECT_EQ(poll(&wait, 1, 0), 0);
+    disk_->start(
+        {.write = true, .data = memory_.get(), .bytes = kBlockBytes, .writes_through = true});
+    ASSERT_TRUE(eventually([&] {
+      disk_->submit();
+      return poll(&wait, 1, 0) == 1;
+    }));
+    std::array<TransferDone, Disk::kTransfersMax> done;
+    EXPECT_TRUE(eventually([&] { return disk_->done(done) == 1; }));
+  };
+  expect_wake_up();
+  fs::remove(path_);
+  ASSERT_TRUE(eventually([this] { return rewritten(); }));
+  expect_wake_up();
 }
 
 }  // namespace

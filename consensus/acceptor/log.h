@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <span>
 #include <string>
 #include <vector>
@@ -12,6 +13,10 @@
 #include "dataplane/clock.h"
 #include "dataplane/counters.h"
 #include "dataplane/transport.h"
+
+namespace annulus::dataplane {
+class WaitSet;
+}
 
 namespace annulus::consensus {
 
@@ -97,6 +102,8 @@ class AcceptorLog {
   /// Starts the writes of what was appended. Once per burst.
   virtual void submit(Nanos now) = 0;
   virtual LogProgress poll(Nanos now) = 0;
+  /// Makes the set readable whenever a transfer has ended. Returns false if the log cannot.
+  virtual bool wake_through(const std::shared_ptr<dataplane::WaitSet>& /*waits*/) { return false; }
 
   /// What is below is not asked for any more: its room is for what comes. A log may keep it.
   virtual void trim(Instance /*below*/) {}

@@ -411,7 +411,7 @@ void Coordinator::count_own_votes(Nanos now) {
 
 void Coordinator::send_proposal(Instance instance, const Slot& place, bool repeated, Nanos now,
                                 Effects& effects) {
-  heartbeat_gap_ = kBusySilence / 2;
+  heartbeat_gap_ = busy_silence_ / 2;
   heartbeat_at_ = now + heartbeat_gap_;
   schedule(heartbeat_at_);
   link_.room_bytes -= std::min<std::uint64_t>(link_.room_bytes, place.value.bytes);
@@ -554,7 +554,7 @@ void Coordinator::tell_decisions(Nanos now, Effects& effects) {
     return;
   }
   counters_[CoordinatorCounter::kDecisionsFlushed].add();
-  heartbeat_gap_ = std::max(kBusySilence / 2, heartbeat_gap_min(quorum_time_, options_));
+  heartbeat_gap_ = std::max(busy_silence_ / 2, heartbeat_gap_min(quorum_time_, options_));
   send_decision(false, now, effects);
 }
 

@@ -125,6 +125,8 @@ class Coordinator {
   void on_link(const dataplane::LinkState& link) { link_ = link; }
   /// Takes RollCall::present(); call it before tick().
   void set_present(AcceptorSet present) { present_ = present; }
+  /// How long after a proposal the acceptors expect to hear from it.
+  void set_busy_silence(Nanos silence) { busy_silence_ = silence; }
   /// How long a majority took for the last write of this term; 0 if there was none.
   Nanos quorum_time() const { return quorum_time_; }
   /// Whether it waits for promises or votes that a connected majority is writing to its logs.
@@ -294,6 +296,7 @@ class Coordinator {
   Nanos proposal_gap_ = kSecond;  // running mean of the time between proposals
   Nanos tell_by_ = kNever;
   Nanos heartbeat_at_ = kNever;
+  Nanos busy_silence_ = kBusySilence;
   Nanos heartbeat_gap_ = kBusySilence / 2;
   RelayWatch relays_;
   PullWatch pulls_{configuration_};

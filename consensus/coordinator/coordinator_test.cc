@@ -164,6 +164,19 @@ TEST_F(CoordinatorTest, HeartbeatsAreNoCloserThanAWriteTakes) {
   EXPECT_GE(message_of<Decision>(*told[0]).within_us, 8'000u);
 }
 
+TEST_F(CoordinatorTest, TheHeartbeatAfterAProposalComesAtHalfOfTheExpectedSilence) {
+  start(3);
+  elect();
+  coordinator_->set_busy_silence(8 * kMillisecond);
+  submit(1, 1);
+  turn();
+  effects_.clear();
+  pass(3 * kMillisecond);
+  EXPECT_TRUE(sent(effects_, MessageType::kDecision).empty());
+  pass(2 * kMillisecond);
+  EXPECT_EQ(sent(effects_, MessageType::kDecision).size(), 1u);
+}
+
 // --- Repair
 
 TEST_F(CoordinatorTest, UnreadVotesAreNotMissedAndHeartbeatsDoNotWaitForThem) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/wire/lease_messages.h"
 #include "dataplane/counter_names.h"
 
 namespace annulus::consensus {
@@ -89,7 +90,7 @@ void Election::on_coordinator(NodeId sender, Ballot ballot, Nanos within, Nanos 
   taking_over_ = false;
   attempts_ = 0;
   ballot_ = ballot;
-  expect(within, now);
+  expect(own_time(now) < lease_ends_ ? std::max(within, kLeasedSilence) : within, now);
   spoke_ = heard_;
 }
 

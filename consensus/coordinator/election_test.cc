@@ -475,5 +475,16 @@ TEST_F(ElectionTest, ADeafNodeThatKeepsAskingDelaysOthersOnlyOnce) {
   EXPECT_EQ(count(ElectionCounter::kSuspected), 1U);
 }
 
+TEST_F(ElectionTest, ACoordinatorWithALeaseIsNotLateWithItsFewerHeartbeats) {
+  start(3, 1);
+  settle();
+  for (int i = 0; i < 10; ++i) {
+    election_->on_lease(40 * kMillisecond, now_);
+    alive();
+    pass(6 * kMillisecond);
+  }
+  EXPECT_EQ(election_->slack(), kMillisecond);
+}
+
 }  // namespace
 }  // namespace annulus::consensus

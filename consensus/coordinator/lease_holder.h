@@ -37,6 +37,8 @@ class LeaseHolder {
   /// any other. `self` is the node's index. It needs room for two frames to each acceptor.
   void tick(Ballot ballot, std::uint32_t self, Nanos now, Effects& effects);
   void on_answer(const Received& in);
+  /// Whether a quorum has granted a lease, and reads still keep it renewed.
+  bool is_renewing(Nanos now) const { return ends_us_ != 0 && now < kept_until_; }
   Nanos deadline() const { return renew_at_ < kept_until_ ? renew_at_ : kNever; }
 
   /// Returns the time on the steady clock at which the lease of `ballot` ends, or 0 without one.

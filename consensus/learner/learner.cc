@@ -287,7 +287,7 @@ void Learner::spare_coordinator(Nanos now) {
 void Learner::report(Nanos now, Effects& effects) {
   const bool changed = reported_ != next_;
   const bool waiting = next_ < std::max(seen_below_, decided_below_);
-  reported_ = next_;
+  const bool brings_credit = next_ - std::exchange(reported_, next_) >= slots_.size() / 8;
   if (changed) moved_at_ = now;
   const bool lately = waiting || now - moved_at_ < kStatusIdle;
   // Without a backlog, the coordinator has so much credit left that it can do with fewer reports.
@@ -298,7 +298,8 @@ void Learner::report(Nanos now, Effects& effects) {
   counters_[LearnerCounter::kStatusSent].add();
   // Every fourth report goes to another acceptor: the preferential one may be dead.
   const std::size_t count = configuration_.acceptors.size();
-  const std::size_t other = reports_++ % 4 == 3 ? reports_ / 4 % count : 0;
+  const bool is_fourth = reports_++ % 4 == 3;
+  const std::size_t other = is_fourth ? reports_ / 4 % count : 0;
   const std::size_t to = (self_ + other) % count;
   // And each to the coordinator: nobody else can pass on that this learner lives.
   const auto coordinator = configuration_.acceptor_index(coordinator_of(decided_.ballot));
@@ -310,6 +311,13 @@ void Learner::report(Nanos now, Effects& effects) {
                              catch_up_.is_losing(),
                              {}};
   const bool to_all = std::exchange(reports_to_all_, false) || lacks_state_;
+  // A report that only shows that the learner lives is soon followed by the next. It is worth one
+  // packet, without an acknowledgement or a copy for an acceptor to pass on.
+  if (coordinator && lately && !is_fourth && !to_all && !is_urgent && !brings_credit) {
+    const Endpoint& endpoint = configuration_.acceptors[*coordinator].endpoint;
+    effects.send_now(endpoint, MessageType::kLearnerStatus, status).is_datagram = true;
+    return;
+  }
   for (std::size_t i = 0; i < count; ++i) {
     if (i != to && coordinator != i && !to_all) continue;
     effects.send_now(configuration_.acceptors[i].endpoint, MessageType::kLearnerStatus, status);

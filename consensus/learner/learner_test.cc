@@ -521,7 +521,13 @@ TEST_F(LearnerTest, CreditIsToldMoreOftenWhileThereIsABacklog) {
     return sent(effects_, MessageType::kLearnerStatus).size();
   };
   EXPECT_LE(reports_with_backlog(1), 12u);
+  const auto datagrams = [&] {
+    return std::ranges::count(sent(effects_, MessageType::kLearnerStatus), true,
+                              &Outgoing::is_datagram);
+  };
+  EXPECT_GE(datagrams(), 4);
   EXPECT_GE(reports_with_backlog(100), 30u);
+  EXPECT_EQ(datagrams(), 0);
 }
 
 TEST_F(LearnerTest, CreditGoesToOthersTooForThePreferentialAcceptorMayBeDead) {

@@ -7,6 +7,7 @@
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/lease_messages.h"
 #include "dataplane/defect.h"
+#include "dataplane/wait_set.h"
 
 namespace annulus::consensus {
 namespace {
@@ -15,6 +16,8 @@ namespace {
 constexpr Ballot kEveryBallot{~std::uint64_t{0}};
 /// How often a node that is to run Phase 1 looks whether a lease still binds it.
 constexpr Nanos kLeaseLookEvery = kMillisecond;
+/// A log that wakes its core still has work that no transfer announces, such as its superblock.
+constexpr Nanos kLogLookEvery = 200 * kMicrosecond;
 
 /// Longer values are assembled in a node's own buffers: one for each place that may hold one.
 std::uint32_t acceptor_assemblies(const AcceptorNodeOptions& options) {
@@ -41,6 +44,13 @@ AcceptorOptions durable(AcceptorOptions options, bool durable) {
 Configuration last_kept(const Configuration& configuration, const AcceptorLog* log) {
   if (log == nullptr || log->recovered().configuration.empty()) return configuration;
   return decode(log->recovered().configuration, configuration);
+}
+
+std::shared_ptr<dataplane::WaitSet> wait_set_of(const dataplane::Transport& transport,
+                                                AcceptorLog* log) {
+  if (log == nullptr || transport.wait_descriptor() < 0) return nullptr;
+  auto waits = std::make_shared<dataplane::WaitSet>();
+  return waits->add(transport.wait_descriptor()) && log->wake_through(waits) ? waits : nullptr;
 }
 
 bool concerns_votes(const Received& in) {
@@ -81,6 +91,7 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
       coordinator_(configuration_, self_, options.coordinator, acceptor_, pool_),
       election_(configuration_, self_, log != nullptr ? log->recovered().promised : kNoBallot),
       log_(log),
+      waits_(wait_set_of(transport, log)),
       start_election_(options.coordinate),
       standing_(Standing::kMember) {
   if (log_ != nullptr) {
@@ -129,6 +140,11 @@ std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
 }
 
 // --- The turn
+
+int AcceptorNode::wait_descriptor() const {
+  if (log_ == nullptr) return port_.transport().wait_descriptor();
+  return waits_ != nullptr ? waits_->descriptor() : -1;
+}
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
@@ -243,7 +259,8 @@ Nanos AcceptorNode::submit_log(Nanos now) {
   log_->note(acceptor_.history().mark());
   log_->trim(acceptor_.trimmed_below());
   log_->submit(now);
-  return progress_.busy || acceptor_.awaits_log() ? now : kNever;
+  if (!progress_.busy && !acceptor_.awaits_log()) return kNever;
+  return waits_ != nullptr ? now + kLogLookEvery : now;
 }
 
 /// False once the log has failed: no promise and no vote of this node is worth anything then.
@@ -423,6 +440,7 @@ void AcceptorNode::keep_lease(Nanos now) {
                         !handover_.is_giving_up() && !start_election_ &&
                         configuration_.versions.level() >= kLeaseLevel;
   lease_.tick(may_hold ? coordinator_.ballot() : kNoBallot, self_, now, effects_);
+  coordinator_.set_busy_silence(lease_.is_renewing(now) ? kLeasedSilence : kBusySilence);
 }
 
 void AcceptorNode::refresh_figures(Nanos now) {

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -70,10 +71,7 @@ class AcceptorNode final : public dataplane::Stage {
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "acceptor"; }
-  /// None with a log, for what that has written wakes nobody.
-  int wait_descriptor() const override {
-    return log_ == nullptr ? port_.transport().wait_descriptor() : -1;
-  }
+  int wait_descriptor() const override;
 
   /// Touches the memory, of `bytes`, of values that came in several frames and are kept. Before the
   /// first poll.
@@ -193,6 +191,8 @@ class AcceptorNode final : public dataplane::Stage {
   ClockWitness clock_witness_{*options_.clock};
   Effects effects_;
   AcceptorLog* const log_;  // null: votes live in memory
+  /// The transport and the log, or null unless both can wake a core.
+  const std::shared_ptr<dataplane::WaitSet> waits_;
   LogProgress progress_;
   LogStall log_stall_;
   std::atomic<bool> failed_{false};  // only ever becomes true: nothing is published through it

@@ -114,11 +114,12 @@ class Cores::Core {
     bool outlives_node = false;
   };
 
-  Core(const dataplane::CorePlan::Core& planned, std::vector<Slot> slots, dataplane::Clock& clock)
+  Core(const dataplane::CorePlan::Core& planned, std::vector<Slot> slots, bool has_all_stages,
+       dataplane::Clock& clock)
       : cpu_(planned.cpu),
         pinned_(planned.stays),
         slots_(std::move(slots)),
-        loop_({}, {.idle = planned.idle}, clock) {}
+        loop_({}, {.idle = planned.idle, .has_all_stages = has_all_stages}, clock) {}
 
   std::string name() const { return "cpu" + std::to_string(cpu_); }
 
@@ -233,6 +234,9 @@ Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placeme
   std::unique_ptr<Cores> cores(new Cores);
   cores->text_ = dataplane::to_string(plan.value(), placements);
   if (process.idle == "doze") cores->activity_directory_ = "";
+  // A single node has no rings to other nodes, so it gains nothing from late timers.
+  const bool is_whole_server =
+      plan->cores.size() == 1 && placements.front().node != placements.back().node;
   for (const dataplane::CorePlan::Core& planned : plan.value().cores) {
     std::vector<Core::Slot> slots;
     for (const std::uint32_t i : planned.placements) {
@@ -241,7 +245,8 @@ Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placeme
           stages[i] != nullptr && (name == "transport" || name == "receiver");
       slots.push_back({placements[i], stages[i], is_transport_stage});
     }
-    cores->cores_.push_back(std::make_unique<Core>(planned, std::move(slots), cores->clock_));
+    cores->cores_.push_back(
+        std::make_unique<Core>(planned, std::move(slots), is_whole_server, cores->clock_));
   }
   return cores;
 }

@@ -372,7 +372,12 @@ void AcceptorLog::start_superblock(Nanos now) {
   const bool at_rest =
       durable_block_ == next_block_ && durable_block_ != covered_ && now >= rests_at_;
   const bool covers = at_rest || durable_block_ - covered_ >= kCoverEvery;
-  if (!promised && !covers && !wants_room() && skip_revision_ == 0) return;
+  // Trimmed space is worth a superblock once it is a part of the log, or the log is nearly full.
+  const std::uint64_t trimmed = begin_ - begin_durable_;
+  const std::uint64_t part = ring_.shape().blocks / kTrimShare;
+  const bool frees_space =
+      trimmed != 0 && (trimmed >= part || end_block() - next_block_ < 2 * part);
+  if (!promised && !covers && !frees_space && skip_revision_ == 0) return;
   superblock_number_ = promise_number_;
   superblock_covers_ = durable_block_;
   seal_superblock();
@@ -519,14 +524,6 @@ void AcceptorLog::make_room() {
 void AcceptorLog::skip(Instance below) {
   trim(below);
   skip_revision_ = superblock_.revision + 1;
-}
-
-/// A superblock is written for the sake of what was given up: a part of the log, or all that can be
-/// when it is nearly full.
-bool AcceptorLog::wants_room() const {
-  if (begin_ == begin_durable_) return false;
-  const std::uint64_t part = ring_.shape().blocks / kTrimShare;
-  return begin_ - begin_durable_ >= part || end_block() - next_block_ < 2 * part;
 }
 
 /// Under load a log may be full for a moment, until the replicas' next checkpoints are on disk:

@@ -68,6 +68,9 @@ class AcceptorLog final : public consensus::AcceptorLog {
   void note(const consensus::OrderMark& mark) override { mark_ = mark; }
   void submit(Nanos now) override;
   consensus::LogProgress poll(Nanos now) override;
+  bool wake_through(const std::shared_ptr<dataplane::WaitSet>& waits) override {
+    return disk_->wake_through(waits);
+  }
   void trim(Instance below) override;
   void skip(Instance below) override;
   bool read(const consensus::LogRead& wanted) override { return reader_.request(wanted); }
@@ -113,7 +116,6 @@ class AcceptorLog final : public consensus::AcceptorLog {
   /// Where the next writes must end.
   std::uint64_t end_block() const { return begin_durable_ + ring_.shape().blocks; }
   void make_room();
-  bool wants_room() const;
   std::byte* group_memory(std::uint64_t index) const {
     return memory_ + kBlockBytes + index * group_bytes_;
   }
