@@ -44,6 +44,9 @@ using statemachine::EngineOptions;
 constexpr std::uint32_t kReplyRing = 1'024;  // reply frames on their way out of a worker
 constexpr std::uint32_t kProposalRing = 4;   // a worker has one value of its own undecided
 
+/// A cut of 16 MiB then takes about a second, in writes that a log hardly waits for.
+constexpr std::uint64_t kCheckpointBytesPerMsLeast = 16'000;
+
 /// Names a start of a replica: a later one is higher, as long as its clock goes on.
 std::uint64_t start_epoch() {
   timespec now{};
@@ -220,6 +223,7 @@ class ReplicaHost final : public Node {
     }
     auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
     recovery::RecoveryOptions options = recovery_options(setup.cluster, setup.node);
+    options.store.paced_bytes_per_ms_least = kCheckpointBytesPerMsLeast;
     options.mode = setup.process.recovery;
     options.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
     options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());

@@ -236,5 +236,44 @@ TEST_F(CutSizeTest, HugeStateReplaysNoMoreThanTheSetting) {
   EXPECT_TRUE(is_cut_due_after(1'000));
 }
 
+class PacedWritesTest : public CheaperWritesTest {
+ protected:
+  /// Cuts after 2 MB of new keys, and returns the time until the cut's root is durable.
+  Nanos time_for_cut(bool is_demanded) {
+    write_values(2'000, [this] { return std::to_string(++keys_); });
+    replica_->cut(instance_);
+    if (is_demanded) replica_->store->demand_root(consensus::Instance{instance_});
+    const Nanos began = replica_->now;
+    while (raw(replica_->store->held()) != instance_ && replica_->now < began + 10 * kSecond) {
+      replica_->now = std::clamp(replica_->store->deadline(replica_->now),
+                                 replica_->now + kMicrosecond, began + 10 * kSecond);
+      replica_->store_step(instance_);
+    }
+    return replica_->now - began;
+  }
+  int keys_ = 0;
+};
+INSTANTIATE_TEST_SUITE_P(All, PacedWritesTest,
+                         testing::Values(StoreSetup{.has_default_sizes = true,
+                                                    .paced_bytes_per_ms_least = 10'000}),
+                         testing::PrintToStringParamName());
+
+TEST_P(PacedWritesTest, ACutIsSpreadOverTimeUnlessItsRootIsAwaited) {
+  const Nanos paced = time_for_cut(false);
+  EXPECT_GT(paced, 140 * kMillisecond);
+  EXPECT_LT(paced, 400 * kMillisecond);
+  EXPECT_LT(time_for_cut(true), 10 * kMillisecond);
+  expect_same_state_after_restart();
+}
+
+TEST(WritePace, KeepsAheadOfTheOrder) {
+  WritePace pace(1'000);
+  pace.on_cut(1'000, kSecond);
+  pace.on_cut(100'001'000, 2 * kSecond);
+  pace.on_cut(100'001'000, 3 * kSecond);
+  pace.on_written(400'000, 3 * kSecond);
+  EXPECT_EQ(pace.next_write_at(), 3 * kSecond + kMillisecond);
+}
+
 }  // namespace
 }  // namespace annulus::recovery

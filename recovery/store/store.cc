@@ -140,6 +140,12 @@ void Store::recycle(std::unique_ptr<Cut> cut) {
   link_.spare_cuts.push(std::move(cut));
 }
 
+/// The pace does not hold if a root is awaited, or if the next cut has come before the last root.
+Nanos Store::next_write_at() const {
+  const bool is_urgent = demanded_ || root_stop_ || cuts_.size() + written_.size() > 1;
+  return is_urgent ? 0 : pace_.next_write_at();
+}
+
 /// Writes one pack of the oldest cut.
 void Store::write_pieces() {
   TakenCut& taken = cuts_.front();
@@ -183,8 +189,12 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
   }
   if (mark && !written_.empty() && !roots_.is_writing() && !writer_.has_failed())
     commit(*mark, now);
-  if (!cuts_.empty() && writer_.writes_under_way() < kWritesMax) write_pieces();
-  images_.poll(now, writer_.writes_under_way() < kImageWritesMax);
+  if (!cuts_.empty()) pace_.on_cut(cuts_.back().written.order_bytes, now);
+  const bool may_write = now >= next_write_at();
+  const std::uint64_t written_before = writer_.bytes_written();
+  if (may_write && !cuts_.empty() && writer_.writes_under_way() < kWritesMax) write_pieces();
+  images_.poll(now, may_write && writer_.writes_under_way() < kImageWritesMax);
+  pace_.on_written(writer_.bytes_written() - written_before, now);
   counters_.file[StoreCounter::kBytesWritten].set(writer_.bytes_written());
   return is_committed;
 }
@@ -277,10 +287,11 @@ void Store::fail(const std::string& why, Nanos now) {
 }
 
 Nanos Store::deadline(Nanos now) const {
-  const bool is_busy = disk_.is_busy() || !cuts_.empty() || images_.is_writing() ||
-                       roots_.is_writing() || writer_.writes_under_way() != 0 ||
+  const bool is_busy = disk_.is_busy() || roots_.is_writing() || writer_.writes_under_way() != 0 ||
                        writer_.has_failed();
-  return is_busy ? now : std::min(retry_at_, written_.empty() ? kNever : now + kMillisecond);
+  if (is_busy) return now;
+  if (!cuts_.empty() || images_.is_writing()) return std::max(now, next_write_at());
+  return std::min(retry_at_, written_.empty() ? kNever : now + kMillisecond);
 }
 
 }  // namespace annulus::recovery

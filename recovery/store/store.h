@@ -18,6 +18,7 @@
 
 #include "recovery/store/image_writer.h"
 #include "recovery/store/root_writer.h"
+#include "recovery/store/write_pace.h"
 
 namespace annulus::recovery {
 
@@ -112,6 +113,7 @@ class Store {
     std::vector<std::byte> dependencies;
   };
 
+  Nanos next_write_at() const;
   void write_pieces();
   void recycle(std::unique_ptr<statemachine::Cut> cut);
   void commit(const consensus::OrderMark& mark, Nanos now);
@@ -127,6 +129,7 @@ class Store {
   ExtentWriter writer_{disk_, space_};
   RootWriter roots_;
   ImageWriter images_{link_, catalog_, writer_, space_, options_, counters_};
+  WritePace pace_{options_.paced_bytes_per_ms_least};
   std::uint64_t loads_;
   std::uint64_t last_cut_;
   std::deque<TakenCut> cuts_;

@@ -21,6 +21,9 @@ struct StoreOptions {
   /// More images are begun only while those under way have less than this. It bounds the memory for
   /// segments that change before they are written.
   std::uint64_t image_bytes_under_way = 48U << 20U;
+  /// Unless somebody waits for a root, writes are spread out, but never below this rate. With 0,
+  /// each cut is written at once.
+  std::uint64_t paced_bytes_per_ms_least = 0;
   /// A file is shortened when it is longer than twice what is in use, and this much more.
   std::uint64_t spare_file_bytes = 16U << 20U;
   /// Whether each cut also gets a dependency log, for the recovery modes of the papers.

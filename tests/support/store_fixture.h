@@ -112,6 +112,7 @@ struct StoreSetup {
   std::uint64_t cut_allowance_bytes = statemachine::EngineOptions{}.cut_allowance_bytes;
   /// Otherwise images soon become due and need several writes, and the disk has only 8 MiB.
   bool has_default_sizes = false;
+  std::uint64_t paced_bytes_per_ms_least = 0;
 };
 inline void PrintTo(const StoreSetup& setup, std::ostream* out) {
   *out << setup.execution << "_" << setup.workers << "_" << setup.mode.name;
@@ -136,6 +137,7 @@ class StoreFixture : public testing::TestWithParam<StoreSetup> {
       const consensus::VersionSupport& versions = statemachine::ReplicaOptions{}.support) {
     const StoreSetup& setup = GetParam();
     StoreOptions options{.tell = [](const std::string& text) { store_messages() += text + "\n"; }};
+    options.paced_bytes_per_ms_least = setup.paced_bytes_per_ms_least;
     if (!setup.has_default_sizes) {
       options.cut_bytes_least = 16U << 10U;
       options.pack_bytes = 64U << 10U;

@@ -106,6 +106,7 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
   options.store.cut_bytes_least = engine.cut_bytes;
   options.store.replay_bytes = engine.replay_cuts * engine.cut_bytes;
   options.store.pack_bytes = 64U << 10U;
+  options.store.paced_bytes_per_ms_least = learner % 2 == 0 ? 0 : 64'000;
   options.store.retry_after = 5 * kMillisecond;
   options.store.scrub_every = 200 * kMillisecond;
   options.store.partitions = plan.partitions();
