@@ -11,13 +11,22 @@ std::uint32_t average_bytes(std::uint32_t granules, std::uint32_t entries) {
   return std::max(granules * kGranuleBytes / std::max(entries, 1u), kEntryBytesMin);
 }
 
+/// Hashed keys fill equal segments at the same time, and the memory would double whenever they all
+/// split. So each class first splits at its own share, between a third and a half. The parts then
+/// have all sizes within one doubling, and later splits into halves keep that.
+std::uint64_t granules_to_left(const KvSegment& segment) {
+  const std::uint64_t live = segment.heap.live;
+  const bool is_whole_class = segment.first_position == 0 && segment.last_position == UINT32_MAX;
+  return is_whole_class ? live / 3 + live / 6 * segment.common.key_class / kKeyClasses : live / 2;
+}
+
 /// The position that divides the entries' bytes best: those below go left. Where they crowd into
 /// one 256th of the range, looks closer at that one, down to a single position.
-std::uint32_t median_cut(const KvSegment& segment) {
+std::uint32_t split_position(const KvSegment& segment) {
   std::uint64_t first = segment.first_position;
   std::uint64_t last = segment.last_position;
   std::uint64_t before = 0;  // granules below `first`
-  const std::uint64_t half = segment.heap.live / 2;
+  const std::uint64_t left = granules_to_left(segment);
   for (;;) {
     const std::uint64_t width = (last - first) / 256 + 1;
     std::array<std::uint32_t, 256> weight{};
@@ -26,11 +35,11 @@ std::uint32_t median_cut(const KvSegment& segment) {
       weight[(entry.position - first) / width] += entry_size(entry).granules;
     });
     std::uint32_t bin = 0;
-    while (bin < 255 && before + weight[bin] < half) before += weight[bin++];
+    while (bin < 255 && before + weight[bin] < left) before += weight[bin++];
     const std::uint64_t bin_first = first + bin * width;
     if (width == 1 || weight[bin] < segment.heap.live / 4) {
-      // Before or after the bin, whichever is nearer to the half.
-      const bool after = before + weight[bin] - half < half - std::min(before, half);
+      // Before or after the bin, whichever is nearer to that share.
+      const bool after = before + weight[bin] - left < left - std::min(before, left);
       const std::uint64_t cut = after ? bin_first + width : bin_first;
       const std::uint64_t low = std::uint64_t{segment.first_position} + 1;
       return static_cast<std::uint32_t>(std::clamp<std::uint64_t>(cut, low, segment.last_position));
@@ -136,7 +145,7 @@ void KvIndex::split(std::uint32_t key_class, std::uint32_t index) {
   SegmentId left{};
   SegmentId right{};
   if (segment.first_position < segment.last_position) {
-    const std::uint32_t cut = median_cut(segment);
+    const std::uint32_t cut = split_position(segment);
     left = create(key_class, segment.first_position, cut - 1, average, buckets);
     right = create(key_class, cut, segment.last_position, average, buckets);
     segment.for_each([&](const KvEntry& entry, std::uint16_t tag) {

@@ -27,5 +27,19 @@ TEST(KvIndex, SplitsOfSegmentsWithManyEntriesKeepTheirDistance) {
   EXPECT_GE(distance_min, 512U);  // A turn of a worker executes fewer commands.
 }
 
+TEST(KvIndex, SegmentsStayEquallyFullWhileTheStateDoubles) {
+  KvTable table(1, std::uint64_t{1} << 29U);
+  KvTable::Owner owner;
+  const std::vector<std::byte> value(1'000);
+  for (std::uint64_t number = 1; number <= 180'000; ++number) {
+    const Bytes key = std::as_bytes(std::span{&number, 1});
+    ASSERT_TRUE(table.store(owner, table.locate(table.place_hash(key)), key, value));
+    if (number < 90'000 || number % 5'000 != 0) continue;
+    const std::uint64_t segments = kKeyClasses + owner.changes.split;
+    EXPECT_LT(segments * kSegmentBytes * 100 / static_cast<std::uint64_t>(owner.weight), 160U)
+        << number;
+  }
+}
+
 }  // namespace
 }  // namespace annulus::statemachine::kv
