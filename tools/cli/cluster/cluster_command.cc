@@ -182,7 +182,14 @@ Result<Change> make_change(const Succession& nodes, std::uint64_t operation, con
   }
   change.comes.endpoint = comes->address;
   if (verb != ChangeVerb::kRemove) {
-    const auto group = group_for(config, *comes, best);
+    NodeConfig joining = *comes;
+    // A table without 'partitions' names them all, and a successor then takes its predecessor's.
+    if (verb == ChangeVerb::kReplace && joining.kind == NodeKind::kReplica &&
+        config.cluster.partitions > 1 &&
+        contains(joining.partitions, consensus::first_partitions(config.cluster.partitions))) {
+      joining.partitions = (*member_at(**node, best))["partitions"];
+    }
+    const auto group = group_for(config, joining, best);
     if (!group) return group.error();
     change.partitions = *group;
   }

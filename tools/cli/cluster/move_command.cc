@@ -50,6 +50,18 @@ Result<PartitionMask> parse_partitions(const std::string& text, std::uint32_t co
   return PartitionMask{raw(consensus::first_partitions(last - first + 1)) << first};
 }
 
+/// Returns `name` itself unless that is a server with exactly one replica.
+std::string replica_of_server(const ClusterConfig& cluster, const std::string& name) {
+  std::vector<std::string> replicas;
+  for (const NodeConfig& node : cluster.nodes) {
+    const ServerConfig* const server = cluster.server_of(node.name);
+    if (node.kind == NodeKind::kReplica && server != nullptr && server->name == name) {
+      replicas.push_back(node.name);
+    }
+  }
+  return replicas.size() == 1 ? replicas.front() : name;
+}
+
 class Move {
  public:
   Move(const MoveArguments& arguments, const Config& config)
@@ -77,10 +89,10 @@ class Move {
     if (!moved) return moved.error();
     moved_ = *moved;
     for (const std::string& name : arguments_.to) {
-      const auto node = find_member(config_, name);
+      const auto node = find_member(config_, replica_of_server(config_.cluster, name));
       if (!node) return node.error();
       if ((*node)->kind != NodeKind::kReplica)
-        return Error{name + " is an acceptor; --to takes the names of replicas"};
+        return Error{name + " is an acceptor; --to takes the names of servers or replicas"};
       if (takes(dataplane::to_string((*node)->address)))
         return Error{"--to names " + name + " twice"};
       takers_.push_back(**node);
@@ -279,10 +291,11 @@ void add_move_command(CLI::App& cluster, int& status) {
       "move", "Move partitions to new replicas, or merge two groups of replicas");
   move->add_option("partitions", arguments->partitions, "One partition (3) or a range (2-3)")
       ->required();
-  move->add_option("--to", arguments->to,
-                   "The replicas that take the partitions: new ones that run with joins = true, "
-                   "some that hold them now, or all that hold the neighbouring partitions. List at "
-                   "least two for fault tolerance")
+  move->add_option(
+          "--to", arguments->to,
+          "The servers or replicas that take the partitions: new ones that run with joins = true, "
+          "some that hold them now, or all that hold the neighbouring partitions. List at "
+          "least two for fault tolerance")
       ->delimiter(',')
       ->required();
   add_config_option(*move, arguments->file);
