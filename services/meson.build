@@ -72,6 +72,7 @@ services_sources = {
     'redis/command.cc',
     'redis/command_table.cc',
     'redis/executor.cc',
+    'redis/group_border.cc',
     'redis/keyspace.cc',
     'redis/native_runner.cc',
     'redis/numbers.cc',

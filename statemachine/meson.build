@@ -153,6 +153,7 @@ unit_tests += {
       'execution/speculation/escape_handler_test.cc',
       'execution/speculation/speculation_test.cc',
       'execution/speculation/speculation_trial_test.cc',
+      'execution/worker/border_test.cc',
       'execution/worker/executor_test.cc',
       'execution/worker/hint_writer_test.cc',
       'execution/worker/reply_rings_test.cc',

@@ -1,6 +1,7 @@
 #include "proxy/resp/reply.h"
 
 #include <string>
+#include "statemachine/border_refusal.h"
 #include "statemachine/client.h"
 
 namespace annulus::proxy {
@@ -53,6 +54,8 @@ void render_reply(ReplyShape shape, CommandStatus status, std::span<const std::b
     return render_ok(shape, reply, writer);
   } else if (shape == ReplyShape::kLimit && status == CommandStatus::kRefused) {
     return render_refused_limit(reply, writer);
+  } else if (statemachine::is_border_refusal(status, reply.size())) {
+    return writer.encoded(statemachine::kv::as_text(reply));
   }
   writer.error(error_text(status));
 }

@@ -8,6 +8,7 @@
 
 #include "proxy/debugging/hit_counts.h"
 #include "proxy/resp/reply.h"
+#include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
 
 namespace annulus::proxy {
@@ -233,9 +234,15 @@ void render_transaction(std::span<const char> flat, CommandStatus status,
                         std::span<const std::byte> reply, LocalExecutor& local,
                         RespWriter& writer) {
   if (status == CommandStatus::kRefused) return writer.null_array();
+  const auto abort = [&writer](std::string_view error) {
+    writer.error("EXECABORT Transaction discarded because of: " + std::string(error));
+  };
   if (status == CommandStatus::kNoSpace || status == CommandStatus::kTooLarge) {
-    return writer.error("EXECABORT Transaction discarded because of: " +
-                        std::string(error_text(status)));
+    return abort(error_text(status));
+  }
+  if (statemachine::is_border_refusal(status, reply.size())) {
+    const std::string_view line = statemachine::kv::as_text(reply).substr(1);
+    return abort(line.substr(0, line.find('\r')));
   }
   if (status != CommandStatus::kOk) return writer.error(error_text(status));
   writer.array(count_notes(flat));

@@ -90,7 +90,8 @@ Bridge::Executed Bridge::execute() {
   std::optional<Level2CommandPrice> level2_price;
   if (is_level2_) level2_price.emplace(script_.keys(), *command, arguments_);
   const bool had_written = has_written_;
-  const bool meets_limit = run(*command, reply) != Call::Outcome::kReplied || reply.overflowed();
+  const Call::Outcome outcome = run(*command, reply);
+  const bool meets_limit = outcome != Call::Outcome::kReplied || reply.overflowed();
   if (guess.has_escaped()) return {.ending = Ending::kEscaped};
   const std::uint64_t price = is_level2_ ? level2_price->total(reply.written().size()) : 0;
   if (reply.overflowed()) {
@@ -99,9 +100,10 @@ Bridge::Executed Bridge::execute() {
   }
   const std::string_view text = reply.written();
   if (is_level2_) return {text, price};
-  if (!meets_limit || !had_written) return {text, 0, settle_budgets()};
+  const bool is_at_border = outcome == Call::Outcome::kAtBorder;
+  if (!is_at_border && (!meets_limit || !had_written)) return {text, 0, settle_budgets()};
   limit_error_ = text.substr(1, text.find_last_not_of(".\r\n"));
-  return {text, 0, Ending::kBeyondLimits};
+  return {text, 0, is_at_border ? Ending::kAtBorder : Ending::kBeyondLimits};
 }
 
 /// Pays the script for the keys that it has removed, and checks the size of its undo records.

@@ -43,7 +43,7 @@ class Bridge {
 
   /// Takes back the script's writes. Returns false at feature level 2, where they stay.
   bool roll_back();
-  /// The error of the command that has ended the script with Ending::kBeyondLimits.
+  /// The error of the command that has ended the script with kBeyondLimits or kAtBorder.
   std::string_view limit_error() const { return limit_error_; }
 
   /// The caller fills these before execute().

@@ -17,6 +17,7 @@ enum class Ending : std::uint8_t {
   kOutOfInstructions,
   kOutOfMemory,
   kBeyondLimits,  // After a write, a command has met a full store or a limit that Redis lacks.
+  kAtBorder,      // It needs a key of another group of replicas.
   kEscaped,       // See ScriptGuess.
 };
 /// So much work counts as one instruction.

@@ -319,6 +319,9 @@ void Interpreter::run_image(const Image& image, std::string_view name, const Inv
   reply.clear();
   if (ending == Ending::kFinished) {
     reply.error("ERR the script has run, but its reply is too large; let it return less");
+  } else if (ending == Ending::kAtBorder) {
+    call.border_error(std::string(bridge.limit_error()) + ". Script " + std::string(name) +
+                      " has changed nothing");
   } else if (ending == Ending::kBeyondLimits) {
     reply.error(std::string(bridge.limit_error()) + "; that has ended script " + std::string(name) +
                 ", so its writes were undone");

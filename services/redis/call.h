@@ -25,7 +25,7 @@ struct BlockedHead {
 
 class Call {
  public:
-  enum class Outcome : std::uint8_t { kReplied, kNoSpace, kBlocked, kBeyondLimits };
+  enum class Outcome : std::uint8_t { kReplied, kNoSpace, kBlocked, kBeyondLimits, kAtBorder };
 
   Call(Executor& executor, const CommandInfo& command, Arguments arguments, Output& reply,
        bool may_block);
@@ -48,6 +48,11 @@ class Call {
   /// For an error that Redis would not give, and that a script therefore does not expect.
   void limit_error(std::string_view text) {
     outcome_ = Outcome::kBeyondLimits;
+    error(text);
+  }
+  /// For a command that needs a key of another group of replicas, and has changed nothing.
+  void border_error(std::string_view text) {
+    outcome_ = Outcome::kAtBorder;
     error(text);
   }
 

@@ -7,8 +7,10 @@
 #include "services/kv/eviction/overdraft.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/work_meter.h"
+#include "services/redis/group_border.h"
 #include "services/redis/notifications/key_events.h"
 #include "services/redis/routing.h"
+#include "statemachine/border_refusal.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -18,6 +20,11 @@ void prepend_note(std::string_view note, Output& reply) {
   const std::size_t before = reply.written().size();
   reply.prepend_if_room(note);
   if (reply.written().size() == before) reply.raw(note);
+}
+
+CommandStatus status_with_reply(Call::Outcome outcome) {
+  if (outcome == Call::Outcome::kBlocked) return CommandStatus::kNotFound;
+  return outcome == Call::Outcome::kAtBorder ? CommandStatus::kOtherPartition : CommandStatus::kOk;
 }
 
 }  // namespace
@@ -59,6 +66,10 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
   if (parsed.bytes() <= kKeyBytesMax || accepts_keys(call)) run(call, growth);
   owner_.journal = nullptr;
+  if (call.outcome() == Call::Outcome::kAtBorder) [[unlikely]] {
+    refusal_note_.clear();
+    reads_.reset();
+  }
   if (!refusal_note_.empty()) [[unlikely]] {
     reply.prepend_if_room(std::exchange(refusal_note_, {}));
   }
@@ -69,8 +80,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   DCHECK(owner_.weight <= declared_weight_max_);
   if (call.outcome() == Call::Outcome::kNoSpace) return replies.done(CommandStatus::kNoSpace);
   if (reply.overflowed()) return replies.done(CommandStatus::kTooLarge);
-  const bool is_blocked = call.outcome() == Call::Outcome::kBlocked;
-  replies.done(is_blocked ? CommandStatus::kNotFound : CommandStatus::kOk,
+  replies.done(status_with_reply(call.outcome()),
                static_cast<std::uint32_t>(reply.written().size()));
 }
 
@@ -168,16 +178,21 @@ void Executor::reclaim_what_was_added() {
 Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arguments,
                                        Output& reply) {
   count_work(3'000 + 300 * arguments.size());
-  bool is_outside = command.has(kAnyKey) && !owns_partition_;
+  std::optional<std::string_view> outside;
   for_each_key(command, arguments, [&](const Key& key) {
     // Every partition has a pub/sub hub, which stands in for the one that the row names.
     if (owns_partition_ && command.group == "pubsub") return;
-    is_outside |= !keys_.is_too_long(key) && !keys_.may_access(key);
+    if (!keys_.is_too_long(key) && !keys_.may_access(key)) outside = key.name;
   });
   Call call(*this, command, arguments, reply, false);
-  if (is_outside) {
-    guess_.escape();
-    call.error("ERR Script attempted to access a non local key");
+  if (command.has(kAnyKey) && searches_other_classes(keys_, command, arguments) &&
+      refuse_at_border(call, "the keys that its KEYS or SCAN may find")) {
+    return call.outcome();
+  }
+  if (outside || (command.has(kAnyKey) && !owns_partition_)) {
+    if (guess_.escape() || !outside || !refuse_at_border(call, describe_key(*outside))) {
+      call.error("ERR Script attempted to access a non local key");
+    }
   } else if (accepts_keys(call)) {
     // A script cannot be charged for walking over flushed entries, so it may do that only once.
     if (command.has(kAnyKey)) free_all_flushed(table_, owner_, keys_.classes());
@@ -185,6 +200,14 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
     run(call, growth_of(command, arguments));
   }
   return call.outcome();
+}
+
+[[gnu::cold]] bool Executor::refuse_at_border(Call& call, std::string_view wanted) {
+  const bool is_script = owns_partition_ && outer_->command().group == "scripting";
+  if (!is_script || feature_level() < kBorderRollbackLevel) return false;
+  CHECK(!guess_.is_active());  // A guessed script sees fewer classes than its group has.
+  call.border_error(explain_border(outer_->arguments(), wanted));
+  return true;
 }
 
 [[gnu::noinline]] void Executor::note_reads(const CommandInfo& command, Arguments arguments) {

@@ -45,6 +45,9 @@ class Executor {
   /// runs_on_replicas(), and its number of arguments fits its arity. If it names a key that the
   /// outer command may not touch, or does not fit into that one's growth, the reply is an error.
   Call::Outcome execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
+  /// Takes a call that cannot reach `wanted`. If a script has made it, and the reason is the border
+  /// of this group, it gets the error that ends the script. Otherwise this returns false.
+  bool refuse_at_border(Call& call, std::string_view wanted);
   ScriptGuess& guess() { return guess_; }
   /// The shared copies may be changed only while no other owner executes anything. That is not
   /// certain for a script without a guess or a limit, such as a read in the mode `graph`.

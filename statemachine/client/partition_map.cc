@@ -4,6 +4,7 @@
 #include <bit>
 #include <cstring>
 
+#include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
 
 namespace annulus::statemachine {
@@ -139,6 +140,7 @@ PartitionMap::Answer PartitionMap::merge_one(std::uint8_t service, std::span<con
                                              std::span<const PartAnswer> parts) {
   answers_.clear();
   for (const PartAnswer& part : parts) {
+    if (is_border_refusal(part.status, part.bytes.size())) return {part.status, part.bytes};
     if (part.status != CommandStatus::kOtherPartition) answers_.push_back(part);
   }
   if (answers_.empty()) return {CommandStatus::kOtherPartition, {}};
@@ -165,6 +167,7 @@ PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
       return {part.status, part.bytes};
   }
   for (const Part& part : parts) {
+    if (is_border_refusal(part.status, part.bytes.size())) return {part.status, part.bytes};
     if (part.status != CommandStatus::kOk) return {part.status, {}};
   }
   // Of the engine's other commands, about sessions, all say the same.

@@ -10,6 +10,7 @@
 
 #include "services/kv/work_meter.h"
 #include "services/redis/elements.h"
+#include "services/redis/executor.h"
 #include "services/redis/families.h"
 #include "services/redis/hashes/fields.h"
 #include "services/redis/sorted_sets/sorted_set.h"
@@ -226,6 +227,8 @@ class Sorter {
   bool look_up(const SortPattern& pattern, const Row& row, std::optional<std::string>& value) {
     if (pattern.look_up(call_.keys(), row.element, value)) return true;
     call_.reply().rewind(reply_start_);
+    if (call_.executor().refuse_at_border(call_, "a key that a pattern of SORT names"))
+      return false;
     call_.error(
         "ERR a BY or GET pattern of SORT names a key in another partition, or one that the script "
         "has not declared; give these keys the hash tag of the sorted key");

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
 #include "statemachine/execution/memory_limit.h"
 
@@ -29,6 +30,22 @@ bool is_in_one_partition(const ExecutionContext& context, std::span<const Atomic
     const ClassId id = class_id(part.service, needed.first);
     return needed.first == needed.last && std::exchange(common, id).value_or(id) == id;
   });
+}
+
+/// Whether this group of replicas executes all parts by itself, and one of them may turn out to
+/// need a key of another group. Only then can it take them all back without telling the others.
+bool may_meet_border(const ExecutionContext& context, Router& router,
+                     std::span<const AtomicCommand> parts) {
+  if (context.options.partitions == 1) return false;
+  bool may_reach_beyond = false;
+  for (const AtomicCommand& part : parts) {
+    const OwnedService* const owned = context.executing[part.service]->owned();
+    const KeyClasses held = context.ownership.held(part.service);
+    if (owned == nullptr || !held.has(owned->needs({nullptr, part.body}))) return false;
+    const Route route = router.route(part);
+    may_reach_beyond |= !held.has({route.first_class, route.last_class});
+  }
+  return may_reach_beyond;
 }
 
 }  // namespace
@@ -236,8 +253,12 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
   // Effects are read from the state, so they are recorded before the next part changes it.
   const bool records = !read_only && tails_.is_recording();
   bool is_condition = conditional(head);
-  bool is_undoable = held == nullptr && all_or_nothing(head) && !read_only &&
-                     versions().level() >= kWholeReplyLevel && is_in_one_partition(context_, parts);
+  const std::uint16_t level = all_or_nothing(head) && !read_only ? versions().level() : 0;
+  const bool needs_whole_reply =
+      held == nullptr && level >= kWholeReplyLevel && is_in_one_partition(context_, parts);
+  const bool ends_at_border =
+      level >= kBorderRollbackLevel && may_meet_border(context_, router_, parts);
+  bool is_undoable = needs_whole_reply || (held == nullptr && ends_at_border);
   for (std::span<const AtomicCommand> rest = parts; !rest.empty(); is_condition = false) {
     const std::uint8_t service = rest[0].service;
     const bool tracks_writes = held != nullptr || records || is_undoable;
@@ -272,11 +293,13 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
     const bool is_complete = append_to_group(rest.size(), used, drops_long);
     has_long_group_ |= used > dataplane::Mapping::kGrain;
     rest = rest.subspan(count);
-    if (!is_complete && held != nullptr) return std::nullopt;
-    if (!is_complete && is_undoable) {
+    const bool is_at_border =
+        ends_at_border && is_border_refusal(entries_[0].status, entries_[0].bytes);
+    if ((!is_complete || is_at_border) && held != nullptr) return std::nullopt;
+    if (is_undoable && (is_at_border || (!is_complete && needs_whole_reply))) {
       take_back(parts.first(parts.size() - rest.size()));
       if (outputs != nullptr) outputs->rewind(before);
-      return Outcome{CommandStatus::kTooLarge, {}};
+      return is_at_border ? only_reply() : Outcome{CommandStatus::kTooLarge, {}};
     }
   }
   return Outcome{CommandStatus::kOk, {group_reply_.data(), used}};

@@ -149,6 +149,25 @@ def grows(cluster):
     cluster.said("replica1", "holds partitions 0-1\n")
 
 
+def scripts_change_nothing_at_a_border(cluster):
+    """A script that reaches into another group is undone, and so is its transaction."""
+    take = "return redis.pcall('RPUSH', ARGV[1], redis.call('LPOP', KEYS[1]))"
+    errors = []
+    for n in range(40):
+        waiting, active, mark = f"{{{n}}}waiting", f"active:{n}", f"{{{n}}}mark"
+        cluster.redis.rpush(waiting, "job")
+        sender = cluster.redis.pipeline().set(mark, 1) if n % 2 else cluster.redis.pipeline(False)
+        try:
+            sender.eval(take, 1, waiting, active).execute()
+            assert cluster.ask("LLEN", active) == 1
+        except redis.ResponseError as error:
+            errors.append(type(error) is redis.exceptions.ExecAbortError)
+            assert f"of the key '{waiting}', and cannot reach the key '{active}'" in str(error)
+            assert (cluster.ask("LLEN", waiting), cluster.ask("EXISTS", active, mark)) == (1, 0)
+        cluster.ask("DEL", waiting, active, mark)
+    assert len(errors) < 40 and set(errors) == {False, True}, errors
+
+
 def is_restored(cluster):
     """From the directories of a majority of the acceptors, and of one replica of each group."""
     names = list(cluster.running)
@@ -183,4 +202,5 @@ def comes_back(cluster):
 if __name__ == "__main__":
     growing = Growing(Path(sys.argv[1]).resolve(), sys.argv[2])
     sys.exit(perform(growing, is_filled, mistakes_change_nothing, other_partitions_are_refused,
-                     grows, *([is_restored] if growing.disk else []), comes_back))
+                     grows, scripts_change_nothing_at_a_border,
+                     *([is_restored] if growing.disk else []), comes_back))
