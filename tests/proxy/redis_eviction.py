@@ -108,6 +108,8 @@ def evictions_are_announced(cluster):
     assert watcher("EXEC") is None
     writer.fails("OOM", "SET", "more", VALUE)
     assert writer("EXISTS", "large", *kept) == writer("DBSIZE") == 201
+    # Later evictions would keep a third of this small store free for events.
+    writer.ok("CONFIG", "SET", "notify-keyspace-events", "")
 
 
 def latest_change_holds(cluster):
@@ -122,13 +124,15 @@ def latest_change_holds(cluster):
     eventually("keys are evicted", lambda: client("DBSIZE") < 201)
     client.ok("CONFIG", "SET", "maxmemory-policy", "noeviction")
     client.fails("OOM", "SETRANGE", "other", 3_500_000, "v")
+    client.ok("CONFIG", "SET", "maxmemory", 0)
 
 
 def hot_keys_survive_a_switch_restarts_and_an_overdraft(cluster):
-    """Only one replica has seen the reads, and it had no policy then."""
+    """Only one replica has seen the reads, and it had no policy then. Nobody must have
+    subscribed yet, because so small a store would then tolerate no overdraft."""
     client = Client(cluster.redis_ports[1])
     client.ok("FLUSHALL")
-    client.ok("CONFIG", "SET", "maxmemory", 0)
+    client.ok("CONFIG", "SET", "maxmemory-policy", "noeviction")
     hot = fill(client, "hot", 50)
     fill(client, "cold", 800)
     written_last = fill(client, "last", 50)
@@ -145,6 +149,8 @@ def hot_keys_survive_a_switch_restarts_and_an_overdraft(cluster):
         return (all(isinstance(each, int) for each in idle)
                 and min(idle[:len(written_last)]) > max(idle[len(written_last):]))
     eventually("all have the records", lambda: all(map(knows_the_reads, cluster.redis_ports)))
+    # Until its own exchange is over, a replica passes on only its reads, as the manual says.
+    time.sleep(3)
     for server, port in zip(SERVERS, cluster.redis_ports):
         cluster.restart(server)
         cluster.wait_until_healthy()
@@ -243,6 +249,6 @@ if __name__ == "__main__":
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     sys.exit(perform(ThreeProxies(sys.argv[1]), policy_comes_from_the_file, uses_are_shown,
-                     no_piece_revives_an_evicted_hash, evictions_are_announced,
-                     latest_change_holds, hot_keys_survive_a_switch_restarts_and_an_overdraft,
-                     replicas_agree_through_kills, partitions_evict))
+                     no_piece_revives_an_evicted_hash,
+                     hot_keys_survive_a_switch_restarts_and_an_overdraft, evictions_are_announced,
+                     latest_change_holds, replicas_agree_through_kills, partitions_evict))
