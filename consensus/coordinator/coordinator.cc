@@ -587,7 +587,7 @@ void Coordinator::tick(Nanos now, Effects& effects, bool heard) {
   if (state_ != State::kActive) return;
   if (now >= heartbeat_at_) {
     counters_[CoordinatorCounter::kHeartbeats].add();
-    // Acceptors expect a heartbeat within kBusySilence of a proposal, however late that arrives.
+    // Acceptors expect a heartbeat within busy_silence_ of a proposal, however late that arrives.
     if (!link_.holds(now)) {
       heartbeat_gap_ = std::clamp(2 * heartbeat_gap_, heartbeat_gap_min(quorum_time_, options_),
                                   options_.heartbeat);

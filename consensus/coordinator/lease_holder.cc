@@ -67,7 +67,7 @@ void LeaseHolder::count_grant(std::uint32_t acceptor, std::int64_t asked_at_us) 
   auto ends = grant_ends_us_;
   const auto last_of_quorum = ends.begin() + (members_.majority() - 1);
   std::ranges::nth_element(ends, last_of_quorum, std::greater());
-  ends_us_ = *last_of_quorum;
+  ends_us_ = *last_of_quorum > asked_at_us ? *last_of_quorum : 0;
 }
 
 }  // namespace annulus::consensus

@@ -136,5 +136,18 @@ TEST_F(LeaseHolderTest, ASlowHolderStopsBeforeAFastAcceptorIsFree) {
   EXPECT_LE(kLeaseUsableUs * (100 + kDriftPercent), kLeaseUs * (100 - kDriftPercent));
 }
 
+TEST_F(LeaseHolderTest, ItIsRenewingOnlyWithAQuorumAndRecentReads) {
+  const auto is_renewing = [this] { return holder_.is_renewing(clock_.now_us * kMicrosecond); };
+  const LeaseAsk ask = renew();
+  EXPECT_FALSE(is_renewing());
+  grant(1, ask);
+  grant(2, ask);
+  EXPECT_TRUE(is_renewing());
+  pass(LeaseHolder::kKeptFor);
+  EXPECT_FALSE(is_renewing());
+  renew();
+  EXPECT_FALSE(is_renewing());
+}
+
 }  // namespace
 }  // namespace annulus::consensus

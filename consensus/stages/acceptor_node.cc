@@ -142,7 +142,8 @@ std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
 // --- The turn
 
 int AcceptorNode::wait_descriptor() const {
-  if (log_ == nullptr) return port_.transport().wait_descriptor();
+  // Nobody takes the completions of a failed log, so they would never let the core sleep.
+  if (log_ == nullptr || failed()) return port_.transport().wait_descriptor();
   return waits_ != nullptr ? waits_->descriptor() : -1;
 }
 
