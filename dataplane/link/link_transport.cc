@@ -130,8 +130,8 @@ bool LinkTransport::set_group(const ReceiverGroup& group) {
 void LinkTransport::touch_memory(std::uint32_t frames, std::uint64_t bytes) {
   const bool arrive_whole = frames == 0 || bytes / frames <= device_.frame_bytes_max() ||
                             device_.frame_bytes_max() >= options_.frame_bytes_max;
-  if (arrive_whole) return device_.touch_memory(frames, bytes);
-  reassembly_.touch(frames, bytes);
+  if (arrive_whole) device_.touch_memory(frames, bytes);
+  if (!arrive_whole || !shortcuts_in_.empty()) reassembly_.touch(frames, bytes);
 }
 
 void LinkTransport::register_counters(Registry& registry, const std::string& node) const {

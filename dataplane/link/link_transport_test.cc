@@ -405,7 +405,7 @@ TEST_F(LinkTest, AShortcutCarriesOnlyTheFramesForItsReceiverAndKeepsNoPayload) {
   run(5 * kMillisecond);
   ASSERT_EQ(host(1).received, frames);
   EXPECT_EQ(host(1).kept[0].from, address(0));
-  EXPECT_EQ(host(2).received, std::vector{other});
+  EXPECT_EQ(host(2).received, std::vector<Bytes>{other});
   EXPECT_EQ(std::ranges::count(sent_, 1U, &Packet::to), 0);
   EXPECT_FALSE(link_holds_last_payload());
   EXPECT_LE(host(1).links->flush(now_), now_ + kMillisecond);
@@ -433,6 +433,17 @@ TEST_F(LinkTest, AFanoutCarriesTheAcknowledgementsOfItsReceivers) {
   EXPECT_EQ(count(0, LinkCounter::kAckPackets), ack_packets);
   EXPECT_EQ(count(0, LinkCounter::kAcksPiggybacked), 1U);
   EXPECT_EQ(count(1, LinkCounter::kProbes), 0U);
+}
+
+TEST_F(LinkTest, AShortcutIsNotEmptiedFasterThanItsReceiverTakesFrames) {
+  host(0).links->add_shortcut_to(*host(1).links);
+  for (int turn = 0; turn < 10; ++turn) {
+    for (int i = 0; i < 32; ++i) send(0, address(1), 100);
+    RxFrame frame;
+    EXPECT_EQ(host(1).links->receive(now_, {&frame, 1}), 1U);
+  }
+  // A growing backlog would keep the receiver from ever reading its device.
+  EXPECT_LE(count(0, LinkCounter::kFramesByShortcut), links::Shortcut::kCapacity + 32);
 }
 
 }  // namespace

@@ -237,7 +237,10 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
     links.push_back(linked.get());
     opened.value()[i] = std::move(linked);
   }
-  add_shortcuts(server, links);
+  // A packet wakes a sleeping acceptor sooner, which shows where no write waits for a disk.
+  if (cluster.transport == TransportKind::kDpdk || cluster.durability == Durability::kDisk) {
+    add_shortcuts(server, links);
+  }
   return opened;
 }
 
