@@ -139,11 +139,12 @@ void PartitionMap::release() {
 PartitionMap::Answer PartitionMap::merge_one(std::uint8_t service, std::span<const std::byte> body,
                                              std::span<const PartAnswer> parts) {
   answers_.clear();
+  std::span<const std::byte> explanation;
   for (const PartAnswer& part : parts) {
-    if (is_border_refusal(part.status, part.bytes.size())) return {part.status, part.bytes};
+    if (is_border_refusal(part.status, part.bytes.size())) explanation = part.bytes;
     if (part.status != CommandStatus::kOtherPartition) answers_.push_back(part);
   }
-  if (answers_.empty()) return {CommandStatus::kOtherPartition, {}};
+  if (answers_.empty()) return {CommandStatus::kOtherPartition, explanation};
   OwnedService* const owned = divided(service);
   const Command command{nullptr, body};
   if (answers_.size() == 1 || owned == nullptr) return {answers_[0].status, answers_[0].bytes};

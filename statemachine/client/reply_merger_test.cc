@@ -88,5 +88,19 @@ TEST_F(ReplyMergerTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys
   EXPECT_EQ(answer.bytes.size(), sizeof(ReplyEntry));
 }
 
+TEST_F(ReplyMergerTest, ARefusalAtABorderKeepsItsExplanation) {
+  const kv::Bytes why = kv::bytes("-CROSSSLOT why\r\n");
+  std::vector<PartitionMap::Part> parts{
+      {consensus::PartitionMask{1}, CommandStatus::kOtherPartition, {}},
+      {consensus::PartitionMask{2}, CommandStatus::kOtherPartition, {why.begin(), why.end()}}};
+  const std::string read = kv::key_body(kv::KvOp::kRead, "key");
+  EXPECT_EQ(map_.merge(kStoreService, kv::bytes(read), parts).bytes.size(), why.size());
+  AtomicHead head{};
+  head.kind = static_cast<std::uint8_t>(SystemCommand::kAtomic);
+  parts[0].status = CommandStatus::kOk;
+  EXPECT_EQ(map_.merge(kSystemService, std::as_bytes(std::span{&head, 1}), parts).bytes.size(),
+            why.size());
+}
+
 }  // namespace
 }  // namespace annulus::statemachine

@@ -110,5 +110,23 @@ TEST_P(BorderTest, ATransactionAcrossGroupsLosesOnlyTheScript) {
   EXPECT_EQ(length_of(near_) + length_of(home_), ":1\r\n:0\r\n");
 }
 
+TEST_P(BorderTest, ARefusalCarriesNoNoteOfTheKeysThatWereRead) {
+  raise_level();
+  Bytes body = redis_body(
+      {"EVAL", "redis.call('GET', KEYS[1]) return redis.call('GET', ARGV[1])", "1", home_, far_});
+  reinterpret_cast<kv::redis::BodyHead*>(body.data())->flags |= kv::redis::kListsReads;
+  const Answer refused = run(std::move(body));
+  EXPECT_TRUE(refused.bytes.starts_with("-CROSSSLOT")) << refused.bytes;
+}
+
+TEST_P(BorderTest, EveryWildcardBeforeTheTagMakesASearchCross) {
+  raise_level();
+  for (const char* const wildcard : {"?", "[ab]", "\\a"}) {
+    EXPECT_EQ(run(push_and_call("'KEYS', ARGV[1]", wildcard + near_)).status,
+              CommandStatus::kOtherPartition)
+        << wildcard;
+  }
+}
+
 }  // namespace
 }  // namespace annulus::statemachine
