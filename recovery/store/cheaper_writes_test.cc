@@ -275,5 +275,16 @@ TEST(WritePace, KeepsAheadOfTheOrder) {
   EXPECT_EQ(pace.next_write_at(), 3 * kSecond + kMillisecond);
 }
 
+TEST_P(PacedWritesTest, ACutHurriesOnceTheNextHasCome) {
+  write_values(2'000, [this] { return std::to_string(++keys_); });
+  replica_->cut(instance_);
+  const std::uint64_t first = instance_;
+  write_values(10, [this] { return std::to_string(++keys_); });
+  replica_->cut(instance_);
+  // The clock stands still, so no paced write becomes due.
+  for (int i = 0; i < 10'000; ++i) replica_->store_step(instance_);
+  EXPECT_GE(raw(replica_->store->held()), first);
+}
+
 }  // namespace
 }  // namespace annulus::recovery
