@@ -313,7 +313,8 @@ void Learner::report(Nanos now, Effects& effects) {
   const bool to_all = std::exchange(reports_to_all_, false) || lacks_state_;
   // A report that only shows that the learner lives is soon followed by the next. It is worth one
   // packet, without an acknowledgement or a copy for an acceptor to pass on.
-  if (coordinator && lately && !is_fourth && !to_all && !is_urgent && !brings_credit) {
+  const bool is_routine = reports_ > 1 && lately && !is_urgent && !brings_credit;
+  if (coordinator && is_routine && !is_fourth && !to_all) {
     const Endpoint& endpoint = configuration_.acceptors[*coordinator].endpoint;
     effects.send_now(endpoint, MessageType::kLearnerStatus, status).is_datagram = true;
     return;
