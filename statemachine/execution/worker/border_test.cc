@@ -21,10 +21,12 @@ class BorderTest : public EachSetupFixture {
 
   static std::string key_of_group(std::uint64_t group, const std::string& stem) {
     for (int i = 0;; ++i) {
-      std::string key = "{" + stem + std::to_string(i) + "}";
+      std::string key = stem + std::to_string(i);
       if (kv::hash_with_class_of_tag(kv::bytes(key)) >> 63U == group) return key;
     }
   }
+  /// Names with this tag are in the class of the key.
+  static std::string tag_of(const std::string& key) { return "{" + key + "}"; }
   void raise_level(std::uint16_t level = kBorderRollbackLevel) {
     ++instance_;
     for (Replica* replica : {&first_, &second_}) {
@@ -65,7 +67,7 @@ TEST_P(BorderTest, AScriptIsUndonePastEveryPcallAndNamesBothKeys) {
   // After a few calls, the script runs on a guess.
   for (int i = 0; i < 5; ++i)
     EXPECT_EQ(run(push_and_call("'GET', ARGV[1]", near_)).bytes, ":1\r\n");
-  const Answer refused = run(push_and_call("'GET', ARGV[1]", far_ + "\r\n+OK"));
+  const Answer refused = run(push_and_call("'GET', ARGV[1]", tag_of(far_) + "\r\n+OK"));
   EXPECT_EQ(refused.status, CommandStatus::kOtherPartition);
   EXPECT_TRUE(refused.bytes.starts_with("-CROSSSLOT")) << refused.bytes;
   EXPECT_LT(refused.bytes.find(home_), refused.bytes.find(far_));
@@ -78,14 +80,14 @@ TEST_P(BorderTest, AScriptIsUndonePastEveryPcallAndNamesBothKeys) {
 TEST_P(BorderTest, ASearchCrossesUnlessItsPatternLiesWithinOneLocalTag) {
   raise_level();
   for (const char* const call : {"'KEYS', ARGV[1]", "'SCAN', 0, 'COUNT', 5, 'MATCH', ARGV[1]"}) {
-    for (const std::string& pattern : {std::string("*"), "*" + near_, far_ + "*"}) {
+    for (const std::string& pattern : {std::string("*"), "*" + tag_of(near_), tag_of(far_) + "*"}) {
       EXPECT_EQ(run(push_and_call(call, pattern)).status, CommandStatus::kOtherPartition)
           << pattern;
     }
-    EXPECT_EQ(run(push_and_call(call, "bull:" + near_ + ":*")).status, CommandStatus::kOk);
+    EXPECT_EQ(run(push_and_call(call, "bull:" + tag_of(near_) + ":*")).status, CommandStatus::kOk);
   }
   EXPECT_EQ(run(push_and_call("'SCAN', 0", "")).status, CommandStatus::kOtherPartition);
-  EXPECT_EQ(run(push_and_call("'SORT', KEYS[1], 'BY', ARGV[1]", far_ + "*")).status,
+  EXPECT_EQ(run(push_and_call("'SORT', KEYS[1], 'BY', ARGV[1]", tag_of(far_) + "*")).status,
             CommandStatus::kOtherPartition);
   EXPECT_EQ(length_of(home_), ":2\r\n");
 }
@@ -122,7 +124,7 @@ TEST_P(BorderTest, ARefusalCarriesNoNoteOfTheKeysThatWereRead) {
 TEST_P(BorderTest, EveryWildcardBeforeTheTagMakesASearchCross) {
   raise_level();
   for (const char* const wildcard : {"?", "[ab]", "\\a"}) {
-    EXPECT_EQ(run(push_and_call("'KEYS', ARGV[1]", wildcard + near_)).status,
+    EXPECT_EQ(run(push_and_call("'KEYS', ARGV[1]", wildcard + tag_of(near_))).status,
               CommandStatus::kOtherPartition)
         << wildcard;
   }
