@@ -89,7 +89,8 @@ TEST_F(ReplyMergerTest, ConditionalGroupIsAnsweredByThePartitionThatHoldsItsKeys
 }
 
 TEST_F(ReplyMergerTest, ARefusalAtABorderKeepsItsExplanation) {
-  const kv::Bytes why = kv::bytes("-CROSSSLOT why\r\n");
+  const std::string text = "-CROSSSLOT why\r\n";
+  const kv::Bytes why = kv::bytes(text);
   std::vector<PartitionMap::Part> parts{
       {consensus::PartitionMask{1}, CommandStatus::kOtherPartition, {}},
       {consensus::PartitionMask{2}, CommandStatus::kOtherPartition, {why.begin(), why.end()}}};
