@@ -8,7 +8,7 @@
 //   decision says (a heartbeat). It is suspected once that is over by the slack: twice the worst
 //   lateness seen lately, but at most a few times what a takeover takes. Waiting any longer for one
 //   that comes back would cost more than doing without it. So the timeout follows the network and
-//   the hosts; none is fixed.
+//   the hosts; none is fixed. While a lease is renewed, kLeasedSilence replaces kBusySilence.
 // - Time in which this node did not run does not count. Whoever finds its own timer late knows that
 //   it was absent, and takes nobody's silence for a death. Nor does it wait any longer for one that
 //   dies later: what is awaited is always what was promised last.

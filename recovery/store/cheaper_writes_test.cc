@@ -281,7 +281,7 @@ TEST_P(PacedWritesTest, ACutHurriesOnceTheNextHasCome) {
   const std::uint64_t first = instance_;
   write_values(10, [this] { return std::to_string(++keys_); });
   replica_->cut(instance_);
-  // The clock stands still, so no paced write becomes due.
+  // The test does not advance the clock, so a write that obeyed the rate limit would never start.
   for (int i = 0; i < 10'000; ++i) replica_->store_step(instance_);
   EXPECT_GE(raw(replica_->store->held()), first);
 }

@@ -15,7 +15,7 @@ class WritePace {
   /// The store writes about 1.5 times what is ordered, so it is done long before the next cut.
   static constexpr std::uint64_t kRateFactor = 4;
 
-  /// With a least rate of 0, writes never wait.
+  /// With a minimum rate of 0, writes never wait.
   explicit WritePace(std::uint64_t bytes_per_ms_least) : bytes_per_ms_least_(bytes_per_ms_least) {}
 
   /// Takes how much was ordered up to the newest cut, in all. The rate follows each change.
