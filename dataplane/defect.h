@@ -122,33 +122,36 @@ enum class Defect : std::uint8_t {
   kCollectionNotUndone,   // a rollback takes back only the last change of a collection's items
   kRemovalNotUndone,      // a rollback does not bring back a string that was removed
   kLaggardCoordinates,  // a coordinator whose acceptor is far behind neither catches up nor yields
-  kDeafCoordinatorStays,   // an idle coordinator does not notice that nobody answers
-  kTimeoutsIgnoreDisks,    // coordinators and candidates get no time for slow disks
-  kIndexIgnoresBallots,    // a coordinator's read index counts although a quorum has moved on
-  kIndexIgnoresRecovery,   // a new coordinator's read index leaves out what Phase 1 recovered
-  kIndexWithoutQuorum,     // a coordinator's read index counts without the answers of a quorum
-  kLostReadRepeated,       // a read that lost its position is sent again after a later write
-  kReadSeesSpeculation,    // a read is served from a class that an undecided write has changed
-  kFallbackMixesRoots,     // a recovery uses a class of another root without its missing commands
-  kEscapeNotRolledBack,    // what followed a command that left its guessed classes stays executed
-  kOutputsMisordered,      // the outputs of a batch are delivered by worker, not in its order
-  kOneServerTellsTime,     // a client takes the time from the clocks of its own server
-  kLagTakenForDowntime,    // a client that starts moves a provisional clock up to calendar time
-  kHubReadTooEarly,        // a subscriber's read does not wait for the events of earlier writes
-  kDelEventMissing,        // a collection that loses its last element raises no "del"
-  kExpiredEventMissing,    // a write replaces an expired key without raising "expired"
-  kExpiredFieldRead,       // a hash field is found until it is swept, although it has expired
-  kLastingKeyEvicted,      // a volatile policy evicts a key that has no TTL
-  kChangedVictimEvicted,   // a key is evicted although it has changed since the survey
-  kOverdraftNotRepaid,     // nothing is evicted after a write that has passed the memory limit
-  kMajorityFounds,         // a cluster is created when only a majority of its founders is empty
-  kWipedFounderVotes,      // a founder that lost its disk is taken for a late one
-  kFoundingIgnored,        // a node takes the frames of another founding of its cluster
-  kReplacedUnasked,        // an empty acceptor's replacement is proposed while no majority runs
-  kLeaseCountedFromGrant,  // a holder counts its lease from when the grant arrives
-  kRestartForgetsLease,    // an acceptor that starts promises at once
-  kLeaseIgnoresPause,      // a replica checks the lease against a time from before a pause
-  kLateGrantRevivesLease,  // a grant that arrives after the release makes the lease valid again
+  kDeafCoordinatorStays,    // an idle coordinator does not notice that nobody answers
+  kTimeoutsIgnoreDisks,     // coordinators and candidates get no time for slow disks
+  kIndexIgnoresBallots,     // a coordinator's read index counts although a quorum has moved on
+  kIndexIgnoresRecovery,    // a new coordinator's read index leaves out what Phase 1 recovered
+  kIndexWithoutQuorum,      // a coordinator's read index counts without the answers of a quorum
+  kLostReadRepeated,        // a read that lost its position is sent again after a later write
+  kReadSeesSpeculation,     // a read is served from a class that an undecided write has changed
+  kFallbackMixesRoots,      // a recovery uses a class of another root without its missing commands
+  kEscapeNotRolledBack,     // what followed a command that left its guessed classes stays executed
+  kOutputsMisordered,       // the outputs of a batch are delivered by worker, not in its order
+  kOneServerTellsTime,      // a client takes the time from the clocks of its own server
+  kLagTakenForDowntime,     // a client that starts moves a provisional clock up to calendar time
+  kHubReadTooEarly,         // a subscriber's read does not wait for the events of earlier writes
+  kDelEventMissing,         // a collection that loses its last element raises no "del"
+  kExpiredEventMissing,     // a write replaces an expired key without raising "expired"
+  kExpiredFieldRead,        // a hash field is found until it is swept, although it has expired
+  kLastingKeyEvicted,       // a volatile policy evicts a key that has no TTL
+  kChangedVictimEvicted,    // a key is evicted although it has changed since the survey
+  kOverdraftNotRepaid,      // nothing is evicted after a write that has passed the memory limit
+  kMajorityFounds,          // a cluster is created when only a majority of its founders is empty
+  kWipedFounderVotes,       // a founder that lost its disk is taken for a late one
+  kFoundingIgnored,         // a node takes the frames of another founding of its cluster
+  kReplacedUnasked,         // an empty acceptor's replacement is proposed while no majority runs
+  kLeaseCountedFromGrant,   // a holder counts its lease from when the grant arrives
+  kRestartForgetsLease,     // an acceptor that starts promises at once
+  kLeaseIgnoresPause,       // a replica checks the lease against a time from before a pause
+  kLateGrantRevivesLease,   // a grant that arrives after the release makes the lease valid again
+  kOneGroupAnswersForAll,   // a client takes one group's part of an answer for the whole
+  kGroupsAnswerOutOfOrder,  // a stream's read may show an older state than the read before it
+  kTransactionCrossesBorder,  // each group executes its part of a dependent transaction
   kCount,
 };
 
@@ -291,6 +294,9 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "restart-forgets-lease",
     "lease-ignores-pause",
     "late-grant-revives-lease",
+    "one-group-answers-for-all",
+    "groups-answer-out-of-order",
+    "transaction-crosses-border",
 };
 
 #ifdef ANNULUS_SIMULATION

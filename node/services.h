@@ -43,6 +43,10 @@ struct ServiceMaker {
   /// That takes work off the one core of a replica that does not scale. Only for an OwnedService.
   bool routes_in_clients = false;
   ServiceVersions versions = {};
+  /// A split divides it, also in a cluster that was founded with one partition. Its first
+  /// OwnedService::hold() may then come while it has a state, and must leave every key in its
+  /// class. Its clients need its code. Without this, the service stays with the first group.
+  bool splits_online = false;
 };
 /// Of a class that keeps its state in ordinary containers, made anew for each state it is to load.
 template <std::derived_from<statemachine::StateMachine> Machine>

@@ -25,9 +25,12 @@ constexpr std::size_t kInputsRetainedMax = 32;
 
 statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
                                           const ProxyOptions& options) {
-  const std::uint32_t sessions = options.sessions + SessionPool::kLongSessions +
-                                 BlockedCommands::kSessions.sessions_max +
-                                 HubClient::kSessions.sessions_max;
+  const std::uint32_t places = client.map != nullptr ? client.map->partitions() : 1;
+  const std::uint32_t sessions =
+      options.sessions + SessionPool::kLongSessions +
+      places * (BlockedCommands::kSessions.sessions_max + HubClient::kSessions.sessions_max);
+  // The client has to find a group down before the commands for the others time out.
+  if (places > 1) client.deadline = options.deadline;
   client.sessions_max = std::max(client.sessions_max, 2 * sessions);
   client.session_window_max =
       std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
@@ -57,7 +60,7 @@ ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadCli
   state.connections = &connections_;
   state.blocked = &blocked_;
   state.subscribers = &subscribers_;
-  if (client_.map() != nullptr) state.partitions = client_.map()->partitions();
+  if (has_founding_partitions(client_)) state.partitions = client_.map()->partitions();
 }
 
 ProxyThread::~ProxyThread() {
@@ -73,7 +76,7 @@ Status ProxyThread::open() {
   if (listener_ == nullptr) return {};
   listener_->attach();
   if (state_.options.sentinel) {
-    client_.lanes().front()->attach(beacons_);
+    client_.client().attach(beacons_);
     sentinel_ = std::make_unique<Sentinel>(*state_.options.sentinel, beacons_, state_, connections_,
                                            replies_);
     state_.sentinel = sentinel_.get();
@@ -103,6 +106,8 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   jobs_.poll<TurnPhase::kAfterCommands>(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
+  state_.group_starts =
+      client_.has_places() ? static_cast<std::uint32_t>(client_.client().group_starts()) : 1;
   jobs_.poll<TurnPhase::kAfterAnswers>(now);
   if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
   connections_.close_idle(now);
@@ -341,7 +346,7 @@ void ProxyThread::complete(const Completion& completion, Nanos now) {
   const CommandStatus status = completion.status;
   replies_.complete(completion, now, [&](Connection& connection, Slot& slot, RespWriter& writer) {
     if (status == CommandStatus::kOk || status == CommandStatus::kNotFound) {
-      connection.has_moved &= client_.map() != nullptr;
+      connection.has_moved = false;
     }
     memory_.note_reply(connection, slot.reply_units, completion.reply.size());
     dispatcher_.render(connection, slot, completion, now, writer);

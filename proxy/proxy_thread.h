@@ -81,8 +81,8 @@ class ProxyThread final : public dataplane::Stage,
   std::uint64_t reader_time() override {
     return static_cast<std::uint64_t>(clock_.time().now_ms());
   }
-  void on_clock_behind(consensus::PartitionMask partitions, std::uint64_t time) override {
-    clock_.on_clock_behind(partitions, time);
+  void on_clock_behind(consensus::PartitionMask /*partitions*/, std::uint64_t time) override {
+    clock_.on_clock_behind(time);
   }
 
   ThreadState& state_;

@@ -83,7 +83,10 @@ struct ThreadState {
   SlowLog slow_log;
 
   // The thread has last heard these figures from the cluster.
-  std::uint32_t partitions = 1;
+  std::uint32_t partitions = 1;  // that the cluster was founded with
+  /// A bit for the first partition of each group of replicas, which is that group's place.
+  std::uint32_t group_starts = 1;
+  bool has_group_at(std::uint32_t place) const { return (group_starts >> place & 1U) != 0; }
   std::uint32_t acceptors = 0;  // 0 while it is not known
   std::uint64_t expiring_keys = 0;
   const consensus::ClusterClock* clock = nullptr;

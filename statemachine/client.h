@@ -221,6 +221,24 @@ class Client final : public dataplane::Stage {
                        std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
                        std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
 
+  /// Works like submit(), for a command whose place_of() is known. In a divided cluster, a read
+  /// needs that to do without the order. A wrong place costs time, and changes no result.
+  SubmitOutcome submit_at(std::uint32_t place, SessionHandle session, std::uint8_t service,
+                          std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
+                          Nanos now, std::span<std::byte>& body, Nanos deadline = 0,
+                          std::uint32_t stream = 0);
+  /// Returns the first partition of the group of replicas that executes the command, or
+  /// PartitionMap::kSeveral or kNowhere. It is always 0 unless has_places().
+  std::uint32_t place_of(std::uint8_t service, std::span<const std::byte> body) const;
+  bool has_places() const;
+  /// The first partition of each group. Groups that are being split or merged count as they will
+  /// be.
+  consensus::PartitionMask group_starts() const;
+  /// Whether replicas have answered that really begin at this one of the group_starts().
+  bool has_heard_group_at(std::uint32_t partition) const;
+  /// Whether a group that this place needs has been silent for nearly ClientOptions::deadline.
+  bool is_down(std::uint32_t place) const;
+
   /// Whether a write in this ordered stream has to wait for the completion of earlier reads.
   bool holds_back_write(SessionHandle session, std::uint32_t stream) const;
   /// The cluster's feature level, as far as the client has heard of it.

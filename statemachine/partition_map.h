@@ -13,19 +13,9 @@
 
 #include "consensus/types.h"
 #include "statemachine/owned_service.h"
+#include "statemachine/partition_layout.h"
 
 namespace annulus::statemachine {
-
-using consensus::first_partitions;
-using consensus::kPartitionsMax;
-
-/// Where the partitions of one service begin: the first key class of each, ascending.
-using PartitionStarts = std::vector<std::uint32_t>;
-PartitionStarts equal_partitions(std::uint32_t key_classes, std::uint32_t partitions);
-
-/// The key classes of some partitions that lie next to each other; none if it has none there.
-KeyClasses classes_of(const PartitionStarts& starts, std::uint32_t key_classes,
-                      consensus::PartitionMask partitions);
 
 /// For clients: where commands belong, and what several partitions answer together. One core owns
 /// it.
@@ -34,12 +24,19 @@ class PartitionMap {
   /// A command's place: a partition's number, or
   static constexpr std::uint32_t kSeveral = kPartitionsMax;  // each does its part
   static constexpr std::uint32_t kNowhere = kSeveral + 1;    // it needs keys of several at once
+  // All groups execute a command without keys. With the next two places, one group's answer counts.
+  static constexpr std::uint32_t kAnyGroup = kNowhere + 1;
+  static constexpr std::uint32_t answered_by(std::uint32_t partition) {
+    return 2 * kPartitionsMax + partition;
+  }
 
-  /// `services` by id, `starts` likewise; they are asked, and execute nothing.
+  /// `services` by id, `starts` likewise; they are asked, and execute nothing. A service
+  /// without starts is not divided. For `has_slices`, see PartitionLayout.
   PartitionMap(std::uint32_t partitions, std::vector<std::unique_ptr<Service>> services,
-               std::vector<PartitionStarts> starts);
+               const std::vector<PartitionStarts>& starts, bool has_slices = false);
 
   std::uint32_t partitions() const { return partitions_; }
+  const PartitionLayout& layout() const { return layout_; }
   std::uint32_t place(std::uint8_t service, std::span<const std::byte> body) const;
 
   /// What replicas answered that hold `partitions`.
@@ -52,27 +49,20 @@ class PartitionMap {
     CommandStatus status{};
     std::span<const std::byte> bytes;  // valid until the next call, and as long as the parts are
   };
-  /// `parts`: of all partitions, each once, the lowest first.
+  /// `parts`: of all partitions that it needs, each once, the lowest first.
   Answer merge(std::uint8_t service, std::span<const std::byte> body, std::span<const Part> parts,
                std::uint32_t reply_bytes_max = kReplyBytesMax);
   /// Gives back the memory that a long answer has taken. The answer is not valid after that.
   void release();
 
  private:
-  std::uint32_t place_of_group(std::span<const std::byte> body) const;
   Answer merge_one(std::uint8_t service, std::span<const std::byte> body,
                    std::span<const PartAnswer> parts);
   Answer merge_group(std::span<const std::byte> body, std::span<const Part> parts);
-  OwnedService* divided(std::uint8_t service) const {
-    return service < services_.size() && services_[service] != nullptr && divides_[service]
-               ? services_[service]->owned()
-               : nullptr;
-  }
 
   const std::uint32_t partitions_;
   const std::vector<std::unique_ptr<Service>> services_;
-  const std::vector<PartitionStarts> starts_;
-  std::vector<bool> divides_;             // by service
+  PartitionLayout layout_;
   std::unique_ptr<std::byte[]> scratch_;  // an answer that is put together
   std::uint32_t scratch_bytes_ = kReplyBytesMax;
   std::uint32_t reply_bytes_max_ = kReplyBytesMax;  // of the present merge()

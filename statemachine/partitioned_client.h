@@ -1,10 +1,9 @@
-// A client of a cluster whose state may be divided among its replicas. What concerns one partition
-// goes to the replicas that hold it, and costs the others nothing: it has a Client for each, and
-// one for what concerns several. Where the state is not divided, it is one Client.
+// A Client for a cluster whose state may be divided among groups of replicas. Its caller says where
+// each command belongs. A read then goes straight to a replica of its group, and a group that is
+// down gets no further commands, which would hold up those of the others.
 //
-// Commands of one session are executed in the order in which they were submitted, as far as they
-// concern the same partition. Whoever submits one that concerns several waits first until those
-// before it are answered, and then for its own answer.
+// The writes of one session are executed in the order of their submission, whichever groups they
+// concern.
 #pragma once
 
 #include <cstdint>
@@ -17,58 +16,57 @@
 
 namespace annulus::statemachine {
 
-class LaneTransports;
-
 class PartitionedClient final : public dataplane::Stage {
  public:
   PartitionedClient(const ClientOptions& options, const consensus::Configuration& configuration,
                     dataplane::Transport& transport, CompletionSink& sink);
-  ~PartitionedClient() override;
 
-  /// Null: the state is not divided.
-  const PartitionMap* map() const { return map_; }
+  Client& client() { return client_; }
+  const Client& client() const { return client_; }
+  /// It is null while a cluster that was founded with one partition has one group.
+  const PartitionMap* map() const { return has_slices_ && !has_places_ ? nullptr : map_; }
+  /// Client::has_places(), for a caller that asks before every command.
+  bool has_places() const { return has_places_; }
 
-  /// As Client's, but that completions do not name the session.
-  Result<SessionHandle> open_session(std::uint32_t window, std::uint32_t reply_bytes = 64);
-  SessionState session_state(SessionHandle session) const;
-  bool session_ready(SessionHandle session) const {
-    return session_state(session) == SessionState::kReady;
+  Result<SessionHandle> open_session(std::uint32_t window, std::uint32_t reply_bytes = 64) {
+    return client_.open_session(window, reply_bytes);
   }
-  void close_session(SessionHandle session, Nanos now);
-  /// `place` as the map says; any if there is none.
+  SessionState session_state(SessionHandle session) const { return client_.session_state(session); }
+  bool session_ready(SessionHandle session) const { return client_.session_ready(session); }
+  void close_session(SessionHandle session, Nanos now) { client_.close_session(session, now); }
+  /// `place` is what map() or Client::place_of() says, or any partition if there is no map. The
+  /// outcome is kBusy while is_down().
   SubmitOutcome submit(std::uint32_t place, SessionHandle session, std::uint8_t service,
                        std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
-                       std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
+                       std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0) {
+    if (is_down(place) && flags != kStaleRead) return SubmitOutcome::kBusy;
+    return client_.submit_at(place, session, service, flags, body_bytes, tag, now, body, deadline,
+                             stream);
+  }
+  bool is_down(std::uint32_t place) const { return has_places_ && client_.is_down(place); }
+  bool holds_back_write(std::uint32_t /*place*/, SessionHandle session, std::uint32_t stream) {
+    return client_.holds_back_write(session, stream);
+  }
 
-  bool holds_back_write(std::uint32_t place, SessionHandle session, std::uint32_t stream);
-
-  /// As Client's, for the replicas of all partitions.
-  void listen(std::uint64_t topic) { lanes_[0]->listen(topic); }
-  void unlisten(std::uint64_t topic) { lanes_[0]->unlisten(topic); }
+  void listen(std::uint64_t topic) { client_.listen(topic); }
+  void unlisten(std::uint64_t topic) { client_.unlisten(topic); }
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "client"; }
-  int wait_descriptor() const override { return lanes_[0]->wait_descriptor(); }
+  int wait_descriptor() const override { return client_.wait_descriptor(); }
 
-  void touch_memory();
-  std::uint32_t outstanding() const;
-  std::uint32_t acceptors() const { return lanes_[0]->acceptors(); }
-  /// One for each partition, and the last for several at a time; or only one.
+  void touch_memory() { client_.touch_memory(); }
+  std::uint32_t outstanding() const { return client_.outstanding(); }
+  std::uint32_t acceptors() const { return client_.acceptors(); }
+  /// Its only element is client().
   const std::vector<std::unique_ptr<Client>>& lanes() const { return lanes_; }
 
  private:
-  /// What a session is in each lane.
-  using Handles = std::vector<SessionHandle>;
-
-  Client& lane(std::uint32_t place) { return *lanes_[lanes_.size() == 1 ? 0 : place_of(place)]; }
-  std::size_t place_of(std::uint32_t place) const {
-    return place < lanes_.size() - 1 ? place : lanes_.size() - 1;
-  }
-
   const PartitionMap* const map_;
-  std::unique_ptr<LaneTransports> transports_;
+  const bool has_slices_;
   std::vector<std::unique_ptr<Client>> lanes_;
-  std::vector<Handles> sessions_;  // empty: the place is free
+  Client& client_;
+  bool has_places_ = client_.has_places();
 };
 
 }  // namespace annulus::statemachine

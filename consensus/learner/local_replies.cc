@@ -12,7 +12,7 @@ namespace {
 constexpr std::uint32_t kLocalRepliesMax = 256;  // from one worker to one client
 /// A ring takes fewer long replies: as many as would have this size together.
 constexpr std::uint64_t kLocalBytesMax = 4 << 20;
-/// A client with partitions queues the frames of its lanes, and each of those holds a head.
+/// Each frame that a client has taken and not yet released holds a head.
 constexpr std::uint32_t kLocalHeadsMax = 8'192;
 
 }  // namespace

@@ -90,6 +90,12 @@ void finish_merge(Configuration& next) {
   next.merge = {next.merge.number};
 }
 
+PartitionMask left_after_move(const Configuration& current, PartitionMask group,
+                              const Change& change) {
+  const bool is_first_split = group == kAllPartitions && current.versions.level() >= kGrowthLevel;
+  return PartitionMask{raw(is_first_split ? kAllSlices : group) & ~raw(change.partitions)};
+}
+
 ChangeVerdict judge_move(const Configuration& current, const Change& change) {
   const auto& learners = current.learners;
   if (change.kind != JoinKind::kReplica || change.takers == 0 ||
@@ -104,7 +110,7 @@ ChangeVerdict judge_move(const Configuration& current, const Change& change) {
     if (takes && learners[i].partitions != group) return ChangeVerdict::kNotHeld;
     any_stays |= !takes && learners[i].partitions == group;
   }
-  const PartitionMask rest{raw(group) & ~raw(change.partitions)};
+  const PartitionMask rest = left_after_move(current, group, change);
   if (!is_run(change.partitions) || !is_run(rest)) return ChangeVerdict::kNotAnEnd;
   return any_stays ? ChangeVerdict::kAllowed : ChangeVerdict::kTooFew;
 }
@@ -115,7 +121,7 @@ void begin_move(Configuration& next, const Change& change) {
     next.merge = {static_cast<std::uint16_t>(next.merge.number + 1), change.partitions, group};
     return;
   }
-  const PartitionMask rest{raw(group) & ~raw(change.partitions)};
+  const PartitionMask rest = left_after_move(next, group, change);
   for (std::uint32_t i = 0; i < next.learners.size(); ++i) {
     LearnerMember& each = next.learners[i];
     if (each.partitions != group) continue;

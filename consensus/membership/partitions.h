@@ -37,6 +37,14 @@ namespace annulus::consensus {
 /// ahead of its replica, and has to know that other partitions may concern it after such a value.
 constexpr PartitionMask kMergeMask{raw(kAllPartitions) >> 1U};
 
+/// From this feature level on, a cluster that was founded with one partition can be split, and a
+/// command may use all the partitions of one group.
+constexpr std::uint16_t kGrowthLevel = 5;
+/// Such a cluster has this many fixed partitions once it is split. They are called slices. Its
+/// replicas have kAllPartitions until then.
+constexpr std::uint32_t kSlices = kPartitionsMax;
+constexpr PartitionMask kAllSlices = first_partitions(kSlices);
+
 /// Whether these are partitions that follow on each other, one at least.
 constexpr bool is_run(PartitionMask partitions) {
   const std::uint64_t bits = raw(partitions);
@@ -66,6 +74,13 @@ inline std::uint16_t borders_of(const Configuration& configuration) {
     within |= bits & bits << 1;
   }
   return static_cast<std::uint16_t>(ends & ~within);
+}
+
+/// The partitions that clients ask a replica for. During a split or a merge, these are the ones
+/// that it will be left with.
+inline PartitionMask served_by(const Configuration& configuration, std::size_t learner) {
+  if (learner >= configuration.learners.size()) return {};
+  return configuration.merge.outcome_for(configuration.learners[learner].side());
 }
 
 /// What a replica's network stage and its worker tell each other of partitions.

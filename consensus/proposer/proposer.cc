@@ -4,6 +4,7 @@
 #include <bit>
 #include <utility>
 
+#include "consensus/membership/partitions.h"
 #include "consensus/wire/fragments.h"
 #include "dataplane/counter_names.h"
 
@@ -29,6 +30,15 @@ constexpr Nanos kTransferPerByte = 200;
 constexpr std::uint16_t kQueryDoneLevel = 2;
 /// How long that is waited for at first. The wait grows by as much each time.
 constexpr Nanos kQueryDoneWithin = 500 * kMillisecond;
+
+dataplane::LinkState state_of_link(const dataplane::Transport* transport, const Endpoint& peer) {
+  return transport == nullptr ? dataplane::LinkState{} : transport->link_state(peer);
+}
+
+Nanos retry_interval(Nanos timeout, std::uint32_t attempts) {
+  const std::uint32_t doublings = attempts - std::min(attempts, kAttemptsBeforeBackoff);
+  return std::min(timeout << std::min(doublings, 8U), std::max(timeout, kBackoffMax));
+}
 
 }  // namespace
 
@@ -68,21 +78,17 @@ Endpoint Proposer::target_endpoint() const {
                                 : configuration_.acceptors[target_].endpoint;
 }
 
-dataplane::LinkState Proposer::link_to(const Endpoint& peer) const {
-  return transport_ == nullptr ? dataplane::LinkState{} : transport_->link_state(peer);
-}
-
 bool Proposer::link_has_room() const {
   // Only an outstanding value makes the proposer look for the successor of a dead coordinator.
-  return outstanding() == 0 || link_to(target_endpoint()).room_bytes != 0;
+  return outstanding() == 0 || state_of_link(transport_, target_endpoint()).room_bytes != 0;
 }
 
-std::uint16_t Proposer::next_replier(Nanos now) {
-  return options_.client_server ? 0 : repliers_.next(next_, timer_.timeout(), now);
+std::uint16_t Proposer::next_replier(Nanos now, PartitionMask group) {
+  return options_.client_server ? 0 : repliers_.next(next_, timer_.timeout(), now, group);
 }
 
-std::uint16_t Proposer::next_trusted_replier(Nanos now) {
-  return options_.client_server ? 0 : repliers_.next_trusted(next_, timer_.timeout(), now);
+std::uint16_t Proposer::next_trusted_replier(Nanos now, PartitionMask group) {
+  return options_.client_server ? 0 : repliers_.next_trusted(next_, timer_.timeout(), now, group);
 }
 
 void Proposer::propose(const Value& value, Slice bytes, std::uint16_t replier, Nanos now,
@@ -98,6 +104,21 @@ void Proposer::propose(const Value& value, Slice bytes, std::uint16_t replier, N
   slot = {.value = value, .bytes = std::move(bytes), .replier = replier, .done = false};
   counters_[ProposerCounter::kProposed].add();
   send_submit(slot, now, effects);
+}
+
+void Proposer::await(std::uint64_t sequence, PartitionMask missing, std::uint32_t repliers) {
+  CHECK(outstanding(sequence));
+  Outstanding& value = at(sequence);
+  value.missing = missing;
+  if (intersects(served_by(configuration_, value.replier), missing)) return;
+  for (; repliers != 0; repliers &= repliers - 1) {
+    const auto other = static_cast<std::uint16_t>(std::countr_zero(repliers));
+    if (!intersects(served_by(configuration_, other), missing)) continue;
+    value.replier = value.awaited = other;
+    value.queries = 0;
+    value.measured = value.arriving = false;
+    return;
+  }
 }
 
 void Proposer::send_submit(Outstanding& value, Nanos now, Effects& effects) {
@@ -185,16 +206,10 @@ bool Proposer::resend(Nanos now, Effects& effects) {
   return true;
 }
 
-Nanos Proposer::backoff(std::uint32_t attempts) const {
-  const Nanos timeout = timer_.timeout();
-  const std::uint32_t doublings = attempts - std::min(attempts, kAttemptsBeforeBackoff);
-  return std::min(timeout << std::min(doublings, 8U), std::max(timeout, kBackoffMax));
-}
-
 /// The first value that may still be on its way. It could arrive after a probe, which bypasses the
 /// link's window.
 std::uint64_t Proposer::delivered_below() const {
-  const dataplane::LinkState link = link_to(target_endpoint());
+  const dataplane::LinkState link = state_of_link(transport_, target_endpoint());
   const std::uint64_t sent_below = resending() ? resend_next_ : next_;
   std::uint64_t sequence = oldest_;
   while (sequence < sent_below && !link.holds(at(sequence).sent_at)) ++sequence;
@@ -206,7 +221,8 @@ Nanos Proposer::probe_if_late(Nanos now, Effects& effects) {
   // an outage of any length.
   const auto interval = [this] {
     const Nanos waited = probed_at_ - waiting_since_;
-    return std::min(backoff(probes_), std::max(timer_.timeout(), waited / 4));
+    return std::min(retry_interval(timer_.timeout(), probes_),
+                    std::max(timer_.timeout(), waited / 4));
   };
   const Nanos due = std::max({waiting_since_, probed_at_, resumed_at_}) + interval();
   const bool greets_new_target = !confirmed_ && unheard_ == 0 && probes_ < kAttemptsBeforeBackoff;
@@ -293,7 +309,8 @@ void Proposer::finish(std::uint64_t sequence) {
 
 bool Proposer::reply_is_arriving(std::uint64_t sequence, Nanos now) const {
   const Outstanding& value = at(sequence);
-  const dataplane::LinkState link = link_to(configuration_.learners[value.awaited].endpoint);
+  const dataplane::LinkState link =
+      state_of_link(transport_, configuration_.learners[value.awaited].endpoint);
   return value.arriving && now < timer_.late_at(value.awaited, link, value.asked_at, 0);
 }
 
@@ -305,19 +322,22 @@ Nanos Proposer::reply_late_at(const Outstanding& value, Nanos now) {
   if (!ordered && !cheap && unheard_ <= kUnheardUntilSilent) return kNever;
   const bool overtaken = sequence < overtaken_below_;
   Nanos since = std::max({value.asked_at, resumed_at_, overtaken ? 0 : value.ordered_at});
-  Nanos wait = overtaken && value.queries == 0 ? timer_.usual_worst() : backoff(value.attempts);
+  Nanos wait = overtaken && value.queries == 0 ? timer_.usual_worst()
+                                               : retry_interval(timer_.timeout(), value.attempts);
   if (!overtaken && !repliers_.suspects(value.replier)) {
     // Nothing points at the replica, so the value or its reply may just be on a slow link.
     since = std::max(since, waiting_since_);
     wait = std::max(wait, options_.retransmit_after) + value.value.bytes * kTransferPerByte;
   }
   if (now < since + wait) return since + wait;
-  const dataplane::LinkState replica = link_to(configuration_.learners[value.awaited].endpoint);
+  const dataplane::LinkState replica =
+      state_of_link(transport_, configuration_.learners[value.awaited].endpoint);
   const auto in_transit = [](const dataplane::LinkState& link, Nanos sent_at) {
     return link.holds(sent_at) && !link.silent;
   };
-  const bool not_arrived = (!ordered && in_transit(link_to(target_endpoint()), value.sent_at)) ||
-                           (value.queries != 0 && in_transit(replica, value.asked_at));
+  const bool not_arrived =
+      (!ordered && in_transit(state_of_link(transport_, target_endpoint()), value.sent_at)) ||
+      (value.queries != 0 && in_transit(replica, value.asked_at));
   const Nanos late_at = not_arrived ? now + timer_.timeout()
                                     : timer_.late_at(value.awaited, replica, value.asked_at, since);
   if (now < late_at) counters_[ProposerCounter::kSlow].add();
@@ -329,7 +349,7 @@ Nanos Proposer::reply_late_at(const Outstanding& value, Nanos now) {
 bool Proposer::waits_for_busy_replicas(Outstanding& value, Nanos now) const {
   if (value.busy == 0) return false;
   if (now < value.busy_until) {
-    return options_.client_server || !repliers_.can_do_without(value.busy);
+    return options_.client_server || !repliers_.can_do_without(value.busy, value.missing);
   }
   value.busy = 0;
   ++value.busy_timeouts;
@@ -349,7 +369,8 @@ Nanos Proposer::query_if_late(Outstanding& value, Nanos now, Effects& effects) {
   }
   std::uint32_t turn = value.queries;
   do {
-    value.awaited = options_.client_server ? 0 : repliers_.for_query(value.replier, turn++);
+    value.awaited =
+        options_.client_server ? 0 : repliers_.for_query(value.replier, turn++, value.missing);
   } while ((value.busy >> value.awaited & 1U) != 0);
   // Without replication there are no upgrades, and the newest level is always active.
   if (options_.client_server || configuration_.versions.level() >= kQueryDoneLevel) {
@@ -361,7 +382,7 @@ Nanos Proposer::query_if_late(Outstanding& value, Nanos now, Effects& effects) {
   send_fragments(configuration_.learners[value.awaited].endpoint, MessageType::kQuery, Query{},
                  value.value, value.bytes, fragment_bytes_, effects);
   counters_[ProposerCounter::kQueries].add();
-  return now + backoff(++value.attempts);
+  return now + retry_interval(timer_.timeout(), ++value.attempts);
 }
 
 Nanos Proposer::poll(Nanos now, Effects& effects) {

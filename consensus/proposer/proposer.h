@@ -45,11 +45,11 @@ class Proposer {
   bool link_has_room() const;
   /// The sequence that the next value must bear.
   std::uint64_t next_sequence() const { return next_; }
-  /// The learner that should answer the next value.
-  std::uint16_t next_replier(Nanos now);
+  /// The learner that should answer the next value for a group of replicas.
+  std::uint16_t next_replier(Nanos now, PartitionMask group = kAllPartitions);
   /// Chooses the replica that answers a retried batch, avoiding suspected replicas. A retry follows
   /// a long wait, after which next_replier() would try a dead replica again every time.
-  std::uint16_t next_trusted_replier(Nanos now);
+  std::uint16_t next_trusted_replier(Nanos now, PartitionMask group = kAllPartitions);
   /// Whether the replica was late before. If it is the replier, all replicas should answer, because
   /// no replica keeps a long reply that it was not asked to send.
   bool suspects(std::uint16_t replier) const { return repliers_.suspects(replier); }
@@ -57,6 +57,12 @@ class Proposer {
   /// Sends a value: `value.id` is (node, epoch, next_sequence()). Needs can_propose() and room for
   /// Effects::kPerStepMax frames.
   void propose(const Value& value, Slice bytes, std::uint16_t replier, Nanos now, Effects& effects);
+
+  /// Says which partitions have yet to answer an outstanding value. Only their replicas are
+  /// queried. `repliers` has a bit for each replica that the value names.
+  void await(std::uint64_t sequence, PartitionMask missing, std::uint32_t repliers);
+  /// The named replica whose answer to an outstanding value is awaited.
+  std::uint16_t replier(std::uint64_t sequence) const { return at(sequence).replier; }
 
   /// `from` is the sender of the frame. The next poll() sends what follows from it.
   void on_submit_ack(NodeId from, const SubmitAck& ack, Nanos now);
@@ -90,8 +96,10 @@ class Proposer {
   /// An outstanding value was sent more than once. Two coordinators may each have ordered it.
   bool repeated(std::uint64_t sequence) const { return at(sequence).repeated; }
   std::uint32_t outstanding() const { return static_cast<std::uint32_t>(next_ - oldest_); }
-  /// Replicas that can answer.
-  std::uint32_t answerers() const { return repliers_.count(); }
+  /// How many replicas can answer an outstanding value.
+  std::uint32_t answerers(std::uint64_t sequence) const {
+    return repliers_.count(at(sequence).missing);
+  }
   /// How many queries for the replies of an outstanding value have timed out.
   std::uint32_t queries_unanswered(std::uint64_t sequence) const {
     return at(sequence).queries - std::min<std::uint32_t>(at(sequence).queries, 1);
@@ -119,6 +127,7 @@ class Proposer {
     Nanos ordered_at = 0;       // When the coordinator said that it had proposed the value.
     std::uint16_t replier = 0;  // The replica that the value names.
     std::uint16_t awaited = 0;  // The replica that was asked last, or is sending the reply.
+    PartitionMask missing = kAllPartitions;
     std::uint32_t queries = 0;
     std::uint32_t attempts = 0;  // Queries since the cluster last showed that it works.
     std::uint32_t busy = 0;      // A bit for each replica that has yet to deal with a query.
@@ -136,7 +145,6 @@ class Proposer {
   std::uint64_t credit_below() const { return std::max(limit_, oldest_ + options_.credit_first); }
   bool resending() const { return std::max(resend_next_, oldest_) < resend_below_; }
   Endpoint target_endpoint() const;
-  dataplane::LinkState link_to(const Endpoint& peer) const;
   bool follow_ballot(NodeId from, Ballot ballot, Nanos now);
   void switch_target(std::uint32_t acceptor, Nanos now);
   void send_submit(Outstanding& value, Nanos now, Effects& effects);
@@ -146,7 +154,6 @@ class Proposer {
   Nanos query_if_late(Outstanding& value, Nanos now, Effects& effects);
   bool waits_for_busy_replicas(Outstanding& value, Nanos now) const;
   Nanos reply_late_at(const Outstanding& value, Nanos now);
-  Nanos backoff(std::uint32_t attempts) const;
   void finish(std::uint64_t sequence);
 
   const ProposerOptions options_;

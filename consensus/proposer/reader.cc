@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "consensus/membership/partitions.h"
 #include "consensus/wire/fragments.h"
 #include "dataplane/counter_names.h"
 
@@ -44,17 +45,22 @@ void Reader::find_answerers() {
   answerers_.assign(std::move(found), configuration_);
 }
 
-bool Reader::hopeful(Nanos now) const {
-  return std::ranges::any_of(answerers_.replicas(),
-                             [&](std::uint16_t replica) { return avoided_until_[replica] <= now; });
+bool Reader::serves(std::uint16_t replica, PartitionMask group) const {
+  return contains(served_by(configuration_, replica), group);
+}
+
+bool Reader::hopeful(Nanos now, PartitionMask group) const {
+  return std::ranges::any_of(answerers_.replicas(), [&](std::uint16_t replica) {
+    return avoided_until_[replica] <= now && serves(replica, group);
+  });
 }
 
 /// The next in turn that is not avoided. One that was is tried by one batch; the others go on
 /// avoiding it until it answers.
-std::uint16_t Reader::choose(Nanos now) {
-  if (local_ != kNobody && avoided_until_[local_] == 0) return local_;
-  const auto replica =
-      answerers_.next([&](std::uint16_t one) { return avoided_until_[one] <= now; });
+std::uint16_t Reader::choose(PartitionMask group, Nanos now) {
+  if (local_ != kNobody && avoided_until_[local_] == 0 && serves(local_, group)) return local_;
+  const auto replica = answerers_.next(
+      [&](std::uint16_t one) { return avoided_until_[one] <= now && serves(one, group); }, group);
   if (!replica) return kNobody;
   if (avoided_until_[*replica] != 0) avoided_until_[*replica] = now + avoided_for_[*replica];
   return *replica;
@@ -68,7 +74,7 @@ void Reader::on_late(const Batch& batch, Nanos now) {
   avoided_until_[replica] = now + avoided_for_[replica];
 }
 
-std::uint64_t Reader::begin() {
+std::uint64_t Reader::begin(PartitionMask group) {
   CHECK(used_ != ~std::uint64_t{0});
   const auto place = static_cast<std::uint32_t>(std::countr_one(used_));
   Batch& batch = batches_[place];
@@ -78,6 +84,7 @@ std::uint64_t Reader::begin() {
   batch.repeated = false;
   batch.sends = 0;
   batch.stale_from = {};
+  batch.group = group;
   used_ |= place_bit(batch.sequence);
   return batch.sequence;
 }
@@ -91,9 +98,10 @@ void Reader::send(const Value& value, Slice bytes, std::uint16_t replica, Nanos 
   batch.stale_from = stale_from;
   counters_[ReaderCounter::kBatches].add();
   // A steady pipeline would otherwise never return to the replica of its own process.
-  const bool wanted = replica != kNobody && avoided_until_[replica] == 0 &&
-                      (local_ == kNobody || avoided_until_[local_] != 0);
-  send_to(wanted ? replica : choose(now), batch, now, effects);
+  const bool wanted =
+      replica != kNobody && avoided_until_[replica] == 0 && serves(replica, batch.group) &&
+      (local_ == kNobody || avoided_until_[local_] != 0 || !serves(local_, batch.group));
+  send_to(wanted ? replica : choose(batch.group, now), batch, now, effects);
 }
 
 bool Reader::send_again(std::uint64_t sequence, Instance stale_from, bool persistent, Nanos now,
@@ -101,10 +109,11 @@ bool Reader::send_again(std::uint64_t sequence, Instance stale_from, bool persis
   CHECK(holds(sequence) && stale_from != Instance{});
   Batch& batch = at(sequence);
   const auto all = answerers_.replicas();
-  if (all.empty() || (batch.repeated && !persistent)) return false;
-  std::uint16_t replica = choose(now);
+  const auto is_of_group = [&](std::uint16_t one) { return serves(one, batch.group); };
+  if (std::ranges::none_of(all, is_of_group) || (batch.repeated && !persistent)) return false;
+  std::uint16_t replica = choose(batch.group, now);
   if (replica == kNobody && !persistent) return false;
-  if (replica == kNobody) replica = all[++retry_turn_ % all.size()];
+  while (replica == kNobody || !is_of_group(replica)) replica = all[++retry_turn_ % all.size()];
   given_up_ &= ~place_bit(sequence);
   batch.repeated = true;
   batch.stale_from = stale_from;
@@ -113,13 +122,15 @@ bool Reader::send_again(std::uint64_t sequence, Instance stale_from, bool persis
   return true;
 }
 
+void Reader::give_up(std::uint64_t sequence) {
+  CHECK(holds(sequence));
+  counters_[ReaderCounter::kGivenUp].add();
+  given_up_ |= place_bit(sequence);
+  at(sequence).due = kNever;
+}
+
 void Reader::send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& effects) {
-  if (replica == kNobody) {
-    counters_[ReaderCounter::kGivenUp].add();
-    given_up_ |= place_bit(batch.sequence);
-    batch.due = kNever;
-    return;
-  }
+  if (replica == kNobody) return give_up(batch.sequence);
   batch.replica = replica;
   batch.sent_at = now;
   if (batch.sends++ == 0) batch.first_sent_at = now;
@@ -151,7 +162,8 @@ void Reader::on_reply(std::uint16_t replica) {
 
 void Reader::on_reply_from_behind(std::uint16_t replica, Nanos now) {
   const bool has_other = std::ranges::any_of(answerers_.replicas(), [&](std::uint16_t other) {
-    return other != replica && avoided_until_[other] == 0;
+    return other != replica && avoided_until_[other] == 0 &&
+           intersects(served_by(configuration_, other), served_by(configuration_, replica));
   });
   if (!has_other || replica >= avoided_until_.size()) return on_reply(replica);
   avoided_for_[replica] = std::max(avoided_for_[replica], kAvoidBehind);
@@ -201,7 +213,7 @@ Nanos Reader::poll(Nanos now, Effects& effects) {
       if (effects.room() < Effects::kPerStepMax) return next_due_ = now;
       on_late(batch, now);
       const bool stale = batch.stale_from != Instance{};
-      const std::uint16_t other = batch.repeated || stale ? kNobody : choose(now);
+      const std::uint16_t other = batch.repeated || stale ? kNobody : choose(batch.group, now);
       batch.repeated = batch.repeated || !stale;
       if (other != kNobody) counters_[ReaderCounter::kRepeated].add();
       send_to(other, batch, now, effects);

@@ -60,12 +60,13 @@ class Reader {
     local_ = replica;
   }
 
-  /// Some replica is expected to answer.
-  bool hopeful(Nanos now) const;
+  /// Whether some replica of the group is expected to answer. The empty group stands for any.
+  bool hopeful(Nanos now, PartitionMask group = {}) const;
   std::uint32_t in_use() const { return static_cast<std::uint32_t>(__builtin_popcountll(used_)); }
   std::uint64_t places_used() const { return used_; }
   /// Takes a place for a batch, and gives the sequence that it must bear. Needs a free one.
-  std::uint64_t begin();
+  /// The batch goes only to replicas that hold all partitions of `group`.
+  std::uint64_t begin(PartitionMask group = {});
   /// Sends it: to `replica` unless that is kNobody, or was late. Needs room for kPerStepMax frames.
   /// `stale_from`: the answer may be stale, as of that instance or later; 0: it may not.
   void send(const Value& value, Slice bytes, std::uint16_t replica, Nanos now, Effects& effects,
@@ -90,6 +91,8 @@ class Reader {
   void on_frame(std::uint64_t sequence, std::uint16_t replica, bool more_follows, Nanos now);
   /// It is answered in full.
   void on_answered(std::uint64_t sequence, Nanos now);
+  /// Gives up a batch at once, because its group lacks some of its keys.
+  void give_up(std::uint64_t sequence);
   /// It is over, answered or not.
   void drop(std::uint64_t sequence);
 
@@ -117,10 +120,12 @@ class Reader {
     std::uint16_t replica = kNobody;
     bool repeated = false;
     Instance stale_from{};
+    PartitionMask group{};
   };
   Batch& at(std::uint64_t sequence) { return batches_[place_of(sequence)]; }
   const Batch& at(std::uint64_t sequence) const { return batches_[place_of(sequence)]; }
-  std::uint16_t choose(Nanos now);
+  std::uint16_t choose(PartitionMask group, Nanos now);
+  bool serves(std::uint16_t replica, PartitionMask group) const;
   void on_late(const Batch& batch, Nanos now);
   void send_to(std::uint16_t replica, Batch& batch, Nanos now, Effects& effects);
   void find_answerers();

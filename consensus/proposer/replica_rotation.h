@@ -4,6 +4,8 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
+#include <bit>
 #include <cstdint>
 #include <optional>
 #include <span>
@@ -31,19 +33,27 @@ class ReplicaRotation {
           return configuration.learners[replica].endpoint.address == address_;
         });
     local_count_ = static_cast<std::size_t>(remote - replicas_.begin());
-    local_turn_ = remote_turn_ = 0;
+    turns_ = {};
   }
 
   std::span<const std::uint16_t> replicas() const { return replicas_; }
 
-  /// The next replica for which `is_usable(replica)` holds, if there is one.
+  /// The next replica for which `is_usable(replica)` holds, if there is one. Each group of
+  /// replicas, which `partitions` name, takes turns by itself.
   template <typename Predicate>
-  std::optional<std::uint16_t> next(const Predicate& is_usable) {
-    const auto local = next_of(replicas().first(local_count_), local_turn_, is_usable);
-    return local ? local : next_of(replicas().subspan(local_count_), remote_turn_, is_usable);
+  std::optional<std::uint16_t> next(const Predicate& is_usable,
+                                    PartitionMask partitions = kAllPartitions) {
+    Turn& turn = turns_[std::countr_zero(raw(partitions)) % turns_.size()];
+    const auto local = next_of(replicas().first(local_count_), turn.local, is_usable);
+    return local ? local : next_of(replicas().subspan(local_count_), turn.remote, is_usable);
   }
 
  private:
+  struct Turn {
+    std::size_t local = 0;
+    std::size_t remote = 0;
+  };
+
   template <typename Predicate>
   static std::optional<std::uint16_t> next_of(std::span<const std::uint16_t> group,
                                               std::size_t& turn, const Predicate& is_usable) {
@@ -57,8 +67,7 @@ class ReplicaRotation {
   const std::optional<std::uint32_t> address_;
   std::vector<std::uint16_t> replicas_;  // The local ones come first.
   std::size_t local_count_ = 0;
-  std::size_t local_turn_ = 0;
-  std::size_t remote_turn_ = 0;
+  std::array<Turn, kPartitionsMax> turns_{};
 };
 
 }  // namespace annulus::consensus

@@ -1,4 +1,5 @@
 #include "consensus/proposer/repliers.h"
+#include "consensus/membership/partitions.h"
 
 #include <algorithm>
 #include <utility>
@@ -39,10 +40,27 @@ void Repliers::on_configuration() {
   if (!found.empty()) rotation_.assign(std::move(found), configuration_);
 }
 
-std::uint16_t Repliers::next(std::uint64_t sequence, Nanos timeout, Nanos now) {
-  const auto chosen =
-      rotation_.next([&](std::uint16_t one) { return replicas_[one].avoided_until <= now; });
-  if (!chosen) return last_heard(kNobody);
+PartitionMask Repliers::held_by(std::uint16_t candidate) const {
+  if (!divided_ || candidate >= configuration_.learners.size()) return kAllPartitions;
+  return configuration_.merge.outcome_for(configuration_.learners[candidate].partitions);
+}
+
+std::vector<std::uint16_t> Repliers::candidates_for(PartitionMask wanted) const {
+  std::vector<std::uint16_t> found;
+  for (const std::uint16_t candidate : candidates()) {
+    if (intersects(held_by(candidate), wanted)) found.push_back(candidate);
+  }
+  if (found.empty()) found.assign(candidates().begin(), candidates().end());
+  return found;
+}
+
+std::uint16_t Repliers::next(std::uint64_t sequence, Nanos timeout, Nanos now,
+                             PartitionMask wanted) {
+  const auto is_usable = [&](std::uint16_t one) {
+    return replicas_[one].avoided_until <= now && will_hold(one, wanted);
+  };
+  const auto chosen = rotation_.next(is_usable, wanted);
+  if (!chosen) return last_heard(kNobody, wanted);
   Replica& replica = replicas_[*chosen];
   if (replica.avoided_until != 0) {
     replica.avoided_for = std::min(kAvoidedGrowth * replica.avoided_for, avoided_max(timeout));
@@ -53,38 +71,43 @@ std::uint16_t Repliers::next(std::uint64_t sequence, Nanos timeout, Nanos now) {
   return *chosen;
 }
 
-std::uint16_t Repliers::next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now) {
-  const auto trusted = rotation_.next([&](std::uint16_t one) { return !suspects(one); });
-  return trusted ? *trusted : next(sequence, timeout, now);
+/// A value that is sent during a split may be executed after it.
+bool Repliers::will_hold(std::uint16_t candidate, PartitionMask wanted) const {
+  return !divided_ || intersects(served_by(configuration_, candidate), wanted);
 }
 
-std::uint16_t Repliers::for_query(std::uint16_t replier, std::uint32_t attempt) const {
-  const auto first = std::ranges::find(candidates(), replier) - candidates().begin();
-  const std::uint16_t in_turn = candidates()[(static_cast<std::size_t>(first) + attempt) % count()];
+std::uint16_t Repliers::next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now,
+                                     PartitionMask wanted) {
+  const auto trusted = rotation_.next(
+      [&](std::uint16_t one) { return !suspects(one) && will_hold(one, wanted); }, wanted);
+  return trusted ? *trusted : next(sequence, timeout, now, wanted);
+}
+
+std::uint16_t Repliers::for_query(std::uint16_t replier, std::uint32_t attempt,
+                                  PartitionMask wanted) const {
+  const std::vector<std::uint16_t> all = candidates_for(wanted);
+  const auto first = static_cast<std::size_t>(std::ranges::find(all, replier) - all.begin());
+  const std::uint16_t in_turn = all[(first + attempt) % all.size()];
   // The first query should succeed, so suspected replicas get their turn later.
-  return attempt == 1 && suspects(in_turn) ? last_heard(replier) : in_turn;
+  return attempt == 1 && suspects(in_turn) ? last_heard(replier, wanted) : in_turn;
 }
 
-bool Repliers::can_do_without(std::uint32_t replicas) const {
+bool Repliers::can_do_without(std::uint32_t replicas, PartitionMask wanted) const {
   std::uint64_t all = 0;
   std::uint64_t left = 0;
   for (const std::uint16_t candidate : candidates()) {
-    const bool is_divided = divided_ && candidate < configuration_.learners.size();
-    const std::uint64_t held =
-        is_divided
-            ? raw(configuration_.merge.outcome_for(configuration_.learners[candidate].partitions))
-            : 1;
+    const std::uint64_t held = raw(held_by(candidate)) & raw(wanted);
     all |= held;
     if ((replicas >> candidate & 1U) == 0) left |= held;
   }
   return left != 0 && left == all;
 }
 
-std::uint16_t Repliers::last_heard(std::uint16_t except) const {
+std::uint16_t Repliers::last_heard(std::uint16_t except, PartitionMask wanted) const {
   const auto heard_at = [&](std::uint16_t replica) {
     return replica == except ? Nanos{-1} : replicas_[replica].heard_at;
   };
-  return *std::ranges::max_element(candidates(), {}, heard_at);
+  return std::ranges::max(candidates_for(wanted), {}, heard_at);
 }
 
 bool Repliers::suspect(std::uint16_t replica, Nanos timeout, Nanos now) {
@@ -100,7 +123,7 @@ bool Repliers::avoid(std::uint16_t replica, Nanos timeout, Nanos now) {
   for (const std::uint16_t candidate : candidates()) {
     if (suspects(candidate)) avoided |= 1U << candidate;
   }
-  if (!can_do_without(avoided)) return false;
+  if (!can_do_without(avoided, held_by(replica))) return false;
   suspect(replica, timeout, now);
   return true;
 }

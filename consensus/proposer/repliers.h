@@ -6,6 +6,7 @@
 #include <array>
 #include <cstdint>
 #include <span>
+#include <vector>
 
 #include "consensus/proposer/replica_rotation.h"
 #include "consensus/ring.h"
@@ -15,24 +16,30 @@ namespace annulus::consensus {
 
 class Repliers {
  public:
-  /// Candidates are the replicas that hold all of `partitions`. If `divided`, every replica is one.
+  /// Candidates are the replicas that hold all of `partitions`. If `divided`, every replica is one,
+  /// and the methods consider only those that hold some of the `wanted` partitions.
   Repliers(const Configuration& configuration, PartitionMask partitions, bool divided,
            const dataplane::Transport* transport);
 
   /// The configuration has changed.
   void on_configuration();
-  std::uint32_t count() const { return static_cast<std::uint32_t>(candidates().size()); }
+  std::uint32_t count(PartitionMask wanted = kAllPartitions) const {
+    return static_cast<std::uint32_t>(candidates_for(wanted).size());
+  }
 
   /// The replica that is to answer the value with `sequence`. A suspected replica passes its trial
   /// if it answers that value within `timeout`.
-  std::uint16_t next(std::uint64_t sequence, Nanos timeout, Nanos now);
+  std::uint16_t next(std::uint64_t sequence, Nanos timeout, Nanos now,
+                     PartitionMask wanted = kAllPartitions);
   /// Works like next(), but returns a suspected replica only if every replica is suspected.
-  std::uint16_t next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now);
+  std::uint16_t next_trusted(std::uint64_t sequence, Nanos timeout, Nanos now,
+                             PartitionMask wanted = kAllPartitions);
   /// The replica for the `attempt`th query (from 1) about a value that `replier` did not answer.
-  std::uint16_t for_query(std::uint16_t replier, std::uint32_t attempt) const;
+  std::uint16_t for_query(std::uint16_t replier, std::uint32_t attempt,
+                          PartitionMask wanted = kAllPartitions) const;
 
   /// Whether each partition has a candidate that is not among `replicas`, which has a bit for each.
-  bool can_do_without(std::uint32_t replicas) const;
+  bool can_do_without(std::uint32_t replicas, PartitionMask wanted = kAllPartitions) const;
 
   bool suspects(std::uint16_t replica) const { return replicas_[replica].avoided_until != 0; }
   /// Avoids the replica, at first for a few times `timeout`. Returns false if it is avoided
@@ -55,7 +62,11 @@ class Repliers {
 
   std::span<const std::uint16_t> candidates() const { return rotation_.replicas(); }
   /// The candidate that was heard last. It is `except` only if there is no other.
-  std::uint16_t last_heard(std::uint16_t except) const;
+  std::uint16_t last_heard(std::uint16_t except, PartitionMask wanted) const;
+  PartitionMask held_by(std::uint16_t candidate) const;
+  bool will_hold(std::uint16_t candidate, PartitionMask wanted) const;
+  /// Returns all candidates if none holds any of `wanted`.
+  std::vector<std::uint16_t> candidates_for(PartitionMask wanted) const;
 
   const Configuration& configuration_;
   const PartitionMask partitions_;

@@ -64,11 +64,10 @@ std::uint32_t count_nodes(const Server& server, NodeKind kind) {
 std::uint32_t proxy_threads_max(const ClusterConfig& cluster, const Server& server) {
   const std::uint32_t proxies = count_nodes(server, NodeKind::kProxy);
   if (proxies == 0) return kProxyThreadsMax;
-  // Each thread is a proposer for every partition, and one for all of them. A quarter of what the
-  // coordinator can take is left to native clients and later servers.
+  // Each thread is a proposer. A quarter of what the coordinator can take is left to native clients
+  // and later servers.
   const auto proposers_per_thread = static_cast<std::uint32_t>(
-      std::ranges::count(cluster.nodes, NodeKind::kProxy, &NodeConfig::kind) *
-      (cluster.partitions + 1));
+      std::ranges::count(cluster.nodes, NodeKind::kProxy, &NodeConfig::kind));
   const std::uint32_t most = std::clamp(
       consensus::SubmitOptions().proposers_max * 3 / 4 / std::max(proposers_per_thread, 1U), 1U,
       kProxyThreadsMax);

@@ -115,7 +115,7 @@ LearnerNodeOptions learner_options(const ClusterConfig& cluster, const NodeConfi
   options.identity = identity(cluster, node, 0);
   options.value_bytes_max = cluster.limits.value_bytes;
   options.learner.window = learner_window(cluster.limits);
-  options.divided = cluster.partitions > 1;
+  options.divided = partition_count(cluster) > 1;
   if (!options.divided) options.learner.partitions = node.partitions;
   options.client_server = cluster.mode == Mode::kClientServer;
   return options;
@@ -434,13 +434,7 @@ void add_client_counters(dataplane::Registry& registry, const std::string& node,
 
 void add_client_counters(dataplane::Registry& registry, const std::string& node,
                          const statemachine::PartitionedClient& client) {
-  const auto& lanes = client.lanes();
-  for (std::size_t i = 0; i < lanes.size(); ++i) {
-    const std::string which = lanes.size() == 1       ? ""
-                              : i + 1 == lanes.size() ? ".several"
-                                                      : "." + std::to_string(i);
-    add_client_counters(registry, node + which, *lanes[i]);
-  }
+  add_client_counters(registry, node, client.client());
 }
 
 statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,
@@ -454,7 +448,7 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
   if (compress) options.compress_from = statemachine::kCompressFrom;
   if (reads == "index" || reads == "lease") options.reads = statemachine::Reads::kIndex;
   options.routing = make_routing(cluster);
-  if (cluster.partitions > 1 && !cluster.services.empty()) {
+  if (partition_count(cluster) > 1 && !cluster.services.empty()) {
     options.map = make_partition_map(cluster, service_factory(cluster.services));
   }
   // In one process, what acceptors retain is what clients sent, in its place.

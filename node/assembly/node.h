@@ -114,8 +114,7 @@ std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node);
 /// opened.
 Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services);
 
-/// What a client counts. Where the state is divided, for each partition and for what concerns
-/// several, as if "proxy1.0" and "proxy1.several" were nodes.
+/// Registers what a client counts.
 void add_client_counters(dataplane::Registry& registry, const std::string& node,
                          const statemachine::Client& client);
 void add_client_counters(dataplane::Registry& registry, const std::string& node,

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 
+#include "node/config/partitions.h"
 #include "recovery/transfer/value_log.h"
 
 namespace annulus::tools {
@@ -29,6 +30,9 @@ EngineOptions engine_options(const ClusterConfig& cluster, const NodeConfig& nod
       std::clamp(delivery_ring_capacity(cluster.limits) / 2, 2U, options.batches_in_flight);
   options.partitions = cluster.partitions;
   options.hash_tags = cluster.has_tags_without_partitions();
+  options.has_slices = has_slices(cluster);
+  // A proxy with subscribers sends a command at least once a second.
+  if (options.has_slices) options.split_delay = 3 * kSecond;
   options.sessions.partial = cluster.partitions > 1;
   options.node = node.id;
   options.sessions.sessions_max = cluster.limits.sessions;

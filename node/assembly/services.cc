@@ -73,7 +73,8 @@ ServiceMaker kv_service() {
           },
       .redis = true,
       .memory_decides_results = false,
-      .routes_in_clients = true};
+      .routes_in_clients = true,
+      .splits_online = true};
 }
 
 ServiceMaker btree_service() {

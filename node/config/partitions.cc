@@ -4,15 +4,38 @@
 
 #include "consensus/membership/partitions.h"
 #include "dataplane/hash.h"
+#include "node/assembly/guarded_service.h"
 
 namespace annulus::tools {
 namespace {
 
 using statemachine::PartitionStarts;
 
+/// Returns null unless the service with this id takes part in the split of a cluster with slices.
+const ServiceMaker* splitting_maker(const ClusterConfig& cluster, std::size_t id) {
+  if (id > cluster.services.size()) return nullptr;
+  const auto& makers = offered_services();
+  const auto maker = std::ranges::find(makers, cluster.services[id - 1].name, &ServiceMaker::name);
+  return maker != makers.end() && maker->splits_online ? &*maker : nullptr;
+}
+
+/// A client need not have the code of the other services, which lie in the first slice.
+Services make_splitting_services(const ClusterConfig& cluster) {
+  constexpr std::uint64_t kUnusedMemoryBytes = 1U << 20U;
+  Services made(cluster.services.size() + 1);
+  for (std::size_t id = 1; id < made.size(); ++id) {
+    const ServiceMaker* const maker = splitting_maker(cluster, id);
+    if (maker == nullptr) continue;
+    made[id] = maker->make({static_cast<std::uint8_t>(id), kUnusedMemoryBytes});
+    if (!maker->redis) made[id] = guard_service(std::move(made[id]), maker->name, {});
+  }
+  return made;
+}
+
 /// Of one service, by its id.
 PartitionStarts starts_of(const ClusterConfig& cluster, std::size_t id,
                           const statemachine::Service& service) {
+  if (has_slices(cluster) && splitting_maker(cluster, id) == nullptr) return {};
   const std::uint32_t key_classes = service.key_classes();
   if (id <= cluster.services.size() && !cluster.services[id - 1].partitions_begin.empty()) {
     const ServiceConfig& config = cluster.services[id - 1];
@@ -23,10 +46,24 @@ PartitionStarts starts_of(const ClusterConfig& cluster, std::size_t id,
     for (const std::uint64_t key : config.partitions_begin) starts.push_back(maker->class_at(key));
     return starts;
   }
-  return statemachine::equal_partitions(key_classes, cluster.partitions);
+  return statemachine::equal_partitions(key_classes, partition_count(cluster));
 }
 
 }  // namespace
+
+/// Replicas with `partitions` in a cluster with one execute whatever their clients address to them.
+bool has_slices(const ClusterConfig& cluster) {
+  const auto holds_all = [](const NodeConfig& node) {
+    return node.partitions == consensus::kAllPartitions;
+  };
+  return cluster.has_tags_without_partitions() && cluster.mode != Mode::kClientServer &&
+         cluster.transport != TransportKind::kLocal &&
+         std::ranges::all_of(cluster.nodes, holds_all);
+}
+
+std::uint32_t partition_count(const ClusterConfig& cluster) {
+  return has_slices(cluster) ? consensus::kSlices : cluster.partitions;
+}
 
 std::vector<PartitionStarts> partition_starts(const ClusterConfig& cluster,
                                               const Services& services) {
@@ -77,7 +114,8 @@ std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
 
 std::string partitions_text(consensus::PartitionMask partitions) {
   const std::string first = std::to_string(std::countr_zero(raw(partitions)));
-  const std::string last = std::to_string(std::bit_width(raw(partitions)) - 1);
+  const std::string last =
+      std::to_string(std::bit_width(raw(partitions) & raw(consensus::kAllSlices)) - 1);
   return first == last ? first : first + "-" + last;
 }
 
@@ -95,11 +133,11 @@ std::uint64_t state_id(const ClusterConfig& cluster) {
 
 std::shared_ptr<statemachine::PartitionMap> make_partition_map(const ClusterConfig& cluster,
                                                                const ServiceFactory& services) {
-  if (cluster.partitions == 1) return nullptr;
-  Services asked = services();
-  std::vector<PartitionStarts> starts = partition_starts(cluster, asked);
-  return std::make_shared<statemachine::PartitionMap>(cluster.partitions, std::move(asked),
-                                                      std::move(starts));
+  if (partition_count(cluster) == 1) return nullptr;
+  Services asked = has_slices(cluster) ? make_splitting_services(cluster) : services();
+  const std::vector<PartitionStarts> starts = partition_starts(cluster, asked);
+  return std::make_shared<statemachine::PartitionMap>(partition_count(cluster), std::move(asked),
+                                                      starts, has_slices(cluster));
 }
 
 }  // namespace annulus::tools

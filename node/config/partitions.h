@@ -13,6 +13,11 @@ namespace annulus::tools {
 /// same are to replace each other, and answers of all others to fit together.
 std::vector<std::string> settle_partitions(ClusterConfig& cluster);
 
+/// Whether the cluster has one partition, and can be split into consensus::kSlices while it runs.
+bool has_slices(const ClusterConfig& cluster);
+/// How many partitions or slices the groups of replicas share among them.
+std::uint32_t partition_count(const ClusterConfig& cluster);
+
 /// By service.
 std::vector<statemachine::PartitionStarts> partition_starts(const ClusterConfig& cluster,
                                                             const Services& services);
@@ -23,7 +28,7 @@ std::uint64_t state_id(const ClusterConfig& cluster);
 /// "2", or "0-3": of partitions that follow on each other.
 std::string partitions_text(consensus::PartitionMask partitions);
 
-/// For one client; null if the cluster is not divided. `services`: made for it.
+/// For one client; null if the cluster cannot be divided. `services`: made for it.
 std::shared_ptr<statemachine::PartitionMap> make_partition_map(const ClusterConfig& cluster,
                                                                const ServiceFactory& services);
 

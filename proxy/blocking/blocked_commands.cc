@@ -82,7 +82,7 @@ BlockedCommands::BlockedCommands(ThreadState& state, statemachine::PartitionedCl
 
 std::string_view BlockedCommands::start(Connection& connection, std::uint32_t place,
                                         const Request& request, Nanos now) {
-  clock_.tell_time(nullptr, place, now);
+  clock_.tell_time(nullptr, now);
   // A TLS client can end its stream without closing its side of the TCP connection.
   if (connection.hung_up || connection.ended) {
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
@@ -220,7 +220,7 @@ void BlockedCommands::wake(Line& line, Nanos now) {
   for (const Ticket ticket : line.waiters) {
     Waiter& waiter = waiters_.at(ticket);
     if (left-- == 0 || waiter.is_attempting()) break;
-    clock_.tell_time(nullptr, waiter.place, now);
+    clock_.tell_time(nullptr, now);
     queue(waiter);
   }
 }
@@ -235,12 +235,16 @@ void BlockedCommands::queue(Waiter& waiter) {
 }
 
 void BlockedCommands::send_queued(Nanos now) {
-  for (; !queued_.empty(); queued_.pop_front()) {
+  for (std::size_t left = queued_.size(); left != 0; --left, queued_.pop_front()) {
     const auto found = waiters_.find(queued_.front());
     if (found == waiters_.end()) continue;
     Waiter& waiter = found->second;
     if (waiter.connection->closing) {  // It was aborted, and is not freed yet.
       on_closing(*waiter.connection);
+      continue;
+    }
+    if (sessions_.is_down(waiter.place)) {
+      queued_.push_back(waiter.ticket);
       continue;
     }
     head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());

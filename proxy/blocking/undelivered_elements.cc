@@ -88,9 +88,13 @@ void UndeliveredElements::on_answer(const statemachine::Completion& completion) 
 
 void UndeliveredElements::send(DedicatedSessions& sessions, Nanos now) {
   using statemachine::SubmitOutcome;
-  for (; !unsent_.empty(); unsent_.pop_front()) {
+  for (std::size_t left = unsent_.size(); left != 0; --left, unsent_.pop_front()) {
     const std::uint64_t tag = unsent_.front();
     const Command& undo = commands_.at(tag);
+    if (sessions.is_down(undo.place)) {
+      unsent_.push_back(tag);
+      continue;
+    }
     const SubmitOutcome outcome = sessions.submit(
         {undo.place, 0, state_.options.stream(OwnStream::kWrites), tag, undo.body}, now);
     if (outcome == SubmitOutcome::kBusy) return;

@@ -31,50 +31,43 @@ ClockSync::ClockSync(ThreadState& state, statemachine::PartitionedClient& client
     : state_(state), client_(client), sessions_(sessions), sink_(sink) {
   state.clock = &time_;
   if (state.shared.is_replicated && state.options.services.kv != 0) {
-    client.lanes().front()->attach(time_.poll());
+    client.client().attach(time_.poll());
   }
 }
 
-void ClockSync::tell_time(const statemachine::SessionHandle* session, std::uint32_t place,
-                          Nanos now) {
-  const Nanos sent_at = std::max(ticks_of(place).sent_at, ticks_.back().sent_at);
-  if (now - sent_at >= (is_in_use(now) ? kTellInterval : kUnusedInterval))
-    send_time(session, place, now);
+void ClockSync::tell_time(const statemachine::SessionHandle* session, Nanos now) {
+  if (now - ticks_.sent_at >= (is_in_use(now) ? kTellInterval : kUnusedInterval))
+    send_time(session, now);
 }
 
 bool ClockSync::precedes_read(std::uint32_t place, bool counts_keys, Nanos now) {
   if (counts_keys || !replicas_check_time_ || place == statemachine::PartitionMap::kSeveral) {
-    tell_time(nullptr, place, now);
+    tell_time(nullptr, now);
     return ticks_in_flight_ != 0;
   }
   // Only ticks remove the expired keys that nobody reads. The read does not wait for this one.
-  if (may_have_expiry_ && now - ticks_of(place).sent_at >= kUnusedInterval) {
-    tell_time(nullptr, place, now);
+  if (may_have_expiry_ && now - ticks_.sent_at >= kUnusedInterval) {
+    tell_time(nullptr, now);
   }
   ask_status_if_old(now);
   return false;
 }
 
-void ClockSync::on_clock_behind(consensus::PartitionMask partitions, std::uint64_t time_ms) {
-  Ticks& ticks = ticks_of(static_cast<std::uint32_t>(std::countr_zero(raw(partitions))));
-  ticks.wanted_ms = std::max(ticks.wanted_ms, time_ms);
+void ClockSync::on_clock_behind(std::uint64_t time_ms) {
+  ticks_.wanted_ms = std::max(ticks_.wanted_ms, time_ms);
 }
 
 /// A read asks again until it is answered, so a tick that cannot be sent now is not remembered.
 void ClockSync::send_wanted_ticks(Nanos now) {
-  for (std::uint32_t place = 0; place < ticks_.size(); ++place) {
-    Ticks& ticks = ticks_[place];
-    const std::uint64_t wanted = std::exchange(ticks.wanted_ms, 0);
-    if (wanted > ticks.sent_ms || (wanted != 0 && now - ticks.sent_at >= kUnusedInterval)) {
-      send_time(nullptr, place, now);
-    }
+  const std::uint64_t wanted = std::exchange(ticks_.wanted_ms, 0);
+  if (wanted > ticks_.sent_ms || (wanted != 0 && now - ticks_.sent_at >= kUnusedInterval)) {
+    send_time(nullptr, now);
   }
 }
 
 /// The command will look for a session in the same order. If none takes the time now, the next
 /// command tries again.
-void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint32_t place,
-                          Nanos now) {
+void ClockSync::send_time(const statemachine::SessionHandle* session, Nanos now) {
   SessionPool::Group& group = sessions_.group(false);
   if (!keeper_.is_settled()) return;
   const statemachine::kv::KvRequest request{
@@ -87,16 +80,16 @@ void ClockSync::send_time(const statemachine::SessionHandle* session, std::uint3
       .first = time_.now_ms()};
   for (std::size_t tried = 0; tried < group.handles.size(); ++tried, group.advance()) {
     std::span<std::byte> body;
-    const auto outcome =
-        client_.submit(place, session != nullptr ? *session : group.current(),
-                       state_.options.services.kv, 0, body_bytes(request), tag_for(kTimeId), now,
-                       body, state_.options.deadline, state_.options.stream(OwnStream::kWrites));
+    const auto outcome = client_.submit(
+        statemachine::PartitionMap::kAnyGroup, session != nullptr ? *session : group.current(),
+        state_.options.services.kv, 0, body_bytes(request), tag_for(kTimeId), now, body,
+        state_.options.deadline, state_.options.stream(OwnStream::kWrites));
     if (outcome != statemachine::SubmitOutcome::kAccepted) {
       if (session != nullptr) return;
       continue;
     }
     encode_tick(request, body);
-    ticks_of(place) = {now, static_cast<std::uint64_t>(request.first)};
+    ticks_ = {now, static_cast<std::uint64_t>(request.first)};
     ++ticks_in_flight_;
     state_.counters[ProxyCounter::kTimesTold].add();
     if (!is_in_use(now)) keeper_.want_status();
@@ -118,7 +111,7 @@ bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {
   std::array<std::byte, sizeof(kv::KvHead) + sizeof(u64le)> body{};
   encode_tick({.op = KvOp::kTime, .flags = kv::kSearch, .first = time_.now_ms()}, body);
   ask_status_if_old(now);
-  return sessions_.submit_own(place, 0, body, tag, now);
+  return sessions_.submit_own(statemachine::PartitionMap::answered_by(place), 0, body, tag, now);
 }
 
 void ClockSync::ask_status_if_old(Nanos now) {
@@ -131,16 +124,16 @@ bool ClockSync::submit(const statemachine::kv::KvRequest& request, Nanos now) {
   CHECK(body_bytes(request) <= memory.size());
   const auto body = std::span(memory).first(body_bytes(request));
   encode(request, body);
-  const std::uint32_t place = request.key.empty() || client_.map() == nullptr
+  const std::uint32_t place = request.key.empty()
                                   ? statemachine::PartitionMap::kSeveral
-                                  : client_.map()->place(state_.options.services.kv, body);
+                                  : client_.client().place_of(state_.options.services.kv, body);
   return sessions_.submit_own(place, read_only(request.op) ? statemachine::kReadOnly : 0, body,
                               tag_for(kKeeperId), now);
 }
 
 void ClockSync::poll(Nanos now) {
   if (state_.options.services.kv == 0) return;
-  replicas_check_time_ = client_.lanes().front()->feature_level() >= kReaderTimeLevel;
+  replicas_check_time_ = client_.client().feature_level() >= kReaderTimeLevel;
   send_wanted_ticks(now);
   if (sink_.wants_status()) keeper_.want_status();
   if (const auto request = keeper_.poll(now); request && submit(*request, now)) {

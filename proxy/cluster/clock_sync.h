@@ -35,20 +35,20 @@ class ClockSync final : public BackgroundJob {
   void note_expiry(Nanos now) { expiry_set_at_ = now; }
   /// Tells the time if that is due. It goes in the session of the write that it is for, which must
   /// not overtake it. If `session` is null, any session will do.
-  void tell_time(const statemachine::SessionHandle* session, std::uint32_t place, Nanos now);
+  void tell_time(const statemachine::SessionHandle* session, Nanos now);
   /// Returns false if the last status has shown that no key expires, and is recent enough.
   bool may_have_expiry() const {
     return may_have_expiry_ || keeper_.status_asked_at() - expiry_set_at_ < kSecond / 2;
   }
-  /// When a command last needed a tick of this partition.
-  Nanos told_at(std::uint32_t place) { return ticks_of(place).sent_at; }
-  /// Sends a tick that searches a partition for expired keys. Its answer has `tag`. Returns false
+  /// When a command last needed a tick.
+  Nanos told_at() const { return ticks_.sent_at; }
+  /// Sends a tick that searches for expired keys. The answer of one group has `tag`. Returns false
   /// if no session takes it.
   bool send_search(std::uint32_t place, std::uint64_t tag, Nanos now);
   /// Call it for each read. Returns true if the read has to be ordered behind a tick.
   bool precedes_read(std::uint32_t place, bool counts_keys, Nanos now);
-  /// A read of these partitions waits until their clock has reached `time_ms`.
-  void on_clock_behind(consensus::PartitionMask partitions, std::uint64_t time_ms);
+  /// A read waits until the clock has reached `time_ms`.
+  void on_clock_behind(std::uint64_t time_ms);
 
   void poll(Nanos now) override;
   Nanos deadline(Nanos /*now*/) const override { return keeper_.deadline(); }
@@ -57,7 +57,7 @@ class ClockSync final : public BackgroundJob {
  private:
   static constexpr Nanos kLongAgo = -3'600 * kSecond;
 
-  /// The ticks for one partition, or for all of them together.
+  /// Every group of replicas executes each tick.
   struct Ticks {
     Nanos sent_at = kLongAgo;
     std::uint64_t sent_ms = 0;
@@ -65,11 +65,9 @@ class ClockSync final : public BackgroundJob {
   };
 
   bool is_in_use(Nanos now) const { return may_have_expiry_ || now - expiry_set_at_ < kSecond; }
-  Ticks& ticks_of(std::uint32_t place) {
-    return ticks_[std::min<std::size_t>(place, ticks_.size() - 1)];
-  }
+
   void send_wanted_ticks(Nanos now);
-  void send_time(const statemachine::SessionHandle* session, std::uint32_t place, Nanos now);
+  void send_time(const statemachine::SessionHandle* session, Nanos now);
   void encode_tick(const statemachine::kv::KvRequest& request, std::span<std::byte> body) const;
   bool submit(const statemachine::kv::KvRequest& request, Nanos now);
   void ask_status_if_old(Nanos now);
@@ -80,8 +78,7 @@ class ClockSync final : public BackgroundJob {
   StatusSink& sink_;
   consensus::ClusterClock time_;
   statemachine::kv::ClockKeeper keeper_{time_, std::as_bytes(std::span{kProbeKey})};
-  /// The last entry is for all partitions together.
-  std::vector<Ticks> ticks_{client_.lanes().size()};
+  Ticks ticks_;
   std::uint32_t ticks_in_flight_ = 0;
   bool replicas_check_time_ = false;
   Nanos expiry_set_at_ = kLongAgo;

@@ -13,13 +13,14 @@ constexpr Nanos kPauseAfterRefusal = 100 * kMillisecond;
 statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Nanos now) {
   using statemachine::SessionState;
   using statemachine::SubmitOutcome;
+  std::vector<statemachine::SessionHandle>& sessions = by_place_[command.place];
   bool is_opening = false;
-  for (auto session = sessions_.begin(); session != sessions_.end();) {
+  for (auto session = sessions.begin(); session != sessions.end();) {
     const SessionState state = client_.session_state(*session);
     if (state != SessionState::kReady && state != SessionState::kOpening) {
       if (state == SessionState::kRefused) open_again_at_ = now + kPauseAfterRefusal;
       client_.close_session(*session, now);
-      session = sessions_.erase(session);
+      session = sessions.erase(session);
       continue;
     }
     is_opening |= state == SessionState::kOpening;
@@ -34,9 +35,9 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
     }
     ++session;
   }
-  if (!is_opening && sessions_.size() < options_.sessions_max && now >= open_again_at_) {
+  if (!is_opening && sessions.size() < options_.sessions_max && now >= open_again_at_) {
     const auto opened = client_.open_session(options_.window, options_.reply_bytes);
-    if (opened) sessions_.push_back(*opened);
+    if (opened) sessions.push_back(*opened);
   }
   return SubmitOutcome::kBusy;
 }

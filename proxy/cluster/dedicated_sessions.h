@@ -1,8 +1,10 @@
 // Sessions for commands that have no deadline. They are opened on demand, and kept apart from the
-// SessionPool, where one command that reaches its deadline delays the others.
+// SessionPool, where one command that reaches its deadline delays the others. Each place has its
+// own, so that a group of replicas that is down fills the windows of no other.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <span>
 #include <vector>
 
@@ -32,11 +34,13 @@ class DedicatedSessions {
   /// Returns kAccepted, kTooLarge, or kBusy if it is to be tried again.
   statemachine::SubmitOutcome submit(const Command& command, Nanos now);
 
+  bool is_down(std::uint32_t place) const { return client_.is_down(place); }
+
  private:
   statemachine::PartitionedClient& client_;
   const std::uint8_t service_;
   const Options options_;
-  std::vector<statemachine::SessionHandle> sessions_;
+  std::map<std::uint32_t, std::vector<statemachine::SessionHandle>> by_place_;
   Nanos open_again_at_ = 0;
 };
 

@@ -40,8 +40,9 @@ void GarbageCollector::send_due(Nanos now) {
     due_at_ = now + kGarbageQuestionInterval;
     return;
   }
-  partitions_.resize(state_.partitions);
+  partitions_.resize(statemachine::kPartitionsMax);
   for (std::uint32_t place = 0; place < partitions_.size(); ++place) {
+    if (!state_.has_group_at(place)) continue;
     Partition& partition = partitions_[place];
     if (now >= partition.due_at) {
       partition.sent_at = now;
@@ -60,8 +61,8 @@ bool GarbageCollector::send(std::uint32_t place, Nanos now) {
   const kv::KvRequest& request = is_tick ? kTick : kQuestion;
   std::vector<std::byte> body(kv::body_bytes(request));
   kv::encode(request, body);
-  return sessions_.submit_own(place, is_tick ? 0 : statemachine::kReadOnly, body, tag_for(place),
-                              now);
+  return sessions_.submit_own(statemachine::PartitionMap::answered_by(place),
+                              is_tick ? 0 : statemachine::kReadOnly, body, tag_for(place), now);
 }
 
 void GarbageCollector::on_answer(const statemachine::Completion& completion, Nanos now) {

@@ -25,10 +25,10 @@ Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client
 
 template <typename Command>
 std::uint32_t Submitter::place_of(const Command& command) {
-  if (client_.map() == nullptr) return 0;
+  if (!client_.has_places()) return 0;
   placed_.resize(command.body_bytes());
   command.encode(placed_);
-  return client_.map()->place(command.service(), placed_);
+  return client_.client().place_of(command.service(), placed_);
 }
 template std::uint32_t Submitter::place_of(const Request&);
 
@@ -43,6 +43,8 @@ template <typename Command>
   }
   const std::uint32_t place = place_of(command);
   if (place == statemachine::PartitionMap::kNowhere) return Outcome::kUnroutable;
+  // Waiting would hold up the connections that queue behind this one.
+  if (client_.is_down(place) && flags != statemachine::kStaleRead) return Outcome::kGroupDown;
   const std::uint8_t service = command.service();
   if (service == state_.options.services.kv || service == statemachine::kSystemService) {
     // A stale read does not wait for the cluster's clock to be synchronized.
@@ -52,18 +54,17 @@ template <typename Command>
       if (clock_.precedes_read(place, command.counts_keys(), now))
         flags = statemachine::kOrderedRead;
     } else {
-      clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place, now);
+      clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, now);
     }
   } else if (flags == 0) {
     // A read of a key may be executed next to this write, and then goes by the ordered clock.
-    clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, place, now);
+    clock_.tell_time(connection.pending != 0 ? &connection.session : nullptr, now);
   }
   const bool in_pieces = is_long(command.body_bytes());
   const bool several = place == statemachine::PartitionMap::kSeveral;
   connection.wants_long = in_pieces;
-  // A long command uses another session than the pending ones. Commands for several partitions and
-  // commands for one could also overtake each other.
-  if (connection.pending != 0 && (in_pieces || several != connection.several)) {
+  // A long command uses another session than the pending ones.
+  if (connection.pending != 0 && in_pieces) {
     connection.settling = true;
     return Outcome::kWait;
   }
@@ -86,10 +87,10 @@ template <typename Command>
   if (outcome != Outcome::kSent) return outcome;
   if (needs_room) evictor_.charge(connection, place, command.body_bytes());
   if (load.bytes != 0) publishers_.on_submitted(replies_.free_slot(), place, load);
+  connection.several = several || (connection.several && connection.pending != 0);
   replies_.add_slot(connection, shape,
                     ReplyMemory::reply_units(connection, command.reply_bytes_likely()));
   state_.counters[ProxyCounter::kCommandsReplicated].add();
-  connection.several = several;
   connection.refuse_next = false;
   // The next commands, in other sessions, would overtake the pieces.
   if (in_pieces) connection.settling = true;
@@ -176,6 +177,13 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
 
 void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes) {
   if (outcome == Outcome::kUnroutable) return replies_.answer_error(connection, kCrossSlot);
+  if (outcome == Outcome::kGroupDown) {
+    state_.counters[ProxyCounter::kNotAcceptedInTime].add();
+    connection.refuse_next = false;
+    return replies_.answer_error(connection,
+                                 "LOADING not executed: no server of the group that holds its keys "
+                                 "answers; see `annulus cluster status`");
+  }
   if (outcome == Outcome::kUnready) {
     state_.counters[ProxyCounter::kRefusedUnready].add();
     connection.refuse_next = false;

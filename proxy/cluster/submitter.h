@@ -30,6 +30,7 @@ class Submitter {
     kSent,
     kWait,
     kUnroutable,
+    kGroupDown,
     kNoSpace,
     kTooLarge,
     kTimedOut,

@@ -126,7 +126,7 @@ struct Connection {
   std::uint32_t slots_first = kNone;
   std::uint32_t slots_last = kNone;
   std::uint32_t pending = 0;
-  bool several = false;                   // They concern several partitions.
+  bool several = false;                   // Some concern several groups of replicas.
   statemachine::SessionHandle session{};  // The cluster keeps their order in one session.
   std::uint32_t pending_units = 0;        // the sum of their Slot::reply_units
   // Decaying maxima of the size of a reply. They start high, so few commands are taken at first.

@@ -1,6 +1,7 @@
 #include "proxy/eviction/evictor.h"
 
 #include <algorithm>
+#include <bit>
 #include <utility>
 
 #include "services/kv/eviction/eviction_protocol.h"
@@ -34,14 +35,19 @@ std::vector<std::byte> eviction_body(const kv::KvRequest& request) {
 /// Returns false until the store has reported its status. A replica may be loading until then, and
 /// all commands behind a survey would wait for the end of that.
 bool Evictor::follow_settings() {
-  if (rule_ == state_.eviction) return true;
+  if (rule_ == state_.eviction && group_starts_ == state_.group_starts) return true;
   if (state_.shared.store_limit_bytes == 0) return false;
   rule_ = state_.eviction;
-  for (auto place = static_cast<std::uint32_t>(partitions_.size()); place < state_.partitions;
-       ++place) {
-    partitions_.emplace_back().leader = place;
+  group_starts_ = state_.group_starts;
+  partitions_.resize(std::max<std::size_t>(partitions_.size(), std::bit_width(group_starts_)));
+  for (std::uint32_t place = 0; place < partitions_.size(); ++place) {
+    Partition& partition = partitions_[place];
+    partition.is_in_use = state_.has_group_at(place);
+    partition.leader = place;
+    partition.group.reset();
+    partition.needs_rule = true;
+    partition.waiting_bytes = 0;
   }
-  for (Partition& partition : partitions_) partition.needs_rule = true;
   on_limit_changed();
   return true;
 }
@@ -74,6 +80,7 @@ bool Evictor::admits(std::uint32_t place, std::uint32_t body_bytes, Nanos now) {
   const std::int64_t unseen = body_bytes > whole_bytes_max_ ? long_bytes_in_flight() : 0;
   bool is_admitted = true;
   for (const Partition& each : partitions_of(place)) {
+    if (!each.is_in_use) continue;
     Partition& leader = partitions_[each.leader];
     if (unseen > leader.allowance_bytes) return false;
     if (rule_.evicts() ? growth <= leader.credit_bytes : !leader.needs_rule) continue;
@@ -90,10 +97,10 @@ void Evictor::charge(const Connection& connection, std::uint32_t place, std::uin
     long_writes_.push_back({&connection, connection.id, body_bytes});
   }
   const std::span<Partition> partitions = partitions_of(place);
+  const int groups = partitions.size() == 1 ? 1 : std::popcount(group_starts_);
   for (const Partition& each : partitions) {
     Partition& leader = partitions_[each.leader];
-    leader.credit_bytes -=
-        std::max(likely_growth(body_bytes), leader.charge_bytes_min) / std::ssize(partitions);
+    leader.credit_bytes -= std::max(likely_growth(body_bytes), leader.charge_bytes_min) / groups;
     leader.has_writes = true;
   }
 }
@@ -101,6 +108,7 @@ void Evictor::charge(const Connection& connection, std::uint32_t place, std::uin
 /// Returns when the next round of an idle partition begins.
 Nanos Evictor::due_at(std::uint32_t place) const {
   const Partition& partition = partitions_[place];
+  if (!partition.is_in_use) return kNever;
   if (partition.needs_rule) return partition.retry_at;
   if (!rule_.evicts()) return kNever;
   const bool is_leader = partition.leader == place;
@@ -166,7 +174,9 @@ void Evictor::send(std::uint32_t place, Nanos now) {
       flags = statemachine::kReadOnly;
       if (partition.has_writes) flags = statemachine::kOrderedRead;
     }
-    if (!sessions_.submit_own(place, flags, partition.unsent.front(), tag_for(place), now)) return;
+    if (!sessions_.submit_own(statemachine::PartitionMap::answered_by(place), flags,
+                              partition.unsent.front(), tag_for(place), now))
+      return;
     if (partition.step == Step::kSurveying) partition.has_writes = false;
   }
 }
@@ -190,7 +200,7 @@ bool Evictor::take_survey(Partition& partition, std::span<const std::byte> answe
   const std::size_t victim_bytes = head.victims * sizeof(kv::Victim);
   if (answer.size() < victim_bytes) return false;
 
-  if (std::exchange(partition.group, head.first_class) != head.first_class) {
+  if (partition.is_in_use && std::exchange(partition.group, head.first_class) != head.first_class) {
     for (Partition& each : partitions_) {
       if (!each.group) continue;
       const auto first = std::ranges::find(partitions_, each.group, &Partition::group);

@@ -43,8 +43,10 @@ class Evictor final : public BackgroundJob {
  private:
   enum class Step : std::uint8_t { kIdle, kSettingRule, kSurveying, kEvicting };
 
+  /// A group of replicas, at the index of its first partition.
   struct Partition {
-    /// The partitions of a group share their memory, so the first one acts for all.
+    bool is_in_use = false;
+    /// The two sides of a split share their memory until it ends, so the first one acts for both.
     std::uint32_t leader = 0;
     std::optional<std::uint8_t> group;
 
@@ -100,6 +102,7 @@ class Evictor final : public BackgroundJob {
   SessionPool& sessions_;
   const std::uint32_t whole_bytes_max_;
   statemachine::kv::EvictionRule rule_;  // that it has last seen in the settings
+  std::uint32_t group_starts_ = 0;
   std::vector<Partition> partitions_;
   std::vector<LongWrite> long_writes_;
 };

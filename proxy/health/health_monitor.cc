@@ -35,7 +35,7 @@ HealthMonitor::HealthMonitor(ThreadState& state, statemachine::PartitionedClient
       clock_(clock),
       connections_(connections),
       blocked_(blocked),
-      watch_(state.shared.is_replicated ? &client.lanes().front()->order_watch() : nullptr) {}
+      watch_(state.shared.is_replicated ? &client.client().order_watch() : nullptr) {}
 
 void HealthMonitor::poll(Nanos now) {
   const Health health = judge();

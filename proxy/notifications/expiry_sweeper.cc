@@ -20,10 +20,11 @@ constexpr Nanos kPausePerSearch = 3;
 void ExpirySweeper::sweep(Nanos now) {
   const bool may_send =
       is_needed() && clock_.is_settled() && proxy_health(state_.shared) == Health::kReady;
-  partitions_.resize(state_.partitions);
+  partitions_.resize(statemachine::kPartitionsMax);
   was_awaited_ = is_awaited();
   due_at_ = kNever;
   for (std::uint32_t place = 0; place < partitions_.size(); ++place) {
+    if (!state_.has_group_at(place)) continue;
     Partition& partition = partitions_[place];
     if (is_awaited() && partition.due_at != kNever) {
       partition.due_at = std::min(partition.due_at, partition.sent_at + kSweepInterval);
@@ -38,23 +39,24 @@ void ExpirySweeper::sweep(Nanos now) {
 bool ExpirySweeper::send(std::uint32_t place, Nanos now) {
   if (!settings_.ensure_current(now)) return false;  // They say whether a removal raises an event.
   if (has_searches()) return clock_.send_search(place, tag_for(place), now);
-  clock_.tell_time(nullptr, place, now);
+  clock_.tell_time(nullptr, now);
   const auto time = static_cast<std::uint64_t>(clock_.time().now_ms());
   redis::BodyHead head{.seed = static_cast<std::uint32_t>(now), .time = time};
   redis::set_events(head, state_.events);
   const std::array arguments{redis::kExpireKeysCommand};
   std::vector<std::byte> body(redis::body_bytes(arguments));
   redis::encode(head, arguments, body);
-  return sessions_.submit_own(place, 0, body, tag_for(place), now);
+  return sessions_.submit_own(statemachine::PartitionMap::answered_by(place), 0, body,
+                              tag_for(place), now);
 }
 
 void ExpirySweeper::on_answer(const statemachine::Completion& completion, Nanos now) {
   namespace kv = statemachine::kv;
   const auto place = static_cast<std::uint32_t>(id_of(completion));
   Partition& partition = partitions_[place];
-  Nanos pause = is_awaited() ? kSweepInterval
-                             : std::clamp(now - clock_.told_at(place), kSilentIntervalMin,
-                                          kSilentIntervalMax);
+  Nanos pause = is_awaited()
+                    ? kSweepInterval
+                    : std::clamp(now - clock_.told_at(), kSilentIntervalMin, kSilentIntervalMax);
   // The event of an expired field is of this class.
   if ((state_.events & redis::kHashEvents) != 0) pause = kSweepInterval;
   if ((kv::decode_integer(completion.reply) & kv::kMoreExpired) != 0) {

@@ -1,6 +1,7 @@
 #include "proxy/pubsub/hub_client.h"
 
 #include <algorithm>
+#include <bit>
 #include <charconv>
 
 #include "dataplane/random_epoch.h"
@@ -35,15 +36,29 @@ HubClient::HubClient(statemachine::PartitionedClient& client, std::uint8_t servi
       sessions_(client, service, kSessions) {}
 
 void HubClient::join(Nanos now) {
-  namespace kv = statemachine::kv;
   id_ = dataplane::random_epoch();
   renew_at_ = now + kRenewalInterval;
-  for (const HubAddress& address : find_hubs(client_, service_)) {
+  joined_places_ = 0;
+  join_new_hubs(now);
+}
+
+/// The client hears of a new group when its split begins, and replicas wait a while before they
+/// split.
+std::span<HubClient::Hub> HubClient::join_new_hubs(Nanos now) {
+  namespace kv = statemachine::kv;
+  const std::uint64_t places = raw(has_founding_partitions(client_)
+                                       ? consensus::first_partitions(client_.map()->partitions())
+                                       : client_.client().group_starts());
+  const std::size_t known = hubs_.size();
+  for (std::uint64_t left = places & ~joined_places_; left != 0; left &= left - 1) {
+    const HubAddress address = hub_of(client_, std::countr_zero(left));
     Hub hub{.key_class = address.key_class, .place = address.place, .heard_at = now};
     hub.topic = kv::topic_of(kv::StoredKey(kv::kInternalSpace, hubs::hub_key(hub.key_class)));
     client_.listen(hub.topic);
     update(hubs_.emplace_back(std::move(hub)), HubAction::kJoin, 0, {});
   }
+  joined_places_ |= places;
+  return std::span(hubs_).subspan(known);
 }
 
 void HubClient::leave() {
@@ -65,20 +80,23 @@ void HubClient::fail() {
 HubClient::Ticket HubClient::change(std::span<const Count> counts, bool adds, Nanos now) {
   if (hubs_.empty()) join(now);
   const Ticket ticket = ticket_next_++;
+  send_counts(hubs_, counts, adds ? HubAction::kSubscribe : HubAction::kUnsubscribe, ticket);
+  send_unsent(now);
+  return ticket;
+}
+
+void HubClient::send_counts(std::span<Hub> targets, std::span<const Count> counts, HubAction action,
+                            Ticket ticket) {
   std::vector<std::string> subscriptions;
   std::size_t bytes = 0;
   for (const Count& count : counts) {
     const hubs::HubSubscription subscription{count.kind, count.clients};
     bytes += subscriptions.emplace_back(wire_text(subscription)).append(count.name).size();
     if (bytes < kUpdateBytesMax && &count != &counts.back()) continue;
-    for (Hub& hub : hubs_) {
-      update(hub, adds ? HubAction::kSubscribe : HubAction::kUnsubscribe, ticket, subscriptions);
-    }
+    for (Hub& hub : targets) update(hub, action, ticket, subscriptions);
     subscriptions.clear();
     bytes = 0;
   }
-  send_unsent(now);
-  return ticket;
 }
 
 std::vector<std::byte> HubClient::body_of(std::string_view command, const Hub& hub,
@@ -117,6 +135,11 @@ void HubClient::on_hint(std::uint64_t topic, Nanos /*now*/) {
 }
 
 void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
+  if (!hubs_.empty() && client_.has_places()) {
+    const std::span<Hub> added = join_new_hubs(now);
+    for (Hub& hub : added) hub.lacks_subscriptions = true;
+    if (!added.empty()) send_counts(added, sink_.subscriptions(), HubAction::kSubscribe, 0);
+  }
   const bool renews = now >= renew_at_;
   if (renews) {
     renew_at_ = now + kRenewalInterval;
@@ -171,6 +194,9 @@ bool HubClient::take_update(Hub& hub, std::uint32_t serial,
     return false;
   }
   update->log_next = log_next;
+  // If the split has come first, the new group may have published to nobody.
+  if (hub.lacks_subscriptions && client_.client().has_heard_group_at(hub.place)) return false;
+  hub.lacks_subscriptions &= !hub.is_answered();
   if (!hub.cursor) hub.cursor = hub.updates.front().log_next;  // The first update is the join.
   hub.may_have_news |= log_next > hub.cursor.value_or(0);
   if (hub.cursor) advance(hub, *hub.cursor);

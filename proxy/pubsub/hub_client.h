@@ -27,6 +27,12 @@ class HubClient final : public BackgroundJob {
   /// Changes of subscriptions are numbered in their order.
   using Ticket = std::uint64_t;
 
+  struct Count {
+    ChannelKind kind{};
+    std::string_view name;
+    std::uint32_t clients = 0;
+  };
+
   class Sink {
    public:
     virtual void on_message(ChannelKind kind, std::string_view channel,
@@ -39,15 +45,11 @@ class HubClient final : public BackgroundJob {
     virtual void on_refused(Ticket ticket) = 0;
     /// Messages may have been missed. All subscriptions and changes are void.
     virtual void on_lost() = 0;
+    /// Lists all subscriptions, for the hub of a new group of replicas.
+    virtual std::vector<Count> subscriptions() const = 0;
 
    protected:
     ~Sink() = default;
-  };
-
-  struct Count {
-    ChannelKind kind{};
-    std::string_view name;
-    std::uint32_t clients = 0;
   };
 
   /// Its commands belong to the client's stream `stream`.
@@ -83,6 +85,7 @@ class HubClient final : public BackgroundJob {
     std::uint32_t serial_next = 0;
     bool may_have_news = false;
     bool is_reading = false;
+    bool lacks_subscriptions = false;    // It belongs to a new group, and has yet to confirm them.
     std::uint64_t unreported_bytes = 0;  // of readings since the hub last heard of the cursor
     Nanos report_at = kNever;
     Nanos heard_at = 0;
@@ -96,6 +99,9 @@ class HubClient final : public BackgroundJob {
   };
 
   void join(Nanos now);
+  std::span<Hub> join_new_hubs(Nanos now);
+  void send_counts(std::span<Hub> targets, std::span<const Count> counts, HubAction action,
+                   Ticket ticket);
   void leave();
   void fail();
   std::vector<std::byte> body_of(std::string_view command, const Hub& hub, HubAction action,
@@ -116,8 +122,9 @@ class HubClient final : public BackgroundJob {
   DedicatedSessions sessions_;
   std::uint32_t log_bytes_max_ = statemachine::kv::redis::kHubLogBytesMax;
   std::uint64_t id_ = 0;
-  std::uint16_t generation_ = 0;  // of the membership, so that late answers are recognized
-  std::vector<Hub> hubs_;         // empty while it is no member
+  std::uint16_t generation_ = 0;     // of the membership, so that late answers are recognized
+  std::vector<Hub> hubs_;            // empty while it is no member
+  std::uint64_t joined_places_ = 0;  // a bit for each of hubs_
   std::deque<Unsent> unsent_;
   Ticket ticket_next_ = 1;
   Nanos renew_at_ = kNever;

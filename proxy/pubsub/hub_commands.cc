@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/membership/partitions.h"
 #include "services/kv/table/kv_directory.h"
 #include "services/redis/body.h"
 #include "services/redis/resp_reader.h"
@@ -10,17 +11,15 @@ namespace annulus::proxy {
 
 namespace hubs = statemachine::kv::redis;
 
-std::vector<HubAddress> find_hubs(const statemachine::PartitionedClient& client,
-                                  std::uint8_t service) {
-  if (client.map() == nullptr) return {HubAddress{}};
-  std::vector<HubAddress> found;
-  for (std::uint32_t key_class = 0; key_class < statemachine::kv::kKeyClasses; ++key_class) {
-    const hubs::HubRequest request{.key_class = static_cast<std::uint8_t>(key_class)};
-    const std::uint32_t place =
-        client.map()->place(service, hub_command_body(hubs::kHubReadCommand, request, 0));
-    if (found.empty() || found.back().place != place) found.push_back({request.key_class, place});
-  }
-  return found;
+bool has_founding_partitions(const statemachine::PartitionedClient& client) {
+  return client.map() != nullptr && !client.map()->layout().has_slices();
+}
+
+HubAddress hub_of(const statemachine::PartitionedClient& client, std::uint32_t partition) {
+  const std::uint32_t count =
+      client.map() != nullptr ? client.map()->partitions() : consensus::kSlices;
+  const auto starts = statemachine::equal_partitions(statemachine::kv::kKeyClasses, count);
+  return {static_cast<std::uint8_t>(starts[partition]), partition};
 }
 
 std::uint32_t hub_log_bytes_max(std::uint64_t store_limit_bytes) {

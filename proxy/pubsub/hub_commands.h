@@ -19,9 +19,12 @@ struct HubAddress {
   std::uint32_t place = 0;  // among partitions
 };
 
-/// Returns the hub of each partition. The first one is that of clients' PUBLISH commands.
-std::vector<HubAddress> find_hubs(const statemachine::PartitionedClient& client,
-                                  std::uint8_t service);
+/// Whether the cluster was founded with several partitions.
+bool has_founding_partitions(const statemachine::PartitionedClient& client);
+
+/// Returns the hub in the first key class of a partition. Scripts and events use the first hub of
+/// their group of replicas, and clients' PUBLISH commands use that of partition 0.
+HubAddress hub_of(const statemachine::PartitionedClient& client, std::uint32_t partition);
 
 /// Returns the size of a hub's log, which fits well into the headroom above the store's limit.
 std::uint32_t hub_log_bytes_max(std::uint64_t store_limit_bytes);

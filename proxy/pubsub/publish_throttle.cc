@@ -27,15 +27,14 @@ PublishThrottle::PublishThrottle(const ThreadState& state,
                                  const statemachine::PartitionedClient& client,
                                  consensus::ClusterClock& time, SessionPool& sessions,
                                  std::size_t slots)
-    : time_(time),
+    : client_(client),
+      time_(time),
       sessions_(sessions),
       deadline_(state.options.deadline),
       threads_(state.shared.threads.size()),
       window_bytes_(kWindowBytesMin),
       charges_(slots) {
-  for (const HubAddress& address : find_hubs(client, state.options.services.kv)) {
-    hubs_.push_back({.address = address});
-  }
+  hubs_.reserve(statemachine::kPartitionsMax);  // Charges point to the hubs.
 }
 
 void PublishThrottle::set_store_limit(std::uint64_t bytes) {
@@ -44,9 +43,10 @@ void PublishThrottle::set_store_limit(std::uint64_t bytes) {
 
 /// A transaction for several partitions has its PUBLISH commands in the first one.
 PublishThrottle::Hub& PublishThrottle::hub_at(std::uint32_t place) {
+  if (place >= statemachine::kPartitionsMax) place = 0;
   const auto found =
       std::ranges::find_if(hubs_, [place](const Hub& hub) { return hub.address.place == place; });
-  return found == hubs_.end() ? hubs_.front() : *found;
+  return found == hubs_.end() ? hubs_.emplace_back(Hub{.address = hub_of(client_, place)}) : *found;
 }
 
 bool PublishThrottle::is_open(const Hub& hub, Nanos now) const {

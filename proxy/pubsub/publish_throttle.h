@@ -71,6 +71,7 @@ class PublishThrottle final : public BackgroundJob {
   void ask(Hub& hub, Nanos now);
   void settle(std::uint32_t slot);
 
+  const statemachine::PartitionedClient& client_;
   consensus::ClusterClock& time_;
   SessionPool& sessions_;
   /// A hub that has not answered for this long delays nobody, so that commands fail in time.

@@ -246,4 +246,15 @@ void Subscribers::on_lost() {
   lowered_.clear();
 }
 
+std::vector<HubClient::Count> Subscribers::subscriptions() const {
+  std::vector<HubClient::Count> counts;
+  for (std::size_t kind = 0; kind < channels_.size(); ++kind) {
+    for (const auto& [name, channel] : channels_[kind]) {
+      if (channel.clients != 0)
+        counts.push_back({static_cast<ChannelKind>(kind), name, channel.clients});
+    }
+  }
+  return counts;
+}
+
 }  // namespace annulus::proxy

@@ -78,6 +78,7 @@ class Subscribers final : public BackgroundJob, private HubClient::Sink {
   void on_confirmed_below(HubClient::Ticket ticket) override;
   void on_refused(HubClient::Ticket ticket) override;
   void on_lost() override;
+  std::vector<HubClient::Count> subscriptions() const override;
 
   SharedBudget& budget_;  // of subscriptions
   ConnectionTable& connections_;

@@ -157,7 +157,7 @@ bool SettingsSync::submit(redis::Arguments arguments, std::uint8_t flags, Nanos 
   redis::encode({.time = static_cast<std::uint64_t>(state_.unix_time_us() / 1'000)}, arguments,
                 body);
   const std::uint8_t service = state_.options.services.kv;
-  const std::uint32_t place = client_.map() == nullptr ? 0 : client_.map()->place(service, body);
+  const std::uint32_t place = client_.client().place_of(service, body);
   return sessions_.submit_own(place, flags, body, tag_for(), now);
 }
 

@@ -1,6 +1,7 @@
 #include "proxy/tracking/change_feed.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "consensus/wire/hint_messages.h"
 #include "proxy/pubsub/hub_commands.h"
@@ -38,18 +39,31 @@ void ChangeFeed::start(Nanos now) {
   state_ = State::kStarting;
   heard_at_ = round_begun_at_ = now;
   client_.listen(kv::kChangesTopic);
-  // Each partition begins with the class of its hub.
-  const std::vector<HubAddress> hubs = find_hubs(client_, thread_.options.services.kv);
-  for (std::size_t i = 0; i < hubs.size(); ++i) {
-    const std::uint32_t end = i + 1 < hubs.size() ? hubs[i + 1].key_class : kv::kKeyClasses;
-    partitions_.push_back({hubs[i].place, kv::pack_classes(hubs[i].key_class, end - 1)});
+  follow_groups();
+}
+
+/// Each group begins with the class of its hub. Some changes may be reported twice.
+void ChangeFeed::follow_groups() {
+  const std::uint64_t cursor = reported_through();
+  partitions_.clear();
+  group_starts_ = thread_.group_starts;
+  for (std::uint32_t left = group_starts_; left != 0;) {
+    const HubAddress first = hub_of(client_, std::countr_zero(left));
+    left &= left - 1;
+    const std::uint32_t end =
+        left == 0 ? kv::kKeyClasses : hub_of(client_, std::countr_zero(left)).key_class;
+    partitions_.push_back({statemachine::PartitionMap::answered_by(first.place),
+                           kv::pack_classes(first.key_class, end - 1)});
+    partitions_.back().cursor = cursor;
   }
 }
 
+bool ChangeFeed::is_waiting() const {
+  return is_reading_ || std::ranges::count(partitions_, kNever, &Partition::lease_due_at) != 0;
+}
+
 bool ChangeFeed::try_stop() {
-  if (is_reading_ || std::ranges::count(partitions_, kNever, &Partition::lease_due_at) != 0) {
-    return false;
-  }
+  if (is_waiting()) return false;
   state_ = State::kOff;
   partitions_.clear();
   client_.unlisten(kv::kChangesTopic);
@@ -71,6 +85,7 @@ Nanos ChangeFeed::round_due_at() const {
 }
 
 void ChangeFeed::send(Nanos now) {
+  if (group_starts_ != thread_.group_starts && !is_waiting()) follow_groups();
   if (!is_reading_ && now >= round_due_at()) {
     is_reading_ = true;
     is_hinted_ = false;

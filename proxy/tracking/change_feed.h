@@ -79,6 +79,8 @@ class ChangeFeed final : public BackgroundJob {
   };
 
   Nanos due_at(Nanos now) const;
+  bool is_waiting() const;
+  void follow_groups();
   Nanos round_due_at() const;
   Round end_round(Nanos now);
   Round lose_changes();
@@ -88,7 +90,8 @@ class ChangeFeed final : public BackgroundJob {
   statemachine::PartitionedClient& client_;
   SessionPool& sessions_;
   consensus::ClusterClock& time_;
-  std::vector<Partition> partitions_;
+  std::vector<Partition> partitions_;  // one for each group of replicas
+  std::uint32_t group_starts_ = 0;
   State state_ = State::kOff;
   bool is_reading_ = false;
   bool is_hinted_ = false;

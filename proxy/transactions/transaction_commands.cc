@@ -14,7 +14,7 @@ using Outcome = Submitter::Outcome;
 
 bool was_not_taken(Outcome outcome) {
   return outcome == Outcome::kTooLarge || outcome == Outcome::kTimedOut ||
-         outcome == Outcome::kUnready;
+         outcome == Outcome::kUnready || outcome == Outcome::kGroupDown;
 }
 
 std::string too_large() {

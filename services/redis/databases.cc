@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "consensus/membership/partitions.h"
 #include "services/kv/table/kv_scan.h"
 #include "services/kv/work_meter.h"
 #include "services/redis/call.h"
@@ -132,7 +133,8 @@ void swapdb(Call& call) {
   }
   if (!first_error.empty() || !second_error.empty()) return call.error(kNoSuchDatabase);
   Keyspace& keys = call.keys();
-  if (keys.table().placement().is_partitioned) {
+  const bool holds_all = keys.classes().all() && keys.feature_level() >= consensus::kGrowthLevel;
+  if (keys.table().placement().is_partitioned && !holds_all) {
     return call.error("ERR SWAPDB is not allowed in a cluster with partitions");
   }
   if (one == other) return call.reply().ok();

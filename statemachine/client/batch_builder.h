@@ -42,9 +42,17 @@ struct PendingCommand {
   std::uint32_t stream = 0;
   Kind kind = Kind::kCommand;
   bool done = false;
-  bool is_extended = false;  // The deadline is extended at most once.
-  std::uint32_t offset = 0;  // in the uncompressed batch
-  ReadTicket read{};         // It is set for a read of an ordered stream.
+  bool is_extended = false;                     // The deadline is extended at most once.
+  std::uint32_t offset = 0;                     // in the uncompressed batch
+  ReadTicket read{};                            // It is set for a read of an ordered stream.
+  std::uint8_t place = PartitionMap::kSeveral;  // as its sender has given it
+  std::uint16_t needed_partitions = 0;          // It is 0 until BatchSender::locate() has run.
+
+  consensus::PartitionMask needs() const { return consensus::PartitionMask{needed_partitions}; }
+  /// Whether the first group that answers speaks for all. They all have the same sessions.
+  bool takes_any_answer() const {
+    return kind == Kind::kCommand ? place == PartitionMap::kAnyGroup : kind != Kind::kPiece;
+  }
 
   Command command_in(const dataplane::Slice& batch) const {
     const auto* const header = reinterpret_cast<const CommandHeader*>(batch.data() + offset);
@@ -70,6 +78,13 @@ struct PendingBatch {
   std::uint64_t position = 0;
   std::vector<PositionedRead> positioned{};
   std::uint32_t positioned_bytes = 0;
+  // The rest is for a client that collects the answers of several groups.
+  consensus::PartitionMask partitions =
+      consensus::kAllPartitions;       // They are fewer only for reads.
+  consensus::PartitionMask missing{};  // Their answers are awaited.
+  std::uint16_t repliers = 0;          // a bit for each
+  bool is_located = false;
+  bool is_misrouted = false;  // These reads have gone to a group that lacks some of their keys.
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
 };

@@ -1,4 +1,5 @@
 #include "statemachine/client/batch_sender.h"
+#include "statemachine/batch/stream_mask.h"
 
 #include <algorithm>
 #include <bit>
@@ -39,8 +40,7 @@ BatchSender::BatchSender(ClientContext& context, std::span<ClientSession> sessio
   CHECK(options.value_bytes_max <=
         consensus::kFragmentsMax * consensus::fragment_bytes(context.transport.frame_bytes_max()));
   for (PendingBatch& batch : batches_) batch.commands.reserve(options.batch_commands);
-  // The merger reads each command as it stands in its batch.
-  if (options.compress_from == 0 || context.merger != nullptr) return;
+  if (options.compress_from == 0) return;
   packer_ = std::make_unique<BatchPacker>(options.compress_from);
   unpacker_ = std::make_unique<BatchUnpacker>(1);
 }
@@ -65,33 +65,87 @@ void BatchSender::propose_if_due(Nanos now) {
   if (proposer_.outstanding() == 0 || now >= builder_.due_at()) flush(now);
 }
 
-void BatchSender::propose(Nanos now) {
-  const ClientOptions& options = context_.options;
-  PendingBatch& batch = *builder_.batch();
-  if (batch.unanswered == 0) return builder_.discard();  // All have passed their deadlines.
-  context_.reserve_effects(now);
-  const std::uint16_t replier = batch.reordered             ? proposer_.next_trusted_replier(now)
-                                : !batch.positioned.empty() ? positioned_.replier()
-                                                            : proposer_.next_replier(now);
+std::uint16_t BatchSender::choose_replier(const PendingBatch& batch, consensus::PartitionMask group,
+                                          Nanos now) {
+  if (batch.reordered) return proposer_.next_trusted_replier(now, group);
+  const bool is_local = !batch.positioned.empty() && intersects(positioned_.partitions(), group);
+  return is_local ? positioned_.replier() : proposer_.next_replier(now, group);
+}
+
+/// Names a replier in each group, and returns one of them.
+std::uint16_t BatchSender::choose_repliers(PendingBatch& batch, Nanos now) {
+  const GroupView& view = context_.groups;
+  if (!view.is_divided()) return choose_replier(batch, consensus::kAllPartitions, now);
+  std::uint16_t replier = 0;
+  for (const consensus::PartitionMask group : view.groups()) {
+    replier = choose_replier(batch, group, now);
+    const bool is_doubtful = proposer_.suspects(replier) || intersects(view.down(), group);
+    batch.repliers |= is_doubtful ? view.replicas_of(group) : 1U << replier;
+  }
+  return replier;
+}
+
+bool BatchSender::asks_all_replicas(std::uint16_t replier) const {
+  if (context_.groups.is_divided()) return !context_.groups.marks_batches();
+  // Without a map, the client cannot tell that an answer comes from a replica of other partitions.
+  const auto may_answer = [&options = context_.options](const consensus::LearnerMember& each) {
+    return options.map != nullptr || each.id == consensus::kNoNode ||
+           contains(each.partitions, options.partitions);
+  };
+  return proposer_.suspects(replier) &&
+         std::ranges::all_of(context_.configuration.learners, may_answer);
+}
+
+consensus::PartitionMask BatchSender::mask_of(const PendingBatch& batch) const {
+  if (context_.groups.marks_batches()) return stream_mask(batch.partitions, batch.repliers);
+  if (context_.options.partitions == consensus::kAllPartitions) return batch.partitions;
   // All partitions have the same session table, so that a session has the same id in each.
   const bool manages_sessions = std::ranges::any_of(batch.commands, [](const PendingCommand& each) {
     return each.kind != PendingCommand::Kind::kCommand;
   });
-  // Without a map, the client cannot tell that an answer comes from a replica of other partitions.
-  const auto may_answer = [&options](const consensus::LearnerMember& each) {
-    return options.map != nullptr || each.id == consensus::kNoNode ||
-           contains(each.partitions, options.partitions);
-  };
-  const bool all_answer = context_.merger != nullptr ||
-                          (proposer_.suspects(replier) &&
-                           std::ranges::all_of(context_.configuration.learners, may_answer));
-  const consensus::Value value =
-      builder_.seal(manages_sessions ? consensus::kAllPartitions : options.partitions,
-                    all_answer ? kAnyReplica : replier, packer_.get());
+  return manages_sessions ? consensus::kAllPartitions : context_.options.partitions;
+}
+
+void BatchSender::locate(PendingBatch& batch) {
+  if (std::exchange(batch.is_located, true)) return;
+  if (BatchUnpacker::packed(batch.bytes.bytes()))
+    batch.bytes = dataplane::copy_to_heap(unpacked(batch).bytes());
+  for (PendingCommand& pending : batch.commands) {
+    if (pending.done || pending.needed_partitions != 0) continue;
+    const Command command = pending.command_in(batch.bytes);
+    pending.needed_partitions = static_cast<std::uint16_t>(
+        context_.groups.needs(pending.place, command.header->service, command.body));
+  }
+}
+
+void BatchSender::await_groups(PendingBatch& batch, Nanos now) {
+  locate(batch);
+  std::uint64_t missing = 0;
+  for (std::uint32_t i = 0; i < batch.count(); ++i) {
+    const PendingCommand& command = batch.commands[i];
+    if (command.done || command.takes_any_answer()) continue;
+    missing |= command.needed_partitions & ~raw(context_.merger->answered({batch.sequence, i}));
+  }
+  batch.missing = consensus::PartitionMask{missing};
+  GroupView& view = context_.groups;
+  if (view.is_divided()) view.on_asked(batch.missing, now);
+  proposer_.await(batch.sequence,
+                  missing != 0 ? batch.missing : consensus::PartitionMask{~raw(view.down())},
+                  batch.repliers);
+}
+
+void BatchSender::propose(Nanos now) {
+  PendingBatch& batch = *builder_.batch();
+  if (batch.unanswered == 0) return builder_.discard();  // All have passed their deadlines.
+  context_.reserve_effects(now);
+  const std::uint16_t replier = choose_repliers(batch, now);
+  const consensus::Value value = builder_.seal(
+      mask_of(batch), asks_all_replicas(replier) ? kAnyReplica : replier, packer_.get());
   context_.count(ClientCounter::kBatches);
   context_.count(ClientCounter::kBatchBytes, value.bytes);
   if (!batch.positioned.empty()) positioned_.hand_over(batch, unpacked(batch));
   proposer_.propose(value, batch.bytes, replier, now, context_.effects);
+  if (context_.groups.is_divided()) await_groups(batch, now);
   // The proposer asks the link about a value by the time at which the link was given it.
   context_.send_effects(now);
 }
@@ -153,6 +207,7 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
   }
   bytes.reset();  // The unpacker has only one buffer.
   retry.reordered = true;
+  if (!consensus::Reader::reads(batch.sequence)) retry.partitions = batch.partitions;
   retry.reorder_at = now + std::min(now - batch.commands[0].submitted, kReorderWaitMax);
   retry.deadline = std::min(retry.deadline, batch.deadline);
   context_.count(is_in_flight ? ClientCounter::kReordered : ClientCounter::kFetchesRetried);

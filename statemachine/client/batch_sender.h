@@ -32,10 +32,21 @@ class BatchSender {
   }
   dataplane::Slice unpacked(const PendingBatch& batch);
 
-  /// Makes room in builder() for a command of `bytes`, including its header.
-  bool make_room(std::uint32_t bytes, Nanos now) {
-    return (builder_.batch() != nullptr && builder_.has_room_for(bytes)) ||
-           (flush(now) && begin(batches_.size() / 2, now));
+  /// Finds the partitions that each command of a sealed batch needs, and leaves the batch unpacked.
+  void locate(PendingBatch& batch);
+  /// Tells the proposer which groups have yet to answer an ordered batch.
+  void await_groups(PendingBatch& batch, Nanos now);
+
+  /// Makes room in builder() for a command of `bytes`, including its header. Only a read may go to
+  /// fewer `partitions` than all.
+  bool make_room(std::uint32_t bytes, Nanos now,
+                 consensus::PartitionMask partitions = consensus::kAllPartitions) {
+    const PendingBatch* const filling = builder_.batch();
+    if (filling != nullptr && filling->partitions == partitions && builder_.has_room_for(bytes))
+      return true;
+    if (!flush(now) || !begin(batches_.size() / 2, now)) return false;
+    builder_.batch()->partitions = partitions;
+    return true;
   }
   /// Adds a command of kSystemService whose body is `head` and then `rest`, if there is room.
   template <typename Head>
@@ -82,6 +93,11 @@ class BatchSender {
     return proposer_.can_propose() && !reads_.is_awaited() && proposer_.link_has_room();
   }
   bool begin(std::size_t in_flight_max, Nanos now);
+  std::uint16_t choose_replier(const PendingBatch& batch, consensus::PartitionMask group,
+                               Nanos now);
+  std::uint16_t choose_repliers(PendingBatch& batch, Nanos now);
+  bool asks_all_replicas(std::uint16_t replier) const;
+  consensus::PartitionMask mask_of(const PendingBatch& batch) const;
   CommandHeader renewed(CommandHeader header, const PendingCommand& command);
 
   ClientContext& context_;

@@ -13,7 +13,27 @@ constexpr Nanos kExtensionAfterPause = kSecond;
 
 }  // namespace
 
+/// The commands of a group that is down fill the windows of sessions that all groups share. Only
+/// those that have asked for more time than usual go on waiting.
+void BatchTimeouts::stop_waiting_for(consensus::PartitionMask down, Nanos now) {
+  const consensus::Proposer& proposer = sender_.proposer();
+  const std::uint64_t next = proposer.next_sequence();
+  for (std::uint64_t sequence = next - proposer.outstanding(); sequence < next; ++sequence) {
+    if (!proposer.outstanding(sequence)) continue;
+    PendingBatch& batch = sender_.at(sequence);
+    for (PendingCommand& command : batch.commands) {
+      const bool is_patient = command.deadline - command.submitted > context_.options.deadline;
+      if (is_patient || command.takes_any_answer() || !intersects(command.needs(), down)) continue;
+      command.deadline = batch.deadline = context_.next_deadline = now;
+    }
+  }
+}
+
 void BatchTimeouts::expire_commands(bool was_paused, Nanos now) {
+  if (context_.groups.is_divided()) {
+    const consensus::PartitionMask down = context_.groups.find_newly_down(was_paused, now);
+    if (down != consensus::PartitionMask{}) stop_waiting_for(down, now);
+  }
   completions_.expire_reads(was_paused ? kExtensionAfterPause : 0, now);
   if (now < context_.next_deadline) return;
   context_.next_deadline = kNever;
@@ -45,8 +65,7 @@ void BatchTimeouts::expire(PendingBatch& batch, bool was_paused, Nanos now) {
   }
   context_.next_deadline = std::min(context_.next_deadline, batch.deadline);
   if (!is_due) return;
-  const bool is_sent =
-      &batch != sender_.builder().batch() && &batch != sender_.reads().builder().batch();
+  const bool is_sent = &batch != sender_.builder().batch() && !sender_.reads().is_filling(batch);
   if (batch.unanswered == 0 && is_sent) sender_.drop(batch);
   completions_.hand_over(now);
 }
@@ -58,13 +77,23 @@ void BatchTimeouts::retry_unanswered(Nanos now) {
   const consensus::Proposer& proposer = sender_.proposer();
   if (proposer.outstanding() == 0 || now < retry_at_) return;
   retry_at_ = now + kCheckUnanswered;
-  const std::uint32_t queries = 2 * proposer.answerers();
   const std::uint64_t next = proposer.next_sequence();
   const std::uint64_t oldest = next - proposer.outstanding();
   for (std::uint64_t sequence = oldest; sequence < next; ++sequence) {
     if (!proposer.outstanding(sequence)) continue;
     PendingBatch& batch = sender_.at(sequence);
-    if (proposer.queries_unanswered(sequence) < queries || now < batch.reorder_at) return;
+    // A batch may wait for a group that is down for any time, but must not keep the window from
+    // moving.
+    const bool awaits_down_group = intersects(batch.missing, context_.groups.down());
+    if (awaits_down_group && next - sequence > context_.options.batches_in_flight / 2) {
+      if (!sender_.reorder(batch, sequence == oldest, now)) return;
+      continue;
+    }
+    const std::uint32_t queries = proposer.queries_unanswered(sequence);
+    if (queries == 0 || queries < 2 * proposer.answerers(sequence) || now < batch.reorder_at) {
+      if (awaits_down_group) continue;
+      return;
+    }
     if (proposer.reply_is_arriving(sequence, now)) return;
     if (replies_.awaits_replier(batch, now)) continue;
     if (!sender_.reorder(batch, sequence == oldest, now)) return;

@@ -18,6 +18,7 @@ class BatchTimeouts {
   void retry_unanswered(Nanos now);
 
  private:
+  void stop_waiting_for(consensus::PartitionMask down, Nanos now);
   void expire(PendingBatch& batch, bool was_paused, Nanos now);
 
   ClientContext& context_;

@@ -24,11 +24,9 @@ ClientOptions with_epoch(ClientOptions options) {
   return options;
 }
 
-/// Returns null unless each command is answered by replicas of several partitions.
+/// Returns null unless a command may be answered by several groups of replicas.
 std::unique_ptr<ReplyMerger> make_merger(const ClientOptions& options) {
-  const bool merges = options.map != nullptr && options.map->partitions() > 1 &&
-                      options.partitions == consensus::kAllPartitions && !options.client_server;
-  return merges ? std::make_unique<ReplyMerger>(*options.map) : nullptr;
+  return GroupView::is_needed_for(options) ? std::make_unique<ReplyMerger>(*options.map) : nullptr;
 }
 
 }  // namespace
@@ -66,6 +64,7 @@ class Client::Impl {
       consensus::Configuration other = consensus::decode(in.frame.message, context.configuration);
       if (other.epoch <= context.configuration.epoch) return;
       std::swap(context.configuration, other);
+      context.groups.on_configuration();
       sender.proposer().on_configuration(other, now);
       sender.reads().reader().on_configuration();
       for (consensus::ClientRole* const role : roles) role->on_configuration(context.configuration);
@@ -92,6 +91,13 @@ class Client::Impl {
       due = std::min(due, role->poll(now, context.effects));
     }
     return due;
+  }
+
+  /// Other groups do not execute a read that asks one group about itself.
+  consensus::PartitionMask partitions_for(std::uint32_t place, std::uint8_t flags) const {
+    const bool is_for_one = place >= PartitionMap::answered_by(0) && (flags & kReadOnly) != 0 &&
+                            context.groups.is_divided();
+    return is_for_one ? context.groups.group_at(place) : consensus::kAllPartitions;
   }
 
   SubmitOutcome refuse(SubmitOutcome outcome) {
@@ -136,6 +142,14 @@ Client::~Client() = default;
 SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::uint8_t flags,
                              std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
                              std::span<std::byte>& body, Nanos deadline, std::uint32_t stream) {
+  return submit_at(PartitionMap::kSeveral, handle, service, flags, body_bytes, tag, now, body,
+                   deadline, stream);
+}
+
+SubmitOutcome Client::submit_at(std::uint32_t place, SessionHandle handle, std::uint8_t service,
+                                std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
+                                Nanos now, std::span<std::byte>& body, Nanos deadline,
+                                std::uint32_t stream) {
   Impl& self = *impl_;
   if (self.sessions.state(handle) != SessionState::kReady) return SubmitOutcome::kSessionNotReady;
   if (body_bytes > kBodyBytesMax) return SubmitOutcome::kTooLarge;
@@ -144,6 +158,7 @@ SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::ui
   const bool is_long = body_bytes > whole_body_bytes_max(self.context.options.value_bytes_max);
   const Nanos due = now + (deadline != 0 ? deadline : self.context.options.deadline);
   PendingCommand command{tag, 0, now, due, raw(handle), stream};
+  command.place = static_cast<std::uint8_t>(place);
   const bool keeps_order = self.queues.is_ordered(stream);
   if (keeps_order && !is_long && (flags & kReadOnly) != 0) {
     if (self.queues.is_full()) return self.refuse(SubmitOutcome::kBusy);
@@ -153,7 +168,7 @@ SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::ui
     return SubmitOutcome::kAccepted;
   }
   const bool is_stale = !is_long && (flags & kStaleRead) == kStaleRead;
-  const bool is_ordered = is_long || !reads.serves(flags, now) || reads.has_ordered(stream);
+  const bool is_ordered = is_long || !reads.serves(flags, place, now) || reads.has_ordered(stream);
   // A read that may be stale has no number in its session, so it need not wait for the window.
   if ((!is_stale && session.window_full()) || (session.sends_pieces && (!is_stale || is_ordered)) ||
       (keeps_order && self.dispatcher.holds_back_write(stream, handle, is_long))) {
@@ -162,8 +177,9 @@ SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::ui
   const std::uint32_t bytes = command_bytes(body_bytes);
   const bool has_room = is_long       ? self.long_commands.has_room_for(body_bytes)
                         : keeps_order ? self.dispatcher.make_room(stream, bytes, now)
-                        : is_ordered  ? self.sender.make_room(bytes, now)
-                                      : reads.admit(bytes, stream, is_stale, now);
+                        : is_ordered
+                            ? self.sender.make_room(bytes, now, self.partitions_for(place, flags))
+                            : reads.admit(bytes, command, is_stale, now);
   if (!has_room) return self.refuse(SubmitOutcome::kBusy);
 
   CommandHeader header{.bytes = body_bytes, .service = service, .flags = flags};
@@ -196,6 +212,23 @@ bool Client::holds_back_write(SessionHandle session, std::uint32_t stream) const
          impl_->dispatcher.holds_back_write(stream, session, false);
 }
 
+std::uint32_t Client::place_of(std::uint8_t service, std::span<const std::byte> body) const {
+  return impl_->context.groups.place_of(service, body);
+}
+
+bool Client::has_places() const { return impl_->context.groups.has_places(); }
+
+consensus::PartitionMask Client::group_starts() const { return impl_->context.groups.starts(); }
+
+bool Client::has_heard_group_at(std::uint32_t partition) const {
+  return impl_->context.groups.has_heard_group_at(partition);
+}
+
+bool Client::is_down(std::uint32_t place) const {
+  const GroupView& view = impl_->context.groups;
+  return place != PartitionMap::kAnyGroup && intersects(view.down(), view.group_at(place));
+}
+
 std::uint16_t Client::feature_level() const {
   return impl_->context.configuration.versions.level();
 }
@@ -213,6 +246,7 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
     self.timeouts.expire_commands(std::exchange(self.was_paused, false), now);
     self.timeouts.retry_unanswered(now);
     self.sessions.send_keep_alives(self.sender, now);
+    if (is_down(PartitionMap::kSeveral)) self.sessions.probe_groups(now);
   }
   due = std::min(due, self.poll_watches(now));
   if (self.listener != nullptr) {

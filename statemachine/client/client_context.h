@@ -9,6 +9,7 @@
 #include "consensus/wire/version_handshake.h"
 #include "statemachine/batch/batch_indexer.h"
 #include "statemachine/client.h"
+#include "statemachine/client/group_view.h"
 #include "statemachine/client/reply_merger.h"
 
 namespace annulus::statemachine {
@@ -29,10 +30,15 @@ struct ClientContext {
                        configuration,
                        options.value_bytes_max};
   consensus::Effects effects{};
+  GroupView groups{options, configuration};
   BatchIndexer indexer{options.routing};
   Nanos next_deadline = kNever;  // No command in a batch has an earlier deadline.
   dataplane::Counters<ClientCounter> counters{};
 
+  /// A replica is of use to the client only if it holds all of these.
+  consensus::PartitionMask required_partitions() const {
+    return merger != nullptr ? consensus::PartitionMask{} : options.partitions;
+  }
   void count(ClientCounter counter, std::uint64_t amount = 1) { counters[counter].add(amount); }
   void send_effects(Nanos now) { port.send(now, effects); }
   /// Makes room in `effects` for one step of a protocol role.

@@ -12,6 +12,7 @@ namespace {
 constexpr std::uint32_t kSessionsPerTurn = 1'024;
 /// The wait after a keep-alive found no batch. It is short, because many more may be due.
 constexpr Nanos kKeepAliveAgain = kMillisecond;
+constexpr Nanos kGroupProbeInterval = 200 * kMillisecond;
 
 }  // namespace
 
@@ -116,6 +117,15 @@ bool ClientSessions::send_request(std::uint32_t index, BatchSender& sender, Nano
     return false;
   session.id = 0;
   return session.requested = true;
+}
+
+void ClientSessions::probe_groups(Nanos now) {
+  if (now >= probe_at_) {
+    probe_at_ = now + kGroupProbeInterval;
+    const auto ready = std::ranges::find(sessions_, SessionState::kReady, &ClientSession::state);
+    if (ready != sessions_.end()) ready->last_write = now - context_.options.keepalive;
+  }
+  keep_alive_at_ = std::min(keep_alive_at_, probe_at_);
 }
 
 /// A round over all sessions takes an eighth of the time after which one needs a keep-alive.

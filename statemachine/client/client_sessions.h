@@ -36,6 +36,9 @@ class ClientSessions {
   void enqueue(std::uint32_t index);
   void send_requests(BatchSender& sender, Nanos now);
   void send_keep_alives(BatchSender& sender, Nanos now);
+  /// Has one session send a keep-alive soon. Every group answers that, so it finds one that is
+  /// back.
+  void probe_groups(Nanos now);
   Nanos keep_alive_at() const { return keep_alive_at_; }
   /// Takes the outcome of a command that one of these two has sent.
   void on_request_ended(const PendingCommand& request, CommandStatus status,
@@ -55,6 +58,7 @@ class ClientSessions {
   std::vector<std::uint32_t> queue_;  // a ring that holds each session at most once
   std::size_t queue_first_ = 0;
   std::size_t queued_ = 0;
+  Nanos probe_at_ = 0;
   Nanos keep_alive_at_ = 0;
   std::uint32_t keep_alive_next_ = 0;  // the session to check next
 };

@@ -74,8 +74,11 @@ Nanos LongCommandSender::poll(Nanos now) {
 bool LongCommandSender::send_pieces(std::uint64_t tag, LongCommand& command, Nanos now) {
   const PendingCommand& whole = command.pending;
   const consensus::Pieces& pieces = command.pieces;
-  const PendingCommand piece{
+  PendingCommand piece{
       tag, whole.sequence, now, whole.deadline, whole.session, 0, PendingCommand::Kind::kPiece};
+  // A group that is down finds the pieces in the log later.
+  piece.needed_partitions =
+      static_cast<std::uint16_t>(raw(context_.groups.all()) & ~raw(context_.groups.down()));
   const CommandHeader header = sessions_[whole.session].system_header(whole.sequence);
   const bool was_refused = command.backoff != 0 || DEFECT(kCommandBeforePieces);
   const std::uint32_t window = was_refused && command.stored == 0 ? 1 : kPiecesInFlight;
@@ -102,7 +105,9 @@ bool LongCommandSender::send_command(Commands::iterator at, Nanos now) {
   if (!sender_.add_system_command(header, head, {}, pending, now)) return false;
   sender_.reads().await_reads_of(pending.stream);
   if (context_.merger != nullptr) {
-    const PendingBatch& batch = *sender_.builder().batch();
+    PendingBatch& batch = *sender_.builder().batch();
+    batch.commands.back().needed_partitions = static_cast<std::uint16_t>(context_.groups.needs(
+        pending.place, command.service, {command.body.get(), command.pieces.bytes}));
     context_.merger->keep_body({batch.sequence, batch.count() - 1}, command.service,
                                std::move(command.body), command.pieces.bytes);
   }

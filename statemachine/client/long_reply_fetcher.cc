@@ -171,9 +171,9 @@ void LongReplyFetcher::complete(Fetch& fetch, Nanos now) {
   const Command command = pending.command_in(fetch.batch.bytes);
   const PartitionMap::Part& first = fetch.answer.parts[0];
   const PartitionMap::Answer answer =
-      context_.merger == nullptr ? PartitionMap::Answer{first.status, first.bytes}
-                                 : context_.merger->merge(fetch.answer, command.header->service,
-                                                          command.body, kLongReplyBytesMax);
+      fetch.answer.parts.size() == 1 ? PartitionMap::Answer{first.status, first.bytes}
+                                     : context_.merger->merge(fetch.answer, command.header->service,
+                                                              command.body, kLongReplyBytesMax);
   // A pipeline of long replies may take any time, as long as it makes progress.
   for (Fetch& other : fetches_) {
     PendingCommand& later = other.batch.commands[0];

@@ -39,69 +39,25 @@ bool is_conditional_group(std::span<const std::byte> body) {
 
 }  // namespace
 
-PartitionStarts equal_partitions(std::uint32_t key_classes, std::uint32_t partitions) {
-  PartitionStarts starts;
-  for (std::uint64_t i = 0; i < partitions; ++i) {
-    starts.push_back(static_cast<std::uint32_t>(i * key_classes / partitions));
-  }
-  return starts;
-}
-
-KeyClasses classes_of(const PartitionStarts& starts, std::uint32_t key_classes,
-                      PartitionMask partitions) {
-  const std::uint64_t held =
-      raw(partitions) & raw(first_partitions(static_cast<std::uint32_t>(starts.size())));
-  if (held == 0) return {1, 0};
-  const auto first = static_cast<std::uint32_t>(std::countr_zero(held));
-  const auto end = static_cast<std::uint32_t>(std::bit_width(held));
-  const std::uint32_t behind = end == starts.size() ? key_classes : starts[end];
-  if (behind <= starts[first]) return {1, 0};
-  return {starts[first], behind - 1};
-}
-
 PartitionMap::PartitionMap(std::uint32_t partitions, std::vector<std::unique_ptr<Service>> services,
-                           std::vector<PartitionStarts> starts)
+                           const std::vector<PartitionStarts>& starts, bool has_slices)
     : partitions_(partitions),
       services_(std::move(services)),
-      starts_(std::move(starts)),
+      layout_(has_slices),
       scratch_(std::make_unique_for_overwrite<std::byte[]>(padded(kReplyBytesMax))) {
-  CHECK(partitions > 0 && partitions <= kPartitionsMax && services_.size() == starts_.size());
-  for (const auto& service : services_) {
-    OwnedService* const owned = service == nullptr ? nullptr : service->owned();
-    divides_.push_back(owned != nullptr && owned->hold({0, service->key_classes() - 1}));
+  CHECK(partitions > 0 && partitions <= kPartitionsMax && services_.size() == starts.size());
+  for (std::size_t id = 0; id < services_.size(); ++id) {
+    OwnedService* const owned = services_[id] == nullptr ? nullptr : services_[id]->owned();
+    if (owned != nullptr && !starts[id].empty() && owned->hold({0, owned->key_classes() - 1})) {
+      layout_.divide(static_cast<std::uint8_t>(id), *owned, starts[id]);
+    }
   }
 }
 
 std::uint32_t PartitionMap::place(std::uint8_t service, std::span<const std::byte> body) const {
-  if (service == kSystemService) return place_of_group(body);
-  const OwnedService* const owned = divided(service);
-  if (owned == nullptr) return 0;
-  const Command command{nullptr, body};
-  const KeyClasses needed = owned->needs(command);
-  const PartitionStarts& starts = starts_[service];
-  const auto partition_at = [&starts](std::uint32_t key_class) {
-    return static_cast<std::uint32_t>(std::ranges::upper_bound(starts, key_class) - starts.begin() -
-                                      1);
-  };
-  const std::uint32_t first = partition_at(needed.first);
-  if (first == partition_at(needed.last)) return first;
-  return owned->spreads(command) ? kSeveral : kNowhere;
-}
-
-/// Its parts need nothing of each other, unless the first is a condition of the others.
-std::uint32_t PartitionMap::place_of_group(std::span<const std::byte> body) const {
-  if (body.size() < sizeof(AtomicHead)) return 0;
-  if (body[0] == static_cast<std::byte>(SystemCommand::kLimit)) return kSeveral;
-  const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
-  std::vector<AtomicCommand> parts(std::min<std::uint32_t>(head.count, kAtomicPartsMax));
-  std::uint32_t count = 0;
-  if (!parse_atomic(body, parts, count) || count == 0) return 0;
-  std::uint32_t all = place(parts[0].service, parts[0].body);
-  for (std::uint32_t i = 1; i < count && all != kNowhere; ++i) {
-    const std::uint32_t one = place(parts[i].service, parts[i].body);
-    if (one != all) all = one == kNowhere ? kNowhere : kSeveral;
-  }
-  return all == kSeveral && conditional(head) && !has_local_conditions(head) ? kNowhere : all;
+  const PartitionNeeds needs = layout_.needs(service, body);
+  if (std::has_single_bit(raw(needs.partitions))) return std::countr_zero(raw(needs.partitions));
+  return needs.are_dependent ? kNowhere : kSeveral;
 }
 
 PartitionMap::Answer PartitionMap::merge(std::uint8_t service, std::span<const std::byte> body,
@@ -119,11 +75,7 @@ PartitionMap::Answer PartitionMap::merge(std::uint8_t service, std::span<const s
   if (service == kSystemService) return merge_group(body, parts);
   std::vector<PartAnswer> answers;
   for (const Part& part : parts) {
-    const Service* const its = service < services_.size() ? services_[service].get() : nullptr;
-    const KeyClasses classes =
-        its == nullptr ? KeyClasses{}
-                       : classes_of(starts_[service], its->key_classes(), part.partitions);
-    answers.push_back({classes, part.status, part.bytes});
+    answers.push_back({layout_.classes_in(part.partitions, service), part.status, part.bytes});
   }
   return merge_one(service, body, answers);
 }
@@ -145,7 +97,7 @@ PartitionMap::Answer PartitionMap::merge_one(std::uint8_t service, std::span<con
     if (part.status != CommandStatus::kOtherPartition) answers_.push_back(part);
   }
   if (answers_.empty()) return {CommandStatus::kOtherPartition, explanation};
-  OwnedService* const owned = divided(service);
+  const OwnedService* const owned = layout_.divided(service);
   const Command command{nullptr, body};
   if (answers_.size() == 1 || owned == nullptr) return {answers_[0].status, answers_[0].bytes};
   // One that failed has no answer to put together.
@@ -162,7 +114,7 @@ PartitionMap::Answer PartitionMap::merge_one(std::uint8_t service, std::span<con
 PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
                                                std::span<const Part> parts) {
   // A condition fails wherever its keys are not held, so only the group's own partition knows.
-  const std::uint32_t home = is_conditional_group(body) ? place_of_group(body) : kSeveral;
+  const std::uint32_t home = is_conditional_group(body) ? place(kSystemService, body) : kSeveral;
   for (const Part& part : parts) {
     if (home < kSeveral && (raw(part.partitions) >> home & 1U) != 0)
       return {part.status, part.bytes};
@@ -184,11 +136,9 @@ PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
   std::vector<PartAnswer> answers(parts.size());
   for (std::uint32_t i = 0; i < count; ++i) {
     const std::uint8_t service = commands[i].service;
-    const Service* const its = service < services_.size() ? services_[service].get() : nullptr;
     for (std::size_t at = 0; at < parts.size(); ++at) {
       answers[at] = readers[at].next();
-      if (its == nullptr) continue;
-      answers[at].classes = classes_of(starts_[service], its->key_classes(), parts[at].partitions);
+      answers[at].classes = layout_.classes_in(parts[at].partitions, service);
     }
     const Answer answer = merge_one(service, commands[i].body, answers);
     // As one replica would have answered: with what fits.

@@ -4,6 +4,7 @@
 #include <cstring>
 #include <utility>
 
+#include "consensus/membership/partitions.h"
 #include "statemachine/batch/router.h"
 #include "statemachine/batch/stream_reads.h"
 
@@ -23,7 +24,7 @@ constexpr Nanos kPositionLateAfter = 200 * kMillisecond;
 
 PositionedBatches::PositionedBatches(ClientContext& context, ReadQueues& queues)
     : context_(context), queues_(queues) {
-  if (context.options.client_server || context.merger != nullptr) return;
+  if (context.options.client_server) return;
   for (consensus::LocalReads* const reads : context.options.local_replicas) {
     auto* const channel = reads->connect(context.transport.endpoint());
     if (channel != nullptr) replicas_.push_back({reads, channel});
@@ -35,7 +36,7 @@ PositionedBatches::PositionedBatches(ClientContext& context, ReadQueues& queues)
 
 const PositionedBatches::Replica* PositionedBatches::choose_replica() {
   const consensus::Configuration& members = context_.configuration;
-  const consensus::PartitionMask wanted = context_.options.partitions;
+  const consensus::PartitionMask wanted = context_.required_partitions();
   has_room_ = false;
   for (Replica& replica : replicas_) {
     if (replica.reads->state() != LocalState::kCurrent) continue;
@@ -46,7 +47,10 @@ const PositionedBatches::Replica* PositionedBatches::choose_replica() {
     });
     if (member == members.learners.end()) continue;
     replica.index = static_cast<std::uint16_t>(member - members.learners.begin());
-    has_room_ = context_.options.reads == Reads::kIndex && !is_replica_late_ &&
+    partitions_ = member->partitions;
+    // A read would lose its position if its key left the replica before the batch is executed.
+    const bool keeps_its_keys = contains(served_by(members, replica.index), partitions_);
+    has_room_ = context_.options.reads == Reads::kIndex && keeps_its_keys && !is_replica_late_ &&
                 copies_.size() < kCopiesMax && replica.channel->positioned.size() < kCopiesMax;
     return chosen_ = &replica;
   }

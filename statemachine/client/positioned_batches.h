@@ -35,6 +35,8 @@ class PositionedBatches {
   /// The replica that gets the next batch. There must have been room for its reads.
   std::uint16_t replier() const { return chosen_->index; }
 
+  /// Only reads of these partitions can be given a position.
+  consensus::PartitionMask partitions() const { return partitions_; }
   /// A replica that was late gets positions again once it has answered something.
   void on_reply(std::uint16_t replica) {
     if (is_replica_late_ && replica == chosen_->index) is_replica_late_ = false;
@@ -66,6 +68,7 @@ class PositionedBatches {
   ReadQueues& queues_;
   std::vector<Replica> replicas_;
   Replica* chosen_ = nullptr;
+  consensus::PartitionMask partitions_{};
   bool has_room_ = false;
   bool is_replica_late_ = false;
   std::deque<Copy> copies_;  // by ascending sequence

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_mask.h"
 
 namespace annulus::statemachine {
 
@@ -10,10 +11,21 @@ using consensus::Instance;
 using consensus::Reader;
 
 /// The builder has 32 blocks, because each batch in flight may keep one from being used again.
+ReadBatches::Destination::Destination(ClientContext& context, std::size_t streams)
+    : builder(context, std::uint64_t{32} * BatchBuilder::kBlockBytes), last_batches(streams) {}
+
+inline ReadBatches::Destination& ReadBatches::destination_of(consensus::PartitionMask group) {
+  Destination*& found = by_first_partition_[std::countr_zero(raw(group)) % kPartitionsMax];
+  if (found == nullptr) [[unlikely]] {
+    found =
+        destinations_.emplace_back(std::make_unique<Destination>(context_, streams_.size())).get();
+  }
+  return *found;
+}
+
 ReadBatches::ReadBatches(ClientContext& context)
     : context_(context),
-      builder_(context, std::uint64_t{32} * BatchBuilder::kBlockBytes),
-      reader_({.partitions = context.options.partitions,
+      reader_({.partitions = context.required_partitions(),
                .frame_bytes_max = context.transport.frame_bytes_max(),
                .answer_within = context.options.retransmit_after,
                .patience = context.options.retransmit_after},
@@ -21,71 +33,87 @@ ReadBatches::ReadBatches(ClientContext& context)
       batches_(is_enabled() ? Reader::kWindow : 0),
       streams_(std::max({context.options.streams, context.options.ordered_streams, 1u})) {
   for (PendingBatch& batch : batches_) batch.commands.reserve(context.options.batch_commands);
+  admitted_ = &destination_of(consensus::kAllPartitions);
 }
 
-bool ReadBatches::serves(std::uint8_t flags, Nanos now) const {
+bool ReadBatches::is_filling(const PendingBatch& batch) const {
+  return std::ranges::any_of(destinations_,
+                             [&](const auto& each) { return each->builder.batch() == &batch; });
+}
+
+bool ReadBatches::serves(std::uint8_t flags, std::uint32_t place, Nanos now) const {
   const bool stale = (flags & kStaleRead) == kStaleRead;
   return (flags & kReadOnly) != 0 && (stale || context_.options.reads == Reads::kIndex) &&
-         is_enabled() && flags != kOrderedRead &&
-         (reader_.hopeful(now) || (stale && stale_served_));
+         is_enabled() && flags != kOrderedRead && context_.groups.is_of_one_group(place) &&
+         (reader_.hopeful(now, context_.groups.group_at(place)) || (stale && stale_served_));
 }
 
-bool ReadBatches::admit(std::uint32_t bytes, std::uint32_t stream, bool stale, Nanos now) {
-  Stream& own = stream_at(stream);
-  const PendingBatch* const filling = builder_.batch();
-  const bool follows = own.unordered != 0 &&
-                       (filling == nullptr || own.last != filling->sequence) &&
-                       reader_.holds(own.last);
-  const std::uint16_t wanted = follows ? reader_.replica_of(own.last) : Reader::kNobody;
+bool ReadBatches::admit(std::uint32_t bytes, const PendingCommand& read, bool stale, Nanos now) {
+  const consensus::PartitionMask group = context_.groups.group_at(read.place);
+  Destination& to = *(admitted_ = &destination_of(group));
+  Stream& own = stream_at(read.stream);
+  std::uint64_t& last = to.last_batches[index_of(read.stream)];
+  const PendingBatch* const filling = to.builder.batch();
+  const bool follows = own.unordered != 0 && (filling == nullptr || last != filling->sequence) &&
+                       reader_.holds(last);
+  const std::uint16_t wanted = follows ? reader_.replica_of(last) : Reader::kNobody;
   if (filling != nullptr) {
-    const bool goes_elsewhere = follows && replica_ != Reader::kNobody && replica_ != wanted;
-    if (goes_elsewhere || filling->stale != stale || !builder_.has_room_for(bytes)) send(now);
+    const bool goes_elsewhere = follows && to.replica != Reader::kNobody && to.replica != wanted;
+    if (goes_elsewhere || filling->stale != stale || !to.builder.has_room_for(bytes)) send(to, now);
   }
-  if (builder_.batch() == nullptr) {
+  if (to.builder.batch() == nullptr) {
     const std::uint32_t window = std::min(context_.options.batches_in_flight, Reader::kWindow);
-    if (reader_.in_use() >= window || !builder_.reserve()) return false;
-    const std::uint64_t sequence = reader_.begin();
-    builder_.begin(at(sequence), sequence, now);
+    if (reader_.in_use() >= window || !to.builder.reserve()) return false;
+    const std::uint64_t sequence = reader_.begin(group);
+    to.builder.begin(at(sequence), sequence, now);
     at(sequence).stale = stale;
-    replica_ = Reader::kNobody;
+    at(sequence).partitions = context_.merger != nullptr ? group : context_.options.partitions;
+    to.replica = Reader::kNobody;
   }
-  if (follows) replica_ = wanted;
+  if (follows) to.replica = wanted;
   ++own.unordered;
-  own.last = builder_.batch()->sequence;
+  last = to.builder.batch()->sequence;
   return true;
 }
 
 void ReadBatches::await_reads_of(std::uint32_t stream) {
-  const Stream& own = stream_at(stream);
-  if (own.unordered != 0 && reader_.holds(own.last)) awaited_ |= Reader::place_bit(own.last);
+  if (stream_at(stream).unordered == 0) return;
+  for (const auto& destination : destinations_) {
+    const std::uint64_t last = destination->last_batches[index_of(stream)];
+    if (reader_.holds(last)) awaited_ |= Reader::place_bit(last);
+  }
 }
 
 Nanos ReadBatches::poll(bool drained, Nanos now) {
   context_.reserve_effects(now);
   Nanos due = drained ? reader_.poll(now, context_.effects) : now;
-  if (const PendingBatch* const filling = builder_.batch()) {
+  for (const auto& to : destinations_) {
+    const PendingBatch* const filling = to->builder.batch();
+    if (filling == nullptr) continue;
     const bool is_urgent = (awaited_ & Reader::place_bit(filling->sequence)) != 0;
-    if (is_urgent || reader_.in_use() == 1 || now >= builder_.due_at()) {
-      send(now);
+    if (is_urgent || reader_.in_use() <= destinations_.size() || now >= to->builder.due_at()) {
+      send(*to, now);
       due = now;  // The reader has a new timer, and the replica may share this core.
     } else {
-      due = std::min(due, builder_.due_at());
+      due = std::min(due, to->builder.due_at());
     }
   }
   return ask_stale_again(now) ? std::min(due, now + kRetryAfter) : due;
 }
 
-void ReadBatches::send(Nanos now) {
-  PendingBatch& batch = *builder_.batch();
+void ReadBatches::send(Destination& destination, Nanos now) {
+  PendingBatch& batch = *destination.builder.batch();
   if (batch.unanswered == 0) {  // All of its reads have passed their deadlines.
-    builder_.discard();
+    destination.builder.discard();
     return drop(batch);
   }
   context_.reserve_effects(now);
-  const consensus::Value value = builder_.seal(context_.options.partitions, kAnyReplica, nullptr);
+  const auto mask =
+      context_.groups.marks_batches() ? stream_mask(batch.partitions, 0) : batch.partitions;
+  const consensus::Value value = destination.builder.seal(mask, kAnyReplica, nullptr);
   context_.count(ClientCounter::kReadsByIndex, batch.stale ? 0 : batch.count());
   if (batch.stale) batch.from = seen_by(batch);
-  reader_.send(value, batch.bytes, replica_, now, context_.effects, batch.from);
+  reader_.send(value, batch.bytes, destination.replica, now, context_.effects, batch.from);
 }
 
 /// The newest instance that any stream with a read in the batch has seen.
@@ -127,14 +155,14 @@ bool ReadBatches::ask_stale_again(Nanos now) {
   bool any = false;
   for (std::uint64_t left = reader_.given_up(); left != 0; left &= left - 1) {
     PendingBatch& batch = first_of(left);
-    if (!batch.stale) continue;
+    if (!batch.stale || batch.is_misrouted) continue;
     context_.reserve_effects(now);
     batch.from = std::min(batch.from, seen_by(batch));
     batch.asked_again = true;
     stop_awaiting(Reader::place_bit(batch.sequence));
     any |= reader_.send_again(batch.sequence, batch.from, stale_served_, now, context_.effects);
   }
-  if (any && !reader_.hopeful(now)) ask_for_members(now);
+  if (any && (!reader_.hopeful(now) || context_.groups.is_divided())) ask_for_members(now);
   return any;
 }
 
@@ -149,6 +177,10 @@ void ReadBatches::ask_for_members(Nanos now) {
 void ReadBatches::end(PendingBatch& batch, Nanos now) {
   stop_awaiting(Reader::place_bit(batch.sequence));
   reader_.on_answered(batch.sequence, now);
+}
+
+void ReadBatches::on_misrouted(PendingBatch& batch) {
+  if (!std::exchange(batch.is_misrouted, true)) reader_.give_up(batch.sequence);
 }
 
 void ReadBatches::drop(PendingBatch& batch) {

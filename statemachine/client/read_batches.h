@@ -4,8 +4,10 @@
 // reads of its commands' streams.
 #pragma once
 
+#include <array>
 #include <bit>
 #include <cstdint>
+#include <memory>
 #include <vector>
 
 #include "consensus/membership/membership.h"
@@ -24,19 +26,21 @@ class ReadBatches {
 
   explicit ReadBatches(ClientContext& context);
 
-  /// All reads are ordered without replication, and where replies of partitions are merged.
-  bool is_enabled() const { return !context_.options.client_server && context_.merger == nullptr; }
+  /// All reads are ordered without replication.
+  bool is_enabled() const { return !context_.options.client_server; }
   consensus::Reader& reader() { return reader_; }
-  BatchBuilder& builder() { return builder_; }
+  /// The builder in which admit() has last made room.
+  BatchBuilder& builder() { return admitted_->builder; }
+  bool is_filling(const PendingBatch& batch) const;
   PendingBatch& at(std::uint64_t sequence) { return batches_[reader_.place_of(sequence)]; }
   /// The first of a set of batches such as Reader::given_up(), which has a bit for each.
   PendingBatch& first_of(std::uint64_t set) { return batches_[std::countr_zero(set)]; }
 
-  /// Whether commands with these flags can go this way now.
-  bool serves(std::uint8_t flags, Nanos now) const;
+  /// Whether commands with these flags and this place can go this way now.
+  bool serves(std::uint8_t flags, std::uint32_t place, Nanos now) const;
   bool has_ordered(std::uint32_t stream) { return stream_at(stream).ordered != 0; }
   /// Makes room in builder() for a read of `bytes`, which the caller then has to append.
-  bool admit(std::uint32_t bytes, std::uint32_t stream, bool stale, Nanos now);
+  bool admit(std::uint32_t bytes, const PendingCommand& read, bool stale, Nanos now);
 
   void on_ordered_submitted(std::uint32_t stream) { ++stream_at(stream).ordered; }
   void on_ended(std::uint32_t stream, bool was_ordered) {
@@ -56,29 +60,44 @@ class ReadBatches {
   Nanos poll(bool drained, Nanos now);
   void end(PendingBatch& batch, Nanos now);
   void drop(PendingBatch& batch);
+  /// Has the batch's unanswered reads ordered, so that they reach all groups.
+  void on_misrouted(PendingBatch& batch);
 
  private:
   struct Stream {
     std::uint32_t ordered = 0;    // commands without an answer
     std::uint32_t unordered = 0;  // reads without an answer
-    std::uint64_t last = 0;       // the batch of its latest unordered read
     consensus::Instance seen{};   // It is kLatest if an answer did not name its instance.
   };
 
-  Stream& stream_at(std::uint32_t index) { return streams_[index < streams_.size() ? index : 0]; }
-  void send(Nanos now);
+  /// Fills the batches for one group of replicas.
+  struct Destination {
+    Destination(ClientContext& context, std::size_t streams);
+
+    BatchBuilder builder;
+    std::vector<std::uint64_t> last_batches;  // by stream: that of its latest unordered read
+    std::uint16_t replica = consensus::Reader::kNobody;  // The batch being filled must go there.
+  };
+
+  std::uint32_t index_of(std::uint32_t stream) const {
+    return stream < streams_.size() ? stream : 0;
+  }
+  Stream& stream_at(std::uint32_t stream) { return streams_[index_of(stream)]; }
+  Destination& destination_of(consensus::PartitionMask group);
+  void send(Destination& destination, Nanos now);
   bool ask_stale_again(Nanos now);
   void ask_for_members(Nanos now);
   consensus::Instance seen_by(const PendingBatch& batch);
 
   ClientContext& context_;
-  BatchBuilder builder_;
   consensus::Reader reader_;
   std::vector<PendingBatch> batches_;
   std::vector<Stream> streams_;
   consensus::ConfigurationNews news_;
   std::size_t acceptor_asked_ = 0;
-  std::uint16_t replica_ = consensus::Reader::kNobody;  // The batch being filled must go there.
+  std::vector<std::unique_ptr<Destination>> destinations_;
+  std::array<Destination*, kPartitionsMax> by_first_partition_{};
+  Destination* admitted_ = nullptr;
   std::uint64_t awaited_ = 0;  // These batches must be answered before the next proposal.
   bool stale_served_ = false;  // The replicas are known to answer reads that may be stale.
 };

@@ -28,11 +28,14 @@ void ReadDispatcher::on_read(std::uint32_t index) {
   }
 }
 
-/// It stops counting at a size that fits no batch.
+/// It stops counting at a size that fits no batch. A read for another group of replicas has that.
 inline ReadDispatcher::Size ReadDispatcher::unsent_size(const ReadQueues::Stream& stream) {
   Size size;
   for (std::uint32_t slot = stream.unsent; slot != ReadQueues::kNoRead && fits(nullptr, size);) {
     const ReadQueues::Read& read = queues_.at(slot);
+    if (context_.groups.is_divided() &&
+        !contains(sender_.positioned().partitions(), context_.groups.group_at(read.command.place)))
+      return {.commands = kCommandsPerBatchMax};
     size = {size.commands + 1, size.bytes + command_bytes(read.bytes)};
     slot = read.next;
   }
@@ -98,8 +101,7 @@ Nanos ReadDispatcher::poll(Nanos now) {
                                      local != nullptr ? local->index : consensus::Reader::kNobody);
   if (queues_.due().empty()) return due;
 
-  // The client cannot merge the answers of partitions that disagree on whether a tick is needed.
-  const std::uint64_t time = context_.merger == nullptr ? context_.sink.reader_time() : 0;
+  const std::uint64_t time = context_.sink.reader_time();
   std::erase_if(queues_.due(), [&](std::uint32_t index) {
     ReadQueues::Stream& stream = queues_.stream(index);
     DCHECK(stream.is_due);
@@ -121,7 +123,10 @@ Nanos ReadDispatcher::send_unsent(ReadQueues::Stream& stream, std::uint64_t time
     if (read.has_answer) continue;  // It has passed its deadline.
     BatchBuilder* const builder = admit(read, now);
     if (builder == nullptr) return now + kDispatchAgain;
-    if (read.time == 0 && read.flags != kStaleRead) read.time = time;
+    // Several groups could disagree on whether a tick is needed.
+    if (read.time == 0 && read.flags != kStaleRead &&
+        context_.groups.is_of_one_group(read.command.place))
+      read.time = time;
     const CommandHeader header{.sequence = read.time,
                                .bytes = read.bytes,
                                .acked_distance = kNoWriteAwaited,
@@ -137,10 +142,12 @@ inline BatchBuilder* ReadDispatcher::admit(const ReadQueues::Read& read, Nanos n
   ReadBatches& reads = sender_.reads();
   const std::uint32_t bytes = command_bytes(read.bytes);
   const std::uint32_t stream = read.command.stream;
-  if (reads.serves(read.flags, now)) [[likely]] {
+  const bool needs_order = queues_.stream(stream).orders_reads && read.flags != kStaleRead;
+  if (!needs_order && reads.serves(read.flags, read.command.place, now)) [[likely]] {
     // Its answer would probably be older than those of the ordered reads before it.
     if (reads.has_ordered(stream)) return nullptr;
-    return reads.admit(bytes, stream, read.flags == kStaleRead, now) ? &reads.builder() : nullptr;
+    return reads.admit(bytes, read.command, read.flags == kStaleRead, now) ? &reads.builder()
+                                                                           : nullptr;
   }
   // In a batch without writes, the instance alone tells the position of an answer.
   if (!is_ordering_ || !sender_.builder().has_room_for(bytes)) {

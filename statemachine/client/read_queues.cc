@@ -122,6 +122,10 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
                                      std::vector<Completion>& completions) {
   Read& read = reads_[stream.first];
   const bool is_overtaken = !may_repeat(read);
+  // Questions to single groups about themselves need no order among each other.
+  const bool is_independent =
+      read.command.place >= PartitionMap::answered_by(0) || DEFECT(kGroupsAnswerOutOfOrder);
+  if (is_independent && context_.groups.is_divided()) stream.position = 0;
   if (answer.status == kClockBehind) [[unlikely]] {
     CHECK(!is_overtaken);
     context_.sink.on_clock_behind(context_.options.partitions, read.time);
@@ -131,6 +135,7 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   if (answer.status == CommandStatus::kOutcomeUnknown) [[unlikely]] {
     if (is_overtaken) answer.status = kPositionLost;
   } else if (answer.status == kPositionLost || answer.position < stream.position) [[unlikely]] {
+    stream.orders_reads = context_.groups.is_divided();
     if (!is_overtaken) return rewind(stream, answer.status != kPositionLost, now);
     answer = {.status = kPositionLost};
   } else {
@@ -153,6 +158,7 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   stream.last = kNoRead;
   stream.position = 0;
   stream.send_at = 0;
+  stream.orders_reads = false;
 }
 
 /// A read that is sent after another has completed sees at least as much, so no position is kept.

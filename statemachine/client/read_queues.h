@@ -61,6 +61,9 @@ class ReadQueues {
     std::uint64_t position = 0;  // The answer to its first read must not be older.
     Nanos send_at = 0;
     bool is_due = false;
+    /// Groups have answered its reads as of different instances. Under load they would do so again,
+    /// so the reads are ordered until the queue is empty.
+    bool orders_reads = false;
   };
 
   explicit ReadQueues(ClientContext& context)

@@ -3,6 +3,8 @@
 #include <utility>
 
 #include "consensus/membership/partitions.h"
+#include "dataplane/defect.h"
+#include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
@@ -77,6 +79,7 @@ void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
   const auto& message = consensus::message<consensus::Reply>(in.frame);
   if (is_of_others(message.partitions())) return context_.count(ClientCounter::kReplyDropUnwanted);
   if (message.learner() < gone_.size()) gone_[message.learner()] = false;
+  context_.groups.on_heard(consensus::unpack_run(message.partitions()));
   const Awaited awaited = note_frame(in, now);
   const dataplane::Slice& payload = in.frame.payload;
   if (is_offer(message, payload.bytes())) return on_offer(in, awaited, now);
@@ -92,6 +95,33 @@ void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
     take_stream(awaited, message, stream.bytes(), now);
 }
 
+inline ReplyCollector::Share ReplyCollector::share_of(PendingBatch& batch, const ReplyEntry& entry,
+                                                      std::uint8_t partitions) {
+  const PendingCommand& command = batch.commands[entry.command];
+  if (command.done) return Share::kNone;
+  if (partitions == 0) [[likely]] {
+    return Share::kWhole;
+  }
+  if (context_.merger == nullptr)
+    return is_of_others(entry.reserved) ? Share::kNone : Share::kWhole;
+  const auto held = consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions);
+  if (contains(held, context_.groups.all()) || command.takes_any_answer()) return Share::kWhole;
+  sender_.locate(batch);
+  if (contains(held, command.needs())) return Share::kWhole;
+  // No other group gets a batch of reads, or the reads of a positioned batch.
+  if (consensus::Reader::reads(batch.sequence)) sender_.reads().on_misrouted(batch);
+  if (batch.is_misrouted || is_positioned_batch(batch.sequence) ||
+      !intersects(held, command.needs()))
+    return Share::kNone;
+  return DEFECT(kOneGroupAnswersForAll) ? Share::kWhole : Share::kPart;
+}
+
+void ReplyCollector::on_progress(PendingBatch& batch, Nanos now) {
+  if (batch.unanswered == 0) return sender_.end(batch, now);
+  if (batch.is_located && !consensus::Reader::reads(batch.sequence))
+    sender_.await_groups(batch, now);
+}
+
 void ReplyCollector::on_offer(const consensus::Received& in, const Awaited& awaited, Nanos now) {
   const auto& message = consensus::message<consensus::Reply>(in.frame);
   const std::span<const std::byte> stream = in.frame.payload.bytes();
@@ -104,13 +134,15 @@ void ReplyCollector::on_offer(const consensus::Received& in, const Awaited& awai
   PendingBatch* const batch =
       is_awaited && entry.command < awaited.count() ? awaited.resolve(entry) : nullptr;
   awaited.set_position(executed_for(message, stream));
-  bool is_taken = batch != nullptr && !batch->commands[entry.command].done &&
-                  batch->commands[entry.command].kind == PendingCommand::Kind::kCommand &&
-                  !is_of_others(entry.reserved);
-  if (is_taken && context_.merger != nullptr) {
+  const bool is_command =
+      batch != nullptr && batch->commands[entry.command].kind == PendingCommand::Kind::kCommand;
+  const Share share = is_command ? share_of(*batch, entry, message.partitions()) : Share::kNone;
+  bool is_taken = share == Share::kWhole;
+  if (share == Share::kPart) {
     is_taken =
         merge(*batch, entry, bytes, message.partitions(), executed_for(message, stream), now);
   } else if (is_taken) {
+    if (context_.merger != nullptr) context_.merger->forget({batch->sequence, entry.command});
     ReplyMerger::Command answer;
     answer.parts.push_back(
         {context_.options.partitions, kOfferedPart, {bytes.begin(), bytes.end()}});
@@ -120,15 +152,15 @@ void ReplyCollector::on_offer(const consensus::Received& in, const Awaited& awai
     context_.count(ClientCounter::kReplyDropUnwanted);
     consensus::ReplyFetch(received.offer, in.from, context_.options.epoch, now)
         .release(context_.effects);
-  } else if (batch == awaited.batch && batch->unanswered == 0) {
-    sender_.end(*batch, now);
+  } else if (batch == awaited.batch) {
+    on_progress(*batch, now);
   }
 }
 
 void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply& message,
                                  std::span<const std::byte> stream, Nanos now) {
   context_.count(ClientCounter::kReplyStreams);
-  const bool merges = context_.merger != nullptr;
+  const bool merges = message.partitions() != 0;
   const auto as_of = merges || context_.options.ordered_streams != 0 ? executed_for(message, stream)
                                                                      : consensus::Instance{};
   awaited.set_position(as_of);
@@ -150,17 +182,19 @@ void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply&
     // Another replica was asked, and has not kept the reply. The batch's replier may only be late.
     // If it is dead, the batch is ordered again, and the answer of any replica counts then.
     const bool is_premature = status == CommandStatus::kReplyDropped && !batch.reordered &&
-                              message.learner() != replier_of(batch, message.learner());
+                              message.learner() != replier_of(batch, message.learner()) &&
+                              !names_replier(stream_mask({}, batch.repliers), message.learner());
     if (is_premature && batch.executed_at == 0) batch.executed_at = now;
-    if (batch.commands[entry.command].done || is_premature || is_of_others(entry.reserved)) {
+    const Share share = is_premature ? Share::kNone : share_of(batch, entry, message.partitions());
+    if (share == Share::kNone) {
       context_.count(ClientCounter::kReplyDropUnwanted);
-    } else if (merges) {
+    } else if (share == Share::kPart) {
       merge(batch, entry, reply, message.partitions(), as_of, now);
     } else {
       finish(batch, entry.command, status, reply, now);
     }
   }
-  if (awaited.batch != nullptr && awaited.batch->unanswered == 0) sender_.end(*awaited.batch, now);
+  if (awaited.batch != nullptr) on_progress(*awaited.batch, now);
   completions_.hand_over(now);
 }
 
@@ -183,10 +217,10 @@ bool ReplyCollector::merge(PendingBatch& batch, const ReplyEntry& entry,
   if ((command.header->flags & kReadOnly) == 0) as_of = {};
   if (!merger.wants(place, as_of, held)) return false;
   const bool is_large = context_.configuration.versions.level() >= kLargeLevel;
-  const auto whole =
-      merger.add(place, command.header->service, command.body, as_of,
-                 {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
-                 is_large ? kLongReplyBytesMax : kReplyBytesMax);
+  const auto whole = merger.add(
+      place, command.header->service, command.body, as_of,
+      {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
+      is_large ? kLongReplyBytesMax : kReplyBytesMax, batch.commands[entry.command].needs());
   if (!whole) return true;
   if (whole->status == kOfferedPart) {
     fetcher_.add(batch, entry.command, merger.take_answered(), now);
@@ -209,7 +243,8 @@ void ReplyCollector::finish(PendingBatch& batch, std::uint32_t index, CommandSta
 /// A dead replica is tried now and then, and must delay the client only once.
 bool ReplyCollector::awaits_replier(const PendingBatch& batch, Nanos now) {
   if (batch.executed_at == 0) return false;
-  const std::uint16_t replier = replier_of(batch, 0);
+  const std::uint16_t replier =
+      batch.is_located ? sender_.proposer().replier(batch.sequence) : replier_of(batch, 0);
   if (now - batch.executed_at >= kReplierPatience) gone_[replier] = true;
   return !gone_[replier];
 }

@@ -42,11 +42,16 @@ class ReplyCollector {
     void set_position(consensus::Instance instance) const;
   };
 
+  /// How much of a command's answer the answer of one replica is.
+  enum class Share : std::uint8_t { kNone, kPart, kWhole };
+
   Awaited note_frame(const consensus::Received& in, Nanos now);
   void on_offer(const consensus::Received& in, const Awaited& awaited, Nanos now);
   void take_stream(const Awaited& awaited, const consensus::Reply& message,
                    std::span<const std::byte> stream, Nanos now);
   bool is_of_others(std::uint8_t partitions) const;
+  Share share_of(PendingBatch& batch, const ReplyEntry& entry, std::uint8_t partitions);
+  void on_progress(PendingBatch& batch, Nanos now);
   bool merge(PendingBatch& batch, const ReplyEntry& entry, std::span<const std::byte> reply,
              std::uint8_t partitions, consensus::Instance as_of, Nanos now);
 

@@ -19,11 +19,17 @@ bool ReplyMerger::wants(Place place, consensus::Instance as_of,
   });
 }
 
-std::optional<PartitionMap::Answer> ReplyMerger::add(Place place, std::uint8_t service,
-                                                     std::span<const std::byte> body,
-                                                     consensus::Instance as_of,
-                                                     PartitionMap::Part&& part,
-                                                     std::uint32_t reply_bytes_max) {
+consensus::PartitionMask ReplyMerger::answered(Place place) const {
+  const auto at = commands_.find(place.key());
+  if (at == commands_.end()) return {};
+  std::uint64_t partitions = 0;
+  for (const PartitionMap::Part& each : at->second.parts) partitions |= raw(each.partitions);
+  return consensus::PartitionMask{partitions};
+}
+
+std::optional<PartitionMap::Answer> ReplyMerger::add(
+    Place place, std::uint8_t service, std::span<const std::byte> body, consensus::Instance as_of,
+    PartitionMap::Part&& part, std::uint32_t reply_bytes_max, consensus::PartitionMask needed) {
   if (!wants(place, as_of, part.partitions)) return {};
   const std::uint64_t all = raw(first_partitions(map_.partitions()));
   part.partitions = consensus::PartitionMask{raw(part.partitions) & all};
@@ -34,11 +40,8 @@ std::optional<PartitionMap::Answer> ReplyMerger::add(Place place, std::uint8_t s
     command.parts.clear();
     command.as_of = as_of;
   }
-  std::uint64_t answered = 0;
-  for (const PartitionMap::Part& each : command.parts) answered |= raw(each.partitions);
-  answered |= raw(part.partitions);
   command.parts.push_back(std::move(part));
-  if (answered != all) return {};
+  if (!contains(answered(place), consensus::PartitionMask{raw(needed) & all})) return {};
   std::ranges::sort(command.parts, {},
                     [](const PartitionMap::Part& each) { return raw(each.partitions); });
   answered_ = std::move(command);

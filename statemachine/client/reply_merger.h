@@ -1,5 +1,5 @@
-// Merges the replies to commands that concern all partitions. It keeps the reply of each partition
-// until every partition has answered. The client's core owns it.
+// Merges the replies to commands that concern several groups of replicas. It keeps the reply of
+// each group until all of them have answered. The client's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -52,10 +52,12 @@ class ReplyMerger {
   /// read, the instance that it was answered at; 0 of a write, whose answer never changes. If any
   /// part is kOfferedPart, so is the answer: the caller fetches those of take_answered(), and
   /// merges them.
-  std::optional<PartitionMap::Answer> add(Place place, std::uint8_t service,
-                                          std::span<const std::byte> body,
-                                          consensus::Instance as_of, PartitionMap::Part&& part,
-                                          std::uint32_t reply_bytes_max = kReplyBytesMax);
+  std::optional<PartitionMap::Answer> add(
+      Place place, std::uint8_t service, std::span<const std::byte> body, consensus::Instance as_of,
+      PartitionMap::Part&& part, std::uint32_t reply_bytes_max = kReplyBytesMax,
+      consensus::PartitionMask needed = consensus::kAllPartitions);
+  /// The partitions whose answers to the command it has.
+  consensus::PartitionMask answered(Place place) const;
   Command take_answered() { return std::move(answered_); }
   PartitionMap::Answer merge(const Command& command, std::uint8_t service,
                              std::span<const std::byte> body, std::uint32_t reply_bytes_max);
@@ -67,7 +69,9 @@ class ReplyMerger {
   /// It is in another value from now on, which is answered anew: answers as of two places in the
   /// order do not fit each other.
   void move(Place from, Place to);
-  void forget(Place place) { commands_.erase(place.key()); }
+  void forget(Place place) {
+    if (!commands_.empty()) commands_.erase(place.key());
+  }
 
  private:
   PartitionMap& map_;

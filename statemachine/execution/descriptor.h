@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "consensus/learner/delivery.h"
+#include "consensus/membership/partitions.h"
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/execution/outputs/output_buffer.h"
 #include "statemachine/owned_service.h"
@@ -27,6 +28,11 @@ struct Recipient {
   consensus::Instance instance{};  // the replies are as of this one
   bool stale = false;              // The reply to a stale read includes the instance.
   std::uint8_t partitions = 0;     // that the replica holds, by pack_run(); 0 if undivided
+
+  /// What a cached answer stands for. One from before the first split covers all slices.
+  std::uint8_t partitions_of_cached(std::uint8_t cached) const {
+    return cached == 0 && partitions != 0 ? consensus::pack_run(consensus::kAllSlices) : cached;
+  }
 };
 
 enum class Verdict : std::uint8_t {

@@ -72,7 +72,7 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
       idle_({options.node, options.epoch, options.session_idle}, context_.state.sessions,
             rings.proposals),
       limits_(options.limits, options.node, services, context_.state.limits),
-      division_(options.partitions == 1
+      division_(options.partitions == 1 && !options.has_slices
                     ? nullptr
                     : std::make_unique<Division>(context_, rings.state->partitions())),
       system_(context_, limits_, division_.get(), idle_.proposal(), counters_),
@@ -106,7 +106,7 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
     context_.ownership.share(static_cast<std::uint8_t>(id), {0, owned->key_classes() - 1});
   }
   if (division_ != nullptr) {
-    counters_[WorkerCounter::kPartitionsHeld].set(raw(context_.held_partitions()));
+    counters_[WorkerCounter::kPartitionsHeld].set(raw(division_->reported()));
     counters_[WorkerCounter::kCannotMerge].set(division_->can_merge() ? 0 : 1);
   }
 }
@@ -256,11 +256,12 @@ Nanos Engine::do_own_work(Nanos now) {
   if (context_.ring.empty()) limits_.publish();
   if (context_.state.is_given) return kNever;
   limits_.propose(idle_.proposal(), !is_importing, now);
+  Nanos deadline = kNever;
   if (division_ != nullptr) {
-    division_->poll(idle_.proposal(), now);
-    counters_[WorkerCounter::kPartitionsHeld].set(raw(context_.held_partitions()));
+    deadline = division_->poll(idle_.proposal(), now);
+    counters_[WorkerCounter::kPartitionsHeld].set(raw(division_->reported()));
   }
-  const Nanos deadline = idle_.poll(now);
+  deadline = std::min(deadline, idle_.poll(now));
   counters_[WorkerCounter::kExpiryProposals].set(idle_.proposals());
   return deadline;
 }

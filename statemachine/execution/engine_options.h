@@ -33,11 +33,17 @@ struct EngineOptions {
   std::uint32_t partitions = 1;
   std::vector<PartitionStarts> starts = {};
   bool hash_tags = false;  // see OwnedService::use_hash_tags()
+  /// The state has one partition, but can be split into consensus::kSlices. That needs
+  /// Engine::Rings::state too, and `starts` for the services that take part.
+  bool has_slices = false;
 
   // The others may differ between replicas.
   consensus::NodeId node{};
   std::uint64_t epoch = 0;  // names the values that the replica proposes itself
   consensus::VersionSupport support = {};
+  /// The replica proposes a split this long after the members have called for it. Meanwhile idle
+  /// proxies hear of the new group, and give their subscriptions to its pub/sub hub.
+  Nanos split_delay = 0;
   /// No upgrade is ever ordered, so the engine runs the newest versions from the start.
   bool is_unreplicated = false;
   /// From the clients of its process, or null. It outlives the engine.

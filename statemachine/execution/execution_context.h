@@ -43,9 +43,15 @@ struct ExecutionContext {
     return Router(services, options.reply_bytes_max / std::uint32_t{sizeof(ReplyEntry)});
   }
 
-  /// kAllPartitions if the state is not divided.
+  /// Whether other groups of replicas hold a part of the state.
+  bool has_other_groups() const {
+    return !contains(
+        state.held.partitions,
+        first_partitions(options.has_slices ? consensus::kSlices : options.partitions));
+  }
+  /// It is kAllPartitions if the state has one partition and has never been split.
   consensus::PartitionMask held_partitions() const {
-    if (options.partitions == 1) return consensus::kAllPartitions;
+    if (options.partitions == 1) return state.held.partitions;
     return consensus::PartitionMask{raw(state.held.partitions) &
                                     raw(first_partitions(options.partitions))};
   }
@@ -56,6 +62,9 @@ struct ExecutionContext {
   /// The services that execute commands, by id. A service that only other replicas hold is replaced
   /// by one that refuses every command. The list changes only while the workers are idle.
   std::vector<Service*> executing;
+  // Division sets these two while the workers are idle.
+  PartitionLayout layout{options.has_slices};
+  std::vector<KeyClasses> held_classes = std::vector<KeyClasses>(services.size());  // by service
   std::vector<std::uint8_t> services_with_outputs;
   /// Workers touch only the cached answers of their classes.
   EngineState state;

@@ -130,6 +130,9 @@ constexpr Found kRecorded[] = {
     {Defect::kMergeLeavesLearnerNarrow, 38},
     {Defect::kMergeForgetsSessions, 332},
     {Defect::kMergeForgetsAnswers, 79},
+    {Defect::kOneGroupAnswersForAll, 7},
+    {Defect::kGroupsAnswerOutOfOrder, 38},
+    {Defect::kTransactionCrossesBorder, 162},
     {Defect::kGiverGoesOn, 35},
     {Defect::kMergedClassNotStored, 35},
     {Defect::kAnswerNotInTail, 14},
@@ -296,6 +299,25 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
   }
 }
 
+bool may_show_in_groups(Defect defect, const ClusterPlan& plan) {
+  switch (defect) {
+    case Defect::kMergeOfTwoInstances:
+    case Defect::kRangeHeldTwice:
+    case Defect::kRangeHeldByNobody:
+    case Defect::kOneGroupAnswersForAll:
+    case Defect::kActivityOfOnePartition:
+      return plan.divided();
+    case Defect::kTransactionCrossesBorder:
+      return plan.has_slices && plan.crowded && plan.merges_at == 0;
+    case Defect::kGroupsAnswerOutOfOrder:
+      return plan.divided() && plan.has_ordered_streams;
+    case Defect::kOldAnswerDivided:
+      return plan.moves_at != 0;
+    default:
+      return true;
+  }
+}
+
 /// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
 bool may_show(Defect defect, std::uint64_t seed) {
   Rng rng(seed);
@@ -347,13 +369,6 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kIndexBeforeRead:
     case Defect::kReadBeforeIndex:
       return plan.reads == statemachine::Reads::kIndex;
-    case Defect::kMergeOfTwoInstances:
-    case Defect::kRangeHeldTwice:
-    case Defect::kRangeHeldByNobody:
-    case Defect::kActivityOfOnePartition:
-      return plan.divided();
-    case Defect::kOldAnswerDivided:
-      return plan.moves_at != 0;
     case Defect::kAheadOfLogsAccepted:
     case Defect::kAnchorIgnored:
     case Defect::kOrderHashIgnored:
@@ -365,7 +380,7 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kCorruptReplicaAnswers:
       return incident_of(seed) == Incident::kDivergence;
     default:
-      return may_show_in_recovery(defect, plan);
+      return may_show_in_groups(defect, plan) && may_show_in_recovery(defect, plan);
   }
 }
 

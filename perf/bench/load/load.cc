@@ -268,10 +268,10 @@ bool Load::submit(const InFlight& command, Nanos now) {
 
 template <typename Request>
 std::uint32_t Load::place_of(const Request& request) {
-  if (client_->map() == nullptr) return 0;
+  if (!client_->has_places()) return 0;
   placed_.resize(body_bytes(request));
   encode(request, placed_);
-  return client_->map()->place(options_.service_id, placed_);
+  return client_->client().place_of(options_.service_id, placed_);
 }
 
 template <typename Request>

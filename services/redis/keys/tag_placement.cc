@@ -6,6 +6,7 @@
 #include "services/kv/table/kv_garbage.h"
 #include "services/lua/function_store.h"
 #include "services/lua/script_store.h"
+#include "services/redis/command.h"
 #include "services/redis/keys/key_transfer.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -74,6 +75,8 @@ void prepare_for_partitions(KvTable& table, KvTable::Owner& owner) {
   table.place_by_tag(/*is_partitioned=*/true);
   if (table.directory().count() == 0) return;
   owner.weight_max = KvTable::kNoLimit;
+  // The level of the last command that this owner has executed may differ between replicas.
+  owner.feature_level = kRedis72Level;
   Keyspace keys(table, owner);
   keys.begin(ClassSet().set(), 0, 0, 0);
   lua::FunctionStore(keys).fill_other_copies();

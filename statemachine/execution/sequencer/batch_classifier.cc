@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
@@ -121,6 +122,7 @@ void BatchClassifier::classify_system(const Command& command) {
 /// Only the replying replica executes a read, and no replica keeps anything of it (T10).
 void BatchClassifier::classify_read(const Command& command) {
   if (!descriptor_->replying) return counters_[WorkerCounter::kReadsSkipped].add();
+  if (job_.is_refused) return answer({CommandStatus::kOtherPartition, {}});
   const CommandHeader& header = *command.header;
   const bool is_positioned = job_.is_positioned && header.acked_distance >= kAtOrBeforePosition;
   if (!(is_positioned ? is_at_position : sees_own_writes)(state_.sessions, header)) {
@@ -187,8 +189,12 @@ void BatchClassifier::classify_queried(const Command& command) {
   }
   // A read may be executed later than at its place in the order, since its client has no answer
   // yet. But the parts that several partitions answer must all be as of one instance.
-  const bool is_merged = descriptor_->recipient.partitions != 0 &&
-                         batch_header().mask == raw(consensus::kAllPartitions);
+  const consensus::PartitionMask mask{batch_header().mask.get()};
+  const bool is_merged =
+      is_stream_mask(mask)
+          ? contains(mask, consensus::kAllSlices) && placer_.skips_other_groups() &&
+                !placer_.holds_all_of(command)
+          : descriptor_->recipient.partitions != 0 && mask == consensus::kAllPartitions;
   if (!is_merged &&
       (job_.purpose == Purpose::kQueryOfSequenced || DEFECT(kReadAnsweredUnordered))) {
     classify_read(command);
@@ -200,7 +206,8 @@ void BatchClassifier::classify_queried(const Command& command) {
 bool BatchClassifier::admit(const Command& command) {
   switch (state_.sessions.admit(*command.header, job_.activity)) {
     case Admission::kExecute:
-      return true;
+      if (job_.is_refused) answer_and_cache(*command.header, {CommandStatus::kOtherPartition, {}});
+      return !job_.is_refused;
     case Admission::kRepeat:
       counters_[WorkerCounter::kRepeated].add();
       repeat(command);
@@ -228,7 +235,8 @@ void BatchClassifier::repeat(const Command& command) {
   if (state_.answers.find(kSequencerClass, write.session, write.sequence) != nullptr) {
     state_.answers.for_each_in(kSequencerClass, [&](const CachedAnswer& cached) {
       if (WriteName{cached.session, cached.sequence} != write) return;
-      answer({cached.status, cached.reply()}, cached.partitions);
+      answer({cached.status, cached.reply()},
+             descriptor_->recipient.partitions_of_cached(cached.partitions));
     });
     if (state_.merges == 0) return;
   }

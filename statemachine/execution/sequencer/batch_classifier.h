@@ -27,6 +27,7 @@ class BatchClassifier {
     consensus::Instance activity{};  // as in SessionDirectory
     Importer* importer = nullptr;    // executes the writes in place of the workers
     bool is_positioned = false;      // The batch has positioned reads.
+    bool is_refused = false;         // Its client could not collect the answers of all groups.
   };
 
   BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,

@@ -49,6 +49,10 @@ CommandPlacer::Reach CommandPlacer::reach_of(const AtomicCommand& command) {
 }
 
 bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Command& command) {
+  if (skips_other_groups_ && !intersects(partitions_of(command), context_.held_partitions())) {
+    set_entry(descriptor, index, kSequencerClass, Verdict::kExecute);
+    return true;
+  }
   const CommandHeader& header = *command.header;
   const AtomicCommand bare{header.service, command.body};
   Reach reach = reach_of(bare);
@@ -167,10 +171,26 @@ std::uint64_t CommandPlacer::owners_of_listed(std::uint8_t service) const {
   return owners;
 }
 
+/// The commands of other groups get no worker, and no memory is set aside for them.
+void CommandPlacer::skip_declared(Descriptor& descriptor) const {
+  const std::span<const KeyClasses> held = context_.held_classes;
+  std::uint64_t growth = 0;
+  for (IndexEntry& entry : descriptor.own_entries) {
+    const std::uint8_t service = service_of(entry.id());
+    if (service < held.size() && !held[service].has(key_class_of(entry.id()))) {
+      entry.key_class = raw(kSequencerClass);
+    } else {
+      growth += ordinary_growth(entry.bytes());
+    }
+  }
+  descriptor.growth.bytes = std::min(descriptor.growth.bytes, growth);
+}
+
 void CommandPlacer::place_undeclared(Descriptor& descriptor, bool ignores_classes) {
   descriptor.own_entries.assign(descriptor.entries.begin(), descriptor.entries.end());
   descriptor.entries = descriptor.own_entries;
   descriptor.verdicts.assign(descriptor.entries.size(), Verdict::kVerify);
+  if (skips_other_groups_ && !ignores_classes) skip_declared(descriptor);
   std::uint32_t offset = descriptor.first_offset;
   for (std::uint32_t i = 0; i < descriptor.entries.size(); ++i) {
     if (ignores_classes) descriptor.own_entries[i].key_class = raw(kSystemClass);

@@ -19,6 +19,13 @@ class CommandPlacer {
   Router& router() { return router_; }
   /// Says whether the following commands may be placed by OwnedService::guess_route().
   void allow_guesses(bool allowed) { may_guess_ = allowed; }
+  /// Says whether the following commands are skipped if they need only other groups of replicas.
+  void skip_other_groups(bool skips) { skips_other_groups_ = skips; }
+  bool skips_other_groups() const { return skips_other_groups_; }
+  /// Whether this group of replicas holds everything that the command needs.
+  bool holds_all_of(const Command& command) const {
+    return contains(context_.held_partitions(), partitions_of(command));
+  }
   /// Whether it is a command of a known service or an atomic group, with valid flags.
   bool is_placeable(const Command& command) const;
 
@@ -45,6 +52,10 @@ class CommandPlacer {
     Growth growth;
   };
 
+  consensus::PartitionMask partitions_of(const Command& command) const {
+    return context_.layout.needs(command.header->service, command.body).partitions;
+  }
+  void skip_declared(Descriptor& descriptor) const;
   Reach reach_of(const AtomicCommand& command);
   void share(Descriptor& descriptor, SharedCommand shared, Reach& reach);
   bool guess(std::size_t part, SharedCommand& shared, Reach& reach);
@@ -56,6 +67,7 @@ class CommandPlacer {
   WorkerCounters& counters_;
   Router router_;
   bool may_guess_ = false;
+  bool skips_other_groups_ = false;
   std::vector<Route> routes_;  // of the last Reach's parts
   std::vector<std::uint32_t> classes_;
 };

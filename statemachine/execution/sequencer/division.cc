@@ -41,7 +41,7 @@ std::uint64_t between(PartitionMask partitions) { return raw(partitions) & raw(p
 }  // namespace
 
 Division::Division(ExecutionContext& context, consensus::PartitionBoard& board)
-    : context_(context), is_divided_(context.services.size()), board_(board) {
+    : context_(context), board_(board) {
   CHECK(context.options.partitions <= kPartitionsMax &&
         context.options.starts.size() == context.services.size());
   for (Service* const service : context.services) {
@@ -50,7 +50,7 @@ Division::Division(ExecutionContext& context, consensus::PartitionBoard& board)
   follow_state({});
 }
 
-void Division::poll(InternalProposal& proposal, Nanos now) const {
+Nanos Division::poll(InternalProposal& proposal, Nanos now) {
   const consensus::PartitionBoard::Assigned assigned = board_.assigned();
   const consensus::GroupMerge& merge = assigned.merge;
   DivideState body{static_cast<std::uint8_t>(SystemCommand::kDivide),
@@ -62,9 +62,14 @@ void Division::poll(InternalProposal& proposal, Nanos now) const {
   }
   static const CommandHeader kOwn{.service = kSystemService};
   const std::span<const DivideState> bodies(&body, 1);
-  if (proposal.undecided() || !is_due({&kOwn, std::as_bytes(bodies)})) return;
+  if (!is_due({&kOwn, std::as_bytes(bodies)})) return propose_at_ = kNever;
+  propose_at_ =
+      std::min(propose_at_, now + (merge.is_under_way() ? 0 : context_.options.split_delay));
+  if (now < propose_at_) return propose_at_;
+  if (proposal.undecided()) return kNever;
   proposal.propose(bodies, now,
                    merge.is_under_way() ? consensus::kMergeMask : consensus::kAllPartitions);
+  return kNever;
 }
 
 /// Null unless it is a kDivide of a replica. What a client submits has a session.
@@ -80,6 +85,8 @@ const DivideState* Division::parse(const Command& command) const {
 bool Division::is_due(const Command& command) const {
   const DivideState* const body = parse(command);
   if (body == nullptr) return false;
+  if (is_unsplit() && context_.state.versions.active().level() < consensus::kGrowthLevel)
+    return false;
   if (body->merge.givers != 0) return body->merge.number == context_.state.merges + 1;
   return body->merge.number == context_.state.merges && (body->borders & between(held_)) != 0;
 }
@@ -109,8 +116,13 @@ bool Division::execute(const Command& command, Instance instance) {
     if (const PartitionMask side = side_after(*body); side != held_) divide(side, instance);
     if (body->merge.givers != 0) begin_merge(*body, instance);
   }
-  if (need_ == Need::kNothing) board_.hold({held_, instance});
+  if (need_ == Need::kNothing) publish(instance);
   return was_due;
+}
+
+/// Before the first split the learner must pass on every value, as those of earlier releases do.
+void Division::publish(Instance instance) {
+  board_.hold({held_, is_unsplit() ? Instance{} : instance});
 }
 
 /// The replica's own partitions may be fewer than its side has: then another command follows.
@@ -140,14 +152,10 @@ void Division::begin_merge(const DivideState& body, Instance instance) {
   }
 }
 
-/// A service that cannot be divided is in the first partition.
 bool Division::holds(PartitionMask partitions, ClassId id) const {
   const std::uint8_t service = service_of(id);
-  if (service == kSystemService) return false;
-  if (!is_divided_[service]) return intersects(partitions, first_partitions(1));
-  return classes_of(context_.options.starts[service], context_.services[service]->key_classes(),
-                    partitions)
-      .has(key_class_of(id));
+  return service != kSystemService &&
+         context_.layout.classes_in(partitions, service).has(key_class_of(id));
 }
 
 /// Each group caches its answer to a command in the same class, whoever holds that. A merge keeps
@@ -184,6 +192,8 @@ Status Division::merge(std::span<const std::byte> givers_directory) {
 }
 
 void Division::divide(PartitionMask side, Instance instance) {
+  // In its first hold(), a service may rearrange the classes that it keeps.
+  const bool is_first_split = is_unsplit();
   context_.state.held = {side, instance};
   const UnitTable& units = context_.storage.units;
   std::vector<KeyClasses> before;
@@ -201,7 +211,7 @@ void Division::divide(PartitionMask side, Instance instance) {
     const bool was_dropped =
         context_.executing[service] != context_.services[service] ||
         (before[service].has(key_class) && !context_.ownership.held(service).has(key_class));
-    if (units.is_whole_service(unit) || was_dropped) {
+    if (units.is_whole_service(unit) || was_dropped || is_first_split) {
       context_.open_cut->pieces[unit].is_incomplete = !DEFECT(kDroppedClassStaysStored);
     }
   }
@@ -209,29 +219,33 @@ void Division::divide(PartitionMask side, Instance instance) {
 
 void Division::follow_state(Instance instance) {
   need_ = Need::kNothing;
-  held_ = context_.held_partitions();
+  held_ = is_unsplit() ? consensus::kAllSlices : context_.held_partitions();
   consensus::MergeStanding merges{context_.state.merges};
   for (std::size_t id = 0; id < context_.services.size(); ++id) {
     Service* const service = context_.executing[id] = context_.services[id];
     if (service == nullptr) continue;
-    KeyClasses classes = classes_of(context_.options.starts[id], service->key_classes(), held_);
+    const auto number = static_cast<std::uint8_t>(id);
+    const PartitionStarts& starts = context_.options.starts[id];
+    KeyClasses classes = classes_of(starts, service->key_classes(), held_);
     if (DEFECT(kRangeHeldTwice)) classes.first = 0;
     if (DEFECT(kRangeHeldByNobody)) classes.first += classes.first / 4;
-    const bool divided = service->owned() != nullptr && service->owned()->hold(classes);
-    is_divided_[id] = divided;
-    if (divided && context_.storage.units.storage(static_cast<std::uint8_t>(id)) == nullptr) {
+    const bool divided = !is_unsplit() && !starts.empty() && service->owned() != nullptr &&
+                         service->owned()->hold(classes);
+    if (divided) context_.layout.divide(number, *service->owned(), starts);
+    context_.held_classes[id] = context_.layout.classes_in(held_, number);
+    if (divided && context_.storage.units.storage(number) == nullptr) {
       merges.is_possible = false;
     }
     if (service->owned() != nullptr) {
       const KeyClasses all{0, service->key_classes() - 1};
-      context_.ownership.share(static_cast<std::uint8_t>(id), divided ? classes : all);
+      context_.ownership.share(number, divided ? classes : all);
     }
     if (divided || intersects(held_, first_partitions(1))) continue;
     service->segments().clear();
     CHECK(service->on_segments_installed().ok());
     context_.executing[id] = refusing_[id].get();
   }
-  board_.hold({held_, instance});
+  publish(instance);
   board_.set_merges(merges);
 }
 

@@ -21,8 +21,8 @@ class Division {
   /// be divided and that other replicas hold is replaced by one that refuses all commands.
   Division(ExecutionContext& context, consensus::PartitionBoard& board);
 
-  /// Proposes to divide or to merge the state, if that is due.
-  void poll(InternalProposal& proposal, Nanos now) const;
+  /// Proposes to divide or to merge the state, if that is due. Returns when to be called again.
+  Nanos poll(InternalProposal& proposal, Nanos now);
 
   /// Whether a command is a kDivide that would change the state.
   bool is_due(const Command& command) const;
@@ -38,12 +38,18 @@ class Division {
   bool takes(std::uint32_t unit) const { return holds(givers_, context_.storage.units.name(unit)); }
   /// Holds the givers' partitions from now on, whose units are still to be loaded.
   Status merge(std::span<const std::byte> givers_directory);
+  /// The held partitions, or none while the state has one partition and has never been split.
+  consensus::PartitionMask reported() const {
+    return is_unsplit() ? consensus::PartitionMask{} : held_;
+  }
   bool can_merge() const { return board_.merges().is_possible; }
 
   /// The state was replaced by one as of `instance`: services hold what it says.
   void follow_state(consensus::Instance instance);
 
  private:
+  bool is_unsplit() const { return context_.held_partitions() == consensus::kAllPartitions; }
+  void publish(consensus::Instance instance);
   const DivideState* parse(const Command& command) const;
   bool knows_side(const DivideState& body) const;
   consensus::PartitionMask side_after(const DivideState& body) const;
@@ -54,11 +60,11 @@ class Division {
 
   ExecutionContext& context_;
   std::vector<std::unique_ptr<Service>> refusing_;  // by service
-  std::vector<bool> is_divided_;                    // by service
   consensus::PartitionBoard& board_;
   consensus::PartitionMask held_{};
   StorageLink::Need need_ = StorageLink::Need::kNothing;
   consensus::PartitionMask givers_{};
+  Nanos propose_at_ = kNever;
 };
 
 }  // namespace annulus::statemachine

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/execution/speculation/speculation.h"
 
@@ -150,7 +151,7 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   value_.replying = is_open && importer_ == nullptr && replies_to(value_.delivery);
   if (is_open && importer_ == nullptr) add_positioned_reads();
   BatchIndex index;
-  const bool is_indexed = is_open && importer_ == nullptr &&
+  const bool is_indexed = is_open && !is_refused() && importer_ == nullptr &&
                           find_index(value_.delivery.bytes.bytes(), index) &&
                           sessions_.accepts(index.runs);
   proposed_.on_decided(sequenced_, is_indexed && !has_writes(index.runs));
@@ -182,7 +183,7 @@ void Sequencer::take_unordered(Delivery&& delivery) {
   }
   counters_[WorkerCounter::kReads].add(value_.header->count);
   BatchIndex index;
-  if (!find_index(value_.delivery.bytes.bytes(), index) || !index.runs.empty()) {
+  if (is_refused() || !find_index(value_.delivery.bytes.bytes(), index) || !index.runs.empty()) {
     cancel_speculation();
     begin_classifying({.purpose = Purpose::kReads});
     return;
@@ -246,7 +247,7 @@ std::uint32_t Sequencer::speculate(Nanos now) {
 
 bool Sequencer::publish_proposed(const Delivery& delivery) {
   BatchIndex index;
-  bool is_published = open(Delivery(delivery)) &&
+  bool is_published = open(Delivery(delivery)) && !is_refused() &&
                       find_index(value_.delivery.bytes.bytes(), index) &&
                       (speculate_ == Speculate::kEverything || !has_writes(index.runs)) &&
                       sessions_.accepts(index.runs);
@@ -297,8 +298,16 @@ void Sequencer::add_positioned_reads() {
   value_.replying = value_.is_positioned = true;
 }
 
+/// A client of an earlier release does not know that a cluster with one partition can be split. It
+/// would take the answer of one group for that of all.
+bool Sequencer::is_refused() const {
+  return context_.options.has_slices && context_.has_other_groups() &&
+         !is_stream_mask(value_.delivery.value.mask);
+}
+
 /// The clients of a batch that cannot be unpacked are told so.
-bool Sequencer::begin_classifying(const BatchClassifier::Job& job) {
+bool Sequencer::begin_classifying(BatchClassifier::Job job) {
+  job.is_refused = is_refused();
   const std::span<const std::byte> bytes = value_.delivery.bytes.bytes();
   if (BatchUnpacker::packed(bytes)) {
     is_classifying_ = classifier_.begin_unreadable(value_.header->count);
@@ -325,6 +334,9 @@ Descriptor& Sequencer::begin_descriptor() {
   // A single worker gains nothing from a guess, except the bound on growth that speculation needs.
   placer_.allow_guesses(!is_loading() && (publisher_.has_several_owners() ||
                                           delivery.kind == DeliveryKind::kProposed));
+  // A batch of reads goes to one group only, so its client must hear if that was the wrong one.
+  placer_.skip_other_groups(context_.has_other_groups() && is_stream_mask(delivery.value.mask) &&
+                            !is_read);
   descriptor.commands = 0;
   if (const BatchHeader* const header = value_.header) {
     descriptor.recipient.to = {header->reply_address, header->reply_port};
@@ -349,7 +361,7 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
                        ordinary_growth(index.commands_end, index.entries.size()),
                        (index.footer.services & kOutputsBit) != 0};
   const bool ignores_classes = index.footer.has_hash_tags() != context_.options.hash_tags;
-  if (ignores_classes || index.footer.has_undeclared()) {
+  if (ignores_classes || index.footer.has_undeclared() || placer_.skips_other_groups()) {
     placer_.place_undeclared(descriptor, ignores_classes);
   }
   return descriptor;
@@ -380,21 +392,25 @@ bool Sequencer::replies_to(const Delivery& delivery) {
   const std::uint16_t replier = value_.header->replier;
   if (delivery.kind == DeliveryKind::kDirect) return replier != kNoReplica;
   if (delivery.is_replayed && classifier_.has_reads(value_.delivery.bytes.bytes())) return false;
-  return replier == kAnyReplica || replier == context_.options.replies.replica;
+  return replier == kAnyReplica || replier == context_.options.replies.replica ||
+         names_replier(delivery.value.mask, context_.options.replies.replica);
 }
 
 bool Sequencer::concerns_replica(const consensus::Value& value) const {
-  if (context_.options.partitions == 1) return true;
+  if (context_.held_partitions() == consensus::kAllPartitions) return true;
   return intersects(value.mask, context_.held_partitions()) &&
          (!context_.state.is_given || DEFECT(kGiverGoesOn));
 }
 
 /// A session has to end in all partitions or in none, and these admit different commands of it. So
-/// where the state is divided, only keep-alives count as activity.
+/// in a cluster that was founded with partitions, only keep-alives count as activity.
 Instance Sequencer::activity_of(const Delivery& delivery) const {
+  const consensus::PartitionMask mask = delivery.value.mask;
+  const bool is_whole_stream = is_stream_mask(mask) && contains(mask, consensus::kAllSlices) &&
+                               context_.state.versions.active().level() >= consensus::kGrowthLevel;
   const bool is_seen_by_all =
       (context_.options.partitions == 1 || DEFECT(kActivityOfOnePartition)) &&
-      delivery.value.mask == consensus::kAllPartitions;
+      (mask == consensus::kAllPartitions || is_whole_stream);
   return is_seen_by_all ? delivery.instance : Instance{};
 }
 

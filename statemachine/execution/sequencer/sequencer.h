@@ -77,7 +77,8 @@ class Sequencer {
   void finish_import();
   bool open(consensus::Delivery&& delivery, bool refuses_packed = false);
   void add_positioned_reads();
-  bool begin_classifying(const BatchClassifier::Job& job);
+  bool begin_classifying(BatchClassifier::Job job);
+  bool is_refused() const;
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
   void publish(Descriptor& descriptor, bool is_last);

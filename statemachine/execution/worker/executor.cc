@@ -124,7 +124,8 @@ void Executor::repeat(const Task& task) {
   if (cached == nullptr) return;
   // The replica that was to answer may have died, and the command's hints with it.
   caller_.hints().raise(consensus::kEveryTopic);
-  writer().add(task.index, cached->status, cached->reply(), cached->partitions);
+  writer().add(task.index, cached->status, cached->reply(),
+               descriptor_->recipient.partitions_of_cached(cached->partitions));
 }
 
 bool Executor::is_valid(const Task& task) {

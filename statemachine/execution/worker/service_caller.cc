@@ -6,6 +6,7 @@
 #include <optional>
 #include <utility>
 
+#include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
@@ -19,10 +20,23 @@ constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
 /// A group whose inverses grow beyond this can no longer be taken back.
 constexpr std::size_t kGroupInverseBytesMax = 256U << 20U;
 
-/// Replicas that hold different partitions see different replies, and would not agree on taking
-/// back a group that spans them. Their borders move, so only one key class is certain not to.
-bool is_in_one_partition(const ExecutionContext& context, std::span<const AtomicCommand> parts) {
-  if (context.options.partitions == 1) return true;
+/// Every group that a dependent transaction touches refuses it, unless one holds all of its keys.
+bool crosses_border(const ExecutionContext& context, const AtomicHead& head,
+                    std::span<const AtomicCommand> parts) {
+  if (!context.has_other_groups() || DEFECT(kTransactionCrossesBorder)) return false;
+  const PartitionNeeds needs = context.layout.needs(head, parts);
+  return needs.are_dependent && !contains(context.held_partitions(), needs.partitions);
+}
+
+/// Groups of replicas see different replies, and would not agree on taking back a transaction that
+/// spans them. Below kGrowthLevel, only a transaction of one key class counts as within one group.
+bool is_in_one_group(const ExecutionContext& context, std::span<const AtomicCommand> parts,
+                     std::uint16_t level) {
+  if (context.options.partitions == 1 || level >= consensus::kGrowthLevel) {
+    return !context.has_other_groups() ||
+           contains(context.held_partitions(),
+                    context.layout.needs(AtomicHead{}, parts).partitions);
+  }
   std::optional<ClassId> common;
   return std::ranges::all_of(parts, [&](const AtomicCommand& part) {
     const OwnedService* const owned = context.services[part.service]->owned();
@@ -36,7 +50,7 @@ bool is_in_one_partition(const ExecutionContext& context, std::span<const Atomic
 /// need a key of another group. Only then can it take them all back without telling the others.
 bool may_meet_border(const ExecutionContext& context, Router& router,
                      std::span<const AtomicCommand> parts) {
-  if (context.options.partitions == 1) return false;
+  if (!context.has_other_groups()) return false;
   bool may_reach_beyond = false;
   for (const AtomicCommand& part : parts) {
     const OwnedService* const owned = context.executing[part.service]->owned();
@@ -226,7 +240,10 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
   const auto only_reads = [this](const AtomicCommand& part) { return router_.only_reads(part); };
   if (parts && (!read_only || std::ranges::all_of(*parts, only_reads))) {
     const auto& head = *reinterpret_cast<const AtomicHead*>(group.body.data());
-    if (mode_ != Mode::kExclusive || !all_or_nothing(head) || read_only || has_room_for(*parts)) {
+    if (crosses_border(context_, head, *parts) && versions().level() >= consensus::kGrowthLevel) {
+      if (held == nullptr) outcome = Outcome{CommandStatus::kOtherPartition, {}};
+    } else if (mode_ != Mode::kExclusive || !all_or_nothing(head) || read_only ||
+               has_room_for(*parts)) {
       outcome = execute_parts(*parts, head, read_only, held);
       group_inverses_.release();
     } else if (held == nullptr) {
@@ -255,7 +272,7 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
   bool is_condition = conditional(head);
   const std::uint16_t level = all_or_nothing(head) && !read_only ? versions().level() : 0;
   const bool needs_whole_reply =
-      held == nullptr && level >= kWholeReplyLevel && is_in_one_partition(context_, parts);
+      held == nullptr && level >= kWholeReplyLevel && is_in_one_group(context_, parts, level);
   const bool ends_at_border =
       level >= kBorderRollbackLevel && may_meet_border(context_, router_, parts);
   bool is_undoable = needs_whole_reply || (held == nullptr && ends_at_border);

@@ -21,7 +21,7 @@ using statemachine::SystemCommand;
 
 namespace {
 
-/// For a command of the key-value store, as in DivideState::borders.
+/// For a transaction or a command of the key-value store, as in DivideState::borders.
 std::uint64_t borders_between_keys(const statemachine::PartitionMap& map,
                                    const Operation& command) {
   std::uint64_t partitions = 0;
@@ -30,7 +30,9 @@ std::uint64_t borders_between_keys(const statemachine::PartitionMap& map,
     partitions |= std::uint64_t{1} << map.place(kKvService, as_bytes(read.body));
   };
   const Bytes body = as_bytes(command.body);
-  if (RedisRequest::is_one(body)) {
+  if (command.service == statemachine::kSystemService) {
+    partitions = raw(map.layout().needs(command.service, body).partitions);
+  } else if (RedisRequest::is_one(body)) {
     for (const std::string& key : RedisRequest(body).keys()) add(key, {});
   } else {
     for_items(body, add);
@@ -57,7 +59,7 @@ Replay::Replay(const History& history,
     : history_(history),
       client_of_epoch_(client_of_epoch),
       failure_(failure),
-      writes_keep_alive_(map == nullptr) {
+      writes_keep_alive_(map == nullptr || map->layout().has_slices()) {
   for (const Recorded& recorded : history.operations) {
     Operation operation = recorded.operation;
     // Its session was gone: it must not be executed, which run_command() sees to.

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "consensus/membership/partitions.h"
 #include "recovery/loader/loader.h"
 #include "services/btree/btree.h"
 #include "services/btree/btree_classes.h"
@@ -23,13 +24,14 @@ std::string EnginePlan::describe() const {
 }
 
 PartitionMask ClusterPlan::first_held(std::size_t learner) const {
+  if (has_slices) return consensus::kAllPartitions;
   if (moves_at == 0 || learner + 4 < learners.size()) return learners[learner];
   return PartitionMask{raw(learners.back()) | raw(learners.back()) >> 1U};
 }
 
 consensus::GroupMerge ClusterPlan::merge() const {
   const PartitionMask upper = learners.back();
-  const PartitionMask lower{raw(upper) >> 1U};
+  const PartitionMask lower = learners[learners.size() - 3];
   return {1, merges_upwards ? lower : upper, merges_upwards ? upper : lower};
 }
 
@@ -94,12 +96,13 @@ constexpr Limits kLimitsOfRouting{1U << 20U, 1U << 20U};
 std::shared_ptr<statemachine::PartitionMap> ClusterPlan::make_map() const {
   if (!divided()) return nullptr;
   return std::make_shared<statemachine::PartitionMap>(partitions(), make_services(kLimitsOfRouting),
-                                                      starts);
+                                                      starts, has_slices);
 }
 
 std::shared_ptr<const statemachine::RoutingServices> ClusterPlan::make_routing() const {
   auto routing = std::make_shared<statemachine::RoutingServices>();
   routing->by_id = make_services(kLimitsOfRouting);
+  routing->hash_tags = has_slices;
   for (const auto& service : routing->by_id) {
     if (service != nullptr && divided()) service->owned()->hold({0, service->key_classes() - 1});
   }
@@ -221,6 +224,21 @@ void draw_division(Rng rng, ClusterPlan& plan) {
   }
 }
 
+/// Half of the clusters that move a partition have slices instead.
+void draw_slices(Rng rng, ClusterPlan& plan) {
+  if (plan.moves_at == 0 || plan.has_next_release() || rng.coin()) return;
+  plan.has_slices = true;
+  const auto slices_below = [groups = plan.partitions()](std::uint32_t group) {
+    return raw(consensus::first_partitions(group * consensus::kSlices / groups));
+  };
+  for (std::uint32_t i = 0; i < plan.learners.size(); ++i) {
+    plan.learners[i] = PartitionMask{slices_below(i / 2 + 1) - slices_below(i / 2)};
+  }
+  plan.starts[kKvService] =
+      statemachine::equal_partitions(statemachine::kv::kKeyClasses, consensus::kSlices);
+  plan.starts[kBtreeService].clear();
+}
+
 /// Three seeds in five have links, over a network with bandwidth and queues. The others have
 /// neither, like the `local` transport, and there every fault reaches the roles.
 void draw_network(Rng rng, ClusterPlan& plan) {
@@ -339,6 +357,7 @@ ClusterPlan draw_plan(Rng& rng) {
   draw_recovery(Rng(Rng(rng).next() ^ 0x4ec0), plan);
   draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
   draw_releases(Rng(Rng(rng).next() ^ 0x4e1ea5e), plan);
+  draw_slices(Rng(Rng(rng).next() ^ 0x511ceU), plan);
   plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
                        Rng(Rng(rng).next() ^ 0x114fb).coin();
   draw_redis_sizes(Rng(Rng(rng).next() ^ 0x4ed15), plan);

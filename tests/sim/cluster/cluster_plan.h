@@ -104,6 +104,9 @@ struct ClusterPlan {
   /// partitions merged.
   Nanos merges_at = 0;
   bool merges_upwards = false;  // The replicas of the last partition are the takers.
+  /// The cluster is founded with one partition, and its groups are split off from the last one
+  /// down.
+  bool has_slices = false;
   /// Not 0: nodes run two releases, and from this time on an operator wants the level raised.
   Nanos upgrades_at = 0;
   bool is_founded_upgraded = false;  // All nodes have the next release from the start.

@@ -133,7 +133,8 @@ void Hosts::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOption
   const bool is_member = options.incarnation == 0 && !plan_.changes;
   options.identity.support = upgrade_.choose_release(acceptor, is_member);
   // With two releases, Redis commands and feeds begin after the upgrade.
-  const bool needs_level = plan_.has_redis || plan_.has_servers || plan_.strands_replicas;
+  const bool needs_level =
+      plan_.has_redis || plan_.has_servers || plan_.strands_replicas || plan_.has_slices;
   if (plan_.is_founded_upgraded || (needs_level && !plan_.has_next_release())) {
     options.coordinator.founding_versions = options.identity.support.newest;
   }

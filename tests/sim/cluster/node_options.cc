@@ -125,10 +125,11 @@ statemachine::EngineOptions engine_options(const ClusterPlan& plan, std::uint32_
   statemachine::EngineOptions options;
   options.node = learner_id(learner);
   options.epoch = epoch;
-  options.partitions = plan.partitions();
+  options.partitions = plan.has_slices ? 1 : plan.partitions();
+  options.hash_tags = options.has_slices = plan.has_slices;
   options.starts = plan.starts;
   options.sessions = plan.sessions;
-  options.sessions.partial = plan.divided();
+  options.sessions.partial = options.partitions > 1;
   options.reply_bytes_max = plan.reply_bytes_max;
   options.long_reply_bytes_max = plan.longest_reply_bytes();
   options.replies.replica = static_cast<std::uint16_t>(learner);
@@ -184,8 +185,8 @@ SimClientOptions client_options(const ClusterPlan& plan, std::uint32_t index, co
   options.crosses_borders = plan.merges_at == 0;
   // One client in four leaves it to the replicas to find the key classes of its commands.
   if (options.client.epoch % 8 != 1) options.client.routing = plan.make_routing();
-  // Like a proxy, the cluster has a client for each partition, beside those for several partitions.
-  if ((plan.moves_at != 0 || plan.merges_at != 0) && index < 2) {
+  // Proxies of earlier releases have a client for each partition.
+  if ((plan.moves_at != 0 || plan.merges_at != 0) && index < 2 && !plan.has_slices) {
     options.client.partitions = PartitionMask{1U << (plan.partitions() - 2 + index)};
   }
   set_workload(plan, options);

@@ -213,10 +213,12 @@ bool Operator::loses_replies_first(Nanos at, Nanos& ask_at, Nanos now) {
 void Operator::move_partition(Nanos now) {
   if (plan_.moves_at == 0 || now < std::max(plan_.moves_at, ask_move_at_)) return;
   const Configuration& newest = machines_.members();
-  const consensus::LearnerMember& taker = newest.learners.back();
   if (newest.merge.number != 0) return;
-  counted_["order.partitions_moved"] = taker.partitions == plan_.learners.back();
-  if (taker.side() == plan_.learners.back()) return;
+  std::size_t taker = plan_.learners.size() - 2;
+  while (taker != 0 && newest.learners[taker].partitions == plan_.learners[taker]) taker -= 2;
+  counted_["order.partitions_moved"] = taker == 0;
+  counted_["order.slices_moved"] = taker == 0 && plan_.has_slices ? 1 : 0;
+  if (taker == 0 || newest.learners[taker].side() == plan_.learners[taker]) return;
   if (loses_replies_first(plan_.moves_at, ask_move_at_, now)) return;
   ask_move_at_ = now + kAskAgain;
   AcceptorMachine& asked = machines_.acceptors[rng_.below(machines_.acceptors.size())];
@@ -224,8 +226,8 @@ void Operator::move_partition(Nanos now) {
   (void)asked.node->ask_change({.operation = ~std::uint64_t{newest.epoch},
                                 .verb = ChangeVerb::kMove,
                                 .kind = JoinKind::kReplica,
-                                .partitions = plan_.learners.back(),
-                                .takers = 3U << (machines_.replica_count() - 2)});
+                                .partitions = plan_.learners[taker],
+                                .takers = 3U << taker});
 }
 
 void Operator::merge_groups(Nanos now) {
@@ -235,6 +237,8 @@ void Operator::merge_groups(Nanos now) {
     counted_["order.groups_merged"] = newest.merge.is_under_way() ? 0 : 1;
     return stop_removed(newest);
   }
+  // All splits come first. The second replica is never removed before a merge.
+  if (newest.learners[1].partitions != plan_.learners[1]) return;
   Change change{.operation = ~std::uint64_t{newest.epoch} - (1U << 20U),
                 .verb = ChangeVerb::kMove,
                 .kind = JoinKind::kReplica,
@@ -253,7 +257,9 @@ bool Operator::partitions_settled() const {
   const bool down = std::ranges::any_of(
       machines_.learners, [](const LearnerMachine& each) { return each.crashed && !each.removed; });
   const Configuration& newest = machines_.members();
-  if (!plan_.divided() || (down && newest.learners.back().moves())) return true;
+  if (!plan_.divided() ||
+      (down && std::ranges::any_of(newest.learners, &consensus::LearnerMember::moves)))
+    return true;
   const bool has_merged = newest.merge.number != 0 && !newest.merge.is_under_way();
   if (plan_.merges_at != 0 && !has_merged && !down) return false;
   for (std::size_t i = 0; i < machines_.learners.size(); ++i) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "consensus/membership/partitions.h"
 #include "statemachine/partition_map.h"
 
 namespace annulus::sim {
@@ -69,13 +70,16 @@ void SimClient::retire(Session& session, Nanos now) {
   open_sessions();
 }
 
-/// As the proxy does, it sends no transaction whose parts need each other across partitions.
+/// Below kGrowthLevel, replicas rely on clients not to send a dependent transaction across a
+/// border.
 bool SimClient::may_submit(const Draw& draw) const {
   const statemachine::ClientOptions& client = options_.client;
   if (client.map == nullptr) return true;
   const std::uint32_t place = client.map->place(draw.service, as_bytes(draw.body));
   if (client.partitions != consensus::kAllPartitions) return raw(client.partitions) == 1U << place;
-  return (draw.service != statemachine::kSystemService && options_.crosses_borders) ||
+  const bool is_refused_whole = draw.service != statemachine::kSystemService ||
+                                client_.feature_level() >= consensus::kGrowthLevel;
+  return (is_refused_whole && !draw.read_only && options_.crosses_borders) ||
          place != statemachine::PartitionMap::kNowhere;
 }
 
@@ -123,9 +127,10 @@ bool SimClient::submit_one(Nanos now) {
   const auto stream = static_cast<std::uint32_t>(keeps_order ? 2 * next_session_ + id / 8 % 2
                                                              : id % options_.client.streams);
   std::span<std::byte> body;
-  const SubmitOutcome outcome = client_.submit(session.handle, next_.service, flags,
-                                               static_cast<std::uint32_t>(next_.body.size()), id,
-                                               now, body, deadline, stream);
+  const std::uint32_t place = client_.place_of(next_.service, as_bytes(next_.body));
+  const SubmitOutcome outcome = client_.submit_at(place, session.handle, next_.service, flags,
+                                                  static_cast<std::uint32_t>(next_.body.size()), id,
+                                                  now, body, deadline, stream);
   if (outcome != SubmitOutcome::kAccepted) {
     if (outcome == SubmitOutcome::kTooLarge) has_next_ = false;  // several large values at once
     return false;

@@ -123,8 +123,8 @@ Status measure(const SampleArguments& arguments, const ServiceMaker& maker) {
                  "', or were not answered"};
   }
   if (Status same = compare(cluster); !same) return same;
-  print(arguments, {static_cast<double>(traffic.answered()) / seconds,
-                    client.lanes().front()->latency().snapshot()});
+  print(arguments,
+        {static_cast<double>(traffic.answered()) / seconds, client.client().latency().snapshot()});
   return {};
 }
 

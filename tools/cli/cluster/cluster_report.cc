@@ -421,7 +421,13 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
       !report["slow_command"].get<bool>()) {
     report["advice"] = advice_without_majority(config.cluster);
   }
-  if (config.cluster.partitions > 1) add_partitions(report, config.cluster.partitions);
+  const auto is_split = [](const json& each) {
+    return each["partitions"] != raw(consensus::kAllPartitions);
+  };
+  if (partition_count(config.cluster) > 1 &&
+      std::ranges::any_of(report["members"]["replicas"], is_split)) {
+    add_partitions(report, partition_count(config.cluster));
+  }
   if (answers.probed && !report["serves"].get<bool>()) correct_proxies(report["nodes"]);
   add_stop_risks(report, config.cluster);
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();

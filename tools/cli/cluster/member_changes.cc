@@ -141,7 +141,8 @@ const json* member_at(const NodeConfig& node, const json& members) {
 
 Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfig& node,
                                            const json& members) {
-  if (config.cluster.partitions == 1 || node.kind != NodeKind::kReplica) return node.partitions;
+  if (partition_count(config.cluster) == 1 || node.kind != NodeKind::kReplica)
+    return node.partitions;
   for (const json& member : members["replicas"]) {
     const auto held = member["partitions"].get<consensus::PartitionMask>();
     if (contains(held, node.partitions)) return held;

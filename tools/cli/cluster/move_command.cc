@@ -80,12 +80,12 @@ class Move {
 
  private:
   Status read_arguments() {
-    if (config_.cluster.partitions == 1) {
+    if (partition_count(config_.cluster) == 1) {
       return Error{config_.path +
                    ": this cluster has a single partition. Give it more first; see \"Adding "
                    "partitions\" in the manual"};
     }
-    const auto moved = parse_partitions(arguments_.partitions, config_.cluster.partitions);
+    const auto moved = parse_partitions(arguments_.partitions, partition_count(config_.cluster));
     if (!moved) return moved.error();
     moved_ = *moved;
     for (const std::string& name : arguments_.to) {
@@ -107,7 +107,11 @@ class Move {
     });
   }
 
-  /// Before anything is changed for it.
+  static PartitionMask without(PartitionMask moved, PartitionMask group) {
+    return PartitionMask{raw(group) & raw(consensus::kAllSlices) & ~raw(moved)};
+  }
+
+  /// Refuses a move before anything is changed for it.
   Status expect_possible(PartitionMask group) const {
     const std::string held = partitions_text(group);
     const bool any_stays = std::ranges::any_of(members_["replicas"], [&](const json& each) {
@@ -119,7 +123,7 @@ class Move {
                    "new replicas with " +
                    program_name() + " cluster add, and then remove the old ones"};
     }
-    if (group != moved_ && !is_run(PartitionMask{raw(group) & ~raw(moved_)})) {
+    if (group != moved_ && !is_run(without(moved_, group))) {
       return Error{
           "a replica must hold consecutive partitions, so move only the first or the last "
           "partitions of " +
@@ -227,7 +231,7 @@ class Move {
     return members_.contains("merge") ||
            std::ranges::any_of(members_["replicas"], [&](const json& each) {
              const std::uint64_t wanted =
-                 takes(each["address"]) ? raw(moved_) : raw(group) & ~raw(moved_);
+                 takes(each["address"]) ? raw(moved_) : raw(without(moved_, group));
              return each["keeps"] != 0 && each["keeps"] != wanted;
            });
   }
@@ -235,11 +239,15 @@ class Move {
   /// Whoever of the group does not execute just what that holds; empty: nobody.
   static std::string awaited(const json& nodes, PartitionMask group) {
     for (const json& node : nodes) {
-      if (node.value("partitions", "") != partitions_text(group)) continue;
+      // Before the first split, all replicas are one group, and the report names no partitions.
+      const bool is_unsplit = group == consensus::kAllPartitions;
+      if (is_unsplit ? node["kind"] != "replica" || !node["member"].get<bool>()
+                     : node.value("partitions", "") != partitions_text(group))
+        continue;
       const std::string waits = "waiting for " + node["name"].get<std::string>();
       if (node["standing"] != "executes")
         return waits + " (" + node["standing"].get<std::string>() + ")";
-      if (node["told"].value("partitions", PartitionMask{}) != group)
+      if (!is_unsplit && node["told"].value("partitions", PartitionMask{}) != group)
         return waits + " to drop its other partitions";
     }
     return "";

@@ -233,7 +233,7 @@ void NodeStatus::renew() {
     if (cannot_write_) told["cannot_write"] = true;
     told["key_classes_missing"] = figure("loader", "classes_missing");
     log_missing_state(now);
-    if (config_.cluster.partitions > 1) told["partitions"] = follow_partitions();
+    if (figure("worker", "partitions_held") != 0) told["partitions"] = follow_partitions();
     if (figure("worker", "cannot_merge") != 0) told["cannot_merge"] = true;
     if (json stores = stores_json(figures_); !stores.empty()) told["stores"] = std::move(stores);
     if (checkpoint_ != 0) {

@@ -1,4 +1,5 @@
 #include "tools/cli/node/server_view.h"
+#include "node/config/partitions.h"
 
 #include <algorithm>
 #include <cstdio>
@@ -75,7 +76,7 @@ ClusterView view_from_server(const ClusterConfig& cluster, const Server& server,
                    host != nullptr ? host->name : node.name.substr(0, node.name.rfind(':')),
                    node.kind, node.id};
     shown.partitions = consensus::PartitionMask{
-        raw(node.partitions) & raw(consensus::first_partitions(cluster.partitions))};
+        raw(node.partitions) & raw(consensus::first_partitions(partition_count(cluster)))};
     shown.is_local = server.has(node.name);
     const auto own = std::ranges::find(runners, node.name, &NodeRunner::name);
     if (!shown.is_local) {
