@@ -122,6 +122,11 @@ void add_chaos_command(CLI::App& app, int& status) {
                    "Number of partitions; by default the seed chooses it")
       ->check(CLI::Range(1u, tools::kDevPartitionsMax));
   chaos
+      ->add_option("--groups", arguments->run.groups,
+                   "Split the cluster into so many groups during the faults, and merge them again")
+      ->check(CLI::Range(1U, 4U))
+      ->excludes("--partitions");
+  chaos
       ->add_option(
           "--seed", arguments->run.seed,
           "Random seed for settings, faults and commands (timing still varies); 0 picks a new one")

@@ -105,7 +105,7 @@ void FeatureClient::send_round() {
   for (int i = 0; i < 3; ++i) read_probe();
   add_to_stream();
   // With partitions, a script reaches only the keys of its own.
-  const std::string tag = settings_.partitions > 1 ? "{sequence}" : "";
+  const std::string tag = settings_.partitions > 1 || settings_.groups > 1 ? "{sequence}" : "";
   send({"EVAL", kSequenceScript, "1", "count" + tag, std::string(kSequencePrefix), tag});
   // A rare burst is larger than the memory that eviction keeps free, so it meets the limit.
   for (int left = random_.below(300) == 0 ? 80 : 1; left > 0; --left) write_cache_entry();

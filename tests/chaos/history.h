@@ -65,8 +65,8 @@ struct Transaction {
   std::vector<Access> accesses;
   std::uint32_t client = 0;
   std::uint32_t connection = 0;  // It differs after each reconnect.
-  /// A bit for each partition in which it must keep the order of its connection.
-  std::uint32_t partitions = 0;
+  /// Whether it must keep the order of its connection.
+  bool is_in_order = false;
   Nanos sent = 0;
   Nanos ended = kNever;
   Outcome outcome{};

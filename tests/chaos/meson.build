@@ -29,6 +29,7 @@ foreach name, sources : {
     'damage.cc',
     'driver.cc',
     'feature_client.cc',
+    'growth.cc',
     'injector.cc',
     'load.cc',
     'native_client.cc',

@@ -11,6 +11,7 @@ struct RunOptions {
   double minutes = 1;
   std::string transport = "memif";
   std::string durability = "disk";
+  std::uint32_t groups = 1;  // The cluster is split into so many, and merged again.
   std::uint32_t partitions = 0;
   std::uint64_t seed = 0;
   double rate = 400;

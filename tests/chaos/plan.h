@@ -22,6 +22,7 @@ struct Settings {
   std::string reads;
   std::uint32_t replay_mb = 0;
   bool hash_tags = false;
+  std::uint32_t groups = 1;  // as in RunOptions
   // Only --everything sets these three.
   bool always_speculates = false;
   std::string eviction_policy = {};

@@ -4,6 +4,7 @@
 #include <fstream>
 
 #include "node/assembly/transports.h"
+#include "tests/chaos/growth.h"
 #include "tests/chaos/injector.h"
 #include "tools/cli/node/state_answer.h"
 
@@ -39,9 +40,10 @@ std::string missing_for(Requirement requirement, const RunOptions& options, cons
   return needs_hub && options.transport != "memif" ? "--transport memif" : "";
 }
 
+constexpr std::uint32_t kTags = 32;
+
 /// Sorts hash tags into partitions by asking whether one script may use two of them.
 Status find_partitions(const Network& network, std::vector<std::uint32_t>& tag_partitions) {
-  constexpr std::uint32_t kTags = 32;
   auto link = network.connect(0);
   if (!link) return link.error();
   std::vector<std::string> examples;  // a key of each partition
@@ -87,6 +89,7 @@ class Run {
   std::vector<const FaultType*> types_;
   const Network network_;
   Servers servers_;
+  Growth growth_{servers_, options_.groups};
   FeatureChecks features_;
   std::map<std::string, std::uint64_t> worker_counts_;
   std::optional<Load> load_;
@@ -131,7 +134,11 @@ Status Run::start() {
   }
   driver_.await_recovery();
   std::vector<std::uint32_t> tag_partitions;
-  if (report_.settings.partitions > 1 || report_.settings.hash_tags) {
+  if (options_.groups > 1) {
+    for (std::uint32_t tag = 1; tag <= kTags; ++tag) {
+      tag_partitions.push_back(growth_.group_of(Key{.tag = tag}.name()));
+    }
+  } else if (report_.settings.partitions > 1 || report_.settings.hash_tags) {
     driver_.await("the first scripts", [&] { return find_partitions(network_, tag_partitions); });
   }
   if (report_.interrupted) return Error{"interrupted before the cluster served"};
@@ -177,6 +184,7 @@ void Run::inject_faults() {
   while (run_time() < until || report_.faults.size() < 3 || !owed.empty()) {
     driver_.sleep(100 * kMillisecond);  // The checks of health have paused the load.
     if (driver_.is_over()) return;
+    growth_.advance(static_cast<double>(run_time()) / static_cast<double>(until));
     const Fault fault = plan.next();
     const Nanos begun = note(describe(fault));
     const bool had_effect = inject(fault);
@@ -272,6 +280,10 @@ Status Run::execute() {
                   [&] { return load_->notifications() != 0 ? Status{} : Error{"none came"}; });
   }
   inject_faults();
+  driver_.await("the splits and merges", [&] {
+    growth_.advance(1);
+    return growth_.check_finished();
+  });
   if (options_.everything) check_features();
   load_->finish();
   driver_.await("the last replies and a read of every key",
@@ -292,7 +304,10 @@ Status Run::execute() {
 }  // namespace
 
 Result<RunReport> run_chaos(const RunOptions& options, const tools::StopSignals& signals) {
-  RunReport report{.settings = draw_settings(options.seed, options.partitions)};
+  RunReport report{.settings =
+                       draw_settings(options.seed, options.groups > 1 ? 1 : options.partitions)};
+  report.settings.groups = options.groups;
+  report.settings.hash_tags |= options.groups > 1;
   if (options.everything) {
     add_everything(options.seed, options.minutes * 60 * options.rate, report.settings);
   }

@@ -32,7 +32,8 @@ std::vector<std::uint32_t> allowed_cpus(std::uint32_t count_max) {
 }  // namespace
 
 Status Servers::prepare(Settings& settings) {
-  const std::uint32_t groups = std::min(settings.partitions, 4U);  // Replicas are limited to 16.
+  const std::uint32_t groups =
+      std::clamp(settings.partitions, options_.groups, 4U);  // Replicas are limited to 16.
   const auto cluster = tools::ProcessCluster::prepare(
       {.directory = options_.directory,
        .disk = options_.has_disks(),
@@ -92,7 +93,8 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
     if (node.kind != tools::NodeKind::kReplica) continue;
     node.replay_mb = settings.replay_mb;
     const std::uint32_t group = replicas++ / kServers;
-    if (groups > 1)
+    node.partitions = consensus::kAllPartitions;
+    if (settings.partitions > 1)
       node.partitions = consensus::PartitionMask{first_bit(group + 1) - first_bit(group)};
   }
 }
@@ -142,6 +144,10 @@ Status Servers::reap() {
   }
   const std::string name = family_.reap();
   if (name.empty()) return {};
+  if (name == tool_) {
+    tool_.clear();
+    return {};
+  }
   const auto expected = ending_.extract(name);
   if (expected.empty()) {
     return Error{name + " has ended by itself: " + tools::last_line(family_.log_path(name))};
@@ -163,6 +169,22 @@ Status Servers::check_health(std::uint32_t server) const {
     }
   }
   return {};
+}
+
+void Servers::start_tool(const std::string& name, std::vector<std::string> arguments) {
+  tool_ = name;
+  arguments.insert(arguments.end(), {"--config", config_.path});
+  family_.start(name, std::move(arguments), network_.command_prefix(0), options_.program);
+}
+
+std::string Servers::last_line_of(const std::string& name) const {
+  return tools::last_line(family_.log_path(name));
+}
+
+void Servers::forget_node(const std::string& name) {
+  const auto is_named = [&](const tools::NodeConfig& node) { return node.name == name; };
+  std::erase_if(config_.cluster.nodes, is_named);
+  for (tools::Server& server : servers_) std::erase_if(server.nodes, is_named);
 }
 
 std::vector<std::string> Servers::data_files(std::uint32_t server) const {

@@ -37,6 +37,13 @@ class Servers {
   /// Succeeds if each of its nodes reports that it does its full part.
   Status check_health(std::uint32_t server) const;
 
+  /// Starts a command of the program on this cluster. Only one runs at a time.
+  void start_tool(const std::string& name, std::vector<std::string> arguments);
+  bool is_tool_running() const { return !tool_.empty(); }
+  std::string last_line_of(const std::string& name) const;
+  /// The node is about to leave the cluster, so it is no longer checked.
+  void forget_node(const std::string& name);
+
   /// The log comes first, and then the checkpoint of each replica.
   std::vector<std::string> data_files(std::uint32_t server) const;
   std::span<const std::unique_ptr<FaultyFile>> faulty_files(std::uint32_t server) const {
@@ -57,6 +64,7 @@ class Servers {
   std::map<std::string, std::uint64_t> last_counts_;  // by node and counter
   tools::Config config_;
   std::vector<tools::Server> servers_;
+  std::string tool_;
   pid_t terminating_ = 0;  // the process that got SIGTERM
   std::set<std::uint32_t> founded_;
   std::map<std::string, std::uint32_t> ending_;  // the servers that were told to end, by name

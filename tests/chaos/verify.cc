@@ -31,8 +31,8 @@ Reasons reasons_for_order(const Version& older, const Version& newer) {
     if (!first->is_complete()) continue;
     for (const Transaction* second : newer.witnesses) {
       if (first->ended < second->sent) return kData;
-      if (first->connection == second->connection && first->id < second->id &&
-          (first->partitions & second->partitions) != 0) {
+      if (first->connection == second->connection && first->id < second->id && first->is_in_order &&
+          second->is_in_order) {
         reasons |= connection_reason(*first, *second);
       }
     }
@@ -169,7 +169,7 @@ class Verifier {
       std::vector<const Transaction*>& pipeline = pipelines[each.connection];
       std::erase_if(pipeline, [&](const Transaction* other) { return other->ended < each.sent; });
       for (const Transaction* earlier : pipeline) {
-        if ((earlier->partitions & each.partitions) == 0) continue;
+        if (!earlier->is_in_order || !each.is_in_order) continue;
         graph_.add(earlier->id, each.id, connection_reason(*earlier, each));
       }
       if (each.is_complete()) pipeline.push_back(&each);

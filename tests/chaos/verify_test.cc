@@ -27,7 +27,7 @@ class ChaosVerify : public testing::Test {
     history_.push_back({.id = static_cast<TransactionId>(history_.size() + 1),
                         .accesses = std::move(accesses),
                         .connection = connection,
-                        .partitions = 1,
+                        .is_in_order = true,
                         .sent = now_,
                         .ended = now_ + 1,
                         .outcome = Outcome::kAnswered});
@@ -52,7 +52,7 @@ class ChaosVerify : public testing::Test {
     for (now_ = 0; now_ < 1'500; ++now_) {
       const Transaction drawn = workload.draw(random.below(2) == 0);
       Transaction& each = send(random.below(6), drawn.accesses);
-      each.partitions = drawn.partitions;
+      each.is_in_order = drawn.is_in_order;
       Nanos& busy = busy_until[each.connection];
       Nanos at = busy = std::max<Nanos>(busy, now_ + random.below(20));
       if (delays_reads && !each.writes() && random.below(10) == 0) at += 40;
@@ -157,12 +157,12 @@ TEST_F(ChaosVerify, ReportsAnUnexpectedReply) {
   EXPECT_EQ(found(), Anomalies{kUnexpectedReply});
 }
 
-TEST_F(ChaosVerify, OrdersWritesOnlyWithinAPartition) {
+TEST_F(ChaosVerify, OrdersTheWritesOfAConnectionOverAllKeys) {
   send(1, {put(kA, 1)});
   Transaction& second = send(1, {put(kB, 1)});
   send(2, {get(kA), get(kB, {2})});
   EXPECT_EQ(found(), Anomalies{kWritesReordered});
-  second.partitions = 2;
+  second.is_in_order = false;
   EXPECT_EQ(found(), Anomalies{});
 }
 

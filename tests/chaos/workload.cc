@@ -57,14 +57,14 @@ Access Workload::draw_access(unsigned types, bool is_write) {
 }
 
 Transaction Workload::draw_keys(Form form, unsigned types, std::uint64_t keys_max, bool writes) {
-  Transaction drawn{.form = form};
+  Transaction drawn{.form = form, .is_in_order = true};
   const bool may_cross = form != Form::kScript && random_.below(2) == 0;
   for (std::uint64_t i = 0; i < keys_max; ++i) {
     const bool is_write = writes && (i == 0 || form == Form::kCommand || random_.below(2) == 0);
     const Access access = draw_access(types, is_write);
     if (std::ranges::count(drawn.accesses, access.key, &Access::key) != 0) continue;
-    if (i != 0 && !may_cross && partition_bit(access.key) != drawn.partitions) continue;
-    drawn.partitions |= partition_bit(access.key);
+    if (i != 0 && !may_cross && partition_bit(access.key) != partition_bit(drawn.accesses[0].key))
+      continue;
     drawn.accesses.push_back(access);
   }
   return drawn;
@@ -75,8 +75,7 @@ Transaction Workload::draw_tree(bool writes) {
   Transaction drawn = writes
                           ? Transaction{.accesses = {{{KeyType::kTree, tree_key_next_++}, true}}}
                           : tree_range(tree_key_next_ - std::min(tree_key_next_, kRangeKeys / 2));
-  const bool has_one_partition = tag_partitions_.empty() || std::ranges::max(tag_partitions_) == 0;
-  drawn.partitions = has_one_partition ? 1 : 0;  // Hash tags do not place the B-tree's keys.
+  drawn.is_in_order = true;
   return drawn;
 }
 
@@ -96,7 +95,7 @@ Transaction Workload::draw(bool writes) {
 
 Transaction Workload::draw_native(bool writes) {
   Transaction drawn = draw_keys(Form::kCommand, kStrings & ~type_bit(KeyType::kLarge), 1, writes);
-  if (!writes) drawn.partitions = 0;  // Only the order of a session's writes is checked.
+  drawn.is_in_order = writes;  // Only the order of a session's writes is checked.
   return drawn;
 }
 

@@ -25,7 +25,6 @@ foreach name, command : {
   'restart': [files('processes/restart.py'), annulus],
   'dev_directory': [files('processes/dev_directory.py'), annulus],
   'divergence': [files('faults/divergence.py'), fragile],
-  'slices': [files('membership/slices.py'), annulus],
   'divided_servers': [files('membership/divided_servers.py'), annulus],
   'dev_idle': [files('processes/dev_idle.py'), annulus],
   'dev_idle_disk': [files('processes/dev_idle.py'), annulus, '--durability', 'disk'],
@@ -122,6 +121,8 @@ test('command_line', python, args: [files('configuration/command_line.py'), annu
      depends: [annulus_bench, annulus_sim], suite: 'cluster', timeout: 300, env: python_env)
 
 # With Debian's Python, whose Redis client it uses.
+test('slices', find_program('/usr/bin/python3', 'python3'),
+     args: [files('membership/slices.py'), annulus], suite: 'cluster', timeout: 600, env: python_env)
 foreach durability : ['memory', 'disk']
   test('move_' + durability, find_program('/usr/bin/python3', 'python3'),
        args: [files('membership/move.py'), annulus, durability], suite: 'cluster', timeout: 600,
@@ -175,6 +176,7 @@ foreach name, arguments : {
   'chaos_udp': ['run', 'udp', 'memory', '1', '15'],
   'chaos_udp_disk': ['run', 'udp', 'disk', '2', '15'],
   'chaos_partitions': ['run', 'udp', 'disk', '7', '15', '--partitions', '2'],
+  'chaos_groups': ['run', 'udp', 'disk', '8', '20', '--groups', '3'],
   'chaos_memif': ['run', 'memif', 'disk', '5', '10', '--faults',
                   'deaf,pause,one-way,kill-all,damaged-checkpoint'],
   'chaos_memif_long': ['run', 'memif', 'disk', '3', '60'],
