@@ -94,6 +94,8 @@ test('instructions', python, depends: instruction_driver, suite: 'perf', timeout
      args: [files('instructions.py'), '--build', meson.project_build_root(), '--smoke'])
 if compiler.has_header('valgrind/callgrind.h')
   subdir('script_prices')
+  executable('group_driver', 'group_driver.cc', 'instruction_driver/checked_load.cc',
+             'instruction_driver/counted_cluster.cc', link_with: embed, kwargs: here)
   turn_driver = executable('turn_driver', 'turn_driver.cc', link_with: embed, kwargs: here)
   # Every key class splits its first segment within these keys.
   test('longest_turn', python, suite: 'perf', timeout: 600,

@@ -127,16 +127,16 @@ def speculation_table(results: list[Result]) -> str:
 
 
 def partitions_table(results: list[Result]) -> str:
-    rows = [["DSN'11, at best", "", "750", "below 4", "nearly 4", ""]]
+    rows = [["DSN'11, at best", "", "750", "below 4", "nearly 4", "", "", ""]]
     for result in results:
         partitions = result["config"]["partitions"]
         rows.append([result["label"].rpartition(", ")[0].replace("ranges", "B-tree ranges"),
                      partitions, number(result["commands_per_second"] / 1e3),
                      number(result["latency_us"]["p50"] / 1e3),
                      *("" if partitions == "1" else spread(result, f"{kind}_to_one_partition")
-                       for kind in ("throughput", "modelled"))])
+                       for kind in ("throughput", "replica", "acceptor", "modelled"))])
     return table(["commands", "partitions", "1,000 commands/s", "response time, ms",
-                  "measured gain", "gain in the model"], rows)
+                  "measured gain", "replica's term", "acceptor's term", "gain in the model"], rows)
 
 
 def checkpoints_table(results: dict[str, list[Result]]) -> str:

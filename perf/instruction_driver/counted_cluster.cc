@@ -27,7 +27,7 @@ tools::NodeConfig node_config(tools::NodeKind kind, std::uint32_t id) {
 
 }  // namespace
 
-CountedCluster::CountedCluster() {
+CountedCluster::CountedCluster(std::uint32_t replicas, const Adjust& adjust) {
   config_.id = 1;
   config_.transport = tools::TransportKind::kLocal;
   config_.group = {0xef0a0001, 4'000};
@@ -36,7 +36,10 @@ CountedCluster::CountedCluster() {
   for (std::uint32_t id = 1; id <= kAcceptors; ++id) {
     config_.nodes.push_back(node_config(tools::NodeKind::kAcceptor, id));
   }
-  config_.nodes.push_back(node_config(tools::NodeKind::kReplica, kAcceptors + 1));
+  for (std::uint32_t i = 1; i <= replicas; ++i) {
+    config_.nodes.push_back(node_config(tools::NodeKind::kReplica, kAcceptors + i));
+  }
+  if (adjust) adjust(config_);
   ring_ = tools::ring_configuration(config_);
   std::vector<dataplane::Endpoint> endpoints;
   for (const tools::NodeConfig& node : config_.nodes) endpoints.push_back(node.address);
@@ -46,8 +49,10 @@ CountedCluster::CountedCluster() {
 
 CountedCluster::~CountedCluster() { switch_->clear(); }
 
-Result<std::unique_ptr<CountedCluster>> CountedCluster::create(std::uint32_t workers) {
-  std::unique_ptr<CountedCluster> cluster(new CountedCluster());
+Result<std::unique_ptr<CountedCluster>> CountedCluster::create(std::uint32_t workers,
+                                                               std::uint32_t replicas,
+                                                               const Adjust& adjust) {
+  std::unique_ptr<CountedCluster> cluster(new CountedCluster(replicas, adjust));
   for (std::uint32_t index = 0; index < cluster->config_.nodes.size(); ++index) {
     if (Status added = cluster->add_node(index, workers); !added) return added.error();
   }
@@ -68,15 +73,16 @@ Status CountedCluster::add_node(std::uint32_t index, std::uint32_t workers) {
                                tools::service_factory(config_.services));
   if (!node) return node.error();
   nodes_.push_back(std::move(node).value());
+  const std::string suffix = index > kAcceptors ? "." + config.name : "";
   for (dataplane::Stage* stage : nodes_.back()->stages()) {
     if (config.kind == tools::NodeKind::kAcceptor) {
       ordering_.push_back({stage, ""});
     } else if (std::string_view(stage->name()) == "learner") {
       // No frame arrives while replies wait, and no reply waits while frames arrive.
-      ordering_.push_back({stage, "receiving"});
-      sending_.push_back({stage, "sending"});
+      ordering_.push_back({stage, "receiving" + suffix});
+      sending_.push_back({stage, "sending" + suffix});
     } else {
-      execution_.push_back({stage, stage->name()});
+      execution_.push_back({stage, stage->name() + suffix});
     }
   }
   return {};

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -18,7 +19,12 @@ class CountedCluster {
  public:
   static constexpr std::uint8_t kKvService = 1;
 
-  static Result<std::unique_ptr<CountedCluster>> create(std::uint32_t workers);
+  using Adjust = std::function<void(tools::ClusterConfig&)>;
+
+  /// The accounts of the replicas after the first end with their names.
+  static Result<std::unique_ptr<CountedCluster>> create(std::uint32_t workers,
+                                                        std::uint32_t replicas = 1,
+                                                        const Adjust& adjust = {});
   ~CountedCluster();
 
   /// Makes the cluster's only client. Call it once. The caller polls it from the stage that it
@@ -44,7 +50,7 @@ class CountedCluster {
     std::string account;  // empty for a stage that is not counted
   };
 
-  CountedCluster();
+  CountedCluster(std::uint32_t replicas, const Adjust& adjust);
   Status add_node(std::uint32_t index, std::uint32_t workers);
   bool run_phase(const std::vector<PolledStage>& stages);
   bool poll(const PolledStage& polled);

@@ -1,4 +1,4 @@
-// `annulus bench partitions`: the same load on one, two and four partitions that share the cores.
+// `annulus bench partitions`: one, two and four partitions on the same cores, with equal loads.
 // The working time of the busiest node gives a model of a cluster with a machine for each node.
 #include <CLI/CLI.hpp>
 #include <algorithm>
@@ -38,16 +38,25 @@ std::vector<WorkloadOptions> workloads(const WorkloadOptions& common) {
   return {updates, tree, ranges};
 }
 
+double rate_of_busiest(const std::string& kind, const Result& result) {
+  return 1e9 / result.extra.at("busiest_" + kind + "_ns_per_command");
+}
+
 /// Commands a second if each acceptor and each replica had a core of its own, and neither the
 /// clients nor the network were a limit.
 double modelled_rate(const Result& result) {
-  return 1e9 / std::max(result.extra.at("busiest_acceptor_ns_per_command"),
-                        result.extra.at("busiest_replica_ns_per_command"));
+  return std::min(rate_of_busiest("acceptor", result), rate_of_busiest("replica", result));
 }
 
 Status run_workload_divided(const Options& options, const WorkloadOptions& load, Report& report) {
   std::vector<WorkloadOptions> variants;
-  for (const std::uint32_t count : kMeasured) variants.emplace_back(load).partitions = count;
+  for (const std::uint32_t count : kMeasured) {
+    // Each group gets as many commands, in flight and in each batch, as a single one does.
+    WorkloadOptions& variant = variants.emplace_back(load);
+    variant.partitions = count;
+    variant.load.clients *= count;
+    variant.batch *= count;
+  }
   const auto rounds = run_rounds(variants, options.rounds);
   if (!rounds) return rounds.error();
   for (std::size_t at = 0; at < kMeasured.size(); ++at) {
@@ -60,6 +69,10 @@ Status run_workload_divided(const Options& options, const WorkloadOptions& load,
         spread_of(*rounds, [at](const Round& round) { return modelled_rate(round[at]); });
     add_point(*options.panels, panel, "model, own cores", kMeasured[at], model.median);
     note(result, "modelled_per_second", model);
+    for (const std::string kind : {"replica", "acceptor"}) {
+      const auto rate = [&kind](const Result& each) { return rate_of_busiest(kind, each); };
+      note(result, kind + "_to_one_partition", ratio_to_first(*rounds, at, rate));
+    }
     note(result, "modelled_to_one_partition", ratio_to_first(*rounds, at, modelled_rate));
     note(result, "throughput_to_one_partition", ratio_to_first(*rounds, at, &Result::per_second));
     if (load.load.service == ServiceKind::kBtree && load.load.mix.scan == 0) {
