@@ -55,6 +55,7 @@ consensus_sources = {
     'verification/state_comparison.cc',
   ),
   'node': files(
+    'wire/paged_report.cc',
     'wire/version_handshake.cc',
     'stages/learner_node.cc',
     'wire/messages.cc',

@@ -4,6 +4,7 @@ foreach name, sources : {
   # These are on the path of every command, and are one part so that their calls are inlined.
   'connections': files(
     'administration/info.cc',
+    'cluster/border_error.cc',
     'cluster/clock_sync.cc',
     'cluster/cluster_level.cc',
     'cluster/garbage_collector.cc',

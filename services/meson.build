@@ -41,6 +41,12 @@ services_sources = {
     'kv/undo/savepoint.cc',
     'kv/undo/undo_log.cc',
   ),
+  'kv_combinations': files(
+    'kv/combinations/combination_record.cc',
+    'kv/combinations/combination_sampler.cc',
+    'kv/combinations/key_pattern.cc',
+    'kv/combinations/kv_combinations.cc',
+  ),
   'kv_eviction': files(
     'kv/eviction/eviction_operations.cc',
     'kv/eviction/overdraft.cc',
@@ -274,6 +280,7 @@ unit_tests += {
       'lua/script_commands_test.cc',
       'redis/version_test.cc',
     ), [services], [dependency('lua5.1', required: get_option('tests'), disabler: true)]],
+  'split_scripts': [files('lua/split_scripts_test.cc'), [services]],
   'lua_machine': [files('lua/machine_test.cc'), [services], [], lua_headers],
   'kv_classes': [files(
       'kv/collections/table_trees_test.cc',

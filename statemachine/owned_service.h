@@ -49,6 +49,7 @@ struct RouteGuess {
 };
 
 class ClassStorage;
+class CombinationObserver;
 class OnDemandState;
 class OutputReceiver;
 
@@ -141,6 +142,10 @@ class OwnedService : public Service {
   /// Called first while it is empty, then whenever nothing is executed: it removes what it has of
   /// other classes. False: its state cannot be divided.
   virtual bool hold(const KeyClasses& /*classes*/) { return false; }
+  /// From feature level 5 on, this precedes the hold() of a split, at the same instance on every
+  /// replica. Unlike hold(), it is never called for a state that is being loaded. The service may
+  /// copy what every group needs into the `kept` classes, and returns true if it has changed any.
+  virtual bool prepare_split(const KeyClasses& /*kept*/) { return false; }
   /// The key classes that one who executes the command alone has to hold. Pure, once hold() was
   /// called.
   virtual KeyClasses needs(const Command& command) const;
@@ -160,6 +165,8 @@ class OwnedService : public Service {
 
   /// Not null if its commands can have outputs. Only built-in services have that.
   virtual const OutputReceiver* output_receiver() const { return nullptr; }
+  /// Not null if it notes which keys are combined. Only built-in services do that.
+  virtual CombinationObserver* combination_observer() { return nullptr; }
 
   OwnedService* owned() final { return this; }
 };

@@ -41,12 +41,18 @@ foreach name, sources : {
     'cli/top/top_command.cc',
     'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
   ),
+  'combined_keys': files(
+    'cli/cluster/replica_reports.cc',
+    'cli/cluster/rule_proposals.cc',
+    'cli/node/combination_keeper.cc',
+  ),
   'reports': files(
     'cli/backup/backup_attempt.cc',
     'cli/backup/backup_sources.cc',
     'cli/backup/source_link.cc',
     'cli/cluster/cluster_answers.cc',
     'cli/cluster/cluster_report.cc',
+    'cli/cluster/combined_keys.cc',
     'cli/cluster/stop_risks.cc',
     'cli/cluster/cluster_report_text.cc',
     'cli/cluster/member_changes.cc',
@@ -174,6 +180,7 @@ public_headers += {'tools': files(
 
 unit_tests += {
   'follow': [files('cli/follow/follow_test.cc'), [tools]],
+  'combined_keys': [files('cli/cluster/combined_keys_test.cc'), [tools]],
   'recovery_plan': [files('cli/recover/recovery_plan_test.cc'), [tools]],
   'tools': [files(
       'cli/config/config_test.cc',

@@ -94,8 +94,8 @@ void VersionHandshake::greet(const Endpoint& to, MessageType type, bool remember
   send(to, type, remembers, {settings_.data(), settings_bytes_}, port, now);
 }
 
-void VersionHandshake::ask(const Endpoint& to, Port& port, Nanos now) {
-  send(to, MessageType::kGreeting, false, "", port, now);
+void VersionHandshake::ask(const Endpoint& to, Port& port, Nanos now, std::string_view question) {
+  send(to, MessageType::kGreeting, false, question, port, now);
 }
 
 /// False before there is anything to tell.
@@ -131,6 +131,12 @@ void VersionHandshake::on_greeting(const Received& in, Port& port, Nanos now) {
   const FrameHeader& header = *in.frame.header;
   const auto& m = message<Greeting>(in.frame);
   const auto text = entries<char>(m, m.settings_bytes);
+  const std::string_view question(text.data(), text.size());
+  if (in.type == MessageType::kGreeting && PagedReport::is_question(question)) {
+    const std::string page = report_.answer(question);
+    if (!page.empty()) send(in.from, MessageType::kGreetingAnswer, false, page, port, now);
+    return;
+  }
   const bool asks = in.type == MessageType::kGreeting && text.empty();
   if (asks && tell_standing(in.from, port, now)) return;
   if (in.type == MessageType::kGreeting) {

@@ -15,6 +15,7 @@
 #include <string>
 #include <string_view>
 
+#include "consensus/wire/paged_report.h"
 #include "consensus/wire/port.h"
 #include "dataplane/spsc_ring.h"
 
@@ -80,6 +81,8 @@ class VersionHandshake {
   /// How the node stands, for those who ask: printable text of at most kSettingsBytesMax. Any
   /// thread.
   void publish(std::string_view standing);
+  /// A longer text for those who ask. A replica gives its record of combined keys.
+  PagedReport& report() { return report_; }
 
   // The port's core.
   void tick(Port& port, Nanos now);
@@ -90,7 +93,8 @@ class VersionHandshake {
   void on_other_founding(const Received& in, Port& port, Nanos now);
   /// Of a client's: asks a node how it stands. The answer is heard, with that as its text; of a
   /// node of an older release, or one that is being started, with its settings.
-  void ask(const Endpoint& to, Port& port, Nanos now);
+  /// With the `question` of a PagedReportReader, the answer is a page of the node's report.
+  void ask(const Endpoint& to, Port& port, Nanos now, std::string_view question = "");
 
   /// One other thread: the next that was heard.
   bool next(Heard& heard) { return heard_.pop(heard); }
@@ -127,6 +131,7 @@ class VersionHandshake {
   std::mutex publishing_;
   std::uint16_t standing_bytes_ = 0;
   std::array<char, kSettingsBytesMax> standing_{};
+  PagedReport report_;
 };
 
 }  // namespace annulus::consensus

@@ -241,6 +241,12 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
   bool hold(const statemachine::KeyClasses& classes) override {
     return service_->owned()->hold(classes);
   }
+  bool prepare_split(const statemachine::KeyClasses& kept) override {
+    return service_->owned()->prepare_split(kept);
+  }
+  statemachine::CombinationObserver* combination_observer() override {
+    return service_->owned()->combination_observer();
+  }
   statemachine::KeyClasses needs(const Command& command) const override {
     statemachine::KeyClasses needed{0, last_class_};
     guard_.describe("needs()", [&] { needed = service_->owned()->needs(command); });

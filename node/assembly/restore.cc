@@ -13,6 +13,7 @@
 #include "recovery/backup/restored_store.h"
 #include "recovery/directory.h"
 #include "recovery/uring_disk.h"
+#include "statemachine/execution/combination_observer.h"
 #include "statemachine/storage/engine_state.h"
 
 namespace annulus::tools {
@@ -218,6 +219,7 @@ Status expect_empty_directory(const NodeConfig& node) {
     const std::string name = each->path().filename();
     // A start without data, which is refused or cannot go on, also leaves the settings.
     if (name.ends_with(kRestoreSuffix) || name == "settings" || name == "lost+found") continue;
+    if (name.starts_with(statemachine::kCombinationFile)) continue;
     return Error{node.directory + ": the directory of " + node.name + " holds '" + name +
                  "', and a restore replaces nothing. Stop the node and move the directory away, "
                  "or give it another 'directory'"};

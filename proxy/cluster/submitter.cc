@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "proxy/cluster/border_error.h"
 #include "proxy/commands/command_errors.h"
 #include "proxy/resp/reply.h"
 #include "proxy/tracking/tracking.h"
@@ -28,6 +29,7 @@ std::uint32_t Submitter::place_of(const Command& command) {
   if (!client_.has_places()) return 0;
   placed_.resize(command.body_bytes());
   command.encode(placed_);
+  placed_service_ = command.service();
   return client_.client().place_of(command.service(), placed_);
 }
 template std::uint32_t Submitter::place_of(const Request&);
@@ -176,7 +178,10 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
 }
 
 void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes) {
-  if (outcome == Outcome::kUnroutable) return replies_.answer_error(connection, kCrossSlot);
+  if (outcome == Outcome::kUnroutable) {
+    return replies_.answer_error(
+        connection, border_error(client_, state_.options.services.kv, placed_service_, placed_));
+  }
   if (outcome == Outcome::kGroupDown) {
     state_.counters[ProxyCounter::kNotAcceptedInTime].add();
     connection.refuse_next = false;

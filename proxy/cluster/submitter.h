@@ -57,7 +57,8 @@ class Submitter {
   /// Has the StoreHistory updated before the connection's next read is answered, if the cluster
   /// takes commands. Returns false if the connection must wait.
   bool ask_for_removals(Connection& connection, Nanos now);
-  /// Answers a command of `body_bytes` with the reason why it was not sent.
+  /// Answers a command of `body_bytes` with the reason why it was not sent. With kUnroutable,
+  /// it is the command whose place was found last.
   void refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes);
 
   Gate pass_level(Connection& connection, redis::LevelUse use, Nanos now) {
@@ -103,6 +104,7 @@ class Submitter {
   Evictor evictor_{state_, sessions_, whole_bytes_max_};
   RequestBuilder builder_{state_.options.services, clock_.time()};
   std::vector<std::byte> placed_;  // the body whose place was found last
+  std::uint8_t placed_service_ = 0;
 };
 
 }  // namespace annulus::proxy

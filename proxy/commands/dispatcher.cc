@@ -318,9 +318,11 @@ bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
   const Gate gate = submitter_.prepare_to_park(connection, now);
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
   const std::uint32_t place = submitter_.request_place();
-  const std::string_view error = place == statemachine::PartitionMap::kNowhere
-                                     ? kCrossSlot
-                                     : blocked_.start(connection, place, submitter_.request(), now);
+  if (place == statemachine::PartitionMap::kNowhere) {
+    submitter_.refuse(connection, Submitter::Outcome::kUnroutable, 0);
+    return true;
+  }
+  const std::string_view error = blocked_.start(connection, place, submitter_.request(), now);
   if (!error.empty()) replies_.answer_error(connection, error);
   return true;
 }

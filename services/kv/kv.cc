@@ -161,10 +161,12 @@ void KvService::set_owners(std::uint32_t owners) {
   CHECK(owners > 0);
   const std::int64_t weight = total_weight();
   owners_.resize(owners);
-  for (auto& owner : owners_) {
-    if (owner == nullptr)
-      owner = std::make_unique<KvExecutor>(table_, script_copies_, options_.clock);
-    owner->hold(held_);
+  for (std::uint32_t i = 0; i < owners; ++i) {
+    if (owners_[i] == nullptr) {
+      owners_[i] = std::make_unique<KvExecutor>(table_, script_copies_, combinations_.sampler_of(i),
+                                                options_.clock);
+    }
+    owners_[i]->hold(held_);
   }
   set_weight(weight);
 }
@@ -266,6 +268,10 @@ bool KvService::hold(const KeyClasses& classes) {
   if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
   for (const auto& owner : owners_) owner->hold(classes);
   return true;
+}
+
+bool KvService::prepare_split(const KeyClasses& kept) {
+  return redis::copy_scripts_for_split(table_, owners_[0]->owner(), held_, kept);
 }
 
 /// A scan goes through the key classes in order, from where it was.

@@ -8,6 +8,7 @@
 #include <span>
 #include <vector>
 
+#include "services/kv/combinations/kv_combinations.h"
 #include "services/kv/eviction/overdraft.h"
 #include "services/kv/kv_executor.h"
 #include "services/kv/table/kv_class_storage.h"
@@ -67,6 +68,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   std::string name_of_command(std::span<const std::byte> body) const override;
   void use_hash_tags() override;
   bool hold(const KeyClasses& classes) override;
+  bool prepare_split(const KeyClasses& kept) override;
   KeyClasses needs(const Command& command) const override;
   bool spreads(const Command& command) const override;
   std::uint64_t room() const override {
@@ -77,6 +79,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   }
   ClassStorage* class_storage() override { return &class_storage_; }
   const OutputReceiver* output_receiver() const override { return &hub_receiver_; }
+  CombinationObserver* combination_observer() override { return &combinations_; }
   SegmentChanges changes() const;
 
   MemoryLimit* memory_limit() override { return this; }
@@ -150,6 +153,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   KeyClasses held_;
   redis::HubReceiver hub_receiver_{table_, held_};
   Overdraft overdraft_{table_, hub_receiver_, options_.service};
+  KvCombinations combinations_{options_.service};
   std::vector<std::unique_ptr<KvExecutor>> owners_;
   KvClassStorage class_storage_{table_, held_, owners_};
 };

@@ -42,6 +42,10 @@ inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged
       staged.status = CommandStatus::kOtherPartition;
     }
     staged.single_key = staged.status == CommandStatus::kOk && !staged.command.key.empty();
+    if (staged.status == CommandStatus::kOk && staged.command.item_count > 1 &&
+        !native::info_of(staged.command.op).divides(staged.command.flags)) {
+      redis_.combinations().note(staged.command, owner_.group != nullptr);
+    }
     if (!staged.single_key) return;
   }
   staged.probe.hash = table_.place_hash(staged.command.key);

@@ -19,8 +19,11 @@ namespace annulus::statemachine::kv {
 /// It is aligned to cache lines, since other executors work on the same table at the same time.
 class alignas(64) KvExecutor {
  public:
-  KvExecutor(KvTable& table, redis::lua::ScriptCopies& scripts, MachineClock clock)
-      : table_(table), context_(table, owner_, clock), redis_(context_, undo_, scripts) {}
+  KvExecutor(KvTable& table, redis::lua::ScriptCopies& scripts, CombinationSampler& combinations,
+             MachineClock clock)
+      : table_(table),
+        context_(table, owner_, clock),
+        redis_(context_, undo_, scripts, combinations) {}
 
   /// In order. What would let weight() grow beyond `weight_max`, or beyond its headroom for
   /// commands that may use it, is answered kNoSpace.

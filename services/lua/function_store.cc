@@ -154,6 +154,8 @@ void FunctionStore::remove(std::string_view library) {
 
 void FunctionStore::fill_other_copies() {
   const std::vector<Key> held = held_copies();
+  // The backup of several groups brings copies that an undivided cluster does not keep up to date.
+  for (std::size_t i = 1; i < held.size(); ++i) keys_.remove(held[i]);
   if (held.empty() || keys_.type_of(held.front()) != KvType::kHash) return;
   for (std::size_t i = 1; i < held.size(); ++i) copy_key(keys_, held.front(), held[i]);
 }

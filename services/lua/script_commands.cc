@@ -10,6 +10,7 @@
 #include "services/lua/script_store.h"
 #include "services/redis/executor.h"
 #include "services/redis/families.h"
+#include "statemachine/border_refusal.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -40,10 +41,18 @@ bool may_evict_scripts(Call& call) {
          call.executor().feature_level() >= lua::ScriptStore::kEvictsTextsLevel;
 }
 
-/// Returns the copy of a stored script, and counts its use. Returns null if there is no such
+/// A script that is refused at a border changes nothing, so where that can happen, it is stored or
+/// counted as used only after it has run. A guessed script has neither left to do.
+bool defers_bookkeeping(Call& call) {
+  return call.executor().feature_level() >= kBorderRollbackLevel &&
+         !call.executor().guess().is_active() && !call.keys().classes().all();
+}
+
+/// Returns the copy of a stored script, and may count its use. Returns null if there is no such
 /// script, or if the call has escaped because there is no copy that says all it needs.
-const lua::ScriptCopies::Script* use_script(Call& call, std::string_view digest) {
-  const bool notes_use = may_evict_scripts(call);
+const lua::ScriptCopies::Script* use_script(Call& call, std::string_view digest,
+                                            bool counts_use = true) {
+  const bool notes_use = counts_use && may_evict_scripts(call);
   const lua::ScriptCopies::Script* const copy = call.executor().script_copies().find_script(digest);
   if (copy != nullptr && (copy->is_use_noted || !notes_use)) return copy;
   if (call.executor().guess().escape()) return nullptr;
@@ -60,6 +69,7 @@ const lua::ScriptCopies::Script* use_script(Call& call, std::string_view digest)
 void store_evaluated(Call& call, std::string_view digest, std::string_view text) {
   using lua::ScriptStore;
   ScriptStore store(call.keys());
+  store.unite();
   if (may_evict_scripts(call)) {
     store.evict_for(text);
     if (lua::fits_below_limit(call, ScriptStore::evictable_growth_of(digest, text))) {
@@ -70,19 +80,25 @@ void store_evaluated(Call& call, std::string_view digest, std::string_view text)
   }
 }
 
+/// Stores the text of an EVAL, or counts its use. The call may escape.
+void remember_evaluated(Call& call, std::string_view digest) {
+  if (!call.command().has(kAnyKey) || !call.command().has(kWrites)) return;
+  if (use_script(call, digest) != nullptr || call.executor().guess().has_escaped()) return;
+  store_evaluated(call, digest, call[1]);
+  use_script(call, digest);  // The next call can then run on a guess.
+}
+
 void eval(Call& call) {
   lua::Invocation invocation;
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
   const lua::Script* const script = call.executor().interpreter().compile(call[1], call.reply());
   if (script == nullptr) return;
-  const std::string_view digest = script->digest.text();
-  if (call.command().has(kAnyKey) && call.command().has(kWrites) &&
-      use_script(call, digest) == nullptr) {
-    if (call.executor().guess().has_escaped()) return;
-    store_evaluated(call, digest, call[1]);
-    use_script(call, digest);  // The next call can then run on a guess.
-  }
+  const lua::Digest digest = script->digest;
+  const bool defers = defers_bookkeeping(call);
+  if (!defers) remember_evaluated(call, digest.text());
+  if (call.executor().guess().has_escaped()) return;
   run_script(call, *script, invocation);
+  if (defers && call.outcome() != Call::Outcome::kAtBorder) remember_evaluated(call, digest.text());
 }
 
 void evalsha(Call& call) {
@@ -93,13 +109,15 @@ void evalsha(Call& call) {
   });
   lua::Invocation invocation;
   if (!lua::split_arguments(call, invocation, kNotInteger)) return;
-  const lua::ScriptCopies::Script* const copy = use_script(call, digest.text());
+  const bool defers = defers_bookkeeping(call);
+  const lua::ScriptCopies::Script* const copy = use_script(call, digest.text(), !defers);
   if (copy == nullptr) return call.error(kNoScript);
   lua::Interpreter& interpreter = call.executor().interpreter();
   const lua::Script* script = interpreter.find_compiled(copy->text_hash, digest);
   if (script == nullptr) script = interpreter.compile(copy->text, call.reply());
   if (script == nullptr) return;
   run_script(call, *script, invocation);
+  if (defers && call.outcome() != Call::Outcome::kAtBorder) use_script(call, digest.text());
 }
 
 void script_load(Call& call) {
@@ -107,6 +125,7 @@ void script_load(Call& call) {
   if (script == nullptr) return;
   lua::ScriptStore store(call.keys());
   const std::string_view digest = script->digest.text();
+  store.unite();
   if (!store.has(digest)) {
     if (!call.reserve(lua::ScriptStore::growth_of(digest, call[2]))) return;
     store.add(digest, call[2]);

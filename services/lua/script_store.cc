@@ -1,7 +1,12 @@
 #include "services/lua/script_store.h"
 
 #include <algorithm>
+#include <array>
 #include <string>
+#include <vector>
+
+#include "consensus/membership/partitions.h"
+#include "services/kv/kv_tag.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -38,6 +43,39 @@ void for_each_held_class(Keyspace& keys, std::string_view name, const Visit& vis
   }
 }
 
+struct ClassTag {
+  std::uint32_t tag = 0;
+  std::uint32_t key_class = 0;
+};
+
+/// The lowest tag of each class, in ascending order, for a table that places keys by their tags.
+const std::array<ClassTag, kKeyClasses>& lowest_tags() {
+  static const auto kTags = [] {
+    std::array<ClassTag, kKeyClasses> tags;
+    ClassSet seen;
+    for (std::uint32_t tag = 0; !seen.all(); ++tag) {
+      const std::uint32_t key_class = class_of(place_hash(as_bytes(tagged_name(tag, "")), true));
+      if (!seen.test(key_class)) tags[seen.count()] = {tag, key_class};
+      seen.set(key_class);
+    }
+    return tags;
+  }();
+  return kTags;
+}
+
+std::vector<std::uint32_t> tags_with_scripts(Keyspace& keys) {
+  std::vector<std::uint32_t> tags;
+  for (const auto [tag, key_class] : lowest_tags()) {
+    if (keys.classes().test(key_class) &&
+        keys.table().directory().count({key_class, key_class}, mask_of_space(kInternalSpace)) !=
+            0 &&
+        keys.type_of(internal_key(tagged_name(tag, "scripts"))) == KvType::kHash) {
+      tags.push_back(tag);
+    }
+  }
+  return tags;
+}
+
 /// Returns null if a program that embeds the service has stored a string under that key.
 Collection* open_scripts(Keyspace& keys) {
   return keys.open(internal_key(first_held_name(keys, "scripts")), KvType::kHash);
@@ -58,8 +96,9 @@ class ScriptUses {
   };
 
   /// If a program that embeds the service has stored a string under its key, it stays empty.
-  explicit ScriptUses(Keyspace& keys)
-      : items_(keys.open(internal_key(first_held_name(keys, "script-uses")), KvType::kHash)) {
+  explicit ScriptUses(Keyspace& keys) : ScriptUses(keys, first_held_name(keys, "script-uses")) {}
+  ScriptUses(Keyspace& keys, std::string_view name)
+      : items_(keys.open(internal_key(name), KvType::kHash)) {
     if (items_ != nullptr) totals_ = stored_as<Totals>(items_->find("").value_or(""));
   }
 
@@ -135,15 +174,68 @@ class ScriptUses {
   Totals totals_{};
 };
 
-}  // namespace
-
-bool ScriptStore::has(std::string_view digest) {
-  const Collection* const scripts = open_scripts(keys_);
-  return scripts != nullptr && scripts->search(digest).found;
+/// A script may be evicted afterwards only if that was so wherever it was stored.
+void move_scripts(Keyspace& keys, std::uint32_t from, std::uint32_t to) {
+  Collection& source = *keys.open(internal_key(tagged_name(from, "scripts")), KvType::kHash);
+  Collection* const target = keys.open(internal_key(tagged_name(to, "scripts")), KvType::kHash);
+  if (target == nullptr) return;
+  const std::string uses_name = tagged_name(from, "script-uses");
+  ScriptUses source_uses(keys, uses_name);
+  ScriptUses target_uses(keys, tagged_name(to, "script-uses"));
+  for (std::uint64_t left = source_uses.count(); left != 0; --left) {
+    const std::string digest = source_uses.evict();
+    const std::string text(source.find(digest).value_or(""));
+    if (source.remove(digest) && target->put(digest, text)) target_uses.add(digest, text.size());
+  }
+  while (!source.empty()) {
+    const std::string digest(source.key_at(0));
+    const std::string text(source.at(0).value);
+    source.erase(0);
+    target->put(digest, text);
+    target_uses.remove(digest);
+  }
+  keys.remove(internal_key(uses_name));
 }
 
+}  // namespace
+
+bool ScriptStore::may_be_scattered() const {
+  return keys_.table().placement().is_partitioned &&
+         keys_.feature_level() >= consensus::kGrowthLevel;
+}
+
+/// Returns null if the script is not stored.
+const Collection* ScriptStore::scripts_with(std::string_view digest) {
+  const Collection* scripts = open_scripts(keys_);
+  if (scripts != nullptr && scripts->search(digest).found) return scripts;
+  if (!may_be_scattered()) return nullptr;
+  for (const std::uint32_t tag : tags_with_scripts(keys_)) {
+    scripts = keys_.open(internal_key(tagged_name(tag, "scripts")), KvType::kHash);
+    if (scripts->search(digest).found) return scripts;
+  }
+  return nullptr;
+}
+
+bool ScriptStore::gather_in(const ClassSet& kept) {
+  const auto is_kept = [&kept](const ClassTag& each) { return kept.test(each.key_class); };
+  const std::uint32_t home = std::ranges::find_if(lowest_tags(), is_kept)->tag;
+  std::vector<std::uint32_t> others = tags_with_scripts(keys_);
+  std::erase(others, home);
+  for (const std::uint32_t tag : others) {
+    move_scripts(keys_, tag, home);
+    keys_.commit();
+  }
+  return !others.empty();
+}
+
+void ScriptStore::unite() {
+  if (may_be_scattered()) gather_in(keys_.classes());
+}
+
+bool ScriptStore::has(std::string_view digest) { return scripts_with(digest) != nullptr; }
+
 std::optional<std::string_view> ScriptStore::find(std::string_view digest) {
-  const Collection* const scripts = open_scripts(keys_);
+  const Collection* const scripts = scripts_with(digest);
   return scripts != nullptr ? scripts->find(digest) : std::nullopt;
 }
 

@@ -34,6 +34,13 @@ class ScriptStore {
   void clear();
   ScriptUsage usage();
 
+  /// Moves all scripts to where a group with the `kept` classes looks first. It ignores the
+  /// memory limit, since it removes what it adds. Returns false if they were all there.
+  bool gather_in(const ClassSet& kept);
+  /// A merge leaves the scripts of both groups where they are, because their classes are loaded
+  /// later. Lookups search all of them, and this unites them before a script is added.
+  void unite();
+
   /// Evicts the least recently used scripts, until one with this text is within the bounds.
   void evict_for(std::string_view text);
   static std::uint64_t evictable_growth_of(std::string_view digest, std::string_view text);
@@ -48,6 +55,9 @@ class ScriptStore {
   void set_budgets(const Budgets& budgets);
 
  private:
+  bool may_be_scattered() const;
+  const Collection* scripts_with(std::string_view digest);
+
   Keyspace& keys_;
 };
 

@@ -7,7 +7,6 @@
 #include "services/kv/eviction/overdraft.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/work_meter.h"
-#include "services/redis/group_border.h"
 #include "services/redis/notifications/key_events.h"
 #include "services/redis/routing.h"
 #include "statemachine/border_refusal.h"
@@ -66,6 +65,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
   if (parsed.bytes() <= kKeyBytesMax || accepts_keys(call)) run(call, growth);
   owner_.journal = nullptr;
+  if (probe == nullptr && !guess_.has_escaped()) combinations_.end();
   if (call.outcome() == Call::Outcome::kAtBorder) [[unlikely]] {
     refusal_note_.clear();
     reads_.reset();
@@ -109,6 +109,7 @@ bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   guess_.begin(parsed, owner_.weight, classes, range.first);
   keys_.begin(classes, range.first, head.database, head.time);
   owns_partition_ = has_any_key;
+  combinations_.begin(parsed, owner_.group != nullptr);
   if (command.has(kWrites) && (has_any_key || range.first != range.last)) {
     owner_.journal = &journal_;
   }
@@ -182,13 +183,11 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
   for_each_key(command, arguments, [&](const Key& key) {
     // Every partition has a pub/sub hub, which stands in for the one that the row names.
     if (owns_partition_ && command.group == "pubsub") return;
+    if (owns_partition_) combinations_.add(space_for(key, keys_.database()), key.name);
     if (!keys_.is_too_long(key) && !keys_.may_access(key)) outside = key.name;
   });
   Call call(*this, command, arguments, reply, false);
-  if (command.has(kAnyKey) && searches_other_classes(keys_, command, arguments) &&
-      refuse_at_border(call, "the keys that its KEYS or SCAN may find")) {
-    return call.outcome();
-  }
+  if (command.has(kAnyKey) && owns_partition_ && refuses_search(call)) return call.outcome();
   if (outside || (command.has(kAnyKey) && !owns_partition_)) {
     if (guess_.escape() || !outside || !refuse_at_border(call, describe_key(*outside))) {
       call.error("ERR Script attempted to access a non local key");
@@ -202,11 +201,22 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
   return call.outcome();
 }
 
-[[gnu::cold]] bool Executor::refuse_at_border(Call& call, std::string_view wanted) {
+/// Takes a nested command with kAnyKey, which must not miss the keys of other groups.
+[[gnu::noinline]] bool Executor::refuses_search(Call& call) {
+  const std::string_view name = call.command().name;
+  const std::optional<std::string_view> key = key_of_search(call.command(), call.arguments());
+  key ? combinations_.add(keys_.database(), *key) : combinations_.add_every_key(name);
+  if (keys_.classes().all() || (key && keys_.may_access(*key))) return false;
+  return refuse_at_border(call, "the keys that its command '" + std::string(name) + "' covers",
+                          key ? kTagRemedy : kSearchRemedy);
+}
+
+[[gnu::cold]] bool Executor::refuse_at_border(Call& call, std::string_view wanted,
+                                              std::string_view remedy) {
   const bool is_script = owns_partition_ && outer_->command().group == "scripting";
   if (!is_script || feature_level() < kBorderRollbackLevel) return false;
   CHECK(!guess_.is_active());  // A guessed script sees fewer classes than its group has.
-  call.border_error(explain_border(outer_->arguments(), wanted));
+  call.border_error(explain_border(outer_->arguments(), wanted, remedy));
   return true;
 }
 

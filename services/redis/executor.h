@@ -7,6 +7,7 @@
 #include <string>
 
 #include "services/kv/changes/read_keys.h"
+#include "services/kv/combinations/combination_sampler.h"
 #include "services/kv/kv_journal.h"
 #include "services/kv/native/operation.h"
 #include "services/kv/undo/savepoint.h"
@@ -15,6 +16,7 @@
 #include "services/redis/acl/refusal.h"
 #include "services/redis/body.h"
 #include "services/redis/call.h"
+#include "services/redis/group_border.h"
 #include "services/redis/keyspace.h"
 #include "services/redis/native_runner.h"
 #include "services/redis/script_guess.h"
@@ -24,14 +26,16 @@ namespace annulus::statemachine::kv::redis {
 
 class Executor {
  public:
-  Executor(native::Context& context, UndoLog& undo, lua::ScriptCopies& script_copies)
+  Executor(native::Context& context, UndoLog& undo, lua::ScriptCopies& script_copies,
+           CombinationSampler& combinations)
       : table_(context.table),
         owner_(context.owner),
         uses_(context.uses),
         keys_(table_, owner_),
         native_(context),
         savepoint_(owner_, undo),
-        script_copies_(script_copies) {}
+        script_copies_(script_copies),
+        combinations_(combinations) {}
 
   /// `probe` is null, or locates the key of a command that has_one_key() in a held class. `held`
   /// are the classes of this replica. The owner's weight stays within `weight_max`, or within its
@@ -47,7 +51,7 @@ class Executor {
   Call::Outcome execute_nested(const CommandInfo& command, Arguments arguments, Output& reply);
   /// Takes a call that cannot reach `wanted`. If a script has made it, and the reason is the border
   /// of this group, it gets the error that ends the script. Otherwise this returns false.
-  bool refuse_at_border(Call& call, std::string_view wanted);
+  bool refuse_at_border(Call& call, std::string_view wanted, std::string_view remedy = kTagRemedy);
   ScriptGuess& guess() { return guess_; }
   /// The shared copies may be changed only while no other owner executes anything. That is not
   /// certain for a script without a guess or a limit, such as a read in the mode `graph`.
@@ -55,6 +59,7 @@ class Executor {
     return guess_.is_active() || weight_max_ != KvTable::kNoLimit ? script_copies_ : own_copies_;
   }
   UseRecorder& uses() { return uses_; }
+  CombinationSampler& combinations() { return combinations_; }
   Savepoint& savepoint() { return savepoint_; }
 
   /// See ParsedBody::permissions().
@@ -82,6 +87,7 @@ class Executor {
 
  private:
   bool begin(const ParsedBody& parsed, const KeyClasses& held);
+  bool refuses_search(Call& call);
   bool accepts_keys(Call& call);
   bool accepts_long_keys(Call& call);
   void run(Call& call, std::uint32_t growth);
@@ -98,6 +104,7 @@ class Executor {
   KvJournal journal_;
   Savepoint savepoint_;
   lua::ScriptCopies& script_copies_;
+  CombinationSampler& combinations_;
   lua::ScriptCopies own_copies_{table_.directory()};
   ScriptGuess guess_;
   lua::LazyInterpreter interpreter_;

@@ -28,6 +28,15 @@ lua::ScriptUsage sum_of_script_usage(std::span<const PartAnswer> parts) {
   return sum;
 }
 
+/// The replies to SCRIPT EXISTS differ only in their digits 0 and 1.
+std::vector<std::byte> scripts_of_all_groups(std::span<const PartAnswer> parts) {
+  std::vector<std::byte> all(parts[0].bytes.begin(), parts[0].bytes.end());
+  for (const PartAnswer& part : parts) {
+    std::ranges::transform(all, part.bytes, all.begin(), std::ranges::min);
+  }
+  return all;
+}
+
 }  // namespace
 
 std::uint64_t hash_of_marked_key(const KvTable& table, std::uint8_t space, std::string_view name) {
@@ -90,14 +99,17 @@ bool spreads(Bytes body) {
   return parsed.valid() && parsed.command().has(kAllPartitions);
 }
 
-/// Commands of clients get the first error, or else the first answer.
+/// Most commands get the first error, or else the first answer.
 void merge(Bytes body, std::span<const PartAnswer> parts, Replies& replies) {
-  if (const ParsedBody parsed(body);
-      parsed.valid() && parsed.command().name == lua::kScriptUsageCommand) {
+  const ParsedBody parsed(body);
+  if (parsed.valid() && parsed.command().name == lua::kScriptUsageCommand) {
     return answer_with(replies, sum_of_script_usage(parts));
   }
   const auto error = std::ranges::find_if(
       parts, [](const PartAnswer& part) { return as_text(part.bytes).starts_with('-'); });
+  if (error == parts.end() && parsed.valid() && parsed.command().name == "script|exists") {
+    return answer(replies, CommandStatus::kOk, scripts_of_all_groups(parts));
+  }
   answer(replies, CommandStatus::kOk, error == parts.end() ? parts[0].bytes : error->bytes);
 }
 

@@ -25,6 +25,7 @@ foreach name, command : {
   'restart': [files('processes/restart.py'), annulus],
   'dev_directory': [files('processes/dev_directory.py'), annulus],
   'divergence': [files('faults/divergence.py'), fragile],
+  'combined_keys_move': [files('membership/combined_keys.py'), annulus],
   'divided_servers': [files('membership/divided_servers.py'), annulus],
   'dev_idle': [files('processes/dev_idle.py'), annulus],
   'dev_idle_disk': [files('processes/dev_idle.py'), annulus, '--durability', 'disk'],

@@ -37,13 +37,15 @@ class SortPattern {
 
   /// Sets `value` to what the pattern gives for an element. Returns false if the key is out of the
   /// command's reach. It closes all open collections.
-  bool look_up(Keyspace& keys, std::string_view element, std::optional<std::string>& value) const {
+  bool look_up(Call& call, std::string_view element, std::optional<std::string>& value) const {
+    Keyspace& keys = call.keys();
     value.reset();
     if (is_element_) value = element;
     if (!prefix_ || prefix_->size() + element.size() + suffix_.size() > kKeyBytesMax) return true;
     const std::string name = std::string(*prefix_).append(element).append(suffix_);
     const Key key(name);
     if (keys.is_too_long(key)) return true;
+    call.executor().combinations().add(keys.database(), name);
     if (!keys.may_access(key)) return false;
     if (keys.type_of(key) != (field_.empty() ? KvType::kString : KvType::kHash)) return true;
     if (field_.empty()) {
@@ -225,7 +227,7 @@ class Sorter {
   }
 
   bool look_up(const SortPattern& pattern, const Row& row, std::optional<std::string>& value) {
-    if (pattern.look_up(call_.keys(), row.element, value)) return true;
+    if (pattern.look_up(call_, row.element, value)) return true;
     call_.reply().rewind(reply_start_);
     if (call_.executor().refuse_at_border(call_, "a key that a pattern of SORT names"))
       return false;

@@ -8,6 +8,7 @@
 #include "services/lua/script_store.h"
 #include "services/redis/command.h"
 #include "services/redis/keys/key_transfer.h"
+#include "services/redis/script_guess.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {
@@ -73,14 +74,21 @@ void prepare_for_partitions(KvTable& table, KvTable::Owner& owner) {
   if (table.placement().is_partitioned) return;
   place_keys_by_tag(table, owner);
   table.place_by_tag(/*is_partitioned=*/true);
-  if (table.directory().count() == 0) return;
+}
+
+bool copy_scripts_for_split(KvTable& table, KvTable::Owner& owner, const KeyClasses& held,
+                            const KeyClasses& kept) {
+  const bool is_first_split = !table.placement().is_partitioned;
+  prepare_for_partitions(table, owner);
+  if (class_set_of(kept).none()) return false;
   owner.weight_max = KvTable::kNoLimit;
   // The level of the last command that this owner has executed may differ between replicas.
   owner.feature_level = kRedis72Level;
   Keyspace keys(table, owner);
-  keys.begin(ClassSet().set(), 0, 0, 0);
-  lua::FunctionStore(keys).fill_other_copies();
+  keys.begin(class_set_of(held), held.first, 0, 0);
+  if (is_first_split) lua::FunctionStore(keys).fill_other_copies();
   keys.commit();
+  return lua::ScriptStore(keys).gather_in(class_set_of(kept)) || is_first_split;
 }
 
 }  // namespace annulus::statemachine::kv::redis

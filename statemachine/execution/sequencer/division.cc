@@ -191,9 +191,23 @@ Status Division::merge(std::span<const std::byte> givers_directory) {
   return {};
 }
 
+/// Returns true if a service has changed its state.
+bool Division::prepare_services(PartitionMask side) {
+  if (context_.state.versions.active().level() < consensus::kGrowthLevel) return false;
+  bool has_changed = false;
+  for (std::size_t id = 0; id < context_.executing.size(); ++id) {
+    Service* const service = context_.executing[id];
+    const PartitionStarts& starts = context_.options.starts[id];
+    if (service == nullptr || service->owned() == nullptr || starts.empty()) continue;
+    has_changed |=
+        service->owned()->prepare_split(classes_of(starts, service->key_classes(), side));
+  }
+  return has_changed;
+}
+
 void Division::divide(PartitionMask side, Instance instance) {
   // In its first hold(), a service may rearrange the classes that it keeps.
-  const bool is_first_split = is_unsplit();
+  const bool is_rearranged = prepare_services(side) || is_unsplit();
   context_.state.held = {side, instance};
   const UnitTable& units = context_.storage.units;
   std::vector<KeyClasses> before;
@@ -211,7 +225,7 @@ void Division::divide(PartitionMask side, Instance instance) {
     const bool was_dropped =
         context_.executing[service] != context_.services[service] ||
         (before[service].has(key_class) && !context_.ownership.held(service).has(key_class));
-    if (units.is_whole_service(unit) || was_dropped || is_first_split) {
+    if (units.is_whole_service(unit) || was_dropped || is_rearranged) {
       context_.open_cut->pieces[unit].is_incomplete = !DEFECT(kDroppedClassStaysStored);
     }
   }

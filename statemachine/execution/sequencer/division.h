@@ -53,6 +53,7 @@ class Division {
   const DivideState* parse(const Command& command) const;
   bool knows_side(const DivideState& body) const;
   consensus::PartitionMask side_after(const DivideState& body) const;
+  bool prepare_services(consensus::PartitionMask side);
   void divide(consensus::PartitionMask side, consensus::Instance instance);
   void begin_merge(const DivideState& body, consensus::Instance instance);
   bool holds(consensus::PartitionMask partitions, ClassId id) const;

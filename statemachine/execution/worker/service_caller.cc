@@ -10,6 +10,7 @@
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
+#include "statemachine/execution/combination_observer.h"
 #include "statemachine/execution/memory_limit.h"
 
 namespace annulus::statemachine {
@@ -76,7 +77,13 @@ ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
       scratch_(memory_.take()),
       replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
                context.options.reply_bytes_max, sizeof(ReplyEntry)),
-      group_reply_(context.options.long_reply_bytes_max) {}
+      group_reply_(context.options.long_reply_bytes_max) {
+  for (std::size_t id = 0; id < context.services.size() && combinations_ == nullptr; ++id) {
+    if (context.services[id] == nullptr || context.services[id]->owned() == nullptr) continue;
+    combinations_ = context.services[id]->owned()->combination_observer();
+    observed_service_ = static_cast<std::uint8_t>(id);
+  }
+}
 
 std::uint64_t ServiceCaller::memory_bytes(const EngineOptions& options) {
   return ReplyMemory::bytes(kCommandsMax, options.reply_bytes_max, options.long_reply_bytes_max) +
@@ -246,6 +253,9 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
                has_room_for(*parts)) {
       outcome = execute_parts(*parts, head, read_only, held);
       group_inverses_.release();
+      if (combinations_ != nullptr) {
+        combinations_->on_atomic_group(is_alone(observed_service_) ? 0 : worker_, head, *parts);
+      }
     } else if (held == nullptr) {
       outcome = Outcome{CommandStatus::kNoSpace, {}};
     }

@@ -93,7 +93,10 @@ Status write_converted(const RepartitionArguments& arguments, const ClusterConfi
   if (const std::uint8_t id = service_id(cluster.services, "kv"); id != 0) {
     statemachine::Service& store = replica.service(id);
     store.owned()->use_hash_tags();
-    if (cluster.partitions > 1) CHECK(store.owned()->hold({0, store.key_classes() - 1}));
+    if (cluster.partitions > 1) {
+      store.owned()->prepare_split({0, store.key_classes() - 1});
+      CHECK(store.owned()->hold({0, store.key_classes() - 1}));
+    }
   }
   auto root = replica.save(**writer);
   if (!root) return root.error();

@@ -108,6 +108,14 @@ void remove_counters(dataplane::Registry& registry, const Config& config, const 
   (void)dataplane::serve_registry_on_telemetry(registry);  // only its first call can fail
 }
 
+statemachine::CombinationObserver* find_combination_observer(const Services& services) {
+  for (const auto& service : services) {
+    if (service == nullptr || service->owned() == nullptr) continue;
+    if (auto* const observer = service->owned()->combination_observer()) return observer;
+  }
+  return nullptr;
+}
+
 }  // namespace
 
 NodeRunner::NodeRunner(std::unique_ptr<NodeContext> context, const SharedByNodes& shared)
@@ -123,6 +131,7 @@ void NodeRunner::begin_start() {
   // Whoever makes services need not expect to be called by several threads at once.
   Services services;
   if (kind_ == NodeKind::kReplica) services = service_factory(context_->config.cluster.services)();
+  combinations_ = find_combination_observer(services);
   try {
     start_ = std::async(std::launch::async, start_node, std::ref(*context_), std::move(services));
   } catch (const std::system_error& refusal) {
@@ -231,6 +240,9 @@ void NodeRunner::check_founding() {
 }
 
 void NodeRunner::serve() {
+  if (combinations_ != nullptr) {
+    combination_keeper_.emplace(context_->node, *combinations_, context_->handshake.report());
+  }
   context_->handshake.serve();
   shared_.cores.attach(*node_);
   phase_ = Phase::kServing;
@@ -258,6 +270,7 @@ void NodeRunner::watch() {
   if (node_->standing() == consensus::Standing::kRemoved) return on_removed();
   status_->renew();
   readiness_->look();
+  if (combination_keeper_) combination_keeper_->step();
   // A removal that happens just now is reported in the next step.
   if (const auto standing = node_->standing(); standing != consensus::Standing::kRemoved) {
     admitted_ |= standing_ == consensus::Standing::kJoining && standing != standing_;
@@ -342,6 +355,7 @@ void NodeRunner::close_node() {
   founding_.reset();
   readiness_.reset();
   status_.reset();
+  combination_keeper_.reset();
   node_.reset();
   if (phase_ != Phase::kEnded) shared_.cores.restore_counters(shared_.registry, name_);
 }

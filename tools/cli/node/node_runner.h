@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "tools/cli/node/bootstrap_start.h"
+#include "tools/cli/node/combination_keeper.h"
 #include "tools/cli/node/node_start.h"
 #include "tools/cli/node/node_status.h"
 #include "tools/cli/telemetry/request_guard.h"
@@ -94,6 +95,8 @@ class NodeRunner {
   std::future<Result<std::unique_ptr<Node>>> start_;
   std::unique_ptr<Node> node_;
   std::unique_ptr<BootstrapStart> founding_;
+  statemachine::CombinationObserver* combinations_ = nullptr;  // of one of the node's services
+  std::optional<CombinationKeeper> combination_keeper_;
   std::optional<NodeStatus> status_;
   std::optional<Readiness> readiness_;
   Phase phase_ = Phase::kStarting;
