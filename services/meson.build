@@ -36,6 +36,7 @@ services_sources = {
     'kv/table/kv_segment_store.cc',
     'kv/table/kv_sweep.cc',
     'kv/table/kv_table.cc',
+    'kv/table/kv_tag_placer.cc',
     'kv/table/kv_watch_table.cc',
     'kv/table/kv_watches.cc',
     'kv/undo/savepoint.cc',
@@ -57,6 +58,7 @@ services_sources = {
     'kv/eviction/victims.cc',
   ),
   'kv_tag': files('kv/kv_tag.cc'),
+  'kv_tag_rules': files('kv/table/kv_placement.cc', 'kv/tag_rules.cc'),
   'kv_collections': files(
     'kv/collections/class_trees.cc',
     'kv/collections/collection.cc',
@@ -241,6 +243,7 @@ unit_tests += {
       'kv/table/kv_garbage_test.cc',
       'kv/table/kv_index_test.cc',
     ), [services]],
+  'tag_rules': [files('kv/tag_rules_test.cc'), [services]],
   'eviction': [files('kv/eviction/eviction_test.cc', 'kv/eviction/overdraft_test.cc'), [services]],
   'owners': [files(
       'btree/btree_owners_test.cc',

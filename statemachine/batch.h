@@ -147,6 +147,7 @@ enum class SystemCommand : std::uint8_t {
   kDivide = 8,  // DivideState: each replica lets go of what lies beyond the borders around its own
                 // partitions; see division.h
   kLimit = 9,   // LimitCommand: changes the memory limit of a service; see replicated_limits.h
+  kTagRules = 10,  // TagRuleCommand: reads or changes the tag rules; see tagged_service.h
 };
 
 enum class LimitAction : std::uint8_t {

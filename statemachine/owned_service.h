@@ -52,6 +52,7 @@ class ClassStorage;
 class CombinationObserver;
 class OnDemandState;
 class OutputReceiver;
+class TaggedService;
 
 class OwnedService : public Service {
  public:
@@ -156,6 +157,8 @@ class OwnedService : public Service {
   /// Is called before any command is routed, in a cluster with `hash_tags` and one partition. The
   /// key-value store then puts keys with the same tag into one class.
   virtual void use_hash_tags() {}
+  /// Not null if tag rules apply to its keys. Only the key-value store has them.
+  virtual TaggedService* tagged() { return nullptr; }
 
   /// Not null if its key classes are stored and loaded one by one (class_storage.h).
   virtual ClassStorage* class_storage() { return nullptr; }

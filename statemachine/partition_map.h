@@ -17,6 +17,8 @@
 
 namespace annulus::statemachine {
 
+struct TagRuleSet;
+
 /// For clients: where commands belong, and what several partitions answer together. One core owns
 /// it.
 class PartitionMap {
@@ -38,6 +40,13 @@ class PartitionMap {
   std::uint32_t partitions() const { return partitions_; }
   const PartitionLayout& layout() const { return layout_; }
   std::uint32_t place(std::uint8_t service, std::span<const std::byte> body) const;
+
+  /// The service to which tag rules apply, or 0.
+  std::uint8_t tagged_service() const { return tagged_service_; }
+  Service* service(std::uint8_t id) { return services_[id].get(); }
+  std::uint16_t tag_rules_version() const { return tag_rules_version_; }
+  /// Places keys by these rules from now on, unless they are malformed.
+  void use_tag_rules(const TagRuleSet& rules);
 
   /// What replicas answered that hold `partitions`.
   struct Part {
@@ -63,6 +72,8 @@ class PartitionMap {
   const std::uint32_t partitions_;
   const std::vector<std::unique_ptr<Service>> services_;
   PartitionLayout layout_;
+  std::uint8_t tagged_service_ = 0;
+  std::uint16_t tag_rules_version_ = 0;
   std::unique_ptr<std::byte[]> scratch_;  // an answer that is put together
   std::uint32_t scratch_bytes_ = kReplyBytesMax;
   std::uint32_t reply_bytes_max_ = kReplyBytesMax;  // of the present merge()

@@ -24,6 +24,8 @@ foreach name, sources : {
     'cli/cluster/cluster_command.cc',
     'cli/cluster/cluster_wait.cc',
     'cli/cluster/move_command.cc',
+    'cli/cluster/tag_commands.cc',
+    'cli/cluster/tag_rule_client.cc',
     'cli/cluster/upgrade_command.cc',
     'cli/command_line.cc',
     'cli/config/config_command.cc',

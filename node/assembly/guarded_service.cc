@@ -238,6 +238,7 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
     service_->owned()->release_inverse(owner, inverse);
   }
   void use_hash_tags() override { service_->owned()->use_hash_tags(); }
+  statemachine::TaggedService* tagged() override { return service_->owned()->tagged(); }
   bool hold(const statemachine::KeyClasses& classes) override {
     return service_->owned()->hold(classes);
   }

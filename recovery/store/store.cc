@@ -125,7 +125,7 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
       }
     });
   }
-  if (options_.writes_dependencies && bytes != 0) {
+  if (options_.writes_dependencies && bytes != 0 && cut->placements == link_.placements.load()) {
     const std::span<const std::byte> marked = std::as_bytes(std::span{marks});
     taken.dependencies.assign(marked.begin(), marked.end());
     taken.unwritten.push_back(

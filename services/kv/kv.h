@@ -14,6 +14,7 @@
 #include "services/kv/table/kv_class_storage.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/table/kv_table.h"
+#include "services/kv/table/kv_tag_placer.h"
 #include "services/lua/script_copies.h"
 #include "services/redis/pubsub/hub_receiver.h"
 #include "statemachine/execution/memory_limit.h"
@@ -67,6 +68,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   }
   std::string name_of_command(std::span<const std::byte> body) const override;
   void use_hash_tags() override;
+  TaggedService* tagged() override { return &tag_placer_; }
   bool hold(const KeyClasses& classes) override;
   bool prepare_split(const KeyClasses& kept) override;
   KeyClasses needs(const Command& command) const override;
@@ -118,7 +120,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
 
   SegmentStore& segments() override { return table_.segments(); }
   Status on_segment_installed(SegmentId id) override {
-    return table_.segments().check(id, table_.placement().by_tag);
+    return table_.segments().check(id, table_.placement());
   }
   Status on_segments_installed() override;
   Status before_segments_copied() override {
@@ -151,6 +153,7 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
   KvTable table_;
   redis::lua::ScriptCopies script_copies_{table_.directory()};
   KeyClasses held_;
+  KvTagPlacer tag_placer_{table_, held_};
   redis::HubReceiver hub_receiver_{table_, held_};
   Overdraft overdraft_{table_, hub_receiver_, options_.service};
   KvCombinations combinations_{options_.service};

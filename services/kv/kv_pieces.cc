@@ -4,7 +4,6 @@
 
 #include "services/kv/collections/page_heap.h"
 #include "services/kv/kv_clock.h"
-#include "services/kv/kv_tag.h"
 #include "services/kv/table/kv_watch_table.h"
 
 namespace annulus::statemachine::kv {
@@ -122,7 +121,7 @@ void KvPieces::unlink(Room& room, std::uint32_t id) {
   if (gone.after != 0) mutable_segment(gone.after - 1).before = gone.before;
 }
 
-bool KvPieceSegment::sound(bool by_tag) const {
+bool KvPieceSegment::sound(const KvPlacement& placement) const {
   if (kind != KvSegmentKind::kPieces || zero != decltype(zero){}) return false;
   std::uint32_t free_pieces = 0;
   for (const KvPiece& piece : pieces) {
@@ -131,7 +130,7 @@ bool KvPieceSegment::sound(bool by_tag) const {
       continue;
     }
     if (piece.key_bytes > kKeyBytesMax || piece.index >= kValueBytesMax / kPieceBytes ||
-        class_of(place_hash(piece.key_span(), by_tag)) != common.key_class ||
+        class_of(placement.hash_of(piece.key_span())) != common.key_class ||
         piece.hash != piece.computed_hash()) {
       return false;
     }
@@ -167,9 +166,9 @@ bool KvValue::operator==(Bytes other) const {
   return other.empty() || std::memcmp(entry_->tail(), other.data(), other.size()) == 0;
 }
 
-bool sound_segment(const std::byte* segment, bool by_tag) {
+bool sound_segment(const std::byte* segment, const KvPlacement& placement) {
   const auto* entries = reinterpret_cast<const KvSegment*>(segment);
-  if (entries->kind == KvSegmentKind::kEntries) return entries->sound(by_tag);
+  if (entries->kind == KvSegmentKind::kEntries) return entries->sound(placement);
   if (entries->kind == KvSegmentKind::kClock) {
     return reinterpret_cast<const KvClock*>(segment)->sound();
   }
@@ -179,7 +178,7 @@ bool sound_segment(const std::byte* segment, bool by_tag) {
   if (entries->kind == KvSegmentKind::kPages) {
     return reinterpret_cast<const PageSegment*>(segment)->sound();
   }
-  return reinterpret_cast<const KvPieceSegment*>(segment)->sound(by_tag);
+  return reinterpret_cast<const KvPieceSegment*>(segment)->sound(placement);
 }
 
 }  // namespace annulus::statemachine::kv

@@ -40,7 +40,7 @@ struct KvPieceSegment {
   std::array<KvPiece, 5> pieces;
 
   /// Whether foreign bytes are one: free pieces counted, keys of this class, every hash right.
-  bool sound(bool by_tag) const;
+  bool sound(const KvPlacement& placement) const;
 };
 static_assert(sizeof(KvPieceSegment) <= kSegmentBytes);
 
@@ -140,6 +140,6 @@ class KvValue {
 
 /// Whether foreign bytes are a sound segment, of any kind. That entries and pieces belong
 /// together shows when all segments are there.
-bool sound_segment(const std::byte* segment, bool by_tag = false);
+bool sound_segment(const std::byte* segment, const KvPlacement& placement = {});
 
 }  // namespace annulus::statemachine::kv

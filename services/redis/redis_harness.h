@@ -56,6 +56,9 @@ class RedisHarness final : private SenderClock {
     service_.use_hash_tags();
     replayed_.use_hash_tags();
   }
+  bool use_tag_rules(const TagRuleSet& rules) {
+    return service_.tagged()->use_tag_rules(rules) && replayed_.tagged()->use_tag_rules(rules);
+  }
   void set_feature_level(std::uint16_t level) { harness_.set_feature_level(level); }
   /// How much the engine would have stored so far of commands that span key classes.
   std::uint64_t effect_bytes() const { return effect_bytes_; }

@@ -5,20 +5,24 @@
 #include <cstring>
 #include <utility>
 
+#include "statemachine/partition_map.h"
+
 namespace annulus::statemachine {
 namespace {
 
-std::vector<Service*> services_to_ask(const RoutingServices* services) {
+std::vector<Service*> services_to_ask(const RoutingServices* services, PartitionMap* map) {
   std::vector<Service*> borrowed;
   if (services == nullptr) return borrowed;
   for (const auto& service : services->by_id) borrowed.push_back(service.get());
+  const std::uint8_t tagged = map != nullptr && services->hash_tags ? map->tagged_service() : 0;
+  if (tagged != 0 && tagged < borrowed.size()) borrowed[tagged] = map->service(tagged);
   return borrowed;
 }
 
 }  // namespace
 
-BatchIndexer::BatchIndexer(std::shared_ptr<const RoutingServices> services)
-    : services_(std::move(services)), router_(services_to_ask(services_.get())) {
+BatchIndexer::BatchIndexer(std::shared_ptr<const RoutingServices> services, PartitionMap* map)
+    : services_(std::move(services)), router_(services_to_ask(services_.get(), map)) {
   runs_.reserve(kCommandsPerBatchMax);
   run_by_session_.reserve(std::size_t{2} * kCommandsPerBatchMax);
 }

@@ -12,10 +12,14 @@
 
 namespace annulus::statemachine {
 
+class PartitionMap;
+
 class BatchIndexer {
  public:
   /// Without `services` no class is declared, and the index only has the sessions' runs.
-  explicit BatchIndexer(std::shared_ptr<const RoutingServices> services);
+  /// Threads share them, so the service that learns tag rules is taken from the client's `map`.
+  explicit BatchIndexer(std::shared_ptr<const RoutingServices> services,
+                        PartitionMap* map = nullptr);
 
   /// `memory` begins with a well-formed batch of `bytes` bytes. Returns its size with the index.
   /// The batch is left as it is if the index does not fit `memory`, if the batch manages sessions,

@@ -84,7 +84,9 @@ struct PendingBatch {
   consensus::PartitionMask missing{};  // Their answers are awaited.
   std::uint16_t repliers = 0;          // a bit for each
   bool is_located = false;
-  bool is_misrouted = false;  // These reads have gone to a group that lacks some of their keys.
+  /// It has to be sent again: its group lacks some of its keys, or has other tag rules.
+  bool is_misrouted = false;
+  std::uint16_t tag_rules_version = 0;  // by which its commands were located
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
 };
@@ -113,7 +115,8 @@ class BatchBuilder {
     batch.positioned.clear();
     batch = {.sequence = sequence,
              .commands = std::move(batch.commands),
-             .positioned = std::move(batch.positioned)};
+             .positioned = std::move(batch.positioned),
+             .tag_rules_version = context_.tag_rules_version()};
     batch_ = &batch;
     used_ = sizeof(BatchHeader);
     began_at_ = now;
@@ -148,6 +151,12 @@ class BatchBuilder {
     const ClientOptions& options = context_.options;
     const dataplane::Endpoint client = context_.transport.endpoint();
     PendingBatch& batch = *std::exchange(batch_, nullptr);
+    if (batch.tag_rules_version != context_.tag_rules_version()) [[unlikely]] {
+      batch.tag_rules_version = context_.tag_rules_version();
+      for (PendingCommand& command : batch.commands) {
+        if (command.kind == PendingCommand::Kind::kCommand) command.needed_partitions = 0;
+      }
+    }
     *reinterpret_cast<BatchHeader*>(arena_.at()) = {
         .version = kBatchVersion,
         .count = static_cast<std::uint16_t>(batch.count()),

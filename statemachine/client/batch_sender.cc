@@ -97,7 +97,8 @@ bool BatchSender::asks_all_replicas(std::uint16_t replier) const {
 }
 
 consensus::PartitionMask BatchSender::mask_of(const PendingBatch& batch) const {
-  if (context_.groups.marks_batches()) return stream_mask(batch.partitions, batch.repliers);
+  if (context_.groups.marks_batches())
+    return stream_mask(batch.partitions, batch.repliers, context_.tag_rules_version());
   if (context_.options.partitions == consensus::kAllPartitions) return batch.partitions;
   // All partitions have the same session table, so that a session has the same id in each.
   const bool manages_sessions = std::ranges::any_of(batch.commands, [](const PendingCommand& each) {
@@ -207,6 +208,7 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
   }
   bytes.reset();  // The unpacker has only one buffer.
   retry.reordered = true;
+  retry.tag_rules_version = batch.tag_rules_version;
   if (!consensus::Reader::reads(batch.sequence)) retry.partitions = batch.partitions;
   retry.reorder_at = now + std::min(now - batch.commands[0].submitted, kReorderWaitMax);
   retry.deadline = std::min(retry.deadline, batch.deadline);

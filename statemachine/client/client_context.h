@@ -31,13 +31,16 @@ struct ClientContext {
                        options.value_bytes_max};
   consensus::Effects effects{};
   GroupView groups{options, configuration};
-  BatchIndexer indexer{options.routing};
+  BatchIndexer indexer{options.routing, options.map.get()};
   Nanos next_deadline = kNever;  // No command in a batch has an earlier deadline.
   dataplane::Counters<ClientCounter> counters{};
 
   /// A replica is of use to the client only if it holds all of these.
   consensus::PartitionMask required_partitions() const {
     return merger != nullptr ? consensus::PartitionMask{} : options.partitions;
+  }
+  std::uint16_t tag_rules_version() const {
+    return options.map != nullptr ? options.map->tag_rules_version() : 0;
   }
   void count(ClientCounter counter, std::uint64_t amount = 1) { counters[counter].add(amount); }
   void send_effects(Nanos now) { port.send(now, effects); }

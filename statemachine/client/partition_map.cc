@@ -4,6 +4,7 @@
 #include <bit>
 #include <cstring>
 
+#include "statemachine/batch/tagged_service.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
 
@@ -50,7 +51,16 @@ PartitionMap::PartitionMap(std::uint32_t partitions, std::vector<std::unique_ptr
     OwnedService* const owned = services_[id] == nullptr ? nullptr : services_[id]->owned();
     if (owned != nullptr && !starts[id].empty() && owned->hold({0, owned->key_classes() - 1})) {
       layout_.divide(static_cast<std::uint8_t>(id), *owned, starts[id]);
+      if (tagged_service_ == 0 && owned->tagged() != nullptr)
+        tagged_service_ = static_cast<std::uint8_t>(id);
     }
+  }
+}
+
+/// A client without the service's code needs only the version.
+void PartitionMap::use_tag_rules(const TagRuleSet& rules) {
+  if (tagged_service_ == 0 || services_[tagged_service_]->owned()->tagged()->use_tag_rules(rules)) {
+    tag_rules_version_ = rules.version;
   }
 }
 
@@ -123,9 +133,12 @@ PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
     if (is_border_refusal(part.status, part.bytes.size())) return {part.status, part.bytes};
     if (part.status != CommandStatus::kOk) return {part.status, {}};
   }
-  // Of the engine's other commands, about sessions, all say the same.
+  // To the engine's other commands, all groups that have anything to say give the same answer.
   const bool group = !body.empty() && body[0] == static_cast<std::byte>(SystemCommand::kAtomic);
-  if (parts.size() == 1 || !group) return {parts[0].status, parts[0].bytes};
+  if (parts.size() == 1 || !group) {
+    const auto size = [](const Part& part) { return part.bytes.size(); };
+    return {CommandStatus::kOk, std::ranges::max_element(parts, {}, size)->bytes};
+  }
   const auto& head = *reinterpret_cast<const AtomicHead*>(body.data());
   std::vector<AtomicCommand> commands(std::min<std::uint32_t>(head.count, kAtomicPartsMax));
   std::uint32_t count = 0;

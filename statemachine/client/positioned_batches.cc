@@ -66,6 +66,7 @@ void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& b
   }
   PendingBatch& copy = copies_.emplace_back(Copy{.replica = chosen_}).batch;
   copy.sequence = batch.sequence | kPositionedBit;
+  copy.tag_rules_version = batch.tag_rules_version;
   copy.commands.reserve(batch.count() + batch.positioned.size());
   used_ = sizeof(BatchHeader);
   auto read = batch.positioned.begin();

@@ -108,8 +108,9 @@ void ReadBatches::send(Destination& destination, Nanos now) {
     return drop(batch);
   }
   context_.reserve_effects(now);
-  const auto mask =
-      context_.groups.marks_batches() ? stream_mask(batch.partitions, 0) : batch.partitions;
+  const auto mask = context_.groups.marks_batches()
+                        ? stream_mask(batch.partitions, 0, context_.tag_rules_version())
+                        : batch.partitions;
   const consensus::Value value = destination.builder.seal(mask, kAnyReplica, nullptr);
   context_.count(ClientCounter::kReadsByIndex, batch.stale ? 0 : batch.count());
   if (batch.stale) batch.from = seen_by(batch);

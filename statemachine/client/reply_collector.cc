@@ -6,6 +6,7 @@
 #include "dataplane/defect.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/batch/tagged_service.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -106,6 +107,11 @@ inline ReplyCollector::Share ReplyCollector::share_of(PendingBatch& batch, const
     return is_of_others(entry.reserved) ? Share::kNone : Share::kWhole;
   const auto held = consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions);
   if (contains(held, context_.groups.all()) || command.takes_any_answer()) return Share::kWhole;
+  // The groups have divided the command by rules that the client no longer has.
+  if (batch.tag_rules_version != context_.tag_rules_version()) [[unlikely]] {
+    send_again(batch);
+    return Share::kNone;
+  }
   sender_.locate(batch);
   if (contains(held, command.needs())) return Share::kWhole;
   // No other group gets a batch of reads, or the reads of a positioned batch.
@@ -175,6 +181,10 @@ void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply&
     }
     const std::span<const std::byte> reply = stream.subspan(next, entry.bytes);
     next += extent;
+    if (static_cast<CommandStatus>(entry.status) == kOtherTagRules) [[unlikely]] {
+      if (awaited.batch != nullptr) on_tag_rules(*awaited.batch, reply, message.partitions());
+      continue;
+    }
     PendingBatch* const owner = awaited.resolve(entry);
     if (owner == nullptr) continue;
     PendingBatch& batch = *owner;
@@ -196,6 +206,27 @@ void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply&
   }
   if (awaited.batch != nullptr) on_progress(*awaited.batch, now);
   completions_.hand_over(now);
+}
+
+/// A replica that holds everything executes the batch all the same, and any other skips it. The
+/// version goes back only if the cluster has been restored.
+void ReplyCollector::on_tag_rules(PendingBatch& batch, std::span<const std::byte> encoded,
+                                  std::uint8_t partitions) {
+  const std::optional<TagRuleSet> rules = TagRuleSet::decode(encoded);
+  if (!rules || context_.merger == nullptr)
+    return context_.count(ClientCounter::kReplyDropMalformed);
+  const std::uint16_t known = context_.tag_rules_version();
+  if (rules->version > known || batch.tag_rules_version == known) {
+    context_.options.map->use_tag_rules(*rules);
+  }
+  if (partitions != 0 && !contains(consensus::unpack_run(partitions), context_.groups.all())) {
+    send_again(batch);
+  }
+}
+
+void ReplyCollector::send_again(PendingBatch& batch) {
+  if (consensus::Reader::reads(batch.sequence)) return sender_.reads().on_misrouted(batch);
+  batch.is_misrouted = true;
 }
 
 /// Whether an answer for these packed partitions is not for the client's. They may have moved since

@@ -27,7 +27,11 @@ struct ExecutionContext {
         ring(options.batches_in_flight),
         storage(services, options.workers) {
     for (std::size_t id = 0; id < services.size(); ++id) {
-      const OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
+      OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
+      if (owned != nullptr && tagged == nullptr) {
+        tagged = owned->tagged();
+        tagged_id = static_cast<std::uint8_t>(id);
+      }
       if (owned == nullptr || owned->output_receiver() == nullptr) continue;
       services_with_outputs.push_back(static_cast<std::uint8_t>(id));
     }
@@ -66,6 +70,8 @@ struct ExecutionContext {
   PartitionLayout layout{options.has_slices};
   std::vector<KeyClasses> held_classes = std::vector<KeyClasses>(services.size());  // by service
   std::vector<std::uint8_t> services_with_outputs;
+  TaggedService* tagged = nullptr;  // the service to which tag rules apply, if there is one
+  std::uint8_t tagged_id = 0;
   /// Workers touch only the cached answers of their classes.
   EngineState state;
   Ownership ownership;

@@ -86,7 +86,8 @@ struct Cut {
   consensus::Instance through{};
   /// How many states the engine had loaded before. A cut of an earlier state is of no use.
   std::uint64_t loads = 0;
-  bool is_recorded = false;  // Otherwise every piece is incomplete.
+  std::uint64_t placements = 0;  // StorageLink::placements as of `through`
+  bool is_recorded = false;      // Otherwise every piece is incomplete.
   /// Every unit that owes an image (ImageCopy::owe()) gets it as of this cut.
   bool closes_gaps = false;
   /// What workers have charged to EngineOptions::cut_allowance_bytes. It publishes nothing.

@@ -15,11 +15,13 @@ namespace {
 constexpr std::size_t kSavedBytesPerStep = 256U << 10U;
 
 /// The stream begins with this. With kHasUpgrades, a u32le count and so many
-/// VersionHistory::Upgrade follow; otherwise all versions are 1. Then come the lists that it
-/// counts, in the same order, and the cached answers fill the rest, each after its ClassId.
+/// VersionHistory::Upgrade follow; otherwise all versions are 1. With kHasTagRules, a u32le size
+/// and an encoded TagRuleSet follow. Then come the lists that it counts, in the same order, and the
+/// cached answers fill the rest, each after its ClassId.
 struct SavedRoot {
   static constexpr std::uint8_t kIsGiven = 1;
   static constexpr std::uint8_t kHasUpgrades = 2;
+  static constexpr std::uint8_t kHasTagRules = 4;
 
   u64le partitions;
   u64le held_since;
@@ -92,6 +94,15 @@ bool parse_upgrades(StreamParser& in, const SavedRoot& root, VersionHistory& ver
       *count, [&versions](const VersionHistory::Upgrade& each) { return versions.add(each); });
 }
 
+bool parse_tag_rules(StreamParser& in, const SavedRoot& root, TagRuleSet& rules) {
+  if ((root.flags & SavedRoot::kHasTagRules) == 0) return true;
+  const auto* const bytes = in.peek<u32le>();
+  if (bytes == nullptr) return false;
+  in.take(sizeof *bytes);
+  rules = TagRuleSet::decode(in.take(*bytes)).value_or(TagRuleSet{});
+  return rules.version != 0;
+}
+
 bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& sessions) {
   const auto slab = [&](const SavedSlab& saved) {
     return sessions.memory().restore_segments({saved.group, saved.bytes}, saved.segments);
@@ -147,6 +158,7 @@ void EngineState::clear() {
   is_given = false;
   limits.clear();
   versions = {};
+  tag_rules = {};
 }
 
 std::uint64_t EngineState::hash(bool recompute) {
@@ -160,6 +172,7 @@ std::uint64_t EngineState::hash(bool recompute) {
   for (const VersionHistory::Upgrade& upgrade : versions.upgrades()) {
     sum.add(dataplane::hash_bytes(wire_bytes(upgrade)));
   }
+  if (tag_rules.version != 0) sum.add(dataplane::hash_bytes(tag_rules.encode()));
   const SegmentStore& pieces = sessions.piece_segments();
   if (!recompute) sum += sessions.long_commands().hash();
   for (std::uint32_t i = 0; recompute && i < pieces.id_end(); ++i) {
@@ -180,8 +193,10 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   const auto& slabs = sessions.memory().slabs();
   const auto& unordered = sessions.executed_unordered();
   const std::span<const VersionHistory::Upgrade> upgrades = versions.upgrades();
-  const auto flags = static_cast<std::uint8_t>((is_given ? SavedRoot::kIsGiven : 0) |
-                                               (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
+  const auto flags =
+      static_cast<std::uint8_t>((is_given ? SavedRoot::kIsGiven : 0) |
+                                (tag_rules.version == 0 ? 0 : SavedRoot::kHasTagRules) |
+                                (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
   stream.clear();
   put_bytes(stream, wire_bytes(SavedRoot{.partitions = raw(held.partitions),
                                          .held_since = raw(held.since),
@@ -196,6 +211,11 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   if (!upgrades.empty()) {
     put_bytes(stream, wire_bytes(u32le{static_cast<std::uint32_t>(upgrades.size())}));
     put_bytes(stream, std::as_bytes(upgrades));
+  }
+  if (tag_rules.version != 0) {
+    const std::vector<std::byte> encoded = tag_rules.encode();
+    put_bytes(stream, wire_bytes(u32le{static_cast<std::uint32_t>(encoded.size())}));
+    put_bytes(stream, encoded);
   }
   put_bytes(stream, std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
@@ -274,8 +294,9 @@ bool EngineState::parse(std::span<const std::byte> stream) {
     limits.push_back(entry);
     return true;
   };
-  return parse_upgrades(in, *root, versions) && in.take_each<LimitEntry>(root->limits, limit) &&
-         parse_sessions(in, *root, sessions) && parse_answers(in, answers);
+  return parse_upgrades(in, *root, versions) && parse_tag_rules(in, *root, tag_rules) &&
+         in.take_each<LimitEntry>(root->limits, limit) && parse_sessions(in, *root, sessions) &&
+         parse_answers(in, answers);
 }
 
 consensus::Versions EngineState::versions_in(std::span<const std::byte> saved) {
@@ -286,6 +307,17 @@ consensus::Versions EngineState::versions_in(std::span<const std::byte> saved) {
     parse_upgrades(in, *root, history);
   }
   return history.active();
+}
+
+TagRuleSet EngineState::tag_rules_in(std::span<const std::byte> saved) {
+  StreamParser in(saved);
+  VersionHistory history;
+  TagRuleSet rules;
+  if (const auto* const root = in.peek<SavedRoot>()) {
+    in.take(sizeof *root);
+    if (parse_upgrades(in, *root, history)) parse_tag_rules(in, *root, rules);
+  }
+  return rules;
 }
 
 void EngineState::forget_merges(std::span<std::byte> saved) {

@@ -1,6 +1,6 @@
 // The replicated state that belongs to no service: sessions, cached answers, the memory limits, the
-// versions, and the partitions that the replica holds. Only saving is possible while workers
-// execute.
+// versions, the tag rules, and the partitions that the replica holds. Only saving is possible while
+// workers execute.
 #pragma once
 
 #include <cstdint>
@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "consensus/membership/partitions.h"
+#include "statemachine/batch/tagged_service.h"
 #include "statemachine/service.h"
 #include "statemachine/sessions/answer_cache.h"
 #include "statemachine/sessions/session_directory.h"
@@ -55,6 +56,7 @@ class EngineState {
   static consensus::PartitionMask partitions_in(std::span<const std::byte> saved);
   /// The versions that are active in a saved state. They can be read whatever its feature level is.
   static consensus::Versions versions_in(std::span<const std::byte> saved);
+  static TagRuleSet tag_rules_in(std::span<const std::byte> saved);
 
   SessionDirectory sessions;
   AnswerCache answers;
@@ -64,6 +66,7 @@ class EngineState {
   bool is_given = false;
   std::vector<LimitEntry> limits;
   VersionHistory versions;
+  TagRuleSet tag_rules;
 
  private:
   bool parse(std::span<const std::byte> stream);

@@ -136,6 +136,9 @@ class StorageLink {
   std::atomic<std::uint64_t> loads_announced{0};
   /// The engine sets `phase`, and then increments this with a release store.
   std::atomic<std::uint64_t> loads_begun{0};
+  /// The engine increments it before it changes the tag rules. The store reads it after it has
+  /// asked for footprints, to learn whether those were of the right rules.
+  std::atomic<std::uint64_t> placements{0};
   /// The engine's release stores pair with the acquire loads of the loader and the other workers.
   /// They publish `refusal` and the progress of a load, and that the engine is done with `root`.
   std::atomic<Phase> phase{Phase::kRunning};

@@ -26,6 +26,8 @@ foreach name, command : {
   'dev_directory': [files('processes/dev_directory.py'), annulus],
   'divergence': [files('faults/divergence.py'), fragile],
   'combined_keys_move': [files('membership/combined_keys.py'), annulus],
+  'tag_rule_changes': [files('membership/tag_rule_changes.py'), annulus],
+  'tag_rule_latecomer': [files('membership/tag_rule_latecomer.py'), annulus],
   'divided_servers': [files('membership/divided_servers.py'), annulus],
   'dev_idle': [files('processes/dev_idle.py'), annulus],
   'dev_idle_disk': [files('processes/dev_idle.py'), annulus, '--durability', 'disk'],

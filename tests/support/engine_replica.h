@@ -41,6 +41,7 @@ struct ReplicaOptions {
                                            consensus::Versions::at_level(consensus::kTestLevel)};
   bool is_upgraded = false;  // It begins at kNewestLevel, and not at the first.
   bool hash_tags = false;
+  bool has_slices = false;
 };
 
 inline std::vector<Service*> borrow_services(const std::vector<std::unique_ptr<Service>>& owned) {
@@ -97,6 +98,11 @@ class Replica {
     options.partitions = wanted.partitions;
     options.hash_tags = wanted.hash_tags;
     options.starts.assign(services.size(), equal_partitions(kv::kKeyClasses, wanted.partitions));
+    options.has_slices = wanted.has_slices;
+    if (wanted.has_slices) {
+      options.starts.assign(services.size(), {});
+      options.starts[kKv] = equal_partitions(kv::kKeyClasses, consensus::kSlices);
+    }
     engine_ = std::make_unique<Engine>(options, borrow_services(services),
                                        Engine::Rings{deliveries, replies, proposals, &exchange});
     workers = engine_->other_workers();
@@ -116,8 +122,7 @@ class Replica {
     CHECK(slice && bytes.size() <= slice.size());
     std::copy(bytes.begin(), bytes.end(), slice.mutable_data());
     slice.truncate(static_cast<std::uint32_t>(bytes.size()));
-    const consensus::Value value{id, dataplane::hash_bytes(bytes), consensus::kAllPartitions,
-                                 slice.size()};
+    const consensus::Value value{id, dataplane::hash_bytes(bytes), pushed_mask, slice.size()};
     CHECK(deliveries.push({.kind = kind,
                            .instance = Instance{instance},
                            .value = value,
@@ -232,6 +237,8 @@ class Replica {
   consensus::StateExchange exchange;
   std::vector<dataplane::Stage*> workers;  // The first is the engine.
   std::set<std::size_t> stalled;           // workers that poll() leaves out
+
+  consensus::PartitionMask pushed_mask = consensus::kAllPartitions;
 
   AnswerMap answers;
   std::map<std::uint64_t, std::set<std::uint64_t>> names;  // of the reply streams, by value

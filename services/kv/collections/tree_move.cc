@@ -84,7 +84,11 @@ class TreeOutline {
 }  // namespace
 
 void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
-  const std::uint64_t from_hash = table.place_hash(from);
+  move_tree(table, owner, from, table.place_hash(from), to);
+}
+
+void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, std::uint64_t from_hash,
+               Bytes to) {
   const std::uint64_t to_hash = table.place_hash(to);
   const KvEntry& entry = *table.find_even_expired(table.locate(from_hash), from);
   TimedTreeHead value{*entry.tree(), {}};

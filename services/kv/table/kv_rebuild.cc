@@ -118,8 +118,7 @@ Status rebuild_classes(KvTable& table, std::int64_t& weight) {
     const SegmentId id{i};
     if (!segments.live(id)) continue;
     if (!segments.summary(id)) {
-      if (const Status status = segments.check(id, table.placement().by_tag); !status)
-        return status;
+      if (const Status status = segments.check(id, table.placement()); !status) return status;
     }
     if (segments.get(id).kind != KvSegmentKind::kClock) {
       classes[segments.header(id).key_class].push_back(id);

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "services/kv/collections/item_run.h"
-#include "services/kv/kv_tag.h"
 
 namespace annulus::statemachine::kv {
 
@@ -122,7 +121,7 @@ void KvSegment::adopt(const KvEntry& from, std::uint16_t tag) {
   common.used_bytes = heap.top * kGranuleBytes;
 }
 
-bool KvSegment::sound(bool by_tag) const {
+bool KvSegment::sound(const KvPlacement& placement) const {
   SlabCheck check;
   if (common.used_bytes < sizeof(KvSegment) || kind != KvSegmentKind::kEntries ||
       expiry_first > kExpiryMax || first_position > last_position || bucket_count == 0 ||
@@ -147,7 +146,7 @@ bool KvSegment::sound(bool by_tag) const {
         return false;
       }
       if (earlier_expiry(entry.first_expiry(), expiry_first) != expiry_first) return false;
-      const std::uint64_t key_hash = place_hash(entry.key_span(), by_tag);
+      const std::uint64_t key_hash = placement.hash_of(entry.key_span());
       if (class_of(key_hash) != common.key_class || position_of(key_hash) != entry.position ||
           tag_of(key_hash) != bucket.tag[i] || entry.position < first_position ||
           entry.position > last_position ||

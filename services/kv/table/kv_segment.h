@@ -14,6 +14,7 @@
 
 #include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_entry.h"
+#include "services/kv/table/kv_placement.h"
 #include "statemachine/segment.h"
 #include "statemachine/storage/slab.h"
 
@@ -188,7 +189,7 @@ struct alignas(64) KvSegment {
 
   /// Whether foreign bytes are a sound segment: every offset inside, every entry findable, no block
   /// twice, every hash right that can be told without pieces.
-  bool sound(bool by_tag) const;
+  bool sound(const KvPlacement& placement) const;
 };
 static_assert(sizeof(KvSegment) % 64 == 0);
 constexpr std::uint32_t kBucketsMax =

@@ -34,8 +34,8 @@ SegmentId KvSegmentStore::allocate(std::uint32_t key_class) {
   return *id;
 }
 
-Status KvSegmentStore::check(SegmentId id, bool by_tag) {
-  if (header(id).key_class >= kKeyClasses || !sound_segment(at(id), by_tag)) return damaged(id);
+Status KvSegmentStore::check(SegmentId id, const KvPlacement& placement) {
+  if (header(id).key_class >= kKeyClasses || !sound_segment(at(id), placement)) return damaged(id);
   // No state within the limit fills the store, and the next segment could not be installed.
   if (count() == count_max()) return too_little_memory();
   Summary& sum = summary(id).emplace(Summary{});

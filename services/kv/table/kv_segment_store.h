@@ -45,7 +45,7 @@ class KvSegmentStore : public SegmentStore {
   }
 
   /// Checks a segment that was installed, and sets its summary.
-  Status check(SegmentId id, bool by_tag);
+  Status check(SegmentId id, const KvPlacement& placement);
   /// Is set from check() until the segment becomes part of its class.
   std::optional<Summary>& summary(SegmentId id) { return checked_[static_cast<std::uint32_t>(id)]; }
   Error damaged(SegmentId id) const;

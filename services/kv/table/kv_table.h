@@ -31,11 +31,6 @@ class KvJournal;
 class Overdraft;
 class UndoLog;
 
-struct KvPlacement {
-  bool by_tag = false;
-  bool is_partitioned = false;  // The cluster has partitions, even if this replica holds them all.
-};
-
 /// This is one class because every write must keep all of its parts in step. A third of its methods
 /// only return those parts.
 class KvTable {
@@ -48,9 +43,14 @@ class KvTable {
 
   static std::uint64_t hash_of(Bytes key) { return dataplane::hash_bytes(key); }
   /// The hash that decides a key's class and position.
-  std::uint64_t place_hash(Bytes key) const { return kv::place_hash(key, placement_.by_tag); }
+  std::uint64_t place_hash(Bytes key) const { return placement_.hash_of(key); }
   /// Puts keys with the same tag into one class from now on. The table must be empty.
-  void place_by_tag(bool is_partitioned = false) { placement_ = {true, is_partitioned}; }
+  void place_by_tag(bool is_partitioned = false) {
+    placement_.by_tag = true;
+    placement_.is_partitioned = is_partitioned;
+  }
+  /// The caller keeps the rules alive, and moves the keys. Null stands for no rules.
+  void place_by_rules(const TagRules* rules) { placement_.rules.store(rules); }
   const KvPlacement& placement() const { return placement_; }
 
   /// What a worker keeps for itself beside its classes.

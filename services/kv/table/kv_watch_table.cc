@@ -42,9 +42,9 @@ const KvWatch* KvWatchTable::find(std::uint64_t key_hash) const {
   return index < count_ && watches_[index].key_hash == key_hash ? &watches_[index] : nullptr;
 }
 
-void KvWatchTable::watch(std::uint64_t key_hash, ContentHash& hash) {
+void KvWatchTable::watch(std::uint64_t key_hash, ContentHash& hash, std::uint64_t counter_min) {
   if (counter_ != 0) hash.remove(hash_of_counter(counter_));
-  counter_ = counter_ + 1;
+  counter_ = std::max(counter_.get(), counter_min) + 1;
   hash.add(hash_of_counter(counter_));
   const bool is_new = find(key_hash) == nullptr;
   if (is_new && count_ == kCapacity) drop_older_half(hash);
@@ -62,6 +62,20 @@ void KvWatchTable::watch(std::uint64_t key_hash, ContentHash& hash) {
   watch->renewed = counter_;
   watch->age = 0;
   hash.add(hash_of_watch(*watch));
+}
+
+void KvWatchTable::restore(const KvWatch& earlier, ContentHash& hash, std::uint64_t counter_min) {
+  watch(earlier.key_hash, hash, counter_min);
+  KvWatch& restored = watches_[lower_bound(earlier.key_hash)];
+  hash.remove(hash_of_watch(restored));
+  restored.stamp = earlier.stamp;
+  restored.changes = earlier.changes;
+  hash.add(hash_of_watch(restored));
+}
+
+void KvWatchTable::clear(ContentHash& hash) {
+  for (const KvWatch& watch : watches()) hash.remove(hash_of_watch(watch));
+  resize(0);
 }
 
 void KvWatchTable::set_changes(const KvWatch& watch, std::uint32_t changes, ContentHash& hash) {

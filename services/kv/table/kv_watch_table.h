@@ -37,8 +37,12 @@ class KvWatchTable {
   /// Returns null if the key is not registered.
   const KvWatch* find(std::uint64_t key_hash) const;
   /// Registers a key or renews its registration. A full table first drops the half of its keys
-  /// that were watched least recently.
-  void watch(std::uint64_t key_hash, ContentHash& hash);
+  /// that were watched least recently. The counter is first raised to `counter_min`.
+  void watch(std::uint64_t key_hash, ContentHash& hash, std::uint64_t counter_min = 0);
+  /// Registers a key with the stamp and the count that it has had. The stamp is below
+  /// `counter_min`.
+  void restore(const KvWatch& earlier, ContentHash& hash, std::uint64_t counter_min);
+  void clear(ContentHash& hash);
   /// Sets the count of changes of a registration that find() returned.
   void set_changes(const KvWatch& watch, std::uint32_t changes, ContentHash& hash);
   /// Called when the ordered clock has entered a new period.
@@ -60,7 +64,7 @@ class KvWatchTable {
   SegmentHeader common_;
   KvSegmentKind kind_;
   u32le count_;
-  u64le counter_;  // how many times watch() was called
+  u64le counter_;  // It grows with each call of watch().
   std::array<std::uint8_t, 48> zero_;
   std::array<KvWatch, kCapacity> watches_;  // sorted by key hash
 };

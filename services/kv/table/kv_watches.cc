@@ -4,11 +4,24 @@ namespace annulus::statemachine::kv {
 
 void KvWatches::watch(std::uint64_t hash) {
   const std::uint32_t key_class = class_of(hash);
-  if (tables_[key_class] == nullptr) {
-    tables_[key_class] = KvWatchTable::create_in(segments_.at(segments_.allocate(key_class)));
-  }
-  mutable_table(key_class).watch(hash, directory_.state(key_class).hash);
+  mutable_table(key_class).watch(hash, directory_.state(key_class).hash, counter_min_);
   update_watched(key_class);
+}
+
+void KvWatches::replace(std::span<const KvWatch> kept, std::uint16_t tag_rules_version) {
+  counter_min_ = std::uint64_t{tag_rules_version} << 46U;
+  for (std::uint32_t c = 0; c < kKeyClasses; ++c) {
+    if (tables_[c] != nullptr) mutable_table(c).clear(directory_.state(c).hash);
+    update_watched(c);
+    if (clocks_[c].watched_until == 0) continue;
+    clocks_.restart_shared_counts(c);
+    clocks_.store({c, c});
+  }
+  for (const KvWatch& watch : kept) {
+    const std::uint32_t key_class = class_of(watch.key_hash);
+    mutable_table(key_class).restore(watch, directory_.state(key_class).hash, counter_min_);
+    update_watched(key_class);
+  }
 }
 
 KvVersion KvWatches::version(std::uint64_t hash, bool is_exact, bool exists) const {
@@ -61,6 +74,9 @@ const KvWatch* KvWatches::find(std::uint64_t hash) const {
 }
 
 KvWatchTable& KvWatches::mutable_table(std::uint32_t key_class) {
+  if (tables_[key_class] == nullptr) {
+    tables_[key_class] = KvWatchTable::create_in(segments_.at(segments_.allocate(key_class)));
+  }
   segments_.before_write(tables_[key_class]);
   return *tables_[key_class];
 }

@@ -26,6 +26,11 @@ class KvWatches {
 
   /// Registers a key in the watch table of its class.
   void watch(std::uint64_t hash);
+  /// Returns null if the key is not registered.
+  const KvWatch* find(std::uint64_t hash) const;
+  /// After a change of the tag rules, this makes `kept` the only registrations, and ends all shared
+  /// versions. Nobody else may use the table meanwhile.
+  void replace(std::span<const KvWatch> kept, std::uint16_t tag_rules_version);
   /// Two equal versions whose `since` is not 0 say that the key has not changed in between. A
   /// shared version also changes with other keys that have a similar hash.
   KvVersion version(std::uint64_t hash, bool is_exact, bool exists) const;
@@ -50,7 +55,6 @@ class KvWatches {
  private:
   void count_change(std::uint64_t hash, bool visible);
   void age(std::uint32_t key_class, std::uint64_t before);
-  const KvWatch* find(std::uint64_t hash) const;
   bool is_shared(std::uint64_t hash) const { return clocks_[class_of(hash)].watched_until != 0; }
   KvWatchTable& mutable_table(std::uint32_t key_class);
   void update_watched(std::uint32_t key_class);
@@ -58,6 +62,9 @@ class KvWatches {
   KvSegmentStore& segments_;
   KvDirectory& directory_;
   KvClocks& clocks_;
+  /// Stamps begin anew with each version of the tag rules, so a key that has changed its class
+  /// never gets a stamp that it has had before.
+  std::uint64_t counter_min_ = 0;
   std::array<KvWatchTable*, kKeyClasses> tables_{};  // null until a key is watched
   std::array<bool, kKeyClasses> watched_{};          // whether writes have to be counted
 };

@@ -116,6 +116,7 @@ bool CheckpointCutter::cut_at(Instance instance) {
   if (!copy_whole_services()) return false;
   is_ending_ = false;
   open_->through = instance;
+  open_->placements = link_.placements.load();
   open_->loads = link_.loads_begun.load(std::memory_order_relaxed);
   for_each_copied_log(context_, *open_, &AnswerLog::hold);
   context_.state.begin_save(open_->directory);

@@ -116,6 +116,10 @@ Status StateRestorer::replace_state() {
     if (Status emptied = context_.services[id]->on_segments_installed(); !emptied) return emptied;
   }
   if (Status fits = check_fit(); !fits) return fits;
+  if (context_.tagged != nullptr &&
+      !context_.tagged->use_tag_rules(EngineState::tag_rules_in(link_.root.directory))) {
+    return Error{"its tag rules are damaged"};
+  }
   return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
 }
 

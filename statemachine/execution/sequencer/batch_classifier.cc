@@ -72,13 +72,16 @@ void BatchClassifier::fill(Descriptor& descriptor) {
   descriptor_ = &descriptor;
   descriptor.first_command = next_;
   descriptor.first_offset = next_offset_;
+  if (job_.has_other_tag_rules && next_ == 0 && !done()) send_tag_rules();
   for (bool ends = done(); !ends;) {
     const Command& command = commands_[next_];
     const bool was_barrier = is_at_barrier();
     const std::uint32_t bytes = command_bytes(command.header->bytes);
     descriptor.own_entries.push_back(IndexEntry::make(kSequencerClass, bytes));
     descriptor.verdicts.push_back(Verdict::kExecute);
-    if (job_.purpose == Purpose::kOrdered) {
+    if (job_.is_skipped && (placer_.is_placeable(command) || is_long_command(command))) {
+      counters_[WorkerCounter::kTooEarly].add();
+    } else if (job_.purpose == Purpose::kOrdered) {
       classify_ordered(command);
     } else if (job_.purpose != Purpose::kReads) {
       classify_queried(command);
@@ -93,6 +96,14 @@ void BatchClassifier::fill(Descriptor& descriptor) {
   }
   descriptor.entries = descriptor.own_entries;
   descriptor.commands_end = next_offset_;
+}
+
+/// Outside the order, a replica may be behind the one from which the client has its rules.
+void BatchClassifier::send_tag_rules() {
+  const consensus::PartitionMask mask{batch_header().mask.get()};
+  if (job_.purpose == Purpose::kOrdered || tag_rules_version_of(mask) < state_.tag_rules.version) {
+    answer({kOtherTagRules, state_.tag_rules.encode()});
+  }
 }
 
 void BatchClassifier::classify_ordered(const Command& command) {
@@ -231,14 +242,20 @@ bool BatchClassifier::admit(const Command& command) {
 void BatchClassifier::repeat(const Command& command) {
   if (!descriptor_->replying) return;
   const WriteName write = write_name(*command.header);
+  const CachedAnswer* const found =
+      state_.answers.find(kSequencerClass, write.session, write.sequence);
+  if (found != nullptr && (state_.merges == 0 || found->partitions == 0 ||
+                           found->partitions == pack_run(consensus::kAllSlices))) {
+    return answer({found->status, found->reply()},
+                  descriptor_->recipient.partitions_of_cached(found->partitions));
+  }
   // A merge of groups leaves an answer of each group, here or in the command's class.
-  if (state_.answers.find(kSequencerClass, write.session, write.sequence) != nullptr) {
+  if (found != nullptr) {
     state_.answers.for_each_in(kSequencerClass, [&](const CachedAnswer& cached) {
       if (WriteName{cached.session, cached.sequence} != write) return;
       answer({cached.status, cached.reply()},
              descriptor_->recipient.partitions_of_cached(cached.partitions));
     });
-    if (state_.merges == 0) return;
   }
   placer_.place_repeat(*descriptor_, next_, command);
 }

@@ -28,6 +28,9 @@ class BatchClassifier {
     Importer* importer = nullptr;    // executes the writes in place of the workers
     bool is_positioned = false;      // The batch has positioned reads.
     bool is_refused = false;         // Its client could not collect the answers of all groups.
+    bool has_other_tag_rules = false;
+    /// Its client would wait for the wrong groups. No command of a service is admitted or answered.
+    bool is_skipped = false;
   };
 
   BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
@@ -53,6 +56,7 @@ class BatchClassifier {
   void fill(Descriptor& descriptor);
 
  private:
+  void send_tag_rules();
   void classify_ordered(const Command& command);
   void classify_system(const Command& command);
   void classify_read(const Command& command);

@@ -151,7 +151,7 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   value_.replying = is_open && importer_ == nullptr && replies_to(value_.delivery);
   if (is_open && importer_ == nullptr) add_positioned_reads();
   BatchIndex index;
-  const bool is_indexed = is_open && !is_refused() && importer_ == nullptr &&
+  const bool is_indexed = is_open && may_use_index() && importer_ == nullptr &&
                           find_index(value_.delivery.bytes.bytes(), index) &&
                           sessions_.accepts(index.runs);
   proposed_.on_decided(sequenced_, is_indexed && !has_writes(index.runs));
@@ -183,7 +183,8 @@ void Sequencer::take_unordered(Delivery&& delivery) {
   }
   counters_[WorkerCounter::kReads].add(value_.header->count);
   BatchIndex index;
-  if (is_refused() || !find_index(value_.delivery.bytes.bytes(), index) || !index.runs.empty()) {
+  if (!may_use_index() || !find_index(value_.delivery.bytes.bytes(), index) ||
+      !index.runs.empty()) {
     cancel_speculation();
     begin_classifying({.purpose = Purpose::kReads});
     return;
@@ -247,7 +248,7 @@ std::uint32_t Sequencer::speculate(Nanos now) {
 
 bool Sequencer::publish_proposed(const Delivery& delivery) {
   BatchIndex index;
-  bool is_published = open(Delivery(delivery)) && !is_refused() &&
+  bool is_published = open(Delivery(delivery)) && may_use_index() &&
                       find_index(value_.delivery.bytes.bytes(), index) &&
                       (speculate_ == Speculate::kEverything || !has_writes(index.runs)) &&
                       sessions_.accepts(index.runs);
@@ -305,9 +306,16 @@ bool Sequencer::is_refused() const {
          !is_stream_mask(value_.delivery.value.mask);
 }
 
+bool Sequencer::has_other_tag_rules() const {
+  const consensus::PartitionMask mask = value_.delivery.value.mask;
+  return is_stream_mask(mask) && tag_rules_version_of(mask) != context_.state.tag_rules.version;
+}
+
 /// The clients of a batch that cannot be unpacked are told so.
 bool Sequencer::begin_classifying(BatchClassifier::Job job) {
   job.is_refused = is_refused();
+  job.has_other_tag_rules = has_other_tag_rules();
+  job.is_skipped = job.has_other_tag_rules && context_.has_other_groups();
   const std::span<const std::byte> bytes = value_.delivery.bytes.bytes();
   if (BatchUnpacker::packed(bytes)) {
     is_classifying_ = classifier_.begin_unreadable(value_.header->count);
@@ -360,7 +368,10 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
   descriptor.growth = {index.footer.services,
                        ordinary_growth(index.commands_end, index.entries.size()),
                        (index.footer.services & kOutputsBit) != 0};
-  const bool ignores_classes = index.footer.has_hash_tags() != context_.options.hash_tags;
+  // Only a client with a stream mask learns the tag rules.
+  const bool ignores_classes =
+      index.footer.has_hash_tags() != context_.options.hash_tags ||
+      (!context_.state.tag_rules.bytes.empty() && !is_stream_mask(value_.delivery.value.mask));
   if (ignores_classes || index.footer.has_undeclared() || placer_.skips_other_groups()) {
     placer_.place_undeclared(descriptor, ignores_classes);
   }

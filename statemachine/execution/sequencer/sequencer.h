@@ -79,6 +79,8 @@ class Sequencer {
   void add_positioned_reads();
   bool begin_classifying(BatchClassifier::Job job);
   bool is_refused() const;
+  bool has_other_tag_rules() const;
+  bool may_use_index() const { return !is_refused() && !has_other_tag_rules(); }
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
   void publish(Descriptor& descriptor, bool is_last);

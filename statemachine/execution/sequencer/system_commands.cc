@@ -28,7 +28,8 @@ bool SystemCommands::can_pass(const Command& barrier) const {
 
 bool SystemCommands::needs_admission(const Command& command) const {
   const LimitCommand* const limit = limits_.parse(command);
-  return limit != nullptr && limit->action == LimitAction::kRequest;
+  return (limit != nullptr && limit->action == LimitAction::kRequest) ||
+         tag_rules_.accepts(command);
 }
 
 std::optional<Outcome> SystemCommands::execute(const Command& command, const BatchHeader& batch,
@@ -60,6 +61,8 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
         outcome.status = limits_.execute(*limit, is_own, outcome.bytes);
       }
       return outcome;
+    case SystemCommand::kTagRules:
+      return tag_rules_.accepts(command) ? tag_rules_.execute(command) : outcome;
     default:
       return outcome;
   }

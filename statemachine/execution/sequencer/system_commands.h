@@ -1,5 +1,5 @@
-// Executes the engine's own commands, which change no key class: those of sessions, pieces of long
-// commands, memory limits and partitions. The sequencer's core owns it.
+// Executes the engine's own commands: those of sessions, pieces of long commands, memory limits,
+// partitions and tag rules. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -10,6 +10,7 @@
 #include "statemachine/execution/sequencer/division.h"
 #include "statemachine/execution/sequencer/internal_proposal.h"
 #include "statemachine/execution/sequencer/replicated_limits.h"
+#include "statemachine/execution/sequencer/tag_rule_commands.h"
 #include "statemachine/execution/worker/service_caller.h"
 #include "statemachine/execution/worker_counters.h"
 
@@ -31,7 +32,7 @@ class SystemCommands {
   /// Whether the command changes what workers rely on, so that all of them must be idle.
   bool is_barrier(const Command& command) const {
     return command.header->service == kSystemService &&
-           (limits_.parse(command) != nullptr ||
+           (limits_.parse(command) != nullptr || tag_rules_.accepts(command) ||
             (division_ != nullptr && division_->is_due(command)));
   }
   /// False while the replica has not heard which partitions it is to keep at this barrier.
@@ -59,6 +60,7 @@ class SystemCommands {
   Division* const division_;
   InternalProposal& proposal_;
   WorkerCounters& counters_;
+  TagRuleCommands tag_rules_{context_};
   u64le session_id_{};
 };
 

@@ -5,6 +5,7 @@
 #include <array>
 #include <cerrno>
 
+#include "dataplane/frame.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/wire_int.h"
 #include "tools/cli/telemetry/request_proof.h"
@@ -150,8 +151,11 @@ void TunnelServer::poll() {
   dataplane::RxFrame outbound;
   dataplane::Priority priority{};
   for (std::size_t i = 0; i < kFramesPerPoll && stream.next(outbound, priority); ++i) {
-    // All frames of a backup are short enough to count as a head.
     dataplane::TxFrame frame{outbound.from, outbound.head.bytes(), {}, priority};
+    if (frame.head.size() > dataplane::kHeadBytesMax) {
+      frame.payload = dataplane::copy_to_heap(frame.head.subspan(dataplane::kHeadBytesMax));
+      frame.head = frame.head.first(dataplane::kHeadBytesMax);
+    }
     if (!frame.to.multicast()) links_->transmit(now, {&frame, 1});
   }
   links_->flush(now);

@@ -33,6 +33,12 @@ Status expect_convertible(const Config& config, const recovery::Backup& backup) 
                  ": its state is divided already. Restore it as it is, and use `cluster move` to "
                  "spread its partitions over more replicas"};
   }
+  const auto root = backup.root(manifest.groups.front());
+  if (root && !statemachine::EngineState::tag_rules_in(root->directory).bytes.empty()) {
+    return Error{backup.directory() +
+                 ": it has tag rules, which a cluster with 'partitions' cannot have. Restore it as "
+                 "it is, and use `cluster split`"};
+  }
   const ClusterConfig source = source_cluster(config.cluster, manifest);
   if (config.cluster.partitions == 1 && (source.hash_tags || !config.cluster.hash_tags)) {
     return Error{config.path + ": set partitions in [cluster] to the number that the new cluster " +

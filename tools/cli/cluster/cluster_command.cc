@@ -14,6 +14,7 @@
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/cluster/server_change.h"
+#include "tools/cli/cluster/tag_commands.h"
 #include "tools/cli/cluster/upgrade_command.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -354,6 +355,7 @@ void add_cluster_command(CLI::App& app, int& status) {
   add_move_command(*cluster, status);
   add_upgrade_command(*cluster, status);
   add_recover_command(*cluster, status);
+  add_tags_command(*cluster, status);
 }
 
 }  // namespace annulus::tools

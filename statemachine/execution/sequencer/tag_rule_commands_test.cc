@@ -1,0 +1,79 @@
+// Replicas whose tag rules change, and clients that have not heard of it.
+#include "statemachine/execution/sequencer/tag_rule_commands.h"
+
+#include "statemachine/batch/stream_mask.h"
+#include "tests/support/engine_fixture.h"
+
+namespace annulus::statemachine {
+namespace {
+
+class TagRuleCommandsTest : public EachSetupFixture {
+ protected:
+  TagRuleCommandsTest() : EachSetupFixture({.hash_tags = true, .has_slices = true}) {}
+
+  void upgrade() {
+    ++instance_;
+    for (Replica* replica : {&first_, &second_}) {
+      replica->push_upgrade(consensus::Versions::at_level(consensus::kGrowthLevel), instance_);
+    }
+  }
+  TestCommand replace(std::uint64_t sequence, std::uint16_t version) const {
+    const TagRuleCommand head{.action = TagRuleAction::kReplace, .number = version};
+    Bytes body = system_body(head);
+    append_bytes(body, rules_);
+    return {session_, sequence, body, kSystemService};
+  }
+  /// Returns the first replica's last entry for the command.
+  Answer answer_with_version(std::uint16_t version, const TestCommand& command) {
+    Bytes bytes = batch({command}, sequence_ + 1);
+    first_.pushed_mask = second_.pushed_mask = stream_mask(consensus::kAllSlices, 0, version);
+    reinterpret_cast<BatchHeader*>(bytes.data())->mask = raw(first_.pushed_mask);
+    return first_.answer(decide_bytes(bytes));
+  }
+
+  const Bytes rules_ = kv::TagRules::make({{"q", {"q:*"}}})->encode();
+};
+INSTANTIATE_FOR_EACH_SETUP(TagRuleCommandsTest);
+
+TEST_P(TagRuleCommandsTest, AChangeNeedsItsLevelTheNextVersionAndValidRules) {
+  EXPECT_EQ(status_of(replace(1, 1)), CommandStatus::kMalformed);
+  upgrade();
+  EXPECT_EQ(status_of(replace(1, 2)), CommandStatus::kRefused);
+  TestCommand truncated = replace(2, 1);
+  truncated.body.pop_back();
+  EXPECT_EQ(status_of(truncated), CommandStatus::kMalformed);
+  EXPECT_EQ(status_of(replace(3, 1)), CommandStatus::kOk);
+  EXPECT_EQ(status_of(replace(3, 1)), CommandStatus::kOk);
+  EXPECT_EQ(status_of(replace(4, 1)), CommandStatus::kRefused);
+}
+
+TEST_P(TagRuleCommandsTest, ADuplicateFindsItsAnswerAfterItsKeyHasMoved) {
+  upgrade();
+  const Answer answer = answer_to(increment(1, "q:a"));
+  decide({replace(2, 1), increment(3, "q:a")});
+  EXPECT_EQ(answer_to(increment(1, "q:a")), answer);
+  EXPECT_EQ(value_of("q:a"), "2");
+  expect_same_state();
+  Replica third(2, options_);
+  ASSERT_TRUE(third.take_state_of(first_));
+  expect_same_state(first_, third);
+}
+
+TEST_P(TagRuleCommandsTest, AGroupAdmitsNothingOfAClientWithOtherRules) {
+  upgrade();
+  decide({increment(1, "q:a"), replace(2, 1)});
+  first_.exchange.partitions().assign({consensus::PartitionMask{0x0001}, 0});
+  second_.exchange.partitions().assign({consensus::PartitionMask{0xfffe}, 0});
+  const DivideState division{static_cast<std::uint8_t>(SystemCommand::kDivide), {}, 0b10};
+  decide({{0, 1, system_body(division), kSystemService}});
+  const Answer notice = answer_with_version(0, increment(3, "q:a"));
+  EXPECT_EQ(notice.status, kOtherTagRules);
+  EXPECT_TRUE(TagRuleSet::decode(kv::as_bytes(notice.bytes)) == (TagRuleSet{1, rules_}));
+  EXPECT_EQ(answer_with_version(1, read("q:a")).bytes, "1");
+  EXPECT_EQ(answer_with_version(1, increment(3, "q:a")).status, CommandStatus::kOk);
+  EXPECT_EQ(answer_with_version(1, replace(4, 2)).status, CommandStatus::kOtherPartition);
+  EXPECT_EQ(answer_with_version(1, read("q:a")).bytes, "2");
+}
+
+}  // namespace
+}  // namespace annulus::statemachine

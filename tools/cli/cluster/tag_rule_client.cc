@@ -1,0 +1,138 @@
+#include "tools/cli/cluster/tag_rule_client.h"
+
+#include <algorithm>
+#include <cstring>
+#include <utility>
+
+#include "node/assembly/host_lookup.h"
+#include "node/assembly/node.h"
+#include "node/assembly/transports.h"
+#include "node/config/partitions.h"
+#include "node/config/program_name.h"
+#include "node/services.h"
+#include "services/kv/table/kv_segment.h"
+#include "tools/cli/backup/frame_tunnel.h"
+#include "tools/cli/telemetry/telemetry.h"
+
+namespace annulus::tools {
+namespace {
+
+using statemachine::TagRuleAction;
+using statemachine::kv::TagRules;
+
+constexpr Nanos kTagRulesReadWithin = 15 * kSecond;
+constexpr Nanos kTagRulesReplacedWithin = 120 * kSecond;
+constexpr const char* kUnreadableTagRules =
+    "the cluster's answer about its tag rules is unreadable; use the program that the cluster runs";
+
+/// A DPDK server of this machine is preferred, as for a backup.
+Result<std::unique_ptr<dataplane::Transport>> open_client_links(const Config& config) {
+  const ClusterConfig& cluster = config.cluster;
+  for (const NodeConfig& node : cluster.nodes) {
+    const std::string socket = telemetry_path(config.process.runtime, node.name);
+    if (cluster.transport == TransportKind::kDpdk && telemetry_served(socket)) {
+      return open_tunnel(cluster, socket);
+    }
+  }
+  const auto from = address_towards_cluster(cluster);
+  if (!from) return from.error();
+  constexpr std::uint32_t kBuffers = 1'024;
+  auto socket = open_tool_socket(cluster, *from, kBuffers);
+  if (!socket) return socket;
+  return {
+      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), backup_link_options())};
+}
+
+Error explain_tag_rule_status(statemachine::CommandStatus status) {
+  using statemachine::CommandStatus;
+  const std::string cluster = program_name() + " cluster ";
+  switch (status) {
+    case CommandStatus::kMalformed:
+      return {"tag rules need feature level 5; run `" + cluster + "upgrade` first"};
+    case CommandStatus::kOtherPartition:
+      return {"tag rules can change only while one group holds all keys. Run `" + cluster +
+              "merge`, change the rules, and split again; or give the keys the same {tag}"};
+    case CommandStatus::kRefused:
+      return {"the tag rules were changed by someone else meanwhile; repeat the command"};
+    default:
+      return {std::string("the command about tag rules got no answer (") + to_string(status) +
+              "); check `" + cluster + "status`, and repeat it"};
+  }
+}
+
+}  // namespace
+
+Status TagRuleClient::open(const Config& config) {
+  ClusterConfig cluster = config.cluster;
+  // The nodes of a file that lists no services run all that the program offers.
+  if (cluster.services.empty()) {
+    for (const std::string& name : service_names()) cluster.services.emplace_back().name = name;
+  }
+  if (!has_slices(cluster) || service_id(cluster.services, "kv") == 0) {
+    return Error{config.path +
+                 ": tag rules need the service 'kv' in a cluster with `hash_tags = true` and "
+                 "without 'partitions'; in this cluster, put a {tag} into the names of the keys"};
+  }
+  auto links = open_client_links(config);
+  if (!links) return links.error();
+  transport_ = std::move(links).value();
+  client_ = std::make_unique<statemachine::BlockingClient>(
+      client_options(cluster, config.process), client_configuration(cluster), *transport_, clock_);
+  const auto reply = call(TagRuleAction::kList, 0, {});
+  if (!reply) return reply.error();
+  const auto listed = statemachine::TagRuleSet::decode(*reply);
+  if (!listed) return Error{kUnreadableTagRules};
+  const Result<TagRules> decoded = TagRules::decode(listed->bytes);
+  if (!decoded) return Error{kUnreadableTagRules};
+  version_ = listed->version;
+  rules_ = decoded->rules();
+  return {};
+}
+
+Result<std::vector<TagRuleSize>> TagRuleClient::measure(const std::vector<TagRule>& rules) {
+  std::vector<TagRuleSize> sizes(rules.size());
+  for (std::uint64_t next = 0; next < statemachine::kv::kKeyClasses && !rules.empty();) {
+    const auto reply = call(TagRuleAction::kMeasure, next, rules);
+    if (!reply) return reply.error();
+    const auto* const parts = reinterpret_cast<const statemachine::MeasuredTagRule*>(reply->data());
+    if (reply->size() != rules.size() * sizeof *parts || parts->class_next <= next) {
+      return Error{kUnreadableTagRules};
+    }
+    next = parts->class_next;
+    for (std::size_t i = 0; i < sizes.size(); ++i) {
+      sizes[i].keys += parts[i].keys;
+      sizes[i].bytes += parts[i].bytes;
+    }
+  }
+  return sizes;
+}
+
+Status TagRuleClient::replace(const std::vector<TagRule>& rules) {
+  if (rules == rules_) return {};
+  if (version_ == UINT16_MAX) {
+    return Error{"the tag rules have been changed 65535 times, which is the limit of a cluster"};
+  }
+  const auto reply = call(TagRuleAction::kReplace, version_ + 1U, rules);
+  return reply ? Status() : reply.error();
+}
+
+Result<std::vector<std::byte>> TagRuleClient::call(TagRuleAction action, std::uint64_t number,
+                                                   const std::vector<TagRule>& rules) {
+  const Result<TagRules> valid = TagRules::make(rules);
+  if (!valid) return valid.error();
+  const statemachine::TagRuleCommand head{.action = action,
+                                          .number = static_cast<std::uint16_t>(number)};
+  const std::vector<std::byte> encoded = valid->encode();
+  std::vector<std::byte> body(sizeof head + encoded.size());
+  std::memcpy(body.data(), &head, sizeof head);
+  std::ranges::copy(encoded, body.begin() + sizeof head);
+  const auto reply = client_->call(
+      statemachine::kSystemService, 0, body,
+      action == TagRuleAction::kReplace ? kTagRulesReplacedWithin : kTagRulesReadWithin);
+  if (!reply) return reply.error();
+  if (reply->status != statemachine::CommandStatus::kOk)
+    return explain_tag_rule_status(reply->status);
+  return reply->bytes;
+}
+
+}  // namespace annulus::tools
