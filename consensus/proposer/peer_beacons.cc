@@ -18,14 +18,16 @@ std::optional<PeerBeacons::IntroducedPeer> PeerBeacons::take_introduced() {
 
 void PeerBeacons::on_configuration(const Configuration& members) {
   if (members.epoch == 0) return;
-  acceptors_count_ = members.acceptors.size();
-  CHECK(acceptors_count_ <= acceptors_.size());
-  std::ranges::transform(members.acceptors, acceptors_.begin(), &Member::endpoint);
+  members_count_ = members.acceptors.size() + members.learners.size();
+  CHECK(members_count_ <= members_.size());
+  const auto copied =
+      std::ranges::transform(members.acceptors, members_.begin(), &Member::endpoint);
+  std::ranges::transform(members.learners, copied.out, &LearnerMember::endpoint);
 }
 
-bool PeerBeacons::lacks_acceptor(const Endpoint& endpoint) const {
-  return acceptors_count_ != 0 &&
-         std::ranges::count(std::span(acceptors_).first(acceptors_count_), endpoint) == 0;
+bool PeerBeacons::lacks_member(const Endpoint& endpoint) const {
+  return members_count_ != 0 &&
+         std::ranges::count(std::span(members_).first(members_count_), endpoint) == 0;
 }
 
 void PeerBeacons::set_own_state(const PeerState& state) {

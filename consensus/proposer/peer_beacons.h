@@ -43,7 +43,7 @@ class PeerBeacons final : public ClientRole {
   std::optional<IntroducedPeer> take_introduced();
   void on_configuration(const Configuration& members) override;
   /// Returns false until the cluster has said who its members are.
-  bool lacks_acceptor(const Endpoint& endpoint) const;
+  bool lacks_member(const Endpoint& endpoint) const;
   void set_own_state(const PeerState& state);
   /// Returns null if the peer is silent.
   const PeerState* state_of(NodeId peer) const;
@@ -74,8 +74,8 @@ class PeerBeacons final : public ClientRole {
   Introduction introduction_{};
   std::array<IntroducedPeer, 16> introduced_{};  // One that finds no room is repeated.
   std::size_t introduced_count_ = 0;
-  std::array<Endpoint, kAcceptorsMax> acceptors_{};
-  std::size_t acceptors_count_ = 0;
+  std::array<Endpoint, kAcceptorsMax + kLearnersMax> members_{};
+  std::size_t members_count_ = 0;
   std::uint64_t round_ = 0;
   std::uint64_t received_ = 0;
   Nanos round_at_ = 0;

@@ -27,12 +27,12 @@ std::uint32_t probe_address(const NodeConfig& node) {
   return has_both_ports && address != node.address.address ? address : 0;
 }
 
-std::uint16_t acceptor_port(const ClusterConfig& cluster, const NodeConfig& proxy) {
+std::uint16_t member_port(const ClusterConfig& cluster, const NodeConfig& proxy) {
   const ServerConfig* const server = cluster.server_of(proxy.name);
   for (const NodeConfig& node : cluster.nodes) {
     const bool is_beside = server != nullptr && cluster.server_of(node.name) == server &&
                            node.address.address == proxy.address.address;
-    if (is_beside && node.kind == NodeKind::kAcceptor) return node.address.port;
+    if (is_beside && node.kind != NodeKind::kProxy) return node.address.port;
   }
   return 0;
 }
@@ -44,7 +44,7 @@ proxy::AnnouncedProxy announced(const ClusterConfig& cluster, const NodeConfig& 
           .redis_port = node.listen.port,
           .sentinel_port = node.sentinel.listen.port,
           .probe_address = probe_address(node),
-          .acceptor_port = acceptor_port(cluster, node)};
+          .member_port = member_port(cluster, node)};
 }
 
 Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,

@@ -12,6 +12,7 @@
 #include <fstream>
 #include <iomanip>
 #include <map>
+#include <set>
 #include <sstream>
 
 #include "dataplane/udp/udp_socket.h"
@@ -106,6 +107,24 @@ std::uint32_t port_after_others(const toml::table& root, const char* host_key,
   return next;
 }
 
+using LineNumbers = std::set<std::uint32_t>;
+
+void add_lines(const toml::node& first, const toml::node& last, LineNumbers& lines) {
+  for (std::uint32_t line = first.source().begin.line; line <= last.source().end.line; ++line) {
+    lines.insert(line);
+  }
+}
+
+std::string without_lines(const std::string& text, const LineNumbers& deleted) {
+  std::istringstream lines(text);
+  std::string shorter;
+  std::uint32_t number = 1;
+  for (std::string line; std::getline(lines, line); ++number) {
+    if (!deleted.contains(number)) shorter += line + "\n";
+  }
+  return shorter;
+}
+
 }  // namespace
 
 Result<std::size_t> write_default_names(const std::string& path) {
@@ -119,6 +138,29 @@ Result<std::size_t> write_default_names(const std::string& path) {
   if (!after || to_toml(*after) != to_toml(*before)) return Error{"it has inline tables"};
   if (Status replaced = replace_contents(path, named); !replaced) return replaced.error();
   return names.size();
+}
+
+Result<std::vector<NewServer>> parse_new_servers(const std::vector<std::string>& words,
+                                                 const std::vector<std::string>& client_hosts,
+                                                 const std::vector<std::string>& devices) {
+  if (devices.size() > 1 && devices.size() != words.size()) {
+    return Error{"give --device once for all servers, or once for each of them"};
+  }
+  if (!client_hosts.empty() && client_hosts.size() != words.size()) {
+    return Error{"--client-hosts needs one host for each server, separated by commas"};
+  }
+  std::vector<NewServer> servers;
+  for (std::size_t i = 0; i < words.size(); ++i) {
+    NewServer server{.host = words[i]};
+    if (const std::size_t equals = words[i].find('='); equals != std::string::npos) {
+      server = {words[i].substr(0, equals), words[i].substr(equals + 1)};
+      if (server.name.empty()) return Error{"'' is not a server name; write HOST or NAME=HOST"};
+    }
+    if (!client_hosts.empty()) server.client_host = client_hosts[i];
+    if (!devices.empty()) server.device = devices[i % devices.size()];
+    servers.push_back(server);
+  }
+  return servers;
 }
 
 bool is_loopback_host(const std::string& host) {
@@ -160,49 +202,66 @@ Result<std::string> with_server_table(const std::string& text, const NewServer& 
     const std::uint32_t next = port_after_others(*root, "client_host", client_host, ports);
     if (next != 0) out << ports.key << " = " << next << "\n";
   }
+  if (!server.has_acceptor) out << "acceptor = false\n";
+  for (const std::uint32_t partition : server.partitions) {
+    out << (partition == server.partitions.front() ? "partitions = [" : ", ") << partition
+        << (partition == server.partitions.back() ? "]\n" : "");
+  }
   if (server.joins) out << "joins = true\n";
   return out.str();
 }
 
-Status append_server_table(const std::string& path, const NewServer& server) {
-  const std::string text = contents_of_file(path);
+Result<std::string> text_with_servers(const std::string& path,
+                                      const std::vector<NewServer>& servers) {
+  std::string text = contents_of_file(path);
   const Result<Config> before = parse_config(text, path, ServiceNames::kAny);
   if (!before) return before.error();
-  const Result<std::string> longer = with_server_table(text, server);
-  if (!longer) return longer.error();
   const std::string unchanged = path + " is unchanged, because ";
-  const Result<Config> after = parse_config(*longer, path, ServiceNames::kAny);
-  if (!after) return Error{unchanged + "the new table would be wrong:\n" + after.error().message};
-  if (weaker_proxies(after->cluster).size() > weaker_proxies(before->cluster).size()) {
+  for (const NewServer& server : servers) {
+    const Result<std::string> longer = with_server_table(text, server);
+    if (!longer) return longer.error();
+    text = *longer;
+    const Result<Config> after = parse_config(text, path, ServiceNames::kAny);
+    if (!after) return Error{unchanged + "the new table would be wrong:\n" + after.error().message};
+    if (weaker_proxies(after->cluster).size() <= weaker_proxies(before->cluster).size()) continue;
     return Error{unchanged + server.name +
                  " would lack the password or the TLS of another server. Write its table yourself, "
-                 "with those keys and joins = true, and leave out --host"};
+                 "with those keys" +
+                 (server.has_acceptor ? " and joins = true, and leave out --host"
+                                      : ", acceptor = false and joins = true")};
   }
+  return text;
+}
+
+Status append_server_tables(const std::string& path, const std::vector<NewServer>& servers) {
+  const Result<std::string> longer = text_with_servers(path, servers);
+  if (!longer) return longer.error();
   const Status replaced = replace_contents(path, *longer);
   if (replaced) return {};
-  return Error{unchanged + "it cannot be written (" + replaced.error().message +
+  return Error{path + " is unchanged, because it cannot be written (" + replaced.error().message +
                "); run this as its owner, or with a copy of its folder"};
+}
+
+Status append_server_table(const std::string& path, const NewServer& server) {
+  return append_server_tables(path, {server});
 }
 
 Status delete_server_table(const std::string& path, const std::string& name) {
   const std::string text = contents_of_file(path);
   const Result<toml::table> root = parse_tables(text);
   if (!root) return root.error();
-  std::uint32_t first = 0;
-  std::uint32_t last = 0;
+  LineNumbers deleted;
+  LineNumbers partitions;
   for (std::size_t i = 0; (*root)["servers"][i].is_table(); ++i) {
     const toml::table& table = *(*root)["servers"][i].as_table();
-    if (table["name"].value_or(std::string()) != name) continue;
     if (table.is_inline()) return Error{"it has inline tables"};
-    first = table.source().begin.line;
-    for (const auto& entry : table) last = std::max(last, entry.second.source().end.line);
+    if (const toml::node* const list = table.get("partitions")) add_lines(*list, *list, partitions);
+    if (table["name"].value_or(std::string()) != name) continue;
+    for (const auto& entry : table) add_lines(table, entry.second, deleted);
   }
-  std::istringstream lines(text);
-  std::string shorter;
-  std::uint32_t number = 1;
-  for (std::string line; std::getline(lines, line); ++number) {
-    if (number < first || number > last) shorter += line + "\n";
-  }
+  if (!parse_config(without_lines(text, deleted), path, ServiceNames::kAny))
+    deleted.merge(partitions);
+  const std::string shorter = without_lines(text, deleted);
   const Result<Config> after = parse_config(shorter, path, ServiceNames::kAny);
   if (!after) return after.error();
   return replace_contents(path, shorter);

@@ -3,7 +3,9 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <string>
+#include <vector>
 
 #include "dataplane/result.h"
 
@@ -20,7 +22,15 @@ struct NewServer {
   std::string client_host{};
   std::string device{};
   bool joins = false;
+  bool has_acceptor = true;
+  std::vector<std::uint32_t> partitions{};
 };
+
+/// Reads the servers of a command line. Each word is HOST, which leaves the name empty, or
+/// NAME=HOST. A single device is given to all of them.
+Result<std::vector<NewServer>> parse_new_servers(const std::vector<std::string>& words,
+                                                 const std::vector<std::string>& client_hosts,
+                                                 const std::vector<std::string>& devices);
 
 bool is_loopback_host(const std::string& host);
 /// Returns `text` as a string of TOML.
@@ -31,7 +41,13 @@ Result<std::string> with_server_table(const std::string& text, const NewServer& 
 
 /// Fails if the file would be invalid, or the new proxy less protected than another.
 Status append_server_table(const std::string& path, const NewServer& server);
-/// Deletes the short table with this name.
+/// Appends all of the tables or none.
+Status append_server_tables(const std::string& path, const std::vector<NewServer>& servers);
+/// Returns the text that append_server_tables() would write.
+Result<std::string> text_with_servers(const std::string& path,
+                                      const std::vector<NewServer>& servers);
+/// Deletes the short table of a server that is no longer a member. If no other table names its
+/// partitions, all servers lose that key, because the cluster stores who holds which by then.
 Status delete_server_table(const std::string& path, const std::string& name);
 
 }  // namespace annulus::tools

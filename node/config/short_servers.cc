@@ -86,8 +86,8 @@ void refuse_short_keys(TomlReader& reader) {
                          "' has no meaning beside 'nodes', because those have tables of their "
                          "own; remove one of the two keys");
   };
-  for (const char* key : {"host", "client_host", "bind", "directory", "joins", kNodePorts.key,
-                          kRedisPort.key, kSentinelPort.key}) {
+  for (const char* key : {"host", "client_host", "bind", "directory", "joins", "acceptor",
+                          kNodePorts.key, kRedisPort.key, kSentinelPort.key}) {
     refuse(key);
   }
   for (const auto& passed : kPassedKeys) refuse(passed.first);
@@ -152,6 +152,7 @@ void ShortServers::read_server(const toml::table* table) {
     }
   }
   read_listening_host(reader, "client_host", server.client_host);
+  reader.boolean("acceptor", server.has_acceptor);
   for (const char* key : {"joins", "nodes"}) reader.find(key);
   read_common_keys(reader, server);
   check_distinct(reader, server);
@@ -190,6 +191,7 @@ void ShortServers::expand(const Settings& server) {
   const toml::node* const name = find(server, "name");
   toml::array names;
   for (const NodeKind kind : {NodeKind::kAcceptor, NodeKind::kReplica, NodeKind::kProxy}) {
+    if (kind == NodeKind::kAcceptor && !server.has_acceptor) continue;
     const auto index = static_cast<std::uint32_t>(kind);
     const std::string node = name_of_node(server.name, kind);
     names.push_back(node);

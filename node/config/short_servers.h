@@ -1,7 +1,7 @@
-// A [[servers]] table with a `host` stands for an acceptor, a replica and a proxy. This class
-// writes out their tables, which config_load.cc then reads and checks like those of the file. Names
-// and ids depend on the server's name alone, and stored data depends on them, so their rules must
-// not change.
+// A [[servers]] table with a `host` stands for a replica, a proxy and usually an acceptor. This
+// class writes out their tables, which config_load.cc then reads and checks like those of the file.
+// Names and ids depend on the server's name alone, and stored data depends on them, so their rules
+// must not change.
 #pragma once
 
 #include <array>
@@ -50,6 +50,7 @@ class ShortServers {
     std::string host{};
     std::string client_host{};
     std::string bind{};
+    bool has_acceptor = true;
     std::string directory = "/var/lib/annulus";
     std::uint32_t port = kNodePorts.default_port;
     std::uint32_t redis_port = kRedisPort.default_port;

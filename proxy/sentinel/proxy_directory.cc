@@ -20,7 +20,7 @@ ProxyDirectory::ProxyDirectory(const SentinelOptions& options, consensus::PeerBe
   list_entries();
   const AnnouncedProxy& own = options.self;
   consensus::Introduction introduction{
-      own.redis_port, own.sentinel_port, own.probe_address, own.acceptor_port, {}};
+      own.redis_port, own.sentinel_port, own.probe_address, own.member_port, {}};
   own.host.copy(introduction.host.data(), introduction.host.size());
   beacons.set_introduction(introduction);
 }
@@ -50,13 +50,12 @@ void ProxyDirectory::learn(const AnnouncedProxy& proxy) {
 void ProxyDirectory::list_entries() {
   listed_.clear();
   for (const Entry& entry : entries_) {
-    const consensus::Endpoint acceptor{entry.proxy.member.endpoint.address,
-                                       entry.proxy.acceptor_port};
+    const consensus::Endpoint member{entry.proxy.member.endpoint.address, entry.proxy.member_port};
     const bool is_silent = !entry.is_up && beacons_.state_of(id_of_entry(entry)) == nullptr;
     const auto has_its_address = [&](const Entry& other) {
       return other.is_up && other.proxy.member.endpoint == entry.proxy.member.endpoint;
     };
-    const bool is_removed = acceptor.port != 0 && beacons_.lacks_acceptor(acceptor);
+    const bool is_removed = member.port != 0 && beacons_.lacks_member(member);
     const bool has_left =
         is_silent && (is_removed || std::ranges::any_of(entries_, has_its_address));
     const auto names_it = [&](const Entry& other) {

@@ -23,8 +23,9 @@ struct AnnouncedProxy {
   /// Both ports listen at this address or host id, which the beacons do not use. It is 0 if there
   /// is none.
   std::uint32_t probe_address = 0;
-  /// Its server's acceptor has this port at the address of `member`. It is 0 if there is none.
-  std::uint16_t acceptor_port = 0;
+  /// Its server's acceptor, or else its replica, has this port at the address of `member`. It is 0
+  /// if there is none.
+  std::uint16_t member_port = 0;
 };
 
 struct SentinelOptions {

@@ -37,8 +37,10 @@ void add_sample_command(CLI::App& app, int& status);
 void add_top_command(CLI::App& app, int& status);
 
 // These are subcommands of `cluster`.
+void add_merge_command(CLI::App& cluster, int& status);
 void add_move_command(CLI::App& cluster, int& status);
 void add_recover_command(CLI::App& cluster, int& status);
+void add_split_command(CLI::App& cluster, int& status);
 void add_upgrade_command(CLI::App& cluster, int& status);
 void add_wait_command(CLI::App& cluster, int& status);
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A cluster shrinks from three groups of replicas to one while clients write, by the command of
-docs/operating/partitions.md.
+docs/operating/growing.md.
 
 usage: merge.py ANNULUS memory|disk
 """

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A cluster grows from one group of replicas to three while clients write, by the command of
-docs/operating/partitions.md. As on servers, each acceptor but one is reached over the network only.
+docs/operating/growing.md. As on servers, each acceptor but one is reached over the network only.
 
 usage: move.py ANNULUS memory|disk
 """
@@ -20,7 +20,7 @@ from harness.nodes import ConfiguredNodes, perform
 from harness.process import run
 from harness.redis_clients import UNSURE
 
-PAGE = ROOT / "docs/operating/partitions.md"
+PAGE = ROOT / "docs/operating/growing.md"
 FOUNDERS = ["acceptor1", "acceptor2", "acceptor3", "replica1", "replica2", "proxy1"]
 JOINERS = {"replica3": [2, 3], "replica4": [2, 3], "replica5": [3]}
 KEYS = [f"key{i}" for i in range(2_000)]

@@ -14,6 +14,7 @@
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/cluster/server_change.h"
+#include "tools/cli/cluster/server_groups.h"
 #include "tools/cli/cluster/tag_commands.h"
 #include "tools/cli/cluster/upgrade_command.h"
 #include "tools/cli/command_line.h"
@@ -38,6 +39,7 @@ struct ClusterArguments {
   std::string file;
   Succession names;
   NewServer table;
+  std::string group;  // a server of the group that an added one joins
   std::uint64_t operation = 0;
   std::optional<double> seconds;
   bool json = false;
@@ -135,7 +137,7 @@ Status expect_other_disk(const Config& config, const NodeConfig& goes, const jso
 Status expect_spare(const Config& config, const NodeConfig& goes, const Change& change,
                     const json& best) {
   if (goes.kind != NodeKind::kReplica || change.verb == ChangeVerb::kAdd) return {};
-  const bool divided = config.cluster.partitions > 1;
+  const bool divided = config.cluster.partitions > 1 || has_several_groups(config, best);
   if (!divided && config.cluster.durability != Durability::kDisk) return {};
   const json report = make_report(config, ask_cluster(config));
   if (!divided) return expect_other_disk(config, goes, report);
@@ -153,8 +155,8 @@ Status expect_spare(const Config& config, const NodeConfig& goes, const Change& 
                " cluster status says that it executes"};
 }
 
-Result<Change> make_change(const Succession& nodes, std::uint64_t operation, const Config& config,
-                           const json& best) {
+Result<Change> make_change(const Succession& nodes, const std::string& peer,
+                           std::uint64_t operation, const Config& config, const json& best) {
   const ChangeVerb verb = nodes.verb();
   const auto node = find_member(config, verb == ChangeVerb::kAdd ? nodes.joining : nodes.leaving);
   if (!node) return node.error();
@@ -183,14 +185,8 @@ Result<Change> make_change(const Succession& nodes, std::uint64_t operation, con
   }
   change.comes.endpoint = comes->address;
   if (verb != ChangeVerb::kRemove) {
-    NodeConfig joining = *comes;
-    // A table without 'partitions' names them all, and a successor then takes its predecessor's.
-    if (verb == ChangeVerb::kReplace && joining.kind == NodeKind::kReplica &&
-        config.cluster.partitions > 1 &&
-        contains(joining.partitions, consensus::first_partitions(config.cluster.partitions))) {
-      joining.partitions = (*member_at(**node, best))["partitions"];
-    }
-    const auto group = group_for(config, joining, best);
+    const auto group =
+        group_to_join(config, *comes, verb == ChangeVerb::kAdd ? peer : nodes.leaving, best);
     if (!group) return group.error();
     change.partitions = *group;
   }
@@ -205,7 +201,7 @@ int change_nodes(const ClusterArguments& arguments, const Config& config,
   for (const Succession& step : steps) {
     const bool is_given = arguments.operation != 0 && &step == &steps.back();
     operation = is_given ? arguments.operation : new_operation();
-    const auto change = make_change(step, operation, config, members);
+    const auto change = make_change(step, arguments.group, operation, config, members);
     if (!change) return exit_status(change.error());
     if (const int status = carry_out(config, *change, patience, members)) return status;
     if (arguments.json) continue;
@@ -226,6 +222,8 @@ Result<Config> with_joining_server(const ClusterArguments& arguments, const Conf
   NewServer table = arguments.table;
   table.name = arguments.names.joining;
   table.joins = true;
+  const std::string& model = arguments.group.empty() ? arguments.names.leaving : arguments.group;
+  table.has_acceptor = model.empty() || has_acceptor(config.cluster, model);
   if (table.host.empty()) {
     if (Status known = expect_server(config, table.name); !known) return known.error();
     return config;
@@ -239,16 +237,6 @@ Result<Config> with_joining_server(const ClusterArguments& arguments, const Conf
   if (Status added = append_server_table(config.path, table); !added) return added.error();
   std::fprintf(stderr, "Added %s to %s.\n", table.name.c_str(), config.path.c_str());
   return load_config(config.path, ServiceNames::kAny);
-}
-
-void forget_server(const Config& config, const ServerConfig& server) {
-  const Status deleted = server.host.empty() ? Status(Error{"its nodes have their own tables"})
-                                             : delete_server_table(config.path, server.name);
-  std::fprintf(stderr, "%s is no longer a member. Stop it, and disable its unit.\n",
-               server.name.c_str());
-  if (deleted) return;
-  std::fprintf(stderr, "Delete it from %s yourself (%s).\n", config.path.c_str(),
-               deleted.error().message.c_str());
 }
 
 int change_servers(const ClusterArguments& arguments, const Config& before, const json& members) {
@@ -281,6 +269,10 @@ int change_members(const ClusterArguments& arguments, const Config& config) {
   const auto members = members_now(config);
   if (!members) return exit_status(members.error());
   const Succession& names = arguments.names;
+  if (!arguments.group.empty()) {
+    const auto group = partitions_held_by(config, arguments.group, *members);
+    if (!group) return exit_status(group.error());
+  }
   const std::string& first = names.leaving.empty() ? names.joining : names.leaving;
   const bool is_node = config.cluster.find(first) != nullptr || config.cluster.servers.empty();
   if (!is_node || !arguments.table.host.empty()) return change_servers(arguments, config, *members);
@@ -310,6 +302,12 @@ void add_change_options(CLI::App& command, ClusterArguments& arguments, ChangeVe
     command.add_option("--client-host", table.client_host, "Where Redis clients reach it")
         ->needs(host);
     command.add_option("--device", table.device, "Its DPDK device")->needs(host);
+  }
+  if (verb == ChangeVerb::kAdd) {
+    command
+        .add_option("--group", arguments.group,
+                    "A server of the group that it joins (default: the first group)")
+        ->check(not_empty);
   }
   command.add_option("--operation", arguments.operation,
                      "An id of your choice for this change; repeating the command with it is safe");
@@ -352,6 +350,8 @@ void add_cluster_command(CLI::App& app, int& status) {
   changer("add", "Add a server, or a single acceptor or replica", ChangeVerb::kAdd);
   changer("remove", "Remove a server, or a single acceptor or replica", ChangeVerb::kRemove);
   changer("replace", "Replace a server, an acceptor or a replica", ChangeVerb::kReplace);
+  add_split_command(*cluster, status);
+  add_merge_command(*cluster, status);
   add_move_command(*cluster, status);
   add_upgrade_command(*cluster, status);
   add_recover_command(*cluster, status);

@@ -4,8 +4,10 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
+#include "node/config/config_edits.h"
 #include "node/config/program_name.h"
 #include "tools/cli/cluster/cluster_answers.h"
+#include "tools/cli/cluster/server_groups.h"
 
 namespace annulus::tools {
 
@@ -35,6 +37,13 @@ Status expect_current_file(const Config& config, const nlohmann::json& members) 
 
 Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,
                                                    const nlohmann::json& members) {
+  const ServerConfig* const successor = config.cluster.find_server(servers.joining);
+  if (successor != nullptr && !successor->host.empty() &&
+      has_acceptor(config.cluster, servers.leaving) &&
+      !has_acceptor(config.cluster, servers.joining)) {
+    return Error{servers.joining + " has no acceptor, so it cannot replace " + servers.leaving +
+                 "; name a new server"};
+  }
   std::vector<Succession> steps;
   for (const NodeKind kind : {NodeKind::kReplica, NodeKind::kAcceptor}) {
     std::vector<std::string> leaving;
@@ -80,6 +89,16 @@ bool await_joining_nodes(const Config& config, const std::string& server,
     if (all_answer()) return true;
   }
   return false;
+}
+
+void forget_server(const Config& config, const ServerConfig& server) {
+  const Status deleted = server.host.empty() ? Status(Error{"its nodes have their own tables"})
+                                             : delete_server_table(config.path, server.name);
+  std::fprintf(stderr, "%s is no longer a member. Stop it, and disable its unit.\n",
+               server.name.c_str());
+  if (deleted) return;
+  std::fprintf(stderr, "Delete it from %s yourself (%s).\n", config.path.c_str(),
+               deleted.error().message.c_str());
 }
 
 }  // namespace annulus::tools

@@ -37,4 +37,7 @@ Result<std::vector<Succession>> plan_server_change(const Config& config, const S
 bool await_joining_nodes(const Config& config, const std::string& server,
                          const std::vector<Succession>& steps, const Patience& patience);
 
+/// Deletes the table of a server that is no longer a member, and tells the operator to stop it.
+void forget_server(const Config& config, const ServerConfig& server);
+
 }  // namespace annulus::tools

@@ -35,6 +35,7 @@ struct InitArguments {
   std::optional<std::string> data_directory;
   std::optional<std::string> bind;
   std::map<std::string, std::optional<std::uint32_t>> numbers;  // by key of [server_defaults]
+  std::uint32_t groups = 1;
   std::uint32_t metrics_port = 9'464;
   std::optional<std::uint32_t> memory_mb;
 };
@@ -64,28 +65,29 @@ std::string new_password() {
 }
 
 Result<std::vector<NewServer>> servers_to_create(const InitArguments& given) {
-  const std::size_t count = given.hosts.size();
+  const std::size_t count = given.hosts.size() / given.groups;
+  if (given.groups > 1 && (given.hosts.size() % given.groups != 0 || count % 2 == 0)) {
+    return Error{std::to_string(given.hosts.size()) + " hosts do not make " +
+                 std::to_string(given.groups) +
+                 " groups; name the same odd number for each group, such as 3"};
+  }
   if (count % 2 == 0 || count > consensus::kAcceptorsMax) {
     return Error{"a cluster cannot be created with " + std::to_string(count) +
                  " servers; name 3 hosts to survive one failure, 5 for two, and at most " +
                  std::to_string(consensus::kAcceptorsMax)};
   }
-  if (given.devices.size() > 1 && given.devices.size() != count) {
-    return Error{"give --device once for all servers, or once for each of them"};
-  }
-  if (!given.client_hosts.empty() && given.client_hosts.size() != count) {
-    return Error{"--client-hosts needs one host for each server, separated by commas"};
-  }
-  std::vector<NewServer> servers;
-  for (std::size_t i = 0; i < count; ++i) {
-    const std::string& word = given.hosts[i];
-    NewServer server{"server" + std::to_string(i + 1), word};
-    if (const std::size_t equals = word.find('='); equals != std::string::npos) {
-      server = {word.substr(0, equals), word.substr(equals + 1)};
+  auto parsed = parse_new_servers(given.hosts, given.client_hosts, given.devices);
+  if (!parsed) return parsed.error();
+  std::vector<NewServer> servers = std::move(parsed).value();
+  for (std::size_t i = 0; i < servers.size(); ++i) {
+    NewServer& server = servers[i];
+    if (server.name.empty()) server.name = "server" + std::to_string(i + 1);
+    if (given.devices.size() == 1) server.device.clear();  // It is in [server_defaults].
+    server.has_acceptor = i < count;
+    for (std::uint32_t each = 0; given.groups > 1 && each < consensus::kPartitionsMax; ++each) {
+      if (each * given.groups / consensus::kPartitionsMax == i / count)
+        server.partitions.push_back(each);
     }
-    if (!given.client_hosts.empty()) server.client_host = given.client_hosts[i];
-    if (given.devices.size() > 1) server.device = given.devices[i];
-    servers.push_back(server);
   }
   return servers;
 }
@@ -141,6 +143,7 @@ std::string initial_settings(const InitArguments& given, const NewServer& first,
       "dissemination = \"fanout\"   # This needs no multicast.\n"
       "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n"
       "# encrypt = true           # Packets are authenticated in any case.\n";
+  if (given.groups > 1) text += "partitions = " + std::to_string(consensus::kPartitionsMax) + "\n";
   text += service_tables(memory);
   std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
   if (metrics == "::") metrics = "[::]";
@@ -278,6 +281,11 @@ Status initialize(const InitArguments& given) {
       "The store '%s' is limited to %u MiB, %s.\n"
       "To change that, edit memory_mb in cluster.toml.\n\n",
       given.folder.c_str(), memory.service.c_str(), memory.memory_mb, memory.reason.c_str());
+  if (given.groups > 1) {
+    std::printf(
+        "Each group has that limit. Commands that combine keys need hash tags in their names. For "
+        "job queues, begin with one group and split it; see \"Growing\" in the manual.\n\n");
+  }
   print_next_commands(given, *servers);
   return {};
 }
@@ -292,6 +300,11 @@ void add_init_command(CLI::App& app, int& status) {
   init->add_option("hosts", given->hosts,
                    "The host name or IPv4 address of each server, or NAME=HOST to name it")
       ->required();
+  init->add_option(
+          "--groups", given->groups,
+          "Divide the hosts, in their order, into this many groups, each with a share of the keys")
+      ->check(CLI::Range(1U, consensus::kPartitionsMax))
+      ->capture_default_str();
   init->add_option("--dir", given->folder, "The folder to write; no file is ever overwritten")
       ->capture_default_str();
   init->add_option_function<std::string>(

@@ -90,7 +90,7 @@ Result<bool> find_place(NodeContext& context) {
   consensus::ReplicaCandidate candidate(identity, ring, std::move(acceptors), node.address,
                                         incarnation, *context.transport);
   dataplane::TscClock clock;
-  context.handshake.publish(candidate_status(node, "waits to be admitted"));
+  context.handshake.publish(joining_replica_status(config.cluster, node));
   auto told = consensus::Standing::kMember;
   bool warned = false;
   for (const Nanos begun = clock.now(); pause_unless_cancelled(context);) {

@@ -1,5 +1,7 @@
 #include "tools/cli/node/node_status.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdio>
 #include <filesystem>
@@ -7,6 +9,7 @@
 
 #include "consensus/acceptor/log.h"
 #include "consensus/membership/membership.h"
+#include "dataplane/cpu_quota.h"
 #include "dataplane/link/link_counters.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/slow_command_watch.h"
@@ -105,6 +108,20 @@ std::string candidate_status(const NodeConfig& node, const std::string& waits) {
               {"majority_lost", false},
               {"waits", waits.substr(0, consensus::kSettingsBytesMax / 2)}}
       .dump(-1, ' ', true);
+}
+
+std::string joining_replica_status(const ClusterConfig& cluster, const NodeConfig& node) {
+  json told = json::parse(candidate_status(node, "waits to be admitted"));
+  const auto installed =
+      static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
+  const std::uint64_t granted = dataplane::memory_limit_bytes();
+  told["memory_bytes"] = granted == 0 ? installed : std::min(installed, granted);
+  for (const ServiceConfig& service : cluster.services) {
+    // Any other service must have the same memory on all replicas.
+    if (service.name == "kv" || service.name == "btree")
+      told["memory_mb"][service.name] = service.memory_mb;
+  }
+  return told.dump(-1, ' ', true);
 }
 
 NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,

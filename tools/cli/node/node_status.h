@@ -26,6 +26,9 @@ void name_release(const std::string& release);
 
 /// The status of a node that has no place among the members yet.
 std::string candidate_status(const NodeConfig& node, const std::string& waits);
+/// Returns the status of a replica that waits to be admitted, which says how much state it can
+/// hold.
+std::string joining_replica_status(const ClusterConfig& cluster, const NodeConfig& node);
 
 /// One thread. All that it is made of outlives it.
 class NodeStatus {

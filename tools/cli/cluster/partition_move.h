@@ -1,0 +1,53 @@
+// Has replicas take partitions over, by the steps of consensus/membership/partitions.h, for
+// `cluster move`, `split` and `merge`. It stores nothing, so a repeated move continues from where
+// the cluster is.
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "tools/cli/cluster/member_changes.h"
+
+namespace annulus::tools {
+
+class PartitionMove {
+ public:
+  /// `config` outlives it. `takers` are one or more different replicas of the file.
+  PartitionMove(const Config& config, consensus::PartitionMask moved,
+                std::vector<NodeConfig> takers, const Patience& patience);
+
+  void hide_progress() { shows_progress_ = false; }
+  /// Returns the exit status, and has printed what is wrong.
+  int run();
+
+  /// These two describe the cluster at the last step, as in members_answer.h and cluster_report.h.
+  const nlohmann::json& members() const { return members_; }
+  const nlohmann::json& report() const { return report_; }
+
+ private:
+  bool takes(const nlohmann::json& address) const;
+  Status expect_possible(consensus::PartitionMask group) const;
+  std::optional<int> step();
+  std::optional<int> merge_step(consensus::PartitionMask group);
+  std::optional<int> wait_for_other_move();
+  bool another_moves(consensus::PartitionMask group) const;
+  std::string awaited(consensus::PartitionMask partitions) const;
+  std::optional<int> admit(const NodeConfig& taker, consensus::PartitionMask group,
+                           std::uint64_t operation);
+  std::optional<int> ask(const consensus::Change& change);
+  std::optional<int> tell(const std::string& text);
+
+  const Config& config_;
+  const Patience patience_;
+  const consensus::PartitionMask moved_;
+  std::vector<NodeConfig> takers_;
+  bool shows_progress_ = true;
+  bool is_merge_ = false;
+  nlohmann::json members_;
+  nlohmann::json report_;
+  std::string told_;  // the latest line of progress
+};
+
+}  // namespace annulus::tools
