@@ -93,7 +93,11 @@ Result<CombinedKeys> find_combined_keys(const Config& config, const std::vector<
   const auto existing = statemachine::kv::TagRules::make(rules);
   if (!existing) return existing.error();
   CombinedKeys found;
-  if (service_id(config.cluster.services, "kv") == 0) return found;
+  // A file that lists no services runs all that the program offers.
+  const auto& services = config.cluster.services;
+  if (services.empty() ? std::ranges::count(service_names(), "kv") == 0
+                       : service_id(services, "kv") == 0)
+    return found;
   const std::string unknown = "cannot tell which keys commands have combined, because ";
   const std::string advice = "; see `" + program_name() + " cluster status`";
   const ClusterAnswers answers = ask_cluster(config);

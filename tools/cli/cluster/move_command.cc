@@ -8,8 +8,10 @@
 #include "consensus/membership/partitions.h"
 #include "node/config/partitions.h"
 #include "tools/cli/cluster/cluster_report_text.h"
+#include "tools/cli/cluster/combined_keys.h"
 #include "tools/cli/cluster/partition_move.h"
 #include "tools/cli/cluster/server_groups.h"
+#include "tools/cli/cluster/tag_commands.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 
@@ -59,12 +61,36 @@ Result<std::vector<NodeConfig>> find_takers(const Config& config,
   return takers;
 }
 
+/// A merge draws no border, and neither does a move that has been done already.
+bool draws_border(const Config& config, PartitionMask moved, const NodeConfig& taker) {
+  const auto members = members_now(config);
+  if (!members) return false;
+  const json* const member = member_at(taker, *members);
+  if (member == nullptr) return true;
+  const PartitionMask held = (*member)["partitions"];
+  return held != moved && contains(held, moved);
+}
+
+void warn_of_combined_keys(const Config& config) {
+  const auto rules = list_tag_rules(config);
+  const auto found = find_combined_keys(config, rules ? *rules : std::vector<TagRule>());
+  if (!found) {
+    std::fprintf(stderr, "warning: %s\n", found.error().message.c_str());
+  } else if (!found->is_safe()) {
+    std::fprintf(stderr,
+                 "warning: commands may fail with CROSSSLOT after this move, until their keys have "
+                 "the same {tag} or you merge the groups again.\n%s",
+                 combined_keys_text(*found).c_str());
+  }
+}
+
 int move_partitions(const MoveArguments& arguments, const Config& config) {
   if (const Status divisible = expect_divisible(config); !divisible) return exit_status(divisible);
   const auto moved = parse_partitions(arguments.partitions, partition_count(config.cluster));
   if (!moved) return exit_status(moved.error());
   const auto takers = find_takers(config, arguments.to);
   if (!takers) return exit_status(takers.error());
+  if (draws_border(config, *moved, takers->front())) warn_of_combined_keys(config);
   PartitionMove move(config, *moved, *takers, Patience(arguments.seconds));
   if (arguments.json) move.hide_progress();
   if (const int status = move.run()) return status;
