@@ -44,8 +44,8 @@ def submit(pause):
     return accepted
 
 
-def produce():
-    for number in submit(0.02):
+def produce(pause=0.02):
+    for number in submit(pause):
         while (job := app.backend.get_task_meta(f"job{number}"))["status"] == "PENDING":
             time.sleep(0.2)
         assert (job["status"], job["result"]) == ("SUCCESS", 2 * number), job

@@ -1,5 +1,5 @@
 # A Sidekiq job and its producer for failover.py. job_failures.py describes the files that they
-# share.
+# share. The producer's arguments are the queues that it uses in turn.
 require 'sidekiq'
 require './sidekiq_settings' # the settings of the manual
 
@@ -23,7 +23,7 @@ if $PROGRAM_NAME == __FILE__
     break if File.exist?('stop')
 
     begin
-      Note.perform_async(number)
+      Note.set(queue: ARGV.rotate(number).first || 'default').perform_async(number)
       note('sidekiq.accepted', number)
     rescue Redis::BaseError, SystemCallError => e
       warn "not accepted: #{e.message}"

@@ -9,3 +9,6 @@ test('compat_older_volumes', python, args: [files('older_volumes.py'), annulus],
 test('compat_rolling_upgrade', python,
      args: [files('rolling_upgrade.py'), annulus, dpdk.found() ? 'memif' : 'udp'],
      suite: 'compat', is_parallel: false, timeout: 3600, env: python_env)
+test('compat_growing', find_program('/usr/bin/python3', 'python3'),
+     args: [files('../apps/growing.py'), annulus, '200'], suite: 'compat', is_parallel: false,
+     timeout: 3600, env: python_env)
