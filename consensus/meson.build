@@ -39,6 +39,7 @@ consensus_sources = {
     'learner/catch_up.cc',
     'learner/hint_sender.cc',
     'learner/index_questions.cc',
+    'learner/forwarder.cc',
     'learner/learner.cc',
     'learner/lease_check.cc',
     'learner/local_reads.cc',
@@ -93,6 +94,7 @@ unit_tests += {
   'catch_up': [files('learner/catch_up_test.cc', 'coordinator/lagging_replica_test.cc'), [consensus]],
   'clock': [files('clock/cluster_clock_test.cc', 'clock/majority_time_test.cc'), [consensus]],
   'feed': [files('wire/group_feed_threads_test.cc'), [consensus]],
+  'forwarder': [files('learner/forwarder_test.cc'), [consensus]],
   'founding': [files(
       'membership/founding_check_test.cc',
       'membership/founding_test.cc',

@@ -127,7 +127,9 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     const std::uint32_t fed = options_.feed == nullptr ? 0 : take_from_feed(now);
     const std::span<Received> burst = port_.receive(now);
     work += fed + static_cast<std::uint32_t>(burst.size());
-    for (const Received& in : burst) handle(in, now);
+    for (Received& in : burst) {
+      if (!GroupFeed::carries(in.type) || forwarder_.accept(in, now)) handle(in, now);
+    }
     Port::release(burst);
     drained = fed < Port::kBurst && burst.size() < Port::kBurst;  // that was all
   }
@@ -143,6 +145,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     const ReplicaRecovery::Standing own = standing();
     learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
     learner_.set_merges(own.merges);
+    if (heard && options_.feed == nullptr) deadline = std::min(deadline, follow_parent(now));
     note_backlog(own.is_recovering);
     learner_.tick(now, effects_, heard);
     deadline = std::min(deadline, tick_recovery(now, heard));
@@ -173,6 +176,14 @@ std::uint32_t LearnerNode::take_from_feed(Nanos now) {
   return taken;
 }
 
+/// A learner that is far behind would only drop what its parent passes on.
+Nanos LearnerNode::follow_parent(Nanos now) {
+  if (effects_.room() == 0) port_.send(now, effects_);
+  const bool wants_frames = !learner_.catch_up().is_far_behind();
+  return forwarder_.tick(wants_frames ? coordinator_of(learner_.ballot()) : kNoNode,
+                         learner_.counters()[LearnerCounter::kValuesRepaired].get(), now, effects_);
+}
+
 /// A learner that is far behind has to drop new proposals, which would only crowd out the values
 /// that it pulls from the logs. So it leaves the group, as one that is fed does.
 void LearnerNode::note_backlog(bool is_recovering) {
@@ -180,7 +191,8 @@ void LearnerNode::note_backlog(bool is_recovering) {
   if (LocalReplies* const local = rings_.replies.local()) local->set_behind(is_behind_);
   const bool may_leave = options_.durable && configuration_.versions.level() >= kGroupFeedLevel &&
                          configuration_.dissemination != Dissemination::kRing;
-  const bool is_muted = is_fed() || (may_leave && learner_.can_pull_backlog());
+  const bool is_muted =
+      is_fed() || forwarder_.is_supplied() || (may_leave && learner_.can_pull_backlog());
   if (is_muted == learner_.is_muted()) return;
   port_.transport().mute_groups(is_muted);
   learner_.set_muted(is_muted);
@@ -205,6 +217,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
     hints_.on_listen(in.from, message<Listen>(in.frame), now);
     return send_hints(now);
   }
+  if (in.type == MessageType::kLearnerStatus) return forwarder_.on_request(in, now);
   if (in.type == MessageType::kReplyPull) return on_reply_pull(in, now);
   if (options_.client_server) {
     if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
@@ -230,9 +243,11 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       adopt(in);
       break;
     case MessageType::kPhase2A:
+      forwarder_.pass_on(in, now);
       learner_.on_phase2a(in, now);
       break;
     case MessageType::kDecision:
+      forwarder_.pass_on(in, now);
       learner_.on_decision(in, now);
       break;
     case MessageType::kValue:
@@ -518,6 +533,7 @@ void LearnerNode::adopt(const Received& in) {
     configuration_ = next;
     expect_support(next.versions);
     reads_.on_configuration();
+    forwarder_.on_configuration();
     const auto self = configuration_.learner_index(options_.identity.node);
     removed_.store(self != self_, std::memory_order_relaxed);
   } else if (in.sender() != coordinator_of(learner_.ballot()) ||

@@ -9,6 +9,7 @@
 
 #include "consensus/coordinator/submit_streams.h"
 #include "consensus/learner/delivery.h"
+#include "consensus/learner/forwarder.h"
 #include "consensus/learner/hint_sender.h"
 #include "consensus/learner/learner.h"
 #include "consensus/learner/lease_check.h"
@@ -98,6 +99,7 @@ class LearnerNode final : public dataplane::Stage {
   enum class Stop : std::uint8_t { kNone, kRefused, kDiverged };
 
   std::uint32_t take_from_feed(Nanos now);
+  Nanos follow_parent(Nanos now);
   void note_backlog(bool is_recovering);
   void handle(const Received& in, Nanos now);
   void on_query(const Received& in, Nanos now);
@@ -136,6 +138,7 @@ class LearnerNode final : public dataplane::Stage {
   FoundingFilter founding_{configuration_};
   Port port_;
   FeedWatch feed_watch_;
+  Forwarder forwarder_{port_, self_};
   Backlog backlog_;
   Learner learner_;
   HistoryCheck history_check_{configuration_, learner_.history(), HistoryCheck::Role::kReplica};

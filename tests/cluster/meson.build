@@ -36,6 +36,7 @@ foreach name, command : {
   'file_systems_btrfs': [files('storage/file_systems.py'), annulus, 'btrfs'],
   'file_systems_fuse': [files('storage/file_systems.py'), annulus, 'fuse', faulty_file_server],
   'first_start': [files('configuration/first_start.py'), annulus],
+  'forwarding': [files('network/forwarding.py'), annulus, '2'],
   'fragile_reads': [files('faults/fragile_reads.py'), fragile],
   'fragile_service': [files('faults/fragile.py'), fragile],
   'handover': [files('operations/handover.py'), annulus],
