@@ -44,7 +44,10 @@ template <typename Command>
     return Outcome::kUnready;
   }
   const std::uint32_t place = place_of(command);
-  if (place == statemachine::PartitionMap::kNowhere) return Outcome::kUnroutable;
+  if (place == statemachine::PartitionMap::kNowhere) {
+    state_.counters[ProxyCounter::kRefusedAtBorder].add();
+    return Outcome::kUnroutable;
+  }
   // Waiting would hold up the connections that queue behind this one.
   if (client_.is_down(place) && flags != statemachine::kStaleRead) return Outcome::kGroupDown;
   const std::uint8_t service = command.service();

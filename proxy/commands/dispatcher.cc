@@ -319,6 +319,7 @@ bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
   const std::uint32_t place = submitter_.request_place();
   if (place == statemachine::PartitionMap::kNowhere) {
+    state_.counters[ProxyCounter::kRefusedAtBorder].add();
     submitter_.refuse(connection, Submitter::Outcome::kUnroutable, 0);
     return true;
   }
@@ -405,6 +406,9 @@ void Dispatcher::render(Connection& connection, Slot& slot,
     if (completion.status != CommandStatus::kOk) return;
     return state_.shared.store_history.note_removals(
         statemachine::kv::KvRemovals::decode(completion.reply));
+  }
+  if (completion.status == CommandStatus::kOtherPartition) [[unlikely]] {
+    state_.counters[ProxyCounter::kRefusedAtBorder].add();
   }
   if (connection.several && completion.status == CommandStatus::kNoSpace) {
     slot.bytes.clear(memory_.chunks());

@@ -6,6 +6,7 @@
 
 #include "node/assembly/server.h"
 #include "node/config/partitions.h"
+#include "tools/cli/cluster/group_summary.h"
 #include "tools/cli/cluster/stop_risks.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/node/members_answer.h"
@@ -430,6 +431,7 @@ json make_report(const Config& config, const ClusterAnswers& answers) {
   }
   if (answers.probed && !report["serves"].get<bool>()) correct_proxies(report["nodes"]);
   add_stop_risks(report, config.cluster);
+  report.update(summarize_groups(config.cluster, report));
   report["healthy"] = report["serves"].get<bool>() && report["waits"].empty();
   return report;
 }

@@ -15,7 +15,7 @@ namespace annulus::tools {
 ///             "executed_probe", "problems": [sentence...], "told": NodeStatus::text()}],
 ///  "waits": [sentence...], "warnings": [sentence...], "stop_risks": [sentence...],
 ///  "members": as to_json(Configuration), "by_node": {name: MembersAnswer}, "refusals": {name:
-///  Peers}}
+///  Peers}, and the keys of summarize_groups()}
 /// "waits" has the problems of all nodes, and those of the cluster as a whole. Only answers with a
 /// probe can show that the cluster serves. "stop_risks" names the servers that must not stop.
 nlohmann::json make_report(const Config& config, const ClusterAnswers& answers);

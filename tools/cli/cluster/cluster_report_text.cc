@@ -7,6 +7,7 @@
 #include <map>
 
 #include "tools/cli/cluster/cluster_report.h"
+#include "tools/cli/cluster/group_summary.h"
 #include "tools/cli/cluster/store_text.h"
 
 namespace annulus::tools {
@@ -174,7 +175,9 @@ void print_report(const json& report) {
     std::printf("logs are kept from instance %s on, for %s\n", report["floor"].dump().c_str(),
                 report["floor_held_by"].get<std::string>().c_str());
   }
-  if (report.contains("partitions")) print_groups(report["partitions"]);
+  const std::vector<std::string> groups = group_lines(report);
+  for (const std::string& line : groups) std::printf("%s\n", line.c_str());
+  if (groups.empty() && report.contains("partitions")) print_groups(report["partitions"]);
   for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());
   for (const json& warning : report["warnings"]) {
     std::printf("warning: %s\n", warning.get<std::string>().c_str());

@@ -35,6 +35,9 @@ struct ClusterView {
   std::uint32_t acceptors = 0;
   std::uint32_t acceptors_heard = 0;
   bool is_starting = false;  // No node of the process runs yet.
+  bool can_split = false;
+  bool has_several_groups = false;
+  std::string groups = {};  // It is the JSON of summarize_groups(), or empty.
 };
 
 }  // namespace annulus::tools

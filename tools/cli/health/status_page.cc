@@ -20,16 +20,13 @@ double client_commands_rate(const Period& period) {
          period.total_rate("proxy", "commands_replicated");
 }
 
-/// The replicas of a partition all execute the same commands, so only one of each counts.
+/// Every replica counts the ordered commands of all groups.
 double ordered_commands_rate(const Period& period) {
-  std::map<double, double> by_partitions;
+  double rate = 0;
   for (const auto& each : period.now.by_node("worker", "commands")) {
-    double& rate = by_partitions[period.now.value({each.first, "worker", "partitions_held"})];
     rate = std::max(rate, period.rate({each.first, "worker", "commands"}));
   }
-  double sum = 0;
-  for (const auto& each : by_partitions) sum += each.second;
-  return sum;
+  return rate;
 }
 
 void add_verdict(const ClusterView& view, const Period& period, json& report) {
@@ -180,6 +177,7 @@ std::string StatusPage::report(bool with_history) const {
   add_members(view, figures, all);
   add_load(period, all);
   add_recoveries(view, period, classes_to_load_, all);
+  if (!view.groups.empty()) all.update(json::parse(view.groups));
   if (with_history) all["history"] = history_;
   return all.dump(-1, ' ', true, json::error_handler_t::replace);
 }

@@ -111,16 +111,19 @@ void find_faults(const Figures& figures, Findings& findings) {
   }
 }
 
-void find_full_stores(const Figures& figures, Findings& findings) {
+void find_full_stores(const ClusterView& view, const Figures& figures, Findings& findings) {
+  const std::string advice =
+      "Delete keys, or raise memory_mb, and maxmemory if CONFIG SET has lowered it.";
+  const std::string split = " `annulus cluster split` moves half of the keys to new servers.";
   for (const StoreUse& store : store_uses(figures)) {
     const double share =
         static_cast<double>(store.used_bytes) / static_cast<double>(store.limit_bytes);
     if (share < kStoreNearlyFull || store.can_evict) continue;
-    findings.push_back(
-        {Level::kProblem, "memory",
-         "The store " + store.service + " is " + (share < kStoreFull ? "nearly full" : "full") +
-             ": writes beyond its " + std::to_string(store.limit_bytes >> 20) + " MiB are refused.",
-         "Delete keys, or raise memory_mb, and maxmemory if CONFIG SET has lowered it."});
+    findings.push_back({Level::kProblem, "memory",
+                        "The store " + store.service + " is " +
+                            (share < kStoreFull ? "nearly full" : "full") + ": writes beyond its " +
+                            std::to_string(store.limit_bytes >> 20) + " MiB are refused.",
+                        view.can_split && store.service == "kv" ? advice + split : advice});
   }
 }
 
@@ -295,7 +298,7 @@ std::vector<Finding> judge(const ClusterView& view, const Period& period) {
   // A slow command can keep this process from hearing the others.
   if (cause == "starting" || cause == "slow_command") return findings;
   find_faults(period.now, findings);
-  find_full_stores(period.now, findings);
+  find_full_stores(view, period.now, findings);
   find_absent_nodes(view, findings);
   for (const NodeView& node : view.nodes) {
     if (node.waits.empty() || node.kind == NodeKind::kProxy || cause == "majority") continue;

@@ -105,6 +105,14 @@ TEST_F(VerdictTest, AFullStoreIsNoProblemWhileItCanEvict) {
   EXPECT_EQ(causes(), healthy);
 }
 
+TEST_F(VerdictTest, AFullStoreNamesTheSplitIfTheClusterAllowsIt) {
+  set("replica1", "service.kv", "limit_bytes", 100);
+  set("replica1", "service.kv", "used_bytes", 94);
+  EXPECT_EQ(worst().advice.find("cluster split"), std::string::npos);
+  view_.can_split = true;
+  EXPECT_NE(worst().advice.find("cluster split"), std::string::npos);
+}
+
 TEST_F(VerdictTest, ALimitHidesThoseThatItCauses) {
   set("acceptor1", "coordinator", "link_full", 1'000);
   EXPECT_EQ(causes(), "network");

@@ -259,8 +259,33 @@ void NodeStatus::renew() {
                             {"age_seconds", checkpoint_age()}};
     }
   }
+  tell_group_figures(now, told);
   text_ = fitting(std::move(told));
   handshake_.publish(text_);
+}
+
+/// A replica speaks for the proxy of its server too, which is no member that others could look up.
+void NodeStatus::tell_group_figures(Clock::time_point now, json& told) {
+  if (node_.kind == NodeKind::kAcceptor) return;
+  const ServerConfig* const server = config_.cluster.server_of(node_.name);
+  std::uint64_t refused = 0;
+  for (const dataplane::Registry::Group& group : registry_.groups()) {
+    if (group.stage != "proxy") continue;
+    if (server == nullptr && node_of_label(group.node) != node_.name) continue;
+    for (std::size_t i = 0; i < group.values.size(); ++i) {
+      if (std::string_view(group.names[i]) == "refused_at_border") refused += group.values[i].get();
+    }
+  }
+  if (refused != 0) told["refused_at_border"] = refused;
+  executed_.note(figure("worker", "executed"), now);
+  if (!has_other_groups()) return;
+  told["executed_per_second"] = executed_.per_second();
+  if (server != nullptr) told["server"] = server->name;
+}
+
+bool NodeStatus::has_other_groups() const {
+  const std::uint64_t held = figure("worker", "partitions_held");
+  return held != 0 && held != raw(consensus::first_partitions(partition_count(config_.cluster)));
 }
 
 /// The count of elections also shows a takeover that has come and gone between two calls.

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <set>
 #include <string>
@@ -16,6 +17,7 @@
 #include "node/assembly/node.h"
 #include "node/config.h"
 #include "tools/cli/node/node_peers.h"
+#include "tools/cli/node/rate_meter.h"
 #include "tools/cli/node/replay_watch.h"
 #include "tools/cli/node/slow_disk_watch.h"
 
@@ -50,6 +52,8 @@ class NodeStatus {
   const Peers& peers() const { return peers_; }
   /// Returns the present members, if the node is an acceptor and one of them.
   std::optional<consensus::Configuration> members() const;
+  /// Whether it is a replica that holds only a part of the state.
+  bool has_other_groups() const;
   /// Another replica is fetching its state from this one.
   bool gives_state() const { return given_.within(std::chrono::seconds(2)); }
 
@@ -61,7 +65,8 @@ class NodeStatus {
   /// "floor", "log": {"free_bytes", "full_percent", "full", "slow_write_ms"}}, of a replica
   /// {"decided", "position", "recovering", "falling_behind", "gets_nothing", "cannot_write",
   /// "slow_command", "checkpoint": {"instance", "bytes", "age_seconds"}, "stores": {service:
-  /// {"used_bytes", "limit_bytes"}}}.
+  /// {"used_bytes", "limit_bytes"}}}. With several groups there are also "server",
+  /// "executed_per_second" and "refused_at_border".
   const std::string& text() const { return text_; }
 
  private:
@@ -94,6 +99,7 @@ class NodeStatus {
   bool gets_nothing() const;
   void log_missing_state(Clock::time_point now);
   std::uint64_t follow_partitions();
+  void tell_group_figures(Clock::time_point now, nlohmann::json& told);
   void log_coordinator(const consensus::Configuration& members);
   void tell_floor(const consensus::Configuration& members, Clock::time_point now);
   void tell_checkpoint(Clock::time_point now);
@@ -115,6 +121,7 @@ class NodeStatus {
   std::string text_;
   Clock::time_point renew_at_;
   ReplayWatch replay_;
+  RateMeter executed_;
   SlowDiskWatch slow_disk_;
   Clock::time_point note_log_writes_at_;
   Motion elections_won_;

@@ -16,6 +16,7 @@
 #include "tools/cli/cluster/survey_relay.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/health/status_page.h"
+#include "tools/cli/node/group_watch.h"
 #include "tools/cli/node/node_runner.h"
 #include "tools/cli/node/predecessor.h"
 #include "tools/cli/node/server_view.h"
@@ -109,8 +110,12 @@ class ServerProcess {
   RequestGuard guard_;
   std::unique_ptr<TelemetryServer> telemetry_;
   std::vector<std::unique_ptr<NodeRunner>> runners_;
-  StatusPage page_{registry_,
-                   [this] { return view_from_server(config_.cluster, server_, runners_); }};
+  GroupWatch groups_{config_};
+  StatusPage page_{registry_, [this] {
+                     ClusterView view = view_from_server(config_.cluster, server_, runners_);
+                     if (view.has_several_groups) view.groups = groups_.summary();
+                     return view;
+                   }};
   std::set<std::string> told_ready_;
   bool told_plan_ = false;
   bool told_all_ready_ = false;

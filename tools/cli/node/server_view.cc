@@ -1,8 +1,9 @@
 #include "tools/cli/node/server_view.h"
-#include "node/config/partitions.h"
 
 #include <algorithm>
 #include <cstdio>
+
+#include "node/config/partitions.h"
 
 namespace annulus::tools {
 namespace {
@@ -68,6 +69,10 @@ ClusterView view_from_server(const ClusterConfig& cluster, const Server& server,
     view.acceptors_heard = peers.acceptors_heard();
   }
   view.is_starting = observer == nullptr;
+  view.can_split = partition_count(cluster) > 1;
+  view.has_several_groups = std::ranges::any_of(runners, [](const auto& runner) {
+    return runner->status() != nullptr && runner->status()->has_other_groups();
+  });
   for (const NodeConfig& node :
        members ? present_nodes(cluster, server, *members) : cluster.nodes) {
     const ServerConfig* const host = cluster.server_of(node.name);

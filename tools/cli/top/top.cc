@@ -6,6 +6,7 @@
 #include <numeric>
 #include <set>
 
+#include "tools/cli/cluster/group_summary.h"
 #include "tools/cli/cluster/store_text.h"
 #include "tools/cli/health/bottleneck.h"
 #include "tools/cli/health/units.h"
@@ -107,6 +108,14 @@ void add_summary(const std::vector<json>& reports, Screen& screen) {
     memory += (memory.empty() ? "" : ", ") + store_text(service, bytes.first, bytes.second);
   }
   if (!memory.empty()) add_wrapped(screen, "Memory    " + memory);
+}
+
+void add_groups(const std::vector<json>& reports, Screen& screen) {
+  const auto report =
+      std::ranges::find_if(reports, [](const json& each) { return each.contains("groups"); });
+  if (report == reports.end()) return;
+  screen.emplace_back();
+  for (std::string& line : group_lines(*report)) add_wrapped(screen, std::move(line));
 }
 
 /// The processes of a machine often find the same, so each text and each advice appears once.
@@ -274,6 +283,7 @@ std::vector<std::string> render_verdict(const std::vector<std::string>& reports)
     if (clusters.size() > 1) add_wrapped(screen, "Cluster " + cluster);
     add_headline(own, screen);
     add_summary(own, screen);
+    add_groups(own, screen);
     add_findings(own, screen);
     add_worker_waits(own, screen);
   }

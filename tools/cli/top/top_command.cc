@@ -110,6 +110,8 @@ int show(const TopArguments& arguments) {
     return 0;
   }
   if (!arguments.once) return show_live(arguments, first);
+  // A server asks the other groups only once its report is wanted.
+  (void)top_screen(first, first);
   std::this_thread::sleep_for(std::chrono::duration<double>(arguments.interval));
   for (const std::string& text : top_screen(first, fetch_round(arguments.directory))) {
     std::printf("%s\n", text.c_str());

@@ -176,12 +176,28 @@ function drawCores({stages, worker_waits}) {
   }));
 }
 
+function drawGroups({groups = [], refused_at_border = 0}) {
+  byId("groups").parentElement.hidden = !groups.length;
+  fill("refused", [`Commands refused at a border: ${count(refused_at_border)}`]);
+  fill("groups", groups.map(({partitions, servers, silent, stores, executed_per_second}) => {
+    const used = store => store.used_bytes / store.limit_bytes;
+    const fullest = Object.values(stores).sort((a, b) => used(a) - used(b)).pop();
+    const memory = fullest ? `${bytes(fullest.used_bytes)} of ${bytes(fullest.limit_bytes)} · ` : "";
+    const group = meter(`Partitions ${partitions} · ${memory}${count(executed_per_second)} commands/s`,
+                        [{tone: "first", share: fullest ? used(fullest) : 0}]);
+    group.lastChild.append(...servers.map(name =>
+      silent.includes(name) ? html("span", "key down", `${name} (down)`) : html("span", "key up", name)));
+    return group;
+  }));
+}
+
 function draw(report) {
   document.querySelector("main").hidden = false;
   fill("process", [report.process]);
   fill("about", [`cluster ${report.cluster} · release ${report.release}`]);
   drawVerdict(report);
   drawTiles(report);
+  drawGroups(report);
   byId("recoveries").parentElement.hidden = !report.recoveries.length;
   fill("recoveries", report.recoveries.map(({text, done}) =>
     done === null ? html("div", "meter", text) : meter(text, [{tone: "first", share: done}])));
