@@ -19,6 +19,7 @@ embed = static_library('embed', files(
     'assembly/recorded_settings.cc',
     'assembly/replica_settings.cc',
     'assembly/restore.cc',
+    'assembly/restored_groups.cc',
     'assembly/routing.cc',
     'assembly/running_call.cc',
     'assembly/services.cc',

@@ -8,6 +8,7 @@
 #include "node/assembly/log_file.h"
 #include "node/assembly/node_checkpoint.h"
 #include "node/assembly/recorded_settings.h"
+#include "node/assembly/restored_groups.h"
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
 #include "recovery/backup/restored_store.h"
@@ -65,17 +66,29 @@ void find_mistakes_in_replicas(const ClusterConfig& cluster, const Manifest& man
   }
   for (const NodeConfig& node : cluster.nodes) {
     if (node.kind != NodeKind::kReplica || node.joins) continue;
+    const std::span<const BackupGroup> own = groups_for(cluster, node, manifest);
     const auto gives_state = [&](const NodeConfig& other) {
-      return is_restored_replica(cluster, other) && other.partitions == node.partitions;
+      return is_restored_replica(cluster, other) && other.partitions == node.partitions &&
+             groups_for(cluster, other, manifest).data() == own.data();
     };
-    if (group_for(cluster, node, manifest) == nullptr) {
-      mistakes.push_back("the 'partitions' of '" + node.name +
-                         "' do not lie within one group of the backup (" + groups +
-                         "); give the replicas those groups, and merge them once the cluster runs");
+    if (own.empty()) {
+      mistakes.push_back(
+          "the 'partitions' of '" + node.name + "' do not lie within one group of the backup (" +
+          groups + "); give the replicas those groups, or give all partitions to all of them");
     } else if (std::ranges::none_of(cluster.nodes, gives_state)) {
       mistakes.push_back("neither '" + node.name +
                          "' nor another replica of its partitions has a 'directory'; add one");
     }
+  }
+}
+
+/// Once a cluster has been split, its members name the slices of their states.
+void assign_slices(const ClusterConfig& cluster, const Manifest& manifest,
+                   consensus::Configuration& members) {
+  for (consensus::LearnerMember& member : members.learners) {
+    const NodeConfig& node = *std::ranges::find(cluster.nodes, member.id, &NodeConfig::id);
+    member.partitions = consensus::PartitionMask{
+        raw(partitions_of(groups_for(cluster, node, manifest))) & raw(consensus::kAllSlices)};
   }
 }
 
@@ -97,7 +110,7 @@ Status write_restored_log(const ClusterConfig& cluster, const NodeConfig& node,
 Status write_restored_checkpoint(const ClusterConfig& cluster, const NodeConfig& node,
                                  const Backup& backup, const std::string& path,
                                  const recovery::BackupProgress& progress) {
-  const auto root = backup.root(*group_for(cluster, node, backup.manifest()));
+  const auto root = root_for(cluster, node, backup);
   if (!root) return root.error();
   auto file = open_growing_checkpoint(path);
   if (!file) return file.error();
@@ -138,16 +151,6 @@ std::uint64_t new_restored_id(const Manifest& manifest) {
 }
 
 bool is_restored_id(std::uint64_t id) { return id >> kTagShift == kRestoredTag; }
-
-/// A replica that holds a part of a group drops the rest when it starts, as after a split.
-const BackupGroup* group_for(const ClusterConfig& cluster, const NodeConfig& replica,
-                             const Manifest& manifest) {
-  const auto found = std::ranges::find_if(manifest.groups, [&](const BackupGroup& group) {
-    return cluster.partitions == 1 ? group.partitions == replica.partitions
-                                   : contains(group.partitions, replica.partitions);
-  });
-  return found == manifest.groups.end() ? nullptr : &*found;
-}
 
 bool has_one_partition(const Manifest& manifest) {
   return std::ranges::count(manifest.settings, kOnePartition) != 0 && manifest.groups.size() == 1 &&
@@ -201,6 +204,11 @@ Result<consensus::Configuration> first_configuration(const ClusterConfig& cluste
   first.from = first.base = backup.manifest().instance + 1;
   const auto root = backup.root(backup.manifest().groups.front());
   if (!root) return root.error();
+  if (Status whole = expect_all_groups(backup); !whole) return whole.error();
+  if (has_slices(cluster) &&
+      statemachine::EngineState::partitions_in(root->directory) != consensus::kAllPartitions) {
+    assign_slices(cluster, backup.manifest(), first);
+  }
   first.versions = statemachine::EngineState::versions_in(root->directory);
   const consensus::VersionSupport support = version_support(offered_versions(cluster.services));
   if (const std::optional<std::string> refusal = support.refusal(first.versions)) {
@@ -248,13 +256,13 @@ Result<std::unique_ptr<recovery::RestoredState>> read_restored_state(
   const auto backup = Backup::open(setup.restore);
   if (!backup) return backup.error();
   // A later backup may have been written into the directory since the process has started.
-  const BackupGroup* const group = group_for(setup.cluster, setup.node, backup->manifest());
-  if (group == nullptr || !mistake_in_id(setup.cluster, backup->manifest()).empty()) {
+  if (groups_for(setup.cluster, setup.node, backup->manifest()).empty() ||
+      !mistake_in_id(setup.cluster, backup->manifest()).empty()) {
     return Error{setup.restore + ": holds another backup by now; start the node again"};
   }
   const recovery::BackupProgress unwatched = [](std::uint64_t) {};
   if (Status intact = backup->verify(unwatched); !intact) return intact.error();
-  const auto root = backup->root(*group);
+  const auto root = root_for(setup.cluster, setup.node, *backup);
   if (!root) return root.error();
   auto state = std::make_unique<recovery::RestoredState>();
   auto catalog = recovery::write_restored_store(*backup, *root, units, {}, state->disk, unwatched);

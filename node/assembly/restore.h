@@ -34,10 +34,6 @@ Status expect_restorable(const Config& config, const recovery::Manifest& manifes
 Result<consensus::Configuration> first_configuration(const ClusterConfig& cluster,
                                                      const recovery::Backup& backup);
 
-/// The group whose state the replica begins with, or null.
-const recovery::BackupGroup* group_for(const ClusterConfig& cluster, const NodeConfig& replica,
-                                       const recovery::Manifest& manifest);
-
 /// Fails unless the node's directory is absent, or has only what an interrupted restore has left.
 Status expect_empty_directory(const NodeConfig& node);
 /// Writes the files of acceptors and replicas, whose directories are empty. They get their names

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <bit>
 #include <cstdio>
 #include <map>
 #include <string>
@@ -370,6 +371,7 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
     text.section("Annulus");
     text.field("health", name_of(proxy_health(state.shared)));
     text.field("partitions", state.partitions);
+    text.field("groups", std::popcount(state.group_starts));
     text.field("proxy_threads", state.shared.threads.size());
     const auto names = dataplane::Counters<ProxyCounter>::names();
     for (std::size_t i = 0; i < names.size(); ++i) {

@@ -208,6 +208,8 @@ foreach name : ['init', 'dev', 'partitions'] + (dpdk.found() ? ['memif'] : [])
   test('bench_load_' + name, python, args: [files('operations/bench_load.py'), annulus, name],
        depends: annulus_bench, suite: 'cluster', timeout: 600, env: python_env)
 endforeach
+test('split_tools', python, args: [files('operations/split_tools.py'), annulus],
+     depends: annulus_bench, suite: 'cluster', timeout: 600, env: python_env)
 
 # Real processes over real and virtual devices.
 netns = find_program('netns.sh')

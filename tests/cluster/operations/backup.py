@@ -396,7 +396,7 @@ def mistakes_in_a_restore_are_named(run):
     """An id of the old cluster or of another backup, other settings, and an empty start."""
     site, right = run.new, run.new.file.read_text()
     restore = site.restore_command()
-    joined = re.sub(r"partitions = \[[0-3, ]*]", "partitions = [0, 1, 2, 3]", right)
+    joined = re.sub(r"partitions = \[[1-3, ]*]", "partitions = [1, 2, 3]", right)
     for wrong, named in {re.sub(r"id = 0x\w+", f"id = {OLD_ID}", right): "set id = 0x",
                          right.replace("512, 768", "768, 1024"): "partitions_begin = [ 256 512",
                          right + "[limits]\nsessions = 1024\n": "sessions = 131072",

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "dataplane/random_epoch.h"
+#include "node/config/partitions.h"
 #include "recovery/transfer/backup_marker.h"
 #include "statemachine/storage/engine_state.h"
 #include "tools/cli/backup/progress_bar.h"
@@ -209,9 +210,9 @@ Result<std::vector<GroupRoot>> BackupAttempt::take_roots(Nanos patience) {
     if (catalog.through != instance_) {
       return blame(source, "could not write a checkpoint at the backup's instance");
     }
-    const std::uint64_t held = raw(statemachine::EngineState::partitions_in(catalog.directory)) &
-                               raw(consensus::first_partitions(partitions));
-    if (partitions > 1 && held != raw(source.source().partitions)) {
+    std::uint64_t held = raw(statemachine::EngineState::partitions_in(catalog.directory));
+    if (partitions > 1) held &= raw(consensus::first_partitions(partitions));
+    if (partition_count(config_.cluster) > 1 && held != raw(source.source().partitions)) {
       return blame(source, "holds other partitions by now, because some are being moved");
     }
     roots.push_back(GroupRoot::of(catalog, units_));

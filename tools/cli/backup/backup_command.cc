@@ -13,6 +13,7 @@
 
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/restore.h"
+#include "node/assembly/restored_groups.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
 #include "node/remote_cluster.h"
@@ -317,8 +318,16 @@ Status verify_backup(const std::string& directory) {
   if (Status intact = verify_and_describe(*backup); !intact) return intact;
   std::printf("A cluster that is restored from it can have id = 0x%" PRIx64 "\n",
               new_restored_id(backup->manifest()));
-  if (backup->manifest().groups.size() > 1) {
-    std::printf("Each of its replicas needs %s\n", groups_text(backup->manifest()).c_str());
+  const Manifest& manifest = backup->manifest();
+  const std::size_t groups = manifest.groups.size();
+  if (groups == 1) return {};
+  if (std::ranges::count(manifest.settings, kHashTagsSetting) != 0 &&
+      partitions_of(manifest.groups) == consensus::kAllSlices) {
+    std::printf(
+        "It keeps the %zu groups if it has at least %zu servers, and joins them otherwise\n",
+        groups, kRestoredGroupReplicasMin * groups);
+  } else {
+    std::printf("Each of its replicas needs %s\n", groups_text(manifest).c_str());
   }
   return {};
 }

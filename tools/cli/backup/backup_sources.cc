@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "node/config/partitions.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -19,9 +21,10 @@ std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
     const auto listed = std::ranges::find(cluster.nodes, *address, &NodeConfig::address);
     PartitionMask partitions =
         listed == cluster.nodes.end() ? consensus::kAllPartitions : listed->partitions;
-    if (cluster.partitions > 1) {
-      partitions = PartitionMask{node.told.value("partitions", std::uint64_t{0}) &
-                                 raw(consensus::first_partitions(cluster.partitions))};
+    // A replica with slices names none before its first split.
+    const auto held = node.told.value("partitions", std::uint64_t{0});
+    if (cluster.partitions > 1 || (has_slices(cluster) && held != 0)) {
+      partitions = PartitionMask{held & raw(consensus::first_partitions(partition_count(cluster)))};
     }
     const bool has_disk = cluster.durability == Durability::kDisk &&
                           (listed == cluster.nodes.end() ? node.told.contains("checkpoint")
@@ -42,7 +45,9 @@ Error no_source_for(const std::string& what) {
 Result<std::vector<BackupSource>> one_of_each_group(const ClusterConfig& cluster,
                                                     const std::vector<BackupSource>& replicas) {
   std::vector<BackupSource> sources;
-  for (std::uint32_t next = 0; cluster.partitions > 1 && next < cluster.partitions;) {
+  const std::uint32_t count = partition_count(cluster);
+  if (has_slices(cluster) && replicas.empty()) return no_source_for("");
+  for (std::uint32_t next = 0; count > 1 && next < count;) {
     const auto found = std::ranges::find(replicas, next, [](const BackupSource& each) {
       return static_cast<std::uint32_t>(std::countr_zero(raw(each.partitions)));
     });
@@ -54,7 +59,7 @@ Result<std::vector<BackupSource>> one_of_each_group(const ClusterConfig& cluster
   }
   // Where the state is not divided, replicas may still follow different parts of the order.
   for (const NodeConfig& node : cluster.nodes) {
-    if (cluster.partitions > 1 || node.kind != NodeKind::kReplica ||
+    if (count > 1 || node.kind != NodeKind::kReplica ||
         std::ranges::count(sources, node.partitions, &BackupSource::partitions) != 0) {
       continue;
     }

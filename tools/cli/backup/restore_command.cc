@@ -6,8 +6,10 @@
 #include <cstdio>
 
 #include "node/assembly/restore.h"
+#include "node/assembly/restored_groups.h"
 #include "node/assembly/server.h"
 #include "node/config/initial_members.h"
+#include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/backup/verification.h"
@@ -71,7 +73,7 @@ Status write_nodes(const ClusterConfig& cluster, const std::vector<NodeConfig>& 
   std::uint64_t total_bytes = 0;
   for (const NodeConfig& node : nodes) {
     if (node.kind != NodeKind::kReplica) continue;
-    const auto root = backup.root(*group_for(cluster, node, backup.manifest()));
+    const auto root = root_for(cluster, node, backup);
     if (!root) return root.error();
     total_bytes += root->extent_bytes();
   }
@@ -105,6 +107,10 @@ Status restore(const RestoreArguments& arguments) {
   if (Status written = write_nodes(config->cluster, *nodes, *backup); !written) return written;
   for (const NodeConfig& node : *nodes) {
     std::printf("%s: is restored in %s\n", node.name.c_str(), node.directory.c_str());
+    if (node.kind != NodeKind::kReplica || backup->manifest().groups.size() == 1) continue;
+    const auto groups = groups_for(config->cluster, node, backup->manifest());
+    std::printf("%s: begins with partitions %s\n", node.name.c_str(),
+                partitions_text(partitions_of(groups)).c_str());
   }
   std::puts(
       "Restore the other machines too, and only then start all servers without options.\n"

@@ -4,6 +4,7 @@
 #include <random>
 #include <thread>
 
+#include "consensus/membership/partitions.h"
 #include "tools/cli/follow/follow_options.h"
 #include "tools/cli/migrate/key_uploader.h"
 
@@ -18,6 +19,17 @@ constexpr std::chrono::seconds kTakeOverTimeMax{10};
 bool is_transient(std::string_view error) {
   return error.starts_with("LOADING") || error.starts_with("ERR outcome unknown") ||
          error.starts_with("ERR executed, but");
+}
+
+/// A cluster that was split keeps its copies after a merge, so that the cut-over deletes them.
+Result<std::uint64_t> count_bookmark_copies(RedisPort& port) {
+  Result<std::uint64_t> partitions = port.info_number("annulus", "partitions");
+  if (!partitions || *partitions > 1) return partitions;
+  const Result<std::uint64_t> groups = port.info_number("annulus", "groups");
+  if (!groups) return groups.error();
+  const Result<FlatReply> copy = port.call({"GET", bookmark_keys(consensus::kSlices).back()});
+  if (!copy) return copy.error();
+  return std::uint64_t{*groups > 1 || !copy->values.empty() ? consensus::kSlices : 1};
 }
 
 }  // namespace
@@ -46,11 +58,10 @@ Result<FencedWriter> FencedWriter::connect(std::vector<RedisPortOptions> proxies
                  ", so it could lose keys that the source still changes; run CONFIG SET "
                  "maxmemory-policy noeviction, and set it back after the cut-over"};
   }
-  const Result<std::uint64_t> partitions = writer.port_->info_number("annulus", "partitions");
-  if (!partitions) return partitions.error();
-  if (*partitions > 1) {
-    writer.keys_ = bookmark_keys(static_cast<std::uint32_t>(*partitions));
-    if (const Status read = writer.read_bookmark(); !read) return read.error();
+  const Result<std::uint64_t> copies = count_bookmark_copies(*writer.port_);
+  if (!copies) return copies.error();
+  if (*copies > 1) {
+    if (const Status read = writer.use_copies(*copies); !read) return read.error();
   }
   if (writer.is_bookmark_foreign_) {
     return Error{writer.port_->address() + ": the key " + std::string(kBookmarkKey) +
@@ -97,8 +108,15 @@ RedisPort::Words FencedWriter::on_bookmark_keys(std::string_view command) const 
   return words;
 }
 
-/// They differ after a transaction that some partitions have refused for lack of memory.
+Status FencedWriter::use_copies(std::uint64_t partitions) {
+  keys_ = bookmark_keys(static_cast<std::uint32_t>(partitions));
+  return read_bookmark();
+}
+
+/// They differ after a transaction that some partitions have refused for lack of memory. A bookmark
+/// from before the cluster's first split has no copies yet.
 bool FencedWriter::do_copies_differ() const {
+  if (std::count(texts_.begin() + 1, texts_.end(), "") + 1 == std::ssize(texts_)) return false;
   return std::ranges::count(texts_, texts_[0]) != std::ssize(texts_);
 }
 
@@ -188,6 +206,12 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
           ". Unless this was a cut-over, the next start loads a new snapshot"};
     }
     if (objection->text.empty()) continue;
+    if (objection->is_at_border && !objection->was_executed && !has_copies()) {
+      say("The cluster has been split. Following goes on with all of its groups.");
+      if (Status read = use_copies(consensus::kSlices); !read) return read;
+      if (!is_owner()) return replaced;
+      continue;
+    }
     if (!objection->was_executed && next - first > 1) {
       // Smaller transactions may fit the limit on commands, or the upper bound on memory.
       steps_max = (next - first) / 2;
@@ -256,7 +280,7 @@ Status FencedWriter::receive_outcome(const CommandBatch& batch, std::size_t firs
     objection = {is_full
                      ? "the store is full at " + subject + "; " + std::string(kRaiseMemoryAdvice)
                      : "the cluster has refused " + subject + ": " + error,
-                 was_executed, is_full};
+                 was_executed, is_full, error.find("CROSSSLOT") != std::string::npos};
   };
   Result<FlatReply> reply = FlatReply{};
   // MULTI has the first of these replies, and EXEC the last.

@@ -54,6 +54,7 @@ class FencedWriter {
     std::string text;  // empty if there was nothing
     bool was_executed = false;
     bool is_out_of_memory = false;
+    bool is_at_border = false;
   };
 
   explicit FencedWriter(std::vector<RedisPortOptions> proxies);
@@ -61,6 +62,7 @@ class FencedWriter {
   Status connect_to_next_proxy();
   Status reconnect(Error reason);
   bool has_copies() const { return keys_.size() > 1; }
+  Status use_copies(std::uint64_t partitions);
   bool do_copies_differ() const;
   void ask_for_bookmark();
   Status receive_bookmark();

@@ -47,7 +47,10 @@ Status expect_memory(RedisPort& port, std::uint64_t bytes_min) {
   const Result<std::uint64_t> used = limit ? port.info_number("memory", "used_memory") : limit;
   const Result<std::uint64_t> partitions = used ? port.info_number("annulus", "partitions") : used;
   if (!partitions) return partitions.error();
-  const std::uint64_t total = *limit * *partitions;
+  const Result<std::uint64_t> groups = port.info_number("annulus", "groups");
+  if (!groups) return groups.error();
+  // An earlier release does not name its groups.
+  const std::uint64_t total = *limit * (*groups != 0 ? *groups : *partitions);
   if (total == 0) return {};
   if (bytes_min > total) {
     return Error{"its keys need at least " + mebibytes_text(bytes_min) +
