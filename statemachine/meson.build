@@ -154,6 +154,7 @@ unit_tests += {
       'execution/sequencer/hash_tags_test.cc',
       'execution/sequencer/publisher_test.cc',
       'execution/sequencer/replicated_limits_test.cc',
+      'execution/sequencer/slices_test.cc',
       'execution/sequencer/tag_rule_commands_test.cc',
       'execution/speculation/escape_handler_test.cc',
       'execution/speculation/speculation_test.cc',

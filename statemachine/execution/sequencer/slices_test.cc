@@ -1,0 +1,86 @@
+// Two replicas of a cluster with one partition, which are split into a group each.
+#include "statemachine/batch/stream_mask.h"
+#include "statemachine/conditional_group.h"
+#include "tests/support/engine_fixture.h"
+
+namespace annulus::statemachine {
+namespace {
+
+class SlicesTest : public EachSetupFixture {
+ protected:
+  SlicesTest() : EachSetupFixture({.hash_tags = true, .has_slices = true}) {}
+
+  void split_at_level(std::uint16_t level) {
+    ++instance_;
+    for (Replica* replica : {&first_, &second_}) {
+      replica->push_upgrade(consensus::Versions::at_level(level), instance_);
+    }
+    first_.exchange.partitions().assign({consensus::PartitionMask{0x00ff}, 0});
+    second_.exchange.partitions().assign({consensus::PartitionMask{0xff00}, 0});
+    const DivideState division{static_cast<std::uint8_t>(SystemCommand::kDivide), {}, 0x100};
+    decide({{0, 1, system_body(division), kSystemService}});
+  }
+
+  /// Decides a batch that names both replicas as its repliers.
+  std::uint64_t stream(const std::vector<TestCommand>& commands) {
+    Bytes bytes = batch(commands, sequence_ + 1);
+    first_.pushed_mask = second_.pushed_mask = stream_mask(consensus::kAllSlices, 0b10);
+    reinterpret_cast<BatchHeader*>(bytes.data())->mask = raw(first_.pushed_mask);
+    if (indexed_) {  // A key without braces has the same class with hash tags.
+      auto& footer = *reinterpret_cast<IndexFooter*>(&bytes[bytes.size() - sizeof(IndexFooter)]);
+      footer.undeclared = static_cast<std::uint16_t>(footer.undeclared | IndexFooter::kHashTags);
+    }
+    return decide_bytes(bytes);
+  }
+
+  const std::string lower_ = key_in_class(127);
+  const std::string upper_ = key_in_class(128);
+};
+INSTANTIATE_FOR_EACH_SETUP(SlicesTest);
+
+TEST_P(SlicesTest, NothingIsSplitBelowItsLevel) {
+  decide({put(1, upper_, "kept")});
+  split_at_level(consensus::kGrowthLevel - 1);
+  EXPECT_EQ(first_.count(WorkerCounter::kPartitionsHeld), 0U);
+  EXPECT_EQ(value_of(upper_), "kept");
+}
+
+TEST_P(SlicesTest, EachGroupAnswersOnlyItsOwnCommandsOfASession) {
+  split_at_level(consensus::kGrowthLevel);
+  const std::uint64_t value =
+      stream({increment(1, lower_), increment(2, upper_), increment(3, lower_)});
+  for (const std::uint32_t command : {0U, 1U, 2U}) {
+    EXPECT_EQ(first_.answers.contains({value, command}), command != 1);
+    EXPECT_EQ(second_.answers.contains({value, command}), command == 1);
+  }
+  stream({increment(2, upper_)});
+  EXPECT_EQ(first_.answer(stream({read(lower_)})).bytes, "2");
+  EXPECT_EQ(second_.answer(stream({read(upper_)})).bytes, "1");
+}
+
+TEST_P(SlicesTest, AnAnswerFromBeforeTheSplitStandsForAllSlices) {
+  const Answer answer = answer_to(increment(1, upper_));
+  split_at_level(consensus::kGrowthLevel);
+  EXPECT_EQ(second_.answer(stream({increment(1, upper_)})), answer);
+  EXPECT_EQ(second_.answered_for, consensus::kAllSlices);
+}
+
+TEST_P(SlicesTest, AClientOfAnEarlierReleaseIsRefused) {
+  split_at_level(consensus::kGrowthLevel);
+  EXPECT_EQ(status_of(increment(1, lower_)), CommandStatus::kOtherPartition);
+  EXPECT_EQ(status_of(read(lower_)), CommandStatus::kOtherPartition);
+  EXPECT_EQ(first_.answer(stream({read(lower_)})).status, CommandStatus::kNotFound);
+}
+
+TEST_P(SlicesTest, ADependentTransactionAcrossTheBorderChangesNothing) {
+  split_at_level(consensus::kGrowthLevel);
+  Bytes body = atomic_body({{kKv, put(0, lower_, "v").body}, {kKv, put(0, upper_, "v").body}});
+  make_conditional(*reinterpret_cast<AtomicHead*>(body.data()));
+  const std::uint64_t value = stream({{session_, 1, body, kSystemService}});
+  EXPECT_EQ(first_.answer(value).status, CommandStatus::kOtherPartition);
+  EXPECT_EQ(second_.answer(value).status, CommandStatus::kOtherPartition);
+  EXPECT_EQ(first_.answer(stream({read(lower_)})).status, CommandStatus::kNotFound);
+}
+
+}  // namespace
+}  // namespace annulus::statemachine
