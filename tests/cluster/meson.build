@@ -25,7 +25,6 @@ foreach name, command : {
   'restart': [files('processes/restart.py'), annulus],
   'dev_directory': [files('processes/dev_directory.py'), annulus],
   'divergence': [files('faults/divergence.py'), fragile],
-  'combined_keys_move': [files('membership/combined_keys.py'), annulus],
   'tag_rule_changes': [files('membership/tag_rule_changes.py'), annulus],
   'tag_rule_latecomer': [files('membership/tag_rule_latecomer.py'), annulus],
   'divided_servers': [files('membership/divided_servers.py'), annulus],
@@ -125,6 +124,9 @@ test('command_line', python, args: [files('configuration/command_line.py'), annu
      depends: [annulus_bench, annulus_sim], suite: 'cluster', timeout: 300, env: python_env)
 
 # With Debian's Python, whose Redis client it uses.
+test('combined_keys_move', find_program('/usr/bin/python3', 'python3'),
+     args: [files('membership/combined_keys.py'), annulus], suite: 'cluster', timeout: 600,
+     env: python_env)
 test('slices', find_program('/usr/bin/python3', 'python3'),
      args: [files('membership/slices.py'), annulus], suite: 'cluster', timeout: 600, env: python_env)
 foreach durability : ['memory', 'disk']
