@@ -59,7 +59,14 @@ TEST_F(AutomaticLayoutTest, ProxyThreadsLeaveTheCoordinatorRoomForOtherProposers
   config_ = with_proxy_threads_of("\"auto\"").value();
   config_.cluster.partitions = 16;
   lay_out(64);
-  EXPECT_EQ(process_.proxy_threads, 11U) << "each has 17 proposers";
+  EXPECT_EQ(process_.proxy_threads, 12U) << "each is one proposer for all partitions";
+  for (NodeConfig proxy = config_.cluster.nodes.back(); config_.cluster.nodes.size() < 19;) {
+    proxy.name += "+";
+    ++proxy.address.address;
+    config_.cluster.nodes.push_back(proxy);
+  }
+  lay_out(64);
+  EXPECT_EQ(process_.proxy_threads, 11U) << "17 proxies share the coordinator";
 }
 
 // This is the table of docs/operating/sizing.md.
