@@ -29,7 +29,6 @@ constexpr Nanos kReportDelay = 20 * kMillisecond;
 HubClient::HubClient(statemachine::PartitionedClient& client, std::uint8_t service,
                      std::uint32_t stream, consensus::ClusterClock& time, Sink& sink)
     : client_(client),
-      service_(service),
       stream_(stream),
       time_(time),
       sink_(sink),

@@ -115,7 +115,6 @@ class HubClient final : public BackgroundJob {
   void advance(Hub& hub, std::uint64_t cursor);
 
   statemachine::PartitionedClient& client_;
-  const std::uint8_t service_;
   const std::uint32_t stream_;
   consensus::ClusterClock& time_;
   Sink& sink_;

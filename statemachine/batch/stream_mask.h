@@ -11,6 +11,7 @@
 #include <cstdint>
 
 #include "consensus/membership/partitions.h"
+#include "consensus/wire/messages.h"
 
 namespace annulus::statemachine {
 

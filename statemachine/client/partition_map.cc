@@ -11,8 +11,6 @@
 namespace annulus::statemachine {
 namespace {
 
-using consensus::PartitionMask;
-
 /// The entries of the answer to an atomic group.
 class GroupReader {
  public:
