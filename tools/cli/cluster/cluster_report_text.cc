@@ -175,9 +175,8 @@ void print_report(const json& report) {
     std::printf("logs are kept from instance %s on, for %s\n", report["floor"].dump().c_str(),
                 report["floor_held_by"].get<std::string>().c_str());
   }
-  const std::vector<std::string> groups = group_lines(report);
-  for (const std::string& line : groups) std::printf("%s\n", line.c_str());
-  if (groups.empty() && report.contains("partitions")) print_groups(report["partitions"]);
+  if (report.contains("partitions")) print_groups(report["partitions"]);
+  for (const std::string& line : group_lines(report)) std::printf("%s\n", line.c_str());
   for (const json& wait : report["waits"]) std::printf("%s\n", wait.get<std::string>().c_str());
   for (const json& warning : report["warnings"]) {
     std::printf("warning: %s\n", warning.get<std::string>().c_str());

@@ -45,7 +45,7 @@ std::uint64_t count_border_refusals(const ClusterConfig& cluster, const json& no
 }
 
 std::string group_line(const json& group) {
-  std::string line = "partitions " + group["partitions"].get<std::string>() + ":";
+  std::string line = "group of partitions " + group["partitions"].get<std::string>() + ":";
   const json& silent = group["silent"];
   for (const json& name : group["servers"]) {
     line += " " + name.get<std::string>();
