@@ -36,7 +36,7 @@ class HealthMonitor final : public BackgroundJob {
   const ClockSync& clock_;
   ConnectionTable& connections_;
   const BlockedCommands& blocked_;
-  /// It is null without replication. All lanes share one order, so only the first is watched.
+  /// It is null without replication.
   const consensus::OrderWatch* const watch_;
   bool has_started_ = false;
   Health logged_ = Health::kReady;
