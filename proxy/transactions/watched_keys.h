@@ -12,6 +12,8 @@ namespace annulus::proxy {
 class WatchedKeys {
  public:
   bool empty() const { return items_.empty(); }
+  /// A key that was watched twice counts twice.
+  std::uint32_t count() const { return count_; }
   bool has_room_for(std::uint32_t keys) const { return count_ + keys <= UINT16_MAX; }
   /// A WATCH was refused. If the client goes on regardless, its EXEC executes nothing.
   void fail() { failed_ = true; }

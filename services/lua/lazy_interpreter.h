@@ -19,7 +19,7 @@ class LazyInterpreter {
 
  private:
   /// One for each feature level. Their sandboxes differ, so they cannot share compiled scripts.
-  std::array<std::unique_ptr<Interpreter>, 3> interpreters_;
+  std::array<std::unique_ptr<Interpreter>, 4> interpreters_;
 };
 
 }  // namespace annulus::statemachine::kv::redis::lua
