@@ -351,6 +351,7 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
 void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
   if (owner.hints != nullptr) owner.hints->raise(consensus::kEveryTopic);
   ++owner.version;
+  owner.cleared_spaces |= kAllDatabases & ~kept;
   const std::int64_t weight = directory().total_weight(classes);
   count_work(static_cast<std::uint64_t>(weight) / 32);  // for freeing the segments
   const bool is_final = owner.undo == nullptr;

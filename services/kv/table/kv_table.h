@@ -78,6 +78,8 @@ class KvTable {
     std::uint64_t instance = 0;
     const CommandHeader* command = nullptr;
     const CommandHeader* group = nullptr;
+    /// clear() adds to this, so that the replay of a backup also sees the flushes of scripts.
+    SpaceMask cleared_spaces = 0;
 
     /// Live and discarded weight together. Only its change during a command has a meaning.
     std::int64_t occupied() const { return weight + discarded; }
