@@ -62,8 +62,11 @@ ServiceMaker btree_service();
 
 /// What this program has from now on. Before any thread runs; fails if a name cannot be one.
 Status offer_services(std::vector<ServiceMaker> makers);
+/// The services that [[services]] may name. The key-value store is always among them.
 const std::vector<ServiceMaker>& offered_services();
-/// Whether proxies have anything to serve.
+/// Returns null if the program has no such service.
+const ServiceMaker* find_service(const std::string& name);
+/// Whether the program itself lists the key-value store or the B-tree.
 bool offers_redis();
 
 /// A replica's services by id; index 0 is the engine's own and null.
@@ -81,7 +84,7 @@ bool has_ordered_keys(const std::string& name);
 /// Whether a service of that name may execute commands differently under another `memory_mb`.
 bool memory_may_decide_results(const std::string& name);
 
-/// The names that [[services]] accepts.
+/// The services that the program itself lists. A file without [[services]] runs these.
 const std::vector<std::string>& service_names();
 
 /// `services` name none but those.

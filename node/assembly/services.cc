@@ -22,6 +22,9 @@ struct Offer {
 Offer make_offer(std::vector<ServiceMaker> makers) {
   Offer offer{std::move(makers), {}};
   for (const ServiceMaker& maker : offer.makers) offer.names.push_back(maker.name);
+  // Proxies keep their users and settings in "kv", so any program's file may list it. It is not
+  // among the names, which a file without [[services]] stands for.
+  if (std::ranges::count(offer.names, "kv") == 0) offer.makers.push_back(kv_service());
   return offer;
 }
 
@@ -104,8 +107,13 @@ Status offer_services(std::vector<ServiceMaker> makers) {
 const std::vector<ServiceMaker>& offered_services() { return offer().makers; }
 
 bool offers_redis() {
-  const std::vector<ServiceMaker>& makers = offered_services();
-  return std::any_of(makers.begin(), makers.end(), [](const auto& maker) { return maker.redis; });
+  return std::ranges::any_of(service_names(),
+                             [](const std::string& name) { return find_service(name)->redis; });
+}
+
+const ServiceMaker* find_service(const std::string& name) {
+  const auto found = std::ranges::find(offered_services(), name, &ServiceMaker::name);
+  return found == offered_services().end() ? nullptr : &*found;
 }
 
 bool has_ordered_keys(const std::string& name) {
