@@ -13,6 +13,10 @@
 #include "statemachine/service.h"
 #include "statemachine/state_machine.h"
 
+namespace annulus::statemachine {
+class EntityService;
+}
+
 namespace annulus::tools {
 
 struct ServiceConfig;
@@ -47,7 +51,20 @@ struct ServiceMaker {
   /// OwnedService::hold() may then come while it has a state, and must leave every key in its
   /// class. Its clients need its code. Without this, the service stays with the first group.
   bool splits_online = false;
+  /// It runs an EntityService. Only entity_service() sets this.
+  bool has_entities = false;
 };
+
+/// Registers an EntityService that `make` constructs, for each replica and client in this process.
+ServiceMaker entity_service(
+    std::string name, std::function<std::shared_ptr<const statemachine::EntityService>()> make,
+    ServiceVersions versions = {});
+/// Registers an EntityService with a default constructor: `entity_service<Exchange>("exchange")`.
+template <typename Logic>
+ServiceMaker entity_service(std::string name, ServiceVersions versions = {}) {
+  const auto make = [] { return std::make_shared<Logic>(); };
+  return entity_service(std::move(name), make, versions);
+}
 /// Of a class that keeps its state in ordinary containers, made anew for each state it is to load.
 template <std::derived_from<statemachine::StateMachine> Machine>
 ServiceMaker state_machine(std::string name) {

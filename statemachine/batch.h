@@ -109,6 +109,7 @@ enum class CommandStatus : std::uint8_t {
   kOtherPartition = 10,  // needs keys that the partition does not hold: nothing of it was executed
   kWrongType = 11,       // the key holds a kind of value that the command does not work on
   kFailed = 12,          // the service threw an exception, and nothing was changed
+  kTryAgain = 13,        // the command was not executed, and may be sent again shortly
   kOutcomeUnknown =
       100,         // the deadline passed: may or may not have been executed. Client side only
   kNotSent = 101,  // refused before it was sent. Client side only

@@ -50,6 +50,7 @@ struct RouteGuess {
 
 class ClassStorage;
 class CombinationObserver;
+class EntityCounters;
 class OnDemandState;
 class OutputReceiver;
 class TaggedService;
@@ -66,6 +67,10 @@ class OwnedService : public Service {
                             std::vector<std::uint32_t>& /*classes*/) const {
     return false;
   }
+
+  /// A client routes a command only if its growth is at most twice its size, plus 64 bytes, plus
+  /// this. The engine sets that much of room() aside for each such command. It must never change.
+  virtual std::uint32_t growth_allowance() const { return 0; }
 
   /// How many workers there are from now on: each may need memory of its own to work in. Called
   /// while nothing is executed.
@@ -170,6 +175,8 @@ class OwnedService : public Service {
   virtual const OutputReceiver* output_receiver() const { return nullptr; }
   /// Not null if it notes which keys are combined. Only built-in services do that.
   virtual CombinationObserver* combination_observer() { return nullptr; }
+  /// Not null exactly if it runs an EntityService. Any thread may call this and read the counters.
+  virtual const EntityCounters* entity_counters() const { return nullptr; }
 
   OwnedService* owned() final { return this; }
 };

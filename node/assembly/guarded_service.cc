@@ -258,6 +258,10 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
     guard_.describe("spreads()", [&] { is_spread = service_->owned()->spreads(command); });
     return is_spread;
   }
+  const statemachine::EntityCounters* entity_counters() const override {
+    return service_->owned()->entity_counters();
+  }
+  std::uint32_t growth_allowance() const override { return service_->owned()->growth_allowance(); }
   std::uint64_t room() const override { return service_->owned()->room(); }
   std::uint64_t unfreed_bytes() const override { return service_->owned()->unfreed_bytes(); }
   statemachine::OnDemandState* on_demand() override { return service_->owned()->on_demand(); }

@@ -95,7 +95,7 @@ bool may_remove_too_much(const KvTable& table, Bytes body) {
 KvService::KvService(const KvOptions& options)
     : options_(options), table_(options.service, options.limit_bytes) {
   if (options.clock != nullptr) table_.removals().set_origin(options.clock());
-  set_owners(1);
+  KvService::set_owners(1);
 }
 
 void KvService::footprint(std::span<const std::byte> body, Footprint& footprint) const {

@@ -33,7 +33,7 @@ struct KvOptions {
 
 /// This is one class because the engine sees a service through three wide interfaces, whose methods
 /// all work on the same table and executors.
-class KvService final : public OwnedService, public OnDemandState, public MemoryLimit {
+class KvService : public OwnedService, public OnDemandState, public MemoryLimit {
  public:
   explicit KvService(const KvOptions& options);
 
@@ -144,8 +144,15 @@ class KvService final : public OwnedService, public OnDemandState, public Memory
     return {.is_finished = hash.has_value(), .hash = hash};
   }
 
- private:
+ protected:
+  // EntityEngine executes other commands on a store of its own.
+  KvTable& table() { return table_; }
+  const KvTable& table() const { return table_; }
+  const KeyClasses& held() const { return held_; }
+  KvExecutor& executor(std::uint32_t owner) { return *owners_[owner]; }
   std::int64_t local_limit() const { return std::min(table_.limit(), table_.reserved()); }
+
+ private:
   std::int64_t total_weight() const;
   void set_weight(std::int64_t weight);
 

@@ -68,8 +68,9 @@ const char* to_string(CommandStatus status) {
                                            "sessions_full",
                                            "other_partition",
                                            "wrong_type",
-                                           "failed"};
-  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kFailed) + 1);
+                                           "failed",
+                                           "try_again"};
+  static_assert(std::size(kNames) == static_cast<std::size_t>(CommandStatus::kTryAgain) + 1);
   if (status == CommandStatus::kOutcomeUnknown) return "outcome_unknown";
   if (status == CommandStatus::kNotSent) return "not_sent";
   const auto index = static_cast<std::size_t>(status);

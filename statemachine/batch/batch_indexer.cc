@@ -123,7 +123,7 @@ void BatchIndexer::route_waiting(IndexEntry* end) {
   router_.route(service, {waiting_.data(), count}, routes_);
   IndexEntry* const entries = end - count;
   for (std::uint32_t i = 0; i < count; ++i) {
-    if (!Router::is_declarable(routes_[i], waiting_[i].body.size())) continue;
+    if (!router_.is_declarable(service, routes_[i], waiting_[i].body.size())) continue;
     has_outputs_ |= routes_[i].has_outputs;
     declare(entries[i], waiting_[i], class_id(service, routes_[i].first_class));
   }

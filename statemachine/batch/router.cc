@@ -10,7 +10,9 @@ Router::Router(std::span<Service* const> services, std::uint32_t parts_max)
     Service* const service = services[id];
     if (service == nullptr) continue;
     CHECK(service->key_classes() <= kClassesMax);
-    services_[id] = {service, service->owned(), std::max(service->key_classes(), 1U) - 1};
+    const OwnedService* const owned = service->owned();
+    services_[id] = {service, owned, std::max(service->key_classes(), 1U) - 1,
+                     owned != nullptr ? owned->growth_allowance() : 0};
   }
 }
 

@@ -47,8 +47,11 @@ class Router {
   Route route(const AtomicCommand& command) const;
 
   /// Whether a command with this route may declare its class in an index.
-  static bool is_declarable(const Route& route, std::size_t body_bytes) {
-    return route.first_class == route.last_class && route.growth <= ordinary_growth(body_bytes);
+  bool is_declarable(std::uint8_t service, const Route& route, std::size_t body_bytes) const {
+    const std::uint64_t ordinary = ordinary_growth(body_bytes);
+    return route.first_class == route.last_class &&
+           (route.growth <= ordinary ||
+            route.growth <= ordinary + services_[service].growth_allowance);
   }
   /// The class that an atomic group may declare, if all its parts are in one. `has_outputs`
   /// is set if one of them may have outputs.
@@ -67,6 +70,7 @@ class Router {
     const Service* service = nullptr;
     const OwnedService* owned = nullptr;
     std::uint32_t last_class = 0;
+    std::uint32_t growth_allowance = 0;
   };
 
   std::vector<Known> services_;

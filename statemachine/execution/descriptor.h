@@ -101,6 +101,8 @@ struct Growth {
   std::uint32_t services = 0;  // by service_bit()
   std::uint64_t bytes = 0;
   bool has_outputs = false;  // Its commands may have some, whose delivery takes memory too.
+  /// So many commands may each add OwnedService::growth_allowance() beyond `bytes`.
+  std::uint32_t declared_commands = 0;
 };
 
 /// Counts the guessed commands of a batch.

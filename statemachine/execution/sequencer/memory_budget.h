@@ -45,8 +45,8 @@ class MemoryBudget {
   /// For a state that is being loaded. A service that is not named checks its limit itself.
   void set_room(std::uint8_t id, const OwnedService& service, std::uint64_t room) {
     const OutputReceiver* const receiver = service.output_receiver();
-    accounts_.push_back(
-        {service_bit(id), room, receiver != nullptr ? receiver->reserve_bytes() : 0});
+    accounts_.push_back({service_bit(id), room, receiver != nullptr ? receiver->reserve_bytes() : 0,
+                         service.growth_allowance()});
     is_known_ = true;
   }
   /// The state or a limit has changed in a way that was not charged.
@@ -57,10 +57,11 @@ class MemoryBudget {
     std::uint32_t bit = 0;
     std::uint64_t room = 0;
     std::uint64_t output_reserve = 0;  // The first batch with outputs pays it for all.
+    std::uint64_t allowance = 0;
 
     std::uint64_t cost_of(const Growth& growth) const {
-      return ((bit & growth.services) != 0 ? growth.bytes : 0) +
-             (growth.has_outputs ? output_reserve : 0);
+      const std::uint64_t bytes = growth.bytes + allowance * growth.declared_commands;
+      return ((bit & growth.services) != 0 ? bytes : 0) + (growth.has_outputs ? output_reserve : 0);
     }
   };
   std::vector<Account> accounts_;

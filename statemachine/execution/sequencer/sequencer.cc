@@ -365,9 +365,9 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
   descriptor.entries = index.entries;
   descriptor.runs = index.runs;
   descriptor.declared_services = index.footer.services;
-  descriptor.growth = {index.footer.services,
-                       ordinary_growth(index.commands_end, index.entries.size()),
-                       (index.footer.services & kOutputsBit) != 0};
+  descriptor.growth = {
+      index.footer.services, ordinary_growth(index.commands_end, index.entries.size()),
+      (index.footer.services & kOutputsBit) != 0, static_cast<std::uint32_t>(index.entries.size())};
   // Only a client with a stream mask learns the tag rules.
   const bool ignores_classes =
       index.footer.has_hash_tags() != context_.options.hash_tags ||

@@ -154,7 +154,7 @@ inline bool Executor::matches_index(const Command& command, const Place& place,
                                     const Route& route) const {
   const CommandHeader& header = *command.header;
   if (!may_declare(place.key_class, class_id(header.service, route.first_class))) return false;
-  if (!Router::is_declarable(route, command.body.size())) return false;
+  if (!caller_.router().is_declarable(header.service, route, command.body.size())) return false;
   if (header.flags != 0) return header.flags == kReadOnly;
   return place.run < descriptor_->runs.size() && descriptor_->runs[place.run].contains(header) &&
          (descriptor_->declared_services & service_bit(header.service)) != 0;

@@ -59,6 +59,7 @@ class ServiceCaller {
   OutputWriter& outputs() { return outputs_; }
   CallTrace& trace() { return trace_; }
   Router& router() { return router_; }
+  const Router& router() const { return router_; }
 
   /// Before each reply there is room for its ReplyEntry. It records nothing.
   const Replies& execute(std::uint8_t service, std::span<const Command> commands);
