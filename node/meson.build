@@ -49,6 +49,16 @@ remote = static_library('remote', files(
   ), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'),
   kwargs: here + {'override_options': together + talking})
 
+# The simulated network, disks and faults, which tests/sim uses too.
+simulated_world = static_library('simulated_world', files(
+    'simulation/world/disk.cc',
+    'simulation/world/faults.cc',
+    'simulation/world/faults_apply.cc',
+    'simulation/world/network.cc',
+    'simulation/world/worker_turns.cc',
+    'simulation/world/world.cc',
+  ), kwargs: library)
+
 public_headers += {'node': files(
   'cluster.h',
   'config.h',

@@ -34,19 +34,13 @@ foreach name, sources : {
     'cluster/rolling_upgrade.cc',
     'checkers/final_checks.cc',
     'faults/fault_injector.cc',
-    'world/disk.cc',
-    'faults/faults.cc',
-    'faults/faults_apply.cc',
     'faults/foreigner.cc',
     'faults/intruder.cc',
     'faults/liveness_scenario.cc',
-    'world/network.cc',
     'world/node_transport.cc',
     'workloads/raw_client.cc',
     'checkers/transfer_watch.cc',
     'world/watched_transport.cc',
-    'world/worker_turns.cc',
-    'world/world.cc',
   ),
   'runs': files(
     'faults/founding_scenario.cc',
@@ -75,25 +69,19 @@ foreach name, sources : {
 }
   simulation_parts += static_library(name, sources, kwargs: simulated)
 endforeach
-simulation = static_library('annulus_sim', link_whole: simulation_parts,
+simulation = static_library('annulus_sim', link_whole: simulation_parts + simulated_world,
                             link_with: sanitized ? [recovery, services] : [],
                             dependencies: [ciphers, codecs, mpfr, threads], kwargs: simulated)
 
 # The throughput gates run production's own objects, and are optimized like them.
 if gtest.found() and not sanitized
   throughput_test = executable('throughput_test', files(
-      'world/disk.cc',
-      'faults/faults.cc',
-      'faults/faults_apply.cc',
       'lagging_follower_test.cc',
       'workloads/load_client.cc',
-      'world/network.cc',
       'stalled_disk_test.cc',
       'cluster/testbed.cc',
       'throughput_test.cc',
-      'world/worker_turns.cc',
-      'world/world.cc',
-    ), link_with: [recovery, services], dependencies: gtest, kwargs: here)
+    ), link_with: [simulated_world, recovery, services], dependencies: gtest, kwargs: here)
   test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)
 endif
 
@@ -111,10 +99,10 @@ unit_tests += {
   'stored_upgrade': [files('stored_upgrade_test.cc'), [simulation], [], sim_args],
   'sim': [files(
       'cluster/cluster_test.cc',
-      'world/disk_test.cc',
-      'faults/faults_test.cc',
+      '../../node/simulation/world/disk_test.cc',
+      '../../node/simulation/world/faults_test.cc',
       'first_read_test.cc',
       'checkers/linearizability_test.cc',
-      'world/network_test.cc',
+      '../../node/simulation/world/network_test.cc',
     ), [simulation], [], sim_args],
 }

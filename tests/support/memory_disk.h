@@ -8,8 +8,8 @@
 #include <random>
 #include <vector>
 
+#include "node/simulation/world/written_bytes.h"
 #include "recovery/disk.h"
-#include "tests/support/written_bytes.h"
 
 namespace annulus::support {
 
@@ -66,7 +66,7 @@ class MemoryDisk final : public recovery::Disk {
     }
     platter_->length = std::max(platter_->length, transfer.offset + transfer.bytes);
     written_through += transfer.writes_through ? 1 : 0;
-    writes_.push_back({transfer.offset, written_bytes(transfer), transfer.token});
+    writes_.push_back({transfer.offset, sim::written_bytes(transfer), transfer.token});
     if (!hold) complete(writes_.size() - 1);
   }
   void submit() override { submits_needed -= submits_needed != 0 ? 1 : 0; }

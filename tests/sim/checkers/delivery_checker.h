@@ -12,7 +12,7 @@
 #include "consensus/learner/delivery.h"
 #include "consensus/membership/membership.h"
 #include "dataplane/clock.h"
-#include "tests/sim/checkers/failure.h"
+#include "node/simulation/world/failure.h"
 #include "tests/sim/checkers/proposal_ledger.h"
 
 namespace annulus::sim {

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
+#include "node/simulation/world/failure.h"
 #include "services/kv/kv.h"
-#include "tests/sim/checkers/failure.h"
 #include "tests/sim/checkers/replay.h"
 
 namespace annulus::sim {

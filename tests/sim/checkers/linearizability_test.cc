@@ -5,9 +5,9 @@
 
 #include <algorithm>
 
+#include "node/simulation/world/rng.h"
 #include "services/btree/btree_codec.h"
 #include "services/kv/kv_codec.h"
-#include "tests/sim/world/rng.h"
 
 namespace annulus::history {
 namespace {

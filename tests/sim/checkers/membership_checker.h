@@ -11,7 +11,7 @@
 
 #include "consensus/membership/membership.h"
 #include "consensus/wire/messages.h"
-#include "tests/sim/checkers/failure.h"
+#include "node/simulation/world/failure.h"
 #include "tests/sim/checkers/proposal_ledger.h"
 
 namespace annulus::sim {

@@ -17,7 +17,7 @@
 #include "consensus/ring.h"
 #include "consensus/wire/index_report.h"
 #include "consensus/wire/messages.h"
-#include "tests/sim/checkers/failure.h"
+#include "node/simulation/world/failure.h"
 #include "tests/sim/checkers/membership_checker.h"
 #include "tests/sim/checkers/proposal_ledger.h"
 #include "tests/sim/world/node_transport.h"

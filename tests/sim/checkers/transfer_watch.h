@@ -8,7 +8,7 @@
 #include <optional>
 
 #include "consensus/types.h"
-#include "tests/sim/faults/faults.h"
+#include "node/simulation/world/faults.h"
 #include "tests/sim/world/node_transport.h"
 
 namespace annulus::sim {

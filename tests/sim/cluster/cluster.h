@@ -6,12 +6,12 @@
 #include <cstdint>
 #include <string>
 
+#include "node/simulation/world/world.h"
 #include "tests/sim/checkers/final_checks.h"
 #include "tests/sim/cluster/cluster_plan.h"
 #include "tests/sim/cluster/hosts.h"
 #include "tests/sim/cluster/operator.h"
 #include "tests/sim/faults/fault_injector.h"
-#include "tests/sim/world/world.h"
 
 namespace annulus::sim {
 

@@ -8,13 +8,13 @@
 #include <vector>
 
 #include "consensus/membership/membership.h"
+#include "node/simulation/world/disk.h"
+#include "node/simulation/world/rng.h"
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/partition_map.h"
 #include "tests/history/model.h"
-#include "tests/sim/world/disk.h"
 #include "tests/sim/world/node_transport.h"
-#include "tests/sim/world/rng.h"
 
 namespace annulus::sim {
 

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "node/simulation/world/world.h"
 #include "recovery/recovery_roles.h"
 #include "tests/sim/checkers/delivery_checker.h"
 #include "tests/sim/checkers/protocol_checker.h"
@@ -18,7 +19,6 @@
 #include "tests/sim/cluster/rolling_upgrade.h"
 #include "tests/sim/faults/foreigner.h"
 #include "tests/sim/faults/wrong_clocks.h"
-#include "tests/sim/world/world.h"
 
 namespace annulus::sim {
 

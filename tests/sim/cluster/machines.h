@@ -11,6 +11,9 @@
 #include "consensus/stages/acceptor_node.h"
 #include "consensus/stages/learner_node.h"
 #include "consensus/wire/group_feed.h"
+#include "node/simulation/world/disk.h"
+#include "node/simulation/world/worker_turns.h"
+#include "node/simulation/world/world.h"
 #include "recovery/log/acceptor_log.h"
 #include "services/btree/btree.h"
 #include "services/kv/kv.h"
@@ -19,10 +22,7 @@
 #include "tests/sim/cluster/cluster_plan.h"
 #include "tests/sim/workloads/client.h"
 #include "tests/sim/workloads/raw_client.h"
-#include "tests/sim/world/disk.h"
 #include "tests/sim/world/node_transport.h"
-#include "tests/sim/world/worker_turns.h"
-#include "tests/sim/world/world.h"
 
 namespace annulus::sim {
 

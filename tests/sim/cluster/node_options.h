@@ -6,12 +6,12 @@
 
 #include "consensus/stages/acceptor_node.h"
 #include "consensus/stages/learner_node.h"
+#include "node/simulation/world/failure.h"
+#include "node/simulation/world/rng.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/execution/engine.h"
-#include "tests/sim/checkers/failure.h"
 #include "tests/sim/cluster/cluster_plan.h"
 #include "tests/sim/workloads/client.h"
-#include "tests/sim/world/rng.h"
 
 namespace annulus::sim {
 

@@ -7,9 +7,9 @@
 
 #include "consensus/stages/learner_node.h"
 #include "consensus/wire/group_feed.h"
+#include "node/simulation/world/disk.h"
+#include "node/simulation/world/host_clock.h"
 #include "recovery/log/acceptor_log.h"
-#include "tests/sim/world/disk.h"
-#include "tests/sim/world/host_clock.h"
 
 namespace annulus::sim {
 namespace {

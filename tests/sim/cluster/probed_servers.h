@@ -9,8 +9,8 @@
 
 #include "consensus/stages/acceptor_node.h"
 #include "dataplane/counters.h"
+#include "node/simulation/world/world.h"
 #include "tests/sim/workloads/order_probe.h"
-#include "tests/sim/world/world.h"
 
 namespace annulus::sim {
 

@@ -9,7 +9,7 @@
 
 #include "consensus/versions.h"
 #include "dataplane/stage.h"
-#include "tests/sim/world/rng.h"
+#include "node/simulation/world/rng.h"
 
 namespace annulus::sim {
 

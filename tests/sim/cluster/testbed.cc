@@ -5,13 +5,13 @@
 
 #include "dataplane/link/link_transport.h"
 #include "node/config.h"
+#include "node/simulation/world/worker_turns.h"
 #include "recovery/log/acceptor_log.h"
 #include "recovery/recovery_roles.h"
 #include "recovery/store/state_file.h"
 #include "services/btree/btree.h"
 #include "services/kv/kv.h"
 #include "statemachine/execution/engine.h"
-#include "tests/sim/world/worker_turns.h"
 
 namespace annulus::sim {
 namespace {

@@ -14,13 +14,13 @@
 #include "consensus/stages/founding_check_node.h"
 #include "consensus/stages/founding_node.h"
 #include "consensus/stages/learner_node.h"
+#include "node/simulation/world/disk.h"
+#include "node/simulation/world/host_clock.h"
+#include "node/simulation/world/world.h"
 #include "recovery/recovery_roles.h"
 #include "statemachine/service.h"
 #include "statemachine/storage/state_auditor.h"
 #include "tests/sim/workloads/load_client.h"
-#include "tests/sim/world/disk.h"
-#include "tests/sim/world/host_clock.h"
-#include "tests/sim/world/world.h"
 
 namespace annulus::sim {
 

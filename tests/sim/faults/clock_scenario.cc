@@ -6,9 +6,9 @@
 #include <memory>
 #include <string>
 
+#include "node/simulation/world/host_clock.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/workloads/expiry_client.h"
-#include "tests/sim/world/host_clock.h"
 
 namespace annulus::sim {
 namespace {

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "tests/sim/world/disk.h"
+#include "node/simulation/world/disk.h"
 
 namespace annulus::sim {
 

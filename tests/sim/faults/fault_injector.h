@@ -5,10 +5,10 @@
 
 #include <cstdint>
 
+#include "node/simulation/world/faults.h"
 #include "tests/sim/checkers/transfer_watch.h"
 #include "tests/sim/cluster/hosts.h"
 #include "tests/sim/cluster/operator.h"
-#include "tests/sim/faults/faults.h"
 
 namespace annulus::sim {
 

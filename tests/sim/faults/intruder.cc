@@ -8,7 +8,7 @@
 #include "consensus/wire/messages.h"
 #include "dataplane/hash.h"
 #include "dataplane/link/packet.h"
-#include "tests/sim/world/world.h"
+#include "node/simulation/world/world.h"
 #include "tests/support/message_names.h"
 
 namespace annulus::sim {

@@ -14,7 +14,7 @@
 
 #include "dataplane/auth/envelope.h"
 #include "dataplane/auth/keyring.h"
-#include "tests/sim/world/network.h"
+#include "node/simulation/world/network.h"
 
 namespace annulus::sim {
 

@@ -6,8 +6,8 @@
 #include <string>
 
 #include "consensus/clock/cluster_clock.h"
-#include "tests/sim/world/host_clock.h"
-#include "tests/sim/world/world.h"
+#include "node/simulation/world/host_clock.h"
+#include "node/simulation/world/world.h"
 
 namespace annulus::sim {
 

@@ -10,13 +10,13 @@
 #include <string>
 #include <vector>
 
+#include "node/simulation/world/network.h"
 #include "statemachine/client.h"
 #include "tests/history/linearizability.h"
 #include "tests/sim/faults/wrong_clocks.h"
 #include "tests/sim/workloads/everything_workload.h"
 #include "tests/sim/workloads/redis_workload.h"
 #include "tests/sim/workloads/workload.h"
-#include "tests/sim/world/network.h"
 
 namespace annulus::sim {
 

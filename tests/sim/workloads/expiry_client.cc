@@ -4,8 +4,8 @@
 #include <cstdlib>
 #include <string_view>
 
+#include "node/simulation/world/host_clock.h"
 #include "tests/sim/workloads/load_client.h"
-#include "tests/sim/world/host_clock.h"
 
 namespace annulus::sim {
 namespace {

@@ -8,10 +8,10 @@
 #include <string>
 #include <vector>
 
+#include "node/simulation/world/failure.h"
+#include "node/simulation/world/rng.h"
 #include "services/kv/clock_keeper.h"
 #include "statemachine/client.h"
-#include "tests/sim/checkers/failure.h"
-#include "tests/sim/world/rng.h"
 
 namespace annulus::sim {
 

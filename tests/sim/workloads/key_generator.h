@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <string>
 
-#include "tests/sim/world/rng.h"
+#include "node/simulation/world/rng.h"
 
 namespace annulus::sim {
 

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "node/simulation/world/rng.h"
 #include "services/kv/kv_codec.h"
-#include "tests/sim/world/rng.h"
 
 namespace annulus::sim {
 

@@ -7,8 +7,8 @@
 #include "consensus/learner/delivery.h"
 #include "consensus/learner/local_reads.h"
 #include "dataplane/stage.h"
-#include "tests/sim/checkers/failure.h"
-#include "tests/sim/world/rng.h"
+#include "node/simulation/world/failure.h"
+#include "node/simulation/world/rng.h"
 
 namespace annulus::sim {
 

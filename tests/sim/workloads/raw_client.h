@@ -12,7 +12,7 @@
 #include "consensus/membership/membership.h"
 #include "consensus/wire/port.h"
 #include "dataplane/stage.h"
-#include "tests/sim/world/rng.h"
+#include "node/simulation/world/rng.h"
 
 namespace annulus::sim {
 

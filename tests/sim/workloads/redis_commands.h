@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
+#include "node/simulation/world/rng.h"
 #include "tests/history/redis_model.h"
-#include "tests/sim/world/rng.h"
 
 namespace annulus::sim {
 

@@ -6,11 +6,11 @@
 #include <string>
 #include <vector>
 
+#include "node/simulation/world/rng.h"
 #include "services/btree/btree_codec.h"
 #include "services/kv/kv_codec.h"
 #include "tests/history/linearizability.h"
 #include "tests/sim/workloads/key_generator.h"
-#include "tests/sim/world/rng.h"
 
 namespace annulus::sim {
 

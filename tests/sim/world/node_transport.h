@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "dataplane/link/link_transport.h"
-#include "tests/sim/world/network.h"
+#include "node/simulation/world/network.h"
 #include "tests/sim/world/watched_transport.h"
 
 namespace annulus::sim {

@@ -10,11 +10,11 @@
 
 #include "dataplane/clock.h"
 #include "dataplane/stage.h"
-#include "tests/sim/checkers/failure.h"
-#include "tests/sim/faults/faults.h"
-#include "tests/sim/world/network.h"
-#include "tests/sim/world/rng.h"
-#include "tests/sim/world/trace.h"
+#include "node/simulation/world/failure.h"
+#include "node/simulation/world/faults.h"
+#include "node/simulation/world/network.h"
+#include "node/simulation/world/rng.h"
+#include "node/simulation/world/trace.h"
 
 namespace annulus::sim {
 

@@ -1,4 +1,4 @@
-#include "tests/sim/faults/faults.h"
+#include "node/simulation/world/faults.h"
 
 #include <algorithm>
 #include <bit>

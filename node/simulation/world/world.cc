@@ -1,4 +1,4 @@
-#include "tests/sim/world/world.h"
+#include "node/simulation/world/world.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "tests/sim/world/network.h"
+#include "node/simulation/world/network.h"
 
 #include <gtest/gtest.h>
 

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "tests/sim/world/network.h"
-#include "tests/sim/world/rng.h"
+#include "node/simulation/world/network.h"
+#include "node/simulation/world/rng.h"
 
 namespace annulus::sim {
 

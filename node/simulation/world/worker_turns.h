@@ -6,8 +6,8 @@
 #include <cstdint>
 
 #include "dataplane/stage.h"
-#include "tests/sim/world/rng.h"
-#include "tests/sim/world/world.h"
+#include "node/simulation/world/rng.h"
+#include "node/simulation/world/world.h"
 
 namespace annulus::sim {
 

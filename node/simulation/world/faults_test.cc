@@ -1,5 +1,5 @@
 // What a plan of faults may hold.
-#include "tests/sim/faults/faults.h"
+#include "node/simulation/world/faults.h"
 
 #include <gtest/gtest.h>
 

@@ -9,9 +9,9 @@
 #include <string>
 #include <vector>
 
+#include "node/simulation/world/rng.h"
+#include "node/simulation/world/world.h"
 #include "recovery/disk.h"
-#include "tests/sim/world/rng.h"
-#include "tests/sim/world/world.h"
 
 namespace annulus::sim {
 

@@ -1,7 +1,7 @@
 // What the faults that are active make of each link.
 #include <algorithm>
 
-#include "tests/sim/faults/faults.h"
+#include "node/simulation/world/faults.h"
 
 namespace annulus::sim {
 namespace {

@@ -1,5 +1,5 @@
 // What the simulated disk keeps, loses and spoils.
-#include "tests/sim/world/disk.h"
+#include "node/simulation/world/disk.h"
 
 #include <gtest/gtest.h>
 

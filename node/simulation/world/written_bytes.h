@@ -6,7 +6,7 @@
 
 #include "recovery/disk.h"
 
-namespace annulus::support {
+namespace annulus::sim {
 
 /// Also checks that the parts are aligned as a direct transfer needs them.
 inline std::vector<std::byte> written_bytes(const recovery::Transfer& write) {
@@ -22,4 +22,4 @@ inline std::vector<std::byte> written_bytes(const recovery::Transfer& write) {
   return bytes;
 }
 
-}  // namespace annulus::support
+}  // namespace annulus::sim

@@ -1,11 +1,11 @@
-#include "tests/sim/world/disk.h"
+#include "node/simulation/world/disk.h"
 
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
 
+#include "node/simulation/world/written_bytes.h"
 #include "recovery/log/log_format.h"
-#include "tests/support/written_bytes.h"
 
 namespace annulus::sim {
 
@@ -138,7 +138,7 @@ void SimDisk::start(const Transfer& transfer) {
   if (rng.chance(quality.slow_ppm)) takes *= rng.between(2, 100);
   if (transfer.write) takes += quality.flush;
   Pending begun{transfer, {}, world_.now() + takes};
-  if (transfer.write) begun.data = support::written_bytes(transfer);
+  if (transfer.write) begun.data = written_bytes(transfer);
   pending_.push_back(std::move(begun));
   if (transfer.write && platter_->on_write) {
     platter_->on_write(*this, transfer, WriteMoment::kSubmitted);
@@ -176,7 +176,7 @@ std::int64_t SimDisk::finish(const Pending& pending) {
     }
     return transfer.bytes;
   }
-  if (support::written_bytes(transfer) != pending.data) {
+  if (written_bytes(transfer) != pending.data) {
     failure_.set("disk: memory was changed while it was being written");
   }
   if (platter_->fail_after != 0 && --platter_->fail_after == 0) {

@@ -1,4 +1,4 @@
-#include "tests/sim/world/worker_turns.h"
+#include "node/simulation/world/worker_turns.h"
 
 #include <algorithm>
 

@@ -13,9 +13,9 @@
 #include <vector>
 
 #include "dataplane/transport.h"
-#include "tests/sim/world/host_queues.h"
-#include "tests/sim/world/rng.h"
-#include "tests/sim/world/trace.h"
+#include "node/simulation/world/host_queues.h"
+#include "node/simulation/world/rng.h"
+#include "node/simulation/world/trace.h"
 
 namespace annulus::sim {
 
