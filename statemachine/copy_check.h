@@ -10,6 +10,11 @@
 
 namespace annulus::statemachine {
 
+/// Returns the beginning of a command or reply in quotes, with unprintable bytes escaped.
+std::string quote_bytes(const std::string& bytes);
+/// Tells an author that two executions of the same commands had this `difference`.
+std::string explain_nondeterminism(const std::string& service, const std::string& difference);
+
 class CopyCheck {
  public:
   /// Before from.prepare_segments() is called the first time.

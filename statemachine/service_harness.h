@@ -130,14 +130,35 @@ class Copy {
   Status made_;
 };
 
+/// Executes `body` on `twin`, which has executed all that `original` did before it gave `answer`.
+/// Returns how the two differ then, or "".
+inline std::string twin_fault(const Service& original, Service& twin, ServiceHarness& harness,
+                              const std::string& body, const Answer& answer) {
+  const auto quote = [](const Answer& one) {
+    return quote_bytes(one.bytes) + " (" + to_string(one.status) + ")";
+  };
+  if (const Answer other = harness.run(twin, body); other != answer) {
+    return explain_nondeterminism(original.name(), quote_bytes(body) + " is answered with " +
+                                                       quote(answer) + " and with " + quote(other));
+  }
+  std::vector<ContentHash> hashes(original.key_classes());
+  std::vector<ContentHash> other_hashes(twin.key_classes());
+  original.hashes(hashes);
+  twin.hashes(other_hashes);
+  if (hashes == other_hashes) return "";
+  return explain_nondeterminism(original.name(), quote_bytes(body) + " leaves different states");
+}
+
 /// Executes `bodies` on a service that `make` makes, and copies its state now and then, as replicas
 /// do. Tells what the copies lack: nothing ("") if each is the same state, and answers all later
-/// commands alike. And which command changes the state though its footprint only reads.
+/// commands alike. It also names the first command that is not deterministic, or that changes the
+/// state though its footprint only reads.
 inline std::string copy_fault(const std::function<std::unique_ptr<Service>()>& make,
                               const std::vector<std::string>& bodies) {
   constexpr std::size_t kCopies = 8;
   ServiceHarness harness;
   const std::unique_ptr<Service> original = make();
+  const std::unique_ptr<Service> twin = make();
   std::vector<Copy> copies;
   const auto hashes = [&original] {
     std::vector<ContentHash> now(original->key_classes());
@@ -158,20 +179,28 @@ inline std::string copy_fault(const std::function<std::unique_ptr<Service>()>& m
     const std::vector<ContentHash> before = reads ? hashes() : std::vector<ContentHash>();
     const Answer answer = harness.run(*original, bodies[i]);
     if (reads && hashes() != before) return which + " changes the state, and is said to only read";
+    Status same;
     for (Copy& copy : copies) {
-      const Status same = copy.follow(harness, bodies[i], answer);
-      if (!same) return which + ": " + same.error().message;
+      if (same.ok()) same = copy.follow(harness, bodies[i], answer);
     }
+    // The twin comes last, so that a clock that has moved for a copy has moved for it too.
+    const std::string differs = twin_fault(*original, *twin, harness, bodies[i], answer);
+    if (!differs.empty()) return which + ": " + differs;
+    if (!same) return which + ": " + same.error().message;
   }
   const Status made = Copy(*original, make()).made();
   return made.ok() ? "" : "at the end: " + made.error().message;
 }
 
-/// The same for a state machine.
+/// Checks a state machine in the same way. Messages name it after its class.
 template <std::derived_from<StateMachine> Machine>
 std::string copy_fault(const std::vector<std::string>& commands) {
   const auto make = [] { return std::make_unique<Machine>(); };
-  return copy_fault([make] { return make_service("under test", 1, make); }, commands);
+  // GCC and clang both write "Machine = Seats" into the signature.
+  std::string name = __PRETTY_FUNCTION__;
+  name.erase(0, name.find("= ") + 2);
+  name = name.substr(0, name.find_first_of(";]"));
+  return copy_fault([make, name] { return make_service(name, 1, make); }, commands);
 }
 
 /// One entry of a service as the footprint check sees it: where it is in the footprint space, and a

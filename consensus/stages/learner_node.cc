@@ -574,7 +574,8 @@ Nanos LearnerNode::run_checks(Nanos now) {
   const auto mismatch = comparison_.take_mismatch();
   if (mismatch && options_.report) {
     options_.report("its state at instance " + std::to_string(raw(mismatch->instance)) +
-                    " differs from that of the replica at " + dataplane::to_string(mismatch->peer));
+                    " differs from that of the replica at " + dataplane::to_string(mismatch->peer) +
+                    options_.divergence_advice);
   }
   if (const std::optional<Instance> instance = comparison_.outvoted_at()) {
     stop(Stop::kDiverged, "a majority of the replicas agree on another state at instance " +

@@ -49,6 +49,8 @@ struct LearnerNodeOptions {
   FoundingId founding = kNoFounding;
   /// If this and `feed` are set, reads use the lease of that acceptor. It outlives the node.
   const HostClock* lease_clock = nullptr;
+  /// Sentences that follow the report of a state that differs from another replica's.
+  std::string divergence_advice = {};
 };
 
 /// This is one class because one turn connects all roles of a replica to one port and its rings.

@@ -268,6 +268,7 @@ TEST(Engine, ImageOfAServiceThatIsTooLargeIsGivenUpAndExecutionGoesOn) {
   EXPECT_FALSE(replica.take_copy());
   EXPECT_NE(testing::internal::GetCapturedStderr().find("raise memory_mb"), std::string::npos);
   EXPECT_EQ(replica.count(WorkerCounter::kSavesGivenUp), 1u);
+  EXPECT_EQ(replica.count(WorkerCounter::kUnsavedServices), 1u << kJournal);
   replica.push(plain_batch({{0, 1, open_body(8, 8, false), kSystemService}}, 1), value_id(1), 1);
   replica.poll();
   EXPECT_EQ(replica.answer(1).status, CommandStatus::kOk);

@@ -54,23 +54,24 @@ enum class WorkerCounter : std::uint8_t {
   kStatesCopied,     // images of whole services
   kStatesInstalled,  // loads that were completed
   kStatesRefused,
-  kSavesGivenUp,    // images of whole services that could not be made
-  kPieces,          // of long commands
-  kLongCommands,    // executed
-  kSections,        // batches that several workers shared
-  kSectionRuns,     // what workers were given of them: batches, or in the mode `graph` commands
-  kExclusive,       // batches that one worker executed alone, such as close to the memory limit
-  kGuessed,         // commands that were published with a guessed route, such as scripts
-  kEscaped,         // those that left it, and were executed again while all workers waited
-  kAllWaited,       // commands for which all of several workers waited
-  kAllWaitedNanos,  // the time that those took
-  kAwaited,         // times that the sequencer waited until all workers were idle
-  kOwnersMoved,     // times that key classes changed owners
-  kAgain,           // commands that were replayed on a checkpoint of an earlier release
-  kDivisions,       // times that partitions were divided, or groups of replicas merged
-  kCannotMerge,     // 1: a divided service is stored as one unit
-  kPartitionsHeld,  // a bit for each; 0 if the state is not divided
-  kFeatureLevel,    // at which commands are executed now
+  kSavesGivenUp,     // images of whole services that could not be made
+  kUnsavedServices,  // a bit for each service whose last image could not be made
+  kPieces,           // of long commands
+  kLongCommands,     // executed
+  kSections,         // batches that several workers shared
+  kSectionRuns,      // what workers were given of them: batches, or in the mode `graph` commands
+  kExclusive,        // batches that one worker executed alone, such as close to the memory limit
+  kGuessed,          // commands that were published with a guessed route, such as scripts
+  kEscaped,          // those that left it, and were executed again while all workers waited
+  kAllWaited,        // commands for which all of several workers waited
+  kAllWaitedNanos,   // the time that those took
+  kAwaited,          // times that the sequencer waited until all workers were idle
+  kOwnersMoved,      // times that key classes changed owners
+  kAgain,            // commands that were replayed on a checkpoint of an earlier release
+  kDivisions,        // times that partitions were divided, or groups of replicas merged
+  kCannotMerge,      // 1: a divided service is stored as one unit
+  kPartitionsHeld,   // a bit for each; 0 if the state is not divided
+  kFeatureLevel,     // at which commands are executed now
 
   kClassesMissing,   // units that are still to be loaded
   kCommandsWaiting,  // for those

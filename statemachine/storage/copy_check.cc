@@ -5,6 +5,28 @@
 
 namespace annulus::statemachine {
 
+std::string quote_bytes(const std::string& bytes) {
+  constexpr std::size_t kShownMax = 200;
+  constexpr const char* kDigits = "0123456789abcdef";
+  std::string text = "'";
+  for (const char each : bytes.substr(0, kShownMax)) {
+    const auto byte = static_cast<unsigned char>(each);
+    if (byte >= ' ' && byte <= '~') {
+      text += each;
+    } else {
+      text += {'\\', 'x', kDigits[byte / 16], kDigits[byte % 16]};
+    }
+  }
+  return text + (bytes.size() > kShownMax ? "'..." : "'");
+}
+
+std::string explain_nondeterminism(const std::string& service, const std::string& difference) {
+  return "service '" + service + "' is not deterministic: after the same earlier commands, " +
+         difference +
+         ". Look for a use of the machine's clock, random numbers, static or global variables, "
+         "uninitialized memory, or the order of addresses or of an unordered container";
+}
+
 Status CopyCheck::copy(Service& to) {
   Status copied = from_.before_segments_copied();
   if (copied.ok()) copied = copy_segments(to);

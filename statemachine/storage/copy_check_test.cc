@@ -4,6 +4,7 @@
 
 #include <gtest/gtest.h>
 
+#include <chrono>
 #include <map>
 #include <string>
 #include <unordered_map>
@@ -78,6 +79,25 @@ TEST(CopyCheck, FindsWhatIsNotSaved) {
                                                 "an unordered container does not have one"});
   expect_told(copy_fault<Forgetful>(commands), {"the copy answers '1' (ok), not 'name5", "save()"});
   expect_told(copy_fault<Ordered>({"a", "?a", "?b"}), {"command 3 changes the state"});
+}
+
+class Punctual final : public Ordered {
+  Reply execute(std::string_view name) override {
+    if (name != "tell" && name != "store") return Ordered::execute(name);
+    const auto before = std::chrono::steady_clock::now();
+    auto now = before;
+    while (now == before) now = std::chrono::steady_clock::now();
+    const std::string time = std::to_string(now.time_since_epoch().count());
+    return name == "tell" ? Reply(time) : Ordered::execute(time);
+  }
+};
+
+TEST(CopyCheck, BlamesAClockAndNotSave) {
+  const std::string told = copy_fault<Punctual>({"a", "b", "tell", "tell"});
+  expect_told(told, {"command 3: ", "Punctual' is not deterministic", "'tell' is answered with"});
+  EXPECT_EQ(told.find("save()"), std::string::npos);
+  expect_told(copy_fault<Punctual>({"a", "store", "b"}),
+              {"command 2: ", "'store' leaves different states", "clock"});
 }
 
 }  // namespace

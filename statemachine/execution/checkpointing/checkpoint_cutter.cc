@@ -159,7 +159,11 @@ bool CheckpointCutter::copy_whole_service(std::uint32_t unit) {
   const std::uint64_t bytes_max = context_.options.state_bytes_per_turn;
   if (!is_copying_) {
     if (!service.prepare_segments(bytes_max)) return false;
-    if (const Status ready = service.before_segments_copied(); !ready) {
+    const Status ready = service.before_segments_copied();
+    auto& unsaved = counters_[WorkerCounter::kUnsavedServices];
+    const std::uint64_t bit = std::uint64_t{1} << (id % 64U);
+    unsaved.set(ready.ok() ? unsaved.get() & ~bit : unsaved.get() | bit);
+    if (!ready) {
       std::fprintf(stderr, "error: %s\n", ready.error().message.c_str());
       counters_[WorkerCounter::kSavesGivenUp].add();
       service.after_segments_copied();
