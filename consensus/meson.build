@@ -1,6 +1,7 @@
 consensus_sources = {
   'acceptor': files(
     'acceptor/acceptor.cc',
+    'acceptor/backup_witness.cc',
     'acceptor/instance_window.cc',
     'acceptor/lease_grant.cc',
     'acceptor/log_repair.cc',

@@ -455,7 +455,7 @@ void Acceptor::keep_chosen(Effects& effects) {
 void Acceptor::on_read(const LogValue& read, Effects& effects) {
   const Instance instance = read.wanted.instance;
   if (read.ballot == kNoBallot) {
-    if (log_repair_.add(instance)) schedule(0);
+    if (instance >= trimmed_below() && log_repair_.add(instance)) schedule(0);
     return;
   }
   counters_[AcceptorCounter::kValuesFromLog].add();
@@ -524,7 +524,7 @@ void Acceptor::send_value(const Endpoint& to, Instance instance, Ballot ballot, 
   }
 }
 
-void Acceptor::on_pull(const Received& in, Effects& effects) {
+void Acceptor::on_pull(const Received& in, Effects& effects, Instance kept_from) {
   const auto& m = message<Pull>(in.frame);
   const auto kind = static_cast<PullKind>(m.kind);
   if (kind == PullKind::kDecision) {
@@ -536,7 +536,7 @@ void Acceptor::on_pull(const Received& in, Effects& effects) {
   for (const PullEntry& entry : entries<PullEntry>(m, m.count)) {
     if (effects.room() < kFragmentsMax + 2) break;  // the rest will be asked for again
     const Instance instance{entry.instance.get()};
-    if (instance < trimmed_below()) {
+    if (instance < std::min(kept_from, trimmed_below())) {
       if (!told_trimmed) {
         counters_[AcceptorCounter::kTrimmedAnswers].add();
         effects.send_now(in.from, MessageType::kTrimmed, Trimmed{raw(trimmed_below())});

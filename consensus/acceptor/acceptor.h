@@ -83,7 +83,8 @@ class Acceptor {
   void on_phase2b(const Received& in, Nanos now, Effects& effects);
   void on_decided(const Decided& decided, Nanos now);
   void on_value(const Received& in, Nanos now, Effects& effects);
-  void on_pull(const Received& in, Effects& effects);
+  /// For a backup, `kept_from` says where the log really begins.
+  void on_pull(const Received& in, Effects& effects, Instance kept_from = kLatest);
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   /// A replica has the outcome of every instance before `below` on its disk.
   void on_held(std::uint32_t learner, std::uint64_t epoch, Instance below, Nanos now);

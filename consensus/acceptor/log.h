@@ -110,6 +110,11 @@ class AcceptorLog {
   /// Likewise, but the acceptor never learned what was chosen there. That has to be durable before
   /// any later accept: its `chosen_below` would vouch for whatever the log has of these instances.
   virtual void skip(Instance below) { trim(below); }
+  /// Keeps the instances from `from` on in spite of trim(), until they fill half of the log. They
+  /// do not count for LogProgress::full, so that nothing slows down for them. Instance 0 ends that.
+  virtual void keep_for_backup(Instance from) = 0;
+  /// The first instance that can still be read.
+  virtual Instance kept_from() const = 0;
 
   /// Asks for a value. False if too much was asked for already: whoever wants it will ask again.
   virtual bool read(const LogRead& wanted) = 0;

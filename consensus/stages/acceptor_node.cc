@@ -259,6 +259,7 @@ Nanos AcceptorNode::submit_log(Nanos now) {
   if (log_ == nullptr) return kNever;
   log_->note(acceptor_.history().mark());
   log_->trim(acceptor_.trimmed_below());
+  backup_witness_.note(acceptor_.chosen_below(), now);
   log_->submit(now);
   if (!progress_.busy && !acceptor_.awaits_log()) return kNever;
   return waits_ != nullptr ? now + kLogLookEvery : now;
@@ -467,6 +468,8 @@ void AcceptorNode::refresh_figures(Nanos now) {
   figures_[OrderFigure::kClockSkewSeconds].set(off_ms > kClockToleranceMs ? off_ms / 1'000 : 0);
   if (log_ == nullptr) return;
   figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.retention().blocking_replica()));
+  figures_[OrderFigure::kBackupAgeMs].set(backup_witness_.age_ms(now));
+  figures_[OrderFigure::kBackupGaps].set(backup_witness_.gaps());
   figures_[OrderFigure::kLogFreeBytes].set(progress_.space);
   figures_[OrderFigure::kLogFullPercent].set(progress_.full);
   figures_[OrderFigure::kLogStalledSeconds].set(log_stall_.duration() / kSecond);
@@ -599,6 +602,9 @@ void AcceptorNode::take(const Received& in, Nanos now) {
     case MessageType::kIndexAsk:
       index_reporter_.on_ask(in, effects_);
       break;
+    case MessageType::kBackupAsk:
+      on_backup_ask(in, now);
+      break;
     case MessageType::kClockAsk:
       clock_witness_.on_ask(in, now, effects_);
       break;
@@ -696,6 +702,11 @@ void AcceptorNode::on_decision(const Received& in, Nanos now) {
 void AcceptorNode::on_trimmed(const Trimmed& trimmed, Nanos now) {
   const Instance below{trimmed.trimmed_below.get()};
   if (log_ != nullptr && below > acceptor_.chosen_below()) log_->skip(below);
+  if (log_ != nullptr && below > acceptor_.trimmed_below()) {
+    // These values leave the memory even if the log still has those of earlier ballots.
+    log_->keep_for_backup({});
+    log_->trim(below);
+  }
   acceptor_.on_trimmed(trimmed, now);
 }
 
@@ -705,8 +716,18 @@ void AcceptorNode::on_pull(const Received& in, Nanos now) {
     return;
   }
   drain(now);  // so that there is room for all that was asked for
-  acceptor_.on_pull(in, effects_);
+  const bool is_backup = log_ != nullptr && in.sender() == kNoNode;
+  acceptor_.on_pull(in, effects_, is_backup ? log_->kept_from() : kLatest);
   coordinator_.on_pull(in, now);
+}
+
+void AcceptorNode::on_backup_ask(const Received& in, Nanos now) {
+  if (log_ == nullptr) return;
+  log_->keep_for_backup(Instance{message<BackupAsk>(in.frame).needed_from.get()});
+  const BackupAnswer answer{.fingerprint = options_.acceptor.fingerprint,
+                            .kept_from = raw(log_->kept_from()),
+                            .chosen_below = raw(acceptor_.chosen_below())};
+  backup_witness_.on_ask(in, answer, now, effects_);
 }
 
 void AcceptorNode::on_submit(const Received& in, Nanos now) {

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "consensus/acceptor/acceptor.h"
+#include "consensus/acceptor/backup_witness.h"
 #include "consensus/acceptor/log_stall.h"
 #include "consensus/clock/clock_witness.h"
 #include "consensus/coordinator/coordinator.h"
@@ -166,6 +167,7 @@ class AcceptorNode final : public dataplane::Stage {
   void on_decision(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_pull(const Received& in, Nanos now);
+  void on_backup_ask(const Received& in, Nanos now);
   void on_submit(const Received& in, Nanos now);
   void on_learner_report(const Received& in, Nanos now);
 
@@ -189,6 +191,7 @@ class AcceptorNode final : public dataplane::Stage {
   AnchorLookup anchors_{acceptor_};
   HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
   ClockWitness clock_witness_{*options_.clock};
+  BackupWitness backup_witness_;
   Effects effects_;
   AcceptorLog* const log_;  // null: votes live in memory
   /// The transport and the log, or null unless both can wake a core.

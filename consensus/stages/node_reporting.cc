@@ -12,4 +12,5 @@ COUNTER_NAMES(consensus::NodeCounter, "redirects", "drop_no_coordinator", "drop_
 COUNTER_NAMES(consensus::OrderFigure, "coordinator", "coordinates", "decided_instance",
               "delivered_instance", "recovering", "floor_instance", "log_free_bytes",
               "log_full_percent", "floor_held_by", "log_stalled_seconds", "route", "clock_ahead_ms",
-              "clock_behind_ms", "clock_skew_seconds", "falling_behind");
+              "clock_behind_ms", "clock_skew_seconds", "falling_behind", "backup_age_ms",
+              "backup_gaps");

@@ -51,6 +51,8 @@ enum class OrderFigure : std::uint8_t {
   kClockBehindMs,
   kClockSkewSeconds,  // the same distance if it is beyond the tolerance, and otherwise 0
   kFallingBehind,     // of a replica, 1: see CatchUp::is_losing()
+  kBackupAgeMs,       // of an acceptor: see BackupWitness
+  kBackupGaps,
   kCount,
 };
 /// Each digit of kRoute in this base is an acceptor's index plus 1. The coordinator comes last.

@@ -4,6 +4,7 @@
 
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
+#include "consensus/wire/backup_messages.h"
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/clock_messages.h"
 #include "consensus/wire/founding_messages.h"
@@ -203,6 +204,18 @@ bool valid_lease_message(const Frame& frame) {
          m.reserved == decltype(m.reserved){};
 }
 
+bool valid_backup_message(const Frame& frame) {
+  if (static_cast<MessageType>(frame.header->type) == MessageType::kBackupAsk) {
+    return bare<BackupAsk>(frame) && message<BackupAsk>(frame).age_us < kBackupAgeEnd;
+  }
+  if (frame.message.size() < sizeof(BackupAnswer) || frame.payload) return false;
+  const auto& m = message<BackupAnswer>(frame);
+  if (m.count == 0 || m.count > kDecisionTimesMax || m.chosen_below == 0) return false;
+  return exact_list<BackupAnswer, DecisionTime>(frame, m.count) &&
+         std::ranges::all_of(entries<DecisionTime>(m, m.count),
+                             [](const DecisionTime& time) { return time.age_us < kBackupAgeEnd; });
+}
+
 bool valid_handover_message(const Frame& frame) {
   if (static_cast<MessageType>(frame.header->type) == MessageType::kSuccessorAnswer) {
     if (!bare<SuccessorAnswer>(frame)) return false;
@@ -348,6 +361,9 @@ bool validate(const Frame& frame, std::uint32_t value_bytes_max) {
              m.reserved == decltype(m.reserved){} && valid_decided(m.decided) &&
              valid_fragment(m.value, m.fragment, payload, value_bytes_max);
     }
+    case MessageType::kBackupAsk:
+    case MessageType::kBackupAnswer:
+      return valid_backup_message(frame);
     case MessageType::kTrimmed:
       return bare<Trimmed>(frame);
     case MessageType::kLearnerStatus:

@@ -102,11 +102,13 @@ enum class MessageType : std::uint8_t {
   kLeaseAnswer = 50,      // and back
   kSuccessorAsk = 51,     // coordinator -> acceptors: can you take over? (handover_messages.h)
   kSuccessorAnswer = 52,  // and back
+  kBackupAsk = 53,        // continuous backup -> acceptors: what is decided? (backup_messages.h)
+  kBackupAnswer = 54,     // and back
   // No member of the cluster takes the types from here on up to 198.
   kBeacon = 128,             // proxy -> proxies: am I ready? (peer_beacons.h)
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 52;
+constexpr std::uint8_t kMessageTypeLast = 54;
 
 constexpr std::uint32_t kAcceptorsMax = 15;
 constexpr std::uint32_t kRingMax = 8;  // f+1 of 2f+1

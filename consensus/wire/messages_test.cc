@@ -4,6 +4,7 @@
 
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
+#include "consensus/wire/backup_messages.h"
 #include "consensus/wire/clock_messages.h"
 #include "consensus/wire/handover_messages.h"
 #include "consensus/wire/hint_messages.h"
@@ -126,6 +127,10 @@ class MessagesTest : public testing::Test {
     add(MessageType::kLeaseAnswer, LeaseAnswer{7ull, 8ull});
     add(MessageType::kSuccessorAsk, SuccessorAsk{7ull, 8ull, 9u, 1, {}});
     add(MessageType::kSuccessorAnswer, SuccessorAnswer{7ull, 3, {}});
+    add(MessageType::kBackupAsk, BackupAsk{7ull, 8ull, 9ull, 10ull, 1u});
+    add(frames_.list(acceptor_id(0), MessageType::kBackupAnswer,
+                     BackupAnswer{7ull, 8ull, 1ull, 9ull, 1},
+                     std::vector{DecisionTime{9ull, 5ull}}));
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

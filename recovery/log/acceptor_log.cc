@@ -479,7 +479,8 @@ LogProgress AcceptorLog::poll(Nanos now) {
           .busy = groups_head_ != groups_tail_ || superblock_copies_left_ != 0 || reader_.busy() ||
                   covered_ != next_block_,
           .failed = false,
-          .full = static_cast<std::uint32_t>(100 * (next_block_ - begin_) / ring_.shape().blocks),
+          .full = static_cast<std::uint32_t>(100 * (next_block_ - released_begin_) /
+                                             ring_.shape().blocks),
           .flush_time = std::max(flush_time_, unfinished_for)};
 }
 
@@ -504,24 +505,35 @@ std::uint64_t AcceptorLog::space() const {
 // --- Trimming
 
 void AcceptorLog::trim(Instance below) {
-  if (below <= trimmed_below_) return;
-  trimmed_below_ = below;
+  if (below <= released_below_) return;
+  released_below_ = below;
   chosen_below_ = std::max(chosen_below_, below);
   accepted_below_ = std::max(accepted_below_, below);
-  reader_.trim(below);
   make_room();
-  counters_[LogCounter::kTrimmedBelow].set(raw(below));
 }
 
 /// With every turn: blocks may be read or written only after their instances were given up, and a
 /// full log gets no further instance that would have it trimmed again.
 void AcceptorLog::make_room() {
   const std::uint64_t noted = reader_.rest() ? reader_.rest()->noted_below() : durable_block_;
-  begin_ = reach_.needed(begin_, noted, trimmed_below_);
+  released_begin_ = reach_.needed(released_begin_, noted, released_below_);
+  bool keeps_more = backup_from_ >= trimmed_below_ && backup_from_ < released_below_;
+  if (keeps_more) {
+    begin_ = reach_.needed(begin_, noted, backup_from_);
+    keeps_more = 2 * (next_block_ - begin_) < ring_.shape().blocks &&
+                 space() >= 2 * consensus::log_reserve(options_.value_bytes_max);
+  }
+  if (!keeps_more) begin_ = released_begin_;
+  if (const Instance below = keeps_more ? backup_from_ : released_below_; below > trimmed_below_) {
+    trimmed_below_ = below;
+    reader_.trim(below);
+    counters_[LogCounter::kTrimmedBelow].set(raw(below));
+  }
   index_.trim(trimmed_below_, begin_);
 }
 
 void AcceptorLog::skip(Instance below) {
+  backup_from_ = {};
   trim(below);
   skip_revision_ = superblock_.revision + 1;
 }

@@ -41,6 +41,7 @@ struct AcceptorLogOptions {
   bool (*do_cores_yield)() = nullptr;
 };
 
+/// This is one class because writes, trims and superblocks all move the same positions in the ring.
 class AcceptorLog final : public consensus::AcceptorLog {
  public:
   /// Makes an empty log, epoch 0, of everything past the disk's current contents. `incarnation`: of
@@ -72,6 +73,8 @@ class AcceptorLog final : public consensus::AcceptorLog {
     return disk_->wake_through(waits);
   }
   void trim(Instance below) override;
+  void keep_for_backup(Instance from) override { backup_from_ = from; }
+  Instance kept_from() const override { return trimmed_below_; }
   void skip(Instance below) override;
   bool read(const consensus::LogRead& wanted) override { return reader_.request(wanted); }
   bool next_read(consensus::LogValue& value) override { return reader_.next(value); }
@@ -159,6 +162,10 @@ class AcceptorLog final : public consensus::AcceptorLog {
   Instance trimmed_below_{};
   std::uint64_t begin_ = 0;
   std::uint64_t begin_durable_ = 0;
+  // The log would begin at this instance and this block if it kept nothing for a backup.
+  Instance released_below_ = trimmed_below_;
+  std::uint64_t released_begin_ = begin_;
+  Instance backup_from_{};
   std::uint64_t skip_revision_ = 0;  // of the superblock that accepts wait for; 0: none
 
   // The superblock: what the next one says, and the write of one.

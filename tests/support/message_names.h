@@ -61,7 +61,9 @@ inline const char* to_string(MessageType type) {
                                            "lease_ask",
                                            "lease_answer",
                                            "successor_ask",
-                                           "successor_answer"};
+                                           "successor_answer",
+                                           "backup_ask",
+                                           "backup_answer"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

@@ -1,0 +1,48 @@
+// An acceptor's dealings with a continuous backup. It remembers when the instances that the backup
+// lacks were decided, and how old the backup is, which a backup that is down cannot report itself.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "consensus/effects.h"
+#include "consensus/wire/backup_messages.h"
+#include "consensus/wire/port.h"
+
+namespace annulus::consensus {
+
+class BackupWitness {
+ public:
+  /// Times are late by less than this. It doubles whenever kMarksMax of them are waiting.
+  static constexpr Nanos kResolution = 10 * kMillisecond;
+  static constexpr std::size_t kMarksMax = 8'192;
+
+  BackupWitness() { marks_.reserve(kMarksMax); }
+
+  /// Call it in every turn. It remembers nothing until a backup has asked.
+  void note(Instance chosen_below, Nanos now) {
+    if (!marks_.empty() && chosen_below > marks_.back().below) add_mark(chosen_below, now);
+  }
+  /// Completes the answer with `asked_at` and the times, and sends it.
+  void on_ask(const Received& in, BackupAnswer answer, Nanos now, Effects& effects);
+
+  /// It is 0 only if no backup has asked.
+  std::uint64_t age_ms(Nanos now) const;
+  std::uint32_t gaps() const { return gaps_; }
+
+ private:
+  struct Mark {
+    Instance below{};
+    Nanos at = 0;
+  };
+
+  void add_mark(Instance below, Nanos now);
+  bool are_close(Nanos a, Nanos b) const { return a / resolution_ == b / resolution_; }
+
+  std::vector<Mark> marks_;  // ascending
+  Nanos resolution_ = kResolution;
+  Nanos restorable_at_ = 0;
+  std::uint32_t gaps_ = 0;
+};
+
+}  // namespace annulus::consensus
