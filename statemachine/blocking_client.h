@@ -31,6 +31,7 @@ class BlockingClient {
   /// Executes one command. Opens a session first when there is none, and after one has expired. The
   /// error says that no session could be had before the deadline; the command was not sent then.
   /// CommandStatus::kOutcomeUnknown: sent, but not answered in time; it may still be executed.
+  /// A command that gets CommandStatus::kTryAgain is repeated until the deadline.
   Result<Reply> call(std::uint8_t service, std::uint8_t flags, std::span<const std::byte> body,
                      Nanos deadline = 0);
   /// For services whose commands are text.
@@ -38,12 +39,22 @@ class BlockingClient {
     return call(service, 0, std::as_bytes(std::span(command)));
   }
 
+  /// See Client::listen().
+  void listen(std::uint64_t topic) { client_.listen(topic); }
+  void unlisten(std::uint64_t topic) { client_.unlisten(topic); }
+  /// Returns once a hint has arrived since the last call() began, or after `timeout`.
+  void wait_for_hint(Nanos timeout);
+
   const Client& client() const { return client_; }
 
  private:
   class Sink final : public CompletionSink {
    public:
     void on_completions(std::span<const Completion> completions, Nanos now) override;
+    void on_hints(std::span<const std::uint64_t> topics, Nanos /*now*/) override {
+      has_hint |= !topics.empty();
+    }
+    bool has_hint = false;
     bool done = false;
     Reply reply;
   };

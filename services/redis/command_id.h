@@ -12,6 +12,7 @@ enum class CommandId : std::uint8_t {
   kBtDelete,
   kBtRange,
   kBtCount,
+  kService,
   kMulti,
   kExec,
   kDiscard,

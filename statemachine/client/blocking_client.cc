@@ -40,6 +40,10 @@ void BlockingClient::turn() {
   ppoll(&wait, 1, &timeout, nullptr);
 }
 
+void BlockingClient::wait_for_hint(Nanos timeout) {
+  for (const Nanos begun = clock_.now(); !sink_.has_hint && clock_.now() - begun < timeout;) turn();
+}
+
 Status BlockingClient::ready_session(Nanos until) {
   for (; clock_.now() < until; turn()) {
     const SessionState state =
@@ -70,6 +74,7 @@ Result<BlockingClient::Reply> BlockingClient::call(std::uint8_t service, std::ui
                                                    std::span<const std::byte> body,
                                                    Nanos deadline) {
   const Nanos until = clock_.now() + (deadline != 0 ? deadline : deadline_);
+  sink_.has_hint = false;
   for (;;) {
     if (Status status = ready_session(until); !status.ok()) return status.error();
     const Nanos now = clock_.now();

@@ -300,13 +300,17 @@ bool EngineState::parse(std::span<const std::byte> stream) {
 }
 
 consensus::Versions EngineState::versions_in(std::span<const std::byte> saved) {
+  return history_in(saved).active();
+}
+
+VersionHistory EngineState::history_in(std::span<const std::byte> saved) {
   StreamParser in(saved);
   VersionHistory history;
   if (const auto* const root = in.peek<SavedRoot>()) {
     in.take(sizeof *root);
     parse_upgrades(in, *root, history);
   }
-  return history.active();
+  return history;
 }
 
 TagRuleSet EngineState::tag_rules_in(std::span<const std::byte> saved) {

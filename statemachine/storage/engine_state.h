@@ -56,6 +56,7 @@ class EngineState {
   static consensus::PartitionMask partitions_in(std::span<const std::byte> saved);
   /// The versions that are active in a saved state. They can be read whatever its feature level is.
   static consensus::Versions versions_in(std::span<const std::byte> saved);
+  static VersionHistory history_in(std::span<const std::byte> saved);
   static TagRuleSet tag_rules_in(std::span<const std::byte> saved);
 
   SessionDirectory sessions;
