@@ -152,6 +152,8 @@ enum class Defect : std::uint8_t {
   kOneGroupAnswersForAll,   // a client takes one group's part of an answer for the whole
   kGroupsAnswerOutOfOrder,  // a stream's read may show an older state than the read before it
   kTransactionCrossesBorder,  // each group executes its part of a dependent transaction
+  kFenceNotStored,            // a checkpoint omits a change of the tag rules that is under way
+  kMovedKeysNotStored,        // tails go on across a change of the tag rules
   kCount,
 };
 
@@ -297,6 +299,8 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "one-group-answers-for-all",
     "groups-answer-out-of-order",
     "transaction-crosses-border",
+    "fence-not-stored",
+    "moved-keys-not-stored",
 };
 
 #ifdef ANNULUS_SIMULATION

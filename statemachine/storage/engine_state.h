@@ -68,6 +68,7 @@ class EngineState {
   std::vector<LimitEntry> limits;
   VersionHistory versions;
   TagRuleSet tag_rules;
+  TagRuleFence fence;
 
  private:
   bool parse(std::span<const std::byte> stream);

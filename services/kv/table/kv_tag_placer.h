@@ -6,7 +6,7 @@
 
 #include "services/kv/table/kv_table.h"
 #include "services/kv/tag_rules.h"
-#include "statemachine/batch/tagged_service.h"
+#include "statemachine/batch/key_move.h"
 
 namespace annulus::statemachine::kv {
 
@@ -16,6 +16,7 @@ class KvTagPlacer final : public TaggedService {
   KvTagPlacer(KvTable& table, const KeyClasses& held) : table_(table), held_(held) {}
 
   bool use_tag_rules(const TagRuleSet& rules) override;
+  std::unique_ptr<KeyMove> plan_move(const TagRuleSet& /*rules*/) override { return nullptr; }
   std::vector<MeasuredTagRule> measure_tag_rules(Bytes rules,
                                                  std::uint32_t first_class) const override;
 

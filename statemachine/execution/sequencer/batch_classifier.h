@@ -29,7 +29,8 @@ class BatchClassifier {
     bool is_positioned = false;      // The batch has positioned reads.
     bool is_refused = false;         // Its client could not collect the answers of all groups.
     bool has_other_tag_rules = false;
-    /// Its client would wait for the wrong groups. No command of a service is admitted or answered.
+    /// Its client would wait for the wrong groups, or a fence is up. No command of a service is
+    /// executed.
     bool is_skipped = false;
   };
 
@@ -57,6 +58,7 @@ class BatchClassifier {
 
  private:
   void send_tag_rules();
+  void classify_skipped(const Command& command);
   void classify_ordered(const Command& command);
   void classify_system(const Command& command);
   void classify_read(const Command& command);

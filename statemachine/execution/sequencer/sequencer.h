@@ -80,7 +80,9 @@ class Sequencer {
   bool begin_classifying(BatchClassifier::Job job);
   bool is_refused() const;
   bool has_other_tag_rules() const;
-  bool may_use_index() const { return !is_refused() && !has_other_tag_rules(); }
+  bool may_use_index() const {
+    return !is_refused() && !has_other_tag_rules() && !context_.state.fence.is_up();
+  }
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
   void publish(Descriptor& descriptor, bool is_last);

@@ -46,6 +46,7 @@ class SystemCommands {
                                  consensus::Instance instance, consensus::Instance activity);
   /// The answer to a request for a session, if that was executed and may be told.
   std::optional<Outcome> opened_session(const Command& command, const BatchHeader& batch);
+  TagRuleCommands& tag_rules() { return tag_rules_; }
 
  private:
   std::optional<Outcome> open_session(const Command& command, const BatchHeader& batch,
