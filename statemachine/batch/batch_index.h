@@ -35,6 +35,15 @@ constexpr ClassId kSystemClass = class_id(kSystemService, 0);
 /// No worker owns this class. It holds the answers that the sequencer caches itself.
 constexpr ClassId kSequencerClass = class_id(kSystemService, 1);
 
+/// The client of a divided cluster writes this in place of kSystemClass. It names the partitions
+/// that an undeclared command needs, so that the other groups skip a script without parsing it.
+constexpr ClassId undeclared_in(std::uint16_t partitions) {
+  return ClassId{1U << 16U | partitions};
+}
+constexpr bool names_partitions(ClassId id) { return raw(id) >> 16U == 1; }
+constexpr std::uint16_t partitions_named_by(ClassId id) { return static_cast<std::uint16_t>(id); }
+static_assert(service_of(undeclared_in(1)) == kSystemService);
+
 /// A command may declare its class only if it lets the state grow by at most this much. So the size
 /// of a batch bounds the growth of all its declared commands.
 constexpr std::uint64_t ordinary_growth(std::uint64_t body_bytes, std::uint64_t commands = 1) {
@@ -89,7 +98,7 @@ struct IndexFooter {
 
   u32le services;  // the service_bit() of every declared write, and kOutputsBit
   u16le runs;
-  u16le undeclared;  // the number of entries with kSystemClass, and kHashTags
+  u16le undeclared;  // the number of entries without a class, and kHashTags
 
   bool has_undeclared() const { return undeclared % kHashTags != 0; }
   bool has_hash_tags() const { return undeclared >= kHashTags; }

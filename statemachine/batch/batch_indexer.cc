@@ -19,6 +19,19 @@ std::vector<Service*> services_to_ask(const RoutingServices* services, Partition
   return borrowed;
 }
 
+void name_partitions(const PartitionLayout& layout, const std::byte* commands,
+                     std::span<IndexEntry> entries) {
+  for (IndexEntry& entry : entries) {
+    const auto& header = *reinterpret_cast<const CommandHeader*>(commands);
+    if (entry.id() == kSystemClass) {
+      const PartitionNeeds needs =
+          layout.needs(header.service, {commands + sizeof header, header.bytes.get()});
+      entry.key_class = raw(undeclared_in(static_cast<std::uint16_t>(needs.partitions)));
+    }
+    commands += entry.bytes();
+  }
+}
+
 }  // namespace
 
 BatchIndexer::BatchIndexer(std::shared_ptr<const RoutingServices> services, PartitionMap* map)
@@ -27,7 +40,8 @@ BatchIndexer::BatchIndexer(std::shared_ptr<const RoutingServices> services, Part
   run_by_session_.reserve(std::size_t{2} * kCommandsPerBatchMax);
 }
 
-std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint32_t bytes) {
+std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint32_t bytes,
+                                         const PartitionLayout* layout) {
   auto& batch = *reinterpret_cast<BatchHeader*>(memory.data());
   const std::uint32_t count = batch.count;
   if (bytes + index_bytes(count, 0) > memory.size()) return bytes;
@@ -60,6 +74,9 @@ std::uint32_t BatchIndexer::append_index(std::span<std::byte> memory, std::uint3
     }
   }
   if (waiting_count_ != 0) route_waiting(entries + count);
+  if (layout != nullptr && footer_.has_undeclared()) {
+    name_partitions(*layout, &memory[sizeof(BatchHeader)], {entries, count});
+  }
   if (has_outputs_) footer_.services = footer_.services | kOutputsBit;
   footer_.runs = static_cast<std::uint16_t>(runs_.size());
   const std::uint32_t total = bytes + index_bytes(count, footer_.runs);

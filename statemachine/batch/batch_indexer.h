@@ -12,6 +12,7 @@
 
 namespace annulus::statemachine {
 
+class PartitionLayout;
 class PartitionMap;
 
 class BatchIndexer {
@@ -24,7 +25,9 @@ class BatchIndexer {
   /// `memory` begins with a well-formed batch of `bytes` bytes. Returns its size with the index.
   /// The batch is left as it is if the index does not fit `memory`, if the batch manages sessions,
   /// or if it has gaps in a session's numbers. Replicas classify such a batch command by command.
-  std::uint32_t append_index(std::span<std::byte> memory, std::uint32_t bytes);
+  /// With a `layout`, undeclared commands name their partitions.
+  std::uint32_t append_index(std::span<std::byte> memory, std::uint32_t bytes,
+                             const PartitionLayout* layout = nullptr);
 
  private:
   static constexpr std::uint32_t kRoutedTogether = 64;

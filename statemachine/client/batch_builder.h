@@ -167,7 +167,8 @@ class BatchBuilder {
         .reply_address = client.address,
         .reply_port = client.port,
         .replier = replier};
-    used_ = context_.indexer.append_index({arena_.at(), options.value_bytes_max}, used_);
+    used_ = context_.indexer.append_index({arena_.at(), options.value_bytes_max}, used_,
+                                          context_.groups.layout_for_index());
     const std::uint32_t bytes = packer != nullptr ? packer->pack({arena_.at(), used_}) : used_;
     batch.bytes = arena_.commit(bytes);
     context_.count(ClientCounter::kBytesSaved, used_ - bytes);

@@ -49,6 +49,10 @@ class GroupView {
                       std::span<const std::byte> body) const;
   /// Whether the replicas take a stream_mask().
   bool marks_batches() const { return marks_batches_; }
+  /// See BatchIndexer::append_index().
+  const PartitionLayout* layout_for_index() const {
+    return is_divided() && marks_batches_ ? &options_.map->layout() : nullptr;
+  }
 
   void on_asked(PartitionMask partitions, Nanos now);
   void on_heard(PartitionMask partitions) {

@@ -85,7 +85,7 @@ void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& b
   // The replica must admit the writes in the same way as those that have only the original.
   if (header.version == kIndexedBatchVersion) {
     header.version = kBatchVersion;
-    used_ = context_.indexer.append_index(memory_, used_);
+    used_ = context_.indexer.append_index(memory_, used_, context_.groups.layout_for_index());
     CHECK(header.version == kIndexedBatchVersion);
   }
   copy.bytes = dataplane::copy_to_heap({memory_.data(), used_});

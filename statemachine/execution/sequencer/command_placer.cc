@@ -53,6 +53,11 @@ bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Com
     set_entry(descriptor, index, kSequencerClass, Verdict::kExecute);
     return true;
   }
+  return place_here(descriptor, index, command);
+}
+
+bool CommandPlacer::place_here(Descriptor& descriptor, std::uint32_t index,
+                               const Command& command) {
   const CommandHeader& header = *command.header;
   const AtomicCommand bare{header.service, command.body};
   Reach reach = reach_of(bare);
@@ -174,10 +179,15 @@ std::uint64_t CommandPlacer::owners_of_listed(std::uint8_t service) const {
 /// The commands of other groups get no worker, and no memory is set aside for them.
 void CommandPlacer::skip_declared(Descriptor& descriptor) const {
   const std::span<const KeyClasses> held = context_.held_classes;
+  const std::uint64_t partitions = raw(context_.held_partitions());
   std::uint64_t growth = 0;
   for (IndexEntry& entry : descriptor.own_entries) {
     const std::uint8_t service = service_of(entry.id());
-    if (service < held.size() && !held[service].has(key_class_of(entry.id()))) {
+    const bool is_of_others =
+        names_partitions(entry.id())
+            ? (partitions_named_by(entry.id()) & partitions) == 0
+            : service < held.size() && !held[service].has(key_class_of(entry.id()));
+    if (is_of_others) {
       entry.key_class = raw(kSequencerClass);
     } else {
       growth += ordinary_growth(entry.bytes());
@@ -193,7 +203,8 @@ void CommandPlacer::place_undeclared(Descriptor& descriptor, bool ignores_classe
   if (skips_other_groups_ && !ignores_classes) skip_declared(descriptor);
   std::uint32_t offset = descriptor.first_offset;
   for (std::uint32_t i = 0; i < descriptor.entries.size(); ++i) {
-    if (ignores_classes) descriptor.own_entries[i].key_class = raw(kSystemClass);
+    const bool is_known_here = !ignores_classes && names_partitions(descriptor.entries[i].id());
+    if (ignores_classes || is_known_here) descriptor.own_entries[i].key_class = raw(kSystemClass);
     const IndexEntry entry = descriptor.entries[i];
     const std::uint32_t begin = std::exchange(offset, offset + entry.bytes());
     if (entry.id() != kSystemClass) continue;
@@ -203,7 +214,9 @@ void CommandPlacer::place_undeclared(Descriptor& descriptor, bool ignores_classe
                                ? descriptor.replying
                                : entry.run() < descriptor.runs.size() &&
                                      descriptor.runs[entry.run()].contains(*task.header);
-    if (is_wanted) place(descriptor, i, task.command());
+    if (!is_wanted) continue;
+    is_known_here ? place_here(descriptor, i, task.command())
+                  : place(descriptor, i, task.command());
   }
 }
 

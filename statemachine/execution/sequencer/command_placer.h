@@ -55,6 +55,7 @@ class CommandPlacer {
   consensus::PartitionMask partitions_of(const Command& command) const {
     return context_.layout.needs(command.header->service, command.body).partitions;
   }
+  bool place_here(Descriptor& descriptor, std::uint32_t index, const Command& command);
   void skip_declared(Descriptor& descriptor) const;
   Reach reach_of(const AtomicCommand& command);
   void share(Descriptor& descriptor, SharedCommand shared, Reach& reach);

@@ -21,16 +21,24 @@ class SlicesTest : public EachSetupFixture {
     decide({{0, 1, system_body(division), kSystemService}});
   }
 
-  /// Decides a batch that names both replicas as its repliers.
-  std::uint64_t stream(const std::vector<TestCommand>& commands) {
+  /// Decides a batch that names both replicas as its repliers. With `named`, the index gives these
+  /// partitions for the first command in place of its class.
+  std::uint64_t stream(const std::vector<TestCommand>& commands, std::uint16_t named = 0) {
     Bytes bytes = batch(commands, sequence_ + 1);
     first_.pushed_mask = second_.pushed_mask = stream_mask(consensus::kAllSlices, 0b10);
     reinterpret_cast<BatchHeader*>(bytes.data())->mask = raw(first_.pushed_mask);
     if (indexed_) {  // A key without braces has the same class with hash tags.
       auto& footer = *reinterpret_cast<IndexFooter*>(&bytes[bytes.size() - sizeof(IndexFooter)]);
       footer.undeclared = static_cast<std::uint16_t>(footer.undeclared | IndexFooter::kHashTags);
+      if (BatchIndex index; named != 0 && find_index(bytes, index)) {
+        reinterpret_cast<IndexEntry*>(&bytes[index.commands_end])->key_class =
+            raw(undeclared_in(named));
+        footer.undeclared = static_cast<std::uint16_t>(footer.undeclared + 1);
+      }
     }
-    return decide_bytes(bytes);
+    const std::uint64_t value = decide_bytes(bytes);
+    first_.pushed_mask = second_.pushed_mask = consensus::kAllPartitions;
+    return value;
   }
 
   const std::string lower_ = key_in_class(127);
@@ -56,6 +64,18 @@ TEST_P(SlicesTest, EachGroupAnswersOnlyItsOwnCommandsOfASession) {
   stream({increment(2, upper_)});
   EXPECT_EQ(first_.answer(stream({read(lower_)})).bytes, "2");
   EXPECT_EQ(second_.answer(stream({read(upper_)})).bytes, "1");
+}
+
+TEST_P(SlicesTest, AnUndeclaredCommandRunsInThePartitionsThatItsEntryNames) {
+  stream({increment(1, upper_)}, 0x100);  // A client may know of a split before the replicas do.
+  split_at_level(consensus::kGrowthLevel);
+  const std::uint64_t value = stream({increment(2, upper_)}, 0x100);
+  EXPECT_FALSE(first_.answers.contains({value, 0}));
+  EXPECT_EQ(second_.answer(stream({read(upper_)})).bytes, "2");
+  if (!indexed_) return;
+  EXPECT_EQ(first_.answer(stream({increment(3, upper_)}, 0x1)).status,
+            CommandStatus::kOtherPartition);
+  EXPECT_EQ(second_.answer(stream({read(upper_)})).bytes, "2");
 }
 
 TEST_P(SlicesTest, AnAnswerFromBeforeTheSplitStandsForAllSlices) {
