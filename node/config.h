@@ -123,6 +123,8 @@ struct NodeConfig {
   // Proxies only: the limit of Redis clients, and how long one may be idle (0 is no limit).
   std::uint32_t maxclients = 10'000;
   std::uint32_t timeout_seconds = 0;
+  // The group in which a replica begins, in a cluster that has `hash_tags` and no `partitions`.
+  std::uint32_t founding_group = 1;
 };
 
 /// Nodes that run in one process and, with the dpdk transport, share one port.
@@ -158,6 +160,8 @@ struct ClusterConfig {
   bool hash_tags = false;
   /// The server or acceptor that coordinates whenever it can. If it is empty, the master's does.
   std::string preferred_coordinator = {};
+  // Whether a transaction with a script may span groups, in a cluster that has `partitions`.
+  bool scripts_across_groups = true;
 
   /// Only then does `hash_tags` change what is stored and sent.
   bool has_tags_without_partitions() const { return hash_tags && partitions == 1; }

@@ -32,9 +32,12 @@ struct PartitionNeeds {
 class PartitionLayout {
  public:
   /// `has_slices` is true for a cluster that was founded with one partition.
-  explicit PartitionLayout(bool has_slices = false) : has_slices_(has_slices) {}
+  explicit PartitionLayout(bool has_slices = false)
+      : has_slices_(has_slices), confines_scripts_(has_slices) {}
 
   bool has_slices() const { return has_slices_; }
+  /// A transaction with a script then needs its keys in one group, as it always does with slices.
+  void confine_scripts() { confines_scripts_ = true; }
   /// Adds a service whose hold() has returned true. Any other lies in the first partition.
   void divide(std::uint8_t id, const OwnedService& service, const PartitionStarts& starts);
   /// Returns null for a service that is not divided.
@@ -57,6 +60,7 @@ class PartitionLayout {
   bool may_need_more(const AtomicCommand& part) const;
 
   bool has_slices_;
+  bool confines_scripts_;
   std::vector<Divided> services_;
 };
 

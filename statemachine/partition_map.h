@@ -39,6 +39,7 @@ class PartitionMap {
 
   std::uint32_t partitions() const { return partitions_; }
   const PartitionLayout& layout() const { return layout_; }
+  void confine_scripts() { layout_.confine_scripts(); }
   std::uint32_t place(std::uint8_t service, std::span<const std::byte> body) const;
 
   /// The service to which tag rules apply, or 0.

@@ -7,6 +7,7 @@
 #include <iomanip>
 #include "consensus/wire/messages.h"
 #include "dataplane/hash.h"
+#include "node/config/partitions.h"
 
 namespace annulus::tools {
 namespace {
@@ -83,6 +84,7 @@ class Writer {
     if (cluster.group.port != 0) out_ << "group = \"" << to_string(cluster.group) << "\"\n";
     out_ << "mtu = " << cluster.mtu << "\n";
     if (cluster.partitions > 1) out_ << "partitions = " << cluster.partitions << "\n";
+    if (!shared && !cluster.scripts_across_groups) out_ << "scripts_across_groups = false\n";
     if (cluster.has_tags_without_partitions()) out_ << "hash_tags = true\n";
     if (!shared && !cluster.secret_file.empty()) {
       out_ << "secret_file = " << std::quoted(cluster.secret_file)
@@ -127,6 +129,7 @@ class Writer {
     out_ << "\n[[" << kTables[static_cast<std::size_t>(node.kind)] << "]]\nname = \"" << node.name
          << "\"\nid = " << consensus::raw(node.id) << "\naddress = \"" << to_string(node.address)
          << "\"\n";
+    if (node.founding_group != 1) out_ << "founding_group = " << node.founding_group << "\n";
     if (node.partitions != consensus::kAllPartitions) {
       out_ << "partitions = [";
       const char* separator = "";
@@ -303,7 +306,7 @@ consensus::Configuration ring_configuration(const ClusterConfig& cluster) {
       ring.acceptors.push_back({node.id, node.address});
     }
     if (node.kind == NodeKind::kReplica && !node.joins) {
-      ring.learners.push_back({node.id, node.address, node.partitions});
+      ring.learners.push_back({node.id, node.address, founding_partitions(cluster, node)});
     }
   }
   return ring;

@@ -203,10 +203,7 @@ Result<std::string> with_server_table(const std::string& text, const NewServer& 
     if (next != 0) out << ports.key << " = " << next << "\n";
   }
   if (!server.has_acceptor) out << "acceptor = false\n";
-  for (const std::uint32_t partition : server.partitions) {
-    out << (partition == server.partitions.front() ? "partitions = [" : ", ") << partition
-        << (partition == server.partitions.back() ? "]\n" : "");
-  }
+  if (server.founding_group != 1) out << "founding_group = " << server.founding_group << "\n";
   if (server.joins) out << "joins = true\n";
   return out.str();
 }

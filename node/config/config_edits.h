@@ -23,7 +23,7 @@ struct NewServer {
   std::string device{};
   bool joins = false;
   bool has_acceptor = true;
-  std::vector<std::uint32_t> partitions{};
+  std::uint32_t founding_group = 1;
 };
 
 /// Reads the servers of a command line. Each word is HOST, which leaves the name empty, or

@@ -110,7 +110,7 @@ class Loader {
                   "'partitions' has no meaning with mode = \"client-server\", where one replica "
                   "serves alone; remove it");
     }
-    hash_tags(reader);
+    key_placement(reader);
     const bool multicast =
         out.mode == Mode::kSmr && out.dissemination == consensus::Dissemination::kMulticast;
     reader.endpoint("group", out.group);
@@ -137,8 +137,14 @@ class Loader {
     reader.finish();
   }
 
-  void hash_tags(TomlReader& reader) {
+  void key_placement(TomlReader& reader) {
     ClusterConfig& out = config_.cluster;
+    reader.boolean("scripts_across_groups", out.scripts_across_groups);
+    if (reader.has("scripts_across_groups") && out.scripts_across_groups && out.partitions == 1) {
+      reader.note(
+          "scripts_across_groups",
+          "'scripts_across_groups' can be true only in a cluster with 'partitions'; remove it");
+    }
     out.hash_tags = out.partitions > 1;
     reader.boolean("hash_tags", out.hash_tags);
     if (out.hash_tags || out.partitions == 1) return;
@@ -338,6 +344,7 @@ class Loader {
   }
 
   void partitions(TomlReader& reader, NodeConfig& node) {
+    reader.number("founding_group", 1, statemachine::kPartitionsMax, node.founding_group);
     std::vector<std::uint64_t> list;
     if (!reader.numbers("partitions", kPartitionLast, list)) return;
     std::uint64_t mask = 0;

@@ -1,6 +1,7 @@
 #include "node/config/partitions.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "consensus/membership/partitions.h"
 #include "dataplane/hash.h"
@@ -74,7 +75,28 @@ std::vector<PartitionStarts> partition_starts(const ClusterConfig& cluster,
   return starts;
 }
 
+/// The groups need not be numbered without gaps, because a merge deletes the tables of one.
+consensus::PartitionMask founding_partitions(const ClusterConfig& cluster,
+                                             const NodeConfig& replica) {
+  std::uint32_t numbers = 0;
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.kind == NodeKind::kReplica && !node.joins) numbers |= 1U << node.founding_group;
+  }
+  const std::uint32_t groups = std::popcount(numbers);
+  if (groups <= 1) return replica.partitions;
+  const auto held_by_first = [groups](std::uint32_t count) {
+    return raw(statemachine::first_partitions(count * consensus::kSlices / groups));
+  };
+  const std::uint32_t before = std::popcount(numbers & ((1U << replica.founding_group) - 1));
+  return consensus::PartitionMask{held_by_first(before + 1) & ~held_by_first(before)};
+}
+
 std::vector<std::string> settle_partitions(ClusterConfig& cluster) {
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.founding_group == 1 || has_slices(cluster)) continue;
+    return {"'founding_group' of '" + node.name +
+            "' needs hash_tags = true in [cluster], and no 'partitions' anywhere in the file"};
+  }
   const std::uint32_t count = cluster.partitions;
   if (count == 1) return {};
   std::vector<std::string> mistakes;
@@ -136,8 +158,10 @@ std::shared_ptr<statemachine::PartitionMap> make_partition_map(const ClusterConf
   if (partition_count(cluster) == 1) return nullptr;
   Services asked = has_slices(cluster) ? make_splitting_services(cluster) : services();
   const std::vector<PartitionStarts> starts = partition_starts(cluster, asked);
-  return std::make_shared<statemachine::PartitionMap>(partition_count(cluster), std::move(asked),
-                                                      starts, has_slices(cluster));
+  auto map = std::make_shared<statemachine::PartitionMap>(
+      partition_count(cluster), std::move(asked), starts, has_slices(cluster));
+  if (!cluster.scripts_across_groups) map->confine_scripts();
+  return map;
 }
 
 }  // namespace annulus::tools

@@ -15,6 +15,9 @@ std::vector<std::string> settle_partitions(ClusterConfig& cluster);
 
 /// Whether the cluster has one partition, and can be split into consensus::kSlices while it runs.
 bool has_slices(const ClusterConfig& cluster);
+/// What a replica that does not join later holds when the cluster is founded.
+consensus::PartitionMask founding_partitions(const ClusterConfig& cluster,
+                                             const NodeConfig& replica);
 /// How many partitions or slices the groups of replicas share among them.
 std::uint32_t partition_count(const ClusterConfig& cluster);
 

@@ -19,6 +19,7 @@ constexpr std::pair<const char*, NodeKind> kPassedKeys[] = {
     {"log_mb", NodeKind::kAcceptor},
     {"replay_mb", NodeKind::kReplica},
     {"partitions", NodeKind::kReplica},
+    {"founding_group", NodeKind::kReplica},
     {"password_file", NodeKind::kProxy},
     {"tls_cert_file", NodeKind::kProxy},
     {"tls_key_file", NodeKind::kProxy},

@@ -54,12 +54,13 @@ std::string border_error(const statemachine::PartitionedClient& client, std::uin
   std::erase_if(commands, [store](const auto& each) { return each.service != store; });
   std::string keys = name_separated_keys(
       commands, [&](const auto& read) { return client.client().place_of(store, read); });
+  const bool has_partitions = client.map() != nullptr && !client.map()->layout().has_slices();
   if (!keys.empty()) {
-    return error + keys + " are in different groups; give the keys the same {tag}, or keep them " +
-           "together with `annulus cluster tags add`";
+    return error + keys + " are in different groups; give the keys the same {tag}" +
+           (has_partitions ? "" : ", or keep them together with `annulus cluster tags add`");
   }
   // Below kGrowthLevel, a command must stay within one partition.
-  if (client.map() != nullptr && !client.map()->layout().has_slices()) {
+  if (has_partitions) {
     keys = name_separated_keys(commands,
                                [&](const auto& read) { return client.map()->place(store, read); });
   }

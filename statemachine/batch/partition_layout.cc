@@ -63,7 +63,7 @@ PartitionNeeds PartitionLayout::needs(const AtomicHead& head,
     const PartitionNeeds one = needs_of_part(part);
     all.partitions = PartitionMask{raw(all.partitions) | raw(one.partitions)};
     all.are_dependent =
-        all.are_dependent || one.are_dependent || (has_slices_ && may_need_more(part));
+        all.are_dependent || one.are_dependent || (confines_scripts_ && may_need_more(part));
   }
   return all;
 }

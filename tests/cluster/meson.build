@@ -143,7 +143,7 @@ foreach durability : ['memory', 'disk']
        args: [files('operations/backup.py'), annulus, 'udp', durability], suite: 'cluster',
        timeout: 600, env: python_env)
 endforeach
-foreach kind : ['slices', 'partitions']
+foreach kind : ['slices', 'groups', 'partitions']
   test('split_' + kind, find_program('/usr/bin/python3', 'python3'),
        args: [files('membership/split.py'), annulus, kind], suite: 'cluster', timeout: 900,
        env: python_env)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """`cluster split`, `cluster merge` and `init --groups`, as docs/operating/growing.md has them.
 
-usage: split.py ANNULUS slices|partitions
+usage: split.py ANNULUS slices|groups|partitions
 """
 
 import re
@@ -231,11 +231,40 @@ def init_makes_several_groups(cluster):
     assert len(cluster.report()["members"]["acceptors"]) == 3
 
 
+def a_cluster_is_founded_with_partitions(cluster):
+    """Its operator can refuse transactions with scripts across groups."""
+    def spread_scripts():
+        transaction = cluster.connect().pipeline()
+        for number in range(20):
+            transaction.eval("return redis.call('INCR', KEYS[1])", 1, f"counter:{number}")
+        return transaction.execute()
+
+    cluster.init(*INIT, *SIZES)
+    text = cluster.file.read_text().replace("[cluster]\n", "[cluster]\npartitions = 16\n")
+    text = text.replace("founding_group = 2", f"partitions = {list(range(8, 16))}")
+    text = re.sub(r'name = "server[123]"', rf"\g<0>\npartitions = {list(range(8))}", text)
+    cluster.file.write_text(text)
+    cluster.start_servers(*cluster.listed())
+    fill(cluster)
+    assert spread_scripts() == [1] * 20
+    cluster.file.write_text(
+        text.replace("[cluster]\n", "[cluster]\nscripts_across_groups = false\n"))
+    cluster.kill("server1")
+    cluster.start_servers(1)
+    expect_data(cluster, 1)
+    try:
+        raise AssertionError(spread_scripts())
+    except redis.ResponseError as error:
+        assert "different groups" in str(error) and "tags add" not in str(error), error
+    assert {cluster.connect().getdel(f"counter:{number}") for number in range(20)} == {"1"}
+
+
 BEGINNINGS = {
     "slices": [an_impossible_split_changes_nothing, a_server_with_too_little_memory_is_not_admitted,
                tag_rules_are_changed_as_in_the_manual, combined_keys_stop_a_split,
                an_interrupted_split_continues],
-    "partitions": [init_makes_several_groups],
+    "groups": [init_makes_several_groups, tag_rules_are_changed_as_in_the_manual],
+    "partitions": [a_cluster_is_founded_with_partitions],
 }
 
 if __name__ == "__main__":

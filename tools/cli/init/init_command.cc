@@ -84,10 +84,7 @@ Result<std::vector<NewServer>> servers_to_create(const InitArguments& given) {
     if (server.name.empty()) server.name = "server" + std::to_string(i + 1);
     if (given.devices.size() == 1) server.device.clear();  // It is in [server_defaults].
     server.has_acceptor = i < count;
-    for (std::uint32_t each = 0; given.groups > 1 && each < consensus::kPartitionsMax; ++each) {
-      if (each * given.groups / consensus::kPartitionsMax == i / count)
-        server.partitions.push_back(each);
-    }
+    server.founding_group = static_cast<std::uint32_t>(i / count + 1);
   }
   return servers;
 }
@@ -143,7 +140,7 @@ std::string initial_settings(const InitArguments& given, const NewServer& first,
       "dissemination = \"fanout\"   # This needs no multicast.\n"
       "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n"
       "# encrypt = true           # Packets are authenticated in any case.\n";
-  if (given.groups > 1) text += "partitions = " + std::to_string(consensus::kPartitionsMax) + "\n";
+
   text += service_tables(memory);
   std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
   if (metrics == "::") metrics = "[::]";
@@ -283,8 +280,8 @@ Status initialize(const InitArguments& given) {
       given.folder.c_str(), memory.service.c_str(), memory.memory_mb, memory.reason.c_str());
   if (given.groups > 1) {
     std::printf(
-        "Each group has that limit. Commands that combine keys need hash tags in their names. For "
-        "job queues, begin with one group and split it; see \"Growing\" in the manual.\n\n");
+        "Each group has that limit. Commands that combine keys need them in one group, so add a "
+        "tag rule for each job queue; see \"Growing\" in the manual.\n\n");
   }
   print_next_commands(given, *servers);
   return {};
