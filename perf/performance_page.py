@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Measures every figure of docs/operating/performance.md, and rewrites its tables and its chart.
+"""Measures every figure of the two pages of results, and rewrites their tables and chart.
 
-Only the text between the page's markers changes, and only after all experiments have succeeded.
+Only the text between the pages' markers changes, and only after all experiments have succeeded.
 """
 
 import argparse
@@ -16,7 +16,9 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = ROOT / "docs/operating/performance.md"
+DOCS = ROOT / "docs"
+OVERVIEW = "operating/performance.md"
+DETAILS = "internals/experiments.md"
 CHART = "workloads.svg"
 ROUNDS = 3
 
@@ -114,6 +116,25 @@ def workloads_table(results: list[Result]) -> str:
          for ours, theirs in zip(results[::2], results[1::2])))
 
 
+def extremes(results: Iterable[Result], name: str) -> str:
+    medians = [result["extra"][name] for result in results]
+    return f"{number(min(medians))} to {number(max(medians))}"
+
+
+def papers_table(results: dict[str, list[Result]]) -> str:
+    speculated = [each for each in results["speculation"]
+                  if each["label"].endswith("speculation on")]
+    divided = [each for each in results["partitions"] if each["config"]["partitions"] == "4"]
+    on_demand = find(results["recovery"], ", ondemand,")
+    return table(["gain", "in the paper", "here"], [
+        ["Speculation shortens responses by, in percent", "up to 16.2",
+         extremes(speculated, "response_time_cut_percent")],
+        ["Four partitions multiply the throughput by", "nearly 4",
+         extremes(divided, "throughput_to_one_partition")],
+        ["Loading on demand speeds up the first command after a restart by", "7.59",
+         number(1 / on_demand["extra"]["gamma"])]])
+
+
 def speculation_table(results: list[Result]) -> str:
     rows = [["DSN'11, at best", "", "", "16.2"]]
     for result in results:
@@ -179,24 +200,28 @@ def execution_table(results: list[Result]) -> str:
                  rows)
 
 
-def fill(page: str, blocks: dict[str, str]) -> str:
+def fill(path: Path, blocks: dict[str, str]) -> str:
+    page = path.read_text()
     for name, text in blocks.items():
         found = re.search(f"<!-- generated: {name} -->\n(.*?)<!-- end -->", page, re.S)
         if not found:
-            raise PageError(f"{PAGE} lacks the marker '<!-- generated: {name} -->' or its end")
+            raise PageError(f"{path} lacks the marker '<!-- generated: {name} -->' or its end")
         page = f"{page[:found.start(1)]}\n{text}\n\n{page[found.end(1):]}"
     return page
 
 
-def write_page(arguments: argparse.Namespace) -> None:
-    for directory in arguments.results, arguments.output:
+def write_pages(arguments: argparse.Namespace) -> None:
+    overview_path, details_path = arguments.output / OVERVIEW, arguments.output / DETAILS
+    for directory in arguments.results, overview_path.parent, details_path.parent:
         directory.mkdir(parents=True, exist_ok=True)
     for name in [] if arguments.resume else EXPERIMENTS:
         (arguments.results / f"{name}.finished").unlink(missing_ok=True)
     results = {name: measure(name, arguments) for name in EXPERIMENTS}
-    page = fill(PAGE.read_text(), {
+    overview = fill(DOCS / OVERVIEW, {
         "machine": machine_text(results.values(), arguments.brief),
         "workloads": workloads_table(results["cluster"]),
+        "papers": papers_table(results)})
+    details = fill(DOCS / DETAILS, {
         "speculation": speculation_table(results["speculation"]),
         "partitions": partitions_table(results["partitions"]),
         "checkpoints": checkpoints_table(results),
@@ -204,9 +229,10 @@ def write_page(arguments: argparse.Namespace) -> None:
         "execution": execution_table(results["execution"]),
         "commands": "\n".join(f"- `annulus {' '.join(command_of(name, arguments.brief))}`"
                               for name in EXPERIMENTS)})
-    (arguments.output / CHART).write_bytes((arguments.results / CHART).read_bytes())
-    (arguments.output / PAGE.name).write_text(page)
-    print(f"wrote {PAGE.name} and {CHART} in {arguments.output}")
+    overview_path.with_name(CHART).write_bytes((arguments.results / CHART).read_bytes())
+    overview_path.write_text(overview)
+    details_path.write_text(details)
+    print(f"wrote {OVERVIEW}, {DETAILS} and {CHART} in {arguments.output}")
 
 
 def program(name: str) -> str:
@@ -227,14 +253,14 @@ def main() -> int:
     parser.add_argument("--results", type=Path, default=ROOT / "build/performance",
                         metavar="DIRECTORY",
                         help="where the results are kept as JSON (default: build/performance)")
-    parser.add_argument("--output", type=Path, default=PAGE.parent, metavar="DIRECTORY",
-                        help="where the page and the chart are written (default: docs/operating)")
+    parser.add_argument("--output", type=Path, default=DOCS, metavar="DIRECTORY",
+                        help="where the pages and the chart are written (default: docs)")
     parser.add_argument("--resume", action="store_true",
                         help="keep the results of the experiments that the last run finished")
     parser.add_argument("--brief", action="store_true",
                         help="run each experiment only long enough to test it")
     try:
-        write_page(parser.parse_args())
+        write_pages(parser.parse_args())
     except (PageError, OSError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 1

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs perf/performance_page.py briefly, and compares its page and chart with the raw results.
+"""Runs perf/performance_page.py briefly, and compares its pages and chart with the raw results.
 
 usage: performance_page.py ANNULUS
 """
@@ -22,9 +22,11 @@ def outline(page):
 
 
 def check(directory):
-    page = (directory / "performance.md").read_text()
-    assert outline(page) == outline((ROOT / "docs/operating/performance.md").read_text()), page
-    chart = ElementTree.parse(directory / "workloads.svg").getroot()
+    for name in "operating/performance.md", "internals/experiments.md":
+        written = (directory / name).read_text()
+        assert outline(written) == outline((ROOT / "docs" / name).read_text()), written
+    page = (directory / "operating/performance.md").read_text()
+    chart = ElementTree.parse(directory / "operating/workloads.svg").getroot()
     texts = [element.text for element in chart]
     bars = [each for each in chart if each.get("class") in ("faster", "slower")]
     axis = next(each.get("x") for each in chart if each.get("class") == "ink")

@@ -149,7 +149,7 @@ def main():
     machine.run("apt-get install python3-django-redis redis-tools librte-net-memif23")
 
     running = Page(source, "docs/operating/running.md")
-    servers = Page(source, "docs/operating/machines.md")
+    requirements = Page(source, "docs/operating/requirements.md")
     several = Path(source, "docs/examples/servers-udp.toml").read_text()
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
     check_manual(machine, source)
@@ -159,7 +159,7 @@ def main():
                        "annulus-dpdk@server1.service")
     assert not told, told
     serve_application(machine, source)
-    follow(machine, servers.commands("Limits"))
+    follow(machine, requirements.commands("Limits"))
     machine.run("systemctl stop 'annulus@*'")
 
     init, *others = running.commands("On several machines")

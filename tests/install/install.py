@@ -50,7 +50,7 @@ def headers_mix(installed):
 
 
 def jemalloc_is_optional(installed: Installed) -> None:
-    """Programs get it, unless they opt out as docs/operating/install.md says.
+    """Programs get it, unless they opt out as docs/internals/building.md says.
     Runs after headers_mix()."""
     installed.run("ldd cmake/headers | grep libjemalloc")
     installed.run("cmake -B cmake -DANNULUS_JEMALLOC=OFF . >cmake.log; cmake --build cmake "

@@ -9,7 +9,7 @@
 namespace annulus::bench {
 namespace {
 
-/// This is how the store counts an entry with a TTL; see "Memory" in the manual's requirements.
+/// This is how the store counts an entry with a TTL; see "Memory" in the manual's page on sizing.
 std::uint64_t stored_entry_bytes(const LoadShape& shape) {
   const std::uint64_t content = shape.key_prefix.size() + kKeyDigits + shape.value_bytes + 8;
   return (content + 15) / 16 * 16 + 24;

@@ -220,7 +220,7 @@ def stopped_directories(cluster):
 
 def upgrade(cluster):
     """The data survives a full stop. released_log.py covers the files of earlier releases."""
-    upgrading = Page(ROOT, "docs/operating/upgrading.md")
+    upgrading = Page(ROOT, "docs/releases.md")
     check_file, start, check = upgrading.commands("Upgrading from 0.1")
     cluster.shut_down(1, 2, 3)
     cluster.type(check_file, 1, 2, 3)
