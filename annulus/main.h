@@ -2,10 +2,11 @@
 // clusters for trying things out, configuration, members, counters.
 //
 //   int main(int argc, char** argv) {
-//     return annulus::main(argc, argv, {annulus::state_machine<Seats>("seats")});
+//     return annulus::main(argc, argv, {annulus::entity_service<Seats>("seats")});
 //   }
 //
-// for a StateMachine, and for a Service
+// That registers an EntityService. Use state_machine<Seats>("seats") for a StateMachine, and this
+// for a Service:
 //
 //   {{"counter", [](const annulus::ServiceSetup& setup) {
 //       return std::make_unique<Counter>(setup);
@@ -25,6 +26,7 @@ class App;
 namespace annulus {
 
 using tools::btree_service;
+using tools::entity_service;
 using tools::kv_service;
 using tools::ServiceMaker;
 using tools::ServiceSetup;

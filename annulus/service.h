@@ -1,5 +1,5 @@
-// For authors of replicated services: StateMachine, the simple way, and Service, with what it is
-// built from. statemachine/state_machine.h and statemachine/service.h are the contracts. Like all
+// For authors of replicated services. Start with EntityService, in statemachine/entity_service.h.
+// StateMachine keeps its state in ordinary containers, and Service manages its own memory. Like all
 // headers of annulus/, it leaves no macro behind.
 #pragma once
 
@@ -23,6 +23,7 @@
 #include "dataplane/wire_int.h"
 #include "statemachine/batch.h"
 #include "statemachine/class_storage.h"
+#include "statemachine/entity_service.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/segment.h"
 #include "statemachine/service.h"
@@ -46,6 +47,7 @@ using statemachine::Command;
 using statemachine::CommandStatus;
 using statemachine::ContentHash;
 using statemachine::EffectSink;
+using statemachine::EntityService;
 using statemachine::Footprint;
 using statemachine::OwnedService;
 using statemachine::Replies;

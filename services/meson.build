@@ -6,6 +6,7 @@ services_sources = {
     'btree/btree_storage.cc',
     'btree/btree_tree.cc',
   ),
+  'entity_protocol': files('entity/entity_counters.cc', 'entity/entity_protocol.cc'),
   'kv': files(
     'kv/clock_keeper.cc',
     'kv/kv.cc',
@@ -215,6 +216,18 @@ foreach name, sources : services_sources
   services_part_by_name += {name: static_library(name, sources, kwargs: part)}
   services_parts += services_part_by_name[name]
 endforeach
+# This part is compiled with exceptions, because it catches those of an EntityService.
+services_parts += static_library('entity_engine', files(
+    'entity/entity_command.cc',
+    'entity/entity_context.cc',
+    'entity/entity_engine.cc',
+    'entity/entity_executor.cc',
+    'entity/entity_store.cc',
+    'entity/event_log.cc',
+    'entity/invocation.cc',
+    'entity/open_entity.cc',
+    'entity/timer_queue.cc',
+  ), kwargs: here + {'cpp_args': ['-fno-rtti', '-fno-semantic-interposition']})
 mpfr = dependency('mpfr')
 services = static_library('services', link_whole: services_parts, link_with: statemachine,
                           dependencies: [codecs, libcrypto, mpfr], kwargs: library)
@@ -243,6 +256,7 @@ unit_tests += {
       'kv/table/kv_garbage_test.cc',
       'kv/table/kv_index_test.cc',
     ), [services]],
+  'entities': [files('entity/entity_engine_test.cc', 'entity/exchange_test.cc'), [services]],
   'tag_rules': [files('kv/tag_rules_test.cc'), [services]],
   'eviction': [files('kv/eviction/eviction_test.cc', 'kv/eviction/overdraft_test.cc'), [services]],
   'owners': [files(

@@ -47,7 +47,7 @@ SUPPORTING = {
     "services": "btree/btree_codec kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "
                     "partition_layout partition_map partitioned_client segment service_harness "
-                    "state_hash "
+                    "entity_encoding entity_map entity_service state_hash "
                     "state_machine state_stream storage_check",
 }
 BANNED = re.compile(r"\b(TODO|FIXME|XXX|HACK|for now|temporar(?:y|ily)|work in progress)\b", re.I)

@@ -47,13 +47,15 @@ std::shared_ptr<const RoutingServices> make_routing(const ClusterConfig& cluster
   return routing;
 }
 
-/// A program may give its own service any name, but only built-in ones have a MemoryLimit.
+/// A program may give its own service any name, but only the library's have a MemoryLimit.
 std::shared_ptr<const RoutingServices> routing_like(const Services& services,
                                                     const ClusterConfig& cluster) {
   const std::vector<ServiceMaker> built_in{kv_service(), btree_service()};
   auto routing = std::make_shared<RoutingServices>();
   for (const auto& service : services) {
-    const bool is_built_in = service != nullptr && service->memory_limit() != nullptr;
+    const bool is_built_in =
+        service != nullptr && service->memory_limit() != nullptr &&
+        (service->owned() == nullptr || service->owned()->entity_counters() == nullptr);
     add_routing_service(*routing, is_built_in ? routing_maker(built_in, service->name()) : nullptr,
                         cluster);
   }

@@ -9,6 +9,7 @@
 #include "node/config.h"
 #include "services/btree/btree.h"
 #include "services/btree/btree_classes.h"
+#include "services/entity/entity_engine.h"
 #include "services/kv/kv.h"
 
 namespace annulus::tools {
@@ -92,6 +93,21 @@ ServiceMaker btree_service() {
           .redis = true,
           .memory_decides_results = false,
           .routes_in_clients = true};
+}
+
+ServiceMaker entity_service(
+    std::string name, std::function<std::shared_ptr<const statemachine::EntityService>()> make,
+    ServiceVersions versions) {
+  auto make_engine = [name, make = std::move(make)](const ServiceSetup& setup) {
+    return statemachine::make_entity_engine(name, setup.id, make(), setup.memory_bytes);
+  };
+  return {.name = std::move(name),
+          .make = std::move(make_engine),
+          .memory_decides_results = false,
+          .routes_in_clients = true,
+          .versions = versions,
+          .splits_online = true,
+          .has_entities = true};
 }
 
 Status offer_services(std::vector<ServiceMaker> makers) {

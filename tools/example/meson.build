@@ -2,3 +2,4 @@
 accounts = executable('accounts', 'accounts.cc', dependencies: annulus_dep)
 seats = executable('seats', 'seats.cc', dependencies: annulus_dep)
 kv_client = executable('kv_client', 'kv_client.cc', dependencies: annulus_dep)
+exchange_server = executable('exchange-server', 'exchange/main.cc', dependencies: annulus_dep)

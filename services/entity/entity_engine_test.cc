@@ -1,0 +1,476 @@
+#include "services/entity/entity_engine.h"
+
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <map>
+#include <random>
+#include <sstream>
+
+#include "services/entity/entity_counters.h"
+#include "services/entity/entity_protocol.h"
+#include "services/kv/kv_bodies.h"
+#include "statemachine/batch/router.h"
+#include "statemachine/entity_service.h"
+#include "statemachine/execution/memory_limit.h"
+#include "statemachine/execution/sequencer/memory_budget.h"
+#include "statemachine/owned_harness.h"
+#include "statemachine/storage_check.h"
+
+namespace annulus::statemachine::entity {
+namespace {
+
+using enum CommandStatus;
+using Context = EntityService::Context;
+using Texts = std::vector<std::string>;
+
+/// A command is its entities, a colon, and steps of a word and a number: "a b: put 1 to 1 emit 2".
+/// Before the colon, "?" makes it a read, and "+" allows it more growth.
+class Scripted final : public EntityService {
+ public:
+  // Timers with these ids misbehave, or set themselves again.
+  static constexpr std::uint64_t kThrows = 7;
+  static constexpr std::uint64_t kRepeats = 8;
+  static constexpr std::uint64_t kTrespasses = 9;
+
+  std::function<void(Context&)> custom;  // The step "custom" calls this.
+
+  Target target(std::string_view command) const override {
+    if (command.find(':') == std::string_view::npos) throw std::runtime_error("no colon");
+    std::istringstream words{std::string(command.substr(0, command.find_first_of(":?+")))};
+    std::string name;
+    words >> name;
+    Target all =
+        command.find('?') == std::string_view::npos ? Target::write(name) : Target::read(name);
+    while (words >> name) all.add(name);
+    return all.allow_growth(command.find('+') == std::string_view::npos ? 0 : 100'000);
+  }
+  Reply execute(Context& first, std::string_view command) const override {
+    std::istringstream words{std::string(command.substr(command.find(':') + 1))};
+    Context* c = &first;
+    std::string reply;
+    std::string step;
+    for (std::uint32_t n = 0; words >> step >> n;) {
+      auto map = c->map<std::uint32_t, std::string>("m");
+      if (step == "to") c = &c->other(std::string(1, static_cast<char>('a' + n)));
+      if (step == "put") map.put(n, std::string(n, 'v'));
+      if (step == "erase") map.erase(n);
+      if (step == "size") reply += std::to_string(map.size());
+      if (step == "id") reply += std::to_string(c->next_id());
+      if (step == "random") reply += std::to_string(c->random());
+      if (step == "version") reply += std::to_string(c->version());
+      if (step == "timer") c->set_timer(n, c->now() + std::chrono::milliseconds(n % 100));
+      if (step == "cancel") reply += c->cancel_timer(n) ? "yes" : "no";
+      if (step == "emit") c->emit(std::string(n, 'e'));
+      if (step == "keep") c->keep_events(n);
+      if (step == "count") c->count("steps", n);
+      if (step == "reply") reply.append(n, 'r');
+      if (step == "custom") custom(*c);
+      if (step == "throw") throw std::runtime_error("thrown");
+      if (step == "status") return static_cast<CommandStatus>(n);
+    }
+    return reply;
+  }
+  /// From id 10,000 on, a timer stores as many bytes as its id has beyond that.
+  void on_timer(Context& c, std::uint64_t id) const override {
+    c.emit(std::to_string(id));
+    if (id == kThrows) throw std::runtime_error("late");
+    if (id == kRepeats) c.set_timer(id, c.now());
+    if (id == kTrespasses) c.other("b");
+    if (id >= 10'000) c.map<std::uint64_t, std::string>("t").put(id, std::string(id - 10'000, 't'));
+  }
+};
+
+std::uint32_t class_of_entity(std::string_view name) { return kv::class_of(entity_hash(name)); }
+
+class EntityTest : public testing::Test, public HintSink {
+ protected:
+  EntityTest() { tick(1'000); }
+
+  std::unique_ptr<OwnedService> make(std::uint64_t memory = 16U << 20U) {
+    return make_entity_engine("scripted", 1, service_, memory);
+  }
+  void raise(std::uint64_t topic) override { hints_.push_back(topic); }
+  Answer run(const std::string& body) {
+    Replies::Entry entry{};
+    Replies replies(memory_, {&entry, 1}, static_cast<std::uint32_t>(memory_.size()));
+    replies.set_versions(consensus::kNewestLevel, version_);
+    replies.set_origin(instance_, nullptr);
+    replies.set_hints(this);
+    const Command command{nullptr, kv::bytes(body)};
+    engine_->execute({&command, 1}, replies);
+    return {entry.status, kv::text(replies.bytes(entry))};
+  }
+  std::vector<std::byte> speculate(const std::string& body) {
+    std::vector<std::byte> inverse;
+    EXPECT_TRUE(engine_->make_inverse(0, {nullptr, kv::bytes(body)}, inverse));
+    run(body);
+    return inverse;
+  }
+  TimerStatus tick(std::uint64_t ms) {
+    return decode_timer_status(run(tick_request(ms)).bytes).value();
+  }
+  Answer run_timers() { return run(run_timers_request(class_of_entity("a"))); }
+  Texts events(EventCursor from = {}, std::uint32_t count = 1'000) {
+    const Answer answer = run(read_events_request("a", from, count));
+    const EventPage page = decode_events(answer.bytes).value();
+    cursor_ = page.next;
+    Texts all;
+    for (const EventPage::Event& event : page.events) all.emplace_back(event.bytes);
+    return all;
+  }
+  std::uint64_t counter(const std::string& name) const {
+    const auto totals = engine_->entity_counters()->totals();
+    return std::map<std::string, std::uint64_t>(totals.begin(), totals.end())[name];
+  }
+  static std::vector<ContentHash> hashes(const Service& service) {
+    std::vector<ContentHash> all(service.key_classes());
+    service.recompute_hashes(all);
+    return all;
+  }
+  /// The command must fail with this status and text, and change nothing.
+  void expect_error(const std::string& body, CommandStatus status, const std::string& text) {
+    SCOPED_TRACE(body.substr(0, 60));
+    const auto before = std::pair(hashes(*engine_), engine_->room());
+    const Answer answer = run(body);
+    EXPECT_STREQ(to_string(answer.status), to_string(status));
+    EXPECT_NE(answer.bytes.find(text), std::string::npos) << answer.bytes;
+    EXPECT_TRUE(before == std::pair(hashes(*engine_), engine_->room()));
+  }
+  void make_full() { engine_->memory_limit()->set_limit(engine_->memory_limit()->used_bytes()); }
+
+  std::shared_ptr<Scripted> service_ = std::make_shared<Scripted>();
+  std::unique_ptr<OwnedService> engine_ = make();
+  std::vector<std::byte> memory_ = std::vector<std::byte>(65'536);
+  std::vector<std::uint64_t> hints_;
+  EventCursor cursor_;
+  std::uint64_t instance_ = 1;
+  std::uint16_t version_ = 1;
+};
+
+TEST_F(EntityTest, AMapBehavesLikeStdMap) {
+  using Key = std::tuple<std::int8_t, std::string, std::int64_t>;
+  using Value = std::vector<std::uint16_t>;
+  std::map<Key, Value> model;
+  std::mt19937_64 random(1);
+  service_->custom = [&](Context& c) {
+    auto map = c.map<Key, Value>("typed");
+    std::string text(random() % 3, '\0');
+    for (char& each : text) each = static_cast<char>(random() % 3 - 1);
+    const Key key{static_cast<std::int8_t>(random() % 4 * 64), text,
+                  static_cast<std::int64_t>(random() % 5) - 2};
+    ASSERT_EQ(map.find(key), model.contains(key) ? std::optional(model[key]) : std::nullopt);
+    auto found = map.lower_bound(key);
+    auto wanted = model.lower_bound(key);
+    for (int i = 0; i < 3 && wanted != model.end(); ++i, ++found, ++wanted) {
+      ASSERT_EQ(found->first, wanted->first);
+    }
+    ASSERT_EQ(found == map.end(), wanted == model.end());
+    const Value value(random() % 20 == 0 ? 3'000 : random() % 100, 7);
+    if (random() % 3 == 0) {
+      ASSERT_EQ(map.erase(key), model.erase(key) == 1);
+    } else {
+      ASSERT_EQ(map.put(key, value), model.insert_or_assign(key, value).second);
+    }
+  };
+  for (int i = 0; i < 2'000 && !HasFailure(); ++i) ASSERT_EQ(run("a: custom 0").status, kOk);
+}
+
+TEST_F(EntityTest, AnIteratorSurvivesChanges) {
+  run("a: put 1 put 2 put 3 put 5");
+  std::vector<std::uint32_t> seen;
+  service_->custom = [&](Context& c) {
+    auto map = c.map<std::uint32_t, std::string>("m");
+    for (const auto& [key, value] : map) {
+      map.erase(key);
+      map.erase(2);
+      if (key == 3) map.put(4, "");
+      seen.push_back(key);
+    }
+  };
+  EXPECT_EQ(run("a: custom 0 size 0").bytes, "0");
+  EXPECT_EQ(seen, (std::vector<std::uint32_t>{1, 3, 4, 5}));
+  EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
+}
+
+TEST_F(EntityTest, AMisusedMapIsExplained) {
+  run("a: put 1");
+  service_->custom = [](Context& c) { c.map<std::uint32_t, int>("m").find(1); };
+  expect_error("a: custom 0", kFailed, "map 'm' has a value that was stored with another type");
+  service_->custom = [](Context& c) { c.map<std::uint64_t, std::string>("m").begin(); };
+  expect_error("a: custom 0", kFailed, "has a key");
+  service_->custom = [](Context& c) { *c.map<int, int>("none").begin(); };
+  expect_error("a: custom 0", kFailed, "at its end");
+}
+
+TEST_F(EntityTest, CommandsOfTheKeyValueStoreDoNotReachTheState) {
+  run("a: put 1");
+  expect_error(kv::body_of({.op = kv::KvOp::kClear}), kMalformed, "no colon");
+}
+
+TEST_F(EntityTest, OnlyNamedEntitiesCanBeUsed) {
+  EXPECT_EQ(run("a b a: put 1 to 1 put 1 put 2 size 0 to 0 size 0").bytes, "21");
+  expect_error("a: put 5 to 1", kFailed, "entity 'b', which target() did not name");
+  service_->custom = [](Context& c) { EXPECT_ANY_THROW(c.other("b")); };
+  expect_error("a: custom 0 put 5", kFailed, "did not name");
+}
+
+TEST_F(EntityTest, AReadCannotWrite) {
+  for (const std::string step :
+       {"put", "erase", "id", "timer", "cancel", "emit", "keep", "count"}) {
+    expect_error("a?: " + step + " 1", kFailed, "only reads");
+  }
+  EXPECT_EQ(run("a?: random 0").status, kOk);
+  EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
+  EXPECT_NE(run("a: random 0").bytes, run("a: random 0").bytes);
+}
+
+TEST_F(EntityTest, ASplitKeepsWholeEntities) {
+  run("a b: put 1 emit 1 timer 5 to 1 put 1 timer 5");
+  ASSERT_TRUE(engine_->hold({class_of_entity("a"), class_of_entity("a")}));
+  expect_error("a b: put 2", kOtherPartition, "");
+  EXPECT_EQ(tick(2'000).due_classes, std::vector{class_of_entity("a")});
+  EXPECT_EQ(run("a {a}x: size 0").bytes, "1");
+  EXPECT_EQ(events(), (Texts{"e", "5"}));
+}
+
+TEST_F(EntityTest, ClientsRouteOrdinaryCommandsAndTheBudgetCoversThem) {
+  const std::vector<Service*> services{nullptr, engine_.get()};
+  const Router router(services);
+  const std::string body = "a: put 1";
+  const Route route = router.route({1, kv::bytes(body)});
+  EXPECT_TRUE(router.is_declarable(1, route, body.size()));
+  EXPECT_FALSE(router.is_declarable(1, router.route({1, kv::bytes("a+: id 1")}), body.size()));
+  MemoryBudget budget;
+  budget.refresh(services);
+  std::uint64_t admitted = 0;
+  while (budget.charge({service_bit(1), ordinary_growth(body.size()), false, 1})) ++admitted;
+  EXPECT_GT(admitted, 0U);
+  EXPECT_LE(admitted * route.growth, engine_->room());
+}
+
+TEST_F(EntityTest, WhatIsTooLargeChangesNothing) {
+  expect_error("a: put 9000", kTooLarge, "allow_growth()");
+  EXPECT_EQ(run("a+: put 9000").status, kOk);
+  expect_error("a: put 2000000", kTooLarge, "an entry of a map");
+  expect_error("a+: emit 40000", kTooLarge, "an event");
+  expect_error("a: put 1 reply 70000", kTooLarge, "the reply");
+  expect_error(std::string(256, 'a') + ": put 1", kTooLarge, "the name of an entity");
+  expect_error("a: put 1" + std::string(1U << 20U, ' '), kTooLarge, "the command");
+  std::string many;
+  for (int i = 0; i < 65; ++i) many += "x ";
+  expect_error(many + ": put 1", kTooLarge, "more than 64 entities");
+  service_->custom = [](Context& c) {
+    for (int i = 0;; ++i) c.map<int, std::string>("endless").put(i, std::string(10'000, 'x'));
+  };
+  expect_error("a: custom 0", kTooLarge, "adds more than");
+  service_->custom = [](Context& c) {
+    for (int i = 0;; ++i) c.map<int, int>(std::to_string(i)).put(0, 0);
+  };
+  expect_error("a: custom 0", kTooLarge, "more than 256 maps");
+}
+
+TEST_F(EntityTest, MalformedRequestsChangeNothing) {
+  for (const std::string& body :
+       {tick_request(0), tick_request(~std::uint64_t{0}), tick_request(5'000) + "x",
+        run_timers_request(256), std::string(kRequestMark)}) {
+    expect_error(body, kMalformed, "reserved");
+  }
+}
+
+TEST_F(EntityTest, AnExceptionOrAnErrorUndoesTheCommand) {
+  run("a: put 3000 timer 5");
+  const std::string steps = "a b: erase 3000 id 0 cancel 5 emit 1 count 1 to 1 put 3000 timer 1 ";
+  expect_error(steps + "throw 0", kFailed, "thrown");
+  expect_error(steps + "status 2", kRefused, "");
+  expect_error(steps + "status 5", kFailed, "reserved status no_space");
+  EXPECT_EQ(counter("steps"), 0U);
+  EXPECT_TRUE(hints_.empty());
+}
+
+TEST_F(EntityTest, BadAllocIsNoResult) {
+  service_->custom = [](Context&) { throw std::bad_alloc(); };
+  EXPECT_THROW(run("a: custom 0"), std::bad_alloc);
+}
+
+TEST_F(EntityTest, TheClockBeginsWithATickAndNeverGoesBack) {
+  EXPECT_EQ(tick(500).clock_ms, 1'000U);
+  engine_ = make();
+  expect_error("a: put 1 timer 5", kTryAgain, "first tick");
+}
+
+TEST_F(EntityTest, TimersRunOnceInOrderBeforeTheNextWrite) {
+  EXPECT_EQ(run("a: timer 120 timer 30 timer 20 timer 110 timer 15 cancel 15 cancel 15").bytes,
+            "yesno");
+  EXPECT_EQ(tick(1'009).earliest_ms, 1'010U);
+  EXPECT_TRUE(tick(1'009).due_classes.empty());
+  run_timers();
+  EXPECT_EQ(tick(1'020).due_classes, std::vector{class_of_entity("a")});
+  run("a?: size 0");
+  EXPECT_EQ(events(), Texts{});
+  run("a: emit 1 timer 30");
+  tick(1'049);
+  run_timers();
+  EXPECT_EQ(events(), (Texts{"110", "20", "120", "e"}));
+  tick(1'050);
+  run("a: throw 0");
+  EXPECT_EQ(events(cursor_), Texts{"30"});
+  EXPECT_EQ(tick(2'000).earliest_ms, 0U);
+}
+
+TEST_F(EntityTest, ATimerThatFailsIsUndoneAloneAndConsumed) {
+  run("a: timer 6 timer 7 timer 9 timer 10 timer 19011");
+  tick(2'000);
+  EXPECT_EQ(run("a b: emit 1").status, kOk);
+  EXPECT_EQ(events(), (Texts{"6", "10", "e"}));
+  EXPECT_EQ(counter("timer_failures"), 3U);
+  EXPECT_EQ(counter("timers"), 5U);
+  EXPECT_EQ(tick(3'000).earliest_ms, 0U);
+}
+
+TEST_F(EntityTest, ATimerForNowWaitsForTheNextTick) {
+  run("a: timer 8");
+  for (std::size_t i = 1; i < 4; ++i) {
+    tick(2'000 + i);
+    EXPECT_EQ(run_timers().bytes, "");
+    EXPECT_EQ(events().size(), i);
+  }
+}
+
+TEST_F(EntityTest, WritesWaitForABacklogOfTimers) {
+  for (std::uint32_t i = 0; i < 3 * kTimersPerCommand; ++i)
+    run("a: timer " + std::to_string(100 + i));
+  tick(2'000);
+  EXPECT_EQ(run("a: id 0").status, kTryAgain);
+  EXPECT_EQ(run("{a}x: id 0").status, kOk);
+  EXPECT_EQ(run_timers().bytes, kMoreTimersDue);
+  EXPECT_EQ(run("a: id 0").bytes, "1");
+  EXPECT_EQ(events().size(), 3 * kTimersPerCommand);
+}
+
+TEST_F(EntityTest, AFullStoreHasHeadroomForTimersAndRemovals) {
+  run("a: put 5000 put 1 timer 10501 timer 15050");
+  make_full();
+  tick(1'001);
+  expect_error("a: put 2 count 1", kNoSpace, "memory_mb");
+  EXPECT_EQ(counter("timers") + counter("steps"), 0U);
+  EXPECT_EQ(run_timers().status, kOk);
+  expect_error("a: emit 100", kNoSpace, "full");
+  EXPECT_EQ(run("a: erase 1 emit 100").status, kOk);
+  tick(2'000);
+  expect_error(run_timers_request(class_of_entity("a")), kNoSpace, "full");
+  EXPECT_EQ(run("a: erase 5000").status, kOk);
+  EXPECT_EQ(counter("timers"), 2U);
+}
+
+TEST_F(EntityTest, ACursorContinuesUntilItIsTooLate) {
+  EXPECT_EQ(events(kNewEvents), Texts{});
+  run("a: keep 3 emit 1 emit 2 emit 3");
+  EXPECT_EQ(hints_, std::vector{event_topic(1, "a")});
+  EXPECT_EQ(events(cursor_, 1), Texts{"e"});
+  run("a: emit 4");
+  EXPECT_EQ(events(cursor_, 1), Texts{"ee"});
+  run("a: emit 0 emit 1");
+  expect_error(read_events_request("a", cursor_, 1), kNotFound, "event 3 is no longer kept");
+  EXPECT_EQ(events(kOldestEvent), (Texts{"eeee", "", "e"}));
+  run("a: keep 0");
+  EXPECT_EQ(events(cursor_), Texts{});
+  EXPECT_EQ(cursor_.next, 7U);
+}
+
+TEST_F(EntityTest, ACursorFromBeforeARestoreIsRefused) {
+  run("a: emit 1");
+  std::unique_ptr<OwnedService> backup = make();
+  ASSERT_TRUE(CopyCheck(*engine_).copy(*backup).ok());
+  run("a: emit 2");
+  events();
+  engine_ = std::move(backup);
+  tick(2'000);
+  for (int i = 0; i < 3; ++i) {
+    expect_error(read_events_request("a", cursor_, 1), kRefused, "before a restore");
+    run("a: emit 2");
+  }
+}
+
+TEST_F(EntityTest, CountersCountDecidedCommandsOnce) {
+  const auto decided = speculate("a: count 1 put 1");
+  engine_->apply_inverse(0, speculate("a: count 10 put 2"));
+  EXPECT_EQ(counter("steps"), 0U);
+  engine_->release_inverse(0, decided);
+  run("a: count 100");
+  instance_ = 0;
+  run("a: count 1000");
+  EXPECT_EQ(counter("steps"), 101U);
+}
+
+TEST_F(EntityTest, NamesOfCountersAreCheckedAndBounded) {
+  service_->custom = [](Context& c) { c.count("Bad name"); };
+  expect_error("a: put 1 custom 0", kFailed, "cannot be the name of a counter");
+  service_->custom = [](Context& c) {
+    for (int i = 0; i < 70; ++i) c.count(std::to_string(i));
+  };
+  run("a: custom 0");
+  EXPECT_EQ(counter("other"), 6U);
+}
+
+TEST_F(EntityTest, ACommandSeesTheVersionOfItsPlaceInTheOrder) {
+  version_ = 2;
+  EXPECT_EQ(run("a: version 0").bytes, "2");
+  version_ = 1;
+  EXPECT_EQ(run("a: version 0").bytes, "1");
+}
+
+Texts random_commands(std::uint64_t seed) {
+  const std::vector<std::pair<std::string, std::uint32_t>> steps{
+      {"put", 200}, {"put", 200},  {"put", 9'000}, {"erase", 200},    {"erase", 200}, {"size", 1},
+      {"id", 1},    {"random", 1}, {"timer", 20},  {"timer", 19'000}, {"cancel", 20}, {"emit", 400},
+      {"keep", 30}, {"count", 5},  {"to", 4},      {"status", 3}};
+  const Texts names{"a", "b", "c", "d", "{a}x"};
+  std::mt19937_64 random(seed);
+  Texts all;
+  for (std::uint64_t i = 1; i <= 600; ++i) {
+    const std::string& name = names[random() % names.size()];
+    const std::uint64_t kind = random() % 16;
+    if (kind == 0) all.push_back(tick_request(seed * 1'000 + i));
+    if (kind == 1) all.push_back(run_timers_request(class_of_entity(name)));
+    if (kind == 2) all.push_back(read_events_request(name, kOldestEvent, 5));
+    std::string& command = all.emplace_back(name);
+    command += kind == 3 ? "?:" : kind < 8 ? " a b c:" : ":";
+    for (std::uint64_t left = random() % 6; left > 0; --left) {
+      const auto& [step, bound] = steps[random() % steps.size()];
+      command += ' ' + step + ' ' + std::to_string(random() % bound);
+    }
+  }
+  return all;
+}
+
+TEST_F(EntityTest, WorkersAndInversesGiveTheResultsOfSequentialExecution) {
+  for (const std::uint64_t memory : {200'000U, 64'000'000U}) {
+    const auto parallel = make(memory);
+    engine_ = make(memory);
+    OwnedHarness workers(*parallel, 4, OwnedHarness::Mode::kThreads, memory);
+    for (std::uint64_t seed = 1; seed <= 3; ++seed) {
+      const Texts commands = random_commands(seed);
+      ASSERT_EQ(workers.inverse_fault(commands), "") << seed;
+      const std::vector<Answer> answers = workers.run_all(commands);
+      for (std::size_t i = 0; i < commands.size(); ++i) {
+        ASSERT_EQ(answers[i], run(commands[i])) << seed << ", " << commands[i];
+      }
+      ASSERT_EQ(hashes(*parallel), hashes(*engine_)) << seed;
+    }
+    EXPECT_GT(workers.inverted(), 1'000U);
+    EXPECT_EQ(engine_->memory_limit()->refusals() != 0, memory == 200'000);
+  }
+}
+
+TEST_F(EntityTest, EachClassIsRebuiltAloneFromItsImageAndTail) {
+  for (std::uint64_t seed = 1; seed <= 3; ++seed) {
+    StorageCheckOptions options{.seed = seed, .loads = 2};
+    if (seed == 3) options.held = {class_of_entity("a"), 255};
+    const auto make_one = [&] { return make(seed == 2 ? 100'000 : 16'000'000); };
+    EXPECT_EQ(storage_fault(make_one, random_commands(seed), options), "") << seed;
+  }
+}
+
+}  // namespace
+}  // namespace annulus::statemachine::entity

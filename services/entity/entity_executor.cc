@@ -1,0 +1,276 @@
+#include "services/entity/entity_executor.h"
+
+#include <algorithm>
+#include <bit>
+#include <cstdio>
+
+#include "services/kv/kv_key_space.h"
+
+namespace annulus::statemachine::entity {
+namespace {
+
+/// The other statuses mean something to the engine or to its clients.
+bool may_be_returned(CommandStatus status) {
+  return status <= CommandStatus::kTooLarge || status == CommandStatus::kWrongType ||
+         status == CommandStatus::kFailed;
+}
+
+/// Takes the counts off the end of an inverse, which leaves its undo records.
+std::span<const PendingCount> take_counts(std::span<const std::byte>& inverse) {
+  CHECK(inverse.size() >= sizeof(u64le));
+  const std::uint64_t count = *reinterpret_cast<const u64le*>(inverse.last(sizeof(u64le)).data());
+  inverse = inverse.first(inverse.size() - sizeof(u64le) - count * sizeof(PendingCount));
+  return {reinterpret_cast<const PendingCount*>(inverse.data() + inverse.size()), count};
+}
+
+/// Timers may use all of the headroom, since their entity waits for them. A call that shrinks its
+/// maps may use half of it, for its events.
+bool exceeds_limit(const MemoryUse& memory, std::int64_t timer_growth, std::int64_t call_growth,
+                   bool shrinks_maps) {
+  const std::int64_t headroom = kv::with_headroom(memory.limit) - memory.limit;
+  const std::int64_t excess = memory.used + timer_growth + call_growth - memory.limit;
+  if (timer_growth + call_growth <= 0) return false;
+  if (call_growth <= 0) return excess > headroom;
+  return excess > (shrinks_maps ? headroom / 2 : 0);
+}
+
+}  // namespace
+
+void EntityExecutor::execute(const Command& command, const MemoryUse* memory,
+                             const KeyClasses& part, Replies& replies) {
+  replies_ = &replies;
+  owner_.feature_level = replies.feature_level();
+  invocation_.version = replies.version();
+  journal_.clear();
+  const Reply reply = dispatch(EntityCommand(*shared_.service, command.body), memory, part);
+  settle_counts();
+  undo_.stop();
+  // Only the text of an error can be too long here.
+  const std::span<std::byte> room = replies.reserve(static_cast<std::uint32_t>(reply.bytes.size()));
+  std::copy_n(kv::as_bytes(reply.bytes).begin(), room.size(), room.begin());
+  replies.done(reply.status, static_cast<std::uint32_t>(room.size()));
+}
+
+EntityExecutor::Reply EntityExecutor::dispatch(const EntityCommand& command,
+                                               const MemoryUse* memory, const KeyClasses& part) {
+  const KeyClasses classes{command.route().first_class, command.route().last_class};
+  if (command.request() != nullptr && classes.first != classes.last) {
+    if (command.writes()) shared_.table.advance(command.request()->number, part);
+    return timer_status(part);
+  }
+  if (!shared_.held.has(classes)) return CommandStatus::kOtherPartition;
+  if (const auto& error = command.error()) return *error;
+  invocation_.writes = command.writes();
+  return command.writes() ? write(command, memory) : read(command);
+}
+
+EntityExecutor::Reply EntityExecutor::timer_status(const KeyClasses& part) {
+  static_assert(sizeof(TimerStatusPart) <= kReplyBytesLeast &&
+                8 * sizeof(TimerStatusPart::due) == kv::kKeyClasses);
+  TimerStatusPart status{};
+  const std::uint32_t last = std::min({part.last, shared_.held.last, kv::kKeyClasses - 1});
+  for (std::uint32_t c = std::max(part.first, shared_.held.first); c <= last; ++c) {
+    const std::uint64_t time_ms = class_timers_.first(c).time_ms;
+    status.clock_ms = std::max(status.clock_ms.get(), store_.now_ms(c));
+    status.add_timer(time_ms);
+    if (time_ms != 0 && time_ms <= store_.now_ms(c)) {
+      status.due[c / 8] |= static_cast<std::uint8_t>(1U << (c % 8));
+    }
+  }
+  return std::string(kv::as_text(kv::object_bytes(status)));
+}
+
+/// An entity that is named twice is opened once.
+OpenEntities EntityExecutor::open(std::span<const std::string> names) {
+  std::size_t count = 0;
+  for (auto name = names.begin(); name != names.end(); ++name) {
+    if (std::find(names.begin(), name, *name) != name) continue;
+    if (count == entities_.size()) {
+      entities_.push_back(std::make_unique<OpenEntity>(store_, invocation_));
+    }
+    entities_[count++]->open({*name, kv::class_of(entity_hash(*name))});
+  }
+  return {entities_.data(), count};
+}
+
+/// Makes the call, and turns whatever went wrong in it into the reply.
+template <typename Call>
+EntityExecutor::Reply EntityExecutor::invoke(OpenEntities entities, const Call& call) {
+  invocation_.entities = entities;
+  invocation_.refusal.reset();
+  try {
+    Reply reply = call(*entities[0]);
+    if (invocation_.refusal) {
+      reply = *invocation_.refusal;
+    } else if (!may_be_returned(reply.status)) {
+      reply = {CommandStatus::kFailed, std::string("execute() returned the reserved status ") +
+                                           to_string(reply.status) + ". Return kRefused instead"};
+    }
+    invocation_.require_size(
+        "the reply", reply.bytes.size(),
+        std::min<std::size_t>(replies_->reply_bytes_max(), EntityService::kMessageBytesMax));
+    return reply;
+  } catch (...) {
+    return invocation_.refusal.value_or(Reply(CommandStatus::kFailed, text_of_current_exception()));
+  }
+}
+
+/// The growth leaves out the index of timers. Its weight depends on other entities of the class,
+/// whose commands a loading replica may execute in another order.
+template <typename Call>
+EntityExecutor::Reply EntityExecutor::invoke_atomically(OpenEntities entities,
+                                                        std::int64_t growth_max, const Call& call) {
+  const std::size_t counts_before = invocation_.counts.size();
+  const std::int64_t weight_before = owner_.weight;
+  invocation_.growth_max = growth_max;
+  invocation_.item_growth = invocation_.map_growth = 0;
+  invocation_savepoint_.begin();
+  Reply reply = invoke(entities, call);
+  // A collection changes its pages in place, and gives the undo log its inverse when it commits.
+  for (const auto& entity : entities) entity->commit();
+  const std::int64_t growth = owner_.weight - weight_before;
+  if (reply.status == CommandStatus::kOk && growth > growth_max) {
+    reply = {CommandStatus::kTooLarge, invocation_.describe_growth()};
+  }
+  if (reply.status == CommandStatus::kOk) {
+    accepted_growth_ += growth;
+    for (const auto& entity : entities) {
+      if (replies_->hints() != nullptr && entity->has_new_events()) {
+        replies_->hints()->raise(event_topic(shared_.id, entity->name().text));
+      }
+      entity->accept(class_timers_);
+    }
+  } else {
+    invocation_savepoint_.roll_back();
+    invocation_.counts.resize(counts_before);
+    for (const auto& entity : entities) entity->reject();
+  }
+  invocation_savepoint_.end();
+  return reply;
+}
+
+EntityExecutor::Reply EntityExecutor::read(const EntityCommand& command) {
+  const OpenEntities entities = open(command.entities());
+  Reply reply = invoke(entities, [&](OpenEntity& entity) {
+    const RequestHead* const request = command.request();
+    if (request == nullptr) return shared_.service->execute(entity.context(), command.body());
+    return entity.events().read({request->number, request->check}, request->count);
+  });
+  for (const auto& entity : entities) entity->close();
+  return reply;
+}
+
+EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const MemoryUse* memory) {
+  const Route& route = command.route();
+  const std::int64_t weight_before = owner_.weight;
+  timers_run_ = 0;
+  accepted_growth_ = 0;
+  owner_.journal = route.first_class != route.last_class ? &journal_ : nullptr;
+  command_savepoint_.begin();
+
+  const OpenEntities entities = open(command.entities());
+  const bool are_timers_done =
+      entities.empty() ? run_class_timers(route.first_class) : run_entity_timers(entities);
+  const std::int64_t timer_growth = owner_.weight - weight_before;
+  const auto call = [&](OpenEntity& entity) {
+    return shared_.service->execute(entity.context(), command.body());
+  };
+  Reply reply = [&]() -> Reply {
+    if (entities.empty()) return std::string(are_timers_done ? "" : kMoreTimersDue);
+    if (are_timers_done) return invoke_atomically(entities, command.call_growth_max(), call);
+    return {CommandStatus::kTryAgain, "the entity has many timers to run first; try again"};
+  }();
+
+  const std::int64_t growth = owner_.weight - weight_before;
+  CHECK(growth <= std::int64_t{route.growth});
+  if (memory != nullptr &&
+      exceeds_limit(*memory, timer_growth, growth - timer_growth, invocation_.map_growth < 0)) {
+    command_savepoint_.roll_back();
+    invocation_.counts.clear();
+    ++owner_.refusals;
+    reply = {CommandStatus::kNoSpace, "the service is full. Remove data, or raise its memory_mb"};
+  }
+  command_savepoint_.end();
+  owner_.journal = nullptr;
+  return reply;
+}
+
+/// Returns false if timers of the class are still due.
+bool EntityExecutor::run_class_timers(std::uint32_t key_class) {
+  for (;;) {
+    const ClassTimers::First first = class_timers_.first(key_class);
+    if (first.time_ms == 0 || first.time_ms > store_.now_ms(key_class)) return true;
+    if (!run_first_timer(open({&first.entity, 1}))) return false;
+  }
+}
+
+/// Returns false if timers of the entities are still due.
+bool EntityExecutor::run_entity_timers(OpenEntities entities) {
+  for (const auto& entity : entities) {
+    while (entity->has_due_timer()) {
+      if (!run_first_timer({&entity, 1})) return false;
+    }
+  }
+  return true;
+}
+
+/// Returns false if the command may not run another timer.
+bool EntityExecutor::run_first_timer(OpenEntities only) {
+  if (timers_run_ == kTimersPerCommand || accepted_growth_ >= kTimerGrowthBytes) return false;
+  ++timers_run_;
+  OpenEntity& entity = *only[0];
+  CHECK(entity.has_due_timer());
+  const std::uint64_t id = entity.timers().first().id;
+  const Reply reply = invoke_atomically(only, EntityService::kGrowthBytesMax, [&](OpenEntity&) {
+    CHECK(entity.timers().cancel(id));
+    shared_.service->on_timer(entity.context(), id);
+    return Reply(CommandStatus::kOk);
+  });
+  invocation_.counts.push_back({EntityCounters::kTimers, 1});
+  if (reply.status == CommandStatus::kOk) return true;
+  CHECK(entity.timers().cancel(id));
+  entity.commit();
+  entity.accept(class_timers_);
+  report_failed_timer(entity, id, reply);
+  return true;
+}
+
+/// A service can have any number of such timers, so ever fewer of them are logged.
+void EntityExecutor::report_failed_timer(const OpenEntity& entity, std::uint64_t id,
+                                         const Reply& reply) {
+  invocation_.counts.push_back({EntityCounters::kTimerFailures, 1});
+  if (is_replaying() || !std::has_single_bit(++failed_timers_)) return;
+  std::fprintf(stderr,
+               "warning: service '%s' failed in timer %llu of entity %s with %s. The timer's "
+               "changes were undone, and it will not run again\n",
+               shared_.name.c_str(), static_cast<unsigned long long>(id),
+               quoted_name(entity.name().text).c_str(), quoted_name(reply.bytes).c_str());
+}
+
+/// The counts of a command that may still be taken back wait in its inverse.
+void EntityExecutor::settle_counts() {
+  std::vector<PendingCount>& counts = invocation_.counts;
+  if (std::vector<std::byte>* const inverse = undo_.records()) {
+    const u64le count = counts.size();
+    for (const kv::Bytes bytes : {std::as_bytes(std::span(counts)), kv::object_bytes(count)}) {
+      inverse->insert(inverse->end(), bytes.begin(), bytes.end());
+    }
+  } else if (!is_replaying()) {
+    for (const PendingCount& each : counts) shared_.counters.add(worker_, each.index, each.amount);
+  }
+  counts.clear();
+}
+
+void EntityExecutor::apply_inverse(std::span<const std::byte> inverse) {
+  take_counts(inverse);
+  undo_.roll_back(inverse);
+}
+
+void EntityExecutor::release_inverse(std::span<const std::byte> inverse) {
+  for (const PendingCount& each : take_counts(inverse)) {
+    shared_.counters.add(worker_, each.index, each.amount);
+  }
+  undo_.release(inverse);
+}
+
+}  // namespace annulus::statemachine::entity

@@ -1,0 +1,92 @@
+// Executes the commands of an EntityEngine on one worker. A write first runs the due timers of its
+// entities, and then the call. Each of these invocations has a savepoint, so it can fail alone. An
+// outer savepoint undoes all of them if memory is short, because such a write is never replayed.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "services/entity/entity_command.h"
+#include "services/entity/open_entity.h"
+#include "services/kv/kv_journal.h"
+#include "services/kv/undo/savepoint.h"
+
+namespace annulus::statemachine::entity {
+
+/// What the executors of one engine have in common.
+struct SharedByExecutors {
+  std::string name;
+  std::uint8_t id;
+  std::shared_ptr<const EntityService> service;
+  kv::KvTable& table;
+  const KeyClasses& held;
+  EntityCounters counters{};
+};
+
+/// The weight of the whole state before a command, and its limit.
+struct MemoryUse {
+  std::int64_t used = 0;
+  std::int64_t limit = 0;
+};
+
+class alignas(64) EntityExecutor {
+ public:
+  EntityExecutor(SharedByExecutors& shared, std::uint32_t worker, kv::KvTable::Owner& owner,
+                 kv::UndoLog& undo)
+      : shared_(shared), worker_(worker), owner_(owner), undo_(undo) {}
+
+  /// `memory` is null if the command is known to fit. A tick or status covers only `part`.
+  void execute(const Command& command, const MemoryUse* memory, const KeyClasses& part,
+               Replies& replies);
+
+  /// The next execute() appends its inverse: undo records, its PendingCounts, and their number.
+  void record_inverse(std::vector<std::byte>& inverse) { undo_.start(inverse); }
+  void apply_inverse(std::span<const std::byte> inverse);
+  void release_inverse(std::span<const std::byte> inverse);
+
+  /// The changes of the last command, if that was a call which spans key classes.
+  const kv::KvJournal& journal() const { return journal_; }
+
+ private:
+  using Reply = EntityService::Reply;
+
+  Reply dispatch(const EntityCommand& command, const MemoryUse* memory, const KeyClasses& part);
+  Reply timer_status(const KeyClasses& part);
+  Reply read(const EntityCommand& command);
+  Reply write(const EntityCommand& command, const MemoryUse* memory);
+  OpenEntities open(std::span<const std::string> names);
+  bool run_class_timers(std::uint32_t key_class);
+  bool run_entity_timers(OpenEntities entities);
+  bool run_first_timer(OpenEntities only);
+  void report_failed_timer(const OpenEntity& entity, std::uint64_t id, const Reply& reply);
+  template <typename Call>
+  Reply invoke(OpenEntities entities, const Call& call);
+  template <typename Call>
+  Reply invoke_atomically(OpenEntities entities, std::int64_t growth_max, const Call& call);
+  void settle_counts();
+  bool is_replaying() const { return replies_->instance() == 0; }
+
+  SharedByExecutors& shared_;
+  const std::uint32_t worker_;
+  kv::KvTable::Owner& owner_;
+  kv::UndoLog& undo_;
+  kv::Savepoint command_savepoint_{owner_, undo_};
+  kv::Savepoint invocation_savepoint_{owner_, undo_};
+  kv::KvJournal journal_;
+  EntityStore store_{shared_.table, owner_};
+  ClassTimers class_timers_{store_};
+  Invocation invocation_{shared_.counters};
+  std::vector<std::unique_ptr<OpenEntity>> entities_;
+  std::uint64_t failed_timers_ = 0;
+
+  // These describe the current command.
+  const Replies* replies_ = nullptr;
+  std::uint32_t timers_run_ = 0;
+  std::int64_t accepted_growth_ = 0;
+};
+
+}  // namespace annulus::statemachine::entity

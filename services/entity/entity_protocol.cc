@@ -1,0 +1,103 @@
+#include "services/entity/entity_protocol.h"
+
+#include <algorithm>
+
+#include "services/kv/kv_key_space.h"
+#include "services/kv/kv_tag.h"
+
+namespace annulus::statemachine::entity {
+namespace {
+
+constexpr std::uint32_t kStatusClasses = 8 * sizeof(TimerStatusPart::due);
+
+std::string make_request(RequestKind kind, std::uint64_t number, std::uint64_t check = 0,
+                         std::uint32_t count = 0) {
+  RequestHead head{{}, kind, number, check, count};
+  std::ranges::copy(kRequestMark, head.mark.begin());
+  return std::string(kv::as_text(kv::object_bytes(head)));
+}
+
+/// Returns null if there are too few bytes.
+template <typename Wire>
+const Wire* take_wire(std::string_view& bytes) {
+  if (bytes.size() < sizeof(Wire)) return nullptr;
+  const auto* const wire = reinterpret_cast<const Wire*>(bytes.data());
+  bytes.remove_prefix(sizeof(Wire));
+  return wire;
+}
+
+}  // namespace
+
+const RequestHead* parse_request(std::string_view body) {
+  const RequestHead* const head = is_request(body) ? take_wire<RequestHead>(body) : nullptr;
+  if (head == nullptr || head->kind == RequestKind::kReadEvents) return head;
+  const std::uint64_t number = head->number;
+  const bool is_valid =
+      (head->kind == RequestKind::kTick && number != 0 && number < std::uint64_t{kv::kTimeMax}) ||
+      (head->kind == RequestKind::kTimerStatus && number == 0) ||
+      (head->kind == RequestKind::kRunTimers && number < kStatusClasses);
+  return is_valid && body.empty() && head->check == 0 && head->count == 0 ? head : nullptr;
+}
+
+std::string tick_request(std::uint64_t time_ms) {
+  return make_request(RequestKind::kTick, time_ms);
+}
+
+std::string timer_status_request() { return make_request(RequestKind::kTimerStatus, 0); }
+
+std::string run_timers_request(std::uint32_t key_class) {
+  return make_request(RequestKind::kRunTimers, key_class);
+}
+
+std::string read_events_request(std::string_view entity, EventCursor from,
+                                std::uint32_t count_max) {
+  return make_request(RequestKind::kReadEvents, from.next, from.check, count_max).append(entity);
+}
+
+void TimerStatusPart::add_timer(std::uint64_t time_ms) {
+  if (time_ms != 0 && (earliest_ms == 0 || time_ms < earliest_ms)) earliest_ms = time_ms;
+}
+
+bool TimerStatusPart::add_parts(std::string_view reply) {
+  while (const auto* const part = take_wire<TimerStatusPart>(reply)) {
+    clock_ms = std::max(clock_ms.get(), part->clock_ms.get());
+    add_timer(part->earliest_ms);
+    for (std::size_t i = 0; i < due.size(); ++i) due[i] |= part->due[i];
+  }
+  return reply.empty();
+}
+
+std::optional<TimerStatus> decode_timer_status(std::string_view reply) {
+  TimerStatusPart sum{};
+  if (reply.empty() || !sum.add_parts(reply)) return std::nullopt;
+  TimerStatus status{sum.clock_ms, sum.earliest_ms, {}};
+  for (std::uint32_t c = 0; c < kStatusClasses; ++c) {
+    if ((sum.due[c / 8] & (1U << (c % 8))) != 0) status.due_classes.push_back(c);
+  }
+  return status;
+}
+
+std::optional<EventPage> decode_events(std::string_view reply) {
+  const auto* const head = take_wire<EventPageHead>(reply);
+  if (head == nullptr) return std::nullopt;
+  EventPage page{{}, {head->first, head->check}};
+  while (!reply.empty()) {
+    const auto* const event = take_wire<EventHead>(reply);
+    if (event == nullptr || event->bytes > reply.size()) return std::nullopt;
+    page.next = {page.next.next + 1, event->check};
+    page.events.push_back({page.next, reply.substr(0, event->bytes)});
+    reply.remove_prefix(event->bytes);
+  }
+  page.has_more = page.next.next < head->end;
+  return page;
+}
+
+std::uint64_t event_topic(std::uint8_t service, std::string_view entity) {
+  return dataplane::hash_bytes(kv::as_bytes(entity), service);
+}
+
+std::uint64_t entity_hash(std::string_view entity) {
+  return kv::hash_with_class_of_tag(kv::as_bytes(entity));
+}
+
+}  // namespace annulus::statemachine::entity

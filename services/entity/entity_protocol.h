@@ -1,0 +1,115 @@
+// The bodies and replies of the commands that an EntityEngine executes. A call of the service is
+// the author's own bytes. The engine's requests, for time, timers and events, begin with a mark.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "dataplane/wire_int.h"
+
+namespace annulus::statemachine::entity {
+
+/// These bytes are not valid UTF-8, so no text command begins with them.
+constexpr std::string_view kRequestMark{"\xff\x00\xc1\x8e\xb5\xf9\xfe", 7};
+/// One write or one timer request runs at most so many timers.
+constexpr std::uint32_t kTimersPerCommand = 32;
+
+enum class RequestKind : std::uint8_t {
+  kTick = 1,
+  kTimerStatus = 2,
+  kRunTimers = 3,
+  kReadEvents = 4,
+};
+
+/// The name of an entity follows in a kReadEvents. Unused fields are zero.
+struct RequestHead {
+  std::array<char, kRequestMark.size()> mark;
+  RequestKind kind;
+  u64le number;  // the time, the key class, or EventCursor::next
+  u64le check;
+  u32le count;
+};
+static_assert(sizeof(RequestHead) == 28);
+
+/// Whoever forwards calls from less trusted clients must refuse the bodies for which this is true.
+inline bool is_request(std::string_view body) {
+  return !body.empty() && body[0] == kRequestMark[0] && body.starts_with(kRequestMark);
+}
+/// Returns null unless `body` is a well-formed request.
+const RequestHead* parse_request(std::string_view body);
+
+/// A write to all key classes of all groups. It moves the clock to `time_ms`, which is not 0,
+/// unless the clock is later already. Its reply is for decode_timer_status().
+std::string tick_request(std::uint64_t time_ms);
+
+/// A read of all key classes of all groups. The replies of several groups can be concatenated.
+std::string timer_status_request();
+struct TimerStatus {
+  std::uint64_t clock_ms = 0;     // It is 0 before the first tick.
+  std::uint64_t earliest_ms = 0;  // It is 0 if there is no timer.
+  std::vector<std::uint32_t> due_classes;
+};
+std::optional<TimerStatus> decode_timer_status(std::string_view reply);
+/// The reply has one of these for each run of key classes.
+struct TimerStatusPart {
+  u64le clock_ms;
+  u64le earliest_ms;
+  std::array<std::uint8_t, 32> due;  // one bit for each key class
+
+  void add_timer(std::uint64_t time_ms);
+  /// Returns false if the reply is malformed.
+  bool add_parts(std::string_view reply);
+};
+
+/// A write to one key class, which runs some of its due timers. Repeating it is harmless. Its reply
+/// is kMoreTimersDue or empty. It gets kNoSpace if the timers do not fit into the headroom.
+std::string run_timers_request(std::uint32_t key_class);
+constexpr std::string_view kMoreTimersDue = "more";
+
+/// A place between two events of an entity. The default lies before the first event of all.
+struct EventCursor {
+  std::uint64_t next = 1;  // the number of the event that follows
+  /// A hash of all earlier events and their times. A restore lets an entity use numbers again, and
+  /// this tells the two histories apart.
+  std::uint64_t check = 0;
+  bool operator==(const EventCursor&) const = default;
+};
+/// These stand for the place before the oldest event that is kept, and behind the newest one.
+constexpr EventCursor kOldestEvent{0, 0};
+constexpr EventCursor kNewEvents{~std::uint64_t{0}, 0};
+
+/// A read of up to `count_max` events. It may return fewer to keep its reply short. It gets
+/// kNotFound if the log has dropped the cursor's event, and kRefused if the cursor is from another
+/// history. Both come with an explanation.
+std::string read_events_request(std::string_view entity, EventCursor from, std::uint32_t count_max);
+struct EventPage {
+  struct Event {
+    EventCursor after;       // The event's number is `after.next - 1`.
+    std::string_view bytes;  // They lie in the reply.
+  };
+  std::vector<Event> events;
+  EventCursor next;  // The next read continues here, also if there were no events.
+  bool has_more = false;
+};
+std::optional<EventPage> decode_events(std::string_view reply);
+/// The reply has this, and then an EventHead and the bytes of each event.
+struct EventPageHead {
+  u64le first;  // With `check`, it is the cursor before the first event of the reply.
+  u64le check;
+  u64le end;  // the number that the entity's next event will get
+};
+struct EventHead {
+  u64le check;  // of the cursor behind the event
+  u32le bytes;
+};
+
+/// The hint that is raised when an entity has new events.
+std::uint64_t event_topic(std::uint8_t service, std::string_view entity);
+/// The place of an entity in the footprint space. Its top byte is the entity's key class.
+std::uint64_t entity_hash(std::string_view entity);
+
+}  // namespace annulus::statemachine::entity

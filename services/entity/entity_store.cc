@@ -1,0 +1,74 @@
+#include "services/entity/entity_store.h"
+
+#include <algorithm>
+#include <cstring>
+
+#include "services/kv/kv_key_space.h"
+
+namespace annulus::statemachine::entity {
+namespace {
+
+using ClassTag = std::array<char, 5>;
+
+/// Returns for each key class the first tag of three letters that selects it.
+std::array<ClassTag, kv::kKeyClasses> find_class_tags() {
+  std::array<ClassTag, kv::kKeyClasses> tags{};
+  const auto letter = [](std::uint32_t number) { return static_cast<char>('a' + number % 26); };
+  for (std::uint32_t i = 0, found = 0; found < tags.size(); ++i) {
+    CHECK(i < 26 * 26 * 26);
+    const ClassTag tag{'{', letter(i / 26 / 26), letter(i / 26), letter(i), '}'};
+    ClassTag& place = tags[kv::class_of(kv::hash_with_class_of_tag(kv::object_bytes(tag)))];
+    if (place != ClassTag{}) continue;
+    place = tag;
+    ++found;
+  }
+  return tags;
+}
+
+}  // namespace
+
+EntityStore::Key EntityStore::make_key(const EntityName& entity, Part part,
+                                       std::string_view map_name) {
+  static const std::array<ClassTag, kv::kKeyClasses> kTags = find_class_tags();
+  CHECK(entity.text.size() <= UINT8_MAX && map_name.size() <= UINT8_MAX);
+  std::memcpy(key_.data(), &kTags[entity.key_class], sizeof(ClassTag));
+  char* end = &key_[sizeof(ClassTag)];
+  *end++ = static_cast<char>(part);
+  *end++ = static_cast<char>(entity.text.size());
+  end = std::copy(entity.text.begin(), entity.text.end(), end);
+  end = std::copy(map_name.begin(), map_name.end(), end);
+  const kv::Bytes key = kv::as_bytes(std::string_view(key_.data(), end));
+  // The class is known, so the tag need not be found and hashed.
+  const std::uint64_t hash =
+      std::uint64_t{entity.key_class} << 56U | kv::KvTable::hash_of(key) << 8U >> 8U;
+  DCHECK(hash == table_.place_hash(key));
+  return {key, hash};
+}
+
+/// To a collection, the type only says whether its items are in a sequence or sorted by key.
+void EntityStore::open(kv::Collection& collection, const EntityName& entity, Part part,
+                       std::string_view map_name) {
+  const Key key = make_key(entity, part, map_name);
+  collection.open(table_, owner_, kv::as_text(key.bytes), key.hash,
+                  part == Part::kEvents ? kv::KvType::kList : kv::KvType::kSortedSet,
+                  table_.find(table_.locate(key.hash), key.bytes));
+}
+
+EntityRecord EntityStore::load_record(const EntityName& entity) {
+  const Key key = make_key(entity, Part::kRecord);
+  const kv::KvEntry* const entry = table_.find(table_.locate(key.hash), key.bytes);
+  if (entry == nullptr) return {};
+  CHECK(entry->tail_bytes == sizeof(EntityRecord));
+  return *reinterpret_cast<const EntityRecord*>(entry->tail());
+}
+
+void EntityStore::store_record(const EntityName& entity, const EntityRecord& record) {
+  const Key key = make_key(entity, Part::kRecord);
+  if (const EntityRecord empty; std::memcmp(&record, &empty, sizeof record) == 0) {
+    table_.remove(owner_, table_.locate(key.hash), key.bytes);
+    return;
+  }
+  CHECK(table_.store(owner_, table_.locate(key.hash), key.bytes, kv::object_bytes(record)));
+}
+
+}  // namespace annulus::statemachine::entity

@@ -1,0 +1,62 @@
+// Says under which keys of a KvTable the parts of an entity lie, and opens them for one worker. A
+// key consists of a hash tag that selects the entity's key class, the kind of the part, the length
+// of the entity's name, that name, and the name of a map. These bytes are stored.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string_view>
+
+#include "services/kv/collections/collection.h"
+#include "services/kv/table/kv_table.h"
+
+namespace annulus::statemachine::entity {
+
+enum class Part : std::uint8_t {
+  kRecord = 1,        // an EntityRecord
+  kMap = 2,           // one of the author's maps
+  kEvents = 3,        // see EventLog
+  kTimersByTime = 4,  // see TimerQueue
+  kTimersById = 5,
+  kClassTimers = 6,  // see ClassTimers; the entity's name is empty
+};
+
+struct EntityName {
+  std::string_view text;
+  std::uint32_t key_class = 0;
+};
+
+/// What an entity has besides its collections. It is absent from the table while it is all zero.
+struct EntityRecord {
+  u64le id_last{};
+  u64le random_draws{};
+  u64le first_timer_ms{};  // It is 0 if there is no timer.
+  u64le event_last{};
+  u64le event_check{};  // of the cursor behind the last event
+  u64le event_limit{};  // It is 0 for the default, and otherwise 1 more than the log keeps.
+};
+
+class EntityStore {
+ public:
+  EntityStore(kv::KvTable& table, kv::KvTable::Owner& owner) : table_(table), owner_(owner) {}
+
+  std::uint64_t now_ms(std::uint32_t key_class) const { return table_.clocks()[key_class].now; }
+  void open(kv::Collection& collection, const EntityName& entity, Part part,
+            std::string_view map_name = {});
+  EntityRecord load_record(const EntityName& entity);
+  void store_record(const EntityName& entity, const EntityRecord& record);
+
+ private:
+  struct Key {
+    kv::Bytes bytes;  // They are valid until the next key is made.
+    std::uint64_t hash;
+  };
+
+  Key make_key(const EntityName& entity, Part part, std::string_view map_name = {});
+
+  kv::KvTable& table_;
+  kv::KvTable::Owner& owner_;
+  std::array<char, kv::kKeyBytesMax> key_{};
+};
+
+}  // namespace annulus::statemachine::entity

@@ -1,0 +1,77 @@
+// One entity while a command works on it. It opens the entity's collections when they are first
+// used, and commits them together. A worker reuses these objects, so that it allocates nothing.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string_view>
+#include <vector>
+
+#include "services/entity/entity_store.h"
+#include "services/entity/event_log.h"
+#include "services/entity/invocation.h"
+#include "services/entity/timer_queue.h"
+
+namespace annulus::statemachine::entity {
+
+/// What a ByteMap refers to.
+struct OpenMap {
+  explicit OpenMap(Invocation& its_invocation) : invocation(its_invocation) {}
+
+  Invocation& invocation;
+  std::string_view name;  // It lies in the collection's key.
+  std::uint64_t changes = 0;
+  kv::Collection items;
+};
+
+class OpenEntity {
+ public:
+  OpenEntity(EntityStore& store, Invocation& invocation) : store_(store), invocation_(invocation) {}
+
+  /// Begins to work on an entity as the table has it. The name must stay valid.
+  void open(const EntityName& name) {
+    name_ = name;
+    record_ = accepted_ = store_.load_record(name);
+  }
+  /// Writes all changes to the table, and closes the collections. Then call accept(), or have the
+  /// undo log take the changes back and call reject().
+  void commit();
+  void accept(ClassTimers& class_timers);
+  void reject() { record_ = accepted_; }
+  /// Closes the collections after a read.
+  void close() {
+    maps_open_ = 0;
+    are_timers_open_ = are_events_open_ = false;
+  }
+
+  const EntityName& name() const { return name_; }
+  std::uint64_t now_ms() const { return store_.now_ms(name_.key_class); }
+  bool has_due_timer() const {
+    return record_.first_timer_ms != 0 && record_.first_timer_ms <= now_ms();
+  }
+  bool may_have_timers() const { return are_timers_open_ || record_.first_timer_ms != 0; }
+  bool has_new_events() const { return record_.event_last.get() != accepted_.event_last.get(); }
+
+  EntityService::Context& context() { return context_; }
+  Invocation& invocation() { return invocation_; }
+  EntityRecord& record() { return record_; }
+  OpenMap& map(std::string_view map_name);
+  TimerQueue& timers();
+  EventLog& events();
+
+ private:
+  EntityStore& store_;
+  Invocation& invocation_;
+  EntityService::Context context_{*this};
+  EntityName name_;
+  EntityRecord record_;
+  EntityRecord accepted_;  // the record before the current invocation
+  std::vector<std::unique_ptr<OpenMap>> maps_;
+  std::size_t maps_open_ = 0;
+  bool are_timers_open_ = false;
+  bool are_events_open_ = false;
+  TimerQueue timers_;
+  EventLog events_{record_};
+};
+
+}  // namespace annulus::statemachine::entity
