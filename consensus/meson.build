@@ -92,6 +92,7 @@ public_headers += {'consensus': files(
 
 unit_tests += {
   'address_book': [files('membership/address_book_test.cc'), [consensus]],
+  'backup_witness': [files('acceptor/backup_witness_test.cc'), [consensus]],
   'catch_up': [files('learner/catch_up_test.cc', 'coordinator/lagging_replica_test.cc'), [consensus]],
   'clock': [files('clock/cluster_clock_test.cc', 'clock/majority_time_test.cc'), [consensus]],
   'feed': [files('wire/group_feed_threads_test.cc'), [consensus]],

@@ -42,6 +42,9 @@ test('bench_jobs', python, args: [files('../tests/apps/bench_jobs.py'), annulus]
 test('following_lag', python, suite: 'perf', timeout: 450,
      args: [files('following_lag.py'), annulus, '--rounds', '1', '--seconds', '1', '--rate', '2000',
             '--transport', dpdk.found() ? 'memif' : 'udp'])
+test('continuous_backup_cost', python, suite: 'perf', timeout: 450,
+     args: [files('continuous_backup.py'), annulus, '--rounds', '1', '--seconds', '1',
+            '--transport', dpdk.found() ? 'memif' : 'udp'])
 test('eviction_comparison', python, suite: 'perf', timeout: 450,
      args: [files('eviction.py'), annulus, '--keys', '10000', '--seconds', '1', '--limit-mb', '8',
             '--sets', '50000', '--rounds', '1', '--transport', dpdk.found() ? 'memif' : 'udp'])

@@ -1,5 +1,11 @@
 # Of the logs, only uring_disk.cc is production's alone: the simulator has a disk of its own.
 recovery_sources = {
+  'archive': files(
+    'archive/archive.cc',
+    'archive/archive_log.cc',
+    'archive/archive_writer.cc',
+    'archive/full_backups.cc',
+  ),
   'import': files(
     'import/class_importer.cc',
     'import/old_checkpoint.cc',
@@ -67,6 +73,7 @@ recovery = static_library('recovery', files(
   dependencies: dependency('liburing'), kwargs: library)
 
 unit_tests += {
+  'archive': [files('archive/archive_test.cc', 'log/log_backup_test.cc'), [recovery]],
   'watched_disk': [files('watched_disk_test.cc'), [recovery]],
   'store': [files(
       'loader/load_plan_test.cc',

@@ -49,6 +49,7 @@ foreach name, sources : {
   ),
   'reports': files(
     'cli/backup/backup_attempt.cc',
+    'cli/backup/backup_run.cc',
     'cli/backup/backup_sources.cc',
     'cli/backup/source_link.cc',
     'cli/cluster/cluster_answers.cc',
@@ -76,6 +77,12 @@ foreach name, sources : {
     'cli/node/state_answer.cc',
     'cli/recover/stopped_checkpoint.cc',
     'cli/telemetry/telemetry.cc',
+  ),
+  'recorder': files(
+    'cli/recorder/acceptor_poll.cc',
+    'cli/recorder/archive_check.cc',
+    'cli/recorder/log_fetcher.cc',
+    'cli/recorder/recorder.cc',
   ),
   'growth': files(
     'cli/cluster/merge_command.cc',

@@ -1,4 +1,5 @@
-// What `backup verify` and a restore parse: a backup's manifest, and the root of a group.
+// What `backup verify` and a restore parse: a backup's manifest, the root of a group, and the
+// log of a continuous backup.
 #include <algorithm>
 #include <array>
 #include <cinttypes>
@@ -6,6 +7,7 @@
 #include <string>
 
 #include "dataplane/hash.h"
+#include "recovery/archive/archive_log.h"
 #include "recovery/backup/group_root.h"
 #include "recovery/backup/manifest.h"
 
@@ -38,6 +40,21 @@ void check_manifest(std::string_view text) {
   }
 }
 
+/// The input follows a right checksum of a record's head.
+void check_record(std::span<const std::byte> input) {
+  const std::uint64_t checksum =
+      dataplane::hash_bytes(input.first(std::min<std::size_t>(input.size(), 58)));
+  std::vector<std::byte> bytes(sizeof checksum + input.size());
+  std::ranges::copy(input,
+                    std::ranges::copy(std::as_bytes(std::span{&checksum, 1}), bytes.begin()).out);
+  std::span<const std::byte> rest = bytes;
+  ArchiveRecord record;
+  if (take_record(rest, record) != RecordOutcome::kTaken) return;
+  std::vector<std::byte> again;
+  append_record(record, again);
+  CHECK(std::ranges::equal(again, std::span{bytes}.first(bytes.size() - rest.size())));
+}
+
 }  // namespace
 }  // namespace annulus::recovery
 
@@ -46,6 +63,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const std::span<const std::byte> bytes = std::as_bytes(std::span(data, size));
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   check_manifest(text);
+  check_record(bytes);
+  if (const auto name = LogFileName::parse(std::string(text))) CHECK(name->text() == text);
   if (size >= 2) check_manifest(manifest_with(text.substr(2), data[0], data[1]));
   if (const auto root = GroupRoot::parse(bytes)) CHECK(std::ranges::equal(root->encode(), bytes));
   return 0;

@@ -76,6 +76,20 @@ def disk_at_the_default_place(machine):
     expect(machine.run(f"stat -c %U /proc/{pid}"), "annulus\n")
 
 
+def continuous_backup(machine):
+    machine.run(POSTINST)
+    machine.initialize()
+    backup = "/var/backups/annulus-continuous"
+    for unit, user in zip(UNITS, ("annulus", "root")):
+        machine.run(f"systemctl start {unit} annulus-backup")
+        eventually("it verifies", lambda: machine.succeeds(f"annulus backup verify {backup}"))
+        expect(machine.run(f"stat -c '%U %a' {backup}/log"), f"{user} 700\n")
+        machine.run(f"""systemctl stop annulus-backup {unit}; rm -r {backup}/*
+            mkdir -p /etc/units/annulus-backup.service.d
+            printf '[Service]\\nUser=root\\n' >/etc/units/annulus-backup.service.d/user.conf
+            systemctl daemon-reload""")
+
+
 def data_in_other_places(machine):
     machine.run(POSTINST)
     machine.mount_disk("/mnt/disk")
@@ -179,7 +193,7 @@ def main():
     require_clients()
     isolate()
     for case in (disk_at_the_default_place, data_in_other_places, unsafe_places_are_refused,
-                 address_comes_late, disk_comes_late, upgrade_and_back,
+                 continuous_backup, address_comes_late, disk_comes_late, upgrade_and_back,
                  upgrade_and_back_with_a_disk, new_data_goes_back, new_disk_hides_no_older_data):
         if sys.argv[2:] and case.__name__ not in sys.argv[2:]:
             continue

@@ -187,3 +187,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} is {{ $value }} s from the cluster's clock"
+      # Acceptors that restart forget a backup that is down, and then report an age of 0.
+      - alert: AnnulusBackupBehind
+        expr: >
+          min by (job) (annulus_backup_age_seconds > 0) > 60
+            or (max by (job) (annulus_backup_age_seconds) == 0
+                and max by (job) (max_over_time(annulus_backup_age_seconds[1d])) > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} lacks more than the last minute"
+      - alert: AnnulusBackupGap
+        expr: max by (job) (annulus_backup_gaps) > max by (job) (annulus_backup_gaps offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} has a new gap"

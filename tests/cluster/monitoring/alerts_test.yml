@@ -106,3 +106,20 @@ tests:
         exp_alerts:
           - exp_labels: {job: annulus-ill, node: replica1, command: SORT at instance 7, severity: warning}
             exp_annotations: {summary: replica1 of annulus-ill has spent 3 s on SORT at instance 7}
+  - interval: 1m
+    input_series:
+      - {series: 'annulus_backup_age_seconds{job="none",node="acceptor1"}', values: 0x70}
+      - {series: 'annulus_backup_age_seconds{job="good",node="acceptor1"}', values: 1x70}
+      - {series: 'annulus_backup_age_seconds{job="good",node="acceptor2"}', values: 1+60x70}
+      - {series: 'annulus_backup_gaps{job="good",node="acceptor1"}', values: 1x70}
+      - {series: 'annulus_backup_age_seconds{job="late",node="acceptor1"}', values: 0x70}
+      - {series: 'annulus_backup_age_seconds{job="late",node="acceptor2"}', values: 1+60x70}
+      - {series: 'annulus_backup_gaps{job="late",node="acceptor2"}', values: 0x30 1x40}
+      - {series: 'annulus_backup_age_seconds{job="forgotten",node="acceptor1"}', values: 1x30 0x40}
+    promql_expr_test:
+      - expr: count by (job, alertname) (ALERTS{alertstate="firing",alertname=~"AnnulusBackup.*"})
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{job="late",alertname="AnnulusBackupBehind"}', value: 1}
+          - {labels: '{job="late",alertname="AnnulusBackupGap"}', value: 1}
+          - {labels: '{job="forgotten",alertname="AnnulusBackupBehind"}', value: 1}

@@ -5,6 +5,7 @@
 #include <array>
 #include <cerrno>
 
+#include "consensus/wire/messages.h"
 #include "dataplane/frame.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/wire_int.h"
@@ -128,29 +129,50 @@ bool FrameStream::next(dataplane::RxFrame& frame, dataplane::Priority& priority)
   }
 }
 
-void TunnelServer::accept(dataplane::Descriptor connection) {
+void TunnelServer::accept(dataplane::Descriptor connection, bool is_for_log) {
   poll();  // The previous backup may have just ended.
-  if (busy()) return;
+  std::optional<FrameStream>& stream = is_for_log ? log_stream_ : stream_;
+  if (stream) return;
   const dataplane::Endpoint own = device_->endpoint();
   const TunnelWelcome welcome{TunnelWelcome::kMagic, own.address, std::uint32_t{own.port}};
   if (send(connection.get(), &welcome, sizeof welcome, MSG_NOSIGNAL) == sizeof welcome) {
-    links_.emplace(*device_, backup_link_options());
-    stream_.emplace(std::move(connection));
+    // New links drop what is on its way to the previous tool. The log's reader just asks again.
+    if (!links_ || !is_for_log) links_.emplace(*device_, backup_link_options());
+    stream.emplace(std::move(connection));
   }
 }
 
+void TunnelServer::deliver(const dataplane::RxFrame& frame) {
+  using consensus::MessageType;
+  const auto head = frame.head.bytes();
+  constexpr std::size_t kTypeAt = offsetof(dataplane::FrameHeader, type);
+  const auto type = head.size() > kTypeAt ? static_cast<MessageType>(head[kTypeAt]) : MessageType{};
+  const bool is_of_log = type == MessageType::kValue || type == MessageType::kBackupAnswer ||
+                         type == MessageType::kTrimmed;
+  if (stream_ && !is_of_log) stream_->queue(frame.from, head, frame.payload.bytes());
+  if (log_stream_ && type != MessageType::kStateChunk)
+    log_stream_->queue(frame.from, head, frame.payload.bytes());
+}
+
 void TunnelServer::poll() {
-  if (!stream_ || !links_) return;
-  FrameStream& stream = *stream_;
+  if (!links_) return;
   const Nanos now = clock_.now();
   std::array<dataplane::RxFrame, kFramesPerPoll> frames;
   for (dataplane::RxFrame& frame : std::span{frames}.first(links_->receive(now, frames))) {
-    stream.queue(frame.from, frame.head.bytes(), frame.payload.bytes());
+    deliver(frame);
     frame = {};
   }
+  send_from(stream_, now);
+  send_from(log_stream_, now);
+  links_->flush(now);
+  if (!busy()) links_.reset();
+}
+
+void TunnelServer::send_from(std::optional<FrameStream>& stream, Nanos now) {
+  if (!stream) return;
   dataplane::RxFrame outbound;
   dataplane::Priority priority{};
-  for (std::size_t i = 0; i < kFramesPerPoll && stream.next(outbound, priority); ++i) {
+  for (std::size_t i = 0; i < kFramesPerPoll && stream->next(outbound, priority); ++i) {
     dataplane::TxFrame frame{outbound.from, outbound.head.bytes(), {}, priority};
     if (frame.head.size() > dataplane::kHeadBytesMax) {
       frame.payload = dataplane::copy_to_heap(frame.head.subspan(dataplane::kHeadBytesMax));
@@ -158,16 +180,14 @@ void TunnelServer::poll() {
     }
     if (!frame.to.multicast()) links_->transmit(now, {&frame, 1});
   }
-  links_->flush(now);
-  stream.flush();
-  if (!stream.is_closed()) return;
-  stream_.reset();
-  links_.reset();
+  stream->flush();
+  if (stream->is_closed()) stream.reset();
 }
 
 Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
-                                                          const std::string& socket_path) {
-  const Result<std::string> request = prove_request(cluster, socket_path, kTunnelPath, "");
+                                                          const std::string& socket_path,
+                                                          const char* path) {
+  const Result<std::string> request = prove_request(cluster, socket_path, path, "");
   if (!request) return request.error();
   auto socket = request_telemetry(socket_path, *request, std::chrono::seconds(5));
   if (!socket) return socket.error();

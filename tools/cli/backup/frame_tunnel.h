@@ -15,6 +15,8 @@
 namespace annulus::tools {
 
 constexpr const char* kTunnelPath = "/tunnel";
+/// A continuous backup has a connection of its own for the log, beside that of the other tools.
+constexpr const char* kLogTunnelPath = "/log-tunnel";
 
 /// The links of a backup over a device that carries single packets.
 dataplane::LinkOptions backup_link_options();
@@ -41,23 +43,27 @@ class FrameStream {
   bool is_closed_ = false;
 };
 
-/// The server's side. It has one connection at a time. The links end here, because a link that went
-/// through the tunnel would take the pauses between polls for congestion.
+/// The server's side. It has one connection for each path. The links end here, because a link that
+/// went through the tunnel would take the pauses between polls for congestion.
 class TunnelServer {
  public:
   explicit TunnelServer(std::unique_ptr<dataplane::Transport> device)
       : device_(std::move(device)) {}
 
-  void accept(dataplane::Descriptor connection);
+  void accept(dataplane::Descriptor connection, bool is_for_log);
   /// Call it every millisecond or so while busy().
   void poll();
-  bool busy() const { return stream_.has_value(); }
+  bool busy() const { return stream_ || log_stream_; }
 
  private:
+  void deliver(const dataplane::RxFrame& frame);
+  void send_from(std::optional<FrameStream>& stream, Nanos now);
+
   std::unique_ptr<dataplane::Transport> device_;
-  // Both exist only while busy(): nobody would keep the links alive in between.
+  // The links exist only while busy(): nobody would keep them alive in between.
   std::optional<dataplane::LinkTransport> links_;
   std::optional<FrameStream> stream_;
+  std::optional<FrameStream> log_stream_;
   dataplane::TscClock clock_;
 };
 
@@ -65,6 +71,7 @@ class TunnelServer {
 /// `socket_path`. That server wants a proof of the cluster's secret, and then seals the packets
 /// itself.
 Result<std::unique_ptr<dataplane::Transport>> open_tunnel(const ClusterConfig& cluster,
-                                                          const std::string& socket_path);
+                                                          const std::string& socket_path,
+                                                          const char* path = kTunnelPath);
 
 }  // namespace annulus::tools

@@ -184,12 +184,14 @@ Status ServerProcess::open() {
     telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
       relay_->ask(query, std::move(reply));
     });
-    telemetry_->answer_later(kTunnelPath, [this](const std::string& query, TelemetryReply reply) {
-      // The server seals whatever comes through the tunnel.
-      const Status admitted = guard_.admit(kTunnelPath, query);
-      if (!admitted) return reply.send(admitted.error().message, "text/plain", "403 Forbidden");
-      tunnel_->accept(reply.release());
-    });
+    for (const std::string path : {kTunnelPath, kLogTunnelPath}) {
+      telemetry_->answer_later(path, [this, path](const std::string& query, TelemetryReply reply) {
+        // The server seals whatever comes through the tunnel.
+        const Status admitted = guard_.admit(path, query);
+        if (!admitted) return reply.send(admitted.error().message, "text/plain", "403 Forbidden");
+        tunnel_->accept(reply.release(), path == kLogTunnelPath);
+      });
+    }
   }
   for (const std::string& warning : config_.warnings) {
     std::fprintf(stderr, "warning: %s\n", warning.c_str());

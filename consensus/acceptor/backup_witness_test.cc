@@ -1,0 +1,62 @@
+#include "consensus/acceptor/backup_witness.h"
+
+#include "tests/support/frames.h"
+
+namespace annulus::consensus {
+namespace {
+
+class BackupWitnessTest : public testing::Test {
+ protected:
+  /// Returns when the instance was decided according to the answer.
+  Nanos time_of(std::uint64_t instance, std::uint64_t needed_from = 1) {
+    const BackupAsk ask{
+        .needed_from = needed_from, .times_from = instance, .age_us = 500'000U, .gaps = 2U};
+    effects_.clear();
+    witness_.on_ask(frames_.frame(kNoNode, MessageType::kBackupAsk, ask),
+                    {.chosen_below = raw(chosen_below_)}, now_, effects_);
+    const Received in = frames_.carry(support::acceptor_id(0), effects_.frames().front());
+    const DecisionTime first = entries<DecisionTime>(message<BackupAnswer>(in.frame), 1).front();
+    return now_ - static_cast<Nanos>(first.age_us.get()) * kMicrosecond;
+  }
+  void decide(std::uint64_t count, Nanos interval) {
+    for (; count > 0; --count) witness_.note(++chosen_below_, now_ += interval);
+  }
+
+  support::Frames frames_;
+  Effects effects_;
+  BackupWitness witness_;
+  Instance chosen_below_ = kFirstInstance;
+  Nanos now_ = 0;
+};
+
+TEST_F(BackupWitnessTest, TheAgeGrowsWhileTheBackupIsSilent) {
+  decide(3, kSecond);
+  EXPECT_EQ(witness_.age_ms(now_), 0U);
+  time_of(1);
+  EXPECT_EQ(witness_.age_ms(now_ + 60 * kSecond), 60'501U);
+  EXPECT_EQ(witness_.gaps(), 2U);
+}
+
+TEST_F(BackupWitnessTest, TimesAreRememberedDuringAnOutage) {
+  time_of(1);
+  decide(100, kSecond);
+  EXPECT_EQ(time_of(1), kSecond);
+  EXPECT_EQ(time_of(70), 70 * kSecond);
+}
+
+TEST_F(BackupWitnessTest, ALongOutageMakesTimesCoarserButNeverEarly) {
+  constexpr Nanos kStep = 36 * kMillisecond;
+  constexpr std::int64_t kInAnHour = 100'000;
+  time_of(1);
+  decide(kInAnHour, kStep);
+  for (std::int64_t instance = 1; instance < kInAnHour; instance += 997) {
+    const Nanos late = time_of(instance) - instance * kStep;
+    ASSERT_TRUE(late >= 0 && late < kSecond) << instance << " " << late;
+  }
+  time_of(kInAnHour, kInAnHour);
+  decide(10, kStep);
+  EXPECT_EQ(time_of(kInAnHour + 3), (kInAnHour + 3) * kStep);
+}
+
+}  // namespace
+}  // namespace annulus::consensus

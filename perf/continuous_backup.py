@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""Measures how much of the reference cluster's throughput a continuous backup costs, and how far it
+is behind. The section "Continuous backup" of docs/internals/measuring.md has the method.
+"""
+
+import argparse
+import re
+import socket
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+from local_servers import HOST, PATIENCE_S, free_ports, running, spread, wait_for
+from redis_link import Link, encode
+
+CONNECTIONS = 6
+PIPELINE = 1_000
+VALUE_BYTES = 100
+
+
+def metric(cluster: Path, name: str) -> float:
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(next(cluster.rglob("acceptor1.sock"))))
+        connection.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+        return float(re.findall(rf"^annulus_{name}\S* (.*)", connection.makefile().read(), re.M)[0])
+
+
+def write(port: int, number: int, seconds: float) -> float:
+    """Returns the writes per second of one connection."""
+    link = Link(HOST, port, PATIENCE_S)
+    pipeline = b"".join(encode(b"SET", b"key:%d:%d" % (number, key), b"v" * VALUE_BYTES)
+                        for key in range(PIPELINE))
+    begun, count = time.monotonic(), 0
+    while time.monotonic() < begun + seconds:
+        link.set_all(pipeline, PIPELINE)
+        count += PIPELINE
+    return count / (time.monotonic() - begun)
+
+
+def measure(options: argparse.Namespace, has_backup: bool) -> tuple[float, float]:
+    """Returns the writes per second of a new cluster, and the highest age of its backup."""
+    port = free_ports(3)
+    with ExitStack() as stack:
+        cluster, backup = (
+            Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="annulus-", dir=at)))
+            for at in (None, options.to))
+        stack.enter_context(running(
+            cluster, options.annulus, "dev", "--processes", "--transport", options.transport,
+            "--durability", "disk", "--replicas", 3, "--secret", "--dir", cluster, "--port", port))
+        for server in range(3):
+            wait_for(port + server, "DBSIZE", ["0"])
+        if has_backup:
+            stack.enter_context(running(cluster, options.annulus, "backup", "--config",
+                                        "cluster.toml", "--to", backup, "--continuous"))
+            end = time.monotonic() + PATIENCE_S
+            while not any(backup.glob("log/*.log")):
+                if time.monotonic() > end:
+                    sys.exit(f"the first full backup has taken more than {PATIENCE_S} s")
+                time.sleep(0.1)
+        pool = stack.enter_context(ThreadPoolExecutor(CONNECTIONS))
+        loads = [pool.submit(write, port + number % 3, number, options.seconds)
+                 for number in range(CONNECTIONS)]
+        age = 0.0
+        while not all(load.done() for load in loads):
+            time.sleep(0.2)
+            age = max(age, metric(cluster, "backup_age_seconds"))
+        if metric(cluster, "backup_gaps"):
+            sys.exit("the backup has a gap")
+        return sum(load.result() for load in loads), age
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("annulus", type=lambda path: Path(path).resolve())
+    parser.add_argument("--to", default="/dev/shm", help="a place on another device than TMPDIR")
+    parser.add_argument("--seconds", type=float, default=10)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--transport", choices=("memif", "udp"), default="memif")
+    options = parser.parse_args()
+    if min(options.seconds, options.rounds) < 1:
+        parser.error("--seconds and --rounds must be at least 1")
+    rounds = [(measure(options, False)[0], *measure(options, True)) for _ in range(options.rounds)]
+    print(f"three servers over {options.transport}, logs on disk, a secret; {options.seconds:g} s "
+          f"of pipelined SETs of {VALUE_BYTES} B; median and range of {options.rounds} rounds")
+    print(f"without a backup: {spread([plain for plain, _, _ in rounds])} writes/s")
+    print(f"with one in {options.to}: {spread([rate for _, rate, _ in rounds])} writes/s")
+    print(f"cost: {spread([100 - 100 * rate / plain for plain, rate, _ in rounds], 1)} %")
+    print(f"highest age: {spread([age for _, _, age in rounds], 2)} s")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,169 @@
+#include "recovery/archive/archive_log.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <ctime>
+
+#include "consensus/wire/messages.h"
+#include "dataplane/hash.h"
+#include "recovery/backup/backup_file.h"
+
+namespace annulus::recovery {
+namespace {
+
+constexpr std::uint8_t kArchiveFormat = 1;
+constexpr const char* kAfterGap = "-after-gap";
+
+struct ArchiveRecordHead {
+  u64le checksum;  // of the other fields; `value` has the hash of the bytes that follow
+  std::uint8_t format;
+  ArchiveRecord::Kind kind;
+  u64le instance;
+  u64le time_us;
+  consensus::WireValue value;
+};
+static_assert(sizeof(ArchiveRecordHead) == 66);
+
+std::uint64_t checksum_of(const ArchiveRecordHead& head) {
+  return dataplane::hash_bytes(std::as_bytes(std::span{&head, 1}).subspan(sizeof head.checksum));
+}
+
+std::string with_zeros(std::uint64_t number, std::size_t digits) {
+  const std::string text = std::to_string(number);
+  return std::string(digits - std::min(digits, text.size()), '0') + text;
+}
+
+}  // namespace
+
+std::string utc_text(std::int64_t time_us) {
+  const std::time_t seconds = time_us / 1'000'000;
+  std::tm parts{};
+  std::array<char, 32> text{};
+  std::strftime(text.data(), text.size(), "%FT%T.", gmtime_r(&seconds, &parts));
+  return text.data() + with_zeros(static_cast<std::uint64_t>(time_us) / 1'000 % 1'000, 3) + "Z";
+}
+
+std::string LogFileName::text() const {
+  return with_zeros(number, 10) + "-" + std::to_string(raw(first)) +
+         (follows_gap ? kAfterGap : "") + (is_open ? ".open" : ".log");
+}
+
+std::optional<LogFileName> LogFileName::parse(const std::string& name) {
+  const char* const end = name.data() + name.size();
+  std::uint64_t number = 0;
+  std::uint64_t first = 0;
+  const char* const dash = std::from_chars(name.data(), end, number).ptr;
+  if (dash != end) std::from_chars(dash + 1, end, first);
+  const LogFileName parsed{number, consensus::Instance{first},
+                           name.find(kAfterGap) != std::string::npos, name.ends_with(".open")};
+  if (first == 0 || parsed.text() != name) return std::nullopt;
+  return parsed;
+}
+
+void append_record(const ArchiveRecord& record, std::vector<std::byte>& out) {
+  CHECK(record.bytes.size() ==
+        (record.kind == ArchiveRecord::Kind::kValue ? record.value.bytes : 0));
+  ArchiveRecordHead head{.format = kArchiveFormat,
+                         .kind = record.kind,
+                         .instance = raw(record.instance),
+                         .time_us = static_cast<std::uint64_t>(record.time_us),
+                         .value = to_wire(record.value)};
+  head.checksum = checksum_of(head);
+  for (const std::span<const std::byte> part : {std::as_bytes(std::span{&head, 1}), record.bytes}) {
+    out.insert(out.end(), part.begin(), part.end());
+  }
+}
+
+RecordOutcome take_record(std::span<const std::byte>& bytes, ArchiveRecord& record) {
+  using Kind = ArchiveRecord::Kind;
+  if (bytes.size() < sizeof(ArchiveRecordHead)) return RecordOutcome::kCutShort;
+  const auto& head = *reinterpret_cast<const ArchiveRecordHead*>(bytes.data());
+  if (head.checksum != checksum_of(head) || head.format != kArchiveFormat ||
+      head.kind < Kind::kValue || head.kind > Kind::kEnd) {
+    return RecordOutcome::kDamaged;
+  }
+  const std::size_t size = head.kind == Kind::kValue ? head.value.bytes.get() : 0;
+  if (bytes.size() - sizeof head < size) return RecordOutcome::kCutShort;
+  const auto content = bytes.subspan(sizeof head, size);
+  if (size != 0 && dataplane::hash_bytes(content) != head.value.content_hash) {
+    return RecordOutcome::kDamaged;
+  }
+  record = {head.kind, consensus::Instance{head.instance.get()},
+            static_cast<std::int64_t>(head.time_us.get()), from_wire(head.value), content};
+  bytes = bytes.subspan(sizeof head + size);
+  return RecordOutcome::kTaken;
+}
+
+LogCursor::LogCursor(std::string folder, std::vector<LogFileName> files, consensus::Instance first)
+    : folder_(std::move(folder)), files_(std::move(files)), first_(first) {
+  while (file_next_ + 1 < files_.size() && files_[file_next_ + 1].first <= first) ++file_next_;
+}
+
+Error LogCursor::damaged(const char* what) const {
+  return Error{folder_ + "/" + file_->text() + ": " + what + " at byte " + std::to_string(offset_)};
+}
+
+Status LogCursor::load(LogFileName name) {
+  auto bytes = read_whole_file(folder_ + "/" + name.text(), 2 * kArchiveFileBytes);
+  if (!bytes && name.is_open && access((folder_ + "/" + name.text()).c_str(), F_OK) != 0) {
+    name.is_open = false;  // The recorder has finished it since it was listed.
+    return load(name);
+  }
+  if (!bytes) return bytes.error();
+  if (!file_) last_.instance = name.first - 1;
+  last_.kind = ArchiveRecord::Kind::kTime;
+  content_ = std::move(bytes).value();
+  file_ = name;
+  offset_ = 0;
+  return {};
+}
+
+Status LogCursor::open_next_file() {
+  const LogFileName& name = files_[file_next_++];
+  const consensus::Instance wanted = file_ ? last_.instance + 1 : first_;
+  if (file_ ? name.number != file_->number + 1 : name.first > wanted) {
+    const std::uint64_t number = file_ ? file_->number + 1 : name.number - 1;
+    return Error{folder_ + "/" + with_zeros(number, 10) +
+                 "-*.log: is missing, so the log lacks instance " + std::to_string(raw(wanted))};
+  }
+  is_at_gap_ = file_ && name.follows_gap && name.first > wanted;
+  if (!is_at_gap_) return load(name);
+  return Error{folder_ + ": has a gap, because the instances " + std::to_string(raw(wanted)) +
+               " to " + std::to_string(raw(name.first) - 1) + " were not recorded"};
+}
+
+Result<const ArchiveRecord*> LogCursor::next() {
+  using Kind = ArchiveRecord::Kind;
+  if (files_.empty()) return Error{folder_ + ": all of its files are missing"};
+  while (true) {
+    if (last_.kind == Kind::kEnd) {
+      if (offset_ != content_.size()) return damaged("goes on after its end");
+      if (file_next_ == files_.size()) return nullptr;
+      if (Status opened = open_next_file(); !opened) return opened.error();
+    }
+    std::span<const std::byte> rest = std::span{content_}.subspan(offset_);
+    ArchiveRecord record;
+    const RecordOutcome outcome = take_record(rest, record);
+    if (outcome == RecordOutcome::kDamaged) return damaged("is damaged");
+    if (outcome == RecordOutcome::kCutShort) {
+      if (file_->is_open && file_next_ == files_.size()) return nullptr;
+      return damaged("is cut short");
+    }
+    const bool is_value = record.kind == Kind::kValue;
+    const bool repeats_value =
+        !is_value && last_.value != consensus::Value{} && record.value != consensus::Value{};
+    if (record.instance != last_.instance + (is_value ? 1 : 0) ||
+        (repeats_value && record.value != last_.value)) {
+      return damaged("does not continue this backup's log");
+    }
+    offset_ = content_.size() - rest.size();
+    last_ = record;
+    last_.time_us = time_us_ = std::max(time_us_, record.time_us);
+    if (is_value && record.instance >= first_) return &last_;
+  }
+}
+
+}  // namespace annulus::recovery

@@ -1,0 +1,147 @@
+#include "recovery/archive/archive_writer.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <filesystem>
+
+#include "recovery/backup/backup.h"
+#include "recovery/directory.h"
+#include "recovery/file_calls.h"
+
+namespace annulus::recovery {
+
+Result<ArchiveWriter> ArchiveWriter::open(const std::string& directory) {
+  std::error_code failure;
+  for (std::filesystem::directory_iterator each(directory, failure), end; !failure && each != end;
+       each.increment(failure)) {
+    if (Archive::is_at(directory) || each->path().filename() == "lost+found") continue;
+    return Error{directory + ": holds '" + each->path().filename().string() +
+                 "', and no continuous backup; choose a new or empty directory"};
+  }
+  for (const char* const folder : {kFullFolder, kLogFolder}) {
+    if (Status made = make_directory(directory + folder); !made) return made.error();
+  }
+  dataplane::Descriptor lock = open_backup_directory(directory + kLogFolder);
+  if (lock.get() >= 0 && flock(lock.get(), LOCK_EX | LOCK_NB) == 0) {
+    return ArchiveWriter(directory, std::move(lock));
+  }
+  if (errno == EWOULDBLOCK) {
+    return Error{directory + ": another continuous backup is writing into it; stop that one first"};
+  }
+  return Error{directory + ": cannot be locked: " + std::generic_category().message(errno) +
+               "; choose a directory that this user can read and write"};
+}
+
+Status ArchiveWriter::resume() {
+  file_ = {};
+  name_ = {};
+  buffer_.clear();
+  last_.reset();
+  const auto listing = ArchiveListing::read(directory_);
+  if (!listing) return listing.error();
+  if (listing->logs.empty()) return {};
+  name_ = listing->logs.back();
+  const auto content = read_whole_file(path(), 2 * kArchiveFileBytes);
+  if (!content) return content.error();
+  std::span<const std::byte> rest = *content;
+  for (ArchiveRecord record; take_record(rest, record) == RecordOutcome::kTaken; last_ = record) {
+    record.bytes = {};
+  }
+  const bool has_end = last_ && last_->kind == ArchiveRecord::Kind::kEnd;
+  if (!name_.is_open) {
+    if (!has_end || !rest.empty()) last_.reset();
+    return {};
+  }
+  if (!last_) return unlink(path().c_str()) == 0 ? resume() : fail();
+  durable_bytes_ = written_bytes_ = content->size() - rest.size();
+  file_ = dataplane::Descriptor(::open(path().c_str(), O_WRONLY | O_CLOEXEC));
+  if (file_.get() < 0 || ftruncate(file_.get(), static_cast<off_t>(written_bytes_)) != 0) {
+    return fail();
+  }
+  return has_end ? finish_file() : sync();
+}
+
+/// After a failed sync, the cache may hold records that the disk lacks. resume() must not see them.
+Error ArchiveWriter::fail() {
+  Error error{path() + ": cannot be written: " + std::generic_category().message(errno) +
+              "; the directory needs free space, and this user must be able to write to it"};
+  if (file_.get() >= 0 && ftruncate(file_.get(), static_cast<off_t>(durable_bytes_)) != 0) {
+    error.message += ". Its end may be damaged";
+  }
+  file_ = {};
+  return error;
+}
+
+Status ArchiveWriter::begin_file(bool follows_gap) {
+  name_ = {name_.number + 1, last_->instance + 1, follows_gap, true};
+  durable_bytes_ = written_bytes_ = 0;
+  file_ =
+      dataplane::Descriptor(::open(path().c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+  if (file_.get() < 0) return fail();
+  buffer({ArchiveRecord::Kind::kTime, last_->instance, last_->time_us, last_->value});
+  return sync_directory(directory_ + kLogFolder);
+}
+
+Status ArchiveWriter::begin_at(consensus::Instance first, std::int64_t time_us) {
+  if (Status finished = finish_file(); !finished) return finished;
+  last_ = ArchiveRecord{.instance = first - 1, .time_us = time_us};
+  if (Status begun = begin_file(name_.number != 0); !begun) return begun;
+  return sync();
+}
+
+void ArchiveWriter::buffer(const ArchiveRecord& record) {
+  append_record(record, buffer_);
+  last_ = record;
+  last_->bytes = {};
+}
+
+Status ArchiveWriter::append(const ArchiveRecord& record) {
+  constexpr std::size_t kBufferBytes = 256U << 10U;
+  CHECK(last_ &&
+        record.instance == last_->instance + (record.kind == ArchiveRecord::Kind::kValue ? 1 : 0));
+  if (Status begun = name_.is_open ? Status() : begin_file(false); !begun) return begun;
+  buffer(record);
+  if (written_bytes_ + buffer_.size() >= kArchiveFileBytes) return finish_file();
+  return buffer_.size() >= kBufferBytes ? write_buffer() : Status();
+}
+
+Status ArchiveWriter::note_time(std::int64_t time_us) {
+  return append({ArchiveRecord::Kind::kTime, last_->instance, time_us, last_->value});
+}
+
+Status ArchiveWriter::write_buffer() {
+  if (!write_fully(file_.get(), buffer_, written_bytes_)) return fail();
+  written_bytes_ += buffer_.size();
+  buffer_.clear();
+  sync_file_range(file_.get(), 0, 0, SYNC_FILE_RANGE_WRITE);  // The next sync is then short.
+  return {};
+}
+
+Status ArchiveWriter::sync() {
+  if (!name_.is_open) return {};
+  if (Status written = write_buffer(); !written) return written;
+  // Writes to a file that somebody has deleted would succeed.
+  if (fdatasync(file_.get()) != 0 || access(path().c_str(), F_OK) != 0) return fail();
+  durable_bytes_ = written_bytes_;
+  return {};
+}
+
+Status ArchiveWriter::finish_file() {
+  if (!name_.is_open) return {};
+  if (last_->kind != ArchiveRecord::Kind::kEnd) {
+    buffer({ArchiveRecord::Kind::kEnd, last_->instance, last_->time_us, last_->value});
+  }
+  if (Status synced = sync(); !synced) return synced;
+  // The file is seldom read, and must not push a server's data out of the cache.
+  posix_fadvise(file_.get(), 0, 0, POSIX_FADV_DONTNEED);
+  file_ = {};
+  const std::string open_path = path();
+  name_.is_open = false;
+  if (std::rename(open_path.c_str(), path().c_str()) != 0) return fail();
+  return sync_directory(directory_ + kLogFolder);
+}
+
+}  // namespace annulus::recovery

@@ -1,0 +1,172 @@
+#include "tools/cli/recorder/log_fetcher.h"
+
+#include <poll.h>
+
+#include <algorithm>
+
+#include "consensus/clock/host_clock.h"
+#include "consensus/membership/membership.h"
+#include "dataplane/random_epoch.h"
+
+namespace annulus::tools {
+namespace {
+
+using consensus::Instance;
+using consensus::MessageType;
+
+/// Links repair lost packets, but a busy acceptor ignores a part of a pull.
+constexpr Nanos kPullAgain = 200 * kMillisecond;
+constexpr Nanos kSourceLateMax = kSecond;
+constexpr Nanos kAcceptorsSilentMax = 3 * kSecond;
+/// This bounds what an acceptor queues for a backup that freezes.
+constexpr std::uint32_t kPulledBytesMax = 2U << 20U;
+constexpr std::size_t kValuesPerPull = 32;
+
+}  // namespace
+
+LogFetcher::LogFetcher(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> links)
+    : fingerprint_(fingerprint(cluster)),
+      members_(client_configuration(cluster)),
+      links_(std::move(links)),
+      buffers_(kWindow + 1, cluster.limits.value_bytes),
+      port_(*links_,
+            {.cluster = cluster.id, .epoch = dataplane::random_epoch(), .handshake = &handshake_},
+            members_, cluster.limits.value_bytes) {}
+
+void LogFetcher::continue_after(const recovery::ArchiveRecord& last) {
+  next_ = last.instance + 1;
+  last_.start(last.value);
+  source_.reset();
+}
+
+Status LogFetcher::step(const BackupStanding& standing) {
+  if (receive() == 0) {
+    pollfd waiting{links_->wait_descriptor(), POLLIN, 0};
+    ::poll(&waiting, 1, links_->flush(now_) < now_ + 10 * kMillisecond ? 1 : 10);
+    receive();
+  }
+  poll_.tick(standing, next_, now_, effects_);
+  if (poll_.timed_below() <= wanted_) waiting_since_ = now_;
+  if (!is_source_good()) choose_source();
+  if (source_) pull();
+  port_.send(now_, effects_);
+  links_->flush(now_);
+  for (consensus::Heard heard; handshake_.next(heard);) {
+    const std::string why = to_string(heard, port_.identity().cluster);
+    if (!why.empty()) refusal_ = dataplane::to_string(heard.from) + " " + why;
+  }
+  if (poll_.silence() < kAcceptorsSilentMax) return {};
+  if (!refusal_.empty()) return Error{"the acceptor at " + refusal_};
+  return Error{"no acceptor answers; see `cluster status`. Those of release 0.5 must be upgraded"};
+}
+
+std::size_t LogFetcher::receive() {
+  const consensus::HostClock& clock = consensus::system_host_clock();
+  const std::span<consensus::Received> burst = port_.receive(clock.steady_us() * kMicrosecond);
+  // In this order, a pause of the process can only make a value seem later than it was.
+  now_ = clock.steady_us() * kMicrosecond;
+  calendar_offset_us_ = clock.calendar_us() - now_ / kMicrosecond;
+  for (const consensus::Received& in : burst) {
+    if (in.type == MessageType::kValue) on_value(in);
+    if (in.type == MessageType::kConfiguration) {
+      consensus::Configuration heard = consensus::decode(in.frame.message, members_);
+      if (heard.epoch > members_.epoch) members_ = std::move(heard);
+    }
+    if (in.type != MessageType::kBackupAnswer) continue;
+    if (consensus::message<consensus::BackupAnswer>(in.frame).fingerprint == fingerprint_) {
+      poll_.on_answer(in, now_);
+    } else {
+      refusal_ = dataplane::to_string(in.from) +
+                 " has other settings; use the file that the cluster runs with";
+    }
+  }
+  consensus::Port::release(burst);
+  return burst.size();
+}
+
+void LogFetcher::on_value(const consensus::Received& in) {
+  const auto& m = consensus::message<consensus::ValueMessage>(in.frame);
+  const Instance instance{m.instance.get()};
+  if (!source_ || in.from != source_->from || in.frame.header->sender_epoch != source_->epoch ||
+      m.chosen != 1 || instance < wanted_ || instance >= pulled_below_) {
+    return;
+  }
+  pull_again_at_ = now_ + kPullAgain;
+  waiting_since_ = now_;
+  slot(instance).add(from_wire(m.value), from_wire(m.fragment), in.frame.payload,
+                     in.frame.header->payload_hash, buffers_);
+}
+
+bool LogFetcher::has_next(const AcceptorPoll::Answer* answer) const {
+  return answer != nullptr && answer->kept_from <= next_ && next_ <= answer->chosen_below;
+}
+
+bool LogFetcher::is_source_good() const {
+  const AcceptorPoll::Answer* const answer = source_ ? poll_.answer_of(source_->from) : nullptr;
+  if (!has_next(answer) || answer->epoch != source_->epoch) return false;
+  const bool lags =
+      answer->chosen_below == wanted_ && now_ - poll_.decided_at(wanted_, now_) > kSourceLateMax;
+  return !lags && now_ - waiting_since_ < kSourceLateMax;
+}
+
+/// It begins with the last acceptor, which is the least likely to coordinate.
+void LogFetcher::choose_source() {
+  source_.reset();
+  if (poll_.timed_below() == Instance{}) return;
+  const std::size_t count = members_.acceptors.size();
+  for (std::size_t tried = 0; tried < count && !source_; ++tried) {
+    const consensus::Member& acceptor = members_.acceptors[count - 1 - source_turn_++ % count];
+    if (const auto* const answer = poll_.answer_of(acceptor.endpoint); has_next(answer)) {
+      source_ = *answer;
+    }
+  }
+  if (!source_) return;
+  const bool can_compare = last_.value() != consensus::Value{} && source_->kept_from < next_;
+  pulled_below_ = wanted_ = next_ - (can_compare ? 1 : 0);
+  waiting_since_ = now_;
+  for (consensus::Assembly& each : slots_) each.reset();
+}
+
+void LogFetcher::pull() {
+  const std::uint32_t window = std::clamp(kPulledBytesMax / (recent_bytes_ + 1), 2U, kWindow);
+  const bool repeats = now_ >= pull_again_at_;
+  if (!repeats && pulled_below_ - wanted_ > window / 2) return;
+  const Instance end = std::min(
+      {wanted_ + window, poll_.answer_of(source_->from)->chosen_below, poll_.timed_below()});
+  std::array<consensus::PullEntry, kValuesPerPull> entries{};
+  for (Instance i = repeats ? wanted_ : pulled_below_; i < end;) {
+    std::size_t count = 0;
+    for (; i < end && count < entries.size(); ++i) {
+      if (!slot(i).complete()) entries[count++] = {raw(i), slot(i).missing()};
+    }
+    if (count == 0) break;
+    effects_.pull(source_->from, consensus::PullKind::kValue, {}, {entries.data(), count});
+    pull_again_at_ = now_ + kPullAgain;
+  }
+  pulled_below_ = std::max(pulled_below_, end);
+}
+
+std::optional<recovery::ArchiveRecord> LogFetcher::next() {
+  while (source_ && !has_other_history_ && slot(wanted_).complete()) {
+    const Instance instance = std::exchange(wanted_, wanted_ + 1);
+    has_other_history_ = instance < next_ && slot(instance).value() != last_.value();
+    last_ = std::exchange(slot(instance), {});
+    if (instance < next_) continue;
+    ++next_;
+    recent_bytes_ = std::max(last_.value().bytes, recent_bytes_ - recent_bytes_ / 16);
+    return recovery::ArchiveRecord{
+        .instance = instance,
+        .time_us = poll_.decided_at(instance, now_) / kMicrosecond + calendar_offset_us_,
+        .value = last_.value(),
+        .bytes = last_.bytes().bytes()};
+  }
+  return std::nullopt;
+}
+
+std::optional<std::int64_t> LogFetcher::complete_at_us() const {
+  const std::optional<Nanos> at = poll_.undecided_at(next_);
+  if (!at || !is_following()) return std::nullopt;
+  return *at / kMicrosecond + calendar_offset_us_;
+}
+
+}  // namespace annulus::tools
