@@ -44,6 +44,7 @@ def main(annulus):
     for options, message in [("--part costs --svg chart.svg", "use --part workloads"),
                              ("--part workloads --plot chart.png", "use --svg"),
                              ("--svg missing/chart.svg", "cannot be written"),
+                             ("--delay-us 100", "needs --part workloads"),
                              ("--workload nothing", "get-pipelined")]:
         run = subprocess.run([annulus, "bench", "cluster", *options.split()], capture_output=True,
                              text=True, timeout=60)

@@ -12,6 +12,7 @@
 #include "perf/bench/workloads/workload_comparison.h"
 #include "perf/bench/workloads/workload_table.h"
 #include "tools/cli/command_line.h"
+#include "tools/cli/hub/hub_control.h"
 
 namespace annulus::bench {
 namespace {
@@ -24,6 +25,7 @@ struct ClusterBenchOptions {
   std::uint32_t rounds = 3;
   RoundOptions round;
   std::string transport = dataplane::built_with_dpdk() ? "memif" : "udp";
+  std::uint32_t delay_us = 0;
   std::uint32_t log_mb = tools::kDevLogMb;
   std::string directory;
   std::string server = RedisServers::default_program();
@@ -60,6 +62,9 @@ class ClusterComparison {
       return Error{"--svg and --workload do not apply to --part costs; use --part workloads"};
     if (options_.part == "workloads" && !options_.plot_path.empty())
       return Error{"--plot does not apply to --part workloads; use --svg"};
+    // Only in that part does no client of the other system wait for its replicas.
+    if (options_.delay_us != 0 && (options_.part != "workloads" || options_.transport != "memif"))
+      return Error{"--delay-us needs --part workloads and --transport memif"};
     if (Status able = expect_plot(options_.plot_path); !able) return able;
     return tools::expect_writable(options_.svg_path, "--svg");
   }
@@ -123,6 +128,7 @@ class ClusterComparison {
                            {"mtu", std::to_string(ReferenceCluster::kMtu)},
                            {"durability", "disk"},
                            {"secret", "yes"},
+                           {"delay_us", std::to_string(options_.delay_us)},
                            {"log_mb", std::to_string(options_.log_mb)},
                            {"batch", std::to_string(tools::ProcessConfig{}.batch_commands)}});
     return figures;
@@ -137,6 +143,9 @@ class ClusterComparison {
         options_.transport.c_str(), ReferenceCluster::kMtu, options_.log_mb,
         tools::ProcessConfig{}.batch_commands, redis.c_str(), options_.round.keys,
         options_.round.seconds);
+    if (options_.delay_us != 0)
+      std::printf("Packets between the servers of Annulus are delayed by %u us\n",
+                  options_.delay_us);
   }
 
   annulus::Result<std::unique_ptr<MeasuredSystem>> start(const ComparedSystem& system,
@@ -155,6 +164,12 @@ class ClusterComparison {
                                             .memory_mb = memory_mb},
                                            signals_);
     if (!cluster) return cluster.error();
+    if (options_.delay_us != 0) {
+      const std::string delay = " " + std::to_string(options_.delay_us);
+      const auto told =
+          tools::tell_hub((*cluster)->servers().directory() + "/hub", "delay" + delay + delay);
+      if (!told) return told.error();
+    }
     return std::unique_ptr<MeasuredSystem>(std::move(cluster).value());
   }
 
@@ -213,6 +228,9 @@ void add_cluster_bench_options(CLI::App& app, ClusterBenchOptions& options) {
   app.add_option("--keys", options.round.keys, "Number of keys")->check(CLI::Range(1, 10'000'000));
   app.add_option("--transport", options.transport, "memif (DPDK) or udp")
       ->check(CLI::IsMember({"memif", "udp"}));
+  app.add_option("--delay-us", options.delay_us,
+                 "Delay each packet between the servers of Annulus by this many microseconds")
+      ->check(CLI::Range(0, 10'000));
   app.add_option("--log-mb", options.log_mb, "Size of each acceptor's log in MiB")
       ->check(CLI::Range(16, 1 << 20));
   app.add_option("--dir", options.directory,

@@ -88,6 +88,8 @@ annulus::Result<Panel> compare_with_none(const CheckpointOptions& options, std::
       one.label = logs + ", " + panel.curves[on].name;
       auto result = measure_once(one);
       if (!result) return result.error();
+      if (!one.checkpoint_directory.empty())
+        result->config["checkpoint_dir"] = one.checkpoint_directory;
       result->config["log_mb"] = std::to_string(log_mb);
       panel.curves[on].points.emplace_back(round + 1, result->per_second);
       results[on].push_back(std::move(result).value());
@@ -220,6 +222,9 @@ void add_checkpoint_options(CLI::App& app, CheckpointOptions& options) {
       ->delimiter(',')
       ->check(CLI::Range(64, 1 << 20));
   app.add_option("--dir", options.load.directory, "Directory for logs and checkpoints");
+  app.add_option("--checkpoint-dir", options.load.checkpoint_directory,
+                 "Put the checkpoints here instead, such as on another device")
+      ->check(CLI::ExistingDirectory);
   app.add_option("--keys", options.load.load.keys,
                  "Number of keys, with 1 KiB values, in the part cost");
   app.add_option("--rate", options.load.load.rate,

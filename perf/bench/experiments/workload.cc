@@ -7,6 +7,7 @@
 #include <csignal>
 #include <cstring>
 #include <ctime>
+#include <filesystem>
 #include <map>
 #include <thread>
 
@@ -242,9 +243,31 @@ void Rig::adjust_client(statemachine::ClientOptions& client) const {
   client.deadline = options_.deadline;
 }
 
+/// An embedded cluster has one directory, so links lead its replicas to the other device.
+Status Rig::link_checkpoint_directories(std::uint32_t replicas) {
+  namespace fs = std::filesystem;
+  if (options_.checkpoint_directory.empty()) return {};
+  const fs::path other =
+      checkpoint_scratch_.emplace(fs::absolute(options_.checkpoint_directory)).path();
+  std::error_code failure(other.empty() ? errno : 0, std::generic_category());
+  for (std::uint32_t number = 1; number <= replicas && !failure; ++number) {
+    const std::string name = "replica" + std::to_string(number);
+    fs::create_directory(other / name, failure);
+    if (!failure)
+      fs::create_directory_symlink(other / name, scratch_->path() + "/" + name, failure);
+  }
+  if (!failure) return {};
+  return Error{options_.checkpoint_directory + ": cannot hold the checkpoints (" +
+               failure.message() + "); name another --checkpoint-dir"};
+}
+
 Status Rig::start_embedded() {
   tools::ClusterOptions wanted = cluster_options(options_);
-  if (scratch_) wanted.directory = scratch_->path();
+  if (scratch_) {
+    wanted.directory = scratch_->path();
+    if (Status linked = link_checkpoint_directories(wanted.replicas * wanted.partitions); !linked)
+      return linked;
+  }
   auto made = tools::Cluster::create(wanted);
   if (!made) return made.error();
   cluster_ = std::move(made).value();

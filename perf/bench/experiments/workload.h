@@ -43,8 +43,9 @@ struct WorkloadOptions {
   std::uint32_t mtu = 0;  // 0: 65,535 over "local", 1,500 otherwise
   tools::Mode mode = tools::Mode::kSmr;
   tools::Durability durability = tools::Durability::kMemory;
-  std::string directory = ".";   // with disk: where the logs are while it runs
-  std::uint32_t log_mb = 2'048;  // of each acceptor
+  std::string directory = ".";         // with disk: where the logs are while it runs
+  std::string checkpoint_directory{};  // in one process; empty means beside the logs
+  std::uint32_t log_mb = 2'048;        // of each acceptor
   consensus::Dissemination dissemination = consensus::Dissemination::kMulticast;
   std::uint32_t cores = 0;  // CPUs for cluster and load; 0: all there are
   double seconds = 5;
@@ -132,6 +133,7 @@ class Rig {
 
  private:
   explicit Rig(const WorkloadOptions& options);
+  Status link_checkpoint_directories(std::uint32_t replicas);
   Status start_embedded();
   Status start_servers();
   Status load();
@@ -149,6 +151,7 @@ class Rig {
   const WorkloadOptions options_;
   Result inserts_;
   std::optional<tools::ScratchDirectory> scratch_;
+  std::optional<tools::ScratchDirectory> checkpoint_scratch_;
   Load load_;  // the cluster polls it and goes first
   std::unique_ptr<tools::Cluster> cluster_;
   std::unique_ptr<tools::LocalServers> servers_;  // in place of cluster_
