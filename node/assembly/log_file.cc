@@ -17,6 +17,7 @@
 #include "dataplane/local/local_transport.h"
 #include "dataplane/random_epoch.h"
 #include "node/assembly/recorded_settings.h"
+#include "node/config/program_name.h"
 #include "recovery/directory.h"
 #include "recovery/file_calls.h"
 #include "recovery/log/log_scan.h"
@@ -246,8 +247,8 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
   if (!log) return log.error();
   warn_if_copy_on_write(path);
   if (!(*log)->findings().empty()) {
-    std::fprintf(stderr, "warning: %s: %sexamine it with: annulus inspect log %s\n", path.c_str(),
-                 (*log)->findings().c_str(), path.c_str());
+    std::fprintf(stderr, "warning: %s: %sexamine it with: %s inspect log %s\n", path.c_str(),
+                 (*log)->findings().c_str(), program_name().c_str(), path.c_str());
   }
   return log;
 }

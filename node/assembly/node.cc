@@ -27,6 +27,7 @@
 #include "node/assembly/version_support.h"
 #include "node/assembly/wait_gauges.h"
 #include "node/config/partitions.h"
+#include "node/config/program_name.h"
 #include "proxy/proxy.h"
 #include "recovery/recovery_roles.h"
 
@@ -194,7 +195,8 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
   if (setup.bootstrap && setup.node.joins) {
     return Error{setup.node.name +
                  ": has joins = true, so it is not an initial member: start it without "
-                 "--bootstrap, and add it with `annulus cluster add`"};
+                 "--bootstrap, and add it with `" +
+                 program_name() + " cluster add`"};
   }
   std::unique_ptr<recovery::AcceptorLog> log;
   consensus::AddressBook addresses;

@@ -208,9 +208,11 @@ class Loader {
       if (names_ == ServiceNames::kAny) {
         reader.text("name", service.name);
       } else {
-        std::size_t which = service_names().size();
-        reader.choice("name", service_names(), which, /*is_exact=*/true);
-        if (which < service_names().size()) service.name = service_names()[which];
+        std::vector<std::string> known;
+        for (const ServiceMaker& maker : offered_services()) known.push_back(maker.name);
+        std::size_t which = known.size();
+        reader.choice("name", known, which, /*is_exact=*/true);
+        if (which < known.size()) service.name = known[which];
       }
       // More than the key-value store's directory can name.
       const bool kv = service.name == "kv";
@@ -247,8 +249,7 @@ class Loader {
     if (!reader.numbers("partitions_begin", INT64_MAX, begin)) return;
     const std::uint32_t wanted = config_.cluster.partitions - 1;
     const std::string where = "'partitions_begin' of service " + quoted(service.name);
-    const auto& offered = service_names();
-    const bool known = std::ranges::count(offered, service.name) != 0;
+    const bool known = find_service(service.name) != nullptr;
     if (known && !has_ordered_keys(service.name)) {
       reader.note("partitions_begin",
                   where + ": its keys are not ordered, so partitions have no first key; remove it");
@@ -594,8 +595,7 @@ Result<Config> load_config(const std::string& path, ServiceNames names) {
   text << file.rdbuf();
   if (!file) {
     return Error{path + ": cannot be read; give --config a file that exists (" + program_name() +
-                 (offers_redis() ? " init HOST HOST HOST writes one)"
-                                 : " dev --processes --dir D writes one to start from)")};
+                 " init HOST HOST HOST writes one)"};
   }
   return parse_config(text.str(), path, names);
 }

@@ -87,8 +87,7 @@ Result<std::unique_ptr<RemoteCluster>> RemoteCluster::open(const std::string& co
                  "RemoteOptions::device and RemoteOptions::address"};
   }
   for (const ServiceConfig& service : config->cluster.services) {
-    const std::vector<std::string>& known = service_names();
-    if (config->cluster.partitions == 1 || std::ranges::count(known, service.name) != 0) continue;
+    if (config->cluster.partitions == 1 || find_service(service.name) != nullptr) continue;
     return Error{config_path +
                  ": this cluster is partitioned, so a client needs each service's code to route "
                  "commands, but this program has no service '" +

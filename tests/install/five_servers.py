@@ -74,8 +74,9 @@ class Machine:
         self.run("sh", "-c", self.unit_setting("ExecStartPre"))
         user = self.unit_setting("User")
         self.server = Process(
-            [*self.enter, "RUNTIME_DIRECTORY=/run/annulus", "setpriv", "--reuid", user,
-             "--regid", user, "--groups", self.unit_setting("SupplementaryGroups"),
+            [*self.enter, "RUNTIME_DIRECTORY=/run/annulus", self.unit_setting("Environment"),
+             "setpriv", "--reuid", user, "--regid", user,
+             "--groups", self.unit_setting("SupplementaryGroups"),
              "sh", "-c", f"cd /; exec {self.unit_setting('ExecStart')}"], self.log)
 
     def erase_disk(self):

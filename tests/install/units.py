@@ -189,11 +189,25 @@ def new_disk_hides_no_older_data(machine):
     machine.serve_with(UNITS[0])
 
 
+def another_program_runs(machine):
+    machine.run(POSTINST)
+    machine.initialize()
+    machine.run("""install /usr/bin/annulus /var/shop
+        mkdir -p /etc/default
+        echo ANNULUS_PROGRAM=/var/shop >>/etc/default/annulus""")
+    for unit in UNITS:
+        machine.run(f"systemctl start {unit}")
+        machine.expect_all_writes()
+        pid = machine.run(f"systemctl show --value --property MainPID {unit}").strip()
+        assert machine.run(f"cat /proc/{pid}/cmdline").startswith("/var/shop\0node")
+
+
 def main():
     require_clients()
     isolate()
     for case in (disk_at_the_default_place, data_in_other_places, unsafe_places_are_refused,
                  continuous_backup, address_comes_late, disk_comes_late, upgrade_and_back,
+                 another_program_runs,
                  upgrade_and_back_with_a_disk, new_data_goes_back, new_disk_hides_no_older_data):
         if sys.argv[2:] and case.__name__ not in sys.argv[2:]:
             continue

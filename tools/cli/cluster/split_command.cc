@@ -52,6 +52,15 @@ void print_split_plan(const SplitPlan& plan) {
                servers.c_str());
 }
 
+void print_undivided_services(const ClusterConfig& cluster) {
+  for (const ServiceConfig& service : cluster.services) {
+    const ServiceMaker* const maker = find_service(service.name);
+    if (!has_slices(cluster) || maker == nullptr || maker->redis || maker->splits_online) continue;
+    std::printf("The service '%s' cannot be divided, so it stays with the first group.\n",
+                service.name.c_str());
+  }
+}
+
 Result<CombinedKeys> keys_without_rule(const Config& config) {
   if (!has_slices(config.cluster) || service_id(config.cluster.services, "kv") == 0)
     return find_combined_keys(config, {});
@@ -194,6 +203,7 @@ int split_group(const SplitArguments& arguments, const Config& config) {
   if (!report) return exit_status(report.error());
   const auto plan = plan_split(config, *report, *given, arguments.group);
   if (!plan) return exit_status(plan.error());
+  print_undivided_services(config.cluster);
   print_split_plan(*plan);
   if (plan->progress != SplitPlan::Progress::kDividing) {
     const Status safe =

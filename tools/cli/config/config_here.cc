@@ -12,6 +12,7 @@
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
+#include "node/config/program_name.h"
 #include "node/config/secret_file.h"
 #include "proxy/commands/password.h"
 #include "proxy/tls/tls_context.h"
@@ -109,8 +110,9 @@ std::vector<const NodeConfig*> nodes_here(const Config& config, const std::strin
 
 std::vector<std::string> faults_here(const Config& config, const std::string& name) {
   if (config.cluster.transport == TransportKind::kLocal) {
-    return {config.path +
-            ": transport 'local' connects only nodes in the same process, so `annulus node` cannot "
+    return {config.path + ": transport 'local' connects only nodes in the same process, so `" +
+            program_name() +
+            " node` cannot "
             "use it; set transport = \"udp\" or \"dpdk\" in [cluster]"};
   }
   std::vector<std::string> all = stored_settings_faults(config, name);

@@ -13,6 +13,7 @@
 #include "dataplane/core_map.h"
 #include "dataplane/threads.h"
 #include "node/cluster.h"
+#include "node/config/program_name.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -82,8 +83,8 @@ Status wait_for_proxy_sessions(Cluster& cluster, const StopSignals& signals) {
     if (Status goes_on = watch_embedded_start(cluster); !goes_on) return goes_on;
     if (signals.wait(20)) return Error{"interrupted before the cluster served"};
   }
-  return Error{"the cluster does not serve after " + std::to_string(within_s) +
-               " s; 'annulus top' shows what its nodes wait for"};
+  return Error{"the cluster does not serve after " + std::to_string(within_s) + " s; '" +
+               program_name() + " top' shows what its nodes wait for"};
 }
 
 ClusterView embedded_view(Cluster& cluster, const std::string& process) {
@@ -343,9 +344,10 @@ void add_redis_options(CLI::App& dev, DevArguments& arguments, CLI::Option* proc
                                           "Require client certificates that this CA has signed");
   certificate->check(CLI::ExistingFile)->needs(key);
   for (CLI::Option* option : {key, client_ca}) option->check(CLI::ExistingFile)->needs(certificate);
-  CLI::Option* runtime = dev.add_option(
-      "--runtime", arguments.runtime,
-      "Directory for the telemetry socket that `annulus top` reads; with --processes it is DIR");
+  CLI::Option* runtime =
+      dev.add_option("--runtime", arguments.runtime,
+                     "Directory for the telemetry socket that `" + program_name() +
+                         " top` reads; with --processes it is DIR");
   runtime->excludes(processes);
   dev.add_option("--replicas", arguments.replicas,
                  "Replicas of each partition. The default is 2, and 1 halves the memory needed. "
@@ -428,7 +430,7 @@ Status wait_until_served(const dataplane::Endpoint& proxy, const StopSignals& si
     if (comes_from_stored_users(last)) return {};
   }
   return Error{"the cluster does not serve at " + dataplane::to_string(proxy) + ": " + last +
-               "; see the nodes' logs, and 'annulus top' for what they wait for"};
+               "; see the nodes' logs, and '" + program_name() + " top' for what they wait for"};
 }
 
 void add_dev_command(CLI::App& app, int& status) {

@@ -4,6 +4,8 @@
 #include <optional>
 
 #include "node/assembly/slow_command_watch.h"
+#include "node/config/program_name.h"
+#include "node/services.h"
 #include "statemachine/execution/wait_gauge_names.h"
 #include "tools/cli/cluster/store_text.h"
 #include "tools/cli/health/bottleneck.h"
@@ -32,7 +34,10 @@ constexpr double kEventsPerSecondMin = 10;
 constexpr double kSlowReplyNanos = 50e6;
 constexpr double kCrowdedStallNanos = 500e6;  // in a second
 constexpr const char* kSlowDiskGauge = "slow_log_write_ms";
-constexpr const char* kAskStatus = "`annulus cluster status` and the logs say more.";
+
+std::string status_advice() {
+  return "`" + program_name() + " cluster status` and the logs say more.";
+}
 
 bool lacks_replica(const ClusterView& view) {
   std::uint64_t needed = 0;
@@ -47,7 +52,7 @@ bool lacks_replica(const ClusterView& view) {
 
 /// Each of these causes also brings about the later ones, so only the first is named.
 std::optional<Finding> find_outage(const ClusterView& view, const Period& period) {
-  const auto outage = [](const char* cause, const std::string& text, const char* advice) {
+  const auto outage = [](const char* cause, const std::string& text, const std::string& advice) {
     return Finding{Level::kOutage, cause, text, advice};
   };
   if (view.is_starting) {
@@ -69,7 +74,7 @@ std::optional<Finding> find_outage(const ClusterView& view, const Period& period
   }
   const bool follows_order = !period.now.by_node("order", "coordinator").empty();
   if (view.acceptors != 0 && follows_order && coordinator_name(view, period.now).empty()) {
-    return outage("coordinator", view.process + " hears no coordinator.", kAskStatus);
+    return outage("coordinator", view.process + " hears no coordinator.", status_advice());
   }
   if (lacks_replica(view)) {
     return outage("replica", "No replica answers for some or all of the keys.", "Start a replica.");
@@ -80,7 +85,7 @@ std::optional<Finding> find_outage(const ClusterView& view, const Period& period
   }
   if (period.total_rate("client", "outcome_unknown") == 0) return {};
   return Finding{period.recorded("client_ns").count == 0 ? Level::kOutage : Level::kProblem,
-                 "timeouts", "Commands time out on " + view.process + ".", kAskStatus};
+                 "timeouts", "Commands time out on " + view.process + ".", status_advice()};
 }
 
 /// A server none of whose nodes runs is named in their place.
@@ -114,16 +119,19 @@ void find_faults(const Figures& figures, Findings& findings) {
 void find_full_stores(const ClusterView& view, const Figures& figures, Findings& findings) {
   const std::string advice =
       "Delete keys, or raise memory_mb, and maxmemory if CONFIG SET has lowered it.";
-  const std::string split = " `annulus cluster split` moves half of the keys to new servers.";
+  const std::string split =
+      " `" + program_name() + " cluster split` moves half of the keys to new servers.";
   for (const StoreUse& store : store_uses(figures)) {
     const double share =
         static_cast<double>(store.used_bytes) / static_cast<double>(store.limit_bytes);
     if (share < kStoreNearlyFull || store.can_evict) continue;
+    const ServiceMaker* const maker = find_service(store.service);
+    const bool can_split = view.can_split && maker != nullptr && maker->splits_online;
     findings.push_back({Level::kProblem, "memory",
                         "The store " + store.service + " is " +
                             (share < kStoreFull ? "nearly full" : "full") + ": writes beyond its " +
                             std::to_string(store.limit_bytes >> 20) + " MiB are refused.",
-                        view.can_split && store.service == "kv" ? advice + split : advice});
+                        can_split ? advice + split : advice});
   }
 }
 

@@ -26,6 +26,7 @@ namespace annulus::tools {
 namespace {
 
 constexpr std::uint32_t kInitMemoryMbMax = 131'072;  // This is the most that "kv" can hold.
+constexpr std::uint32_t kSettingsStoreMb = 64;
 
 struct InitArguments {
   std::vector<std::string> hosts;
@@ -89,6 +90,12 @@ Result<std::vector<NewServer>> servers_to_create(const InitArguments& given) {
   return servers;
 }
 
+/// Returns the first service that the packaged program lacks, or null.
+const ServiceMaker* first_own_service() {
+  const auto found = std::ranges::find(offered_services(), false, &ServiceMaker::redis);
+  return found == offered_services().end() ? nullptr : &*found;
+}
+
 struct MemoryChoice {
   std::string service;
   std::uint32_t memory_mb;
@@ -98,7 +105,8 @@ struct MemoryChoice {
 /// The store gets a third of the memory. Some commands may exceed the limit by 40 %, blocks are
 /// partly filled, and a server has buffers and a second service.
 MemoryChoice choose_memory(const InitArguments& given, const std::vector<NewServer>& servers) {
-  const std::string service = std::ranges::count(service_names(), "kv") != 0 ? "kv" : "btree";
+  std::string service = std::ranges::count(service_names(), "kv") != 0 ? "kv" : "btree";
+  if (const ServiceMaker* const own = first_own_service()) service = own->name;
   if (given.memory_mb) return {service, *given.memory_mb, "as --memory-mb says"};
   std::uint64_t bytes = static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES)) *
                         static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
@@ -123,7 +131,10 @@ std::string service_tables(const MemoryChoice& memory) {
             std::to_string(name == memory.service ? memory.memory_mb : ServiceConfig{}.memory_mb) +
             "\n";
   }
-  return text;
+  if (std::ranges::count(service_names(), "kv") != 0) return text;
+  return text +
+         "[[services]]\nname = \"kv\"   # The Redis port keeps its users here.\nmemory_mb = " +
+         std::to_string(kSettingsStoreMb) + "\n";
 }
 
 /// Returns the file up to its first server.
@@ -220,6 +231,11 @@ void print_next_commands(const InitArguments& given, const std::vector<NewServer
       out << "  " << program << " node" << config << " --name " << server.name << " --auto &\n";
     }
   } else {
+    if (first_own_service() != nullptr) {
+      out << "On each server, install this program beside the package, and name it to the units:\n"
+          << "  install " << program << " /usr/local/bin/\n  echo ANNULUS_PROGRAM=/usr/local/bin/"
+          << program << " >>/etc/default/annulus\n";
+    }
     out << "Copy the folder to each server, and start it:\n";
     for (const NewServer& server : servers) {
       out << "  rsync -rp " << written << "/ root@" << machine(server) << ":" << folder
@@ -276,8 +292,9 @@ Status initialize(const InitArguments& given) {
   std::printf(
       "Wrote cluster.toml, cluster.key and redis-password to %s.\n\n"
       "The store '%s' is limited to %u MiB, %s.\n"
-      "To change that, edit memory_mb in cluster.toml.\n\n",
-      given.folder.c_str(), memory.service.c_str(), memory.memory_mb, memory.reason.c_str());
+      "To change that, edit memory_mb in cluster.toml%s.\n\n",
+      given.folder.c_str(), memory.service.c_str(), memory.memory_mb, memory.reason.c_str(),
+      memory_may_decide_results(memory.service) ? " before the first start" : "");
   if (given.groups > 1) {
     std::printf(
         "Each group has that limit. Commands that combine keys need them in one group, so add a "
@@ -290,7 +307,6 @@ Status initialize(const InitArguments& given) {
 }  // namespace
 
 void add_init_command(CLI::App& app, int& status) {
-  if (!offers_redis()) return;  // A server has a proxy.
   CLI::App* const init = app.add_subcommand(
       "init", "Write the configuration, the secret and the password of a new cluster");
   const auto given = std::make_shared<InitArguments>();
