@@ -69,7 +69,7 @@ const std::map<std::string_view, Group>& command_groups() {
       {"generic",
        {"string hash timed-hash list zset stream",
         "|$K|$K $L|$K d REPLACE|$K 1|$K 99999999999999|*$K|$P|0 MATCH $P COUNT $N|0|"
-        "d 0 $D REPLACE|$K $D|$K ALPHA|$K BY k* GET k* GET # ALPHA STORE d|1 1"}},
+        "d 0 $D REPLACE|$K $D|$K ALPHA|$K BY k* GET k* GET # ALPHA STORE d|1 1|0 0 0"}},
       {"server", {"hash", "|$K|0 1|$K SAMPLES 0|d 0 $D REPLACE"}},
       {"connection", {"number", "|$V|0"}},
       {"pubsub", {"number", "|$P|c $V|*c#"}},

@@ -72,6 +72,10 @@ struct KillFilter {
     } else if (equals_ignoring_case(name, "USER")) {
       if (!shared.cluster_settings->find_user(value)) return "ERR No such user " + in_quotes(value);
       user = value;
+    } else if (equals_ignoring_case(name, "MAXAGE")) {
+      if (!parse_integer(value, age_seconds_min))
+        return "ERR maxage is not an integer or out of range";
+      if (age_seconds_min < 1) return "ERR maxage should be greater than 0";
     } else if (equals_ignoring_case(name, "SKIPME")) {
       skips_caller = equals_ignoring_case(value, "yes");
       if (!skips_caller && !equals_ignoring_case(value, "no")) return "ERR syntax error";
@@ -80,13 +84,15 @@ struct KillFilter {
     }
     return {};
   }
-  bool matches(const Connection& connection, const Connection& caller) const {
+  bool matches(const Connection& connection, const Connection& caller, Nanos now) const {
     if (!connection.open() || connection.aborted || connection.is_sentinel || other_listener) {
       return false;
     }
     if (skips_caller && &connection == &caller) return false;
     if (id != 0 && connection.id != static_cast<std::uint64_t>(id)) return false;
     if (!type.empty() && !has_type(connection, type)) return false;
+    if (age_seconds_min != 0 && (now - connection.opened_at) / kSecond < age_seconds_min)
+      return false;
     if (user && *user != connection.user_name()) return false;
     return !peer || *peer == connection.peer.text();
   }
@@ -94,16 +100,17 @@ struct KillFilter {
   bool skips_caller = true;
   bool other_listener = false;
   std::int64_t id = 0;  // 0 matches any
+  std::int64_t age_seconds_min = 0;
   std::optional<std::string_view> peer;
   std::optional<std::string_view> user;
   std::string_view type;  // empty matches any
 };
 
 std::int64_t kill_matching(ConnectionTable& connections, const KillFilter& filter,
-                           const Connection& caller) {
+                           const Connection& caller, Nanos now) {
   std::int64_t killed = 0;
   for (Connection& connection : connections.all()) {
-    if (!filter.matches(connection, caller)) continue;
+    if (!filter.matches(connection, caller, now)) continue;
     ++killed;
     // A blocking command's attempt in flight may take an element, which its client must get.
     const bool may_take_element =
@@ -215,7 +222,7 @@ void kill_clients(ThreadState& state, redis::Arguments arguments, const Connecti
   const ThreadPause pause(state, now);
   std::int64_t killed = 0;
   for (const ThreadState* thread : pause.threads()) {
-    killed += kill_matching(*thread->connections, filter, caller);
+    killed += kill_matching(*thread->connections, filter, caller, now);
   }
   if (!is_old_form) return writer.integer(killed);
   killed > 0 ? writer.ok() : writer.error("ERR No such client");

@@ -151,10 +151,17 @@ void describe_replication(const ReportedRole& role, Text& text) {
 void describe_clients(const ThreadPause& pause, const SharedState& shared, Text& text) {
   std::uint64_t connected = 0;
   std::uint64_t blocked = 0;
+  std::uint64_t subscribed = 0;
+  std::uint64_t watching = 0;
+  std::uint64_t watched_keys = 0;
   for (const ThreadState* thread : pause.threads()) {
     for (const Connection& connection : thread->connections->all()) {
       connected += connection.is_listed() ? 1 : 0;
       blocked += connection.blocked || connection.is_held ? 1 : 0;
+      if (!connection.is_listed()) continue;
+      subscribed += connection.subscribes() ? 1 : 0;
+      watching += connection.watched.empty() ? 0 : 1;
+      watched_keys += connection.watched.count();
     }
   }
   text.section("Clients");
@@ -162,6 +169,9 @@ void describe_clients(const ThreadPause& pause, const SharedState& shared, Text&
   text.field("maxclients", shared.settings.clients_max());
   text.field("blocked_clients", blocked);
   text.field("tracking_clients", tracking_totals(pause.threads()).clients);
+  text.field("pubsub_clients", subscribed);
+  text.field("watching_clients", watching);
+  text.field("total_watched_keys", watched_keys);
 }
 
 void describe_key_counts(const ThreadPause& pause, Text& text) {
@@ -211,6 +221,9 @@ void describe_stats(const ThreadPause& pause, const StoreFacts& store, Nanos now
   text.field("tracking_total_items", tracked.items);
   text.field("tracking_total_prefixes", tracked.prefixes);
   text.field("total_error_replies", errors);
+  text.field("client_output_buffer_limit_disconnections",
+             count(ProxyCounter::kCloseOutputFull) + count(ProxyCounter::kCloseSlowSubscriber) +
+                 count(ProxyCounter::kCloseSlowMonitor));
   const AclLog& refusals = pause.threads().front()->shared.acl_log;
   text.field("acl_access_denied_auth", refusals.total("auth"));
   text.field("acl_access_denied_cmd", refusals.total("command"));
@@ -325,7 +338,7 @@ void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& te
 
 std::string_view reported_redis_version(const ThreadState& state) {
   const bool is_known = state.shared.cluster_settings->is_known;
-  return redis::version_at(is_known ? state.feature_level : redis::kRedis72Level).text;
+  return redis::version_at(is_known ? state.feature_level : redis::kRedis74Level).text;
 }
 
 bool reports_keys(const CommandInfo& command, redis::Arguments arguments) {

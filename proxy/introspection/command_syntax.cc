@@ -218,7 +218,7 @@ constexpr auto kSyntaxes = std::to_array<TextOfNames>({
     {"client|list", "[TYPE (NORMAL|PUBSUB|MASTER|REPLICA)|ID client-id...]"},
     {"client|kill",
      "(address|(ID client-id|TYPE (NORMAL|PUBSUB|MASTER|REPLICA)|USER user|ADDR address|LADDR "
-     "local-address|SKIPME (YES|NO))...)"},
+     "local-address|SKIPME (YES|NO)|MAXAGE seconds)...)"},
     {"client|no-evict client|no-touch", "(ON|OFF)"},
     {"client|reply", "(ON|OFF|SKIP)"},
     {"client|unblock", "client-id [TIMEOUT|ERROR]"},

@@ -8,6 +8,7 @@
 #include "services/redis/body.h"
 #include "services/redis/command_table.h"
 #include "services/redis/executor.h"
+#include "services/redis/version.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -126,7 +127,9 @@ std::string_view Bridge::refusal(const CommandInfo* command) {
   if (!fits_arity(*command)) {
     return "ERR Wrong number of args calling Redis command from script";
   }
+  const std::uint16_t level = script_.executor().feature_level();
   if (command->has(kNotInScripts) || !command->runs_on_replicas() ||
+      is_left_to_proxies(*command, level) ||
       (!has_level_4_ && command->has(kInScriptsSinceLevel4))) {
     return "ERR This Redis command is not allowed from script";
   }
@@ -137,7 +140,7 @@ std::string_view Bridge::refusal(const CommandInfo* command) {
   if (command->has(kWrites) && !permissions_.may_write) {
     return "ERR Write commands are not allowed from read-only scripts.";
   }
-  if (command->name.starts_with("xread") && asks_to_block(arguments_)) {
+  if (level < kRedis74Level && command->name.starts_with("xread") && asks_to_block(arguments_)) {
     return command->has(kWrites)
                ? "ERR xreadgroup command is not allowed with BLOCK option from scripts"
                : "ERR xread command is not allowed with BLOCK option from scripts";

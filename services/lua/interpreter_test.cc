@@ -335,10 +335,13 @@ TEST(Sandbox, GlobalsAndLibrariesAreReadOnly) {
 
 TEST(Sandbox, HasNoWayOutAndNoCollector) {
   ScriptHarness redis;
-  for (const std::string name : {"os", "io", "package", "require", "debug", "dofile", "loadfile",
-                                 "print", "collectgarbage", "gcinfo", "newproxy"}) {
+  for (const std::string name : {"io", "package", "require", "debug", "dofile", "loadfile", "print",
+                                 "collectgarbage", "gcinfo", "newproxy"}) {
     EXPECT_CONTAINS(redis.eval("return " + name), "nonexistent global variable '" + name + "'");
   }
+  EXPECT_EQ(redis.eval("local names = {} for name in pairs(os) do names[#names + 1] = name end "
+                       "return names"),
+            "[clock]");
   EXPECT_CONTAINS(redis.eval("return select(2, loadstring(string.dump(function() end)))"),
                   "bytecode");
   EXPECT_CONTAINS(redis.eval("\033Lua"), "bytecode");

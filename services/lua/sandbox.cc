@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "services/lua/libraries/library.h"
+#include "services/redis/version.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -165,6 +166,12 @@ void push_base_library(lua_State* state) {
   wrap_function(state, "tonumber", charge_arguments_and_results);
 }
 
+/// Time stands still during a script, because all replicas must get the same result.
+int os_clock(lua_State* state) {
+  lua_pushnumber(state, 0);
+  return 1;
+}
+
 /// The methods of strings come from the library itself, which scripts must not reach.
 void hide_string_metatable(lua_State* state, int globals) {
   lua_pushliteral(state, "");
@@ -205,6 +212,12 @@ void open_sandbox(lua_State* state, std::uint16_t feature_level) {
     lua_setfield(state, globals, "server");
   }
   lua_setfield(state, globals, "redis");
+  if (feature_level >= kRedis74Level) {
+    lua_createtable(state, 0, 1);
+    set_functions(state, {{"clock", os_clock}});
+    make_view(state);
+    lua_setfield(state, globals, "os");
+  }
   lua_getfield(state, globals, "coroutine");
   make_view(state);
   lua_setfield(state, globals, "coroutine");

@@ -9,6 +9,7 @@
 #include "services/kv/work_meter.h"
 #include "services/redis/notifications/key_events.h"
 #include "services/redis/routing.h"
+#include "services/redis/version.h"
 #include "statemachine/border_refusal.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -35,7 +36,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   journal_.clear();
   const std::uint16_t level = replies.feature_level();
   static_assert(kOutputsLevel == kRedis72Level);
-  if (!parsed.valid() ||
+  if (!parsed.valid() || is_left_to_proxies(parsed.command(), level) ||
       (level < kOutputsLevel &&
        (parsed.has_outputs() || parsed.command().needs_level_4(parsed.arguments().size()))) ||
       (level < kSettingsLevel && (level < kRedisLevel || parsed.needs_settings_level()))) {

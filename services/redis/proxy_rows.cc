@@ -45,6 +45,25 @@ void wait_in_script(Call& call) {
   number < 0 ? call.error("ERR timeout is negative") : call.reply().integer(0);
 }
 
+/// The script has not ended, so no disk counts as having its writes.
+void waitaof_in_script(Call& call) {
+  std::int64_t local = 0;
+  std::int64_t replicas = 0;
+  std::int64_t timeout = 0;
+  if (!call.integer(1, local) || !call.integer(2, replicas) ||
+      !call.integer(3, timeout, "ERR timeout is not an integer or out of range")) {
+    return;
+  }
+  if (local < 0 || local > 1) {
+    return call.error("ERR value is out of range, value must between 0 and 1");
+  }
+  if (replicas < 0) return call.error("ERR value is out of range, must be positive");
+  if (timeout < 0) return call.error("ERR timeout is negative");
+  call.reply().array(2);
+  call.reply().integer(0);
+  call.reply().integer(0);
+}
+
 /// The cluster's calendar time, which has whole milliseconds.
 void time_on_replica(Call& call) {
   const std::uint64_t ms = call.keys().calendar_time();
@@ -97,7 +116,7 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
     in_proxy(Id::kWait,
      {"wait", 3, kInScriptsSinceLevel4, kNoKeys, wait_in_script, "3.0.0", "generic",
      "Return at once, because acknowledged writes are already replicated"}),
-    in_proxy(Id::kWait, {"waitaof", 4, kSinceLevel3, kNoKeys, nullptr, "7.2.0", "generic",
+    in_proxy(Id::kWait, {"waitaof", 4, kSinceLevel3, kNoKeys, waitaof_in_script, "7.2.0", "generic",
      "Return at once on how many disks acknowledged writes are"}),
     in_proxy(Id::kPing, {"ping", -1, kFast, kNoKeys, ping_in_script, "1.0.0", "connection",
      "Check that the proxy answers"}),

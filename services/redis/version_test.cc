@@ -1,5 +1,5 @@
-// What changes when a cluster reaches kRedis72Level. Below it, replicas of earlier releases must
-// give the same results.
+// What changes when a cluster reaches kRedis72Level and kRedis74Level. Below each, replicas of
+// earlier releases must give the same results.
 #include "services/redis/version.h"
 
 #include "services/lua/script_harness.h"
@@ -7,13 +7,42 @@
 namespace annulus::statemachine::kv::redis {
 namespace {
 
-TEST(Redis72, ScriptsGetNewResultsOnlyWithTheLevel) {
-  struct Case {
-    const char* expression;
-    const char* before;
-    const char* after;
+struct LevelCase {
+  const char* expression;
+  const char* before;
+  const char* after;
+};
+
+TEST(Redis74, ScriptsGetNewResultsOnlyWithTheLevel) {
+  const LevelCase cases[] = {
+      {"redis.REDIS_VERSION", "7.2.4", "7.4.0"},
+      {"redis.REDIS_VERSION_NUM", ":459268", ":459776"},
+      {"redis.call('info', 'server')", "version:7.2.4\r", "version:7.4.0\r"},
+      {"{os.clock()}", "nonexistent global variable 'os'", "[:0]"},
+      {"rawset(os, 'clock', 1)", "nonexistent global variable 'os'", "readonly table"},
+      {"redis.call('waitaof', 1, 1, 0)", "not allowed from script", "[:0 :0]"},
+      {"redis.call('waitaof', 2, 1, 0)", "not allowed from script", "between 0 and 1"},
+      {"redis.call('waitaof', 0, 0, -1)", "not allowed from script", "timeout is negative"},
+      {"redis.call('xread', 'block', 0, 'streams', 'x', '$')", "with BLOCK option", "nil"},
+      {"redis.call('xreadgroup', 'group', 'g', 'c', 'block', 0, 'streams', 'x', '>')",
+       "with BLOCK option", "[[x [[1-0 [f v]]]]]"},
   };
-  const Case cases[] = {
+  ScriptHarness redis;
+  redis->set_feature_level(kRedis74Level - 1);
+  redis("XADD x 1 f v");
+  redis("XGROUP CREATE x g 0");
+  for (const LevelCase& each : cases) {
+    EXPECT_CONTAINS(redis.eval(std::string("return ") + each.expression), each.before);
+  }
+  EXPECT_EQ(redis("WAITAOF 0 0 0"), "(malformed)");
+  redis->set_feature_level(kRedis74Level);
+  for (const LevelCase& each : cases) {
+    EXPECT_CONTAINS(redis.eval(std::string("return ") + each.expression), each.after);
+  }
+}
+
+TEST(Redis72, ScriptsGetNewResultsOnlyWithTheLevel) {
+  const LevelCase cases[] = {
       {"redis.REDIS_VERSION", "7.0.15", "7.2.4"},
       {"redis.REDIS_VERSION_NUM", ":458767", ":459268"},
       {"server.call('ping')", "nonexistent global", "PONG"},
@@ -42,14 +71,14 @@ TEST(Redis72, ScriptsGetNewResultsOnlyWithTheLevel) {
     redis(line);
   }
   redis->run({"SET", "", "v"});
-  for (const Case& each : cases) {
+  for (const LevelCase& each : cases) {
     EXPECT_CONTAINS(redis.eval(std::string("return ") + each.expression), each.before);
   }
   for (const char* line : {"MSETEX 1 s v", "ZRANK z m WITHSCORE", "SET s v IFEQ old"}) {
     EXPECT_EQ(redis(line), "(malformed)") << line;
   }
   redis->set_feature_level(kRedis72Level);
-  for (const Case& each : cases) {
+  for (const LevelCase& each : cases) {
     EXPECT_CONTAINS(redis.eval(std::string("return ") + each.expression), each.after);
   }
 }

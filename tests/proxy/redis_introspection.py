@@ -90,10 +90,25 @@ def check_answers(redis, annulus, port):
     assert "SETNAME name" in annulus("CLIENT", "HELP")
     annulus.ok("SET", "k", "v")
     assert as_dict(annulus("MEMORY", "STATS"))["keys.count"] == 1
-    assert as_dict(annulus("HELLO"))["version"] == "7.2.4" and "7.2.4" in annulus("LOLWUT")
+    assert as_dict(annulus("HELLO"))["version"] == "7.4.0" and "7.4.0" in annulus("LOLWUT")
     annulus.ok("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu")
     eventually("scripts see the policy",
                lambda: "policy:allkeys-lfu" in annulus("EVAL", "return redis.call('INFO')", 0))
+
+
+def check_clients(annulus, port):
+    watcher, subscriber = Client(port), Client(port)
+    watcher.ok("WATCH", "a", "b")
+    subscriber("SUBSCRIBE", "news")
+    counts = "pubsub_clients:{}\r\nwatching_clients:{}\r\ntotal_watched_keys:{}\r\n"
+    assert counts.format(1, 1, 2) in annulus("INFO", "clients")
+    annulus.fails("ERR maxage should be greater", "CLIENT", "KILL", "MAXAGE", 0)
+    annulus.fails("ERR maxage is not an integer", "CLIENT", "KILL", "MAXAGE", "old")
+    for seconds in (3_600, 2**63 - 1):
+        assert annulus("CLIENT", "KILL", "MAXAGE", seconds) == 0
+    eventually("both are old enough", lambda: " age=0 " not in annulus("CLIENT", "LIST"))
+    assert annulus("CLIENT", "KILL", "MAXAGE", 1) == 2
+    eventually("they are gone", lambda: counts.format(0, 0, 0) in annulus("INFO", "clients"))
 
 
 def check_logins(annulus):
@@ -125,6 +140,7 @@ def main():
                  for name, wanted, got in comparisons(redis, annulus) if wanted != got]
         assert not wrong, "\n".join(wrong)
         check_answers(redis, annulus, server.port)
+        check_clients(annulus, server.port)
         check_logins(annulus)
 
 
