@@ -36,6 +36,7 @@ remote = static_library('remote', files(
     'config/config_warnings.cc',
     'config/initial_members.cc',
     'embedding/remote_cluster.cc',
+    'config/restored_config.cc',
     'config/secret_file.cc',
     'assembly/automatic_layout.cc',
     'assembly/host_lookup.cc',

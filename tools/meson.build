@@ -111,6 +111,10 @@ foreach name, sources : {
     'cli/recover/stopped_log.cc',
     'cli/recover/survivors.cc',
   ),
+  'restore': files(
+    'cli/backup/restore_folder.cc',
+    'cli/node/folder_backup.cc',
+  ),
   'migrate': files(
     'cli/follow/bookmark.cc',
     'cli/follow/command_batch.cc',

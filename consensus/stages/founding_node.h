@@ -16,6 +16,9 @@ struct FoundingNodeOptions {
   FoundingOptions founding;
   /// Whom it asks. Acceptors that have joined later may be the only ones that run.
   std::vector<Endpoint> acceptors;
+  /// Where the cluster's order begins. The state of a restored backup, which ends just below it,
+  /// does not show that the cluster has run.
+  Instance first = kFirstInstance;
 };
 
 class FoundingNode final : public dataplane::Stage {

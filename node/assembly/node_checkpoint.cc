@@ -26,7 +26,8 @@ bool checkpoint_is_unused(const NodeConfig& node) {
   return true;
 }
 
-consensus::FoundingId checkpointed_founding(const ClusterConfig& cluster, const NodeConfig& node) {
+consensus::FoundingId checkpointed_founding(const ClusterConfig& cluster, const NodeConfig& node,
+                                            consensus::Instance restored) {
   consensus::FoundingId founding = consensus::kNoFounding;
   const auto disk = recovery::UringDisk::open_to_read(checkpoint_path(node));
   for (std::uint32_t copy = 0; disk && copy < 2; ++copy) {
@@ -38,7 +39,7 @@ consensus::FoundingId checkpointed_founding(const ClusterConfig& cluster, const 
     if (head.prefix.version == recovery::kCheckpointVersion && head.founding != 0) {
       return consensus::FoundingId{head.founding.get()};
     }
-    if (head.prefix.instance != 0) founding = consensus::kUnnamedFounding;
+    if (head.prefix.instance > raw(restored)) founding = consensus::kUnnamedFounding;
   }
   return founding;
 }

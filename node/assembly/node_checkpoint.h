@@ -18,8 +18,9 @@ std::string checkpoint_path(const NodeConfig& node);
 bool checkpoint_is_unused(const NodeConfig& node);
 
 /// The founding whose data the replica's checkpoint holds. It is kNoFounding if there is none, or
-/// if it is unreadable or of another cluster.
-consensus::FoundingId checkpointed_founding(const ClusterConfig& cluster, const NodeConfig& node);
+/// if it is unreadable or of another cluster, or if it is only the backup of instance `restored`.
+consensus::FoundingId checkpointed_founding(const ClusterConfig& cluster, const NodeConfig& node,
+                                            consensus::Instance restored = {});
 
 /// Creates the file if it does not exist.
 Result<std::unique_ptr<recovery::Disk>> open_growing_checkpoint(const std::string& path);

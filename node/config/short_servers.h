@@ -23,6 +23,7 @@ struct ServerPortKey {
 constexpr ServerPortKey kNodePorts{"port", 4'000, 3};
 constexpr ServerPortKey kRedisPort{"redis_port", 6'379, 1};
 constexpr ServerPortKey kSentinelPort{"sentinel_port", 26'379, 1};
+constexpr const char* kDefaultDataDirectory = "/var/lib/annulus";
 
 class ShortServers {
  public:
@@ -51,7 +52,7 @@ class ShortServers {
     std::string client_host{};
     std::string bind{};
     bool has_acceptor = true;
-    std::string directory = "/var/lib/annulus";
+    std::string directory = kDefaultDataDirectory;
     std::uint32_t port = kNodePorts.default_port;
     std::uint32_t redis_port = kRedisPort.default_port;
     std::uint32_t sentinel_port = kSentinelPort.default_port;

@@ -129,6 +129,13 @@ test('command_line', python, args: [files('configuration/command_line.py'), annu
 test('combined_keys_move', find_program('/usr/bin/python3', 'python3'),
      args: [files('membership/combined_keys.py'), annulus], suite: 'cluster', timeout: 600,
      env: python_env)
+foreach name, command : {
+  'own_program': [files('operations/own_program.py'), seats],
+  'restore_folder': [files('operations/restore_folder.py'), annulus],
+}
+  test(name, find_program('/usr/bin/python3', 'python3'), args: command, suite: 'cluster',
+       timeout: 600, env: python_env)
+endforeach
 test('slices', find_program('/usr/bin/python3', 'python3'),
      args: [files('membership/slices.py'), annulus], suite: 'cluster', timeout: 600, env: python_env)
 foreach durability : ['memory', 'disk']

@@ -51,6 +51,13 @@ class GroupedServers(Nodes):
         assert process.wait(600) == 0, process.output()
         return process.output()
 
+    def switch_to_backup(self, backup, folder, *words):
+        """Writes the folder of a restore, with whose file servers start from now on."""
+        told = self.run("restore", "--config", self.file, "--from", self.directory / backup,
+                        "--to", self.directory / folder, *words)
+        self.file = self.directory / folder / "cluster.toml"
+        return told
+
     def groups(self):
         """Returns the numbers of the servers, by their partitions."""
         return {held: [int(name.removeprefix("replica")) for name in names]

@@ -202,12 +202,32 @@ def another_program_runs(machine):
         assert machine.run(f"cat /proc/{pid}/cmdline").startswith("/var/shop\0node")
 
 
+def a_restart_restores_a_backup(machine):
+    machine.run(POSTINST)
+    machine.mount_disk(STATE)
+    machine.initialize()
+    machine.run("systemctl start annulus@server1")
+    machine.expect_all_writes()
+    machine.run("annulus backup --to /var/backup")
+    machine.expect_all_writes()
+    machine.run("""umask 077
+        annulus restore --from /var/backup --to /var/restored
+        cp -rp /var/restored/. /etc/annulus
+        systemctl restart annulus@server1""")
+    machine.writes = 1
+    machine.expect_all_writes()
+    machine.expect_all_writes()
+    machine.run("cd /etc/annulus; cp previous.toml cluster.toml; systemctl restart annulus@server1")
+    machine.writes = 2
+    machine.expect_all_writes()
+
+
 def main():
     require_clients()
     isolate()
     for case in (disk_at_the_default_place, data_in_other_places, unsafe_places_are_refused,
                  continuous_backup, address_comes_late, disk_comes_late, upgrade_and_back,
-                 another_program_runs,
+                 another_program_runs, a_restart_restores_a_backup,
                  upgrade_and_back_with_a_disk, new_data_goes_back, new_disk_hides_no_older_data):
         if sys.argv[2:] and case.__name__ not in sys.argv[2:]:
             continue

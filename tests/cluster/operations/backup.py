@@ -437,7 +437,7 @@ def one_server_is_not_restored_again(run):
         return
     (site.directory / "empty.toml").write_text(site.file.read_text().replace(
         f'directory = "{site.directory}/', f'directory = "{site.directory}/empty/'))
-    assert "--join" in site.type(command.replace("cluster.toml", "empty.toml"), 1)
+    assert "--auto and empty" in site.type(command.replace("cluster.toml", "empty.toml"), 1)
     assert not (site.directory / "empty").exists()
     site.start("server3")
 

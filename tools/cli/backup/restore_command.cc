@@ -1,4 +1,5 @@
-// `annulus restore`: prepares the directories of this machine's nodes from a backup.
+// `annulus restore`: writes the folder of a new cluster from a backup, or prepares the directories
+// of this machine's nodes.
 #include <sys/stat.h>
 
 #include <CLI/CLI.hpp>
@@ -12,6 +13,7 @@
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "tools/cli/backup/progress_bar.h"
+#include "tools/cli/backup/restore_folder.h"
 #include "tools/cli/backup/verification.h"
 #include "tools/cli/cluster/cluster_answers.h"
 #include "tools/cli/command_line.h"
@@ -25,6 +27,10 @@ struct RestoreArguments {
   std::string file;
   std::string directory;
   std::string name;
+  std::string folder;
+  std::vector<std::string> hosts;
+  std::vector<std::string> client_hosts;
+  std::vector<std::string> devices;
 };
 
 /// Nodes that join, and replicas without a directory, get what they need from the others.
@@ -62,7 +68,7 @@ Status expect_cluster_unused(const Config& config, const recovery::Manifest& man
                  " runs and has reached instance " + std::to_string(reached) +
                  ", but the backup ends at " + std::to_string(raw(manifest.instance)) +
                  ". A server that is restored into a cluster in use could lose acknowledged "
-                 "writes; start it with --join and empty directories instead. If that node is "
+                 "writes; start it with --auto and empty directories instead. If that node is "
                  "still one of the old cluster, stop it first"};
   }
   return {};
@@ -113,26 +119,59 @@ Status restore(const RestoreArguments& arguments) {
                 partitions_text(partitions_of(groups)).c_str());
   }
   std::puts(
-      "Restore the other machines too, and only then start all servers without options.\n"
+      "Restore the other machines too, and only then start all servers with --auto.\n"
       "Once the cluster has run, never restore a single server again, because that can lose "
-      "acknowledged writes; replace it with --join.");
+      "acknowledged writes; start it with --auto and empty directories.");
   return {};
+}
+
+Status restore_to_folder(const RestoreArguments& arguments) {
+  const Result<Config> old = load_config(arguments.file);
+  if (!old) return old.error();
+  const auto servers =
+      parse_new_servers(arguments.hosts, arguments.client_hosts, arguments.devices);
+  if (!servers) return servers.error();
+  const auto backup = recovery::Backup::open(arguments.directory);
+  if (!backup) return backup.error();
+  return write_restore_folder(*old, *backup, *servers, arguments.folder);
 }
 
 }  // namespace
 
 void add_restore_command(CLI::App& app, int& status) {
   auto arguments = std::make_shared<RestoreArguments>();
-  CLI::App* command = app.add_subcommand(
-      "restore",
-      "Prepare the directories of this machine's nodes for a new cluster, from a backup");
-  add_config_option(*command, arguments->file, "Configuration file of the new cluster");
+  CLI::App* command = app.add_subcommand("restore", "Create a new cluster from a backup");
+  add_config_option(
+      *command, arguments->file,
+      "Configuration file of the old cluster with --to, and otherwise of the new one");
   command->add_option("--from", arguments->directory, "The backup's directory")->required();
-  command->add_option("--name", arguments->name,
-                      "The server or nodes to prepare; by default, all with an address of this "
-                      "machine");
-  command->callback([arguments, &status] {
-    const Status outcome = restore(*arguments);
+  CLI::Option* const to = command->add_option(
+      "--to", arguments->folder,
+      "Write this new folder, with which the servers restore the backup when they start. Without "
+      "it, the directories of this machine's nodes are written");
+  CLI::Option* const hosts =
+      command
+          ->add_option("hosts", arguments->hosts,
+                       "Each new server as HOST or NAME=HOST (default: the old servers)")
+          ->needs(to);
+  command
+      ->add_option("--client-hosts", arguments->client_hosts,
+                   "Where Redis clients reach the new servers, such as a,b,c (default: the hosts)")
+      ->delimiter(',')
+      ->allow_extra_args(false)
+      ->needs(hosts);
+  command
+      ->add_option("--device", arguments->devices,
+                   "Their DPDK device, given once or for each server")
+      ->allow_extra_args(false)
+      ->needs(hosts);
+  command
+      ->add_option("--name", arguments->name,
+                   "The server or nodes to prepare; by default, all with an address of this "
+                   "machine")
+      ->excludes(to);
+  command->callback([arguments, to, &status] {
+    const Status outcome = to->empty() ? restore(*arguments) : restore_to_folder(*arguments);
     std::fflush(stdout);
     status = exit_status(outcome);
   });

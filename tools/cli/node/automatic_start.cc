@@ -7,6 +7,7 @@
 #include "dataplane/random_epoch.h"
 #include "node/assembly/restore.h"
 #include "node/config/initial_members.h"
+#include "tools/cli/node/folder_backup.h"
 #include "tools/cli/node/founding_files.h"
 #include "tools/cli/node/node_status.h"
 
@@ -22,7 +23,10 @@ std::string reason_not_to_create(const NodeContext& context) {
   const ClusterConfig& cluster = context.config.cluster;
   if (!context.flags.data_found.empty()) return context.flags.data_found;
   if (has_joiners(cluster)) return "the configuration has members with joins = true";
-  if (is_restored_id(cluster.id)) return "the cluster's id is that of a restored backup";
+  if (is_restored_id(cluster.id) && raw(context.flags.restored) == 0) {
+    return "the cluster's id is that of a restored backup, and there is no copy of that in " +
+           folder_backup_path(context.config);
+  }
   if (check_initial_members(cluster)) return "";
   return "the configuration cannot begin one, as `config check` explains";
 }
@@ -70,7 +74,8 @@ consensus::FoundingNodeOptions founding_options(NodeContext& context, std::uint6
                    .token = token,
                    .settings = consensus::fingerprint(context.ring, fingerprint(cluster)),
                    .may_create = reason_not_to_create(context).empty()},
-      .acceptors = {}};
+      .acceptors = {},
+      .first = context.flags.restored + 1};
   for (const NodeConfig& node : cluster.nodes) {
     if (node.kind != NodeKind::kAcceptor || node.id == context.node.id) continue;
     options.acceptors.push_back(node.address);
@@ -120,7 +125,11 @@ Result<bool> choose_bootstrap_or_join(NodeContext& context) {
   const Status written = write_founders(node, context.config.cluster.id, founding.founders());
   if (!written) return written.error();
   print_founding_step(node, "is a founder of the cluster, whose disks were all empty");
-  context.flags.bootstrap = true;
+  if (!is_restored_id(context.config.cluster.id)) {
+    context.flags.bootstrap = true;
+  } else if (const Status restored = restore_founder(context.config, node); !restored) {
+    return restored.error();
+  }
   return true;
 }
 

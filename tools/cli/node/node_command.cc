@@ -31,7 +31,7 @@ Status expect_only_proxies(const Config& config, const Server& server) {
 Status expect_fitting_start(const Config& config, const StartFlags& flags) {
   const bool on_disk = config.cluster.durability == Durability::kDisk;
   const std::string how = on_disk ? "prepare the directories with `" + program_name() +
-                                        " restore`, and start the nodes without options"
+                                        " restore`, and start the servers with --auto"
                                   : "start all servers with --restore DIR instead";
   if (flags.restore.empty()) {
     if (!flags.bootstrap || !is_restored_id(config.cluster.id)) return {};

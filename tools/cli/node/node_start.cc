@@ -154,9 +154,10 @@ StartFlags flags_for(const ClusterConfig& cluster, const Server& server, const N
       return each.kind == NodeKind::kReplica && !each.directory.empty() &&
              !checkpoint_is_unused(each);
     });
-    if (has_checkpoint) {
+    if (has_checkpoint && raw(given.restored) == 0) {
       given.data_found = "a replica of this server has data";
-    } else if (const std::string place = find_data_nearby(cluster, server); !place.empty()) {
+    } else if (const std::string place = find_data_nearby(cluster, server, given.restored);
+               !place.empty()) {
       given.data_found = place + " holds data of this cluster";
     }
     given.bootstrap = node.kind == NodeKind::kReplica;

@@ -23,6 +23,8 @@ struct StartFlags {
   bool automatic = false;
   /// For such an acceptor, flags_for() says here what data of the cluster its server has, if any.
   std::string data_found = {};
+  /// With `automatic`, this is folder_backup_instance().
+  consensus::Instance restored = {};
 };
 
 /// Which of the flags `given` to `server` apply to `node`. They are meant for acceptors. A replica

@@ -16,6 +16,7 @@
 #include "tools/cli/cluster/survey_relay.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/health/status_page.h"
+#include "tools/cli/node/folder_backup.h"
 #include "tools/cli/node/group_watch.h"
 #include "tools/cli/node/node_runner.h"
 #include "tools/cli/node/predecessor.h"
@@ -358,6 +359,12 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
   }
   const Result<dataplane::Descriptor> claim = claim_device(config, server);
   if (!claim) return exit_status(claim.error());
+  if (flags.automatic) {
+    if (const Status restored = restore_empty_replicas(config, server); !restored) {
+      return exit_status(restored.error());
+    }
+    flags.restored = folder_backup_instance(config);
+  }
   Config laid_out = config;
   laid_out.process = with_automatic_layout(config, server, host_of(config.cluster, server));
   ServerProcess process(laid_out, server, std::move(flags));

@@ -71,11 +71,12 @@ FoundingId founding_on_disk(const ClusterConfig& cluster, const Server& server,
   return founding;
 }
 
-std::string find_data_nearby(const ClusterConfig& cluster, const Server& server) {
+std::string find_data_nearby(const ClusterConfig& cluster, const Server& server,
+                             consensus::Instance restored) {
   for (const NodeConfig& node : server.nodes) {
     for (const NodeConfig& place : directories_near(node)) {
       if (logged_founding(cluster, place) != kNoFounding ||
-          checkpointed_founding(cluster, place) != kNoFounding) {
+          checkpointed_founding(cluster, place, restored) != kNoFounding) {
         return place.directory;
       }
     }

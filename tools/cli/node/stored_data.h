@@ -17,7 +17,9 @@ consensus::FoundingId founding_on_disk(const ClusterConfig& cluster, const Serve
                                        const NodeConfig& node);
 
 /// Returns a directory beside or within those of the server that holds data of this cluster, or "".
-std::string find_data_nearby(const ClusterConfig& cluster, const Server& server);
+/// The unchanged state of a backup of instance `restored` does not count.
+std::string find_data_nearby(const ClusterConfig& cluster, const Server& server,
+                             consensus::Instance restored);
 
 /// Fails if the disk of an acceptor without a log is that of another server.
 Status expect_own_disks(const ClusterConfig& cluster, const Server& server);

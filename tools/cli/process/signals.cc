@@ -50,7 +50,9 @@ void report_fatal_signals() {
   }
 }
 
-void notify_ready() {
+namespace {
+
+void notify_manager(std::string_view message) {
   const char* const path = std::getenv("NOTIFY_SOCKET");
   if (path == nullptr) return;
   sockaddr_un address{};
@@ -59,14 +61,19 @@ void notify_ready() {
   if (length == 0 || length >= sizeof address.sun_path) return;
   std::memcpy(address.sun_path, path, length);
   if (path[0] == '@') address.sun_path[0] = '\0';  // an abstract one
-  constexpr std::string_view kReady = "READY=1";
   const int to = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   // Nobody there: nobody waits.
-  (void)sendto(to, kReady.data(), kReady.size(), MSG_NOSIGNAL,
+  (void)sendto(to, message.data(), message.size(), MSG_NOSIGNAL,
                reinterpret_cast<const sockaddr*>(&address),
                static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + length));
   close(to);
 }
+
+}  // namespace
+
+void notify_ready() { notify_manager("READY=1"); }
+
+void notify_still_starting() { notify_manager("EXTEND_TIMEOUT_USEC=600000000"); }
 
 StopSignals::StopSignals() {
   sigset_t signals;

@@ -1,0 +1,161 @@
+#include "node/config/restored_config.h"
+
+#include <toml++/toml.h>
+
+#include <algorithm>
+#include <bit>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "node/config/short_servers.h"
+
+namespace annulus::tools {
+namespace {
+
+constexpr std::string_view kRestoredPrefix = "restored-";
+/// A table with any other key has a setting that a new server would silently lack.
+constexpr std::string_view kReplaceableKeys[] = {
+    "name",       "host",          "client_host", "device",     "port",
+    "redis_port", "sentinel_port", "acceptor",    "partitions", "joins"};
+
+/// The lines of a valid file. Changes to them do not affect root().
+class EditedFile {
+ public:
+  explicit EditedFile(const std::string& text) : root_(toml::parse(text)) {
+    std::istringstream stream(text);
+    for (std::string line; std::getline(stream, line);) lines_.push_back(line + "\n");
+  }
+
+  const toml::table& root() const { return root_; }
+  /// Returns the tables with these names, whether each names one table or an array.
+  std::vector<const toml::table*> tables(std::initializer_list<const char*> names) const {
+    std::vector<const toml::table*> found;
+    for (const char* name : names) {
+      if (root_[name].is_table()) found.push_back(root_[name].as_table());
+      for (std::size_t i = 0; root_[name][i].is_table(); ++i)
+        found.push_back(root_[name][i].as_table());
+    }
+    return found;
+  }
+  bool has_header(const toml::table& table) const {
+    const std::string& line = lines_.at(table.source().begin.line - 1);
+    return !table.is_inline() && line.find('[') < line.find('=');
+  }
+  void erase(const toml::node& first, const toml::node& last) {
+    for (auto line = first.source().begin.line; line <= last.source().end.line; ++line) {
+      lines_.at(line - 1).clear();
+    }
+  }
+  void erase_key(const toml::table& table, const char* key) {
+    if (const toml::node* const value = table.get(key)) erase(*value, *value);
+  }
+  void set(const toml::table& table, const char* key, const std::string& value) {
+    erase_key(table, key);
+    const toml::node* const place = table.contains(key) ? table.get(key) : &table;
+    lines_.at(place->source().begin.line - 1) += std::string(key) + " = " + value + "\n";
+  }
+  std::string text() const {
+    std::string joined;
+    for (const std::string& line : lines_) joined += line;
+    return joined;
+  }
+
+ private:
+  toml::table root_;
+  std::vector<std::string> lines_;
+};
+
+std::string hex_digits(std::uint64_t number) {
+  std::ostringstream text;
+  text << std::hex << number;
+  return text.str();
+}
+
+std::string restored_directory(std::filesystem::path old, std::uint64_t id) {
+  if (old.filename().string().starts_with(kRestoredPrefix)) old.remove_filename();
+  return toml_string(old / (std::string(kRestoredPrefix) + hex_digits(id & UINT32_MAX)));
+}
+
+Result<std::string> with_other_servers(const std::string& text,
+                                       const std::vector<NewServer>& servers) {
+  EditedFile file(text);
+  for (const toml::table* table : file.tables({"servers", "acceptors", "replicas", "proxies"})) {
+    for (const auto& [key, value] : *table) {
+      if (std::ranges::count(kReplaceableKeys, key.str()) == 0) {
+        return Error{"other hosts would lack the '" + std::string(key.str()) + "' of line " +
+                     std::to_string(value.source().begin.line) +
+                     "; write the new hosts into a copy of the file, and give that to --config"};
+      }
+      file.erase(*table, value);
+    }
+  }
+  Result<std::string> changed = file.text();
+  for (const NewServer& server : servers) {
+    if (changed) changed = with_server_table(*changed, server);
+  }
+  return changed;
+}
+
+void assign_partitions(EditedFile& file, std::span<const consensus::PartitionMask> partitions) {
+  for (const toml::table* table : file.tables({"replicas", "servers", "server_defaults"})) {
+    file.erase_key(*table, "partitions");
+    if (partitions.empty() || table->contains("nodes")) continue;
+    std::string list;
+    for (std::uint64_t left = raw(partitions.front()); left != 0; left &= left - 1) {
+      list.append(list.empty() ? "[" : ", ").append(std::to_string(std::countr_zero(left)));
+    }
+    file.set(*table, "partitions", list + "]");
+    partitions = partitions.subspan(1);
+  }
+}
+
+std::string with_changes(const std::string& text, const RestoreChanges& changes, bool on_disk) {
+  EditedFile file(text);
+  file.set(*file.tables({"cluster"}).at(0), "id", "0x" + hex_digits(changes.id));
+  if (changes.regroups) assign_partitions(file, changes.partitions);
+  bool has_short_servers = false;
+  for (const toml::table* table :
+       file.tables({"acceptors", "replicas", "servers", "server_defaults"})) {
+    has_short_servers |= table->contains("host");
+    file.erase_key(*table, "joins");
+    const std::string directory = (*table)["directory"].value_or(std::string());
+    if (!directory.empty())
+      file.set(*table, "directory", restored_directory(directory, changes.id));
+  }
+  const auto defaults = file.root()["server_defaults"];
+  if (!on_disk || !has_short_servers || defaults["directory"]) return file.text();
+  const std::string directory = restored_directory(kDefaultDataDirectory, changes.id);
+  if (!defaults) return file.text() + "[server_defaults]\ndirectory = " + directory + "\n";
+  file.set(*defaults.as_table(), "directory", directory);
+  return file.text();
+}
+
+Status expect_headers(const EditedFile& file) {
+  for (const toml::table* table :
+       file.tables({"cluster", "acceptors", "replicas", "servers", "server_defaults"})) {
+    if (file.has_header(*table)) continue;
+    return Error{"the table in line " + std::to_string(table->source().begin.line) +
+                 " has no header in brackets; give --config a file that `config show` has printed"};
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<std::string> restored_config_text(const Config& old, const RestoreChanges& changes) {
+  std::stringstream contents;
+  contents << std::ifstream(old.path).rdbuf();
+  Result<std::string> text = contents.str();
+  if (!parse_config(*text, old.path)) return Error{"the file cannot be read again"};
+  if (Status editable = expect_headers(EditedFile(*text)); !editable) return editable.error();
+  if (!changes.servers.empty()) text = with_other_servers(*text, changes.servers);
+  if (!text) return text;
+  try {
+    return with_changes(*text, changes, old.cluster.durability == Durability::kDisk);
+  } catch (const toml::parse_error& error) {
+    return Error{"the new servers are not valid TOML: " + std::string(error.description())};
+  }
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,240 @@
+#include "tools/cli/backup/restore_folder.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+#include <set>
+#include <sstream>
+
+#include "dataplane/hosts/host_id.h"
+#include "node/assembly/recorded_settings.h"
+#include "node/assembly/restore.h"
+#include "node/assembly/restored_groups.h"
+#include "node/config/initial_members.h"
+#include "node/config/partitions.h"
+#include "node/config/program_name.h"
+#include "node/config/restored_config.h"
+#include "node/config/secret_file.h"
+#include "recovery/directory.h"
+#include "tools/cli/backup/verification.h"
+#include "tools/cli/node/folder_backup.h"
+
+namespace annulus::tools {
+namespace {
+
+namespace fs = std::filesystem;
+
+struct RestoredFile {
+  std::string text;
+  Config config;
+};
+
+/// The first group's servers get the acceptors, or the first three servers if it is smaller.
+void complete_servers(std::vector<NewServer>& servers, std::size_t groups) {
+  const std::size_t wanted =
+      std::clamp<std::size_t>(servers.size() / groups, 3, consensus::kAcceptorsMax);
+  const std::size_t most = std::min(wanted, servers.size());
+  for (std::size_t i = 0; i < servers.size(); ++i) {
+    if (servers[i].name.empty()) servers[i].name = "server" + std::to_string(i + 1);
+    servers[i].has_acceptor = i < (most % 2 == 1 ? most : most - 1);
+  }
+}
+
+Result<RestoredFile> changed_file(const Config& old, const RestoreChanges& changes,
+                                  const fs::path& folder) {
+  const auto text = restored_config_text(old, changes);
+  if (!text) return text.error();
+  const auto config = parse_config(*text, folder / "cluster.toml");
+  if (!config) return config.error();
+  return RestoredFile{*text, *config};
+}
+
+/// The 'partitions' in a file are out of date after a split, and are then assigned anew.
+Result<RestoredFile> plan_file(const Config& old, const recovery::Manifest& manifest,
+                               std::vector<NewServer> servers, const fs::path& folder) {
+  const std::size_t replicas =
+      servers.empty() ? old.cluster.count(NodeKind::kReplica) : servers.size();
+  complete_servers(servers, manifest.groups.size());
+  RestoreChanges changes{.id = old.cluster.id, .servers = std::move(servers)};
+  while (changes.id == old.cluster.id) changes.id = new_restored_id(manifest);
+  if (!has_slices(old.cluster)) {
+    Result<RestoredFile> kept = changed_file(old, changes, folder);
+    const auto fits = [&](const NodeConfig& node) {
+      return node.kind != NodeKind::kReplica ||
+             groups_for(kept->config.cluster, node, manifest).size() == 1;
+    };
+    if (old.cluster.partitions == 1) return kept;
+    if (kept && std::ranges::all_of(kept->config.cluster.nodes, fits)) return kept;
+  }
+  changes.regroups = true;
+  const std::size_t groups = manifest.groups.size();
+  if (old.cluster.partitions > 1 && groups > 1 && replicas >= kRestoredGroupReplicasMin * groups) {
+    for (std::size_t i = 0; i < replicas; ++i) {
+      changes.partitions.push_back(manifest.groups[i * groups / replicas].partitions);
+    }
+  }
+  return changed_file(old, changes, folder);
+}
+
+/// Finds what the servers would refuse, while the old cluster can still be left running.
+Status expect_startable(const Config& config, const recovery::Backup& backup) {
+  if (const Status members = check_initial_members(config.cluster); !members) {
+    return Error{members.error().message + ", or name the hosts of the new cluster"};
+  }
+  if (Status fits = expect_restorable(config, backup.manifest()); !fits) return fits;
+  if (Status intact = verify_and_describe(backup); !intact) return intact;
+  if (const auto first = first_configuration(config.cluster, backup); !first) return first.error();
+  for (const NodeConfig& node : config.cluster.nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    if (const auto root = root_for(config.cluster, node, backup); !root) return root.error();
+  }
+  return {};
+}
+
+bool runs_on_loopback(const ClusterConfig& cluster) {
+  return is_loopback_host(dataplane::host_text(cluster.nodes.front().address.address));
+}
+
+/// Returns the files that the configuration expects in its own folder. Those of TLS may differ
+/// between machines, and must then not be overwritten with the ones from here.
+std::set<std::string> names_in_folder(const Config& config) {
+  std::set<std::string> paths{config.cluster.secret_file};
+  for (const NodeConfig& node : config.cluster.nodes) {
+    paths.insert({node.password_file, node.sentinel.password_file});
+    if (!runs_on_loopback(config.cluster)) continue;
+    paths.insert({node.tls.cert_file, node.tls.key_file, node.tls.client_ca_file});
+  }
+  const std::string folder = resolve_secret_path(config.path, "");
+  std::set<std::string> names;
+  for (const std::string& path : paths) {
+    if (!path.starts_with(folder)) continue;
+    const std::string name = fs::path(path.substr(folder.size())).lexically_normal();
+    if (!name.starts_with("../")) names.insert(name);
+  }
+  return names;
+}
+
+Status copy_into_folder(const fs::path& from, const fs::path& to) {
+  std::error_code failure;
+  fs::create_directories(to.parent_path(), failure);
+  if (!failure) fs::copy_file(from, to, failure);
+  if (!failure) return {};
+  return Error{from.string() + ": cannot be copied to " + to.string() + ": " + failure.message()};
+}
+
+/// Data files never change, so they are linked where that is possible.
+Status copy_backup(const recovery::Backup& backup, const fs::path& to) {
+  const fs::path from = backup.directory();
+  std::error_code failure;
+  if (fs::create_directory(to, failure)) fs::permissions(to, fs::perms::owner_all, failure);
+  if (failure) return Error{to.string() + ": cannot be created: " + failure.message()};
+  for (const recovery::BackupFile& file : backup.manifest().files) {
+    const std::string name = recovery::backup_file_name(file.number);
+    if (!fs::is_symlink(from / name, failure)) {
+      fs::create_hard_link(from / name, to / name, failure);
+      if (!failure) continue;
+    }
+    if (Status copied = copy_into_folder(from / name, to / name); !copied) return copied;
+  }
+  return copy_into_folder(from / recovery::kManifestName, to / recovery::kManifestName);
+}
+
+/// The configuration comes last, so no server starts from an unfinished folder.
+Status fill_folder(const Config& old, const RestoredFile& file, const recovery::Backup& backup,
+                   const fs::path& folder) {
+  Status status = copy_into_folder(old.path, folder / "previous.toml");
+  for (const std::string& name : names_in_folder(file.config)) {
+    if (status) status = copy_into_folder(resolve_secret_path(old.path, name), folder / name);
+  }
+  if (status) status = copy_backup(backup, folder_backup_path(file.config));
+  if (status) status = write_durably(file.config.path, file.text);
+  return status ? recovery::sync_directory(folder) : status;
+}
+
+std::string shell_word(const std::string& path) {
+  return path.find(' ') == std::string::npos ? path : "'" + path + "'";
+}
+
+/// The kernel does not have the address of a DPDK port, so the Redis port's is tried instead.
+std::string login_host(const ClusterConfig& cluster, const ServerConfig& server) {
+  const NodeConfig& node = *cluster.find(server.nodes.back());
+  if (cluster.transport != TransportKind::kDpdk) return dataplane::host_text(node.address.address);
+  if (!node.sentinel.announce_host.empty()) return node.sentinel.announce_host;
+  return dataplane::is_wildcard(node.listen.address) ? server.name
+                                                     : dataplane::host_text(node.listen.address);
+}
+
+void print_restore_steps(const Config& config, const std::string& folder, bool has_new_hosts) {
+  const ClusterConfig& cluster = config.cluster;
+  std::vector<ServerConfig> servers = cluster.servers;
+  for (const NodeConfig& node : cluster.nodes) {
+    if (cluster.server_of(node.name) == nullptr) servers.push_back({node.name, {node.name}});
+  }
+  const fs::path copy = folder_backup_path(config);
+  const bool on_disk = cluster.durability == Durability::kDisk;
+  const bool uses_units = on_disk && !runs_on_loopback(cluster);
+  std::ostringstream out;
+  out << "Wrote the new cluster's folder to " << folder << ".\n\n"
+      << (uses_units ? "Copy it to each server, and restart that:\n"
+                     : "Stop the old servers, and start each with this folder:\n");
+  for (const ServerConfig& server : servers) {
+    if (!uses_units) {
+      out << "  " << program_name() << " node --config " << shell_word(config.path) << " --name "
+          << server.name << (on_disk ? " --auto" : " --restore " + shell_word(copy)) << " &\n";
+      continue;
+    }
+    const std::string login = "root@" + login_host(cluster, server);
+    const std::string unit =
+        (cluster.transport == TransportKind::kDpdk ? "annulus-dpdk@" : "annulus@") + server.name;
+    out << "  rsync -rp " << shell_word(folder) << "/ " << login << ":/etc/annulus && ssh " << login
+        << " '" << (has_new_hosts ? "systemctl enable " + unit + "; " : "") << "systemctl restart "
+        << unit << "'\n";
+  }
+  if (uses_units) {
+    out << "Without the package's unit, start each with:\n  " << program_name()
+        << " node --name NAME --auto\n";
+  }
+  out << "\nThe cluster serves once all have started. When `" << program_name()
+      << " cluster wait` succeeds, delete " << copy.filename().string()
+      << " from every copy of the folder.\n";
+  if (on_disk) out << "The old data stays where previous.toml names it, until you delete it.\n";
+  std::fputs(out.str().c_str(), stdout);
+}
+
+void print_restored_groups(const ClusterConfig& cluster, const recovery::Manifest& manifest) {
+  for (const NodeConfig& node : cluster.nodes) {
+    if (node.kind != NodeKind::kReplica || manifest.groups.size() == 1) continue;
+    std::printf("%s: begins with partitions %s\n", node.name.c_str(),
+                partitions_text(partitions_of(groups_for(cluster, node, manifest))).c_str());
+  }
+}
+
+}  // namespace
+
+Status write_restore_folder(const Config& old, const recovery::Backup& backup,
+                            std::vector<NewServer> servers, const std::string& folder) {
+  const bool has_new_hosts = !servers.empty();
+  const auto file = plan_file(old, backup.manifest(), std::move(servers), folder);
+  Status status = file ? expect_startable(file->config, backup) : file.error();
+  if (!status) {
+    return Error{
+        "nothing was written, because the backup cannot be restored with the settings of " +
+        old.path + ":\n" + status.error().message};
+  }
+  std::error_code failure;
+  if (!fs::create_directory(folder, failure)) {
+    return Error{folder + ": " +
+                 (failure ? "cannot be created: " + failure.message() : "exists already") +
+                 "; name a new folder with --to"};
+  }
+  status = fill_folder(old, *file, backup, folder);
+  if (!status) {
+    fs::remove_all(folder, failure);
+    return status;
+  }
+  print_restored_groups(file->config.cluster, backup.manifest());
+  print_restore_steps(file->config, folder, has_new_hosts);
+  return {};
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,19 @@
+// `annulus restore --to`: writes the folder with which servers begin a new cluster from a backup,
+// and prints the commands that start them. tools/cli/node/folder_backup.h is the servers' side.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "node/config.h"
+#include "node/config/config_edits.h"
+#include "recovery/backup/backup.h"
+
+namespace annulus::tools {
+
+/// The new cluster has the settings of `old`, and also its servers unless `servers` names others.
+/// `folder` must not exist, and does not exist after a failure.
+Status write_restore_folder(const Config& old, const recovery::Backup& backup,
+                            std::vector<NewServer> servers, const std::string& folder);
+
+}  // namespace annulus::tools
