@@ -7,6 +7,7 @@ embed = static_library('embed', files(
     'embedding/cluster_upgrade.cc',
     'config/config.cc',
     'assembly/call_guard.cc',
+    'assembly/divergence_advice.cc',
     'assembly/guarded_service.cc',
     'assembly/log_file.cc',
     'assembly/member_addresses.cc',

@@ -14,6 +14,7 @@
 #include "dataplane/random_epoch.h"
 #include "dataplane/spsc_ring.h"
 #include "node/assembly/automatic_layout.h"
+#include "node/assembly/divergence_advice.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/member_addresses.h"
 #include "node/assembly/node_checkpoint.h"
@@ -317,6 +318,11 @@ class ReplicaHost final : public Node {
     if (!setup.feeds.empty()) options.feed = setup.feeds.front();
     if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
     options.founding = setup.founding;
+    std::vector<std::string> names;
+    for (const auto& service : services_) {
+      if (service != nullptr) names.emplace_back(service->name());
+    }
+    options.divergence_advice = divergence_advice(names);
     if (setup.process.reads == "lease") options.lease_clock = &consensus::system_host_clock();
     options.durable = setup.cluster.durability == Durability::kDisk;
     options.report = report_on_stderr(setup.node.name);

@@ -6,6 +6,7 @@ usage: state_machine.py SEATS
 """
 
 import json
+import subprocess
 import sys
 import time
 
@@ -50,9 +51,21 @@ def saved_bytes(seats, directory, name):
     return sum(service["bytes"] for service in newest["services"] if service["service"] == 1)
 
 
-def start(seats, directory):
-    return Dev(seats, "--durability", "disk", "--log-mb", "4", directory=directory,
+def start(seats, directory, *options):
+    return Dev(seats, "--durability", "disk", "--log-mb", "4", *options, directory=directory,
                redis=False).wait_until_ready()
+
+
+def status_names_a_state_that_is_too_large(seats):
+    with workspace() as directory:
+        start(seats, directory, "--memory-mb", "1")
+        take(seats, directory, range(SEATS))
+        status = [seats, "cluster", "status", "--check", "--config", f"{directory}/cluster.toml"]
+
+        def is_reported():
+            told = subprocess.run(status, capture_output=True, text=True, timeout=60)
+            return told.returncode != 0 and "too large for checkpoints" in told.stdout
+        eventually("the status reports it", is_reported)
 
 
 def main():
@@ -74,6 +87,7 @@ def main():
         reads = sum(counter(now[name], "worker", "reads") for name in REPLICAS)
         assert reads >= SEATS, f"one replica alone executed {reads} of {SEATS} questions"
         print(f"all is there after a kill of everything, {saved} bytes of it as saved")
+    status_names_a_state_that_is_too_large(seats)
     return 0
 
 

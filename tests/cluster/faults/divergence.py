@@ -70,7 +70,9 @@ def two_replicas_report_a_tie(cluster):
     cluster.send(MISCOUNT)
     for name in cluster.replicas:
         assert "has stopped" not in cluster.said(name, "differs from that of the replica")
+        cluster.said(name, "service 'fragile' is not deterministic")
     cluster.check_fails("differs from that of another one")
+    cluster.check_fails("service 'fragile' is not deterministic")
 
 
 def corrupt_replica_stops(cluster):

@@ -111,7 +111,7 @@ void find_faults(const Figures& figures, Findings& findings) {
     for (const auto& [node, value] : figures.by_node(fault.stage, fault.gauge)) {
       if (value == 0) continue;
       findings.push_back({fault.is_warning ? Level::kNote : Level::kProblem, fault.key(),
-                          node + ": " + fault.sentence + "."});
+                          node + ": " + fault_sentence(fault.key()) + "."});
     }
   }
 }

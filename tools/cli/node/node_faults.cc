@@ -1,5 +1,8 @@
 #include "tools/cli/node/node_faults.h"
 
+#include "node/assembly/divergence_advice.h"
+#include "node/services.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -12,6 +15,10 @@ constexpr NodeFault kNodeFaults[] = {
     {"cluster", "checkpoint_failing",
      "the replica cannot write its checkpoint; free space on its disk or replace the disk (its log "
      "has the reason)"},
+    {"worker", "unsaved_services",
+     "the state of a service is too large for checkpoints, or cannot be copied, so restarts take "
+     "ever longer; the replica's log names the service and the reason. Raise its memory_mb on all "
+     "nodes, or delete some of its data"},
     {"order", "log_stalled_seconds",
      "the acceptor's disk hangs: a write to the acceptor's log has not completed for seconds, so "
      "the acceptor does not vote; stop no other acceptor, and check its disk and the kernel's log "
@@ -32,8 +39,9 @@ constexpr NodeFault kNodeFaults[] = {
      "the node has stopped, because it holds another history than the logs of a majority of the "
      "acceptors; its log says what to do"},
     {"comparison", "differing",
-     "the state of this replica differs from that of another one (its log names it); stop the one "
-     "that is wrong, move its directory away and start it again"},
+     "the state of this replica differs from that of another one (its log names it); if all "
+     "replicas differ, a service may not be deterministic. Choose the state to keep, stop each "
+     "replica with another one, move its directory away and start it again"},
     {"comparison", "outvoted",
      "the replica has stopped answering, because a majority of the replicas agree on another "
      "state; stop it, move its directory away and start it again"},
@@ -69,7 +77,9 @@ std::span<const NodeFault> node_faults() { return kNodeFaults; }
 
 std::string fault_sentence(const std::string& key) {
   for (const NodeFault& fault : kNodeFaults) {
-    if (fault.key() == key) return fault.sentence;
+    if (fault.key() != key) continue;
+    const bool has_diverged = key.starts_with("comparison.");
+    return fault.sentence + (has_diverged ? divergence_advice(service_names()) : "");
   }
   return "the node reports the fault '" + key + "'; see its log";
 }

@@ -186,7 +186,7 @@ void NodeStatus::follow_faults() {
     if (figure(fault.stage, fault.gauge) != 0) {
       // Whoever raises a warning logs it, with details that the sentence lacks.
       const bool is_new = present.insert(fault.key()).second;
-      if (is_new && !fault.is_warning) print_error(node_.name + ": " + fault.sentence);
+      if (is_new && !fault.is_warning) print_error(node_.name + ": " + fault_sentence(fault.key()));
     } else if (present.erase(fault.key()) != 0 && !fault.is_warning) {
       std::printf("%s: the fault '%s' has cleared\n", node_.name.c_str(), fault.gauge);
     }
