@@ -94,7 +94,8 @@ subdir('tools')
 # What others build with: headers and one archive, found by meson (as a subproject, too), pkg-config
 # and CMake.
 libannulus = static_library('annulus', link_whole: [dataplane, dataplane_dpdk, consensus, statemachine,
-                                                    recovery, services, proxy, embed, remote, tools],
+                                                    recovery, services, proxy, embed, remote, tools,
+                                                    simulated_world, service_simulation],
                             install: alone)
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
                                  link_with: libannulus, dependencies: [jemalloc, threads])

@@ -1,11 +1,14 @@
-// For tests of services: copy_fault() finds state that copies of a service lack, before replicas or
-// the disk do. storage_fault() does that for a service with a ClassStorage.
+// For tests of services. simulate() runs a service on a cluster with faults, in simulated time:
 //
-//   const std::string fault = annulus::copy_fault<Seats>({"12 Ada", "12 Bob", "12"});
-//   if (!fault.empty()) ...                    // says what, and how to mend it
+//   const auto report = annulus::simulate(annulus::entity_service<Exchange>("exchange"),
+//                                         {.generate = any_order, .invariant = check_books});
+//
+// copy_fault() quickly checks a StateMachine's save(), and storage_fault() a ClassStorage.
 #pragma once
 
+#include "annulus/main.h"
 #include "annulus/service.h"
+#include "node/simulation.h"
 #include "statemachine/service_harness.h"
 #include "statemachine/storage_check.h"
 
@@ -16,5 +19,11 @@ using statemachine::copy_fault;
 using statemachine::ServiceHarness;
 using statemachine::storage_fault;
 using statemachine::StorageCheckOptions;
+using tools::simulate;
+using tools::SimulatedState;
+using tools::SimulatedUser;
+using tools::SimulatedWrite;
+using tools::SimulationOptions;
+using tools::SimulationReport;
 
 }  // namespace annulus

@@ -61,12 +61,24 @@ simulated_world = static_library('simulated_world', files(
     'simulation/world/world.cc',
   ), kwargs: library)
 
+# annulus::simulate(), which runs an author's service in that world.
+service_simulation = static_library('service_simulation', files(
+    'simulation/recording_client.cc',
+    'simulation/run_checker.cc',
+    'simulation/run_history.cc',
+    'simulation/sequential_service.cc',
+    'simulation/simulated_nodes.cc',
+    'simulation/simulated_run.cc',
+    'simulation/simulation.cc',
+  ), link_with: [embed, simulated_world], kwargs: here + {'override_options': together + talking})
+
 public_headers += {'node': files(
   'cluster.h',
   'config.h',
   'gate.h',
   'remote_cluster.h',
   'services.h',
+  'simulation.h',
 )}
 
 unit_tests += {
@@ -80,6 +92,7 @@ unit_tests += {
   'sessions': [files(
       'embedding/sessions_test.cc',
     ), [embed]],
+  'simulation': [files('simulation/simulation_test.cc'), [service_simulation]],
   'call_guard': [files('assembly/call_guard_test.cc'), [embed]],
   'slow_command_watch': [files('assembly/slow_command_watch_test.cc'), [embed]],
   'node': [files(

@@ -43,7 +43,7 @@ SUPPORTING = {
     "consensus": "client_counters ring types versions",
     "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
                  "transport wire_int",
-    "node": "cluster config gate remote_cluster services",
+    "node": "cluster config gate remote_cluster services simulation",
     "services": "btree/btree_codec kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "
                     "partition_layout partition_map partitioned_client segment service_harness "
