@@ -31,7 +31,9 @@ TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/proxy/redis_users.py",
            ROOT / "tests/cluster/operations/runbooks.py",
            ROOT / "tests/cluster/operations/upgrade.py"]
-FOLLOWED = ["services.md"]  # from its first command to its last, by tests/install/install.py
+# tests/install/install.py types every command of these pages.
+FOLLOWED = [ROOT / f"docs/embedding/{name}.md"
+            for name in ("services", "testing", "state-machines", "segments")]
 CODE = r"^ {4}(?: {3})?"  # A code block is indented by three more inside a numbered list.
 COMMAND = CODE + r"(?:build/)?annulus (.*)$"
 OPTION = r"--[a-z][\w-]*"
@@ -92,7 +94,7 @@ def untyped(page):
     text = re.sub(r"^ *```.*?^ *```$", "", page.read_text(), flags=re.M | re.S)
     parts = re.split(r"^#+ (.*)\n", text, flags=re.M)
     left = {heading for heading, text in zip(parts[1::2], parts[2::2])
-            if re.search(CODE + r"\S", text, re.M) and page.name not in FOLLOWED
+            if re.search(CODE + r"\S", text, re.M) and page not in FOLLOWED
             and not any(f'commands("{heading}")' in test.read_text() for test in TYPISTS)}
     known = {heading for name, heading in ELSEWHERE if ROOT / name == page}
     for heading in sorted(left - known):
@@ -195,7 +197,8 @@ def missing_members(page):
     """Names such as Client::listen that no file with that class or enum has."""
     for owner, member in sorted(set(re.findall(r"\b([A-Z]\w+)::(\w+)", " ".join(quoted(page))))):
         if not any(owner in text and re.search(rf"\b{member}\b", text) and
-                   re.search(rf"\b(class|struct) {owner}\b[^;]*{{", text) for text in sources()):
+                   re.search(rf"\b(class|struct) (\w+::)?{owner}\b[^;]*{{", text)
+                   for text in sources()):
             yield f"{page.relative_to(ROOT)}: {owner}::{member} does not exist"
 
 
@@ -211,7 +214,7 @@ def missing_sections(pages):
 
 def uncompiled(page):
     """C++ code that is in none of the examples, which the build compiles."""
-    examples = "".join(path.read_text() for path in (ROOT / "tools/example").glob("*.cc"))
+    examples = "".join(path.read_text() for path in (ROOT / "tools/example").rglob("*.[ch]*"))
     for code in re.findall(r"^```cpp\n(.*?)^```$", page.read_text(), re.M | re.S):
         if code not in examples:
             yield f"{page.relative_to(ROOT)}: no example has the code '{code.splitlines()[0]}'"

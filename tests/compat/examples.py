@@ -39,8 +39,7 @@ def examples_work(installed, commit):
         installed.run("c++ -std=c++20 -o counter counter.cc $(pkg-config --cflags --libs annulus); "
                       "./counter")
     else:
-        (page,) = tree.rglob("*.md")
-        follow(page, installed)
+        follow(sorted(tree.rglob("*.md")), installed)
     if Path(installed.home, "kv_client.cc").exists():
         native_client_works(installed)
     for example in Path(installed.home).glob("*.cc"):

@@ -1,8 +1,9 @@
 """The released commits, and their programs, which are built from git once and then kept.
 
-After a release, append it to RELEASES, and store its examples with their page of the manual:
+After a release, append it to RELEASES, and store its examples with their pages of the manual:
 
-    git archive COMMIT docs/embedding/services.md services/examples 'tools/example/*.cc' |
+    git archive COMMIT docs/embedding services/examples tools/example \\
+        ':!*/deploying.md' ':!*/flights.cc' ':!*/new_field.cc' |
         xz >tests/compat/released/examples_COMMIT.tar.xz
 """
 

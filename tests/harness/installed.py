@@ -7,6 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from harness.ports import free_port
 from harness.process import Process, has_ready_line
 
 
@@ -27,8 +28,7 @@ class Installed:
     def start_with_examples(self, source: Path) -> None:
         """Later commands run in a new directory that holds only the examples of `source`."""
         self.home = tempfile.mkdtemp(dir=self.place)
-        for example in (source / "tools/example").glob("*.cc"):
-            shutil.copy(example, self.home)
+        shutil.copytree(source / "tools/example", self.home, dirs_exist_ok=True)
 
     def run(self, command):
         subprocess.run(["bash", "-ec", command], check=True, timeout=120, cwd=self.home,
@@ -43,10 +43,11 @@ class Installed:
         return process
 
 
-def follow(page, installed):
-    """Every command of the page. What it has in /tmp is in the test's own directory."""
+def follow(pages, installed):
+    """Types every command of the pages, with the test's own directory and Redis port."""
     cluster = None
-    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.M | re.S)
+    text = "".join(page.read_text() for page in pages).replace("6379", str(free_port()))
+    text = re.sub(r"^```.*?^```$", "", text, flags=re.M | re.S)
     commands = re.findall(r"^ {4}(\S.*)$", text, re.M)
     assert len(commands) > 5, commands
     running = []

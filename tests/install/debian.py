@@ -179,13 +179,13 @@ def main():
     follow(machine, Page(source, "README.md").commands("Start")[2:])
     machine.stop()
 
-    page = Page(source, "docs/embedding/services.md")
+    page = Page(source, "docs/embedding/state-machines.md")
     own = re.sub(r'\[\[proxies\]\][^[]*|, "proxy\d"', "", several)
     own = own.replace("/var/lib/annulus", "/var/lib/seats")
     own += page.file("On several machines")
     (machine.home / "cluster.toml").write_text(own)
     machine.run("cp /usr/share/doc/libannulus-dev/examples/seats.cc .")
-    follow(machine, page.commands("A service of your own"))
+    follow(machine, page.commands("State machines"))
     follow(machine, page.commands("On several machines")[2:], own)
     told = machine.run('./seats ask cluster.toml "12 Ada"')
     assert told == "ok: Ada\n", told

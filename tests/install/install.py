@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Installs the build into an empty directory, and does there what docs/embedding/services.md says:
-every command of that page, in its order. Also, that its code is that of the examples, that the
+"""Installs the build into an empty directory, and does there what docs/embedding says:
+every command of its pages, in order. Also, that their code is that of the examples, that the
 public headers mix with all others and with macros of one's own, and that CMake finds them; and that
 compatible.cc compiles and links.
 
@@ -14,6 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from harness.dev import Dev
 from harness.installed import Installed, follow
 
 LISTS = """cmake_minimum_required(VERSION 3.18)
@@ -24,11 +25,18 @@ target_link_libraries(headers annulus::annulus)
 """
 
 
-def shows_examples(page, examples):
-    """The page's code is what is built here."""
-    whole = "\n".join(path.read_text() for path in examples.glob("*.cc"))
-    shown = re.findall(r"^```cpp\n(.*?)^```$", page.read_text(), re.M | re.S)
+def shows_examples(pages, examples):
+    """The pages' code is what is built here."""
+    whole = "\n".join(path.read_text() for path in examples.rglob("*.[ch]*"))
+    text = "".join(page.read_text() for page in pages)
+    shown = re.findall(r"^```cpp\n(.*?)^```$", text, re.M | re.S)
     assert shown and all(code in whole for code in shown), "its code is in no example"
+
+
+def readme_service_works(program):
+    with Dev(program).wait_until_ready() as dev:
+        replies = [dev.cli("SERVICE.CALL", "flights", "LH400", seat) for seat in ("1A", "1A", "1B")]
+        assert replies == ["1", "REFUSED taken", "2"], replies
 
 
 def headers_mix(installed):
@@ -82,9 +90,12 @@ def main():
     build, source = sys.argv[1:3]
     with tempfile.TemporaryDirectory(prefix="annulus-install-") as place:
         installed = Installed(build, source, place)
-        page = Path(source, "docs/embedding/services.md")
-        shows_examples(page, Path(source, "tools/example"))
-        follow(page, installed)
+        pages = [Path(source, f"docs/embedding/{name}.md")
+                 for name in ("testing", "services", "state-machines", "segments")]
+        shows_examples(pages, Path(source, "tools/example"))
+        follow(pages, installed)
+        installed.run("c++ -std=c++20 -o flights flights.cc $(pkg-config --cflags --libs annulus)")
+        readme_service_works(f"{installed.home}/flights")
         older_standard_is_one_error(installed)
         programs_keep_compiling(source, installed)
         if shutil.which("cmake"):
