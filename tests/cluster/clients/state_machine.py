@@ -59,7 +59,7 @@ def start(seats, directory, *options):
 def status_names_a_state_that_is_too_large(seats):
     with workspace() as directory:
         start(seats, directory, "--memory-mb", "1")
-        take(seats, directory, range(SEATS))
+        take(seats, directory, range(4 * SEATS))  # An image is due after more than 16 MiB.
         status = [seats, "cluster", "status", "--check", "--config", f"{directory}/cluster.toml"]
 
         def is_reported():
