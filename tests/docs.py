@@ -29,6 +29,7 @@ TYPISTS = [ROOT / "tests/install/debian.py", ROOT / "tests/qemu/servers.py",
            ROOT / "tests/proxy/redis_tls.py",
            ROOT / "tests/cluster/configuration/password_files.py",
            ROOT / "tests/proxy/redis_users.py",
+           ROOT / "tests/cluster/operations/point_in_time.py",
            ROOT / "tests/cluster/operations/runbooks.py",
            ROOT / "tests/cluster/operations/upgrade.py"]
 # tests/install/install.py types every command of these pages.

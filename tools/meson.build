@@ -39,6 +39,7 @@ foreach name, sources : {
     'cli/node/node_command.cc',
     'cli/prepare/prepare_command.cc',
     'cli/recover/recover_command.cc',
+    'cli/replay/replay_options.cc',
     'cli/top/top_command.cc',
     'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
   ),
@@ -114,6 +115,18 @@ foreach name, sources : {
   'restore': files(
     'cli/backup/restore_folder.cc',
     'cli/node/folder_backup.cc',
+  ),
+  'replay': files(
+    'cli/backup/offline_replica.cc',
+    'cli/dev/dev_backup.cc',
+    'cli/replay/change_finder.cc',
+    'cli/replay/moment.cc',
+    'cli/replay/recorded_batch.cc',
+    'cli/replay/recorded_cluster.cc',
+    'cli/replay/replay.cc',
+    'cli/replay/replay_commands.cc',
+    'cli/replay/replayed_groups.cc',
+    'cli/replay/text_finder.cc',
   ),
   'migrate': files(
     'cli/follow/bookmark.cc',
@@ -203,6 +216,7 @@ public_headers += {'tools': files(
 unit_tests += {
   'follow': [files('cli/follow/follow_test.cc'), [tools]],
   'combined_keys': [files('cli/cluster/combined_keys_test.cc'), [tools]],
+  'moment': [files('cli/replay/moment_test.cc'), [tools]],
   'recovery_plan': [files('cli/recover/recovery_plan_test.cc'), [tools]],
   'tools': [files(
       'cli/config/config_test.cc',

@@ -4,6 +4,7 @@
 #include <array>
 #include <cstdlib>
 
+#include "consensus/clock/held_clock.h"
 #include "dataplane/defect.h"
 
 namespace annulus::consensus {
@@ -13,12 +14,18 @@ namespace {
 /// steady clock gains while NTP corrects its machine, which chrony does by up to a twelfth.
 constexpr std::int64_t kSlewPeriodMs = 8;
 
+/// While this is set, ClusterClock::base_ is the ordered time itself.
+bool clock_is_held = false;
+
 }  // namespace
+
+void hold_clock() { clock_is_held = true; }
+bool is_clock_held() { return clock_is_held; }
 
 void ClusterClock::learn_time(std::int64_t ordered_ms) {
   // Steady clocks tick at different moments. Without the 1, two clients would push each other ahead
   // by the rounding error each time.
-  base_ = std::max(base_, ordered_ms - host_.steady_us() / 1'000 - 1);
+  base_ = std::max(base_, clock_is_held ? ordered_ms : ordered_ms - host_.steady_us() / 1'000 - 1);
   is_ordered_clock_new_ &= ordered_ms == 0;
 }
 
@@ -43,6 +50,10 @@ void ClusterClock::learn_replica_time(std::int64_t calendar_ms, std::int64_t del
 void ClusterClock::refresh(Nanos now) {
   poll_version_ = poll_.version();
   refresh_at_ = now + ClockPoll::kInterval;
+  if (clock_is_held) {
+    is_known_ = first_read_at_ != kNever;
+    return;
+  }
   majority_ = poll_.time();
   // A client that has yet to start must not wait for a stopped acceptor while old ones could serve.
   has_heard_majority_ &= is_known_;
@@ -108,7 +119,7 @@ std::int64_t ClusterClock::vouched_base() const {
 
 std::int64_t ClusterClock::now_ms() {
   if (!is_known_) return 0;
-  const std::int64_t steady_ms = host_.steady_us() / 1'000;
+  const std::int64_t steady_ms = clock_is_held ? 0 : host_.steady_us() / 1'000;
   if (excess_ms_ != 0) [[unlikely]] {
     const std::int64_t skipped =
         std::min(excess_ms_, steady_ms / kSlewPeriodMs - last_steady_ms_ / kSlewPeriodMs);
@@ -124,12 +135,13 @@ std::int64_t ClusterClock::calendar_us() const {
   if (!is_known_) return own_us;
   // The ordered clock can be set beyond what fits into microseconds.
   const std::int64_t base = std::clamp(calendar_base(), -INT64_MAX / 4'000, INT64_MAX / 4'000);
+  if (clock_is_held) return base * 1'000;
   const std::int64_t cluster_us = base * 1'000 + host_.steady_us();
   return std::abs(own_us - cluster_us) <= kClockPrecisionMs * 1'000 ? own_us : cluster_us;
 }
 
 std::int64_t ClusterClock::skew_ms() const {
-  const std::int64_t skew = is_known_ ? own_base() - calendar_base() : 0;
+  const std::int64_t skew = is_known_ && !clock_is_held ? own_base() - calendar_base() : 0;
   return std::abs(skew) > kClockToleranceMs ? skew : 0;
 }
 
@@ -146,6 +158,7 @@ std::optional<ClockOffset> ClusterClock::wanted_offset() const {
 }
 
 ClockOffset ClusterClock::corrected_offset() const {
+  if (clock_is_held) return offset_;
   if (!majority_.agrees()) return {base_ - own_base(), offset_.is_provisional};
   // Absolute expiry times shift with the offset, so a negligible difference leaves it alone.
   const bool is_off = std::abs(majority_.range.distance_to(calendar_base())) > kClockPrecisionMs;

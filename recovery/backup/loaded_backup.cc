@@ -19,8 +19,21 @@ constexpr std::uint64_t kFirstCut = 1;
 
 }  // namespace
 
-/// The time never advances, so no timer of the engine ever fires.
-void LoadedBackup::turn() { engine_.poll(1, 1); }
+/// The time never advances, so no timer of the engine ever fires. What it would send is dropped.
+void LoadedBackup::turn() {
+  engine_.poll(1, 1);
+  while (replies_.front() != nullptr) replies_.pop();
+  while (proposals_.front() != nullptr) proposals_.pop();
+}
+
+Status LoadedBackup::begin_load(const Catalog& catalog) {
+  StorageLink& link = engine_.storage();
+  instance_ = catalog.through;
+  link.root = catalog.to_load(false);
+  CHECK(deliveries_.push({consensus::DeliveryKind::kLoadRoot, instance_}));
+  while (link.loads_begun == 0) turn();
+  return link.phase == StorageLink::Phase::kRefused ? Error{link.refusal} : Status();
+}
 
 Status LoadedBackup::load(const Backup& backup, const GroupRoot& root,
                           const BackupProgress& progress) {
@@ -30,12 +43,10 @@ Status LoadedBackup::load(const Backup& backup, const GroupRoot& root,
   for (const Extent& extent : root.extents) {
     catalog.value().add(link.units.unit_of(statemachine::ClassId{extent.unit.get()}), extent);
   }
-  instance_ = catalog->through;
-  link.root = catalog->to_load(false);
-  CHECK(deliveries_.push({consensus::DeliveryKind::kLoadRoot, instance_}));
-  while (link.loads_begun == 0) turn();
-  if (link.phase == StorageLink::Phase::kRefused) {
-    return Error{backup.directory() + ": its state cannot be loaded: " + link.refusal};
+  // The values that follow in the same cluster need its count of merges.
+  catalog->directory = root.directory;
+  if (Status begun = begin_load(*catalog); !begun) {
+    return Error{backup.directory() + ": its state cannot be loaded: " + begun.error().message};
   }
   for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
     if (!catalog->units[unit].is_stored) continue;
@@ -84,7 +95,64 @@ Status LoadedBackup::take_step(LoadStep step) {
   return result.outcome == LoadResult::Outcome::kDone ? Status() : Error{result.error};
 }
 
-Result<GroupRoot> LoadedBackup::save(BackupWriter& writer) {
+Status LoadedBackup::copy(LoadedBackup& source) {
+  const Status begun = begin_load(source.begin_images());
+  return begun ? load_images_of(source) : begun;
+}
+
+Status LoadedBackup::take_over(LoadedBackup& givers) {
+  StorageLink& link = engine_.storage();
+  while (link.need == StorageLink::Need::kNothing) turn();
+  CHECK(link.need == StorageLink::Need::kGiversRoot && givers.instance_ == link.merged_at);
+  link.root = givers.begin_images().to_load(false);
+  link.need = StorageLink::Need::kOffered;
+  while (link.need == StorageLink::Need::kOffered) turn();
+  return link.phase == StorageLink::Phase::kRefused ? Error{link.refusal} : load_images_of(givers);
+}
+
+/// Loads the units that the engine waits for, from the images that the source has begun.
+Status LoadedBackup::load_images_of(LoadedBackup& source) {
+  using Kind = LoadStep::Kind;
+  StorageLink& link = engine_.storage();
+  Status status;
+  for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
+    const auto take_part = [&](std::span<std::byte> stored) {
+      return take_step({Kind::kImage, unit, stored.subspan(sizeof Extent::hash)});
+    };
+    if (status && link.root.units[unit].is_stored) {
+      status = take_step({Kind::kBegin, unit});
+      if (status) status = source.read_image(unit, take_part);
+      if (status) status = take_step({Kind::kImageEnd, unit});
+      if (status) status = take_step({Kind::kEnd, unit});
+    }
+    source.engine_.storage().end_image(unit);
+  }
+  while (status && link.phase != StorageLink::Phase::kRunning) turn();
+  return status;
+}
+
+Status LoadedBackup::execute(consensus::Delivery delivery) {
+  CHECK(delivery.instance > instance_);
+  instance_ = delivery.instance;
+  CHECK(deliveries_.push(std::move(delivery)));
+  while (engine_.executed() != instance_) {
+    turn();
+    if (const consensus::Versions* const needed = exchange_.unsupported()) {
+      return Error{"the cluster " + support_.refusal(*needed).value_or("has other versions")};
+    }
+  }
+  return {};
+}
+
+statemachine::StateHashes LoadedBackup::hashes() {
+  statemachine::StateHashes hashes;
+  const std::uint64_t ticket = engine_.ask_state_hashes();
+  while (!engine_.state_hashes(ticket, hashes)) turn();
+  return hashes;
+}
+
+/// The catalog lists no extents yet. The caller has to end the image of every unit.
+Catalog LoadedBackup::begin_images() {
   StorageLink& link = engine_.storage();
   for (statemachine::ImageCopy& image : link.images) image.want();
   CHECK(deliveries_.push({consensus::DeliveryKind::kCut, instance_}));
@@ -92,37 +160,48 @@ Result<GroupRoot> LoadedBackup::save(BackupWriter& writer) {
   while (!link.sealed_cuts.pop(cut)) turn();
   CHECK(cut->images.size() == link.units.count());
   Catalog catalog(link.units.count());
+  catalog.through = instance_;
   catalog.directory = cut->directory;
-  Status status;
   for (const std::uint32_t unit : cut->images) {
     StoredUnit& stored = catalog.units[unit];
     stored.is_stored = true;
     stored.record.image_cut = kFirstCut;
     stored.record.image_instance = raw(instance_);
     stored.set_summary(cut->pieces[unit].summary);
-    if (status) status = save_image(unit, writer, catalog);
+  }
+  return catalog;
+}
+
+Result<GroupRoot> LoadedBackup::save(BackupWriter& writer) {
+  StorageLink& link = engine_.storage();
+  Catalog catalog = begin_images();
+  Status status;
+  for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
+    Extent extent{.cut = kFirstCut, .unit = raw(link.units.name(unit)), .kind = ExtentKind::kImage};
+    const auto add_extent = [&](std::span<std::byte> stored) {
+      extent.bytes = static_cast<std::uint32_t>(stored.size() - sizeof extent.hash);
+      extent.hash = hash_of(extent, stored.subspan(sizeof extent.hash));
+      std::memcpy(stored.data(), &extent.hash, sizeof extent.hash);
+      catalog.add(unit, extent);
+      return writer.add(extent, stored);
+    };
+    if (status) status = read_image(unit, add_extent);
     link.end_image(unit);
   }
   if (!status) return status.error();
   return GroupRoot::of(catalog, link.units);
 }
 
-Status LoadedBackup::save_image(std::uint32_t unit, BackupWriter& writer, Catalog& catalog) {
+Status LoadedBackup::read_image(std::uint32_t unit, const ImageSink& sink) {
   StorageLink& link = engine_.storage();
   statemachine::ImageCopy& image = link.images[unit];
-  Extent extent{.cut = kFirstCut, .unit = raw(link.units.name(unit)), .kind = ExtentKind::kImage};
-  std::vector<std::byte> stored(StoreOptions{}.pack_bytes);
-  const std::span<std::byte> room = std::span{stored}.subspan(sizeof extent.hash);
+  pack_.resize(StoreOptions{}.pack_bytes);
+  const std::span<std::byte> room = std::span{pack_}.subspan(sizeof Extent::hash);
   while (image.progress() == statemachine::ImageCopy::Progress::kCopying) {
     std::size_t used = 0;
     while (const std::size_t count = image.read(room.subspan(used), used != 0)) used += count;
     if (used == 0) break;
-    extent.bytes = static_cast<std::uint32_t>(used);
-    extent.hash = hash_of(extent, room.first(used));
-    std::memcpy(stored.data(), &extent.hash, sizeof extent.hash);
-    Status added = writer.add(extent, std::span{stored}.first(sizeof extent.hash + used));
-    if (!added) return added;
-    catalog.add(unit, extent);
+    if (Status taken = sink({pack_.data(), sizeof Extent::hash + used}); !taken) return taken;
   }
   if (image.progress() == statemachine::ImageCopy::Progress::kDone) return {};
   return Error{link.units.describe(link.units.name(unit)) +

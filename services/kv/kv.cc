@@ -175,7 +175,11 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
   if (owners_.size() > 1) set_weight(total_weight());
   const std::uint64_t before = owners_[0]->refusals();
   const std::int64_t occupied_before = owners_[0]->owner().occupied();
-  owners_[0]->execute(commands, replies, local_limit());
+  if (observer_ == nullptr) [[likely]] {
+    owners_[0]->execute(commands, replies, local_limit());
+  } else {
+    execute_observed(commands, replies);
+  }
   if (garbage_weight(table_) != 0) [[unlikely]] {
     const std::int64_t added = owners_[0]->owner().occupied() - occupied_before;
     reclaim_garbage(table_, owners_[0]->owner(), ~ClassSet(),
@@ -183,6 +187,17 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
   }
   if (table_.limit() > table_.reserved() && owners_[0]->refusals() != before) {
     exit_for_lack_of_memory(name(), reserved_bytes(), static_cast<std::uint64_t>(table_.limit()));
+  }
+}
+
+[[gnu::noinline]] void KvService::execute_observed(std::span<const Command> commands,
+                                                   Replies& replies) {
+  SpaceMask& cleared = owners_[0]->owner().cleared_spaces;
+  for (const Command& command : commands) {
+    observer_->before_command(command, replies.group());
+    cleared = 0;
+    owners_[0]->execute({&command, 1}, replies, local_limit());
+    if (cleared != 0) observer_->on_flush(cleared);
   }
 }
 

@@ -23,6 +23,18 @@
 
 namespace annulus::statemachine::kv {
 
+/// Lets a tool see what each command does. The engine must have one worker.
+class CommandObserver {
+ public:
+  /// `group` is the header of the atomic group that the command is a part of, or null.
+  virtual void before_command(const Command& command, const CommandHeader* group) = 0;
+  /// The command, or a script that it has run, has flushed these databases.
+  virtual void on_flush(SpaceMask databases) = 0;
+
+ protected:
+  ~CommandObserver() = default;
+};
+
 struct KvOptions {
   std::uint8_t service = 1;
   /// What all entries may weigh: each its bytes, rounded up to 16, and 24 more. What would go
@@ -83,6 +95,9 @@ class KvService : public OwnedService, public OnDemandState, public MemoryLimit 
   const OutputReceiver* output_receiver() const override { return &hub_receiver_; }
   CombinationObserver* combination_observer() override { return &combinations_; }
   SegmentChanges changes() const;
+  /// Null ends the observation.
+  void set_observer(CommandObserver* observer) { observer_ = observer; }
+  const KvTable& table() const { return table_; }
 
   MemoryLimit* memory_limit() override { return this; }
   std::uint64_t reserved_bytes() const override {
@@ -147,12 +162,12 @@ class KvService : public OwnedService, public OnDemandState, public MemoryLimit 
  protected:
   // EntityEngine executes other commands on a store of its own.
   KvTable& table() { return table_; }
-  const KvTable& table() const { return table_; }
   const KeyClasses& held() const { return held_; }
   KvExecutor& executor(std::uint32_t owner) { return *owners_[owner]; }
   std::int64_t local_limit() const { return std::min(table_.limit(), table_.reserved()); }
 
  private:
+  void execute_observed(std::span<const Command> commands, Replies& replies);
   std::int64_t total_weight() const;
   void set_weight(std::int64_t weight);
 
@@ -160,6 +175,7 @@ class KvService : public OwnedService, public OnDemandState, public MemoryLimit 
   KvTable table_;
   redis::lua::ScriptCopies script_copies_{table_.directory()};
   KeyClasses held_;
+  CommandObserver* observer_ = nullptr;
   KvTagPlacer tag_placer_{table_, held_};
   redis::HubReceiver hub_receiver_{table_, held_};
   Overdraft overdraft_{table_, hub_receiver_, options_.service};

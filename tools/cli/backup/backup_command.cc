@@ -18,6 +18,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/recorder/archive_check.h"
 #include "tools/cli/recorder/recorder.h"
+#include "tools/cli/replay/replay_commands.h"
 
 namespace annulus::tools {
 namespace {
@@ -134,7 +135,9 @@ void add_backup_command(CLI::App& app, int& status, const std::string& release) 
   add_config_option(*repartition, conversion->file, "Configuration file of the new cluster");
   repartition->add_option("--to", conversion->to, "An empty directory for the converted backup")
       ->required();
+  add_replay_commands(*backup, status, release);
   backup->callback([backup, arguments, schedule, conversion, verify, repartition, &status] {
+    if (ran_replay_command(*backup)) return;
     const Status outcome = repartition->parsed() ? repartition_backup(*conversion)
                            : verify->parsed()    ? verify_backup(arguments->directory)
                                                  : back_up(*backup, *arguments, *schedule);

@@ -7,12 +7,8 @@
 #include <cstdio>
 
 #include "node/assembly/recorded_settings.h"
-#include "node/assembly/replica_settings.h"
 #include "node/assembly/restore.h"
-#include "node/assembly/version_support.h"
-#include "node/config/partitions.h"
-#include "recovery/backup/loaded_backup.h"
-#include "tools/cli/backup/progress_bar.h"
+#include "tools/cli/backup/offline_replica.h"
 #include "tools/cli/backup/verification.h"
 
 namespace annulus::tools {
@@ -54,38 +50,6 @@ Status expect_convertible(const Config& config, const recovery::Backup& backup) 
   return text.empty() ? Status() : Error{text};
 }
 
-/// The services of a replica of `cluster` that holds all partitions, without the replica.
-class OfflineReplica {
- public:
-  explicit OfflineReplica(const ClusterConfig& cluster)
-      : services_(service_factory(cluster.services)()), state_(options(cluster), borrowed()) {}
-
-  Status load(const recovery::Backup& backup, const char* activity) {
-    const auto root = backup.root(backup.manifest().groups.front());
-    if (!root) return root.error();
-    ProgressBar progress(activity, root->extent_bytes());
-    return state_.load(backup, *root, [&progress](std::uint64_t bytes) { progress.add(bytes); });
-  }
-  statemachine::Service& service(std::uint8_t id) { return *services_[id]; }
-  Result<recovery::GroupRoot> save(recovery::BackupWriter& writer) { return state_.save(writer); }
-
- private:
-  statemachine::EngineOptions options(const ClusterConfig& cluster) const {
-    statemachine::EngineOptions result = engine_options(cluster, {}, 1);
-    result.starts = partition_starts(cluster, services_);
-    result.support = version_support(versions_of(services_));
-    return result;
-  }
-  std::vector<statemachine::Service*> borrowed() const {
-    std::vector<statemachine::Service*> pointers;
-    for (const auto& each : services_) pointers.push_back(each.get());
-    return pointers;
-  }
-
-  Services services_;
-  recovery::LoadedBackup state_;
-};
-
 Status write_converted(const RepartitionArguments& arguments, const ClusterConfig& cluster,
                        const recovery::Backup& backup) {
   const auto writer = recovery::BackupWriter::open(arguments.to);
@@ -104,7 +68,7 @@ Status write_converted(const RepartitionArguments& arguments, const ClusterConfi
       CHECK(store.owned()->hold({0, store.key_classes() - 1}));
     }
   }
-  auto root = replica.save(**writer);
+  auto root = replica.engine().save(**writer);
   if (!root) return root.error();
   recovery::Manifest manifest = backup.manifest();
   manifest.release = arguments.release;

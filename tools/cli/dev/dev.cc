@@ -22,6 +22,7 @@
 #include "tools/cli/health/status_page.h"
 #include "tools/cli/process/log_channel.h"
 #include "tools/cli/process/process_log.h"
+#include "tools/cli/process/scratch_directory.h"
 #include "tools/cli/process/signals.h"
 #include "tools/cli/telemetry/telemetry.h"
 
@@ -277,6 +278,10 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
   }
   print_redis_ports(cluster.config().cluster);
   print_status_pages(cluster.config());
+  if (!options.backup.empty()) {
+    std::printf("the clock is held, so no key expires; writes do not change %s\n",
+                options.backup.c_str());
+  }
   Warnings warnings(family, cluster.config().cluster);
   std::printf("ready\n");
   std::fflush(stdout);
@@ -285,6 +290,7 @@ Status run_dev_processes(const ProcessClusterOptions& options, const StopSignals
     warnings.tell();
     for (std::string ended; !(ended = family.reap()).empty();) {
       warnings.tell();
+      if (!options.backup.empty()) return Error{ended + " has ended; open the backup again"};
       std::printf("%s has ended; start it again with: %s\n", ended.c_str(),
                   restart_command(cluster, ended).c_str());
     }
@@ -297,6 +303,12 @@ int run(DevArguments arguments) {
   const StopSignals signals;
   Status status;
   const bool disk = arguments.durability == "disk";
+  std::optional<ScratchDirectory> scratch;
+  if (!arguments.backup.empty()) {
+    arguments.processes = true;
+    if (arguments.directory.empty() && offers_redis())
+      arguments.directory = scratch.emplace().path();
+  }
   const bool processes = arguments.processes || !offers_redis();
   const bool files = processes || disk;
   if (files && arguments.directory.empty()) {
@@ -477,6 +489,11 @@ void add_dev_command(CLI::App& app, int& status) {
                   "cluster; with auto they keep polling, as servers do")
       ->transform(CLI::IsMember({"doze", "auto", "spin", "yield", "sleep"}, CLI::ignore_case))
       ->capture_default_str();
+  CLI::Option* backup = dev->add_option(
+      "--backup", arguments->backup,
+      "Serve a copy of the backup in this directory, with the clock held so that no key expires");
+  backup->check(CLI::ExistingDirectory)->excludes("--durability", "--partitions", "--per-node");
+  if (offers_redis()) backup->excludes("--replicas", "--runtime");
   dev->callback([arguments, &status] { status = run(*arguments); });
 }
 

@@ -18,6 +18,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/dev/dev.h"
+#include "tools/cli/dev/dev_backup.h"
 #include "tools/cli/dev/status_port.h"
 #include "tools/cli/node/server_process.h"
 #include "tools/cli/process/log_channel.h"
@@ -157,6 +158,25 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   if (options.memif) connect_to_hub(cluster, directory);
   config.process.runtime = directory;
   config.process.reads = "lease";
+  return config;
+}
+
+Result<Config> make_config_for_backup(ProcessClusterOptions options, const std::string& directory) {
+  const auto recorded = cluster_for_backup(options.backup);
+  if (!recorded) return recorded.error();
+  // These two only give the number of replicas, whose partitions are replaced below.
+  options.replicas = 1;
+  options.partitions = recorded->count(NodeKind::kReplica);
+  Config config = make_config(options, directory);
+  ClusterConfig& cluster = config.cluster;
+  cluster.id = recorded->id;
+  cluster.partitions = recorded->partitions;
+  cluster.hash_tags = recorded->hash_tags;
+  cluster.limits = recorded->limits;
+  cluster.services = recorded->services;
+  for (std::size_t i = 0; i < recorded->nodes.size(); ++i) {
+    cluster.nodes[kAcceptors + i].partitions = recorded->nodes[i].partitions;
+  }
   return config;
 }
 
@@ -325,7 +345,10 @@ Result<ProcessCluster> ProcessCluster::prepare(const ProcessClusterOptions& opti
     if (Status taken = cluster.take_up(); !taken) return taken.error();
   }
   if (!cluster.again_) {
-    cluster.config_ = make_config(options, directory);
+    auto config = options.backup.empty() ? make_config(options, directory)
+                                         : make_config_for_backup(options, directory);
+    if (!config) return config.error();
+    cluster.config_ = std::move(config).value();
     if (Status free = cluster.expect_no_logs(); !free) return free.error();
     if (Status added = add_secret(options, directory, cluster.config_.cluster); !added) {
       return added.error();
@@ -433,7 +456,11 @@ std::vector<std::string> ProcessCluster::arguments(const Server& server, bool bo
   const bool members = server.has(NodeKind::kAcceptor) || server.has(NodeKind::kReplica);
   std::vector<std::string> arguments = {members ? "node" : "proxy", "--config", config_.path,
                                         "--name", server.name};
-  if (server.has(NodeKind::kAcceptor) && bootstrap) arguments.push_back("--bootstrap");
+  if (!options_.backup.empty()) {
+    arguments.insert(arguments.end(), {"--restore", options_.backup, "--hold-clock"});
+  } else if (server.has(NodeKind::kAcceptor) && bootstrap) {
+    arguments.push_back("--bootstrap");
+  }
   return arguments;
 }
 
@@ -450,7 +477,10 @@ Status ProcessCluster::start(ProcessFamily& family, const StopSignals& signals) 
     for (const NodeConfig& node : server.nodes) family.add_node(node.name);
   }
   if (Status written = family.write_pids(); !written) return written;
-  const int within_s = served_within_s(config_.cluster);
+  // Loading a backup takes as long as its size requires.
+  constexpr int kBackupServedWithinS = 24 * 3'600;
+  const int within_s =
+      options_.backup.empty() ? served_within_s(config_.cluster) : kBackupServedWithinS;
   const auto watch = [&] { return watch_start(family, config_.cluster); };
   bool answered = false;
   for (const NodeConfig& node : config_.cluster.nodes) {

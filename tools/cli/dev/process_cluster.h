@@ -55,6 +55,8 @@ struct ProcessClusterOptions {
   std::uint32_t proxy_threads = 0;  // 0: as it was
   /// The processes get metrics ports on 127.0.0.1, unless the user has put others into the file.
   bool status_page = false;
+  /// Servers in memory begin with the backup in this directory, and their clock is held.
+  std::string backup = {};
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.

@@ -1,6 +1,7 @@
 // `annulus node` and `annulus proxy`: the command line of a process that runs nodes.
 #include <CLI/CLI.hpp>
 
+#include "consensus/clock/held_clock.h"
 #include "node/assembly/restore.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
@@ -102,6 +103,9 @@ void add_node_commands(CLI::App& app, int& status) {
                    "Create a new cluster with durability memory from the backup in this directory. "
                    "Use it only at the first start, on all servers, in place of --bootstrap")
       ->excludes("--join");
+  node->add_flag_callback("--hold-clock", consensus::hold_clock,
+                          "Keep the time at that of the backup, as `dev --backup` does")
+      ->needs("--restore");
   node->callback([arguments, &status] { status = run_command(*arguments, false); });
 }
 
