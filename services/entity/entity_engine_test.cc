@@ -215,6 +215,28 @@ TEST_F(EntityTest, OnlyNamedEntitiesCanBeUsed) {
   expect_error("a: custom 0 put 5", kFailed, "did not name");
 }
 
+TEST_F(EntityTest, TheEngineIsToldOfEveryEntityOfACommand) {
+  const std::string body = "a b: put 1";
+  Footprint footprint;
+  engine_->footprint(kv::bytes(body), footprint);
+  ASSERT_EQ(footprint.accesses().size(), 2U);
+  EXPECT_EQ(footprint.accesses()[1].first, entity_hash("b"));
+  EXPECT_TRUE(footprint.accesses()[1].write);
+  std::vector<std::uint32_t> classes;
+  ASSERT_TRUE(engine_->list_classes({nullptr, kv::bytes(body)}, classes));
+  EXPECT_EQ(classes, (std::vector{class_of_entity("a"), class_of_entity("b")}));
+}
+
+TEST_F(EntityTest, TheNamesOfAnEntityAndItsMapDoNotRunTogether) {
+  service_->custom = [](Context& c) { c.map<std::uint32_t, std::string>("xm").put(1, ""); };
+  ASSERT_EQ(run("{a}: custom 0").status, kOk);
+  EXPECT_EQ(run("{a}x?: size 0").bytes, "0");
+}
+
+TEST_F(EntityTest, EachEntityHasItsOwnRandomNumbers) {
+  EXPECT_NE(run("a: random 0").bytes, run("{a}x: random 0").bytes);
+}
+
 TEST_F(EntityTest, AReadCannotWrite) {
   for (const std::string step :
        {"put", "erase", "id", "timer", "cancel", "emit", "keep", "count"}) {
@@ -318,6 +340,22 @@ TEST_F(EntityTest, TimersRunOnceInOrderBeforeTheNextWrite) {
   EXPECT_EQ(tick(2'000).earliest_ms, 0U);
 }
 
+TEST_F(EntityTest, TheTimersOfEveryNamedEntityRunBeforeAWrite) {
+  run("a: timer 5");
+  tick(2'000);
+  EXPECT_EQ(run("b a: to 0 cancel 5").bytes, "no");
+  EXPECT_EQ(events(), Texts{"5"});
+}
+
+TEST_F(EntityTest, LargeTimersStayWithinTheGrowthOfTheirCommand) {
+  run("a: timer 17001 timer 17002 timer 17003");
+  tick(2'000);
+  EXPECT_EQ(run_timers().bytes, kMoreTimersDue);
+  EXPECT_EQ(run("a: put 7000").status, kTryAgain);
+  EXPECT_EQ(run("a: put 7000").status, kOk);
+  EXPECT_EQ(events(), (Texts{"17001", "17002", "17003"}));
+}
+
 TEST_F(EntityTest, ATimerThatFailsIsUndoneAloneAndConsumed) {
   run("a: timer 6 timer 7 timer 9 timer 10 timer 19011");
   tick(2'000);
@@ -361,6 +399,30 @@ TEST_F(EntityTest, AFullStoreHasHeadroomForTimersAndRemovals) {
   expect_error(run_timers_request(class_of_entity("a")), kNoSpace, "full");
   EXPECT_EQ(run("a: erase 5000").status, kOk);
   EXPECT_EQ(counter("timers"), 2U);
+}
+
+TEST_F(EntityTest, AFullStoreHasNoRoomForAnAtomicGroupThatWrites) {
+  const auto has_room_for = [this](const std::string& body) {
+    const AtomicCommand part{1, kv::bytes(body)};
+    return engine_->memory_limit()->has_room_for({&part, 1}, consensus::kNewestLevel);
+  };
+  run("a: put 1");
+  EXPECT_TRUE(has_room_for("a: put 2"));
+  make_full();
+  EXPECT_FALSE(has_room_for("a: put 2"));
+  EXPECT_TRUE(has_room_for("a?: size 0"));
+}
+
+TEST_F(EntityTest, TheSubscribersOfEveryEntityWithNewEventsGetAHint) {
+  run("a b c: emit 1 to 2 emit 1");
+  EXPECT_EQ(hints_, (std::vector{event_topic(1, "a"), event_topic(1, "c")}));
+}
+
+TEST_F(EntityTest, ALogThatExceedsOneReplyIsReadInPages) {
+  const std::string largest(EntityService::kEventBytesMax, 'e');
+  for (int i = 0; i < 3; ++i) run("a+: emit " + std::to_string(largest.size()));
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(events(cursor_), Texts{largest});
+  EXPECT_EQ(events(cursor_), Texts{});
 }
 
 TEST_F(EntityTest, ACursorContinuesUntilItIsTooLate) {
