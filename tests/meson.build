@@ -84,6 +84,7 @@ foreach name, seed : {'dead_replier': '100212830', 'power_cut_after_skip': '2059
   test('sim_' + name, annulus_sim, args: ['--mix', '--seed', seed], suite: 'sim', timeout: 300)
 endforeach
 test('sim_exchange', exchange_test, args: ['1', '4'], suite: 'sim', timeout: 300)
+test('sim_ledger', ledger_test, args: ['1', '2'], suite: 'sim', timeout: 300)
 test('sim_new_field', new_field, suite: 'sim', timeout: 300)
 test('sim_determinism', annulus_sim, args: ['--twice', '7'], suite: 'sim', timeout: 300)
 

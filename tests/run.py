@@ -75,7 +75,7 @@ DEFAULT = [
     "release/failover_udp", "release/chaos_memif", "release/durable", "release/released_log",
     "release/servers_memif", "release/sim_throughput", "release/sim_liveness",
     "release/sim_clocks", "release/sim_leases", "release/sim_everything",
-    "release/sim_exchange", "release/sim_new_field",
+    "release/sim_exchange", "release/sim_ledger", "release/sim_new_field",
     # Faults that must not pass silently.
     "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
     "release/fragile_reads", "release/redis_introspection", "release/valkey_families",
