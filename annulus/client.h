@@ -4,6 +4,8 @@
 
 #include "annulus/service.h"
 #include "node/remote_cluster.h"
+#include "node/services.h"
+#include "services/entity/event_subscriber.h"
 
 namespace annulus {
 
@@ -11,8 +13,11 @@ using statemachine::BlockingClient;
 using statemachine::Client;
 using statemachine::Completion;
 using statemachine::CompletionSink;
+using statemachine::EventSubscriber;
 using statemachine::kReadOnly;
 using statemachine::kStaleRead;
+using tools::entity_service;
+using tools::offer_services;
 using tools::RemoteCluster;
 using tools::RemoteOptions;
 

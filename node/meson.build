@@ -24,7 +24,9 @@ embed = static_library('embed', files(
     'assembly/restored_groups.cc',
     'assembly/routing.cc',
     'assembly/running_call.cc',
+    'entities/service_gauges.cc',
     'assembly/services.cc',
+    'entities/shared_endpoint.cc',
     'assembly/slow_command_watch.cc',
     'assembly/wait_gauges.cc',
     'assembly/version_support.cc',
@@ -93,6 +95,7 @@ unit_tests += {
       'embedding/sessions_test.cc',
     ), [embed]],
   'simulation': [files('simulation/simulation_test.cc'), [service_simulation]],
+  'embedded_timers': [files('entities/embedded_timers_test.cc'), [embed]],
   'call_guard': [files('assembly/call_guard_test.cc'), [embed]],
   'slow_command_watch': [files('assembly/slow_command_watch_test.cc'), [embed]],
   'node': [files(

@@ -78,6 +78,7 @@ foreach name, sources : {
     'pubsub/publish_throttle.cc',
     'pubsub/subscribers.cc',
   ),
+  'own_services': files('services/service_reply.cc', 'services/service_request.cc'),
   'sentinel': files(
     'sentinel/peer_probes.cc',
     'sentinel/proxy_directory.cc',

@@ -65,6 +65,7 @@ struct ProxyOptions {
   /// while they wait. A command that does not fit is refused.
   std::uint64_t long_input_bytes = std::uint64_t{1} << 30;
   ServiceIds services;
+  std::vector<OwnService> own_services;
   /// It becomes the cluster's policy if the proxy that started last had another one.
   statemachine::kv::EvictionPolicy eviction_policy{};
   bool is_durable = false;  // The acceptors write their votes to disk.

@@ -20,6 +20,7 @@ recovery_sources = {
     'store/root_writer.cc',
     'store/scrubber.cc',
     'store/shrinker.cc',
+    'store/upgrade_images.cc',
     'store/space_map.cc',
     'store/store.cc',
     'store/store_disk.cc',

@@ -142,6 +142,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     registry.add(node, "loader", recoverer_.loader().counters());
     if (!checkpointer_.has_disk()) return;
     registry.add(node, "checkpoint", checkpointer_.counters().checkpoint);
+    registry.add({node, "checkpoint", "upgrades_stored",
+                  [this] { return checkpointer_.upgrades_stored(); }});
     registry.add(node, "checkpoint_file", checkpointer_.counters().file);
     checkpointer_.store()->disk().disk().add_counters(registry, node);
   }

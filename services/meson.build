@@ -58,6 +58,7 @@ services_sources = {
     'kv/eviction/victim_sampler.cc',
     'kv/eviction/victims.cc',
   ),
+  'entity_clients': files('entity/event_subscriber.cc', 'entity/timer_driver.cc'),
   'kv_tag': files('kv/kv_tag.cc'),
   'kv_tag_rules': files('kv/table/kv_placement.cc', 'kv/tag_rules.cc'),
   'kv_collections': files(
@@ -234,6 +235,7 @@ services = static_library('services', link_whole: services_parts, link_with: sta
 
 public_headers += {'services': files(
   'btree/btree_codec.h',
+  'entity/event_subscriber.h',
   'kv/kv_codec.h',
 )}
 

@@ -80,7 +80,7 @@ DEFAULT = [
     "release/history", "release/divergence", "release/backup_disk", "release/redis_following",
     "release/fragile_reads", "release/redis_introspection", "release/valkey_families",
     "release/lost_disk", "release/sim_founding", "release/redis_sentinel", "release/volumes",
-    "release/handover",
+    "release/handover", "release/service_commands",
     # The simulator covers every layer up to recovery. The others handle bytes from the network.
     "asan/sim_few_seeds", "asan/dataplane", "asan/link", "asan/packet", "asan/proxy",
 ]

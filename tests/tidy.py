@@ -44,7 +44,7 @@ SUPPORTING = {
     "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
                  "transport wire_int",
     "node": "cluster config gate remote_cluster services simulation",
-    "services": "btree/btree_codec kv/kv_codec",
+    "services": "btree/btree_codec entity/event_subscriber kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "
                     "partition_layout partition_map partitioned_client segment service_harness "
                     "entity_encoding entity_map entity_service state_hash "

@@ -29,8 +29,11 @@
 #include "node/assembly/wait_gauges.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
+#include "node/entities/service_gauges.h"
+#include "node/entities/shared_endpoint.h"
 #include "proxy/proxy.h"
 #include "recovery/recovery_roles.h"
+#include "services/entity/timer_driver.h"
 
 namespace annulus::tools {
 namespace {
@@ -217,8 +220,9 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
 
 class ReplicaHost final : public Node {
  public:
-  static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, Services services,
+  static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, const ServiceFactory& factory,
                                             const RecordedSettings& recorded) {
+    Services services = factory();
     if (version_support(versions_of(services)).newest != support_of(setup).newest) {
       return Error{setup.node.name +
                    ": a service has versions that its ServiceMaker does not declare. Set "
@@ -238,6 +242,7 @@ class ReplicaHost final : public Node {
     if (!file) return file.error();
     auto restored = read_restored_state(setup, host->engine_.storage().units);
     if (!restored) return restored.error();
+    host->drive_timers(setup, factory);
     host->learn(setup, recovery::recovery_roles(host->engine_.storage(), std::move(file).value(),
                                                 options, std::move(restored).value()));
     return std::unique_ptr<Node>(std::move(host));
@@ -288,9 +293,14 @@ class ReplicaHost final : public Node {
   }
   Status start_watching(dataplane::Registry& registry) override {
     slow_commands_.emplace(name(), engine_.traces(), registry);
-    if (engine_.other_workers().empty()) return slow_commands_->start();
-    return slow_commands_->start([this, gauges = std::make_shared<WaitGauges>(name(), registry)] {
-      gauges->update(engine_.counters(), engine_.wait_causes().snapshot());
+    const auto waits =
+        engine_.other_workers().empty() ? nullptr : std::make_shared<WaitGauges>(name(), registry);
+    const auto counts = std::make_shared<ServiceGauges>(name(), registry);
+    return slow_commands_->start([this, waits, counts, ids = entity_services()] {
+      if (waits != nullptr) waits->update(engine_.counters(), engine_.wait_causes().snapshot());
+      for (const std::uint8_t id : ids) {
+        counts->update(services_[id]->name(), *services_[id]->owned()->entity_counters());
+      }
     });
   }
 
@@ -304,9 +314,29 @@ class ReplicaHost final : public Node {
                      : "the oldest checkpoint that the logs continue from");
     fallback_.store(start, std::memory_order_relaxed);
   }
+  std::vector<std::uint8_t> entity_services() const {
+    std::vector<std::uint8_t> ids;
+    for (std::size_t id = 1; id < services_.size(); ++id) {
+      auto* const owned = services_[id] == nullptr ? nullptr : services_[id]->owned();
+      if (owned == nullptr || owned->entity_counters() == nullptr) continue;
+      ids.push_back(static_cast<std::uint8_t>(id));
+    }
+    return ids;
+  }
+  void drive_timers(const NodeSetup& setup, const ServiceFactory& factory) {
+    const statemachine::entity::TimerDriver::Options options{
+        entity_services(), setup.ring.learner_index(setup.node.id).value_or(0)};
+    if (options.services.empty()) return;
+    statemachine::ClientOptions client = client_options(setup.cluster, consensus::kNoNode);
+    if (client.map == nullptr) client.map = make_partition_map(setup.cluster, factory);
+    endpoint_ = std::make_unique<SharedEndpoint>(setup.transport);
+    timer_driver_ = std::make_unique<statemachine::entity::TimerDriver>(
+        options, client, setup.ring, endpoint_->client_transport(), consensus::system_host_clock());
+    endpoint_->set_client(*timer_driver_);
+  }
   void learn(const NodeSetup& setup, consensus::ReplicaRecovery::Maker recovery) {
     learner_.emplace(
-        learner(setup), setup.ring, setup.transport,
+        learner(setup), setup.ring, endpoint_ != nullptr ? *endpoint_ : setup.transport,
         LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, std::move(recovery),
                            setup.process.speculation ? &engine_.wants_proposed() : nullptr});
   }
@@ -358,6 +388,9 @@ class ReplicaHost final : public Node {
   std::atomic<recovery::StartFrom> fallback_{recovery::StartFrom::kBestRoot};
   bool is_closed_ = false;
   Services services_;
+  // Both are null without entity services.
+  std::unique_ptr<SharedEndpoint> endpoint_;
+  std::unique_ptr<statemachine::entity::TimerDriver> timer_driver_;
   consensus::StateExchange state_;
   dataplane::SpscRing<consensus::Delivery> deliveries_;
   consensus::ReplyRings replies_;
@@ -483,7 +516,7 @@ Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFac
   if (!recorded) return recorded.error();
   auto node = setup.node.kind == NodeKind::kAcceptor
                   ? make_acceptor(setup, *recorded)
-                  : ReplicaHost::make(setup, services(), *recorded);
+                  : ReplicaHost::make(setup, services, *recorded);
   if (!node) return node;
   if (Status written = recorded->write(); !written) return written.error();
   return node;

@@ -70,6 +70,17 @@ Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
   return options;
 }
 
+std::vector<proxy::OwnService> own_services(const ClusterConfig& cluster) {
+  const std::vector<ServiceMaker>& makers = offered_services();
+  std::vector<proxy::OwnService> own;
+  for (const ServiceConfig& service : cluster.services) {
+    const auto maker = std::ranges::find(makers, service.name, &ServiceMaker::name);
+    if (maker == makers.end() || maker->redis) continue;
+    own.push_back({service.name, service_id(cluster.services, service.name), maker->has_entities});
+  }
+  return own;
+}
+
 }  // namespace
 
 Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const NodeConfig& node) {
@@ -86,6 +97,7 @@ Result<proxy::ProxyOptions> proxy_options(const ClusterConfig& cluster, const No
   options.is_durable = cluster.durability == Durability::kDisk;
   options.services = {.kv = service_id(cluster.services, "kv"),
                       .btree = service_id(cluster.services, "btree")};
+  options.own_services = own_services(cluster);
   for (const ServiceConfig& service : cluster.services) {
     if (const auto policy = proxy::parse_policy(service.maxmemory_policy)) {
       options.eviction_policy = *policy;

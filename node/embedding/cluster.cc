@@ -132,6 +132,7 @@ Status Cluster::Impl::make_nodes() {
     if (Status joined = network.transport(i).join(config.group); !joined) return joined;
   }
   // Whoever makes services need not expect to be called by several threads at once.
+  std::mutex making_services;
   std::vector<Services> services_by_node(count);
   for (std::uint32_t i = 0; i < count; ++i) {
     if (config.nodes[i].kind != NodeKind::kReplica) continue;
@@ -143,8 +144,12 @@ Status Cluster::Impl::make_nodes() {
   std::vector<std::optional<Result<std::unique_ptr<Node>>>> made(count);
   std::vector<std::thread> threads(count);
   for (std::uint32_t i = 0; i < count; ++i) {
-    const auto make_one = [this, &made, i, &its_services = services_by_node[i]] {
-      made[i].emplace(make(i, [&] { return std::move(its_services); }));
+    const auto make_one = [this, &made, &making_services, i, &its_services = services_by_node[i]] {
+      made[i].emplace(make(i, [&] {
+        // A replica may need further services, to route the requests for its timers.
+        const std::lock_guard lock(making_services);
+        return its_services.empty() ? services() : std::exchange(its_services, {});
+      }));
     };
     const bool has_thread =
         config.durability == Durability::kDisk &&

@@ -28,10 +28,7 @@ bool may_go_on(const ThreadState& thread, const Connection& connection, const Us
       user.permissions.check(*find_command(kMonitorName), {&kMonitorName, 1})) {
     return false;
   }
-  if (connection.waiter != 0) {
-    const redis::ParsedBody blocked(thread.blocked->body_of(connection));
-    if (user.permissions.check(blocked.command(), blocked.arguments())) return false;
-  }
+  if (connection.waiter != 0 && !thread.blocked->is_permitted(connection, user)) return false;
   return thread.subscribers->has_only(connection, [&user](ChannelKind kind, std::string_view name) {
     return user.permissions.may_receive(name, kind == ChannelKind::kPattern);
   });

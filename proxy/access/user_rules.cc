@@ -68,7 +68,9 @@ std::string_view add_command_rule(Selector& selector, bool allows, const std::st
   std::erase_if(selector.commands, [&name](const Selector::CommandRule& earlier) {
     return earlier.name == name || earlier.name.starts_with(name + "|");
   });
-  if (!selector.commands.empty() || allows != selector.allows_other_commands) {
+  // A rule that names a service grants more than +@all does.
+  const bool names_service = name.starts_with("service.") && name.find('|') != std::string::npos;
+  if (names_service || !selector.commands.empty() || allows != selector.allows_other_commands) {
     selector.commands.push_back({allows, name, category});
   }
   return {};

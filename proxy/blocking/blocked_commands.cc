@@ -6,7 +6,9 @@
 #include <cstring>
 
 #include "proxy/resp/reply.h"
+#include "proxy/services/service_reply.h"
 #include "proxy/tracking/tracking.h"
+#include "services/entity/entity_protocol.h"
 #include "services/kv/kv_topics.h"
 #include "services/redis/body.h"
 #include "services/redis/call.h"
@@ -95,7 +97,8 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   }
   std::vector<std::byte> body(request.body_bytes());
   request.encode(body);
-  const std::uint64_t keys = count_keys(body);
+  const bool reads_events = request.shape() == ReplyShape::kEvents;
+  const std::uint64_t keys = reads_events ? 1 : count_keys(body);
   if (keys > kBlockingKeysMax) return "ERR too many keys: one command may name at most 65535";
   const std::uint64_t bytes = body.size() + keys * kBytesPerBlockedKey;
   const std::uint64_t charged_bytes = bytes - std::min(bytes, kUnchargedBytes);
@@ -111,11 +114,11 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
   waiter.body = std::move(body);
   waiter.charged_bytes = charged_bytes;
   waiter.place = place;
+  waiter.service = request.service();
   waiter.muted = connection.muted();
   waiter.arrived_at = now;
   waiter.ends_at = now + state_.options.deadline;
-  head_of(waiter.body).flags |= kv::redis::kMayBlock;
-  join_lines(waiter);
+  reads_events ? wait_for_events(waiter, request) : join_lines(waiter);
   // All threads read the flags beside this one, so it is written only once.
   std::atomic<bool>& serves_job_queues = state_.shared.serves_job_queues;
   if (waiter.flags != statemachine::kReadOnly &&
@@ -133,6 +136,7 @@ std::string_view BlockedCommands::start(Connection& connection, std::uint32_t pl
 }
 
 void BlockedCommands::join_lines(Waiter& waiter) {
+  head_of(waiter.body).flags |= kv::redis::kMayBlock;
   const kv::redis::ParsedBody parsed(waiter.body);
   const kv::redis::CommandInfo& command = parsed.command();
   waiter.flags = command.has(kv::redis::kWrites) ? 0 : statemachine::kReadOnly;
@@ -142,11 +146,36 @@ void BlockedCommands::join_lines(Waiter& waiter) {
   const bool has_destination = command.name == "blmove" || command.name == "brpoplpush";
   for_each_key(command, parsed.arguments(), [&](const kv::redis::Key& key) {
     if (has_destination && !waiter.lines.empty()) return;
-    const std::uint64_t topic = kv::topic_of(kv::StoredKey(parsed.head().database, key.name));
-    const auto [line, is_new] = lines_.try_emplace({topic, demand});
-    if (is_new) client_.listen(topic);
-    if (line->second.waiters.insert(waiter.ticket).second) waiter.lines.push_back(line);
+    join_line(waiter, kv::topic_of(kv::StoredKey(parsed.head().database, key.name)), demand);
   });
+}
+
+void BlockedCommands::join_line(Waiter& waiter, std::uint64_t topic, std::uint64_t demand) {
+  const auto [line, is_new] = lines_.try_emplace({topic, demand});
+  if (is_new) client_.listen(topic);
+  if (line->second.waiters.insert(waiter.ticket).second) waiter.lines.push_back(line);
+}
+
+/// Subscribers do not compete, so each has a line of its own.
+void BlockedCommands::wait_for_events(Waiter& waiter, const Request& request) {
+  const redis::Arguments arguments = request.translation().arguments();
+  const ServiceRequest& read = request.service_request();
+  waiter.events =
+      std::make_unique<EventWait>(EventWait{std::string(arguments[1]), std::string(arguments[2]),
+                                            read.count(), read.block_ms().value_or(0)});
+  waiter.flags = statemachine::kReadOnly;
+  join_line(waiter, statemachine::entity::event_topic(waiter.service, arguments[2]), waiter.ticket);
+}
+
+bool BlockedCommands::is_permitted(const Connection& connection, const User& user) const {
+  const Waiter& waiter = waiters_.at(connection.waiter);
+  if (waiter.events != nullptr) {
+    const std::array<std::string_view, 4> words{"service.events", waiter.events->service_name,
+                                                waiter.events->entity, "$"};
+    return !user.permissions.check(*find_command(words[0]), words);
+  }
+  const redis::ParsedBody parsed(waiter.body);
+  return !user.permissions.check(parsed.command(), parsed.arguments());
 }
 
 bool BlockedCommands::is_being_woken(const Line& line) const {
@@ -247,11 +276,14 @@ void BlockedCommands::send_queued(Nanos now) {
       queued_.push_back(waiter.ticket);
       continue;
     }
-    head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
+    if (waiter.events == nullptr) {
+      head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
+    }
     if (waiter.flags != statemachine::kReadOnly) set_events(head_of(waiter.body), state_.events);
-    const statemachine::SubmitOutcome outcome = sessions_.submit(
-        {waiter.place, waiter.flags, waiter.connection->index, tag_for(waiter.ticket), waiter.body},
-        now);
+    const statemachine::SubmitOutcome outcome =
+        sessions_.submit({waiter.place, waiter.flags, waiter.connection->index,
+                          tag_for(waiter.ticket), waiter.body, waiter.service},
+                         now);
     if (outcome == statemachine::SubmitOutcome::kBusy) return;
     waiter.state = State::kInFlight;
     set_timer(waiter, kNever);
@@ -280,13 +312,14 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   if (completion.status == CommandStatus::kNoSuchSession) {  // It was not executed.
     return now >= waiter.ends_at ? end_unserved(waiter) : queue(waiter);
   }
+  if (waiter.events != nullptr) return on_events(waiter, completion, now);
   if (completion.status == CommandStatus::kNoSpace && now < waiter.ends_at &&
       ask_for_fewer_entries(waiter.body)) {
     return queue(waiter);
   }
   if (completion.status == CommandStatus::kNotFound &&
       completion.reply.size() >= sizeof(kv::redis::BlockedHead)) {
-    return keep_waiting(waiter, kv::as_text(completion.reply), now);
+    return on_blocked(waiter, kv::as_text(completion.reply), now);
   }
   for (const Lines::iterator line : waiter.lines) {
     line->second.successes = std::min(line->second.successes + 1, kWokenTogetherMax);
@@ -297,7 +330,28 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
   remove(waiter);
 }
 
-void BlockedCommands::keep_waiting(Waiter& waiter, std::string_view answer, Nanos now) {
+void BlockedCommands::on_events(Waiter& waiter, const statemachine::Completion& completion,
+                                Nanos now) {
+  namespace entity = statemachine::entity;
+  const std::string_view answer = kv::as_text(completion.reply);
+  const bool is_ok = completion.status == statemachine::CommandStatus::kOk;
+  const auto page = is_ok ? entity::decode_events(answer) : std::nullopt;
+  std::string reply = events_reply(completion.status, answer);
+  if (page && page->events.empty()) {
+    EventWait& wait = *waiter.events;
+    wait.timeout_reply = std::move(reply);
+    // Another attempt from "$" would miss the events in between.
+    const std::string retry = entity::read_events_request(wait.entity, page->next, wait.count);
+    const kv::Bytes bytes = kv::as_bytes(retry);
+    waiter.body.assign(bytes.begin(), bytes.end());
+    return keep_waiting(waiter, wait.timeout_ms, now);
+  }
+  if (!waiter.muted) replies_.send(*waiter.connection, reply);
+  if (waiter.connection->tracker != nullptr) state_.tracking->on_unblocked(*waiter.connection);
+  remove(waiter);
+}
+
+void BlockedCommands::on_blocked(Waiter& waiter, std::string_view answer, Nanos now) {
   kv::redis::BlockedHead head{};
   std::memcpy(&head, answer.data(), sizeof head);
   if (const kv::Bytes retry = kv::as_bytes(answer.substr(sizeof head)); !retry.empty()) {
@@ -305,8 +359,11 @@ void BlockedCommands::keep_waiting(Waiter& waiter, std::string_view answer, Nano
     waiter.body.insert(waiter.body.end(), retry.begin(), retry.end());
   }
   head_of(waiter.body).flags |= kv::redis::kHasWaited;
+  keep_waiting(waiter, head.timeout_ms, now);
+}
+
+void BlockedCommands::keep_waiting(Waiter& waiter, std::uint64_t timeout_ms, Nanos now) {
   if (!std::exchange(waiter.connection->blocked, true) && waiter.ending != Ending::kHungUp) {
-    const std::uint64_t timeout_ms = head.timeout_ms;
     waiter.ends_at = timeout_ms == 0 || timeout_ms > kTimeoutMsMax
                          ? kNever
                          : waiter.arrived_at + static_cast<Nanos>(timeout_ms) * kMillisecond;
@@ -383,6 +440,8 @@ void BlockedCommands::end_unserved(Waiter& waiter) {
     reply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
   } else if (!connection.blocked) {
     reply = "-" + std::string(kNotExecuted) + "\r\n";
+  } else if (waiter.events != nullptr) {
+    reply = waiter.events->timeout_reply;
   }
   if (waiter.ending != Ending::kHungUp && !waiter.muted) replies_.send(connection, reply);
   if (connection.tracker != nullptr) state_.tracking->on_unblocked(connection);

@@ -9,8 +9,10 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <memory>
 #include <set>
 #include <span>
+#include <string>
 #include <string_view>
 #include <unordered_map>
 #include <utility>
@@ -41,16 +43,14 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
     return command.has(redis::kBlocking) &&
            (command.group != "stream" || std::ranges::any_of(arguments, is_block));
   }
-  /// Parks a connection that has no other command pending. `request` has a Redis body. Returns
-  /// the error for the client if the command exceeds a limit, and otherwise nothing.
+  /// Parks a connection that has no other command pending. `request` has a Redis body, or reads
+  /// events. Returns the error for the client if it exceeds a limit, and otherwise nothing.
   std::string_view start(Connection& connection, std::uint32_t place, const Request& request,
                          Nanos now);
   /// Ends the wait as a timeout does, or with an error. An attempt in flight may still succeed.
   void unblock(Connection& connection, bool with_error);
-  /// Returns the command for which a connection waits.
-  std::span<const std::byte> body_of(const Connection& connection) const {
-    return waiters_.at(connection.waiter).body;
-  }
+  /// Returns whether the user may run the command for which a connection waits.
+  bool is_permitted(const Connection& connection, const User& user) const;
   /// The connection is being freed.
   void forget(Connection& connection);
 
@@ -85,13 +85,24 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   };
   enum class Ending : std::uint8_t { kTimeout, kUnblockedError, kHungUp };
 
+  /// What a SERVICE.EVENTS waits for.
+  struct EventWait {
+    std::string service_name;
+    std::string entity;
+    std::uint32_t count = 0;
+    std::uint64_t timeout_ms = 0;
+    std::string timeout_reply{};
+  };
+
   struct Waiter {
     Ticket ticket = 0;
     Connection* connection = nullptr;
     std::vector<std::byte> body;
+    std::unique_ptr<EventWait> events;  // It is null if the body is a Redis command.
     std::vector<Lines::iterator> lines;
     std::uint64_t charged_bytes = 0;  // taken from the budget
     std::uint32_t place = 0;
+    std::uint8_t service = 0;
     std::uint8_t flags = 0;
     bool muted = false;
     bool removes_elements = false;
@@ -109,12 +120,16 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   /// The connection gets no further attempt.
   void on_closing(Connection& connection) override { end_early(connection, Ending::kHungUp); }
   void join_lines(Waiter& waiter);
+  void join_line(Waiter& waiter, std::uint64_t topic, std::uint64_t demand);
+  void wait_for_events(Waiter& waiter, const Request& request);
   bool is_being_woken(const Line& line) const;
   void note_change(Lines::iterator line);
   void wake(Line& line, Nanos now);
   void queue(Waiter& waiter);
   void send_queued(Nanos now);
-  void keep_waiting(Waiter& waiter, std::string_view answer, Nanos now);
+  void on_events(Waiter& waiter, const statemachine::Completion& completion, Nanos now);
+  void on_blocked(Waiter& waiter, std::string_view answer, Nanos now);
+  void keep_waiting(Waiter& waiter, std::uint64_t timeout_ms, Nanos now);
   void set_timer(Waiter& waiter, Nanos at);
   void on_timer(Waiter& waiter, Nanos now);
   void ask_expiry(const Waiter& waiter, Nanos now);

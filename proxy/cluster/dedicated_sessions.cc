@@ -14,6 +14,7 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
   using statemachine::SessionState;
   using statemachine::SubmitOutcome;
   std::vector<statemachine::SessionHandle>& sessions = by_place_[command.place];
+  const std::uint8_t service = command.service != 0 ? command.service : service_;
   bool is_opening = false;
   for (auto session = sessions.begin(); session != sessions.end();) {
     const SessionState state = client_.session_state(*session);
@@ -26,7 +27,7 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
     is_opening |= state == SessionState::kOpening;
     std::span<std::byte> body;
     const SubmitOutcome outcome =
-        client_.submit(command.place, *session, service_, command.flags,
+        client_.submit(command.place, *session, service, command.flags,
                        static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
                        kNoDeadline, command.stream);
     if (outcome == SubmitOutcome::kAccepted) std::ranges::copy(command.body, body.begin());

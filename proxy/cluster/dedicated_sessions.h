@@ -25,6 +25,7 @@ class DedicatedSessions {
     std::uint32_t stream = 0;
     std::uint64_t tag = 0;
     std::span<const std::byte> body;
+    std::uint8_t service = 0;  // 0 stands for the constructor's.
   };
 
   DedicatedSessions(statemachine::PartitionedClient& client, std::uint8_t service,

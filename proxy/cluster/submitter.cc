@@ -73,7 +73,7 @@ template <typename Command>
     connection.settling = true;
     return Outcome::kWait;
   }
-  const bool needs_room = evictor_.is_in_use() && flags == 0;
+  const bool needs_room = evictor_.is_in_use() && flags == 0 && shape != ReplyShape::kService;
   if (needs_room && !evictor_.admits(place, command.body_bytes(), now)) return Outcome::kWait;
   const PublishLoad load = command.publish_load();
   if (load.bytes != 0 && !publishers_.admit(connection, place, now)) {
@@ -144,8 +144,10 @@ Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_l
 }
 
 bool Submitter::submit_request(Connection& connection, Nanos now) {
-  const bool stale = connection.stale_reads && !connection.has_moved &&
-                     connection.tracker == nullptr && request().flags() == statemachine::kReadOnly;
+  // A replica that lags behind a cursor would take it for one from before a restore.
+  const bool stale = connection.stale_reads && request().shape() != ReplyShape::kEvents &&
+                     !connection.has_moved && connection.tracker == nullptr &&
+                     request().flags() == statemachine::kReadOnly;
   const Outcome outcome =
       submit(connection, request(), stale ? statemachine::kStaleRead : request().flags(),
              request().shape(), now);
@@ -216,7 +218,9 @@ Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
     refuse(connection, Outcome::kUnready, 0);
     return Gate::kRefused;
   }
-  const Gate level = pass_level(connection, redis::LevelUse::kRequires, now);
+  const bool uses_store = connection.last_command->id != CommandId::kService;
+  const Gate level =
+      uses_store ? pass_level(connection, redis::LevelUse::kRequires, now) : Gate::kOpen;
   if (level != Gate::kOpen) return level;
   if (clock_.is_settled()) {
     connection.refuse_next = false;

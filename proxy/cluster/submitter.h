@@ -102,7 +102,7 @@ class Submitter {
   ClusterLevel level_{sessions_, [this] { builder_.on_redis_level(); }};
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
   Evictor evictor_{state_, sessions_, whole_bytes_max_};
-  RequestBuilder builder_{state_.options.services, clock_.time()};
+  RequestBuilder builder_{state_.options.services, clock_.time(), state_.options.own_services};
   std::vector<std::byte> placed_;  // the body whose place was found last
   std::uint8_t placed_service_ = 0;
 };

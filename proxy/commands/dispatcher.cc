@@ -221,6 +221,11 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
     replies_.answer_error(connection, error);
     return true;
   }
+  if (command.id == CommandId::kService) [[unlikely]] {
+    return builder.request().service_request().block_ms()
+               ? start_blocking(connection, now)
+               : submitter_.submit_request(connection, now);
+  }
   // BlockedCommands can repeat a command before later ones run, but serves no client that has left,
   // and none while the proxy stops.
   const bool may_be_repeated = redis::may_deliver_too_much(command, arguments) &&

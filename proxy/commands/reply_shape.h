@@ -15,6 +15,8 @@ enum class ReplyShape : std::uint8_t {
   kOffset,         // +OK; the proxy keeps the reply
   kRemovals,       // nothing; the proxy keeps the reply
   kResp,           // the reply as it is
+  kService,        // the reply of one of the program's own services, as a string
+  kEvents,         // a cursor and the events of an entity
   // See transaction.h:
   kTransaction,  // an array of such replies
   kParts,        // such replies, one after the other

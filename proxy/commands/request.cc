@@ -60,6 +60,15 @@ void Request::finish_limit(const statemachine::LimitCommand& limit) {
   body_bytes_ = sizeof(limit_);
 }
 
+std::string Request::finish_service(std::span<const OwnService> services) {
+  std::string error = own_.parse(services, native_.command(), native_.arguments());
+  service_ = own_.service();
+  shape_ = own_.shape();
+  flags_ = native_.command().has(redis::kWrites) ? 0 : statemachine::kReadOnly;
+  body_bytes_ = own_.body_bytes();
+  return error;
+}
+
 void Request::add_btree_clear() {
   if (services_.btree == 0) return;
   service_ = statemachine::kSystemService;
@@ -148,8 +157,10 @@ void Request::encode(std::span<std::byte> body) const {
   } else if (service_ == services_.kv) {
     statemachine::kv::encode(native_.request, body);
     if (has_native_events_) redis::set_native_events(body, events_);
-  } else {
+  } else if (service_ == services_.btree) {
     statemachine::btree::encode(btree_, body);
+  } else {
+    own_.encode(body);
   }
   if (marks_uses_ && flags_ != 0 && service_ == services_.kv) mark_use(body);
 }

@@ -8,6 +8,7 @@
 
 #include "proxy/commands/command_table.h"
 #include "proxy/commands/reply_shape.h"
+#include "proxy/services/service_request.h"
 #include "services/btree/btree_codec.h"
 #include "services/kv/kv_codec.h"
 #include "services/redis/body.h"
@@ -61,6 +62,8 @@ class Request {
   std::uint32_t body_bytes() const { return body_bytes_; }
   /// Writes the whole body: body_bytes() of them.
   void encode(std::span<std::byte> body) const;
+  /// It is valid if the shape is kService or kEvents.
+  const ServiceRequest& service_request() const { return own_; }
 
   // The RequestBuilder calls the rest: begin() first, and then one of the finish methods.
   const ServiceIds& services() const { return services_; }
@@ -85,6 +88,8 @@ class Request {
   void finish_redis(ReplyShape shape);
   void finish_btree(const statemachine::btree::BtreeRequest& request, ReplyShape shape);
   void finish_limit(const statemachine::LimitCommand& limit);
+  /// Returns the error for the client, or nothing.
+  std::string finish_service(std::span<const OwnService> services);
   // These two follow finish_native().
   void add_native_events() { has_native_events_ = true; }
   /// FLUSHALL empties both services in one atomic command.
@@ -116,6 +121,7 @@ class Request {
   statemachine::btree::BtreeRequest btree_;
   statemachine::kv::redis::BodyHead redis_;
   statemachine::LimitCommand limit_;
+  ServiceRequest own_;
 };
 
 }  // namespace annulus::proxy

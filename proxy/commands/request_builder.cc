@@ -17,8 +17,9 @@ namespace annulus::proxy {
 
 using statemachine::kv::KvOp;
 
-RequestBuilder::RequestBuilder(ServiceIds services, consensus::ClusterClock& time)
-    : time_(time), request_(services, *this) {
+RequestBuilder::RequestBuilder(ServiceIds services, consensus::ClusterClock& time,
+                               std::span<const OwnService> own_services)
+    : time_(time), own_services_(own_services), request_(services, *this) {
   std::random_device entropy;
   request_.redis_head().seed = entropy();
   native().set_seed(entropy());
@@ -157,6 +158,9 @@ std::string_view RequestBuilder::prepare_own(const CommandInfo& command,
   if (configures_script_budget(command, arguments)) return prepare_script_budget(arguments);
   if (command.id == CommandId::kConfigSet) return prepare_config_set(arguments);
   if (command.id == CommandId::kFence) return prepare_fence(arguments);
+  if (command.id == CommandId::kService) {
+    return native().error(request_.finish_service(own_services_));
+  }
   return prepare_btree();
 }
 

@@ -22,8 +22,9 @@ bool configures_script_budget(const CommandInfo& command, redis::Arguments argum
 
 class RequestBuilder final : private redis::SenderClock {
  public:
-  /// `time` outlives this.
-  RequestBuilder(ServiceIds services, consensus::ClusterClock& time);
+  /// `time` and `own_services` outlive this.
+  RequestBuilder(ServiceIds services, consensus::ClusterClock& time,
+                 std::span<const OwnService> own_services = {});
 
   /// The next command is of a client with this protocol and user. Null may do everything.
   void set_client(bool resp3, const User* user) {
@@ -92,6 +93,7 @@ class RequestBuilder final : private redis::SenderClock {
   std::string_view prepare_btree();
 
   consensus::ClusterClock& time_;
+  const std::span<const OwnService> own_services_;
   Request request_;
   redis::LevelUse level_use_{};
   bool unsupported_ = false;

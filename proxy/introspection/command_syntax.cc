@@ -187,6 +187,9 @@ constexpr auto kSyntaxes = std::to_array<TextOfNames>({
     {"bt.delete", "integer"},
     {"bt.range", "lowest highest [LIMIT count]"},
     {"bt.count", "lowest highest"},
+    // A program's own services
+    {"service.call service.read", "service word..."},
+    {"service.events", "service entity cursor [COUNT count] [BLOCK milliseconds]"},
     // Scripts and functions
     {"eval eval_ro eval_keys eval_keys_ro", "script numkeys [key]... [argument]..."},
     {"evalsha evalsha_ro", "digest numkeys [key]... [argument]..."},

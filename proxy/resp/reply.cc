@@ -1,6 +1,8 @@
 #include "proxy/resp/reply.h"
 
 #include <string>
+
+#include "proxy/services/service_reply.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/client.h"
 
@@ -38,6 +40,8 @@ void render_ok(ReplyShape shape, std::span<const std::byte> reply, RespWriter& w
       return render_range(reply, writer);
     case ReplyShape::kResp:
       return writer.encoded(statemachine::kv::as_text(reply));
+    case ReplyShape::kService:
+      return writer.bulk(statemachine::kv::as_text(reply));
     default:
       CHECK(false);  // transaction.h renders the others
   }
@@ -50,8 +54,12 @@ void render_reply(ReplyShape shape, CommandStatus status, std::span<const std::b
   if (shape < ReplyShape::kFirstOwn) {
     const auto native = static_cast<redis::NativeShape>(shape);
     if (redis::write_native_reply(native, status, reply, writer)) return;
+  } else if (shape == ReplyShape::kEvents) {
+    return writer.encoded(events_reply(status, statemachine::kv::as_text(reply)));
   } else if (status == CommandStatus::kOk) {
     return render_ok(shape, reply, writer);
+  } else if (shape == ReplyShape::kService) {
+    return writer.error(service_error(status, statemachine::kv::as_text(reply)));
   } else if (shape == ReplyShape::kLimit && status == CommandStatus::kRefused) {
     return render_refused_limit(reply, writer);
   } else if (statemachine::is_border_refusal(status, reply.size())) {

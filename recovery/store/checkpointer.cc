@@ -33,6 +33,7 @@ Checkpointer::Checkpointer(const consensus::ReplicaRecovery::Setting& setting,
   store_.emplace(std::move(*file), link_, options_, counters_);
   scrubber_.emplace(*store_, link_.units, options_, counters_);
   shrinker_.emplace(*store_, link_, options_);
+  upgrade_images_.emplace(*store_);
   reported_ = cut_position_ = store_->held();
   engine_records_ = true;
   if (is_due) want_root(store_->held());
@@ -167,6 +168,8 @@ void Checkpointer::prepare_store_turn(bool is_verified) {
   const consensus::HistoryCheck& check = setting_.check;
   turn_.mark = check.may_copy_state() ? std::optional(check.history().mark()) : std::nullopt;
   turn_.is_verified = is_verified;
+  turn_.service_upgrades =
+      owes_root() ? 0 : count_service_upgrades(setting_.configuration.versions);
   if (store_ && is_named(setting_.founding.own())) store_->set_founding(setting_.founding.own());
 }
 
@@ -183,7 +186,8 @@ dataplane::PollResult Checkpointer::run_store(Nanos now) {
   turn_.has_committed |= store_->poll(now, turn_.mark);
   turn_.upkeep_at = kNever;
   if (has_disk() && turn_.is_verified) {
-    turn_.upkeep_at = std::min({scrubber_->poll(now), shrinker_->poll(now)});
+    turn_.upkeep_at = std::min({scrubber_->poll(now), shrinker_->poll(now),
+                                upgrade_images_->poll(turn_.service_upgrades, now)});
   }
   return {static_cast<std::uint32_t>(store_->disk().transfers_begun() - transfers),
           std::min(turn_.upkeep_at, store_->deadline(now))};
@@ -200,6 +204,12 @@ Nanos Checkpointer::tick(Nanos now, consensus::Effects& effects) {
       reported_ = store_->held();
       report_at_ = now;
     }
+  }
+  if (upgrade_images_->upgrades_stored() != upgrades_stored()) {
+    // The logs can then be trimmed, so that a new replica does not replay older commands either.
+    upgrades_stored_.set(upgrade_images_->upgrades_stored());
+    reported_ = store_->held();
+    report_at_ = now;
   }
   counters_.checkpoint[CheckpointCounter::kOwed].set(owes_root() && turn_.is_verified ? 1 : 0);
   const bool may_report = turn_.is_verified && setting_.check.plausible();

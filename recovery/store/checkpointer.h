@@ -20,6 +20,7 @@
 #include "recovery/store/scrubber.h"
 #include "recovery/store/shrinker.h"
 #include "recovery/store/store.h"
+#include "recovery/store/upgrade_images.h"
 
 namespace annulus::recovery {
 
@@ -74,6 +75,8 @@ class Checkpointer {
   /// Reports what the store has made durable. Returns when to be called again.
   Nanos tick(Nanos now, consensus::Effects& effects);
   StoreCounters& counters() { return counters_; }
+  /// See UpgradeImages. Any thread may call it.
+  std::uint64_t upgrades_stored() const { return upgrades_stored_.get(); }
 
  private:
   /// About what replaying a value costs beside its bytes.
@@ -93,6 +96,8 @@ class Checkpointer {
   std::optional<Store> store_;
   std::optional<Scrubber> scrubber_;
   std::optional<Shrinker> shrinker_;
+  std::optional<UpgradeImages> upgrade_images_;
+  dataplane::Counter upgrades_stored_;
   std::uint64_t order_bytes_ = 0;
   // As of the last cut that was delivered.
   std::uint64_t order_bytes_at_cut_ = 0;
@@ -113,10 +118,11 @@ class Checkpointer {
   /// What the learner and the store's turns tell each other.
   struct StoreTurn {
     std::optional<consensus::OrderMark> mark;
+    std::uint64_t service_upgrades = 0;
     bool is_verified = false;
     bool has_committed = false;
     Nanos ran_at = 0;
-    Nanos upkeep_at = kNever;  // for the scrubber and the shrinker
+    Nanos upkeep_at = kNever;  // for the scrubber, the shrinker and the images after an upgrade
   } turn_;
 };
 

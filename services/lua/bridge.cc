@@ -6,6 +6,7 @@
 #include "services/kv/work_meter.h"
 #include "services/lua/level2_command_price.h"
 #include "services/redis/body.h"
+#include "services/redis/command_id.h"
 #include "services/redis/command_table.h"
 #include "services/redis/executor.h"
 #include "services/redis/version.h"
@@ -53,6 +54,8 @@ bool Bridge::roll_back() {
 
 const CommandInfo* Bridge::find() const {
   const CommandInfo* const command = find_command(arguments_);
+  // Scripts cannot call services, and must get the same error as in earlier releases.
+  if (command != nullptr && command->id == CommandId::kService) return nullptr;
   if (command == nullptr || has_level_4_) return command;
   // Replicas of earlier releases do not know it, and all must give the same error.
   const bool is_new = command->has(kSinceLevel4) || (is_level2_ && command->has(kSinceLevel3));

@@ -84,6 +84,12 @@ constexpr CommandInfo diagnostic_row(std::string_view name, std::int8_t arity, s
                   {name, arity, traits | kSinceLevel4, kNoKeys, nullptr, since, "server", summary});
 }
 
+constexpr CommandInfo service_row(std::string_view name, std::int8_t arity, std::uint32_t traits,
+                                  std::string_view summary) {
+  return in_proxy(Id::kService, {name, arity, traits | kOrdered | kNotInMulti, kNoKeys, nullptr,
+                                 "7.0.0", "service", summary});
+}
+
 // clang-format off
 constexpr auto kProxyCommands = std::to_array<CommandInfo>({
     in_proxy(Id::kBtInsert,
@@ -96,6 +102,11 @@ constexpr auto kProxyCommands = std::to_array<CommandInfo>({
      "The entries from one key to another, both included; LIMIT count ends it earlier"}),
     in_proxy(Id::kBtCount, {"bt.count", 3, kReads | kOrdered, kNoKeys, nullptr, "0.1.0", "btree",
      "How many keys lie from one key to another, both included"}),
+    service_row("service.call", -3, kWrites | kRevealsContent,
+     "Send a command to one of the program's own services"),
+    service_row("service.read", -3, kReads, "Send a command that only reads to such a service"),
+    service_row("service.events", -4, kReads | kBlocking,
+     "Return the events of an entity from a cursor on, or wait for them"),
     in_proxy(Id::kMulti,
      {"multi", 1, kFast | kControlsTransaction, kNoKeys, nullptr, "1.2.0", "transactions",
      "Begin queuing commands for a transaction"}),

@@ -87,6 +87,12 @@ Result<BlockingClient::Reply> BlockingClient::call(std::uint8_t service, std::ui
       if (!body.empty()) std::memcpy(place.data(), body.data(), body.size());
       sink_.done = false;
       while (!sink_.done) turn();
+      if (sink_.reply.status == CommandStatus::kTryAgain) {
+        const Nanos again = clock_.now() + kMillisecond;
+        while (clock_.now() < again) turn();
+        // A command that met its deadline on the way would have an unknown outcome.
+        if (until - clock_.now() > 2 * (clock_.now() - now)) continue;
+      }
       // An expired session executed nothing: the command may go out again under a new one.
       if (sink_.reply.status != CommandStatus::kNoSuchSession || clock_.now() >= until) {
         return sink_.reply;

@@ -152,6 +152,13 @@ foreach durability : ['memory', 'disk']
        args: [files('operations/backup.py'), annulus, 'udp', durability], suite: 'cluster',
        timeout: 600, env: python_env)
 endforeach
+versioned_exchange = executable('versioned_exchange', 'clients/versioned_exchange.cc',
+                                dependencies: annulus_dep)
+foreach name : ['service_commands', 'timers_and_events']
+  test(name, find_program('/usr/bin/python3', 'python3'),
+       args: [files('clients' / name + '.py'), versioned_exchange, exchange_client],
+       suite: 'cluster', timeout: 900, env: python_env)
+endforeach
 foreach kind : ['slices', 'groups', 'partitions']
   test('split_' + kind, find_program('/usr/bin/python3', 'python3'),
        args: [files('membership/split.py'), annulus, kind], suite: 'cluster', timeout: 900,

@@ -49,6 +49,16 @@ bool allows_command(const Selector& selector, const CommandInfo& command, Argume
   return selector.allows_other_commands;
 }
 
+/// Patterns of keys say nothing about a service. So a user who is limited to some keys needs a rule
+/// with its name, such as "+service.call|exchange".
+bool allows_service(const Selector& selector, const CommandInfo& command, Arguments arguments) {
+  return selector.covers_all_keys(rights_for(command, arguments, true)) ||
+         std::ranges::any_of(selector.commands, [&](const Selector::CommandRule& rule) {
+           return rule.allows && is_subcommand_of(rule.name, command.name) &&
+                  names_command(rule.name, command, arguments);
+         });
+}
+
 bool allows_key(const Selector& selector, std::string_view name, KeyRights rights) {
   return std::ranges::any_of(selector.keys, [&](const Selector::KeyPattern& key) {
     return (key.rights & rights) == rights && matches_glob(key.pattern, name);
@@ -77,7 +87,8 @@ Refusal sort_refusal(Arguments arguments) {
 
 std::optional<RankedRefusal> check_selector(const Selector& selector, const CommandInfo& command,
                                             Arguments arguments) {
-  if (!allows_command(selector, command, arguments)) {
+  if (!allows_command(selector, command, arguments) ||
+      (command.id == CommandId::kService && !allows_service(selector, command, arguments))) {
     return RankedRefusal{{Reason::kCommand, command.name}};
   }
   std::optional<RankedRefusal> refused;

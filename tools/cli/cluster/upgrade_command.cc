@@ -1,10 +1,13 @@
 #include "tools/cli/cluster/upgrade_command.h"
 
 #include <CLI/CLI.hpp>
+#include <chrono>
 #include <cstdio>
 #include <nlohmann/json.hpp>
+#include <thread>
 
 #include "node/config/program_name.h"
+#include "recovery/store/upgrade_images.h"
 #include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/command_line.h"
@@ -22,6 +25,7 @@ struct UpgradeArguments {
   std::uint16_t level = 0;  // 0: the highest that all nodes support
   double seconds = 10;
   bool dry_run = false;
+  bool waits_for_images = false;
   bool json = false;
 };
 
@@ -124,6 +128,25 @@ void print_outcome(const UpgradeArguments& arguments, const Config& config, cons
   std::printf("the cluster %s %s\n", verb, versions_text(config, after).c_str());
 }
 
+Status wait_for_images(const Config& config, const Versions& versions, double seconds) {
+  if (config.cluster.durability != Durability::kDisk) return {};
+  const std::uint64_t upgrades = recovery::count_service_upgrades(versions);
+  const auto begun = std::chrono::steady_clock::now();
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
+    const json report = make_report(config, ask_cluster(config));
+    std::string behind = report["members"].is_null() ? "the cluster does not answer" : "";
+    for (const json& node : report["nodes"]) {
+      const json& told = node["told"];
+      const bool is_done = told.contains("upgrades_stored") && told["upgrades_stored"] >= upgrades;
+      if (node["kind"] == "replica" && node["member"] && !is_done) append_name(behind, node);
+    }
+    if (behind.empty() || upgrades == 0) return {};
+    if (std::chrono::steady_clock::now() - begun < std::chrono::duration<double>(seconds)) continue;
+    return Error{"the upgrade is active, but not all replicas have written their images yet: " +
+                 behind + ". Keep the older versions' code, and repeat this with more --seconds"};
+  }
+}
+
 int upgrade(const UpgradeArguments& arguments, const Config& config) {
   Result<json> members = members_now(config);
   if (!members) return exit_status(members.error());
@@ -139,7 +162,10 @@ int upgrade(const UpgradeArguments& arguments, const Config& config) {
     if (status != 0) return status;
   }
   print_outcome(arguments, config, support.active, *target);
-  return 0;
+  if (!arguments.waits_for_images) return 0;
+  const Status written = wait_for_images(config, *target, arguments.seconds);
+  if (written && !arguments.json) std::puts("no checkpoint needs an older version of a service");
+  return written ? 0 : exit_status(written.error());
 }
 
 }  // namespace
@@ -170,6 +196,10 @@ void add_upgrade_command(CLI::App& cluster, int& status) {
                    "The feature level to go to, instead of the highest that all nodes support")
       ->check(CLI::Range(1, UINT16_MAX));
   command->add_flag("--dry-run", arguments->dry_run, "Only print what would be done");
+  command
+      ->add_flag("--wait-for-images", arguments->waits_for_images,
+                 "Also wait until no replica's checkpoint needs an older version of a service")
+      ->excludes("--dry-run");
   command->add_option("--seconds", arguments->seconds, "How many seconds to wait for the change")
       ->capture_default_str();
   command->add_flag("--json", arguments->json, "Print JSON");

@@ -247,6 +247,8 @@ void NodeStatus::renew() {
     told["recovering"] = lacks_state();
     if (figure("order", "falling_behind") != 0) told["falling_behind"] = true;
     if (gets_nothing()) told["gets_nothing"] = true;
+    const std::uint64_t upgrades = figure("checkpoint", "upgrades_stored");
+    if (upgrades != 0) told["upgrades_stored"] = upgrades;
     if (cannot_write_) told["cannot_write"] = true;
     told["key_classes_missing"] = figure("loader", "classes_missing");
     log_missing_state(now);

@@ -8,6 +8,7 @@
 #include "dataplane/clock.h"
 #include "dataplane/cpu_quota.h"
 #include "node/assembly/slow_command_watch.h"
+#include "node/entities/service_gauges.h"
 #include "statemachine/execution/wait_gauge_names.h"
 #include "tools/cli/telemetry/heap_statistics.h"
 #include "tools/cli/telemetry/telemetry.h"
@@ -208,6 +209,14 @@ class Page {
     }
     if (stage == statemachine::kWaitCountStage || stage == statemachine::kWaitNanosStage) {
       return add_wait_cause(node, figure, stage == statemachine::kWaitNanosStage, value);
+    }
+    if (stage.starts_with(kServiceCountStage)) {
+      return sample(
+          "service_count_total", "counter",
+          "What an entity service has counted in the decided commands of this replica.", "",
+          "node=" + label_value(node_of_label(node)) + ",service=" +
+              label_value(stage.substr(kServiceCountStage.size())) + ",name=" + label_value(figure),
+          std::to_string(value));
     }
     if (figure.starts_with("drop") || figure.starts_with("rx_drop_") ||
         figure.starts_with("tx_drop_")) {

@@ -1,0 +1,82 @@
+// Moves the clocks of entity services, and has their due timers run. It is an ordinary client, of
+// which every replica runs one. A driver that sees another's tick stands by, and takes over when
+// the clock stops. Every request is harmless when it is repeated, so two drivers at once
+// only cost time. One core owns it.
+#pragma once
+
+#include <bitset>
+#include <cstdint>
+#include <optional>
+#include <string_view>
+#include <vector>
+
+#include "consensus/clock/cluster_clock.h"
+#include "services/entity/entity_protocol.h"
+#include "statemachine/client.h"
+
+namespace annulus::statemachine::entity {
+
+class TimerDriver final : public dataplane::Stage, private CompletionSink {
+ public:
+  /// Each tick is stored for every key class, so the shorter interval is only for due timers.
+  static constexpr Nanos kTickInterval = 100 * kMillisecond;
+  static constexpr Nanos kTickIntervalMin = 25 * kMillisecond;
+
+  struct Options {
+    std::vector<std::uint8_t> services;  // the ids of the entity services
+    std::uint32_t rank = 0;              // Drivers with lower ranks take over sooner.
+  };
+
+  /// `transport` and `host` outlive it, and are all that it knows of the world.
+  TimerDriver(const Options& options, const ClientOptions& client,
+              const consensus::Configuration& configuration, dataplane::Transport& transport,
+              const consensus::HostClock& host);
+
+  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
+  const char* name() const override { return "timer_driver"; }
+  int wait_descriptor() const override { return client_.wait_descriptor(); }
+
+ private:
+  using Classes = std::bitset<8 * sizeof(TimerStatusPart::due)>;
+
+  struct Driven {
+    std::uint8_t id = 0;
+    Nanos tick_at = 0;
+    Nanos ask_at = kNever;  // for the status
+    Nanos ticked_at = 0;
+    // These are the times in this driver's last two ticks.
+    std::uint64_t tick_ms = 0;
+    std::uint64_t earlier_tick_ms = 0;
+    std::uint64_t seen_ms = 0;  // in the latest tick of another driver
+    bool stands_by = false;
+    std::uint16_t last_class = 0;  // The due classes take turns.
+    Classes due{};
+    Classes running{};
+  };
+  /// It is the tag of a request.
+  struct Request {
+    std::uint8_t service = 0;  // the index in services_
+    RequestKind kind{};
+    std::uint16_t key_class = 0;
+    std::uint32_t partition = 0;
+  };
+
+  bool prepare(Nanos now);
+  std::uint64_t time_ms();
+  void send_due(std::uint8_t index, Nanos now);
+  void run_timers(std::uint8_t index, Nanos now);
+  void submit_to_groups(Request request, std::string_view body, Nanos now);
+  bool submit(const Request& request, std::string_view body, Nanos now);
+  void on_completions(std::span<const Completion> completions, Nanos now) override;
+  void on_ticked(Driven& service, const TimerStatus& status);
+  void on_status(Driven& service, const TimerStatus& status, Nanos now) const;
+
+  const Nanos patience_;
+  consensus::ClusterClock clock_;
+  Client client_;
+  std::optional<SessionHandle> session_;
+  Nanos open_at_ = 0;
+  std::vector<Driven> services_;
+};
+
+}  // namespace annulus::statemachine::entity

@@ -1,0 +1,36 @@
+// The exchange in three releases, beside a StateMachine. The variable RELEASE chooses one: the
+// second adds version 2, in which an expiry has another event, and the third retires version 1.
+#include <cstdlib>
+
+#include "annulus/main.h"
+#include "tests/support/versioned_counter.h"
+#include "tools/example/exchange/exchange.h"
+
+namespace {
+
+class VersionedExchange final : public Exchange {
+ public:
+  Reply execute(Context& symbol, std::string_view command) const override {
+    if (!command.starts_with("shorten ")) return Exchange::execute(symbol, command);
+    symbol.keep_events(2);
+    return "";
+  }
+  void on_timer(Context& symbol, std::uint64_t order) const override {
+    Exchange::on_timer(symbol, order);
+    if (symbol.version() == 2) symbol.emit("refund " + std::to_string(order));
+  }
+};
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  const char* const variable = std::getenv("RELEASE");  // NOLINT(concurrency-mt-unsafe)
+  const std::string_view release = variable == nullptr ? "1" : variable;
+  annulus::tools::ServiceVersions versions;
+  if (release != "1") versions.newest = 2;
+  if (release == "3") versions.oldest = 2;
+  return annulus::main(argc, argv,
+                       {annulus::entity_service<VersionedExchange>("exchange", versions),
+                        annulus::state_machine<annulus::support::VersionedCounter>("counter"),
+                        annulus::kv_service()});
+}
