@@ -136,6 +136,9 @@ foreach name, command : {
   test(name, find_program('/usr/bin/python3', 'python3'), args: command, suite: 'cluster',
        timeout: 600, env: python_env)
 endforeach
+test('continuous_backup_split', find_program('/usr/bin/python3', 'python3'),
+     args: [files('operations/continuous_backup_split.py'), annulus], suite: 'cluster',
+     timeout: 600, env: python_env)
 test('slices', find_program('/usr/bin/python3', 'python3'),
      args: [files('membership/slices.py'), annulus], suite: 'cluster', timeout: 600, env: python_env)
 foreach durability : ['memory', 'disk']

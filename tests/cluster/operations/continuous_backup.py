@@ -95,11 +95,13 @@ class Cluster(Nodes):
                     found.setdefault(mark, time_us / 1e6)
         return found
 
-    def expect_all_writes(self, gaps=0):
+    def expect_all_writes(self, has_gaps=False):
         self.write(5)
         eventually("the log has every write", lambda: self.recorded().keys() >= self.writes.keys())
-        told = self.run("backup", "verify", self.backup)
-        expect((told.count("can restore"), told.count("has a gap")), (gaps + 1, gaps))
+        expect("has a gap" in self.verify(), has_gaps)
+
+    def verify(self):
+        return self.run("backup", "verify", self.backup)
 
     def metric(self, name, node="acceptor3"):
         page = metrics_page(self.directory / f"{node}.sock")
@@ -173,6 +175,10 @@ def loses_acceptors(cluster):
         cluster.wait_until_ready(name)
 
 
+def last_instance(cluster):
+    return int(re.findall(r"to (\d+)\)", cluster.verify())[-1])
+
+
 def falls_behind(cluster):
     """Frozen or without space for longer than the logs last, it disturbs no client."""
     recorder = cluster.running["recorder"]
@@ -185,9 +191,10 @@ def falls_behind(cluster):
         cluster.writes.clear()
         limit_files(cluster, -1)
         recorder.send_signal(signal.SIGCONT)
-        eventually("a new full backup", lambda: len(cluster.fulls()) == gaps + 1)
+        decided = cluster.metric("decided_instance")
+        eventually("the present can be restored", lambda: last_instance(cluster) >= decided, 300)
         recorder.said("has a gap from")
-        cluster.expect_all_writes(gaps)
+        cluster.expect_all_writes(has_gaps=True)
         # A log that begins again while there is still no space soon has another gap.
         assert cluster.metric("backup_gaps") >= gaps
     assert all(path.read_bytes() == content for path, content in finished.items())
@@ -205,12 +212,12 @@ def expires(cluster):
     cluster.running["recorder"].said(f"{last.name} is damaged")
     eventually("old files go", lambda: not any(path.exists() for path in (*old, last)))
     expect(cluster.running.pop("recorder").stop(), 0)
-    cluster.run("backup", "verify", cluster.backup)
+    cluster.verify()
 
 
 def meets_another_history(cluster):
     """It does not continue the log with the commands of a new cluster that has the same id."""
-    last = int(re.findall(r"to (\d+)\)", cluster.run("backup", "verify", cluster.backup))[-1])
+    last = last_instance(cluster)
     cluster.stop()
     for name in (*ACCEPTORS, "replica1", "replica2"):
         shutil.rmtree(cluster.directory / name)

@@ -158,13 +158,15 @@ class Recorder {
 
 Status Recorder::run() {
   while (true) {
+    const Nanos retry_at = clock_.now() + kSecond;
     Status outcome = record();
     if (outcome || is_hopeless_) return outcome;
     if (std::exchange(warning_, outcome.error().message) != outcome.error().message) {
       say("warning: the log is not being recorded: " + warning_);
     }
     upkeep_.poll(false, clock_.now());  // What expires may free a full disk.
-    if (signals_.wait(1'000)) return {};
+    // It keeps asking silent acceptors, so that they know of it before they trim after a restart.
+    if (signals_.wait(clock_.now() < retry_at ? 1'000 : 0)) return {};
   }
 }
 
