@@ -57,6 +57,8 @@ def main():
     accounts = sys.argv[1]
     with workspace() as directory:
         cluster = DevNodes(accounts, directory, redis=False)
+        # Nothing has been executed yet, because no proxy or built-in service proposes anything.
+        run(accounts, "backup", "--config", directory / "cluster.toml", "--to", directory / "saved")
         survives(cluster)
         commands_know_the_service(accounts, directory)
         assert cluster.dev.interrupt(30) == 0

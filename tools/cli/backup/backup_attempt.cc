@@ -169,6 +169,7 @@ Status BackupAttempt::prepare(Nanos deadline) {
 
 /// The marker goes to every acceptor, and only the coordinator takes it. Each replica replies.
 Status BackupAttempt::order_marker(Nanos deadline) {
+  instance_ = {};
   for (Nanos send_at = 0; instance_ == consensus::Instance{};) {
     const Nanos now = clock_.now();
     if (now > deadline) return Error{"the cluster executes no commands; see `cluster status`"};
@@ -192,6 +193,10 @@ Status BackupAttempt::order_marker(Nanos deadline) {
 /// cut. Only the roots themselves show whether partitions were moving at their instance.
 Result<std::vector<GroupRoot>> BackupAttempt::take_roots(Nanos patience) {
   const Nanos deadline = clock_.now() + patience;
+  // A replica has no root to lease until it has executed something.
+  if (!acceptors_.empty() && sources_.front().source().position <= consensus::kFirstInstance) {
+    if (Status ordered = order_marker(deadline); !ordered) return ordered.error();
+  }
   if (Status prepared = prepare(deadline); !prepared) return prepared.error();
   if (acceptors_.empty()) instance_ = sources_.front().source().position;
   if (Status ordered = acceptors_.empty() ? Status() : order_marker(deadline); !ordered) {
