@@ -258,7 +258,8 @@ unit_tests += {
       'kv/table/kv_garbage_test.cc',
       'kv/table/kv_index_test.cc',
     ), [services]],
-  'entities': [files('entity/entity_engine_test.cc', 'entity/exchange_test.cc'), [services]],
+  'entities': [files('entity/entity_engine_test.cc', 'entity/entity_replica_test.cc',
+                     'entity/exchange_test.cc'), [services]],
   'tag_rules': [files('kv/tag_rules_test.cc'), [services]],
   'eviction': [files('kv/eviction/eviction_test.cc', 'kv/eviction/overdraft_test.cc'), [services]],
   'owners': [files(

@@ -5,6 +5,7 @@
 #include <cstdio>
 
 #include "services/kv/kv_key_space.h"
+#include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine::entity {
 namespace {
@@ -96,6 +97,7 @@ OpenEntities EntityExecutor::open(std::span<const std::string> names) {
 /// Makes the call, and turns whatever went wrong in it into the reply.
 template <typename Call>
 EntityExecutor::Reply EntityExecutor::invoke(OpenEntities entities, const Call& call) {
+  ++costly_calls;
   invocation_.entities = entities;
   invocation_.refusal.reset();
   try {

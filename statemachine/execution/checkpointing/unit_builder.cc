@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine {
 
@@ -22,25 +23,40 @@ std::size_t record_size(std::span<const std::byte> bytes) {
   return reinterpret_cast<const RecordHead*>(bytes.data())->size();
 }
 
+/// The tail of an entity service is replayed in slices, because its commands are costly.
+LoadStep first_slice(const ExecutionContext& context, LoadStep step) {
+  constexpr std::size_t kSliceBytes = 4'096;
+  if (step.kind != LoadStep::Kind::kTail || step.unit == kSystemUnit) return step;
+  const OwnedService* const owned =
+      context.services[service_of(context.storage.units.name(step.unit))]->owned();
+  if (owned == nullptr || owned->entity_counters() == nullptr) return step;
+  step.bytes = step.bytes.first(std::min(step.bytes.size(), kSliceBytes));
+  return step;
+}
+
 }  // namespace
 
 std::uint32_t UnitBuilder::take_steps() {
   caller_.set_mode(ServiceCaller::Mode::kLoading);
   caller_.trace().set_instances(instances_);
   std::uint32_t steps = 0;
+  costly_calls = 0;
   for (std::uint64_t bytes = 0; bytes < context_.options.install_bytes_per_turn; ++steps) {
-    const LoadStep* const step = rings_.steps.front();
-    if (step == nullptr) break;
+    LoadStep* const step = rings_.steps.front();
+    if (step == nullptr || costly_calls >= kCostlyCallsPerTurn) break;
     std::atomic<bool>& latch = progress_.latches[step->unit];
     if (latch.exchange(true, std::memory_order_acquire)) break;
     if (frees_before(*step)) {
       latch.store(false, std::memory_order_release);
       return steps + 1;
     }
-    LoadResult result = take(*step);
+    const LoadStep slice = first_slice(context_, *step);
+    LoadResult result = take(slice);
     latch.store(false, std::memory_order_release);
     if (result.outcome != LoadResult::Outcome::kDone) unfinished_.erase(step->unit);
-    bytes += step->bytes.size() + 1;
+    bytes += slice.bytes.size() + 1;
+    step->bytes = step->bytes.subspan(slice.bytes.size());
+    if (result.outcome == LoadResult::Outcome::kDone && !step->bytes.empty()) continue;
     rings_.steps.pop();
     CHECK(rings_.results.push(std::move(result)));
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -200,6 +201,7 @@ std::uint32_t WaitingCommands::poll() {
     runnable_.push_back(event.unit);
   }
   std::uint32_t budget = kCommandsPerPoll;
+  costly_calls = 0;
   for (std::size_t left = runnable_.size(); left != 0 && budget != 0; --left) {
     const std::uint32_t unit = runnable_.front();
     runnable_.pop_front();
@@ -239,6 +241,7 @@ std::vector<bool> WaitingCommands::current_units() const {
 void WaitingCommands::run(std::uint32_t number, std::uint32_t& budget) {
   Unit& unit = units_[number];
   for (; !unit.is_at_meeting && unit.first < unit.fifo.size(); --budget) {
+    if (costly_calls >= 2 * kCostlyCallsPerTurn) budget = 0;
     if (budget == 0 || !executor_.is_ready()) return runnable_.push_front(number);
     const Waiter waiter = unit.fifo[unit.first];
     Joint* const joint = waiter.joint.get();

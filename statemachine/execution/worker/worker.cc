@@ -7,6 +7,7 @@
 #include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/checkpoint_cutter.h"
 #include "statemachine/execution/outputs/output_delivery.h"
+#include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -79,6 +80,7 @@ dataplane::PollResult Worker::poll(Nanos now) {
   Step last = Step::kProgress;
   tasks_in_turn_ = 0;
   copies_ = {};
+  costly_calls = 0;
   while (tasks_in_turn_ < kTasksPerTurn && executor_.is_ready()) {
     const CommandPlace before = place();
     last = step(published, bypassed);
@@ -267,10 +269,11 @@ Worker::Step Worker::execute(Descriptor& descriptor, Certainty certainty) {
   const bool has_images = context_.storage.images_begun.load(std::memory_order_relaxed) != 0;
   for (; state_ != State::kReading || reader_.next(*filter_, task_); ++tasks_in_turn_) {
     next_index_ = task_.index_in_batch();
-    if (!try_task(descriptor, has_images, certainty)) {
+    const bool is_turn_over = costly_calls >= kCostlyCallsPerTurn;
+    if (is_turn_over || !try_task(descriptor, has_images, certainty)) {
       if (state_ == State::kReading) enter(State::kHolding);
       executor_.flush();
-      return certainty == Certainty::kProposed ? Step::kIdle : Step::kWaiting;
+      return certainty == Certainty::kProposed && !is_turn_over ? Step::kIdle : Step::kWaiting;
     }
     enter(State::kReading);
   }
