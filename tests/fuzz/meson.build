@@ -4,6 +4,7 @@ if get_option('fuzz')
     'auth': [files('auth_fuzz.cc'), [dataplane]],
     'backup': [files('backup_fuzz.cc'), [recovery]],
     'batch': [files('batch_fuzz.cc'), [services]],
+    'entity': [files('entity_fuzz.cc'), [services]],
     'frame': [files('frame_fuzz.cc'), [consensus]],
     'btree': [files('btree_fuzz.cc'), [services]],
     'packet': [files('packet_fuzz.cc'), [dataplane_dpdk]],

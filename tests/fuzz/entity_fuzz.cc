@@ -1,0 +1,24 @@
+// Replicas execute any bytes as a call or a request of an entity service, and clients decode the
+// replies. Each line of the input is tried as all three.
+#include <sstream>
+
+#include "services/entity/entity_engine.h"
+#include "services/entity/entity_protocol.h"
+#include "statemachine/service_harness.h"
+#include "tools/example/exchange/exchange.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  namespace statemachine = annulus::statemachine;
+  namespace entity = statemachine::entity;
+  const auto engine =
+      statemachine::make_entity_engine("exchange", 1, std::make_shared<Exchange>(), 4'096);
+  statemachine::ServiceHarness harness;
+  std::istringstream lines(std::string(data, data + size));
+  for (std::string line; std::getline(lines, line);) {
+    harness.run_all(*engine, {line, std::string(entity::kRequestMark) + line});
+    entity::decode_events(line);
+    entity::decode_timer_status(line);
+  }
+  CHECK(statemachine::hashes_agree(*engine));
+  return 0;
+}
