@@ -507,8 +507,6 @@ std::uint64_t AcceptorLog::space() const {
 void AcceptorLog::trim(Instance below) {
   if (below <= released_below_) return;
   released_below_ = below;
-  chosen_below_ = std::max(chosen_below_, below);
-  accepted_below_ = std::max(accepted_below_, below);
   make_room();
 }
 
@@ -526,6 +524,9 @@ void AcceptorLog::make_room() {
   if (!keeps_more) begin_ = released_begin_;
   if (const Instance below = keeps_more ? backup_from_ : released_below_; below > trimmed_below_) {
     trimmed_below_ = below;
+    // What is kept for a backup may still be of an earlier ballot, so these go no further.
+    chosen_below_ = std::max(chosen_below_, below);
+    accepted_below_ = std::max(accepted_below_, below);
     reader_.trim(below);
     counters_[LogCounter::kTrimmedBelow].set(raw(below));
   }

@@ -60,6 +60,17 @@ TEST_F(LogForBackup, IsStillThereAfterARestart) {
   EXPECT_EQ(read(5), 50U);
 }
 
+TEST_F(LogForBackup, DoesNotVouchForAValueWhoseSuccessorWasNeverWritten) {
+  write_through(5);
+  // A later ballot has chosen another value at instance 5, which has not reached the disk.
+  log_->trim(Instance{6});
+  promise(60);
+  rest();
+  ASSERT_EQ(open(), "");
+  EXPECT_EQ(read(5), 50U);
+  EXPECT_EQ(log_->recovered().chosen_below, Instance{5});
+}
+
 TEST_F(LogForBackup, KeepsNothingThatTheAcceptorHasSkipped) {
   write_through(20);
   log_->skip(Instance{30});
