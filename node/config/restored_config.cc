@@ -16,8 +16,8 @@ namespace {
 constexpr std::string_view kRestoredPrefix = "restored-";
 /// A table with any other key has a setting that a new server would silently lack.
 constexpr std::string_view kReplaceableKeys[] = {
-    "name",       "host",          "client_host", "device",     "port",
-    "redis_port", "sentinel_port", "acceptor",    "partitions", "joins"};
+    "name",          "host",     "client_host", "device", "port",          "redis_port",
+    "sentinel_port", "acceptor", "partitions",  "joins",  "founding_group"};
 
 /// The lines of a valid file. Changes to them do not affect root().
 class EditedFile {
@@ -119,6 +119,7 @@ std::string with_changes(const std::string& text, const RestoreChanges& changes,
        file.tables({"acceptors", "replicas", "servers", "server_defaults"})) {
     has_short_servers |= table->contains("host");
     file.erase_key(*table, "joins");
+    file.erase_key(*table, "founding_group");  // The groups are those of the backup.
     const std::string directory = (*table)["directory"].value_or(std::string());
     if (!directory.empty())
       file.set(*table, "directory", restored_directory(directory, changes.id));

@@ -20,13 +20,14 @@ PAGE = Page(ROOT, "docs/operating/backup.md")
 VALUES = {f"key{number}": str(number) for number in range(50)}
 
 
-def found(cluster, more_settings=""):
-    cluster.init(*hosts(1, 2, 3), "--log-mb", 16, "--memory-mb", 64)
+def found(cluster, more_settings="", groups=1):
+    numbers = range(1, 3 * groups + 1)
+    cluster.init(*hosts(*numbers), "--groups", groups, "--log-mb", 16, "--memory-mb", 64)
     cluster.file.write_text(cluster.file.read_text().replace(
         "[cluster]\n", f"[cluster]\n{more_settings}").replace(
         "[server_defaults]\n",
         "[server_defaults]\ncommand_deadline_ms = 60000\nwait_while_unready = true\n"))
-    cluster.start_servers(1, 2, 3)
+    cluster.start_servers(*numbers)
     cluster.command("wait")
     client = cluster.connect()
     for key, value in VALUES.items():
@@ -110,6 +111,17 @@ def with_partitions(cluster):
     divided(cluster, "partitions = 4\n")
 
 
+def founded_with_groups(cluster):
+    """Two groups from `init` are restored onto four other servers."""
+    found(cluster, groups=2)
+    back_up_and_flush(cluster)
+    cluster.stop()
+    cluster.switch_to_backup("backup", "restored", *hosts(7, 8, 9, 10))
+    cluster.start_servers(1, 2, 3, 4)
+    expect_values(cluster, 1, server=10)
+    expect(sorted(cluster.groups().values()), [[1, 2], [3, 4]])
+
+
 def folders(cluster):
     """The manual's commands write complete folders, and a mistake writes nothing."""
     found(cluster)
@@ -163,6 +175,6 @@ def folders(cluster):
 
 
 if __name__ == "__main__":
-    for scenario in (one_group, divided, with_partitions, folders):
+    for scenario in (one_group, divided, with_partitions, founded_with_groups, folders):
         if not sys.argv[2:] or scenario.__name__ in sys.argv[2:]:
             perform(GroupedServers(sys.argv[1]), scenario)
