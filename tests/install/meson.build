@@ -18,6 +18,13 @@ test('five_servers', netns,
      args: ['6', '1500', python.full_path(), files('five_servers.py'), meson.project_build_root()],
      depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'cluster',
      is_parallel: false, timeout: 600, env: python_env)
+if dpdk.found()
+  test('installed_exchange', netns,
+       args: ['--kernel', '4', '4', '1500', python.full_path(), files('exchange.py'),
+              meson.project_build_root()],
+       depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'cluster',
+       is_parallel: false, timeout: 600, env: python_env)
+endif
 # It runs with Debian's Python, whose YAML parser it uses.
 test('container', netns,
      args: ['4', '1500', find_program('/usr/bin/python3', 'python3').full_path(),
