@@ -38,6 +38,7 @@ services_sources = {
     'kv/table/kv_sweep.cc',
     'kv/table/kv_table.cc',
     'kv/table/kv_tag_placer.cc',
+    'kv/table/carried_keys.cc',
     'kv/table/kv_watch_table.cc',
     'kv/table/kv_watches.cc',
     'kv/undo/savepoint.cc',

@@ -25,6 +25,7 @@ statemachine_sources = {
     'client/partitioned_client.cc',
   ),
   'blocking_client': files('client/blocking_client.cc'),
+  'tag_rule_changer': files('client/tag_rule_changer.cc'),
   'sequencer': files(
     'execution/sequencer/batch_classifier.cc',
     'execution/sequencer/command_placer.cc',
@@ -158,7 +159,6 @@ unit_tests += {
       'execution/sequencer/publisher_test.cc',
       'execution/sequencer/replicated_limits_test.cc',
       'execution/sequencer/slices_test.cc',
-      'execution/sequencer/tag_rule_commands_test.cc',
       'execution/speculation/escape_handler_test.cc',
       'execution/speculation/speculation_test.cc',
       'execution/speculation/speculation_trial_test.cc',
@@ -170,6 +170,7 @@ unit_tests += {
       'sessions/long_commands_test.cc',
       'storage/storage_check_test.cc',
     ), [statemachine]],
+  'tag_rule_commands': [files('execution/sequencer/tag_rule_commands_test.cc'), [statemachine]],
   'outputs': [files('execution/outputs/output_delivery_test.cc'), [statemachine]],
   'parallel': [files('execution/parallelizers/parallelizer_test.cc'), [statemachine]],
   'statemachine': [files(

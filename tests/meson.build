@@ -16,7 +16,7 @@ with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting'
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'call_guard', 'chaos', 'node', 'tools']
 with_services = ['backup', 'clients', 'engine', 'outputs', 'parallel', 'pauses', 'statemachine',
-                 'store']
+                 'store', 'tag_rule_commands']
 unit_programs = {}
 foreach name, parts : unit_tests
   if gtest.found() and parts[0].length() > 0
@@ -66,6 +66,7 @@ test('sim_clocks', annulus_sim, args: ['--clocks', '--seeds', '1..25'], suite: '
 test('sim_leases', annulus_sim, args: ['--leases', '--seeds', '1..15'], suite: 'sim', timeout: 600)
 test('sim_everything', annulus_sim, args: ['--everything', '--seeds', '1..6'], suite: 'sim',
      timeout: 600)
+test('sim_tags', annulus_sim, args: ['--tags', '--seeds', '1..6'], suite: 'sim', timeout: 600)
 test('sim_liveness', annulus_sim, args: ['--liveness', '--seeds', '1..30'], suite: 'sim',
      timeout: 600)
 foreach part : ['1', '2']

@@ -176,11 +176,11 @@ class KvService : public OwnedService, public OnDemandState, public MemoryLimit 
   redis::lua::ScriptCopies script_copies_{table_.directory()};
   KeyClasses held_;
   CommandObserver* observer_ = nullptr;
-  KvTagPlacer tag_placer_{table_, held_};
   redis::HubReceiver hub_receiver_{table_, held_};
   Overdraft overdraft_{table_, hub_receiver_, options_.service};
   KvCombinations combinations_{options_.service};
   std::vector<std::unique_ptr<KvExecutor>> owners_;
+  KvTagPlacer tag_placer_{table_, held_, owners_};
   KvClassStorage class_storage_{table_, held_, owners_};
 };
 

@@ -87,6 +87,9 @@ struct PendingBatch {
   /// It has to be sent again: its group lacks some of its keys, or has other tag rules.
   bool is_misrouted = false;
   std::uint16_t tag_rules_version = 0;  // by which its commands were located
+  /// The cluster has other rules, and no group has executed any of its writes under these.
+  bool is_outdated = false;
+  bool carries_positioned_reads = false;  // among its commands
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
 };
@@ -116,7 +119,8 @@ class BatchBuilder {
     batch = {.sequence = sequence,
              .commands = std::move(batch.commands),
              .positioned = std::move(batch.positioned),
-             .tag_rules_version = context_.tag_rules_version()};
+             .tag_rules_version = context_.tag_rules_version(),
+             .is_outdated = context_.next_tag_rules.has_value()};
     batch_ = &batch;
     used_ = sizeof(BatchHeader);
     began_at_ = now;
@@ -167,8 +171,11 @@ class BatchBuilder {
         .reply_address = client.address,
         .reply_port = client.port,
         .replier = replier};
-    used_ = context_.indexer.append_index({arena_.at(), options.value_bytes_max}, used_,
-                                          context_.groups.layout_for_index());
+    // Replicas check the position of a read only if its batch has no index.
+    if (!batch.carries_positioned_reads) {
+      used_ = context_.indexer.append_index({arena_.at(), options.value_bytes_max}, used_,
+                                            context_.groups.layout_for_index());
+    }
     const std::uint32_t bytes = packer != nullptr ? packer->pack({arena_.at(), used_}) : used_;
     batch.bytes = arena_.commit(bytes);
     context_.count(ClientCounter::kBytesSaved, used_ - bytes);

@@ -20,6 +20,7 @@ BatchSender::BatchSender(ClientContext& context, std::span<ClientSession> sessio
                          ReadQueues& queues)
     : context_(context),
       sessions_(sessions),
+      queues_(queues),
       builder_(context, context.options.buffer_bytes + context.options.pinned_bytes),
       batches_(2 * std::bit_ceil(context.options.batches_in_flight)),
       proposer_({.node = context.options.node,
@@ -184,30 +185,56 @@ CommandHeader BatchSender::renewed(CommandHeader header, const PendingCommand& c
   return header;
 }
 
+/// The local replica cannot answer a read whose key has left its group, and the later writes of the
+/// stream are already numbered. So the retry itself carries such a read, if it has room.
+void BatchSender::carry_if_displaced(PositionedRead& place, const CommandHeader& write,
+                                     std::size_t& spare_bytes) {
+  if (!positioned_.is_displaced(place.read)) return;
+  const ReadQueues::Read& read = queues_.at(place.read.slot);
+  if (command_bytes(read.bytes) > spare_bytes) return;
+  spare_bytes -= command_bytes(read.bytes);
+  std::ranges::copy(read.body(),
+                    builder_.append(positioned_.header_of(place, write), read.command).data());
+  builder_.batch()->carries_positioned_reads = true;
+  reads_.on_ordered_submitted(read.command.stream);
+  place.read = {};
+}
+
 void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
   PendingBatch& retry = *builder_.batch();
   dataplane::Slice bytes = unpacked(batch);
-  auto read = batch.positioned.begin();
+  std::size_t spare_bytes = context_.options.value_bytes_max - bytes.size();
+  auto next_read = batch.positioned.begin();
   for (std::uint32_t i = 0; i < batch.count(); ++i) {
     const PendingCommand& pending = batch.commands[i];
-    // The first execution of a write may be in either batch, so both carry the reads next to it.
-    for (; read != batch.positioned.end() && read->write == i; ++read) {
-      if (!pending.done) retry.positioned.push_back({read->read, retry.count(), read->is_after});
-    }
+    const auto first_read = next_read;
+    while (next_read != batch.positioned.end() && next_read->write == i) ++next_read;
     if (pending.done) continue;
+    const std::span<PositionedRead> neighbours(first_read, next_read);
+    const Command command = pending.command_in(bytes);
+    const CommandHeader header = renewed(*command.header, pending);
+    retry.carries_positioned_reads |= pending.read && header.acked_distance >= kAtOrBeforePosition;
+    for (PositionedRead& read : neighbours) {
+      if (!read.is_after) carry_if_displaced(read, header, spare_bytes);
+    }
+    const std::uint32_t index = retry.count();
     if (consensus::Reader::reads(batch.sequence)) {
       reads_.on_ended(pending.stream, false);
       reads_.on_ordered_submitted(pending.stream);
     }
     if (context_.merger != nullptr) {
-      context_.merger->move({batch.sequence, i}, {retry.sequence, retry.count()});
+      context_.merger->move({batch.sequence, i}, {retry.sequence, index});
     }
-    const Command command = pending.command_in(bytes);
-    std::ranges::copy(command.body,
-                      builder_.append(renewed(*command.header, pending), pending).data());
+    std::ranges::copy(command.body, builder_.append(header, pending).data());
+    // The first execution of a write may be in either batch, so both have the reads next to it.
+    for (PositionedRead& read : neighbours) {
+      if (read.is_after) carry_if_displaced(read, header, spare_bytes);
+      if (read.read) retry.positioned.push_back({read.read, index, read.is_after});
+    }
   }
   bytes.reset();  // The unpacker has only one buffer.
   retry.reordered = true;
+  retry.is_outdated &= batch.is_outdated;
   retry.tag_rules_version = batch.tag_rules_version;
   if (!consensus::Reader::reads(batch.sequence)) retry.partitions = batch.partitions;
   retry.reorder_at = now + std::min(now - batch.commands[0].submitted, kReorderWaitMax);
@@ -215,6 +242,23 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
   context_.count(is_in_flight ? ClientCounter::kReordered : ClientCounter::kFetchesRetried);
   if (is_in_flight) drop(batch);
   propose(now);
+}
+
+void BatchSender::switch_tag_rules(Nanos now) {
+  if (!context_.next_tag_rules) return;
+  const TagRuleSet& rules = *context_.next_tag_rules;
+  // The batch that is being filled has its reads positioned by the present rules.
+  const PendingBatch* const filling = builder_.batch();
+  if (filling != nullptr && !filling->positioned.empty() && !flush(now)) return;
+  const std::uint64_t next = proposer_.next_sequence();
+  for (std::uint64_t sequence = next - proposer_.outstanding(); sequence < next; ++sequence) {
+    if (proposer_.outstanding(sequence) && !at(sequence).is_outdated) return;
+  }
+  positioned_.for_each([this](PendingBatch& copy) { locate(copy); });
+  context_.options.map->use_tag_rules(rules);
+  context_.next_tag_rules.reset();
+  if (builder_.batch() != nullptr) builder_.batch()->is_outdated = false;
+  queues_.place_again();
 }
 
 void BatchSender::end(PendingBatch& batch, Nanos now) {

@@ -83,6 +83,9 @@ class BatchSender {
   /// Orders a late batch again under a new sequence. Returns false if that has to wait.
   bool reorder(PendingBatch& batch, bool is_oldest, Nanos now);
 
+  /// Takes ClientContext::next_tag_rules, unless a batch in flight still needs the present ones.
+  void switch_tag_rules(Nanos now);
+
   /// Ends a batch whose commands are all answered.
   void end(PendingBatch& batch, Nanos now);
   /// Ends a batch whose answers nobody waits for any more.
@@ -99,9 +102,12 @@ class BatchSender {
   bool asks_all_replicas(std::uint16_t replier) const;
   consensus::PartitionMask mask_of(const PendingBatch& batch) const;
   CommandHeader renewed(CommandHeader header, const PendingCommand& command);
+  void carry_if_displaced(PositionedRead& place, const CommandHeader& write,
+                          std::size_t& spare_bytes);
 
   ClientContext& context_;
   const std::span<ClientSession> sessions_;
+  ReadQueues& queues_;
   BatchBuilder builder_;
   std::vector<PendingBatch> batches_;
   consensus::Proposer proposer_;

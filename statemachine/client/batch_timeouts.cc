@@ -85,6 +85,11 @@ void BatchTimeouts::retry_unanswered(Nanos now) {
     // A batch may wait for a group that is down for any time, but must not keep the window from
     // moving.
     const bool awaits_down_group = intersects(batch.missing, context_.groups.down());
+    if (batch.is_misrouted && now < batch.reorder_at) {
+      context_.next_deadline =
+          std::min(context_.next_deadline, std::max(batch.reorder_at, retry_at_));
+      return;
+    }
     if (batch.is_misrouted ||
         (awaits_down_group && next - sequence > context_.options.batches_in_flight / 2)) {
       if (!sender_.reorder(batch, sequence == oldest, now)) return;

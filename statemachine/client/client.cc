@@ -244,6 +244,7 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
     // An answer that is already here must stop a timer, not follow it.
     due = self.sender.proposer().poll(now, context.effects);
     self.timeouts.expire_commands(std::exchange(self.was_paused, false), now);
+    if (context.next_tag_rules && self.fetcher.empty()) self.sender.switch_tag_rules(now);
     self.timeouts.retry_unanswered(now);
     self.sessions.send_keep_alives(self.sender, now);
     if (is_down(PartitionMap::kSeveral)) self.sessions.probe_groups(now);

@@ -3,11 +3,13 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 
 #include "consensus/effects.h"
 #include "consensus/wire/port.h"
 #include "consensus/wire/version_handshake.h"
 #include "statemachine/batch/batch_indexer.h"
+#include "statemachine/batch/tagged_service.h"
 #include "statemachine/client.h"
 #include "statemachine/client/group_view.h"
 #include "statemachine/client/reply_merger.h"
@@ -32,6 +34,8 @@ struct ClientContext {
   consensus::Effects effects{};
   GroupView groups{options, configuration};
   BatchIndexer indexer{options.routing, options.map.get()};
+  /// The cluster has these rules, but the client still needs its own for some answers.
+  std::optional<TagRuleSet> next_tag_rules{};
   Nanos next_deadline = kNever;  // No command in a batch has an earlier deadline.
   dataplane::Counters<ClientCounter> counters{};
 

@@ -2,9 +2,11 @@
 // so that each header can tell the cluster which cached answers it may drop.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/client.h"
 
 namespace annulus::statemachine {
@@ -56,7 +58,9 @@ struct ClientSession {
   }
   /// The CommandHeader::acked_distance of read `number` before the write `sequence`.
   std::uint16_t read_place(std::uint64_t sequence, std::uint32_t number) const {
-    return static_cast<std::uint16_t>((number & (kNoWriteAwaited - 1u)) |
+    // A higher number would look like the mark of a positioned read.
+    constexpr std::uint32_t kNumberMax = kAtOrBeforePosition - kNoWriteAwaited - 1;
+    return static_cast<std::uint16_t>(std::min(number & (kNoWriteAwaited - 1U), kNumberMax) |
                                       (acked_below >= sequence ? kNoWriteAwaited : 0));
   }
   /// The header of a command of kSystemService that refers to the write `sequence`.

@@ -66,7 +66,6 @@ void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& b
   }
   PendingBatch& copy = copies_.emplace_back(Copy{.replica = chosen_}).batch;
   copy.sequence = batch.sequence | kPositionedBit;
-  copy.tag_rules_version = batch.tag_rules_version;
   copy.commands.reserve(batch.count() + batch.positioned.size());
   used_ = sizeof(BatchHeader);
   auto read = batch.positioned.begin();
@@ -111,16 +110,27 @@ void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& pl
                                     const CommandHeader& write) {
   if (!queues_.awaits(place.read)) return;
   const ReadQueues::Read& read = queues_.at(place.read.slot);
+  append(copy, header_of(place, write), read.body(), read.command);
+  ++copy.unanswered;
+}
+
+bool PositionedBatches::is_displaced(ReadTicket read) const {
+  return context_.tag_rules_version() != 0 && context_.groups.is_divided() &&
+         queues_.awaits(read) &&
+         !contains(partitions_, context_.groups.group_at(queues_.at(read.slot).command.place));
+}
+
+CommandHeader PositionedBatches::header_of(const PositionedRead& place,
+                                           const CommandHeader& write) const {
+  const ReadQueues::Read& read = queues_.at(place.read.slot);
   DCHECK(read.state == ReadQueues::State::kPositioned && !is_read(write));
   const bool follows_nothing = !place.is_after && write.acked_distance == 0;
-  const CommandHeader header{.session = write.session,
-                             .sequence = write_name(write).sequence + (place.is_after ? 1 : 0),
-                             .bytes = read.bytes,
-                             .acked_distance = follows_nothing ? kAtOrBeforePosition : kAtPosition,
-                             .service = read.service,
-                             .flags = kReadOnly};
-  append(copy, header, read.body(), read.command);
-  ++copy.unanswered;
+  return {.session = write.session,
+          .sequence = write_name(write).sequence + (place.is_after ? 1 : 0),
+          .bytes = read.bytes,
+          .acked_distance = follows_nothing ? kAtOrBeforePosition : kAtPosition,
+          .service = read.service,
+          .flags = kReadOnly};
 }
 
 PendingBatch* PositionedBatches::find(std::uint64_t sequence) {

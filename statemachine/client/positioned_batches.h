@@ -44,6 +44,13 @@ class PositionedBatches {
 
   /// Gives the replica the copy of a sealed batch, before that is proposed. `bytes` are unpacked.
   void hand_over(PendingBatch& batch, const dataplane::Slice& bytes);
+  /// Whether the read is awaited, but a tag rule has moved a key of it to another group.
+  bool is_displaced(ReadTicket read) const;
+  CommandHeader header_of(const PositionedRead& place, const CommandHeader& write) const;
+  template <typename Visit>
+  void for_each(const Visit& visit) {
+    for (Copy& copy : copies_) visit(copy.batch);
+  }
   /// Returns null if the batch has ended. In the result, a command that is no positioned read has
   /// its index in the original batch as its tag.
   PendingBatch* find(std::uint64_t sequence);

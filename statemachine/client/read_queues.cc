@@ -92,6 +92,14 @@ inline void ReadQueues::mark_due(std::uint32_t index) {
   due_.push_back(index);
 }
 
+void ReadQueues::place_again() {
+  for (Read& read : reads_) {
+    if (read.state == State::kFree || read.command.place >= PartitionMap::kSeveral) continue;
+    read.command.place =
+        static_cast<std::uint8_t>(context_.groups.place_of(read.service, read.body()));
+  }
+}
+
 void ReadQueues::on_write_ended(std::uint32_t stream) {
   CHECK(streams_[stream].writes-- != 0);
   mark_due(stream);

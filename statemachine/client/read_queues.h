@@ -94,6 +94,8 @@ class ReadQueues {
     stream.unsent = read.next;
     stream.asked += state == State::kAsked ? 1 : 0;
   }
+  /// Finds the group of each read again, after the tag rules have changed.
+  void place_again();
   void on_write_ended(std::uint32_t stream);
   /// The streams that may have reads to send. Whoever removes one clears its `is_due`.
   std::vector<std::uint32_t>& due() { return due_; }

@@ -14,6 +14,8 @@ namespace {
 /// How long a batch's replier is waited for, once another replica has executed the batch without
 /// keeping a reply. Such a reply is long, and its command may take long.
 constexpr Nanos kReplierPatience = 2 * kSecond;
+/// A batch that has met a fence waits this long, because each retry takes space in the log.
+constexpr Nanos kFenceRetryAfter = 50 * kMillisecond;
 
 /// The replica that the batch names as its replier, or `otherwise` if any replica may reply.
 std::uint16_t replier_of(const PendingBatch& batch, std::uint16_t otherwise) {
@@ -107,8 +109,10 @@ inline ReplyCollector::Share ReplyCollector::share_of(PendingBatch& batch, const
     return is_of_others(entry.reserved) ? Share::kNone : Share::kWhole;
   const auto held = consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions);
   if (contains(held, context_.groups.all()) || command.takes_any_answer()) return Share::kWhole;
-  // The groups have divided the command by rules that the client no longer has.
-  if (batch.tag_rules_version != context_.tag_rules_version()) [[unlikely]] {
+  // The groups have divided the command by rules that the client no longer has. Positioned reads
+  // were located while it still had them.
+  if (batch.tag_rules_version != context_.tag_rules_version() &&
+      !is_positioned_batch(batch.sequence)) [[unlikely]] {
     send_again(batch);
     return Share::kNone;
   }
@@ -182,7 +186,7 @@ void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply&
     const std::span<const std::byte> reply = stream.subspan(next, entry.bytes);
     next += extent;
     if (static_cast<CommandStatus>(entry.status) == kOtherTagRules) [[unlikely]] {
-      if (awaited.batch != nullptr) on_tag_rules(*awaited.batch, reply, message.partitions());
+      if (awaited.batch != nullptr) on_tag_rules(*awaited.batch, reply, message.partitions(), now);
       continue;
     }
     PendingBatch* const owner = awaited.resolve(entry);
@@ -211,22 +215,25 @@ void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply&
 /// A replica that holds everything executes the batch all the same, and any other skips it. The
 /// version goes back only if the cluster has been restored.
 void ReplyCollector::on_tag_rules(PendingBatch& batch, std::span<const std::byte> encoded,
-                                  std::uint8_t partitions) {
+                                  std::uint8_t partitions, Nanos now) {
   const std::optional<TagRuleSet> rules = TagRuleSet::decode(encoded);
   if (!rules || context_.merger == nullptr)
     return context_.count(ClientCounter::kReplyDropMalformed);
+  if (rules->version == batch.tag_rules_version) return send_again(batch, now + kFenceRetryAfter);
+  batch.is_outdated = true;
   const std::uint16_t known = context_.tag_rules_version();
   if (rules->version > known || batch.tag_rules_version == known) {
-    context_.options.map->use_tag_rules(*rules);
+    context_.next_tag_rules = rules;
   }
   if (partitions != 0 && !contains(consensus::unpack_run(partitions), context_.groups.all())) {
     send_again(batch);
   }
 }
 
-void ReplyCollector::send_again(PendingBatch& batch) {
+void ReplyCollector::send_again(PendingBatch& batch, Nanos at) {
   if (consensus::Reader::reads(batch.sequence)) return sender_.reads().on_misrouted(batch);
   batch.is_misrouted = true;
+  batch.reorder_at = at;
 }
 
 /// Whether an answer for these packed partitions is not for the client's. They may have moved since

@@ -50,8 +50,8 @@ class ReplyCollector {
   void take_stream(const Awaited& awaited, const consensus::Reply& message,
                    std::span<const std::byte> stream, Nanos now);
   void on_tag_rules(PendingBatch& batch, std::span<const std::byte> encoded,
-                    std::uint8_t partitions);
-  void send_again(PendingBatch& batch);
+                    std::uint8_t partitions, Nanos now);
+  void send_again(PendingBatch& batch, Nanos at = 0);
   bool is_of_others(std::uint8_t partitions) const;
   Share share_of(PendingBatch& batch, const ReplyEntry& entry, std::uint8_t partitions);
   void on_progress(PendingBatch& batch, Nanos now);

@@ -261,6 +261,7 @@ Nanos Engine::do_own_work(Nanos now) {
     deadline = division_->poll(idle_.proposal(), now);
     counters_[WorkerCounter::kPartitionsHeld].set(raw(division_->reported()));
   }
+  deadline = std::min(deadline, system_.tag_rules().poll(idle_.proposal(), now));
   deadline = std::min(deadline, idle_.poll(now));
   counters_[WorkerCounter::kExpiryProposals].set(idle_.proposals());
   return deadline;

@@ -16,12 +16,14 @@ constexpr std::size_t kSavedBytesPerStep = 256U << 10U;
 
 /// The stream begins with this. With kHasUpgrades, a u32le count and so many
 /// VersionHistory::Upgrade follow; otherwise all versions are 1. With kHasTagRules, a u32le size
-/// and an encoded TagRuleSet follow. Then come the lists that it counts, in the same order, and the
-/// cached answers fill the rest, each after its ClassId.
+/// and an encoded TagRuleSet follow. With kHasFence, a SavedFence and the bytes that it counts
+/// follow. Then come the lists that it counts, in the same order, and the cached answers fill the
+/// rest, each after its ClassId.
 struct SavedRoot {
   static constexpr std::uint8_t kIsGiven = 1;
   static constexpr std::uint8_t kHasUpgrades = 2;
   static constexpr std::uint8_t kHasTagRules = 4;
+  static constexpr std::uint8_t kHasFence = 8;
 
   u64le partitions;
   u64le held_since;
@@ -33,6 +35,11 @@ struct SavedRoot {
   u32le sessions;        // SessionRecord
   u32le unordered;       // SavedName
   u32le piece_segments;  // each is a record of an image
+};
+struct SavedFence {
+  TagRuleFence::Head head;
+  u32le rule_bytes{};
+  u32le carried_bytes{};
 };
 struct SavedSlab {
   u32le group;
@@ -103,6 +110,26 @@ bool parse_tag_rules(StreamParser& in, const SavedRoot& root, TagRuleSet& rules)
   return rules.version != 0;
 }
 
+void put_fence(std::vector<std::byte>& stream, const TagRuleFence& fence) {
+  put_bytes(stream,
+            wire_bytes(SavedFence{fence.head, static_cast<std::uint32_t>(fence.rules.size()),
+                                  static_cast<std::uint32_t>(fence.carried.size())}));
+  put_bytes(stream, fence.rules);
+  put_bytes(stream, fence.carried);
+}
+
+bool parse_fence(StreamParser& in, const SavedRoot& root, TagRuleFence& fence) {
+  if ((root.flags & SavedRoot::kHasFence) == 0) return true;
+  const auto* const saved = in.peek<SavedFence>();
+  if (saved == nullptr) return false;
+  in.take(sizeof *saved);
+  fence.head = saved->head;
+  put_bytes(fence.rules, in.take(saved->rule_bytes));
+  put_bytes(fence.carried, in.take(saved->carried_bytes));
+  return fence.is_up() && fence.rules.size() == saved->rule_bytes &&
+         fence.carried.size() == saved->carried_bytes;
+}
+
 bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& sessions) {
   const auto slab = [&](const SavedSlab& saved) {
     return sessions.memory().restore_segments({saved.group, saved.bytes}, saved.segments);
@@ -159,6 +186,7 @@ void EngineState::clear() {
   limits.clear();
   versions = {};
   tag_rules = {};
+  fence = {};
 }
 
 std::uint64_t EngineState::hash(bool recompute) {
@@ -173,6 +201,10 @@ std::uint64_t EngineState::hash(bool recompute) {
     sum.add(dataplane::hash_bytes(wire_bytes(upgrade)));
   }
   if (tag_rules.version != 0) sum.add(dataplane::hash_bytes(tag_rules.encode()));
+  if (fence.is_up()) {
+    sum.add(dataplane::hash_bytes(fence.rules, dataplane::hash_bytes(wire_bytes(fence.head))));
+    sum.add(dataplane::hash_bytes(fence.carried));
+  }
   const SegmentStore& pieces = sessions.piece_segments();
   if (!recompute) sum += sessions.long_commands().hash();
   for (std::uint32_t i = 0; recompute && i < pieces.id_end(); ++i) {
@@ -193,10 +225,11 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   const auto& slabs = sessions.memory().slabs();
   const auto& unordered = sessions.executed_unordered();
   const std::span<const VersionHistory::Upgrade> upgrades = versions.upgrades();
-  const auto flags =
-      static_cast<std::uint8_t>((is_given ? SavedRoot::kIsGiven : 0) |
-                                (tag_rules.version == 0 ? 0 : SavedRoot::kHasTagRules) |
-                                (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
+  const bool has_fence = fence.is_up() && !DEFECT(kFenceNotStored);
+  const auto flags = static_cast<std::uint8_t>(
+      (is_given ? SavedRoot::kIsGiven : 0) |
+      (tag_rules.version == 0 ? 0 : SavedRoot::kHasTagRules) |
+      (has_fence ? SavedRoot::kHasFence : 0) | (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
   stream.clear();
   put_bytes(stream, wire_bytes(SavedRoot{.partitions = raw(held.partitions),
                                          .held_since = raw(held.since),
@@ -217,6 +250,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
     put_bytes(stream, wire_bytes(u32le{static_cast<std::uint32_t>(encoded.size())}));
     put_bytes(stream, encoded);
   }
+  if (has_fence) put_fence(stream, fence);
   put_bytes(stream, std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
     put_bytes(stream, wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
@@ -295,8 +329,8 @@ bool EngineState::parse(std::span<const std::byte> stream) {
     return true;
   };
   return parse_upgrades(in, *root, versions) && parse_tag_rules(in, *root, tag_rules) &&
-         in.take_each<LimitEntry>(root->limits, limit) && parse_sessions(in, *root, sessions) &&
-         parse_answers(in, answers);
+         parse_fence(in, *root, fence) && in.take_each<LimitEntry>(root->limits, limit) &&
+         parse_sessions(in, *root, sessions) && parse_answers(in, answers);
 }
 
 consensus::Versions EngineState::versions_in(std::span<const std::byte> saved) {

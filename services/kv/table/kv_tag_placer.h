@@ -3,6 +3,8 @@
 #pragma once
 
 #include <list>
+#include <memory>
+#include <vector>
 
 #include "services/kv/table/kv_table.h"
 #include "services/kv/tag_rules.h"
@@ -10,21 +12,28 @@
 
 namespace annulus::statemachine::kv {
 
+class KvExecutor;
+
 class KvTagPlacer final : public TaggedService {
  public:
   /// The arguments outlive it.
-  KvTagPlacer(KvTable& table, const KeyClasses& held) : table_(table), held_(held) {}
+  KvTagPlacer(KvTable& table, const KeyClasses& held,
+              const std::vector<std::unique_ptr<KvExecutor>>& executors)
+      : table_(table), held_(held), executors_(executors) {}
 
   bool use_tag_rules(const TagRuleSet& rules) override;
-  std::unique_ptr<KeyMove> plan_move(const TagRuleSet& /*rules*/) override { return nullptr; }
+  std::unique_ptr<KeyMove> plan_move(const TagRuleSet& rules) override;
   std::vector<MeasuredTagRule> measure_tag_rules(Bytes rules,
                                                  std::uint32_t first_class) const override;
 
  private:
+  class Move;
+
   const TagRules& retain(TagRules rules);
 
   KvTable& table_;
   const KeyClasses& held_;
+  const std::vector<std::unique_ptr<KvExecutor>>& executors_;
   /// The storage stage may still be matching a key against earlier rules, so these are not freed.
   std::list<TagRules> retained_;
 };

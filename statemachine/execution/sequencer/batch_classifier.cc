@@ -5,6 +5,7 @@
 #include "dataplane/defect.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/client.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -12,6 +13,10 @@ namespace {
 bool is_long_command(const Command& command) {
   return command.header->service == kSystemService && command.header->flags == 0 &&
          system_kind(command.body) == SystemCommand::kLong;
+}
+
+bool is_executed_write(const SessionDirectory& sessions, const CommandHeader& header) {
+  return !is_read(header) && sessions.was_executed(header.session, write_name(header).sequence);
 }
 
 /// Whether a read would see all that its session wrote before it. A batch that was lost with its
@@ -72,7 +77,7 @@ void BatchClassifier::fill(Descriptor& descriptor) {
   descriptor_ = &descriptor;
   descriptor.first_command = next_;
   descriptor.first_offset = next_offset_;
-  if (job_.has_other_tag_rules && next_ == 0 && !done()) send_tag_rules();
+  if ((job_.has_other_tag_rules || job_.is_skipped) && next_ == 0 && !done()) send_tag_rules();
   for (bool ends = done(); !ends;) {
     const Command& command = commands_[next_];
     const bool was_barrier = is_at_barrier();
@@ -80,7 +85,7 @@ void BatchClassifier::fill(Descriptor& descriptor) {
     descriptor.own_entries.push_back(IndexEntry::make(kSequencerClass, bytes));
     descriptor.verdicts.push_back(Verdict::kExecute);
     if (job_.is_skipped && (placer_.is_placeable(command) || is_long_command(command))) {
-      counters_[WorkerCounter::kTooEarly].add();
+      classify_skipped(command);
     } else if (job_.purpose == Purpose::kOrdered) {
       classify_ordered(command);
     } else if (job_.purpose != Purpose::kReads) {
@@ -98,12 +103,28 @@ void BatchClassifier::fill(Descriptor& descriptor) {
   descriptor.commands_end = next_offset_;
 }
 
-/// Outside the order, a replica may be behind the one from which the client has its rules.
+/// A client must keep its rules until it has the answers to all writes that were executed under
+/// them, because the rules say which groups have answered, and for which keys.
 void BatchClassifier::send_tag_rules() {
   const consensus::PartitionMask mask{batch_header().mask.get()};
-  if (job_.purpose == Purpose::kOrdered || tag_rules_version_of(mask) < state_.tag_rules.version) {
-    answer({kOtherTagRules, state_.tag_rules.encode()});
+  // Outside the order, a replica may be behind the one from which the client has its rules.
+  const bool is_current =
+      job_.purpose == Purpose::kOrdered || tag_rules_version_of(mask) < state_.tag_rules.version;
+  if (!is_stream_mask(mask) || !is_current) return;
+  bool is_affected = job_.has_other_tag_rules;
+  for (const Command& command : std::span{commands_}.first(count_)) {
+    if (!placer_.is_placeable(command) && !is_long_command(command)) continue;
+    if (is_executed_write(state_.sessions, *command.header)) return;
+    is_affected = true;
   }
+  if (is_affected) answer({kOtherTagRules, state_.tag_rules.encode()});
+}
+
+void BatchClassifier::classify_skipped(const Command& command) {
+  if (job_.purpose != Purpose::kReads && is_executed_write(state_.sessions, *command.header)) {
+    return repeat(command);
+  }
+  counters_[WorkerCounter::kTooEarly].add();
 }
 
 void BatchClassifier::classify_ordered(const Command& command) {
@@ -123,6 +144,7 @@ void BatchClassifier::classify_system(const Command& command) {
   if (is_write && !admit(command)) return;
   const std::optional<Outcome> outcome =
       system_.execute(command, batch_header(), descriptor_->recipient.instance, job_.activity);
+  job_.is_skipped |= state_.fence.is_up();
   if (!outcome) return;
   if (outcome->status == CommandStatus::kMalformed) {
     counters_[WorkerCounter::kMalformedCommands].add();
@@ -135,7 +157,14 @@ void BatchClassifier::classify_read(const Command& command) {
   if (!descriptor_->replying) return counters_[WorkerCounter::kReadsSkipped].add();
   if (job_.is_refused) return answer({CommandStatus::kOtherPartition, {}});
   const CommandHeader& header = *command.header;
-  const bool is_positioned = job_.is_positioned && header.acked_distance >= kAtOrBeforePosition;
+  // A stream's batch itself has the positioned reads whose keys a tag rule has moved elsewhere.
+  const bool is_positioned =
+      header.acked_distance >= kAtOrBeforePosition &&
+      (job_.is_positioned || is_stream_mask(consensus::PartitionMask{batch_header().mask.get()}));
+  if (is_positioned && !job_.is_positioned && job_.purpose == Purpose::kOrdered &&
+      state_.sessions.has_reached(header.session, read_position(header).next_write + 1)) {
+    return answer({kPositionLost, {}});
+  }
   if (!(is_positioned ? is_at_position : sees_own_writes)(state_.sessions, header)) {
     return counters_[WorkerCounter::kTooEarly].add();
   }

@@ -315,7 +315,9 @@ bool Sequencer::has_other_tag_rules() const {
 bool Sequencer::begin_classifying(BatchClassifier::Job job) {
   job.is_refused = is_refused();
   job.has_other_tag_rules = has_other_tag_rules();
-  job.is_skipped = job.has_other_tag_rules && context_.has_other_groups();
+  job.is_skipped =
+      (job.has_other_tag_rules && context_.has_other_groups()) ||
+      (context_.state.fence.is_up() && job.purpose != BatchClassifier::Purpose::kReads);
   const std::span<const std::byte> bytes = value_.delivery.bytes.bytes();
   if (BatchUnpacker::packed(bytes)) {
     is_classifying_ = classifier_.begin_unreadable(value_.header->count);

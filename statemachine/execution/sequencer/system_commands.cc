@@ -28,8 +28,11 @@ bool SystemCommands::can_pass(const Command& barrier) const {
 
 bool SystemCommands::needs_admission(const Command& command) const {
   const LimitCommand* const limit = limits_.parse(command);
-  return (limit != nullptr && limit->action == LimitAction::kRequest) ||
-         tag_rules_.accepts(command);
+  if (limit != nullptr) return limit->action == LimitAction::kRequest;
+  const auto* const step = exact_body<KeyMoveStep>(command);
+  const bool is_of_replica = command.header->session == 0 && step != nullptr &&
+                             step->head.action == TagRuleAction::kCancel;
+  return tag_rules_.accepts(command) && !is_of_replica;
 }
 
 std::optional<Outcome> SystemCommands::execute(const Command& command, const BatchHeader& batch,
@@ -49,6 +52,8 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
     case SystemCommand::kPiece:
       return Outcome{keep_piece(command, activity), {}};
     case SystemCommand::kDivide:
+      // Other keys may have to be carried now. No group knows whether another one divides here.
+      if (command.header->session == 0) context_.state.fence = {};
       if (division_ != nullptr && division_->execute(command, instance)) {
         counters_[WorkerCounter::kDivisions].add();
       }

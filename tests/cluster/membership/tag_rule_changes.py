@@ -24,6 +24,7 @@ SERVERS = ["server1", "server2", "server3"]
 QUEUE = [f"queue:{i}" for i in range(20)]
 KEYS = QUEUE + [f"cache:{i}" for i in range(20)]
 COUNT_KEYS = "return redis.call('EXISTS', unpack(ARGV))"
+FIELDS = [word for i in range(200) for word in (str(i), "v" * 300)]
 
 
 class Cluster(Nodes):
@@ -103,30 +104,37 @@ def mistakes_change_nothing(cluster):
     assert "no tag rules" in cluster.tags("list")
 
 
-def clients_do_not_notice_a_change(cluster):
-    """They write, block, watch, track and subscribe meanwhile."""
+@contextmanager
+def unnoticed(cluster):
+    """Clients write, block, watch, track and subscribe meanwhile."""
     writer, blocked, watcher, tracker, subscriber = (cluster.client() for _ in range(5))
-    expect(writer("SET", "queue:seen", "1", "EX", "9000"), "OK")
-    blocked.send(encode("BLPOP", "queue:list", "0"))
-    expect(watcher("WATCH", "queue:seen"), "OK")
+    expect(writer("SET", "queue:watched", "1", "EX", "9000"), "OK")
+    blocked.send(encode("BLPOP", "queue:read", "0"))
+    expect(watcher("WATCH", "queue:watched"), "OK")
     tracker.call("HELLO", "3")
-    expect(tracker.pipeline([("CLIENT", "TRACKING", "ON"), ("GET", "queue:seen")]), ["OK", "1"])
+    expect(tracker.pipeline([("CLIENT", "TRACKING", "ON"), ("GET", "queue:watched")]), ["OK", "1"])
     expect(writer("CONFIG", "SET", "notify-keyspace-events", "KA"), "OK")
-    subscriber.call("SUBSCRIBE", "__keyspace@0__:queue:seen")
+    subscriber.call("SUBSCRIBE", "__keyspace@0__:queue:watched")
     with cluster.load():
+        yield
+    expect(watcher("MULTI"), "OK")
+    expect(watcher("APPEND", "queue:watched", "2"), "QUEUED")
+    expect(watcher.call("EXEC"), b"*1\r\n:2\r\n")
+    assert b"invalidate" in tracker.reply()
+    assert b"append" in subscriber.reply()
+    assert writer("TTL", "queue:watched") > 8000
+    writer("LPUSH", "queue:read", "job")
+    expect(blocked.reply(), encode("queue:read", "job"))
+    expect(writer("CONFIG", "SET", "notify-keyspace-events", ""), "OK")
+
+
+def clients_do_not_notice_a_change(cluster):
+    """One group holds all keys."""
+    with unnoticed(cluster):
         cluster.tags("add", "all", "--database", 0)
         cluster.tags("add", "jobs", "queue:*")
         cluster.tags("remove", "all")
     assert "already" in cluster.tags("add", "jobs", "queue:*")
-    expect(watcher("MULTI"), "OK")
-    expect(watcher("APPEND", "queue:seen", "2"), "QUEUED")
-    expect(watcher.call("EXEC"), b"*1\r\n:2\r\n")
-    assert b"invalidate" in tracker.reply()
-    assert b"append" in subscriber.reply()
-    assert writer("TTL", "queue:seen") > 8000
-    writer("LPUSH", "queue:list", "job")
-    expect(blocked.reply(), encode("queue:list", "job"))
-    expect(writer("CONFIG", "SET", "notify-keyspace-events", ""), "OK")
     cluster.check_data()
 
 
@@ -155,15 +163,56 @@ def rules_survive_restarts(cluster):
 
 
 def a_split_keeps_the_keys_together(cluster):
-    """The rules can change again after a merge."""
+    """A script without keys reaches them, but not the others."""
     with cluster.load():
         cluster.move("server3")
     cluster.start_all()
     with cluster.client() as client:
         expect(client("EVAL", COUNT_KEYS, "0", *QUEUE), len(QUEUE))
         assert "CROSSSLOT" in client("EVAL", COUNT_KEYS, "0", *KEYS)
-    told = cluster.tags("add", "caches", "cache:*", code=1)
-    assert "caches: 20 keys" in told and "one group holds all keys" in told, told
+
+
+def keys_that_do_not_fit_stay(cluster):
+    """Each group has room for its half of them, but the first has none for all."""
+    client, keys = cluster.client(), [f"big:{i}" for i in range(60)]
+    expect(client("DEL", "filler"), 1)
+    expect(client.pipeline([("SET", key, "v" * 50_000) for key in keys]), ["OK"] * len(keys))
+    expect(client("CONFIG", "SET", "maxmemory", "2500000"), "OK")
+    assert "do not fit" in cluster.tags("add", "big", "big:*", "--force", code=1)
+    expect(client("DEL", *keys), len(keys))
+    expect(client("CONFIG", "SET", "maxmemory", "0"), "OK")
+
+
+def keys_travel_between_groups(cluster):
+    """They go both ways with their contents and times, and the groups can merge afterwards."""
+    client, keys, reads = cluster.client(), [], [("DBSIZE",)]
+    for i in range(6):
+        long, tree, packed, stream, ranks = names = [f"queue:{i}:{kind}" for kind in range(5)]
+        for write in [("SET", long, "v" * 120_000), ("HSET", tree, *FIELDS),
+                      ("HSET", packed, "9", "v", "7", "v"), ("XADD", stream, "*", "a", "b"),
+                      ("ZADD", ranks, "2", "a", "1", "b"), *[("EXPIRE", k, "9000") for k in names],
+                      *[("HEXPIRE", key, "8000", "FIELDS", "1", "7") for key in (tree, packed)]]:
+            assert not client.call(*write).startswith(b"-"), write[:2]
+        keys += names
+        reads += [("GET", long), ("HGETALL", tree), ("HGETALL", packed),
+                  ("XRANGE", stream, "-", "+"), ("ZRANGE", ranks, "0", "-1"),
+                  *[("PEXPIRETIME", key) for key in names],
+                  *[("HPEXPIRETIME", key, "FIELDS", "1", "7") for key in (tree, packed)]]
+    before = [client.call(*read) for read in reads]
+    eventually("the script's keys are recorded",
+               lambda: "CROSSSLOT" in cluster.tags("remove", "jobs", "--dry-run", code=None))
+    with unnoticed(cluster):
+        cluster.tags("remove", "jobs", "--force")
+    for key in ("queue:watched", "queue:read"):
+        assert "CROSSSLOT" in str(client("EVAL", COUNT_KEYS, "0", key)), key
+    expect([client.call(*read) for read in reads], before)
+    with unnoticed(cluster):
+        cluster.tags("add", "jobs", "queue:*", "--force")
+    cluster.start_all()
+    client = cluster.client()
+    expect([client.call(*read) for read in reads], before)
+    expect(client("EVAL", COUNT_KEYS, "0", *keys), len(keys))
+    expect(client("DEL", *keys), len(keys))
     with cluster.load():
         cluster.move("server1,server2")
         cluster.tags("add", "caches", "cache:*")
@@ -187,4 +236,5 @@ def a_backup_has_the_rules(cluster):
 if __name__ == "__main__":
     sys.exit(perform(Cluster(sys.argv[1]), mistakes_change_nothing, clients_do_not_notice_a_change,
                      the_proxy_learns_the_rules, rules_survive_restarts,
-                     a_split_keeps_the_keys_together, a_backup_has_the_rules))
+                     a_split_keeps_the_keys_together, keys_that_do_not_fit_stay,
+                     keys_travel_between_groups, a_backup_has_the_rules))

@@ -75,8 +75,7 @@ bool is_accepted(const SplitArguments& arguments, const CombinedKeys& found) {
 }
 
 /// Prints the keys that commands have combined, and fails if the split would break those commands.
-Status review_combined_keys(const SplitArguments& arguments, const Config& config,
-                            bool is_divided) {
+Status review_combined_keys(const SplitArguments& arguments, const Config& config) {
   const auto found = keys_without_rule(config);
   if (!found && arguments.force && !arguments.keep_together) {
     std::fprintf(stderr, "warning: %s\n", found.error().message.c_str());
@@ -91,11 +90,6 @@ Status review_combined_keys(const SplitArguments& arguments, const Config& confi
     return Error{refusal +
                  "A cluster with 'partitions' has no tag rules, so give these keys a common hash "
                  "tag, and then use --force alone"};
-  }
-  if (is_divided) {
-    return Error{refusal +
-                 "Tag rules can be added only while there is one group, so merge first, or accept "
-                 "the failures with --force alone"};
   }
   const auto sizes = size_tag_rules(config, found->proposed_rules());
   if (!sizes) return sizes.error();
@@ -131,7 +125,7 @@ Status keep_keys_together(const SplitArguments& arguments, const Config& config)
   if (rules.empty()) return {};
   for (const TagRule& rule : rules) std::printf("adding the tag rule %s\n", rule.name.c_str());
   std::fflush(stdout);
-  return add_tag_rules(config, rules);
+  return add_tag_rules(config, rules, arguments.force);
 }
 
 void print_how_to_start(const Config& config, const std::vector<std::string>& servers) {
@@ -206,8 +200,7 @@ int split_group(const SplitArguments& arguments, const Config& config) {
   print_undivided_services(config.cluster);
   print_split_plan(*plan);
   if (plan->progress != SplitPlan::Progress::kDividing) {
-    const Status safe =
-        review_combined_keys(arguments, config, has_several_groups(config, (*report)["members"]));
+    const Status safe = review_combined_keys(arguments, config);
     if (!safe) return exit_status(safe);
   }
   if (arguments.dry_run) {

@@ -8,6 +8,9 @@
 #include "services/kv/kv_key_space.h"
 #include "services/kv/kv_tag.h"
 #include "services/rdb/input.h"
+#include "tools/cli/cluster/cluster_answers.h"
+#include "tools/cli/cluster/combined_keys.h"
+#include "tools/cli/cluster/server_groups.h"
 #include "tools/cli/cluster/tag_rule_client.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -49,7 +52,8 @@ void print_tag_rule(const TagRule& rule, const TagRuleSize& size) {
               static_cast<double>(size.bytes) / (1U << 20U), matched.c_str());
 }
 
-Status run_tags_list(const TagArguments& /*arguments*/, TagRuleClient& client) {
+Status run_tags_list(const TagArguments& /*arguments*/, const Config& /*config*/,
+                     TagRuleClient& client) {
   const auto sizes = client.measure(client.rules());
   if (!sizes) return sizes.error();
   if (sizes->empty()) std::puts("The cluster has no tag rules.");
@@ -77,12 +81,14 @@ Status change_tag_rules(const TagArguments& arguments, TagRuleClient& client,
         "rule's keys, a restart loads them as one piece, and no split divides them. Repeat the "
         "command with --force if that is acceptable"};
   }
-  if (Status done = arguments.dry_run ? Status() : client.replace(after); !done) return done;
+  if (Status done = arguments.dry_run ? Status() : client.replace(after, arguments.force); !done)
+    return done;
   std::puts(arguments.dry_run ? "Nothing was changed." : "The rules are changed.");
   return {};
 }
 
-Status run_tags_add(const TagArguments& arguments, TagRuleClient& client) {
+Status run_tags_add(const TagArguments& arguments, const Config& /*config*/,
+                    TagRuleClient& client) {
   namespace kv = statemachine::kv;
   TagRule rule = arguments.rule;
   for (const unsigned database : arguments.databases) rule.databases |= 1U << database;
@@ -96,12 +102,38 @@ Status run_tags_add(const TagArguments& arguments, TagRuleClient& client) {
   return change_tag_rules(arguments, client, after, after);
 }
 
-Status run_tags_remove(const TagArguments& arguments, TagRuleClient& client) {
+/// Fails if there are several groups, and commands have combined keys that only the removed rule
+/// keeps together.
+Status review_removal(const Config& config, const std::vector<TagRule>& before,
+                      const std::vector<TagRule>& after) {
+  const nlohmann::json members = ask_cluster(config).members;
+  if (!members.is_null() && !has_several_groups(config, members)) return {};
+  const auto apart_already = find_combined_keys(config, before);
+  if (!apart_already) return apart_already.error();
+  auto found = find_combined_keys(config, after);
+  if (!found) return found.error();
+  std::erase_if(found.value().lines, [&apart_already](const CombinedLine& line) {
+    return std::ranges::any_of(apart_already->lines, [&line](const CombinedLine& other) {
+      return other.rule.patterns == line.rule.patterns;
+    });
+  });
+  std::printf("%s", combined_keys_text(*found).c_str());
+  std::fflush(stdout);
+  if (found->is_safe()) return {};
+  return Error{
+      "these commands could fail with CROSSSLOT without the rule. Repeat the command with "
+      "--force if that is acceptable"};
+}
+
+Status run_tags_remove(const TagArguments& arguments, const Config& config, TagRuleClient& client) {
   const std::string& name = arguments.rule.name;
   std::vector<TagRule> after = client.rules();
   if (std::erase_if(after, [&name](const TagRule& rule) { return rule.name == name; }) == 0) {
     return Error{"the cluster has no tag rule '" + name + "'; see `" + program_name() +
                  " cluster tags list`"};
+  }
+  if (!arguments.force) {
+    if (Status safe = review_removal(config, client.rules(), after); !safe) return safe;
   }
   return change_tag_rules(arguments, client, client.rules(), after);
 }
@@ -121,10 +153,10 @@ Result<std::vector<TagRuleSize>> size_tag_rules(const Config& config,
   return client.measure(rules);
 }
 
-Status add_tag_rules(const Config& config, const std::vector<TagRule>& rules) {
+Status add_tag_rules(const Config& config, const std::vector<TagRule>& rules, bool is_forced) {
   TagRuleClient client;
   if (Status opened = client.open(config); !opened) return opened;
-  return client.replace(with_tag_rules(client.rules(), rules));
+  return client.replace(with_tag_rules(client.rules(), rules), is_forced);
 }
 
 void add_tags_command(CLI::App& cluster, int& status) {
@@ -139,7 +171,7 @@ void add_tags_command(CLI::App& cluster, int& status) {
       const Result<Config> config = load_config(arguments->file, ServiceNames::kAny);
       TagRuleClient client;
       const Status opened = config ? client.open(*config) : config.error();
-      status = exit_status(opened ? run(*arguments, client) : opened);
+      status = exit_status(opened ? run(*arguments, *config, client) : opened);
     });
     return command;
   };
@@ -149,7 +181,8 @@ void add_tags_command(CLI::App& cluster, int& status) {
        {add, subcommand("remove", "Remove a tag rule", run_tags_remove)}) {
     command->add_option("name", arguments->rule.name, "The name of the rule")->required();
     command->add_flag("--dry-run", arguments->dry_run, "Only show the size of the rule");
-    command->add_flag("--force", arguments->force, "Go on even if the rule is large");
+    command->add_flag("--force", arguments->force,
+                      "Accept a long pause, or that combined keys are separated");
   }
   add->add_option("patterns", arguments->rule.patterns, "Key names, in which * matches anything");
   add->add_option("--database", arguments->databases, "Include all keys of this database")

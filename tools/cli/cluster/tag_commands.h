@@ -28,8 +28,8 @@ Result<std::vector<TagRule>> list_tag_rules(const Config& config);
 Result<std::vector<TagRuleSize>> size_tag_rules(const Config& config,
                                                 const std::vector<TagRule>& rules);
 /// Adds all rules in one step. A rule whose name exists is extended, so a repetition changes
-/// nothing and succeeds. Any real change fails unless one group of replicas holds all keys.
-Status add_tag_rules(const Config& config, const std::vector<TagRule>& rules);
+/// nothing and succeeds.
+Status add_tag_rules(const Config& config, const std::vector<TagRule>& rules, bool is_forced);
 
 void add_tags_command(CLI::App& cluster, int& status);
 

@@ -7,6 +7,7 @@
 
 #include "statemachine/batch/tagged_service.h"
 #include "statemachine/blocking_client.h"
+#include "statemachine/client/tag_rule_changer.h"
 #include "tools/cli/cluster/tag_commands.h"
 
 namespace annulus::tools {
@@ -19,8 +20,8 @@ class TagRuleClient {
   /// The rules as open() has read them.
   const std::vector<TagRule>& rules() const { return rules_; }
   Result<std::vector<TagRuleSize>> measure(const std::vector<TagRule>& rules);
-  /// Fails if the rules have changed since open().
-  Status replace(const std::vector<TagRule>& rules);
+  /// Fails if the rules have changed since open(). `is_forced` allows a longer pause.
+  Status replace(const std::vector<TagRule>& rules, bool is_forced);
 
  private:
   Result<std::vector<std::byte>> call(statemachine::TagRuleAction action, std::uint64_t number,
@@ -29,6 +30,7 @@ class TagRuleClient {
   dataplane::TscClock clock_;
   std::unique_ptr<dataplane::Transport> transport_;
   std::unique_ptr<statemachine::BlockingClient> client_;
+  std::unique_ptr<statemachine::TagRuleChanger> changer_;
   std::uint16_t version_ = 0;
   std::vector<TagRule> rules_;
 };
