@@ -16,7 +16,8 @@ std::uint32_t Growth::group_of(const std::string& key) const {
       kv::class_of(kv::hash_with_class_of_tag(std::as_bytes(std::span(key))));
   std::uint32_t group = 0;
   while (first_slice(group + 1) <= key_class * consensus::kSlices / kv::kKeyClasses) ++group;
-  return group;
+  // The second rule comes and goes, so its keys do not stay with the others of their group.
+  return key.find("{2") != std::string::npos ? groups_ + group : group;
 }
 
 /// The groups leave from the last one down, so the others keep their places in the list.
@@ -46,21 +47,28 @@ std::vector<std::string> Growth::prepare_move(std::uint32_t number) {
   return arguments;
 }
 
+std::vector<std::string> Growth::prepare_step() {
+  if (step_ == 0) return {"cluster", "tags", "add", "first", "1*", "--force"};
+  if (step_ < groups_) return prepare_move(step_ - 1);
+  if (step_ == groups_ + 1 || step_ + 1 == steps()) {
+    return {"cluster", "tags", "remove", "second", "--force"};
+  }
+  if (step_ < groups_ + kChangesInGroups)
+    return {"cluster", "tags", "add", "second", "2*", "--force"};
+  return prepare_move(step_ - 1 - kChangesInGroups);
+}
+
 void Growth::advance(double progress) {
   if (servers_.is_tool_running()) return;
   const std::string result = tool_.empty() ? "" : servers_.last_line_of(tool_);
-  if (result.starts_with("{") || result.ends_with("changed.") || result.ends_with("already.")) {
+  if (result.starts_with("{") || result.ends_with("changed.") || result.ends_with("already.") ||
+      result.find("has no tag rule") != std::string::npos) {
     ++step_;
     tool_.clear();
   }
   if (step_ == steps() || progress * steps() < step_) return;
-  const bool adds_rule = step_ == 0 || step_ + 1 == steps();
-  std::vector<std::string> arguments{
-      "cluster", "tags", "add", "rule" + std::to_string(step_), step_ == 0 ? "1*" : "2*",
-      "--force"};
-  if (!adds_rule) arguments = prepare_move(step_ - 1);
   tool_ = "step" + std::to_string(step_ + 1);
-  servers_.start_tool(tool_, std::move(arguments));
+  servers_.start_tool(tool_, prepare_step());
 }
 
 Status Growth::check_finished() const {

@@ -1,6 +1,6 @@
 // Splits the cluster of a chaos run into groups and merges these again, with `cluster move`. It
-// adds a tag rule before that, and another one afterwards. Each step begins just before a fault,
-// and is repeated until it has finished.
+// changes the tag rules before, between and after those moves. Each step begins just before a
+// fault, and is repeated until it has finished.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,7 @@ class Growth {
   /// With one group it has nothing to do. Each server must have a replica for each group.
   Growth(Servers& servers, std::uint32_t groups) : servers_(servers), groups_(groups) {}
 
-  /// The group that holds a key while the cluster has all of its groups.
+  /// Keys with the same number are in one group throughout the run.
   std::uint32_t group_of(const std::string& key) const;
   /// Starts the step that is due once this share of the run has passed, unless one is running.
   void advance(double progress);
@@ -24,11 +24,14 @@ class Growth {
   Status check_finished() const;
 
  private:
-  std::uint32_t steps() const { return groups_ == 1 ? 0 : 2 * groups_; }
+  static constexpr std::uint32_t kChangesInGroups = 3;
+
+  std::uint32_t steps() const { return groups_ == 1 ? 0 : 2 * groups_ + kChangesInGroups; }
   std::uint32_t first_slice(std::uint32_t group) const;
   std::vector<std::string> replicas_of(std::uint32_t group) const;
 
   std::vector<std::string> prepare_move(std::uint32_t number);
+  std::vector<std::string> prepare_step();
 
   Servers& servers_;
   const std::uint32_t groups_;

@@ -58,6 +58,7 @@ foreach name, sources : {
     'workloads/key_generator.cc',
     'workloads/workload.cc',
   ),
+  'tags': files('checkers/placement_model.cc', 'cluster/tag_operator.cc'),
   'clocks': files('faults/clock_scenario.cc', 'workloads/expiry_client.cc'),
   'leases': files('faults/lease_scenario.cc', 'workloads/order_probe.cc', 'cluster/probed_servers.cc'),
   'redis_workload': files('workloads/redis_commands.cc', 'workloads/redis_workload.cc'),

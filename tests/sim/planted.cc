@@ -133,6 +133,8 @@ constexpr Found kRecorded[] = {
     {Defect::kOneGroupAnswersForAll, 7},
     {Defect::kGroupsAnswerOutOfOrder, 38},
     {Defect::kTransactionCrossesBorder, 162},
+    {Defect::kFenceNotStored, 1},
+    {Defect::kMovedKeysNotStored, 1},
     {Defect::kGiverGoesOn, 35},
     {Defect::kMergedClassNotStored, 35},
     {Defect::kAnswerNotInTail, 14},
@@ -174,16 +176,17 @@ constexpr Found kRecorded[] = {
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
 RunOptions run_for(Defect defect, std::uint64_t seed) {
-  return {
-      .seed = seed,
-      .liveness = defect == Defect::kLaggardCoordinates ||
-                  defect == Defect::kDeafCoordinatorStays || defect == Defect::kTimeoutsIgnoreDisks,
-      .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
-                  defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked,
-      .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
-      .leases =
-          defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
-      .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid};
+  return {.seed = seed,
+          .liveness = defect == Defect::kLaggardCoordinates ||
+                      defect == Defect::kDeafCoordinatorStays ||
+                      defect == Defect::kTimeoutsIgnoreDisks,
+          .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
+                      defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked,
+          .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
+          .leases =
+              defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
+          .everything = defect >= Defect::kHubReadTooEarly && defect <= Defect::kOverdraftNotRepaid,
+          .tags = defect == Defect::kFenceNotStored || defect == Defect::kMovedKeysNotStored};
 }
 
 void print(Defect defect, std::uint64_t seed, const std::string& how) {
@@ -321,6 +324,7 @@ bool may_show_in_groups(Defect defect, const ClusterPlan& plan) {
 /// Whether the seed's cluster uses the feature that the defect is in. No other is worth a run.
 bool may_show(Defect defect, std::uint64_t seed) {
   Rng rng(seed);
+  if (run_for(defect, seed).tags) return draw_tags_plan(rng).checkpoints;
   const ClusterPlan plan = draw_plan(rng);
   switch (defect) {
     case Defect::kSkipUndecidedMask:

@@ -60,13 +60,17 @@ bool report_rare_paths(const RunOptions& mode, const std::map<std::string, std::
                        std::uint64_t seeds) {
   using Paths = std::span<const RarePath>;
   bool has_all = true;
-  for (const RarePath& path : mode.everything ? Paths(kEverythingPaths) : Paths(kRarePaths)) {
+  const Paths paths = mode.everything ? Paths(kEverythingPaths)
+                      : mode.tags     ? Paths(kTagPaths)
+                                      : Paths(kRarePaths);
+  for (const RarePath& path : paths) {
     const auto found = counters.find(path.counter);
     const unsigned long long count = found == counters.end() ? 0 : found->second;
     std::printf("  %-48s %llu%s\n", path.what, count, count == 0 ? "  NEVER" : "");
     has_all &= count != 0;
   }
-  return has_all || seeds < (mode.everything ? kSeedsForEverythingPaths : kSeedsForRarePaths);
+  return has_all ||
+         seeds < (mode.everything || mode.tags ? kSeedsForEverythingPaths : kSeedsForRarePaths);
 }
 
 namespace {
@@ -77,6 +81,7 @@ struct Scene {
       : rng(options.seed),
         plan(options.liveness     ? draw_liveness_plan(rng)
              : options.everything ? draw_everything_plan(rng)
+             : options.tags       ? draw_tags_plan(rng)
                                   : draw_plan(rng)),
         world(rng.next() ^ options.schedule * 0x9e3779b97f4a7c15ull, plan.packet_bytes_max),
         cluster(world, plan, options.liveness ? liveness_load(plan) : load(options), rng.fork()) {
@@ -86,7 +91,7 @@ struct Scene {
     wanted.damaged = plan.damaged;
     if (plan.durable) wanted.weights = kUsualDiskFaults;
     if (options.mix) wanted.weights = draw_weights(rng, plan.durable);
-    wanted.count = options.faults;
+    wanted.count = options.tags ? options.faults / 4 : options.faults;
     wanted.ends = cluster.machines().ends();
     wanted.changes = plan.changes;
     wanted.strands_replicas = plan.strands_replicas;
@@ -100,6 +105,8 @@ struct Scene {
     faults = plan_faults(rng, wanted);
   }
   static LoadPlan load(const RunOptions& options) {
+    // The operator who changes the tag rules adds commands and faults to each change.
+    if (options.tags) return {.commands = options.commands / 10, .duration = 40 * kMillisecond};
     return {.commands = options.commands,
             .raw_values = options.commands / 20,
             .duration = options.faults * FaultOptions{}.gap_max / 2};
@@ -129,6 +136,8 @@ Nanos run_phases(Scene& scene, const RunOptions& options) {
   if (options.liveness) {
     LivenessScenario(world, cluster, scene.plan, scene.rng.fork()).run();
   } else {
+    // The changes of the tag rules plan further faults, which a healed world would ignore.
+    if (options.tags) world.run([&] { return cluster.tag_changes_done(); }, kSecond);
     world.run([&] { return world.faults_over(); }, kFaultsLimit);
   }
   world.heal();
@@ -180,7 +189,7 @@ RunReport run_seed(const RunOptions& options) {
 
   collect(cluster.hosts().registry(), report);
   report.failure = world.failure().what();
-  if (report.failure.empty() && !options.liveness && !options.everything) {
+  if (report.failure.empty() && !options.liveness && !options.everything && !options.tags) {
     report.failure = run_incident(options.seed, options.schedule);
   }
   report.trace_hash = world.trace().hash();

@@ -30,6 +30,8 @@ struct RunOptions {
   bool leases = false;
   /// The cluster and its load have all features at once; see draw_everything_plan().
   bool everything = false;
+  /// The cluster is split, and its tag rules change; see cluster/tag_operator.h.
+  bool tags = false;
   /// If not empty, only these of the planned faults happen, by number; what else the seed decides
   /// stays as it is.
   std::vector<std::uint32_t> only;

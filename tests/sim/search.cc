@@ -30,6 +30,7 @@ std::string replay_command(const RunOptions& options) {
   if (options.liveness) text += " --liveness";
   if (options.founding) text += " --founding";
   if (options.everything) text += " --everything";
+  if (options.tags) text += " --tags";
   for (std::size_t i = 0; i < options.only.size(); ++i) {
     text += (i == 0 ? " --only " : ",") + std::to_string(options.only[i]);
   }
@@ -56,6 +57,7 @@ bool swarm(double minutes, const RunOptions& mode) {
     options.liveness = mode.liveness;
     options.founding = mode.founding;
     options.everything = mode.everything;
+    options.tags = mode.tags;
     const RunReport report = run_in_child(options);
     const std::string& failure = report.failure;
     ++seeds;
@@ -67,7 +69,8 @@ bool swarm(double minutes, const RunOptions& mode) {
                 replay_command(options).c_str());
     std::fflush(stdout);
   }
-  const bool has_all_paths = !mode.everything || report_rare_paths(mode, counters, seeds);
+  const bool has_all_paths =
+      !(mode.everything || mode.tags) || report_rare_paths(mode, counters, seeds);
   const bool rolls_back = mode.has_own_faults() || report_rollbacks(rolled_back, seeds);
   std::printf("%llu seeds, %llu failed, %.0f s, %.0f seeds an hour\n",
               static_cast<unsigned long long>(seeds), static_cast<unsigned long long>(failed),

@@ -29,6 +29,7 @@ constexpr const char* kUsage =
     "       annulus sim --leases [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --founding [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --everything [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
+    "       annulus sim --tags [--seed S | --seeds A..B | --swarm MINUTES] [--verbose]\n"
     "       annulus sim --light SECONDS\n"
     "\n"
     "  --seed S          one simulated run; the same seed gives the same trace hash\n"
@@ -46,6 +47,8 @@ constexpr const char* kUsage =
     "  --everything      use all at once: several workers, guessed scripts, events, speculation,\n"
     "                    eviction and expiring fields. Fails if a rare path was never taken in 6\n"
     "                    seeds or more. Before --swarm, --shrink or --twice\n"
+    "  --tags            change the tag rules while groups split and merge, with crashes at any\n"
+    "                    step. Before --swarm, --shrink or --twice\n"
     "  --schedule K      the seed's cluster, load and faults under another order of polls\n"
     "  --only LIST       of the planned faults only these happen: numbers, separated by commas.\n"
     "                    Before --seed or --shrink\n"
@@ -186,6 +189,7 @@ bool* find_flag(const std::string& option, Options& options) {
   if (option == "--clocks") return &options.run.clocks;
   if (option == "--leases") return &options.run.leases;
   if (option == "--everything") return &options.run.everything;
+  if (option == "--tags") return &options.run.tags;
   return nullptr;
 }
 
@@ -223,8 +227,9 @@ int run_sim(int argc, char** argv) {
     }
     if (bool* const flag = find_flag(option, options)) {
       *flag = true;
-      if (options.run.everything && options.run.has_own_faults()) {
-        return usage_error("--everything is a mode of its own; leave out the other mode");
+      if (options.run.everything + options.run.tags + options.run.has_own_faults() > 1) {
+        return usage_error(
+            "--everything and --tags are modes of their own; leave out the other mode");
       }
       continue;
     }

@@ -181,7 +181,10 @@ void FinalChecks::check_states() {
     const Reference& expected = reference(machines_.last_held(i));
     const bool has_merged = machines_.last_held(i) != plan_.learners[i];
     if (has_merged && !merged_hash) merged_hash = hashes.recomputed;
-    if (hash_of_services(*machines_.learners[i].replica) != expected.services_hash ||
+    // The reference of a merged group lacks a border, so it accepts other changes of the tag rules.
+    const bool has_reference = !has_merged || !plan_.changes_tag_rules;
+    if ((has_reference &&
+         hash_of_services(*machines_.learners[i].replica) != expected.services_hash) ||
         hashes.recomputed != (has_merged ? *merged_hash : expected.hash)) {
       world_.failure().set("state: replica " + std::to_string(i) +
                            " differs from one that was fed the same order");

@@ -192,4 +192,14 @@ constexpr RarePath kEverythingPaths[] = {
     {"state of another replica installed", "state_receiver.installed"},
 };
 
+constexpr RarePath kTagPaths[] = {
+    {"tag rules changed in one group", "tags.changed_in_one_group"},
+    {"tag rules changed in several groups", "tags.changed_in_groups"},
+    {"byte of a key carried to another group", "tags.bytes_carried"},
+    {"change cancelled or refused", "tags.refused"},
+    {"tool stopped at a step", "tags.tool_stopped"},
+    {"replica crashed at a step", "tags.replica_crashes"},
+    {"power cut at a step", "tags.power_cuts"},
+};
+
 }  // namespace annulus::sim

@@ -8,6 +8,7 @@
 #include "consensus/membership/membership.h"
 #include "statemachine/batch.h"
 #include "statemachine/batch/batch_index.h"
+#include "statemachine/batch/stream_reads.h"
 #include "tests/history/body_reader.h"
 
 namespace annulus::sim {
@@ -55,10 +56,12 @@ std::uint64_t writer_in(const std::string& body) {
 
 Replay::Replay(const History& history,
                const std::map<std::uint64_t, std::uint32_t>& client_of_epoch,
-               const statemachine::PartitionMap* map, Failure& failure)
+               statemachine::PartitionMap* map, Failure& failure)
     : history_(history),
       client_of_epoch_(client_of_epoch),
       failure_(failure),
+      map_(map),
+      placement_(map),
       writes_keep_alive_(map == nullptr || map->layout().has_slices()) {
   for (const Recorded& recorded : history.operations) {
     Operation operation = recorded.operation;
@@ -76,9 +79,6 @@ Replay::Replay(const History& history,
     const std::uint32_t place =
         map == nullptr ? 0 : map->place(operation.service, as_bytes(operation.body));
     of_several_ += place == PartitionMap::kSeveral;
-    if (place == PartitionMap::kNowhere) {
-      borders_crossed_[operation.id] = borders_between_keys(*map, operation);
-    }
     operations_.push_back(std::move(operation));
   }
 }
@@ -152,6 +152,11 @@ std::vector<Replay::Command> Replay::commands_of(const DeliveryChecker::Chosen& 
     commands.push_back({wire.session, wire.sequence, wire.acked_distance, wire.service, wire.flags,
                         bytes.substr(at + sizeof wire, wire.bytes)});
     at += statemachine::command_bytes(wire.bytes);
+    // A positioned read is judged like those that no ordered batch carries.
+    if (commands.back().read_only() && wire.acked_distance >= statemachine::kAtOrBeforePosition) {
+      commands.pop_back();
+      continue;
+    }
     // A long command stands for the body that was gathered for it.
     Command& command = commands.back();
     LongHead head;
@@ -178,7 +183,7 @@ void Replay::run_value(std::uint64_t instance, const DeliveryChecker::Chosen& va
       run_system(instance, command, value.first_delivered);
     } else if (client == client_of_epoch_.end()) {
       failure_.set("integrity: a command from nobody at instance " + std::to_string(instance));
-    } else {
+    } else if (command.read_only() || !placement_.skips_writes(value.value.mask)) {
       run_command(client->second, instance, command, value.first_delivered);
     }
   }
@@ -206,8 +211,10 @@ void Replay::go_on(Session& session, std::uint64_t next, std::uint64_t instance,
 void Replay::run_system(std::uint64_t instance, const Command& command, Nanos delivered) {
   const auto kind = static_cast<SystemCommand>(command.body[0]);
   if (kind == SystemCommand::kDivide) {
-    borders_ |= reinterpret_cast<const statemachine::DivideState*>(command.body.data())->borders;
+    placement_.on_division(
+        *reinterpret_cast<const statemachine::DivideState*>(command.body.data()));
   }
+  if (kind == SystemCommand::kTagRules) run_tag_command(instance, command, delivered);
   if (kind == SystemCommand::kLimit) run_limit(command);
   if (kind == SystemCommand::kKeepAlive || kind == SystemCommand::kPiece) {
     Session& session = sessions_[command.session];
@@ -228,6 +235,24 @@ void Replay::run_system(std::uint64_t instance, const Command& command, Nanos de
     // What its reads waited for is refused from now on.
     if (session.closed) go_on(session, ~std::uint64_t{0}, instance, delivered);
   }
+}
+
+void Replay::run_tag_command(std::uint64_t instance, const Command& command, Nanos delivered) {
+  if (command.session != 0) {
+    Session& session = sessions_[command.session];
+    raise_floor(session, command, instance, delivered);
+    if (session.closed || command.sequence != session.next) return;
+    ++session.next;
+    session.last_activity = instance;
+  }
+  placement_.on_tag_command(as_bytes(command.body), command.session == 0);
+}
+
+bool Replay::crosses_border(const Operation& operation) const {
+  return map_ != nullptr &&
+         map_->place(operation.service, as_bytes(operation.body)) ==
+             statemachine::PartitionMap::kNowhere &&
+         (borders_between_keys(*map_, operation) & placement_.borders()) != 0;
 }
 
 /// The limit of a service is the least that any replica has reported last.
@@ -350,8 +375,7 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
                    describe(operations_[id - 1]));
     }
     if (writes_keep_alive_) session.last_activity = instance;
-    const auto crossed = borders_crossed_.find(id);
-    if (crossed != borders_crossed_.end() && (crossed->second & borders_) != 0) {
+    if (crosses_border(operations_[id - 1])) {
       expect_refused(operations_[id - 1]);
     } else {
       placed_.push_back({id, delivered, limits_, feature_level_});

@@ -13,6 +13,7 @@
 #include "statemachine/partition_map.h"
 #include "tests/history/linearizability.h"
 #include "tests/sim/checkers/delivery_checker.h"
+#include "tests/sim/checkers/placement_model.h"
 #include "tests/sim/workloads/client.h"
 
 namespace annulus::sim {
@@ -23,7 +24,7 @@ class Replay {
  public:
   /// `client_of_epoch`: the clients' names as proposers. `map`: null, or of a divided state.
   Replay(const History& history, const std::map<std::uint64_t, std::uint32_t>& client_of_epoch,
-         const statemachine::PartitionMap* map, Failure& failure);
+         statemachine::PartitionMap* map, Failure& failure);
 
   void run(const std::vector<DeliveryChecker::Chosen>& order);
   /// The history and its witness, for check_witness().
@@ -73,6 +74,8 @@ class Replay {
                    Nanos delivered);
   void go_on(Session& session, std::uint64_t next, std::uint64_t instance, Nanos delivered);
   void run_system(std::uint64_t instance, const Command& command, Nanos delivered);
+  void run_tag_command(std::uint64_t instance, const Command& command, Nanos delivered);
+  bool crosses_border(const Operation& operation) const;
   void run_limit(const Command& command);
   void run_command(std::uint32_t client, std::uint64_t instance, const Command& command,
                    Nanos delivered);
@@ -85,6 +88,8 @@ class Replay {
   const History& history_;
   const std::map<std::uint64_t, std::uint32_t>& client_of_epoch_;
   Failure& failure_;
+  const statemachine::PartitionMap* const map_;
+  PlacementModel placement_;
   const bool writes_keep_alive_;
   std::vector<Operation> operations_;
   std::vector<Placed> placed_;
@@ -96,8 +101,6 @@ class Replay {
   std::uint16_t feature_level_ = 1;
   std::uint64_t redis_from_ = 0;
   std::set<std::uint64_t> reads_seen_;
-  /// By id, for commands that need several partitions at once: the borders between these.
-  std::map<std::uint64_t, std::uint64_t> borders_crossed_;
   statemachine::BatchUnpacker unpacker_{1};
   std::uint64_t duplicates_ = 0;
   std::uint64_t repeated_reads_ = 0;
@@ -107,7 +110,6 @@ class Replay {
   std::uint64_t unjudged_ = 0;
   std::uint64_t of_several_ = 0;
   std::uint64_t refused_by_partitions_ = 0;
-  std::uint64_t borders_ = 0;  // by now, no replica holds both sides of these
 };
 
 }  // namespace annulus::sim

@@ -30,6 +30,7 @@ Cluster::Cluster(World& world, const ClusterPlan& plan, const LoadPlan& load, Rn
       checks_(world, plan_, hosts_) {
   if (plan.has_next_release())
     world.add_stage(&hosts_.upgrade(), hosts_.layout().nodes + 1, kNoEnd);
+  if (plan.changes_tag_rules) tag_operator_ = std::make_unique<TagOperator>(world, plan_, hosts_);
   set_links(world, plan, hosts_.rng());
 }
 
@@ -60,6 +61,7 @@ bool Cluster::caught_up() const {
     if (!machine.holds_state()) return false;
   }
   if (!operator_.is_settled() || !hosts_.upgrade().is_settled()) return false;
+  if (!tag_changes_done()) return false;
   // Every running member must be healthy, unless its log is too full to take what it lacks.
   const consensus::Configuration& newest = machines_.members();
   for (std::uint32_t i = 0; i < machines_.acceptors.size(); ++i) {
@@ -93,6 +95,7 @@ bool Cluster::relays_pending() const {
 void Cluster::count(NamedCounts& counters) const {
   hosts_.count(counters);
   operator_.count(counters);
+  if (tag_operator_ != nullptr) tag_operator_->count(counters);
   checks_.count(counters);
 }
 

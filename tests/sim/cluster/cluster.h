@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <string>
 
 #include "node/simulation/world/world.h"
@@ -11,6 +12,7 @@
 #include "tests/sim/cluster/cluster_plan.h"
 #include "tests/sim/cluster/hosts.h"
 #include "tests/sim/cluster/operator.h"
+#include "tests/sim/cluster/tag_operator.h"
 #include "tests/sim/faults/fault_injector.h"
 
 namespace annulus::sim {
@@ -29,6 +31,7 @@ class Cluster {
   bool clients_done() const;
   /// Whether all learners have delivered the same values, and no change is under way.
   bool caught_up() const;
+  bool tag_changes_done() const { return tag_operator_ == nullptr || tag_operator_->is_settled(); }
   /// Whether a link still holds relayed frames, and with them their receive buffers.
   bool relays_pending() const;
   /// Runs the final checks. The cluster must be at rest.
@@ -49,6 +52,7 @@ class Cluster {
   Operator operator_;
   FaultInjector faults_;
   FinalChecks checks_;
+  std::unique_ptr<TagOperator> tag_operator_;  // It is null unless the tag rules change.
 };
 
 }  // namespace annulus::sim

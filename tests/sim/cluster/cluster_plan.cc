@@ -366,6 +366,23 @@ ClusterPlan draw_plan(Rng& rng) {
   return plan;
 }
 
+ClusterPlan draw_tags_plan(Rng& rng) {
+  const bool has_disks = rng.chance(600'000);
+  const bool has_redis = rng.coin();
+  ClusterPlan plan = draw_plan(rng);
+  while (!plan.has_slices || plan.durable != has_disks || plan.has_redis != has_redis) {
+    plan = draw_plan(rng);
+  }
+  plan.changes_tag_rules = true;
+  if (plan.merges_at != 0) plan.merges_at += 150 * kMillisecond;
+  for (EnginePlan& engine : plan.engines) engine.workers = std::min(engine.workers, 4U);
+  if (rng.coin()) {
+    plan.has_ordered_streams = true;
+    plan.reads = statemachine::Reads::kIndex;
+  }
+  return plan;
+}
+
 /// The network, the disks and the rest are those of an ordinary seed that can carry this load.
 ClusterPlan draw_everything_plan(Rng& rng) {
   const bool has_disks = rng.chance(750'000);

@@ -107,6 +107,7 @@ struct ClusterPlan {
   /// The cluster is founded with one partition, and its groups are split off from the last one
   /// down.
   bool has_slices = false;
+  bool changes_tag_rules = false;  // It needs slices; see tag_operator.h.
   /// Not 0: nodes run two releases, and from this time on an operator wants the level raised.
   Nanos upgrades_at = 0;
   bool is_founded_upgraded = false;  // All nodes have the next release from the start.
@@ -151,6 +152,7 @@ struct ClusterPlan {
 };
 ClusterPlan draw_plan(Rng& rng);
 ClusterPlan draw_everything_plan(Rng& rng);
+ClusterPlan draw_tags_plan(Rng& rng);
 
 struct LoadPlan {
   std::uint32_t commands = 0;  // in all, over all clients

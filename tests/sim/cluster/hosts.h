@@ -38,6 +38,8 @@ class Hosts {
   /// Ends all disk faults. In a durable cluster it also restarts every node that is down.
   void heal();
   bool is_healed() const { return healed_; }
+  /// Connects a further machine to the network, before the links are set.
+  std::unique_ptr<NodeTransport> attach(const Endpoint& endpoint, std::uint32_t buffers);
   /// The observer outlives the last turn of the cluster.
   void add_observer(NetworkObserver& observer) { observers_.push_back(&observer); }
   /// Adds what the machines and the checkers have counted outside the registry.
@@ -68,7 +70,6 @@ class Hosts {
   void add_learners();
   void add_clients(const LoadPlan& load);
   void add_raw_clients(const LoadPlan& load);
-  std::unique_ptr<NodeTransport> attach(const Endpoint& endpoint, std::uint32_t buffers);
   std::unique_ptr<NodeTransport> transport_of(std::uint32_t end, std::uint32_t buffers);
   void start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOptions options);
   void start_learner(std::uint32_t learner, std::uint32_t node, recovery::StartFrom start = {});

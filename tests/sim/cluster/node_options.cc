@@ -182,6 +182,8 @@ SimClientOptions client_options(const ClusterPlan& plan, std::uint32_t index, co
   options.think_max = 2 * load.duration / options.commands;
   options.stale_ppm = plan.stale_ppm;
   options.client.map = plan.make_map();
+  // The model takes the stamp of a watch from the class that its key has without rules.
+  options.watches = !plan.changes_tag_rules;
   options.crosses_borders = plan.merges_at == 0;
   // One client in four leaves it to the replicas to find the key classes of its commands.
   if (options.client.epoch % 8 != 1) options.client.routing = plan.make_routing();

@@ -75,6 +75,10 @@ void SimClient::retire(Session& session, Nanos now) {
 bool SimClient::may_submit(const Draw& draw) const {
   const statemachine::ClientOptions& client = options_.client;
   if (client.map == nullptr) return true;
+  const bool is_watch =
+      draw.service == kKvService &&
+      draw.body.starts_with(static_cast<char>(statemachine::kv::KvOp::kWatchKeys));
+  if (is_watch && !options_.watches) return false;
   const std::uint32_t place = client.map->place(draw.service, as_bytes(draw.body));
   if (client.partitions != consensus::kAllPartitions) return raw(client.partitions) == 1U << place;
   const bool is_refused_whole = draw.service != statemachine::kSystemService ||

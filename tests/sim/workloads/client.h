@@ -85,6 +85,7 @@ struct SimClientOptions {
   bool crosses_borders = true;  // with commands that need keys of several partitions at once
   std::uint32_t commands = 0;   // to submit before it rests
   std::uint32_t session_commands_max = 200;  // of a client that closes its sessions
+  bool watches = true;
   bool only_writes = false;
   Nanos think_max = kMillisecond;
   std::uint32_t stale_ppm = 0;  // of the reads: they may be stale
