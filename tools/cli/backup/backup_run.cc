@@ -56,7 +56,7 @@ Status expect_cluster_mtu(const Config& config, const dataplane::Transport& sock
   if (socket.frame_bytes_max() + header_bytes >= cluster.mtu) return {};
   return Error{config.path + ": the cluster has mtu = " + std::to_string(cluster.mtu) +
                ", but this machine's interface towards it has a smaller MTU, so the replicas' "
-               "packets cannot arrive; raise it with `ip link set`, or take the backup on one of "
+               "packets cannot arrive; raise it with `ip link set`, or run this command on one of "
                "the servers"};
 }
 
@@ -286,6 +286,11 @@ Result<Config> load_backup_config(const std::string& file) {
     if (const auto keys = read_secret_file(config->cluster.secret_file); !keys) return keys.error();
   }
   return config;
+}
+
+Result<std::unique_ptr<dataplane::Transport>> open_tool_links(const Config& config) {
+  bool is_hopeless = false;
+  return open_backup_links(config, std::nullopt, kTunnelPath, is_hopeless);
 }
 
 Result<std::int64_t> take_backup(const BackupArguments& arguments) {

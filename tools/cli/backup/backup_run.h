@@ -30,6 +30,8 @@ Result<Config> load_backup_config(const std::string& file);
 Result<std::unique_ptr<dataplane::Transport>> open_backup_links(
     const Config& config, const std::optional<dataplane::Endpoint>& peer, const char* tunnel_path,
     bool& is_hopeless);
+/// Opens such links for another command, which makes only one attempt.
+Result<std::unique_ptr<dataplane::Transport>> open_tool_links(const Config& config);
 
 /// Returns a time by which the backup's instance was decided, in microseconds since 1970.
 Result<std::int64_t> take_backup(const BackupArguments& arguments);

@@ -7,10 +7,7 @@
 #include "consensus/wire/version_handshake.h"
 #include "dataplane/clock.h"
 #include "dataplane/random_epoch.h"
-#include "node/assembly/host_lookup.h"
-#include "node/assembly/transports.h"
-#include "tools/cli/backup/frame_tunnel.h"
-#include "tools/cli/telemetry/telemetry.h"
+#include "tools/cli/backup/backup_run.h"
 
 namespace annulus::tools {
 namespace {
@@ -18,28 +15,12 @@ namespace {
 constexpr Nanos kReportsTakeMax = 5 * kSecond;
 constexpr Nanos kAskForPageAgain = 50 * kMillisecond;
 
-Result<std::unique_ptr<dataplane::Transport>> open_report_links(const Config& config) {
-  const ClusterConfig& cluster = config.cluster;
-  for (const NodeConfig& node : cluster.nodes) {
-    const std::string socket = telemetry_path(config.process.runtime, node.name);
-    if (cluster.transport != TransportKind::kDpdk || !telemetry_served(socket)) continue;
-    if (auto tunnel = open_tunnel(cluster, socket)) return tunnel;
-  }
-  const auto from = address_towards_cluster(cluster);
-  if (!from) return from.error();
-  constexpr std::uint32_t kReportBuffers = 512;
-  auto socket = open_tool_socket(cluster, *from, kReportBuffers);
-  if (!socket) return socket;
-  return {
-      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), backup_link_options())};
-}
-
 }  // namespace
 
 Result<std::vector<std::string>> fetch_replica_reports(
     const Config& config, const std::vector<dataplane::Endpoint>& replicas) {
   using consensus::PagedReportReader;
-  const auto links = open_report_links(config);
+  const auto links = open_tool_links(config);
   if (!links) return links.error();
   const consensus::Configuration members = ring_configuration(config.cluster);
   consensus::VersionHandshake handshake;

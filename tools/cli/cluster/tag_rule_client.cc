@@ -7,15 +7,12 @@
 #include <utility>
 
 #include "dataplane/random_epoch.h"
-#include "node/assembly/host_lookup.h"
 #include "node/assembly/node.h"
-#include "node/assembly/transports.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/services.h"
 #include "services/kv/table/kv_segment.h"
-#include "tools/cli/backup/frame_tunnel.h"
-#include "tools/cli/telemetry/telemetry.h"
+#include "tools/cli/backup/backup_run.h"
 
 namespace annulus::tools {
 namespace {
@@ -31,24 +28,6 @@ constexpr std::uint32_t kForcedFenceTimeoutMs = 20'000;
 constexpr std::uint32_t kUnforcedCarriedBytesMax = 32U << 20U;
 constexpr const char* kUnreadableTagRules =
     "the cluster's answer about its tag rules is unreadable; use the program that the cluster runs";
-
-/// A DPDK server of this machine is preferred, as for a backup.
-Result<std::unique_ptr<dataplane::Transport>> open_client_links(const Config& config) {
-  const ClusterConfig& cluster = config.cluster;
-  for (const NodeConfig& node : cluster.nodes) {
-    const std::string socket = telemetry_path(config.process.runtime, node.name);
-    if (cluster.transport == TransportKind::kDpdk && telemetry_served(socket)) {
-      return open_tunnel(cluster, socket);
-    }
-  }
-  const auto from = address_towards_cluster(cluster);
-  if (!from) return from.error();
-  constexpr std::uint32_t kBuffers = 1'024;
-  auto socket = open_tool_socket(cluster, *from, kBuffers);
-  if (!socket) return socket;
-  return {
-      std::make_unique<dataplane::LinkTransport>(std::move(socket).value(), backup_link_options())};
-}
 
 Error explain_tag_rule_status(statemachine::CommandStatus status) {
   using statemachine::CommandStatus;
@@ -104,7 +83,7 @@ Status TagRuleClient::open(const Config& config) {
                  ": tag rules need the service 'kv' in a cluster with `hash_tags = true` and "
                  "without 'partitions'; in this cluster, put a {tag} into the names of the keys"};
   }
-  auto links = open_client_links(config);
+  auto links = open_tool_links(config);
   if (!links) return links.error();
   transport_ = std::move(links).value();
   client_ = std::make_unique<statemachine::BlockingClient>(
