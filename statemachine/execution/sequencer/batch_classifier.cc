@@ -217,7 +217,9 @@ void BatchClassifier::classify_queried(const Command& command) {
     if (const auto opened = system_.opened_session(command, batch_header())) answer(*opened);
     return;
   }
-  if (!placer_.is_placeable(command) && !is_long_command(command)) return;
+  const bool is_about_tag_rules =
+      header.service == kSystemService && system_.tag_rules().accepts(command);
+  if (!placer_.is_placeable(command) && !is_long_command(command) && !is_about_tag_rules) return;
   if (!is_read(header)) {
     const WriteName write = write_name(header);
     if (!state_.sessions.was_executed(write.session, write.sequence)) return;

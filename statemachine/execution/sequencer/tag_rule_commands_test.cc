@@ -150,5 +150,14 @@ TEST_P(TagRuleCommandsTest, AReplicaCancelsOnlyAChangeThatHasTakenNoFurtherStep)
   EXPECT_EQ(givers_answer(read("q:a")).bytes, "2");
 }
 
+TEST_P(TagRuleCommandsTest, AQueryFetchesALostAnswer) {
+  upgrade();
+  const TestCommand list{session_, 1, system_body(TagRuleCommand{.action = kList}), kSystemService};
+  const std::uint64_t value = decide({list});
+  deliver(second_, DeliveryKind::kQuery, {list}, value);
+  ASSERT_TRUE(second_.has_answer(value));
+  EXPECT_EQ(second_.answer(value), first_.answer(value));
+}
+
 }  // namespace
 }  // namespace annulus::statemachine

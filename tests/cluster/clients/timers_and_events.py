@@ -159,10 +159,7 @@ def the_logic_is_upgraded(market):
 def the_cluster_is_split(market):
     """Both groups get some of the symbols."""
     with market.trading():
-        # The command may time out while a busy machine starts the servers, and can be repeated.
-        if market.begin("split", *hosts(4, 5)).wait(600) != 0:
-            market.said("server5", "proxy5: serves", seconds=120)
-            market.command("split", *hosts(4, 5))
+        market.grow("split", *hosts(4, 5, 6))
         before = market.counted("timers")
     assert all(count > before[server] for server, count in market.counted("timers").items())
 
