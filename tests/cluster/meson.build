@@ -233,6 +233,8 @@ test('point_in_time', python, args: [files('operations/point_in_time.py'), annul
      suite: 'cluster', timeout: 600, env: python_env)
 test('replay', python, args: [files('operations/replay.py'), annulus, accounts],
      suite: 'cluster', timeout: 600, env: python_env)
+test('replay_entities', python, args: [files('operations/replay_entities.py'), versioned_exchange],
+     suite: 'cluster', timeout: 600, env: python_env)
 test('split_tools', python, args: [files('operations/split_tools.py'), annulus],
      depends: annulus_bench, suite: 'cluster', timeout: 600, env: python_env)
 

@@ -131,10 +131,11 @@ def load_with_faults(cluster):
 
 
 def groups_change(cluster):
-    """The cluster is split, is merged, and is split elsewhere."""
+    """The cluster is split, gets a tag rule, is merged, and is split elsewhere."""
     cluster.connect().mset({f"job{i}": i for i in range(20)})
     cluster.command("move", "8-15", "--to", "server3")
     cluster.sample(1, 3)
+    cluster.command("tags", "add", "jobs", "job*")
     cluster.sample(3)
     cluster.backup.kill()
     cluster.command("move", "8-15", "--to", "server1,server2")
