@@ -229,11 +229,13 @@ foreach name : ['init', 'dev', 'partitions'] + (dpdk.found() ? ['memif'] : [])
   test('bench_load_' + name, python, args: [files('operations/bench_load.py'), annulus, name],
        depends: annulus_bench, suite: 'cluster', timeout: 600, env: python_env)
 endforeach
-test('point_in_time', python, args: [files('operations/point_in_time.py'), annulus],
+test('point_in_time', find_program('/usr/bin/python3', 'python3'),
+     args: [files('operations/point_in_time.py'), annulus],
      suite: 'cluster', timeout: 600, env: python_env)
 test('replay', python, args: [files('operations/replay.py'), annulus, accounts],
      suite: 'cluster', timeout: 600, env: python_env)
-test('replay_entities', python, args: [files('operations/replay_entities.py'), versioned_exchange],
+test('replay_entities', find_program('/usr/bin/python3', 'python3'),
+     args: [files('operations/replay_entities.py'), versioned_exchange],
      suite: 'cluster', timeout: 600, env: python_env)
 test('split_tools', python, args: [files('operations/split_tools.py'), annulus],
      depends: annulus_bench, suite: 'cluster', timeout: 600, env: python_env)

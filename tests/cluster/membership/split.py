@@ -167,13 +167,20 @@ def the_fullest_group_is_split(cluster):
             client.eval("return redis.call('EXISTS', ARGV[1])", 0, key)
         except redis.ResponseError:
             client.set(f"{{{key}}}ballast", "x" * 60_000)
-    eventually("the script is recorded", lambda: "--force alone" in cluster.command(
+    has_tag_rules = "partitions = 16" not in cluster.file.read_text()
+    advice = "with --keep-together" if has_tag_rules else "--force alone"
+    eventually("the script is recorded", lambda: advice in cluster.command(
         "split", *hosts(5), "--dry-run", code=None))
-    expect_refusal(cluster, "--force alone", "split", *hosts(5), "--keep-together")
+    if not has_tag_rules:
+        expect_refusal(cluster, advice, "split", *hosts(5), "--keep-together")
     plan = cluster.command("split", *hosts(5), "--group", "server2", "--dry-run", "--force")
     assert "gives partitions 4-7 to server5" in plan, plan
-    cluster.grow("split", *hosts(5), "--force")
+    cluster.grow("split", *hosts(5), "--keep-together" if has_tag_rules else "--force")
     assert cluster.groups() == {"0-7": [1, 2, 3], "8-11": [4], "12-15": [5]}
+    if has_tag_rules:
+        assert all(client.eval("return redis.call('EXISTS', ARGV[1])", 0, key) for key in DATA)
+        rule = re.search(r"^(\S+): .*key:", cluster.command("tags", "list"), re.M)[1]
+        cluster.command("tags", "remove", rule, "--force")
     expect_data(cluster, 5)
 
 

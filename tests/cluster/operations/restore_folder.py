@@ -114,6 +114,7 @@ def with_partitions(cluster):
 def founded_with_groups(cluster):
     """Two groups from `init` are restored onto four other servers."""
     found(cluster, groups=2)
+    cluster.said("server1", "holds partitions 0-7")
     back_up_and_flush(cluster)
     cluster.stop()
     cluster.switch_to_backup("backup", "restored", *hosts(7, 8, 9, 10))
