@@ -69,7 +69,7 @@ def measure(options: argparse.Namespace, has_backup: bool) -> tuple[float, float
             age = max(age, metric(cluster, "backup_age_seconds"))
         if metric(cluster, "backup_gaps"):
             sys.exit("the backup has a gap")
-        return sum(load.result() for load in loads), age
+    return sum(load.result() for load in loads), age
 
 
 def main() -> None:

@@ -4,7 +4,7 @@
 import sys
 import time
 
-import redis
+import redis  # type: ignore[import]
 
 client = redis.Redis.from_url(sys.argv[1], decode_responses=True, socket_timeout=30)
 cursor = "0"
