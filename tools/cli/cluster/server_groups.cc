@@ -1,7 +1,9 @@
 #include "tools/cli/cluster/server_groups.h"
 
 #include <algorithm>
+#include <chrono>
 #include <cstdio>
+#include <thread>
 
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
@@ -99,6 +101,11 @@ Result<json> report_for_regrouping(const Config& config) {
   if (Status divisible = expect_divisible(config); !divisible) return divisible.error();
   if (const auto members = members_now(config); !members) return members.error();
   json report = make_report(config, ask_cluster(config));
+  // Acceptors that are busy, or have just changed their members, may miss one survey.
+  for (int retry = 0; retry < 3 && !report["majority"].get<bool>(); ++retry) {
+    std::this_thread::sleep_for(std::chrono::seconds(1));
+    report = make_report(config, ask_cluster(config));
+  }
   if (Status current = expect_current_file(config, report["members"]); !current)
     return current.error();
   if (report["majority"].get<bool>()) return report;
