@@ -200,7 +200,7 @@ class EntityService::Context {
 
   /// Appends an event to the entity's log, and returns its number, which counts from 1. Subscribers
   /// get each event once and in order, also across a failover. One that falls behind by more than
-  /// the log keeps is told so.
+  /// the log keeps gets an error.
   std::uint64_t emit(std::string_view event);
   /// Sets how many of its latest events this entity keeps. They count towards `memory_mb`.
   void keep_events(std::uint32_t count);

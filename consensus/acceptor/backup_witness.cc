@@ -7,7 +7,7 @@ namespace annulus::consensus {
 static_assert(sizeof(BackupAnswer) + kDecisionTimesMax * sizeof(DecisionTime) <= kSettingsBytesMax,
               "an answer must fit into one packet, as a greeting does");
 
-/// Of two close marks the later one stays, so that no instance seems to be older than it is.
+/// A new mark replaces one that is close in time, so a recorded time is never too early.
 void BackupWitness::add_mark(Instance below, Nanos now) {
   if (are_close(marks_.back().at, now)) marks_.pop_back();
   marks_.push_back({below, now});

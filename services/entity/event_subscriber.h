@@ -27,10 +27,10 @@ class EventSubscriber {
   };
   enum class Outcome : std::uint8_t {
     kEvent,
-    // After these two, call next() again.
+    // After kTimeout or kUnavailable, retry next().
     kTimeout,      // The entity has no further event yet.
     kUnavailable,  // The cluster has not answered within the client's deadline.
-    // After these two, read the entity's state again, and make a new subscriber.
+    // After kTooLate or kRestored, reload the entity's state, and make a new subscriber.
     kTooLate,   // The entity's log has dropped the event that follows the cursor.
     kRestored,  // A restore has undone events before the cursor, or it is of another entity.
     kInvalid,   // The cursor or the name is malformed, or the service has no entities.

@@ -166,7 +166,7 @@ void push_base_library(lua_State* state) {
   wrap_function(state, "tonumber", charge_arguments_and_results);
 }
 
-/// Time stands still during a script, because all replicas must get the same result.
+/// os.clock() always returns 0, because all replicas must get the same result.
 int os_clock(lua_State* state) {
   lua_pushnumber(state, 0);
   return 1;
