@@ -99,6 +99,7 @@ def mistakes_change_nothing(cluster):
     cluster.check_data()
     assert "jobs: 20 keys" in cluster.tags("add", "jobs", "queue:*", "--dry-run")
     assert "needs a pattern" in cluster.tags("add", "jobs", code=1)
+    assert "write a name" in cluster.tags("add", "queue:*", "lock:*", code=1)
     assert "between the braces" in cluster.tags("add", "jobs", "a{b}*", code=1)
     assert "no tag rule 'jobs'" in cluster.tags("remove", "jobs", code=1)
     assert "no tag rules" in cluster.tags("list")

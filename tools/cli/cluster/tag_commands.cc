@@ -91,6 +91,9 @@ Status run_tags_add(const TagArguments& arguments, const Config& /*config*/,
                     TagRuleClient& client) {
   namespace kv = statemachine::kv;
   TagRule rule = arguments.rule;
+  if (rule.name.find('*') != std::string::npos) {
+    return Error{"'" + rule.name + "' is a pattern; write a name for the rule before its patterns"};
+  }
   for (const unsigned database : arguments.databases) rule.databases |= 1U << database;
   for (const std::string& pattern : rule.patterns) {
     if (kv::hash_tag(kv::as_bytes(pattern)).size() == pattern.size()) continue;
