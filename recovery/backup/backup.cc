@@ -6,6 +6,8 @@
 
 #include <cerrno>
 
+#include "recovery/archive/archive.h"
+
 namespace annulus::recovery {
 
 dataplane::Descriptor open_backup_directory(const std::string& directory) {
@@ -49,6 +51,10 @@ Result<Backup> Backup::open(const std::string& directory) {
     return Error{directory + ": a backup is being written into it; wait until that has ended"};
   }
   if (access((directory + "/" + kManifestName).c_str(), F_OK) != 0 && errno == ENOENT) {
+    if (Archive::is_at(directory)) {
+      return Error{directory +
+                   ": is a continuous backup; choose a moment with `backup extract` first"};
+    }
     return Error{directory +
                  ": holds no complete backup, because it has no manifest; name a directory in "
                  "which `annulus backup` has succeeded"};

@@ -75,6 +75,27 @@ def bad_files_are_named(backup, samples, is_missing):
         assert str(data) in backup.expect_state(samples[-1])
 
 
+def damage_is_not_taken_for_the_end(backup):
+    """No full backup follows the last file, so nothing else shows that the log went on."""
+    log = max(backup.path.glob("log/*"))
+    with spoiled(log, is_missing=False):
+        assert log.name in backup.extract("--latest", code=1)
+
+
+def mistakes_are_refused(backup):
+    def refusal(*words):
+        return run(backup.program, *words, code=1)
+    backup.extract("--latest")
+    assert "holds a backup already" in refusal("backup", "extract", backup.path, "--latest",
+                                               "--to", backup.extracted)
+    assert "`backup extract` first" in refusal(
+        "restore", "--config", backup.directory / "cluster.toml", "--from", backup.path,
+        "--to", backup.directory / "restored")
+    assert "begins at" in refusal("backup", "find", backup.path, "--until", "2000-01-01T00:00:00Z")
+    told = refusal("backup", "find", backup.path, "--since", "2200-01-01T00:00:00Z")
+    expect(backup.find("--since", re.search(r"(\S+Z) \(--before", told)[1]), [])
+
+
 def own_service_is_replayed(backup, annulus):
     """The amount of the mistaken transfer has the bytes of "Z"."""
     def transfer(directory, amount):
@@ -103,6 +124,8 @@ def main(annulus, accounts):
         partitions_are_replayed(backup, samples)
         for is_missing in (False, True):
             bad_files_are_named(backup, samples, is_missing)
+        damage_is_not_taken_for_the_end(backup)
+        mistakes_are_refused(backup)
     with workspace() as directory:
         own_service_is_replayed(ContinuousBackup(accounts, Path(directory)), annulus)
 

@@ -5,16 +5,12 @@
 #include "node/assembly/restore.h"
 #include "node/assembly/restored_groups.h"
 #include "node/config/partitions.h"
-#include "recovery/archive/archive.h"
+#include "recovery/backup/backup.h"
 #include "tools/cli/replay/recorded_cluster.h"
 
 namespace annulus::tools {
 
 Result<ClusterConfig> cluster_for_backup(const std::string& directory) {
-  if (recovery::Archive::is_at(directory)) {
-    return Error{directory +
-                 ": is a continuous backup; choose a moment with `backup extract` first"};
-  }
   const auto backup = recovery::Backup::open(directory);
   if (!backup) return backup.error();
   const recovery::Manifest& manifest = backup->manifest();

@@ -114,6 +114,10 @@ Status find_commands(const FindArguments& arguments) {
   const auto finder = make_finder(arguments, replay.groups().cluster());
   if (!finder) return finder.error();
   const recovery::FullBackup& first = replay.fulls().front();
+  if (until->time_us < first.time_us) {
+    return Error{arguments.from + ": begins at " + recovery::utc_text(first.time_us) +
+                 "; give --until a later time"};
+  }
   Status status = since->time_us < first.time_us ? replay.load(first) : replay.load_before(*since);
   std::uint64_t count = 0;
   bool is_complete = true;
@@ -126,9 +130,14 @@ Status find_commands(const FindArguments& arguments) {
     if (next == nullptr || next->time_us > until->time_us) break;
     status = replay.load(*next);
   }
+  // An empty list must not stand for a period of which the log has nothing.
+  if (is_complete && replay.time_us() < since->time_us) {
+    if (Status reached = replay.run_to(*since); !reached)
+      return Error{"--since: " + reached.error().message};
+  }
   std::printf("%s\nfound %" PRIu64 " between %s and %s\n", replay.speed_text().c_str(), count,
               recovery::utc_text(std::max(since->time_us, first.time_us)).c_str(),
-              recovery::utc_text(replay.time_us()).c_str());
+              recovery::utc_text(std::max(since->time_us, replay.time_us())).c_str());
   return is_complete ? Status() : Error{"the list is incomplete, as the warnings above explain"};
 }
 
