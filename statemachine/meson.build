@@ -145,6 +145,7 @@ unit_tests += {
       'client/client_reads_test.cc',
       'client/client_streams_test.cc',
       'client/client_test.cc',
+      'client/group_view_test.cc',
       'client/read_queues_test.cc',
       'client/reply_assembly_test.cc',
       'client/reply_merger_test.cc',

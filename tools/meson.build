@@ -216,6 +216,7 @@ public_headers += {'tools': files(
 unit_tests += {
   'follow': [files('cli/follow/follow_test.cc'), [tools]],
   'combined_keys': [files('cli/cluster/combined_keys_test.cc'), [tools]],
+  'split_plan': [files('cli/cluster/split_plan_test.cc'), [tools]],
   'moment': [files('cli/replay/moment_test.cc'), [tools]],
   'recovery_plan': [files('cli/recover/recovery_plan_test.cc'), [tools]],
   'tools': [files(

@@ -189,5 +189,31 @@ TEST_F(ArchiveTest, ASecondWriterAndAForeignDirectoryAreRefused) {
   EXPECT_FALSE(ArchiveWriter::open(directory_ + "/full/10"));
 }
 
+TEST_F(ArchiveTest, AFileOfAnotherHistoryIsNamedAlthoughItsInstancesFit) {
+  std::vector<std::byte> foreign;
+  append_record({ArchiveRecord::Kind::kTime, Instance{7}, 70, {{.sequence = 99}, 0, {}, 0}},
+                foreign);
+  replace(kOpenFile, foreign);
+  EXPECT_EQ(read_from(2),
+            "7 /log/0000000003-8.open: does not continue this backup's log at byte 0");
+}
+
+TEST_F(ArchiveTest, ATornEndIsRemovedEvenIfLessIsWrittenInItsPlace) {
+  fs::resize_file(directory_ + kOpenFile, 900);
+  restart();
+  ASSERT_TRUE(writer_->finish_file());
+  write_through(11);
+  EXPECT_EQ(read_from(2), "11");
+}
+
+TEST_F(ArchiveTest, TheLogOfADamagedBackupStaysWhileItsMomentsAreKept) {
+  add_full(7);
+  const std::vector<std::byte> manifest = content_of("/full/10/manifest");
+  replace("/full/10/manifest", {});
+  EXPECT_TRUE(remove_expired(directory_, 69, 0));
+  replace("/full/10/manifest", manifest);
+  EXPECT_EQ(read_from(2), "10");
+}
+
 }  // namespace
 }  // namespace annulus::recovery

@@ -27,6 +27,12 @@ TEST(TagRules, AKeyBelongsToTheFirstRuleThatMatchesItsTag) {
   }
 }
 
+TEST(TagRules, ThePiecesOfAPatternDoNotOverlap) {
+  const TagRules rules = TagRules::make({{"a", {"*:*:*:lock"}}}).value();
+  EXPECT_EQ(rules.find(0, "a:b:c:lock"), 0U);
+  EXPECT_EQ(rules.find(0, "a:b:lock"), std::nullopt);
+}
+
 TEST(TagRules, OnlyWholeAndBoundedListsAreValid) {
   const TagRule rule{"a", {std::string("\0*", 2), std::string(255, 'x')}, 0x8001};
   const std::vector<std::byte> encoded = TagRules::make({rule})->encode();

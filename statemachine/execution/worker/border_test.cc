@@ -130,5 +130,13 @@ TEST_P(BorderTest, EveryWildcardBeforeTheTagMakesASearchCross) {
   }
 }
 
+TEST_P(BorderTest, AScriptCannotCatchTheRefusalBeforeItsFirstWrite) {
+  raise_level();
+  const char* const script = "redis.pcall('GET', ARGV[1]) return redis.call('RPUSH', KEYS[1], 1)";
+  EXPECT_EQ(run(redis_body({"EVAL", script, "1", home_, far_})).status,
+            CommandStatus::kOtherPartition);
+  EXPECT_EQ(length_of(home_), ":0\r\n");
+}
+
 }  // namespace
 }  // namespace annulus::statemachine

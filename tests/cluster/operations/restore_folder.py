@@ -148,6 +148,9 @@ def folders(cluster):
     for name in ("cluster.key", "redis-password"):
         expect((restored / name).read_text(), (saved.parent / name).read_text())
         expect((restored / name).stat().st_mode & 0o777, 0o600)
+    expect([copy.stat().st_mode & 0o777 for copy in restored.glob("backup-*")], [0o700])
+    restore(same, re.sub(r"(?m)^directory = .*\n", "", original))
+    assert 'directory = "/var/lib/annulus/restored-' in (restored / "cluster.toml").read_text()
     assert "root@db6 'systemctl enable annulus@server3;" in restore(other)
     long_form = cluster.run("config", "show", saved)
     restore(same, long_form)

@@ -120,6 +120,25 @@ TEST_F(CombinedKeysTest, KnownQueuesGetTheirWholeRulesExceptWhatIsCovered) {
   EXPECT_EQ(proposed({{"database", {}, 1}}), Words{});
 }
 
+TEST_F(CombinedKeysTest, ARuleForOneDatabaseDoesNotCoverTheSameNamesInAnother) {
+  redis_("RENAME draft page");
+  redis_.head().database = 1;
+  redis_("RENAME draft page");
+  EXPECT_EQ(proposed({{"first", {}, 0b01}}), Words{"RENAME draft draft page"});
+  EXPECT_EQ(proposed({{"both", {}, 0b11}}), Words{});
+}
+
+TEST(CombinedKeys, RulesSufficeOnlyIfEachLineIsKnownAndHasOne) {
+  CombinedKeys found;
+  found.lines.emplace_back().rule = {"jobs", {"job:*"}};
+  EXPECT_TRUE(found.do_rules_suffice());
+  found.has_overflowed = true;
+  EXPECT_FALSE(found.do_rules_suffice());
+  found.has_overflowed = false;
+  found.lines.emplace_back().command = "SWAPDB";
+  EXPECT_FALSE(found.do_rules_suffice());
+}
+
 TEST_F(CombinedKeysTest, ATruncatedRecordIsRefused) {
   redis_("RENAME a b");
   const std::string saved = observer_.save();

@@ -1,0 +1,82 @@
+// How a client of two groups decides that one is down, and keeps a stream's reads in order.
+#include "statemachine/client/group_view.h"
+
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <vector>
+
+#include "dataplane/local/local_transport.h"
+#include "statemachine/client/read_queues.h"
+
+namespace annulus::statemachine {
+namespace {
+
+class GroupViewTest : public testing::Test, public CompletionSink {
+ protected:
+  static constexpr consensus::PartitionMask kLower{0b0011};
+  static constexpr consensus::PartitionMask kUpper{0b1100};
+
+  static ClientOptions options() {
+    ClientOptions made;
+    made.deadline = 10 * kSecond;
+    made.ordered_streams = 1;
+    made.map = std::make_shared<PartitionMap>(4, std::vector<std::unique_ptr<Service>>(),
+                                              std::vector<PartitionStarts>());
+    return made;
+  }
+  static consensus::Configuration two_groups() {
+    consensus::Configuration members;
+    members.learners.push_back({consensus::NodeId{1}, {2, 1}, kLower});
+    members.learners.push_back({consensus::NodeId{2}, {3, 1}, kUpper});
+    return members;
+  }
+  /// Whether a read of that place completes with an older answer than the read before it.
+  bool accepts_older_answer(std::uint32_t place) {
+    ReadQueues queues(context_);
+    ReadQueues::Stream& stream = queues.stream(0);
+    for (const std::uint32_t each : {0U, place}) {
+      PendingCommand command{.deadline = kSecond};
+      command.place = static_cast<std::uint8_t>(each);
+      queues.add(command, 1, kReadOnly, 0);
+      queues.on_sent(stream, ReadQueues::State::kAsked);
+    }
+    std::vector<Completion> completions;
+    for (const std::uint64_t position : {7, 5}) {
+      queues.on_answer(queues.at(stream.first).command.read, {CommandStatus::kOk, {}, position}, 0,
+                       completions);
+    }
+    return completions.size() == 2;
+  }
+  void on_completions(std::span<const Completion>, Nanos) override {}
+
+  const std::vector<dataplane::Endpoint> endpoints_{{1, 1}};
+  dataplane::LocalSwitch switch_{endpoints_, {}};
+  ClientContext context_{options(), two_groups(), switch_.transport(0), *this, nullptr};
+  GroupView& view_ = context_.groups;
+};
+
+TEST_F(GroupViewTest, ASilentGroupIsDownAsAWholeUntilItAnswers) {
+  view_.on_asked(consensus::PartitionMask{0b0101}, 0);
+  view_.on_heard(kLower);
+  view_.on_asked(kUpper, 8 * kSecond);
+  EXPECT_EQ(raw(view_.find_newly_down(false, 8 * kSecond)), 0U);
+  EXPECT_EQ(view_.find_newly_down(false, 9 * kSecond), kUpper);
+  view_.on_heard(kUpper);
+  EXPECT_EQ(raw(view_.down()), 0U);
+}
+
+TEST_F(GroupViewTest, APauseOfTheClientDoesNotCountAsSilence) {
+  view_.on_asked(kUpper, 0);
+  EXPECT_EQ(raw(view_.find_newly_down(true, 60 * kSecond)), 0U);
+  EXPECT_EQ(view_.find_newly_down(false, 69 * kSecond), kUpper);
+}
+
+TEST_F(GroupViewTest, OnlyAQuestionAboutOneGroupMayBeAnsweredOutOfOrder) {
+  EXPECT_FALSE(accepts_older_answer(2));
+  EXPECT_FALSE(accepts_older_answer(PartitionMap::kSeveral));
+  EXPECT_TRUE(accepts_older_answer(PartitionMap::answered_by(2)));
+}
+
+}  // namespace
+}  // namespace annulus::statemachine
