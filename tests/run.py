@@ -14,8 +14,8 @@ The meson suites of a test say in which builds it can run:
 
   release  every suite but `fuzz`
   asan     `asan`: simulation and unit tests, but of what parses and prints for people, under
-           AddressSanitizer and UndefinedBehaviorSanitizer; and `fuzz`, each target for a few
-           seconds, with clang's libFuzzer
+           AddressSanitizer and UndefinedBehaviorSanitizer
+  fuzz     `fuzz`: each target for a few seconds, with libFuzzer and the same sanitizers
   tsan     `tsan`: rings, stages on threads, the embedded cluster, under ThreadSanitizer
   arm      `arm`: unit tests, simulation, old data and a cluster of both architectures, compiled
            for aarch64 and run by qemu-user
@@ -49,6 +49,8 @@ ROOT = Path(__file__).resolve().parent.parent
 # Reports name functions; line numbers would double the time to compile.
 SANITIZED = ["-Dwerror=false", "-Dbuildtype=plain", "-Doptimization=1",
              "-Db_lundef=false", "-Ddpdk=disabled"]
+ASAN_OPTIONS = ["-Db_sanitize=address,undefined", *SANITIZED]
+ASAN_ENVIRONMENT = {"CXX": "clang++", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}
 JOBS = f"-j{len(os.sched_getaffinity(0))}"
 CONFIGURE = 'source tools/setup; setup_configure "$@"; ninja -C "$1" build.ninja'
 SYSROOT = "build-arm/sysroot"
@@ -126,11 +128,11 @@ class Counts:
 
 BUILDS = [
     Build("release", "build", ["-Dwerror=true"], []),
-    Build("asan", "build-asan", ["-Dfuzz=true", "-Db_sanitize=address,undefined", *SANITIZED],
-          ["asan", "fuzz"], 4,
-          {"CXX": "clang++", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}),
+    Build("asan", "build-asan", ["-Dfuzz=false", *ASAN_OPTIONS], ["asan"], 4, ASAN_ENVIRONMENT),
     Build("tsan", "build-tsan", ["-Db_sanitize=thread", *SANITIZED], ["tsan"], 8,
           {"TSAN_OPTIONS": "halt_on_error=1"}),
+    # The fuzzer's coverage counters would slow down the compiler and every test of `asan`.
+    Build("fuzz", "build-fuzz", ["-Dfuzz=true", *ASAN_OPTIONS], ["fuzz"], 4, ASAN_ENVIRONMENT),
     # More optimization would cost more time in the compiler than it saves in the emulator.
     Build("arm", "build-arm", ["-Dwerror=true", "-Doptimization=1",
                                f"--cross-file={SYSROOT}/cross.ini"], ["arm"], is_cross=True),
