@@ -143,8 +143,7 @@ Nanos Loader::poll(Nanos now, bool is_behind) {
   return deadline;
 }
 
-/// A read repeats the request for its unit, which then goes first. Earlier requests may be those of
-/// whole pipelines, or of clients that have died with the cluster.
+/// A read or a small batch repeats the request for its unit, which then goes first.
 void Loader::take_requests() {
   for (std::uint32_t unit = 0; link_.requests.pop(unit);) {
     Urgency& urgency = units_[unit].urgency;

@@ -59,7 +59,7 @@ TEST_P(DemandTest, BtreeReadIsAnsweredWhenItsOwnClassIsLoaded) {
   expect_early_answer({session_, 1, statemachine::to_bytes(body), kBtree, kReadOnly});
 }
 
-TEST_P(DemandTest, ReadGoesBeforeTheClassesThatEarlierWritesWaitFor) {
+TEST_P(DemandTest, ReadOrLoneWriteGoesBeforeTheClassesThatEarlierWritesWaitFor) {
   constexpr std::uint32_t kClasses = 50;
   const auto write_to_many_classes = [&] {
     std::vector<TestCommand> writes;
@@ -68,16 +68,22 @@ TEST_P(DemandTest, ReadGoesBeforeTheClassesThatEarlierWritesWaitFor) {
     }
     decide(writes);
   };
+  const auto early_answer = [&](const TestCommand& command) {
+    const std::uint64_t value = decide({command});
+    const std::uint32_t units = replica_->loader.units_left();
+    for (int i = 0; i < 1'000 && !replica_->has_answer(value); ++i) replica_->load_step();
+    EXPECT_LT(units - replica_->loader.units_left(), kClasses / 5);
+    return replica_->answer(value);
+  };
   write_to_many_classes();
   ASSERT_TRUE(replica_->write_root(instance_));
   restart();
   write_to_many_classes();
-  const std::uint64_t value =
-      decide({{session_, 1, statemachine::kv_body(KvOp::kRead, last_key_), kKv, kReadOnly}});
-  const std::uint32_t units = replica_->loader.units_left();
-  for (int i = 0; i < 1'000 && !replica_->has_answer(value); ++i) replica_->load_step();
-  EXPECT_EQ(replica_->answer(value), (statemachine::Answer{CommandStatus::kOk, "wanted"}));
-  EXPECT_LT(units - replica_->loader.units_left(), kClasses / 5);
+  EXPECT_EQ(
+      early_answer({session_, 1, statemachine::kv_body(KvOp::kRead, last_key_), kKv, kReadOnly}),
+      (statemachine::Answer{CommandStatus::kOk, "wanted"}));
+  EXPECT_EQ(early_answer(put(statemachine::key_in_class(kClasses - 1), "w")).status,
+            CommandStatus::kOk);
   ASSERT_TRUE(replica_->load());
   expect_same_state();
 }

@@ -14,6 +14,13 @@ constexpr std::uint32_t kCommandsPerPoll = 1'024;
 /// Keeps the positions of these descriptors apart from those in the ring.
 constexpr std::uint64_t kPositionBit = std::uint64_t{1} << 63U;
 
+/// A large batch of writes needs most classes anyway, and its client may have died with the
+/// cluster. Reads and small batches have their classes loaded before those.
+bool is_urgent(const CommandHeader& header, const Descriptor& batch) {
+  constexpr std::size_t kSmallBatchCommands = 4;
+  return is_read(header) || batch.entries.size() <= kSmallBatchCommands;
+}
+
 }  // namespace
 
 WaitingCommands::WaitingCommands(ExecutionContext& context, Executor& executor,
@@ -92,7 +99,7 @@ void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaite
   ++commands_;
   if (!is_awaited) return;
   request(number);
-  if (task.header != nullptr && is_read(*task.header)) request(number, true);
+  if (task.header != nullptr && is_urgent(*task.header, batch.descriptor)) request(number, true);
 }
 
 /// Returns whether the command can be executed for each class alone.
@@ -160,11 +167,11 @@ void WaitingCommands::take_shared(Batch& batch, const Task& task, bool is_awaite
   if (!is_awaited || (parts > 1 && parts == held.last - held.first + 1)) return;
   for (const std::uint32_t unit : touched_) {
     request(unit);
-    if (is_read(*task.shared->header)) request(unit, true);
+    if (is_urgent(*task.shared->header, batch.descriptor)) request(unit, true);
   }
 }
 
-/// Also requests the units that the meetings in its FIFO depend on. A read repeats the
+/// Also requests the units that the meetings in its FIFO depend on. An urgent command repeats the
 /// requests, and the loader then takes those units first.
 void WaitingCommands::request(std::uint32_t unit, bool repeats) {
   dataplane::SpscRing<std::uint32_t>& requests = context_.storage.requests;
