@@ -51,12 +51,12 @@ std::uint64_t sum_of(const dataplane::Registry& registry, std::string_view stage
 }
 
 /// The log is small, so that checkpoints are frequent.
-tools::ClusterOptions embedded_options(const ExchangeRun& run, std::uint32_t memory_mb) {
+tools::ClusterOptions embedded_options(const ExchangeRun& run) {
   tools::ClusterOptions options{.replicas = 1,
                                 .durability = tools::Durability::kDisk,
                                 .directory = run.directory,
                                 .log_mb = 64,
-                                .service_names = {{"exchange", memory_mb}},
+                                .service_names = {{"exchange", kExchangeMemoryMb}},
                                 .workers = run.workers};
   options.services = tools::service_factory(options.service_names);
   options.process.speculate_writes = "on";
@@ -67,7 +67,7 @@ tools::ClusterOptions embedded_options(const ExchangeRun& run, std::uint32_t mem
 class PolledExchange {
  public:
   explicit PolledExchange(const ExchangeRun& run)
-      : options_(embedded_options(run, kExchangeMemoryMb)), load_(run.resting) {}
+      : options_(embedded_options(run)), load_(run.resting) {}
   ~PolledExchange() { network_.clear(); }
 
   Status start();
@@ -150,7 +150,7 @@ void PolledExchange::run_round(bool is_counted) {
 Status fill_books(const ExchangeRun& run) {
   OrderLoad load(run.resting);
   tools::Traffic traffic(load);
-  const auto cluster = tools::Cluster::create(embedded_options(run, kRestartMemoryMb));
+  const auto cluster = tools::Cluster::create(embedded_options(run));
   if (!cluster) return cluster.error();
   traffic.set_client((*cluster)->make_partitioned_client(traffic));
   (*cluster)->add_stage("client", traffic);
@@ -190,7 +190,7 @@ Status count_turns(const ExchangeRun& run) {
 
 Status time_restart(const ExchangeRun& run) {
   if (Status filled = fill_books(run); !filled) return filled;
-  const auto cluster = tools::Cluster::create(embedded_options(run, kRestartMemoryMb));
+  const auto cluster = tools::Cluster::create(embedded_options(run));
   if (!cluster) return cluster.error();
   statemachine::BlockingClient& client = (*cluster)->make_blocking_client();
   if (Status started = (*cluster)->start(); !started) return started;
@@ -198,7 +198,10 @@ Status time_restart(const ExchangeRun& run) {
       client.call(kExchangeId, 0, statemachine::kv::as_bytes("buy 1000 100 6000"), 60 * kSecond);
   const std::uint64_t missing = sum_of((*cluster)->registry(), "worker", "classes_missing");
   if (!reply) return reply.error();
-  if (!reply->text().ends_with(" 100")) return Error{"the order found no book after the restart"};
+  if (!reply->text().ends_with(" 100")) {
+    return Error{std::string("the order after the restart was not filled, and has the status ") +
+                 to_string(reply->status)};
+  }
   std::printf("missing %lu\n", missing);
   return {};
 }

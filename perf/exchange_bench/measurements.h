@@ -11,9 +11,7 @@ namespace annulus::perf {
 
 constexpr std::uint8_t kExchangeId = 1;
 constexpr std::uint8_t kStoreId = 2;
-constexpr std::uint32_t kExchangeMemoryMb = 4'096;
-/// Most of it is never touched. A restart sets room aside for each order since the last checkpoint.
-constexpr std::uint32_t kRestartMemoryMb = 16'384;
+constexpr std::uint32_t kExchangeMemoryMb = 2'048;
 
 struct ExchangeRun {
   std::string directory;

@@ -218,6 +218,15 @@ TEST_F(CutSizeTest, SmallStateIsCutWhenALogNeedsRoom) {
   EXPECT_TRUE(is_cut_due_after(0));
 }
 
+TEST_F(CutSizeTest, TheEngineGetsItsCutAfterAnInterval) {
+  start(0);
+  replica_.storage().wants_cut = true;
+  EXPECT_FALSE(is_cut_due_after(0));
+  checkpointer_->run_store(kSecond);
+  EXPECT_TRUE(is_cut_due_after(0));
+  EXPECT_FALSE(replica_.storage().wants_cut);
+}
+
 TEST_F(CutSizeTest, LargeStateDoesNotWait) {
   start(kReplayBytes);
   EXPECT_FALSE(is_cut_due_after(kCutBytesLeast - 1'000));

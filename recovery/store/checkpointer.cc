@@ -11,6 +11,8 @@ namespace {
 using consensus::Instance;
 
 constexpr Nanos kReportAgain = kSecond;
+/// The cuts that the engine asks for only speed up a restart, so they must not keep the disk busy.
+constexpr Nanos kWantedCutInterval = 250 * kMillisecond;
 /// The cuts of a very large state grow with it, so that a tail has only some hundred pieces.
 constexpr std::uint64_t kLiveBytesPerCutByte = 128;
 /// Each root has the whole session directory, which is to stay a small part of what is written.
@@ -113,6 +115,11 @@ bool Checkpointer::is_cut_full() const {
              tail_cut_bytes();
 }
 
+bool Checkpointer::is_cut_wanted() const {
+  return has_disk() && link_.wants_cut.load(std::memory_order_relaxed) &&
+         turn_.ran_at >= cut_at_ + kWantedCutInterval;
+}
+
 bool Checkpointer::keeps_up() {
   if (!store_) {
     overdue_bytes_ = UINT64_MAX;
@@ -136,7 +143,7 @@ bool Checkpointer::cut_if_due(Instance position) {
   }
   const bool is_due = !records || awaits_exact_cut_ || is_cut_full() ||
                       position - cut_position_ >= kInstancesPerCutMax ||
-                      (under_way == 0 && store_->needs_cut(position));
+                      (under_way == 0 && (is_cut_wanted() || store_->needs_cut(position)));
   if (!is_due) return false;
   if (records && cuts_delivered_.empty()) store_->prepare_cut();
   has_due_cut_ = !setting_.deliveries.push({consensus::DeliveryKind::kCut, position});
@@ -147,6 +154,8 @@ bool Checkpointer::cut_if_due(Instance position) {
   recorded_bytes_at_cut_ = link_.recorded_bytes.load(std::memory_order_relaxed);
   whole_service_bytes_at_cut_ = link_.whole_service_bytes.load(std::memory_order_relaxed);
   cut_position_ = position;
+  cut_at_ = turn_.ran_at;
+  link_.wants_cut.store(false, std::memory_order_relaxed);
   engine_records_ = records;
   return true;
 }

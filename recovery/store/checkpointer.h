@@ -86,6 +86,7 @@ class Checkpointer {
   std::uint64_t tail_cut_bytes() const;
   std::uint64_t cut_bytes() const;
   bool is_cut_full() const;
+  bool is_cut_wanted() const;
   void report(Nanos now, consensus::Effects& effects);
 
   const consensus::ReplicaRecovery::Setting setting_;
@@ -104,6 +105,7 @@ class Checkpointer {
   std::uint64_t recorded_bytes_at_cut_ = 0;
   std::uint64_t whole_service_bytes_at_cut_ = 0;
   consensus::Instance cut_position_{};
+  Nanos cut_at_ = 0;
   std::deque<std::uint64_t> cuts_delivered_;  // their order bytes, until the engine returns them
   bool engine_records_ = false;
   bool has_due_cut_ = false;  // for which the ring had no room

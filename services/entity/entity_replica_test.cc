@@ -57,6 +57,18 @@ TEST_P(EntityReplicaTest, ALargeBatchTakesSeveralTurns) {
   EXPECT_EQ(fills(replica_), 298U);
 }
 
+TEST_P(EntityReplicaTest, ACutIsWantedBeforeARestartWouldLackRoom) {
+  for (std::uint64_t sequence = 0; sequence < std::uint64_t{2} * kOrders; replica_.poll()) {
+    EXPECT_FALSE(replica_.storage().wants_cut);
+    std::vector<TestCommand> commands;
+    while (commands.size() < kOrders) {
+      commands.push_back({session_, ++sequence, to_bytes("buy X 1 10"), kJournal});
+    }
+    push(commands);
+  }
+  EXPECT_TRUE(replica_.storage().wants_cut);
+}
+
 TEST_P(EntityReplicaTest, ATailIsReplayedInShortTurnsAndNotCountedAgain) {
   replica_.storage().records = true;
   replica_.ask_for_copy(instance_);

@@ -121,6 +121,9 @@ class StorageLink {
   std::atomic<std::uint64_t> recorded_bytes{0};
   /// The part of `recorded_bytes` that does not belong to key classes.
   std::atomic<std::uint64_t> whole_service_bytes{0};
+  /// The sequencer sets it when a restart would have to set much memory aside for the commands
+  /// since the last cut. The checkpointer clears it. It orders no other data.
+  std::atomic<bool> wants_cut{false};
   /// Nonzero while any image may protect segments.
   std::atomic<std::uint32_t> images_begun{0};
   std::vector<ImageCopy> images;     // by unit

@@ -46,8 +46,23 @@ class MemoryBudget {
   void set_room(std::uint8_t id, const OwnedService& service, std::uint64_t room) {
     const OutputReceiver* const receiver = service.output_receiver();
     accounts_.push_back({service_bit(id), room, receiver != nullptr ? receiver->reserve_bytes() : 0,
-                         service.growth_allowance()});
+                         service.growth_allowance(), room});
     is_known_ = true;
+  }
+  /// Returns true each time that the allowances have added up to a quarter of a service's room. A
+  /// loading replica cannot refresh(), so it answers only while those since its checkpoint fit.
+  bool count_allowances(const Growth& growth) {
+    constexpr std::uint64_t kCommandsMin = 1'024;
+    for (const Account& account : accounts_) {
+      if (account.allowance == 0 || (account.bit & growth.services) == 0) continue;
+      counted_allowances_ += account.cost_of(growth);
+      if (counted_allowances_ >=
+          std::max(account.measured_room / 4, kCommandsMin * account.allowance)) {
+        counted_allowances_ = 0;
+        return true;
+      }
+    }
+    return false;
   }
   /// The state or a limit has changed in a way that was not charged.
   void forget() { is_known_ = false; }
@@ -58,6 +73,7 @@ class MemoryBudget {
     std::uint64_t room = 0;
     std::uint64_t output_reserve = 0;  // The first batch with outputs pays it for all.
     std::uint64_t allowance = 0;
+    std::uint64_t measured_room = 0;
 
     std::uint64_t cost_of(const Growth& growth) const {
       const std::uint64_t bytes = growth.bytes + allowance * growth.declared_commands;
@@ -65,6 +81,7 @@ class MemoryBudget {
     }
   };
   std::vector<Account> accounts_;
+  std::uint64_t counted_allowances_ = 0;
   bool is_known_ = false;
 };
 

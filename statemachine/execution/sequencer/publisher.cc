@@ -83,6 +83,9 @@ void Publisher::charge_again(std::uint64_t first, bool may_share) {
 
 void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive) {
   descriptor.cut = context_.open_cut;
+  if (budget_.count_allowances(descriptor.growth)) {
+    context_.storage.wants_cut.store(true, std::memory_order_relaxed);
+  }
   if (descriptor.growth.has_outputs) descriptor.outputs.resize(context_.options.workers);
   if (is_loading_) [[unlikely]] {
     count(descriptor);
