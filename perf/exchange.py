@@ -29,7 +29,10 @@ def add_instructions(polls: Iterable[Poll], figures: dict[str, int]) -> None:
     """Adds the instructions of the longest turn, and those of the busiest worker."""
     def noting_longest() -> Iterator[Poll]:
         for poll in polls:
-            figures["longest"] = max(figures.get("longest", 0), poll.profile.functions.total())
+            functions = poll.profile.functions
+            figures["longest"] = max(figures.get("longest", 0), functions.total())
+            if functions.total() > TURN_INSTRUCTIONS_MAX:
+                print(f"a long turn spent most in {functions.most_common(3)}")
             yield poll
 
     workers = sum_without_empty_polls(noting_longest())

@@ -72,6 +72,12 @@ class EntityEngine final : public kv::KvService {
   const EntityCounters* entity_counters() const override { return &shared_.counters; }
   ClassStorage* class_storage() override { return &storage_; }
   void set_owners(std::uint32_t owners) override;
+  HashStep recompute_hash_step(std::uint32_t key_class, std::int64_t& budget) override {
+    // Maps have small items, so the store's own limit would allow turns of several milliseconds.
+    constexpr std::uint64_t kAuditedMapWeightMax = 128U << 10U;
+    const std::optional<ContentHash> hash = table().audit(key_class, budget, kAuditedMapWeightMax);
+    return {.is_finished = hash.has_value(), .hash = hash};
+  }
 
   void footprint(std::span<const std::byte> body, Footprint& footprint) const override;
   void route(std::span<const Command> commands, std::span<Route> routes) const override {

@@ -6,6 +6,7 @@
 
 #include "services/entity/entity_engine.h"
 #include "services/entity/entity_protocol.h"
+#include "services/kv/kv_key_space.h"
 #include "statemachine/service_harness.h"
 #include "tests/support/plain_exchange.h"
 
@@ -53,6 +54,19 @@ TEST_F(ExchangeTest, RefusesMalformedCommands) {
 TEST_F(ExchangeTest, OneOrderMayTakeAWholeBook) {
   for (int i = 0; i < 2'000; ++i) run("sell X 1 100");
   EXPECT_EQ(run("buy X 5000 100").bytes, "2001 2000");
+}
+
+TEST_F(ExchangeTest, AnAuditStepWalksOneLargeMapAtMostAndNoHugeOne) {
+  const auto steps_after_orders = [&](int count) {
+    for (int i = 0; i < count; ++i) run(i % 2 == 0 ? "sell X 1 100" : "buy X 1 99");
+    for (int steps = 1;; ++steps) {
+      std::int64_t budget = 1'000'000'000;
+      if (engine_->recompute_hash_step(kv::class_of(entity_hash("X")), budget).is_finished)
+        return steps;
+    }
+  };
+  EXPECT_GE(steps_after_orders(4'000), 3);
+  EXPECT_EQ(steps_after_orders(8'000), 1);
 }
 
 TEST_F(ExchangeTest, AgreesWithAPlainBook) {

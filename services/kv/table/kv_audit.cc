@@ -10,28 +10,44 @@ namespace annulus::statemachine::kv {
 namespace {
 
 /// Estimates the instructions that recomputing the hash of an entry takes.
-std::int64_t audit_cost(const KvEntry& entry) {
-  const std::int64_t tree = tree_weight(entry.tree());
-  const bool is_walked = std::cmp_less_equal(tree, kAuditedTreeWeightMax);
-  return 130 + (entry.key_bytes() + entry.value_bytes()) / 2 + (is_walked ? 2 * tree : 0);
+std::int64_t audit_cost(const KvEntry& entry, std::uint64_t tree_weight_max) {
+  const TreeHead* const tree = entry.tree();
+  const bool is_walked = tree != nullptr && tree->weight <= tree_weight_max;
+  const std::uint64_t walk = is_walked ? 2 * tree->weight + 180 * tree->count : 0;
+  return 130 + (entry.key_bytes() + entry.value_bytes()) / 2 + static_cast<std::int64_t>(walk);
 }
 
 /// Returns the end of the positions of `segment`, at or above `from`, that the budget pays for.
-/// Keys are hashed, so their cost is spread evenly. It takes at least one position.
-std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::int64_t& budget) {
+/// Keys are hashed, so their cost is spread evenly. That does not hold for a few costly ones, each
+/// of which therefore ends a step. It takes at least one position.
+std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from,
+                             std::uint64_t tree_weight_max, std::int64_t& budget) {
+  constexpr std::int64_t kSkipCost = 50;
+  constexpr std::int64_t kCostlyEntry = 400'000;
   const std::uint64_t begin = std::max<std::uint64_t>(from, segment.first_position);
-  const std::uint64_t width = std::uint64_t{segment.last_position} + 1 - begin;
+  std::uint64_t width = std::uint64_t{segment.last_position} + 1 - begin;
+  std::uint64_t first_costly = UINT64_MAX;
   std::int64_t cost = 0;
   segment.for_each([&](const KvEntry& entry, std::uint16_t) {
-    constexpr std::int64_t kSkipCost = 50;
-    if (entry.position >= begin) cost += segment.is_flushed(entry) ? kSkipCost : audit_cost(entry);
+    if (entry.position < begin) return;
+    const std::int64_t its =
+        segment.is_flushed(entry) ? kSkipCost : audit_cost(entry, tree_weight_max);
+    if (its < kCostlyEntry) {
+      cost += its;
+    } else {
+      first_costly = std::min<std::uint64_t>(first_costly, entry.position);
+    }
   });
   const std::int64_t paid = std::min(cost, std::max<std::int64_t>(budget, 0));
   budget -= paid;
-  if (paid == cost) return begin + width;
-  const double share = static_cast<double>(paid) / static_cast<double>(cost);
-  return begin +
-         std::max<std::uint64_t>(1, static_cast<std::uint64_t>(share * static_cast<double>(width)));
+  if (paid != cost) {
+    const double share = static_cast<double>(paid) / static_cast<double>(cost);
+    width =
+        std::max<std::uint64_t>(1, static_cast<std::uint64_t>(share * static_cast<double>(width)));
+  }
+  if (first_costly >= begin + width) return begin + width;
+  budget = 0;
+  return first_costly + 1;
 }
 
 /// An entry whose tree does not match is left out, so that the hashes differ.
@@ -66,7 +82,7 @@ ContentHash recompute_class_hash(const KvTable& table, std::uint32_t key_class,
 }
 
 std::optional<ContentHash> KvAudit::step(const KvTable& table, std::uint32_t key_class,
-                                         std::int64_t& budget) {
+                                         std::int64_t& budget, std::uint64_t tree_weight_max) {
   const KvClass* const state = &table.directory().state(key_class);
   if (std::exchange(audited_, state) != state) progress_ = {};
   // Segments may have merged since the last step, so the first one can begin below the position.
@@ -79,10 +95,10 @@ std::optional<ContentHash> KvAudit::step(const KvTable& table, std::uint32_t key
     const KvSegment& segment = table.index().at(*place);
     // Segments that share one position are audited in one step.
     if (budget <= 0 && segment.first_position >= progress_.next_position) return std::nullopt;
-    const std::uint64_t end = take_positions(segment, from, budget);
+    const std::uint64_t end = take_positions(segment, from, tree_weight_max, budget);
     segment.for_each_live([&](const KvEntry& entry) {
       if (entry.position < from || entry.position >= end) return;
-      add_recomputed_hash(table, entry, trees, kAuditedTreeWeightMax, progress_.sum_for(entry));
+      add_recomputed_hash(table, entry, trees, tree_weight_max, progress_.sum_for(entry));
     });
     progress_.next_position = end;
     if (end <= segment.last_position) return std::nullopt;

@@ -25,7 +25,7 @@ class KvAudit {
   /// Goes on with `key_class`, or begins it, until `budget` instructions are used up. Returns the
   /// hash once the class is complete.
   std::optional<ContentHash> step(const KvTable& table, std::uint32_t key_class,
-                                  std::int64_t& budget);
+                                  std::int64_t& budget, std::uint64_t tree_weight_max);
 
   void on_added(const KvClass& key_class, const KvEntry& entry) {
     if (has_passed(key_class, entry)) [[unlikely]] {
