@@ -240,6 +240,8 @@ def two_of_five_with_partitions(cluster):
                         lambda: cluster.inspect("log", leader).get("trimmed_below", 0) > 1)
     cluster.write()
     expect(cluster.report()["coordinator"], leader)
+    # A periodic command of the proxy could take the place of the change as the undecided value.
+    cluster.kill("proxy1")
     cluster.kill(*lost)
     cluster.run("cluster", "add", "replica4", "--config", cluster.file, "--seconds", "2", code=3)
     cluster.kill_all()
