@@ -9,6 +9,7 @@
 #include <fstream>
 #include <iterator>
 #include <nlohmann/json.hpp>
+#include <sstream>
 #include <utility>
 
 #include "dataplane/core_map.h"
@@ -140,7 +141,19 @@ Status Servers::reap() {
     CHECK(waitid(P_PID, terminating_, &end, WEXITED | WNOHANG | WNOWAIT) == 0);
     if (end.si_pid == 0) return {};
     terminating_ = 0;
-    if (end.si_status != 0) return Error{"a server did not exit cleanly after SIGTERM"};
+    // A server that was started with a replica that a merge has removed reports that with status 1.
+    const auto has_started_removed_node = [this, &end](const tools::Server& server) {
+      if (family_.pid(server.name) != end.si_pid) return false;
+      std::ostringstream log;
+      log << std::ifstream(family_.log_path(server.name)).rdbuf();
+      return log.str().find(" is not a member") != std::string::npos;
+    };
+    const bool is_expected = options_.groups > 1 && end.si_code == CLD_EXITED &&
+                             end.si_status == 1 &&
+                             std::ranges::any_of(servers_, has_started_removed_node);
+    if (end.si_status != 0 && !is_expected) {
+      return Error{"a server did not exit cleanly after SIGTERM"};
+    }
   }
   const std::string name = family_.reap();
   if (name.empty()) return {};
