@@ -1,17 +1,19 @@
 #!/usr/bin/env python3
-"""Measures how much of the reference cluster's throughput a continuous backup costs, and how far it
-is behind. The section "Continuous backup" of docs/internals/measuring.md has the method.
+"""Measures how much of the reference cluster's throughput a continuous backup costs, how far it is
+behind, and how fast it is replayed. docs/internals/measuring.md has the method.
 """
 
 import argparse
 import re
 import socket
+import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from typing import NamedTuple
 
 from local_servers import HOST, PATIENCE_S, free_ports, running, spread, wait_for
 from redis_link import Link, encode
@@ -19,6 +21,12 @@ from redis_link import Link, encode
 CONNECTIONS = 6
 PIPELINE = 1_000
 VALUE_BYTES = 100
+
+
+class Round(NamedTuple):
+    writes_per_s: float
+    highest_age_s: float
+    replay_s: float
 
 
 def metric(cluster: Path, name: str) -> float:
@@ -40,12 +48,19 @@ def write(port: int, number: int, seconds: float) -> float:
     return count / (time.monotonic() - begun)
 
 
-def measure(options: argparse.Namespace, has_backup: bool) -> tuple[float, float]:
-    """Returns the writes per second of a new cluster, and the highest age of its backup."""
+def time_replay(annulus: Path, backup: Path) -> float:
+    with tempfile.TemporaryDirectory(prefix="annulus-") as moment:
+        begun = time.monotonic()
+        subprocess.run([annulus, "backup", "extract", backup, "--latest", "--to", moment],
+                       check=True, stdout=subprocess.DEVNULL)
+        return time.monotonic() - begun
+
+
+def measure(options: argparse.Namespace, has_backup: bool) -> Round:
     port = free_ports(3)
-    with ExitStack() as stack:
+    with ExitStack() as files, ExitStack() as stack:
         cluster, backup = (
-            Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="annulus-", dir=at)))
+            Path(files.enter_context(tempfile.TemporaryDirectory(prefix="annulus-", dir=at)))
             for at in (None, options.to))
         stack.enter_context(running(
             cluster, options.annulus, "dev", "--processes", "--transport", options.transport,
@@ -69,7 +84,10 @@ def measure(options: argparse.Namespace, has_backup: bool) -> tuple[float, float
             age = max(age, metric(cluster, "backup_age_seconds"))
         if metric(cluster, "backup_gaps"):
             sys.exit("the backup has a gap")
-    return sum(load.result() for load in loads), age
+        time.sleep(2 * age)  # The backup takes the last writes meanwhile.
+        stack.close()
+        replay_s = time_replay(options.annulus, backup) if has_backup else 0
+    return Round(sum(load.result() for load in loads), age, replay_s)
 
 
 def main() -> None:
@@ -82,13 +100,16 @@ def main() -> None:
     options = parser.parse_args()
     if min(options.seconds, options.rounds) < 1:
         parser.error("--seconds and --rounds must be at least 1")
-    rounds = [(measure(options, False)[0], *measure(options, True)) for _ in range(options.rounds)]
+    rounds = [(measure(options, False), measure(options, True)) for _ in range(options.rounds)]
+    costs = [100 - 100 * on.writes_per_s / off.writes_per_s for off, on in rounds]
     print(f"three servers over {options.transport}, logs on disk, a secret; {options.seconds:g} s "
           f"of pipelined SETs of {VALUE_BYTES} B; median and range of {options.rounds} rounds")
-    print(f"without a backup: {spread([plain for plain, _, _ in rounds])} writes/s")
-    print(f"with one in {options.to}: {spread([rate for _, rate, _ in rounds])} writes/s")
-    print(f"cost: {spread([100 - 100 * rate / plain for plain, rate, _ in rounds], 1)} %")
-    print(f"highest age: {spread([age for _, _, age in rounds], 2)} s")
+    print(f"without a backup: {spread([off.writes_per_s for off, _ in rounds])} writes/s")
+    print(f"with one in {options.to}: {spread([on.writes_per_s for _, on in rounds])} writes/s")
+    print(f"cost: {spread(costs, 1)} %")
+    print(f"highest age: {spread([on.highest_age_s for _, on in rounds], 2)} s")
+    print(f"replay: {spread([options.seconds / on.replay_s for _, on in rounds], 1)} times as fast "
+          "as the cluster wrote")
 
 
 if __name__ == "__main__":
