@@ -131,7 +131,7 @@ constexpr Found kRecorded[] = {
     {Defect::kMergeForgetsSessions, 332},
     {Defect::kMergeForgetsAnswers, 79},
     {Defect::kOneGroupAnswersForAll, 7},
-    {Defect::kGroupsAnswerOutOfOrder, 38},
+    {Defect::kGroupsAnswerOutOfOrder, 39},
     {Defect::kTransactionCrossesBorder, 162},
     {Defect::kFenceNotStored, 11},
     {Defect::kMovedKeysNotStored, 11},
