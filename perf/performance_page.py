@@ -22,22 +22,27 @@ DETAILS = "internals/experiments.md"
 CHART = "workloads.svg"
 ROUNDS = 3
 
-# The options of each run of `annulus bench`. Its name begins with that of the experiment. A pair
-# has the value for --brief second.
+# A pair has the value for --brief second.
+WORKLOADS: dict[str, object] = {"part": "workloads", "seconds": (2, 0.05), "warmup": (0.3, 0),
+                                "keys": (100_000, 2_000), "log-mb": (256, 64)}
+CHECKPOINTS: dict[str, object] = {"part": "cost", "keys": (120_000, 4_000), "seconds": (3, 0.1),
+                                  "warmup": (0.5, 0), "log-mb": (6_144, 512)}
+# The options of each run of `annulus bench`. Its name begins with that of the experiment.
 EXPERIMENTS: dict[str, dict[str, object]] = {
-    "cluster": {"part": "workloads", "seconds": (0.8, 0.05), "warmup": (0.1, 0),
-                "keys": (100_000, 2_000), "log-mb": (256, 64), "svg": CHART},
+    "network": {"mtu": 1_500, "seconds": (2, 0.1), "warmup": (0.3, 0.05)},
+    "cluster": {**WORKLOADS, "svg": CHART},
+    "cluster-delayed": {**WORKLOADS, "delay-us": 100},
     "speculation": {"part": "disk", "commands": "ranges,inserts,scripts,declared-scripts",
-                    "seconds": (0.15, 0.02), "warmup": (0.03, 0.01), "keys": (50_000, 2_000),
-                    "log-mb": 64},
-    "partitions": {"seconds": (0.3, 0.1), "warmup": 0.1, "keys": (200_000, 2_000)},
-    "checkpoint-small": {"part": "cost", "keys": (20_000, 2_000), "seconds": (1, 0.1),
-                         "warmup": (0.2, 0), "log-mb": (3_072, 512)},
-    "checkpoint-large": {"part": "cost", "keys": (120_000, 4_000), "seconds": (1, 0.1),
-                         "warmup": (0.2, 0), "log-mb": (3_072, 512)},
-    "recovery": {"part": "replica", "state-mb": (32, 4), "old-batches": (1_250, 100),
-                 "log-mb": (128, 64)},
-    "execution": {"part": "workloads", "keys": (200_000, 10_000), "commands": (200_000, 2_000)},
+                    "seconds": (2, 0.02), "warmup": (0.2, 0.01), "keys": (50_000, 2_000),
+                    "log-mb": (512, 64)},
+    "partitions": {"seconds": (2, 0.1), "warmup": (0.3, 0.1), "keys": (200_000, 2_000)},
+    "checkpoint-small": {**CHECKPOINTS, "keys": (20_000, 2_000)},
+    "checkpoint-large": CHECKPOINTS,
+    "checkpoint-tmpfs": {**CHECKPOINTS, "checkpoint-dir": "/dev/shm"},
+    "recovery": {"part": "replica", "state-mb": (512, 4), "old-batches": (20_000, 100),
+                 "log-mb": (1_024, 64)},
+    "execution": {"rounds": (15, 1), "part": "workloads", "keys": (200_000, 10_000),
+                  "commands": (200_000, 2_000)},
 }
 
 Result = dict[str, Any]  # One line of `annulus bench --json`.
@@ -48,15 +53,15 @@ class PageError(Exception):
 
 
 def command_of(experiment: str, brief: bool) -> list[str]:
-    words = ["bench", experiment.partition("-")[0], "--rounds", str(1 if brief else ROUNDS)]
-    for name, value in EXPERIMENTS[experiment].items():
+    words = ["bench", experiment.partition("-")[0]]
+    for name, value in {"rounds": (ROUNDS, 1), **EXPERIMENTS[experiment]}.items():
         words += [f"--{name}", str(value[brief] if isinstance(value, tuple) else value)]
     return words
 
 
 def measure(experiment: str, arguments: argparse.Namespace) -> list[Result]:
     command = command_of(experiment, arguments.brief)
-    if experiment == "cluster" and arguments.server:
+    if experiment.startswith("cluster") and arguments.server:
         command += ["--server", arguments.server]
     results = arguments.results / f"{experiment}.json"
     finished = results.with_suffix(".finished")
@@ -102,6 +107,31 @@ def machine_text(results: Iterable[list[Result]], brief: bool) -> str:
         raise PageError("the results are of different machines or builds; run without --resume")
     warning = "\n**These figures are from a brief test run, and are not representative.**"
     return texts.pop() + (warning if brief else "")
+
+
+def network_table(results: list[Result]) -> str:
+    """Loss can be injected into kernel UDP only with privileges, so that row may be incomplete."""
+    by_label = {result["label"]: result for result in results}
+
+    def cells(label: str) -> list[str]:
+        if (result := by_label.get(label)) is None:
+            return ["not measured", "", ""]
+        return [spread(result, "commands_per_second"),
+                *(f"{result['latency_us'][quantile]:,.0f}" for quantile in ("p50", "p99"))]
+
+    return table(
+        ["load", "DPDK, commands/s", "median, µs", "p99", "UDP, commands/s", "median, µs", "p99"],
+        ([load, *cells(f"DPDK (memif), MTU 1500, {load}"), *cells(f"kernel UDP, MTU 1500, {load}")]
+         for load in ("one at a time", "50 % of peak offered", "peak", "1 % loss")))
+
+
+def delay_table(results: list[Result]) -> str:
+    return table(
+        ["workload", "commands/s", f"relative to {results[1]['label'].split()[0]}", "median, µs"],
+        ([ours["label"].partition(": ")[2], spread(ours, "commands_per_second"),
+          number(ours["commands_per_second"] / theirs["commands_per_second"]),
+          f"{ours['latency_us']['p50']:,.0f}"]
+         for ours, theirs in zip(results[::2], results[1::2])))
 
 
 def workloads_table(results: list[Result]) -> str:
@@ -162,8 +192,8 @@ def partitions_table(results: list[Result]) -> str:
 
 def checkpoints_table(results: dict[str, list[Result]]) -> str:
     rows = []
-    for state in "small", "large":
-        off, on = (find(results[f"checkpoint-{state}"], f"checkpoints {setting}")
+    for name, state in ("small", "small"), ("large", "large"), ("tmpfs", "large, on tmpfs"):
+        off, on = (find(results[f"checkpoint-{name}"], f"checkpoints {setting}")
                    for setting in ("off", "on"))
         megabytes = int(on["config"]["keys"]) * int(on["config"]["value_bytes"]) / 1e6
         rows.append([state, f"{megabytes:.0f}",
@@ -219,7 +249,9 @@ def write_pages(arguments: argparse.Namespace) -> None:
     results = {name: measure(name, arguments) for name in EXPERIMENTS}
     overview = fill(DOCS / OVERVIEW, {
         "machine": machine_text(results.values(), arguments.brief),
+        "network": network_table(results["network"]),
         "workloads": workloads_table(results["cluster"]),
+        "delay": delay_table(results["cluster-delayed"]),
         "papers": papers_table(results)})
     details = fill(DOCS / DETAILS, {
         "speculation": speculation_table(results["speculation"]),
