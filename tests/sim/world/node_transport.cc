@@ -84,10 +84,10 @@ void NodeTransport::deliver_at(Nanos at, const RxFrame& frame, bool damaged) {
 }
 
 void NodeTransport::take_from_links(Nanos now, std::size_t frames_max) {
-  std::array<RxFrame, 32> burst;
   const std::uint32_t count =
-      links_->receive(now, std::span(burst).first(std::min(frames_max, burst.size())));
-  for (const RxFrame& frame : std::span(burst).first(count)) {
+      links_->receive(now, std::span(burst_).first(std::min(frames_max, burst_.size())));
+  for (RxFrame& received : std::span(burst_).first(count)) {
+    const RxFrame frame = std::move(received);
     if (options_.links == Links::kReliable) {
       deliver_at(network_.now(), frame, false);
       continue;

@@ -3,6 +3,7 @@
 // links hide most faults of the network, it can also apply these faults to frames above the links.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -83,6 +84,8 @@ class NodeTransport final : public dataplane::Transport {
   FramePool copies_;
   bool copy_failed_ = false;
   std::multimap<Nanos, dataplane::RxFrame> pending_;  // by when the roles get them
+  // It is empty between polls. Constructing it for each would take 7 % of a simulation.
+  std::array<dataplane::RxFrame, 32> burst_;
   std::unique_ptr<SimTransport> device_;
   std::unique_ptr<WatchedTransport> watched_;
   std::optional<dataplane::LinkTransport> links_;
