@@ -73,7 +73,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
       if (learners[*sender].partitions != learners[setting_.self].partitions)
         checkpointer_.scrub(now);
       // The peer asks again.
-      if (setting_.check.may_copy_state()) server_.on_ask(in, can_cut(), now, effects);
+      if (recoverer_.may_offer_root()) server_.on_ask(in, can_cut(), now, effects);
     } else if (in.type == MessageType::kStatePull) {
       server_.on_pull(in, now, effects);
     } else if (in.type == MessageType::kStateManifest) {
@@ -157,6 +157,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     StoreDisk& disk = checkpointer_.store()->disk();
     disk.poll();
     if (disk.is_busy()) return now;
+    // A root that the logs do not continue from can be neither verified nor followed.
+    if (!recoverer_.may_offer_root() && !setting_.learner.behind_log()) return now + kMillisecond;
     if (!std::exchange(has_handed_over_, true)) options_.on_fallback(*recoverer_.fallback());
     return kNever;
   }

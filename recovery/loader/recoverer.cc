@@ -143,6 +143,14 @@ bool Recoverer::lacks_state() const {
   return load_.is_fetched() || load_.is_salvage || stall_.since != kNever;
 }
 
+/// The check of the history has to follow the order to its end, which a replica that lacks units
+/// may have no room for. So a replica that falls back completes the check for its successor.
+bool Recoverer::may_offer_root() const {
+  const consensus::HistoryCheck& check = setting_.check;
+  return check.may_copy_state() ||
+         (start_ != StartFrom::kBestRoot && check.plausible() && !check.has_conflicts());
+}
+
 /// The oldest root that the engine may take, and from which the order can be followed.
 Instance Recoverer::least_root() const {
   Instance next = setting_.learner.trimmed_below();
@@ -394,7 +402,8 @@ void Recoverer::replay(Nanos now) {
          now);
 }
 
-/// Ends the replica if it has waited long enough, and a new one would have another root to try.
+/// Ends the replica if it has waited long enough, and a new one would have another root to try, or
+/// could offer this one.
 void Recoverer::fall_back_if_due(Nanos waiting_since, Nanos now) {
   if (!checkpointer_.has_disk() || has_missed_merge_) return;
   // Peers that run and do not help may have damage too, and be waiting for this replica.
@@ -408,12 +417,13 @@ void Recoverer::fall_back_if_due(Nanos waiting_since, Nanos now) {
     const auto found = exhausted_.find(root);
     return found != exhausted_.end() && found->second == root->catalog->through;
   };
-  if (std::ranges::all_of(sources_.roots_from(least), is_exhausted)) return;
+  const bool needs_check = start_ == StartFrom::kBestRoot && !may_offer_root();
+  if (!needs_check && std::ranges::all_of(sources_.roots_from(least), is_exhausted)) return;
   const bool is_own_usable = !sources_.is_own_damaged() && checkpointer_.store()->held() >= least;
   fallback_ = is_own_usable ? StartFrom::kOwnRoot : StartFrom::kOldestRoot;
   loader_.stop();
   load_ = {};
-  buffer_.hold_from(buffer_.passed_below());
+  buffer_.discard_all();
   enter(State::kEnded, now);
 }
 

@@ -64,6 +64,8 @@ class Recoverer {
   bool has_room() const;
   /// The state is not, or not all, on this replica yet.
   bool lacks_state() const;
+  /// Whether peers may read its root, which must not be of an abandoned history.
+  bool may_offer_root() const;
   /// Where the replica's successor begins. Once this is set, tick() must not be called any more.
   std::optional<StartFrom> fallback() const { return fallback_; }
   const std::optional<std::string>& failure() const { return failure_; }

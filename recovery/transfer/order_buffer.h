@@ -23,7 +23,7 @@ class OrderBuffer {
 
   /// Whether values go straight to the engine.
   bool is_bypassed() const { return state_ == State::kBypassed; }
-  bool is_holding() const { return state_ == State::kHolding; }
+  bool is_holding() const { return state_ == State::kHolding || state_ == State::kDiscarding; }
   /// The engine has been given nothing from this instance on, as a value or in a root.
   consensus::Instance passed_below() const {
     return is_bypassed() ? learner_.delivered_below() : passed_below_;
@@ -41,6 +41,12 @@ class OrderBuffer {
     from_ = next;
     state_ = State::kHolding;
     learner_.restart_at(next);
+  }
+  /// The engine gets no more values, but the learner goes on from where it is.
+  void discard_all() {
+    passed_below_ = passed_below();
+    log_.clear();
+    state_ = State::kDiscarding;
   }
   /// The engine is about to get a root that contains everything before `next`.
   void hold_only_from(consensus::Instance next) {
@@ -67,9 +73,11 @@ class OrderBuffer {
   /// While it is emptied, it takes in nine values for every ten. So it ends however much comes.
   bool has_room() const {
     return log_.takes(value_bytes_max_) &&
-           (state_ == State::kHolding || log_.held() + released_ / 10 < held_at_release_);
+           (is_holding() || log_.held() + released_ / 10 < held_at_release_);
   }
-  void keep(const consensus::Delivery& delivery) { log_.push(delivery); }
+  void keep(const consensus::Delivery& delivery) {
+    if (state_ != State::kDiscarding) log_.push(delivery);
+  }
   /// The next value for the engine, if there is one.
   bool next(consensus::Delivery& delivery) {
     if (state_ == State::kReleasing && log_.empty()) state_ = State::kBypassed;
@@ -81,7 +89,7 @@ class OrderBuffer {
   }
 
  private:
-  enum class State : std::uint8_t { kBypassed, kHolding, kReleasing };
+  enum class State : std::uint8_t { kBypassed, kHolding, kReleasing, kDiscarding };
 
   consensus::Learner& learner_;
   dataplane::BufferPool& pool_;

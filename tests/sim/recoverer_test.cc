@@ -12,6 +12,9 @@ namespace {
 
 class RecovererTest : public testing::TestWithParam<const char*> {
  protected:
+  explicit RecovererTest(const recovery::TransferOptions& transfer = {})
+      : cluster_(3, GetParam(), 1, transfer) {}
+
   void SetUp() override {
     const recovery::Catalog& older = cluster_.root(middle_);
     for (std::uint32_t unit = 1; unit < older.units.size(); ++unit) {
@@ -37,7 +40,7 @@ class RecovererTest : public testing::TestWithParam<const char*> {
     return bed_.fallbacks(newest_) + bed_.fallbacks(middle_) + bed_.fallbacks(oldest_);
   }
 
-  DamagedRoots cluster_{3, GetParam(), 1};
+  DamagedRoots cluster_;
   Testbed& bed_ = cluster_.bed();
   const std::uint32_t newest_ = cluster_.by_age()[0];
   const std::uint32_t middle_ = cluster_.by_age()[1];
@@ -88,6 +91,31 @@ TEST_P(RecovererTest, ARunningPeerGivesAClassThatIsDamagedOnAllDisks) {
   bed_.restart_replica(middle_);
   bed_.restart_replica(oldest_);
   EXPECT_EQ(cluster_.await_repair(10 * kSecond), "");
+}
+
+/// The next replica offers the root at once, so this one must have verified its history.
+TEST_P(RecovererTest, AFallbackWaitsForTheAcceptors) {
+  damage_crosswise();
+  cluster_.cut_power();
+  for (std::uint32_t host = 0; host < Testbed::kFirstReplica; ++host) bed_.stop_node(host);
+  bed_.run_for(7 * kSecond);
+  EXPECT_EQ(fallbacks(), 0U);
+  for (std::uint32_t host = 0; host < Testbed::kFirstReplica; ++host) bed_.start_node(host);
+  EXPECT_EQ(cluster_.await_repair(10 * kSecond), "");
+}
+
+/// A replica that lacks a class has no room for all that was ordered after its checkpoint.
+class LongLogTest : public RecovererTest {
+ protected:
+  LongLogTest() : RecovererTest({.log_bytes = 320U << 10U, .waiting_bytes = 256U << 10U}) {}
+};
+INSTANTIATE_TEST_SUITE_P(All, LongLogTest, testing::Values("ranges", "classic"),
+                         [](const auto& each) { return std::string(each.param); });
+
+TEST_P(LongLogTest, ReplicasStillGiveEachOtherTheirRoots) {
+  damage_crosswise();
+  cluster_.write_more_and_cut_power();
+  EXPECT_EQ(cluster_.await_repair(20 * kSecond), "");
 }
 
 }  // namespace

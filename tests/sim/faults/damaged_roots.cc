@@ -6,18 +6,21 @@
 namespace annulus::sim {
 namespace {
 
-TestbedOptions with_short_logs(std::uint32_t replicas, const std::string& mode,
-                               std::uint64_t seed) {
+TestbedOptions with_short_logs(std::uint32_t replicas, const std::string& mode, std::uint64_t seed,
+                               const recovery::TransferOptions& transfer) {
   TestbedOptions options{.clients = 2, .replicas = replicas, .log_blocks = 2'048, .seed = seed};
   options.recovery.mode = mode;
+  options.recovery.transfer = transfer;
   return options;
 }
 
 }  // namespace
 
 DamagedRoots::DamagedRoots(std::uint32_t replicas, const std::string& recovery_mode,
-                           std::uint64_t seed)
-    : rng_(seed), bed_(with_short_logs(replicas, recovery_mode, seed)), by_age_(bed_.replicas()) {
+                           std::uint64_t seed, const recovery::TransferOptions& transfer)
+    : rng_(seed),
+      bed_(with_short_logs(replicas, recovery_mode, seed, transfer)),
+      by_age_(bed_.replicas()) {
   const auto held = [this](std::uint32_t host) {
     return bed_.counter(host, "checkpoint", "held_instance");
   };
@@ -54,6 +57,19 @@ void DamagedRoots::damage(std::uint32_t host, std::uint32_t unit) {
   bed_.platter(host)->read(at - at % block.size(), block);
   block[at % block.size()] ^= std::byte{1};
   bed_.platter(host)->write(at - at % block.size(), block);
+}
+
+void DamagedRoots::write_more_and_cut_power() {
+  constexpr std::uint64_t kWrites = 128;
+  for (const std::uint32_t host : by_age_) {
+    bed_.platter(host)->quality = {.latency_min = 60 * kSecond, .latency_max = 60 * kSecond};
+  }
+  bed_.start(1, {.value_bytes = 8'000, .keys = 8, .commands = kWrites, .per_second = 2'000});
+  bed_.run_for(200 * kMillisecond);
+  CHECK(bed_.client(1).answered() == kWrites);
+  expected_ = class_hashes(by_age_[0]);
+  for (const std::uint32_t host : by_age_) bed_.platter(host)->quality = {};
+  cut_power();
 }
 
 void DamagedRoots::cut_power() {

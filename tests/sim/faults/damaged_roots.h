@@ -14,7 +14,8 @@ namespace annulus::sim {
 class DamagedRoots {
  public:
   /// Keys are overwritten so often that their classes get new images instead of tails.
-  DamagedRoots(std::uint32_t replicas, const std::string& recovery_mode, std::uint64_t seed);
+  DamagedRoots(std::uint32_t replicas, const std::string& recovery_mode, std::uint64_t seed,
+               const recovery::TransferOptions& transfer = {});
 
   Testbed& bed() { return bed_; }
   /// The hosts of the replicas, with the newest checkpoint first.
@@ -22,6 +23,8 @@ class DamagedRoots {
   const recovery::Catalog& root(std::uint32_t host) const { return roots_.at(host); }
   /// Flips a bit in one extent of the unit, if the host's checkpoint has any.
   void damage(std::uint32_t host, std::uint32_t unit);
+  /// Writes a megabyte that no checkpoint gets, and cuts the power.
+  void write_more_and_cut_power();
   void cut_power();
   /// Waits until all replicas have the state as it was before the damage, in memory and on disk.
   /// Returns what is wrong, or "".
