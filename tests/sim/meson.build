@@ -77,6 +77,9 @@ simulation = static_library('annulus_sim', link_whole: simulation_parts + simula
 # The throughput gates run production's own objects, and are optimized like them.
 if gtest.found() and not sanitized
   throughput_test = executable('throughput_test', files(
+      '../../tools/cli/recorder/acceptor_poll.cc',
+      '../../tools/cli/recorder/log_fetcher.cc',
+      'continuous_backup_test.cc',
       'lagging_follower_test.cc',
       'workloads/load_client.cc',
       'stalled_disk_test.cc',

@@ -4,9 +4,7 @@
 
 #include <algorithm>
 
-#include "consensus/clock/host_clock.h"
 #include "consensus/membership/membership.h"
-#include "dataplane/random_epoch.h"
 
 namespace annulus::tools {
 namespace {
@@ -24,14 +22,15 @@ constexpr std::size_t kValuesPerPull = 32;
 
 }  // namespace
 
-LogFetcher::LogFetcher(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> links)
-    : fingerprint_(fingerprint(cluster)),
-      members_(client_configuration(cluster)),
-      links_(std::move(links)),
-      buffers_(kWindow + 1, cluster.limits.value_bytes),
-      port_(*links_,
-            {.cluster = cluster.id, .epoch = dataplane::random_epoch(), .handshake = &handshake_},
-            members_, cluster.limits.value_bytes) {}
+LogFetcher::LogFetcher(const Options& options, consensus::Configuration members,
+                       dataplane::Transport& links, const consensus::HostClock& clock)
+    : fingerprint_(options.fingerprint),
+      members_(std::move(members)),
+      links_(links),
+      clock_(clock),
+      buffers_(kWindow + 1, options.value_bytes_max),
+      port_(links_, {.cluster = options.cluster, .epoch = options.epoch, .handshake = &handshake_},
+            members_, options.value_bytes_max) {}
 
 void LogFetcher::continue_after(const recovery::ArchiveRecord& last) {
   next_ = last.instance + 1;
@@ -39,18 +38,20 @@ void LogFetcher::continue_after(const recovery::ArchiveRecord& last) {
   source_.reset();
 }
 
+void LogFetcher::wait() {
+  if (!is_idle_) return;
+  pollfd waiting{links_.wait_descriptor(), POLLIN, 0};
+  ::poll(&waiting, 1, links_.flush(now_) < now_ + 10 * kMillisecond ? 1 : 10);
+}
+
 Status LogFetcher::step(const BackupStanding& standing) {
-  if (receive() == 0) {
-    pollfd waiting{links_->wait_descriptor(), POLLIN, 0};
-    ::poll(&waiting, 1, links_->flush(now_) < now_ + 10 * kMillisecond ? 1 : 10);
-    receive();
-  }
+  is_idle_ = receive() == 0;
   poll_.tick(standing, next_, now_, effects_);
   if (poll_.timed_below() <= wanted_) waiting_since_ = now_;
   if (!is_source_good()) choose_source();
   if (source_) pull();
   port_.send(now_, effects_);
-  links_->flush(now_);
+  links_.flush(now_);
   for (consensus::Heard heard; handshake_.next(heard);) {
     const std::string why = to_string(heard, port_.identity().cluster);
     if (!why.empty()) refusal_ = dataplane::to_string(heard.from) + " " + why;
@@ -61,11 +62,10 @@ Status LogFetcher::step(const BackupStanding& standing) {
 }
 
 std::size_t LogFetcher::receive() {
-  const consensus::HostClock& clock = consensus::system_host_clock();
-  const std::span<consensus::Received> burst = port_.receive(clock.steady_us() * kMicrosecond);
+  const std::span<consensus::Received> burst = port_.receive(clock_.steady_us() * kMicrosecond);
   // In this order, a pause of the process can only make a value seem later than it was.
-  now_ = clock.steady_us() * kMicrosecond;
-  calendar_offset_us_ = clock.calendar_us() - now_ / kMicrosecond;
+  now_ = clock_.steady_us() * kMicrosecond;
+  calendar_offset_us_ = clock_.calendar_us() - now_ / kMicrosecond;
   for (const consensus::Received& in : burst) {
     if (in.type == MessageType::kValue) on_value(in);
     if (in.type == MessageType::kConfiguration) {

@@ -4,12 +4,12 @@
 #pragma once
 
 #include <array>
-#include <memory>
+#include <optional>
 #include <string>
 
+#include "consensus/clock/host_clock.h"
 #include "consensus/wire/assembly.h"
 #include "consensus/wire/version_handshake.h"
-#include "node/config.h"
 #include "recovery/archive/archive_log.h"
 #include "tools/cli/recorder/acceptor_poll.h"
 
@@ -17,14 +17,25 @@ namespace annulus::tools {
 
 class LogFetcher {
  public:
-  LogFetcher(const ClusterConfig& cluster, std::unique_ptr<dataplane::Transport> links);
+  struct Options {
+    std::uint64_t cluster = 0;
+    std::uint64_t fingerprint = 0;  // of the cluster's settings
+    std::uint64_t epoch = 0;        // It differs with each start.
+    std::uint32_t value_bytes_max = 0;
+  };
+
+  /// The links and the clock outlive it.
+  LogFetcher(const Options& options, consensus::Configuration members, dataplane::Transport& links,
+             const consensus::HostClock& clock);
   LogFetcher(const LogFetcher&) = delete;
   LogFetcher& operator=(const LogFetcher&) = delete;
 
   /// It fetches nothing until this is called.
   void continue_after(const recovery::ArchiveRecord& last);
-  /// Sends what is due, and takes what arrives within a few milliseconds. Fails if no acceptor has
-  /// answered for some seconds.
+  /// Sleeps until something arrives, but for a few milliseconds at most.
+  void wait();
+  /// Takes what has arrived, and sends what is due. Fails if no acceptor has answered for some
+  /// seconds.
   Status step(const BackupStanding& standing);
   /// Returns the next value if it has arrived. Its bytes are valid until the next call.
   std::optional<recovery::ArchiveRecord> next();
@@ -51,7 +62,8 @@ class LogFetcher {
 
   const std::uint64_t fingerprint_;
   consensus::Configuration members_;
-  const std::unique_ptr<dataplane::Transport> links_;
+  dataplane::Transport& links_;
+  const consensus::HostClock& clock_;
   dataplane::BufferPool buffers_;
   consensus::VersionHandshake handshake_;
   consensus::Port port_;
@@ -59,6 +71,7 @@ class LogFetcher {
   AcceptorPoll poll_{members_};
   std::string refusal_;  // why an acceptor cannot be used
   Nanos now_ = 0;
+  bool is_idle_ = false;  // The last step has received nothing.
   std::int64_t calendar_offset_us_ = 0;
 
   std::optional<AcceptorPoll::Answer> source_;  // as of when it was chosen

@@ -9,6 +9,7 @@
 #include <cstdlib>
 
 #include "consensus/clock/host_clock.h"
+#include "dataplane/random_epoch.h"
 #include "dataplane/threads.h"
 #include "node/assembly/recorded_settings.h"
 #include "recovery/archive/archive_writer.h"
@@ -191,7 +192,10 @@ Status Recorder::record() {
   // With DPDK, the local server may only be down for a while.
   is_hopeless_ &= config->cluster.transport != TransportKind::kDpdk;
   if (!links) return links.error();
-  LogFetcher fetcher(config->cluster, std::move(links).value());
+  const ClusterConfig& cluster = config->cluster;
+  LogFetcher fetcher(
+      {cluster.id, fingerprint(cluster), dataplane::random_epoch(), cluster.limits.value_bytes},
+      client_configuration(cluster), **links, consensus::system_host_clock());
   if (writer_.last()) fetcher.continue_after(*writer_.last());
   lost_since_ = kNever;
   finish_at_ = clock_.now() + kFinishFileEvery;
@@ -205,6 +209,7 @@ Status Recorder::record() {
 }
 
 Status Recorder::fetch(LogFetcher& fetcher) {
+  fetcher.wait();
   standing_.age_us =
       static_cast<std::uint64_t>(std::max<std::int64_t>(calendar_now_us() - restorable_us_, 0));
   if (Status stepped = fetcher.step(standing_); !stepped) return stepped;
