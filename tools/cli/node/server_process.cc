@@ -85,6 +85,7 @@ class ServerProcess {
   void connect_workers_to_proxies();
   std::vector<consensus::GroupFeed*> feeds_of(const NodeConfig& node);
   void start_nodes(NodeKind kind);
+  void serve_tools(std::chrono::milliseconds duration);
   void step();
   void step(NodeRunner& runner);
   void announce();
@@ -264,19 +265,30 @@ int ServerProcess::run() {
   return failed_ ? 1 : 0;
 }
 
+/// A tool's frames have to move every millisecond. A step of the nodes costs far more, and a
+/// continuous backup is always connected.
+void ServerProcess::serve_tools(std::chrono::milliseconds duration) {
+  const auto until = std::chrono::steady_clock::now() + duration;
+  const auto moves_frames = [this] {
+    return relay_ != nullptr && (relay_->busy() || tunnel_->busy());
+  };
+  do {
+    const int wait_ms = moves_frames() ? 1 : static_cast<int>(duration.count());
+    if (telemetry_->serve(stopping_ ? -1 : signals_.descriptor(), wait_ms)) return stop();
+    if (relay_ != nullptr) relay_->poll();
+    if (tunnel_ != nullptr) tunnel_->poll();
+  } while (moves_frames() && std::chrono::steady_clock::now() < until);
+}
+
 void ServerProcess::step() {
   std::chrono::milliseconds wait = std::chrono::seconds(1);
   for (const auto& runner : runners_) wait = std::min(wait, runner->next_step_in());
-  if (relay_ != nullptr && (relay_->busy() || tunnel_->busy())) wait = std::chrono::milliseconds(1);
-  const int signal_descriptor = stopping_ ? -1 : signals_.descriptor();
-  if (telemetry_->serve(signal_descriptor, static_cast<int>(wait.count()))) stop();
+  serve_tools(wait);
   if (!stopping_ && over_dpdk() && port_has_failed(registry_)) {
     print_error(server_.name + " stops, because its port has failed");
     failed_ = true;
     stop();
   }
-  if (relay_ != nullptr) relay_->poll();
-  if (tunnel_ != nullptr) tunnel_->poll();
   for (const auto& runner : runners_) step(*runner);
   const bool has_master = std::ranges::any_of(runners_, &NodeRunner::is_master);
   for (const auto& runner : runners_) runner->set_beside_master(has_master);
