@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,10 +30,16 @@ class Round(NamedTuple):
 
 
 def metric(cluster: Path, name: str) -> float:
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.connect(str(next(cluster.rglob("acceptor1.sock"))))
-        connection.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
-        return float(re.findall(rf"^annulus_{name}\S* (.*)", connection.makefile().read(), re.M)[0])
+    """Waits for the acceptor, which may still be starting while the other two serve."""
+    end = time.monotonic() + PATIENCE_S
+    while time.monotonic() < end:
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(str(cluster / "acceptor1.sock"))
+            connection.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+            if found := re.search(rf"^annulus_{name}\S* (.*)", connection.makefile().read(), re.M):
+                return float(found[1])
+        time.sleep(0.1)
+    sys.exit(f"acceptor1 has not reported annulus_{name} in {PATIENCE_S} s")
 
 
 def write(port: int, number: int, seconds: float) -> float:
@@ -49,11 +55,16 @@ def write(port: int, number: int, seconds: float) -> float:
 
 
 def time_replay(annulus: Path, backup: Path) -> float:
-    with tempfile.TemporaryDirectory(prefix="annulus-") as moment:
+    """Fails unless the result has all keys, including the one that was written last."""
+    with tempfile.TemporaryDirectory(prefix="annulus-") as place:
         begun = time.monotonic()
-        subprocess.run([annulus, "backup", "extract", backup, "--latest", "--to", moment],
-                       check=True, stdout=subprocess.DEVNULL)
-        return time.monotonic() - begun
+        subprocess.run([annulus, "backup", "extract", backup, "--latest", "--to", "moment"],
+                       cwd=place, check=True, stdout=subprocess.DEVNULL)
+        seconds = time.monotonic() - begun
+        port = free_ports(1)
+        with running(Path(place), annulus, "dev", "--backup", "moment", "--port", port):
+            wait_for(port, "DBSIZE", [str(CONNECTIONS * PIPELINE + 1)])
+        return seconds
 
 
 def measure(options: argparse.Namespace, has_backup: bool) -> Round:
@@ -84,7 +95,8 @@ def measure(options: argparse.Namespace, has_backup: bool) -> Round:
             age = max(age, metric(cluster, "backup_age_seconds"))
         if metric(cluster, "backup_gaps"):
             sys.exit("the backup has a gap")
-        time.sleep(2 * age)  # The backup takes the last writes meanwhile.
+        Link(HOST, port, PATIENCE_S).call("SET last write")
+        time.sleep(1 + 2 * age)  # The backup takes the last writes meanwhile.
         stack.close()
         replay_s = time_replay(options.annulus, backup) if has_backup else 0
     return Round(sum(load.result() for load in loads), age, replay_s)
