@@ -128,10 +128,9 @@ def network_table(results: list[Result]) -> str:
 def delay_table(results: list[Result]) -> str:
     return table(
         ["workload", "commands/s", f"relative to {results[1]['label'].split()[0]}", "median, µs"],
-        ([ours["label"].partition(": ")[2], spread(ours, "commands_per_second"),
-          number(ours["commands_per_second"] / theirs["commands_per_second"]),
+        ([ours["label"].partition(": ")[2], spread(ours, "per_second"), spread(ours, "ratio"),
           f"{ours['latency_us']['p50']:,.0f}"]
-         for ours, theirs in zip(results[::2], results[1::2])))
+         for ours in results[::2]))
 
 
 def workloads_table(results: list[Result]) -> str:
