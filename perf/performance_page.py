@@ -25,8 +25,8 @@ ROUNDS = 3
 # A pair has the value for --brief second.
 WORKLOADS: dict[str, object] = {"part": "workloads", "seconds": (2, 0.05), "warmup": (0.3, 0),
                                 "keys": (100_000, 2_000), "log-mb": (256, 64)}
-CHECKPOINTS: dict[str, object] = {"part": "cost", "keys": (120_000, 4_000), "seconds": (3, 0.1),
-                                  "warmup": (0.5, 0), "log-mb": (6_144, 512)}
+CHECKPOINTS: dict[str, object] = {"part": "cost", "keys": (120_000, 4_000), "seconds": (3, 1),
+                                  "warmup": (0.5, 0), "log-mb": (6_144, 1_024)}
 # The options of each run of `annulus bench`. Its name begins with that of the experiment.
 EXPERIMENTS: dict[str, dict[str, object]] = {
     "network": {"mtu": 1_500, "seconds": (2, 0.1), "warmup": (0.3, 0.05)},
@@ -91,6 +91,9 @@ def number(value: float) -> str:
 
 
 def spread(result: Result, name: str) -> str:
+    if result["extra"][name] is None:
+        raise PageError(f"'{result['label']}' has no {name}, because a round completed no command; "
+                        "measure again on an idle machine")
     median, least, most = (number(result["extra"][name + end]) for end in ("", "_least", "_most"))
     return median if least == most else f"{median} ({least} to {most})"
 
