@@ -54,7 +54,8 @@ class PageError(Exception):
 
 def command_of(experiment: str, brief: bool) -> list[str]:
     words = ["bench", experiment.partition("-")[0]]
-    for name, value in {"rounds": (ROUNDS, 1), **EXPERIMENTS[experiment]}.items():
+    options: dict[str, object] = {"rounds": (ROUNDS, 1)}
+    for name, value in (options | EXPERIMENTS[experiment]).items():
         words += [f"--{name}", str(value[brief] if isinstance(value, tuple) else value)]
     return words
 
