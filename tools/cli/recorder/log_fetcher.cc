@@ -30,14 +30,7 @@ LogFetcher::LogFetcher(const Options& options, consensus::Configuration members,
       clock_(clock),
       buffers_(kWindow + 1, options.value_bytes_max),
       port_(links_, {.cluster = options.cluster, .epoch = options.epoch, .handshake = &handshake_},
-            members_, options.value_bytes_max) {
-  const auto is_local = [this](const auto& each) {
-    return each.endpoint.address == links_.endpoint().address;
-  };
-  const auto& acceptors = members_.acceptors;
-  source_turn_ = static_cast<std::size_t>(
-      std::find_if(acceptors.rbegin(), acceptors.rend(), is_local) - acceptors.rbegin());
-}
+            members_, options.value_bytes_max) {}
 
 void LogFetcher::continue_after(const recovery::ArchiveRecord& last) {
   next_ = last.instance + 1;
@@ -116,8 +109,7 @@ bool LogFetcher::is_source_good() const {
   return !lags && now_ - waiting_since_ < kSourceLateMax;
 }
 
-/// It begins with the acceptor of this machine, whose values need not cross the network, or else
-/// with the last one, which is the least likely to coordinate.
+/// It begins with the last acceptor, which is the least likely to coordinate.
 void LogFetcher::choose_source() {
   source_.reset();
   if (poll_.timed_below() == Instance{}) return;
