@@ -104,6 +104,24 @@ TEST_P(RecovererTest, AFallbackWaitsForTheAcceptors) {
   EXPECT_EQ(cluster_.await_repair(10 * kSecond), "");
 }
 
+TEST_P(RecovererTest, AFallbackStopsWaitingWhenTheLogsHaveMovedOn) {
+  constexpr std::uint64_t kWrites = 1'200;
+  cluster_.damage(newest_, rewritten_[0]);
+  for (const std::uint32_t host : bed_.nodes()) bed_.cut(host, newest_);
+  bed_.restart_replica(newest_);
+  bed_.start(1, {.value_bytes = 8'000, .keys = 8, .commands = kWrites, .per_second = 1'000});
+  bed_.run_for(7 * kSecond);
+  ASSERT_EQ(bed_.client(1).answered(), kWrites);
+  ASSERT_GT(bed_.counter(Testbed::kSpare, "log", "trimmed_below"),
+            raw(cluster_.root(newest_).through) + 1);
+
+  bed_.mend_cuts();
+  ASSERT_TRUE(bed_.run_until([this] { return bed_.holds_state(newest_); }, 10 * kSecond));
+  bed_.run_for(500 * kMillisecond);
+  EXPECT_EQ(fallbacks(), 1U);
+  EXPECT_EQ(bed_.state_hash(newest_), bed_.state_hash(middle_));
+}
+
 /// A replica that lacks a class has no room for all that was ordered after its checkpoint.
 class LongLogTest : public RecovererTest {
  protected:
@@ -116,6 +134,24 @@ TEST_P(LongLogTest, ReplicasStillGiveEachOtherTheirRoots) {
   damage_crosswise();
   cluster_.write_more_and_cut_power();
   EXPECT_EQ(cluster_.await_repair(20 * kSecond), "");
+}
+
+/// Its successor would offer the root to the peers without a check of its own.
+TEST_P(LongLogTest, AReplicaOfAnotherHistoryIsRefusedInsteadOfFallingBack) {
+  DamagedRoots other(3, GetParam(), 2);
+  const std::uint32_t host = other.by_age()[0];
+  for (const std::uint32_t unit : rewritten_) other.damage(host, unit);
+  cluster_.write_more_and_cut_power();
+  for (const std::uint32_t replica : bed_.replicas()) bed_.stop_node(replica);
+  bed_.platter(host) = other.bed().platter(host)->clone();
+  bed_.start_node(host);
+
+  const auto is_refused = [&] { return bed_.learner(host).refused(); };
+  ASSERT_FALSE(bed_.run_until(is_refused, 2 * kSecond)) << "it had room for the whole log";
+  EXPECT_TRUE(bed_.run_until(is_refused, 10 * kSecond));
+  EXPECT_EQ(bed_.learner(host).history_check().refusal(),
+            consensus::HistoryCheck::Refusal::kForked);
+  EXPECT_EQ(fallbacks(), 0U);
 }
 
 }  // namespace

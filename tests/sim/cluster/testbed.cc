@@ -336,6 +336,11 @@ void Testbed::cut(std::uint32_t from, std::uint32_t to) {
   world_.set_base(links_);
 }
 
+void Testbed::mend_cuts() {
+  for (LinkQuality& link : links_) link.cut = false;
+  world_.set_base(links_);
+}
+
 void Testbed::bury(std::uint32_t host) {
   world_.crash(host, 0);
   world_.bury(host);

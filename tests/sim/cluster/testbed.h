@@ -77,6 +77,7 @@ class Testbed {
   void set_loss(std::uint32_t loss_ppm);
   /// Loses everything that one host sends to another.
   void cut(std::uint32_t from, std::uint32_t to);
+  void mend_cuts();
   void crash(std::uint32_t host) { world_.crash(host, 0); }
   /// Cuts the power of an acceptor or a replica, which may have crashed before.
   void stop_node(std::uint32_t host);
