@@ -308,7 +308,9 @@ void crash_on(Make make, bool is_built_in = false) {
 
 TEST(CallGuardDeathTest, NoReadLeadsToAdviceOfASkip) {
   // The pattern reaches to the end of the output, which leaves no room for more advice.
-  const char* const on_read = "on a read, [^\n]*\n  A read changes nothing[^\n[]*\n$";
+  // Under emulation, qemu-user adds a line about the signal.
+  const std::string to_the_end = "[^\n[]*\n(qemu: [^\n]*\n)?$";
+  const std::string on_read = "on a read, [^\n]*\n  A read changes nothing" + to_the_end;
   const auto beside_write = [](GuardedReplicas& all) {
     return std::vector{all.write("+"), all.read("?abort")};
   };
@@ -319,7 +321,7 @@ TEST(CallGuardDeathTest, NoReadLeadsToAdviceOfASkip) {
   EXPECT_DEATH(crash_on(beside_write), on_read);
   EXPECT_DEATH(crash_on(in_group), on_read);
   EXPECT_DEATH(crash_on(throwing, true), on_read);
-  EXPECT_DEATH(crash_on(beside_write, true), "on a write, [^\n]*\n  A read beside it[^\n[]*\n$");
+  EXPECT_DEATH(crash_on(beside_write, true), "on a write, [^\n]*\n  A read beside it" + to_the_end);
 }
 
 TEST(CallGuardDeathTest, WhatAllReplicasExecuteAndCannotFailIsNamedForSkip) {

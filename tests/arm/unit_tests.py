@@ -14,6 +14,8 @@ from pathlib import Path
 
 # qemu-user never frees its records of mappings, and the cases of a large program would fill memory.
 CASES_PER_PROCESS = 40
+# Each of these cases restarts whole clusters, which leaves over 500 MiB of such records.
+FEWER_CASES_PER_PROCESS = {"recoverer": 3}
 # By program, the cases that cannot run, each with its reason.
 SKIPPED = {
     "dataplane": {
@@ -53,10 +55,10 @@ def skipped_suite(skipped):
     return suite
 
 
-def count_shards(command):
+def count_shards(program, command):
     listed = subprocess.check_output([*command, "--gtest_list_tests", "--gtest_output="], text=True)
     cases = sum(line.startswith("  ") for line in listed.splitlines())
-    return 1 + cases // CASES_PER_PROCESS
+    return 1 + cases // FEWER_CASES_PER_PROCESS.get(program, CASES_PER_PROCESS)
 
 
 def run_shard(command, shard, shards, report):
@@ -72,13 +74,14 @@ def run_shard(command, shard, shards, report):
 
 
 def main():
-    skipped = SKIPPED.get(Path(sys.argv[2]).name.removesuffix("_test"), {})
+    program = Path(sys.argv[2]).name.removesuffix("_test")
+    skipped = SKIPPED.get(program, {})
     command = [*sys.argv[1:], f"--gtest_filter=-{':'.join(skipped)}"]
     report = xml.Element("testsuites")
     report.append(skipped_suite(skipped))
     for name, reason in skipped.items():
         print(f"skipped {name}: {reason}", flush=True)
-    shards = count_shards(command)
+    shards = count_shards(program, command)
     code = 0
     # It stops at a failure, so that the end of the output shows it.
     for shard in range(shards):
