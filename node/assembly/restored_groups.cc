@@ -14,7 +14,8 @@ using recovery::BackupGroup;
 using recovery::GroupRoot;
 using statemachine::ClassId;
 
-/// Each group also stores the classes of the others, in which it has nothing but cached answers.
+/// Adds only the key classes of the group's own `partitions`. Its checkpoint also lists the classes
+/// of the other groups, but has nothing in them except cached answers.
 void add_held_units(const GroupRoot& root, consensus::PartitionMask partitions,
                     const statemachine::PartitionLayout& layout, GroupRoot& joined) {
   const auto is_held = [&](const auto& item) {
@@ -25,8 +26,10 @@ void add_held_units(const GroupRoot& root, consensus::PartitionMask partitions,
   std::ranges::copy_if(root.extents, std::back_inserter(joined.extents), is_held);
 }
 
-/// No client of the old cluster reaches the new one, so the sessions of any group will do. The
-/// memory limits have applied to each group, and a cache would evict what exceeds them.
+/// Turns one group's `directory` into that of all groups. It keeps that group's sessions, because
+/// no client of the old cluster reaches the new one. It multiplies the memory limits by the number
+/// of groups, because they applied to each group, and a cache would evict the keys that exceed
+/// them.
 Status widen_directory(const ClusterConfig& cluster, std::span<const BackupGroup> groups,
                        std::vector<std::byte>& directory) {
   statemachine::EngineState state(engine_options(cluster, {}, 1).sessions, {});
@@ -83,7 +86,9 @@ Result<GroupRoot> joined_root(const ClusterConfig& cluster, const recovery::Back
 
 }  // namespace
 
-/// A replica that holds a part of a group drops the rest when it starts, as after a split.
+/// With slices, the replicas are dealt out evenly to the backup's groups. Otherwise a replica takes
+/// the group that contains its partitions. That group may be larger, because the replica drops the
+/// other partitions when it starts, as after a split.
 std::span<const BackupGroup> groups_for(const ClusterConfig& cluster, const NodeConfig& replica,
                                         const recovery::Manifest& manifest) {
   const std::span<const BackupGroup> groups = manifest.groups;

@@ -23,9 +23,12 @@ GroupView::GroupView(const ClientOptions& options, const consensus::Configuratio
 
 void GroupView::on_configuration() {
   if (all_ == PartitionMask{}) return;
-  // A cluster with slices may have been upgraded and split without the client's knowledge.
+  // Batches get a stream mask from kGrowthLevel on, and at any level if the cluster has slices.
+  // Such a cluster may have been upgraded and split since the client last heard of it, and would
+  // then refuse a batch without that mask.
   marks_batches_ = options_.map->layout().has_slices() ||
                    configuration_.versions.level() >= consensus::kGrowthLevel;
+  // A group starts wherever the partitions of some replica begin or end.
   std::uint64_t starts = 1;
   for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
     const std::uint64_t served = raw(served_by(configuration_, i));
@@ -58,7 +61,9 @@ std::uint32_t GroupView::place_of(std::uint8_t service, std::span<const std::byt
   if (!has_places()) return 0;
   const PartitionNeeds needs = options_.map->layout().needs(service, body);
   const int first = std::countr_zero(raw(needs.partitions));
-  // Replicas of an earlier level would execute a part of a transaction that a split has overtaken.
+  // A command goes to one group if that holds all of its keys. Without stream masks, the keys must
+  // even lie in one partition: the group may be split before the command is ordered, and replicas
+  // below kGrowthLevel would then each execute their part of a transaction.
   const PartitionMask usable = marks_batches_ ? group_of_[first] : PartitionMask{1U << first};
   if (contains(usable, needs.partitions)) return std::countr_zero(raw(group_of_[first]));
   return needs.are_dependent ? PartitionMap::kNowhere : PartitionMap::kSeveral;
@@ -78,6 +83,7 @@ void GroupView::on_asked(PartitionMask partitions, Nanos now) {
 }
 
 PartitionMask GroupView::find_newly_down(bool was_paused, Nanos now) {
+  // The timers start again after the client was paused, because it could hear nobody meanwhile.
   if (was_paused) asked_at_.fill(now);
   const std::uint64_t before = down_;
   for (std::uint64_t left = asked_ & ~down_; left != 0; left &= left - 1) {

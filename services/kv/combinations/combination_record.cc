@@ -39,7 +39,8 @@ CombinationRecord::Use* CombinationRecord::find(std::string_view pattern) {
   return found != uses_.end() ? &found->second : nullptr;
 }
 
-/// Afterwards find() succeeds, unless the record has overflowed. Earlier results of it are invalid.
+/// Adds the pattern unless an entry stands for it already, or notes an overflow if it has no space.
+/// It invalidates the pointers that find() has returned, because folding removes entries.
 void CombinationRecord::admit(const std::string& pattern) {
   if (find(pattern) != nullptr) return;
   if (uses_.size() >= kPatternsMax && !fold()) {
@@ -51,7 +52,9 @@ void CombinationRecord::admit(const std::string& pattern) {
   }
 }
 
-/// Replaces many patterns by their common prefix. Returns false if that frees no space.
+/// Replaces the patterns with the longest prefix that kFoldedPatternsLeast of them share by one
+/// entry. Their families become one, because the record can no longer tell their keys apart.
+/// Returns false if that frees no space.
 bool CombinationRecord::fold() {
   if (is_unfoldable_) return false;
   std::vector<std::string> patterns;
@@ -78,6 +81,7 @@ void CombinationRecord::link(std::uint64_t family, std::uint64_t other) {
   }
 }
 
+/// Puts the patterns into one family. All are admitted first, because that may fold earlier ones.
 void CombinationRecord::link_all(const std::vector<std::string>& patterns) {
   for (const std::string& pattern : patterns) admit(pattern);
   const Use* first = nullptr;
@@ -94,6 +98,7 @@ void CombinationRecord::add(std::vector<std::string> patterns, std::uint16_t dat
   std::ranges::sort(patterns);
   patterns.erase(std::unique(patterns.begin(), patterns.end()), patterns.end());
   link_all(patterns);
+  // A command counts once for each entry, although a folded entry may stand for several patterns.
   std::vector<const Use*> counted;
   for (const std::string& pattern : patterns) {
     Use* const use = find(pattern);
@@ -121,7 +126,8 @@ void CombinationRecord::merge(const CombinationRecord& other, std::int64_t lag_s
   }
 }
 
-/// A pattern follows an equals sign, because it may be empty.
+/// Writes a header line, and a line for each pattern. An equals sign precedes the pattern, because
+/// decode() splits the line at spaces and would miss an empty one.
 std::string CombinationRecord::encode() const {
   std::ostringstream text;
   text << kRecordFormat << ' ' << now_s_ << ' ' << since_s_ << ' ' << overflowed_s_ << ' '

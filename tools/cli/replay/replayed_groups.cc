@@ -12,7 +12,8 @@ namespace {
 using consensus::PartitionMask;
 using statemachine::DivideState;
 
-/// The factory hides each service behind a guard, so the key-value store is made here.
+/// Makes the cluster's services, and points `store` at the key-value store if there is one. The
+/// store is constructed here, because the factory returns it only behind a guard.
 Services services_with_store(const ClusterConfig& cluster, statemachine::kv::KvService*& store) {
   Services services = service_factory(cluster.services)();
   const std::uint8_t id = service_id(cluster.services, "kv");
@@ -25,7 +26,8 @@ Services services_with_store(const ClusterConfig& cluster, statemachine::kv::KvS
   return services;
 }
 
-/// A replica proposes each split or merge as a value of its own.
+/// Returns the batch's split or merge, or null. Only a batch of one command without a session can
+/// have one, because a replica proposes each of them as a value of its own.
 const DivideState* division_in(const RecordedBatch& batch) {
   if (batch.commands().size() != 1 || batch.commands()[0].header->session != 0) return nullptr;
   return system_body<DivideState>(batch.commands()[0], statemachine::SystemCommand::kDivide);
@@ -59,7 +61,9 @@ Status ReplayedGroups::load(const std::string& backup_directory, const char* act
                ": was taken while partitions moved, and lacks one of the groups"};
 }
 
-/// Returns false unless each partition has one group. Of groups with equal states, it keeps one.
+/// Takes each group's partitions from its engine. It drops the groups that have given theirs away
+/// in a merge, and keeps one of those with the same partitions, because their states are equal.
+/// Returns false unless each partition then has exactly one group.
 bool ReplayedGroups::read_partitions() {
   if (partition_count(cluster_) == 1) return true;
   const std::uint64_t all = raw(consensus::first_partitions(partition_count(cluster_)));
@@ -115,6 +119,7 @@ Status ReplayedGroups::prepare_division(const DivideState& division) {
   return {};
 }
 
+/// If the command was a merge, it loads the givers' state into the takers' engine.
 Status ReplayedGroups::finish_division(const DivideState& division) {
   recovery::LoadedBackup* givers = nullptr;
   recovery::LoadedBackup* takers = nullptr;
