@@ -25,7 +25,7 @@ if get_option('fuzz')
   add_project_link_arguments('-fsanitize=fuzzer-no-link', language: 'cpp')
 endif
 sanitized = get_option('b_sanitize') != 'none'
-sim_args = ['-DANNULUS_SIMULATION', '-UNDEBUG'] + (sanitized ? [] : ['-O2'])
+sim_args = ['-DANNULUS_SIMULATION', '-UNDEBUG']
 if sanitized
   add_project_arguments(sim_args, language: 'cpp')
   # GCC 12 takes members of std::regex for uninitialised when they are instrumented.
@@ -56,22 +56,26 @@ libssl = dependency('libssl', version: '>=3.0')
 # The sanitizers bring allocators of their own.
 jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : '',
                       required: get_option('jemalloc') and not sanitized)
-gtest = dependency('gtest_main', main: true, required: get_option('tests'))
+gtest = dependency('gtest', required: get_option('tests'))
 release = ['-DANNULUS_RELEASE="' + meson.project_version() + '"']
 
 # Headers take longer to compile than what includes them, so the files of a target share them, and names
-# in their anonymous namespaces differ. Libraries that would take long are made of parts.
+# in their anonymous namespaces differ.
 together = ['unity=on', 'unity_size=1000']
-# For what reads and prints for people, on which more optimization would only take longer.
-talking = ['optimization=1']
-# What all targets have in common: they include by path from here. Libraries do without more.
+# What all targets have in common: they include by path from here.
 here = {'include_directories': include_directories('.'), 'implicit_include_directories': false,
         'override_options': together}
 # The libraries are position-independent, for shared objects that embed them. GCC would therefore not
 # inline their functions, in case another object replaces them.
-library = here + {'cpp_args': ['-fno-exceptions', '-fno-rtti', '-fno-semantic-interposition']}
-# Folders add to these: headers that are installed, and for each program of unit tests its sources,
-# what it links, and, where it needs them, more dependencies and arguments.
+with_exceptions = here + {'cpp_args': ['-fno-rtti', '-fno-semantic-interposition']}
+library = here + {'cpp_args': with_exceptions['cpp_args'] + '-fno-exceptions'}
+# Optimizing takes most of the compiler's time. `cold` is for code that does not run for each command,
+# key or byte, and `warm` for code that does, but outside a server.
+cold = here + {'override_options': together + 'optimization=0'}
+warm = get_option('optimization') == '0' ? cold : (
+       here + {'override_options': together + 'optimization=1'})
+# Folders add to these: the headers that are installed, and the programs of unit tests, which
+# tests/meson.build describes.
 public_headers = {'': files(
   'annulus/client.h',
   'annulus/cluster.h',
@@ -79,7 +83,7 @@ public_headers = {'': files(
   'annulus/service.h',
   'annulus/testing.h',
 )}
-unit_tests = {}
+test_programs = {}
 
 # Layers, each one library or a few, and each built on those before it.
 subdir('dataplane')

@@ -1,78 +1,81 @@
+# These files are on the path of a command.
+service_calls = static_library('service_calls', files(
+  'assembly/call_guard.cc',
+  'assembly/guarded_service.cc',
+  'assembly/routing.cc',
+  'assembly/running_call.cc',
+  'embedding/cluster_cores.cc',
+  'entities/shared_endpoint.cc',
+), link_with: services, kwargs: here)
+
 # A cluster in one process: what embedders link.
 embed = static_library('embed', files(
-    'embedding/cluster.cc',
-    'embedding/cluster_cores.cc',
-    'embedding/cluster_layout.cc',
-    'embedding/cluster_progress.cc',
-    'embedding/cluster_upgrade.cc',
-    'config/config.cc',
-    'assembly/call_guard.cc',
-    'assembly/divergence_advice.cc',
-    'assembly/guarded_service.cc',
-    'assembly/log_file.cc',
-    'assembly/member_addresses.cc',
-    'assembly/node.cc',
-    'assembly/node_cores.cc',
-    'assembly/node_checkpoint.cc',
-    'assembly/node_log.cc',
-    'config/partitions.cc',
-    'config/program_name.cc',
-    'assembly/proxy_options.cc',
-    'assembly/recorded_settings.cc',
-    'assembly/replica_settings.cc',
-    'assembly/restore.cc',
-    'assembly/restored_groups.cc',
-    'assembly/routing.cc',
-    'assembly/running_call.cc',
-    'entities/service_gauges.cc',
-    'assembly/services.cc',
-    'entities/shared_endpoint.cc',
-    'assembly/slow_command_watch.cc',
-    'assembly/wait_gauges.cc',
-    'assembly/version_support.cc',
-  ), link_with: [proxy, recovery], kwargs: here)
+  'assembly/divergence_advice.cc',
+  'assembly/log_file.cc',
+  'assembly/member_addresses.cc',
+  'assembly/node.cc',
+  'assembly/node_checkpoint.cc',
+  'assembly/node_cores.cc',
+  'assembly/node_log.cc',
+  'assembly/proxy_options.cc',
+  'assembly/recorded_settings.cc',
+  'assembly/replica_settings.cc',
+  'assembly/restore.cc',
+  'assembly/restored_groups.cc',
+  'assembly/services.cc',
+  'assembly/slow_command_watch.cc',
+  'assembly/version_support.cc',
+  'assembly/wait_gauges.cc',
+  'config/config.cc',
+  'config/partitions.cc',
+  'config/program_name.cc',
+  'embedding/cluster.cc',
+  'embedding/cluster_layout.cc',
+  'embedding/cluster_progress.cc',
+  'embedding/cluster_upgrade.cc',
+  'entities/service_gauges.cc',
+), link_with: [service_calls, proxy, recovery], kwargs: cold)
 
 # Clusters of several processes: their configuration file, their transports, their clients.
 remote = static_library('remote', files(
-    'config/config_load.cc',
-    'config/config_edits.cc',
-    'config/config_warnings.cc',
-    'config/initial_members.cc',
-    'embedding/remote_cluster.cc',
-    'config/restored_config.cc',
-    'config/secret_file.cc',
-    'assembly/automatic_layout.cc',
-    'assembly/host_lookup.cc',
-    'assembly/proxy_threads.cc',
-    'assembly/server.cc',
-    'config/sentinel_keys.cc',
-    'config/server_tables.cc',
-    'config/short_servers.cc',
-    'config/toml_reader.cc',
-    'assembly/transports.cc',
-  ), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'),
-  kwargs: here + {'override_options': together + talking})
+  'assembly/automatic_layout.cc',
+  'assembly/host_lookup.cc',
+  'assembly/proxy_threads.cc',
+  'assembly/server.cc',
+  'assembly/transports.cc',
+  'config/config_edits.cc',
+  'config/config_load.cc',
+  'config/config_warnings.cc',
+  'config/initial_members.cc',
+  'config/restored_config.cc',
+  'config/secret_file.cc',
+  'config/sentinel_keys.cc',
+  'config/server_tables.cc',
+  'config/short_servers.cc',
+  'config/toml_reader.cc',
+  'embedding/remote_cluster.cc',
+), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'), kwargs: cold)
 
 # The simulated network, disks and faults, which tests/sim uses too.
 simulated_world = static_library('simulated_world', files(
-    'simulation/world/disk.cc',
-    'simulation/world/faults.cc',
-    'simulation/world/faults_apply.cc',
-    'simulation/world/network.cc',
-    'simulation/world/worker_turns.cc',
-    'simulation/world/world.cc',
-  ), kwargs: library)
+  'simulation/world/disk.cc',
+  'simulation/world/faults.cc',
+  'simulation/world/faults_apply.cc',
+  'simulation/world/network.cc',
+  'simulation/world/worker_turns.cc',
+  'simulation/world/world.cc',
+), kwargs: library)
 
 # annulus::simulate(), which runs an author's service in that world.
 service_simulation = static_library('service_simulation', files(
-    'simulation/recording_client.cc',
-    'simulation/run_checker.cc',
-    'simulation/run_history.cc',
-    'simulation/sequential_service.cc',
-    'simulation/simulated_nodes.cc',
-    'simulation/simulated_run.cc',
-    'simulation/simulation.cc',
-  ), link_with: [embed, simulated_world], kwargs: here + {'override_options': together + talking})
+  'simulation/recording_client.cc',
+  'simulation/run_checker.cc',
+  'simulation/run_history.cc',
+  'simulation/sequential_service.cc',
+  'simulation/simulated_nodes.cc',
+  'simulation/simulated_run.cc',
+  'simulation/simulation.cc',
+), link_with: [embed, simulated_world], kwargs: warm)
 
 public_headers += {'node': files(
   'cluster.h',
@@ -83,30 +86,31 @@ public_headers += {'node': files(
   'simulation.h',
 )}
 
-unit_tests += {
-  'embedded': [files(
+test_programs += {'node': {
+  'sources': files('../tools/cli/demo/traffic.cc'),
+  'link_with': [remote, service_simulation],
+  'tests': {
+    'call_guard': files('assembly/call_guard_test.cc'),
+    'embedded': files(
       'embedding/cluster_test.cc',
       'embedding/cluster_upgrade_test.cc',
       'embedding/host_program_test.cc',
       'embedding/partitions_test.cc',
-      '../tools/cli/demo/traffic.cc',
-    ), [embed]],
-  'sessions': [files(
-      'embedding/sessions_test.cc',
-    ), [embed]],
-  'simulation': [files('simulation/simulation_test.cc'), [service_simulation]],
-  'embedded_timers': [files('entities/embedded_timers_test.cc'), [embed]],
-  'call_guard': [files('assembly/call_guard_test.cc'), [embed]],
-  'slow_command_watch': [files('assembly/slow_command_watch_test.cc'), [embed]],
-  'node': [files(
-      'config/config_advice_test.cc',
-      'config/config_edits_test.cc',
+    ),
+    'embedded_timers': files('entities/embedded_timers_test.cc'),
+    'node': files(
+      'assembly/automatic_layout_test.cc',
       'assembly/guarded_service_test.cc',
       'assembly/member_addresses_test.cc',
-      'embedding/remote_cluster_test.cc',
+      'assembly/server_test.cc',
+      'config/config_advice_test.cc',
+      'config/config_edits_test.cc',
       'config/secret_file_test.cc',
       'config/short_servers_test.cc',
-      'assembly/automatic_layout_test.cc',
-      'assembly/server_test.cc',
-    ), [remote]],
-}
+      'embedding/remote_cluster_test.cc',
+    ),
+    'sessions': files('embedding/sessions_test.cc'),
+    'simulation': files('simulation/simulation_test.cc'),
+    'slow_command_watch': files('assembly/slow_command_watch_test.cc'),
+  },
+}}

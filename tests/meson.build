@@ -16,30 +16,43 @@ on_threads = ['dataplane', 'embedded', 'embedded_timers', 'feed', 'outputs', 'ow
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
 for_people = ['bench', 'call_guard', 'chaos', 'node', 'tools']
-with_services = ['backup', 'clients', 'engine', 'outputs', 'parallel', 'pauses', 'statemachine',
-                 'store', 'tag_rule_commands']
-unit_programs = {}
-foreach name, parts : unit_tests
-  if gtest.found() and parts[0].length() > 0
-    # The engine's tests drive it with the services, which are built on top of it.
-    libraries = parts[1] + (name in with_services ? [services] : [])
-    program = executable(name + '_test', parts[0], link_with: libraries,
-                         dependencies: [gtest, parts.get(2, [])],
-                         kwargs: here + {
-                           'override_options': together + ['unity_size=12',
-                             'optimization=0'],  # of the tests themselves
-                           'cpp_args': parts.get(3, [])})
-    unit_programs += {name: program}
-    test(name, program,
-         # `pauses` counts the calls of memcpy(), which AddressSanitizer replaces by its own.
-         suite: ['unit'] + (name in for_people + ['pauses'] ? [] : ['asan']) +
-                (name in on_threads ? ['tsan'] : []),
-         protocol: 'gtest', is_parallel: name != 'embedded', timeout: 300)
-    if name in with_proxy
-      test(name + '_several_threads', program, env: {'ANNULUS_TEST_PROXY_THREADS': 'several'},
-           suite: ['threads', 'tsan'], protocol: 'gtest', timeout: 300)
+# A program is compiled as one unit. Each of its `tests` runs the cases of some files in a process of
+# its own. A program may also name what it links, and more `sources`, `dependencies` and `cpp_args`.
+unit_tests = {}
+if gtest.found()
+  test_main = static_library('test_main', 'support/test_main.cc', dependencies: gtest, kwargs: cold)
+endif
+foreach program_name, parts : gtest.found() ? test_programs : {}
+  sources = []
+  suites = {}
+  foreach name, test_files : parts['tests']
+    # `pauses` counts the calls of memcpy(), which AddressSanitizer replaces by its own.
+    suite = (['unit'] + (name in for_people + ['pauses'] ? [] : ['asan']) +
+             (name in on_threads ? ['tsan'] : []))
+    if get_option('b_sanitize') != 'thread' or name in on_threads + with_proxy
+      sources += test_files
+      suites += {name: suite}
     endif
+  endforeach
+  if sources.length() == 0
+    continue
   endif
+  # The engine's tests drive it with the services, which are built on top of it.
+  program = executable(program_name + '_test', sources, parts.get('sources', []),
+                       link_with: [parts.get('link_with', [recovery, services]), test_main],
+                       dependencies: [gtest, parts.get('dependencies', [])],
+                       cpp_args: parts.get('cpp_args', []), kwargs: cold)
+  foreach name, suite : suites
+    test_files = parts['tests'][name]
+    unit_tests += {name: {'program': program, 'files': test_files}}
+    test(name, program, args: test_files, suite: suite, protocol: 'gtest',
+         is_parallel: name != 'embedded', timeout: 300)
+    if name in with_proxy
+      test(name + '_several_threads', program, args: test_files,
+           env: {'ANNULUS_TEST_PROXY_THREADS': 'several'}, suite: ['threads', 'tsan'],
+           protocol: 'gtest', timeout: 300)
+    endif
+  endforeach
 endforeach
 
 # The unit tests of real files run on the fallback too, unless they need io_uring or use no queue.
@@ -48,10 +61,10 @@ foreach name, cases : {
   'recovery': 'UringDiskTest.*:-*KernelGetsNoThread*:*ThreadsTakeOver*:*SecondProcess*',
   'watched_disk': '*',
 }
-  if name in unit_programs
+  if name in unit_tests
     test(name + '_without_io_uring', python,
-         args: [without_io_uring, unit_programs[name], '--gtest_filter=' + cases], suite: 'unit',
-         timeout: 300)
+         args: [without_io_uring, unit_tests[name]['program'], unit_tests[name]['files'],
+                '--gtest_filter=' + cases], suite: 'unit', timeout: 300)
   endif
 endforeach
 

@@ -12,7 +12,7 @@ namespace {
 /// then, so asking too soon costs only a few frames. In an outage the interval grows with the
 /// read's age.
 constexpr Nanos kAskAgainMin = kMillisecond;
-constexpr Nanos kAskAgainMax = 10 * kMillisecond;
+constexpr Nanos kQuestionIntervalMax = 10 * kMillisecond;
 
 }  // namespace
 
@@ -47,7 +47,8 @@ void ReadIndex::on_configuration() {
 void ReadIndex::tick(const View& view, Nanos now, Effects& effects) {
   // An index that is not decided may never be, so its read goes on asking for a lower one.
   while (decided_next_ < next_ && at(decided_next_).below <= view.decided_below) {
-    usual_wait_ += (std::min(now - at(decided_next_++).received, kAskAgainMax) - usual_wait_) / 16;
+    usual_wait_ +=
+        (std::min(now - at(decided_next_++).received, kQuestionIntervalMax) - usual_wait_) / 16;
   }
   if (decided_next_ == next_) {
     answered_last_ = questions_.last();
@@ -57,7 +58,7 @@ void ReadIndex::tick(const View& view, Nanos now, Effects& effects) {
   const auto late_at = [this, received = at(decided_next_).received] {
     const Nanos since = std::max(received, repeated_at_);
     const Nanos wait = std::max(2 * usual_wait_, (since - received) / 4);
-    return since + std::clamp(wait, kAskAgainMin, kAskAgainMax);
+    return since + std::clamp(wait, kAskAgainMin, kQuestionIntervalMax);
   };
   deadline_ = late_at();
   if (now >= deadline_) {

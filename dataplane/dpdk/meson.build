@@ -36,28 +36,21 @@ dpdk_telemetry = dpdk.found() ? [static_library('dpdk_telemetry', 'telemetry.cc'
 dataplane_dpdk = static_library('dataplane_dpdk', dpdk_sources, dependencies: dpdk,
                                 link_whole: dpdk_telemetry, link_with: dataplane, kwargs: with_dpdk)
 
-unit_tests += {
-  'packet': [files(
-      'group_table_test.cc',
-      'hang_detector_test.cc',
-      'host_checks_test.cc',
-      'net_stack_test.cc',
-      'packet_test.cc',
-      'port_steering_test.cc',
-      'driver_quirks_test.cc',
-    ), [dataplane_dpdk]],
-}
 if dpdk.found() and alone
-  unit_tests += {
-    'dpdk_start': [files('start_errors_test.cc'), [dataplane_dpdk]],
-    'dpdk': [files(
+  test_programs += {'dpdk': {
+    'link_with': dataplane_dpdk,
+    'dependencies': [dpdk, compiler.find_library('rte_net_ring')],
+    'cpp_args': march,
+    'tests': {
+      'dpdk': files(
         'burst_guard_test.cc',
         'device_monitor_test.cc',
         'dpdk_port_test.cc',
         'dpdk_transport_test.cc',
         'eal_test.cc',
         'software_switch_test.cc',
-      ), [dataplane_dpdk],
-      [dpdk, compiler.find_library('rte_net_ring')], march],
-  }
+      ),
+      'dpdk_start': files('start_errors_test.cc'),
+    },
+  }}
 endif

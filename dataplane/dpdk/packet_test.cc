@@ -14,11 +14,11 @@ constexpr MacAddress kOurMac{{2, 0, 0, 0, 0, 1}};
 constexpr MacAddress kPeerMac{{2, 0, 0, 0, 0, 2}};
 constexpr Endpoint kOwn{0x0a4d0001, 4000};
 constexpr Endpoint kPeer{0x0a4d0002, 5000};
-constexpr Endpoint kGroup{0xef010203, 6000};
+constexpr Endpoint kPacketGroup{0xef010203, 6000};
 
 PacketFilter filter() {
   PacketFilter filter{.mac = kOurMac, .own = kOwn};
-  filter.groups[filter.group_count++] = kGroup;
+  filter.groups[filter.group_count++] = kPacketGroup;
   return filter;
 }
 
@@ -180,11 +180,13 @@ TEST(Packet, WhatTheDeviceVerifiedIsNotSummedAgain) {
 }
 
 TEST(Packet, MulticastOnlyOfJoinedGroupsAndPorts) {
-  EXPECT_EQ(parse(datagram(kGroup, multicast_mac(kGroup.address), 9)), PacketFault::kNone);
-  EXPECT_EQ(parse(datagram({kGroup.address, 6001}, multicast_mac(kGroup.address), 9)),
+  EXPECT_EQ(parse(datagram(kPacketGroup, multicast_mac(kPacketGroup.address), 9)),
+            PacketFault::kNone);
+  EXPECT_EQ(parse(datagram({kPacketGroup.address, 6001}, multicast_mac(kPacketGroup.address), 9)),
             PacketFault::kForeignPort);
-  EXPECT_EQ(parse(datagram({kGroup.address ^ 1, 6000}, multicast_mac(kGroup.address ^ 1), 9)),
-            PacketFault::kForeignAddress);
+  EXPECT_EQ(
+      parse(datagram({kPacketGroup.address ^ 1, 6000}, multicast_mac(kPacketGroup.address ^ 1), 9)),
+      PacketFault::kForeignAddress);
 }
 
 TEST(Packet, MulticastMacKeepsTheLow23Bits) {

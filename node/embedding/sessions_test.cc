@@ -33,7 +33,7 @@ constexpr std::uint32_t kReplyBytes = 8;  // kept of each
 constexpr std::uint32_t kStep = 97;       // of a sample: over 1,000 sessions, from end to end
 constexpr std::uint16_t kReplica1 = 0;    // as replies name them
 constexpr std::uint16_t kReplica2 = 1;
-constexpr std::uint8_t kKv = 1;
+constexpr std::uint8_t kStore = 1;
 constexpr std::uint32_t kBatch = 50;  // commands of one value
 
 std::string kv_body(kv::KvOp op) {
@@ -129,7 +129,7 @@ class ManySessions : public ::testing::Test {
   }
 
   BatchCommand increment(std::uint32_t session, std::uint64_t sequence) const {
-    return {sessions_[session], sequence, kKv, 0, body_};
+    return {sessions_[session], sequence, kStore, 0, body_};
   }
 
   /// In each session one command whose reply no other one has: how far all have counted together.
@@ -198,7 +198,7 @@ class ManySessions : public ::testing::Test {
       EXPECT_EQ(each.executed, hashes->front().executed);
       EXPECT_EQ(each.sessions, hashes->front().sessions);
     }
-    const BatchCommand read{0, 0, kKv, statemachine::kReadOnly, kv_body(kv::KvOp::kRead)};
+    const BatchCommand read{0, 0, kStore, statemachine::kReadOnly, kv_body(kv::KvOp::kRead)};
     EXPECT_EQ(other_->run({&read, 1}, kReplica1)[0].bytes, std::to_string(increments));
   }
 

@@ -3,5 +3,5 @@ script_prices = executable('script_prices', files(
     'library_loops.cc',
     'main.cc',
     'price_check.cc',
-  ), link_with: services, kwargs: here + {'override_options': together + talking})
+  ), link_with: services, kwargs: warm)
 test('script_prices', script_prices, args: '--largest', suite: 'perf', timeout: 7200)

@@ -45,9 +45,10 @@ std::string ServiceRequest::parse(std::span<const OwnService> services, const Co
 
 /// SERVICE.EVENTS service entity cursor [COUNT count] [BLOCK milliseconds]
 std::string ServiceRequest::parse_events(redis::Arguments arguments) {
-  constexpr std::size_t kNameBytesMax = statemachine::EntityService::kNameBytesMax;
-  if (arguments[2].size() > kNameBytesMax) {
-    return "ERR the name of an entity has at most " + std::to_string(kNameBytesMax) + " bytes";
+  constexpr std::size_t kServiceNameBytesMax = statemachine::EntityService::kNameBytesMax;
+  if (arguments[2].size() > kServiceNameBytesMax) {
+    return "ERR the name of an entity has at most " + std::to_string(kServiceNameBytesMax) +
+           " bytes";
   }
   const auto cursor = entity::parse_cursor(arguments[3]);
   if (!cursor) return std::string("ERR ").append(entity::kInvalidCursor);

@@ -17,17 +17,18 @@ foreach name, launch : {
   launchers += {name: meson.current_build_dir() / name}
 endforeach
 
-foreach name, program : unit_programs
+foreach name, unit : unit_tests
+  program = unit['program']
   test('emulated_' + name, python,
-       args: [files('unit_tests.py'), launchers['emulate'], program.full_path()],
+       args: [files('unit_tests.py'), name, launchers['emulate'], program.full_path(), unit['files']],
        depends: [program, preloaded], suite: 'arm', protocol: 'gtest',
        is_parallel: name != 'embedded', timeout: 1800, env: python_env)
 endforeach
 
 foreach name, cases : {'dataplane': 'Pages.*', 'statemachine': 'ReplyWriterTest.*'}
   test('large_pages_' + name, find_program(launchers['emulate_large_pages']),
-       args: [unit_programs[name].full_path(), '--gtest_filter=' + cases],
-       depends: [unit_programs[name], preloaded], suite: 'arm', protocol: 'gtest', timeout: 600)
+       args: [unit_tests[name]['program'].full_path(), '--gtest_filter=' + cases],
+       depends: [unit_tests[name]['program'], preloaded], suite: 'arm', protocol: 'gtest', timeout: 600)
 endforeach
 
 # There are two halves, because two tests run at a time.

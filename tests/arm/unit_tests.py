@@ -2,7 +2,7 @@
 """Runs a program of unit tests under emulation. The cases that need something that qemu-user lacks
 are left out, and are reported as skipped with that reason.
 
-usage: unit_tests.py EMULATE PROGRAM
+usage: unit_tests.py NAME EMULATE PROGRAM FILE...
 """
 
 import os
@@ -74,9 +74,9 @@ def run_shard(command, shard, shards, report):
 
 
 def main():
-    program = Path(sys.argv[2]).name.removesuffix("_test")
+    program = sys.argv[1]
     skipped = SKIPPED.get(program, {})
-    command = [*sys.argv[1:], f"--gtest_filter=-{':'.join(skipped)}"]
+    command = [*sys.argv[2:], f"--gtest_filter=-{':'.join(skipped)}"]
     report = xml.Element("testsuites")
     report.append(skipped_suite(skipped))
     for name, reason in skipped.items():

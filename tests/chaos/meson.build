@@ -1,14 +1,13 @@
-# The checks need no servers, so their unit tests link quickly.
-chaos_checks = static_library('chaos_checks',
-  files(
-    'codec.cc',
-    'feature_checks.cc',
-    'history.cc',
-    'plan.cc',
-    'precedence_graph.cc',
-    'verify.cc',
-    'workload.cc',
-  ), link_with: dataplane, kwargs: here + {'override_options': together + talking})
+# The checks go through every command of a run.
+chaos_checks = static_library('chaos_checks', files(
+  'codec.cc',
+  'feature_checks.cc',
+  'history.cc',
+  'plan.cc',
+  'precedence_graph.cc',
+  'verify.cc',
+  'workload.cc',
+), link_with: dataplane, kwargs: warm)
 
 fuse = declare_dependency(dependencies: dependency('fuse3'), compile_args: '-DFUSE_USE_VERSION=31')
 faulty_file = static_library('faulty_file', 'faulty_file.cc', link_with: dataplane,
@@ -16,40 +15,33 @@ faulty_file = static_library('faulty_file', 'faulty_file.cc', link_with: datapla
 faulty_file_server = executable('faulty-file', 'faulty_file_main.cc', link_with: faulty_file,
                                 kwargs: here)
 
-chaos_parts = []
-foreach name, sources : {
-  'command': files(
-    'chaos_command.cc',
-    'report.cc',
-  ),
-  'running': files(
-    'caching_client.cc',
-    'clocks.cc',
-    'connection.cc',
-    'damage.cc',
-    'driver.cc',
-    'feature_client.cc',
-    'growth.cc',
-    'injector.cc',
-    'load.cc',
-    'native_client.cc',
-    'network.cc',
-    'run.cc',
-    'servers.cc',
-  ),
-}
-  chaos_parts += static_library(name, sources, dependencies: [cli11, json],
-                                cpp_args: dpdk.found() ? [] : ['-DANNULUS_WITHOUT_DPDK'],
-                                kwargs: here + {'override_options': together + talking})
-endforeach
-chaos = static_library('chaos', link_whole: chaos_parts, link_with: [chaos_checks, faulty_file, tools],
-                       kwargs: here)
+chaos = static_library('chaos', files(
+  'caching_client.cc',
+  'chaos_command.cc',
+  'clocks.cc',
+  'connection.cc',
+  'damage.cc',
+  'driver.cc',
+  'feature_client.cc',
+  'growth.cc',
+  'injector.cc',
+  'load.cc',
+  'native_client.cc',
+  'network.cc',
+  'report.cc',
+  'run.cc',
+  'servers.cc',
+), link_with: [chaos_checks, faulty_file, tools], dependencies: [cli11, json],
+   cpp_args: dpdk.found() ? [] : ['-DANNULUS_WITHOUT_DPDK'], kwargs: cold)
 
-unit_tests += {
-  'chaos': [files(
+test_programs += {'chaos': {
+  'link_with': chaos_checks,
+  'tests': {
+    'chaos': files(
       'codec_test.cc',
       'feature_checks_test.cc',
       'plan_test.cc',
       'verify_test.cc',
-    ), [chaos_checks]],
-}
+    ),
+  },
+}}

@@ -15,7 +15,7 @@ namespace {
 
 using nlohmann::json;
 
-std::string mebibytes_text(const json& bytes) {
+std::string reported_mebibytes(const json& bytes) {
   std::array<char, 32> text{};
   (void)std::snprintf(text.data(), text.size(), "%.1f MiB", bytes.get<double>() / (1 << 20));
   return text.data();
@@ -32,7 +32,7 @@ std::string storage_text(const json& told) {
   const auto add = [&text](const std::string& part) { text += (text.empty() ? "" : "; ") + part; };
   if (told.contains("log")) {
     add("log " + told["log"]["full_percent"].dump() + " % full, " +
-        mebibytes_text(told["log"]["free_bytes"]) + " free");
+        reported_mebibytes(told["log"]["free_bytes"]) + " free");
   }
   if (const auto ms = slow_write_ms(told); ms != 0)
     add("writes take " + std::to_string(ms) + " ms");
@@ -44,7 +44,7 @@ std::string storage_text(const json& told) {
   }
   if (told.contains("checkpoint")) {
     const json& checkpoint = told["checkpoint"];
-    add("checkpoint of " + mebibytes_text(checkpoint["bytes"]) + " at instance " +
+    add("checkpoint of " + reported_mebibytes(checkpoint["bytes"]) + " at instance " +
         checkpoint["instance"].dump() + ", " + checkpoint["age_seconds"].dump() + " s old");
   }
   return text;

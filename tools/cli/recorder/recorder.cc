@@ -32,7 +32,7 @@ constexpr std::int64_t kSecondUs = 1'000'000;
 
 std::int64_t calendar_now_us() { return consensus::system_host_clock().calendar_us(); }
 
-void say(const std::string& text) {
+void log_event(const std::string& text) {
   std::printf("%s\n", text.c_str());
   std::fflush(stdout);
 }
@@ -79,8 +79,8 @@ bool Upkeep::poll(bool wants_full, Nanos now) {
   if (has_ended_.exchange(false)) {
     if (thread_.joinable()) thread_.join();
     if (!outcome_)
-      say((takes_full_ ? "warning: the full backup has failed: " : "warning: ") +
-          outcome_.error().message);
+      log_event((takes_full_ ? "warning: the full backup has failed: " : "warning: ") +
+                outcome_.error().message);
     expire_at_ = takes_full_ ? now : now + kExpireEvery;
     if (takes_full_) {
       full_pause_ = outcome_ ? kSecond : std::min(2 * full_pause_, kFullPauseMax);
@@ -163,7 +163,7 @@ Status Recorder::run() {
     Status outcome = record();
     if (outcome || is_hopeless_) return outcome;
     if (std::exchange(warning_, outcome.error().message) != outcome.error().message) {
-      say("warning: the log is not being recorded: " + warning_);
+      log_event("warning: the log is not being recorded: " + warning_);
     }
     upkeep_.poll(false, clock_.now());  // What expires may free a full disk.
     // It keeps asking silent acceptors, so that they know of it before they trim after a restart.
@@ -253,12 +253,12 @@ Status Recorder::find_place(LogFetcher& fetcher) {
   }
   if (Status begun = writer_.begin_at(first, calendar_now_us()); !begun) return begun;
   if (last) {
-    say("warning: the backup has a gap from " + recovery::utc_text(last->time_us) +
-        " until the next full backup, because the acceptors no longer have instance " +
-        std::to_string(raw(known) + 1) + ". A larger log_mb bridges longer outages");
+    log_event("warning: the backup has a gap from " + recovery::utc_text(last->time_us) +
+              " until the next full backup, because the acceptors no longer have instance " +
+              std::to_string(raw(known) + 1) + ". A larger log_mb bridges longer outages");
   } else if (!listing_.logs.empty()) {
-    say("warning: the backup has a gap until the next full backup, because " +
-        listing_.logs.back().text() + " is damaged");
+    log_event("warning: the backup has a gap until the next full backup, because " +
+              listing_.logs.back().text() + " is damaged");
   }
   fetcher.continue_after(*writer_.last());
   standing_.last = first - 1;
@@ -276,7 +276,7 @@ Status Recorder::sync(const LogFetcher& fetcher) {
   const consensus::Instance before = standing_.last;
   note_durable();
   if ((complete_at_us || standing_.last > before) && !std::exchange(warning_, "").empty()) {
-    say("the log is being recorded again");
+    log_event("the log is being recorded again");
   }
   return {};
 }
@@ -287,13 +287,13 @@ Status Recorder::list() {
   const recovery::ArchiveListing before = std::exchange(listing_, std::move(listing).value());
   standing_.gaps = listing_.gaps();
   for (const std::string& damage : listing_.damage) {
-    if (std::ranges::count(before.damage, damage) == 0) say("warning: " + damage);
+    if (std::ranges::count(before.damage, damage) == 0) log_event("warning: " + damage);
   }
   if (listing_.fulls.empty()) return {};
   const recovery::FullBackup& newest = listing_.fulls.back();
   if (!before.fulls.empty() && before.fulls.back().directory == newest.directory) return {};
-  say("the full backup of instance " + std::to_string(raw(newest.manifest.instance)) +
-      " is complete in " + newest.directory);
+  log_event("the full backup of instance " + std::to_string(raw(newest.manifest.instance)) +
+            " is complete in " + newest.directory);
   restorable_us_ = std::max(restorable_us_, newest.time_us);
   finish_at_ = 0;  // The log expires by whole files.
   return {};
@@ -325,7 +325,7 @@ Status record_continuously(const BackupArguments& arguments, const RecorderSched
   Upkeep upkeep(arguments, schedule);
   Status outcome = Recorder(arguments, schedule, *writer, upkeep).run();
   if (upkeep.join()) return outcome;
-  say("the full backup that was under way is abandoned");
+  log_event("the full backup that was under way is abandoned");
   std::_Exit(exit_status(outcome));
 }
 
