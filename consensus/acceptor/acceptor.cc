@@ -52,7 +52,8 @@ void Acceptor::raise_promise(Ballot ballot, Effects& effects) {
   if (ballot == promised_) return;
   votes_.flush(effects);  // Earlier votes must not seem to follow the promise.
   promised_ = ballot;
-  if (!options_.durable || DEFECT(kPromiseNotKept)) return;
+  if (!options_.durable) return;
+  if (DEFECT(kPromiseNotKept)) return;
   // An acceptor that has taken part must still be settled after a restart.
   const Instance known = settled() ? configuration_.from : kFirstInstance;
   effects.keep({.number = writes_.add_promise(), .ballot = ballot, .chosen_below = known});
@@ -73,8 +74,9 @@ bool Acceptor::would_promise(const Phase1A& m) const {
 void Acceptor::on_phase1a(const Received& in, Effects& effects) {
   const auto& m = message<Phase1A>(in.frame);
   const Ballot ballot{m.ballot.get()};
-  const bool same = m.fingerprint == fingerprint(configuration_, options_.fingerprint);
-  if (!same && !DEFECT(kOtherEpochVotes)) {
+  bool same = m.fingerprint == fingerprint(configuration_, options_.fingerprint);
+  if (DEFECT(kOtherEpochVotes)) same = true;
+  if (!same) {
     counters_[AcceptorCounter::kDropFingerprint].add();
     return;
   }
@@ -98,7 +100,8 @@ void Acceptor::answer_phase1a(Effects& effects) {
       chosen_below(), std::max({asked.from, window_.held_from(), accepted_below() - room}));
   const Instance from = std::max(asked.from, below);
   std::uint32_t total = 0;
-  const InstanceRange lost = DEFECT(kDamageDenied) ? InstanceRange{} : unknown();
+  InstanceRange lost = unknown();
+  if (DEFECT(kDamageDenied)) lost = {};
   std::uint64_t answer = raw(below) ^ raw(lost.below);
   for (Instance i = from; i < accepted_below(); ++i) {
     const Accepted held = accepted(i);
@@ -145,7 +148,9 @@ Acceptor::Slot* Acceptor::admit(Instance instance) {
 void Acceptor::on_phase2a(const Received& in, Nanos now, Effects& effects) {
   const auto& m = message<Phase2A>(in.frame);
   const Ballot ballot{m.ballot.get()};
-  if (ballot < promised_ && !DEFECT(kAcceptorForgetsPromise)) {
+  bool breaks_promise = ballot < promised_;
+  if (DEFECT(kAcceptorForgetsPromise)) breaks_promise = false;
+  if (breaks_promise) {
     counters_[AcceptorCounter::kDropStaleBallot].add();
     effects.send_now(in.from, MessageType::kReject, Reject{raw(promised_), m.ballot});
     return;
@@ -191,9 +196,10 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
   fragments_usual_ = std::max<std::uint32_t>(fragment.count, 1);
   if (slot.incoming_ballot != ballot) {
     slot.incoming_ballot = ballot;
-    // The value is unchanged under the new ballot, so its received fragments remain valid.
-    if (!slot.incoming.started() ||
-        (slot.incoming.value() != value && !DEFECT(kFragmentOfAnyValue))) {
+    // If the value is unchanged under the new ballot, its received fragments remain valid.
+    bool is_unchanged = slot.incoming.started() && slot.incoming.value() == value;
+    if (DEFECT(kFragmentOfAnyValue)) is_unchanged = slot.incoming.started();
+    if (!is_unchanged) {
       slot.incoming.start(value);
       slot.pulls = 0;
     }
@@ -210,8 +216,8 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
       case AssemblyOutcome::kPartial:
         slot.route = route;
         schedule(overdue_.next_tick());
-        if (!DEFECT(kAcceptorVotesWithoutValue)) return;
-        break;
+        if (DEFECT(kAcceptorVotesWithoutValue)) break;
+        return;
       default:
         return count_drop(outcome, counters_);
     }
@@ -221,7 +227,8 @@ void Acceptor::take_fragment(Slot& slot, Ballot ballot, const Value& value,
   slot.voted_at = 0;
   if (decided_.covers(slot.instance, slot.ballot)) slot.chosen = true;
   if (slot.chosen) advance_chosen();
-  if (vote_durable(slot) || DEFECT(kVoteBeforeWrite)) vote_accepted(slot, effects);
+  if (DEFECT(kVoteBeforeWrite)) return vote_accepted(slot, effects);
+  if (vote_durable(slot)) vote_accepted(slot, effects);
 }
 
 bool Acceptor::accept(Instance instance, Ballot ballot, const Value& value, const Slice& bytes,
@@ -320,12 +327,13 @@ void Acceptor::take_votes(const Phase2BEntry& entry, Ballot ballot, std::uint32_
   slot->votes_from = sender;
   if (!held) {
     counters_[AcceptorCounter::kVotesParked].add();
-    schedule(overdue_.next_tick());
-  } else if (slot->ballot != promised_) {
-    return;  // a decided value, kept but not voted for
-  } else if (!vote_durable(*slot) && !DEFECT(kVoteBeforeWrite)) {
-    return;  // on_durable() forwards them
-  } else if (const auto successor = slot->route.successor(self_)) {
+    return schedule(overdue_.next_tick());
+  }
+  if (slot->ballot != promised_) return;  // a decided value, kept but not voted for
+  bool is_durable = vote_durable(*slot);
+  if (DEFECT(kVoteBeforeWrite)) is_durable = true;
+  if (!is_durable) return;  // on_durable() forwards them
+  if (const auto successor = slot->route.successor(self_)) {
     counters_[AcceptorCounter::kVotesForwarded].add();
     vote(*slot, slot->votes | just(self_), *successor, effects);
   }
@@ -335,7 +343,7 @@ void Acceptor::vote(const Slot& slot, AcceptorSet votes, std::uint32_t to, Effec
   // Instances of an earlier configuration are decided. An acceptor that is not settled is sent
   // their values, possibly at the ballot that it has promised, and must not vote for them.
   if (to == self_ || slot.instance < configuration_.from) return;
-  if (!settled() && !DEFECT(kUnsettledVotes)) return;
+  if (!may_take_part()) return;
   if (!promised_here_) return;  // accepted among earlier members, and not proposed among these
   votes_.add(slot.ballot, to, effects) = {raw(slot.instance), to_wire(slot.held.value().id),
                                           slot.held.value().content_hash, raw(votes)};
@@ -384,7 +392,9 @@ void Acceptor::on_decided(const Decided& decided, Nanos now) {
        ++i) {
     Slot& slot = window_.slot(i);
     if (slot.instance != i || slot.chosen) continue;
-    if (slot.ballot != decided.ballot && !DEFECT(kDecisionAcrossBallots)) continue;
+    bool holds_decided_value = slot.ballot == decided.ballot;
+    if (DEFECT(kDecisionAcrossBallots)) holds_decided_value = true;
+    if (!holds_decided_value) continue;
     slot.chosen = true;
     if (slot.voted_at == 0) ring_delay_.record(now - slot.accepted_at);
     if (slot.voted_at != 0) ring_delay_.record_late();

@@ -68,9 +68,19 @@ class Acceptor {
   }
   /// The node's configuration has changed from `before`, and this acceptor's index to `self`.
   void on_configuration(const Configuration& before, std::uint32_t self, Nanos now);
-  /// Whether it holds all that was decided before the present configuration, and so may vote in it.
+  /// Whether it holds all that was decided before the present configuration.
   bool settled() const {
     return chosen_below() >= configuration_.from && writes_.is_durable(settled_at_);
+  }
+  /// Only a settled acceptor promises and votes (T5b).
+  bool may_take_part() const {
+    if (DEFECT(kUnsettledVotes)) return true;
+    return settled();
+  }
+  /// Promises and votes count only between nodes that have the same configuration (T5b).
+  bool shares_epoch(const Received& in) const {
+    if (DEFECT(kOtherEpochVotes)) return true;
+    return in.frame.header->config_epoch == configuration_.epoch;
   }
   /// Whether it has to fetch decided values before it can accept new ones. That is never true of a
   /// whole majority, because one of them has accepted the last decided instance.
@@ -91,8 +101,7 @@ class Acceptor {
   /// Whether it may speak for a quorum about what is decided. After a change of members that it
   /// does not act under, the others may have gone on without it.
   bool knows_all_accepts() const {
-    return (settled() || DEFECT(kUnsettledVotes)) && unknown().empty() &&
-           !window_.has_pending_change();
+    return may_take_part() && unknown().empty() && !window_.has_pending_change();
   }
   /// The answer for a node that compares its history with this one's; see history_check.h.
   HistoryAnswer history_answer(const Received& in) const;
@@ -197,10 +206,7 @@ class Acceptor {
     return writes_.is_durable(slot.number) && (promise_durable() || slot.ballot != promised_);
   }
   /// Whether the frame counts for this acceptor's own promises and votes.
-  bool takes_part_with(const Received& in) const {
-    return (settled() || DEFECT(kUnsettledVotes)) &&
-           (in.frame.header->config_epoch == configuration_.epoch || DEFECT(kOtherEpochVotes));
-  }
+  bool takes_part_with(const Received& in) const { return may_take_part() && shares_epoch(in); }
   /// Everything below is decided, whether or not this acceptor knows the values.
   Instance known_decided() const {
     return std::max(decided_.below, (newer_ != nullptr ? *newer_ : configuration_).from);

@@ -24,7 +24,6 @@ void InstanceWindow::restore(const RecoveredAcceptor& recovered,
   seen_below_ = relearn ? relearn->below : chosen_below_;
   trimmed_below_ = recovered.trimmed_below;
   history_.restart(chosen_below_);
-  if (!DEFECT(kOrderHashNotLogged)) history_.resume(recovered.mark);
   const auto memory = [](const RecoveredAcceptor::Accept& accept) {
     return accept.value.membership() ? std::uint64_t{0} : accept.bytes.size();
   };
@@ -57,6 +56,8 @@ void InstanceWindow::restore(const RecoveredAcceptor& recovered,
     note_accepted(entry);
     seen_below_ = std::max(seen_below_, accept.instance + 1);
   }
+  if (DEFECT(kOrderHashNotLogged)) return;
+  history_.resume(recovered.mark);
 }
 
 void InstanceWindow::begin_at(Instance first) {

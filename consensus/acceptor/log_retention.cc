@@ -21,7 +21,8 @@ Instance trim_point(const Configuration& configuration, std::span<const LearnerP
       second = std::max(second, std::min(highest, below));
       highest = std::max(highest, below);
     }
-    point = std::min(point, replicas == 1 || DEFECT(kFloorOfHighest) ? highest : second);
+    if (DEFECT(kFloorOfHighest)) second = highest;
+    point = std::min(point, replicas == 1 ? highest : second);
   }
   return point == Instance{~std::uint64_t{0}} ? kFirstInstance : point;
 }

@@ -60,7 +60,9 @@ void ClusterClock::refresh(Nanos now) {
   has_heard_majority_ |= majority_.agreement != Agreement::kTooFewReadings;
   const bool has_waited = first_read_at_ != kNever && now - first_read_at_ >= kStartPatience;
   const bool acceptors_are_old = !has_heard_majority_ && !can_be_provisional() && has_waited;
-  if (acceptors_are_old || !poll_.has_acceptors() || DEFECT(kOneServerTellsTime)) {
+  bool lacks_witnesses = acceptors_are_old || !poll_.has_acceptors();
+  if (DEFECT(kOneServerTellsTime)) lacks_witnesses = true;
+  if (lacks_witnesses) {
     const ClockRange own{own_base(), own_base()};
     std::array readings{own, replica_reading_.value_or(own)};
     majority_ = majority_time(readings, readings.size());
@@ -82,9 +84,9 @@ void ClusterClock::start_if_possible(Nanos now) {
   // A new clock has nothing to continue from, and one that cannot be marked would be moved by the
   // next client anyway. Both take the earliest reading, which expires no key early if any is right.
   const bool counts_downtime = majority_.agrees() || is_ordered_clock_new_ || !can_be_provisional();
-  if (counts_downtime && (!offset_.is_provisional || DEFECT(kLagTakenForDowntime))) {
-    base_ = std::max(base_, vouched_base() + offset_.ms);
-  }
+  bool moves_up = counts_downtime && !offset_.is_provisional;
+  if (DEFECT(kLagTakenForDowntime)) moves_up = counts_downtime;
+  if (moves_up) base_ = std::max(base_, vouched_base() + offset_.ms);
   needs_mark_ =
       majority_.agreement != Agreement::kPrecise && !offset_.is_provisional && can_be_provisional();
   offset_.is_provisional |= needs_mark_;

@@ -97,10 +97,9 @@ void Coordinator::start(Nanos now, Effects& effects) {
 
 /// Starts Phase 1 with a new ballot. Submitted values stay queued.
 void Coordinator::begin_phase1(Nanos now, Effects& effects) {
-  const Ballot highest = std::max(highest_seen_, acceptor_.promised());
-  highest_seen_ = make_ballot(round_of(highest) + 1, self_id());
-  ballot_ = make_ballot(round_of(highest) + 1,
-                        DEFECT(kBallotNotUnique) ? configuration_.acceptors[0].id : self_id());
+  const std::uint64_t round = round_of(std::max(highest_seen_, acceptor_.promised())) + 1;
+  ballot_ = highest_seen_ = make_ballot(round, configuration_.acceptors[self_].id);
+  if (DEFECT(kBallotNotUnique)) ballot_ = make_ballot(round, configuration_.acceptors[0].id);
   counters_[CoordinatorCounter::kElectionsStarted].add();
   CHECK(acceptor_.promise(ballot_, effects));
   state_ = State::kPhase1;
@@ -125,7 +124,8 @@ void Coordinator::begin_phase1(Nanos now, Effects& effects) {
 void Coordinator::merge_own() {
   from_ = std::max(from_, acceptor_.chosen_below());
   promises_.extend_to(from_);
-  for (Instance i = from_; i < acceptor_.accepted_below() && !DEFECT(kPhase1ForgetsOwn); ++i) {
+  for (Instance i = from_; i < acceptor_.accepted_below(); ++i) {
+    if (DEFECT(kPhase1ForgetsOwn)) break;
     const Acceptor::Accepted held = acceptor_.accepted(i);
     if (held.ballot != kNoBallot) promises_.merge(i, held.ballot, *held.value, self_);
   }
@@ -195,17 +195,7 @@ void Coordinator::finish_phase1(Nanos now, Effects& effects) {
   }
   // Its own promise and those of the others were written one after the other.
   quorum_time_ = (now - phase1_began_at_) / 2;
-  // The other acceptors learn from heartbeats what they have missed, but its own gets none.
-  if (acceptor_.chosen_below() < from_ && !DEFECT(kLaggardCoordinates)) {
-    const Decided earlier{ballot_, from_, from_};
-    acceptor_.on_decided(earlier, now);
-    if (acceptor_.is_far_behind()) {
-      // The node now has it resign. After one heartbeat, the others no longer wait for its disk.
-      const Decision last{to_wire(earlier),
-                          static_cast<std::uint32_t>(kBusySilence / kMicrosecond)};
-      effects.send_to_all_now(MessageType::kDecision, last).direct = true;
-    }
-  }
+  if (acceptor_.chosen_below() < from_) tell_own_acceptor(now, effects);
   for (Instance i = from_; i < promises_.below(); ++i) {
     Recovered& place = promises_.at(i);
     if (place.instance != i) {
@@ -225,6 +215,18 @@ void Coordinator::finish_phase1(Nanos now, Effects& effects) {
   }
   state_ = State::kCollecting;
   collect(now, effects);
+}
+
+/// Tells the node's acceptor what earlier ballots have decided. The others learn that from
+/// heartbeats, but this one gets none.
+void Coordinator::tell_own_acceptor(Nanos now, Effects& effects) {
+  if (DEFECT(kLaggardCoordinates)) return;
+  const Decided earlier{ballot_, from_, from_};
+  acceptor_.on_decided(earlier, now);
+  if (!acceptor_.is_far_behind()) return;
+  // The node now has it resign. After one heartbeat, the others no longer wait for its disk.
+  const Decision last{to_wire(earlier), static_cast<std::uint32_t>(kBusySilence / kMicrosecond)};
+  effects.send_to_all_now(MessageType::kDecision, last).direct = true;
 }
 
 void Coordinator::collect(Nanos now, Effects& effects) {
@@ -305,9 +307,12 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
   Instance credit = credit_below();
   bool blocked = false;
   while (effects.room() >= Effects::kPerStepMax) {
-    if (next_ >= barrier_ && !DEFECT(kProposesPastChange)) break;
-    const bool recovering = next_ < promises_.below() &&
-                            !(DEFECT(kHoleTakesCommand) && promises_.at(next_).ballot == kNoBallot);
+    bool is_past_change = next_ >= barrier_;
+    if (DEFECT(kProposesPastChange)) is_past_change = false;
+    if (is_past_change) break;
+    bool recovering = next_ < promises_.below();
+    if (DEFECT(kHoleTakesCommand))
+      recovering = recovering && promises_.at(next_).ballot != kNoBallot;
     const SubmitStreams::Ready* ready = recovering ? nullptr : streams_.front();
     if (!recovering && ready == nullptr && !wanted_) break;
     // Not sooner, because a first start can be repeated as long as the logs are empty.
@@ -484,8 +489,9 @@ void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
   const std::uint32_t members = (1u << configuration_.acceptors.size()) - 1;
   if ((place.votes | votes) != place.votes) place.slowest_vote = now - place.proposed;
   place.votes = AcceptorSet{(raw(place.votes) | raw(votes)) & members};
-  const bool half = DEFECT(kHalfEnough) && configuration_.acceptors.size() % 2 == 0;
-  const int needed = configuration_.majority() - (DEFECT(kQuorumOneTooFew) || half ? 1 : 0);
+  int needed = configuration_.majority();
+  if (DEFECT(kQuorumOneTooFew)) --needed;
+  if (DEFECT(kHalfEnough) && configuration_.acceptors.size() % 2 == 0) --needed;
   if (size(place.votes) < needed) return;
   place.decided = true;
   counters_[CoordinatorCounter::kDecided].add();
@@ -646,7 +652,8 @@ bool Coordinator::stays(const Slot& place, bool is_delivered, Nanos now) {
     stay_ = std::min(2 * stay_, kStayMax);
     return false;
   }
-  if (!acceptor_.keeps_all() || !is_delivered || DEFECT(kTimeoutsIgnoreDisks)) return false;
+  if (!acceptor_.keeps_all() || !is_delivered) return false;
+  if (DEFECT(kTimeoutsIgnoreDisks)) return false;
   const AcceptorSet writing{raw(present_) & ~raw(place.votes | refused)};
   if (size(place.votes | writing) < majority) return false;
   // Absent acceptors count here. They may be dead, but they may also be cut off only from this

@@ -210,6 +210,7 @@ class Coordinator {
   void merge_own();
   void count_own_votes(Nanos now);
   void finish_phase1(Nanos now, Effects& effects);
+  void tell_own_acceptor(Nanos now, Effects& effects);
   void collect(Nanos now, Effects& effects);
   void propose_all(Nanos now, Effects& effects);
   /// False, with nothing proposed, if the node's own acceptor does not accept.
@@ -242,7 +243,6 @@ class Coordinator {
   bool holds_up_log(std::uint32_t learner, Nanos now) const;
   void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
   Nanos own_time(Nanos now) const { return attention_.awake(now, deadline_); }
-  NodeId self_id() const { return configuration_.acceptors[self_].id; }
 
   const Configuration& configuration_;
   std::uint32_t self_;

@@ -196,8 +196,8 @@ bool Credit::held_elsewhere(std::uint32_t learner, bool alike, const Front& fron
 }
 
 Instance Credit::limit(const Replica& replica, const Front& front) const {
-  if (replica.is_optional) return kUnlimited;
-  if (!replica.counts || (DEFECT(kTrailingOutrun) && replica.lead != window_)) return kUnlimited;
+  if (replica.is_optional || !replica.counts) return kUnlimited;
+  if (DEFECT(kTrailingOutrun) && replica.lead != window_) return kUnlimited;
   const Instance from = replica.place.below();
   // What was proposed before went as far as it was let.
   const Instance kept = front.recovering ? acceptor_.window().kept_for_changes(from)

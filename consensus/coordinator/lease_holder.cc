@@ -54,12 +54,13 @@ void LeaseHolder::on_answer(const Received& in) {
   const auto& m = message<LeaseAnswer>(in.frame);
   const auto acceptor = members_.acceptor_index(in.sender());
   const Ballot ballot{m.ballot.get()};
-  const bool is_late =
-      ballot != ballot_ || (has_released(ballot) && !DEFECT(kLateGrantRevivesLease));
+  bool is_late = ballot != ballot_ || has_released(ballot);
+  if (DEFECT(kLateGrantRevivesLease)) is_late = ballot != ballot_;
   if (is_late || !acceptor) return counters_[LeaseCounter::kDropLateGrant].add();
   const auto asked_at_us = static_cast<std::int64_t>(m.asked_at_us.get());
   if (asked_at_us > clock_.steady_us()) return;  // It answers no request of this process.
-  count_grant(*acceptor, DEFECT(kLeaseCountedFromGrant) ? clock_.steady_us() : asked_at_us);
+  if (DEFECT(kLeaseCountedFromGrant)) return count_grant(*acceptor, clock_.steady_us());
+  count_grant(*acceptor, asked_at_us);
 }
 
 void LeaseHolder::count_grant(std::uint32_t acceptor, std::int64_t asked_at_us) {

@@ -22,8 +22,9 @@ void PromiseTracker::merge(Instance instance, Ballot ballot, const Value& value,
   if (entry.instance < instance) entry = Recovered{};
   entry.instance = instance;
   entry.listed = entry.listed | just(holder);
-  const bool lower = DEFECT(kPhase1TakesLowest) && entry.ballot != kNoBallot;
-  if (lower ? entry.ballot <= ballot : entry.ballot >= ballot) return;
+  bool replaces = ballot > entry.ballot;
+  if (DEFECT(kPhase1TakesLowest) && entry.ballot != kNoBallot) replaces = ballot < entry.ballot;
+  if (!replaces) return;
   entry.ballot = ballot;
   entry.holder = holder;
   entry.assembly.reset();
@@ -45,7 +46,8 @@ bool PromiseTracker::add_part(std::uint32_t acceptor, const Phase1B& part) {
 }
 
 bool PromiseTracker::has_majority() const {
-  return size(promised_) >= configuration_.majority() - (DEFECT(kPhase1MinorityEnough) ? 1 : 0);
+  if (DEFECT(kPhase1MinorityEnough)) return size(promised_) >= configuration_.majority() - 1;
+  return size(promised_) >= configuration_.majority();
 }
 
 /// Whether every majority that can have decided `instance` contains an acceptor that has promised

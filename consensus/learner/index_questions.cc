@@ -86,15 +86,14 @@ IndexQuestions::Index IndexQuestions::index_for(std::uint64_t question) const {
     int covered = 0;     // T20: These have accepted nothing later.
     for (const Answer& other : answers()) {
       if (other.question < question) continue;
-      if (other.report.promised <= report.promised || DEFECT(kIndexIgnoresBallots)) ++confirming;
+      if (other.report.promised <= report.promised) ++confirming;
+      if (DEFECT(kIndexIgnoresBallots) && other.report.promised > report.promised) ++confirming;
       if (other.report.accepted_below <= report.accepted_below) ++covered;
     }
-    if (confirming >= quorum || DEFECT(kIndexWithoutQuorum)) {
-      decided = std::min(decided, report.index);
-    }
-    if (covered >= quorum || DEFECT(kIndexOfMinority)) {
-      accepted = std::min(accepted, report.accepted_below);
-    }
+    if (DEFECT(kIndexWithoutQuorum)) confirming = quorum;
+    if (DEFECT(kIndexOfMinority)) covered = quorum;
+    if (confirming >= quorum) decided = std::min(decided, report.index);
+    if (covered >= quorum) accepted = std::min(accepted, report.accepted_below);
   }
   return {std::min(decided, accepted), decided < accepted};
 }

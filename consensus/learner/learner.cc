@@ -100,9 +100,9 @@ void Learner::add_fragment(Slot& place, const Value& value, const Fragment& frag
 
 void Learner::mark_chosen(Slot& place) {
   if (place.chosen || place.ballot == kNoBallot) return;
-  if (place.ballot != decided_.ballot && !DEFECT(kLearnerTakesLatestValue)) return;
-  if (place.instance < decided_.from || place.instance >= decided_.below) return;
-  place.chosen = true;
+  place.chosen = decided_.covers(place.instance, place.ballot);
+  if (DEFECT(kLearnerTakesLatestValue))
+    place.chosen = decided_.covers(place.instance, decided_.ballot);
 }
 
 void Learner::on_decided(const Decided& decided) {
@@ -143,7 +143,8 @@ void Learner::on_value(const Received& in, Nanos now) {
   const Ballot ballot{m.ballot.get()};
   const Value value = from_wire(m.value);
   if (Slot* place = admit(Instance{m.instance.get()}, now)) {
-    const bool chosen = m.chosen == 1 || DEFECT(kPulledTakenAsDecided);
+    bool chosen = m.chosen == 1;
+    if (DEFECT(kPulledTakenAsDecided)) chosen = true;
     const bool same = place->assembly.started() && place->assembly.value() == value;
     if (chosen || (!place->chosen && ballot >= place->ballot) || same) {
       if (!same) {
@@ -180,6 +181,7 @@ void Learner::restart_at(Instance next) {
 
 /// Later values may have been kept without their bytes, and no link sends those again.
 void Learner::widen_after(Instance instance) {
+  if (DEFECT(kMergeLeavesLearnerNarrow)) return;
   widened_after_ = instance;
   whole_below_ = instance;
   overdue_.raise(seen_below_);
@@ -225,7 +227,7 @@ bool Learner::next(Delivery& delivery) {
     ++next_;
     history_.append(value);
     catch_up_.on_value(value.bytes);
-    if (value.mask == kMergeMask && !DEFECT(kMergeLeavesLearnerNarrow)) [[unlikely]] {
+    if (value.mask == kMergeMask) [[unlikely]] {
       widen_after(instance);
     }
     if (value.noop()) {

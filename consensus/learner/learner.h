@@ -71,8 +71,8 @@ class Learner {
   /// Whether next() has anything to look at: cheap, for turns in which nothing came.
   bool next_chosen() const {
     const Slot& place = slots_[raw(next_) & (slots_.size() - 1)];
-    return (place.instance == next_ && place.chosen) || DEFECT(kSkipUndecidedMask) ||
-           DEFECT(kReplyBeforePrefix);
+    if (DEFECT(kSkipUndecidedMask) || DEFECT(kReplyBeforePrefix)) return true;
+    return place.instance == next_ && place.chosen;
   }
   /// The next value in order that concerns this learner, if it is ready. Instances that do not
   /// concern it are passed over.

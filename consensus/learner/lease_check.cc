@@ -13,8 +13,8 @@ Instance LeaseCheck::index(std::uint32_t config_epoch) {
     return kNoIndex;
   }
   // The process may have been paused since the turn began, so only the clock itself will do.
-  const std::int64_t before_us = std::exchange(checked_at_us_, clock_.steady_us());
-  const std::int64_t now_us = DEFECT(kLeaseIgnoresPause) ? before_us : checked_at_us_;
+  std::int64_t now_us = clock_.steady_us();
+  if (DEFECT(kLeaseIgnoresPause)) std::swap(now_us, checked_at_us_);
   return now_us < report->lease_ends_us ? report->index : kNoIndex;
 }
 

@@ -127,7 +127,8 @@ bool ReadIndex::next(Instance delivered_below, Delivery& delivery) {
   }
   if (first_ == next_ || at(first_).below == kNoIndex) return false;
   Read& read = at(first_);
-  if (read.below > delivered_below && !DEFECT(kReadBeforeIndex)) return false;
+  if (DEFECT(kReadBeforeIndex)) delivered_below = read.below;
+  if (read.below > delivered_below) return false;
   delivery = release(read);
   ++first_;
   decided_next_ = std::max(decided_next_, first_);

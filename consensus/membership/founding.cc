@@ -20,7 +20,8 @@ void Founding::on_answer(const FoundingAnswer& answer, Nanos now) {
   const bool has_same_ids = answer.founders.ids == founders_.ids;
   if (answer.is_founded != 0) {
     const bool is_listed = has_same_ids && answer.founders.tokens[self_] == options_.token;
-    verdict_ = is_listed || DEFECT(kWipedFounderVotes) ? Verdict::kFounder : Verdict::kJoin;
+    verdict_ = is_listed ? Verdict::kFounder : Verdict::kJoin;
+    if (DEFECT(kWipedFounderVotes)) verdict_ = Verdict::kFounder;
     founders_ = answer.founders;
     return;
   }
@@ -38,8 +39,9 @@ void Founding::on_cluster_exists() {
 /// Hearing every token would not be enough. One answer may be from before a founding, and another
 /// from a disk that was lost after it. Equal lists show that all tokens are older than any vote.
 void Founding::tick(Nanos now) {
-  const int tolerated = DEFECT(kMajorityFounds) ? static_cast<int>(count_ / 2) : 0;
-  if (reports_empty(now) && size(disagreeing()) <= tolerated) verdict_ = Verdict::kFounder;
+  bool all_agree = size(disagreeing()) == 0;
+  if (DEFECT(kMajorityFounds)) all_agree = size(disagreeing()) <= static_cast<int>(count_ / 2);
+  if (reports_empty(now) && all_agree) verdict_ = Verdict::kFounder;
 }
 
 std::optional<FoundingAnswer> Founding::answer(Nanos now) const {

@@ -393,8 +393,9 @@ bool AcceptorNode::can_coordinate(Nanos now) const {
   // A candidate sends no heartbeats, so the others replace it if its disk is slower than theirs.
   const bool is_candidate = !coordinator_.idle() && !coordinator_.active();
   if (!is_candidate && log_stall_.must_yield(coordinator_.quorum_time())) return false;
-  if (acceptor_.is_far_behind() && !DEFECT(kLaggardCoordinates)) return false;
-  return !log_full() && acceptor_.settled() && now >= coordinator_.yields_until();
+  bool is_behind = acceptor_.is_far_behind();
+  if (DEFECT(kLaggardCoordinates)) is_behind = false;
+  return !is_behind && !log_full() && acceptor_.settled() && now >= coordinator_.yields_until();
 }
 
 void AcceptorNode::elect(Nanos now) {
@@ -415,7 +416,8 @@ void AcceptorNode::elect(Nanos now) {
   roll_call_.tick({ballot, coordinator_.active(), coordinator_.decided_below()}, self_, now,
                   effects_);
   coordinator_.set_present(roll_call_.present());
-  if (roll_call_.is_cut_off() && !DEFECT(kDeafCoordinatorStays)) coordinator_.resign();
+  if (DEFECT(kDeafCoordinatorStays)) return;
+  if (roll_call_.is_cut_off()) coordinator_.resign();
 }
 
 Handover::State AcceptorNode::handover_state() const {
@@ -534,13 +536,11 @@ bool AcceptorNode::may_vote(const Received& in, Nanos now) {
   } else if (in.type == MessageType::kTrimmed && !acceptor_.settled()) {
     return true;  // of before the configuration that it waits to take part in
   }
-  if (in.frame.header->config_epoch != configuration_.epoch && !DEFECT(kOtherEpochVotes)) {
+  if (!acceptor_.shares_epoch(in)) {
     counters_[NodeCounter::kDropOtherEpoch].add();
     return false;
   }
-  if (acceptor_.settled() || DEFECT(kUnsettledVotes) || in.type == MessageType::kTrimmed) {
-    return true;
-  }
+  if (acceptor_.may_take_part() || in.type == MessageType::kTrimmed) return true;
   counters_[NodeCounter::kDropUnsettled].add();
   return false;
 }
@@ -818,7 +818,8 @@ bool AcceptorNode::expect_level_of(const Configuration& members) {
 void AcceptorNode::adopt(const Configuration& next, Nanos now) {
   if (next.epoch <= configuration_.epoch || (adopting_ && next.epoch <= adopting_->epoch)) return;
   if (!expect_level_of(next)) return;
-  if (log_ == nullptr || DEFECT(kConfigurationNotKept)) return carry_out(next, now);
+  if (log_ == nullptr) return carry_out(next, now);
+  if (DEFECT(kConfigurationNotKept)) return carry_out(next, now);
   adopting_ = next;
   kept_ = false;
   acceptor_.mark(next.from);
@@ -860,8 +861,9 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   requests_.joins().forget_candidates(before);
   requests_.joins().forget_candidates(configuration_);
   standing_.store(Standing::kMember, std::memory_order_relaxed);
-  const auto place = configuration_.acceptor_index(port_.identity().node);
-  if (place || !DEFECT(kRemovedVotes)) self_ = place.value_or(kAcceptorsMax);
+  auto place = configuration_.acceptor_index(port_.identity().node);
+  if (DEFECT(kRemovedVotes) && !place) place = self_;
+  self_ = place.value_or(kAcceptorsMax);
   if (coordinator_.active()) {
     for (const Member& each : before.acceptors) {
       ConfigurationNews::tell(each.endpoint, configuration_, effects_);

@@ -25,7 +25,8 @@ Anchor AnchorLookup::own() const {
 AnchorVerdict AnchorLookup::check(const Anchor& anchor, Nanos now, Effects& effects) {
   const Instance instance{anchor.instance.get()};
   if (instance >= acceptor_.chosen_below()) return AnchorVerdict::kOpen;
-  if (instance < acceptor_.trimmed_below() || DEFECT(kAnchorIgnored)) return AnchorVerdict::kFits;
+  if (instance < acceptor_.trimmed_below()) return AnchorVerdict::kFits;
+  if (DEFECT(kAnchorIgnored)) return AnchorVerdict::kFits;
   const auto verdict = [&](std::uint64_t content_hash) {
     return content_hash == anchor.content_hash ? AnchorVerdict::kFits : AnchorVerdict::kDiffers;
   };

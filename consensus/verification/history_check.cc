@@ -115,7 +115,8 @@ void HistoryCheck::compare(std::uint32_t acceptor) {
   const std::optional<OrderHash> own = history_.at(theirs.below);
   if (!own) return;
   const bool related = origin_of(*own) == origin_of(theirs.hash);
-  const bool same = *own == theirs.hash || (related && DEFECT(kOrderHashIgnored));
+  bool same = *own == theirs.hash;
+  if (DEFECT(kOrderHashIgnored)) same |= related;
   put(same_, acceptor, same);
   put(unrelated_, acceptor, !related);
   put(different_, acceptor, related && !same);
@@ -137,7 +138,8 @@ bool HistoryCheck::acceptor_confirmed(Nanos now) const {
 
 void HistoryCheck::conclude(Nanos now) {
   counters_[HistoryCounter::kConflicts].set(static_cast<std::uint64_t>(size(foreign())));
-  if (majority(behind_) && !DEFECT(kAheadOfLogsAccepted)) return refuse(Refusal::kAhead);
+  if (DEFECT(kAheadOfLogsAccepted)) behind_ = {};
+  if (majority(behind_)) return refuse(Refusal::kAhead);
   if (majority(foreign())) return refuse(Refusal::kForked);
   if (confirmed_ || refusal_ != Refusal::kNone) return;
   const AcceptorSet agreeing{raw(same_ | unrelated_) & ~raw(foreign())};

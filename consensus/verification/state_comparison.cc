@@ -63,7 +63,8 @@ void StateComparison::compare(const StateSample& own, std::uint32_t peer,
     const StateSample* const sample = replicas_[other].find(own);
     votes += sample != nullptr && sample->hash == theirs.hash ? 1 : 0;
   }
-  if (2 * votes <= replicas || DEFECT(kOutvotedReplicaAnswers)) return;
+  if (2 * votes <= replicas) return;
+  if (DEFECT(kOutvotedReplicaAnswers)) return;
   outvoted_at_ = instance;
   counters_[ComparisonCounter::kOutvoted].set(1);
 }

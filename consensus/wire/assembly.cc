@@ -9,7 +9,9 @@ AssemblyOutcome Assembly::add(const Value& value, const Fragment& fragment,
                               const dataplane::Slice& payload, std::uint64_t payload_hash,
                               dataplane::BufferPool& pool) {
   if (!started_) start(value);
-  if (value != value_ && !DEFECT(kFragmentOfAnyValue)) return AssemblyOutcome::kMismatch;
+  bool is_of_other_value = value != value_;
+  if (DEFECT(kFragmentOfAnyValue)) is_of_other_value = false;
+  if (is_of_other_value) return AssemblyOutcome::kMismatch;
   if (complete()) return AssemblyOutcome::kDuplicate;
   if (fragment.count == 1) {
     if (payload_hash != value.content_hash) return AssemblyOutcome::kBadContent;
