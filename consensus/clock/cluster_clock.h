@@ -1,8 +1,8 @@
-// A client's view of the cluster's time, for a service with an *ordered clock*: one that only
-// commands advance, and that never goes back. The view runs at the pace of this machine's steady
-// clock, and follows what a majority of the acceptors vouch for. It never follows one calendar
-// clock, not even this machine's. docs/internals/time.md explains the rules. The owner attaches
-// poll() to its client, passes on what the service says, and orders what this class asks for.
+// A client's view of the cluster's time, for a service with an *ordered clock*, which only commands
+// advance and which never goes back. The view runs on this machine's steady clock and follows the
+// calendar clocks of a majority of the acceptors, so that one wrong clock cannot expire keys. The
+// owner attaches poll() to its client, passes the service's readings to the learn methods, and
+// stores wanted_offset() in the service. docs/internals/time.md lists the rules.
 #pragma once
 
 #include <cstdint>
@@ -19,8 +19,9 @@ constexpr std::int64_t kOrderedTimeMax = (std::int64_t{1} << 56) - 1;
 /// How an ordered clock relates to calendar time. It is replicated state.
 struct ClockOffset {
   std::int64_t ms = 0;  // the ordered clock minus calendar time
-  /// The clock was continued without a majority, so it may lag. Times to live were granted on it
-  /// all the same, so the lag must go into the offset, and must not be taken for downtime.
+  /// A clock is provisional if a client has continued it without a precise majority, so it may lag.
+  /// The lag is corrected through `ms`, and never by moving the clock forward, because that would
+  /// shorten the times to live that were granted meanwhile.
   bool is_provisional = false;
 
   bool operator==(const ClockOffset&) const = default;
@@ -28,8 +29,8 @@ struct ClockOffset {
 
 class ClusterClock {
  public:
-  /// At its start it waits this long for a precise majority, and for other clients to advance and
-  /// correct a provisional clock.
+  /// A client delays its start by up to this time if it has no precise majority or finds the clock
+  /// provisional. More acceptors can answer meanwhile, and running clients can advance the clock.
   static constexpr Nanos kStartPatience = kSecond;
 
   /// `host` must outlive it.
@@ -41,16 +42,18 @@ class ClusterClock {
     if (!is_known_ || poll_.version() != poll_version_ || now >= refresh_at_) refresh(now);
   }
 
-  /// The ordered clock has reached at least this time.
+  /// Moves the view forward to a time that the ordered clock has reached. It never moves it back.
   void learn_time(std::int64_t ordered_ms);
-  /// The service has this offset, by a read that has no word on whether it is provisional.
+  /// Takes the service's offset from a reply that lacks `is_provisional`, which stays unchanged.
   void learn_offset(std::int64_t offset_ms) { offset_.ms = offset_ms; }
-  /// Takes a whole reading of the ordered clock. The time is not known before the first one.
+  /// Takes the time and the offset of the ordered clock, without which the view cannot start. It
+  /// may
+  /// be called only while is_known() is false.
   void learn(std::int64_t ordered_ms, const ClockOffset& offset, Nanos now);
-  /// This client has stored an offset in the service.
+  /// Call it once the service has stored an offset that this client sent.
   void on_offset_stored(const ClockOffset& offset);
-  /// Takes the calendar time of a replica's machine, which was at most `delay_ms` on its way. It
-  /// counts only while the acceptors are of a release that does not answer the poll.
+  /// Takes the calendar time of a replica's machine, read at most `delay_ms` ago. It is used only
+  /// if the acceptors cannot be polled, so that this machine's clock does not decide alone.
   void learn_replica_time(std::int64_t calendar_ms, std::int64_t delay_ms);
 
   bool is_known() const { return is_known_; }
@@ -65,15 +68,16 @@ class ClusterClock {
   bool is_wrong() const;
 
   /// Returns true while the service has yet to be told that its clock is provisional. No time to
-  /// live may be granted before that.
+  /// live may be granted until then, because the next client to start could move the clock forward.
   bool needs_mark() const { return needs_mark_; }
   /// Returns the offset that the owner has to store, if there is one.
   std::optional<ClockOffset> wanted_offset() const;
   /// Returns the offset that makes the cluster's calendar time the majority's, or this machine's if
   /// no majority agrees.
   ClockOffset corrected_offset() const;
-  /// Returns true while the owner has to advance the ordered clock even without commands, because
-  /// a client that starts now would continue from it.
+  /// Returns true while the clock is provisional or the acceptors' clocks disagree. The owner must
+  /// then advance the ordered clock even without commands, because a client that starts meanwhile
+  /// continues from that clock, and would otherwise lag behind this one.
   bool needs_ticks() const;
 
  private:
@@ -101,7 +105,7 @@ class ClusterClock {
   bool needs_mark_ = false;
   ClockOffset offset_{};
   std::int64_t base_ = kNoBase;  // the ordered clock minus the steady clock
-  std::int64_t excess_ms_ = 0;   // by which base_ has yet to fall
+  std::int64_t excess_ms_ = 0;   // The view is this far ahead of the majority, and slows down.
   std::int64_t last_steady_ms_ = 0;
 };
 

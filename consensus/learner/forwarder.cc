@@ -7,14 +7,16 @@
 namespace annulus::consensus {
 namespace {
 
-/// No server sends more copies than the coordinator of three acceptors does.
+/// A replica has at most this many children, so that it sends no more copies of a frame than the
+/// coordinator of three acceptors does.
 constexpr std::uint32_t kChildrenMax = 2;
 constexpr Nanos kAskParentEvery = 50 * kMillisecond;
 constexpr Nanos kRequestLasts = 5 * kAskParentEvery;
-/// Frames may come this much later than those of a local feed. A short pause of one server would
-/// otherwise send all replicas below it to the coordinator.
+/// A parent's frames may come this much later than those of a local feed, so that a short pause of
+/// one server does not make all replicas below it turn to the coordinator.
 constexpr Nanos kForwardingSlack = 50 * kMillisecond;
-/// A child whose link is this far behind misses frames, and then turns to the coordinator.
+/// A child is sent nothing while its link holds frames that are older than this, which bounds the
+/// queue. The child notices the missing frames and turns to the coordinator.
 constexpr Nanos kChildBacklogMax = 100 * kMillisecond;
 
 bool has_several_groups(const Configuration& configuration) {
@@ -29,6 +31,8 @@ bool has_several_groups(const Configuration& configuration) {
 
 }  // namespace
 
+/// The roots are the replicas that share a host with an acceptor, because it feeds them. Those on
+/// the coordinator's host are left out, since the tree exists to relieve that host.
 std::optional<std::uint32_t> forwarding_parent(const Configuration& configuration,
                                                NodeId coordinator, std::uint32_t learner) {
   const auto leader = configuration.acceptor_index(coordinator);
@@ -70,9 +74,11 @@ bool Forwarder::accept(Received& in, Nanos now) {
   return true;
 }
 
-/// A replica that is not muted gets each proposal twice.
+/// Each fragment of a proposal is passed on only once. It can arrive twice, because the coordinator
+/// also sends it to a replica that is not muted.
 bool Forwarder::is_new(const Received& in) {
-  // A decision that announces no further one answers a pull of this replica.
+  // A decision is passed on only if it announces the next heartbeat. Any other one answers a pull,
+  // and concerns only this replica.
   if (in.type == MessageType::kDecision) return message<Decision>(in.frame).within_us != 0;
   const auto& proposal = message<Phase2A>(in.frame);
   const Instance instance{proposal.instance.get()};
@@ -83,7 +89,8 @@ bool Forwarder::is_new(const Received& in) {
   return (std::exchange(passed.fragments, passed.fragments | fragment) & fragment) == 0;
 }
 
-/// The link copies the payload, so that a dead child keeps none of the buffers for receiving.
+/// Frames are sent with the priority of replies, whose payload the link copies. Otherwise the queue
+/// of a dead child would hold on to this replica's receive buffers.
 void Forwarder::send_to_children(const Received& in, Nanos now) {
   if (!is_new(in)) return;
   const std::span head{reinterpret_cast<const std::byte*>(in.frame.header),
@@ -99,7 +106,8 @@ void Forwarder::send_to_children(const Received& in, Nanos now) {
   }
 }
 
-/// The trees of two configurations could form a cycle together.
+/// A request counts only if the child has the same configuration, because the trees of two
+/// configurations could together form a cycle.
 void Forwarder::on_request(const Received& in, Nanos now) {
   const Configuration& members = port_.configuration();
   const auto child = members.learner_index(in.sender());
