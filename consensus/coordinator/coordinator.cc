@@ -42,11 +42,6 @@ Nanos heartbeat_gap_min(Nanos write_time, const CoordinatorOptions& options) {
   return std::min(write_time, options.heartbeat);
 }
 
-bool replica_goes(const Change& change) {
-  return change.kind == JoinKind::kReplica &&
-         (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace);
-}
-
 }  // namespace
 
 Coordinator::Coordinator(const Configuration& configuration, std::uint32_t self,
@@ -83,7 +78,7 @@ void Coordinator::end_term() {
   crowded_since_ = 0;
   quorum_time_ = 0;
   streams_.clear();
-  wanted_.reset();
+  changes_.clear();
   for (Slot& place : slots_) place.bytes.reset();
   promises_.reset();
 }
@@ -290,7 +285,6 @@ void Coordinator::flush(Nanos now, Effects& effects) {
     start(now, effects);
   }
   if (state_ == State::kActive) {
-    proposed_this_burst_ = false;
     repeat_proposals(now, effects);
     propose_all(now, effects);
     if (state_ == State::kActive) tell_decisions(now, effects);
@@ -314,9 +308,9 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
     if (DEFECT(kHoleTakesCommand))
       recovering = recovering && promises_.at(next_).ballot != kNoBallot;
     const SubmitStreams::Ready* ready = recovering ? nullptr : streams_.front();
-    if (!recovering && ready == nullptr && !wanted_) break;
-    // Not sooner, because a first start can be repeated as long as the logs are empty.
-    if (!recovering) want_founding_values();
+    if (!recovering && ready == nullptr && !changes_.is_waiting()) break;
+    // The founding waits for the first value, because empty logs let a first start be repeated.
+    if (!recovering) changes_.add_founding_values(ballot_, next_);
     if (next_ - decided_below_ >= options_.window) {
       counters_[CoordinatorCounter::kWindowFull].add();
       break;
@@ -325,8 +319,8 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
       counters_[CoordinatorCounter::kLinkFull].add();
       break;
     }
-    const bool change = !recovering && wanted_;
-    if (next_ >= (change ? change_below() : credit)) {
+    const bool change = !recovering && changes_.is_waiting();
+    if (next_ >= (change ? changes_.allowed_below() : credit)) {
       counters_[CoordinatorCounter::kCreditBlocked].add();
       blocked = true;
       break;
@@ -402,7 +396,6 @@ bool Coordinator::propose(const Value& value, const Slice& bytes, Nanos received
   if (told_below_ < decided_below_) counters_[CoordinatorCounter::kDecisionsPiggybacked].add();
   told_below_ = decided_below_;
   tell_by_ = kNever;
-  proposed_this_burst_ = true;
   count_own_votes(now);
   return true;
 }
@@ -547,6 +540,7 @@ void Coordinator::reroute() {
 void Coordinator::advance_decided(Nanos now) {
   credit_.on_decided(decided_below_, own_time(now));
   while (decided_below_ < next_ && slot(decided_below_).decided) ++decided_below_;
+  DCHECK(from_ <= told_below_ && told_below_ < decided_below_ && decided_below_ <= next_);
   restart_retry(now);
   acceptor_.on_decided(decided(), now);
 }
@@ -718,36 +712,10 @@ void Coordinator::await_learners(Nanos now) {
 void Coordinator::on_log(const LogProgress& progress, Nanos now) {
   flush_time_ = progress.flush_time;
   pace_.update(progress, acceptor_.trimmed_below(), now);
-  if (state_ != State::kActive || !pace_.short_of_room() || wanted_ || barrier_ != kNoBarrier) {
-    return;
-  }
-  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
-    if (!holds_up_log(i, now)) continue;
+  if (!takes_changes() || !pace_.short_of_room()) return;
+  if (changes_.retire_replica(ballot_, pace_.in_vain(), own_time(now))) {
     counters_[CoordinatorCounter::kReplicasRetired].add();
-    // (One in each term: the next begins when the members have changed.)
-    wanted_ = Change{.operation = raw(ballot_),
-                     .verb = ChangeVerb::kRetire,
-                     .kind = JoinKind::kReplica,
-                     .member = configuration_.learners[i].id};
-    return;
   }
-}
-
-/// Whether the log is kept for a replica that is gone, or writes nothing, though another one that
-/// lives could give it its state.
-bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
-  const auto& members = configuration_.learners;
-  const Instance held = acceptor_.retention().held_below(learner);
-  const bool gone = credit_.silence(learner, own_time(now)) >= options_.replica_gone;
-  if (!counts(members[learner], held) || held > acceptor_.trimmed_below()) return false;
-  if (!gone && !pace_.in_vain()) return false;
-  for (std::uint32_t i = 0; i < members.size(); ++i) {
-    const bool like = i != learner && members[i].partitions == members[learner].partitions;
-    const Instance others = acceptor_.retention().held_below(i);
-    const bool lives = credit_.silence(i, own_time(now)) < options_.replica_gone;
-    if (like && lives && others > held && acceptor_.retention().can_restart(i)) return true;
-  }
-  return false;
 }
 
 // --- Changes of members
@@ -755,113 +723,23 @@ bool Coordinator::holds_up_log(std::uint32_t learner, Nanos now) const {
 ChangeVerdict Coordinator::change(const Change& change, Nanos now) {
   const ChangeVerdict verdict = judge(configuration_, change);
   if (verdict != ChangeVerdict::kAllowed) return verdict;
-  const bool goes = replica_goes(change);
-  // One that waits for a replica gives way: that may be who goes. It will be asked for again.
-  const bool waits = wanted_ && next_ >= change_below();
-  const bool busy = state_ != State::kActive || barrier_ != kNoBarrier ||
-                    (wanted_ && wanted_->operation != change.operation && !(goes && waits));
-  if (busy) return ChangeVerdict::kBusy;
-  if (goes && !may_go(change, now)) return ChangeVerdict::kLastState;
-  if (change.verb == ChangeVerb::kMove &&
-      !may_merge(changed(configuration_, change, {}, {}).merge, now)) {
-    return ChangeVerdict::kLastState;
-  }
-  wanted_ = change;
-  return verdict;
-}
-
-NodeId Coordinator::leaving() const {
-  return wanted_ && replica_goes(*wanted_) ? wanted_->member : kNoNode;
-}
-
-/// The last instances are reserved for removing replicas. Otherwise two dead replicas could block
-/// each other's removal.
-Instance Coordinator::change_below() const {
-  const bool removes = wanted_ && replica_goes(*wanted_) && wanted_->verb == ChangeVerb::kRemove;
-  return Instance{raw(credit_.changes_below(leaving())) - (removes ? 0 : kLearnersMax)};
-}
-
-/// The last holder of a state may not leave, because its successor needs that state, unless it has
-/// been silent for so long that nobody can get the state from it.
-bool Coordinator::may_go(const Change& change, Nanos now) const {
-  const auto learner = configuration_.learner_index(change.member);
-  if (!learner || credit_.silence(*learner, own_time(now)) > kSecond) return true;
-  const bool alike = change.verb == ChangeVerb::kReplace;
-  return credit_.held_elsewhere(*learner, alike, front(), own_time(now));
-}
-
-/// A merge cannot be called off, and holds up the takers until a giver answers. So it begins only
-/// while all replicas of both groups have their state.
-bool Coordinator::may_merge(const GroupMerge& merge, Nanos now) const {
-  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
-    if (!merge.involves(configuration_.learners[i].partitions)) continue;
-    if (!credit_.holds(i, front(), own_time(now)) || !credit_.merges(i).is_possible) return false;
-  }
-  return true;
-}
-
-bool Coordinator::has_merged(Nanos now) const {
-  const GroupMerge& merge = configuration_.merge;
-  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
-    if (configuration_.learners[i].partitions != merge.takers) continue;
-    if (!credit_.holds(i, front(), own_time(now)) || credit_.merges(i).done != merge.number) {
-      return false;
-    }
-  }
-  return true;
+  return takes_changes() ? changes_.request(change, front(), own_time(now)) : ChangeVerdict::kBusy;
 }
 
 void Coordinator::finish_move(Nanos now) {
-  if (state_ != State::kActive || wanted_ || barrier_ != kNoBarrier) return;
-  bool any = configuration_.merge.is_under_way() && has_merged(now);
-  for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
-    if (!configuration_.learners[i].moves()) continue;
-    any = true;
-    const bool executes =
-        credit_.holds(i, front(), own_time(now)) && credit_.place(i) >= configuration_.from;
-    // No acceptor has given up more than that while it counted the group as one.
-    const bool holds =
-        !acceptor_.keeps_all() || acceptor_.retention().held_below(i) >= configuration_.from;
-    if (!executes || !holds) return;
-  }
-  if (any) wanted_ = Change{raw(ballot_), ChangeVerb::kMoved, JoinKind::kReplica};
+  if (takes_changes()) changes_.finish_move(ballot_, front(), own_time(now));
 }
 
-/// It does not poll the members, since a cluster may begin while some of them are down.
-/// A cluster that is restored or recovered has its versions already, and needs only an identity.
-void Coordinator::want_founding_values() {
-  const bool is_new =
-      next_ == kFirstInstance && !configuration_.versions.covers(options_.founding_versions);
-  if (!is_new && (wanted_ || !lacks_founding_id(configuration_))) return;
-  wanted_ = Change{.operation = raw(ballot_),
-                   .verb = ChangeVerb::kUpgrade,
-                   .kind = JoinKind::kAcceptor,
-                   .versions = is_new ? options_.founding_versions : configuration_.versions};
-}
-
-bool Coordinator::lacks_founding_id(const Configuration& members) const {
-  return !is_named(members.founding) && members.versions.level() >= kFoundingIdLevel &&
-         options_.founding_random != 0;
-}
-
-/// (Configurations are the one thing that is allocated: members seldom change.)
 bool Coordinator::propose_change(Nanos now, Effects& effects) {
-  if (wanted_->verb == ChangeVerb::kUpgrade && decided_below_ != next_) return false;
-  Slice bytes = pool_.allocate();
+  const Slice bytes = changes_.encode_next(front(), pool_);
   if (!bytes) return false;
-  Configuration next = changed(configuration_, *wanted_, next_, acceptor_.trimmed_below());
-  // No other change can overtake an upgrade, so every identity in the order is the cluster's.
-  if (wanted_->verb == ChangeVerb::kUpgrade && lacks_founding_id(next)) {
-    const bool is_first_value = next_ == kFirstInstance && configuration_.epoch == 1;
-    next.founding = make_founding_id(options_.founding_random, is_first_value);
-  }
-  encode(next, bytes);
-  const Value value{{kMembership, raw(ballot_), next.epoch},
+  const Value value{{kMembership, raw(ballot_), configuration_.epoch + 1},
                     dataplane::hash_bytes(bytes.bytes()),
                     kAllPartitions,
                     bytes.size()};
   if (!propose(value, bytes, now, now, effects)) return false;
-  wanted_.reset();
+  changes_.clear();
+  CHECK(barrier_ == next_);
   counters_[CoordinatorCounter::kMembersChanged].add();
   return true;
 }
@@ -875,7 +753,7 @@ void Coordinator::on_configuration(const Configuration& before, std::uint32_t se
     if (!same) credit_.forget(i);
   }
   relays_.reset(configuration_.from);
-  wanted_.reset();
+  changes_.clear();
   if (state_ == State::kIdle) return;
   // Somebody else decided it, or it is this node that goes: others are to elect one.
   const bool member = self < configuration_.acceptors.size();

@@ -9,15 +9,13 @@
 // - Any majority of distinct acceptors that accepted the same (instance, ballot, value) decides.
 // - Decisions ride on later proposals; when none is to be expected soon they are told at once.
 // - At most `window` instances are undecided, and none is further than replicas allow (credit.h).
-// - Commands wait while the log has too little room for their pace (log_pace.h). A replica that it
-//   is kept for, and that is gone, is retired (log_retention.h).
+// - Commands wait while the log has too little room for their pace (log_pace.h).
 // - Proposals wait while the link to acceptors and learners has no room.
 // - When nothing has been decided for a while, missing votes are pulled from the ring predecessor.
 //   After that the proposals are repeated, unless the link is still delivering them.
 // - A ring member whose votes stay out is left out of the route of later proposals.
 // - A change of members is a value; nothing is proposed past it before all up to it is decided, and
-//   Phase 1 is then run anew among the new members (membership.h). It goes ahead of commands that
-//   wait for a learner, into what the acceptors keep for that, but outruns no learner either.
+//   Phase 1 is then run anew among the new members. MemberChanges says which change is next.
 // - It is never silent for longer than it said it would be (election.h), unless it resigns: when no
 //   majority answers, though it is perhaps heard. That an acceptor's log is full is an answer:
 //   mostly another coordinator would get no other, and each new ballot fills the logs that are not.
@@ -27,18 +25,17 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
 #include <vector>
 
 #include "consensus/acceptor/acceptor.h"
 #include "consensus/acceptor/route.h"
 #include "consensus/coordinator/credit.h"
 #include "consensus/coordinator/log_pace.h"
+#include "consensus/coordinator/member_changes.h"
 #include "consensus/coordinator/promise_tracker.h"
 #include "consensus/coordinator/pull_watch.h"
 #include "consensus/coordinator/relay_watch.h"
 #include "consensus/coordinator/submit_streams.h"
-#include "consensus/membership/membership.h"
 
 namespace annulus::consensus {
 
@@ -92,8 +89,8 @@ enum class CoordinatorCounter : std::uint8_t {
   kCount,
 };
 
-/// This is one class because Phase 1, proposals, retries and changes of members are states of one
-/// term: they share its ballot and its instances, and each of them can end it.
+/// This is one class because Phase 1, proposals and retries are states of one term: they share its
+/// ballot and its instances, and each of them can end it.
 class Coordinator {
  public:
   Coordinator(const Configuration& configuration, std::uint32_t self,
@@ -145,8 +142,7 @@ class Coordinator {
   /// Proposes the change, if it is allowed. It may still come to nothing when another coordinator
   /// takes over: whoever wants it asks again, by the same operation id.
   ChangeVerdict change(const Change& change, Nanos now);
-  /// A replica has reported: hands over partitions that move, once neither side needs the other
-  /// (partitions.h).
+  /// Call it after each replica's report; see MemberChanges::finish_move().
   void finish_move(Nanos now);
   /// The node's configuration has changed from `before`, and this acceptor's place to `self`.
   /// Whoever decided that goes on under the new one; needs room for Effects::kPerStepMax frames.
@@ -201,8 +197,6 @@ class Coordinator {
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
   void end_term();
   void begin_phase1(Nanos now, Effects& effects);
-  void want_founding_values();
-  bool lacks_founding_id(const Configuration& members) const;
   bool propose_change(Nanos now, Effects& effects);
   void send_phase1a(Nanos now, Effects& effects);
   void retry_phase1(Nanos now, Effects& effects);
@@ -231,16 +225,11 @@ class Coordinator {
   AcceptorSet refusing(Nanos now) const;
   void pull_votes(Effects& effects);
   Credit::Front front() const { return {next_, decided_below_, next_ < promises_.below()}; }
-  Instance credit_below() const { return credit_.below(front(), leaving()); }
-  Instance change_below() const;
-  NodeId leaving() const;
+  Instance credit_below() const { return credit_.below(front(), changes_.leaving()); }
+  bool takes_changes() const { return active() && !changes_members(); }
   void await_learners(Nanos now);
-  bool may_merge(const GroupMerge& merge, Nanos now) const;
-  bool has_merged(Nanos now) const;
-  bool may_go(const Change& change, Nanos now) const;
   bool leaves_room(const Value& value);
   bool yields(Nanos now);
-  bool holds_up_log(std::uint32_t learner, Nanos now) const;
   void schedule(Nanos at) { deadline_ = at < deadline_ ? at : deadline_; }
   Nanos own_time(Nanos now) const { return attention_.awake(now, deadline_); }
 
@@ -274,7 +263,6 @@ class Coordinator {
   Instance own_next_ = kFirstInstance;  // next whose own vote is to be counted
   static constexpr Instance kNoBarrier{~std::uint64_t{0}};
   Instance barrier_ = kNoBarrier;  // nothing is proposed from here on: members change
-  std::optional<Change> wanted_;
   std::vector<Slot> slots_;
 
   // Phase 1.
@@ -302,7 +290,6 @@ class Coordinator {
   PullWatch pulls_{configuration_};
   Attention attention_;
   bool blocked_ = false;  // a learner's credit keeps values from being proposed
-  bool proposed_this_burst_ = false;
 
   dataplane::Counters<CoordinatorCounter> counters_;
   dataplane::Histogram ordered_ns_;
@@ -313,6 +300,11 @@ class Coordinator {
                   .back = counters_[CoordinatorCounter::kLearnersBack],
                   .awaited = counters_[CoordinatorCounter::kLearnersAwaited],
                   .gone = counters_[CoordinatorCounter::kLearnersGone]}};
+  MemberChanges changes_{
+      configuration_,
+      acceptor_,
+      credit_,
+      {options_.replica_gone, options_.founding_versions, options_.founding_random}};
 };
 
 }  // namespace annulus::consensus
