@@ -22,8 +22,8 @@
 #include "consensus/membership/membership.h"
 #include "consensus/stages/change_requests.h"
 #include "consensus/stages/node_reporting.h"
-#include "consensus/verification/anchor_lookup.h"
 #include "consensus/verification/history_check.h"
+#include "consensus/verification/history_witness.h"
 #include "consensus/wire/founding_filter.h"
 #include "consensus/wire/founding_messages.h"
 #include "dataplane/stage.h"
@@ -188,7 +188,7 @@ class AcceptorNode final : public dataplane::Stage {
   Handover handover_{configuration_};
   LeaseGrant lease_grant_{*options_.clock};
   LeaseHolder lease_{configuration_, *options_.clock, lease_grant_, options_.feeds};
-  AnchorLookup anchors_{acceptor_};
+  HistoryWitness anchors_{acceptor_};
   HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
   ClockWitness clock_witness_{*options_.clock};
   BackupWitness backup_witness_;

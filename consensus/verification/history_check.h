@@ -31,7 +31,7 @@ enum class HistoryCounter : std::uint8_t {
 /// - They have not accepted an instance that the node knew to be decided when it asked. Every
 ///   decided instance was accepted by a majority, and two majorities have a member in common.
 /// - They hold other values: their running hash differs from the node's at the same instance, or an
-///   anchor does not fit (anchor_lookup.h), or a value that they send contradicts the node's.
+///   anchor does not fit (history_witness.h), or a value that they send contradicts the node's.
 class HistoryCheck {
  public:
   enum class Role : std::uint8_t { kAcceptor, kReplica };

@@ -9,7 +9,8 @@
 
 namespace annulus::consensus {
 
-/// The last decided value that an acceptor holds; see anchor_lookup.h. Instance 0 stands for none.
+/// The last decided value that an acceptor holds; see history_witness.h. Instance 0 stands for
+/// none.
 struct Anchor {
   u64le instance;
   u64le content_hash;

@@ -11,9 +11,9 @@
 
 namespace annulus::consensus {
 
-class AnchorLookup {
+class HistoryWitness {
  public:
-  explicit AnchorLookup(const Acceptor& acceptor) : acceptor_(acceptor) {}
+  explicit HistoryWitness(const Acceptor& acceptor) : acceptor_(acceptor) {}
 
   /// The acceptor's own anchor.
   Anchor own() const;

@@ -1,4 +1,4 @@
-#include "consensus/verification/anchor_lookup.h"
+#include "consensus/verification/history_witness.h"
 
 #include <algorithm>
 
@@ -12,7 +12,7 @@ constexpr Nanos kReadAnchorAgain = 100 * kMillisecond;
 
 }  // namespace
 
-Anchor AnchorLookup::own() const {
+Anchor HistoryWitness::own() const {
   // No-ops are all alike, so they tell no two histories apart.
   for (Instance i = acceptor_.chosen_below() - 1; i >= kFirstInstance; i = i - 1) {
     const Acceptor::Accepted held = acceptor_.accepted(i);
@@ -22,7 +22,7 @@ Anchor AnchorLookup::own() const {
   return {};
 }
 
-AnchorVerdict AnchorLookup::check(const Anchor& anchor, Nanos now, Effects& effects) {
+AnchorVerdict HistoryWitness::check(const Anchor& anchor, Nanos now, Effects& effects) {
   const Instance instance{anchor.instance.get()};
   if (instance >= acceptor_.chosen_below()) return AnchorVerdict::kOpen;
   if (instance < acceptor_.trimmed_below()) return AnchorVerdict::kFits;
@@ -46,7 +46,7 @@ AnchorVerdict AnchorLookup::check(const Anchor& anchor, Nanos now, Effects& effe
   return AnchorVerdict::kOpen;
 }
 
-void AnchorLookup::on_read(const LogValue& value) {
+void HistoryWitness::on_read(const LogValue& value) {
   Read* const read = std::ranges::find(reads_, value.wanted.instance, &Read::instance);
   if (read == reads_.end()) return;
   read->done = true;
