@@ -19,6 +19,17 @@ void BackupWitness::add_mark(Instance below, Nanos now) {
   }
 }
 
+bool BackupWitness::on_frame(const Received& in, Nanos now, Effects& effects) {
+  if (in.type != MessageType::kBackupAsk) return false;
+  if (log_ == nullptr) return true;
+  log_->keep_for_backup(Instance{message<BackupAsk>(in.frame).needed_from.get()});
+  const BackupAnswer answer{.fingerprint = fingerprint_,
+                            .kept_from = raw(log_->kept_from()),
+                            .chosen_below = raw(acceptor_.chosen_below())};
+  on_ask(in, answer, now, effects);
+  return true;
+}
+
 void BackupWitness::on_ask(const Received& in, BackupAnswer answer, Nanos now, Effects& effects) {
   const auto& ask = message<BackupAsk>(in.frame);
   restorable_at_ = now - static_cast<Nanos>(ask.age_us.get()) * kMicrosecond;
@@ -50,6 +61,11 @@ void BackupWitness::on_ask(const Received& in, BackupAnswer answer, Nanos now, E
 
 std::uint64_t BackupWitness::age_ms(Nanos now) const {
   return marks_.empty() ? 0 : static_cast<std::uint64_t>((now - restorable_at_) / kMillisecond) + 1;
+}
+
+void BackupWitness::set_figures(OrderFigures& figures, Nanos now) const {
+  figures[OrderFigure::kBackupAgeMs].set(age_ms(now));
+  figures[OrderFigure::kBackupGaps].set(gaps());
 }
 
 }  // namespace annulus::consensus

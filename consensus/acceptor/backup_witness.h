@@ -5,20 +5,26 @@
 #include <cstdint>
 #include <vector>
 
-#include "consensus/effects.h"
+#include "consensus/acceptor/acceptor.h"
+#include "consensus/side_role.h"
 #include "consensus/wire/backup_messages.h"
-#include "consensus/wire/port.h"
 
 namespace annulus::consensus {
 
-class BackupWitness {
+class BackupWitness final : public SideRole {
  public:
   /// Times are late by less than this. It doubles whenever kMarksMax of them are waiting.
   static constexpr Nanos kResolution = 10 * kMillisecond;
   static constexpr std::size_t kMarksMax = 8'192;
 
-  BackupWitness() { marks_.reserve(kMarksMax); }
+  /// The acceptor and the log outlive it. Without a log, it answers no backup.
+  BackupWitness(const Acceptor& acceptor, AcceptorLog* log, std::uint64_t fingerprint)
+      : acceptor_(acceptor), log_(log), fingerprint_(fingerprint) {
+    marks_.reserve(kMarksMax);
+  }
 
+  bool on_frame(const Received& in, Nanos now, Effects& effects) override;
+  void set_figures(OrderFigures& figures, Nanos now) const override;
   /// Call it in every turn. It remembers nothing until a backup has asked.
   void note(Instance chosen_below, Nanos now) {
     if (!marks_.empty() && chosen_below > marks_.back().below) add_mark(chosen_below, now);
@@ -39,6 +45,9 @@ class BackupWitness {
   void add_mark(Instance below, Nanos now);
   bool are_close(Nanos a, Nanos b) const { return a / resolution_ == b / resolution_; }
 
+  const Acceptor& acceptor_;
+  AcceptorLog* const log_;
+  const std::uint64_t fingerprint_;
   std::vector<Mark> marks_;  // ascending
   Nanos resolution_ = kResolution;
   Nanos restorable_at_ = 0;

@@ -24,7 +24,10 @@ class BackupWitnessTest : public testing::Test {
 
   support::Frames frames_;
   Effects effects_;
-  BackupWitness witness_;
+  const Configuration members_ = support::configuration(3);
+  dataplane::BufferPool pool_{1, support::kValueBytesMax};
+  Acceptor acceptor_{members_, 0, {}, pool_};
+  BackupWitness witness_{acceptor_, nullptr, 0};
   Instance chosen_below_ = kFirstInstance;
   Nanos now_ = 0;
 };

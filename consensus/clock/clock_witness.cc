@@ -2,11 +2,13 @@
 
 #include <algorithm>
 
+#include "consensus/clock/majority_time.h"
 #include "consensus/wire/clock_messages.h"
 
 namespace annulus::consensus {
 
-void ClockWitness::on_ask(const Received& in, Nanos now, Effects& effects) {
+bool ClockWitness::on_frame(const Received& in, Nanos now, Effects& effects) {
+  if (in.type != MessageType::kClockAsk) return false;
   const auto& ask = message<ClockAsk>(in.frame);
   if (ask.has_skew != 0) {
     skew_ms_ = std::clamp(static_cast<std::int64_t>(ask.skew_ms.get()), -kClockReadingEnd,
@@ -17,6 +19,16 @@ void ClockWitness::on_ask(const Received& in, Nanos now, Effects& effects) {
   effects.send_now(in.from, MessageType::kClockAnswer,
                    ClockAnswer{in.frame.header->sender_epoch, ask.asked_at_us,
                                static_cast<std::uint64_t>(calendar_us)});
+  return true;
+}
+
+void ClockWitness::set_figures(OrderFigures& figures, Nanos now) const {
+  const auto ahead_ms = static_cast<std::uint64_t>(std::max<std::int64_t>(skew_ms(now), 0));
+  const auto behind_ms = static_cast<std::uint64_t>(std::max<std::int64_t>(-skew_ms(now), 0));
+  figures[OrderFigure::kClockAheadMs].set(ahead_ms);
+  figures[OrderFigure::kClockBehindMs].set(behind_ms);
+  const std::uint64_t off_ms = ahead_ms + behind_ms;
+  figures[OrderFigure::kClockSkewSeconds].set(off_ms > kClockToleranceMs ? off_ms / 1'000 : 0);
 }
 
 }  // namespace annulus::consensus

@@ -5,12 +5,11 @@
 #include <cstdint>
 
 #include "consensus/clock/host_clock.h"
-#include "consensus/effects.h"
-#include "consensus/wire/port.h"
+#include "consensus/side_role.h"
 
 namespace annulus::consensus {
 
-class ClockWitness {
+class ClockWitness final : public SideRole {
  public:
   /// A skew is forgotten once no poll has confirmed it for this long.
   static constexpr Nanos kSkewLifetime = 5 * kSecond;
@@ -18,7 +17,8 @@ class ClockWitness {
   /// `host` must outlive it.
   explicit ClockWitness(const HostClock& host) : host_(host) {}
 
-  void on_ask(const Received& in, Nanos now, Effects& effects);
+  bool on_frame(const Received& in, Nanos now, Effects& effects) override;
+  void set_figures(OrderFigures& figures, Nanos now) const override;
   /// Returns how far this machine's clock is ahead of the cluster's time, or 0 if that is unknown.
   std::int64_t skew_ms(Nanos now) const { return now < skew_expires_at_ ? skew_ms_ : 0; }
 

@@ -246,8 +246,8 @@ TEST_F(ClusterClockTest, ReadingsStayWithTheirAcceptorsWhenTheMembersChange) {
 TEST_F(ClusterClockTest, WitnessKeepsItsSkewWhileClientsStartAndForgetsItLater) {
   ClockWitness witness(*this);
   const auto ask = [&](const ClockAsk& m) {
-    witness.on_ask(frames_.frame(support::proposer_id(0), MessageType::kClockAsk, m), now(),
-                   effects_);
+    witness.on_frame(frames_.frame(support::proposer_id(0), MessageType::kClockAsk, m), now(),
+                     effects_);
   };
   ask({.skew_ms = static_cast<std::uint64_t>(-kHour), .has_skew = 1});
   ask({});

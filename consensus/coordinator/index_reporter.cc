@@ -21,10 +21,11 @@ IndexReport IndexReporter::report(NodeId self) const {
   return made;
 }
 
-void IndexReporter::on_ask(const Received& in, Effects& effects) {
+bool IndexReporter::on_frame(const Received& in, Nanos /*now*/, Effects& effects) {
+  if (in.type != MessageType::kIndexAsk) return false;
   if (in.frame.header->config_epoch != configuration_.epoch || !acceptor_.knows_all_accepts()) {
     acceptor_.counters()[AcceptorCounter::kIndexWithheld].add();
-    return;
+    return true;
   }
   acceptor_.counters()[AcceptorCounter::kIndexAnswers].add();
   const auto& ask = message<IndexAsk>(in.frame);
@@ -32,11 +33,12 @@ void IndexReporter::on_ask(const Received& in, Effects& effects) {
   const IndexAnswer head{ask.epoch, ask.question, raw(own.accepted_below)};
   if (own.promised == kUnreportedBallot) {
     effects.send_now(in.from, MessageType::kIndexAnswer, head).is_datagram = true;
-    return;
+    return true;
   }
   const Decided decided = own.index == kNoIndex ? Decided{} : coordinator_.decided();
   const LongIndexAnswer answer{head, raw(own.promised), raw(own.index), to_wire(decided)};
   effects.send_now(in.from, MessageType::kIndexAnswer, answer).is_datagram = true;
+  return true;
 }
 
 void IndexReporter::publish(NodeId self, std::int64_t lease_ends_us) {

@@ -5,11 +5,12 @@
 #include <span>
 
 #include "consensus/coordinator/coordinator.h"
+#include "consensus/side_role.h"
 #include "consensus/wire/index_report.h"
 
 namespace annulus::consensus {
 
-class IndexReporter {
+class IndexReporter final : public SideRole {
  public:
   /// All arguments outlive it. The feeds lead to the replicas of the node's process.
   IndexReporter(const Configuration& configuration, Acceptor& acceptor,
@@ -24,7 +25,7 @@ class IndexReporter {
   ~IndexReporter() { publish(kNoNode); }
 
   /// Answers an IndexAsk, unless the acceptor may have missed a decision.
-  void on_ask(const Received& in, Effects& effects);
+  bool on_frame(const Received& in, Nanos now, Effects& effects) override;
   /// Updates the boards of the feeds. The stage must call it before it sends any frame. `self` is
   /// kNoNode while the node takes no part. The lease is that of the coordinator's ballot.
   void publish(NodeId self, std::int64_t lease_ends_us = 0);

@@ -21,8 +21,8 @@ class IndexReporterTest : public CoordinatorTest {
   /// Returns the answer, or null.
   Outgoing* ask() {
     effects_.clear();
-    reporter_->on_ask(frames_.frame(learner_id(0), MessageType::kIndexAsk, IndexAsk{3ull, 4ull}),
-                      effects_);
+    reporter_->on_frame(frames_.frame(learner_id(0), MessageType::kIndexAsk, IndexAsk{3ull, 4ull}),
+                        now_, effects_);
     return effects_.size() == 0 ? nullptr : &effects_.frames().front();
   }
   /// Returns what the board says, and checks that an answer says the same.

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "consensus/clock/majority_time.h"
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/lease_messages.h"
 #include "dataplane/defect.h"
@@ -12,8 +11,6 @@
 namespace annulus::consensus {
 namespace {
 
-/// Stands for the next ballot of this node, which is above every one that it has heard of.
-constexpr Ballot kEveryBallot{~std::uint64_t{0}};
 /// How often a node that is to run Phase 1 looks whether a lease still binds it.
 constexpr Nanos kLeaseLookEvery = kMillisecond;
 /// A log that wakes its core still has work that no transfer announces, such as its superblock.
@@ -84,20 +81,20 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
                            dataplane::Transport& transport, AcceptorLog* log)
     : configuration_(options.addresses.apply(last_kept(configuration, log))),
       options_(options),
-      self_(kAcceptorsMax),
       pool_(acceptor_assemblies(options), options.value_bytes_max),
       port_(transport, options.identity, configuration_, options.value_bytes_max),
       acceptor_(configuration_, self_, durable(options.acceptor, log != nullptr), pool_),
       coordinator_(configuration_, self_, options.coordinator, acceptor_, pool_),
-      election_(configuration_, self_, log != nullptr ? log->recovered().promised : kNoBallot),
+      leadership_(configuration_, acceptor_, coordinator_,
+                  log != nullptr ? log->recovered().promised : kNoBallot, *options.clock,
+                  options_.feeds),
+      backup_witness_(acceptor_, log, options.acceptor.fingerprint),
       log_(log),
-      waits_(wait_set_of(transport, log)),
-      start_election_(options.coordinate),
-      standing_(Standing::kMember) {
+      waits_(wait_set_of(transport, log)) {
+  if (options.coordinate) start_election();
   if (log_ != nullptr) {
     acceptor_.restore(log_->recovered());
-    history_check_.start();
-    if (configuration_.versions.level() >= kLeaseLevel) lease_grant_.assume_granted();
+    history_.check().start();
   } else if (options.incarnation == 0 && configuration_.from != kFirstInstance) {
     // The order of a cluster that is restored from a backup begins after the backup's instance.
     acceptor_.on_trimmed({raw(configuration_.from)}, 0);
@@ -113,10 +110,7 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
   registry.add(node, "stage.acceptor", stage_counters());
   registry.add(node, "acceptor", acceptor_.counters());
   registry.add(node, "coordinator", coordinator_.counters());
-  registry.add(node, "election", election_.counters());
-  registry.add(node, "handover", handover_.counters());
-  registry.add(node, "lease", lease_.counters());
-  registry.add(node, "lease_grant", lease_grant_.counters());
+  leadership_.add_counters(registry, node);
   registry.add(node, "submit", coordinator_.submit_counters());
   registry.add(node, "port", port_.counters());
   port_.transport().register_counters(registry, node);
@@ -125,7 +119,7 @@ void AcceptorNode::add_counters(dataplane::Registry& registry, const std::string
   registry.add(node, "ordered_ns", coordinator_.ordered_ns());
   if (log_ == nullptr) return;
   log_->add_counters(registry, node);
-  registry.add(node, "history", history_check_.counters());
+  registry.add(node, "history", history_.check().counters());
 }
 
 std::string AcceptorNode::memory_plan(const AcceptorNodeOptions& options) {
@@ -162,7 +156,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
     if (burst.empty()) break;
     work += static_cast<std::uint32_t>(burst.size());
     for (const Received& in : burst) {
-      if (effects_.room() < Effects::kPerStepMax) drain(now);
+      reserve(Effects::kPerStepMax, now);
       handle(in, now);
     }
     Port::release(burst);
@@ -178,11 +172,11 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
     return port_.finish_turn(now, {work, std::min(poll_nonmember(now), log_deadline)});
   }
   if (!check_history(now)) {
-    return port_.finish_turn(now, {work, std::min(history_check_.deadline(), submit_log(now))});
+    return port_.finish_turn(now, {work, std::min(history_.deadline(), submit_log(now))});
   }
-  if (effects_.room() < Effects::kPerStepMax) drain(now);
+  reserve(Effects::kPerStepMax, now);
   requests_.forward(acceptor_.promised(), now, effects_);
-  if (effects_.room() < 2 * Effects::kPerStepMax) drain(now);
+  reserve(2 * Effects::kPerStepMax, now);
   const bool heard = backlog_.heard(drained);
   bool is_lagging = !drained;
   if (!coordinator_.idle()) {
@@ -193,8 +187,9 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   note_lag(is_lagging, now);
   run_timers(heard, now);
   coordinator_.flush(now, effects_);
-  keep_role(now);
-  if (effects_.room() < 2) drain(now);
+  reserve(Effects::kPerStepMax, now);
+  leadership_.keep_role(now, effects_);
+  reserve(2, now);
   if (acceptor_.settled() != settled()) {
     settled_.store(acceptor_.settled(), std::memory_order_relaxed);
   }
@@ -205,7 +200,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
                                  : acceptor_.chosen_configuration() != nullptr;
   dataplane::PollResult turn =
       port_.finish_turn(now, {work, at_once ? now : std::min(deadline(), submit_log(now))});
-  if (start_election_) turn.deadline = std::min(turn.deadline, now + kLeaseLookEvery);
+  if (leadership_.wants_term()) turn.deadline = std::min(turn.deadline, now + kLeaseLookEvery);
   if (coordinator_.waits_for_link() && port_.link_to_all().room_bytes != 0) turn.deadline = now;
   return turn;
 }
@@ -241,15 +236,13 @@ void AcceptorNode::drain(Nanos now) {
 }
 
 void AcceptorNode::publish_index() {
-  const bool takes_part = member() && !failed() && history_check_.confirmed();
+  const bool takes_part = member() && !failed() && history_.check().confirmed();
   index_reporter_.publish(takes_part ? port_.identity().node : kNoNode,
-                          lease_.ends_us(coordinator_.ballot()));
+                          leadership_.lease_ends_us());
 }
 
 Nanos AcceptorNode::deadline() const {
-  return std::min({acceptor_.deadline(), coordinator_.deadline(), election_.deadline(),
-                   requests_.deadline(), roll_call_.deadline(), history_check_.deadline(),
-                   handover_.deadline(), lease_.deadline()});
+  return std::min({acceptor_.deadline(), coordinator_.deadline(), side_roles_.deadline()});
 }
 
 // --- The log
@@ -274,23 +267,19 @@ bool AcceptorNode::poll_log(Nanos now) {
     return false;
   }
   acceptor_.on_durable(progress_, now, effects_);
-  if (member() && history_check_.confirmed()) {
+  if (member() && history_.check().confirmed()) {
     acceptor_.retention().request_checkpoints(progress_.full, now, effects_);
   }
-  if (effects_.room() < Effects::kPerStepMax) drain(now);
+  reserve(Effects::kPerStepMax, now);
   coordinator_.on_log(progress_, now);
   coordinator_.on_durable(now, effects_);
   keep_adopted(now);
-  const bool is_overtaken = adopting_ || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
-  log_stall_.update({progress_.durable, acceptor_.awaits_log(), is_overtaken}, now);
-  if (!DEFECT(kTimeoutsIgnoreDisks)) {
-    election_.on_log(!acceptor_.promise_durable(), progress_.flush_time, now);
-  }
+  leadership_.on_log(progress_, log_full(), adopting_.has_value(), now);
   LogValue value;
   while (true) {
-    if (effects_.room() < Effects::kPerStepMax) drain(now);
+    reserve(Effects::kPerStepMax, now);
     if (!log_->next_read(value)) break;
-    anchors_.on_read(value);
+    history_.on_read(value);
     acceptor_.on_read(value, effects_);
   }
   return true;
@@ -322,57 +311,20 @@ bool AcceptorNode::check_founding() {
 /// Returns whether the acceptor may take part. One that is refused stops for good.
 bool AcceptorNode::check_history(Nanos now) {
   if (log_ == nullptr) return true;
-  if (effects_.room() < kAcceptorsMax) drain(now);
-  const Anchor anchor = now >= history_check_.deadline() ? anchors_.own() : Anchor{};
-  history_check_.tick(port_.identity().node, anchor, now, effects_);
-  if (const auto other = history_check_.take_conflict(); other && options_.report) {
+  reserve(kAcceptorsMax, now);
+  history_.tick(port_.identity().node, now, effects_);
+  if (const auto other = history_.check().take_conflict(); other && options_.report) {
     options_.report("the acceptor at " + dataplane::to_string(*other) +
                     " holds other commands for the same instances, and is ignored");
   }
-  if (history_check_.confirmed()) return true;
+  if (history_.check().confirmed()) return true;
   drain(now);
   settled_.store(acceptor_.settled(), std::memory_order_relaxed);
   if (now >= figures_at_) refresh_figures(now);
-  if (history_check_.refusal() == HistoryCheck::Refusal::kNone) return false;
+  if (history_.check().refusal() == HistoryCheck::Refusal::kNone) return false;
   if (options_.report)
-    options_.report("has stopped, because " + history_check_.describe_refusal() + kRemedy);
+    options_.report("has stopped, because " + history_.check().describe_refusal() + kRemedy);
   failed_.store(true, std::memory_order_relaxed);
-  return false;
-}
-
-/// Takes what concerns the check of the history. Returns false for a frame of another history.
-bool AcceptorNode::passes_history_check(const Received& in, Nanos now) {
-  const bool asks = in.type == MessageType::kHistoryAsk;
-  const bool answers = in.type == MessageType::kHistoryAnswer;
-  // A replica's question has no anchor. Replicas and clients may be late to hear of new members.
-  const bool from_acceptor = answers || in.type == MessageType::kConfiguration ||
-                             (asks && message<HistoryAsk>(in.frame).anchor.instance != 0);
-  if (in.type == MessageType::kJoin ||
-      (from_acceptor && in.frame.header->config_epoch != configuration_.epoch)) {
-    history_check_.on_other_members();
-  }
-  if (answers) {
-    const Anchor& anchor = message<HistoryAnswer>(in.frame).anchor;
-    history_check_.on_answer(in, now, anchors_.check(anchor, now, effects_));
-  } else if (asks && member()) {
-    HistoryAnswer answer = acceptor_.history_answer(in);
-    const Anchor& anchor = message<HistoryAsk>(in.frame).anchor;
-    answer.starting = history_check_.confirmed() ? 0 : 1;
-    answer.verdict = static_cast<std::uint8_t>(history_check_.hash_differs(in)
-                                                   ? AnchorVerdict::kDiffers
-                                                   : anchors_.check(anchor, now, effects_));
-    answer.anchor = anchors_.own();
-    if (founders_ && is_founding_ask(message<HistoryAsk>(in.frame))) {
-      effects_.send_now(in.from, MessageType::kHistoryAnswer,
-                        FoundingAnswer{.head = answer, .founders = *founders_, .is_founded = 1});
-    } else {
-      effects_.send_now(in.from, MessageType::kHistoryAnswer, answer);
-    }
-  } else if (in.type == MessageType::kValue && acceptor_.contradicted_by(in)) {
-    history_check_.on_other_value(in, now);
-  }
-  if (!history_check_.conflicts(in)) return true;
-  counters_[NodeCounter::kDropOtherHistory].add();
   return false;
 }
 
@@ -381,7 +333,7 @@ bool AcceptorNode::passes_history_check(const Received& in, Nanos now) {
 void AcceptorNode::run_timers(bool heard, Nanos now) {
   const UpkeepTimer upkeep(now >= deadline(), counters_);
   if (heard) {
-    elect(now);
+    leadership_.elect(now, effects_);
     acceptor_.tick(now, effects_);
     drain(now);
   }
@@ -389,70 +341,9 @@ void AcceptorNode::run_timers(bool heard, Nanos now) {
   if (now >= figures_at_) refresh_figures(now);
 }
 
-bool AcceptorNode::can_coordinate(Nanos now) const {
-  // A candidate sends no heartbeats, so the others replace it if its disk is slower than theirs.
-  const bool is_candidate = !coordinator_.idle() && !coordinator_.active();
-  if (!is_candidate && log_stall_.must_yield(coordinator_.quorum_time())) return false;
-  bool is_behind = acceptor_.is_far_behind();
-  if (DEFECT(kLaggardCoordinates)) is_behind = false;
-  return !is_behind && !log_full() && acceptor_.settled() && now >= coordinator_.yields_until();
-}
-
-void AcceptorNode::elect(Nanos now) {
-  const bool able = can_coordinate(now);
-  if (!able && !coordinator_.idle()) coordinator_.resign();
-  if (const auto bound_for = lease_grant_.take_change()) election_.on_lease(*bound_for, now);
-  const bool missed = election_.tick(!coordinator_.idle(), now, effects_, able);
-  start_election_ &= able;
-  if (start_election_) keep_lease(now);
-  if ((start_election_ || missed) && able && !lease_grant_.defers(kEveryBallot)) {
-    start_election_ = false;
-    coordinator_.observe(election_.ballot());
-    coordinator_.start(now, effects_);
-    election_.on_promised(coordinator_.ballot(), now);
-  }
-  const Ballot ballot = coordinator_.idle() ? kNoBallot : coordinator_.ballot();
-  if (log_ != nullptr) election_.announce(ballot, effects_);
-  roll_call_.tick({ballot, coordinator_.active(), coordinator_.decided_below()}, self_, now,
-                  effects_);
-  coordinator_.set_present(roll_call_.present());
-  if (DEFECT(kDeafCoordinatorStays)) return;
-  if (roll_call_.is_cut_off()) coordinator_.resign();
-}
-
-Handover::State AcceptorNode::handover_state() const {
-  const bool may_hand_over =
-      coordinator_.active() && configuration_.versions.level() >= kHandoverLevel;
-  return {may_hand_over ? coordinator_.ballot() : kNoBallot, acceptor_.chosen_below(),
-          progress_.flush_time};
-}
-
-void AcceptorNode::keep_role(Nanos now) {
-  if (effects_.room() < Effects::kPerStepMax) drain(now);
-  const bool has_failed = handover_.tick(handover_state(), self_, now, effects_);
-  keep_lease(now);
-  // The lease that it has released for a successor can be had again only with a new ballot.
-  start_election_ |=
-      has_failed && !handover_.is_giving_up() && lease_.has_released(coordinator_.ballot());
-}
-
-/// Needs room for two frames to each acceptor.
-void AcceptorNode::keep_lease(Nanos now) {
-  // A value that Phase 1 has recovered may be a change of members, which others can still decide.
-  const bool has_recovered = coordinator_.decided_below() >= coordinator_.recovered_below();
-  const bool may_hold = coordinator_.active() && has_recovered && !coordinator_.changes_members() &&
-                        !handover_.is_giving_up() && !start_election_ &&
-                        configuration_.versions.level() >= kLeaseLevel;
-  lease_.tick(may_hold ? coordinator_.ballot() : kNoBallot, self_, now, effects_);
-  coordinator_.set_busy_silence(lease_.is_renewing(now) ? kLeasedSilence : kBusySilence);
-}
-
 void AcceptorNode::refresh_figures(Nanos now) {
   figures_at_ = now + kOrderFiguresEvery;
-  const bool leads = coordinator_.active();
-  const NodeId coordinator = leads ? port_.identity().node : election_.coordinator(now);
-  figures_[OrderFigure::kCoordinator].set(raw(coordinator));
-  figures_[OrderFigure::kCoordinates].set(leads);
+  side_roles_.set_figures(figures_, now);
   figures_[OrderFigure::kDecidedInstance].set(raw(acceptor_.chosen_below()) - 1);
   figures_[OrderFigure::kFloorInstance].set(raw(acceptor_.trimmed_below()));
   const Route& route = acceptor_.window().slot(Instance{raw(acceptor_.chosen_below()) - 1}).route;
@@ -461,20 +352,10 @@ void AcceptorNode::refresh_figures(Nanos now) {
   for (std::uint32_t i = 0; i < route.size(); ++i)
     digits = digits * kRouteFigureBase + route.at(i) + 1;
   figures_[OrderFigure::kRoute].set(route.fits(configuration_) ? digits : 0);
-  const std::int64_t skew_ms = clock_witness_.skew_ms(now);
-  const auto ahead_ms = static_cast<std::uint64_t>(std::max<std::int64_t>(skew_ms, 0));
-  const auto behind_ms = static_cast<std::uint64_t>(std::max<std::int64_t>(-skew_ms, 0));
-  figures_[OrderFigure::kClockAheadMs].set(ahead_ms);
-  figures_[OrderFigure::kClockBehindMs].set(behind_ms);
-  const std::uint64_t off_ms = ahead_ms + behind_ms;
-  figures_[OrderFigure::kClockSkewSeconds].set(off_ms > kClockToleranceMs ? off_ms / 1'000 : 0);
   if (log_ == nullptr) return;
   figures_[OrderFigure::kFloorHeldBy].set(raw(acceptor_.retention().blocking_replica()));
-  figures_[OrderFigure::kBackupAgeMs].set(backup_witness_.age_ms(now));
-  figures_[OrderFigure::kBackupGaps].set(backup_witness_.gaps());
   figures_[OrderFigure::kLogFreeBytes].set(progress_.space);
   figures_[OrderFigure::kLogFullPercent].set(progress_.full);
-  figures_[OrderFigure::kLogStalledSeconds].set(log_stall_.duration() / kSecond);
 }
 
 // --- Messages
@@ -507,7 +388,9 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
     const std::uint32_t epoch = std::max<std::uint32_t>(join.config_epoch, configuration_.epoch);
     addresses_.on_join(join.incarnation, in.from, epoch);
   }
-  if (log_ != nullptr && !passes_history_check(in, now)) return;
+  if (log_ != nullptr && !history_.admits(in, member(), now, effects_)) {
+    return counters_[NodeCounter::kDropOtherHistory].add();
+  }
   if (in.type == MessageType::kConfiguration) return on_configuration_news(in, now);
   // A removed acceptor may be the only one that knows of its removal, so it tells the others. After
   // a restart it has no identity and stays silent.
@@ -520,10 +403,12 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
     if (in.type == MessageType::kJoin) requests_.joins().note_lost(in.from, now);
     return;
   }
-  if (standing() == Standing::kMajorityLost) note_member(in, now);
-  if (!history_check_.confirmed() || in.type == MessageType::kHistoryAsk ||
-      in.type == MessageType::kHistoryAnswer)
-    return;
+  if (standing() == Standing::kMajorityLost && configuration_.acceptor_index(in.sender())) {
+    // An acceptor that was started without its disk may have been started again with it.
+    requests_.joins().forget_lost(in.from);
+    judge_majority(now);
+  }
+  if (!history_.check().confirmed()) return;
   if (!concerns_votes(in) || may_vote(in, now)) take(in, now);
 }
 
@@ -559,144 +444,56 @@ void AcceptorNode::take(const Received& in, Nanos now) {
   switch (in.type) {
     case MessageType::kSubmit:
     case MessageType::kSubmitProbe:
-      on_submit(in, now);
-      break;
+      return on_submit(in, now);
     case MessageType::kPhase1A:
-      on_phase1a(in, now);
-      break;
+      return on_phase1a(in, now);
     case MessageType::kPhase1B:
-      coordinator_.on_phase1b(in, now, effects_);
-      break;
-    case MessageType::kPhase2A:
-      on_phase2a(in, now);
-      break;
-    case MessageType::kPhase2B:
-      if (coordinator_.active() &&
-          Ballot{message<Phase2B>(in.frame).ballot.get()} == coordinator_.ballot()) {
-        coordinator_.on_phase2b(in, now);
-      } else {
-        acceptor_.on_phase2b(in, now, effects_);
-      }
-      break;
-    case MessageType::kDecision:
-      on_decision(in, now);
-      break;
+      return coordinator_.on_phase1b(in, now, effects_);
+    case MessageType::kPhase2A: {
+      const Ballot ballot{message<Phase2A>(in.frame).ballot.get()};
+      leadership_.on_coordinator(in.sender(), ballot, kBusySilence, now);
+      return acceptor_.on_phase2a(in, now, effects_);
+    }
+    case MessageType::kPhase2B: {
+      const Ballot ballot{message<Phase2B>(in.frame).ballot.get()};
+      const bool ends_ring = coordinator_.active() && ballot == coordinator_.ballot();
+      return ends_ring ? coordinator_.on_phase2b(in, now) : acceptor_.on_phase2b(in, now, effects_);
+    }
+    case MessageType::kDecision: {
+      const auto& m = message<Decision>(in.frame);
+      const Decided decided = from_wire(m.decided);
+      leadership_.on_coordinator(in.sender(), decided.ballot, m.within_us * kMicrosecond, now);
+      return acceptor_.on_decided(decided, now);
+    }
     case MessageType::kReject:
-      coordinator_.on_reject(in, now);
-      break;
+      return coordinator_.on_reject(in, now);
     case MessageType::kPull:
-      on_pull(in, now);
-      break;
+      return on_pull(in, now);
     case MessageType::kValue:
       coordinator_.on_value(in, now, effects_);
       acceptor_.on_value(in, now, effects_);
-      coordinator_.observe(acceptor_.promised());  // it may have stood for a proposal that was lost
-      break;
+      return coordinator_.observe(acceptor_.promised());  // The value may replace a lost proposal.
     case MessageType::kTrimmed:
-      on_trimmed(message<Trimmed>(in.frame), now);
-      break;
+      return on_trimmed(message<Trimmed>(in.frame), now);
     case MessageType::kLearnerStatus:
     case MessageType::kHeld:
-      on_learner_report(in, now);
-      break;
-    case MessageType::kIndexAsk:
-      index_reporter_.on_ask(in, effects_);
-      break;
-    case MessageType::kBackupAsk:
-      on_backup_ask(in, now);
-      break;
-    case MessageType::kClockAsk:
-      clock_witness_.on_ask(in, now, effects_);
-      break;
+      return on_learner_report(in, now);
+    case MessageType::kJoin:
+      if (requests_.on_join(in, self_, now, effects_)) judge_majority(now);
+      return;
     default:
-      if (!take_for_role(in, now) && !take_request(in, now)) {
-        counters_[NodeCounter::kDropNotForUs].add();
-      }
-      break;
+      if (!side_roles_.on_frame(in, now, effects_)) counters_[NodeCounter::kDropNotForUs].add();
   }
-}
-
-/// Returns false unless the message belongs to an election, a handover or a lease.
-bool AcceptorNode::take_for_role(const Received& in, Nanos now) {
-  switch (in.type) {
-    case MessageType::kPreVote:
-      election_.on_pre_vote(in, now, effects_);
-      return true;
-    case MessageType::kPreVoteAnswer:
-      on_pre_vote_answer(in, now);
-      return true;
-    case MessageType::kSuccessorAsk:
-      on_successor_ask(in, now);
-      return true;
-    case MessageType::kSuccessorAnswer:
-      handover_.on_answer(in);
-      return true;
-    case MessageType::kLeaseAsk:
-      on_lease_ask(in);
-      return true;
-    case MessageType::kLeaseAnswer:
-      lease_.on_answer(in);
-      return true;
-    default:
-      return false;
-  }
-}
-
-void AcceptorNode::on_successor_ask(const Received& in, Nanos now) {
-  const Ballot ballot{message<SuccessorAsk>(in.frame).ballot.get()};
-  coordinator_.observe(ballot);
-  const bool is_latest = ballot >= std::max(coordinator_.highest_seen(), acceptor_.promised());
-  const bool is_able = is_latest && !start_election_ && can_coordinate(now);
-  start_election_ |= handover_.on_ask(in, handover_state(), is_able, effects_);
-}
-
-void AcceptorNode::on_lease_ask(const Received& in) {
-  const auto& m = message<LeaseAsk>(in.frame);
-  const Ballot ballot{m.ballot.get()};
-  if (coordinator_of(ballot) != in.sender()) return;
-  if (m.releases != 0) return lease_grant_.release(ballot);
-  coordinator_.observe(ballot);  // A candidate with a lower ballot would raise it by itself.
-  if (!acceptor_.knows_all_accepts() || !lease_grant_.grant(ballot, acceptor_.promised())) return;
-  const LeaseAnswer answer{m.ballot, m.asked_at_us};
-  effects_.send_now(in.from, MessageType::kLeaseAnswer, answer).is_datagram = true;
 }
 
 /// Only Phase 1 has to wait for a lease. A proposal at a higher ballot shows that it has ended.
 void AcceptorNode::on_phase1a(const Received& in, Nanos now) {
   if (const auto& m = message<Phase1A>(in.frame); acceptor_.would_promise(m)) {
-    const Ballot ballot{m.ballot.get()};
-    coordinator_.observe(ballot);
-    keep_lease(now);  // A holder gives its lease up for the candidate.
-    if (lease_grant_.defers(ballot)) return;
-    if (effects_.room() < Effects::kPerStepMax) drain(now);
+    if (!leadership_.yield_to(Ballot{m.ballot.get()}, now, effects_)) return;
+    reserve(Effects::kPerStepMax, now);
   }
   acceptor_.on_phase1a(in, effects_);
-  coordinator_.observe(acceptor_.promised());  // not the message's: it may have been refused
-  election_.on_promised(acceptor_.promised(), now);
-}
-
-void AcceptorNode::on_phase2a(const Received& in, Nanos now) {
-  const Ballot ballot{message<Phase2A>(in.frame).ballot.get()};
-  coordinator_.observe(ballot);
-  election_.on_coordinator(in.sender(), ballot, kBusySilence, now);
-  handover_.on_coordinator(ballot);
-  acceptor_.on_phase2a(in, now, effects_);
-}
-
-void AcceptorNode::on_pre_vote_answer(const Received& in, Nanos now) {
-  const std::uint32_t question = message<PreVoteAnswer>(in.frame).question;
-  if (question == kNoQuestion) return roll_call_.on_answer(in.sender());
-  if (!ReplacementPoll::is_own(question)) return election_.on_pre_vote_answer(in, now);
-  requests_.replacement_poll().on_answer(in.sender(), question, now);
-}
-
-void AcceptorNode::on_decision(const Received& in, Nanos now) {
-  const auto& m = message<Decision>(in.frame);
-  const Decided decided = from_wire(m.decided);
-  coordinator_.observe(decided.ballot);
-  election_.on_coordinator(in.sender(), decided.ballot, m.within_us * kMicrosecond, now);
-  handover_.on_coordinator(decided.ballot);
-  acceptor_.on_decided(decided, now);
+  leadership_.on_promised(now);
 }
 
 void AcceptorNode::on_trimmed(const Trimmed& trimmed, Nanos now) {
@@ -719,15 +516,6 @@ void AcceptorNode::on_pull(const Received& in, Nanos now) {
   const bool is_backup = log_ != nullptr && in.sender() == kNoNode;
   acceptor_.on_pull(in, effects_, is_backup ? log_->kept_from() : kLatest);
   coordinator_.on_pull(in, now);
-}
-
-void AcceptorNode::on_backup_ask(const Received& in, Nanos now) {
-  if (log_ == nullptr) return;
-  log_->keep_for_backup(Instance{message<BackupAsk>(in.frame).needed_from.get()});
-  const BackupAnswer answer{.fingerprint = options_.acceptor.fingerprint,
-                            .kept_from = raw(log_->kept_from()),
-                            .chosen_below = raw(acceptor_.chosen_below())};
-  backup_witness_.on_ask(in, answer, now, effects_);
 }
 
 void AcceptorNode::on_submit(const Received& in, Nanos now) {
@@ -877,7 +665,7 @@ void AcceptorNode::carry_out(const Configuration& next, Nanos now) {
   }
   if (self_ != kAcceptorsMax) {
     acceptor_.on_configuration(before, self_, now);
-    election_.on_configuration(self_);
+    leadership_.on_configuration(self_);
   } else {
     standing_.store(Standing::kRemoved, std::memory_order_relaxed);
   }
@@ -906,7 +694,7 @@ void AcceptorNode::take_place() {
   }
   acceptor_.set_self(self_);
   coordinator_.set_self(self_);
-  election_.on_configuration(self_);
+  leadership_.on_configuration(self_);
 }
 
 /// Makes a joining node a member if the configuration lists its incarnation.
@@ -923,7 +711,7 @@ void AcceptorNode::begin_membership(Nanos now) {
   acceptor_.begin(now);
   acceptor_.on_configuration(configuration_, self_, now);
   coordinator_.on_configuration(configuration_, self_, now, effects_);
-  election_.on_configuration(self_);
+  leadership_.on_configuration(self_);
   requests_.joins().forget_lost();
   in_vain_.store(false, std::memory_order_relaxed);
   standing_.store(Standing::kMember, std::memory_order_relaxed);
@@ -948,35 +736,6 @@ Nanos AcceptorNode::poll_nonmember(Nanos now) {
   }
   drain(now);
   return join_at_;
-}
-
-// --- Requests for changes
-
-/// Returns false unless the message belongs to a request for a change.
-bool AcceptorNode::take_request(const Received& in, Nanos now) {
-  switch (in.type) {
-    case MessageType::kJoin:
-      if (requests_.on_join(in, self_, now, effects_)) judge_majority(now);
-      return true;
-    case MessageType::kChange:
-      requests_.on_change(from_wire(message<ChangeRequest>(in.frame)), now, effects_);
-      return true;
-    case MessageType::kSupportAsk:
-      SupportPoll::answer(in, port_.identity().support.newest, effects_);
-      return true;
-    case MessageType::kSupportAnswer:
-      requests_.support_poll().on_answer(in);
-      return true;
-    default:
-      return false;
-  }
-}
-
-/// An acceptor that was started without its disk may have been started again with it.
-void AcceptorNode::note_member(const Received& in, Nanos now) {
-  if (!configuration_.acceptor_index(in.sender())) return;
-  requests_.joins().forget_lost(in.from);
-  judge_majority(now);
 }
 
 void AcceptorNode::judge_majority(Nanos now) {

@@ -1,5 +1,5 @@
-// The network stage of an acceptor. It joins the acceptor, coordinator and election roles to a
-// transport and a log, and carries out changes of members (membership.h).
+// The network stage of an acceptor. It joins the acceptor, the coordinator and the side roles
+// (side_role.h) to a transport and a log, and carries out changes of members (membership.h).
 #pragma once
 
 #include <atomic>
@@ -10,22 +10,16 @@
 
 #include "consensus/acceptor/acceptor.h"
 #include "consensus/acceptor/backup_witness.h"
-#include "consensus/acceptor/log_stall.h"
 #include "consensus/clock/clock_witness.h"
 #include "consensus/coordinator/coordinator.h"
-#include "consensus/coordinator/election.h"
-#include "consensus/coordinator/handover.h"
 #include "consensus/coordinator/index_reporter.h"
-#include "consensus/coordinator/lease_holder.h"
-#include "consensus/coordinator/roll_call.h"
+#include "consensus/coordinator/leadership.h"
 #include "consensus/membership/address_book.h"
 #include "consensus/membership/membership.h"
 #include "consensus/stages/change_requests.h"
 #include "consensus/stages/node_reporting.h"
-#include "consensus/verification/history_check.h"
 #include "consensus/verification/history_witness.h"
 #include "consensus/wire/founding_filter.h"
-#include "consensus/wire/founding_messages.h"
 #include "dataplane/stage.h"
 
 namespace annulus::consensus {
@@ -79,13 +73,13 @@ class AcceptorNode final : public dataplane::Stage {
   void touch_memory(std::uint64_t bytes) { pool_.touch(options_.acceptor.retain, bytes); }
 
   /// Lets it tell acceptors with empty disks who founded the cluster. Before the first poll.
-  void set_founders(const Founders& founders) { founders_ = founders; }
+  void set_founders(const Founders& founders) { history_.set_founders(founders); }
 
   /// Makes this node run Phase 1 at its next poll, or as soon as no lease binds it.
-  void start_election() { start_election_ = true; }
+  void start_election() { leadership_.want_term(); }
   /// Other threads may only call the methods that allow it.
-  Handover& handover() { return handover_; }
-  const Handover& handover() const { return handover_; }
+  Handover& handover() { return leadership_.handover(); }
+  const Handover& handover() const { return leadership_.handover(); }
 
   /// Asks the coordinator, whoever that is, for a change of members: again until the configuration
   /// has it. One thread at a time; false while it is still at the last one.
@@ -109,7 +103,7 @@ class AcceptorNode final : public dataplane::Stage {
   bool log_full() const;
 
   const Acceptor& acceptor() const { return acceptor_; }
-  const HistoryCheck& history_check() const { return history_check_; }
+  const HistoryCheck& history_check() const { return history_.check(); }
   std::uint32_t epoch() const { return configuration_.epoch; }
   FoundingId founding() const { return founding_.own(); }
   const Coordinator& coordinator() const { return coordinator_; }
@@ -120,19 +114,20 @@ class AcceptorNode final : public dataplane::Stage {
  private:
   void handle(const Received& in, Nanos now);
   void take(const Received& in, Nanos now);
-  bool take_for_role(const Received& in, Nanos now);
   bool is_upkeep(const Received& in) const;
   void run_timers(bool heard, Nanos now);
   Nanos deadline() const;
   bool feeds_replicas() const;
   void note_lag(bool is_lagging, Nanos now);
   void drain(Nanos now);
+  void reserve(std::uint32_t frames, Nanos now) {
+    if (effects_.room() < frames) drain(now);
+  }
   void publish_index();
   bool poll_log(Nanos now);
   void note_founding();
   bool check_founding();
   bool check_history(Nanos now);
-  bool passes_history_check(const Received& in, Nanos now);
   Nanos submit_log(Nanos now);
   void refresh_figures(Nanos now);
   bool member() const {
@@ -151,30 +146,17 @@ class AcceptorNode final : public dataplane::Stage {
   void begin_membership(Nanos now);
   void on_configuration_news(const Received& in, Nanos now);
   Nanos poll_nonmember(Nanos now);
-  bool take_request(const Received& in, Nanos now);
-  void note_member(const Received& in, Nanos now);
   void judge_majority(Nanos now);
-  bool can_coordinate(Nanos now) const;
-  void elect(Nanos now);
-  Handover::State handover_state() const;
-  void keep_role(Nanos now);
-  void keep_lease(Nanos now);
-  void on_lease_ask(const Received& in);
-  void on_successor_ask(const Received& in, Nanos now);
   void on_phase1a(const Received& in, Nanos now);
-  void on_phase2a(const Received& in, Nanos now);
-  void on_pre_vote_answer(const Received& in, Nanos now);
-  void on_decision(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_pull(const Received& in, Nanos now);
-  void on_backup_ask(const Received& in, Nanos now);
   void on_submit(const Received& in, Nanos now);
   void on_learner_report(const Received& in, Nanos now);
 
   Configuration configuration_;
   const AcceptorNodeOptions options_;
   AddressBook addresses_ = options_.addresses;
-  std::uint32_t self_;  // as long as it is a member
+  std::uint32_t self_ = kAcceptorsMax;  // its index, as long as it is a member
   dataplane::BufferPool pool_;
   FoundingFilter founding_{configuration_};
   Port port_;
@@ -183,13 +165,8 @@ class AcceptorNode final : public dataplane::Stage {
   Acceptor acceptor_;
   Coordinator coordinator_;
   IndexReporter index_reporter_{configuration_, acceptor_, coordinator_, options_.feeds};
-  Election election_;
-  RollCall roll_call_{configuration_};
-  Handover handover_{configuration_};
-  LeaseGrant lease_grant_{*options_.clock};
-  LeaseHolder lease_{configuration_, *options_.clock, lease_grant_, options_.feeds};
-  HistoryWitness anchors_{acceptor_};
-  HistoryCheck history_check_{configuration_, acceptor_.history(), HistoryCheck::Role::kAcceptor};
+  Leadership leadership_;
+  HistoryWitness history_{configuration_, acceptor_};
   ClockWitness clock_witness_{*options_.clock};
   BackupWitness backup_witness_;
   Effects effects_;
@@ -197,26 +174,26 @@ class AcceptorNode final : public dataplane::Stage {
   /// The transport and the log, or null unless both can wake a core.
   const std::shared_ptr<dataplane::WaitSet> waits_;
   LogProgress progress_;
-  LogStall log_stall_;
   std::atomic<bool> failed_{false};  // only ever becomes true: nothing is published through it
-  bool start_election_;
 
-  // Membership.
-  std::atomic<Standing> standing_;         // told to other threads; nothing is published through it
-  std::atomic<bool> settled_{false};       // likewise
-  std::atomic<bool> in_vain_{false};       // likewise: nobody can admit it
+  // Membership. Other threads read the three atomics, which publish no other data.
+  std::atomic<Standing> standing_{Standing::kMember};
+  std::atomic<bool> settled_{false};
+  std::atomic<bool> in_vain_{false};       // Nobody can admit this node.
   std::optional<Configuration> newer_;     // heard of, and not all that was decided before it
   std::optional<Configuration> adopting_;  // once it is durable
   bool kept_ = false;                      // it was given to the log
-  std::optional<Founders> founders_;
   ConfigurationNews news_;
   ConfigurationBoard board_;
   std::uint64_t incarnation_ = 0;
   Nanos join_at_ = 0;
   Nanos figures_at_ = 0;
-  dataplane::Counters<OrderFigure> figures_;
+  OrderFigures figures_;
   dataplane::Counters<NodeCounter> counters_;
   ChangeRequests requests_{configuration_, port_, coordinator_, counters_};
+  SideRoles<IndexReporter, Leadership, HistoryWitness, ClockWitness, BackupWitness, ChangeRequests>
+      side_roles_{index_reporter_, leadership_,     history_,
+                  clock_witness_,  backup_witness_, requests_};
 };
 
 }  // namespace annulus::consensus

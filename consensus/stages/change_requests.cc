@@ -44,6 +44,23 @@ void ChangeRequests::forward(Ballot promised, Nanos now, Effects& effects) {
                    to_wire(*change));
 }
 
+bool ChangeRequests::on_frame(const Received& in, Nanos now, Effects& effects) {
+  if (in.type == MessageType::kChange) {
+    on_change(from_wire(message<ChangeRequest>(in.frame)), now, effects);
+  } else if (in.type == MessageType::kSupportAsk) {
+    SupportPoll::answer(in, port_.identity().support.newest, effects);
+  } else if (in.type == MessageType::kSupportAnswer) {
+    support_poll_.on_answer(in);
+  } else if (in.type == MessageType::kPreVoteAnswer) {
+    const std::uint32_t question = message<PreVoteAnswer>(in.frame).question;
+    if (!ReplacementPoll::is_own(question)) return false;
+    replacement_poll_.on_answer(in.sender(), question, now);
+  } else {
+    return false;
+  }
+  return true;
+}
+
 bool ChangeRequests::on_join(const Received& in, std::uint32_t self, Nanos now, Effects& effects) {
   counters_[NodeCounter::kJoinsSeen].add();
   const auto& m = message<Join>(in.frame);

@@ -8,13 +8,14 @@
 #include "consensus/membership/join_requests.h"
 #include "consensus/membership/membership.h"
 #include "consensus/membership/replacement_poll.h"
+#include "consensus/side_role.h"
 #include "consensus/stages/node_reporting.h"
 #include "dataplane/spsc_ring.h"
 
 namespace annulus::consensus {
 
 /// The methods that take effects need room for Effects::kPerStepMax frames.
-class ChangeRequests {
+class ChangeRequests final : public SideRole {
  public:
   /// All arguments outlive it.
   ChangeRequests(const Configuration& members, const Port& port, Coordinator& coordinator,
@@ -27,21 +28,21 @@ class ChangeRequests {
   /// Passes the oldest queued request on, until the configuration has it or forbids it. `promised`
   /// is the ballot of the node's acceptor.
   void forward(Ballot promised, Nanos now, Effects& effects);
-  Nanos deadline() const { return forward_at_; }
+  Nanos deadline() const override { return forward_at_; }
+  bool on_frame(const Received& in, Nanos now, Effects& effects) override;
 
   /// Returns whether the request comes from the address of an acceptor, which has therefore lost
   /// its votes. `self` is this node's index among the acceptors.
   bool on_join(const Received& in, std::uint32_t self, Nanos now, Effects& effects);
-  void on_change(Change change, Nanos now, Effects& effects);
 
   /// Whether a majority of the acceptors may still know their votes, as far as this node has heard.
   bool has_majority_left(bool is_member, Nanos now) const;
 
   JoinRequests& joins() { return joins_; }
-  ReplacementPoll& replacement_poll() { return replacement_poll_; }
-  SupportPoll& support_poll() { return support_poll_; }
 
  private:
+  void on_change(Change change, Nanos now, Effects& effects);
+
   const Configuration& members_;
   const Port& port_;
   Coordinator& coordinator_;

@@ -12,7 +12,44 @@ constexpr Nanos kReadAnchorAgain = 100 * kMillisecond;
 
 }  // namespace
 
-Anchor HistoryWitness::own() const {
+bool HistoryWitness::admits(const Received& in, bool is_member, Nanos now, Effects& effects) {
+  DCHECK(acceptor_.keeps_all());
+  const bool asks = in.type == MessageType::kHistoryAsk;
+  const bool answers = in.type == MessageType::kHistoryAnswer;
+  // A replica's question has no anchor. Replicas and clients may be late to hear of new members.
+  const bool from_acceptor = answers || in.type == MessageType::kConfiguration ||
+                             (asks && message<HistoryAsk>(in.frame).anchor.instance != 0);
+  if (in.type == MessageType::kJoin ||
+      (from_acceptor && in.frame.header->config_epoch != members_.epoch)) {
+    check_.on_other_members();
+  }
+  if (answers) {
+    const Anchor& anchor = message<HistoryAnswer>(in.frame).anchor;
+    check_.on_answer(in, now, look_up(anchor, now, effects));
+  } else if (asks && is_member) {
+    on_ask(in, now, effects);
+  } else if (in.type == MessageType::kValue && acceptor_.contradicted_by(in)) {
+    check_.on_other_value(in, now);
+  }
+  return !check_.conflicts(in);
+}
+
+void HistoryWitness::on_ask(const Received& in, Nanos now, Effects& effects) {
+  HistoryAnswer answer = acceptor_.history_answer(in);
+  const Anchor& anchor = message<HistoryAsk>(in.frame).anchor;
+  answer.starting = check_.confirmed() ? 0 : 1;
+  answer.verdict = static_cast<std::uint8_t>(
+      check_.hash_differs(in) ? AnchorVerdict::kDiffers : look_up(anchor, now, effects));
+  answer.anchor = own_anchor();
+  if (founders_ && is_founding_ask(message<HistoryAsk>(in.frame))) {
+    effects.send_now(in.from, MessageType::kHistoryAnswer,
+                     FoundingAnswer{.head = answer, .founders = *founders_, .is_founded = 1});
+  } else {
+    effects.send_now(in.from, MessageType::kHistoryAnswer, answer);
+  }
+}
+
+Anchor HistoryWitness::own_anchor() const {
   // No-ops are all alike, so they tell no two histories apart.
   for (Instance i = acceptor_.chosen_below() - 1; i >= kFirstInstance; i = i - 1) {
     const Acceptor::Accepted held = acceptor_.accepted(i);
@@ -22,7 +59,7 @@ Anchor HistoryWitness::own() const {
   return {};
 }
 
-AnchorVerdict HistoryWitness::check(const Anchor& anchor, Nanos now, Effects& effects) {
+AnchorVerdict HistoryWitness::look_up(const Anchor& anchor, Nanos now, Effects& effects) {
   const Instance instance{anchor.instance.get()};
   if (instance >= acceptor_.chosen_below()) return AnchorVerdict::kOpen;
   if (instance < acceptor_.trimmed_below()) return AnchorVerdict::kFits;

@@ -1,24 +1,43 @@
-// Looks up in an acceptor's memory or log the last decided value of another acceptor, its anchor.
+// An acceptor's part in the comparison of histories. It runs the node's HistoryCheck, and answers
+// those of other nodes. Acceptors also look up each other's last decided value, the *anchor*.
 // Running hashes can be compared only once both have got equally far, and by then the one that was
-// behind would have taken the other's values. An anchor shows a fork before that. Pure; the
-// acceptor's node owns it.
+// behind would have taken the other's values. An anchor shows a fork before that.
 #pragma once
 
 #include <array>
+#include <optional>
 
 #include "consensus/acceptor/acceptor.h"
-#include "consensus/wire/check_messages.h"
+#include "consensus/side_role.h"
+#include "consensus/verification/history_check.h"
+#include "consensus/wire/founding_messages.h"
 
 namespace annulus::consensus {
 
-class HistoryWitness {
+class HistoryWitness final : public SideRole {
  public:
-  explicit HistoryWitness(const Acceptor& acceptor) : acceptor_(acceptor) {}
+  /// Both arguments outlive it.
+  HistoryWitness(const Configuration& members, Acceptor& acceptor)
+      : members_(members),
+        acceptor_(acceptor),
+        check_(members, acceptor.history(), HistoryCheck::Role::kAcceptor) {}
 
-  /// The acceptor's own anchor.
-  Anchor own() const;
-  /// May ask for a read of the log, and then has a verdict when it is asked again.
-  AnchorVerdict check(const Anchor& anchor, Nanos now, Effects& effects);
+  void set_founders(const Founders& founders) { founders_ = founders; }
+  HistoryCheck& check() { return check_; }
+  const HistoryCheck& check() const { return check_; }
+
+  /// A node with a log calls it first for every frame, even before its history is confirmed. It
+  /// returns false if the sender has another history.
+  bool admits(const Received& in, bool is_member, Nanos now, Effects& effects);
+  /// It only claims the frames that admits() has dealt with.
+  bool on_frame(const Received& in, Nanos /*now*/, Effects& /*effects*/) override {
+    return in.type == MessageType::kHistoryAsk || in.type == MessageType::kHistoryAnswer;
+  }
+  /// Call it in every turn, with room for a frame to each acceptor.
+  void tick(NodeId self, Nanos now, Effects& effects) {
+    check_.tick(self, now >= deadline() ? own_anchor() : Anchor{}, now, effects);
+  }
+  Nanos deadline() const override { return check_.deadline(); }
   void on_read(const LogValue& value);
 
  private:
@@ -30,7 +49,15 @@ class HistoryWitness {
     std::uint64_t content_hash = 0;
   };
 
+  void on_ask(const Received& in, Nanos now, Effects& effects);
+  Anchor own_anchor() const;
+  /// It may start a read of the log, and then has a verdict when it is asked again.
+  AnchorVerdict look_up(const Anchor& anchor, Nanos now, Effects& effects);
+
+  const Configuration& members_;
   const Acceptor& acceptor_;
+  HistoryCheck check_;
+  std::optional<Founders> founders_;
   std::array<Read, kAcceptorsMax> reads_{};
   std::uint32_t next_read_ = 0;
 };

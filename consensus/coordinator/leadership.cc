@@ -1,0 +1,156 @@
+#include "consensus/coordinator/leadership.h"
+
+#include "consensus/membership/replacement_poll.h"
+#include "consensus/wire/lease_messages.h"
+#include "dataplane/defect.h"
+
+namespace annulus::consensus {
+namespace {
+
+/// Stands for the next ballot of this node, which is above every one that it has heard of.
+constexpr Ballot kEveryBallot{~std::uint64_t{0}};
+
+}  // namespace
+
+Leadership::Leadership(const Configuration& members, const Acceptor& acceptor,
+                       Coordinator& coordinator, Ballot promised, const HostClock& clock,
+                       std::span<GroupFeed* const> feeds)
+    : members_(members),
+      acceptor_(acceptor),
+      coordinator_(coordinator),
+      election_(members, self_, promised),
+      lease_grant_(clock),
+      lease_(members, clock, lease_grant_, feeds) {
+  if (acceptor.keeps_all() && members.versions.level() >= kLeaseLevel)
+    lease_grant_.assume_granted();
+}
+
+void Leadership::on_log(const LogProgress& progress, bool is_full, bool is_adopting, Nanos now) {
+  flush_time_ = progress.flush_time;
+  is_log_full_ = is_full;
+  const bool is_overtaken = is_adopting || !acceptor_.accept_durable(acceptor_.chosen_below() - 1);
+  log_stall_.update({progress.durable, acceptor_.awaits_log(), is_overtaken}, now);
+  if (DEFECT(kTimeoutsIgnoreDisks)) return;
+  election_.on_log(!acceptor_.promise_durable(), flush_time_, now);
+}
+
+bool Leadership::can_coordinate(Nanos now) const {
+  // A candidate sends no heartbeats, so the others replace it if its disk is slower than theirs.
+  const bool is_candidate = !coordinator_.idle() && !coordinator_.active();
+  if (!is_candidate && log_stall_.must_yield(coordinator_.quorum_time())) return false;
+  bool is_behind = acceptor_.is_far_behind();
+  if (DEFECT(kLaggardCoordinates)) is_behind = false;
+  return !is_behind && !is_log_full_ && acceptor_.settled() && now >= coordinator_.yields_until();
+}
+
+void Leadership::elect(Nanos now, Effects& effects) {
+  DCHECK(self_ < kAcceptorsMax);
+  const bool able = can_coordinate(now);
+  if (!able && !coordinator_.idle()) coordinator_.resign();
+  if (const auto bound_for = lease_grant_.take_change()) election_.on_lease(*bound_for, now);
+  const bool missed = election_.tick(!coordinator_.idle(), now, effects, able);
+  wants_term_ &= able;
+  if (wants_term_) keep_lease(now, effects);
+  if ((wants_term_ || missed) && able && !lease_grant_.defers(kEveryBallot)) {
+    wants_term_ = false;
+    coordinator_.observe(election_.ballot());
+    coordinator_.start(now, effects);
+    election_.on_promised(coordinator_.ballot(), now);
+  }
+  const Ballot ballot = coordinator_.idle() ? kNoBallot : coordinator_.ballot();
+  if (acceptor_.keeps_all()) election_.announce(ballot, effects);
+  roll_call_.tick({ballot, coordinator_.active(), coordinator_.decided_below()}, self_, now,
+                  effects);
+  coordinator_.set_present(roll_call_.present());
+  if (DEFECT(kDeafCoordinatorStays)) return;
+  if (roll_call_.is_cut_off()) coordinator_.resign();
+}
+
+Handover::State Leadership::handover_state() const {
+  const bool may_hand_over = coordinator_.active() && members_.versions.level() >= kHandoverLevel;
+  return {may_hand_over ? coordinator_.ballot() : kNoBallot, acceptor_.chosen_below(), flush_time_};
+}
+
+void Leadership::keep_role(Nanos now, Effects& effects) {
+  const bool has_failed = handover_.tick(handover_state(), self_, now, effects);
+  keep_lease(now, effects);
+  // The lease that it has released for a successor can be had again only with a new ballot.
+  wants_term_ |=
+      has_failed && !handover_.is_giving_up() && lease_.has_released(coordinator_.ballot());
+}
+
+void Leadership::keep_lease(Nanos now, Effects& effects) {
+  // A value that Phase 1 has recovered may be a change of members, which others can still decide.
+  const bool has_recovered = coordinator_.decided_below() >= coordinator_.recovered_below();
+  const bool may_hold = coordinator_.active() && has_recovered && !coordinator_.changes_members() &&
+                        !handover_.is_giving_up() && !wants_term_ &&
+                        members_.versions.level() >= kLeaseLevel;
+  lease_.tick(may_hold ? coordinator_.ballot() : kNoBallot, self_, now, effects);
+  coordinator_.set_busy_silence(lease_.is_renewing(now) ? kLeasedSilence : kBusySilence);
+}
+
+bool Leadership::yield_to(Ballot candidate, Nanos now, Effects& effects) {
+  CHECK(candidate > acceptor_.promised());
+  coordinator_.observe(candidate);
+  keep_lease(now, effects);
+  CHECK(coordinator_.idle());
+  return !lease_grant_.defers(candidate);
+}
+
+bool Leadership::on_frame(const Received& in, Nanos now, Effects& effects) {
+  if (in.type == MessageType::kPreVote) {
+    election_.on_pre_vote(in, now, effects);
+  } else if (in.type == MessageType::kPreVoteAnswer) {
+    const std::uint32_t question = message<PreVoteAnswer>(in.frame).question;
+    if (ReplacementPoll::is_own(question)) return false;
+    if (question == kNoQuestion) roll_call_.on_answer(in.sender());
+    if (question != kNoQuestion) election_.on_pre_vote_answer(in, now);
+  } else if (in.type == MessageType::kSuccessorAsk) {
+    on_successor_ask(in, now, effects);
+  } else if (in.type == MessageType::kSuccessorAnswer) {
+    handover_.on_answer(in);
+  } else if (in.type == MessageType::kLeaseAsk) {
+    on_lease_ask(in, effects);
+  } else if (in.type == MessageType::kLeaseAnswer) {
+    lease_.on_answer(in);
+  } else {
+    return false;
+  }
+  return true;
+}
+
+void Leadership::on_successor_ask(const Received& in, Nanos now, Effects& effects) {
+  const Ballot ballot{message<SuccessorAsk>(in.frame).ballot.get()};
+  coordinator_.observe(ballot);
+  const bool is_latest = ballot >= std::max(coordinator_.highest_seen(), acceptor_.promised());
+  const bool is_able = is_latest && !wants_term_ && can_coordinate(now);
+  wants_term_ |= handover_.on_ask(in, handover_state(), is_able, effects);
+}
+
+void Leadership::on_lease_ask(const Received& in, Effects& effects) {
+  const auto& m = message<LeaseAsk>(in.frame);
+  const Ballot ballot{m.ballot.get()};
+  if (coordinator_of(ballot) != in.sender()) return;
+  if (m.releases != 0) return lease_grant_.release(ballot);
+  coordinator_.observe(ballot);  // A candidate with a lower ballot would raise it by itself.
+  if (!acceptor_.knows_all_accepts() || !lease_grant_.grant(ballot, acceptor_.promised())) return;
+  const LeaseAnswer answer{m.ballot, m.asked_at_us};
+  effects.send_now(in.from, MessageType::kLeaseAnswer, answer).is_datagram = true;
+}
+
+void Leadership::set_figures(OrderFigures& figures, Nanos now) const {
+  const bool leads = coordinator_.active();
+  const NodeId leader = leads ? coordinator_of(coordinator_.ballot()) : election_.coordinator(now);
+  figures[OrderFigure::kCoordinator].set(raw(leader));
+  figures[OrderFigure::kCoordinates].set(leads);
+  figures[OrderFigure::kLogStalledSeconds].set(log_stall_.duration() / kSecond);
+}
+
+void Leadership::add_counters(dataplane::Registry& registry, const std::string& node) {
+  registry.add(node, "election", election_.counters());
+  registry.add(node, "handover", handover_.counters());
+  registry.add(node, "lease", lease_.counters());
+  registry.add(node, "lease_grant", lease_grant_.counters());
+}
+
+}  // namespace annulus::consensus
