@@ -6,9 +6,9 @@
 #include <cstdint>
 #include <vector>
 
-#include "consensus/proposer/peer_beacons.h"
 #include "dataplane/udp/udp_socket.h"
 #include "proxy/sentinel/client_network.h"
+#include "proxy/sentinel/peer_beacons.h"
 #include "proxy/sentinel/sentinel_options.h"
 
 namespace annulus::proxy {

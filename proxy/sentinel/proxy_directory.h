@@ -10,8 +10,8 @@
 #include <span>
 #include <vector>
 
-#include "consensus/proposer/peer_beacons.h"
 #include "proxy/health/health.h"
+#include "proxy/sentinel/peer_beacons.h"
 #include "proxy/sentinel/sentinel_options.h"
 
 namespace annulus::proxy {

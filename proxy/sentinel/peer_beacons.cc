@@ -1,4 +1,4 @@
-#include "consensus/proposer/peer_beacons.h"
+#include "proxy/sentinel/peer_beacons.h"
 
 #include <algorithm>
 #include <utility>
