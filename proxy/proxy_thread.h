@@ -47,7 +47,7 @@ class ProxyThread final : public dataplane::Stage,
   const char* name() const override { return name_.c_str(); }
   int wait_descriptor() const override { return connections_.wait_descriptor(); }
   const statemachine::PartitionedClient& client() const { return client_; }
-  consensus::PeerBeacons& peer_beacons() { return beacons_; }
+  PeerBeacons& peer_beacons() { return beacons_; }
   void touch_memory() { client_.touch_memory(); }
 
  private:
@@ -108,7 +108,7 @@ class ProxyThread final : public dataplane::Stage,
   Dispatcher dispatcher_{state_,     connections_, memory_,      replies_, clock_,
                          submitter_, blocked_,     subscribers_, settings_};
   HealthMonitor health_{state_, client_, sessions_, clock_, connections_, blocked_};
-  consensus::PeerBeacons beacons_;
+  PeerBeacons beacons_;
   GarbageCollector garbage_{state_, sessions_};
   std::unique_ptr<Sentinel> sentinel_;
   /// The jobs of each TurnPhase are polled in this order.

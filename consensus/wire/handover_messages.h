@@ -16,7 +16,7 @@ constexpr std::uint16_t kHandoverLevel = 5;
 enum class Preference : std::uint8_t {
   kDeclines = 0,  // It is stopping. In an answer, it may also be behind, slow or unable.
   kNone = 1,
-  kMaster = 2,  // The Sentinels send the clients to its server.
+  kMaster = 2,  // The clients are sent to its server.
   kNamed = 3,   // The operator has named it.
 };
 

@@ -11,9 +11,7 @@
 #include "consensus/wire/handover_messages.h"
 #include "consensus/wire/hint_messages.h"
 #include "consensus/wire/index_report.h"
-#include "consensus/wire/introduction.h"
 #include "consensus/wire/lease_messages.h"
-#include "consensus/wire/long_beacon.h"
 #include "consensus/wire/long_reply_messages.h"
 
 namespace annulus::consensus {
@@ -228,15 +226,6 @@ bool valid_handover_message(const Frame& frame) {
   return m.ballot != 0 && m.takes_over <= 1 && m.reserved == decltype(m.reserved){};
 }
 
-bool valid_beacon(const Frame& frame) {
-  if (bare<Introduction>(frame)) return message<Introduction>(frame).is_valid();
-  if (bare<LongBeacon>(frame)) {
-    const auto& m = message<LongBeacon>(frame);
-    return (m.is_ready | m.is_full | m.hears_master) <= 1;
-  }
-  return bare<Beacon>(frame) && message<Beacon>(frame).is_ready <= 1;
-}
-
 bool valid_founding_answer(const Frame& frame) {
   if (!bare<FoundingAnswer>(frame)) return false;
   const auto& m = message<FoundingAnswer>(frame);
@@ -311,7 +300,7 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kSuccessorAnswer:
       return valid_handover_message(frame);
     case MessageType::kBeacon:
-      return valid_beacon(frame);
+      return !frame.payload;  // ClientRole::is_malformed() checks the message.
     default:
       return false;
   }

@@ -105,7 +105,7 @@ enum class MessageType : std::uint8_t {
   kBackupAsk = 53,        // continuous backup -> acceptors: what is decided? (backup_messages.h)
   kBackupAnswer = 54,     // and back
   // No member of the cluster takes the types from here on up to 198.
-  kBeacon = 128,             // proxy -> proxies: am I ready? (peer_beacons.h)
+  kBeacon = 128,             // client -> clients: bytes that only a ClientRole understands
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
 constexpr std::uint8_t kMessageTypeLast = 54;
@@ -178,10 +178,6 @@ struct SubmitProbe {
   u64le epoch;
   u64le oldest;           // as in Submit
   u64le delivered_below;  // no value below this is still on its way: what is missing is lost
-};
-
-struct Beacon {
-  std::uint8_t is_ready;
 };
 
 struct Phase1A {

@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <utility>
 
-namespace annulus::consensus {
+namespace annulus::proxy {
 
-void PeerBeacons::add_peer(const Member& member) {
+void PeerBeacons::add_peer(const consensus::Member& member) {
   const auto known =
       std::ranges::find(peers_, member.id, [](const Peer& each) { return each.member.id; });
   (known != peers_.end() ? *known : peers_.emplace_back()).member = member;
@@ -16,16 +16,16 @@ std::optional<PeerBeacons::IntroducedPeer> PeerBeacons::take_introduced() {
   return introduced_[--introduced_count_];
 }
 
-void PeerBeacons::on_configuration(const Configuration& members) {
+void PeerBeacons::on_configuration(const consensus::Configuration& members) {
   if (members.epoch == 0) return;
   members_count_ = members.acceptors.size() + members.learners.size();
   CHECK(members_count_ <= members_.size());
   const auto copied =
-      std::ranges::transform(members.acceptors, members_.begin(), &Member::endpoint);
-  std::ranges::transform(members.learners, copied.out, &LearnerMember::endpoint);
+      std::ranges::transform(members.acceptors, members_.begin(), &consensus::Member::endpoint);
+  std::ranges::transform(members.learners, copied.out, &consensus::LearnerMember::endpoint);
 }
 
-bool PeerBeacons::lacks_member(const Endpoint& endpoint) const {
+bool PeerBeacons::lacks_member(const dataplane::Endpoint& endpoint) const {
   return members_count_ != 0 &&
          std::ranges::count(std::span(members_).first(members_count_), endpoint) == 0;
 }
@@ -34,14 +34,14 @@ void PeerBeacons::set_own_state(const PeerState& state) {
   if (std::exchange(own_, state) != state) told_ = 0;
 }
 
-const PeerState* PeerBeacons::state_of(NodeId peer) const {
+const PeerState* PeerBeacons::state_of(consensus::NodeId peer) const {
   for (const Peer& each : peers_) {
     if (each.member.id == peer && round_ < each.silent_round) return &each.state;
   }
   return nullptr;
 }
 
-Nanos PeerBeacons::poll(Nanos now, Effects& effects) {
+Nanos PeerBeacons::poll(Nanos now, consensus::Effects& effects) {
   if (now >= round_at_) {
     round_at_ = now + kInterval;
     ++round_;
@@ -54,48 +54,51 @@ Nanos PeerBeacons::poll(Nanos now, Effects& effects) {
     if (effects.room() < 3) return now;
     const LongBeacon beacon{own_.epoch, raw(own_.master), own_.is_ready, own_.is_full,
                             own_.hears_master};
-    const Endpoint& to = peers_[told_].member.endpoint;
+    const dataplane::Endpoint& to = peers_[told_].member.endpoint;
     const bool is_silent = round_ >= peers_[told_].silent_round;
     if ((is_silent || round_ % kIntroductionRounds == 0) && introduction_.is_valid()) {
-      effects.send_now(to, MessageType::kBeacon, introduction_).is_datagram = true;
+      effects.send_now(to, consensus::MessageType::kBeacon, introduction_).is_datagram = true;
     }
-    effects.send_now(to, MessageType::kBeacon, beacon).is_datagram = true;
-    effects.send_now(to, MessageType::kBeacon, Beacon{beacon.is_ready}).is_datagram = true;
+    effects.send_now(to, consensus::MessageType::kBeacon, beacon).is_datagram = true;
+    effects.send_now(to, consensus::MessageType::kBeacon, Beacon{beacon.is_ready}).is_datagram =
+        true;
   }
   return round_at_;
 }
 
-bool PeerBeacons::on_frame(const Received& in) {
-  if (in.type != MessageType::kBeacon) return false;
+bool PeerBeacons::on_frame(const consensus::Received& in) {
+  if (in.type != consensus::MessageType::kBeacon) return false;
+  DCHECK(is_valid_beacon(in.frame));
   const std::size_t bytes = in.frame.message.size();
   if (bytes == sizeof(Beacon)) {
-    on_beacon(in.sender(), message<Beacon>(in.frame));
+    on_beacon(in.sender(), consensus::message<Beacon>(in.frame));
   } else if (bytes == sizeof(LongBeacon)) {
-    on_long_beacon(in.sender(), message<LongBeacon>(in.frame));
-  } else if (in.sender() != kNoNode && introduced_count_ < introduced_.size()) {
-    introduced_[introduced_count_++] = {{in.sender(), in.from}, message<Introduction>(in.frame)};
+    on_long_beacon(in.sender(), consensus::message<LongBeacon>(in.frame));
+  } else if (in.sender() != consensus::kNoNode && introduced_count_ < introduced_.size()) {
+    introduced_[introduced_count_++] = {{in.sender(), in.from},
+                                        consensus::message<Introduction>(in.frame)};
     ++received_;
   }
   return true;
 }
 
-void PeerBeacons::on_beacon(NodeId from, const Beacon& beacon) {
+void PeerBeacons::on_beacon(consensus::NodeId from, const Beacon& beacon) {
   if (Peer* const peer = note_heard(from)) peer->state.is_ready = beacon.is_ready != 0;
 }
 
-void PeerBeacons::on_long_beacon(NodeId from, const LongBeacon& beacon) {
+void PeerBeacons::on_long_beacon(consensus::NodeId from, const LongBeacon& beacon) {
   Peer* const peer = note_heard(from);
   if (peer == nullptr) return;
   peer->long_silent_round = peer->silent_round;
   peer->state = {.epoch = beacon.epoch,
-                 .master = NodeId{beacon.master.get()},
+                 .master = consensus::NodeId{beacon.master.get()},
                  .is_ready = beacon.is_ready != 0,
                  .is_full = beacon.is_full != 0,
                  .hears_master = beacon.hears_master != 0};
 }
 
 /// Returns null if the sender is not a peer.
-PeerBeacons::Peer* PeerBeacons::note_heard(NodeId from) {
+PeerBeacons::Peer* PeerBeacons::note_heard(consensus::NodeId from) {
   for (Peer& peer : peers_) {
     if (peer.member.id != from) continue;
     if (round_ >= peer.silent_round) told_ = 0;  // It is back, and needs to learn the master.
@@ -106,4 +109,4 @@ PeerBeacons::Peer* PeerBeacons::note_heard(NodeId from) {
   return nullptr;
 }
 
-}  // namespace annulus::consensus
+}  // namespace annulus::proxy

@@ -8,23 +8,22 @@
 #include <vector>
 
 #include "consensus/proposer/client_role.h"
-#include "consensus/wire/introduction.h"
-#include "consensus/wire/long_beacon.h"
+#include "proxy/sentinel/beacon_messages.h"
 
-namespace annulus::consensus {
+namespace annulus::proxy {
 
 /// What a proxy says about itself. LongBeacon explains the fields.
 struct PeerState {
   bool operator==(const PeerState&) const = default;
 
   std::uint64_t epoch = 0;
-  NodeId master = kNoNode;  // kNoNode if the peer is silent, or sends only short beacons
+  consensus::NodeId master = consensus::kNoNode;  // Only a long beacon names one.
   bool is_ready = false;
   bool is_full = false;
   bool hears_master = false;
 };
 
-class PeerBeacons final : public ClientRole {
+class PeerBeacons final : public consensus::ClientRole {
  public:
   static constexpr Nanos kInterval = 100 * kMillisecond;
   /// A peer is silent once it has sent nothing for this many whole rounds.
@@ -33,48 +32,51 @@ class PeerBeacons final : public ClientRole {
   static constexpr std::uint32_t kIntroductionRounds = 30;
 
   struct IntroducedPeer {
-    Member member;
+    consensus::Member member;
     Introduction introduction{};
   };
 
   /// A peer with the same id gets the new endpoint.
-  void add_peer(const Member& member);
+  void add_peer(const consensus::Member& member);
   void set_introduction(const Introduction& own) { introduction_ = own; }
   std::optional<IntroducedPeer> take_introduced();
-  void on_configuration(const Configuration& members) override;
+  void on_configuration(const consensus::Configuration& members) override;
   /// Returns false until the cluster has said who its members are.
-  bool lacks_member(const Endpoint& endpoint) const;
+  bool lacks_member(const dataplane::Endpoint& endpoint) const;
   void set_own_state(const PeerState& state);
   /// Returns null if the peer is silent.
-  const PeerState* state_of(NodeId peer) const;
+  const PeerState* state_of(consensus::NodeId peer) const;
   std::uint64_t round() const { return round_; }
   /// It rises with each round and each beacon, so nothing has changed while it stays the same.
   std::uint64_t version() const { return round_ + received_; }
   bool has_unsent() const { return told_ < peers_.size(); }
 
   /// Sends as many beacons as `effects` has room for. Returns when to call it again.
-  Nanos poll(Nanos now, Effects& effects) override;
-  bool on_frame(const Received& in) override;
-  void on_beacon(NodeId from, const Beacon& beacon);
-  void on_long_beacon(NodeId from, const LongBeacon& beacon);
+  Nanos poll(Nanos now, consensus::Effects& effects) override;
+  bool is_malformed(const consensus::Received& in) const override {
+    return in.type == consensus::MessageType::kBeacon && !is_valid_beacon(in.frame);
+  }
+  bool on_frame(const consensus::Received& in) override;
+  void on_beacon(consensus::NodeId from, const Beacon& beacon);
+  void on_long_beacon(consensus::NodeId from, const LongBeacon& beacon);
 
  private:
   struct Peer {
-    Member member;
+    consensus::Member member;
     PeerState state{};
     // The last beacon of any form, and the last long one, expire when these rounds begin.
     std::uint64_t silent_round = 0;
     std::uint64_t long_silent_round = 0;
   };
 
-  Peer* note_heard(NodeId from);
+  Peer* note_heard(consensus::NodeId from);
 
   std::vector<Peer> peers_;
   PeerState own_;
   Introduction introduction_{};
   std::array<IntroducedPeer, 16> introduced_{};  // One that finds no room is repeated.
   std::size_t introduced_count_ = 0;
-  std::array<Endpoint, kAcceptorsMax + kLearnersMax> members_{};
+  std::array<dataplane::Endpoint, consensus::kAcceptorsMax + consensus::kLearnersMax> members_{};
   std::size_t members_count_ = 0;
   std::uint64_t round_ = 0;
   std::uint64_t received_ = 0;
@@ -82,4 +84,4 @@ class PeerBeacons final : public ClientRole {
   std::size_t told_ = 0;  // So many peers have been sent the present state in this round.
 };
 
-}  // namespace annulus::consensus
+}  // namespace annulus::proxy

@@ -10,7 +10,7 @@ namespace annulus::proxy {
 namespace {
 
 // A server that has crashed must fall silent before the probes to it can change the verdict.
-static_assert(ClientNetwork::kRounds > consensus::PeerBeacons::kSilentRoundsMax + 1);
+static_assert(ClientNetwork::kRounds > PeerBeacons::kSilentRoundsMax + 1);
 
 /// Returns no socket if the process is out of descriptors or a name is unresolved, which says
 /// nothing about the network. Any other failure, such as a missing address or route, leaves the
@@ -39,7 +39,7 @@ bool is_answered(const dataplane::Descriptor& probe) {
 }  // namespace
 
 /// A spread client that cannot reach a proxy does not reach the Sentinel that names it either.
-PeerProbes::PeerProbes(const SentinelOptions& options, const consensus::PeerBeacons& beacons)
+PeerProbes::PeerProbes(const SentinelOptions& options, const PeerBeacons& beacons)
     : beacons_(beacons), own_address_(options.spreads_clients ? 0 : options.self.probe_address) {
   for (const AnnouncedProxy& other : options.others) add_target(other);
 }
@@ -65,7 +65,7 @@ ProbeCounts PeerProbes::next_round() {
       }
       target.socket = {};
     }
-    const consensus::PeerState* const state = beacons_.state_of(target.proxy->member.id);
+    const PeerState* const state = beacons_.state_of(target.proxy->member.id);
     if (state == nullptr || !state->is_ready) continue;
     target.socket = start_probe(own_address_, *target.proxy);
   }

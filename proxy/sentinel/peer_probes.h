@@ -16,7 +16,7 @@ namespace annulus::proxy {
 class PeerProbes {
  public:
   /// `options` and `beacons` outlive it.
-  PeerProbes(const SentinelOptions& options, const consensus::PeerBeacons& beacons);
+  PeerProbes(const SentinelOptions& options, const PeerBeacons& beacons);
 
   /// `proxy` outlives it, and takes the place of a target with the same id.
   void add_target(const AnnouncedProxy& proxy);
@@ -30,7 +30,7 @@ class PeerProbes {
     bool was_reached = false;
   };
 
-  const consensus::PeerBeacons& beacons_;
+  const PeerBeacons& beacons_;
   const std::uint32_t own_address_;  // If it is 0, nothing is probed.
   std::vector<Target> targets_;
 };

@@ -33,7 +33,7 @@ class PeerProbesTest : public testing::Test {
 
   dataplane::Descriptor port_{socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0)};
   SentinelOptions options_;
-  consensus::PeerBeacons beacons_;
+  PeerBeacons beacons_;
 };
 
 TEST_F(PeerProbesTest, APeerIsLostOnlyAfterItWasReached) {

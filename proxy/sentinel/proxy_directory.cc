@@ -9,7 +9,7 @@ consensus::NodeId id_of_entry(const ProxyDirectory::Entry& entry) { return entry
 
 }  // namespace
 
-ProxyDirectory::ProxyDirectory(const SentinelOptions& options, consensus::PeerBeacons& beacons)
+ProxyDirectory::ProxyDirectory(const SentinelOptions& options, PeerBeacons& beacons)
     : beacons_(beacons),
       spreads_clients_(options.spreads_clients),
       known_{{options.self}},
@@ -19,7 +19,7 @@ ProxyDirectory::ProxyDirectory(const SentinelOptions& options, consensus::PeerBe
   chosen_ = &entries_.front().get();
   list_entries();
   const AnnouncedProxy& own = options.self;
-  consensus::Introduction introduction{
+  Introduction introduction{
       own.redis_port, own.sentinel_port, own.probe_address, own.member_port, {}};
   own.host.copy(introduction.host.data(), introduction.host.size());
   beacons.set_introduction(introduction);
@@ -59,7 +59,7 @@ void ProxyDirectory::list_entries() {
     const bool has_left =
         is_silent && (is_removed || std::ranges::any_of(entries_, has_its_address));
     const auto names_it = [&](const Entry& other) {
-      const consensus::PeerState* const state = beacons_.state_of(id_of_entry(other));
+      const PeerState* const state = beacons_.state_of(id_of_entry(other));
       return state != nullptr && state->master == id_of_entry(entry);
     };
     if (!has_left || &entry == self_ || &entry == chosen_ ||
@@ -85,7 +85,7 @@ bool ProxyDirectory::update(const OwnState& own) {
   self_->state.is_full = own.is_full || own.has_lost_client_network;
   while (const auto peer = beacons_.take_introduced()) {
     if (known_.size() >= kKnownMax) continue;
-    const consensus::Introduction& told = peer->introduction;
+    const Introduction& told = peer->introduction;
     learn({peer->member, std::string(told.host_text()), told.redis_port, told.sentinel_port,
            told.probe_address, told.acceptor_port});
   }
@@ -112,8 +112,8 @@ bool ProxyDirectory::update(const OwnState& own) {
 void ProxyDirectory::read_beacons() {
   for (Entry& entry : entries_) {
     if (&entry != self_) {
-      const consensus::PeerState* const heard = beacons_.state_of(entry.proxy.member.id);
-      entry.state = heard != nullptr ? *heard : consensus::PeerState{};
+      const PeerState* const heard = beacons_.state_of(entry.proxy.member.id);
+      entry.state = heard != nullptr ? *heard : PeerState{};
     }
     entry.is_up = entry.state.is_ready;
     // Of two choices with the same epoch, the lower id wins.
@@ -129,7 +129,7 @@ void ProxyDirectory::read_beacons() {
   if (chosen_ == self_ || beacons_.state_of(id) != nullptr) return;
   // Otherwise two proxies that cannot hear each other would keep replacing each other.
   find(id)->is_up = std::ranges::any_of(entries_, [&](const Entry& entry) {
-    const consensus::PeerState& state = entry.state;
+    const PeerState& state = entry.state;
     return &entry != self_ && state.master == id && state.hears_master;
   });
 }
@@ -142,7 +142,7 @@ bool ProxyDirectory::is_informed() const {
            find(entry.state.master) != nullptr;
   };
   return entries_.size() == 1 || std::ranges::any_of(entries_, tells_choice) ||
-         beacons_.round() > disconnected_round_last_ + consensus::PeerBeacons::kSilentRoundsMax;
+         beacons_.round() > disconnected_round_last_ + PeerBeacons::kSilentRoundsMax;
 }
 
 /// Returns the next proxy that takes clients, or null. A full one only replaces one that is down.

@@ -28,7 +28,7 @@ class ProxyDirectory {
     bool takes_clients() const { return is_up && !state.is_full; }
 
     AnnouncedProxy proxy;
-    consensus::PeerState state{};
+    PeerState state{};
     /// It says that it is ready, or it is a silent master that another proxy still hears.
     bool is_up = false;
   };
@@ -42,7 +42,7 @@ class ProxyDirectory {
   };
 
   /// `beacons` outlives it.
-  ProxyDirectory(const SentinelOptions& options, consensus::PeerBeacons& beacons);
+  ProxyDirectory(const SentinelOptions& options, PeerBeacons& beacons);
   ProxyDirectory(const ProxyDirectory&) = delete;
   ProxyDirectory& operator=(const ProxyDirectory&) = delete;
 
@@ -73,7 +73,7 @@ class ProxyDirectory {
   const Entry* successor_of(const Entry& entry) const;
   void choose(const Entry& master);
 
-  consensus::PeerBeacons& beacons_;
+  PeerBeacons& beacons_;
   const bool spreads_clients_;
   std::deque<Entry> known_;
   std::vector<std::reference_wrapper<Entry>> entries_;  // The latest for each id, in their order.

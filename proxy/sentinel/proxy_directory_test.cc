@@ -18,7 +18,7 @@ class ProxyDirectoryTest : public testing::Test {
  protected:
   struct Peer {
     SentinelOptions options;
-    consensus::PeerBeacons beacons{};
+    PeerBeacons beacons{};
     ProxyDirectory directory{options, beacons};
     SentinelEvents events{options, directory};
     ProxyDirectory::OwnState own = kHealthy;
@@ -47,7 +47,7 @@ class ProxyDirectoryTest : public testing::Test {
   }
   void rounds(std::uint32_t count) {
     for (std::uint32_t step = 0; step < 4 * count; ++step) {
-      now_ += consensus::PeerBeacons::kInterval / 4;
+      now_ += PeerBeacons::kInterval / 4;
       for (auto& [id, peer] : peers_) {
         if (step % 4 == 0) {
           peer->network.on_round(peer->probes, peer->directory.master() == &peer->directory.self());
@@ -68,7 +68,7 @@ class ProxyDirectoryTest : public testing::Test {
   void deliver(std::uint32_t from, consensus::Outgoing& out) {
     const std::uint32_t to = out.to.address;
     if (!peers_.contains(to) || cuts_.contains({from, to})) return;
-    if (out.message_bytes != sizeof(consensus::Beacon) && (from == older_ || to == older_)) return;
+    if (out.message_bytes != sizeof(Beacon) && (from == older_ || to == older_)) return;
     const dataplane::FrameHeader header{.sender = from};
     peers_[to]->beacons.on_frame(
         {.from = {from, 4'002},
@@ -250,9 +250,19 @@ TEST_F(ProxyDirectoryTest, AProxyIsForgottenOnceItIsSilentAndItsServerHasLeft) {
   EXPECT_EQ(peers_[2]->directory.all()[1].get().proxy.host, "3");
 }
 
+TEST(PeerBeacons, ABeaconOfAnotherSizeOrWithAWrongFlagIsMalformed) {
+  const auto is_malformed = [](const auto& beacon) {
+    return PeerBeacons().is_malformed({.frame = {.message = std::as_bytes(std::span(&beacon, 1))},
+                                       .type = consensus::MessageType::kBeacon});
+  };
+  EXPECT_FALSE(is_malformed(Beacon{1}) || is_malformed(LongBeacon{.is_full = 1}));
+  EXPECT_TRUE(is_malformed(Beacon{2}) && is_malformed(LongBeacon{.is_full = 2}));
+  EXPECT_TRUE(is_malformed(Introduction{}) && is_malformed(std::uint16_t{0}));
+}
+
 TEST(Introduction, ItsHostIsOneWordFollowedByZeros) {
   const auto is_valid = [](std::string_view host) {
-    consensus::Introduction introduction{1, 2, 0, 0, {}};
+    Introduction introduction{1, 2, 0, 0, {}};
     host.copy(introduction.host.data(), introduction.host.size());
     return introduction.is_valid();
   };

@@ -50,8 +50,8 @@ const CommandInfo* find_shared_command(redis::Arguments arguments) {
 
 }  // namespace
 
-Sentinel::Sentinel(const SentinelOptions& options, consensus::PeerBeacons& beacons,
-                   ThreadState& state, ConnectionTable& connections, ReplyQueue& replies)
+Sentinel::Sentinel(const SentinelOptions& options, PeerBeacons& beacons, ThreadState& state,
+                   ConnectionTable& connections, ReplyQueue& replies)
     : options_(options),
       state_(state),
       connections_(connections),

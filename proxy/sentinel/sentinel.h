@@ -21,7 +21,7 @@ namespace annulus::proxy {
 class Sentinel {
  public:
   /// `options` and `beacons` outlive it.
-  Sentinel(const SentinelOptions& options, consensus::PeerBeacons& beacons, ThreadState& state,
+  Sentinel(const SentinelOptions& options, PeerBeacons& beacons, ThreadState& state,
            ConnectionTable& connections, ReplyQueue& replies);
 
   void execute(Connection& connection, redis::Arguments arguments, Nanos now);
@@ -54,7 +54,7 @@ class Sentinel {
   ThreadState& state_;
   ConnectionTable& connections_;
   ReplyQueue& replies_;
-  const consensus::PeerBeacons& beacons_;
+  const PeerBeacons& beacons_;
   ProxyDirectory directory_;
   SentinelQueries queries_{options_, directory_};
   SentinelEvents events_{options_, directory_};

@@ -75,6 +75,8 @@ class Client::Impl {
     } else if (in.type == MessageType::kHints && listener != nullptr) {
       const auto& hints = consensus::message<consensus::Hints>(in.frame);
       context.sink.on_hints(listener->on_hints(from, hints), now);
+    } else if (std::ranges::any_of(roles, [&](auto* role) { return role->is_malformed(in); })) {
+      context.port.counters()[consensus::PortCounter::kDropBadMessage].add();
     } else if (std::ranges::none_of(roles, [&](auto* role) { return role->on_frame(in); }) &&
                in.type != MessageType::kBeacon) {  // Proxies without a Sentinel get beacons too.
       context.count(ClientCounter::kMessageDropUnwanted);

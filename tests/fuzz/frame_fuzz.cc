@@ -16,6 +16,7 @@
 #include "dataplane/frame.h"
 #include "dataplane/hash.h"
 #include "dataplane/result.h"
+#include "proxy/sentinel/beacon_messages.h"
 
 using namespace annulus;
 using namespace annulus::consensus;
@@ -77,6 +78,9 @@ void read_as_a_role_would(const Frame& frame) {
       if (const LongIndexAnswer* const m = long_index_answer(frame)) {
         CHECK(m->decided.from != 0 && m->decided.below <= m->index);
       }
+      return;
+    case MessageType::kBeacon:
+      CHECK(!proxy::is_valid_beacon(frame) || frame.message.size() <= sizeof(proxy::Introduction));
       return;
     case MessageType::kStateChunk:
       CHECK(frame.payload.size() == message<StateChunk>(frame).bytes);
