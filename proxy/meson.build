@@ -70,6 +70,7 @@ proxy = static_library('proxy', files(
   'resp/byte_chain.cc',
   'resp/reply.cc',
   'resp/resp_parser.cc',
+  'sentinel/peer_beacons.cc',
   'sentinel/peer_probes.cc',
   'sentinel/proxy_directory.cc',
   'sentinel/sentinel.cc',
