@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "node/assembly/replica_settings.h"
 #include "node/assembly/restore.h"
+#include "node/assembly/role_options.h"
 #include "node/config/partitions.h"
 #include "statemachine/storage/engine_state.h"
 

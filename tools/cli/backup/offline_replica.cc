@@ -1,6 +1,6 @@
 #include "tools/cli/backup/offline_replica.h"
 
-#include "node/assembly/replica_settings.h"
+#include "node/assembly/role_options.h"
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
 #include "tools/cli/backup/progress_bar.h"

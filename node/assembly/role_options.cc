@@ -1,4 +1,4 @@
-#include "node/assembly/replica_settings.h"
+#include "node/assembly/role_options.h"
 
 #include <algorithm>
 #include <bit>
