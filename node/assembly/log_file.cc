@@ -253,6 +253,19 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
   return log;
 }
 
+Result<std::unique_ptr<AcceptorLog>> open_machine_log(const NodeSetup& setup,
+                                                      NodeMachine& machine) {
+  const recovery::LogIdentity identity{setup.cluster.id, setup.node.id,
+                                       initial_members_hash(setup.ring)};
+  if (setup.bootstrap) {
+    if (Status made = AcceptorLog::format(*machine.disk, identity, 0); !made) return made.error();
+  }
+  recovery::AcceptorLogOptions log = options(setup.cluster);
+  log.do_cores_yield = nullptr;  // No thread of the kernel serves this disk.
+  if (machine.tell_of_log != nullptr) log.tell = machine.tell_of_log;
+  return AcceptorLog::open(std::move(machine.disk), identity, log);
+}
+
 std::string log_memory_plan(const ClusterConfig& cluster, const NodeConfig& node) {
   return AcceptorLog::memory_plan(options(cluster), log_bytes(node));
 }

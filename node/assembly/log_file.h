@@ -12,6 +12,8 @@
 namespace annulus::tools {
 
 class RecordedSettings;
+struct NodeMachine;
+struct NodeSetup;
 
 /// "DIRECTORY/acceptor.log".
 std::string log_path(const NodeConfig& node);
@@ -47,6 +49,10 @@ Result<std::unique_ptr<recovery::AcceptorLog>> open_log(const ClusterConfig& clu
                                                         std::uint64_t initial_members,
                                                         const NodeConfig& node, LogStart start,
                                                         const RecordedSettings& settings);
+
+/// Opens the log on NodeMachine::disk, which it takes.
+Result<std::unique_ptr<recovery::AcceptorLog>> open_machine_log(const NodeSetup& setup,
+                                                                NodeMachine& machine);
 
 /// Memory of the log of `node`.
 std::string log_memory_plan(const ClusterConfig& cluster, const NodeConfig& node);

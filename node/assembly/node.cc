@@ -46,8 +46,7 @@ using dataplane::Stage;
 using statemachine::Engine;
 using statemachine::EngineOptions;
 
-constexpr std::uint32_t kReplyRing = 1'024;  // reply frames on their way out of a worker
-constexpr std::uint32_t kProposalRing = 4;   // a worker has one value of its own undecided
+constexpr std::uint32_t kProposalRing = 4;  // a worker has one value of its own undecided
 
 /// A cut of 16 MiB then takes about a second, in writes that a log hardly waits for.
 constexpr std::uint64_t kCheckpointBytesPerMsLeast = 16'000;
@@ -62,14 +61,6 @@ std::uint64_t start_epoch() {
 std::uint32_t frame_bytes(const ClusterConfig& cluster) {
   return cluster.transport == TransportKind::kLocal ? cluster.mtu - dataplane::kIpUdpHeaderBytes
                                                     : dataplane::kLinkFrameBytesMax;
-}
-
-std::uint64_t retained_bytes(const Limits& limits) {
-  return std::min(std::uint64_t{limits.retain} * limits.value_bytes,
-                  std::uint64_t{limits.retain_mb} << 20);
-}
-std::uint64_t undecided_bytes(const Limits& limits) {
-  return std::uint64_t{limits.window} * limits.value_bytes;
 }
 
 /// What clients sent that stays in the hands of nodes of their own process that do not run any
@@ -94,38 +85,6 @@ bool touches(std::uint64_t bytes) {
   return bytes <= pages * static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE)) / 16;
 }
 
-consensus::PortIdentity identity(const ClusterConfig& cluster, const NodeConfig& node,
-                                 std::uint64_t epoch) {
-  return {.cluster = cluster.id, .ring = 0, .node = node.id, .epoch = epoch};
-}
-
-AcceptorNodeOptions acceptor_options(const ClusterConfig& cluster, const NodeConfig& node) {
-  AcceptorNodeOptions options;
-  options.identity = identity(cluster, node, 0);
-  options.value_bytes_max = cluster.limits.value_bytes;
-  options.acceptor.retain = cluster.limits.retain;
-  options.acceptor.retain_bytes = retained_bytes(cluster.limits);
-  options.acceptor.undecided_bytes = undecided_bytes(cluster.limits);
-  options.acceptor.fragment_bytes = consensus::fragment_bytes(frame_bytes(cluster));
-  options.acceptor.fingerprint = fingerprint(cluster);
-  options.coordinator.window = cluster.limits.window;
-  options.coordinator.learner_window = learner_window(cluster.limits);
-  options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
-  options.coordinator.fingerprint = options.acceptor.fingerprint;
-  return options;
-}
-
-LearnerNodeOptions learner_options(const ClusterConfig& cluster, const NodeConfig& node) {
-  LearnerNodeOptions options;
-  options.identity = identity(cluster, node, 0);
-  options.value_bytes_max = cluster.limits.value_bytes;
-  options.learner.window = learner_window(cluster.limits);
-  options.divided = partition_count(cluster) > 1;
-  if (!options.divided) options.learner.partitions = node.partitions;
-  options.client_server = cluster.mode == Mode::kClientServer;
-  return options;
-}
-
 consensus::VersionSupport support_of(const NodeSetup& setup) {
   return version_support(setup.service_versions.empty() ? offered_versions(setup.cluster.services)
                                                         : setup.service_versions);
@@ -140,12 +99,12 @@ consensus::ReportError report_on_stderr(const std::string& node) {
 class AcceptorHost final : public Node {
  public:
   /// `log` is null of a memory cluster.
-  AcceptorHost(const NodeSetup& setup, std::unique_ptr<recovery::AcceptorLog> log,
-               const consensus::AddressBook& addresses)
+  AcceptorHost(const NodeSetup& setup, const NodeMachine& machine,
+               std::unique_ptr<recovery::AcceptorLog> log, const consensus::AddressBook& addresses)
       : Node(setup.node.name),
         log_(std::move(log)),
-        stage_(options(setup, log_.get(), addresses), setup.ring, setup.transport, log_.get()) {
-    if (setup.bootstrap) touch_memory(setup);
+        stage_(options(setup, machine, addresses), setup.ring, setup.transport, log_.get()) {
+    if (setup.bootstrap && machine.touches_memory) touch_memory(setup);
   }
   bool failed() const override { return stage_.failed(); }
   consensus::Standing standing() const override { return stage_.standing(); }
@@ -172,21 +131,25 @@ class AcceptorHost final : public Node {
       stage_.touch_memory(bytes);
     }
   }
-  static AcceptorNodeOptions options(const NodeSetup& setup, const recovery::AcceptorLog* log,
-                                     const consensus::AddressBook& addresses) {
-    AcceptorNodeOptions options = acceptor_options(setup.cluster, setup.node);
+  AcceptorNodeOptions options(const NodeSetup& setup, const NodeMachine& machine,
+                              const consensus::AddressBook& addresses) const {
+    const auto unique = [&] {
+      return machine.epoch != 0 ? machine.epoch : dataplane::random_epoch();
+    };
+    AcceptorNodeOptions options =
+        acceptor_options(setup.cluster, setup.node, setup.transport.frame_bytes_max());
+    options.clock = machine.clock;
     options.addresses = addresses;
     options.feeds = setup.feeds;
-    options.identity.epoch = log != nullptr ? log->epoch() : dataplane::random_epoch();
+    options.identity.epoch = log_ != nullptr ? log_->epoch() : unique();
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
     options.coordinator.founding_versions = options.identity.support.newest;
-    options.coordinator.founding_random = dataplane::random_epoch();
+    options.coordinator.founding_random = unique();
     options.report = report_on_stderr(setup.node.name);
-    options.acceptor.fragment_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
-    options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
-    if (!setup.bootstrap && log == nullptr) options.incarnation = options.identity.epoch;
+    if (!setup.bootstrap && log_ == nullptr) options.incarnation = options.identity.epoch;
     options.coordinate = setup.bootstrap && setup.ring.acceptor_index(setup.node.id) == 0;
+    if (machine.adjust_acceptor) machine.adjust_acceptor(options);
     return options;
   }
 
@@ -194,7 +157,7 @@ class AcceptorHost final : public Node {
   AcceptorNode stage_;
 };
 
-Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
+Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup, NodeMachine& machine,
                                             const RecordedSettings& recorded) {
   if (setup.bootstrap && setup.node.joins) {
     return Error{setup.node.name +
@@ -204,7 +167,11 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
   }
   std::unique_ptr<recovery::AcceptorLog> log;
   consensus::AddressBook addresses;
-  if (setup.cluster.durability == Durability::kDisk) {
+  if (machine.disk != nullptr) {
+    auto opened = open_machine_log(setup, machine);
+    if (!opened) return opened.error();
+    log = std::move(opened).value();
+  } else if (setup.cluster.durability == Durability::kDisk) {
     auto opened = open_node_log(setup, recorded);
     if (!opened) return opened.error();
     log = std::move(opened).value();
@@ -215,12 +182,80 @@ Result<std::unique_ptr<Node>> make_acceptor(const NodeSetup& setup,
       addresses.replace_replicas(setup.ring.learners);
     }
   }
-  return std::unique_ptr<Node>(std::make_unique<AcceptorHost>(setup, std::move(log), addresses));
+  return std::unique_ptr<Node>(
+      std::make_unique<AcceptorHost>(setup, machine, std::move(log), addresses));
+}
+
+LearnerNodeOptions options_for_learner(const NodeSetup& setup, const Services& services,
+                                       const consensus::HostClock& clock) {
+  LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
+  options.identity.handshake = setup.handshake;
+  options.identity.support = support_of(setup);
+  if (!setup.feeds.empty()) options.feed = setup.feeds.front();
+  if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
+  options.founding = setup.founding;
+  std::vector<std::string> names;
+  for (const auto& service : services) {
+    if (service != nullptr) names.emplace_back(service->name());
+  }
+  options.divergence_advice = divergence_advice(names);
+  if (setup.process.reads == "lease") options.lease_clock = &clock;
+  options.report = report_on_stderr(setup.node.name);
+  return options;
+}
+
+statemachine::Speculate what_to_speculate(const NodeSetup& setup) {
+  if (!setup.process.speculation) return statemachine::Speculate::kNothing;
+  const bool writes = setup.process.speculate_writes == "auto"
+                          ? setup.cluster.durability == Durability::kDisk
+                          : setup.process.speculate_writes == "on";
+  return writes ? statemachine::Speculate::kEverything : statemachine::Speculate::kReads;
+}
+
+EngineOptions options_for_engine(const NodeSetup& setup, const Services& services,
+                                 const RecordedSettings& recorded) {
+  EngineOptions options = engine_options(setup.cluster, setup.node, setup.workers);
+  options.starts = partition_starts(setup.cluster, services);
+  options.execution = setup.process.execution;
+  options.speculate = what_to_speculate(setup);
+  options.speculates_by_trial = setup.process.speculate_writes != "on";
+  if (setup.process.verify_state) options.audit_period = statemachine::kAuditPeriod;
+  options.support = support_of(setup);
+  options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
+  if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
+  options.limits = recorded.limit_options(setup);
+  const auto replica = setup.ring.learner_index(setup.node.id);
+  CHECK(replica.has_value());
+  options.replies.replica = static_cast<std::uint16_t>(*replica);
+  // The first replica proposes to expire an idle session; the next only if it did not.
+  options.session_idle += options.replies.replica * kSecond;
+  options.replies.frame_bytes_max = setup.transport.frame_bytes_max();
+  return options;
+}
+
+ReplicaNodeOptions options_for_replica(const NodeSetup& setup, const NodeMachine& machine,
+                                       const Services& services, const RecordedSettings& recorded) {
+  ReplicaNodeOptions options{options_for_learner(setup, services, *machine.clock),
+                             options_for_engine(setup, services, recorded),
+                             recovery_options(setup.cluster, setup.node),
+                             delivery_ring_capacity(setup.cluster.limits)};
+  const std::uint64_t epoch = machine.epoch != 0 ? machine.epoch : start_epoch();
+  options.learner.identity.epoch = options.engine.epoch = epoch;
+  recovery::RecoveryOptions& storage = options.recovery;
+  storage.store.paced_bytes_per_ms_least = kCheckpointBytesPerMsLeast;
+  storage.mode = setup.process.recovery;
+  storage.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
+  storage.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
+  storage.transfer.epoch = machine.epoch != 0 ? epoch : epoch >> 16U;
+  storage.start_from = setup.start_from;
+  if (machine.adjust_replica) machine.adjust_replica(options);
+  return options;
 }
 
 class ReplicaHost final : public Node {
  public:
-  static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, const ServiceFactory& factory,
+  static Result<std::unique_ptr<Node>> make(const NodeSetup& setup, NodeMachine& machine,
+                                            const ServiceFactory& factory,
                                             const RecordedSettings& recorded) {
     Services services = factory();
     if (version_support(versions_of(services)).newest != support_of(setup).newest) {
@@ -228,34 +263,30 @@ class ReplicaHost final : public Node {
                    ": a service has versions that its ServiceMaker does not declare. Set "
                    "ServiceMaker::versions, which the acceptors go by"};
     }
-    auto host = std::make_unique<ReplicaHost>(setup, std::move(services), recorded);
-    recovery::RecoveryOptions options = recovery_options(setup.cluster, setup.node);
-    options.store.paced_bytes_per_ms_least = kCheckpointBytesPerMsLeast;
-    options.mode = setup.process.recovery;
-    options.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
-    options.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
-    options.transfer.epoch = host->epoch_ >> 16U;
-    options.start_from = setup.start_from;
-    options.on_fallback = std::bind_front(&ReplicaHost::on_fallback, host.get());
-    auto file =
-        open_node_checkpoint(setup.cluster, setup.node, options.store, host->engine_, recorded);
+    ReplicaNodeOptions options = options_for_replica(setup, machine, services, recorded);
+    auto host = std::make_unique<ReplicaHost>(setup, std::move(services), options);
+    if (!options.recovery.on_fallback) {
+      options.recovery.on_fallback = std::bind_front(&ReplicaHost::on_fallback, host.get());
+    }
+    auto file = open_node_checkpoint(setup.cluster, setup.node, options.recovery.store,
+                                     host->engine_, recorded, std::move(machine.disk));
     if (!file) return file.error();
     auto restored = read_restored_state(setup, host->engine_.storage().units);
     if (!restored) return restored.error();
-    host->drive_timers(setup, factory);
-    host->learn(setup, recovery::recovery_roles(host->engine_.storage(), std::move(file).value(),
-                                                options, std::move(restored).value()));
+    if (options.drives_timers) host->drive_timers(setup, factory, *machine.clock);
+    host->learn(setup, options,
+                recovery::recovery_roles(host->engine_.storage(), std::move(file).value(),
+                                         options.recovery, std::move(restored).value()));
     return std::unique_ptr<Node>(std::move(host));
   }
 
-  ReplicaHost(const NodeSetup& setup, Services services, const RecordedSettings& recorded)
+  ReplicaHost(const NodeSetup& setup, Services services, const ReplicaNodeOptions& options)
       : Node(setup.node.name),
         services_(std::move(services)),
-        deliveries_(delivery_ring_capacity(setup.cluster.limits)),
-        replies_(kReplyRing, setup.workers, setup.local_replies),
+        deliveries_(options.deliveries_max),
+        replies_(options.replies_max, setup.workers, setup.local_replies),
         proposals_(kProposalRing),
-        epoch_(start_epoch()),
-        engine_(options_for_engine(setup, recorded), borrowed(),
+        engine_(options.engine, borrowed(),
                 Engine::Rings{deliveries_, replies_, proposals_, &state_}) {}
   std::vector<Stage*> stages() override {
     std::vector<Stage*> stages{&*learner_};
@@ -275,6 +306,7 @@ class ReplicaHost final : public Node {
     learner_->close_file();
   }
   Engine* worker() override { return &engine_; }
+  const LearnerNode* learner() const override { return &*learner_; }
   const consensus::Configuration* members() const override { return &learner_->configuration(); }
   consensus::Standing standing() const override {
     return learner_->removed() ? consensus::Standing::kRemoved : consensus::Standing::kMember;
@@ -323,7 +355,8 @@ class ReplicaHost final : public Node {
     }
     return ids;
   }
-  void drive_timers(const NodeSetup& setup, const ServiceFactory& factory) {
+  void drive_timers(const NodeSetup& setup, const ServiceFactory& factory,
+                    const consensus::HostClock& clock) {
     const statemachine::entity::TimerDriver::Options options{
         entity_services(), setup.ring.learner_index(setup.node.id).value_or(0)};
     if (options.services.empty()) return;
@@ -331,52 +364,16 @@ class ReplicaHost final : public Node {
     if (client.map == nullptr) client.map = make_partition_map(setup.cluster, factory);
     endpoint_ = std::make_unique<SharedEndpoint>(setup.transport);
     timer_driver_ = std::make_unique<statemachine::entity::TimerDriver>(
-        options, client, setup.ring, endpoint_->client_transport(), consensus::system_host_clock());
+        options, client, setup.ring, endpoint_->client_transport(), clock);
     endpoint_->set_client(*timer_driver_);
   }
-  void learn(const NodeSetup& setup, consensus::ReplicaRecovery::Maker recovery) {
+  void learn(const NodeSetup& setup, const ReplicaNodeOptions& options,
+             consensus::ReplicaRecovery::Maker recovery) {
+    auto& deliveries = options.tap ? options.tap(deliveries_) : deliveries_;
     learner_.emplace(
-        learner(setup), setup.ring, endpoint_ != nullptr ? *endpoint_ : setup.transport,
-        LearnerNode::Rings{deliveries_, replies_, proposals_, &state_, std::move(recovery),
+        options.learner, setup.ring, endpoint_ != nullptr ? *endpoint_ : setup.transport,
+        LearnerNode::Rings{deliveries, replies_, proposals_, &state_, std::move(recovery),
                            setup.process.speculation ? &engine_.wants_proposed() : nullptr});
-  }
-  LearnerNodeOptions learner(const NodeSetup& setup) const {
-    LearnerNodeOptions options = learner_options(setup.cluster, setup.node);
-    options.identity.epoch = epoch_;
-    options.identity.handshake = setup.handshake;
-    options.identity.support = support_of(setup);
-    if (!setup.feeds.empty()) options.feed = setup.feeds.front();
-    if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
-    options.founding = setup.founding;
-    std::vector<std::string> names;
-    for (const auto& service : services_) {
-      if (service != nullptr) names.emplace_back(service->name());
-    }
-    options.divergence_advice = divergence_advice(names);
-    if (setup.process.reads == "lease") options.lease_clock = &consensus::system_host_clock();
-    options.durable = setup.cluster.durability == Durability::kDisk;
-    options.report = report_on_stderr(setup.node.name);
-    return options;
-  }
-  EngineOptions options_for_engine(const NodeSetup& setup, const RecordedSettings& recorded) const {
-    EngineOptions options = engine_options(setup.cluster, setup.node, setup.workers);
-    options.starts = partition_starts(setup.cluster, services_);
-    options.execution = setup.process.execution;
-    options.speculate = what_to_speculate(setup);
-    options.speculates_by_trial = setup.process.speculate_writes != "on";
-    if (setup.process.verify_state) options.audit_period = statemachine::kAuditPeriod;
-    options.epoch = epoch_;
-    options.support = support_of(setup);
-    options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
-    if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
-    options.limits = recorded.limit_options(setup);
-    const auto replica = setup.ring.learner_index(setup.node.id);
-    CHECK(replica.has_value());
-    options.replies.replica = static_cast<std::uint16_t>(*replica);
-    // The first replica proposes to expire an idle session; the next only if it did not.
-    options.session_idle += options.replies.replica * kSecond;
-    options.replies.frame_bytes_max = setup.transport.frame_bytes_max();
-    return options;
   }
   std::vector<statemachine::Service*> borrowed() const {
     std::vector<statemachine::Service*> services;
@@ -395,7 +392,6 @@ class ReplicaHost final : public Node {
   dataplane::SpscRing<consensus::Delivery> deliveries_;
   consensus::ReplyRings replies_;
   dataplane::SpscRing<consensus::Proposal> proposals_;
-  std::uint64_t epoch_;
   Engine engine_;
   std::optional<LearnerNode> learner_;  // from when the state file is open
   std::optional<SlowCommandWatch> slow_commands_;
@@ -509,14 +505,17 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster,
   return options;
 }
 
-Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services) {
+Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services,
+                                        NodeMachine machine) {
+  CHECK(machine.disk == nullptr ||
+        (setup.cluster.durability == Durability::kDisk && setup.node.directory.empty()));
   if (setup.node.kind == NodeKind::kProxy) return make_proxy(setup);
   if (Status fit = check_versioned_services(setup.cluster.services); !fit) return fit.error();
   const auto recorded = RecordedSettings::check(setup);
   if (!recorded) return recorded.error();
   auto node = setup.node.kind == NodeKind::kAcceptor
-                  ? make_acceptor(setup, *recorded)
-                  : ReplicaHost::make(setup, services, *recorded);
+                  ? make_acceptor(setup, machine, *recorded)
+                  : ReplicaHost::make(setup, machine, services, *recorded);
   if (!node) return node;
   if (Status written = recorded->write(); !written) return written.error();
   return node;
@@ -547,7 +546,7 @@ std::string memory_plan(const ClusterConfig& cluster, const NodeConfig& node,
   std::string text = links_memory_plan(cluster);
   switch (node.kind) {
     case NodeKind::kAcceptor:
-      text += AcceptorNode::memory_plan(acceptor_options(cluster, node));
+      text += AcceptorNode::memory_plan(acceptor_options(cluster, node, frame_bytes(cluster)));
       if (cluster.durability == Durability::kDisk) text += log_memory_plan(cluster, node);
       return text;
     case NodeKind::kReplica:

@@ -2,6 +2,7 @@
 // the tree starts threads for stages, so the simulator runs the same stages on one.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -12,6 +13,7 @@
 #include "consensus/learner/local_replies.h"
 #include "consensus/ring.h"
 #include "consensus/stages/acceptor_node.h"
+#include "consensus/stages/learner_node.h"
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/counters.h"
@@ -21,6 +23,7 @@
 #include "dataplane/transport.h"
 #include "node/config.h"
 #include "node/services.h"
+#include "recovery/disk.h"
 #include "recovery/loader/start_from.h"
 #include "statemachine/execution/engine.h"
 #include "statemachine/partitioned_client.h"
@@ -65,6 +68,25 @@ struct NodeSetup {
   consensus::FoundingId founding = consensus::kNoFounding;
 };
 
+struct ReplicaNodeOptions;
+
+/// What an acceptor or a replica takes from its machine besides the network. The defaults stand for
+/// the real machine. A proxy uses none of this, because it stores nothing and has the cluster's
+/// time.
+struct NodeMachine {
+  const consensus::HostClock* clock = &consensus::system_host_clock();  // It outlives the node.
+  /// Holds the log or the checkpoints of a node without a directory. A bootstrap formats the log.
+  std::unique_ptr<recovery::Disk> disk = {};
+  /// Receives the warnings of the log on `disk`. If it is null, they go to stderr.
+  void (*tell_of_log)(const std::string& text) = nullptr;
+  /// Names this start, and grows with each. If it is 0, the real time or a random number does.
+  std::uint64_t epoch = 0;
+  bool touches_memory = true;  // Page faults take no simulated time, so simulators turn this off.
+  /// These may change the derived options, to values that no configuration can express.
+  std::function<void(consensus::AcceptorNodeOptions&)> adjust_acceptor = {};
+  std::function<void(ReplicaNodeOptions&)> adjust_replica = {};
+};
+
 /// The stages of one node, without threads.
 class Node {
  public:
@@ -96,6 +118,8 @@ class Node {
   virtual const consensus::Configuration* members() const { return nullptr; }
   /// The execution engine of a replica, null of others.
   virtual statemachine::Engine* worker() { return nullptr; }
+  /// The network stage of a replica, null of others.
+  virtual const consensus::LearnerNode* learner() const { return nullptr; }
   /// The stage of an acceptor, null of others.
   virtual consensus::AcceptorNode* acceptor() { return nullptr; }
 
@@ -112,7 +136,8 @@ std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node);
 
 /// `services` is called for replicas only. Fails when a proxy cannot listen, or a log not be
 /// opened.
-Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services);
+Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFactory& services,
+                                        NodeMachine machine = {});
 
 /// Registers what a client counts.
 void add_client_counters(dataplane::Registry& registry, const std::string& node,

@@ -53,20 +53,26 @@ Result<std::unique_ptr<recovery::Disk>> open_growing_checkpoint(const std::strin
 
 Result<std::optional<recovery::OpenedFile>> open_node_checkpoint(
     const ClusterConfig& cluster, const NodeConfig& node, const recovery::StoreOptions& options,
-    statemachine::Engine& engine, const RecordedSettings& settings) {
-  if (cluster.durability != Durability::kDisk || node.directory.empty()) {
-    return std::optional<recovery::OpenedFile>();
+    statemachine::Engine& engine, const RecordedSettings& settings,
+    std::unique_ptr<recovery::Disk> disk) {
+  const bool has_directory = cluster.durability == Durability::kDisk && !node.directory.empty();
+  if (has_directory) {
+    if (Status made = recovery::make_directory(node.directory); !made) return made.error();
+    const auto health = std::make_shared<recovery::StorageHealth>();
+    const auto open_state = [path = checkpoint_path(node)] {
+      return open_growing_checkpoint(path);
+    };
+    auto watched =
+        recovery::open_watched({.open = settings.restore_with(open_state), .health = health});
+    if (!watched) return watched.error();
+    if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
+    disk = std::move(watched).value();
   }
-  if (Status made = recovery::make_directory(node.directory); !made) return made.error();
-  const auto health = std::make_shared<recovery::StorageHealth>();
-  const auto open_state = [path = checkpoint_path(node)] { return open_growing_checkpoint(path); };
-  auto disk = recovery::open_watched({.open = settings.restore_with(open_state), .health = health});
-  if (!disk) return disk.error();
-  if (Status named = recovery::sync_directory(node.directory); !named) return named.error();
-  auto file = recovery::open_state_file(std::move(disk).value(), {state_id(cluster), node.id},
-                                        options, engine);
+  if (disk == nullptr) return std::optional<recovery::OpenedFile>();
+  auto file =
+      recovery::open_state_file(std::move(disk), {state_id(cluster), node.id}, options, engine);
   if (!file) return file.error();
-  if (file->root.head.prefix.version == recovery::kCheckpointVersion) {
+  if (has_directory && file->root.head.prefix.version == recovery::kCheckpointVersion) {
     // Earlier releases kept this file, and none of them can use the directory any more.
     std::error_code ignored;
     std::filesystem::remove(node.directory + "/replica.order", ignored);

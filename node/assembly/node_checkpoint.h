@@ -25,9 +25,11 @@ consensus::FoundingId checkpointed_founding(const ClusterConfig& cluster, const 
 /// Creates the file if it does not exist.
 Result<std::unique_ptr<recovery::Disk>> open_growing_checkpoint(const std::string& path);
 
-/// Opens it as recovery::open_state_file() does. Returns nothing if the replica has no disk.
+/// Opens it as recovery::open_state_file() does, on `disk` unless that is null. Returns nothing if
+/// the replica has no disk.
 Result<std::optional<recovery::OpenedFile>> open_node_checkpoint(
     const ClusterConfig& cluster, const NodeConfig& node, const recovery::StoreOptions& options,
-    statemachine::Engine& engine, const RecordedSettings& settings);
+    statemachine::Engine& engine, const RecordedSettings& settings,
+    std::unique_ptr<recovery::Disk> disk);
 
 }  // namespace annulus::tools

@@ -14,12 +14,43 @@ std::uint32_t delivery_ring_capacity(const Limits& limits) {
   return std::bit_floor(std::max(learner_window(limits) / 2, 2U));
 }
 
-statemachine::Speculate what_to_speculate(const NodeSetup& setup) {
-  if (!setup.process.speculation) return statemachine::Speculate::kNothing;
-  const bool writes = setup.process.speculate_writes == "auto"
-                          ? setup.cluster.durability == Durability::kDisk
-                          : setup.process.speculate_writes == "on";
-  return writes ? statemachine::Speculate::kEverything : statemachine::Speculate::kReads;
+std::uint64_t retained_bytes(const Limits& limits) {
+  return std::min(std::uint64_t{limits.retain} * limits.value_bytes,
+                  std::uint64_t{limits.retain_mb} << 20);
+}
+
+std::uint64_t undecided_bytes(const Limits& limits) {
+  return std::uint64_t{limits.window} * limits.value_bytes;
+}
+
+consensus::AcceptorNodeOptions acceptor_options(const ClusterConfig& cluster,
+                                                const NodeConfig& node, std::uint32_t frame_bytes) {
+  consensus::AcceptorNodeOptions options;
+  options.identity = {.cluster = cluster.id, .node = node.id};
+  options.value_bytes_max = cluster.limits.value_bytes;
+  options.acceptor.retain = cluster.limits.retain;
+  options.acceptor.retain_bytes = retained_bytes(cluster.limits);
+  options.acceptor.undecided_bytes = undecided_bytes(cluster.limits);
+  options.acceptor.fragment_bytes = consensus::fragment_bytes(frame_bytes);
+  options.acceptor.fingerprint = fingerprint(cluster);
+  options.coordinator.window = cluster.limits.window;
+  options.coordinator.learner_window = learner_window(cluster.limits);
+  options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
+  options.coordinator.fingerprint = options.acceptor.fingerprint;
+  return options;
+}
+
+consensus::LearnerNodeOptions learner_options(const ClusterConfig& cluster,
+                                              const NodeConfig& node) {
+  consensus::LearnerNodeOptions options;
+  options.identity = {.cluster = cluster.id, .node = node.id};
+  options.value_bytes_max = cluster.limits.value_bytes;
+  options.learner.window = learner_window(cluster.limits);
+  options.divided = partition_count(cluster) > 1;
+  if (!options.divided) options.learner.partitions = node.partitions;
+  options.durable = cluster.durability == Durability::kDisk;
+  options.client_server = cluster.mode == Mode::kClientServer;
+  return options;
 }
 
 EngineOptions engine_options(const ClusterConfig& cluster, const NodeConfig& node,

@@ -1,25 +1,17 @@
 #include "node/simulation/simulated_nodes.h"
 
 #include <algorithm>
-#include <deque>
-#include <optional>
 #include <string>
 #include <utility>
 
-#include "consensus/stages/acceptor_node.h"
-#include "consensus/stages/learner_node.h"
+#include "node/assembly/role_options.h"
 #include "node/assembly/version_support.h"
-#include "node/simulation/world/worker_turns.h"
 #include "recovery/log/acceptor_log.h"
-#include "recovery/recovery_roles.h"
-#include "recovery/store/state_file.h"
-#include "statemachine/execution/engine.h"
 
 namespace annulus::tools {
 namespace {
 
-constexpr std::uint32_t kWindow = 16;
-constexpr std::uint32_t kLearnerWindow = 64;
+constexpr std::uint32_t kSimulatedDeliveriesMax = 16;
 constexpr std::uint64_t kLogBlocks = recovery::kLogBlocksAt + 1'024;
 constexpr std::uint64_t kCheckpointBlocks = 262'144;
 constexpr std::array<std::uint32_t, SimulatedNodes::kReplicas> kWorkersOfReplica{1, 2, 4};
@@ -34,85 +26,47 @@ void on_replica_report(const std::string& text) {
   failure_of_run->set("a replica reports: " + text);
 }
 
-consensus::NodeId id_of_host(std::uint32_t host) { return consensus::NodeId{host + 1}; }
-
-statemachine::EngineOptions small_engine(std::uint32_t host, std::uint64_t epoch) {
-  statemachine::EngineOptions options;
-  options.node = id_of_host(host);
-  options.epoch = epoch;
-  options.sessions = {.sessions_max = 64, .segments_max = 256};
-  options.session_idle = 3'600 * kSecond;
-  options.replies.replica = static_cast<std::uint16_t>(host - SimulatedNodes::kAcceptors);
-  options.replies.frame_bytes_max = SimulatedNodes::kFrameBytes;
-  options.limits.logs = false;
-  options.workers = kWorkersOfReplica[options.replies.replica];
-  options.speculate = statemachine::Speculate::kEverything;
-  options.batches_in_flight = 16;
-  options.batches_per_balance = 32;
-  options.install_bytes_per_turn = 4'096;
-  options.audit_period = 10 * kMillisecond;
-  return options;
-}
-
-recovery::RecoveryOptions frequent_checkpoints(std::uint64_t epoch) {
-  recovery::RecoveryOptions options;
-  options.store.replay_bytes = options.store.cut_bytes_least = 8U << 10U;
-  options.store.pack_bytes = 64U << 10U;
-  options.store.tell = on_replica_report;
-  options.transfer.chunk_bytes = consensus::fragment_bytes(SimulatedNodes::kFrameBytes);
-  options.transfer.epoch = epoch;
-  options.transfer.probe_after = kMillisecond;
-  options.transfer.log_bytes = 4U << 20U;
-  options.transfer.far_behind_bytes = 16U << 10U;
-  return options;
+ClusterConfig small_cluster() {
+  ClusterConfig cluster{.id = SimulatedNodes::kCluster,
+                        .durability = Durability::kDisk,
+                        .group = {0xe0000001, 7'000}};
+  cluster.limits = {.window = 16,
+                    .retain = consensus::kUndecidedMax,
+                    .retain_mb = 4,
+                    .sessions = 64,
+                    .session_memory_mb = 256};
+  for (std::uint32_t host = 0; host < SimulatedNodes::kHosts; ++host) {
+    const auto kind = host < SimulatedNodes::kAcceptors ? NodeKind::kAcceptor : NodeKind::kReplica;
+    cluster.nodes.push_back(
+        {kind, consensus::NodeId{host + 1}, to_string(kind), {0x0a000001 + host, 7'000}});
+  }
+  return cluster;
 }
 
 }  // namespace
 
 /// Passes a learner's deliveries on to its engine, and shows them to the history.
-class DeliveryRecorder final : public dataplane::Stage {
+class SimulatedNodes::DeliveryRecorder final : public dataplane::Stage {
  public:
-  explicit DeliveryRecorder(RunHistory& history) : history_(history) {}
+  DeliveryRecorder(RunHistory& history, ReplicaNodeOptions::DeliveryRing& to_engine)
+      : history_(history), to_engine_(to_engine) {}
 
   dataplane::PollResult poll(Nanos /*now*/, std::uint32_t /*budget*/) override {
     std::uint32_t work = 0;
-    for (; from_learner.front() != nullptr && to_engine.room() != 0; ++work) {
+    for (; from_learner.front() != nullptr && to_engine_.room() != 0; ++work) {
       history_.on_delivery(*from_learner.front());
-      CHECK(to_engine.push(std::move(*from_learner.front())));
+      CHECK(to_engine_.push(std::move(*from_learner.front())));
       from_learner.pop();
     }
     return {work, kNever};
   }
   const char* name() const override { return "recorder"; }
 
-  dataplane::SpscRing<consensus::Delivery> from_learner{16};
-  dataplane::SpscRing<consensus::Delivery> to_engine{16};
+  ReplicaNodeOptions::DeliveryRing from_learner{kSimulatedDeliveriesMax};
 
  private:
   RunHistory& history_;
-};
-
-struct SimulatedNodes::Acceptor {
-  std::unique_ptr<recovery::AcceptorLog> log;
-  std::optional<consensus::AcceptorNode> node;
-};
-
-struct SimulatedNodes::Replica {
-  Replica(const statemachine::EngineOptions& options, Services made, RunHistory& history)
-      : services(std::move(made)),
-        recorder(history),
-        replies(64, options.workers),
-        engine(options, {nullptr, services[kSimulatedService].get()},
-               {recorder.to_engine, replies, proposals, &state}) {}
-
-  Services services;
-  consensus::StateExchange state;
-  DeliveryRecorder recorder;
-  consensus::ReplyRings replies;
-  dataplane::SpscRing<consensus::Proposal> proposals{4};
-  statemachine::Engine engine;
-  std::optional<consensus::LearnerNode> learner;
-  std::deque<sim::WorkerTurns> turns;
+  ReplicaNodeOptions::DeliveryRing& to_engine_;
 };
 
 SimulatedNodes::SimulatedNodes(sim::World& world, const consensus::HostClock& clock,
@@ -121,21 +75,15 @@ SimulatedNodes::SimulatedNodes(sim::World& world, const consensus::HostClock& cl
     : world_(world),
       clock_(clock),
       services_(std::move(services)),
-      support_(version_support(versions_of(services_()))),
+      versions_(versions_of(services_())),
       history_(history),
       report_(report),
+      cluster_(small_cluster()),
+      members_(ring_configuration(cluster_)),
       engine_stages_(kReplicas) {
   failure_of_run = &world.failure();
-  members_.group = {0xe0000001, 7'000};
-  members_.dissemination = consensus::Dissemination::kMulticast;
   for (std::uint32_t host = 0; host < kHosts; ++host) {
-    const dataplane::Endpoint endpoint{0x0a000001 + host, 7'000};
-    CHECK(world.network().attach(endpoint) == host);
-    if (host < kAcceptors) {
-      members_.acceptors.push_back({id_of_host(host), endpoint});
-    } else {
-      members_.learners.push_back({id_of_host(host), endpoint});
-    }
+    CHECK(world.network().attach(cluster_.nodes[host].address) == host);
     hosts_[host].platter = std::make_shared<sim::Platter>(
         host < kAcceptors ? kLogBlocks : kCheckpointBlocks, sim::DiskQuality{}, world.fork_rng());
   }
@@ -159,88 +107,86 @@ void SimulatedNodes::start(std::uint32_t host, recovery::StartFrom from) {
   CHECK(machine.transport->join(members_.group).ok());
   auto disk = std::make_unique<sim::SimDisk>(machine.platter, world_, world_.failure(), [] {});
   machine.disk = disk.get();
-  if (host < kAcceptors) {
-    start_acceptor(host, std::move(disk));
-  } else {
-    start_replica(host, std::move(disk), from);
-  }
+  const NodeSetup setup{.cluster = cluster_,
+                        .ring = members_,
+                        .node = cluster_.nodes[host],
+                        .transport = *machine.transport,
+                        .bootstrap = machine.starts == 1,
+                        .workers = host < kAcceptors ? 1 : kWorkersOfReplica[host - kAcceptors],
+                        .process = {.speculate_writes = "on"},
+                        .service_versions = versions_,
+                        .start_from = from};
+  const auto services = [&] {
+    Services made = services_();
+    machine.service = made[kSimulatedService].get();
+    return made;
+  };
+  NodeMachine simulated{.clock = &clock_,
+                        .disk = std::move(disk),
+                        .tell_of_log = [](const std::string&) {},
+                        .epoch = machine.starts,
+                        .touches_memory = false,
+                        .adjust_acceptor = [&](auto& options) { adjust_acceptor(options); },
+                        .adjust_replica = [&](auto& options) { adjust_replica(host, options); }};
+  machine.node = make_node(setup, services, std::move(simulated)).value();
+  add_stages(host);
   world_.set_disk(host);
   world_.wake(host);
 }
 
-void SimulatedNodes::start_acceptor(std::uint32_t host, std::unique_ptr<sim::SimDisk> disk) {
-  Host& machine = hosts_[host];
-  consensus::AcceptorNodeOptions options;
-  options.acceptor.retain = consensus::kUndecidedMax;
-  options.acceptor.undecided_bytes = std::uint64_t{kWindow} * options.value_bytes_max;
-  options.acceptor.retain_bytes = 4 * options.acceptor.undecided_bytes;
-  options.acceptor.fragment_bytes = consensus::fragment_bytes(kFrameBytes);
-  options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
-  options.coordinator.window = kWindow;
-  options.coordinator.learner_window = kLearnerWindow;
+void SimulatedNodes::adjust_acceptor(consensus::AcceptorNodeOptions& options) {
   options.coordinator.submit = {32, 32};
   options.coordinator.replica_gone = 4 * kMillisecond;
-  options.coordinator.founding_versions = support_.newest;
   options.coordinator.founding_random = world_.fork_rng().next() | 1U;
-  options.coordinate = host == 0 && machine.starts == 1;
-  options.clock = &clock_;
-
-  const recovery::LogIdentity identity{kCluster, id_of_host(host), 1};
-  if (machine.starts == 1) CHECK(recovery::AcceptorLog::format(*disk, identity, 0).ok());
-  auto log = recovery::AcceptorLog::open(std::move(disk), identity,
-                                         {.value_bytes_max = options.value_bytes_max,
-                                          .keeps_max = options.acceptor.retain,
-                                          .undecided_max = kWindow,
-                                          .tell = [](const std::string&) {}});
-  CHECK(log.ok());
-  Acceptor& acceptor = *(machine.acceptor = std::make_unique<Acceptor>());
-  acceptor.log = std::move(log).value();
-  options.identity = {kCluster, 0, id_of_host(host), acceptor.log->epoch()};
-  options.identity.support = support_;
-  acceptor.node.emplace(options, members_, *machine.transport, acceptor.log.get());
-  world_.add_stage(&*acceptor.node, host, host);
 }
 
-void SimulatedNodes::start_replica(std::uint32_t host, std::unique_ptr<sim::SimDisk> disk,
-                                   recovery::StartFrom from) {
-  Host& machine = hosts_[host];
-  statemachine::EngineOptions engine = small_engine(host, machine.starts);
-  engine.support = support_;
-  Replica& replica = *(machine.replica = std::make_unique<Replica>(engine, services_(), history_));
+void SimulatedNodes::adjust_replica(std::uint32_t host, ReplicaNodeOptions& options) {
+  options.learner.report = on_replica_report;
+  options.learner.divergence_advice.clear();  // RunChecker finds the cause.
+  // The history knows only what the run's clients send, so replicas must propose nothing.
+  options.drives_timers = false;
+  options.engine.session_idle = 3'600 * kSecond;
+  options.engine.limits = {.logs = false};
 
-  recovery::RecoveryOptions storage = frequent_checkpoints(machine.starts);
-  storage.start_from = from;
-  storage.on_fallback = [this, host](recovery::StartFrom next) {
+  options.deliveries_max = kSimulatedDeliveriesMax;
+  options.replies_max = 64;
+  options.engine.batches_per_balance = 32;
+  options.engine.install_bytes_per_turn = 4'096;
+  options.engine.audit_period = 10 * kMillisecond;
+  options.recovery.store = {.replay_bytes = 8U << 10U,
+                            .cut_bytes_least = 8U << 10U,
+                            .pack_bytes = 64U << 10U,
+                            .tell = on_replica_report};
+  options.recovery.transfer.probe_after = kMillisecond;
+  options.recovery.transfer.log_bytes = 4U << 20U;
+  options.recovery.transfer.far_behind_bytes = 16U << 10U;
+  options.recovery.on_fallback = [this, host](recovery::StartFrom next) {
     world_.after_turn([this, host, next] {
       stop(host);
       start(host, next);
     });
   };
-  auto file = recovery::open_state_file(std::move(disk), {kCluster, id_of_host(host)},
-                                        storage.store, replica.engine);
-  CHECK(file.ok());
+  options.tap = [this, host](auto& to_engine) -> ReplicaNodeOptions::DeliveryRing& {
+    hosts_[host].recorder = std::make_unique<DeliveryRecorder>(history_, to_engine);
+    return hosts_[host].recorder->from_learner;
+  };
+}
 
-  consensus::LearnerNodeOptions options;
-  options.identity = {kCluster, 0, id_of_host(host), machine.starts};
-  options.identity.support = support_;
-  options.learner.window = kLearnerWindow;
-  options.durable = true;
-  options.report = on_replica_report;
-  replica.learner.emplace(
-      options, members_, *machine.transport,
-      consensus::LearnerNode::Rings{
-          replica.recorder.from_learner, replica.replies, replica.proposals, &replica.state,
-          recovery::recovery_roles(replica.engine.storage(), std::move(file).value(), storage),
-          &replica.engine.wants_proposed()});
-
+void SimulatedNodes::add_stages(std::uint32_t host) {
+  Host& machine = hosts_[host];
+  if (host < kAcceptors) {
+    world_.add_stage(machine.node->acceptor(), host, host);
+    return;
+  }
   const auto add = [&](dataplane::Stage& stage, bool is_never_busy, std::uint32_t end) {
     return world_.add_stage(
-        &replica.turns.emplace_back(world_, stage, is_never_busy, world_.fork_rng()), host, end);
+        &machine.turns.emplace_back(world_, stage, is_never_busy, world_.fork_rng()), host, end);
   };
-  add(*replica.learner, true, host);
-  world_.add_stage(&replica.recorder, host, sim::kNoEnd);
-  engine_stages_[host - kAcceptors] = add(replica.engine, true, sim::kNoEnd);
-  for (dataplane::Stage* worker : replica.engine.other_workers()) add(*worker, false, sim::kNoEnd);
+  statemachine::Engine& engine = *machine.node->worker();
+  add(*machine.node->stages().front(), true, host);
+  world_.add_stage(machine.recorder.get(), host, sim::kNoEnd);
+  engine_stages_[host - kAcceptors] = add(engine, true, sim::kNoEnd);
+  for (dataplane::Stage* worker : engine.other_workers()) add(*worker, false, sim::kNoEnd);
 }
 
 void SimulatedNodes::on_fault(const sim::Fault& fault) {
@@ -253,7 +199,7 @@ void SimulatedNodes::on_fault(const sim::Fault& fault) {
     case sim::FaultKind::kRestart:
       return start(fault.a);
     case sim::FaultKind::kElection:
-      if (const auto& acceptor = hosts_[fault.a].acceptor) acceptor->node->start_election();
+      if (const auto& node = hosts_[fault.a].node) node->acceptor()->start_election();
       return world_.wake(fault.a);
     default:
       return;
@@ -271,26 +217,27 @@ void SimulatedNodes::stop(std::uint32_t host) {
   world_.crash(host, 0);
   world_.bury(host);
   machine.disk->lose_power();
-  if (machine.replica != nullptr) {
-    const statemachine::WorkerCounters& counters = machine.replica->engine.counters();
+  if (const statemachine::Engine* engine = machine.node->worker()) {
+    const statemachine::WorkerCounters& counters = engine->counters();
     report_.rollbacks += counters[statemachine::WorkerCounter::kRolledBack].get();
     report_.recoveries += counters[statemachine::WorkerCounter::kStatesInstalled].get();
   }
-  machine.acceptor.reset();
-  machine.replica.reset();
+  machine.turns.clear();
+  machine.recorder.reset();
+  machine.node.reset();
   machine.transport.reset();
 }
 
 bool SimulatedNodes::have_executed_all() const {
   return std::ranges::all_of(std::span(hosts_).subspan(kAcceptors), [this](const Host& machine) {
-    statemachine::Engine& engine = machine.replica->engine;
-    return engine.executed() >= history_.decided_last() && machine.replica->learner->current() &&
+    statemachine::Engine& engine = *machine.node->worker();
+    return engine.executed() >= history_.decided_last() && machine.node->learner()->current() &&
            engine.storage().phase == statemachine::StorageLink::Phase::kRunning;
   });
 }
 
 const statemachine::Service& SimulatedNodes::service(std::uint32_t replica) const {
-  return *hosts_[kAcceptors + replica].replica->services[kSimulatedService];
+  return *hosts_[kAcceptors + replica].service;
 }
 
 }  // namespace annulus::tools

@@ -4,19 +4,16 @@
 
 #include <array>
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <vector>
 
-#include "consensus/ring.h"
+#include "node/assembly/node.h"
 #include "node/simulation.h"
 #include "node/simulation/run_history.h"
 #include "node/simulation/world/disk.h"
+#include "node/simulation/world/worker_turns.h"
 #include "node/simulation/world/world.h"
-#include "recovery/loader/start_from.h"
-
-namespace annulus::consensus {
-class HostClock;
-}
 
 namespace annulus::tools {
 
@@ -48,31 +45,33 @@ class SimulatedNodes {
   const statemachine::Service& service(std::uint32_t replica) const;
 
  private:
-  struct Acceptor;
-  struct Replica;
+  class DeliveryRecorder;
   struct Host {
     std::shared_ptr<sim::Platter> platter;
     std::unique_ptr<dataplane::Transport> transport;  // It is null while the host is down.
     sim::SimDisk* disk = nullptr;                     // The node owns it.
-    std::unique_ptr<Acceptor> acceptor;
-    std::unique_ptr<Replica> replica;
+    std::unique_ptr<DeliveryRecorder> recorder;
+    std::unique_ptr<Node> node;
+    const statemachine::Service* service = nullptr;  // The node owns it.
+    std::deque<sim::WorkerTurns> turns;
     std::uint64_t starts = 0;
   };
 
   void start(std::uint32_t host, recovery::StartFrom from = recovery::StartFrom::kBestRoot);
-  void start_acceptor(std::uint32_t host, std::unique_ptr<sim::SimDisk> disk);
-  void start_replica(std::uint32_t host, std::unique_ptr<sim::SimDisk> disk,
-                     recovery::StartFrom from);
+  void adjust_acceptor(consensus::AcceptorNodeOptions& options);
+  void adjust_replica(std::uint32_t host, ReplicaNodeOptions& options);
+  void add_stages(std::uint32_t host);
   void crash(std::uint32_t host);
   void stop(std::uint32_t host);
 
   sim::World& world_;
   const consensus::HostClock& clock_;
   const ServiceFactory services_;
-  const consensus::VersionSupport support_;
+  const std::vector<ServiceVersions> versions_;
   RunHistory& history_;
   SimulationReport& report_;
-  consensus::Configuration members_;
+  const ClusterConfig cluster_;  // Its nodes are in the order of the hosts.
+  const consensus::Configuration members_;
   std::vector<std::uint32_t> engine_stages_;
   std::array<Host, kHosts> hosts_;
 };

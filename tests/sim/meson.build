@@ -15,6 +15,8 @@ if not sanitized
   # so that the linker takes the simulator's copy of each inline function.
   simulated_engine += dataplane_apart + [machine_service, lua_core, redis_extensions]
 endif
+# The testbed calls production's object of make_node(). That follows this archive in the link, and so
+# assembles the simulator's roles.
 simulation = static_library('annulus_sim', history_sources, files(
   'checkers/delivery_checker.cc',
   'checkers/event_checker.cc',
@@ -64,7 +66,7 @@ simulation = static_library('annulus_sim', history_sources, files(
   'workloads/workload.cc',
   'world/node_transport.cc',
   'world/watched_transport.cc',
-), link_whole: simulated_engine + simulated_world, link_with: sanitized ? [recovery, services] : [],
+), link_whole: simulated_engine + simulated_world, link_with: embed,
    dependencies: [ciphers, codecs, liburing, mpfr, threads], kwargs: simulated)
 
 # The throughput gates run production's own objects, and are optimized like them.
@@ -78,7 +80,7 @@ if gtest.found() and not sanitized
       'stalled_disk_test.cc',
       'cluster/testbed.cc',
       'throughput_test.cc',
-    ), link_with: [simulated_world, recovery, services], dependencies: gtest, kwargs: here)
+    ), link_with: [simulated_world, recovery, services, proxy, embed], dependencies: gtest, kwargs: here)
   test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)
 endif
 

@@ -2,6 +2,8 @@
 
 #include <string>
 
+#include "node/assembly/role_options.h"
+
 namespace annulus::sim {
 
 using consensus::PartitionMask;
@@ -62,22 +64,26 @@ void set_workload(const ClusterPlan& plan, SimClientOptions& options) {
   if (plan.has_everything) options.evicting_limit_bytes = plan.limits.kv;
 }
 
+/// The part of a plan that a configuration can express. Production derives the options from it.
+tools::ClusterConfig config_of(const ClusterPlan& plan) {
+  return {
+      .id = kCluster,
+      .durability = plan.durable ? tools::Durability::kDisk : tools::Durability::kMemory,
+      .limits = {.window = plan.window, .retain = plan.retain, .value_bytes = plan.value_bytes_max},
+      .partitions = plan.has_slices ? 1 : plan.partitions(),
+      .hash_tags = plan.has_slices};
+}
+
 }  // namespace
 
 consensus::AcceptorNodeOptions acceptor_options(const ClusterPlan& plan, std::uint32_t acceptor,
                                                 Failure& failure) {
-  consensus::AcceptorNodeOptions options;
-  options.identity = {kCluster, 0, acceptor_id(acceptor), 1};
-  options.value_bytes_max = plan.value_bytes_max;
-  options.acceptor.retain = plan.retain;
+  auto options =
+      tools::acceptor_options(config_of(plan), {.id = acceptor_id(acceptor)}, plan.frame_bytes_max);
+  options.identity.epoch = 1;
   options.acceptor.retain_bytes = plan.retain_bytes;
-  options.acceptor.undecided_bytes = std::uint64_t{plan.window} * plan.value_bytes_max;
-  options.acceptor.fragment_bytes = consensus::fragment_bytes(plan.frame_bytes_max);
-  options.acceptor.fingerprint = kFingerprint;
-  options.coordinator.window = plan.window;
+  options.acceptor.fingerprint = options.coordinator.fingerprint = kFingerprint;
   options.coordinator.learner_window = plan.learner_window;
-  options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
-  options.coordinator.fingerprint = kFingerprint;
   options.coordinator.submit = {32, 32};
   options.coordinator.replica_gone = 4 * kMillisecond;  // runs are short
   options.coordinate = acceptor == 0;
@@ -87,14 +93,11 @@ consensus::AcceptorNodeOptions acceptor_options(const ClusterPlan& plan, std::ui
 
 consensus::LearnerNodeOptions learner_options(const ClusterPlan& plan, std::uint32_t learner,
                                               std::uint64_t epoch, Failure& failure) {
-  consensus::LearnerNodeOptions options;
-  options.identity = {kCluster, 0, learner_id(learner), epoch};
-  options.value_bytes_max = plan.value_bytes_max;
+  auto options = tools::learner_options(
+      config_of(plan), {.id = learner_id(learner), .partitions = plan.learners[learner]});
+  options.identity.epoch = epoch;
   options.learner.window = plan.learner_window;
-  options.divided = plan.divided();
-  options.durable = plan.durable;
   options.report = false_alarm("replica " + std::to_string(learner), failure);
-  if (!options.divided) options.learner.partitions = plan.learners[learner];
   return options;
 }
 
@@ -102,7 +105,8 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
                                            std::uint64_t epoch, Failure& failure) {
   store_failure = &failure;
   const EnginePlan& engine = plan.engines[learner];
-  recovery::RecoveryOptions options{.mode = engine.recovery};
+  auto options = tools::recovery_options(config_of(plan), {});
+  options.mode = engine.recovery;
   options.store.cut_bytes_least = engine.cut_bytes;
   options.store.replay_bytes = engine.replay_cuts * engine.cut_bytes;
   options.store.pack_bytes = 64U << 10U;
@@ -114,7 +118,6 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
   options.transfer.chunk_bytes = consensus::fragment_bytes(plan.frame_bytes_max);
   options.transfer.epoch = epoch;
   options.transfer.probe_after = kMillisecond;
-  options.transfer.value_bytes_max = plan.value_bytes_max;
   options.transfer.log_bytes = kValueLogBytes;
   options.transfer.far_behind_bytes = 4 * engine.cut_bytes;
   return options;
@@ -122,11 +125,11 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
 
 statemachine::EngineOptions engine_options(const ClusterPlan& plan, std::uint32_t learner,
                                            std::uint64_t epoch) {
-  statemachine::EngineOptions options;
-  options.node = learner_id(learner);
+  const EnginePlan& engine = plan.engines[learner];
+  auto options =
+      tools::engine_options(config_of(plan), {.id = learner_id(learner)}, engine.workers);
   options.epoch = epoch;
-  options.partitions = plan.has_slices ? 1 : plan.partitions();
-  options.hash_tags = options.has_slices = plan.has_slices;
+  options.split_delay = 0;
   options.starts = plan.starts;
   options.sessions = plan.sessions;
   options.sessions.partial = options.partitions > 1;
@@ -141,8 +144,6 @@ statemachine::EngineOptions engine_options(const ClusterPlan& plan, std::uint32_
   options.recent_values = 256;  // few, so that some queries are for forgotten values
   options.session_idle = plan.session_idle + learner * kMillisecond;
   options.state_bytes_per_turn = 1;  // a segment a turn
-  const EnginePlan& engine = plan.engines[learner];
-  options.workers = engine.workers;
   options.execution = engine.execution;
   options.speculate = engine.speculate;
   options.batches_in_flight = engine.batches_in_flight;

@@ -2,12 +2,13 @@
 
 #include <algorithm>
 #include <optional>
+#include <utility>
 
 #include "dataplane/link/link_transport.h"
-#include "node/config.h"
+#include "node/assembly/log_file.h"
+#include "node/assembly/role_options.h"
 #include "node/simulation/world/worker_turns.h"
 #include "recovery/log/acceptor_log.h"
-#include "recovery/recovery_roles.h"
 #include "recovery/store/state_file.h"
 #include "services/btree/btree.h"
 #include "services/kv/kv.h"
@@ -16,8 +17,6 @@
 namespace annulus::sim {
 namespace {
 
-// The options below are those that node/assembly/node.cc derives from a default configuration.
-constexpr tools::Limits kLimits;
 constexpr std::uint64_t kServiceBytes = std::uint64_t{512} << 20;
 constexpr std::uint8_t kTreeService = kLoadService + 1;
 constexpr Endpoint kRingGroup{0xe0000001, 7'000};
@@ -39,52 +38,21 @@ std::vector<Endpoint> other_acceptors(std::uint32_t host) {
   return others;
 }
 
-consensus::AcceptorNodeOptions default_acceptor_options(std::uint32_t frame_bytes) {
-  consensus::AcceptorNodeOptions options;
-  options.value_bytes_max = kLimits.value_bytes;
-  options.acceptor.retain = kLimits.retain;
-  options.acceptor.retain_bytes = std::uint64_t{kLimits.retain_mb} << 20;
-  options.acceptor.undecided_bytes = std::uint64_t{kLimits.window} * kLimits.value_bytes;
-  options.acceptor.fragment_bytes = consensus::fragment_bytes(frame_bytes);
-  options.coordinator.window = kLimits.window;
-  options.coordinator.learner_window = tools::learner_window(kLimits);
-  options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;
-  return options;
-}
-
-consensus::LearnerNodeOptions default_learner_options() {
-  consensus::LearnerNodeOptions options;
-  options.value_bytes_max = kLimits.value_bytes;
-  options.learner.window = tools::learner_window(kLimits);
-  return options;
-}
-
-recovery::RecoveryOptions with_transfer_sizes(recovery::RecoveryOptions options,
-                                              std::uint32_t frame_bytes) {
-  options.transfer.chunk_bytes = consensus::fragment_bytes(frame_bytes);
-  options.transfer.value_bytes_max = kLimits.value_bytes;
-  return options;
-}
-
-statemachine::EngineOptions default_engine_options(std::uint32_t frame_bytes) {
-  statemachine::EngineOptions options;
-  options.speculate = statemachine::Speculate::kReads;
-  options.sessions.sessions_max = kLimits.sessions;
-  options.sessions.segments_max = kLimits.session_memory_mb;
-  options.replies.frame_bytes_max = frame_bytes;
-  return options;
+tools::Services testbed_services(const TestbedOptions& options, std::uint64_t memory_bytes) {
+  tools::Services services(kLoadService);
+  services.push_back(std::make_unique<statemachine::kv::KvService>(
+      statemachine::kv::KvOptions{kLoadService, memory_bytes}));
+  if (options.has_btree) {
+    services.push_back(std::make_unique<statemachine::btree::BtreeService>(
+        statemachine::btree::BtreeOptions{kTreeService, memory_bytes}));
+  }
+  return services;
 }
 
 statemachine::ClientOptions default_client_options(const TestbedOptions& options,
                                                    std::uint64_t start) {
   auto routing = std::make_shared<statemachine::RoutingServices>();
-  routing->by_id.resize(kLoadService + 1);
-  routing->by_id[kLoadService] = std::make_unique<statemachine::kv::KvService>(
-      statemachine::kv::KvOptions{kLoadService, 1U << 20U});
-  if (options.has_btree) {
-    routing->by_id.push_back(std::make_unique<statemachine::btree::BtreeService>(
-        statemachine::btree::BtreeOptions{kTreeService, 1U << 20U}));
-  }
+  routing->by_id = testbed_services(options, 1U << 20U);
   return {.cluster = options.identity.cluster,
           .epoch = Rng(start).next(),
           .routing = std::move(routing)};
@@ -95,22 +63,14 @@ statemachine::ClientOptions default_client_options(const TestbedOptions& options
 struct Testbed::Host {
   std::unique_ptr<dataplane::Transport> transport;
   SimDisk* disk = nullptr;  // which its log or checkpoint file owns
+  std::unique_ptr<tools::Node> node;
 };
 struct Testbed::Acceptor : Host {
-  std::unique_ptr<recovery::AcceptorLog> log;
-  std::optional<consensus::AcceptorNode> node;
-  std::optional<consensus::FoundingNode> founding;             // in its place
-  std::optional<consensus::FoundingCheckNode> founding_check;  // in its place
+  std::optional<consensus::FoundingNode> founding;             // in place of the node
+  std::optional<consensus::FoundingCheckNode> founding_check;  // in place of the node
 };
 struct Testbed::Replica : Host {
-  statemachine::kv::KvService service{{kLoadService, kServiceBytes}};
-  std::optional<statemachine::btree::BtreeService> btree;
-  consensus::StateExchange state;
-  dataplane::SpscRing<consensus::Delivery> deliveries{tools::learner_window(kLimits)};
-  consensus::ReplyRings replies{1'024};
-  dataplane::SpscRing<consensus::Proposal> proposals{4};
-  std::optional<statemachine::Engine> engine;
-  std::optional<consensus::LearnerNode> node;
+  statemachine::Service* service = nullptr;  // The node owns it.
   // Both stages ask for turn after turn during a load, which takes seconds on a slow link.
   std::optional<WorkerTurns> node_turns;
   std::optional<WorkerTurns> engine_turns;
@@ -126,18 +86,23 @@ Testbed::Testbed(const TestbedOptions& options)
       platters_(options.platters),
       clients_(options.clients) {
   const std::uint32_t hosts = kFirstReplica + std::max(options.replicas, 2U) + options.clients;
-  configuration_.group = kRingGroup;
-  configuration_.dissemination = options.dissemination;
+  cluster_.id = options.identity.cluster;
+  if (options.log_blocks != 0) cluster_.durability = tools::Durability::kDisk;
+  cluster_.group = kRingGroup;
+  cluster_.dissemination = options.dissemination;
   for (std::uint32_t host = 0; host < hosts; ++host) {
     network().attach(host_endpoint(host));
     network().host(host) = {options.megabits_per_second, kQueueFrames, kQueueFrames, kQueueFrames};
     if (host < kFirstReplica) {
-      configuration_.acceptors.push_back({host_id(host), host_endpoint(host)});
+      cluster_.nodes.push_back(
+          {tools::NodeKind::kAcceptor, host_id(host), name_of(host), host_endpoint(host)});
     }
   }
   for (const std::uint32_t host : replicas()) {
-    configuration_.learners.push_back({host_id(host), host_endpoint(host)});
+    const std::string name = "replica" + std::to_string(cluster_.count(tools::NodeKind::kReplica));
+    cluster_.nodes.push_back({tools::NodeKind::kReplica, host_id(host), name, host_endpoint(host)});
   }
+  configuration_ = tools::ring_configuration(cluster_);
   links_.assign(std::size_t{hosts} * hosts, {.latency_min = options.round_trip / 2,
                                              .latency_max = options.round_trip / 2,
                                              .frames_max = HostQuality::kUnlimited});
@@ -194,14 +159,24 @@ void Testbed::connect(std::uint32_t host, Host& machine) {
   if (!client) CHECK(machine.transport->join(kRingGroup).ok());
 }
 
-std::unique_ptr<SimDisk> Testbed::open_disk(Host& machine, std::shared_ptr<Platter>& platter,
-                                            std::uint64_t blocks) {
+tools::NodeMachine Testbed::simulated_machine(std::uint32_t host, Host& machine,
+                                              std::uint64_t disk_blocks) {
+  tools::NodeMachine simulated{
+      .clock = host < options_.clocks.size() ? options_.clocks[host] : &right_clock_,
+      .tell_of_log = tell_nobody,
+      .epoch = starts_,
+      .touches_memory = false,
+      .adjust_acceptor = std::bind_front(&Testbed::adjust_acceptor, this),
+      .adjust_replica = std::bind_front(&Testbed::adjust_replica, this, host)};
+  if (options_.log_blocks == 0) return simulated;
+  std::shared_ptr<Platter>& platter = platters_[host];
   if (platter == nullptr) {
-    platter = std::make_shared<Platter>(blocks, DiskQuality{}, world_.fork_rng());
+    platter = std::make_shared<Platter>(disk_blocks, DiskQuality{}, world_.fork_rng());
   }
   auto disk = std::make_unique<SimDisk>(platter, world_, world_.failure(), [] {});
   machine.disk = disk.get();
-  return disk;
+  simulated.disk = std::move(disk);
+  return simulated;
 }
 
 consensus::GroupFeed* Testbed::feed_of(std::uint32_t acceptor) {
@@ -209,63 +184,28 @@ consensus::GroupFeed* Testbed::feed_of(std::uint32_t acceptor) {
   return has_feed ? &feeds_[acceptor] : nullptr;
 }
 
-void Testbed::start_acceptor(std::uint32_t host, std::uint64_t incarnation) {
-  Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
-  connect(host, machine);
-  auto options = default_acceptor_options(machine.transport->frame_bytes_max());
-  options.identity = {options_.identity.cluster, 0, host_id(host), starts_};
-  const bool bootstrap = platters_[host] == nullptr;
-  options.coordinate = host == kCoordinator && bootstrap && incarnation == 0;
-  if (options_.starts_empty) {
-    options.coordinator.founding_versions = consensus::Versions::at_level(founding_level_);
-    options.coordinator.founding_random = Rng(starts_).next() | 1U;
-  }
-  options.clock = host < options_.clocks.size() ? options_.clocks[host] : &right_clock_;
-  if (options_.has_feeds) {
-    options.coordinator.founding_versions =
-        consensus::Versions::at_level(consensus::kGroupFeedLevel);
-  }
-  if (consensus::GroupFeed* const feed = feed_of(host)) options.feeds = {feed};
-  if (options_.log_blocks != 0) {
-    const recovery::LogIdentity identity{options_.identity.cluster, host_id(host),
-                                         options_.identity.members};
-    auto disk = open_disk(machine, platters_[host], recovery::kLogBlocksAt + options_.log_blocks);
-    if (bootstrap) CHECK(recovery::AcceptorLog::format(*disk, identity, incarnation).ok());
-    machine.log = recovery::AcceptorLog::open(std::move(disk), identity,
-                                              {.value_bytes_max = kLimits.value_bytes,
-                                               .keeps_max = kLimits.retain,
-                                               .undecided_max = kLimits.window,
-                                               .tell = tell_nobody})
-                      .value();
-    options.identity.epoch = machine.log->epoch();
-  }
-  machine.node.emplace(options, configuration_, *machine.transport, machine.log.get());
-  machine.node->add_counters(registry_, name_of(host));
-  world_.add_stage(&*machine.node, host, host);
-  if (machine.log != nullptr) world_.set_disk(host);
+void Testbed::adjust_acceptor(consensus::AcceptorNodeOptions& options) const {
+  options.report = {};  // Scenarios provoke errors, and ask the nodes about them.
+  // A new key of the configuration must not change the frames of recorded seeds.
+  options.acceptor.fingerprint = options.coordinator.fingerprint = 0;
+  options.coordinator.founding_random = options_.starts_empty ? Rng(starts_).next() | 1U : 0;
+  consensus::Versions& versions = options.coordinator.founding_versions = {};
+  if (options_.starts_empty) versions = consensus::Versions::at_level(founding_level_);
+  if (options_.has_feeds) versions = consensus::Versions::at_level(consensus::kGroupFeedLevel);
 }
 
-void Testbed::start_replica(std::uint32_t host, recovery::StartFrom start) {
-  Replica& machine = *(replicas_[host] = std::make_unique<Replica>());
-  connect(host, machine);
-  auto engine = default_engine_options(machine.transport->frame_bytes_max());
-  engine.node = host_id(host);
-  engine.epoch = starts_;
-  engine.replies.replica =
-      static_cast<std::uint16_t>(configuration_.learner_index(host_id(host)).value_or(0));
-  engine.audit_period = options_.audit_period;
-  std::vector<statemachine::Service*> services{nullptr, &machine.service};
-  if (options_.has_btree) {
-    services.push_back(
-        &machine.btree.emplace(statemachine::btree::BtreeOptions{kTreeService, kServiceBytes}));
-  }
-  machine.engine.emplace(engine, services,
-                         statemachine::Engine::Rings{machine.deliveries, machine.replies,
-                                                     machine.proposals, &machine.state});
-  auto recovery = with_transfer_sizes(options_.recovery, machine.transport->frame_bytes_max());
-  recovery.transfer.epoch = starts_;
-  recovery.start_from = start;
-  recovery.on_fallback = [this, host](recovery::StartFrom next) {
+void Testbed::adjust_replica(std::uint32_t host, tools::ReplicaNodeOptions& options) {
+  options.learner.report = {};
+  options.deliveries_max = tools::learner_window(cluster_.limits);
+  options.engine.speculates_by_trial = false;
+  options.engine.limits = {};
+  options.engine.session_idle = statemachine::EngineOptions{}.session_idle;
+  options.engine.audit_period = options_.audit_period;
+  options.recovery.store = options_.recovery.store;
+  const auto derived = std::exchange(options.recovery.transfer, options_.recovery.transfer);
+  options.recovery.transfer.chunk_bytes = derived.chunk_bytes;
+  options.recovery.transfer.epoch = derived.epoch;
+  options.recovery.on_fallback = [this, host](recovery::StartFrom next) {
     world_.after_turn([this, host, next] {
       ++fallbacks_[host];
       stop_node(host);
@@ -276,30 +216,54 @@ void Testbed::start_replica(std::uint32_t host, recovery::StartFrom start) {
       world_.plan({.kind = FaultKind::kPause, .start = now(), .end = ready_at, .a = host});
     });
   };
-  std::optional<recovery::OpenedFile> file;
-  if (options_.log_blocks != 0) {
-    file = recovery::open_state_file(open_disk(machine, platters_[host], 32'768),
-                                     {options_.identity.cluster, host_id(host)}, recovery.store,
-                                     *machine.engine)
-               .value();
+}
+
+void Testbed::start_acceptor(std::uint32_t host, std::uint64_t incarnation) {
+  Acceptor& machine = *(acceptors_[host] = std::make_unique<Acceptor>());
+  connect(host, machine);
+  const bool is_empty = platters_[host] == nullptr;
+  tools::NodeSetup setup{.cluster = cluster_,
+                         .ring = configuration_,
+                         .node = cluster_.nodes[host],
+                         .transport = *machine.transport,
+                         .bootstrap = is_empty && incarnation == 0};
+  if (consensus::GroupFeed* const feed = feed_of(host)) setup.feeds = {feed};
+  auto simulated = simulated_machine(host, machine, recovery::kLogBlocksAt + options_.log_blocks);
+  if (machine.disk != nullptr && is_empty && incarnation != 0) {
+    const recovery::LogIdentity identity{cluster_.id, host_id(host),
+                                         tools::initial_members_hash(configuration_)};
+    CHECK(recovery::AcceptorLog::format(*machine.disk, identity, incarnation).ok());
   }
-  auto learner = default_learner_options();
-  learner.feed = feed_of(host - kFeedDistance);
-  learner.founding = server_foundings_[host];
-  learner.durable = options_.log_blocks != 0;
-  learner.identity = {options_.identity.cluster, 0, host_id(host), starts_};
-  machine.node.emplace(
-      learner, configuration_, *machine.transport,
-      consensus::LearnerNode::Rings{
-          machine.deliveries, machine.replies, machine.proposals, &machine.state,
-          recovery::recovery_roles(machine.engine->storage(), std::move(file), recovery),
-          &machine.engine->wants_proposed()});
-  machine.node->add_counters(registry_, name_of(host));
-  machine.engine->add_counters(registry_, name_of(host));
-  world_.add_stage(&machine.node_turns.emplace(world_, *machine.node, true, Rng(0)), host, host);
-  world_.add_stage(&machine.engine_turns.emplace(world_, *machine.engine, true, Rng(0)), host,
-                   kNoEnd);
-  if (learner.durable) world_.set_disk(host);
+  machine.node = tools::make_node(setup, {}, std::move(simulated)).value();
+  machine.node->add_counters(registry_);
+  world_.add_stage(machine.node->acceptor(), host, host);
+  if (machine.disk != nullptr) world_.set_disk(host);
+}
+
+void Testbed::start_replica(std::uint32_t host, recovery::StartFrom start) {
+  Replica& machine = *(replicas_[host] = std::make_unique<Replica>());
+  connect(host, machine);
+  tools::NodeSetup setup{.cluster = cluster_,
+                         .ring = configuration_,
+                         .node = *cluster_.find(name_of(host)),
+                         .transport = *machine.transport,
+                         .process = {.recovery = options_.recovery.mode, .speculate_writes = "off"},
+                         .start_from = start,
+                         .founding = server_foundings_[host]};
+  if (consensus::GroupFeed* const feed = feed_of(host - kFeedDistance)) setup.feeds = {feed};
+  const auto services = [&] {
+    tools::Services made = testbed_services(options_, kServiceBytes);
+    machine.service = made[kLoadService].get();
+    return made;
+  };
+  machine.node =
+      tools::make_node(setup, services, simulated_machine(host, machine, 32'768)).value();
+  machine.node->add_counters(registry_);
+  const std::vector<dataplane::Stage*> stages = machine.node->stages();
+  CHECK(stages.size() == 2);
+  world_.add_stage(&machine.node_turns.emplace(world_, *stages[0], true, Rng(0)), host, host);
+  world_.add_stage(&machine.engine_turns.emplace(world_, *stages[1], true, Rng(0)), host, kNoEnd);
+  if (machine.disk != nullptr) world_.set_disk(host);
 }
 
 void Testbed::start_client(std::uint32_t host, std::uint32_t owner) {
@@ -408,12 +372,12 @@ void Testbed::replace_client(std::uint32_t index, const MakeClient& make) {
 }
 
 bool Testbed::holds_state(std::uint32_t host) const {
-  return learner(host).current() &&
-         replicas_.at(host)->engine->storage().phase == statemachine::StorageLink::Phase::kRunning;
+  return learner(host).current() && replicas_.at(host)->node->worker()->storage().phase ==
+                                        statemachine::StorageLink::Phase::kRunning;
 }
 
 recovery::Catalog Testbed::stored_root(std::uint32_t host) {
-  statemachine::Engine& engine = *replicas_.at(host)->engine;
+  statemachine::Engine& engine = *replicas_.at(host)->node->worker();
   // Opening a file without a root would change the engine.
   if (counter(host, "checkpoint", "held_instance") == 0)
     return recovery::Catalog(engine.storage().units.count());
@@ -425,17 +389,17 @@ recovery::Catalog Testbed::stored_root(std::uint32_t host) {
 }
 
 consensus::AcceptorNode& Testbed::acceptor(std::uint32_t host) const {
-  return *acceptors_.at(host)->node;
+  return *acceptors_.at(host)->node->acceptor();
 }
 
 const consensus::LearnerNode& Testbed::learner(std::uint32_t host) const {
-  return *replicas_.at(host)->node;
+  return *replicas_.at(host)->node->learner();
 }
 
-statemachine::Service& Testbed::service(std::uint32_t host) { return replicas_.at(host)->service; }
+statemachine::Service& Testbed::service(std::uint32_t host) { return *replicas_.at(host)->service; }
 
 std::uint64_t Testbed::state_hash(std::uint32_t host) {
-  statemachine::Engine& engine = *replicas_.at(host)->engine;
+  statemachine::Engine& engine = *replicas_.at(host)->node->worker();
   const std::uint64_t ticket = engine.ask_state_hashes();
   world_.wake(host);
   statemachine::StateHashes hashes;

@@ -1,6 +1,6 @@
-// A simulated cluster with production's options: three acceptors, some replicas and some clients,
-// each on a host of its own with a core for every stage. Only the network limits it. Nothing is
-// checked here but the replies; throughput_test.cc and incidents.cc use it.
+// A simulated cluster whose nodes make_node() assembles: three acceptors, some replicas and some
+// clients, each on a host of its own with a core for every stage. Only the network limits it.
+// Nothing is checked here but the replies; throughput_test.cc and incidents.cc use it.
 #pragma once
 
 #include <cstdint>
@@ -10,10 +10,9 @@
 #include <string>
 #include <vector>
 
-#include "consensus/stages/acceptor_node.h"
 #include "consensus/stages/founding_check_node.h"
 #include "consensus/stages/founding_node.h"
-#include "consensus/stages/learner_node.h"
+#include "node/assembly/node.h"
 #include "node/simulation/world/disk.h"
 #include "node/simulation/world/host_clock.h"
 #include "node/simulation/world/world.h"
@@ -27,7 +26,6 @@ namespace annulus::sim {
 /// Whose disks they are. A testbed that starts on the disks of a real cluster needs that one's.
 struct TestbedIdentity {
   std::uint64_t cluster = 0x7e57bed;
-  std::uint64_t members = 1;  // as in recovery::LogIdentity
   std::uint32_t first_replica_id = 4;
 };
 
@@ -42,6 +40,7 @@ struct TestbedOptions {
   std::uint64_t seed = 1;
   bool has_btree = false;  // beside the key-value store
   bool has_feeds = false;  // from acceptors 1 and 2 to the first two replicas
+  /// Its `mode`, `store` and `transfer` replace those of production.
   recovery::RecoveryOptions recovery = {.store = {.tell = [](const std::string&) {}}};
   TestbedIdentity identity = {};
   /// What the nodes start with, by host. If there are any, the constructor gives no node a turn.
@@ -148,14 +147,17 @@ class Testbed {
   void start_acceptor(std::uint32_t host, std::uint64_t incarnation = 0);
   void start_replica(std::uint32_t host, recovery::StartFrom start = {});
   void start_client(std::uint32_t host, std::uint32_t owner);
-  std::unique_ptr<SimDisk> open_disk(Host& machine, std::shared_ptr<Platter>& platter,
-                                     std::uint64_t blocks);
+  tools::NodeMachine simulated_machine(std::uint32_t host, Host& machine,
+                                       std::uint64_t disk_blocks);
+  void adjust_acceptor(consensus::AcceptorNodeOptions& options) const;
+  void adjust_replica(std::uint32_t host, tools::ReplicaNodeOptions& options);
   void bury(std::uint32_t host);
   consensus::GroupFeed* feed_of(std::uint32_t acceptor);
 
   const TestbedOptions options_;
   World world_;
   SimHostClock right_clock_{[this] { return now(); }};
+  tools::ClusterConfig cluster_;
   consensus::Configuration configuration_;
   dataplane::Registry registry_;
   std::vector<LinkQuality> links_;  // by sender, then by receiver

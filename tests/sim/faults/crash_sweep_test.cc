@@ -193,7 +193,7 @@ class ImportScenario {
     std::array<std::byte, recovery::kBlockBytes> block{};
     options.platters[0]->read(0, block);
     const auto& log = *reinterpret_cast<const recovery::Superblock*>(block.data());
-    options.identity = {log.header.cluster, log.members, 101};
+    options.identity = {log.header.cluster, 101};
     options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 64U << 10U;
     options.recovery.store.pack_bytes = 2U << 20U;  // Each point costs a whole import.
     options.recovery.store.tell = [](const std::string& text) { store_reports() += text; };
