@@ -109,42 +109,19 @@ struct UpgradeGaps {
   std::vector<double> healthy_ms;
   std::vector<double> restart_ms;
   std::vector<double> raise_ms;
-  std::vector<double> stall_ms;
-  std::vector<double> took_us;
+  DisruptionFigures all;
 };
-
-/// Does one step under load, and appends its longest gap to `gaps_ms`.
-Status measure_step(std::uint16_t port, std::uint32_t rate, const std::function<Status()>& step,
-                    std::vector<double>& gaps_ms, UpgradeGaps& all) {
-  constexpr std::chrono::milliseconds kMargin{200};
-  OpenLoop load(port, rate);
-  dataplane::TscClock clock;
-  std::atomic<Nanos> until{kNever - OpenLoop::kAnswered};
-  Status ran;
-  std::thread client([&] { ran = load.run(until); });
-  std::this_thread::sleep_for(kMargin);
-  const StallWatch stalls;
-  const Nanos begun = clock.now();
-  Status done = step();
-  std::this_thread::sleep_for(kMargin);
-  const Nanos ended = clock.now();
-  until.store(ended, std::memory_order_relaxed);
-  client.join();
-  if (!done) return done;
-  if (!ran) return ran;
-  gaps_ms.push_back(longest_gap_ms(load.completions(), begun, ended + OpenLoop::kAnswered));
-  all.stall_ms.push_back(stalls.longest_ms());
-  const std::vector<double> took = load.took_us(begun, ended);
-  all.took_us.insert(all.took_us.end(), took.begin(), took.end());
-  return load.check_values();
-}
 
 Status upgrade_once(const std::string& transport, const UpgradeOptions& options,
                     UpgradeGaps& gaps) {
   UpgradedServers cluster;
   if (Status started = cluster.start(transport); !started) return started;
   const auto measure = [&](const std::string& server, std::vector<double>& into, const auto& step) {
-    return measure_step(cluster.port_avoiding(server), options.rate, step, into, gaps);
+    constexpr Nanos kMargin = 200 * kMillisecond;
+    Status measured = measure_disruption(
+        {cluster.port_avoiding(server), options.rate, kMargin, kMargin, {}, step}, gaps.all);
+    if (measured) into.push_back(gaps.all.gaps_ms.back());
+    return measured;
   };
   Status done = measure("", gaps.healthy_ms, [&] { return cluster.run("annulus", "wait"); });
   for (const tools::ServerConfig& server : cluster.servers()) {
@@ -171,14 +148,14 @@ Status measure_upgrades(const std::string& transport, const UpgradeOptions& opti
                    {"mtu", std::to_string(kUpgradeMtu)},
                    {"to", options.next_program},
                    {"rate", std::to_string(options.rate)}};
-  result.latency = latency_figures(gaps.took_us);
+  result.latency = latency_figures(gaps.all.took_us);
   result.extra = {{"rounds", options.rounds},
                   {"healthy_gap_max_ms", quantile_of(gaps.healthy_ms, 1)},
                   {"restart_gap_p50_ms", quantile_of(gaps.restart_ms, 0.5)},
                   {"restart_gap_max_ms", quantile_of(gaps.restart_ms, 1)},
                   {"raise_gap_p50_ms", quantile_of(gaps.raise_ms, 0.5)},
                   {"raise_gap_max_ms", quantile_of(gaps.raise_ms, 1)},
-                  {"machine_stall_max_ms", quantile_of(gaps.stall_ms, 1)}};
+                  {"machine_stall_max_ms", quantile_of(gaps.all.stalls_ms, 1)}};
   const double longest =
       std::max(result.extra["restart_gap_max_ms"], result.extra["raise_gap_max_ms"]);
   result.targets = {{"the longest gap is at most 50 ms",

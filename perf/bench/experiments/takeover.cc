@@ -3,30 +3,25 @@
 // each kill has a cluster of its own.
 #include <CLI/CLI.hpp>
 #include <algorithm>
-#include <atomic>
 #include <chrono>
 #include <csignal>
 #include <fstream>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <thread>
 #include <vector>
 
 #include "dataplane/clock.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/child.h"
+#include "perf/bench/harness/counter_values.h"
 #include "perf/bench/load/open_loop.h"
 #include "tools/cli/process/reserved_ports.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {
 
 constexpr std::uint32_t kTakeoverAcceptors = 3;
 constexpr int kTakeoverPatienceSeconds = 60;
-constexpr Nanos kBefore = kSecond;  // of load ahead of the fault
-constexpr Nanos kAfter = 2 * kSecond;
-constexpr std::chrono::seconds kTelling{20};  // for a node to tell what it has counted
 
 struct TakeoverOptions {
   std::uint32_t faults = 20;  // of each transport
@@ -34,63 +29,45 @@ struct TakeoverOptions {
   std::vector<std::string> transports = {"udp", "memif"};
 };
 
+/// How many values each acceptor has proposed.
+annulus::Result<std::vector<std::uint64_t>> fetch_proposals(const std::string& directory) {
+  CounterValues values;
+  for (std::uint32_t i = 1; i <= kTakeoverAcceptors; ++i) {
+    const Status fetched = values.fetch(directory, "acceptor" + std::to_string(i));
+    if (!fetched) return fetched.error();
+  }
+  auto proposals = values.each("coordinator", "proposals");
+  if (!proposals || proposals->size() == kTakeoverAcceptors) return proposals;
+  return Error{"an acceptor has not started"};
+}
+
 /// A cluster serves as soon as most of them run; without the others it would not survive the fault.
 Status await_acceptors(const std::string& directory) {
-  Status last;
-  for (int tries = 0; tries < 20 * kTakeoverPatienceSeconds; ++tries) {
-    last = {};
-    for (std::uint32_t i = 1; i <= kTakeoverAcceptors && last; ++i) {
-      const std::string name = "acceptor" + std::to_string(i);
-      const auto told =
-          tools::fetch_telemetry(tools::telemetry_path(directory, name), "/json", kTelling);
-      if (!told) last = told.error();
-    }
-    if (last) return {};
+  for (int tries = 1;; ++tries) {
+    const auto proposals = fetch_proposals(directory);
+    if (proposals) return {};
+    if (tries == 20 * kTakeoverPatienceSeconds) return proposals.error();
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
-  return last;
 }
 
-/// The acceptor that has made the most proposals: each cluster has had one coordinator so far.
-annulus::Result<std::string> coordinator(const std::string& directory) {
-  std::string best;
-  std::uint64_t most = 0;
-  for (std::uint32_t i = 1; i <= kTakeoverAcceptors; ++i) {
-    const std::string name = "acceptor" + std::to_string(i);
-    auto text = tools::fetch_telemetry(tools::telemetry_path(directory, name), "/json", kTelling);
-    if (!text) return text.error();
-    const auto json = nlohmann::json::parse(text.value(), nullptr, false);
-    if (json.is_discarded()) return Error{name + ": its telemetry is not JSON"};
-    for (const auto& group : json["groups"]) {
-      if (group["stage"] != "coordinator") continue;
-      const std::uint64_t proposals = group["values"]["proposals"];
-      if (proposals > most) best = name;
-      most = std::max(most, proposals);
-    }
-  }
-  if (best.empty()) return Error{"no acceptor has proposed anything"};
-  return best;
-}
-
-pid_t pid_of(const std::string& directory, const std::string& wanted) {
+/// Finds the acceptor that has made the most proposals, since there has been one coordinator so
+/// far.
+Status find_coordinator_process(const std::string& directory, pid_t& pid) {
+  const auto proposals = fetch_proposals(directory);
+  if (!proposals) return proposals.error();
+  const auto most = std::ranges::max_element(*proposals);
+  if (*most == 0) return Error{"no acceptor has proposed anything"};
+  const std::string wanted = "acceptor" + std::to_string(most - proposals->begin() + 1);
   std::ifstream file(directory + "/pids");
-  std::string name;
-  for (pid_t pid = 0; file >> name >> pid;) {
-    if (name == wanted) return pid;
+  for (std::string name; file >> name >> pid;) {
+    if (name == wanted && pid > 0) return {};
   }
-  return 0;
+  return Error{directory + "/pids does not list " + wanted};
 }
 
-/// What was seen of all faults, and of the time before each.
-struct TakeoverSeen {
-  std::vector<double> healthy_us;
-  std::vector<double> took_us;  // of commands meant to start within kAfter of the fault
-  std::vector<double> healthy_gaps_ms;
-  std::vector<double> gaps_ms;
-  std::vector<double> stalls_ms;
-};
-
-Status one_fault(const std::string& transport, const TakeoverOptions& options, TakeoverSeen& seen) {
+Status one_fault(const std::string& transport, const TakeoverOptions& options,
+                 DisruptionFigures& seen) {
   const ScratchDirectory directory;
   if (directory.path().empty()) return Error{"cannot create a directory in $TMPDIR or /tmp"};
   const tools::ReservedPorts reserved;
@@ -99,37 +76,18 @@ Status one_fault(const std::string& transport, const TakeoverOptions& options, T
                  directory.path(), "--port", std::to_string(port)});
   if (Status serves = cluster.await("ready\n", kTakeoverPatienceSeconds); !serves) return serves;
   if (Status run = await_acceptors(directory.path()); !run) return run.error();
-  OpenLoop load(port, options.rate);
-  dataplane::TscClock clock;
-  const StallWatch stalls;
-  const Nanos begun = clock.now();
-  Status ran;
-  // Load goes on for as long as it takes to find out whom to kill.
-  std::atomic<Nanos> until{begun + kBefore + kTakeoverAcceptors * kSecond * kTelling.count() +
-                           kAfter};
-  std::thread client([&] { ran = load.run(until); });
-  std::this_thread::sleep_for(std::chrono::nanoseconds(kBefore));
-  const auto victim = coordinator(directory.path());
-  const pid_t pid = victim ? pid_of(directory.path(), victim.value()) : 0;
-  const Nanos fault = clock.now();
-  if (pid > 0) kill(pid, SIGKILL);
-  until.store(fault + kAfter, std::memory_order_relaxed);
-  client.join();
-  if (!victim) return victim.error();
-  if (pid <= 0) return Error{directory.path() + "/pids does not list " + victim.value()};
-  if (!ran) return ran.error();
-  if (Status kept = load.check_values(); !kept) return kept.error();
-  const Nanos settled = begun + kBefore / 4;
-  std::ranges::copy(load.took_us(settled, fault), std::back_inserter(seen.healthy_us));
-  std::ranges::copy(load.took_us(fault, fault + kAfter), std::back_inserter(seen.took_us));
-  seen.healthy_gaps_ms.push_back(longest_gap_ms(load.completions(), settled, fault));
-  seen.gaps_ms.push_back(longest_gap_ms(load.completions(), fault, fault + OpenLoop::kAnswered));
-  seen.stalls_ms.push_back(stalls.longest_ms());
-  return {};
+  pid_t victim = 0;
+  const auto find_victim = [&] { return find_coordinator_process(directory.path(), victim); };
+  const auto kill_victim = [&] {
+    kill(victim, SIGKILL);
+    return Status();
+  };
+  return measure_disruption({port, options.rate, kSecond, 2 * kSecond, find_victim, kill_victim},
+                            seen);
 }
 
 Status run_transport(const std::string& transport, const TakeoverOptions& options, Report& report) {
-  TakeoverSeen all;
+  DisruptionFigures all;
   for (std::uint32_t i = 0; i < options.faults; ++i) {
     if (Status seen = one_fault(transport, options, all); !seen) return seen;
   }
