@@ -16,7 +16,6 @@ embed = static_library('embed', files(
   'assembly/node.cc',
   'assembly/node_checkpoint.cc',
   'assembly/node_cores.cc',
-  'assembly/node_log.cc',
   'assembly/proxy_options.cc',
   'assembly/recorded_settings.cc',
   'assembly/restore.cc',

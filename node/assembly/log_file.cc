@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "consensus/membership/address_book.h"
+#include "consensus/membership/membership.h"
 #include "dataplane/core_loop.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
@@ -149,6 +150,68 @@ std::vector<std::byte> newest_superblock(const NodeConfig& node) {
   return newest;
 }
 
+/// Whether the log knows that its acceptor was removed, so that its promises no longer count.
+bool taken_out(const NodeSetup& setup, const consensus::RecoveredAcceptor& known) {
+  if (known.configuration.empty()) return false;
+  const bool spoke = known.promised != consensus::kNoBallot || !known.accepted.empty();
+  if (known.incarnation != 0 && !spoke) return false;  // it still waits to be admitted
+  const consensus::Configuration last = consensus::decode(known.configuration, setup.ring);
+  return std::none_of(last.acceptors.begin(), last.acceptors.end(),
+                      [&](const consensus::Member& each) {
+                        return known.incarnation != 0 ? each.incarnation == known.incarnation
+                                                      : each.id == setup.node.id;
+                      });
+}
+
+enum class LogStart : std::uint8_t {
+  kBootstrap,  // of a new cluster: one is made, unless a failed start left one without values
+  kJoin,       // of one that asks to be admitted: made if there is none
+  kAgain,      // there must be one: without it, the acceptor has lost its votes
+};
+
+Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
+                                              std::uint64_t initial_members, const NodeConfig& node,
+                                              LogStart start, const RecordedSettings& settings) {
+  const std::string path = log_path(node);
+  const recovery::LogIdentity identity{cluster.id, node.id, initial_members};
+  std::error_code failure;
+  if (start == LogStart::kBootstrap && std::filesystem::exists(path, failure)) {
+    if (Status reused = reuse_for_bootstrap(path, identity); !reused) return reused.error();
+  }
+  const bool exists = std::filesystem::exists(path, failure);
+  if (start == LogStart::kAgain && !exists) {
+    return Error{
+        path +
+        ": does not exist. If this acceptor ever ran, its promises and votes are lost: check that "
+        "its disk is mounted, or else start it with --join so that it is admitted as a new member. "
+        "Never put back an old copy of the log, which can lose acknowledged writes. A new cluster "
+        "is created with --auto or --bootstrap on all its acceptors"};
+  }
+  if (!exists) {
+    const auto random = static_cast<std::uint32_t>(dataplane::random_epoch());
+    const std::uint64_t incarnation =
+        start == LogStart::kJoin ? consensus::make_incarnation(node.id, random) : 0;
+    if (Status made = make_directory(node.directory); !made) return made.error();
+    Status created = create(path, log_bytes(node), identity, incarnation);
+    if (!created) return created.error();
+  }
+  if (Status forgotten = forget_expected(node); !forgotten) return forgotten.error();
+  auto disk =
+      recovery::open_watched({.open = settings.restore_with([path, bytes = log_bytes(node)] {
+                                return UringDisk::open(path, bytes);
+                              }),
+                              .copy_if_renamed = false});
+  if (!disk) return disk.error();
+  auto log = AcceptorLog::open(std::move(disk).value(), identity, options(cluster));
+  if (!log) return log.error();
+  warn_if_copy_on_write(path);
+  if (!(*log)->findings().empty()) {
+    std::fprintf(stderr, "warning: %s: %sexamine it with: %s inspect log %s\n", path.c_str(),
+                 (*log)->findings().c_str(), program_name().c_str(), path.c_str());
+  }
+  return log;
+}
+
 }  // namespace
 
 std::string log_path(const NodeConfig& node) { return node.directory + "/acceptor.log"; }
@@ -210,47 +273,33 @@ std::uint64_t initial_members_hash(const consensus::Configuration& initial_membe
   return dataplane::hash_bytes(std::as_bytes(std::span(ids)));
 }
 
-Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
-                                              std::uint64_t initial_members, const NodeConfig& node,
-                                              LogStart start, const RecordedSettings& settings) {
-  const std::string path = log_path(node);
-  const recovery::LogIdentity identity{cluster.id, node.id, initial_members};
+Result<std::unique_ptr<AcceptorLog>> open_node_log(const NodeSetup& setup,
+                                                   const RecordedSettings& settings) {
+  const bool joins = setup.join || setup.node.joins;
+  const LogStart start = setup.bootstrap ? LogStart::kBootstrap
+                         : joins         ? LogStart::kJoin
+                                         : LogStart::kAgain;
+  std::uint64_t initial_members = initial_members_hash(setup.ring);
+  if (setup.initial_members_unknown) {
+    if (const auto superblock = read_superblock(setup.node)) initial_members = superblock->members;
+  }
+  auto log = open_log(setup.cluster, initial_members, setup.node, start, settings);
+  if (!log || !setup.join || !taken_out(setup, (*log)->recovered())) return log;
+  // Nobody is a member twice: it comes again as somebody new.
+  log.value().reset();
+  const std::string path = log_path(setup.node);
+  const std::string aside = path + ".removed";
   std::error_code failure;
-  if (start == LogStart::kBootstrap && std::filesystem::exists(path, failure)) {
-    if (Status reused = reuse_for_bootstrap(path, identity); !reused) return reused.error();
+  std::filesystem::rename(path, aside, failure);
+  if (failure) {
+    return Error{path + ": belongs to a member that was removed, and cannot be renamed (" +
+                 failure.message() + "); move it away, and start the acceptor with --join again"};
   }
-  const bool exists = std::filesystem::exists(path, failure);
-  if (start == LogStart::kAgain && !exists) {
-    return Error{
-        path +
-        ": does not exist. If this acceptor ever ran, its promises and votes are lost: check that "
-        "its disk is mounted, or else start it with --join so that it is admitted as a new member. "
-        "Never put back an old copy of the log, which can lose acknowledged writes. A new cluster "
-        "is created with --auto or --bootstrap on all its acceptors"};
-  }
-  if (!exists) {
-    const auto random = static_cast<std::uint32_t>(dataplane::random_epoch());
-    const std::uint64_t incarnation =
-        start == LogStart::kJoin ? consensus::make_incarnation(node.id, random) : 0;
-    if (Status made = make_directory(node.directory); !made) return made.error();
-    Status created = create(path, log_bytes(node), identity, incarnation);
-    if (!created) return created.error();
-  }
-  if (Status forgotten = forget_expected(node); !forgotten) return forgotten.error();
-  auto disk =
-      recovery::open_watched({.open = settings.restore_with([path, bytes = log_bytes(node)] {
-                                return UringDisk::open(path, bytes);
-                              }),
-                              .copy_if_renamed = false});
-  if (!disk) return disk.error();
-  auto log = AcceptorLog::open(std::move(disk).value(), identity, options(cluster));
-  if (!log) return log.error();
-  warn_if_copy_on_write(path);
-  if (!(*log)->findings().empty()) {
-    std::fprintf(stderr, "warning: %s: %sexamine it with: %s inspect log %s\n", path.c_str(),
-                 (*log)->findings().c_str(), program_name().c_str(), path.c_str());
-  }
-  return log;
+  std::printf(
+      "%s: was removed from the cluster and joins as a new member; its old log is now %s, which "
+      "you may delete\n",
+      setup.node.name.c_str(), aside.c_str());
+  return open_log(setup.cluster, initial_members, setup.node, LogStart::kJoin, settings);
 }
 
 Result<std::unique_ptr<AcceptorLog>> open_machine_log(const NodeSetup& setup,

@@ -29,7 +29,7 @@ bool log_expected(const NodeConfig& node);
 bool log_is_unused(const NodeConfig& node);
 
 /// The newest valid superblock of the node's log. Returns nothing if there is no log or it cannot
-/// be read; open_log() then says why.
+/// be read; open_node_log() then says why.
 std::optional<recovery::Superblock> read_superblock(const NodeConfig& node);
 
 /// The founding whose data the node's log holds. It is kNoFounding if the log is missing, empty,
@@ -39,17 +39,10 @@ consensus::FoundingId logged_founding(const ClusterConfig& cluster, const NodeCo
 /// How a log identifies the acceptors that the cluster was created with.
 std::uint64_t initial_members_hash(const consensus::Configuration& initial_members);
 
-enum class LogStart : std::uint8_t {
-  kBootstrap,  // of a new cluster: one is made, unless a failed start left one without values
-  kJoin,       // of one that asks to be admitted: made if there is none
-  kAgain,      // there must be one: without it, the acceptor has lost its votes
-};
-/// Makes the log, or reads it back. `initial_members` is their initial_members_hash().
-Result<std::unique_ptr<recovery::AcceptorLog>> open_log(const ClusterConfig& cluster,
-                                                        std::uint64_t initial_members,
-                                                        const NodeConfig& node, LogStart start,
-                                                        const RecordedSettings& settings);
-
+/// Opens the log in the node's directory. It makes a new one for a bootstrap or a join, and sets
+/// that of a removed member aside.
+Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& setup,
+                                                             const RecordedSettings& settings);
 /// Opens the log on NodeMachine::disk, which it takes.
 Result<std::unique_ptr<recovery::AcceptorLog>> open_machine_log(const NodeSetup& setup,
                                                                 NodeMachine& machine);

@@ -18,7 +18,6 @@
 #include "node/assembly/log_file.h"
 #include "node/assembly/member_addresses.h"
 #include "node/assembly/node_checkpoint.h"
-#include "node/assembly/node_log.h"
 #include "node/assembly/proxy_options.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/restore.h"
