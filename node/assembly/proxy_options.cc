@@ -71,11 +71,10 @@ Result<proxy::SentinelOptions> sentinel_options(const ClusterConfig& cluster,
 }
 
 std::vector<proxy::OwnService> own_services(const ClusterConfig& cluster) {
-  const std::vector<ServiceMaker>& makers = offered_services();
   std::vector<proxy::OwnService> own;
   for (const ServiceConfig& service : cluster.services) {
-    const auto maker = std::ranges::find(makers, service.name, &ServiceMaker::name);
-    if (maker == makers.end() || maker->redis) continue;
+    const ServiceMaker* const maker = find_service(service.name);
+    if (maker == nullptr || maker->redis) continue;
     own.push_back({service.name, service_id(cluster.services, service.name), maker->has_entities});
   }
   return own;

@@ -133,15 +133,13 @@ const ServiceMaker* find_service(const std::string& name) {
 }
 
 bool has_ordered_keys(const std::string& name) {
-  return std::ranges::any_of(offered_services(), [&](const ServiceMaker& maker) {
-    return maker.name == name && maker.class_at != nullptr;
-  });
+  const ServiceMaker* const maker = find_service(name);
+  return maker != nullptr && maker->class_at != nullptr;
 }
 
 bool memory_may_decide_results(const std::string& name) {
-  return std::ranges::any_of(offered_services(), [&](const ServiceMaker& maker) {
-    return maker.name == name && maker.memory_decides_results;
-  });
+  const ServiceMaker* const maker = find_service(name);
+  return maker != nullptr && maker->memory_decides_results;
 }
 
 const std::vector<std::string>& service_names() { return offer().names; }
@@ -152,9 +150,8 @@ ServiceFactory service_factory(const std::vector<ServiceConfig>& services) {
     for (const ServiceConfig& config : services) {
       const ServiceSetup setup{static_cast<std::uint8_t>(made.size()),
                                std::uint64_t{config.memory_mb} << 20};
-      for (const ServiceMaker& maker : offered_services()) {
-        if (maker.name != config.name) continue;
-        made.push_back(make_guarded(maker, setup, config.skip));
+      if (const ServiceMaker* const maker = find_service(config.name)) {
+        made.push_back(make_guarded(*maker, setup, config.skip));
       }
       CHECK(made.size() == setup.id + 1u);
     }

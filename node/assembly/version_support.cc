@@ -15,11 +15,10 @@ consensus::VersionSupport version_support(std::span<const ServiceVersions> servi
 }
 
 std::vector<ServiceVersions> offered_versions(const std::vector<ServiceConfig>& services) {
-  const std::vector<ServiceMaker>& makers = offered_services();
   std::vector<ServiceVersions> versions;
   for (const ServiceConfig& service : services) {
-    const auto maker = std::ranges::find(makers, service.name, &ServiceMaker::name);
-    versions.push_back(maker == makers.end() ? ServiceVersions{} : maker->versions);
+    const ServiceMaker* const maker = find_service(service.name);
+    versions.push_back(maker == nullptr ? ServiceVersions{} : maker->versions);
   }
   return versions;
 }

@@ -216,9 +216,8 @@ class Loader {
       }
       // More than the key-value store's directory can name.
       const bool kv = service.name == "kv";
-      const bool has_entities = std::ranges::any_of(offered_services(), [&](const auto& maker) {
-        return maker.has_entities && maker.name == service.name;
-      });
+      const ServiceMaker* const offered = find_service(service.name);
+      const bool has_entities = offered != nullptr && offered->has_entities;
       reader.number("memory_mb", 1, kv || has_entities ? 1u << 17 : 1u << 20, service.memory_mb);
       if (kv) {
         const auto& policies = statemachine::kv::kEvictionPolicyNames;

@@ -15,9 +15,8 @@ using statemachine::PartitionStarts;
 /// Returns null unless the service with this id takes part in the split of a cluster with slices.
 const ServiceMaker* splitting_maker(const ClusterConfig& cluster, std::size_t id) {
   if (id > cluster.services.size()) return nullptr;
-  const auto& makers = offered_services();
-  const auto maker = std::ranges::find(makers, cluster.services[id - 1].name, &ServiceMaker::name);
-  return maker != makers.end() && maker->splits_online ? &*maker : nullptr;
+  const ServiceMaker* const maker = find_service(cluster.services[id - 1].name);
+  return maker != nullptr && maker->splits_online ? maker : nullptr;
 }
 
 /// A client need not have the code of the other services, which lie in the first slice.
@@ -40,9 +39,8 @@ PartitionStarts starts_of(const ClusterConfig& cluster, std::size_t id,
   const std::uint32_t key_classes = service.key_classes();
   if (id <= cluster.services.size() && !cluster.services[id - 1].partitions_begin.empty()) {
     const ServiceConfig& config = cluster.services[id - 1];
-    const auto& makers = offered_services();
-    const auto maker = std::ranges::find(makers, config.name, &ServiceMaker::name);
-    CHECK(maker != makers.end() && maker->class_at != nullptr);
+    const ServiceMaker* const maker = find_service(config.name);
+    CHECK(maker != nullptr && maker->class_at != nullptr);
     PartitionStarts starts{0};
     for (const std::uint64_t key : config.partitions_begin) starts.push_back(maker->class_at(key));
     return starts;

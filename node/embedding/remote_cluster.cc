@@ -136,9 +136,8 @@ bool RemoteCluster::Impl::reads_only(std::uint8_t service, std::string_view comm
   const auto [entry, first] = asked.try_emplace(service);
   if (first) {
     const ServiceConfig& named = config.cluster.services[service - 1];
-    for (const ServiceMaker& maker : offered_services()) {
-      if (maker.name != named.name) continue;
-      entry->second = maker.make({service, std::uint64_t{named.memory_mb} << 20U});
+    if (const ServiceMaker* const maker = find_service(named.name)) {
+      entry->second = maker->make({service, std::uint64_t{named.memory_mb} << 20U});
     }
   }
   return entry->second != nullptr && only_reads(*entry->second, std::as_bytes(std::span(command)));
