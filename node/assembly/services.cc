@@ -10,7 +10,7 @@
 #include "services/btree/btree.h"
 #include "services/btree/btree_classes.h"
 #include "services/entity/entity_engine.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 
 namespace annulus::tools {
 namespace {

@@ -5,7 +5,7 @@
 
 #include "dataplane/threads.h"
 #include "node/assembly/running_call.h"
-#include "services/kv/kv_description.h"
+#include "services/kv_service/kv_description.h"
 #include "statemachine/batch/router.h"
 
 namespace annulus::tools {

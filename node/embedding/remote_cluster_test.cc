@@ -2,8 +2,8 @@
 
 #include <gtest/gtest.h>
 
-#include "services/kv/kv.h"
 #include "services/kv/kv_codec.h"
+#include "services/kv_service/kv_service.h"
 
 namespace annulus::tools {
 namespace {

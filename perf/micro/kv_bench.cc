@@ -11,7 +11,7 @@
 #include <memory>
 #include <vector>
 
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 
 namespace annulus::statemachine::kv {
 namespace {

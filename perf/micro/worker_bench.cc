@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "dataplane/hash.h"
-#include "services/kv/kv.h"
 #include "services/kv/kv_codec.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/batch/batch_indexer.h"
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"

@@ -3,7 +3,7 @@
 #include <vector>
 
 #include "proxy/resp/reply.h"
-#include "services/kv/combinations/named_keys.h"
+#include "services/redis/combinations/named_keys.h"
 #include "services/redis/group_border.h"
 
 namespace annulus::proxy {

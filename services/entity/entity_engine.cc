@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "services/entity/entity_executor.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 
 namespace annulus::statemachine {
 namespace entity {

@@ -5,8 +5,8 @@
 #include <optional>
 #include <string>
 
-#include "services/kv/kv.h"
 #include "services/kv/kv_bodies.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/service_harness.h"
 #include "tests/support/clock_fixture.h"
 

@@ -4,8 +4,8 @@
 #include <set>
 
 #include "dataplane/hash.h"
+#include "services/kv/collections/fields.h"
 #include "services/kv/kv_glob.h"
-#include "services/redis/hashes/fields.h"
 
 namespace annulus::statemachine::kv::redis {
 

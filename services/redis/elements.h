@@ -9,8 +9,8 @@
 #include <string_view>
 #include <vector>
 
+#include "services/kv/collections/item_key.h"
 #include "services/redis/call.h"
-#include "services/redis/item_key.h"
 
 namespace annulus::statemachine::kv::redis {
 

@@ -7,15 +7,15 @@
 #include <string>
 
 #include "services/kv/changes/read_keys.h"
-#include "services/kv/combinations/combination_sampler.h"
 #include "services/kv/kv_journal.h"
-#include "services/kv/native/operation.h"
 #include "services/kv/undo/savepoint.h"
 #include "services/lua/lazy_interpreter.h"
 #include "services/lua/script_copies.h"
+#include "services/native/operation.h"
 #include "services/redis/acl/refusal.h"
 #include "services/redis/body.h"
 #include "services/redis/call.h"
+#include "services/redis/combinations/combination_sampler.h"
 #include "services/redis/group_border.h"
 #include "services/redis/keyspace.h"
 #include "services/redis/native_runner.h"

@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/kv/native/operation_table.h"
+#include "services/native/operation_table.h"
 #include "services/redis/body.h"
 #include "services/redis/call.h"
 #include "services/redis/executor.h"

@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <memory>
 
-#include "services/kv/native/operation.h"
+#include "services/native/operation.h"
 
 namespace annulus::statemachine::kv::redis {
 

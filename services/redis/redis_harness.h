@@ -11,8 +11,8 @@
 #include <utility>
 #include <vector>
 
-#include "services/kv/kv.h"
 #include "services/kv/kv_key_space.h"
+#include "services/kv_service/kv_service.h"
 #include "services/redis/body.h"
 #include "services/redis/command_table.h"
 #include "services/redis/resp_reader.h"

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "services/kv/kv_answers.h"
 #include "services/lua/script_usage.h"
+#include "services/native/kv_answers.h"
 #include "services/redis/script_guess.h"
 
 namespace annulus::statemachine::kv::redis {

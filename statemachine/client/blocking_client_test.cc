@@ -10,8 +10,8 @@
 
 #include "consensus/stages/learner_node.h"
 #include "dataplane/local/local_transport.h"
-#include "services/kv/kv.h"
 #include "services/kv/kv_codec.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/execution/engine.h"
 
 namespace annulus::statemachine {

@@ -1,5 +1,5 @@
 // The key-value service reads bodies by anyone.
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "tests/fuzz/service_bodies.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {

@@ -3,8 +3,8 @@
 #include <array>
 #include <string>
 
-#include "services/kv/kv.h"
 #include "services/kv/kv_key_space.h"
+#include "services/kv_service/kv_service.h"
 #include "services/redis/body.h"
 #include "statemachine/service_harness.h"
 

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "services/btree/btree_classes.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/conditional_group.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/workloads/names.h"

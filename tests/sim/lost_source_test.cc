@@ -9,7 +9,7 @@
 #include <random>
 #include <string>
 
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/workloads/scripted_client.h"
 

@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "proxy/proxy.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/execution/engine.h"
 #include "tests/support/local_ring.h"
 

@@ -11,8 +11,8 @@
 #include "perf/bench/report.h"
 #include "services/btree/btree.h"
 #include "services/btree/btree_codec.h"
-#include "services/kv/kv.h"
 #include "services/kv/kv_codec.h"
+#include "services/kv_service/kv_service.h"
 
 namespace annulus::bench {
 

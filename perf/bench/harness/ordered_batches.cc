@@ -5,7 +5,7 @@
 
 #include "perf/bench/load/load.h"
 #include "services/btree/btree.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/client.h"
 
 namespace annulus::bench {

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "services/redis/body.h"
 #include "statemachine/service_harness.h"
 

@@ -5,9 +5,9 @@
 #include <utility>
 #include <vector>
 
+#include "services/kv/collections/expired_fields.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/undo/undo_log.h"
-#include "services/redis/field_expiry/expired_fields.h"
 
 namespace annulus::statemachine::kv {
 namespace {

@@ -6,9 +6,9 @@
 
 #include "consensus/versions.h"
 #include "services/kv/collections/tree_move.h"
-#include "services/kv/kv_executor.h"
 #include "services/kv/table/carried_keys.h"
 #include "services/kv/table/kv_garbage.h"
+#include "services/kv_service/kv_executor.h"
 
 namespace annulus::statemachine::kv {
 namespace {

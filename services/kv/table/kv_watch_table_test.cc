@@ -3,8 +3,8 @@
 
 #include <gtest/gtest.h>
 
-#include "services/kv/kv.h"
 #include "services/kv/kv_command_stream.h"
+#include "services/kv_service/kv_service.h"
 
 namespace annulus::statemachine::kv {
 namespace {

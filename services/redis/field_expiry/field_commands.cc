@@ -3,11 +3,11 @@
 #include <array>
 #include <set>
 
+#include "services/kv/collections/fields.h"
 #include "services/kv/work_meter.h"
 #include "services/redis/command_table.h"
 #include "services/redis/families.h"
 #include "services/redis/field_expiry/field_arguments.h"
-#include "services/redis/hashes/fields.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {

@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/collections/fields.h"
 #include "services/redis/elements.h"
 #include "services/redis/extended_precision.h"
 #include "services/redis/families.h"
-#include "services/redis/hashes/fields.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {

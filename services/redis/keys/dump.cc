@@ -6,10 +6,10 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/collections/fields.h"
 #include "services/rdb/value_writer.h"
 #include "services/redis/elements.h"
 #include "services/redis/families.h"
-#include "services/redis/hashes/fields.h"
 #include "services/redis/sorted_sets/sorted_set.h"
 #include "services/redis/streams/stream_group.h"
 

@@ -8,12 +8,12 @@
 #include <utility>
 #include <vector>
 
+#include "services/kv/collections/fields.h"
 #include "services/kv/eviction/victims.h"
 #include "services/rdb/value_reader.h"
 #include "services/redis/elements.h"
 #include "services/redis/executor.h"
 #include "services/redis/families.h"
-#include "services/redis/hashes/fields.h"
 #include "services/redis/sorted_sets/sorted_set.h"
 #include "services/redis/streams/stream_group.h"
 #include "statemachine/batch.h"

@@ -8,11 +8,11 @@
 #include <utility>
 #include <vector>
 
+#include "services/kv/collections/fields.h"
 #include "services/kv/work_meter.h"
 #include "services/redis/elements.h"
 #include "services/redis/executor.h"
 #include "services/redis/families.h"
-#include "services/redis/hashes/fields.h"
 #include "services/redis/sorted_sets/sorted_set.h"
 
 namespace annulus::statemachine::kv::redis {

@@ -14,7 +14,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/kv/native/operation.h"
+#include "services/native/operation.h"
 #include "services/redis/call.h"
 
 namespace annulus::statemachine::kv::redis {

@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "services/kv/collections/collection.h"
-#include "services/redis/item_key.h"
+#include "services/kv/collections/item_key.h"
 
 namespace annulus::statemachine::kv::redis {
 

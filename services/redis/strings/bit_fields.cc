@@ -9,7 +9,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/kv/kv_decimal.h"
+#include "services/native/kv_decimal.h"
 #include "services/redis/command_table.h"
 #include "services/redis/executor.h"
 

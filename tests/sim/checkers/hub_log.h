@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "node/simulation/world/failure.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "tests/sim/checkers/replay.h"
 
 namespace annulus::sim {

@@ -8,7 +8,7 @@
 #include "recovery/loader/loader.h"
 #include "services/btree/btree.h"
 #include "services/btree/btree_classes.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "tests/sim/workloads/workload.h"
 
 namespace annulus::sim {

@@ -16,7 +16,7 @@
 #include "node/simulation/world/world.h"
 #include "recovery/log/acceptor_log.h"
 #include "services/btree/btree.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/execution/engine.h"
 #include "tests/sim/checkers/delivery_checker.h"
 #include "tests/sim/cluster/cluster_plan.h"

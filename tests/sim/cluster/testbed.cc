@@ -11,7 +11,7 @@
 #include "recovery/log/acceptor_log.h"
 #include "recovery/store/state_file.h"
 #include "services/btree/btree.h"
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "statemachine/execution/engine.h"
 
 namespace annulus::sim {

@@ -1,7 +1,7 @@
 // The way from executed commands to proposed tag rules: patterns, sampling, the record and its
 // transfer.
 #include "consensus/wire/paged_report.h"
-#include "services/kv/combinations/key_pattern.h"
+#include "services/redis/combinations/key_pattern.h"
 #include "services/redis/redis_harness.h"
 #include "tools/cli/cluster/rule_proposals.h"
 

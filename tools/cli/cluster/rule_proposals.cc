@@ -5,8 +5,8 @@
 #include <map>
 #include <optional>
 
-#include "services/kv/combinations/key_pattern.h"
 #include "services/kv/kv_key_space.h"
+#include "services/redis/combinations/key_pattern.h"
 
 namespace annulus::tools {
 namespace {

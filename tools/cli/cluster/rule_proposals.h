@@ -4,7 +4,7 @@
 
 #include <vector>
 
-#include "services/kv/combinations/combination_record.h"
+#include "services/redis/combinations/combination_record.h"
 #include "tools/cli/cluster/combined_keys.h"
 
 namespace annulus::tools {

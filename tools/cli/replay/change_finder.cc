@@ -3,7 +3,7 @@
 #include <bit>
 #include <functional>
 
-#include "services/kv/kv_description.h"
+#include "services/kv_service/kv_description.h"
 
 namespace annulus::tools {
 namespace {

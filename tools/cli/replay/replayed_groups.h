@@ -6,7 +6,7 @@
 #include <list>
 #include <vector>
 
-#include "services/kv/kv.h"
+#include "services/kv_service/kv_service.h"
 #include "tools/cli/backup/offline_replica.h"
 #include "tools/cli/replay/recorded_batch.h"
 

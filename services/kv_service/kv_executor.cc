@@ -1,0 +1,200 @@
+#include "services/kv_service/kv_executor.h"
+
+#include <algorithm>
+
+#include "services/kv/table/kv_sweep.h"
+#include "services/native/operation_table.h"
+#include "services/redis/notifications/key_events.h"
+#include "services/redis/routing.h"
+#include "statemachine/batch/stream_reads.h"
+#include "statemachine/execution/outputs/output_writer.h"
+
+namespace annulus::statemachine::kv {
+
+void KvExecutor::stage_redis(Bytes body, Staged& staged) {
+  redis::ParsedBody& parsed = parsed_[static_cast<std::size_t>(&staged - staged_.data())];
+  parsed.parse(body);
+  staged.redis = &parsed;
+  staged.status = CommandStatus::kMalformed;  // as a native command
+  staged.single_key = parsed.valid() && parsed.has_one_key();
+  if (!staged.single_key) return;
+  staged.command.key = as_bytes(parsed.arguments()[1]);
+  staged.command.value = {};
+  staged.probe.hash = redis::hash_of_key(table_, parsed.head().database, parsed.arguments()[1]);
+  staged.single_key = context_.held.has(class_of(staged.probe.hash));
+}
+
+inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged) {
+  staged.redis = nullptr;
+  if (const native::PlainCommand plain(body); plain.valid()) [[likely]] {
+    plain.decode(staged.command);
+    staged.status = CommandStatus::kOk;
+    staged.single_key = true;
+  } else if (redis::is_redis_body(body)) {
+    return stage_redis(body, staged);
+  } else {
+    staged.status = decode(body, staged.command, value_bytes_max_at(owner_.feature_level));
+    if (owner_.feature_level < kEvictionLevel && staged.status != CommandStatus::kMalformed &&
+        has_use_mark(body)) {
+      staged.status = CommandStatus::kMalformed;
+    }
+    if (!holds_all_classes && staged.status == CommandStatus::kOk && !holds_all(staged.command)) {
+      staged.status = CommandStatus::kOtherPartition;
+    }
+    staged.single_key = staged.status == CommandStatus::kOk && !staged.command.key.empty();
+    if (staged.status == CommandStatus::kOk && staged.command.item_count > 1 &&
+        !native::info_of(staged.command.op).divides(staged.command.flags)) {
+      redis_.combinations().note(staged.command, owner_.group != nullptr);
+    }
+    if (!staged.single_key) return;
+  }
+  staged.probe.hash = table_.place_hash(staged.command.key);
+  if (holds_all_classes || context_.held.has(class_of(staged.probe.hash))) return;
+  staged.status = CommandStatus::kOtherPartition;
+  staged.single_key = false;
+}
+
+/// Returns false if a native command with kEventBits certainly raises no wanted event.
+inline bool KvExecutor::needs_events(const Staged& staged) const {
+  const KvCommand& command = staged.command;
+  if (owner_.feature_level < kOutputsLevel || !staged.single_key ||
+      (redis::events_of(command) & redis::possible_events(command.op)) != 0) {
+    return true;
+  }
+  return table_.directory().state(class_of(staged.probe.hash)).expiring != 0 &&
+         holds_expired(table_, staged.probe, command.key);
+}
+
+[[gnu::noinline]] void KvExecutor::execute_with_events(const Staged& staged,
+                                                       const CommandHeader* header,
+                                                       Replies& replies) {
+  if (owner_.feature_level < kOutputsLevel) return replies.done(CommandStatus::kMalformed);
+  redis::KeyEvents events(context_, staged.command);
+  bool accepts_old_value = (staged.command.flags & kNotExists) == 0;
+  if ((staged.command.flags & kIfEqual) != 0 && (staged.command.flags & kReturnOld) != 0) {
+    const KvEntry* const old = table_.find(staged.probe, staged.command.key);
+    accepts_old_value &=
+        old != nullptr && !old->is_collection() && table_.value_of(old) == staged.command.expected;
+  }
+  native::execute(context_, staged.command, staged.probe, header, replies);
+  // The engine drops a long reply that it has no memory for. That reply is the key's old value, so
+  // the command has succeeded unless it needed an absent key, or another value.
+  const CommandStatus status = replies.entries().back().status;
+  if (status == CommandStatus::kOk ||
+      (status == CommandStatus::kReplyDropped && accepts_old_value)) {
+    events.add_native(staged.command);
+  }
+  events.publish_all();
+}
+
+[[gnu::always_inline]] inline void KvExecutor::execute_staged(Staged& staged,
+                                                              const CommandHeader* header,
+                                                              Replies& replies,
+                                                              std::int64_t weight_max) {
+  if (staged.status != CommandStatus::kOk) {
+    if (staged.redis == nullptr) return replies.done(staged.status);
+    redis_.execute(*staged.redis, staged.single_key ? &staged.probe : nullptr, context_.held,
+                   weight_max, replies);
+    return staged.redis->trim();
+  }
+  const bool has_headroom = staged.command.uses_headroom && weight_max != KvTable::kNoLimit;
+  owner_.weight_max = has_headroom ? with_headroom(weight_max) : weight_max;
+  if (staged.command.events != 0 && needs_events(staged)) [[unlikely]] {
+    return execute_with_events(staged, header, replies);
+  }
+  if (staged.command.op == KvOp::kPut && staged.command.flags == 0) {
+    const bool stored =
+        table_.store(owner_, staged.probe, staged.command.key, staged.command.value);
+    return replies.done(stored ? CommandStatus::kOk : CommandStatus::kNoSpace);
+  }
+  native::execute(context_, staged.command, staged.probe, header, replies);
+}
+
+[[gnu::noinline]] void KvExecutor::prepare_recording(std::span<const Staged> all) {
+  context_.uses.read_clock();
+  for (const Staged& staged : all) {
+    if (!staged.single_key || staged.probe.segment == nullptr) continue;
+    table_.index().uses().prefetch(*staged.probe.segment, staged.probe.home);
+  }
+}
+
+[[gnu::noinline]] void KvExecutor::execute_and_record(Staged& staged, const Command& command,
+                                                      Replies& replies, std::int64_t weight_max) {
+  context_.uses.begin_command(command);
+  execute_staged(staged, command.header, replies, weight_max);
+  if (staged.status == CommandStatus::kOk) {
+    context_.uses.note_native(staged.command, staged.probe.hash, context_.classes);
+  }
+  context_.uses.end_command();
+}
+
+void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
+                         std::int64_t weight_max) {
+  owner_.feature_level = replies.feature_level();
+  const bool whole = context_.held.has({0, kKeyClasses - 1});
+  // A script's commands come here with replies of their own.
+  HintSink* const outer_hints = owner_.hints;
+  if (outer_hints == nullptr) owner_.hints = replies.hints();
+  OutputWriter* const outputs = owner_.outputs = replies.outputs();
+  owner_.instance = replies.instance();
+  owner_.group = replies.group();
+  for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
+    const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
+    // Loop by loop over all commands, so that each loop's cache misses overlap.
+    for (std::size_t i = 0; i < size; ++i) stage(commands[begin + i].body, whole, staged_[i]);
+    for (std::size_t i = 0; i < size; ++i) {
+      Staged& staged = staged_[i];
+      if (staged.single_key) staged.probe = table_.locate(staged.probe.hash);
+    }
+    for (std::size_t i = 0; i < size; ++i) {
+      if (staged_[i].single_key) KvIndex::prefetch_bucket(staged_[i].probe);
+    }
+    for (std::size_t i = 0; i < size; ++i) {
+      if (!staged_[i].single_key) continue;
+      const KvCommand& command = staged_[i].command;
+      KvIndex::prefetch_entry(staged_[i].probe,
+                              entry_bytes(command.key.size(), command.value.size(), 0));
+    }
+    const bool records_uses =
+        table_.index().uses().is_on() && !context_.uses.is_replaying(commands[begin].header);
+    if (records_uses) prepare_recording({staged_.data(), size});
+    const std::uint64_t version = owner_.version;
+    for (std::size_t i = 0; i < size; ++i) {
+      Staged& staged = staged_[i];
+      // Segments have split or merged since: what was found for the rest may have moved.
+      if (version != owner_.version && staged.single_key) {
+        staged.probe = table_.locate(staged.probe.hash);
+      }
+      const CommandHeader* const header = owner_.command = commands[begin + i].header;
+      const std::uint64_t time = reader_time(header);
+      if (time != 0) KvClocks::earliest_live_expiry = ~std::uint64_t{0};
+      if (outputs != nullptr) outputs->begin_command(commands[begin + i].body);
+      if (records_uses) [[unlikely]] {
+        execute_and_record(staged, commands[begin + i], replies, weight_max);
+      } else {
+        execute_staged(staged, header, replies, weight_max);
+      }
+      if (time != 0 && KvClocks::earliest_live_expiry <= time)
+        replies.set_last_status(kClockBehind);
+    }
+  }
+  owner_.hints = outer_hints;
+  owner_.outputs = nullptr;
+  owner_.command = owner_.group = nullptr;
+  context_.uses.follow_fill();
+  undo_.stop();
+  context_.trim();
+}
+
+/// It is also true of a command whose other keys are left to other partitions.
+bool KvExecutor::holds_all(const KvCommand& command) const {
+  if (!has_items(command.op) || native::info_of(command.op).divides(command.flags)) return true;
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(command); items.next(key, value);) {
+    if (!context_.held.has(class_of(table_.place_hash(key)))) return false;
+  }
+  return true;
+}
+
+}  // namespace annulus::statemachine::kv

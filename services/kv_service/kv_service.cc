@@ -1,0 +1,399 @@
+#include "services/kv_service/kv_service.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "services/kv/eviction/victims.h"
+#include "services/kv/table/kv_rebuild.h"
+#include "services/kv_service/kv_description.h"
+#include "services/kv_service/kv_growth.h"
+#include "services/native/operation_table.h"
+#include "services/redis/keys/tag_placement.h"
+#include "services/redis/routing.h"
+
+namespace annulus::statemachine::kv {
+
+namespace {
+
+/// The bits in which the hashes of one key class differ.
+constexpr std::uint64_t kWithinClass = ~std::uint64_t{0} / kKeyClasses;
+/// A command that runs alone frees garbage as if it had added this much more, so that the room for
+/// parallel execution comes back even if nothing grows.
+constexpr std::int64_t kReclaimedPerCommand = 128;
+
+/// Calls `visit(hash)` for each key. Returns false if the command has none, and so touches all.
+template <typename Visit>
+bool for_each_key(const KvTable& table, const KvCommand& command, Visit&& visit) {
+  if (!command.key.empty()) {
+    visit(table.place_hash(command.key));
+    return true;
+  }
+  Bytes key;
+  Bytes value;
+  for (ItemReader items(command); items.next(key, value);) visit(table.place_hash(key));
+  return has_items(command.op);
+}
+
+// The two functions for bodies that are not plain are out of line to keep their callers short.
+[[gnu::noinline]] Route decoded_route(const KvTable& table, Bytes body) {
+  KvCommand command;
+  if (decode(body, command) != CommandStatus::kOk) return {};
+  Route route{kKeyClasses - 1, 0, growth_of(command), command.events != 0};
+  const bool named = for_each_key(table, command, [&route](std::uint64_t hash) {
+    route.first_class = std::min(route.first_class, class_of(hash));
+    route.last_class = std::max(route.last_class, class_of(hash));
+  });
+  if (!named) route.first_class = 0, route.last_class = kKeyClasses - 1;
+  return route;
+}
+
+[[gnu::noinline]] void add_decoded_footprint(const KvTable& table, Bytes body,
+                                             Footprint& footprint) {
+  if (redis::is_redis_body(body)) return redis::add_footprint(table, body, footprint);
+  KvCommand command;
+  if (decode(body, command) != CommandStatus::kOk) return;
+  const bool write = !read_only(command.op);
+  if (command.key.empty() &&
+      (command.item_count == 0 || command.item_count > Footprint::kAccessesMax)) {
+    const Route route = decoded_route(table, body);
+    return footprint.add({route.first_class * (kWithinClass + 1),
+                          route.last_class * (kWithinClass + 1) + kWithinClass, write});
+  }
+  // A shared version counts the changes of all keys that lie near. A registration takes the next
+  // stamp of its class, and may drop any other key of it.
+  std::uint64_t near = 0;
+  if (command.op == KvOp::kVersions || command.op == KvOp::kUnchanged) {
+    near = ~std::uint64_t{0} >> kSharedCountBits;
+  }
+  if (command.op == KvOp::kWatchKeys) near = kWithinClass;
+  for_each_key(table, command, [&](std::uint64_t hash) {
+    footprint.add({hash & ~near, hash | near, write});
+  });
+}
+
+/// Whether the inverse of a command could be too large to keep in memory.
+bool may_remove_too_much(const KvTable& table, Bytes body) {
+  constexpr std::int64_t kInverseWeightMax = std::int64_t{256} << 20U;
+  if (!redis::is_redis_body(body) ||
+      std::int64_t{table.segments().count()} * kSegmentBytes <= kInverseWeightMax / 2) {
+    return false;
+  }
+  const redis::ParsedBody parsed(body);
+  if (!parsed.valid() || !parsed.command().has(redis::kRemovesRanges)) return false;
+  std::int64_t weight = 0;
+  redis::for_each_key(parsed.command(), parsed.arguments(), [&](const redis::Key& key) {
+    const StoredKey stored(redis::space_for(key, parsed.head().database), key.name);
+    const KvEntry* const entry =
+        table.find(table.locate(table.place_hash(stored.bytes())), stored.bytes());
+    if (entry != nullptr) weight = std::max(weight, entry_weight(*entry));
+  });
+  return weight > kInverseWeightMax;
+}
+
+}  // namespace
+
+KvService::KvService(const KvOptions& options)
+    : options_(options), table_(options.service, options.limit_bytes) {
+  if (options.clock != nullptr) table_.removals().set_origin(options.clock());
+  KvService::set_owners(1);
+}
+
+void KvService::footprint(std::span<const std::byte> body, Footprint& footprint) const {
+  const native::PlainCommand plain(body);
+  if (!plain.valid()) return add_decoded_footprint(table_, body, footprint);
+  const bool writes = plain.shape().writes;
+  const std::uint64_t hash = table_.place_hash(plain.key());
+  footprint.add({hash, hash, writes});
+}
+
+void KvService::route(std::span<const Command> commands, std::span<Route> routes) const {
+  Route* route = routes.data();
+  for (const Command& command : commands) {
+    if (const native::PlainCommand plain(command.body); plain.valid()) [[likely]] {
+      const native::PlainShape& shape = plain.shape();
+      const Bytes key = plain.key();
+      route->growth = shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
+                                   : shape.growth;
+      route->has_outputs = plain.has_events();
+      route->first_class = route->last_class = class_of(table_.place_hash(key));
+    } else if (redis::is_redis_body(command.body)) {
+      *route = redis::route_of(table_, command.body);
+    } else {
+      *route = decoded_route(table_, command.body);
+    }
+    ++route;
+  }
+}
+
+bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>& classes) const {
+  if (redis::is_redis_body(command.body)) return redis::list_classes(table_, command.body, classes);
+  KvCommand decoded;
+  return decode(command.body, decoded) == CommandStatus::kOk &&
+         for_each_key(table_, decoded,
+                      [&classes](std::uint64_t hash) { classes.push_back(class_of(hash)); });
+}
+
+std::optional<RouteGuess> KvService::guess_route(const Command& command,
+                                                 std::vector<std::uint32_t>& classes) const {
+  return redis::guess_route(table_, command.body, classes);
+}
+
+std::string KvService::name_of_command(std::span<const std::byte> body) const {
+  return describe_command(body);
+}
+
+/// Removed trees that the undo log retains are not part of the weight, so they must fit into the
+/// headroom.
+bool KvService::make_inverse(std::uint32_t owner, const Command& command,
+                             std::vector<std::byte>& inverse) {
+  const auto op = static_cast<KvOp>(command.body.empty() ? std::byte{0} : command.body[0]);
+  UndoLog& log = owners_[owner]->undo_log();
+  if (native::info_of(op).has(native::kNoInverse) || may_remove_too_much(table_, command.body) ||
+      (log.retained_weight() != 0 &&
+       table_.limit() + log.retained_weight() > with_headroom(table_.limit()))) {
+    return false;
+  }
+  log.start(inverse);
+  return true;
+}
+
+void KvService::set_owners(std::uint32_t owners) {
+  CHECK(owners > 0);
+  const std::int64_t weight = total_weight();
+  owners_.resize(owners);
+  for (std::uint32_t i = 0; i < owners; ++i) {
+    if (owners_[i] == nullptr) {
+      owners_[i] = std::make_unique<KvExecutor>(table_, script_copies_, combinations_.sampler_of(i),
+                                                options_.clock);
+    }
+    owners_[i]->hold(held_);
+  }
+  set_weight(weight);
+}
+
+void KvService::execute(std::span<const Command> commands, Replies& replies) {
+  if (owners_.size() > 1) set_weight(total_weight());
+  const std::uint64_t before = owners_[0]->refusals();
+  const std::int64_t occupied_before = owners_[0]->owner().occupied();
+  if (observer_ == nullptr) [[likely]] {
+    owners_[0]->execute(commands, replies, local_limit());
+  } else {
+    execute_observed(commands, replies);
+  }
+  if (garbage_weight(table_) != 0) [[unlikely]] {
+    const std::int64_t added = owners_[0]->owner().occupied() - occupied_before;
+    reclaim_garbage(table_, owners_[0]->owner(), ~ClassSet(),
+                    std::max<std::int64_t>(added, 0) + kReclaimedPerCommand * std::ssize(commands));
+  }
+  if (table_.limit() > table_.reserved() && owners_[0]->refusals() != before) {
+    exit_for_lack_of_memory(name(), reserved_bytes(), static_cast<std::uint64_t>(table_.limit()));
+  }
+}
+
+[[gnu::noinline]] void KvService::execute_observed(std::span<const Command> commands,
+                                                   Replies& replies) {
+  SpaceMask& cleared = owners_[0]->owner().cleared_spaces;
+  for (const Command& command : commands) {
+    observer_->before_command(command, replies.group());
+    cleared = 0;
+    owners_[0]->execute({&command, 1}, replies, local_limit());
+    if (cleared != 0) observer_->on_flush(cleared);
+  }
+}
+
+bool KvService::has_room_for(std::span<const AtomicCommand> group,
+                             std::uint16_t feature_level) const {
+  return group_fits(table_, total_weight(), held_, options_.service, group, feature_level,
+                    owners_[0]->owner().overdraft);
+}
+
+void KvService::begin_overdraft() {
+  overdraft_.begin(total_weight());
+  owners_[0]->owner().overdraft = &overdraft_;
+}
+
+bool KvService::make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) {
+  owners_[0]->owner().overdraft = nullptr;
+  return overdraft_.make_repayment(total_weight(), owners_[0]->owner().feature_level, write, body);
+}
+
+/// The margin shrinks when keys without a TTL have taken nearly all of the store.
+bool KvService::can_free_space() const {
+  if (covers_all_keys(table_.clocks().main().eviction.policy())) return true;
+  if (!allows_overdraft() || table_.limit() - total_weight() < eviction_margin(table_) / 4) {
+    return false;
+  }
+  for (std::uint32_t c = held_.first; c < kKeyClasses; ++c) {
+    if (evictable_count(table_, c) != 0) return true;
+  }
+  return false;
+}
+
+void KvService::execute_owned(std::uint32_t owner, std::span<const Command> commands,
+                              Replies& replies) {
+  owners_[owner]->execute(commands, replies, KvTable::kNoLimit);
+}
+
+Status KvService::on_segments_installed() {
+  std::int64_t weight = 0;
+  const Status status = rebuild_table(table_, weight);
+  set_weight(weight);
+  return status;
+}
+
+std::int64_t KvService::total_weight() const {
+  std::int64_t sum = 0;
+  for (const auto& owner : owners_) sum += owner->weight();
+  return sum;
+}
+
+SegmentChanges KvService::changes() const {
+  SegmentChanges sum;
+  for (const auto& owner : owners_) sum += owner->changes();
+  return sum;
+}
+
+/// All of it is the first owner's: that one executes when nobody else does, and knows how near the
+/// limit is.
+void KvService::set_weight(std::int64_t weight) {
+  std::int64_t reported = 0;
+  for (const auto& owner : owners_) {
+    owner->set_weight(0);
+    reported += std::exchange(owner->owner().reported_weight, 0);
+  }
+  owners_[0]->set_weight(weight);
+  owners_[0]->owner().reported_weight = reported;
+}
+
+bool KvService::divides(const Command& command) const {
+  if (command.body.size() < sizeof(KvHead)) return false;
+  const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());
+  return native::kOperations[head.op].divides(head.flags);
+}
+
+void KvService::use_hash_tags() { redis::place_keys_by_tag(table_, owners_[0]->owner()); }
+
+/// Unlike other services it may have a state at the first call, which is then converted.
+bool KvService::hold(const KeyClasses& classes) {
+  redis::prepare_for_partitions(table_, owners_[0]->owner());
+  held_ = classes;
+  table_.index().directory().outdate_scripts();  // Each partition has keys of its own for them.
+  table_.clocks().set_main_class(std::min(classes.first, kKeyClasses - 1));
+  if (classes.first != 0) forget({0, classes.first - 1});
+  if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
+  for (const auto& owner : owners_) owner->hold(classes);
+  return true;
+}
+
+bool KvService::prepare_split(const KeyClasses& kept) {
+  return redis::copy_scripts_for_split(table_, owners_[0]->owner(), held_, kept);
+}
+
+/// A scan goes through the key classes in order, from where it was.
+KeyClasses KvService::needs(const Command& command) const {
+  if (redis::is_redis_body(command.body)) return redis::needed_classes(table_, command.body);
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return {0, 0};
+  if (decoded.op == KvOp::kScan && !of_all_keys(decoded)) {
+    return {class_of_scan(decoded), kKeyClasses - 1};
+  }
+  return OwnedService::needs(command);
+}
+
+bool KvService::spreads(const Command& command) const {
+  if (redis::is_redis_body(command.body)) return redis::spreads(command.body);
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return false;
+  return divides(command) || (!has_items(decoded.op) && decoded.key.empty());
+}
+
+void KvService::execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,
+                             Replies& replies) {
+  owners_[owner]->execute_part(command, classes, replies);
+}
+
+void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
+                      Replies& replies) const {
+  for (const PartAnswer& part : parts) {
+    if (part.status != CommandStatus::kOk) return replies.done(part.status);
+  }
+  if (redis::is_redis_body(command.body)) return redis::merge(command.body, parts, replies);
+  KvCommand decoded;
+  CHECK(decode(command.body, decoded) == CommandStatus::kOk);
+  const auto merge_parts = native::info_of(decoded.op).merge;
+  if (merge_parts == nullptr) return replies.done(CommandStatus::kMalformed);
+  merge_parts({table_, held_, decoded, parts, replies});
+}
+
+std::uint64_t KvService::refusals() const {
+  std::uint64_t sum = 0;
+  for (const auto& owner : owners_) sum += owner->refusals();
+  return sum;
+}
+
+// The importer of earlier releases' checkpoints needs the following methods. Those checkpoints hold
+// each key class as of another instance, so commands are executed again for some classes only.
+
+void KvService::begin_on_demand(std::uint64_t weight) {
+  if (static_cast<std::int64_t>(weight) > with_headroom(table_.reserved())) {
+    exit_for_lack_of_memory(name(), reserved_bytes(), weight);
+  }
+  set_weight(static_cast<std::int64_t>(weight));
+}
+
+void KvService::execute_again(std::span<const Command> commands, const KeyClasses& classes,
+                              Replies& replies) {
+  const std::int64_t weight = total_weight();
+  owners_[0]->execute_for(commands, classes, replies);
+  set_weight(weight);
+}
+
+Status KvService::on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) {
+  std::int64_t weight = 0;  // is counted already
+  return adopt_class(table_, key_class, segments, weight);
+}
+
+Status KvService::on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) {
+  std::int64_t weight = total_weight();
+  Status status = adopt_class(table_, key_class, segments, weight);
+  set_weight(weight);
+  return status;
+}
+
+bool KvService::moves_on(const Command& command) const {
+  if (command.body.size() < sizeof(KvHead)) return false;
+  const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());
+  return static_cast<KvOp>(head.op) == KvOp::kTime && (head.flags & kWatch) == 0;
+}
+
+void KvService::tidy(const KeyClasses& classes, bool again) {
+  const std::int64_t weight = total_weight();
+  owners_[0]->tidy(classes);
+  if (again) set_weight(weight);
+}
+
+bool KvService::classes_of(const Command& command, std::vector<std::uint32_t>& classes) const {
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return true;
+  switch (decoded.op) {
+    case KvOp::kStatus:
+    case KvOp::kCountExpiring:
+      return true;
+    case KvOp::kTime:
+    case KvOp::kSetOffset:
+    case KvOp::kCount:
+    case KvOp::kClear:
+    case KvOp::kScan:
+    case KvOp::kVersions:
+    case KvOp::kUnchanged:
+      return false;
+    default:
+      break;
+  }
+  for_each_key(table_, decoded, [&](std::uint64_t hash) {
+    if (held_.has(class_of(hash))) classes.push_back(class_of(hash));
+  });
+  return true;
+}
+
+}  // namespace annulus::statemachine::kv
