@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstddef>
 
-#include "services/kv/kv_command.h"
+#include "services/native/decode.h"
 
 namespace annulus::proxy {
 namespace {

@@ -5,13 +5,11 @@
 #include <vector>
 
 #include "services/entity/entity_executor.h"
-#include "services/kv_service/kv_service.h"
+#include "services/kv/kv_store.h"
 
 namespace annulus::statemachine {
 namespace entity {
 namespace {
-
-using Executors = std::vector<std::unique_ptr<EntityExecutor>>;
 
 /// Returns null unless the command is a request of this kind.
 const RequestHead* request_of_kind(const Command& command, RequestKind kind) {
@@ -19,59 +17,23 @@ const RequestHead* request_of_kind(const Command& command, RequestKind kind) {
   return request != nullptr && request->kind == kind ? request : nullptr;
 }
 
-/// Images and effects are those of the key-value store. Only the commands that cause them differ.
-class EntityStorage final : public ClassStorage {
- public:
-  EntityStorage(ClassStorage& store, const Executors& executors)
-      : store_(store), executors_(executors) {}
-
-  ClassSummary summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const override {
-    return store_.summarize(key_class, extra);
-  }
-  Status load_class(std::uint32_t owner, std::uint32_t key_class,
-                    std::span<const SegmentId> segments,
-                    std::span<const std::byte> extra) override {
-    return store_.load_class(owner, key_class, segments, extra);
-  }
-  void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
-                      const KeyClasses& classes, EffectSink& effects) override {
-    if (status == CommandStatus::kNoSpace) return;
-    const RequestHead* const tick = request_of_kind(command, RequestKind::kTick);
-    if (tick == nullptr) return executors_[owner]->journal().write_to(effects);
-    const kv::KvRequest native{.op = kv::KvOp::kTime,
-                               .flags = kv::kNoSweep,
-                               .first = static_cast<std::int64_t>(tick->number.get())};
-    std::vector<std::byte> body(kv::body_bytes(native));
-    kv::encode(native, body);
-    store_.record_effects(owner, {nullptr, body}, status, classes, effects);
-  }
-  bool apply_effect(std::uint32_t owner, std::uint32_t key_class,
-                    std::span<const std::byte> effect) override {
-    return store_.apply_effect(owner, key_class, effect);
-  }
-
- private:
-  ClassStorage& store_;
-  const Executors& executors_;
-};
-
-/// It inherits what concerns the state: segments, hashes, audits, the memory limit and hold(). It
-/// overrides every method that looks at a command.
-class EntityEngine final : public kv::KvService {
+class EntityEngine final : public kv::KvStore {
  public:
   EntityEngine(std::string name, std::uint8_t id, std::shared_ptr<const EntityService> service,
                std::uint64_t memory_bytes)
-      : KvService({.service = id, .limit_bytes = memory_bytes}),
-        shared_{std::move(name), id, std::move(service), table(), held()},
-        storage_(*KvService::class_storage(), executors_) {
+      : KvStore(id, memory_bytes),
+        shared_{std::move(name), id, std::move(service), table(), held()} {
     table().place_by_tag(/*is_partitioned=*/true);
     EntityEngine::set_owners(1);
   }
 
   const char* name() const override { return shared_.name.c_str(); }
   const EntityCounters* entity_counters() const override { return &shared_.counters; }
-  ClassStorage* class_storage() override { return &storage_; }
-  void set_owners(std::uint32_t owners) override;
+  void set_owners(std::uint32_t owners) override {
+    resize_executors(executors_, owners, [this](std::uint32_t i) {
+      return std::make_unique<EntityExecutor>(shared_, i);
+    });
+  }
   HashStep recompute_hash_step(std::uint32_t key_class, std::int64_t& budget) override {
     // Maps have small items, so the store's own limit would allow turns of several milliseconds.
     constexpr std::uint64_t kAuditedMapWeightMax = 128U << 10U;
@@ -103,17 +65,14 @@ class EntityEngine final : public kv::KvService {
     for (const Command& command : commands)
       executors_[owner]->execute(command, nullptr, {}, replies);
   }
-  bool execute_guessed(std::uint32_t owner, const Command& command,
-                       std::span<const KeyClasses> /*classes*/, Replies& replies) override {
-    execute_owned(owner, {&command, 1}, replies);
-    return true;
-  }
   void execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,
                     Replies& replies) override {
     executors_[owner]->execute(command, nullptr, classes, replies);
   }
   void merge(const Command& command, std::span<const PartAnswer> parts,
              Replies& replies) const override;
+  void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
+                      const KeyClasses& classes, EffectSink& effects) override;
 
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override {
@@ -128,34 +87,12 @@ class EntityEngine final : public kv::KvService {
     executors_[owner]->release_inverse(inverse);
   }
 
-  // These serve Redis's commands and scripts, or the data of earlier releases.
-  std::optional<RouteGuess> guess_route(const Command& /*command*/,
-                                        std::vector<std::uint32_t>& /*classes*/) const override {
-    return std::nullopt;
-  }
-  std::string name_of_command(std::span<const std::byte> /*body*/) const override { return {}; }
-  bool prepare_split(const KeyClasses& /*kept*/) override { return false; }
-  TaggedService* tagged() override { return nullptr; }
-  const OutputReceiver* output_receiver() const override { return nullptr; }
-  CombinationObserver* combination_observer() override { return nullptr; }
-  OnDemandState* on_demand() override { return nullptr; }
-
  private:
   EntityCommand describe(std::span<const std::byte> body) const { return {*shared_.service, body}; }
 
   SharedByExecutors shared_;
-  Executors executors_;
-  EntityStorage storage_;
+  std::vector<std::unique_ptr<EntityExecutor>> executors_;
 };
-
-void EntityEngine::set_owners(std::uint32_t owners) {
-  executors_.clear();
-  KvService::set_owners(owners);
-  for (std::uint32_t i = 0; i < owners; ++i) {
-    executors_.push_back(
-        std::make_unique<EntityExecutor>(shared_, i, executor(i).owner(), executor(i).undo_log()));
-  }
-}
 
 void EntityEngine::footprint(std::span<const std::byte> body, Footprint& footprint) const {
   constexpr std::uint64_t kClassWidth = ~std::uint64_t{0} / kv::kKeyClasses + 1;
@@ -206,6 +143,17 @@ void EntityEngine::merge(const Command& /*command*/, std::span<const PartAnswer>
   }
   std::ranges::copy(kv::object_bytes(sum), replies.reserve(sizeof sum).begin());
   replies.done(CommandStatus::kOk, sizeof sum);
+}
+
+void EntityEngine::record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
+                                  const KeyClasses& classes, EffectSink& effects) {
+  if (status == CommandStatus::kNoSpace) return;
+  const RequestHead* const tick = request_of_kind(command, RequestKind::kTick);
+  if (tick == nullptr) return executors_[owner]->journal().write_to(effects);
+  const kv::KvCommand native{.op = kv::KvOp::kTime,
+                             .flags = kv::kNoSweep,
+                             .first = static_cast<std::int64_t>(tick->number.get())};
+  record_native(owner, native, status, classes, effects);
 }
 
 }  // namespace

@@ -35,9 +35,8 @@ struct MemoryUse {
 
 class alignas(64) EntityExecutor {
  public:
-  EntityExecutor(SharedByExecutors& shared, std::uint32_t worker, kv::KvTable::Owner& owner,
-                 kv::UndoLog& undo)
-      : shared_(shared), worker_(worker), owner_(owner), undo_(undo) {}
+  EntityExecutor(SharedByExecutors& shared, std::uint32_t worker)
+      : shared_(shared), worker_(worker) {}
 
   /// `memory` is null if the command is known to fit. A tick or status covers only `part`.
   void execute(const Command& command, const MemoryUse* memory, const KeyClasses& part,
@@ -48,6 +47,7 @@ class alignas(64) EntityExecutor {
   void apply_inverse(std::span<const std::byte> inverse);
   void release_inverse(std::span<const std::byte> inverse);
 
+  kv::KvTable::Owner& owner() { return owner_; }
   /// The changes of the last command, if that was a call which spans key classes.
   const kv::KvJournal& journal() const { return journal_; }
 
@@ -72,8 +72,8 @@ class alignas(64) EntityExecutor {
 
   SharedByExecutors& shared_;
   const std::uint32_t worker_;
-  kv::KvTable::Owner& owner_;
-  kv::UndoLog& undo_;
+  kv::KvTable::Owner owner_;
+  kv::UndoLog undo_{shared_.table, owner_};
   kv::Savepoint command_savepoint_{owner_, undo_};
   kv::Savepoint invocation_savepoint_{owner_, undo_};
   kv::KvJournal journal_;

@@ -1,4 +1,4 @@
-// Reads the body of a key-value command, from anyone: the other side of kv_codec.h.
+// A native command (kv_codec.h) in its decoded form.
 #pragma once
 
 #include <algorithm>
@@ -64,20 +64,12 @@ struct KvCommand {
   bool wide_items = false;
 };
 
-/// Fills all of `command`. kOk, or kMalformed or kTooLarge for a body that is no command, whatever
-/// its bytes.
-CommandStatus decode(Bytes body, KvCommand& command,
-                     std::uint32_t value_bytes_max = kValueBytesMax);
-
 /// `command.op` has no key.
 inline KvScope scope_of(const KvCommand& command) {
   if (command.expected.size() != sizeof(KvScope)) return {};
   return {std::to_integer<std::uint8_t>(command.expected[0]),
           std::to_integer<std::uint8_t>(command.expected[1])};
 }
-
-/// By how much a command lets the state weigh more at most, whatever that holds.
-std::uint32_t growth_of(const KvCommand& command, std::uint32_t value_bytes_max = kValueBytesMax);
 
 /// The key class at which a scan begins.
 inline std::uint32_t class_of_scan(const KvCommand& scan) {

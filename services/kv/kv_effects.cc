@@ -1,17 +1,14 @@
 #include "services/kv/kv_effects.h"
-#include "services/kv/eviction/victims.h"
-#include "services/kv/kv_key_space.h"
-#include "services/kv/table/kv_expiry.h"
-#include "services/kv/table/kv_garbage.h"
-#include "services/kv/table/kv_rebuild.h"
-#include "services/kv/table/kv_sweep.h"
 
 #include <algorithm>
 #include <array>
 #include <bit>
-#include <cstring>
 #include <initializer_list>
-#include <string>
+
+#include "services/kv/eviction/victims.h"
+#include "services/kv/kv_journal.h"
+#include "services/kv/table/kv_expiry.h"
+#include "services/kv/table/kv_sweep.h"
 
 namespace annulus::statemachine::kv {
 
@@ -35,15 +32,6 @@ enum class EffectKind : std::uint8_t {
   kSetProvisionalOffset = 18,  // the offset, as a number
 };
 static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
-
-/// Moves the front of `bytes` into `value`. Returns false if there are too few.
-template <typename Value>
-bool take_front(Bytes& bytes, Value& value) {
-  if (bytes.size() < sizeof(value)) return false;
-  std::memcpy(static_cast<void*>(&value), bytes.data(), sizeof(value));
-  bytes = bytes.subspan(sizeof(value));
-  return true;
-}
 
 /// Writes the effects of one command for the classes in a range, and drops all others.
 class EffectWriter {
@@ -223,7 +211,7 @@ bool EffectApplier::apply(Bytes effect) {
       return set_clock(kind, effect);
     case EffectKind::kEvict:
       if (effect.size() % sizeof(Victim) != 0) return false;
-      remove_victims(table_, owner_, wire_items<Victim>(effect), class_, 0);
+      remove_victims(table_, owner_, wire_items<Victim>(effect), class_, [](auto...) {});
       return true;
     case EffectKind::kClear: {
       u32le kept = 0;
@@ -309,74 +297,17 @@ bool EffectApplier::put(EffectKind kind, Bytes fields) {
 
 }  // namespace
 
-/// The extra bytes are a KvStoredClock, then the KvSharedCounts if they are valid, and then the
-/// EvictionRule if there is one. A class whose clock was never set has none.
-ClassSummary KvClassStorage::summarize(std::uint32_t key_class,
-                                       std::vector<std::byte>* extra) const {
-  ClassSummary summary{
-      static_cast<std::uint64_t>(table_.directory().total_weight({key_class, key_class})),
-      table_.directory().state(key_class).hash};
-  if (!held_.has(key_class)) return summary;
-  if (key_class == kClockClass) summary.hash += table_.clocks().hash();
-  const KvClassClock& clock = table_.clocks()[key_class];
-  if (extra == nullptr || clock == KvClassClock{}) return summary;
-  const auto append = [extra](Bytes more) {
-    extra->insert(extra->end(), more.begin(), more.end());
-  };
-  append(object_bytes(KvStoredClock::of(clock)));
-  if (clock.watched_until != 0) append(object_bytes(table_.clocks().shared_counts(key_class)));
-  if (const u32le rule = clock.eviction.bits; rule != 0) append(object_bytes(rule));
-  return summary;
+void write_effects(const KvTable& table, const KvCommand& command, CommandStatus status,
+                   std::uint16_t feature_level, const KeyClasses& classes, EffectSink& effects) {
+  EffectWriter(table, classes, effects).record(command, status, feature_level);
 }
 
-Status KvClassStorage::load_class(std::uint32_t owner, std::uint32_t key_class,
-                                  std::span<const SegmentId> segments,
-                                  std::span<const std::byte> extra) {
-  CHECK(key_class < kKeyClasses);
-  KvStoredClock clock{};
-  KvSharedCounts counts;
-  u32le rule = 0;
-  if (!extra.empty() &&
-      (!take_front(extra, clock) || !clock.sound() ||
-       (clock.watched_until != 0 && !take_front(extra, counts)) ||
-       (take_front(extra, rule) && !EvictionRule{rule}.is_valid()) || !extra.empty())) {
-    return Error{"the clock of key-value class " + std::to_string(key_class) + " is damaged"};
-  }
-  table_.index().directory().outdate_scripts();
-  return replace_class(table_, owners_[owner]->owner(), key_class, segments, clock.get({rule}),
-                       counts);
-}
-
-void KvClassStorage::record_effects(std::uint32_t owner, const Command& command,
-                                    CommandStatus status, const KeyClasses& classes,
-                                    EffectSink& effects) {
-  if (redis::is_redis_body(command.body)) return owners_[owner]->journal().write_to(effects);
-  KvCommand decoded;
-  if (decode(command.body, decoded) != CommandStatus::kOk) return;
-  const KeyClasses held{std::max(classes.first, held_.first),
-                        std::min({classes.last, held_.last, kKeyClasses - 1})};
-  EffectWriter(table_, held, effects)
-      .record(decoded, status, owners_[owner]->owner().feature_level);
-}
-
-bool KvClassStorage::apply_effect(std::uint32_t owner, std::uint32_t key_class,
-                                  std::span<const std::byte> effect) {
+bool replay_effect(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, Bytes effect) {
   CHECK(key_class < kKeyClasses);
   if (!effect.empty() && effect[0] >= std::byte{KvJournal::kFirstKind}) {
-    return KvJournal::apply(table_, owners_[owner]->owner(), key_class, effect);
+    return KvJournal::apply(table, owner, key_class, effect);
   }
-  return EffectApplier(table_, owners_[owner]->owner(), key_class).apply(effect);
-}
-
-bool KvClassStorage::free_some(std::uint32_t key_class) {
-  if (table_.trees()[key_class].garbage_weight() == 0 &&
-      !table_.directory().has_flushed(key_class)) {
-    return false;
-  }
-  // This has no owner to count for. No command is under way that could hold a probe of the class.
-  KvTable::Owner nobody;
-  collect_garbage(table_, nobody, {key_class, key_class});
-  return true;
+  return EffectApplier(table, owner, key_class).apply(effect);
 }
 
 }  // namespace annulus::statemachine::kv

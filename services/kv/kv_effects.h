@@ -1,43 +1,31 @@
-// Stores and loads the key-value service one key class at a time. Outside its segments a class has
-// its clock and its shared counts of changes. A write across classes is stored as the calls that it
-// made on the table, so that repeating them also repeats the counts of changes and the sweeps.
+// A native write across key classes is stored as the calls that it made on the table, so that
+// repeating them also repeats the counts of changes and the sweeps. KvStore writes and replays
+// them.
 #pragma once
 
-#include <cstdint>
-#include <memory>
-#include <span>
-#include <vector>
+#include <cstring>
 
+#include "services/kv/kv_command.h"
 #include "services/kv/table/kv_table.h"
-#include "services/kv_service/kv_executor.h"
 #include "statemachine/class_storage.h"
 
 namespace annulus::statemachine::kv {
 
-class KvClassStorage final : public ClassStorage {
- public:
-  /// The arguments are members of the service, and outlive this object.
-  KvClassStorage(KvTable& table, const KeyClasses& held,
-                 const std::vector<std::unique_ptr<KvExecutor>>& owners)
-      : table_(table), held_(held), owners_(owners) {}
+/// Describes what a command has just done to `classes`. It may also be a write within one class
+/// that ended with kNoSpace. A kMove is the only such write with an effect: it raises a shared
+/// count.
+void write_effects(const KvTable& table, const KvCommand& command, CommandStatus status,
+                   std::uint16_t feature_level, const KeyClasses& classes, EffectSink& effects);
+/// Repeats one of those effects, or a record of a KvJournal. Returns false if it is malformed.
+bool replay_effect(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, Bytes effect);
 
-  /// A class that is not held has no clock here, although Service::hashes() covers the clock in
-  /// kClockClass on every replica.
-  ClassSummary summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const override;
-  Status load_class(std::uint32_t owner, std::uint32_t key_class,
-                    std::span<const SegmentId> segments, std::span<const std::byte> extra) override;
-  /// It may also be called for a write within one class that ended with kNoSpace. A kMove is the
-  /// only such write with an effect: it raises a shared count.
-  void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
-                      const KeyClasses& classes, EffectSink& effects) override;
-  bool apply_effect(std::uint32_t owner, std::uint32_t key_class,
-                    std::span<const std::byte> effect) override;
-  bool free_some(std::uint32_t key_class) override;
-
- private:
-  KvTable& table_;
-  const KeyClasses& held_;
-  const std::vector<std::unique_ptr<KvExecutor>>& owners_;
-};
+/// Moves the front of `bytes` into `value`. Returns false if there are too few.
+template <typename Value>
+bool take_front(Bytes& bytes, Value& value) {
+  if (bytes.size() < sizeof(value)) return false;
+  std::memcpy(static_cast<void*>(&value), bytes.data(), sizeof(value));
+  bytes = bytes.subspan(sizeof(value));
+  return true;
+}
 
 }  // namespace annulus::statemachine::kv

@@ -97,7 +97,7 @@ bool apply_rename(KvTable& table, KvTable::Owner& owner, const KvTable::Probe& p
   if (class_of(hash) != class_of(probe.hash) || table.find(table.locate(hash), to) != nullptr) {
     return false;
   }
-  move_tree(table, owner, from, to);
+  move_tree(table, owner, from, probe.hash, to);
   return true;
 }
 

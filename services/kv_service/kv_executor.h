@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <span>
 
-#include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_table.h"
 #include "services/kv/undo/undo_log.h"
 #include "services/native/operation.h"
@@ -57,15 +56,8 @@ class alignas(64) KvExecutor {
   /// See OwnedService::hold().
   void hold(const KeyClasses& classes) { context_.held = context_.classes = classes; }
 
-  void tidy(const KeyClasses& classes) { sweep_expired(table_, owner_, classes); }
-
   KvTable::Owner& owner() { return owner_; }
   const KvJournal& journal() const { return redis_.journal(); }
-  /// This owner's part in the weight of the state; see KvTable::Owner.
-  std::int64_t weight() const { return owner_.weight; }
-  void set_weight(std::int64_t weight) { owner_.weight = weight; }
-  const SegmentChanges& changes() const { return owner_.changes; }
-  std::uint64_t refusals() const { return owner_.refusals; }
 
  private:
   /// How many commands are looked up together, so that their cache misses overlap.

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "services/kv/eviction/overdraft.h"
-#include "services/kv/kv_command.h"
+#include "services/native/decode.h"
 #include "services/native/kv_decimal.h"
 #include "services/redis/body.h"
 #include "services/redis/notifications/group_needs.h"

@@ -4,11 +4,13 @@
 #include <utility>
 
 #include "services/kv/eviction/victims.h"
+#include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_rebuild.h"
 #include "services/kv_service/kv_description.h"
 #include "services/kv_service/kv_growth.h"
 #include "services/native/operation_table.h"
 #include "services/redis/keys/tag_placement.h"
+#include "services/redis/notifications/events.h"
 #include "services/redis/routing.h"
 
 namespace annulus::statemachine::kv {
@@ -93,16 +95,16 @@ bool may_remove_too_much(const KvTable& table, Bytes body) {
 }  // namespace
 
 KvService::KvService(const KvOptions& options)
-    : options_(options), table_(options.service, options.limit_bytes) {
-  if (options.clock != nullptr) table_.removals().set_origin(options.clock());
+    : KvStore(options.service, options.limit_bytes), options_(options) {
+  if (options.clock != nullptr) table().removals().set_origin(options.clock());
   KvService::set_owners(1);
 }
 
 void KvService::footprint(std::span<const std::byte> body, Footprint& footprint) const {
   const native::PlainCommand plain(body);
-  if (!plain.valid()) return add_decoded_footprint(table_, body, footprint);
+  if (!plain.valid()) return add_decoded_footprint(table(), body, footprint);
   const bool writes = plain.shape().writes;
-  const std::uint64_t hash = table_.place_hash(plain.key());
+  const std::uint64_t hash = table().place_hash(plain.key());
   footprint.add({hash, hash, writes});
 }
 
@@ -115,27 +117,28 @@ void KvService::route(std::span<const Command> commands, std::span<Route> routes
       route->growth = shape.stores ? entry_weight(key.size(), plain.value_bytes() + shape.growth)
                                    : shape.growth;
       route->has_outputs = plain.has_events();
-      route->first_class = route->last_class = class_of(table_.place_hash(key));
+      route->first_class = route->last_class = class_of(table().place_hash(key));
     } else if (redis::is_redis_body(command.body)) {
-      *route = redis::route_of(table_, command.body);
+      *route = redis::route_of(table(), command.body);
     } else {
-      *route = decoded_route(table_, command.body);
+      *route = decoded_route(table(), command.body);
     }
     ++route;
   }
 }
 
 bool KvService::list_classes(const Command& command, std::vector<std::uint32_t>& classes) const {
-  if (redis::is_redis_body(command.body)) return redis::list_classes(table_, command.body, classes);
+  if (redis::is_redis_body(command.body))
+    return redis::list_classes(table(), command.body, classes);
   KvCommand decoded;
   return decode(command.body, decoded) == CommandStatus::kOk &&
-         for_each_key(table_, decoded,
+         for_each_key(table(), decoded,
                       [&classes](std::uint64_t hash) { classes.push_back(class_of(hash)); });
 }
 
 std::optional<RouteGuess> KvService::guess_route(const Command& command,
                                                  std::vector<std::uint32_t>& classes) const {
-  return redis::guess_route(table_, command.body, classes);
+  return redis::guess_route(table(), command.body, classes);
 }
 
 std::string KvService::name_of_command(std::span<const std::byte> body) const {
@@ -147,10 +150,10 @@ std::string KvService::name_of_command(std::span<const std::byte> body) const {
 bool KvService::make_inverse(std::uint32_t owner, const Command& command,
                              std::vector<std::byte>& inverse) {
   const auto op = static_cast<KvOp>(command.body.empty() ? std::byte{0} : command.body[0]);
-  UndoLog& log = owners_[owner]->undo_log();
-  if (native::info_of(op).has(native::kNoInverse) || may_remove_too_much(table_, command.body) ||
+  UndoLog& log = executors_[owner]->undo_log();
+  if (native::info_of(op).has(native::kNoInverse) || may_remove_too_much(table(), command.body) ||
       (log.retained_weight() != 0 &&
-       table_.limit() + log.retained_weight() > with_headroom(table_.limit()))) {
+       table().limit() + log.retained_weight() > with_headroom(table().limit()))) {
     return false;
   }
   log.start(inverse);
@@ -158,111 +161,109 @@ bool KvService::make_inverse(std::uint32_t owner, const Command& command,
 }
 
 void KvService::set_owners(std::uint32_t owners) {
-  CHECK(owners > 0);
-  const std::int64_t weight = total_weight();
-  owners_.resize(owners);
-  for (std::uint32_t i = 0; i < owners; ++i) {
-    if (owners_[i] == nullptr) {
-      owners_[i] = std::make_unique<KvExecutor>(table_, script_copies_, combinations_.sampler_of(i),
-                                                options_.clock);
-    }
-    owners_[i]->hold(held_);
-  }
-  set_weight(weight);
+  resize_executors(executors_, owners, [this](std::uint32_t i) {
+    return std::make_unique<KvExecutor>(table(), script_copies_, combinations_.sampler_of(i),
+                                        options_.clock);
+  });
+  for (const auto& executor : executors_) executor->hold(held());
 }
 
 void KvService::execute(std::span<const Command> commands, Replies& replies) {
-  if (owners_.size() > 1) set_weight(total_weight());
-  const std::uint64_t before = owners_[0]->refusals();
-  const std::int64_t occupied_before = owners_[0]->owner().occupied();
+  if (executors_.size() > 1) set_weight(total_weight());
+  const std::uint64_t before = executors_[0]->owner().refusals;
+  const std::int64_t occupied_before = executors_[0]->owner().occupied();
   if (observer_ == nullptr) [[likely]] {
-    owners_[0]->execute(commands, replies, local_limit());
+    executors_[0]->execute(commands, replies, local_limit());
   } else {
     execute_observed(commands, replies);
   }
-  if (garbage_weight(table_) != 0) [[unlikely]] {
-    const std::int64_t added = owners_[0]->owner().occupied() - occupied_before;
-    reclaim_garbage(table_, owners_[0]->owner(), ~ClassSet(),
+  if (garbage_weight(table()) != 0) [[unlikely]] {
+    const std::int64_t added = executors_[0]->owner().occupied() - occupied_before;
+    reclaim_garbage(table(), executors_[0]->owner(), ~ClassSet(),
                     std::max<std::int64_t>(added, 0) + kReclaimedPerCommand * std::ssize(commands));
   }
-  if (table_.limit() > table_.reserved() && owners_[0]->refusals() != before) {
-    exit_for_lack_of_memory(name(), reserved_bytes(), static_cast<std::uint64_t>(table_.limit()));
+  if (table().limit() > table().reserved() && executors_[0]->owner().refusals != before) {
+    exit_for_lack_of_memory(name(), reserved_bytes(), static_cast<std::uint64_t>(table().limit()));
   }
 }
 
 [[gnu::noinline]] void KvService::execute_observed(std::span<const Command> commands,
                                                    Replies& replies) {
-  SpaceMask& cleared = owners_[0]->owner().cleared_spaces;
+  SpaceMask& cleared = executors_[0]->owner().cleared_spaces;
   for (const Command& command : commands) {
     observer_->before_command(command, replies.group());
     cleared = 0;
-    owners_[0]->execute({&command, 1}, replies, local_limit());
+    executors_[0]->execute({&command, 1}, replies, local_limit());
     if (cleared != 0) observer_->on_flush(cleared);
   }
 }
 
 bool KvService::has_room_for(std::span<const AtomicCommand> group,
                              std::uint16_t feature_level) const {
-  return group_fits(table_, total_weight(), held_, options_.service, group, feature_level,
-                    owners_[0]->owner().overdraft);
+  return group_fits(table(), total_weight(), held(), options_.service, group, feature_level,
+                    executors_[0]->owner().overdraft);
 }
 
 void KvService::begin_overdraft() {
   overdraft_.begin(total_weight());
-  owners_[0]->owner().overdraft = &overdraft_;
+  executors_[0]->owner().overdraft = &overdraft_;
 }
 
 bool KvService::make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) {
-  owners_[0]->owner().overdraft = nullptr;
-  return overdraft_.make_repayment(total_weight(), owners_[0]->owner().feature_level, write, body);
+  executors_[0]->owner().overdraft = nullptr;
+  const std::int64_t owed = overdraft_.debt(total_weight(), executors_[0]->owner().feature_level);
+  if (owed == 0) return false;
+  std::vector<std::uint64_t> written;
+  const auto add = [&written](std::uint64_t hash) { written.push_back(hash); };
+  redis::EventMask events = 0;
+  for (const AtomicCommand& part : write) {
+    if (part.service != options_.service) continue;
+    if (const redis::ParsedBody parsed(part.body); parsed.valid()) {
+      redis::for_each_key_hash(table(), parsed, add);
+      if (parsed.has_outputs()) events |= redis::events_of(parsed.head());
+    } else if (KvCommand command; decode(part.body, command) == CommandStatus::kOk) {
+      for_each_key(table(), command, add);
+      events |= redis::events_of(command);
+    }
+  }
+  const std::uint64_t start = dataplane::hash_bytes(write[0].body, used_bytes());
+  const std::vector<Victim> victims = overdraft_.choose_victims(owed, start, std::move(written));
+  const KvRequest request{.op = KvOp::kEvict, .value = std::as_bytes(std::span{victims})};
+  body.resize(body_bytes(request));
+  encode(request, body);
+  redis::set_native_events(body, events);
+  return !victims.empty();
 }
 
 /// The margin shrinks when keys without a TTL have taken nearly all of the store.
 bool KvService::can_free_space() const {
-  if (covers_all_keys(table_.clocks().main().eviction.policy())) return true;
-  if (!allows_overdraft() || table_.limit() - total_weight() < eviction_margin(table_) / 4) {
+  if (covers_all_keys(table().clocks().main().eviction.policy())) return true;
+  if (!allows_overdraft() || table().limit() - total_weight() < eviction_margin(table()) / 4) {
     return false;
   }
-  for (std::uint32_t c = held_.first; c < kKeyClasses; ++c) {
-    if (evictable_count(table_, c) != 0) return true;
+  for (std::uint32_t c = held().first; c < kKeyClasses; ++c) {
+    if (evictable_count(table(), c) != 0) return true;
   }
   return false;
 }
 
 void KvService::execute_owned(std::uint32_t owner, std::span<const Command> commands,
                               Replies& replies) {
-  owners_[owner]->execute(commands, replies, KvTable::kNoLimit);
+  executors_[owner]->execute(commands, replies, KvTable::kNoLimit);
 }
 
-Status KvService::on_segments_installed() {
-  std::int64_t weight = 0;
-  const Status status = rebuild_table(table_, weight);
-  set_weight(weight);
-  return status;
-}
-
-std::int64_t KvService::total_weight() const {
-  std::int64_t sum = 0;
-  for (const auto& owner : owners_) sum += owner->weight();
-  return sum;
+void KvService::record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
+                               const KeyClasses& classes, EffectSink& effects) {
+  if (redis::is_redis_body(command.body)) return executors_[owner]->journal().write_to(effects);
+  KvCommand decoded;
+  if (decode(command.body, decoded) != CommandStatus::kOk) return;
+  record_native(owner, decoded, status, classes, effects);
 }
 
 SegmentChanges KvService::changes() const {
   SegmentChanges sum;
-  for (const auto& owner : owners_) sum += owner->changes();
+  for (const KvTable::Owner* owner : owners()) sum += owner->changes;
   return sum;
-}
-
-/// All of it is the first owner's: that one executes when nobody else does, and knows how near the
-/// limit is.
-void KvService::set_weight(std::int64_t weight) {
-  std::int64_t reported = 0;
-  for (const auto& owner : owners_) {
-    owner->set_weight(0);
-    reported += std::exchange(owner->owner().reported_weight, 0);
-  }
-  owners_[0]->set_weight(weight);
-  owners_[0]->owner().reported_weight = reported;
 }
 
 bool KvService::divides(const Command& command) const {
@@ -271,27 +272,23 @@ bool KvService::divides(const Command& command) const {
   return native::kOperations[head.op].divides(head.flags);
 }
 
-void KvService::use_hash_tags() { redis::place_keys_by_tag(table_, owners_[0]->owner()); }
+void KvService::use_hash_tags() { redis::place_keys_by_tag(table(), executors_[0]->owner()); }
 
 /// Unlike other services it may have a state at the first call, which is then converted.
 bool KvService::hold(const KeyClasses& classes) {
-  redis::prepare_for_partitions(table_, owners_[0]->owner());
-  held_ = classes;
-  table_.index().directory().outdate_scripts();  // Each partition has keys of its own for them.
-  table_.clocks().set_main_class(std::min(classes.first, kKeyClasses - 1));
-  if (classes.first != 0) forget({0, classes.first - 1});
-  if (classes.last < kKeyClasses) forget({classes.last + 1, kKeyClasses});
-  for (const auto& owner : owners_) owner->hold(classes);
-  return true;
+  redis::prepare_for_partitions(table(), executors_[0]->owner());
+  table().index().directory().outdate_scripts();  // Each partition has keys of its own for them.
+  for (const auto& executor : executors_) executor->hold(classes);
+  return KvStore::hold(classes);
 }
 
 bool KvService::prepare_split(const KeyClasses& kept) {
-  return redis::copy_scripts_for_split(table_, owners_[0]->owner(), held_, kept);
+  return redis::copy_scripts_for_split(table(), executors_[0]->owner(), held(), kept);
 }
 
 /// A scan goes through the key classes in order, from where it was.
 KeyClasses KvService::needs(const Command& command) const {
-  if (redis::is_redis_body(command.body)) return redis::needed_classes(table_, command.body);
+  if (redis::is_redis_body(command.body)) return redis::needed_classes(table(), command.body);
   KvCommand decoded;
   if (decode(command.body, decoded) != CommandStatus::kOk) return {0, 0};
   if (decoded.op == KvOp::kScan && !of_all_keys(decoded)) {
@@ -309,7 +306,7 @@ bool KvService::spreads(const Command& command) const {
 
 void KvService::execute_part(std::uint32_t owner, const Command& command, const KeyClasses& classes,
                              Replies& replies) {
-  owners_[owner]->execute_part(command, classes, replies);
+  executors_[owner]->execute_part(command, classes, replies);
 }
 
 void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
@@ -322,20 +319,14 @@ void KvService::merge(const Command& command, std::span<const PartAnswer> parts,
   CHECK(decode(command.body, decoded) == CommandStatus::kOk);
   const auto merge_parts = native::info_of(decoded.op).merge;
   if (merge_parts == nullptr) return replies.done(CommandStatus::kMalformed);
-  merge_parts({table_, held_, decoded, parts, replies});
-}
-
-std::uint64_t KvService::refusals() const {
-  std::uint64_t sum = 0;
-  for (const auto& owner : owners_) sum += owner->refusals();
-  return sum;
+  merge_parts({table(), held(), decoded, parts, replies});
 }
 
 // The importer of earlier releases' checkpoints needs the following methods. Those checkpoints hold
 // each key class as of another instance, so commands are executed again for some classes only.
 
 void KvService::begin_on_demand(std::uint64_t weight) {
-  if (static_cast<std::int64_t>(weight) > with_headroom(table_.reserved())) {
+  if (static_cast<std::int64_t>(weight) > with_headroom(table().reserved())) {
     exit_for_lack_of_memory(name(), reserved_bytes(), weight);
   }
   set_weight(static_cast<std::int64_t>(weight));
@@ -344,18 +335,18 @@ void KvService::begin_on_demand(std::uint64_t weight) {
 void KvService::execute_again(std::span<const Command> commands, const KeyClasses& classes,
                               Replies& replies) {
   const std::int64_t weight = total_weight();
-  owners_[0]->execute_for(commands, classes, replies);
+  executors_[0]->execute_for(commands, classes, replies);
   set_weight(weight);
 }
 
 Status KvService::on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) {
   std::int64_t weight = 0;  // is counted already
-  return adopt_class(table_, key_class, segments, weight);
+  return adopt_class(table(), key_class, segments, weight);
 }
 
 Status KvService::on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) {
   std::int64_t weight = total_weight();
-  Status status = adopt_class(table_, key_class, segments, weight);
+  Status status = adopt_class(table(), key_class, segments, weight);
   set_weight(weight);
   return status;
 }
@@ -368,7 +359,7 @@ bool KvService::moves_on(const Command& command) const {
 
 void KvService::tidy(const KeyClasses& classes, bool again) {
   const std::int64_t weight = total_weight();
-  owners_[0]->tidy(classes);
+  sweep_expired(table(), executors_[0]->owner(), classes);
   if (again) set_weight(weight);
 }
 
@@ -390,8 +381,8 @@ bool KvService::classes_of(const Command& command, std::vector<std::uint32_t>& c
     default:
       break;
   }
-  for_each_key(table_, decoded, [&](std::uint64_t hash) {
-    if (held_.has(class_of(hash))) classes.push_back(class_of(hash));
+  for_each_key(table(), decoded, [&](std::uint64_t hash) {
+    if (held().has(class_of(hash))) classes.push_back(class_of(hash));
   });
   return true;
 }

@@ -1,6 +1,7 @@
-#include "services/native/change_operations.h"
-
+// The native operations on the ChangeLog.
 #include <algorithm>
+
+#include "services/native/families.h"
 
 namespace annulus::statemachine::kv::native {
 namespace {

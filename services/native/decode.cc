@@ -1,4 +1,4 @@
-#include "services/kv/kv_command.h"
+#include "services/native/decode.h"
 
 #include "services/native/operation_table.h"
 

@@ -5,6 +5,7 @@
 #include "services/kv/eviction/victims.h"
 #include "services/native/families.h"
 #include "services/native/victim_sampler.h"
+#include "services/redis/notifications/key_events.h"
 #include "services/redis/pubsub/hub_receiver.h"
 
 namespace annulus::statemachine::kv::native {
@@ -176,8 +177,12 @@ void evict(const Operation& op) {
       op.context.uses.note_shared(wire_items<SharedUse>(command.expected), classes);
     }
   }
-  remove_victims(op.table, op.owner, wire_items<Victim>(command.value), op.context.classes,
-                 redis::events_of(command));
+  const redis::EventMask events = redis::events_of(command);
+  const auto report = [&](Bytes key, std::uint32_t key_class, bool has_expired) {
+    if (has_expired) return redis::output_expired(op.owner, events, key, key_class);
+    redis::output_evicted(op.owner, events, key, key_class);
+  };
+  remove_victims(op.table, op.owner, wire_items<Victim>(command.value), op.context.classes, report);
   op.done(CommandStatus::kOk);
 }
 

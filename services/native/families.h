@@ -52,7 +52,12 @@ void scan(const Operation& op);
 void merge_counts(const Merge& merge);
 void merge_keys(const Merge& merge);
 
-// eviction/eviction_operations.cc
+// change_operations.cc
+void log_changes(const Operation& op);
+void read_changes(const Operation& op);
+void merge_changes(const Merge& merge);
+
+// eviction_operations.cc
 void set_eviction(const Operation& op);
 void survey(const Operation& op);
 void evict(const Operation& op);

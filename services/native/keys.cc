@@ -51,7 +51,7 @@ KvVersion version_of_key(const Operation& op, Bytes key, const KvTable::Probe& p
   const KvEntry* const entry = op.table.find(probe, key);
   KvVersion version = op.table.watches().version(probe.hash, is_exact, entry != nullptr);
   if (entry != nullptr && entry->has_field_times()) {
-    const std::uint64_t expired = redis::count_expired_fields(op.table, op.owner, *entry);
+    const std::uint64_t expired = count_expired_fields(op.table, op.owner, *entry);
     version.changes = version.changes + (expired << kBitsOfChanges);
   }
   return version;

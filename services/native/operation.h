@@ -8,8 +8,8 @@
 #include <optional>
 #include <span>
 
-#include "services/kv/kv_command.h"
 #include "services/kv/table/kv_table.h"
+#include "services/native/decode.h"
 #include "services/native/kv_answers.h"
 #include "services/native/use_recorder.h"
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "services/native/change_operations.h"
 #include "services/native/families.h"
 #include "services/native/kv_decimal.h"
 

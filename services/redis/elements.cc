@@ -3,15 +3,10 @@
 #include <charconv>
 #include <set>
 
-#include "dataplane/hash.h"
 #include "services/kv/collections/fields.h"
 #include "services/kv/kv_glob.h"
 
 namespace annulus::statemachine::kv::redis {
-
-std::uint32_t element_hash(std::string_view element) {
-  return static_cast<std::uint32_t>(dataplane::hash_bytes(as_bytes(element)));
-}
 
 void append_element_hash(std::string& key, std::uint32_t hash) {
   key.resize(key.size() + kElementHashBytes);
@@ -58,10 +53,6 @@ bool ElementScan::parse_options(Call& call) {
 
 bool ElementScan::matches(std::string_view element) const {
   return !pattern || pattern == "*" || matches_glob(*pattern, element);
-}
-
-std::string_view ElementKey::of(std::string_view element) {
-  return key_.finish(write_element_hash(key_.head(), element_hash(element)), element);
 }
 
 void scan_elements(Call& call, KvType type, std::string_view prefix,

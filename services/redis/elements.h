@@ -9,37 +9,13 @@
 #include <string_view>
 #include <vector>
 
-#include "services/kv/collections/item_key.h"
+#include "services/kv/collections/element_key.h"
 #include "services/redis/call.h"
 
 namespace annulus::statemachine::kv::redis {
 
-constexpr std::size_t kElementHashBytes = 4;
-
-std::uint32_t element_hash(std::string_view element);
-/// Writes a hash with its high byte first, and returns its end.
-inline char* write_element_hash(char* to, std::uint32_t hash) {
-  const u32le swapped = __builtin_bswap32(hash);
-  std::memcpy(to, &swapped, kElementHashBytes);
-  return to + kElementHashBytes;
-}
 void append_element_hash(std::string& key, std::uint32_t hash);
 std::uint32_t element_hash_in(std::string_view key, std::size_t prefix_bytes);
-
-/// The key of an element's item: the element's hash with its high byte first, and the element. One
-/// object serves for several elements in turn.
-class ElementKey {
- public:
-  /// The result is valid until the next call.
-  std::string_view of(std::string_view element);
-
- private:
-  ItemKey key_;
-};
-
-inline std::string_view element_in(std::string_view key, std::size_t prefix_bytes = 0) {
-  return key.substr(prefix_bytes + kElementHashBytes);
-}
 
 /// The arguments of HSCAN and its like.
 struct ElementScan {

@@ -4,7 +4,7 @@
 
 #include "services/kv/collections/fields.h"
 
-namespace annulus::statemachine::kv::redis {
+namespace annulus::statemachine::kv {
 namespace {
 
 /// The step grows with the backlog, so that many small hashes make only a short pause.
@@ -40,4 +40,4 @@ bool sweep_expired_fields(KvTable& table, KvTable::Owner& owner, const KvEntry& 
   return has_more;
 }
 
-}  // namespace annulus::statemachine::kv::redis
+}  // namespace annulus::statemachine::kv

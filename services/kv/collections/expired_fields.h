@@ -6,7 +6,7 @@
 
 #include "services/kv/table/kv_table.h"
 
-namespace annulus::statemachine::kv::redis {
+namespace annulus::statemachine::kv {
 
 /// Counts the fields that have expired and are not removed yet.
 std::uint64_t count_expired_fields(KvTable& table, KvTable::Owner& owner, const KvEntry& entry);
@@ -16,4 +16,4 @@ std::uint64_t count_expired_fields(KvTable& table, KvTable::Owner& owner, const 
 bool sweep_expired_fields(KvTable& table, KvTable::Owner& owner, const KvEntry& entry,
                           std::int64_t& budget);
 
-}  // namespace annulus::statemachine::kv::redis
+}  // namespace annulus::statemachine::kv

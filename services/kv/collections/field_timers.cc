@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-namespace annulus::statemachine::kv::redis {
+namespace annulus::statemachine::kv {
 namespace {
 
 /// Returns the first index below `count` for which `is_before` is false, or `count`. It tries
@@ -108,4 +108,4 @@ void FieldTimers::update_head() {
   items_.replace(0, {FieldTimes::kKey, as_text(object_bytes(times))});
 }
 
-}  // namespace annulus::statemachine::kv::redis
+}  // namespace annulus::statemachine::kv

@@ -9,9 +9,9 @@
 #include <string_view>
 
 #include "services/kv/collections/collection.h"
-#include "services/redis/elements.h"
+#include "services/kv/collections/element_key.h"
 
-namespace annulus::statemachine::kv::redis {
+namespace annulus::statemachine::kv {
 
 /// A `key` is the ElementKey of a field, and does not lie in the collection.
 class FieldTimers {
@@ -63,4 +63,4 @@ class FieldTimers {
   std::uint64_t last_field_index_ = 0;
 };
 
-}  // namespace annulus::statemachine::kv::redis
+}  // namespace annulus::statemachine::kv

@@ -1,6 +1,6 @@
 // What the table knows about a hash whose fields expire. It is the first item of that hash, so the
 // journal, the undo log and copies of the key carry it like any other. If the hash is not packed,
-// its entry repeats it behind the TreeHead. services/redis/field_expiry/ keeps it up to date.
+// its entry repeats it behind the TreeHead. FieldTimers keeps it up to date.
 #pragma once
 
 #include <cstddef>

@@ -8,7 +8,7 @@
 #include "dataplane/defect.h"
 #include "services/kv/work_meter.h"
 
-namespace annulus::statemachine::kv::redis {
+namespace annulus::statemachine::kv {
 
 Position Fields::search(std::string_view field) {
   key_ = room_.of(field);
@@ -140,4 +140,4 @@ void Fields::sort() {
   for (const auto& [key, value] : all) items_.insert(items_.size(), {key, value});
 }
 
-}  // namespace annulus::statemachine::kv::redis
+}  // namespace annulus::statemachine::kv

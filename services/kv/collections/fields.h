@@ -8,10 +8,10 @@
 #include <string_view>
 
 #include "services/kv/collections/collection.h"
+#include "services/kv/collections/element_key.h"
 #include "services/kv/collections/field_timers.h"
-#include "services/redis/elements.h"
 
-namespace annulus::statemachine::kv::redis {
+namespace annulus::statemachine::kv {
 
 class Fields {
  public:
@@ -76,4 +76,4 @@ class Fields {
   std::string_view key_;  // of the field that was searched last
 };
 
-}  // namespace annulus::statemachine::kv::redis
+}  // namespace annulus::statemachine::kv

@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-namespace annulus::statemachine::kv::redis {
+namespace annulus::statemachine::kv {
 
 class ItemKey {  // NOLINT(cppcoreguidelines-pro-type-member-init): only what was written is read
  public:
@@ -37,4 +37,4 @@ class ItemKey {  // NOLINT(cppcoreguidelines-pro-type-member-init): only what wa
   std::string_view text_;
 };
 
-}  // namespace annulus::statemachine::kv::redis
+}  // namespace annulus::statemachine::kv

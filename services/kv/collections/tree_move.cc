@@ -4,15 +4,10 @@
 #include <vector>
 
 #include "services/kv/collections/tree_pages.h"
-#include "services/kv/kv_journal.h"
-#include "services/kv/undo/undo_log.h"
 #include "services/kv/work_meter.h"
 
 namespace annulus::statemachine::kv {
 namespace {
-
-/// From this feature level on, a journal can describe a move within one class.
-constexpr std::uint16_t kRenameRecordLevel = 4;
 
 /// Lists all pages of a tree, and where the number of each is written.
 class TreeOutline {
@@ -83,10 +78,6 @@ class TreeOutline {
 
 }  // namespace
 
-void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to) {
-  move_tree(table, owner, from, table.place_hash(from), to);
-}
-
 void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, std::uint64_t from_hash,
                Bytes to) {
   const std::uint64_t to_hash = table.place_hash(to);
@@ -96,16 +87,8 @@ void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, std::uint64_t 
   TreeHead& head = value.tree;
   const std::size_t value_bytes = entry.tail_bytes;
   const Extension extension = entry.extension();
-  if (owner.undo != nullptr) owner.undo->before_tree_move(from, to);
-  const bool keeps_class = class_of(from_hash) == class_of(to_hash);
-  if (owner.journal != nullptr && keeps_class && owner.feature_level >= kRenameRecordLevel) {
-    owner.journal->rename_tree(class_of(from_hash), from, to);
-  } else if (owner.journal != nullptr) {
-    owner.journal->remove(class_of(from_hash), from);
-    owner.journal->copy_class(class_of(to_hash));
-  }
   table.store_collection(owner, table.locate(from_hash), from, {}, extension);
-  if (!keeps_class) {
+  if (class_of(from_hash) != class_of(to_hash)) {
     count_work(head.weight.get());
     PageHeap& source = table.trees()[class_of(from_hash)].heap();
     PageHeap& target = table.trees()[class_of(to_hash)].heap();

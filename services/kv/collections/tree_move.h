@@ -6,10 +6,8 @@
 
 namespace annulus::statemachine::kv {
 
-/// `from` is a collection that is not packed, and `to` has no entry. A journal has no record for
-/// this, so the class of `to` is copied instead.
-void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, Bytes to);
-/// Moves a tree that lies at `from_hash`, where earlier tag rules may have placed it.
+/// `from` is a collection that is not packed, and `to` has no entry. The tree lies at `from_hash`,
+/// where earlier tag rules may have placed it. The caller writes the journal and the undo log.
 void move_tree(KvTable& table, KvTable::Owner& owner, Bytes from, std::uint64_t from_hash,
                Bytes to);
 

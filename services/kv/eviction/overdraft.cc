@@ -5,7 +5,6 @@
 
 #include "dataplane/defect.h"
 #include "services/kv/eviction/victims.h"
-#include "services/redis/routing.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -14,34 +13,6 @@ namespace {
 /// two spare segments for each class, and only one class splits at a time.
 constexpr std::int64_t kOverdraftBytesLeast = 32 << 20;
 constexpr std::size_t kRepaidVictimsMax = 65'536;
-
-struct OverdrawingWrite {
-  std::vector<std::uint64_t> locators;  // of its keys, sorted
-  redis::EventMask events = 0;
-};
-
-OverdrawingWrite examine_write(const KvTable& table, std::uint8_t service,
-                               std::span<const AtomicCommand> parts) {
-  OverdrawingWrite write;
-  const auto add = [&write](std::uint64_t hash) {
-    write.locators.push_back((hash & kLocatorBits) | tag_of(hash));
-  };
-  for (const AtomicCommand& part : parts) {
-    if (part.service != service) continue;
-    if (const redis::ParsedBody parsed(part.body); parsed.valid()) {
-      redis::for_each_key_hash(table, parsed, add);
-      if (parsed.has_outputs()) write.events |= redis::events_of(parsed.head());
-    } else if (KvCommand command; decode(part.body, command) == CommandStatus::kOk) {
-      if (!command.key.empty()) add(table.place_hash(command.key));
-      Bytes key;
-      Bytes value;
-      for (ItemReader items(command); items.next(key, value);) add(table.place_hash(key));
-      write.events |= redis::events_of(command);
-    }
-  }
-  std::ranges::sort(write.locators);
-  return write;
-}
 
 /// Collects evictable entries in the order of their locators, until they weigh enough.
 class OrderedVictims {
@@ -159,22 +130,19 @@ std::int64_t Overdraft::tolerated_excess(std::uint16_t feature_level) const {
   return std::clamp<std::int64_t>(headroom - 2 * reserve, 0, tolerated);
 }
 
-bool Overdraft::make_repayment(std::int64_t weight, std::uint16_t feature_level,
-                               std::span<const AtomicCommand> write,
-                               std::vector<std::byte>& body) const {
+std::int64_t Overdraft::debt(std::int64_t weight, std::uint16_t feature_level) const {
   const std::int64_t owed =
       weight - std::max(free_up_to_, table_.limit() + tolerated_excess(feature_level));
-  if (owed <= 0 || DEFECT(kOverdraftNotRepaid)) return false;
-  const OverdrawingWrite examined = examine_write(table_, service_, write);
-  const std::uint64_t start =
-      dataplane::hash_bytes(write[0].body, static_cast<std::uint64_t>(weight));
-  std::vector<Victim> victims = OrderedVictims(table_, examined.locators, owed).collect_from(start);
+  return owed <= 0 || DEFECT(kOverdraftNotRepaid) ? 0 : owed;
+}
+
+std::vector<Victim> Overdraft::choose_victims(std::int64_t owed, std::uint64_t start,
+                                              std::vector<std::uint64_t> spared) const {
+  for (std::uint64_t& hash : spared) hash = (hash & kLocatorBits) | tag_of(hash);
+  std::ranges::sort(spared);
+  std::vector<Victim> victims = OrderedVictims(table_, spared, owed).collect_from(start);
   if (victims.empty()) victims = OrderedVictims(table_, {}, owed).collect_from(start);
-  const KvRequest request{.op = KvOp::kEvict, .value = std::as_bytes(std::span{victims})};
-  body.resize(body_bytes(request));
-  encode(request, body);
-  redis::set_native_events(body, examined.events);
-  return !victims.empty();
+  return victims;
 }
 
 }  // namespace annulus::statemachine::kv

@@ -6,7 +6,6 @@
 #pragma once
 
 #include <cstdint>
-#include <span>
 #include <vector>
 
 #include "services/kv/table/kv_table.h"
@@ -17,17 +16,18 @@ namespace annulus::statemachine::kv {
 class Overdraft {
  public:
   /// `table` and `hub` outlive it. No other worker may execute anything while it is used.
-  Overdraft(const KvTable& table, const OutputReceiver& hub, std::uint8_t service)
-      : table_(table), hub_(hub), service_(service) {}
+  Overdraft(const KvTable& table, const OutputReceiver& hub) : table_(table), hub_(hub) {}
 
   /// A write begins while the state has this weight.
   void begin(std::int64_t weight);
   /// Whether the write may take the state to `weight`. What was allowed once stays allowed.
   [[gnu::noinline]] bool allows(std::int64_t weight, std::uint16_t feature_level);
-  /// Makes a kEvict for the write that has left the state at `weight`. Returns false if nothing is
-  /// owed, or if no key may be evicted.
-  bool make_repayment(std::int64_t weight, std::uint16_t feature_level,
-                      std::span<const AtomicCommand> write, std::vector<std::byte>& body) const;
+  /// The weight that must be evicted for the write that has left the state at `weight`.
+  std::int64_t debt(std::int64_t weight, std::uint16_t feature_level) const;
+  /// Chooses keys that weigh `owed`, from the hash `start` on. It takes those with the `spared`
+  /// hashes only if no other key may be evicted.
+  std::vector<Victim> choose_victims(std::int64_t owed, std::uint64_t start,
+                                     std::vector<std::uint64_t> spared) const;
 
  private:
   std::int64_t evictable_weight() const;
@@ -35,7 +35,6 @@ class Overdraft {
 
   const KvTable& table_;
   const OutputReceiver& hub_;
-  const std::uint8_t service_;
   /// A write pays only for its own growth. Proxies remove any older excess, with better victims.
   std::int64_t free_up_to_ = 0;
   std::int64_t allowed_ = 0;  // beyond that

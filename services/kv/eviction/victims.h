@@ -11,7 +11,6 @@
 #include "dataplane/defect.h"
 #include "services/kv/eviction/eviction_protocol.h"
 #include "services/kv/table/kv_table.h"
-#include "services/redis/notifications/events.h"
 
 namespace annulus::statemachine::kv {
 
@@ -86,9 +85,28 @@ void for_each_prefetched(const KvTable& table, std::span<const Item> items, u64l
   }
 }
 
-/// Removes those victims in `classes` that are unchanged and may be evicted. `events` are those
-/// that the command carries.
+/// Returns null unless the victim is unchanged and may be evicted.
+const KvEntry* find_victim(const KvTable& table, const Victim& victim);
+
+/// Removes those victims in `classes` that find_victim() finds. For each one that raises an event,
+/// it first calls `report(key, key_class, has_expired)`.
+template <typename Report>
 void remove_victims(KvTable& table, KvTable::Owner& owner, std::span<const Victim> victims,
-                    const KeyClasses& classes, redis::EventMask events);
+                    const KeyClasses& classes, const Report& report) {
+  for_each_prefetched(table, victims, &Victim::locator, classes, [&](const Victim& victim) {
+    const KvEntry* const entry = find_victim(table, victim);
+    if (entry == nullptr) return;
+    const std::uint32_t key_class = class_of(victim.locator);
+    const KvClassClock& clock = table.clocks()[key_class];
+    const Bytes key = entry->key_span();
+    if (entry->expired(clock.now) && !entry->ends_with_fields()) {
+      report(key, key_class, true);
+    } else {
+      table.removals().count_evicted(key_class);
+      if (clock.eviction.raises_events()) report(key, key_class, false);
+    }
+    table.remove(owner, table.locate(table.place_hash(key)), key);
+  });
+}
 
 }  // namespace annulus::statemachine::kv

@@ -199,7 +199,7 @@ bool ClassSweeper::sweep_fields() {
     if (budget <= 0) return true;
     const Bytes key = as_bytes(stored);
     const KvEntry& entry = *table_.find(table_.locate(table_.place_hash(key)), key);
-    has_more |= redis::sweep_expired_fields(table_, owner_, entry, budget);
+    has_more |= sweep_expired_fields(table_, owner_, entry, budget);
     if (options_.on_fields_expired) options_.on_fields_expired(class_, key, false);
   }
   return has_more;

@@ -8,7 +8,6 @@
 #include "services/kv/collections/tree_move.h"
 #include "services/kv/table/carried_keys.h"
 #include "services/kv/table/kv_garbage.h"
-#include "services/kv_service/kv_executor.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -137,7 +136,7 @@ bool KvTagPlacer::Move::commit(Bytes carried) {
   for (const auto& [hash, key] : leaving_) drop(owner, hash, as_bytes(key));
   CHECK(owner.weight == -leaving_weight_);
   for (const CarriedKey& each : *arriving) take(owner, each);
-  placer_.executors_[0]->owner().weight += owner.weight;
+  placer_.owners_[0]->weight += owner.weight;
   std::ranges::sort(watches_, {}, [](const KvWatch& watch) { return watch.key_hash.get(); });
   table_.watches().replace(watches_, version_);
   return true;

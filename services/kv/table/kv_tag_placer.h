@@ -12,14 +12,11 @@
 
 namespace annulus::statemachine::kv {
 
-class KvExecutor;
-
 class KvTagPlacer final : public TaggedService {
  public:
   /// The arguments outlive it.
-  KvTagPlacer(KvTable& table, const KeyClasses& held,
-              const std::vector<std::unique_ptr<KvExecutor>>& executors)
-      : table_(table), held_(held), executors_(executors) {}
+  KvTagPlacer(KvTable& table, const KeyClasses& held, const std::vector<KvTable::Owner*>& owners)
+      : table_(table), held_(held), owners_(owners) {}
 
   bool use_tag_rules(const TagRuleSet& rules) override;
   std::unique_ptr<KeyMove> plan_move(const TagRuleSet& rules) override;
@@ -33,7 +30,7 @@ class KvTagPlacer final : public TaggedService {
 
   KvTable& table_;
   const KeyClasses& held_;
-  const std::vector<std::unique_ptr<KvExecutor>>& executors_;
+  const std::vector<KvTable::Owner*>& owners_;
   /// The storage stage may still be matching a key against earlier rules, so these are not freed.
   std::list<TagRules> retained_;
 };

@@ -242,7 +242,7 @@ void UndoLog::apply(const Record& record) {
       restore_items(record, hash);
       break;
     case Kind::kTreeMove:
-      if (!record.payload.empty()) move_tree(table_, owner_, record.key, record.payload);
+      if (!record.payload.empty()) move_tree(table_, owner_, record.key, hash, record.payload);
       break;
     case Kind::kPatch:
       return table_.patch_pieces(owner_, hash, record.key, record.same_front, record.payload);

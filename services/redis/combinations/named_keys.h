@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <string_view>
 
-#include "services/kv/kv_command.h"
+#include "services/native/decode.h"
 #include "services/redis/routing.h"
 
 namespace annulus::statemachine::kv {

@@ -5,6 +5,7 @@
 
 #include "services/kv/collections/fields.h"
 #include "services/kv/work_meter.h"
+#include "services/redis/call.h"
 #include "services/redis/command_table.h"
 #include "services/redis/families.h"
 #include "services/redis/field_expiry/field_arguments.h"

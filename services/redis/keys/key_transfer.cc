@@ -3,6 +3,7 @@
 #include <string>
 
 #include "services/kv/collections/tree_move.h"
+#include "services/kv/kv_journal.h"
 #include "services/redis/routing.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -20,6 +21,8 @@ StoredKey stored_key_of(const Keyspace& keys, const Key& key) {
 /// level 2.
 constexpr std::uint64_t kJournaledWeightMax = std::uint64_t{64} << 10U;
 constexpr std::uint16_t kTreeMoveLevel = 3;
+/// From this feature level on, a journal can describe a move within one class.
+constexpr std::uint16_t kRenameRecordLevel = 4;
 
 /// Gives the tree of `from` to the absent key `to`. Returns false if its items have to be moved.
 bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
@@ -28,13 +31,22 @@ bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
   KvTable& table = keys.table();
   const StoredKey source = stored_key_of(keys, from);
   const StoredKey target = stored_key_of(keys, to);
-  const bool is_free =
-      keys.owner().journal == nullptr &&
-      class_of(table.place_hash(source.bytes())) == class_of(table.place_hash(target.bytes()));
+  KvTable::Owner& owner = keys.owner();
+  const std::uint64_t from_hash = table.place_hash(source.bytes());
+  const std::uint32_t to_class = class_of(table.place_hash(target.bytes()));
+  const bool keeps_class = class_of(from_hash) == to_class;
+  const bool is_free = owner.journal == nullptr && keeps_class;
   if (!is_free && (keys.feature_level() < kTreeMoveLevel || tree->weight <= kJournaledWeightMax)) {
     return false;
   }
-  move_tree(table, keys.owner(), source.bytes(), target.bytes());
+  if (owner.undo != nullptr) owner.undo->before_tree_move(source.bytes(), target.bytes());
+  if (owner.journal != nullptr && keeps_class && owner.feature_level >= kRenameRecordLevel) {
+    owner.journal->rename_tree(to_class, source.bytes(), target.bytes());
+  } else if (owner.journal != nullptr) {
+    owner.journal->remove(class_of(from_hash), source.bytes());
+    owner.journal->copy_class(to_class);
+  }
+  move_tree(table, owner, source.bytes(), from_hash, target.bytes());
   return true;
 }
 

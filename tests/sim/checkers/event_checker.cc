@@ -4,7 +4,7 @@
 #include <string_view>
 
 #include "dataplane/hash.h"
-#include "services/kv/kv_command.h"
+#include "services/native/decode.h"
 #include "tests/sim/cluster/cluster_plan.h"
 
 namespace annulus::sim {

@@ -1,0 +1,95 @@
+#include "services/kv/kv_store.h"
+
+#include <string>
+#include <utility>
+
+#include "services/kv/table/kv_rebuild.h"
+
+namespace annulus::statemachine::kv {
+
+bool KvStore::hold(const KeyClasses& classes) {
+  held_ = classes;
+  table_.clocks().set_main_class(std::min(classes.first, kKeyClasses - 1));
+  if (classes.first != 0) remove_classes({0, classes.first - 1});
+  if (classes.last < kKeyClasses) remove_classes({classes.last + 1, kKeyClasses});
+  return true;
+}
+
+Status KvStore::on_segments_installed() {
+  std::int64_t weight = 0;
+  const Status status = rebuild_table(table_, weight);
+  set_weight(weight);
+  return status;
+}
+
+void KvStore::set_weight(std::int64_t weight) {
+  DCHECK(!owners_.empty());
+  std::int64_t reported = 0;
+  for (KvTable::Owner* owner : owners_) {
+    owner->weight = 0;
+    reported += std::exchange(owner->reported_weight, 0);
+  }
+  owners_[0]->weight = weight;
+  owners_[0]->reported_weight = reported;
+}
+
+std::uint64_t KvStore::refusals() const {
+  std::uint64_t sum = 0;
+  for (const KvTable::Owner* owner : owners_) sum += owner->refusals;
+  return sum;
+}
+
+/// The extra bytes are a KvStoredClock, then the KvSharedCounts if they are valid, and then the
+/// EvictionRule if there is one. A class whose clock was never set has none.
+ClassSummary KvStore::summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const {
+  ClassSummary summary{
+      static_cast<std::uint64_t>(table_.directory().total_weight({key_class, key_class})),
+      table_.directory().state(key_class).hash};
+  if (!held_.has(key_class)) return summary;
+  if (key_class == kClockClass) summary.hash += table_.clocks().hash();
+  const KvClassClock& clock = table_.clocks()[key_class];
+  if (extra == nullptr || clock == KvClassClock{}) return summary;
+  const auto append = [extra](Bytes more) {
+    extra->insert(extra->end(), more.begin(), more.end());
+  };
+  append(object_bytes(KvStoredClock::of(clock)));
+  if (clock.watched_until != 0) append(object_bytes(table_.clocks().shared_counts(key_class)));
+  if (const u32le rule = clock.eviction.bits; rule != 0) append(object_bytes(rule));
+  return summary;
+}
+
+Status KvStore::load_class(std::uint32_t owner, std::uint32_t key_class,
+                           std::span<const SegmentId> segments, std::span<const std::byte> extra) {
+  CHECK(key_class < kKeyClasses);
+  KvStoredClock clock{};
+  KvSharedCounts counts;
+  u32le rule = 0;
+  if (!extra.empty() &&
+      (!take_front(extra, clock) || !clock.sound() ||
+       (clock.watched_until != 0 && !take_front(extra, counts)) ||
+       (take_front(extra, rule) && !EvictionRule{rule}.is_valid()) || !extra.empty())) {
+    return Error{"the clock of key-value class " + std::to_string(key_class) + " is damaged"};
+  }
+  table_.index().directory().outdate_scripts();
+  return replace_class(table_, *owners_[owner], key_class, segments, clock.get({rule}), counts);
+}
+
+void KvStore::record_native(std::uint32_t owner, const KvCommand& command, CommandStatus status,
+                            const KeyClasses& classes, EffectSink& effects) const {
+  const KeyClasses own{std::max(classes.first, held_.first),
+                       std::min({classes.last, held_.last, kKeyClasses - 1})};
+  write_effects(table_, command, status, owners_[owner]->feature_level, own, effects);
+}
+
+bool KvStore::free_some(std::uint32_t key_class) {
+  if (table_.trees()[key_class].garbage_weight() == 0 &&
+      !table_.directory().has_flushed(key_class)) {
+    return false;
+  }
+  // This has no owner to count for. No command is under way that could hold a probe of the class.
+  KvTable::Owner nobody;
+  collect_garbage(table_, nobody, {key_class, key_class});
+  return true;
+}
+
+}  // namespace annulus::statemachine::kv
