@@ -1,5 +1,5 @@
-"""The rules of STYLE.md about the size of classes and folders, for tidy.py. They rely on the
-layout that clang-format gives to declarations."""
+"""The rules of STYLE.md about the size of classes and folders and about cycles between folders, for
+tidy.py. They rely on the layout that clang-format gives to declarations."""
 
 import re
 from collections import Counter, defaultdict
@@ -16,6 +16,7 @@ DEFINITION = re.compile(
     r"((?:[A-Z]\w*(?:<[^>\n]*>)?::)+)(?:~?\w+|operator\S+?)\(", re.M)
 CLASS_HEAD = re.compile(r"( *)(?:class|struct) (?:\[\[\w+\]\] |alignas\S+ )?([\w:]+)[^;]*\{$")
 METHOD = re.compile(r"(?!using|static_assert|friend|//)[^=({]*?[ &*](?:[a-z]\w*|operator\S+?)\(")
+INCLUDE = re.compile(r'^#include ["<](\S+)[">]', re.M)
 
 
 def spread_classes(sources: dict[str, str]) -> Iterator[str]:
@@ -67,6 +68,59 @@ def crowded_folders(names: list[str]) -> Iterator[str]:
     for folder, count in sorted(counts.items()):
         if count > FOLDER_FILES_MAX:
             yield f"{folder}: {count} source files, at most {FOLDER_FILES_MAX}: add subfolders"
+
+
+def include_graphs(sources: dict[str, str]) -> dict[str, dict[str, set[str]]]:
+    """For each folder, which of its parts include which. A part is a subfolder with all that is in
+    it, such as "table/", or a header with its source file, such as "kv_store"."""
+    def parts(name: str) -> list[str]:
+        return [f"{folder}/" for folder in PurePath(name).parent.parts] + [PurePath(name).stem]
+
+    graphs: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+    for name, text in sources.items():
+        if name.endswith("_test.cc") or text.startswith("// For tests:"):
+            continue
+        for included in sources.keys() & INCLUDE.findall(text):
+            folder = ""
+            for user, used in zip(parts(name), parts(included)):
+                if user != used:
+                    graphs[folder or "./"][user].add(used)
+                    break
+                folder += user
+    return graphs
+
+
+def reachable(graph: dict[str, set[str]], start: str) -> set[str]:
+    found: set[str] = set()
+    unread = [start]
+    while unread:
+        more = graph.get(unread.pop(), set()) - found
+        found |= more
+        unread += more
+    return found
+
+
+def folder_cycles(sources: dict[str, str]) -> set[str]:
+    """Each cycle is a folder and those of its subfolders that all reach each other by includes, as
+    in "a/: b c". A "." among them means that it also leads through files of the folder itself."""
+    cycles = set()
+    for folder, graph in include_graphs(sources).items():
+        reach = {part: reachable(graph, part) for part in graph}
+        for part in graph:
+            if part.endswith("/") and part in reach[part]:
+                members = {other[:-1] if other.endswith("/") else "."
+                           for other in reach[part] if part in reach.get(other, ())}
+                cycles.add(f"{folder}: {' '.join(sorted(members))}")
+    return cycles
+
+
+def cycle_complaints(sources: dict[str, str], listed: set[str]) -> Iterator[str]:
+    cycles = folder_cycles(sources)
+    for cycle in sorted(cycles - listed):
+        yield (f"{cycle}: these folders include each other; move what they share below them, or "
+               "update CYCLES in tests/tidy.py if a listed cycle has shrunk")
+    for cycle in sorted(listed - cycles):
+        yield f"{cycle}: this cycle has changed or is gone; update CYCLES in tests/tidy.py"
 
 
 def structure_complaints(sources: dict[str, str]) -> Iterator[str]:

@@ -3,7 +3,8 @@
 
 import unittest
 
-from structure import FOLDER_FILES_MAX, METHODS_MAX, structure_complaints
+from structure import (FOLDER_FILES_MAX, METHODS_MAX, cycle_complaints, folder_cycles,
+                       structure_complaints)
 
 
 def complaints(sources):
@@ -46,6 +47,40 @@ class StructureTest(unittest.TestCase):
         full = {f"a/{n}.h": "" for n in range(FOLDER_FILES_MAX)}
         self.assertEqual(complaints(full | {"a/one_test.cc": "", "a/b/one.h": ""}), [])
         self.assertEqual(len(complaints(full | {"a/one.cc": ""})), 1)
+
+
+def including(*headers):
+    return "".join(f'#include "{name}"\n' for name in headers)
+
+
+class CycleTest(unittest.TestCase):
+    LAYERED = {"a/top/t.h": including("a/middle/deep/m.h"),
+               "a/middle/deep/m.h": including("a/low/l.h"), "a/low/l.h": ""}
+    CYCLIC = LAYERED | {"a/low/other.cc": including("a/middle/deep/m.h")}
+
+    def test_a_cycle_is_refused_unless_it_is_listed(self):
+        [found] = cycle_complaints(self.CYCLIC, set())
+        self.assertIn("a/: low middle: these folders include each other", found)
+        self.assertEqual(list(cycle_complaints(self.CYCLIC, {"a/: low middle"})), [])
+
+    def test_a_listed_cycle_may_not_grow(self):
+        grown = self.CYCLIC | {"a/low/l.cc": including("a/top/t.h")}
+        found = next(cycle_complaints(grown, {"a/: low middle"}))
+        self.assertIn("a/: low middle top: these folders include each other", found)
+
+    def test_a_cycle_that_is_gone_must_leave_the_list(self):
+        [found] = cycle_complaints(self.LAYERED, {"a/: low middle"})
+        self.assertIn("is gone", found)
+
+    def test_the_files_of_the_parent_count_one_by_one(self):
+        tree = {"a/all.h": "", "a/all.cc": including("a/b/b.h"), "a/types.h": ""}
+        self.assertEqual(folder_cycles(tree | {"a/b/b.h": including("a/types.h")}), set())
+        self.assertEqual(folder_cycles(tree | {"a/b/b.h": including("a/all.h")}), {"a/: . b"})
+
+    def test_tests_and_their_headers_make_no_cycle(self):
+        upwards = including("a/top/t.h")
+        tests = {"a/low/l_test.cc": upwards, "a/low/harness.h": "// For tests: a rig.\n" + upwards}
+        self.assertEqual(folder_cycles(self.LAYERED | tests), set())
 
 
 if __name__ == "__main__":

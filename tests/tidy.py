@@ -1,21 +1,22 @@
 #!/usr/bin/env python3
 """House rules that a machine can check, over every file of the tree: line and function length,
-the size of classes and folders, layers, which headers are installed, words that promise work
-instead of doing it, and clang-format."""
+the size of classes and folders, layers, cycles between folders, which headers are installed, words
+that promise work instead of doing it, and clang-format. With --cycles it only prints the cycles."""
 
 import re
 import shutil
 import subprocess
 import sys
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
-from structure import structure_complaints
+from structure import cycle_complaints, folder_cycles, structure_complaints
 
 ROOT = Path(__file__).resolve().parent.parent
 LINE_MAX = 100
 FUNCTION_LINES_MAX = 70
-# Which folders a folder may include. A longer path wins over its parent.
+# Which folders a folder may include.
 LAYERS = {
     "dataplane": ["dataplane"],
     "consensus": ["dataplane", "consensus"],
@@ -25,6 +26,30 @@ LAYERS = {
     "proxy": ["dataplane", "consensus", "statemachine", "services", "proxy"],
     "node": ["dataplane", "consensus", "statemachine", "recovery", "services", "proxy", "node"],
 }
+# The store and the entities on it may include nothing of Redis or Lua.
+BELOW_REDIS = ("services/kv/", "services/entity/")
+# The cycles of includes that remain in the product, as the option --cycles prints them. Each
+# names a folder and its subfolders in the cycle; "." is the folder's own files. They only shrink.
+CYCLES = """
+consensus/: . acceptor clock coordinator learner membership proposer verification wire
+dataplane/: . hosts udp
+node/: assembly config
+perf/bench/: . harness load
+perf/bench/: cluster workloads
+proxy/: . access administration blocking cluster commands connection debugging eviction health
+  pubsub resp sentinel services settings tls tracking transactions
+recovery/: archive backup
+recovery/: import store
+recovery/: loader transfer
+services/: lua native rdb redis
+services/kv/: . changes collections eviction table undo
+services/lua/: . core libraries
+services/redis/: . keys notifications pubsub sorted_sets streams
+statemachine/: execution import sessions storage
+statemachine/execution/: . checkpointing outputs parallelizers sequencer speculation worker
+tools/cli/: backup cluster demo dev health node recorder replay top
+tools/cli/: follow migrate
+"""
 # Programs know two headers of the services by these paths. Each only includes the real header, and
 # no layer may use it.
 FORWARDING = {"statemachine/btree/btree_codec.h", "statemachine/kv/kv_codec.h"}
@@ -100,6 +125,9 @@ def complaints(path):
         if include and folder in LAYERS and not test and name not in FORWARDING:
             if (ROOT / include[2]).is_dir() and include[2] not in LAYERS[folder]:
                 yield f"{name}:{number}: {folder} may not include {include[2]}"
+            if name.startswith(BELOW_REDIS) and include[2] == "services" \
+                    and not include[1].startswith(BELOW_REDIS):
+                yield f"{name}:{number}: the store and the entities may not include {include[1]}"
             if include[1] in FORWARDING:
                 yield f"{name}:{number}: include this header from services/"
         if re.match(r"#include [\"<]rte_", line) and not name.startswith("dataplane/dpdk/"):
@@ -166,8 +194,16 @@ def unformatted(files):
 
 def main():
     files = sources()
+    texts = {str(path.relative_to(ROOT)): path.read_text() for path in files}
+    product = {name: text for name, text in texts.items()
+               if not name.startswith(("tests/", "docs/")) and name not in FORWARDING}
+    if sys.argv[1:] == ["--cycles"]:
+        for cycle in sorted(folder_cycles(product)):
+            print(textwrap.fill(cycle, LINE_MAX, subsequent_indent="  "))
+        return 0
     found = [line for path in files for line in complaints(path)]
-    found += structure_complaints({str(path.relative_to(ROOT)): path.read_text() for path in files})
+    found += structure_complaints(texts)
+    found += cycle_complaints(product, set(CYCLES.strip().replace("\n  ", " ").splitlines()))
     found += public_header_complaints()
     found += unformatted([path for path in files if path.suffix != ".py"])
     print("\n".join(found))
