@@ -1,6 +1,6 @@
 // Brings key classes that were saved as of different instances up to the last of them, by executing
-// each logged write on the classes that do not contain it. OldCheckpoint makes it, and the engine's
-// sequencer then owns it.
+// each logged write on the classes that do not contain it. OldCheckpoint makes it, and the engine
+// then owns it.
 #pragma once
 
 #include <cstddef>

@@ -144,14 +144,35 @@ void Engine::adopt_state(consensus::Instance instance, bool is_recorded) {
   idle_.forget_proposal();
   installed_.store(raw(instance), std::memory_order_release);
   sequencer_.jump_to(instance);
-  sequencer_.set_importer(nullptr);
+  importer_.reset();
 }
 
 void Engine::imported(consensus::Instance instance, std::unique_ptr<Importer> importer) {
   adopt_state(instance, false);
   publisher_.set_executed(instance);
-  sequencer_.set_importer(std::move(importer));
-  if (sequencer_.is_importing()) storage().phase.store(StorageLink::Phase::kImporting);
+  importer_ = std::move(importer);
+  if (importer_ == nullptr) return;
+  storage().phase.store(StorageLink::Phase::kImporting);
+  finish_import_at(instance);
+}
+
+/// Returns false if the delivery is the first value after the import. Reads, queries and proposed
+/// values are dropped, because the state is not that of any one instance yet. Clients ask again.
+bool Engine::offer_to_importer(consensus::Delivery& delivery) {
+  const bool is_ordered =
+      delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect;
+  if (!is_ordered || !sequencer_.concerns_replica(delivery.value)) return true;
+  finish_import_at(delivery.instance - 1);
+  if (importer_ != nullptr) sequencer_.take_imported(std::move(delivery), *importer_);
+  return importer_ != nullptr;
+}
+
+/// Ends the import if it needs no value after `instance`.
+void Engine::finish_import_at(consensus::Instance instance) {
+  if (instance < importer_->through()) return;
+  std::exchange(importer_, nullptr)->finish();
+  publisher_.on_state_changed();
+  storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_release);
 }
 
 dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
@@ -193,7 +214,9 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
 std::uint32_t Engine::take_deliveries(Nanos now, std::uint32_t budget) {
   for (std::uint32_t taken = 0;; ++taken) {
     const bool drops = restorer_.drops_deliveries();
-    if ((!drops && !sequencer_.resume()) || taken == budget) return taken;
+    if (!drops && !sequencer_.resume()) return taken;
+    if (importer_ != nullptr) finish_import_at(sequencer_.sequenced());
+    if (taken == budget) return taken;
     if (is_held_up()) [[unlikely]] {
       return taken + (catch_up() ? 1 : 0);
     }
@@ -239,6 +262,7 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
     default:
       break;
   }
+  if (importer_ != nullptr && offer_to_importer(delivery)) return true;
   const bool is_backlogged = (DEFECT(kReplicaSkipsWrite) || DEFECT(kPackedRefusedIfBusy)) &&
                              rings_.deliveries.size() == rings_.deliveries.capacity();
   sequencer_.take(std::move(delivery), is_backlogged, now);
@@ -247,15 +271,10 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
 
 /// Publishes the engine's figures, and makes its own proposals. Returns when to be called again.
 Nanos Engine::do_own_work(Nanos now) {
-  const bool is_importing = sequencer_.is_importing();
-  if (!is_importing &&
-      storage().phase.load(std::memory_order_acquire) == StorageLink::Phase::kImporting) {
-    storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_release);
-  }
   // The services may be asked for their size only while no worker executes them.
   if (context_.ring.empty()) limits_.publish();
   if (context_.state.is_given) return kNever;
-  limits_.propose(idle_.proposal(), !is_importing, now);
+  limits_.propose(idle_.proposal(), importer_ == nullptr, now);
   Nanos deadline = kNever;
   if (division_ != nullptr) {
     deadline = division_->poll(idle_.proposal(), now);

@@ -90,6 +90,8 @@ class Engine final : public dataplane::Stage {
   std::vector<std::unique_ptr<Executor>> make_executors();
   std::uint32_t take_deliveries(Nanos now, std::uint32_t budget);
   bool take(consensus::Delivery& delivery, Nanos now);
+  bool offer_to_importer(consensus::Delivery& delivery);
+  void finish_import_at(consensus::Instance instance);
   bool is_held_up() const;
   bool catch_up();
   void adopt_state(consensus::Instance instance, bool is_recorded);
@@ -120,7 +122,8 @@ class Engine final : public dataplane::Stage {
   CheckpointCutter cuts_;
   StateRestorer restorer_;
   UnitBuilder builder_;
-  std::uint32_t postponed_cuts_ = 0;  // until the load has ended
+  std::unique_ptr<Importer> importer_;  // null unless an import is under way
+  std::uint32_t postponed_cuts_ = 0;    // until the load has ended
   std::atomic<std::uint64_t> installed_{0};
 };
 

@@ -1,5 +1,5 @@
 // Completes a state whose key classes an earlier release saved as of different instances. The
-// sequencer gives it the writes of those instances instead of publishing them to the workers, and
+// engine gives it the writes of those instances instead of publishing them to the workers, and
 // answers nothing meanwhile. recovery/import implements it.
 #pragma once
 
@@ -8,7 +8,7 @@
 
 namespace annulus::statemachine {
 
-/// All methods are called by the sequencer while the workers are idle.
+/// All methods are called on the sequencer's core while the workers are idle.
 class Importer {
  public:
   virtual ~Importer() = default;

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "dataplane/defect.h"
-#include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/client.h"
 
@@ -40,14 +39,20 @@ bool is_at_position(const SessionDirectory& sessions, const CommandHeader& read)
 
 BatchClassifier::BatchClassifier(ExecutionContext& context, CommandPlacer& placer,
                                  SystemCommands& system, WorkerCounters& counters)
-    : state_(context.state),
+    : context_(context),
+      state_(context.state),
       placer_(placer),
       system_(system),
       counters_(counters),
       commands_(kCommandsPerBatchMax) {}
 
-bool BatchClassifier::begin(std::span<const std::byte> batch, const Job& job) {
+bool BatchClassifier::begin(std::span<const std::byte> batch, consensus::PartitionMask mask,
+                            const Job& job) {
   job_ = job;
+  restrictions_ = {.is_refused = is_refused(mask),
+                   .has_other_tag_rules = has_other_tag_rules(mask),
+                   .is_skipped = (has_other_tag_rules(mask) && context_.has_other_groups()) ||
+                                 (state_.fence.is_up() && job.purpose != Purpose::kReads)};
   count_ = next_ = 0;
   next_offset_ = sizeof(BatchHeader);
   if (!parse_batch(batch, commands_, count_)) return false;
@@ -60,6 +65,7 @@ bool BatchClassifier::begin_unreadable(std::uint32_t count) {
   static const CommandHeader kInvalid{.service = 0xff, .flags = 0xff};
   if (count > commands_.size()) return false;
   job_ = {};
+  restrictions_ = {};
   next_ = next_offset_ = 0;
   count_ = count;
   std::fill_n(commands_.begin(), count, Command{&kInvalid, {}});
@@ -77,14 +83,15 @@ void BatchClassifier::fill(Descriptor& descriptor) {
   descriptor_ = &descriptor;
   descriptor.first_command = next_;
   descriptor.first_offset = next_offset_;
-  if ((job_.has_other_tag_rules || job_.is_skipped) && next_ == 0 && !done()) send_tag_rules();
+  if ((restrictions_.has_other_tag_rules || restrictions_.is_skipped) && next_ == 0 && !done())
+    send_tag_rules();
   for (bool ends = done(); !ends;) {
     const Command& command = commands_[next_];
     const bool was_barrier = is_at_barrier();
     const std::uint32_t bytes = command_bytes(command.header->bytes);
     descriptor.own_entries.push_back(IndexEntry::make(kSequencerClass, bytes));
     descriptor.verdicts.push_back(Verdict::kExecute);
-    if (job_.is_skipped && (placer_.is_placeable(command) || is_long_command(command))) {
+    if (restrictions_.is_skipped && (placer_.is_placeable(command) || is_long_command(command))) {
       classify_skipped(command);
     } else if (job_.purpose == Purpose::kOrdered) {
       classify_ordered(command);
@@ -111,7 +118,7 @@ void BatchClassifier::send_tag_rules() {
   const bool is_current =
       job_.purpose == Purpose::kOrdered || tag_rules_version_of(mask) < state_.tag_rules.version;
   if (!is_stream_mask(mask) || !is_current) return;
-  bool is_affected = job_.has_other_tag_rules;
+  bool is_affected = restrictions_.has_other_tag_rules;
   for (const Command& command : std::span{commands_}.first(count_)) {
     if (!placer_.is_placeable(command) && !is_long_command(command)) continue;
     if (is_executed_write(state_.sessions, *command.header)) return;
@@ -144,7 +151,7 @@ void BatchClassifier::classify_system(const Command& command) {
   if (is_write && !admit(command)) return;
   const std::optional<Outcome> outcome =
       system_.execute(command, batch_header(), descriptor_->recipient.instance, job_.activity);
-  job_.is_skipped |= state_.fence.is_up();
+  restrictions_.is_skipped |= state_.fence.is_up();
   if (!outcome) return;
   if (outcome->status == CommandStatus::kMalformed) {
     counters_[WorkerCounter::kMalformedCommands].add();
@@ -155,7 +162,7 @@ void BatchClassifier::classify_system(const Command& command) {
 /// Only the replying replica executes a read, and no replica keeps anything of it (T10).
 void BatchClassifier::classify_read(const Command& command) {
   if (!descriptor_->replying) return counters_[WorkerCounter::kReadsSkipped].add();
-  if (job_.is_refused) return answer({CommandStatus::kOtherPartition, {}});
+  if (restrictions_.is_refused) return answer({CommandStatus::kOtherPartition, {}});
   const CommandHeader& header = *command.header;
   // A stream's batch itself has the positioned reads whose keys a tag rule has moved elsewhere.
   const bool is_positioned =
@@ -248,8 +255,9 @@ void BatchClassifier::classify_queried(const Command& command) {
 bool BatchClassifier::admit(const Command& command) {
   switch (state_.sessions.admit(*command.header, job_.activity)) {
     case Admission::kExecute:
-      if (job_.is_refused) answer_and_cache(*command.header, {CommandStatus::kOtherPartition, {}});
-      return !job_.is_refused;
+      if (restrictions_.is_refused)
+        answer_and_cache(*command.header, {CommandStatus::kOtherPartition, {}});
+      return !restrictions_.is_refused;
     case Admission::kRepeat:
       counters_[WorkerCounter::kRepeated].add();
       repeat(command);

@@ -8,6 +8,7 @@
 #include <span>
 #include <vector>
 
+#include "statemachine/batch/stream_mask.h"
 #include "statemachine/execution/sequencer/command_placer.h"
 #include "statemachine/execution/sequencer/system_commands.h"
 #include "statemachine/import/importer.h"
@@ -27,18 +28,17 @@ class BatchClassifier {
     consensus::Instance activity{};  // as in SessionDirectory
     Importer* importer = nullptr;    // executes the writes in place of the workers
     bool is_positioned = false;      // The batch has positioned reads.
-    bool is_refused = false;         // Its client could not collect the answers of all groups.
-    bool has_other_tag_rules = false;
-    /// Its client would wait for the wrong groups, or a fence is up. No command of a service is
-    /// executed.
-    bool is_skipped = false;
   };
 
   BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
                   WorkerCounters& counters);
 
+  /// Whether a batch with this mask must come here, however good its index is.
+  bool is_needed_for(consensus::PartitionMask mask) const {
+    return is_refused(mask) || has_other_tag_rules(mask) || state_.fence.is_up();
+  }
   /// Returns false if the batch is malformed. Its bytes must stay valid until done().
-  bool begin(std::span<const std::byte> batch, const Job& job);
+  bool begin(std::span<const std::byte> batch, consensus::PartitionMask mask, const Job& job);
   /// For a batch of `count` commands that cannot be unpacked. Each is answered kMalformed.
   bool begin_unreadable(std::uint32_t count);
 
@@ -57,6 +57,22 @@ class BatchClassifier {
   void fill(Descriptor& descriptor);
 
  private:
+  struct Restrictions {
+    bool is_refused = false;
+    bool has_other_tag_rules = false;
+    /// No command of a service is executed, because the client would wait for the wrong groups, or
+    /// because a fence is up.
+    bool is_skipped = false;
+  };
+
+  /// A cluster that was split into slices refuses a client of an earlier release, because that
+  /// would take the answer of one group for that of all.
+  bool is_refused(consensus::PartitionMask mask) const {
+    return context_.options.has_slices && context_.has_other_groups() && !is_stream_mask(mask);
+  }
+  bool has_other_tag_rules(consensus::PartitionMask mask) const {
+    return is_stream_mask(mask) && tag_rules_version_of(mask) != state_.tag_rules.version;
+  }
   void send_tag_rules();
   void classify_skipped(const Command& command);
   void classify_ordered(const Command& command);
@@ -75,11 +91,13 @@ class BatchClassifier {
     return *reinterpret_cast<const BatchHeader*>(descriptor_->batch.data());
   }
 
+  const ExecutionContext& context_;
   EngineState& state_;
   CommandPlacer& placer_;
   SystemCommands& system_;
   WorkerCounters& counters_;
   Job job_;
+  Restrictions restrictions_;
   std::vector<Command> commands_;
   std::uint32_t count_ = 0;
   std::uint32_t next_ = 0;

@@ -6,6 +6,7 @@
 #include <span>
 #include <vector>
 
+#include "statemachine/batch/stream_mask.h"
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/worker_counters.h"
 
@@ -39,8 +40,17 @@ class CommandPlacer {
   void place_repeat(Descriptor& descriptor, std::uint32_t index, const Command& command);
 
   /// Places what the client's index leaves undeclared. An invalid command stays as it is, and the
-  /// first worker refuses it. With `ignores_classes`, all commands count as undeclared.
-  void place_undeclared(Descriptor& descriptor, bool ignores_classes);
+  /// first worker refuses it. All commands count as undeclared if the client has hashed their keys
+  /// differently: with another setting for hash tags, or without the tag rules, which only a client
+  /// with a stream mask learns.
+  void complete_index(Descriptor& descriptor, const BatchIndex& index,
+                      consensus::PartitionMask mask) {
+    const bool ignores_classes = index.footer.has_hash_tags() != context_.options.hash_tags ||
+                                 (!context_.state.tag_rules.bytes.empty() && !is_stream_mask(mask));
+    if (ignores_classes || index.footer.has_undeclared() || skips_other_groups_) {
+      place_undeclared(descriptor, ignores_classes);
+    }
+  }
 
  private:
   /// The classes of a command's parts.
@@ -55,6 +65,7 @@ class CommandPlacer {
   consensus::PartitionMask partitions_of(const Command& command) const {
     return context_.layout.needs(command.header->service, command.body).partitions;
   }
+  void place_undeclared(Descriptor& descriptor, bool ignores_classes);
   bool place_here(Descriptor& descriptor, std::uint32_t index, const Command& command);
   void skip_declared(Descriptor& descriptor) const;
   Reach reach_of(const AtomicCommand& command);

@@ -92,6 +92,7 @@ bool Sequencer::drain() {
 }
 
 void Sequencer::jump_to(Instance instance) {
+  CHECK(proposed_.published() == 0);
   sequenced_ = instance;
   proposed_.clear();
   publisher_.on_state_changed();
@@ -99,6 +100,7 @@ void Sequencer::jump_to(Instance instance) {
 
 /// The instances since the last value concerned other replicas, or nobody.
 void Sequencer::publish_cut(Cut& cut) {
+  CHECK(is_between_values());
   if (!DEFECT(kSpeculationCopied)) cancel_speculation();
   sequenced_ = cut.through;
   Descriptor& descriptor = context_.ring.next();
@@ -108,27 +110,19 @@ void Sequencer::publish_cut(Cut& cut) {
 }
 
 void Sequencer::begin_loading(WaitingCommands* commands, const MemoryBudget& room) {
+  CHECK(proposed_.published() == 0);
   is_classifying_ = false;
   value_ = {};
   publisher_.begin_loading(commands, room, sequenced_);
 }
 
-void Sequencer::set_importer(std::unique_ptr<Importer> importer) {
-  importer_ = std::move(importer);
-  if (importer_ != nullptr && sequenced_ >= importer_->through()) finish_import();
-}
-
-void Sequencer::finish_import() {
-  std::exchange(importer_, nullptr)->finish();
-  publisher_.on_state_changed();
-}
-
 void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos now) {
+  DCHECK(is_between_values());
   if (delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect) {
     // The learner hears only later that some partitions have stopped concerning the replica.
     if (concerns_replica(delivery.value)) take_ordered(std::move(delivery), is_backlogged);
-  } else if (importer_ != nullptr || context_.state.is_given) {
-    return;  // The state is not that of any one instance yet, or is outdated. Clients ask again.
+  } else if (context_.state.is_given) {
+    return;  // Another group has taken over, so the state is outdated. Clients ask again.
   } else if (delivery.kind == DeliveryKind::kProposed) {
     if (!is_loading()) proposed_.add(std::move(delivery), now);
   } else {
@@ -141,32 +135,39 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   recent_.insert(delivery.value.id);
   if (confirm(delivery)) return;
   cancel_speculation();
-  if (importer_ != nullptr && sequenced_ > importer_->through()) finish_import();
-  const Instance activity = activity_of(delivery);
-  const bool is_membership = delivery.value.membership();
-  if (is_membership) delivery.bytes.reset();  // They are no batch.
-  const bool is_open = open(std::move(delivery), DEFECT(kPackedRefusedIfBusy) && is_backlogged) &&
-                       !(DEFECT(kReplicaSkipsWrite) && is_backlogged);
-  value_.is_ordered = true;
-  value_.replying = is_open && importer_ == nullptr && replies_to(value_.delivery);
-  if (is_open && importer_ == nullptr) add_positioned_reads();
+  bool is_open = open_ordered(std::move(delivery), is_backlogged);
+  if (DEFECT(kReplicaSkipsWrite) && is_backlogged) is_open = false;
+  if (!is_open) return publish_empty();
+  prepare_replies();
   BatchIndex index;
-  const bool is_indexed = is_open && may_use_index() && importer_ == nullptr &&
-                          find_index(value_.delivery.bytes.bytes(), index) &&
-                          sessions_.accepts(index.runs);
-  proposed_.on_decided(sequenced_, is_indexed && !has_writes(index.runs));
-  if (is_indexed) {
-    sessions_.admit(index.runs, activity);
-    if (value_.is_positioned) context_.options.local_reads->forget(value_.delivery.value.id);
-    publish(describe_indexed(index), true);
-  } else if (!is_open || !begin_classifying({.activity = activity,
-                                             .importer = importer_.get(),
-                                             .is_positioned = value_.is_positioned})) {
-    // An empty descriptor moves executed() on.
-    counters_[WorkerCounter::kDropMalformedValue].add(is_membership ? 0 : 1);
-    value_.header = nullptr;
-    publish(begin_descriptor(), true);
-  }
+  if (!find_usable_index(index) || !sessions_.accepts(index.runs)) return classify_ordered(nullptr);
+  proposed_.on_decided(sequenced_, !has_writes(index.runs));
+  sessions_.admit(index.runs, activity_of(value_.delivery));
+  if (value_.is_positioned) context_.options.local_reads->forget(value_.delivery.value.id);
+  publish(describe_indexed(index), true);
+}
+
+void Sequencer::take_imported(Delivery&& delivery, Importer& importer) {
+  CHECK(is_between_values() && proposed_.published() == 0);
+  sequenced_ = delivery.instance;
+  recent_.insert(delivery.value.id);
+  open_ordered(std::move(delivery), false) ? classify_ordered(&importer) : publish_empty();
+}
+
+void Sequencer::classify_ordered(Importer* importer) {
+  const BatchClassifier::Job job{.activity = activity_of(value_.delivery),
+                                 .importer = importer,
+                                 .is_positioned = value_.is_positioned};
+  if (!begin_classifying(job)) return publish_empty();
+  proposed_.on_decided(sequenced_, false);
+}
+
+/// A decided value that is no batch still gets a descriptor, because that moves executed() on.
+void Sequencer::publish_empty() {
+  proposed_.on_decided(sequenced_, false);
+  counters_[WorkerCounter::kDropMalformedValue].add(value_.delivery.value.membership() ? 0 : 1);
+  value_.header = nullptr;
+  publish(begin_descriptor(), true);
 }
 
 /// Reads and queries see only decided state.
@@ -183,8 +184,7 @@ void Sequencer::take_unordered(Delivery&& delivery) {
   }
   counters_[WorkerCounter::kReads].add(value_.header->count);
   BatchIndex index;
-  if (!may_use_index() || !find_index(value_.delivery.bytes.bytes(), index) ||
-      !index.runs.empty()) {
+  if (!find_usable_index(index) || !index.runs.empty()) {
     cancel_speculation();
     begin_classifying({.purpose = Purpose::kReads});
     return;
@@ -229,6 +229,7 @@ void Sequencer::cancel_speculation() {
 }
 
 std::uint32_t Sequencer::speculate(Nanos now) {
+  DCHECK(is_between_values());
   if (now >= proposed_.deadline()) {
     cancel_speculation();
     proposed_.clear();
@@ -248,13 +249,11 @@ std::uint32_t Sequencer::speculate(Nanos now) {
 
 bool Sequencer::publish_proposed(const Delivery& delivery) {
   BatchIndex index;
-  bool is_published = open(Delivery(delivery)) && may_use_index() &&
-                      find_index(value_.delivery.bytes.bytes(), index) &&
+  bool is_published = open(Delivery(delivery)) && find_usable_index(index) &&
                       (speculate_ == Speculate::kEverything || !has_writes(index.runs)) &&
                       sessions_.accepts(index.runs);
   if (is_published) {
-    value_.replying = replies_to(delivery);
-    add_positioned_reads();
+    prepare_replies();
     CHECK(find_index(value_.delivery.bytes.bytes(), index));
     Descriptor& descriptor = describe_indexed(index);
     descriptor.recipient.instance = delivery.instance;
@@ -267,13 +266,13 @@ bool Sequencer::publish_proposed(const Delivery& delivery) {
 
 /// Makes it the open value, and unpacks it. One that cannot be unpacked stays as it is. Returns
 /// false if its header is wrong.
-bool Sequencer::open(Delivery&& delivery, bool refuses_packed) {
+bool Sequencer::open(Delivery&& delivery, bool is_backlogged) {
   value_ = {.delivery = std::move(delivery)};
   dataplane::Slice& bytes = value_.delivery.bytes;
   if (BatchUnpacker::packed(bytes.bytes())) {
     counters_[WorkerCounter::kPacked].add();
-    dataplane::Slice unpacked =
-        refuses_packed ? dataplane::Slice() : unpacker_.unpack(bytes.bytes());
+    dataplane::Slice unpacked = unpacker_.unpack(bytes.bytes());
+    if (DEFECT(kPackedRefusedIfBusy) && is_backlogged) unpacked.reset();
     if (unpacked) bytes = std::move(unpacked);
   }
   // A batch may wait long for its classes, and the network needs its buffers back.
@@ -284,9 +283,19 @@ bool Sequencer::open(Delivery&& delivery, bool refuses_packed) {
   return value_.header != nullptr;
 }
 
-/// Replaces the open value by its positioned batch, if a client of this process has made one. That
-/// has the same writes in the same order, so the state does not depend on it.
-void Sequencer::add_positioned_reads() {
+inline bool Sequencer::open_ordered(Delivery&& delivery, bool is_backlogged) {
+  if (delivery.value.membership()) delivery.bytes.reset();  // They are no batch.
+  const bool is_open = open(std::move(delivery), is_backlogged);
+  value_.is_ordered = true;
+  value_.replying = false;
+  return is_open;
+}
+
+/// Decides whether this replica answers the open value. If a client of this process has made a
+/// positioned batch for it, that replaces the value. It has the same writes in the same order, so
+/// the state does not depend on it.
+void Sequencer::prepare_replies() {
+  value_.replying = replies_to(value_.delivery);
   consensus::LocalReads* const local = context_.options.local_reads;
   if (local == nullptr) return;
   Delivery& delivery = value_.delivery;
@@ -299,31 +308,20 @@ void Sequencer::add_positioned_reads() {
   value_.replying = value_.is_positioned = true;
 }
 
-/// A client of an earlier release does not know that a cluster with one partition can be split. It
-/// would take the answer of one group for that of all.
-bool Sequencer::is_refused() const {
-  return context_.options.has_slices && context_.has_other_groups() &&
-         !is_stream_mask(value_.delivery.value.mask);
-}
-
-bool Sequencer::has_other_tag_rules() const {
-  const consensus::PartitionMask mask = value_.delivery.value.mask;
-  return is_stream_mask(mask) && tag_rules_version_of(mask) != context_.state.tag_rules.version;
+/// Returns false if the open value has to go to the classifier.
+inline bool Sequencer::find_usable_index(BatchIndex& index) const {
+  return !classifier_.is_needed_for(value_.delivery.value.mask) &&
+         find_index(value_.delivery.bytes.bytes(), index);
 }
 
 /// The clients of a batch that cannot be unpacked are told so.
-bool Sequencer::begin_classifying(BatchClassifier::Job job) {
-  job.is_refused = is_refused();
-  job.has_other_tag_rules = has_other_tag_rules();
-  job.is_skipped =
-      (job.has_other_tag_rules && context_.has_other_groups()) ||
-      (context_.state.fence.is_up() && job.purpose != BatchClassifier::Purpose::kReads);
+bool Sequencer::begin_classifying(const BatchClassifier::Job& job) {
   const std::span<const std::byte> bytes = value_.delivery.bytes.bytes();
   if (BatchUnpacker::packed(bytes)) {
     is_classifying_ = classifier_.begin_unreadable(value_.header->count);
     counters_[WorkerCounter::kRefusedPacked].add(is_classifying_ ? 1 : 0);
   } else {
-    is_classifying_ = classifier_.begin(bytes, job);
+    is_classifying_ = classifier_.begin(bytes, value_.delivery.value.mask, job);
   }
   if (!is_classifying_) value_.delivery.bytes.reset();
   return is_classifying_;
@@ -370,17 +368,12 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
   descriptor.growth = {
       index.footer.services, ordinary_growth(index.commands_end, index.entries.size()),
       (index.footer.services & kOutputsBit) != 0, static_cast<std::uint32_t>(index.entries.size())};
-  // Only a client with a stream mask learns the tag rules.
-  const bool ignores_classes =
-      index.footer.has_hash_tags() != context_.options.hash_tags ||
-      (!context_.state.tag_rules.bytes.empty() && !is_stream_mask(value_.delivery.value.mask));
-  if (ignores_classes || index.footer.has_undeclared() || placer_.skips_other_groups()) {
-    placer_.place_undeclared(descriptor, ignores_classes);
-  }
+  placer_.complete_index(descriptor, index, value_.delivery.value.mask);
   return descriptor;
 }
 
 void Sequencer::publish(Descriptor& descriptor, bool is_last) {
+  DCHECK(proposed_.published() == 0 && is_last != is_classifying_);
   descriptor.is_ordered = value_.is_ordered;
   descriptor.ends_value = is_last && value_.is_ordered;
   if (value_.delivery.kind == DeliveryKind::kQuery) {
@@ -392,9 +385,6 @@ void Sequencer::publish(Descriptor& descriptor, bool is_last) {
   if (is_last) {
     sessions_.end_batch();
     value_.delivery.bytes.reset();
-  }
-  if (descriptor.ends_value && importer_ != nullptr && sequenced_ == importer_->through()) {
-    finish_import();
   }
   publisher_.publish();
 }
@@ -411,8 +401,8 @@ bool Sequencer::replies_to(const Delivery& delivery) {
 
 bool Sequencer::concerns_replica(const consensus::Value& value) const {
   if (context_.held_partitions() == consensus::kAllPartitions) return true;
-  return intersects(value.mask, context_.held_partitions()) &&
-         (!context_.state.is_given || DEFECT(kGiverGoesOn));
+  if (DEFECT(kGiverGoesOn)) return intersects(value.mask, context_.held_partitions());
+  return intersects(value.mask, context_.held_partitions()) && !context_.state.is_given;
 }
 
 /// A session has to end in all partitions or in none, and these admit different commands of it. So
@@ -421,10 +411,9 @@ Instance Sequencer::activity_of(const Delivery& delivery) const {
   const consensus::PartitionMask mask = delivery.value.mask;
   const bool is_whole_stream = is_stream_mask(mask) && contains(mask, consensus::kAllSlices) &&
                                context_.state.versions.active().level() >= consensus::kGrowthLevel;
-  const bool is_seen_by_all =
-      (context_.options.partitions == 1 || DEFECT(kActivityOfOnePartition)) &&
-      (mask == consensus::kAllPartitions || is_whole_stream);
-  return is_seen_by_all ? delivery.instance : Instance{};
+  const bool is_seen_by_all = mask == consensus::kAllPartitions || is_whole_stream;
+  if (DEFECT(kActivityOfOnePartition) && is_seen_by_all) return delivery.instance;
+  return context_.options.partitions == 1 && is_seen_by_all ? delivery.instance : Instance{};
 }
 
 }  // namespace annulus::statemachine

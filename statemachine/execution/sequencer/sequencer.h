@@ -5,7 +5,6 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
 
 #include "consensus/learner/delivery.h"
 #include "statemachine/batch/packed_batch.h"
@@ -27,6 +26,10 @@ class Sequencer {
   /// Takes a delivery that has a value: decided, direct, proposed, a query or reads.
   /// `is_backlogged` says that the learner has no room for more.
   void take(consensus::Delivery&& delivery, bool is_backlogged, Nanos now);
+  /// Takes a decided value that concerns the replica. `importer` executes its writes in place of
+  /// the workers, and must live until resume() is true. Nothing is answered.
+  void take_imported(consensus::Delivery&& delivery, Importer& importer);
+  bool concerns_replica(const consensus::Value& value) const;
   /// Publishes proposed values. Call it when resume() is true and no delivery waits.
   std::uint32_t speculate(Nanos now);
   /// Has the workers roll back the proposed values.
@@ -52,12 +55,6 @@ class Sequencer {
   void begin_loading(WaitingCommands* commands, const MemoryBudget& room);
   void end_loading() { publisher_.end_loading(); }
   bool is_loading() const { return publisher_.is_loading(); }
-  /// Whether it may not have the state of any one instance.
-  bool is_incomplete() const { return is_loading() || is_importing(); }
-
-  /// Values through importer->through() go to the importer. Null drops it.
-  void set_importer(std::unique_ptr<Importer> importer);
-  bool is_importing() const { return importer_ != nullptr; }
 
  private:
   /// The value whose descriptors are being filled.
@@ -70,24 +67,22 @@ class Sequencer {
     std::uint32_t commands = 0;  // without positioned reads
   };
 
+  bool is_between_values() const { return !is_classifying_ && !publisher_.is_waiting(); }
   void take_ordered(consensus::Delivery&& delivery, bool is_backlogged);
   void take_unordered(consensus::Delivery&& delivery);
   bool confirm(const consensus::Delivery& delivery);
   bool publish_proposed(const consensus::Delivery& delivery);
-  void finish_import();
-  bool open(consensus::Delivery&& delivery, bool refuses_packed = false);
-  void add_positioned_reads();
-  bool begin_classifying(BatchClassifier::Job job);
-  bool is_refused() const;
-  bool has_other_tag_rules() const;
-  bool may_use_index() const {
-    return !is_refused() && !has_other_tag_rules() && !context_.state.fence.is_up();
-  }
+  bool open(consensus::Delivery&& delivery, bool is_backlogged = false);
+  bool open_ordered(consensus::Delivery&& delivery, bool is_backlogged);
+  void prepare_replies();
+  bool find_usable_index(BatchIndex& index) const;
+  void classify_ordered(Importer* importer);
+  bool begin_classifying(const BatchClassifier::Job& job);
+  void publish_empty();
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
   void publish(Descriptor& descriptor, bool is_last);
   bool replies_to(const consensus::Delivery& delivery);
-  bool concerns_replica(const consensus::Value& value) const;
   consensus::Instance activity_of(const consensus::Delivery& delivery) const;
 
   ExecutionContext& context_;
@@ -100,7 +95,6 @@ class Sequencer {
   BatchClassifier classifier_;
   ProposedValues proposed_;
   RecentValues recent_;
-  std::unique_ptr<Importer> importer_;
   OpenValue value_;
   bool is_classifying_ = false;  // value_ has commands left for classifier_
   consensus::Instance sequenced_{};

@@ -14,19 +14,25 @@ StateChecks::StateChecks(ExecutionContext& context, Sequencer& sequencer,
                                             context.executing, *exchange);
 }
 
+/// During a load or an import, the state need not be that of any one instance.
+inline bool StateChecks::is_state_incomplete() const {
+  return sequencer_.is_loading() ||
+         context_.storage.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kImporting;
+}
+
 bool StateChecks::is_request_due() const {
   Instance asked{};
   return requests_.pending(asked) && sequencer_.sequenced() >= asked;
 }
 
 Nanos StateChecks::deadline() const {
-  if (sequencer_.is_incomplete()) return kNever;
+  if (is_state_incomplete()) return kNever;
   if (is_request_due()) return 0;
   return auditor_ != nullptr ? auditor_->deadline() : kNever;
 }
 
 bool StateChecks::resume(Nanos now) {
-  if (sequencer_.is_incomplete()) return true;
+  if (is_state_incomplete()) return true;
   if (is_request_due() && !answer_request()) return false;
   if (auditor_ == nullptr || now < auditor_->deadline()) return true;
   if (sequencer_.drain()) auditor_->step(publisher_.executed(), publisher_.executed(), now);
@@ -34,7 +40,7 @@ bool StateChecks::resume(Nanos now) {
 }
 
 bool StateChecks::may_take(Instance instance, Nanos now) {
-  if (sequencer_.is_incomplete()) return true;
+  if (is_state_incomplete()) return true;
   if (Instance asked{}; requests_.pending(asked) && instance > asked && !answer_request()) {
     return false;
   }

@@ -34,6 +34,7 @@ class StateChecks {
   StateAuditor* auditor() { return auditor_.get(); }
 
  private:
+  bool is_state_incomplete() const;
   bool is_request_due() const;
   bool answer_request();
 
