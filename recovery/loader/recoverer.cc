@@ -254,7 +254,9 @@ void Recoverer::choose(Load load, Nanos now) {
   if (load_.is_fetched()) counters_[ReceiverCounter::kFetched].add();
   behind_at_ = {};
   loader_.counters()[LoaderCounter::kClassesMissing].set(link_.units.count());
-  buffer_.hold_only_from(load_.through + (DEFECT(kImageOffByOne) && load_.is_fetched() ? 2 : 1));
+  Instance first_missing = load_.through + 1;
+  if (DEFECT(kImageOffByOne) && load_.is_fetched()) first_missing = load_.through + 2;
+  buffer_.hold_only_from(first_missing);
   enter(State::kChosen, now);
 }
 

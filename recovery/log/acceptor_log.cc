@@ -206,7 +206,8 @@ void AcceptorLog::seal_superblock() {
   superblock_.configuration_bytes = static_cast<std::uint32_t>(configuration_.size());
   std::memcpy(memory_, &superblock_, sizeof superblock_);
   superblock_begin_ = begin_;
-  const Instance trimmed = DEFECT(kTrimNotKept) ? consensus::kFirstInstance : trimmed_below_;
+  Instance trimmed = trimmed_below_;
+  if (DEFECT(kTrimNotKept)) trimmed = consensus::kFirstInstance;
   const LogBegin begin{begin_, raw(trimmed), ring_.shape().origin};
   std::memcpy(memory_ + sizeof superblock_, &begin, sizeof begin);
   std::copy(configuration_.begin(), configuration_.end(),
@@ -451,7 +452,8 @@ LogProgress AcceptorLog::poll(Nanos now) {
       std::int64_t wanted = kBlockBytes;
       if (group) wanted = std::int64_t{groups_[done.token].blocks} * kBlockBytes;
       if (!group && !superblock) wanted = reader_.on_done(done.token);
-      if (whole->result != wanted && !DEFECT(kDiskErrorIgnored)) {
+      if (DEFECT(kDiskErrorIgnored)) wanted = whole->result;
+      if (whole->result != wanted) {
         fail(std::string(group        ? "a write of votes"
                          : superblock ? "a write of the superblock"
                                       : "a read") +

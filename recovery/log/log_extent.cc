@@ -49,8 +49,8 @@ bool read_extent_value(std::span<const std::byte> extent, const LogExtentRecord&
   if (bytes == 0 || into.empty()) return true;
   std::memcpy(into.data(), extent.data() + record.gathered_at, gathered);
   std::memcpy(into.data() + gathered, extent.data() + record.copied_at, bytes - gathered);
-  return dataplane::hash_bytes(into.first(bytes)) == record.record.value.content_hash ||
-         DEFECT(kLogChecksumIgnored);
+  if (DEFECT(kLogChecksumIgnored)) return true;
+  return dataplane::hash_bytes(into.first(bytes)) == record.record.value.content_hash;
 }
 
 void LogExtentParts::gather(std::span<const std::byte> pages, const dataplane::Slice& buffer) {

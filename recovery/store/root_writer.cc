@@ -108,11 +108,10 @@ bool RootWriter::poll(bool may_write) {
     if (may_write) write_pack();
     return false;
   }
-  const bool is_early = DEFECT(kHeadBeforeData) && stage_ == Stage::kParts;
-  if (stage_ == Stage::kIdle || writer_.has_failed() ||
-      (!writer_.has_written(writes_awaited_) && !is_early)) {
-    return false;
-  }
+  if (stage_ == Stage::kIdle || writer_.has_failed()) return false;
+  bool is_durable = writer_.has_written(writes_awaited_);
+  if (DEFECT(kHeadBeforeData) && stage_ == Stage::kParts) is_durable = true;
+  if (!is_durable) return false;
   if (stage_ == Stage::kParts) {
     next_head_.index = next_parts_.back();
     auto io = std::make_shared<Io>(kHeadAt[next_head_.prefix.copy] * kBlockBytes, kBlockBytes);

@@ -206,8 +206,10 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
     root_stop_.reset();
   }
   const auto end = std::ranges::find_if(written_, [this](const WrittenCut& cut) {
-    return (!writer_.has_written(cut.writes_awaited) && !DEFECT(kHeadBeforeData)) ||
-           images_.postpones(cut.number) || (root_stop_ && cut.through > *root_stop_);
+    bool is_durable = writer_.has_written(cut.writes_awaited);
+    if (DEFECT(kHeadBeforeData)) is_durable = true;
+    return !is_durable || images_.postpones(cut.number) ||
+           (root_stop_ && cut.through > *root_stop_);
   });
   if (end == written_.begin()) return;
   WrittenCut& last = *std::prev(end);
@@ -237,10 +239,10 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
     added.insert(added.end(), image.extents.begin(), image.extents.end());
   }
   catalog_.remove_unused_dependencies(removed);
-  for (const Extent& extent : removed) {
-    DEFECT(kSpaceReusedEarly) ? space_.release(extent.offset)
-                              : space_.retire(extent, head().prefix.revision);
+  if (DEFECT(kSpaceReusedEarly)) {
+    for (const Extent& extent : std::exchange(removed, {})) space_.release(extent.offset);
   }
+  for (const Extent& extent : removed) space_.retire(extent, head().prefix.revision);
   catalog_.through = last.through;
   catalog_.order_bytes = last.order_bytes;
   catalog_.directory = std::move(last.directory);

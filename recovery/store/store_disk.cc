@@ -58,9 +58,9 @@ bool lies_within(const Io& io, const Disk& disk) {
 
 Result<std::span<const std::byte>> Io::content(const Extent& extent) const {
   if (state != State::kDone) return Error{kUnreadable};
-  if (Status intact = verify(extent, data()); !intact && !DEFECT(kHalfImageInstalled)) {
-    return intact.error();
-  }
+  Status intact = verify(extent, data());
+  if (DEFECT(kHalfImageInstalled)) intact = {};
+  if (!intact) return intact.error();
   return std::span<const std::byte>(data().subspan(sizeof extent.hash));
 }
 

@@ -53,8 +53,8 @@ struct ClientSession {
   }
   /// The CommandHeader::acked_distance of a write (T9).
   std::uint16_t acked_distance(std::uint64_t sequence) const {
-    return DEFECT(kFloorRaisedAtSubmission) ? 0
-                                            : static_cast<std::uint16_t>(sequence - acked_below);
+    if (DEFECT(kFloorRaisedAtSubmission)) return 0;
+    return static_cast<std::uint16_t>(sequence - acked_below);
   }
   /// The CommandHeader::acked_distance of read `number` before the write `sequence`.
   std::uint16_t read_place(std::uint64_t sequence, std::uint32_t number) const {

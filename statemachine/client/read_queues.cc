@@ -47,8 +47,8 @@ std::span<std::byte> ReadQueues::add(const PendingCommand& command, std::uint8_t
 }
 
 bool ReadQueues::may_repeat(const Read& read) const {
-  return read.writes_before == streams_[read.command.stream].writes_submitted ||
-         DEFECT(kLostReadRepeated);
+  if (DEFECT(kLostReadRepeated)) return true;
+  return read.writes_before == streams_[read.command.stream].writes_submitted;
 }
 
 /// It visits every read, so only expire() calls it, which does that anyway.

@@ -6,10 +6,11 @@ namespace annulus::statemachine {
 
 bool ReplyAssembly::Stream::is_of(const consensus::Reply& message,
                                   const consensus::Fragment& cut) const {
-  const bool same =
+  bool same =
       key == message.stamp.stream_key() && number == message.stream && bytes == message.bytes;
-  return !fragments.complete() && value == consensus::from_wire(message.value) &&
-         (same || DEFECT(kReplyPartsMixed)) && fragments.is_cut_as(cut.count, cut.bytes);
+  if (DEFECT(kReplyPartsMixed)) same = true;
+  return !fragments.complete() && value == consensus::from_wire(message.value) && same &&
+         fragments.is_cut_as(cut.count, cut.bytes);
 }
 
 ReplyAssembly::Outcome ReplyAssembly::add(const consensus::Reply& message,

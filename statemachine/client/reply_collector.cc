@@ -123,7 +123,8 @@ inline ReplyCollector::Share ReplyCollector::share_of(PendingBatch& batch, const
   if (batch.is_misrouted || is_positioned_batch(batch.sequence) ||
       !intersects(held, command.needs()))
     return Share::kNone;
-  return DEFECT(kOneGroupAnswersForAll) ? Share::kWhole : Share::kPart;
+  if (DEFECT(kOneGroupAnswersForAll)) return Share::kWhole;
+  return Share::kPart;
 }
 
 void ReplyCollector::on_progress(PendingBatch& batch, Nanos now) {

@@ -12,7 +12,8 @@ bool ReplyMerger::wants(Place place, consensus::Instance as_of,
   const auto at = commands_.find(place.key());
   if (at == commands_.end()) return true;
   const Command& command = at->second;
-  if (as_of != command.as_of && !DEFECT(kMergeOfTwoInstances)) return as_of > command.as_of;
+  if (DEFECT(kMergeOfTwoInstances)) as_of = command.as_of;
+  if (as_of != command.as_of) return as_of > command.as_of;
   // Another replica of the same partitions may have answered.
   return std::ranges::none_of(command.parts, [partitions](const PartitionMap::Part& each) {
     return intersects(each.partitions, partitions);
@@ -34,9 +35,10 @@ std::optional<PartitionMap::Answer> ReplyMerger::add(
   const std::uint64_t all = raw(first_partitions(map_.partitions()));
   part.partitions = consensus::PartitionMask{raw(part.partitions) & all};
   Command& command = commands_[place.key()];
+  if (DEFECT(kMergeOfTwoInstances)) as_of = command.as_of;
   // Two coordinators may each have ordered the value. Then all answer twice, with writes in
   // between.
-  if (as_of != command.as_of && !DEFECT(kMergeOfTwoInstances)) {
+  if (as_of != command.as_of) {
     command.parts.clear();
     command.as_of = as_of;
   }

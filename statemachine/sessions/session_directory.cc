@@ -79,16 +79,16 @@ Admission SessionDirectory::admit(const CommandHeader& write, consensus::Instanc
   if (record == nullptr) return Admission::kNoSuchSession;
   const std::uint64_t sequence = write_name(write).sequence;
   raise_floor(*record, floor_reported_by(write));
-  if (sequence < record->floor) {
-    return DEFECT(kStaleExecuted) ? Admission::kExecute : Admission::kStale;
-  }
+  if (DEFECT(kStaleExecuted) && sequence < record->floor) return Admission::kExecute;
+  if (sequence < record->floor) return Admission::kStale;
   if (sequence - record->floor >= record->window) return Admission::kBeyondWindow;
-  if (was_executed(write.session, sequence)) {
-    return DEFECT(kDuplicateExecuted) ? Admission::kExecute : Admission::kRepeat;
-  }
+  const bool is_duplicate = was_executed(write.session, sequence);
+  if (DEFECT(kDuplicateExecuted) && is_duplicate) return Admission::kExecute;
+  if (is_duplicate) return Admission::kRepeat;
+  if (DEFECT(kCommandOvertakes) && record->next != 0) record->next = sequence + 1;
   if (record->next == 0) {
     executed_unordered_.emplace(write.session, sequence);
-  } else if (sequence > record->next && !DEFECT(kCommandOvertakes)) {
+  } else if (sequence > record->next) {
     return Admission::kTooEarly;
   } else {
     record->next = sequence + 1;
@@ -193,9 +193,8 @@ bool SessionDirectory::close(std::uint64_t session) {
 
 bool SessionDirectory::expire(std::uint64_t session, consensus::Instance last_activity) {
   const SessionRecord* const record = find(session);
-  return record != nullptr &&
-         (record->last_activity == raw(last_activity) || DEFECT(kExpiryIgnoresActivity)) &&
-         close(session);
+  if (DEFECT(kExpiryIgnoresActivity) && record != nullptr) return close(session);
+  return record != nullptr && record->last_activity == raw(last_activity) && close(session);
 }
 
 bool SessionDirectory::keep_alive(const CommandHeader& command, consensus::Instance instance) {

@@ -35,8 +35,8 @@ void begin_class_image(ExecutionContext& context, std::uint32_t unit, TailPiece&
     SegmentStore& segments = context.services[service_of(id)]->segments();
     image.begin(std::move(records), &segments, segments.segments_of(key_class_of(id)));
   }
-  if (!DEFECT(kAnswersNotInImage))
-    image.add_answers(id, context.state.answers.log_of(id).snapshot());
+  if (DEFECT(kAnswersNotInImage)) return;
+  image.add_answers(id, context.state.answers.log_of(id).snapshot());
 }
 
 /// Begins an image that the store could not ask for, since it has not seen all gaps yet.
@@ -197,8 +197,10 @@ bool CheckpointCutter::copy_whole_service(std::uint32_t unit) {
 bool CheckpointCutter::poll() {
   bool has_worked = context_.state.is_saving();
   if (has_worked) context_.state.continue_save(context_.options.state_bytes_per_turn);
-  while (sealing_.size() > (context_.state.is_saving() ? 1U : 0U) &&
-         (context_.ring.retired() > sealing_.front().position || DEFECT(kCutBeforeAllSealed))) {
+  while (sealing_.size() > (context_.state.is_saving() ? 1U : 0U)) {
+    bool is_sealed = context_.ring.retired() > sealing_.front().position;
+    if (DEFECT(kCutBeforeAllSealed)) is_sealed = true;
+    if (!is_sealed) break;
     hand_over(std::move(sealing_.front().cut));
     sealing_.pop_front();
     has_worked = true;

@@ -188,8 +188,8 @@ Status UnitBuilder::install(std::uint8_t service, std::span<const std::byte> seg
 
 Status UnitBuilder::use_versions_of(Instance instance) {
   const VersionHistory& history = context_.state.versions;
-  const consensus::Versions versions =
-      DEFECT(kTailAtLatestLevel) ? history.active() : history.at(instance);
+  consensus::Versions versions = history.at(instance);
+  if (DEFECT(kTailAtLatestLevel)) versions = history.active();
   const consensus::VersionSupport& support = context_.options.support;
   if (versions != versions_) {
     replay_queued();

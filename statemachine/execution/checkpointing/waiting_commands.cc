@@ -90,9 +90,8 @@ void WaitingCommands::take_deliveries(Batch& batch) {
 void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaited) {
   const std::uint32_t number = table_.unit_of(executor_.home_of(task.key_class));
   Unit& unit = units_[number];
-  if (unit.is_free() || (DEFECT(kWaitingCommandOvertaken) && unit.is_loaded)) {
-    return executor_.add(task);
-  }
+  if (unit.is_free()) return executor_.add(task);
+  if (DEFECT(kWaitingCommandOvertaken) && unit.is_loaded) return executor_.add(task);
   if (unit.has_image && unit.examined == unit.fifo.size()) runnable_.push_back(number);
   unit.fifo.push_back({&batch, task, nullptr});
   ++batch.waiting;
@@ -295,10 +294,11 @@ bool WaitingCommands::run_early(std::uint32_t number, std::uint32_t& budget) {
     if (waiter.joint != nullptr || waiter.is_delivery ||
         (task.header != nullptr && task.header->service != service)) {
       progress_.dependencies.add_all_keys(number);
-    } else if (task.header != nullptr && task.verdict != Verdict::kRepeat &&
-               (progress_.dependencies.admit(*context_.services[service], number,
-                                             task.command().body) ||
-                DEFECT(kDependencyIgnored))) {
+    } else if (task.header != nullptr && task.verdict != Verdict::kRepeat) {
+      bool is_independent =
+          progress_.dependencies.admit(*context_.services[service], number, task.command().body);
+      if (DEFECT(kDependencyIgnored)) is_independent = true;
+      if (!is_independent) continue;
       executor_.counters()[WorkerCounter::kRunBeforeTail].add();
       execute(*std::exchange(waiter.batch, nullptr), task);
     }

@@ -103,7 +103,8 @@ class BitmapWorker {
     if (!std::exchange(has_arrived_, true)) {
       // The executing worker sees what all the others did before they arrived.
       const std::uint32_t others = batch.arrived.fetch_add(1, std::memory_order_acq_rel);
-      executes_ = DEFECT(kRendezvousNotAwaited) ? others == 0 : others + 1 == batch.workers;
+      executes_ = others + 1 == batch.workers;
+      if (DEFECT(kRendezvousNotAwaited)) executes_ = others == 0;
     }
     if (!executes_) return batch.executed.load(std::memory_order_acquire);  // pairs with the store
     executor_.select(*batch.tasks[0].descriptor);

@@ -22,8 +22,9 @@ bool is_executed_write(const SessionDirectory& sessions, const CommandHeader& he
 /// coordinator may still be to come.
 bool sees_own_writes(const SessionDirectory& sessions, const CommandHeader& read) {
   const ReadPosition position = read_position(read);
+  if (DEFECT(kCommandOvertakes)) return true;
   return (read.acked_distance & kNoWriteAwaited) != 0 ||
-         sessions.has_reached(position.session, position.next_write) || DEFECT(kCommandOvertakes);
+         sessions.has_reached(position.session, position.next_write);
 }
 
 /// Whether the write before a positioned read has been executed, and the one after it has not.
@@ -193,9 +194,10 @@ void BatchClassifier::classify_long(const Command& command) {
       placer_.place_long(*descriptor_, next_, header, *gathered);
     }
   }
+  if (DEFECT(kLongCommandLeft)) return;
   // The pieces of a command that came too early are kept for when it comes again.
   const WriteName write = write_name(header);
-  if (state_.sessions.has_reached(write.session, write.sequence) && !DEFECT(kLongCommandLeft)) {
+  if (state_.sessions.has_reached(write.session, write.sequence)) {
     state_.sessions.long_commands().drop(write.session, write.sequence);
   }
 }
@@ -244,10 +246,8 @@ void BatchClassifier::classify_queried(const Command& command) {
           ? contains(mask, consensus::kAllSlices) && placer_.skips_other_groups() &&
                 !placer_.holds_all_of(command)
           : descriptor_->recipient.partitions != 0 && mask == consensus::kAllPartitions;
-  if (!is_merged &&
-      (job_.purpose == Purpose::kQueryOfSequenced || DEFECT(kReadAnsweredUnordered))) {
-    classify_read(command);
-  }
+  if (DEFECT(kReadAnsweredUnordered) && !is_merged) return classify_read(command);
+  if (!is_merged && job_.purpose == Purpose::kQueryOfSequenced) classify_read(command);
 }
 
 /// Returns true if the write is to be executed. A write that comes too early gets no answer: its

@@ -183,8 +183,8 @@ Status Division::merge(std::span<const std::byte> givers_directory) {
   for (std::uint32_t unit = 0; unit < units.count(); ++unit) {
     if (!takes(unit)) continue;
     if (!units.is_whole_service(unit)) state.answers.clear(units.name(unit));
-    if (context_.open_cut == nullptr || DEFECT(kMergedClassNotStored)) continue;
-    context_.open_cut->pieces[unit].is_incomplete = true;
+    if (DEFECT(kMergedClassNotStored)) continue;
+    if (context_.open_cut != nullptr) context_.open_cut->pieces[unit].is_incomplete = true;
   }
   state.held = {PartitionMask{raw(held_) | raw(givers_)}, context_.storage.merged_at};
   follow_state(state.held.since);

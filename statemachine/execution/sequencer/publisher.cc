@@ -40,7 +40,8 @@ bool Publisher::publish_proposed() {
 bool Publisher::charge(const Descriptor& descriptor) {
   if (descriptor.guesses.favours_one_worker()) return false;
   const Growth& growth = descriptor.growth;
-  if (budget_.charge(growth) || DEFECT(kGrowthNotCharged)) return true;
+  if (budget_.charge(growth)) return true;
+  if (DEFECT(kGrowthNotCharged)) return true;
   if (!ring_.empty() || is_loading_) return false;
   budget_.refresh(context_.executing);
   return budget_.charge(growth);

@@ -113,13 +113,13 @@ void Executor::execute_whole(const Task& task, std::uint8_t service, const Comma
 
 /// Without a cached answer nothing is sent: the session's floor has passed the command since.
 void Executor::repeat(const Task& task) {
-  const std::uint64_t neighbour = DEFECT(kCachedReplyOfNeighbour) ? 1 : 0;
   AnswerCache& answers = context_.state.answers;
   const WriteName write = write_name(*task.header);
-  const CachedAnswer* cached =
-      answers.find(task.key_class, write.session, write.sequence + neighbour);
-  if (cached == nullptr && neighbour != 0) {
-    cached = answers.find(task.key_class, write.session, write.sequence);
+  const CachedAnswer* cached = answers.find(task.key_class, write.session, write.sequence);
+  if (DEFECT(kCachedReplyOfNeighbour)) {
+    const CachedAnswer* const next =
+        answers.find(task.key_class, write.session, write.sequence + 1);
+    if (next != nullptr) cached = next;
   }
   if (cached == nullptr) return;
   // The replica that was to answer may have died, and the command's hints with it.
@@ -219,14 +219,13 @@ inline void Executor::cache(ClassId home, const Command& write, bool is_unrecord
                             const Outcome& outcome) {
   const CommandHeader& header = *write.header;
   home = home_of(home);
-  const bool claims_all = DEFECT(kOldAnswerDivided);
-  const CachedAnswer answer{
-      .session = header.session,
-      .sequence = write_name(header).sequence,
-      .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
-      .status = outcome.status,
-      .partitions = claims_all ? std::uint8_t{0} : descriptor_->recipient.partitions,
-      .zero = 0};
+  CachedAnswer answer{.session = header.session,
+                      .sequence = write_name(header).sequence,
+                      .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
+                      .status = outcome.status,
+                      .partitions = descriptor_->recipient.partitions,
+                      .zero = 0};
+  if (DEFECT(kOldAnswerDivided)) answer.partitions = 0;
   if (!context_.state.answers.keep(home, answer, outcome.bytes.data())) {
     counters_[WorkerCounter::kAnswersDropped].add();
   }

@@ -27,8 +27,10 @@ class Inverses {
 
   // Both of these drop the inverses from `first` on.
   void apply(std::size_t first = 0) {
-    for (std::size_t end = count(); end > first + (DEFECT(kInverseMissed) ? 1U : 0U); --end) {
-      const std::size_t index = DEFECT(kInversesMisordered) ? first + count() - end : end - 1;
+    for (std::size_t end = count(); end > first; --end) {
+      std::size_t index = end - 1;
+      if (DEFECT(kInverseMissed) && index == first) break;
+      if (DEFECT(kInversesMisordered)) index = first + count() - end;
       inverses_[index].service->apply_inverse(inverses_[index].owner, bytes_of(index));
     }
     drop(first);

@@ -24,7 +24,8 @@ constexpr std::size_t kGroupInverseBytesMax = 256U << 20U;
 /// Every group that a dependent transaction touches refuses it, unless one holds all of its keys.
 bool crosses_border(const ExecutionContext& context, const AtomicHead& head,
                     std::span<const AtomicCommand> parts) {
-  if (!context.has_other_groups() || DEFECT(kTransactionCrossesBorder)) return false;
+  if (DEFECT(kTransactionCrossesBorder)) return false;
+  if (!context.has_other_groups()) return false;
   const PartitionNeeds needs = context.layout.needs(head, parts);
   return needs.are_dependent && !contains(context.held_partitions(), needs.partitions);
 }

@@ -356,7 +356,8 @@ bool Worker::meet(Descriptor& descriptor, SharedCommand& command) {
     ++tasks_in_turn_;
   }
   if ((command.owners & (bit_ - 1)) != 0) {
-    if (!PartCollector::is_complete(command) && !DEFECT(kMeetingSkipped)) return false;
+    if (DEFECT(kMeetingSkipped)) return true;
+    if (!PartCollector::is_complete(command)) return false;
   } else {
     const auto owners = static_cast<std::uint32_t>(std::popcount(command.owners));
     if (arrived.load(std::memory_order_acquire) != owners) return false;
