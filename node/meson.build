@@ -55,6 +55,8 @@ remote = static_library('remote', files(
   'embedding/remote_cluster.cc',
 ), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'), kwargs: cold)
 
+subdir('server')
+
 # The simulated network, disks and faults, which tests/sim uses too.
 simulated_world = static_library('simulated_world', files(
   'simulation/world/disk.cc',

@@ -15,7 +15,7 @@ on_threads = ['dataplane', 'embedded', 'embedded_timers', 'feed', 'outputs', 'ow
 # These run a second time against a proxy with several threads; see support/proxy_fixture.h.
 with_proxy = ['proxy', 'proxy_administration', 'proxy_failover', 'proxy_waiting', 'tls']
 # Not under AddressSanitizer: what parses and prints for people takes longest to compile.
-for_people = ['bench', 'call_guard', 'chaos', 'node', 'tools']
+for_people = ['bench', 'call_guard', 'chaos', 'node', 'server', 'tools']
 # A program is compiled as one unit. Each of its `tests` runs the cases of some files in a process of
 # its own. A program may also name what it links, and more `sources`, `dependencies` and `cpp_args`.
 unit_tests = {}

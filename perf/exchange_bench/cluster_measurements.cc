@@ -7,11 +7,11 @@
 
 #include "dataplane/core_loop.h"
 #include "node/embedding/cluster_layout.h"
+#include "node/server/process/signals.h"
 #include "perf/exchange_bench/order_load.h"
 #include "services/entity/entity_protocol.h"
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/dev/local_servers.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::perf {
 namespace {

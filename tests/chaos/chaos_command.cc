@@ -10,11 +10,11 @@
 #include <filesystem>
 #include <memory>
 
+#include "node/server/process/signals.h"
 #include "tests/chaos/run.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/dev/dev.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::chaos {
 namespace {

@@ -4,10 +4,10 @@
 
 #include <functional>
 
+#include "node/server/process/signals.h"
 #include "tests/chaos/load.h"
 #include "tests/chaos/report.h"
 #include "tests/chaos/servers.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::chaos {
 

@@ -4,9 +4,9 @@
 #include <fstream>
 
 #include "node/assembly/transports.h"
+#include "node/server/state_answer.h"
 #include "tests/chaos/growth.h"
 #include "tests/chaos/injector.h"
-#include "tools/cli/node/state_answer.h"
 
 namespace annulus::chaos {
 namespace {

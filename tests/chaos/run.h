@@ -1,8 +1,8 @@
 // One chaos run: it starts a cluster and its load, injects faults, and verifies the result.
 #pragma once
 
+#include "node/server/process/signals.h"
 #include "tests/chaos/report.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::chaos {
 

@@ -15,7 +15,7 @@
 #include "dataplane/core_map.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/node_checkpoint.h"
-#include "tools/cli/telemetry/telemetry.h"
+#include "node/server/telemetry/telemetry.h"
 
 namespace annulus::chaos {
 namespace {

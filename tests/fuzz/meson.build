@@ -17,7 +17,7 @@ if get_option('fuzz')
     'store': [files('store_fuzz.cc'), [recovery, services]],
     'tag_rules': [files('tag_rules_fuzz.cc'), [services]],
     'request': [files('request_fuzz.cc', '../../node/config/program_name.cc', '../../node/config/secret_file.cc',
-                      '../../tools/cli/telemetry/request_guard.cc'), [dataplane]],
+                      '../../node/server/telemetry/request_guard.cc'), [dataplane]],
     'rdb': [files('rdb_fuzz.cc'), [services]],
     'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
   }

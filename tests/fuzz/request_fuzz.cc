@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "tools/cli/telemetry/request_guard.h"
+#include "node/server/telemetry/request_guard.h"
 
 namespace annulus::tools {
 namespace {

@@ -1,11 +1,10 @@
-// The subcommands of the program, each of which has its own folder, and how they report failure.
+// The subcommands of the program, each of which has its own folder.
 // Each add_ function adds its subcommand; `status` becomes the exit status when that has run.
 #pragma once
 
-#include <cstdio>
 #include <string>
 
-#include "dataplane/result.h"
+#include "node/server/process/exit_status.h"
 
 namespace CLI {
 class App;
@@ -43,15 +42,5 @@ void add_recover_command(CLI::App& cluster, int& status);
 void add_split_command(CLI::App& cluster, int& status);
 void add_upgrade_command(CLI::App& cluster, int& status);
 void add_wait_command(CLI::App& cluster, int& status);
-
-inline void print_error(const std::string& message) {
-  std::fprintf(stderr, "error: %s\n", message.c_str());
-}
-
-/// Prints the error, if there is one, and returns the exit status for the outcome.
-inline int exit_status(const Status& outcome) {
-  if (!outcome) print_error(outcome.error().message);
-  return outcome ? 0 : 1;
-}
 
 }  // namespace annulus::tools

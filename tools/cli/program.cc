@@ -15,11 +15,11 @@
 #include "dataplane/mapping.h"
 #include "dataplane/pages.h"
 #include "node/assembly/version_support.h"
+#include "node/server/process/signals.h"
+#include "node/server/status_reporter.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/dev/process_family.h"
-#include "tools/cli/node/node_status.h"
-#include "tools/cli/process/signals.h"
 #include "tools/commit.h"
 
 namespace annulus {

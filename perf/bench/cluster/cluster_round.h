@@ -6,11 +6,11 @@
 #include <cstdint>
 #include <vector>
 
+#include "node/server/process/signals.h"
 #include "perf/bench/cluster/measured_system.h"
 #include "perf/bench/harness/process_usage.h"
 #include "perf/bench/load/redis_load.h"
 #include "perf/bench/report.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::bench {
 

@@ -8,9 +8,9 @@
 #include <memory>
 #include <thread>
 
+#include "node/server/telemetry/telemetry.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {

@@ -13,10 +13,10 @@
 #include <thread>
 
 #include "dataplane/core_loop.h"
+#include "node/server/telemetry/telemetry.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
 #include "tools/cli/command_line.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {

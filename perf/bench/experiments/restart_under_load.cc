@@ -3,11 +3,11 @@
 #include <optional>
 #include <thread>
 
+#include "node/server/state_answer.h"
+#include "node/server/telemetry/telemetry.h"
 #include "perf/bench/experiments/restart_series.h"
 #include "tools/cli/dev/process_cluster.h"
-#include "tools/cli/node/state_answer.h"
 #include "tools/cli/process/reserved_ports.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "dataplane/clock.h"
+#include "node/server/telemetry/telemetry.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/child.h"
 #include "perf/bench/harness/counter_values.h"

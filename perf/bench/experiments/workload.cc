@@ -12,11 +12,11 @@
 #include <thread>
 
 #include "dataplane/core_loop.h"
+#include "node/server/process/signals.h"
 #include "perf/bench/harness/process_usage.h"
 #include "recovery/disk.h"
 #include "statemachine/execution/engine_options.h"
 #include "tools/cli/dev/local_servers.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::bench {
 namespace {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
-#include "tools/cli/telemetry/telemetry.h"
+#include "node/server/telemetry/telemetry.h"
 
 namespace annulus::bench {
 

@@ -4,7 +4,7 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "tools/cli/telemetry/telemetry.h"
+#include "node/server/telemetry/telemetry.h"
 
 namespace annulus::bench {
 

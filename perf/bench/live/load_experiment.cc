@@ -9,6 +9,7 @@
 #include <optional>
 #include <thread>
 
+#include "node/server/telemetry/telemetry.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/live/load_plan.h"
 #include "perf/bench/live/load_summary.h"
@@ -19,7 +20,6 @@
 #include "statemachine/batch.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/process/stopwatch.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {

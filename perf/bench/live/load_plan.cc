@@ -4,7 +4,7 @@
 #include <cstdio>
 
 #include "dataplane/random_epoch.h"
-#include "tools/cli/health/units.h"
+#include "node/server/health/units.h"
 
 namespace annulus::bench {
 namespace {

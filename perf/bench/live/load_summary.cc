@@ -5,8 +5,8 @@
 #include <cmath>
 #include <cstdio>
 
+#include "node/server/health/units.h"
 #include "perf/bench/result_text.h"
-#include "tools/cli/health/units.h"
 
 namespace annulus::bench {
 namespace {

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "node/config.h"
+#include "node/server/process/signals.h"
 #include "perf/bench/live/load_target.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::bench {
 

@@ -5,9 +5,9 @@
 
 #include <memory>
 
+#include "node/server/process/signals.h"
 #include "perf/bench/live/load_target.h"
 #include "tools/cli/migrate/redis_port.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::bench {
 

@@ -10,9 +10,9 @@
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/hosts/socket_address.h"
 #include "node/assembly/server.h"
-#include "tools/cli/health/status_page.h"
-#include "tools/cli/process/sockets.h"
-#include "tools/cli/telemetry/telemetry.h"
+#include "node/server/health/status_page.h"
+#include "node/server/process/sockets.h"
+#include "node/server/telemetry/telemetry.h"
 
 namespace annulus::bench {
 namespace {

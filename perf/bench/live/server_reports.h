@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "node/config.h"
-#include "tools/cli/health/finding.h"
+#include "node/server/status/finding.h"
 
 namespace annulus::bench {
 

@@ -10,6 +10,7 @@
 #include <string>
 #include <thread>
 
+#include "node/server/process/sockets.h"
 #include "tools/cli/demo/redis_link.h"
 
 namespace annulus::bench {

@@ -6,10 +6,10 @@
 #include <string>
 #include <vector>
 
+#include "node/server/process/signals.h"
 #include "perf/bench/report.h"
 #include "perf/bench/workloads/checked_commands.h"
 #include "tools/cli/demo/redis_link.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::bench {
 

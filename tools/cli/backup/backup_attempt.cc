@@ -6,10 +6,10 @@
 
 #include "dataplane/random_epoch.h"
 #include "node/config/partitions.h"
+#include "node/server/survey/order_probe.h"
 #include "recovery/transfer/backup_marker.h"
 #include "statemachine/storage/engine_state.h"
 #include "tools/cli/backup/progress_bar.h"
-#include "tools/cli/cluster/order_probe.h"
 
 namespace annulus::tools {
 namespace {

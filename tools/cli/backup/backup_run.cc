@@ -16,12 +16,12 @@
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
 #include "node/remote_cluster.h"
+#include "node/server/telemetry/frame_tunnel.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/backup/backup_attempt.h"
-#include "tools/cli/backup/frame_tunnel.h"
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/backup/same_history.h"
 #include "tools/cli/backup/verification.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "tools/cli/cluster/cluster_answers.h"
+#include "node/server/survey/cluster_answers.h"
 
 namespace annulus::tools {
 

@@ -15,9 +15,9 @@
 #include "node/config/program_name.h"
 #include "node/config/restored_config.h"
 #include "node/config/secret_file.h"
+#include "node/server/folder_backup.h"
 #include "recovery/directory.h"
 #include "tools/cli/backup/verification.h"
-#include "tools/cli/node/folder_backup.h"
 
 namespace annulus::tools {
 namespace {

@@ -1,5 +1,5 @@
 // `annulus restore --to`: writes the folder with which servers begin a new cluster from a backup,
-// and prints the commands that start them. tools/cli/node/folder_backup.h is the servers' side.
+// and prints the commands that start them. node/server/folder_backup.h is the servers' side.
 #pragma once
 
 #include <string>

@@ -7,10 +7,10 @@
 #include <nlohmann/json.hpp>
 
 #include "node/cluster.h"
+#include "node/server/process/signals.h"
 #include "node/services.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/traffic.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 namespace {

@@ -9,8 +9,9 @@
 #include "node/config.h"
 #include "node/config/config_edits.h"
 #include "node/config/partitions.h"
-#include "tools/cli/cluster/cluster_answers.h"
-#include "tools/cli/cluster/cluster_report.h"
+#include "node/server/health/cluster_verdict.h"
+#include "node/server/survey/cluster_answers.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/cluster/server_change.h"
@@ -19,7 +20,6 @@
 #include "tools/cli/cluster/upgrade_command.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

@@ -6,9 +6,9 @@
 #include <cstdio>
 #include <map>
 
-#include "tools/cli/cluster/cluster_report.h"
-#include "tools/cli/cluster/group_summary.h"
-#include "tools/cli/cluster/store_text.h"
+#include "node/server/health/cluster_verdict.h"
+#include "node/server/health/group_summary.h"
+#include "node/server/health/store_text.h"
 
 namespace annulus::tools {
 namespace {

@@ -6,7 +6,7 @@
 #include <thread>
 
 #include "node/assembly/server.h"
-#include "tools/cli/cluster/cluster_report.h"
+#include "node/server/health/cluster_verdict.h"
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"

@@ -6,9 +6,9 @@
 
 #include "consensus/wire/paged_report.h"
 #include "node/config/program_name.h"
+#include "node/server/survey/cluster_answers.h"
 #include "node/services.h"
 #include "services/redis/combinations/key_pattern.h"
-#include "tools/cli/cluster/cluster_answers.h"
 #include "tools/cli/cluster/replica_reports.h"
 #include "tools/cli/cluster/rule_proposals.h"
 

@@ -12,11 +12,11 @@
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
-#include "tools/cli/cluster/cluster_report.h"
+#include "node/server/health/cluster_verdict.h"
+#include "node/server/members_answer.h"
+#include "node/server/telemetry/request_proof.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/node/members_answer.h"
-#include "tools/cli/telemetry/request_proof.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

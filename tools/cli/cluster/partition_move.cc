@@ -5,7 +5,7 @@
 #include "consensus/membership/partitions.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
-#include "tools/cli/cluster/cluster_report.h"
+#include "node/server/health/cluster_verdict.h"
 #include "tools/cli/cluster/merge_plan.h"
 #include "tools/cli/cluster/server_groups.h"
 #include "tools/cli/commands.h"

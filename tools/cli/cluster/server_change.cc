@@ -6,7 +6,7 @@
 
 #include "node/config/config_edits.h"
 #include "node/config/program_name.h"
-#include "tools/cli/cluster/cluster_answers.h"
+#include "node/server/survey/cluster_answers.h"
 #include "tools/cli/cluster/server_groups.h"
 
 namespace annulus::tools {

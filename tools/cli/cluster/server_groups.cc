@@ -7,7 +7,7 @@
 
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
-#include "tools/cli/cluster/cluster_report.h"
+#include "node/server/health/cluster_verdict.h"
 #include "tools/cli/cluster/server_change.h"
 
 namespace annulus::tools {

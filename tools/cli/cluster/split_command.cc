@@ -4,8 +4,8 @@
 
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
+#include "node/server/survey/cluster_answers.h"
 #include "node/services.h"
-#include "tools/cli/cluster/cluster_answers.h"
 #include "tools/cli/cluster/combined_keys.h"
 #include "tools/cli/cluster/partition_move.h"
 #include "tools/cli/cluster/split_plan.h"

@@ -5,10 +5,10 @@
 #include <cinttypes>
 #include <cstdio>
 
+#include "node/server/survey/cluster_answers.h"
 #include "services/kv/kv_key_space.h"
 #include "services/kv/kv_tag.h"
 #include "services/rdb/input.h"
-#include "tools/cli/cluster/cluster_answers.h"
 #include "tools/cli/cluster/combined_keys.h"
 #include "tools/cli/cluster/server_groups.h"
 #include "tools/cli/cluster/tag_rule_client.h"

@@ -7,12 +7,12 @@
 #include <thread>
 
 #include "node/config/program_name.h"
+#include "node/server/health/cluster_verdict.h"
+#include "node/server/members_answer.h"
 #include "recovery/store/upgrade_images.h"
-#include "tools/cli/cluster/cluster_report.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/node/members_answer.h"
 
 namespace annulus::tools {
 namespace {

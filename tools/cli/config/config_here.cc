@@ -14,9 +14,9 @@
 #include "node/config/config_warnings.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
+#include "node/server/telemetry/telemetry.h"
 #include "proxy/commands/password.h"
 #include "proxy/tls/tls_context.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

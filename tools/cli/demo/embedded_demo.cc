@@ -7,6 +7,7 @@
 
 #include "dataplane/core_map.h"
 #include "node/cluster.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/pipelined_load.h"
 #include "tools/cli/demo/redis_link.h"
@@ -14,7 +15,6 @@
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/process/reserved_ports.h"
 #include "tools/cli/process/stopwatch.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

@@ -2,8 +2,8 @@
 // clients and of a Redis client.
 #pragma once
 
+#include "node/server/process/signals.h"
 #include "tools/cli/demo/demo_report.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 

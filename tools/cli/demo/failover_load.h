@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
+#include "node/server/process/signals.h"
 #include "tools/cli/demo/redis_link.h"
-#include "tools/cli/process/signals.h"
 #include "tools/cli/process/stopwatch.h"
 
 namespace annulus::tools {

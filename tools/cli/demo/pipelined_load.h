@@ -5,8 +5,8 @@
 #include <cstdint>
 #include <vector>
 
+#include "node/server/process/signals.h"
 #include "tools/cli/demo/redis_link.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 

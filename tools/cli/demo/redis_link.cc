@@ -6,8 +6,8 @@
 #include <cstring>
 #include <utility>
 
+#include "node/server/process/sockets.h"
 #include "services/redis/resp_reader.h"
-#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 

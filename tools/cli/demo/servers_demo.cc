@@ -6,11 +6,11 @@
 #include <nlohmann/json.hpp>
 
 #include "dataplane/dpdk/host_checks.h"
+#include "node/server/telemetry/telemetry.h"
 #include "recovery/uring_disk.h"
 #include "tools/cli/demo/pipelined_load.h"
 #include "tools/cli/dev/local_servers.h"
 #include "tools/cli/process/scratch_directory.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

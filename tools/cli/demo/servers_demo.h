@@ -2,8 +2,8 @@
 // and restarted. It uses UDP in a build without DPDK, and memory where logs cannot be written.
 #pragma once
 
+#include "node/server/process/signals.h"
 #include "tools/cli/demo/demo_report.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 

@@ -14,17 +14,17 @@
 #include "dataplane/threads.h"
 #include "node/cluster.h"
 #include "node/config/program_name.h"
+#include "node/server/health/status_page.h"
+#include "node/server/process/log_channel.h"
+#include "node/server/process/process_log.h"
+#include "node/server/process/signals.h"
+#include "node/server/telemetry/telemetry.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/dev/status_port.h"
-#include "tools/cli/health/status_page.h"
-#include "tools/cli/process/log_channel.h"
-#include "tools/cli/process/process_log.h"
 #include "tools/cli/process/scratch_directory.h"
-#include "tools/cli/process/signals.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

@@ -9,12 +9,11 @@
 #include <optional>
 #include <thread>
 
-#include "dataplane/hosts/socket_address.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/recorded_settings.h"
+#include "node/server/process/sockets.h"
 #include "recovery/log/log_format.h"
 #include "recovery/uring_disk.h"
-#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 namespace {
@@ -150,11 +149,6 @@ void size_logs(ClusterConfig& cluster, std::uint32_t log_mb) {
     std::printf("%s: is nearly full, and grows from %u to %u MiB\n", log_path(node).c_str(), has,
                 node.log_mb);
   }
-}
-
-bool port_taken(const dataplane::Endpoint& endpoint) {
-  const dataplane::Descriptor probe(socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-  return !dataplane::SocketAddress::of(endpoint).bind(probe.get()) && errno == EADDRINUSE;
 }
 
 std::vector<std::uint16_t> free_ports(std::size_t count) {

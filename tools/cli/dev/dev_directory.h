@@ -28,9 +28,6 @@ Status move_here(Config& config, const std::string& directory);
 /// in a full one, and so nothing be read.
 void size_logs(ClusterConfig& cluster, std::uint32_t log_mb);
 
-/// Whether somebody has bound that UDP port.
-bool port_taken(const dataplane::Endpoint& endpoint);
-
 /// UDP ports of the loopback interface that nobody uses now.
 std::vector<std::uint16_t> free_ports(std::size_t count);
 

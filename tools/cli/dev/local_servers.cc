@@ -6,9 +6,9 @@
 #include <thread>
 
 #include "node/assembly/transports.h"
+#include "node/server/process/signals.h"
+#include "node/server/state_answer.h"
 #include "tools/cli/dev/dev.h"
-#include "tools/cli/node/state_answer.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 

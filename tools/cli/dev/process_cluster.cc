@@ -13,6 +13,9 @@
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/log_file.h"
 #include "node/config/secret_file.h"
+#include "node/server/process/log_channel.h"
+#include "node/server/process/signals.h"
+#include "node/server/server_process.h"
 #include "node/services.h"
 #include "recovery/directory.h"
 #include "tools/cli/commands.h"
@@ -20,9 +23,6 @@
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/dev/dev_backup.h"
 #include "tools/cli/dev/status_port.h"
-#include "tools/cli/node/server_process.h"
-#include "tools/cli/process/log_channel.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 namespace {

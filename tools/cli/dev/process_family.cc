@@ -17,9 +17,9 @@
 #include <thread>
 
 #include "dataplane/threads.h"
+#include "node/server/process/log_channel.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/command_line.h"
-#include "tools/cli/process/log_channel.h"
-#include "tools/cli/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

@@ -1,6 +1,6 @@
 #include "tools/cli/dev/status_port.h"
 
-#include "tools/cli/process/sockets.h"
+#include "node/server/process/sockets.h"
 
 namespace annulus::tools {
 

@@ -9,10 +9,10 @@
 #include "dataplane/dpdk/software_switch.h"
 #include "dataplane/idle_backoff.h"
 #include "dataplane/threads.h"
+#include "node/server/process/process_log.h"
+#include "node/server/process/signals.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/hub/hub_control.h"
-#include "tools/cli/process/process_log.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 namespace {

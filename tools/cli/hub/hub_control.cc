@@ -11,7 +11,7 @@
 #include <sstream>
 #include <vector>
 #include "node/config/program_name.h"
-#include "tools/cli/process/sockets.h"
+#include "node/server/process/sockets.h"
 
 namespace annulus::tools {
 

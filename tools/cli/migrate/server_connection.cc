@@ -15,8 +15,8 @@
 #include <csignal>
 #include <cstring>
 
+#include "node/server/process/sockets.h"
 #include "proxy/tls/tls_context.h"
-#include "tools/cli/process/sockets.h"
 
 namespace annulus::tools {
 namespace {

@@ -6,11 +6,11 @@
 #include <span>
 #include <string>
 
+#include "node/server/process/signals.h"
 #include "services/rdb/file_reader.h"
 #include "tools/cli/backup/progress_bar.h"
 #include "tools/cli/migrate/rdb_file.h"
 #include "tools/cli/migrate/redis_port.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 

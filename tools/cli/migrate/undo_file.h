@@ -8,10 +8,10 @@
 #include <string>
 #include <vector>
 
+#include "node/server/process/signals.h"
 #include "tools/cli/migrate/piece_source.h"
 #include "tools/cli/migrate/rdb_file.h"
 #include "tools/cli/migrate/redis_port.h"
-#include "tools/cli/process/signals.h"
 
 namespace annulus::tools {
 

@@ -5,9 +5,9 @@
 #include "node/assembly/restore.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
+#include "node/server/server_process.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/node/server_process.h"
 
 namespace annulus::tools {
 namespace {

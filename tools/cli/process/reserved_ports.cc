@@ -1,6 +1,6 @@
 #include "tools/cli/process/reserved_ports.h"
 
-#include "tools/cli/process/sockets.h"
+#include "node/server/process/sockets.h"
 
 namespace annulus::tools {
 

@@ -4,7 +4,7 @@
 
 #include <cerrno>
 
-#include "tools/cli/process/sockets.h"
+#include "node/server/process/sockets.h"
 
 namespace annulus::tools {
 namespace {

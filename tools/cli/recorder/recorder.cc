@@ -12,11 +12,11 @@
 #include "dataplane/random_epoch.h"
 #include "dataplane/threads.h"
 #include "node/assembly/recorded_settings.h"
+#include "node/server/process/signals.h"
+#include "node/server/telemetry/frame_tunnel.h"
 #include "recovery/archive/archive_writer.h"
 #include "recovery/archive/full_backups.h"
-#include "tools/cli/backup/frame_tunnel.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/process/signals.h"
 #include "tools/cli/recorder/log_fetcher.h"
 
 namespace annulus::tools {

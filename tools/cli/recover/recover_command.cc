@@ -10,7 +10,7 @@
 #include "node/assembly/server.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
-#include "tools/cli/cluster/cluster_answers.h"
+#include "node/server/survey/cluster_answers.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/recover/survivors.h"

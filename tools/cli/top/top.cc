@@ -6,10 +6,10 @@
 #include <numeric>
 #include <set>
 
-#include "tools/cli/cluster/group_summary.h"
-#include "tools/cli/cluster/store_text.h"
-#include "tools/cli/health/bottleneck.h"
-#include "tools/cli/health/units.h"
+#include "node/server/health/bottleneck.h"
+#include "node/server/health/group_summary.h"
+#include "node/server/health/store_text.h"
+#include "node/server/health/units.h"
 
 namespace annulus::tools {
 namespace {

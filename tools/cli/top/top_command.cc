@@ -11,10 +11,10 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "node/server/health/status_page.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
-#include "tools/cli/health/status_page.h"
-#include "tools/cli/telemetry/telemetry.h"
 #include "tools/cli/top/top.h"
 
 namespace annulus::tools {

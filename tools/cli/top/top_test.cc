@@ -5,8 +5,8 @@
 #include <thread>
 
 #include "dataplane/stage.h"
-#include "tools/cli/health/status_page.h"
-#include "tools/cli/telemetry/telemetry.h"
+#include "node/server/health/status_page.h"
+#include "node/server/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {

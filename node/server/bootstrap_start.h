@@ -1,0 +1,25 @@
+// `annulus node --bootstrap` for an acceptor without votes: it runs a FoundingCheckNode, and gives
+// it what the other nodes have said in their greetings. NodeRunner polls it before the acceptor.
+#pragma once
+
+#include "consensus/stages/founding_check_node.h"
+#include "node/server/node_start.h"
+
+namespace annulus::tools {
+
+class BootstrapStart {
+ public:
+  /// Nothing else may use the context's transport while this exists.
+  explicit BootstrapStart(NodeContext& context);
+
+  /// Never waits. Call it every few milliseconds.
+  consensus::FoundingCheck::Verdict poll();
+
+ private:
+  NodeContext& context_;
+  dataplane::TscClock clock_;
+  consensus::FoundingCheckNode stage_;
+  bool has_reported_data_ = false;
+};
+
+}  // namespace annulus::tools

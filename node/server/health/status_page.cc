@@ -1,0 +1,185 @@
+#include "node/server/health/status_page.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+
+#include "consensus/stages/node_reporting.h"
+#include "node/server/health/bottleneck.h"
+#include "node/server/health/page_files.h"
+#include "node/server/health/verdict.h"
+
+namespace annulus::tools {
+namespace {
+
+using nlohmann::json;
+
+constexpr std::size_t kHistoryPoints = 300;
+
+double client_commands_rate(const Period& period) {
+  return period.total_rate("proxy", "commands_local") +
+         period.total_rate("proxy", "commands_replicated");
+}
+
+/// Every replica counts the ordered commands of all groups.
+double ordered_commands_rate(const Period& period) {
+  double rate = 0;
+  for (const auto& each : period.now.by_node("worker", "commands")) {
+    rate = std::max(rate, period.rate({each.first, "worker", "commands"}));
+  }
+  return rate;
+}
+
+void add_verdict(const ClusterView& view, const Period& period, json& report) {
+  const std::vector<Finding> findings = judge(view, period);
+  const Finding::Level worst = findings.empty() ? Finding::Level::kNote : findings.front().level;
+  report["serves"] = worst != Finding::Level::kOutage;
+  report["level"] = kFindingLevels[static_cast<std::size_t>(worst)];
+  constexpr const char* kHeadlines[] = {"Not serving", "Serving, with problems",
+                                        "Serving, at a limit", "Serving"};
+  report["headline"] = kHeadlines[static_cast<std::size_t>(worst)];
+  json& list = report["findings"] = json::array();
+  for (const Finding& finding : findings) {
+    list.push_back({{"level", kFindingLevels[static_cast<std::size_t>(finding.level)]},
+                    {"cause", finding.cause},
+                    {"text", finding.text},
+                    {"advice", finding.advice}});
+  }
+}
+
+void add_members(const ClusterView& view, const Figures& figures, json& report) {
+  const std::string coordinator = coordinator_name(view, figures);
+  report["coordinator"] = coordinator;
+  report["acceptors"] = view.acceptors;
+  report["acceptors_heard"] = view.acceptors_heard;
+  json& nodes = report["nodes"] = json::array();
+  for (const NodeView& node : view.nodes) {
+    constexpr const char* kStates[] = {"unknown", "up", "down"};
+    const char* const state = kStates[static_cast<std::size_t>(node.presence)];
+    nodes.push_back({{"name", node.name},
+                     {"server", node.server},
+                     {"kind", to_string(node.kind)},
+                     {"local", node.is_local},
+                     {"state", node.waits.empty() ? state : "waiting"}});
+  }
+  report["ring"] = json::array();
+  for (const auto& each : figures.by_node("order", "route")) {
+    std::vector<std::string> ring;
+    for (auto left = static_cast<std::uint64_t>(each.second); left != 0;
+         left /= consensus::kRouteFigureBase) {
+      const std::size_t index = left % consensus::kRouteFigureBase - 1;
+      if (index < view.nodes.size()) ring.insert(ring.begin(), view.nodes[index].name);
+    }
+    // The last decision may have been made under an earlier coordinator.
+    if (!ring.empty() && ring.back() == coordinator) report["ring"] = ring;
+  }
+}
+
+void add_load(const Period& period, json& report) {
+  const auto latency = period.recorded("client_ns");
+  report["commands_per_second"] = client_commands_rate(period);
+  report["ordered_per_second"] = ordered_commands_rate(period);
+  report["p50_ns"] = latency.at(0.5);
+  report["p99_ns"] = latency.at(0.99);
+  report["log_write_ns"] = period.recorded("log_write_ns").at(0.5);
+  double clients = 0;
+  for (const auto& each : period.now.by_node("proxy", "connections_open")) clients += each.second;
+  report["clients"] = clients;
+  json& stores = report["stores"] = json::array();
+  for (const StoreUse& store : store_uses(period.now)) {
+    stores.push_back({{"service", store.service},
+                      {"used_bytes", store.used_bytes},
+                      {"limit_bytes", store.limit_bytes}});
+  }
+  json& stages = report["stages"] = json::array();
+  for (const StageLoad& load : stage_loads(period)) {
+    stages.push_back(
+        {{"node", load.node}, {"stage", load.stage}, {"cpu", load.cpu}, {"busy", load.busy}});
+  }
+  json& waiting = report["worker_waits"] = json::array();
+  for (const WorkerWaits& waits : worker_waits(period)) {
+    json causes = json::array();
+    for (const auto& [text, share] : waits.causes) {
+      causes.push_back({{"text", text}, {"share", share}});
+    }
+    waiting.push_back({{"replica", waits.replica}, {"share", waits.share}, {"causes", causes}});
+  }
+}
+
+/// "done" is null while a replica replays the log, whose end keeps moving.
+void add_recoveries(const ClusterView& view, const Period& period,
+                    const std::map<std::string, double>& classes_to_load, json& report) {
+  json& recoveries = report["recoveries"] = json::array();
+  for (const NodeView& node : view.nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    const auto figure = [&](const char* stage, const char* name) {
+      return period.now.value({node.name, stage, name});
+    };
+    const auto whole = [](double number) { return std::to_string(std::llround(number)); };
+    const double missing = figure("loader", "classes_missing");
+    const auto first = classes_to_load.find(node.name);
+    const double classes = std::max(first != classes_to_load.end() ? first->second : 0, missing);
+    const double left = figure("order", "decided_instance") - figure("worker", "executed_instance");
+    if (missing != 0) {
+      const std::string text =
+          node.name + " has " + whole(missing) + " key classes left to load. It has read " +
+          whole(figure("loader", "bytes_from_disk") / (1 << 20)) + " MiB from its disk and " +
+          whole(figure("loader", "bytes_from_peers") / (1 << 20)) + " MiB from other replicas.";
+      recoveries.push_back({{"text", text}, {"done", 1 - missing / classes}});
+    } else if (!node.waits.empty() && left > 0) {
+      const std::string text = node.name + " has " + whole(left) +
+                               " instances of the log left, and executes " +
+                               whole(period.rate({node.name, "worker", "values"})) + " a second.";
+      recoveries.push_back({{"text", text}, {"done", nullptr}});
+    }
+  }
+}
+
+}  // namespace
+
+StatusPage::StatusPage(const dataplane::Registry& registry, std::function<ClusterView()> view)
+    : registry_(registry),
+      view_(std::move(view)),
+      older_(Figures::read(registry)),
+      newer_(older_) {}
+
+void StatusPage::publish_on(TelemetryServer& server) const {
+  server.publish("/", "text/html; charset=utf-8", [](const std::string&) { return kPageHtml; });
+  server.publish("/status.css", "text/css", [](const std::string&) { return kPageCss; });
+  server.publish("/status.js", "text/javascript", [](const std::string&) { return kPageScript; });
+  server.publish(kStatusReportPath, "application/json",
+                 [this](const std::string& query) { return report(query == "history"); });
+}
+
+void StatusPage::poll() {
+  const auto now = std::chrono::steady_clock::now();
+  if (now - read_at_ < std::chrono::seconds(1)) return;
+  read_at_ = now;
+  older_ = std::exchange(newer_, Figures::read(registry_));
+  const Period period{older_, newer_};
+  const auto latency = period.recorded("client_ns");
+  const auto whole = [](double number) { return static_cast<std::uint64_t>(std::llround(number)); };
+  history_.push_back({whole(1e3 * newer_.time_seconds), whole(client_commands_rate(period)),
+                      whole(ordered_commands_rate(period)), latency.at(0.5), latency.at(0.99)});
+  if (history_.size() > kHistoryPoints) history_.pop_front();
+  for (const auto& [replica, missing] : newer_.by_node("loader", "classes_missing")) {
+    // All classes count as missing until the replica knows which are empty, as most usually are.
+    const bool is_loading = missing != 0 && missing < newer_.value({replica, "loader", "classes"});
+    classes_to_load_[replica] = is_loading ? std::max(classes_to_load_[replica], missing) : 0;
+  }
+}
+
+std::string StatusPage::report(bool with_history) const {
+  const ClusterView view = view_();
+  const Figures figures = Figures::read(registry_);
+  const Period period{older_, figures};
+  json all = {{"cluster", view.cluster}, {"process", view.process}, {"release", ANNULUS_RELEASE}};
+  add_verdict(view, period, all);
+  add_members(view, figures, all);
+  add_load(period, all);
+  add_recoveries(view, period, classes_to_load_, all);
+  if (!view.groups.empty()) all.update(json::parse(view.groups));
+  if (with_history) all["history"] = history_;
+  return all.dump(-1, ' ', true, json::error_handler_t::replace);
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,140 @@
+#include "node/server/health/verdict.h"
+
+#include <gtest/gtest.h>
+
+#include "node/assembly/slow_command_watch.h"
+#include "statemachine/execution/wait_gauge_names.h"
+
+namespace annulus::tools {
+namespace {
+
+/// One second of server1, in a healthy and idle cluster of three.
+class VerdictTest : public ::testing::Test {
+ protected:
+  VerdictTest() {
+    for (const NodeKind kind : {NodeKind::kAcceptor, NodeKind::kReplica}) {
+      for (const std::uint32_t i : {1U, 2U, 3U}) {
+        view_.nodes.push_back({to_string(kind) + std::to_string(i), "server" + std::to_string(i),
+                               kind, consensus::NodeId{i}, consensus::kAllPartitions,
+                               Presence::kUp});
+      }
+    }
+    set("acceptor1", "order", "coordinator", 2);
+    set("replica1", "stage.worker", "cpu", 0);
+  }
+  void set(const char* node, std::string_view stage, const char* name, std::uint64_t value) {
+    now_.values[{node, std::string(stage), name}] = value;
+  }
+  static void write_log(Figures& figures, int writes, Nanos each) {
+    dataplane::Histogram times;
+    for (int i = 0; i < writes; ++i) times.record(static_cast<std::uint64_t>(each));
+    figures.histograms[{"acceptor1", "log_write_ns"}].merge(times.snapshot());
+  }
+  Finding worst() const { return judge(view_, {before_, now_}).at(0); }
+  std::string causes() const {
+    std::string all;
+    for (const Finding& each : judge(view_, {before_, now_})) {
+      all += (all.empty() ? "" : " ") + each.cause;
+    }
+    return all;
+  }
+
+  ClusterView view_{"cluster", "server1", {}, 3, 3};
+  Figures before_{0, 100};
+  Figures now_{1, 100};
+};
+
+TEST_F(VerdictTest, NamesOnlyTheFirstCauseOfAnOutage) {
+  EXPECT_EQ(causes(), "none");
+  set("proxy1", "client", "outcome_unknown", 1);
+  EXPECT_EQ(causes(), "timeouts");
+  set("proxy1", "proxy", "ready", 0);
+  EXPECT_EQ(causes(), "proxy");
+  set("acceptor1", "order", "coordinator", 0);
+  EXPECT_EQ(causes(), "coordinator");
+  view_.acceptors_heard = 1;
+  EXPECT_EQ(causes(), "majority");
+  set("acceptor1", "order", "coordinator", 1);
+  EXPECT_EQ(coordinator_name(view_, now_), "");
+  set("replica1.1", kSlowCommandStage, "SORT", 4'000);
+  EXPECT_EQ(causes(), "slow_command");
+}
+
+TEST_F(VerdictTest, NamesAServerIfAllOfItsNodesAreSilent) {
+  view_.nodes[5].presence = Presence::kDown;
+  EXPECT_EQ(worst().text, "replica3 does not answer.");
+  view_.nodes[2].presence = Presence::kDown;
+  EXPECT_EQ(worst().text, "server3 does not answer.");
+  view_.nodes[3].partitions = view_.nodes[4].partitions = consensus::PartitionMask{1};
+  EXPECT_EQ(causes(), "replica silent");
+}
+
+TEST_F(VerdictTest, JudgesADiskByItsRecentWrites) {
+  write_log(before_, 1'000, 50 * kMicrosecond);
+  now_.histograms = before_.histograms;
+  write_log(now_, 3, 300 * kMillisecond);
+  EXPECT_EQ(worst().text, "The disk of acceptor1 is slow: a write takes 300 ms.");
+  set("replica1", "stage.worker", "useful_cycles", 60);
+  set("replica1", "stage.worker", "useful_turns", 2);
+  set("replica1", "stage.worker", "turns", 100);
+  EXPECT_EQ(causes(), "stage") << "long turns on the acceptor's CPU explain the slow writes";
+  set("acceptor1", "stage.acceptor", "cpu", 1);
+  EXPECT_EQ(causes(), "disk stage");
+}
+
+TEST_F(VerdictTest, ANodeThatHasStartedAgainCountsFromZero) {
+  write_log(before_, 2, kSecond);
+  write_log(now_, 5, kMillisecond);
+  before_.values[{"replica1", "stage.worker", "useful_cycles"}] = 1'000;
+  EXPECT_EQ(causes(), "none");
+  EXPECT_EQ((Period{before_, now_}.recorded("log_write_ns").count), 5U);
+}
+
+TEST_F(VerdictTest, AWorkerThatEndsNoTurnIsBusy) {
+  set("replica1", "stage.worker", "turns", 70);
+  before_.values = now_.values;
+  EXPECT_EQ(worst().text, "The limit is replica1.worker, which is busy 100 % on CPU 0.");
+}
+
+TEST_F(VerdictTest, AFullStoreIsNoProblemWhileItCanEvict) {
+  const std::string healthy = causes();
+  set("replica1", "service.kv", "limit_bytes", 100);
+  set("replica1", "service.kv", "used_bytes", 94);
+  EXPECT_EQ(worst().cause, "memory");
+  set("replica1", "service.kv", "can_free_space", 1);
+  EXPECT_EQ(causes(), healthy);
+}
+
+TEST_F(VerdictTest, AFullStoreNamesTheSplitIfTheClusterAllowsIt) {
+  set("replica1", "service.kv", "limit_bytes", 100);
+  set("replica1", "service.kv", "used_bytes", 94);
+  EXPECT_EQ(worst().advice.find("cluster split"), std::string::npos);
+  view_.can_split = true;
+  EXPECT_NE(worst().advice.find("cluster split"), std::string::npos);
+}
+
+TEST_F(VerdictTest, ALimitHidesThoseThatItCauses) {
+  set("acceptor1", "coordinator", "link_full", 1'000);
+  EXPECT_EQ(causes(), "network");
+  write_log(now_, 100, 10 * kMillisecond);
+  EXPECT_EQ(causes(), "disk");
+  set("replica1", "stage.worker", "useful_cycles", 95);
+  EXPECT_EQ(causes(), "stage");
+  now_.throttling = {0.5, 10, 1};
+  EXPECT_EQ(causes(), "stage");
+  now_.throttling = {0.5, 10, 9};
+  EXPECT_EQ(causes(), "cpu_quota");
+}
+
+TEST_F(VerdictTest, NamesTheCommandForWhichAllWorkersWaitNow) {
+  set("replica1.wait1", statemachine::kWaitNanosStage, "FLUSHALL", 90 * kSecond);
+  before_.values = now_.values;
+  set("replica1.wait2", statemachine::kWaitNanosStage, "KEYS", kSecond / 2);
+  set("replica1", "worker", "all_waited_ns", kSecond / 2);
+  EXPECT_EQ(causes(), "none") << "a single worker waits for nobody";
+  set("replica1", "stage.worker2", "turns", 1);
+  EXPECT_EQ(worst().text, "All workers of replica1 wait 50 % of the time, mostly for KEYS.");
+}
+
+}  // namespace
+}  // namespace annulus::tools

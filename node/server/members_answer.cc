@@ -1,0 +1,158 @@
+#include "node/server/members_answer.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <map>
+#include <nlohmann/json.hpp>
+
+#include "node/server/telemetry/request_guard.h"
+
+namespace annulus::tools {
+namespace {
+
+using consensus::Change;
+using nlohmann::json;
+
+std::map<std::string, std::uint64_t> numbers(const std::string& query) {
+  std::map<std::string, std::uint64_t> all;
+  for (std::size_t at = 0; at < query.size();) {
+    const std::size_t end = std::min(query.find('&', at), query.size());
+    const std::size_t equals = query.find('=', at);
+    if (equals < end) {
+      all[query.substr(at, equals - at)] = std::strtoull(query.c_str() + equals + 1, nullptr, 10);
+    }
+    at = end + 1;
+  }
+  return all;
+}
+
+/// False if the query is no change.
+bool parse(const std::string& query, Change& change) {
+  auto all = numbers(query);
+  const std::uint64_t verb = all["verb"];
+  const std::uint64_t kind = all["kind"];
+  const bool moves = verb == static_cast<std::uint64_t>(consensus::ChangeVerb::kMove);
+  const bool upgrades = verb == static_cast<std::uint64_t>(consensus::ChangeVerb::kUpgrade);
+  if (all["operation"] == 0 || verb < 1 || (verb > 3 && !moves && !upgrades) || kind < 1 ||
+      kind > 2) {
+    return false;
+  }
+  for (std::size_t i = 0; upgrades && i < change.versions.of.size(); ++i) {
+    const std::uint64_t version = all["version" + std::to_string(i)];
+    change.versions.of[i] =
+        static_cast<std::uint16_t>(std::clamp<std::uint64_t>(version, 1, UINT16_MAX));
+  }
+  change.operation = all["operation"];
+  change.verb = static_cast<consensus::ChangeVerb>(verb);
+  change.kind = static_cast<consensus::JoinKind>(kind);
+  change.member = consensus::NodeId{static_cast<std::uint32_t>(all["member"])};
+  change.comes.endpoint = {static_cast<std::uint32_t>(all["address"]),
+                           static_cast<std::uint16_t>(all["port"])};
+  change.partitions = consensus::PartitionMask{all["partitions"]};
+  if (moves) change.takers = static_cast<std::uint32_t>(all["takers"]);
+  return true;
+}
+
+}  // namespace
+
+const char* to_string(consensus::Standing standing) {
+  switch (standing) {
+    case consensus::Standing::kMember:
+      return "member";
+    case consensus::Standing::kJoining:
+      return "joining";
+    case consensus::Standing::kRemoved:
+      return "removed";
+    case consensus::Standing::kMajorityLost:
+      return "majority lost";
+  }
+  return "unknown";
+}
+
+json service_versions_json(const consensus::Versions& versions) {
+  json list = json::array();
+  for (std::size_t id = 1; id < versions.of.size(); ++id) list.push_back(versions.of[id]);
+  while (!list.empty() && list.back() == 1) list.erase(list.size() - 1);
+  return list;
+}
+
+consensus::Versions versions_of(const json& told) {
+  auto versions = consensus::Versions::at_level(told.value("feature_level", std::uint16_t{1}));
+  const json services = told.value("service_versions", json::array());
+  for (std::size_t i = 0; i < std::min(services.size(), consensus::kVersionedServicesMax); ++i) {
+    versions.of[i + 1] = services[i];
+  }
+  return versions;
+}
+
+json to_json(const consensus::Configuration& configuration) {
+  json told = {{"epoch", configuration.epoch},
+               {"from", raw(configuration.from)},
+               {"feature_level", configuration.versions.level()},
+               {"service_versions", service_versions_json(configuration.versions)},
+               {"operations", json::array()},
+               {"acceptors", json::array()},
+               {"replicas", json::array()}};
+  if (const consensus::GroupMerge& merge = configuration.merge; merge.is_under_way()) {
+    told["merge"] = {{"givers", raw(merge.givers)}, {"takers", raw(merge.takers)}};
+  }
+  for (const std::uint64_t operation : configuration.operations) {
+    if (operation != 0) told["operations"].push_back(operation);
+  }
+  for (const consensus::Member& each : configuration.acceptors) {
+    told["acceptors"].push_back(
+        {{"id", raw(each.id)}, {"address", dataplane::to_string(each.endpoint)}});
+  }
+  for (const consensus::LearnerMember& each : configuration.learners) {
+    if (each.id == consensus::kNoNode) continue;
+    told["replicas"].push_back({{"id", raw(each.id)},
+                                {"address", dataplane::to_string(each.endpoint)},
+                                {"partitions", raw(each.partitions)},
+                                {"keeps", raw(each.keeps)},
+                                {"index", &each - configuration.learners.data()},
+                                {"retired", raw(each.retired)}});
+  }
+  return told;
+}
+
+std::string to_query(const Change& change) {
+  std::string versions;
+  for (std::size_t i = 0; i < change.versions.of.size(); ++i) {
+    if (change.versions.of[i] == 1) continue;
+    versions += "&version" + std::to_string(i) + "=" + std::to_string(change.versions.of[i]);
+  }
+  return "operation=" + std::to_string(change.operation) + versions +
+         "&verb=" + std::to_string(static_cast<int>(change.verb)) +
+         "&kind=" + std::to_string(static_cast<int>(change.kind)) +
+         "&member=" + std::to_string(raw(change.member)) +
+         "&address=" + std::to_string(change.comes.endpoint.address) +
+         "&port=" + std::to_string(change.comes.endpoint.port) +
+         "&partitions=" + std::to_string(raw(change.partitions)) +
+         "&takers=" + std::to_string(change.takers);
+}
+
+std::string MembersAnswer::operator()(const std::string& query) {
+  const consensus::Configuration now = consensus::decode(node_.board().read(), ring_);
+  json answer = to_json(now);
+  answer["settled"] = node_.settled();
+  answer["standing"] = to_string(node_.standing());
+  answer["majority_lost"] = node_.majority_lost();
+  Change change;
+  if (const Status admitted = query.empty() ? Status{} : guard_.admit("/members", query);
+      !admitted) {
+    answer["verdict"] = admitted.error().message;
+  } else if (!query.empty()) {
+    consensus::ChangeVerdict verdict = consensus::ChangeVerdict::kBusy;
+    if (parse(query, change)) {
+      verdict = consensus::judge(now, change);
+      const bool asked = verdict == consensus::ChangeVerdict::kAllowed && node_.ask_change(change);
+      if (verdict == consensus::ChangeVerdict::kAllowed && !asked) {
+        verdict = consensus::ChangeVerdict::kBusy;
+      }
+    }
+    answer["verdict"] = consensus::to_string(verdict);
+  }
+  return answer.dump();
+}
+
+}  // namespace annulus::tools

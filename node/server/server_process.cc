@@ -1,0 +1,387 @@
+#include "node/server/server_process.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <map>
+#include <set>
+
+#include "consensus/wire/group_feed.h"
+#include "dataplane/dpdk/dpdk.h"
+#include "node/assembly/automatic_layout.h"
+#include "node/assembly/host_lookup.h"
+#include "node/assembly/proxy_threads.h"
+#include "node/assembly/transports.h"
+#include "node/config/config_warnings.h"
+#include "node/server/folder_backup.h"
+#include "node/server/group_watch.h"
+#include "node/server/health/status_page.h"
+#include "node/server/node_runner.h"
+#include "node/server/predecessor.h"
+#include "node/server/process/exit_status.h"
+#include "node/server/process/process_log.h"
+#include "node/server/process/signals.h"
+#include "node/server/server_view.h"
+#include "node/server/stored_data.h"
+#include "node/server/survey/survey_relay.h"
+#include "node/server/telemetry/frame_tunnel.h"
+
+namespace annulus::tools {
+namespace {
+
+/// A container may start before its name has been updated.
+Status await_own_names(const ClusterConfig& cluster, const Server& server) {
+  Status status = check_own_names(cluster, server);
+  if (status) return status;
+  const StopSignals signals;  // The first process of a container would otherwise ignore them.
+  std::printf("%s: waits for its host name: %s\n", server.name.c_str(),
+              status.error().message.c_str());
+  std::fflush(stdout);
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  while (!status && std::chrono::steady_clock::now() < deadline && !signals.wait(100)) {
+    status = check_own_names(cluster, server);
+  }
+  return status;
+}
+
+MetricsAddress metrics_address(const Config& config, const Server& server) {
+  MetricsAddress address{config.process.metrics};
+  const NodeConfig& first = server.nodes.front();
+  for (const Server& other : servers_of(config.cluster)) {
+    if (other.has(first.name)) break;
+    if (on_same_machine(other.nodes.front(), first)) ++address.position;
+  }
+  return address;
+}
+
+/// Whether the driver has given up the DPDK port, which only a new process can open again.
+bool port_has_failed(const dataplane::Registry& registry) {
+  for (const dataplane::Registry::Group& group : registry.groups()) {
+    for (std::size_t i = 0; group.stage == "device" && i < group.names.size(); ++i) {
+      if (std::string_view(group.names[i]) == "failed") return group.values[i].get() != 0;
+    }
+  }
+  return false;
+}
+
+class ServerProcess {
+ public:
+  ServerProcess(const Config& config, const Server& server, StartFlags flags)
+      : config_(config), server_(server), flags_(std::move(flags)) {}
+  ServerProcess(const ServerProcess&) = delete;
+  ServerProcess& operator=(const ServerProcess&) = delete;
+  ~ServerProcess() {
+    // DPDK's telemetry thread runs until the process exits.
+    static const auto* const kEmpty = new dataplane::Registry;
+    if (relay_ != nullptr) (void)dataplane::serve_registry_on_telemetry(*kEmpty);
+  }
+
+  Status open();
+  /// Returns the exit status.
+  int run();
+
+ private:
+  bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
+  Status open_network();
+  void connect_workers_to_proxies();
+  std::vector<consensus::GroupFeed*> feeds_of(const NodeConfig& node);
+  void start_nodes(NodeKind kind);
+  void serve_tools(std::chrono::milliseconds duration);
+  void step();
+  void step(NodeRunner& runner);
+  void announce();
+  void stop();
+
+  const Config& config_;
+  const Server& server_;
+  const StartFlags flags_;
+  std::vector<StartFlags> node_flags_;  // by node of `server_`
+  const Server with_threads_ = with_proxy_threads(config_, server_);
+  // Made before the transports: DPDK starts threads, which must inherit the signal mask.
+  const StopSignals signals_;
+  dataplane::Registry registry_;
+  // The next two members are used by the transports.
+  TransportStages transport_stages_{config_.process};
+  std::map<std::string, consensus::LocalReplies> local_replies_;  // by replica
+  Transports transports_;  // by node of `with_threads_`, until it is started
+  std::unique_ptr<SurveyRelay> relay_;
+  std::unique_ptr<TunnelServer> tunnel_;
+  // By replica. They may hold frames of the DPDK port, which the two members above keep open.
+  std::map<std::string, consensus::GroupFeed> feeds_;
+  std::map<std::string, consensus::LocalReads> local_reads_;  // by replica
+  std::unique_ptr<Cores> cores_;
+  RequestGuard guard_;
+  std::unique_ptr<TelemetryServer> telemetry_;
+  std::vector<std::unique_ptr<NodeRunner>> runners_;
+  GroupWatch groups_{config_};
+  StatusPage page_{registry_, [this] {
+                     ClusterView view = view_from_server(config_.cluster, server_, runners_);
+                     if (view.has_several_groups) view.groups = groups_.summary();
+                     return view;
+                   }};
+  std::set<std::string> told_ready_;
+  bool told_plan_ = false;
+  bool told_all_ready_ = false;
+  bool notified_ = false;
+  bool stopping_ = false;
+  bool failed_ = false;
+};
+
+Status ServerProcess::open_network() {
+  std::vector<dataplane::Endpoint> tools;
+  if (over_dpdk()) {
+    const dataplane::Endpoint relay = relay_endpoint(config_.cluster, server_);
+    tools = {relay_endpoint(config_.cluster, server_, relay.port - 1), relay};
+    CHECK(tools.size() == kServerToolEndpoints && "the doctor counts hugepages by this number");
+  }
+  auto opened = open_transports(config_.cluster, with_threads_, tools, &transport_stages_);
+  if (!opened) return opened.error();
+  transports_ = std::move(opened).value();
+  connect_workers_to_proxies();
+  if (!over_dpdk()) return {};
+  relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
+  tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[with_threads_.nodes.size()]));
+  return dataplane::serve_registry_on_telemetry(registry_);
+}
+
+void ServerProcess::connect_workers_to_proxies() {
+  const std::vector<NodeConfig>& nodes = with_threads_.nodes;
+  std::vector<dataplane::Endpoint> proxies;
+  // Over UDP, the kernel has chosen the ports of a proxy's further threads.
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    if (nodes[i].kind == NodeKind::kProxy) proxies.push_back(transports_[i]->endpoint());
+  }
+  for (const NodeConfig& replica : server_.nodes) {
+    if (replica.kind != NodeKind::kReplica || proxies.empty()) continue;
+    local_reads_.try_emplace(replica.name, replica.address);
+    const consensus::LocalReplies::Options options{config_.cluster.id, replica.address,
+                                                   workers_of(config_.process, replica), proxies};
+    consensus::LocalReplies& replies =
+        local_replies_.try_emplace(replica.name, options).first->second;
+    for (std::size_t i = 0; i < nodes.size(); ++i) {
+      if (nodes[i].kind == NodeKind::kProxy)
+        transports_[i] = replies.add_to(std::move(transports_[i]));
+    }
+  }
+}
+
+Status ServerProcess::open() {
+  Result<RequestGuard> guard = RequestGuard::open(config_.cluster);
+  if (!guard) return guard.error();
+  guard_ = std::move(guard).value();
+  if (Status opened = open_network(); !opened) return opened;
+  const ProcessConfig& process = config_.process;
+  std::vector<Cores::Entry> running;
+  for (const auto& [node, stage] : transport_stages_.opened) running.push_back({node, stage.get()});
+  auto cores =
+      Cores::plan_nodes(server_.nodes, process, host_of(config_.cluster, server_), running);
+  if (!cores) return Error{config_.path + ": " + cores.error().message};
+  cores_ = std::move(cores).value();
+  cores_->add_counters(registry_);
+  auto telemetry = TelemetryServer::open(registry_, server_.name, process.runtime,
+                                         metrics_address(config_, server_));
+  if (!telemetry) return telemetry.error();
+  telemetry_ = std::move(telemetry).value();
+  page_.publish_on(*telemetry_);
+  if (relay_ != nullptr) {
+    telemetry_->answer_later(kSurveyPath, [this](const std::string& query, TelemetryReply reply) {
+      relay_->ask(query, std::move(reply));
+    });
+    for (const std::string path : {kTunnelPath, kLogTunnelPath}) {
+      telemetry_->answer_later(path, [this, path](const std::string& query, TelemetryReply reply) {
+        // The server seals whatever comes through the tunnel.
+        const Status admitted = guard_.admit(path, query);
+        if (!admitted) return reply.send(admitted.error().message, "text/plain", "403 Forbidden");
+        tunnel_->accept(reply.release(), path == kLogTunnelPath);
+      });
+    }
+  }
+  for (const std::string& warning : config_.warnings) {
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
+  return cores_->start();
+}
+
+/// The server's first acceptor feeds all of its replicas.
+std::vector<consensus::GroupFeed*> ServerProcess::feeds_of(const NodeConfig& node) {
+  std::vector<consensus::GroupFeed*> feeds;
+  const auto acceptor = std::ranges::find(server_.nodes, NodeKind::kAcceptor, &NodeConfig::kind);
+  if (acceptor == server_.nodes.end()) return feeds;
+  for (const NodeConfig& other : server_.nodes) {
+    if (other.kind == NodeKind::kReplica && (&node == &other || &node == &*acceptor)) {
+      feeds.push_back(&feeds_[other.name]);
+    }
+  }
+  return feeds;
+}
+
+void ServerProcess::start_nodes(NodeKind kind) {
+  for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
+    const NodeConfig& node = server_.nodes[i];
+    if (node.kind != kind || stopping_) continue;
+    auto context =
+        std::make_unique<NodeContext>(config_, node, std::move(transports_[i]), node_flags_[i]);
+    context->founding = founding_on_disk(config_.cluster, server_, node);
+    context->feeds = feeds_of(node);
+    for (auto& [replica, reads] : local_reads_) {
+      if (node.kind == NodeKind::kProxy || node.name == replica)
+        context->local_reads.push_back(&reads);
+    }
+    if (local_replies_.contains(node.name)) context->local_replies = &local_replies_.at(node.name);
+    for (std::size_t further = server_.nodes.size(); further < with_threads_.nodes.size();
+         ++further) {
+      if (with_threads_.nodes[further].name != node.name) continue;
+      context->thread_transports.push_back(std::move(transports_[further]));
+    }
+    runners_.push_back(std::make_unique<NodeRunner>(
+        std::move(context), SharedByNodes{*cores_, registry_, *telemetry_, guard_}));
+  }
+}
+
+int ServerProcess::run() {
+  const auto any_starts = [this] {
+    return std::ranges::any_of(runners_, [](const auto& runner) {
+      return runner->phase() == NodeRunner::Phase::kStarting && !runner->started();
+    });
+  };
+  const auto all_ended = [this] {
+    return std::ranges::all_of(
+        runners_, [](const auto& runner) { return runner->phase() == NodeRunner::Phase::kEnded; });
+  };
+  for (const NodeConfig& node : server_.nodes) {
+    node_flags_.push_back(flags_for(config_.cluster, server_, node, flags_));
+  }
+  const bool may_bootstrap =
+      flags_.bootstrap || std::ranges::any_of(node_flags_, &StartFlags::bootstrap);
+  // Acceptors come last: if another node cannot start, none has taken part in a bootstrap yet.
+  start_nodes(NodeKind::kProxy);
+  while (any_starts()) step();
+  start_nodes(NodeKind::kReplica);
+  while (may_bootstrap && any_starts()) step();
+  start_nodes(NodeKind::kAcceptor);
+  while (!all_ended()) step();
+  // A service manager is not to start the process again if that cannot help.
+  constexpr int kRemoved = 3;
+  if (failed_ && std::ranges::all_of(runners_, &NodeRunner::removed_before_start)) return kRemoved;
+  return failed_ ? 1 : 0;
+}
+
+/// A tool's frames have to move every millisecond. A step of the nodes costs far more, and a
+/// continuous backup is always connected.
+void ServerProcess::serve_tools(std::chrono::milliseconds duration) {
+  const auto until = std::chrono::steady_clock::now() + duration;
+  const auto moves_frames = [this] {
+    return relay_ != nullptr && (relay_->busy() || tunnel_->busy());
+  };
+  do {
+    const int wait_ms = moves_frames() ? 1 : static_cast<int>(duration.count());
+    if (telemetry_->serve(stopping_ ? -1 : signals_.descriptor(), wait_ms)) return stop();
+    if (relay_ != nullptr) relay_->poll();
+    if (tunnel_ != nullptr) tunnel_->poll();
+  } while (moves_frames() && std::chrono::steady_clock::now() < until);
+}
+
+void ServerProcess::step() {
+  std::chrono::milliseconds wait = std::chrono::seconds(1);
+  for (const auto& runner : runners_) wait = std::min(wait, runner->next_step_in());
+  serve_tools(wait);
+  if (!stopping_ && over_dpdk() && port_has_failed(registry_)) {
+    print_error(server_.name + " stops, because its port has failed");
+    failed_ = true;
+    stop();
+  }
+  for (const auto& runner : runners_) step(*runner);
+  const bool has_master = std::ranges::any_of(runners_, &NodeRunner::is_master);
+  for (const auto& runner : runners_) runner->set_beside_master(has_master);
+  page_.poll();
+  if (stopping_) stop();
+  if (!stopping_ && runners_.size() == server_.nodes.size()) announce();
+  std::fflush(stdout);
+}
+
+void ServerProcess::step(NodeRunner& runner) {
+  if (runner.phase() == NodeRunner::Phase::kEnded) return;
+  runner.step();
+  const bool is_open = runner.phase() == NodeRunner::Phase::kFounding ||
+                       runner.phase() == NodeRunner::Phase::kServing;
+  if (is_open && !std::exchange(told_plan_, true)) {
+    std::printf("%s", cores_->text().c_str());
+    if (telemetry_->metrics().port != 0) {
+      std::printf("metrics http://%s/metrics\n", to_string(telemetry_->metrics()).c_str());
+    }
+  }
+  if (runner.ready() && server_.nodes.size() > 1 && told_ready_.insert(runner.name()).second) {
+    std::printf("%s: serves\n", runner.name().c_str());
+  }
+  if (runner.phase() != NodeRunner::Phase::kEnded) return;
+  if (!runner.outcome()) {
+    failed_ = true;
+    std::fflush(stdout);
+    print_error(runner.outcome().error().message);
+  }
+  if (runner.failed_to_start()) stop();
+  const bool others_run = std::ranges::any_of(
+      runners_, [](const auto& each) { return each->phase() != NodeRunner::Phase::kEnded; });
+  if (stopping_ || !others_run) return;
+  std::printf("%s%s\n", runner.name().c_str(), kEndedAlone);
+}
+
+/// A proxy serves only once other servers run. A service manager waits for that only if the process
+/// has no other node, so that servers can be started one after another.
+void ServerProcess::announce() {
+  const bool has_members = server_.has(NodeKind::kAcceptor) || server_.has(NodeKind::kReplica);
+  bool running = false;
+  bool ready = true;
+  bool started = true;
+  for (const auto& runner : runners_) {
+    if (runner->phase() == NodeRunner::Phase::kEnded) continue;
+    running = true;
+    ready = ready && runner->ready();
+    started = started && (runner->started() || (has_members && runner->kind() == NodeKind::kProxy));
+  }
+  if (running && started && !std::exchange(notified_, true)) notify_ready();
+  if (running && ready && !std::exchange(told_all_ready_, true)) std::printf("ready\n");
+}
+
+/// The proxies stop first, because their last commands may need the other nodes. Each step calls
+/// this again.
+void ServerProcess::stop() {
+  stopping_ = true;
+  const bool has_proxy = std::ranges::any_of(runners_, [](const auto& runner) {
+    return runner->kind() == NodeKind::kProxy && runner->phase() != NodeRunner::Phase::kEnded;
+  });
+  for (const auto& runner : runners_) {
+    if (!has_proxy || runner->kind() == NodeKind::kProxy) runner->stop();
+  }
+}
+
+}  // namespace
+
+int run_server(const Config& config, const Server& server, StartFlags flags) {
+  ignore_hangup();
+  start_process_log();
+  const std::string memory = memory_limit_warning(
+      config.cluster, std::ranges::count(server.nodes, NodeKind::kReplica, &NodeConfig::kind));
+  if (!memory.empty()) std::fprintf(stderr, "warning: %s\n", memory.c_str());
+  if (const Status found = await_own_names(config.cluster, server); !found) {
+    return exit_status(found.error());
+  }
+  await_predecessor(config, server);
+  if (const Status own = flags.join ? Status() : expect_own_disks(config.cluster, server); !own) {
+    return exit_status(own.error());
+  }
+  const Result<dataplane::Descriptor> claim = claim_device(config, server);
+  if (!claim) return exit_status(claim.error());
+  if (flags.automatic) {
+    if (const Status restored = restore_empty_replicas(config, server); !restored) {
+      return exit_status(restored.error());
+    }
+    flags.restored = folder_backup_instance(config);
+  }
+  Config laid_out = config;
+  laid_out.process = with_automatic_layout(config, server, host_of(config.cluster, server));
+  ServerProcess process(laid_out, server, std::move(flags));
+  if (const Status opened = process.open(); !opened) return exit_status(opened.error());
+  return process.run();
+}
+
+}  // namespace annulus::tools

@@ -1,0 +1,154 @@
+#include "node/server/survey/cluster_answers.h"
+
+#include <poll.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <future>
+#include <mutex>
+
+#include "node/assembly/host_lookup.h"
+#include "node/assembly/transports.h"
+#include "node/config/secret_file.h"
+#include "node/server/members_answer.h"
+#include "node/server/survey/survey_relay.h"
+#include "node/server/telemetry/telemetry.h"
+
+namespace annulus::tools {
+namespace {
+
+using nlohmann::json;
+
+constexpr std::uint32_t kBuffers = 512;
+
+/// Whether the kernel of this machine has a way to the nodes: DPDK's ports answer it as any host
+/// does, but for those that join processes only.
+bool on_network(const ClusterConfig& cluster) {
+  return std::any_of(cluster.nodes.begin(), cluster.nodes.end(), [&](const NodeConfig& node) {
+    return cluster.transport == TransportKind::kUdp ||
+           (node.device.rfind("net_memif", 0) != 0 && node.device.rfind("net_ring", 0) != 0);
+  });
+}
+
+/// What a node of this machine tells on its socket.
+struct LocalAnswer {
+  json status;
+  json members;
+  json peers;
+};
+
+LocalAnswer ask_here(const std::string& socket, const NodeConfig& node,
+                     std::chrono::milliseconds patience) {
+  LocalAnswer answer;
+  const auto ask = [&](const char* what) {
+    const auto text = fetch_telemetry(socket, what, patience);
+    return text ? json::parse(*text, nullptr, false) : json();
+  };
+  const json status = ask("/status");
+  // Sockets of another cluster may lie there, too.
+  if (!status.is_object() || status.value("address", "") != dataplane::to_string(node.address)) {
+    return answer;
+  }
+  answer.status = status;
+  if (node.kind == NodeKind::kAcceptor) answer.members = ask("/members");
+  answer.peers = ask("/peers");
+  return answer;
+}
+
+/// Commands ask in rounds, so this warns only once.
+void warn_of_unreadable_secret(const ClusterConfig& cluster) {
+  if (cluster.secret_file.empty()) return;
+  const auto keyring = read_secret_file(cluster.secret_file);
+  if (keyring) return;
+  static std::once_flag warned;
+  std::call_once(warned, [&] {
+    std::fprintf(stderr, "warning: no node can be asked over the network: %s\n",
+                 keyring.error().message.c_str());
+  });
+}
+
+/// Returns false if no node answers.
+bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
+                   ClusterAnswers& answers) {
+  if (!on_network(config.cluster)) return false;
+  const auto from = address_towards_cluster(config.cluster);
+  if (!from) return false;
+  auto transport = open_tool_socket(config.cluster, *from, kBuffers);
+  if (!transport) {
+    warn_of_unreadable_secret(config.cluster);
+    return false;
+  }
+  Surveyor surveyor(config.cluster, *transport.value());
+  Survey survey{std::move(answers.nodes), Survey::Clock::now() + patience};
+  if (answers.probed) survey.probe.emplace();
+  Survey* const surveys[] = {&survey};
+  for (surveyor.poll(surveys); !survey.finished(); surveyor.poll(surveys)) {
+    pollfd waiting{surveyor.wait_descriptor(), POLLIN, 0};
+    poll(&waiting, 1, 5);
+  }
+  answers.nodes = std::move(survey.nodes);
+  if (survey.members) answers.members = to_json(*survey.members);
+  // A default route takes the questions even if it does not lead to the cluster.
+  return std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {
+    return !node.told.is_null() || !node.refusal.empty();
+  });
+}
+
+/// Returns false if no server of this machine can ask over its DPDK port.
+bool ask_by_server(const Config& config, const std::vector<std::shared_future<LocalAnswer>>& here,
+                   std::chrono::milliseconds patience, ClusterAnswers& answers) {
+  if (config.cluster.transport != TransportKind::kDpdk) return false;
+  for (std::size_t i = 0; i < here.size(); ++i) {
+    if (here[i].get().status.is_null()) continue;
+    const std::string socket = telemetry_path(config.process.runtime, config.cluster.nodes[i].name);
+    if (survey_through(socket, patience, answers)) return true;
+  }
+  return false;
+}
+
+}  // namespace
+
+void name_hosts(json& members) {
+  if (!members.is_structured()) return;
+  for (json& part : members) name_hosts(part);
+  const auto address = members.find("address");
+  if (address == members.end() || !address->is_string()) return;
+  *address = with_host_name(address->get<std::string>());
+}
+
+ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patience,
+                           Probing probing) {
+  ClusterAnswers answers;
+  answers.probed = probing == Probing::kOn;
+  std::vector<std::shared_future<LocalAnswer>> here;
+  for (const NodeConfig& node : config.cluster.nodes) {
+    answers.nodes.push_back(
+        {node.name, to_string(node.kind), dataplane::to_string(node.address), {}, {}});
+    // At the limit of threads, the nodes are asked one after another.
+    here.emplace_back(std::async(std::launch::async | std::launch::deferred, ask_here,
+                                 telemetry_path(config.process.runtime, node.name), std::cref(node),
+                                 patience));
+  }
+  answers.network_reached =
+      ask_by_server(config, here, patience, answers) || ask_by_kernel(config, patience, answers);
+  for (std::size_t i = 0; i < here.size(); ++i) {
+    NodeAnswer& node = answers.nodes[i];
+    const LocalAnswer& answer = here[i].get();
+    if (node.told.is_null()) node.told = answer.status;
+    if (!node.told.is_null()) node.refusal.clear();
+    if (answer.peers.is_array() && !answer.peers.empty()) {
+      answers.refusals[node.name] = answer.peers;
+    }
+    if (!answer.members.is_object()) continue;
+    answers.by_node[node.name] = answer.members;
+    if (answers.members.is_null() || answers.members["epoch"] < answer.members["epoch"]) {
+      answers.members = answer.members;
+    }
+  }
+  for (NodeAnswer& node : answers.nodes) node.address = with_host_name(node.address);
+  name_hosts(answers.members);
+  for (auto& entry : answers.by_node) name_hosts(entry.second);
+  return answers;
+}
+
+}  // namespace annulus::tools
