@@ -2,7 +2,6 @@
 
 #include "dataplane/threads.h"
 #include "node/server/health/cluster_verdict.h"
-#include "node/server/health/group_summary.h"
 
 namespace annulus::tools {
 namespace {
@@ -17,7 +16,7 @@ GroupWatch::~GroupWatch() {
   if (thread_.joinable()) thread_.join();
 }
 
-std::string GroupWatch::summary() {
+std::optional<GroupSummary> GroupWatch::summary() {
   if (thread_.joinable()) {
     if (answer_.wait_for(Clock::duration::zero()) != std::future_status::ready) return summary_;
     thread_.join();
@@ -25,17 +24,16 @@ std::string GroupWatch::summary() {
   }
   const Clock::time_point now = Clock::now();
   if (now - asked_at_ < kGroupsAskedEvery) return summary_;
-  if (now - asked_at_ > kGroupsOutdatedAfter) summary_.clear();
+  if (now - asked_at_ > kGroupsOutdatedAfter) summary_.reset();
   asked_at_ = now;
-  const auto answer = std::make_shared<std::promise<std::string>>();
+  const auto answer = std::make_shared<std::promise<GroupSummary>>();
   answer_ = answer->get_future();
   const auto ask = [answer, &config = config_] {
-    const nlohmann::json report = make_report(config, ask_cluster(config, kGroupPatience));
-    answer->set_value(summarize_groups(config.cluster, report).dump());
+    answer->set_value(make_report(config, ask_cluster(config, kGroupPatience)).summary);
   };
   const Status started =
       dataplane::start_background_thread(thread_, "group-watch", "to ask the other groups", ask);
-  if (!started) summary_.clear();
+  if (!started) summary_.reset();
   return summary_;
 }
 

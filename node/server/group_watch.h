@@ -4,10 +4,11 @@
 
 #include <chrono>
 #include <future>
-#include <string>
+#include <optional>
 #include <thread>
 
 #include "node/config.h"
+#include "node/server/status/cluster_report.h"
 
 namespace annulus::tools {
 
@@ -19,18 +20,18 @@ class GroupWatch {
   GroupWatch& operator=(const GroupWatch&) = delete;
   ~GroupWatch();
 
-  /// Returns the JSON of summarize_groups(), and has it renewed. It never waits, so the result is
+  /// Returns the latest summary, and has it renewed. It never waits, so the result is
   /// empty unless there was another call a few seconds before.
-  std::string summary();
+  std::optional<GroupSummary> summary();
 
  private:
   using Clock = std::chrono::steady_clock;
 
   const Config& config_;
   std::thread thread_;
-  std::future<std::string> answer_;
+  std::future<GroupSummary> answer_;
   Clock::time_point asked_at_;
-  std::string summary_;
+  std::optional<GroupSummary> summary_;
 };
 
 }  // namespace annulus::tools

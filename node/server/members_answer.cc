@@ -3,15 +3,14 @@
 #include <algorithm>
 #include <cstdlib>
 #include <map>
-#include <nlohmann/json.hpp>
 
+#include "node/server/status/status_json.h"
 #include "node/server/telemetry/request_guard.h"
 
 namespace annulus::tools {
 namespace {
 
 using consensus::Change;
-using nlohmann::json;
 
 std::map<std::string, std::uint64_t> numbers(const std::string& query) {
   std::map<std::string, std::uint64_t> all;
@@ -55,64 +54,18 @@ bool parse(const std::string& query, Change& change) {
 
 }  // namespace
 
-const char* to_string(consensus::Standing standing) {
+NodeState node_state_of(consensus::Standing standing) {
   switch (standing) {
     case consensus::Standing::kMember:
-      return "member";
+      return NodeState::kMember;
     case consensus::Standing::kJoining:
-      return "joining";
+      return NodeState::kJoining;
     case consensus::Standing::kRemoved:
-      return "removed";
+      return NodeState::kRemoved;
     case consensus::Standing::kMajorityLost:
-      return "majority lost";
+      return NodeState::kMajorityLost;
   }
-  return "unknown";
-}
-
-json service_versions_json(const consensus::Versions& versions) {
-  json list = json::array();
-  for (std::size_t id = 1; id < versions.of.size(); ++id) list.push_back(versions.of[id]);
-  while (!list.empty() && list.back() == 1) list.erase(list.size() - 1);
-  return list;
-}
-
-consensus::Versions versions_of(const json& told) {
-  auto versions = consensus::Versions::at_level(told.value("feature_level", std::uint16_t{1}));
-  const json services = told.value("service_versions", json::array());
-  for (std::size_t i = 0; i < std::min(services.size(), consensus::kVersionedServicesMax); ++i) {
-    versions.of[i + 1] = services[i];
-  }
-  return versions;
-}
-
-json to_json(const consensus::Configuration& configuration) {
-  json told = {{"epoch", configuration.epoch},
-               {"from", raw(configuration.from)},
-               {"feature_level", configuration.versions.level()},
-               {"service_versions", service_versions_json(configuration.versions)},
-               {"operations", json::array()},
-               {"acceptors", json::array()},
-               {"replicas", json::array()}};
-  if (const consensus::GroupMerge& merge = configuration.merge; merge.is_under_way()) {
-    told["merge"] = {{"givers", raw(merge.givers)}, {"takers", raw(merge.takers)}};
-  }
-  for (const std::uint64_t operation : configuration.operations) {
-    if (operation != 0) told["operations"].push_back(operation);
-  }
-  for (const consensus::Member& each : configuration.acceptors) {
-    told["acceptors"].push_back(
-        {{"id", raw(each.id)}, {"address", dataplane::to_string(each.endpoint)}});
-  }
-  for (const consensus::LearnerMember& each : configuration.learners) {
-    if (each.id == consensus::kNoNode) continue;
-    told["replicas"].push_back({{"id", raw(each.id)},
-                                {"address", dataplane::to_string(each.endpoint)},
-                                {"partitions", raw(each.partitions)},
-                                {"keeps", raw(each.keeps)},
-                                {"index", &each - configuration.learners.data()},
-                                {"retired", raw(each.retired)}});
-  }
-  return told;
+  return NodeState::kUnknown;
 }
 
 std::string to_query(const Change& change) {
@@ -133,14 +86,14 @@ std::string to_query(const Change& change) {
 
 std::string MembersAnswer::operator()(const std::string& query) {
   const consensus::Configuration now = consensus::decode(node_.board().read(), ring_);
-  json answer = to_json(now);
-  answer["settled"] = node_.settled();
-  answer["standing"] = to_string(node_.standing());
-  answer["majority_lost"] = node_.majority_lost();
+  MemberList answer = MemberList::of(now);
+  answer.own.settled = node_.settled();
+  answer.own.standing = node_state_of(node_.standing());
+  answer.own.majority_lost = node_.majority_lost();
   Change change;
   if (const Status admitted = query.empty() ? Status{} : guard_.admit("/members", query);
       !admitted) {
-    answer["verdict"] = admitted.error().message;
+    answer.verdict = admitted.error().message;
   } else if (!query.empty()) {
     consensus::ChangeVerdict verdict = consensus::ChangeVerdict::kBusy;
     if (parse(query, change)) {
@@ -150,9 +103,9 @@ std::string MembersAnswer::operator()(const std::string& query) {
         verdict = consensus::ChangeVerdict::kBusy;
       }
     }
-    answer["verdict"] = consensus::to_string(verdict);
+    answer.verdict = consensus::to_string(verdict);
   }
-  return answer.dump();
+  return write_status(answer);
 }
 
 }  // namespace annulus::tools

@@ -3,10 +3,10 @@
 #pragma once
 
 #include <cstdint>
-#include <nlohmann/json_fwd.hpp>
 #include <string>
 
 #include "consensus/stages/acceptor_node.h"
+#include "node/server/status/node_state.h"
 
 namespace annulus::tools {
 
@@ -19,8 +19,7 @@ class MembersAnswer {
                 RequestGuard& guard)
       : node_(node), ring_(ring), guard_(guard) {}
 
-  /// {"epoch", "from", "settled", "standing", "majority_lost", "operations", "verdict",
-  ///  "acceptors": [{"id", "address"}], "replicas": [{"id", "address", "partitions"}]}.
+  /// Returns the MemberList as JSON.
   /// With a query, which is a change as to_query() writes it, the node is asked for that as well.
   /// That needs a proof of the cluster's secret (request_guard.h).
   std::string operator()(const std::string& query);
@@ -32,13 +31,6 @@ class MembersAnswer {
 };
 
 std::string to_query(const consensus::Change& change);
-/// "member", "joining", "removed", "majority lost".
-const char* to_string(consensus::Standing standing);
-/// {"epoch", "from", "feature_level", "service_versions", "operations", "acceptors", "replicas"}.
-nlohmann::json to_json(const consensus::Configuration& configuration);
-/// The versions of the services from id 1 on, without the ones at the end that are 1.
-nlohmann::json service_versions_json(const consensus::Versions& versions);
-/// Reads "feature_level" and "service_versions" of an object.
-consensus::Versions versions_of(const nlohmann::json& told);
+NodeState node_state_of(consensus::Standing standing);
 
 }  // namespace annulus::tools

@@ -35,6 +35,8 @@ server_sources = [page_files] + files(
   'server_process.cc',
   'server_view.cc',
   'state_answer.cc',
+  'status/member_list.cc',
+  'status/status_json.cc',
   'status_reporter.cc',
   'stored_data.cc',
   'survey/cluster_answers.cc',

@@ -2,12 +2,12 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <nlohmann/json.hpp>
 #include <sstream>
 
 #include "node/assembly/member_addresses.h"
 #include "node/config/initial_members.h"
 #include "node/server/process/exit_status.h"
+#include "node/server/status/status_json.h"
 
 namespace annulus::tools {
 namespace {
@@ -335,15 +335,11 @@ std::uint32_t Peers::answered(bool acceptors) const {
 }
 
 std::string Peers::operator()(const std::string&) const {
-  nlohmann::json all = nlohmann::json::array();
+  std::vector<RefusedPeer> all;
   const auto add = [&](const consensus::Endpoint& endpoint, const std::string& refusal) {
     const auto& nodes = config_.cluster.nodes;
-    const auto node = std::find_if(nodes.begin(), nodes.end(), [&](const NodeConfig& each) {
-      return each.address == endpoint;
-    });
-    all.push_back({{"name", node == nodes.end() ? "" : node->name},
-                   {"address", dataplane::to_string(endpoint)},
-                   {"refusal", refusal}});
+    const auto node = std::ranges::find(nodes, endpoint, &NodeConfig::address);
+    all.push_back({node == nodes.end() ? "" : node->name, dataplane::to_string(endpoint), refusal});
   };
   for (const auto& [place, peer] : peers_) {
     if (!peer.refusal.empty() && present(peer)) add(place, peer.refusal);
@@ -354,7 +350,7 @@ std::string Peers::operator()(const std::string&) const {
     const bool works = peer != peers_.end() && Clock::now() - peer->second.heard < kSilentAfter;
     if (!works && Clock::now() - suspicion.heard < kSilentAfter) add(place, suspicion.refusal);
   }
-  return all.dump();
+  return write_status(all);
 }
 
 }  // namespace annulus::tools

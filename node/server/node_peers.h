@@ -50,7 +50,7 @@ class Peers {
   /// At some time since the start, an acceptor went by members that include this node.
   bool confirmed_member() const { return confirmed_member_; }
 
-  /// [{"name", "address", "refusal"}...], of those that cannot work with this node.
+  /// Returns a JSON list with a RefusedPeer for each that cannot work with this node.
   std::string operator()(const std::string& query) const;
 
  private:

@@ -59,7 +59,7 @@ class NodeRunner {
   const std::string& name() const { return name_; }
   NodeKind kind() const { return kind_; }
   /// Returns null while the node starts, and after it has ended.
-  const NodeStatus* status() const { return status_ ? &*status_ : nullptr; }
+  const StatusReporter* status() const { return status_ ? &*status_ : nullptr; }
   /// Whether it runs, and has begun to do its part.
   bool ready() const { return readiness_ && readiness_->ready(); }
   /// Whether a service manager need not wait for it any longer.
@@ -97,7 +97,7 @@ class NodeRunner {
   std::unique_ptr<BootstrapStart> founding_;
   statemachine::CombinationObserver* combinations_ = nullptr;  // of one of the node's services
   std::optional<CombinationKeeper> combination_keeper_;
-  std::optional<NodeStatus> status_;
+  std::optional<StatusReporter> status_;
   std::optional<Readiness> readiness_;
   Phase phase_ = Phase::kStarting;
   Clock::time_point phase_began_;

@@ -90,7 +90,7 @@ ClusterView view_from_server(const ClusterConfig& cluster, const Server& server,
       // A node that was removed from the cluster is not missed.
       if (!(*own)->outcome() && !(*own)->removed_before_start()) shown.presence = Presence::kDown;
     } else {
-      const NodeStatus* const status = own != runners.end() ? (*own)->status() : nullptr;
+      const StatusReporter* const status = own != runners.end() ? (*own)->status() : nullptr;
       shown.presence = Presence::kUp;
       shown.waits = status != nullptr ? status->waits() : "is starting";
     }

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <cstdio>
 #include <filesystem>
-#include <nlohmann/json.hpp>
 
 #include "consensus/acceptor/log.h"
 #include "consensus/membership/membership.h"
@@ -20,12 +19,11 @@
 #include "node/server/members_answer.h"
 #include "node/server/process/exit_status.h"
 #include "node/server/process/process_log.h"
+#include "node/server/status/status_json.h"
 #include "node/server/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {
-
-using nlohmann::json;
 
 constexpr std::chrono::milliseconds kRenewEvery{20};
 /// Others that run answer within it; where hosts make their processes wait, what it delays is said
@@ -47,41 +45,25 @@ std::string& release() {
 }
 
 /// Frames have room for so much; the longest list goes first.
-std::string fitting(json told) {
-  std::string text = told.dump(-1, ' ', true);
-  while (text.size() > consensus::kSettingsBytesMax && !told["silent"].empty()) {
-    told["silent"].erase(told["silent"].begin());
-    text = told.dump(-1, ' ', true);
+std::string fitting(NodeStatus told) {
+  std::string text = write_status(told);
+  while (text.size() > consensus::kSettingsBytesMax && !told.silent.empty()) {
+    told.silent.erase(told.silent.begin());
+    text = write_status(told);
   }
   if (text.size() <= consensus::kSettingsBytesMax) return text;
-  told.erase("stores");
-  return told.dump(-1, ' ', true);
+  told.stores.clear();
+  return write_status(told);
 }
 
-json support_json(const Config& config) {
-  const consensus::VersionSupport support =
-      version_support(offered_versions(config.cluster.services));
-  return {{"oldest_feature_level", support.oldest.level()},
-          {"feature_level", support.newest.level()},
-          {"service_versions", service_versions_json(support.newest)}};
+NodeStatus basic_status(const NodeConfig& node, const std::string& waits) {
+  return {node.name, node.kind, dataplane::to_string(node.address), release(), waits};
 }
 
 /// The name in the configuration file, or else the address.
 std::string node_name_at(const Config& config, const dataplane::Endpoint& address) {
   const auto listed = std::ranges::find(config.cluster.nodes, address, &NodeConfig::address);
   return listed != config.cluster.nodes.end() ? listed->name : dataplane::to_string(address);
-}
-
-/// {service: {"used_bytes", "limit_bytes"}} of the services that have a memory limit.
-json stores_json(const std::map<std::pair<std::string, std::string>, std::uint64_t>& figures) {
-  json stores = json::object();
-  for (const auto& [key, value] : figures) {
-    const auto& [stage, name] = key;
-    if (!stage.starts_with(kServiceStage)) continue;
-    if (name != "used_bytes" && name != "limit_bytes") continue;
-    stores[stage.substr(kServiceStage.size())][name] = value;
-  }
-  return stores;
 }
 
 /// Says which slow command a worker is executing. Empty if there is none.
@@ -98,35 +80,29 @@ std::string slow_command_text(
 void name_release(const std::string& name) { release() = name; }
 
 std::string candidate_status(const NodeConfig& node, const std::string& waits) {
-  return json{{"name", node.name},
-              {"kind", to_string(node.kind)},
-              {"address", dataplane::to_string(node.address)},
-              {"release", release()},
-              {"standing", "joining"},
-              {"epoch", 0},
-              {"settled", false},
-              {"majority_lost", false},
-              {"waits", waits.substr(0, consensus::kSettingsBytesMax / 2)}}
-      .dump(-1, ' ', true);
+  NodeStatus told = basic_status(node, waits.substr(0, consensus::kSettingsBytesMax / 2));
+  told.membership.standing = NodeState::kJoining;
+  return write_status(told);
 }
 
 std::string joining_replica_status(const ClusterConfig& cluster, const NodeConfig& node) {
-  json told = json::parse(candidate_status(node, "waits to be admitted"));
+  NodeStatus told = basic_status(node, "waits to be admitted");
+  told.membership.standing = NodeState::kJoining;
   const auto installed =
       static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
   const std::uint64_t granted = dataplane::memory_limit_bytes();
-  told["memory_bytes"] = granted == 0 ? installed : std::min(installed, granted);
+  told.memory_bytes = granted == 0 ? installed : std::min(installed, granted);
   for (const ServiceConfig& service : cluster.services) {
     // Any other service must have the same memory on all replicas.
     if (service.name == "kv" || service.name == "btree")
-      told["memory_mb"][service.name] = service.memory_mb;
+      told.memory_mb[service.name] = service.memory_mb;
   }
-  return told.dump(-1, ' ', true);
+  return write_status(told);
 }
 
-NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
-                       dataplane::Registry& registry, const Peers& peers,
-                       consensus::VersionHandshake& handshake)
+StatusReporter::StatusReporter(const Config& config, const NodeConfig& node, Node& runs,
+                               dataplane::Registry& registry, const Peers& peers,
+                               consensus::VersionHandshake& handshake)
     : config_(config),
       node_(node),
       runs_(runs),
@@ -155,12 +131,12 @@ NodeStatus::NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
   add("checkpoint_failing", [this] { return std::uint64_t{cannot_write_}; });
 }
 
-std::uint64_t NodeStatus::figure(const char* stage, const char* name) const {
+std::uint64_t StatusReporter::figure(const char* stage, const char* name) const {
   const auto found = figures_.find({stage, name});
   return found == figures_.end() ? 0 : found->second;
 }
 
-void NodeStatus::read_figures() {
+void StatusReporter::read_figures() {
   figures_.clear();
   for (const dataplane::Registry::Group& group : registry_.groups()) {
     if (node_of_label(group.node) != node_.name) continue;
@@ -180,7 +156,7 @@ void NodeStatus::read_figures() {
   }
 }
 
-void NodeStatus::follow_faults() {
+void StatusReporter::follow_faults() {
   for (const NodeFault& fault : node_faults()) {
     std::set<std::string>& present = fault.is_warning ? warnings_ : faults_;
     if (figure(fault.stage, fault.gauge) != 0) {
@@ -193,7 +169,7 @@ void NodeStatus::follow_faults() {
   }
 }
 
-void NodeStatus::renew() {
+void StatusReporter::renew() {
   const Clock::time_point now = Clock::now();
   if (now < renew_at_) return;
   renew_at_ = now + kRenewEvery;
@@ -203,71 +179,68 @@ void NodeStatus::renew() {
   // A slow command can silence the node's core, and would then be mistaken for missing peers.
   const std::string slow_command = slow_command_text(figures_);
   waits_ = slow_command.empty() ? missing() : slow_command;
-  json told = {{"name", node_.name},
-               {"kind", to_string(node_.kind)},
-               {"address", dataplane::to_string(node_.address)},
-               {"release", release()},
-               {"supports", support_json(config_)},
-               {"waits", waits_},
-               {"silent", peers_.silent()}};
-  if (!slow_command.empty()) told["slow_command"] = true;
-  if (const auto unheard = peers_.never_heard(); !unheard.empty()) told["never_heard"] = unheard;
+  NodeStatus told = basic_status(node_, waits_);
+  told.supports = version_support(offered_versions(config_.cluster.services));
+  told.silent = peers_.silent();
+  told.slow_command = !slow_command.empty();
+  told.never_heard = peers_.never_heard();
   if (const std::uint64_t peer = figure("link", kLargePacketsLostTo); peer != 0) {
-    told[kLargePacketsLostTo] = dataplane::to_string(dataplane::unpack_endpoint(peer));
+    told.large_packets_lost_to = dataplane::to_string(dataplane::unpack_endpoint(peer));
   }
   follow_faults();
-  if (!faults_.empty()) told["faults"] = faults_;
-  if (!warnings_.empty()) told["warnings"] = warnings_;
-  if (consensus::AcceptorNode* const acceptor = runs_.acceptor(); acceptor != nullptr) {
-    told["standing"] = to_string(acceptor->standing());
-    const consensus::Configuration members = consensus::decode(acceptor->board().read(), {});
-    tell_floor(members, now);
-    log_coordinator(members);
-    told["epoch"] = members.epoch;
-    told["settled"] = acceptor->settled();
-    told["majority_lost"] = acceptor->majority_lost();
-    told["coordinator"] = figure("order", "coordinator");
-    told["coordinates"] = figure("order", "coordinates") != 0;
-    told["decided"] = figure("order", "decided_instance");
-    told["floor"] = figure("order", "floor_instance");
-    const auto clock_ahead_ms = static_cast<std::int64_t>(figure("order", "clock_ahead_ms") -
-                                                          figure("order", "clock_behind_ms"));
-    if (clock_ahead_ms / 1'000 != 0) told["clock_ahead_ms"] = clock_ahead_ms;
-    if (config_.cluster.durability == Durability::kDisk) {
-      told["log"] = {{"free_bytes", figure("order", "log_free_bytes")},
-                     {"full_percent", figure("order", "log_full_percent")},
-                     {"full", log_stays_full()},
-                     {"slow_write_ms", slow_disk_.slow_write_ms()}};
-    }
-  } else if (node_.kind == NodeKind::kReplica) {
-    note_checkpoint();
-    tell_checkpoint(now);
-    told["decided"] = figure("order", "decided_instance");
-    told["position"] = figure("order", "delivered_instance");
-    told["recovering"] = lacks_state();
-    if (figure("order", "falling_behind") != 0) told["falling_behind"] = true;
-    if (gets_nothing()) told["gets_nothing"] = true;
-    const std::uint64_t upgrades = figure("checkpoint", "upgrades_stored");
-    if (upgrades != 0) told["upgrades_stored"] = upgrades;
-    if (cannot_write_) told["cannot_write"] = true;
-    told["key_classes_missing"] = figure("loader", "classes_missing");
-    log_missing_state(now);
-    if (figure("worker", "partitions_held") != 0) told["partitions"] = follow_partitions();
-    if (figure("worker", "cannot_merge") != 0) told["cannot_merge"] = true;
-    if (json stores = stores_json(figures_); !stores.empty()) told["stores"] = std::move(stores);
-    if (checkpoint_ != 0) {
-      told["checkpoint"] = {{"instance", checkpoint_},
-                            {"bytes", figure("checkpoint_file", "room_used")},
-                            {"age_seconds", checkpoint_age()}};
-    }
-  }
+  told.faults.assign(faults_.begin(), faults_.end());
+  told.warnings.assign(warnings_.begin(), warnings_.end());
+  if (runs_.acceptor() != nullptr) describe_acceptor(now, told);
+  if (node_.kind == NodeKind::kReplica) describe_replica(now, told);
   tell_group_figures(now, told);
   text_ = fitting(std::move(told));
   handshake_.publish(text_);
 }
 
+void StatusReporter::describe_acceptor(Clock::time_point now, NodeStatus& told) {
+  consensus::AcceptorNode& acceptor = *runs_.acceptor();
+  const NodeState standing = node_state_of(acceptor.standing());
+  const consensus::Configuration members = consensus::decode(acceptor.board().read(), {});
+  tell_floor(members, now);
+  log_coordinator(members);
+  told.membership = {standing, members.epoch, acceptor.settled(), acceptor.majority_lost()};
+  told.coordinator = figure("order", "coordinator");
+  told.coordinates = figure("order", "coordinates") != 0;
+  told.decided = figure("order", "decided_instance");
+  told.floor = figure("order", "floor_instance");
+  const auto clock_ahead_ms = static_cast<std::int64_t>(figure("order", "clock_ahead_ms") -
+                                                        figure("order", "clock_behind_ms"));
+  if (clock_ahead_ms / 1'000 != 0) told.clock_ahead_ms = clock_ahead_ms;
+  if (config_.cluster.durability != Durability::kDisk) return;
+  told.log = {figure("order", "log_free_bytes"), figure("order", "log_full_percent"),
+              log_stays_full(), slow_disk_.slow_write_ms()};
+}
+
+void StatusReporter::describe_replica(Clock::time_point now, NodeStatus& told) {
+  note_checkpoint();
+  tell_checkpoint(now);
+  told.decided = figure("order", "decided_instance");
+  told.position = figure("order", "delivered_instance");
+  told.recovering = lacks_state();
+  told.falling_behind = figure("order", "falling_behind") != 0;
+  told.gets_nothing = gets_nothing();
+  told.upgrades_stored = figure("checkpoint", "upgrades_stored");
+  told.cannot_write = cannot_write_;
+  told.key_classes_missing = figure("loader", "classes_missing");
+  log_missing_state(now);
+  if (figure("worker", "partitions_held") != 0) told.partitions = follow_partitions();
+  told.cannot_merge = figure("worker", "cannot_merge") != 0;
+  for (const auto& [key, limit] : figures_) {
+    const auto& [stage, name] = key;
+    if (!stage.starts_with(kServiceStage) || name != "limit_bytes") continue;
+    told.stores[stage.substr(kServiceStage.size())] = {figure(stage.c_str(), "used_bytes"), limit};
+  }
+  if (checkpoint_ == 0) return;
+  told.checkpoint = {checkpoint_, figure("checkpoint_file", "room_used"), checkpoint_age()};
+}
+
 /// A replica speaks for the proxy of its server too, which is no member that others could look up.
-void NodeStatus::tell_group_figures(Clock::time_point now, json& told) {
+void StatusReporter::tell_group_figures(Clock::time_point now, NodeStatus& told) {
   if (node_.kind == NodeKind::kAcceptor) return;
   const ServerConfig* const server = config_.cluster.server_of(node_.name);
   std::uint64_t refused = 0;
@@ -278,20 +251,20 @@ void NodeStatus::tell_group_figures(Clock::time_point now, json& told) {
       if (std::string_view(group.names[i]) == "refused_at_border") refused += group.values[i].get();
     }
   }
-  if (refused != 0) told["refused_at_border"] = refused;
+  told.refused_at_border = refused;
   executed_.note(figure("worker", "executed"), now);
   if (!has_other_groups()) return;
-  told["executed_per_second"] = executed_.per_second();
-  if (server != nullptr) told["server"] = server->name;
+  told.executed_per_second = executed_.per_second();
+  if (server != nullptr) told.server = server->name;
 }
 
-bool NodeStatus::has_other_groups() const {
+bool StatusReporter::has_other_groups() const {
   const std::uint64_t held = figure("worker", "partitions_held");
   return held != 0 && held != raw(consensus::first_partitions(partition_count(config_.cluster)));
 }
 
 /// The count of elections also shows a takeover that has come and gone between two calls.
-void NodeStatus::log_coordinator(const consensus::Configuration& members) {
+void StatusReporter::log_coordinator(const consensus::Configuration& members) {
   const char* const name = node_.name.c_str();
   const auto decided = static_cast<unsigned long long>(figure("order", "decided_instance"));
   if (elections_won_.note(figure("coordinator", "elections_won"))) {
@@ -309,7 +282,7 @@ void NodeStatus::log_coordinator(const consensus::Configuration& members) {
 }
 
 /// Only of a log that is half full: below that, replicas keep step.
-void NodeStatus::tell_floor(const consensus::Configuration& members, Clock::time_point now) {
+void StatusReporter::tell_floor(const consensus::Configuration& members, Clock::time_point now) {
   const std::uint64_t full = figure("order", "log_full_percent");
   const auto id = static_cast<std::uint32_t>(figure("order", "floor_held_by"));
   const auto replica = members.learner_index(consensus::NodeId{id});
@@ -322,7 +295,7 @@ void NodeStatus::tell_floor(const consensus::Configuration& members, Clock::time
   std::fflush(stdout);
 }
 
-void NodeStatus::tell_checkpoint(Clock::time_point now) {
+void StatusReporter::tell_checkpoint(Clock::time_point now) {
   if (checkpoint_ == checkpoint_told_ || now < tell_disk_at_) return;
   checkpoint_told_ = checkpoint_;
   tell_disk_at_ = now + kDiskToldEvery;
@@ -334,7 +307,7 @@ void NodeStatus::tell_checkpoint(Clock::time_point now) {
   std::fflush(stdout);
 }
 
-void NodeStatus::note_log_writes(Clock::time_point now) {
+void StatusReporter::note_log_writes(Clock::time_point now) {
   if (now < note_log_writes_at_) return;
   note_log_writes_at_ = now + std::chrono::seconds(1);
   for (const auto& [node, name, histogram] : registry_.histograms()) {
@@ -342,7 +315,7 @@ void NodeStatus::note_log_writes(Clock::time_point now) {
   }
 }
 
-void NodeStatus::note_motions() {
+void StatusReporter::note_motions() {
   given_.note(figure("state_source", "chunks_sent"));
   fetched_.note(figure("state_receiver", "chunks") + figure("loader", "bytes_from_disk"));
   // In the order in which they can follow each other between two looks.
@@ -365,25 +338,25 @@ void NodeStatus::note_motions() {
 }
 
 /// Under load a log may be full for a moment, until the replicas' next checkpoints are written.
-bool NodeStatus::log_stays_full() const {
+bool StatusReporter::log_stays_full() const {
   return log_full_.value != 0 && !log_full_.within(std::chrono::seconds(1));
 }
 
-bool NodeStatus::disk_hangs() const {
+bool StatusReporter::disk_hangs() const {
   return figure("storage", "stalled_seconds") != 0 || figure("order", "log_stalled_seconds") != 0;
 }
 
-bool NodeStatus::writes_fetched() const { return figure("checkpoint", "owed") != 0; }
+bool StatusReporter::writes_fetched() const { return figure("checkpoint", "owed") != 0; }
 
-bool NodeStatus::lacks_state() const {
+bool StatusReporter::lacks_state() const {
   return figure("order", "recovering") != 0 && !writes_fetched();
 }
 
-bool NodeStatus::gets_nothing() const {
+bool StatusReporter::gets_nothing() const {
   return lacking_.value != 0 && !lacking_.within(kGivenWithin) && !fetched_.within(kGivenWithin);
 }
 
-void NodeStatus::log_missing_state(Clock::time_point now) {
+void StatusReporter::log_missing_state(Clock::time_point now) {
   constexpr std::chrono::seconds kLogEvery{5};
   if (!gets_nothing() || now < log_missing_state_at_) return;
   log_missing_state_at_ = now + kLogEvery;
@@ -392,18 +365,18 @@ void NodeStatus::log_missing_state(Clock::time_point now) {
 }
 
 /// What the replica's state is of. Its log hears when that changes.
-std::uint64_t NodeStatus::follow_partitions() {
+consensus::PartitionMask StatusReporter::follow_partitions() {
   const consensus::PartitionMask held{figure("worker", "partitions_held")};
   if (held != std::exchange(partitions_, held) &&
       held != consensus::first_partitions(config_.cluster.partitions)) {
     std::printf("%s: holds partitions %s\n", node_.name.c_str(), partitions_text(held).c_str());
     std::fflush(stdout);
   }
-  return raw(held);
+  return held;
 }
 
 /// Of the one that was there at the start, its file knows when it was written.
-void NodeStatus::note_checkpoint() {
+void StatusReporter::note_checkpoint() {
   const std::uint64_t held = figure("checkpoint", "held_instance");
   if (held == checkpoint_) return;
   const bool first = std::exchange(checkpoint_, held) == 0;
@@ -417,14 +390,14 @@ void NodeStatus::note_checkpoint() {
   }
 }
 
-std::uint64_t NodeStatus::checkpoint_age() const {
+std::uint64_t StatusReporter::checkpoint_age() const {
   if (checkpoint_ == 0) return 0;
   const auto age = std::chrono::system_clock::now() - checkpoint_at_;
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(age).count();
   return static_cast<std::uint64_t>(std::max<std::int64_t>(seconds, 0));
 }
 
-std::string NodeStatus::missing() const {
+std::string StatusReporter::missing() const {
   const bool ordered = config_.cluster.mode != Mode::kClientServer;
   if (node_.kind == NodeKind::kAcceptor && runs_.standing() == consensus::Standing::kJoining) {
     return "waits to be admitted";
@@ -446,7 +419,7 @@ std::string NodeStatus::missing() const {
   return "";
 }
 
-std::string NodeStatus::acceptor_misses() const {
+std::string StatusReporter::acceptor_misses() const {
   if (runs_.standing() == consensus::Standing::kMajorityLost) {
     return "cannot be admitted: too many acceptors have lost their votes";
   }
@@ -456,7 +429,7 @@ std::string NodeStatus::acceptor_misses() const {
   return figure("order", "coordinator") == 0 ? "waits for an acceptor that coordinates" : "";
 }
 
-std::string NodeStatus::replica_misses() const {
+std::string StatusReporter::replica_misses() const {
   if (figure("order", "coordinator") == 0) return "waits for an acceptor that coordinates";
   if (figure("stage.worker", "turns") == 0) return "is starting";
   if (gets_nothing())
@@ -480,12 +453,12 @@ std::string NodeStatus::replica_misses() const {
          " instances are left";
 }
 
-std::optional<consensus::Configuration> NodeStatus::members() const {
+std::optional<consensus::Configuration> StatusReporter::members() const {
   if (runs_.acceptor() == nullptr || runs_.standing() == consensus::Standing::kJoining) return {};
   return consensus::decode(runs_.acceptor()->board().read(), {});
 }
 
-bool NodeStatus::serves() const {
+bool StatusReporter::serves() const {
   return waits_.empty() ||
          (runs_.acceptor() != nullptr && runs_.standing() == consensus::Standing::kMember);
 }

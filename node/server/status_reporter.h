@@ -1,12 +1,10 @@
-// How a node stands, for whoever runs the cluster: one line of JSON, told over the cluster's own
-// network (version_handshake.h) and over the telemetry socket, `GET /status`; and `ready`, once it
-// serves.
+// Derives a node's status from its counters, publishes it, and logs what has changed. Readiness
+// finds out when the node begins to serve. NodeRunner owns both.
 #pragma once
 
 #include <chrono>
 #include <cstdint>
 #include <map>
-#include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <set>
 #include <string>
@@ -20,6 +18,7 @@
 #include "node/server/node_peers.h"
 #include "node/server/rate_meter.h"
 #include "node/server/replay_watch.h"
+#include "node/server/status/node_status.h"
 
 namespace annulus::tools {
 
@@ -33,14 +32,14 @@ std::string candidate_status(const NodeConfig& node, const std::string& waits);
 std::string joining_replica_status(const ClusterConfig& cluster, const NodeConfig& node);
 
 /// One thread. All that it is made of outlives it.
-class NodeStatus {
+class StatusReporter {
  public:
   /// Adds gauges of its own to the registry.
-  NodeStatus(const Config& config, const NodeConfig& node, Node& runs,
-             dataplane::Registry& registry, const Peers& peers,
-             consensus::VersionHandshake& handshake);
-  NodeStatus(const NodeStatus&) = delete;
-  NodeStatus& operator=(const NodeStatus&) = delete;
+  StatusReporter(const Config& config, const NodeConfig& node, Node& runs,
+                 dataplane::Registry& registry, const Peers& peers,
+                 consensus::VersionHandshake& handshake);
+  StatusReporter(const StatusReporter&) = delete;
+  StatusReporter& operator=(const StatusReporter&) = delete;
 
   /// Looks again, at most every 20 ms, and tells the handshake.
   void renew();
@@ -57,16 +56,7 @@ class NodeStatus {
   /// Another replica is fetching its state from this one.
   bool gives_state() const { return given_.within(std::chrono::seconds(2)); }
 
-  /// {"name", "kind", "address", "release", "waits", "silent": {address: seconds},
-  /// "large_packets_lost_to": address, "supports": {"oldest_feature_level", "feature_level",
-  /// "service_versions"}, "faults" and "warnings": [NodeFault::key()...] and "never_heard":
-  /// [address...] if there are any}, and of an acceptor
-  /// {"standing", "epoch", "settled", "majority_lost", "coordinator", "coordinates", "decided",
-  /// "floor", "log": {"free_bytes", "full_percent", "full", "slow_write_ms"}}, of a replica
-  /// {"decided", "position", "recovering", "falling_behind", "gets_nothing", "cannot_write",
-  /// "slow_command", "checkpoint": {"instance", "bytes", "age_seconds"}, "stores": {service:
-  /// {"used_bytes", "limit_bytes"}}}. With several groups there are also "server",
-  /// "executed_per_second" and "refused_at_border".
+  /// Returns the NodeStatus as JSON.
   const std::string& text() const { return text_; }
 
  private:
@@ -98,8 +88,10 @@ class NodeStatus {
   bool disk_hangs() const;
   bool gets_nothing() const;
   void log_missing_state(Clock::time_point now);
-  std::uint64_t follow_partitions();
-  void tell_group_figures(Clock::time_point now, nlohmann::json& told);
+  consensus::PartitionMask follow_partitions();
+  void describe_acceptor(Clock::time_point now, NodeStatus& told);
+  void describe_replica(Clock::time_point now, NodeStatus& told);
+  void tell_group_figures(Clock::time_point now, NodeStatus& told);
   void log_coordinator(const consensus::Configuration& members);
   void tell_floor(const consensus::Configuration& members, Clock::time_point now);
   void tell_checkpoint(Clock::time_point now);
@@ -145,7 +137,7 @@ class NodeStatus {
 /// Finds out when the node serves, and prints what it waits for until then.
 class Readiness {
  public:
-  Readiness(std::string name, NodeKind kind, const Peers& peers, const NodeStatus& status)
+  Readiness(std::string name, NodeKind kind, const Peers& peers, const StatusReporter& status)
       : name_(std::move(name)), kind_(kind), peers_(peers), status_(status) {}
   void look();
   bool ready() const { return ready_; }
@@ -157,7 +149,7 @@ class Readiness {
   const std::string name_;
   const NodeKind kind_;
   const Peers& peers_;
-  const NodeStatus& status_;
+  const StatusReporter& status_;
   dataplane::TscClock clock_;
   const Nanos begun_ = clock_.now();
   bool ready_ = false;

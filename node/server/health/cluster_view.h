@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "node/config.h"
+#include "node/server/status/cluster_report.h"
 
 namespace annulus::tools {
 
@@ -37,7 +38,7 @@ struct ClusterView {
   bool is_starting = false;  // No node of the process runs yet.
   bool can_split = false;
   bool has_several_groups = false;
-  std::string groups = {};  // It is the JSON of summarize_groups(), or empty.
+  std::optional<GroupSummary> groups = {};
 };
 
 }  // namespace annulus::tools

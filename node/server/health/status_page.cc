@@ -1,19 +1,21 @@
 #include "node/server/health/status_page.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
+#include <cmath>
 
 #include "consensus/stages/node_reporting.h"
 #include "node/server/health/bottleneck.h"
 #include "node/server/health/page_files.h"
 #include "node/server/health/verdict.h"
+#include "node/server/status/status_json.h"
 
 namespace annulus::tools {
 namespace {
 
-using nlohmann::json;
-
 constexpr std::size_t kHistoryPoints = 300;
+/// They are indexed by the level of the worst finding.
+constexpr const char* kHeadlines[] = {"Not serving", "Serving, with problems",
+                                      "Serving, at a limit", "Serving"};
 
 double client_commands_rate(const Period& period) {
   return period.total_rate("proxy", "commands_local") +
@@ -29,39 +31,17 @@ double ordered_commands_rate(const Period& period) {
   return rate;
 }
 
-void add_verdict(const ClusterView& view, const Period& period, json& report) {
-  const std::vector<Finding> findings = judge(view, period);
-  const Finding::Level worst = findings.empty() ? Finding::Level::kNote : findings.front().level;
-  report["serves"] = worst != Finding::Level::kOutage;
-  report["level"] = kFindingLevels[static_cast<std::size_t>(worst)];
-  constexpr const char* kHeadlines[] = {"Not serving", "Serving, with problems",
-                                        "Serving, at a limit", "Serving"};
-  report["headline"] = kHeadlines[static_cast<std::size_t>(worst)];
-  json& list = report["findings"] = json::array();
-  for (const Finding& finding : findings) {
-    list.push_back({{"level", kFindingLevels[static_cast<std::size_t>(finding.level)]},
-                    {"cause", finding.cause},
-                    {"text", finding.text},
-                    {"advice", finding.advice}});
-  }
-}
-
-void add_members(const ClusterView& view, const Figures& figures, json& report) {
+void add_members(const ClusterView& view, const Figures& figures, ProcessReport& report) {
   const std::string coordinator = coordinator_name(view, figures);
-  report["coordinator"] = coordinator;
-  report["acceptors"] = view.acceptors;
-  report["acceptors_heard"] = view.acceptors_heard;
-  json& nodes = report["nodes"] = json::array();
+  report.coordinator = coordinator;
+  report.acceptors = view.acceptors;
+  report.acceptors_heard = view.acceptors_heard;
   for (const NodeView& node : view.nodes) {
     constexpr const char* kStates[] = {"unknown", "up", "down"};
     const char* const state = kStates[static_cast<std::size_t>(node.presence)];
-    nodes.push_back({{"name", node.name},
-                     {"server", node.server},
-                     {"kind", to_string(node.kind)},
-                     {"local", node.is_local},
-                     {"state", node.waits.empty() ? state : "waiting"}});
+    report.nodes.push_back(
+        {node.name, node.server, node.kind, node.is_local, node.waits.empty() ? state : "waiting"});
   }
-  report["ring"] = json::array();
   for (const auto& each : figures.by_node("order", "route")) {
     std::vector<std::string> ring;
     for (auto left = static_cast<std::uint64_t>(each.second); left != 0;
@@ -70,45 +50,27 @@ void add_members(const ClusterView& view, const Figures& figures, json& report) 
       if (index < view.nodes.size()) ring.insert(ring.begin(), view.nodes[index].name);
     }
     // The last decision may have been made under an earlier coordinator.
-    if (!ring.empty() && ring.back() == coordinator) report["ring"] = ring;
+    if (!ring.empty() && ring.back() == coordinator) report.ring = ring;
   }
 }
 
-void add_load(const Period& period, json& report) {
+void add_load(const Period& period, ProcessReport& report) {
   const auto latency = period.recorded("client_ns");
-  report["commands_per_second"] = client_commands_rate(period);
-  report["ordered_per_second"] = ordered_commands_rate(period);
-  report["p50_ns"] = latency.at(0.5);
-  report["p99_ns"] = latency.at(0.99);
-  report["log_write_ns"] = period.recorded("log_write_ns").at(0.5);
+  report.commands_per_second = client_commands_rate(period);
+  report.ordered_per_second = ordered_commands_rate(period);
+  report.p50_ns = latency.at(0.5);
+  report.p99_ns = latency.at(0.99);
+  report.log_write_ns = period.recorded("log_write_ns").at(0.5);
   double clients = 0;
   for (const auto& each : period.now.by_node("proxy", "connections_open")) clients += each.second;
-  report["clients"] = clients;
-  json& stores = report["stores"] = json::array();
-  for (const StoreUse& store : store_uses(period.now)) {
-    stores.push_back({{"service", store.service},
-                      {"used_bytes", store.used_bytes},
-                      {"limit_bytes", store.limit_bytes}});
-  }
-  json& stages = report["stages"] = json::array();
-  for (const StageLoad& load : stage_loads(period)) {
-    stages.push_back(
-        {{"node", load.node}, {"stage", load.stage}, {"cpu", load.cpu}, {"busy", load.busy}});
-  }
-  json& waiting = report["worker_waits"] = json::array();
-  for (const WorkerWaits& waits : worker_waits(period)) {
-    json causes = json::array();
-    for (const auto& [text, share] : waits.causes) {
-      causes.push_back({{"text", text}, {"share", share}});
-    }
-    waiting.push_back({{"replica", waits.replica}, {"share", waits.share}, {"causes", causes}});
-  }
+  report.clients = clients;
+  report.stores = store_uses(period.now);
+  report.stages = stage_loads(period);
+  report.worker_waits = worker_waits(period);
 }
 
-/// "done" is null while a replica replays the log, whose end keeps moving.
 void add_recoveries(const ClusterView& view, const Period& period,
-                    const std::map<std::string, double>& classes_to_load, json& report) {
-  json& recoveries = report["recoveries"] = json::array();
+                    const std::map<std::string, double>& classes_to_load, ProcessReport& report) {
   for (const NodeView& node : view.nodes) {
     if (node.kind != NodeKind::kReplica) continue;
     const auto figure = [&](const char* stage, const char* name) {
@@ -124,12 +86,12 @@ void add_recoveries(const ClusterView& view, const Period& period,
           node.name + " has " + whole(missing) + " key classes left to load. It has read " +
           whole(figure("loader", "bytes_from_disk") / (1 << 20)) + " MiB from its disk and " +
           whole(figure("loader", "bytes_from_peers") / (1 << 20)) + " MiB from other replicas.";
-      recoveries.push_back({{"text", text}, {"done", 1 - missing / classes}});
+      report.recoveries.push_back({text, 1 - missing / classes});
     } else if (!node.waits.empty() && left > 0) {
       const std::string text = node.name + " has " + whole(left) +
                                " instances of the log left, and executes " +
                                whole(period.rate({node.name, "worker", "values"})) + " a second.";
-      recoveries.push_back({{"text", text}, {"done", nullptr}});
+      report.recoveries.push_back({text});
     }
   }
 }
@@ -172,14 +134,14 @@ std::string StatusPage::report(bool with_history) const {
   const ClusterView view = view_();
   const Figures figures = Figures::read(registry_);
   const Period period{older_, figures};
-  json all = {{"cluster", view.cluster}, {"process", view.process}, {"release", ANNULUS_RELEASE}};
-  add_verdict(view, period, all);
+  ProcessReport all{view.cluster, view.process, ANNULUS_RELEASE, judge(view, period)};
+  all.headline = kHeadlines[static_cast<std::size_t>(all.level())];
   add_members(view, figures, all);
   add_load(period, all);
   add_recoveries(view, period, classes_to_load_, all);
-  if (!view.groups.empty()) all.update(json::parse(view.groups));
-  if (with_history) all["history"] = history_;
-  return all.dump(-1, ' ', true, json::error_handler_t::replace);
+  all.summary = view.groups;
+  if (with_history) all.history.emplace(history_.begin(), history_.end());
+  return write_status(std::move(all));
 }
 
 }  // namespace annulus::tools

@@ -2,7 +2,6 @@
 // It keeps the throughput and latency of the last minutes. Only the main thread uses it.
 #pragma once
 
-#include <array>
 #include <chrono>
 #include <deque>
 #include <functional>
@@ -10,6 +9,7 @@
 
 #include "node/server/health/cluster_view.h"
 #include "node/server/health/figures.h"
+#include "node/server/status/process_report.h"
 #include "node/server/telemetry/telemetry.h"
 
 namespace annulus::tools {
@@ -26,19 +26,16 @@ class StatusPage {
   void publish_on(TelemetryServer& server) const;
   /// Call it several times a second. It reads the counters once a second.
   void poll();
-  /// Returns JSON that covers the last one to two seconds.
+  /// Returns the ProcessReport as JSON.
   std::string report(bool with_history) const;
 
  private:
-  /// The time in ms, client commands and ordered commands a second, and p50 and p99 in ns.
-  using Point = std::array<std::uint64_t, 5>;
-
   const dataplane::Registry& registry_;
   const std::function<ClusterView()> view_;
   Figures older_;
   Figures newer_;
   std::chrono::steady_clock::time_point read_at_ = std::chrono::steady_clock::now();
-  std::deque<Point> history_;
+  std::deque<ProcessReport::Point> history_;
   /// For each replica that is loading: how many key classes it lacked when that was first seen.
   std::map<std::string, double> classes_to_load_;
 };

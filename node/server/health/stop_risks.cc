@@ -1,25 +1,23 @@
 #include "node/server/health/stop_risks.h"
 
 #include <map>
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <set>
 
 namespace annulus::tools {
 namespace {
 
-using nlohmann::json;
 using MemberAddresses = std::set<std::string>;
 
 /// The sets of members that stop together, each with its name.
 std::map<MemberAddresses, std::string> failure_domains(const ClusterConfig& cluster,
-                                                       const json& nodes) {
+                                                       const std::vector<NodeReport>& nodes) {
   std::map<std::string, MemberAddresses> servers;
   std::map<std::string, MemberAddresses> machines;
-  for (const json& node : nodes) {
-    if (!node["member"].get<bool>()) continue;
-    const std::string address = node["address"];
-    const std::string name = node["name"] == "-" ? node["address"] : node["name"];
+  for (const NodeReport& node : nodes) {
+    if (!node.is_member()) continue;
+    const std::string& address = node.address;
+    const std::string& name = node.display_name();
     const ServerConfig* const server = cluster.server_of(name);
     servers[server != nullptr ? server->name : name].insert(address);
     if (!address.starts_with("127."))
@@ -34,15 +32,12 @@ std::map<MemberAddresses, std::string> failure_domains(const ClusterConfig& clus
 }
 
 /// A slow disk is listed as a problem, but its acceptor still votes.
-bool is_working(const json& node) {
-  const json& told = node["told"];
-  const bool is_slow =
-      told.contains("log") && told["log"].value("slow_write_ms", std::uint64_t{0}) != 0;
-  return node["problems"].size() == (is_slow ? 1U : 0U);
+bool is_working(const NodeReport& node) {
+  return node.problems.size() == (node.told.has_slow_disk() ? 1U : 0U);
 }
 
 std::optional<StopRisk> risk_of_stopping(const MemberAddresses& stopped, const std::string& name,
-                                         const json& nodes) {
+                                         const std::vector<NodeReport>& nodes) {
   struct Group {
     std::size_t members = 0;
     std::size_t remaining = 0;
@@ -50,11 +45,11 @@ std::optional<StopRisk> risk_of_stopping(const MemberAddresses& stopped, const s
   };
   Group acceptors;
   std::map<std::string, Group> replicas;  // by partitions
-  for (const json& node : nodes) {
-    if (!node["member"].get<bool>()) continue;
-    Group& group = node["kind"] == "acceptor" ? acceptors : replicas[node.value("partitions", "")];
+  for (const NodeReport& node : nodes) {
+    if (!node.is_member()) continue;
+    Group& group = node.kind == NodeKind::kAcceptor ? acceptors : replicas[node.partitions];
     ++group.members;
-    if (stopped.contains(node["address"].get<std::string>())) continue;
+    if (stopped.contains(node.address)) continue;
     ++group.remaining;
     if (is_working(node)) ++group.healthy;
   }
@@ -82,7 +77,8 @@ std::optional<StopRisk> risk_of_stopping(const MemberAddresses& stopped, const s
 
 }  // namespace
 
-std::vector<StopRisk> stop_risks(const ClusterConfig& cluster, const json& nodes) {
+std::vector<StopRisk> stop_risks(const ClusterConfig& cluster,
+                                 const std::vector<NodeReport>& nodes) {
   std::vector<StopRisk> risks;
   for (const auto& [members, name] : failure_domains(cluster, nodes)) {
     if (auto risk = risk_of_stopping(members, name, nodes)) risks.push_back(std::move(*risk));

@@ -1,11 +1,11 @@
 // Finds the servers that a cluster cannot do without, for `cluster status` and `cluster wait`.
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
 #include <string>
 #include <vector>
 
 #include "node/config.h"
+#include "node/server/status/cluster_report.h"
 
 namespace annulus::tools {
 
@@ -19,8 +19,9 @@ struct StopRisk {
   std::string sentence;
 };
 
-/// `nodes` are those of a report (cluster_report.h). A member outside any [[servers]] table counts
-/// as a server of its own, and so do the members that share an IP address other than loopback.
-std::vector<StopRisk> stop_risks(const ClusterConfig& cluster, const nlohmann::json& nodes);
+/// A member outside any [[servers]] table counts as a server of its own, and so do the members that
+/// share an IP address other than loopback.
+std::vector<StopRisk> stop_risks(const ClusterConfig& cluster,
+                                 const std::vector<NodeReport>& nodes);
 
 }  // namespace annulus::tools

@@ -1,4 +1,4 @@
-// One statement of the verdict that `annulus top` and the status page show.
+// One statement of a verdict, as `cluster status`, `annulus top` and the status page show it.
 #pragma once
 
 #include <cstdint>
@@ -14,13 +14,10 @@ struct Finding {
     kNote,
   };
 
-  Level level;
+  Level level = Level::kNote;
   std::string cause;  // a word for scripts, such as "disk"
   std::string text;
   std::string advice = {};
 };
-
-/// The names of Finding::Level in JSON, with the worst first.
-constexpr const char* kFindingLevels[] = {"outage", "problem", "limit", "note"};
 
 }  // namespace annulus::tools

@@ -10,14 +10,12 @@
 #include "node/assembly/host_lookup.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
-#include "node/server/members_answer.h"
+#include "node/server/status/status_json.h"
 #include "node/server/survey/survey_relay.h"
 #include "node/server/telemetry/telemetry.h"
 
 namespace annulus::tools {
 namespace {
-
-using nlohmann::json;
 
 constexpr std::uint32_t kBuffers = 512;
 
@@ -32,9 +30,9 @@ bool on_network(const ClusterConfig& cluster) {
 
 /// What a node of this machine tells on its socket.
 struct LocalAnswer {
-  json status;
-  json members;
-  json peers;
+  NodeStatus status;
+  std::optional<MemberList> members;
+  std::optional<std::vector<RefusedPeer>> peers;
 };
 
 LocalAnswer ask_here(const std::string& socket, const NodeConfig& node,
@@ -42,16 +40,14 @@ LocalAnswer ask_here(const std::string& socket, const NodeConfig& node,
   LocalAnswer answer;
   const auto ask = [&](const char* what) {
     const auto text = fetch_telemetry(socket, what, patience);
-    return text ? json::parse(*text, nullptr, false) : json();
+    return text ? *text : "";
   };
-  const json status = ask("/status");
+  const auto status = read_status<NodeStatus>(ask("/status"));
   // Sockets of another cluster may lie there, too.
-  if (!status.is_object() || status.value("address", "") != dataplane::to_string(node.address)) {
-    return answer;
-  }
-  answer.status = status;
-  if (node.kind == NodeKind::kAcceptor) answer.members = ask("/members");
-  answer.peers = ask("/peers");
+  if (!status || status->address != dataplane::to_string(node.address)) return answer;
+  answer.status = *status;
+  if (node.kind == NodeKind::kAcceptor) answer.members = read_status<MemberList>(ask("/members"));
+  answer.peers = read_status<std::vector<RefusedPeer>>(ask("/peers"));
   return answer;
 }
 
@@ -87,10 +83,10 @@ bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
     poll(&waiting, 1, 5);
   }
   answers.nodes = std::move(survey.nodes);
-  if (survey.members) answers.members = to_json(*survey.members);
+  if (survey.members) answers.members = MemberList::of(*survey.members);
   // A default route takes the questions even if it does not lead to the cluster.
   return std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {
-    return !node.told.is_null() || !node.refusal.empty();
+    return node.has_status() || !node.refusal.empty();
   });
 }
 
@@ -99,7 +95,7 @@ bool ask_by_server(const Config& config, const std::vector<std::shared_future<Lo
                    std::chrono::milliseconds patience, ClusterAnswers& answers) {
   if (config.cluster.transport != TransportKind::kDpdk) return false;
   for (std::size_t i = 0; i < here.size(); ++i) {
-    if (here[i].get().status.is_null()) continue;
+    if (here[i].get().status.name.empty()) continue;
     const std::string socket = telemetry_path(config.process.runtime, config.cluster.nodes[i].name);
     if (survey_through(socket, patience, answers)) return true;
   }
@@ -108,12 +104,9 @@ bool ask_by_server(const Config& config, const std::vector<std::shared_future<Lo
 
 }  // namespace
 
-void name_hosts(json& members) {
-  if (!members.is_structured()) return;
-  for (json& part : members) name_hosts(part);
-  const auto address = members.find("address");
-  if (address == members.end() || !address->is_string()) return;
-  *address = with_host_name(address->get<std::string>());
+void name_hosts(MemberList& members) {
+  for (ListedMember& each : members.acceptors) each.address = with_host_name(each.address);
+  for (ListedMember& each : members.replicas) each.address = with_host_name(each.address);
 }
 
 ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patience,
@@ -122,8 +115,7 @@ ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patie
   answers.probed = probing == Probing::kOn;
   std::vector<std::shared_future<LocalAnswer>> here;
   for (const NodeConfig& node : config.cluster.nodes) {
-    answers.nodes.push_back(
-        {node.name, to_string(node.kind), dataplane::to_string(node.address), {}, {}});
+    answers.nodes.push_back({node.name, node.kind, dataplane::to_string(node.address)});
     // At the limit of threads, the nodes are asked one after another.
     here.emplace_back(std::async(std::launch::async | std::launch::deferred, ask_here,
                                  telemetry_path(config.process.runtime, node.name), std::cref(node),
@@ -134,20 +126,18 @@ ClusterAnswers ask_cluster(const Config& config, std::chrono::milliseconds patie
   for (std::size_t i = 0; i < here.size(); ++i) {
     NodeAnswer& node = answers.nodes[i];
     const LocalAnswer& answer = here[i].get();
-    if (node.told.is_null()) node.told = answer.status;
-    if (!node.told.is_null()) node.refusal.clear();
-    if (answer.peers.is_array() && !answer.peers.empty()) {
-      answers.refusals[node.name] = answer.peers;
-    }
-    if (!answer.members.is_object()) continue;
-    answers.by_node[node.name] = answer.members;
-    if (answers.members.is_null() || answers.members["epoch"] < answer.members["epoch"]) {
+    if (!node.has_status()) node.told = answer.status;
+    if (node.has_status()) node.refusal.clear();
+    if (answer.peers && !answer.peers->empty()) answers.refusals[node.name] = *answer.peers;
+    if (!answer.members) continue;
+    answers.local_members[node.name] = *answer.members;
+    if (!answers.members || answers.members->epoch < answer.members->epoch) {
       answers.members = answer.members;
     }
   }
   for (NodeAnswer& node : answers.nodes) node.address = with_host_name(node.address);
-  name_hosts(answers.members);
-  for (auto& entry : answers.by_node) name_hosts(entry.second);
+  if (answers.members) name_hosts(*answers.members);
+  for (auto& entry : answers.local_members) name_hosts(entry.second);
   return answers;
 }
 

@@ -4,34 +4,22 @@
 
 #include <chrono>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
 
 #include "node/config.h"
+#include "node/server/status/node_status.h"
 
 namespace annulus::tools {
 
-/// One node that the configuration file lists, or that is a member by now.
-struct NodeAnswer {
-  std::string name;  // "-": the file does not list it
-  std::string kind;
-  std::string address;
-  nlohmann::json told;  // as NodeStatus::text(); null if it did not answer so
-  /// It answered something else: "speaks wire version 3, and this release 2".
-  std::string refusal;
-  /// It is a replica, and has executed a probe (order_probe.h) of this round of questions.
-  bool executed_probe = false;
-};
-
 struct ClusterAnswers {
   std::vector<NodeAnswer> nodes;  // in the file's order, then the others
-  /// As to_json(Configuration): the newest that an acceptor tells; null if none does.
-  nlohmann::json members;
+  /// The newest list that an acceptor tells, if any does.
+  std::optional<MemberList> members;
   /// What acceptors tell of the members, and nodes of those that cannot work with them, by name:
   /// only on this machine.
-  std::map<std::string, nlohmann::json> by_node;
-  std::map<std::string, nlohmann::json> refusals;
+  std::map<std::string, MemberList> local_members;
+  std::map<std::string, std::vector<RefusedPeer>> refusals;
   /// Whether the questions got onto the cluster's network. If not, a node that did not answer may
   /// well be running.
   bool network_reached = false;
@@ -52,6 +40,6 @@ ClusterAnswers ask_cluster(const Config& config,
 
 /// A node reports a member's host by its id if it does not know the name. This puts in the names
 /// that this process knows, so that the addresses can be compared with those of the file.
-void name_hosts(nlohmann::json& members);
+void name_hosts(MemberList& members);
 
 }  // namespace annulus::tools

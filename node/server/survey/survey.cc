@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/membership/membership.h"
+#include "node/server/status/status_json.h"
 #include "node/server/survey/order_probe.h"
 
 namespace annulus::tools {
@@ -29,7 +30,7 @@ void note_members(Survey& survey, const consensus::Configuration& told) {
   if (survey.members && survey.members->epoch >= told.epoch) return;
   const auto add = [&](const dataplane::Endpoint& place, NodeKind kind) {
     if (node_at(survey, place) != nullptr) return;
-    survey.nodes.push_back({"-", to_string(kind), dataplane::to_string(place), {}, {}});
+    survey.nodes.push_back({"-", kind, dataplane::to_string(place)});
   };
   for (const consensus::Member& each : told.acceptors) add(each.endpoint, NodeKind::kAcceptor);
   for (const consensus::LearnerMember& each : told.learners) {
@@ -40,12 +41,11 @@ void note_members(Survey& survey, const consensus::Configuration& told) {
 
 void note_answer(Survey& survey, const consensus::Heard& heard, std::uint64_t cluster) {
   NodeAnswer* const node = node_at(survey, heard.from);
-  if (node == nullptr || (heard.unverified && !node->told.is_null())) return;
+  if (node == nullptr || (heard.unverified && node->has_status())) return;
   node->refusal = to_string(heard, cluster);
   if (heard.discord != consensus::Discord::kNone) return;
-  const nlohmann::json told = nlohmann::json::parse(heard.text(), nullptr, false);
-  if (told.is_object() && told.contains("name")) {
-    node->told = told;
+  if (const auto told = read_status<NodeStatus>(heard.text()); told && !told->name.empty()) {
+    node->told = *told;
   } else {
     node->refusal = "runs but reports no status: it is starting, or is of an older release";
   }
@@ -60,8 +60,7 @@ void note_probe_reply(Survey& survey, const consensus::Received& in) {
 /// Whether a replica that claims to have its state has not executed a probe yet.
 bool awaits_probe_reply(const Survey& survey) {
   return std::ranges::any_of(survey.nodes, [](const NodeAnswer& node) {
-    return node.told.contains("position") && !node.told.value("recovering", false) &&
-           !node.executed_probe;
+    return node.told.position && !node.told.recovering && !node.executed_probe;
   });
 }
 
@@ -73,10 +72,8 @@ std::string with_host_name(const std::string& address) {
 }
 
 bool Survey::finished() const {
-  const auto answered = [](const NodeAnswer& node) { return !node.told.is_null(); };
-  const auto coordinates = [](const NodeAnswer& node) {
-    return node.told.is_object() && node.told.value("coordinates", false);
-  };
+  const auto answered = [](const NodeAnswer& node) { return node.has_status(); };
+  const auto coordinates = [](const NodeAnswer& node) { return node.told.coordinates; };
   const Clock::time_point now = Clock::now();
   const bool probing = probe && now < probe->deadline && awaits_probe_reply(*this);
   if (now < deadline) return !probing && members && std::ranges::all_of(nodes, answered);
@@ -134,7 +131,7 @@ void Surveyor::send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nod
   if (!value.payload) return;
   for (const NodeAnswer& node : nodes) {
     const auto to = dataplane::parse_endpoint(node.address);
-    if (!to || node.kind != to_string(orders_)) continue;
+    if (!to || node.kind != orders_) continue;
     effects_.send_now(*to, consensus::MessageType::kSubmit, value.message).payload = value.payload;
     port_.send(clock_.now(), effects_);
   }
@@ -143,8 +140,8 @@ void Surveyor::send_probe(SurveyProbe& probe, const std::vector<NodeAnswer>& nod
 void Surveyor::ask(const NodeAnswer& node) {
   const auto to = dataplane::parse_endpoint(node.address);
   if (!to) return;
-  if (node.told.is_null()) handshake_.ask(*to, port_, clock_.now());
-  if (node.kind != to_string(NodeKind::kAcceptor)) return;
+  if (!node.has_status()) handshake_.ask(*to, port_, clock_.now());
+  if (node.kind != NodeKind::kAcceptor) return;
   effects_.pull_configuration(*to);
   port_.send(clock_.now(), effects_);
 }

@@ -4,13 +4,20 @@
 #include <charconv>
 #include <sstream>
 
-#include "node/server/members_answer.h"
+#include "node/server/status/status_json.h"
 
 namespace annulus::tools {
 namespace {
 
 constexpr std::size_t kRelayedSurveysMax = 16;
 constexpr std::uint32_t kSurveyMsMax = 10'000;
+
+std::optional<NodeKind> node_kind_named(const std::string& name) {
+  for (const NodeKind kind : {NodeKind::kAcceptor, NodeKind::kReplica, NodeKind::kProxy}) {
+    if (name == to_string(kind)) return kind;
+  }
+  return std::nullopt;
+}
 
 Result<Survey> parse_survey(const std::string& query) {
   Survey survey;
@@ -26,9 +33,9 @@ Result<Survey> parse_survey(const std::string& query) {
     } else if (part == "probe=1") {
       survey.probe.emplace();
       continue;
-    } else if (key == "acceptor" || key == "replica" || key == "proxy") {
+    } else if (const auto kind = node_kind_named(key)) {
       if (const auto address = dataplane::parse_endpoint(value); address && !address->multicast()) {
-        survey.nodes.push_back({"-", key, dataplane::to_string(*address), {}, {}});
+        survey.nodes.push_back({"-", *kind, dataplane::to_string(*address)});
         continue;
       }
     }
@@ -39,22 +46,11 @@ Result<Survey> parse_survey(const std::string& query) {
   return survey;
 }
 
-/// Requests may hold any bytes, which the default serialization would throw at.
-std::string reply_text(const nlohmann::json& reply) {
-  return reply.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace);
-}
-
 std::string survey_text(const Survey& survey) {
-  nlohmann::json reply = {{"members", nullptr}, {"nodes", nlohmann::json::array()}};
-  if (survey.members) reply["members"] = to_json(*survey.members);
-  for (const NodeAnswer& node : survey.nodes) {
-    reply["nodes"].push_back({{"kind", node.kind},
-                              {"address", with_host_name(node.address)},
-                              {"told", node.told},
-                              {"refusal", node.refusal},
-                              {"executed_probe", node.executed_probe}});
-  }
-  return reply_text(reply);
+  SurveyReply reply{survey.nodes};
+  if (survey.members) reply.members = MemberList::of(*survey.members);
+  for (NodeAnswer& node : reply.nodes) node.address = with_host_name(node.address);
+  return write_status(reply);
 }
 
 }  // namespace
@@ -73,7 +69,7 @@ void SurveyRelay::ask(const std::string& query, TelemetryReply reply) {
   Result<Survey> survey = parse_survey(query);
   if (requests_.size() == kRelayedSurveysMax)
     survey = Error{"too many status requests are under way; try again"};
-  if (!survey) return reply.send(reply_text({{"error", survey.error().message}}));
+  if (!survey) return reply.send(write_status(SurveyReply{.error = survey.error().message}));
   // Late answers to earlier surveys say nothing about the present.
   if (!busy()) surveyor_.emplace(cluster_, *device_).poll({});
   requests_.push_back({std::move(survey).value(), std::move(reply)});
@@ -95,26 +91,24 @@ void SurveyRelay::poll() {
 Status survey_through(const std::string& socket_path, std::chrono::milliseconds patience,
                       ClusterAnswers& answers) {
   std::string request = std::string(kSurveyPath) + "?ms=" + std::to_string(patience.count());
-  for (const NodeAnswer& node : answers.nodes) request += "&" + node.kind + "=" + node.address;
+  for (const NodeAnswer& node : answers.nodes)
+    request += std::string("&") + to_string(node.kind) + "=" + node.address;
   if (answers.probed) {
     request += "&probe=1";
     patience = std::max<std::chrono::milliseconds>(patience, kProbeTimeout);
   }
   const auto text = fetch_telemetry(socket_path, request, patience + std::chrono::seconds(2));
   if (!text) return text.error();
-  const nlohmann::json reply = nlohmann::json::parse(*text, nullptr, false);
-  if (!reply.is_object()) return Error{socket_path + ": its reply was cut off; ask again"};
-  if (!reply.contains("nodes")) return Error{socket_path + ": " + reply.value("error", *text)};
-  answers.members = reply["members"];
-  for (const nlohmann::json& told : reply["nodes"]) {
-    const std::string address = told["address"];
-    auto node = std::ranges::find(answers.nodes, address, &NodeAnswer::address);
-    if (node == answers.nodes.end()) {
-      node = answers.nodes.insert(node, {"-", told["kind"], address, {}, {}});
-    }
-    node->told = told["told"];
-    node->refusal = told["refusal"];
-    node->executed_probe = told.value("executed_probe", false);
+  const auto reply = read_status<SurveyReply>(*text);
+  if (!reply) return Error{socket_path + ": its reply was cut off; ask again"};
+  if (reply->nodes.empty()) return Error{socket_path + ": " + reply->error};
+  answers.members = reply->members;
+  for (const NodeAnswer& answer : reply->nodes) {
+    auto node = std::ranges::find(answers.nodes, answer.address, &NodeAnswer::address);
+    if (node == answers.nodes.end()) node = answers.nodes.insert(node, answer);
+    node->told = answer.told;
+    node->refusal = answer.refusal;
+    node->executed_probe = answer.executed_probe;
   }
   return {};
 }

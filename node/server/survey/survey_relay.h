@@ -26,8 +26,7 @@ class SurveyRelay {
       : cluster_(cluster), device_(std::move(device)) {}
 
   /// Begins the survey that `query` describes, as "ms=1000&probe=1&acceptor=10.0.0.1:4000&...". The
-  /// reply is {"members", "nodes": [{"kind", "address", "told", "refusal", "executed_probe"}]}, or
-  /// {"error"}.
+  /// reply is a SurveyReply.
   void ask(const std::string& query, TelemetryReply reply);
   /// Advances the surveys and replies to those that have finished. Call it every millisecond or so
   /// while busy().

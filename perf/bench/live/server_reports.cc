@@ -12,6 +12,7 @@
 #include "node/assembly/server.h"
 #include "node/server/health/status_page.h"
 #include "node/server/process/sockets.h"
+#include "node/server/status/status_json.h"
 #include "node/server/telemetry/telemetry.h"
 
 namespace annulus::bench {
@@ -78,29 +79,18 @@ std::string wanted_cluster(const ReportSearch& search, const std::vector<ReportS
 }  // namespace
 
 std::optional<ServerReport> parse_server_report(const std::string& json) {
-  try {
-    const auto parsed = nlohmann::json::parse(json);
-    ServerReport report{parsed.at("cluster"), parsed.at("process")};
-    for (const auto& stage : parsed.at("stages")) {
-      const double busy = stage.at("busy");
-      if (busy <= report.busy) continue;
-      report.busy = busy;
-      report.busiest_stage =
-          stage.at("node").get<std::string>() + "." + stage.at("stage").get<std::string>();
-    }
-    for (const auto& finding : parsed.at("findings")) {
-      const std::string name = finding.at("level");
-      const auto level = static_cast<tools::Finding::Level>(
-          std::find(std::begin(tools::kFindingLevels), std::end(tools::kFindingLevels), name) -
-          std::begin(tools::kFindingLevels));
-      if (level >= tools::Finding::Level::kNote) continue;
-      report.findings.push_back(
-          {level, finding.at("cause"), finding.at("text"), finding.at("advice")});
-    }
-    return report;
-  } catch (const nlohmann::json::exception&) {
-    return std::nullopt;
+  const auto parsed = tools::read_status<tools::ProcessReport>(json);
+  if (!parsed || parsed->process.empty()) return std::nullopt;
+  ServerReport report{parsed->cluster, parsed->process};
+  for (const tools::StageLoad& stage : parsed->stages) {
+    if (stage.busy <= report.busy) continue;
+    report.busy = stage.busy;
+    report.busiest_stage = stage.node + "." + stage.stage;
   }
+  for (const tools::Finding& finding : parsed->findings) {
+    if (finding.level != tools::Finding::Level::kNote) report.findings.push_back(finding);
+  }
+  return report;
 }
 
 std::vector<ServerReport> fetch_reports(const std::vector<ReportSource>& sources) {

@@ -63,7 +63,7 @@ Status expect_cluster_mtu(const Config& config, const dataplane::Transport& sock
 Status expect_any_answer(const Config& config, const ClusterAnswers& answers) {
   std::string why = "no node answers; start the cluster, or run this where `cluster status` works";
   for (const NodeAnswer& node : answers.nodes) {
-    if (!node.told.is_null()) return {};
+    if (node.has_status()) return {};
     if (!node.refusal.empty()) why = node.name + " " + node.refusal;
   }
   return Error{config.path + ": " + why};

@@ -16,22 +16,20 @@ std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
   std::vector<BackupSource> replicas;
   for (const NodeAnswer& node : answers.nodes) {
     const auto address = dataplane::parse_endpoint(node.address);
-    if (!address || !node.told.contains("position") || node.told.value("recovering", true))
-      continue;
+    if (!address || !node.told.position || node.told.recovering) continue;
     const auto listed = std::ranges::find(cluster.nodes, *address, &NodeConfig::address);
     PartitionMask partitions =
         listed == cluster.nodes.end() ? consensus::kAllPartitions : listed->partitions;
     // A replica with slices names none before its first split.
-    const auto held = node.told.value("partitions", std::uint64_t{0});
+    const auto held = raw(node.told.partitions.value_or(PartitionMask{}));
     if (cluster.partitions > 1 || (has_slices(cluster) && held != 0)) {
       partitions = PartitionMask{held & raw(consensus::first_partitions(partition_count(cluster)))};
     }
     const bool has_disk = cluster.durability == Durability::kDisk &&
-                          (listed == cluster.nodes.end() ? node.told.contains("checkpoint")
+                          (listed == cluster.nodes.end() ? node.told.checkpoint.has_value()
                                                          : !listed->directory.empty());
-    replicas.push_back({node.told.value("name", node.address), *address, partitions,
-                        consensus::Instance{node.told.value("position", std::uint64_t{0})},
-                        has_disk});
+    replicas.push_back(
+        {node.told.name, *address, partitions, consensus::Instance{*node.told.position}, has_disk});
   }
   return replicas;
 }
@@ -88,9 +86,7 @@ Result<std::vector<BackupSource>> furthest_at_one_instance(const ClusterConfig& 
                "log, from which they can catch up"};
 }
 
-bool is_coordinating(const NodeAnswer& node) {
-  return node.told.is_object() && node.told.value("coordinates", false);
-}
+bool is_coordinating(const NodeAnswer& node) { return node.told.coordinates; }
 
 }  // namespace
 
@@ -98,11 +94,10 @@ bool has_quorum(const ClusterAnswers& answers) {
   std::size_t listed = 0;
   std::size_t voters = 0;
   for (const NodeAnswer& node : answers.nodes) {
-    listed += node.kind == to_string(NodeKind::kAcceptor) ? 1 : 0;
-    voters += node.told.is_object() && node.told.value("standing", "") == "member" ? 1 : 0;
+    listed += node.kind == NodeKind::kAcceptor ? 1 : 0;
+    voters += node.told.membership.standing == NodeState::kMember ? 1 : 0;
   }
-  return 2 * voters >
-         (answers.members.is_object() ? answers.members.at("acceptors").size() : listed);
+  return 2 * voters > (answers.members ? answers.members->acceptors.size() : listed);
 }
 
 bool is_whole(const ClusterConfig& cluster, const ClusterAnswers& answers,
@@ -138,7 +133,7 @@ Result<BackupPlan> plan_backup(const ClusterConfig& cluster, const ClusterAnswer
   BackupPlan plan{std::move(sources).value(), {}};
   for (const NodeAnswer& node : answers.nodes) {
     const auto address = dataplane::parse_endpoint(node.address);
-    if (!without_quorum && address && node.kind == to_string(NodeKind::kAcceptor)) {
+    if (!without_quorum && address && node.kind == NodeKind::kAcceptor) {
       plan.acceptors.push_back(*address);
     }
   }

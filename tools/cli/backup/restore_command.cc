@@ -60,11 +60,11 @@ Result<std::vector<NodeConfig>> nodes_to_restore(const Config& config, const std
 Status expect_cluster_unused(const Config& config, const recovery::Manifest& manifest) {
   constexpr std::chrono::seconds kPatience{2};
   for (const NodeAnswer& node : ask_cluster(config, kPatience).nodes) {
-    if (!node.told.is_object()) continue;
-    const std::uint64_t reached = std::max(node.told.value("decided", std::uint64_t{0}),
-                                           node.told.value("position", std::uint64_t{0}));
+    if (!node.has_status()) continue;
+    const std::uint64_t reached =
+        std::max(node.told.decided.value_or(0), node.told.position.value_or(0));
     if (reached <= raw(manifest.instance)) continue;
-    return Error{config.path + ": " + node.told.value("name", node.name) + " at " + node.address +
+    return Error{config.path + ": " + node.told.name + " at " + node.address +
                  " runs and has reached instance " + std::to_string(reached) +
                  ", but the backup ends at " + std::to_string(raw(manifest.instance)) +
                  ". A server that is restored into a cluster in use could lose acknowledged "

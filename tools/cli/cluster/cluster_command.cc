@@ -4,12 +4,12 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
-#include <nlohmann/json.hpp>
 
 #include "node/config.h"
 #include "node/config/config_edits.h"
 #include "node/config/partitions.h"
 #include "node/server/health/cluster_verdict.h"
+#include "node/server/status/status_json.h"
 #include "node/server/survey/cluster_answers.h"
 #include "node/server/telemetry/telemetry.h"
 #include "tools/cli/cluster/cluster_report_text.h"
@@ -26,7 +26,6 @@ namespace {
 
 using consensus::Change;
 using consensus::ChangeVerb;
-using nlohmann::json;
 
 // Exit statuses, for scripts.
 constexpr int kUnanswered = 1;
@@ -58,15 +57,15 @@ std::string no_answer_text(const Config& config) {
 }
 
 int show_status(const ClusterArguments& arguments, const Config& config) {
-  const json report = current_report(config);
-  const json& nodes = report["nodes"];
-  const bool answered = std::any_of(nodes.begin(), nodes.end(), [](const json& node) {
-    return node["kind"] == "acceptor" && !node["told"].is_null();
+  const ClusterReport report = current_report(config);
+  const std::vector<NodeReport>& nodes = report.nodes;
+  const bool answered = std::any_of(nodes.begin(), nodes.end(), [](const NodeReport& node) {
+    return node.kind == NodeKind::kAcceptor && node.has_status();
   });
-  const bool nothing_known =
-      std::ranges::all_of(nodes, [](const json& node) { return node["standing"] == "unknown"; });
+  const bool nothing_known = std::ranges::all_of(
+      nodes, [](const NodeReport& node) { return node.standing == NodeState::kUnknown; });
   if (arguments.json) {
-    std::printf("%s\n", report.dump().c_str());
+    std::printf("%s\n", write_status(report).c_str());
   } else if (!nothing_known) {
     print_report(report);
     std::printf("%s\n", versions_line(config, report).c_str());
@@ -83,7 +82,7 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     return kUnanswered;
   }
   if (arguments.operation != 0) {
-    const auto& done = report["members"]["operations"];
+    const auto& done = report.members.operations;
     const bool found = std::find(done.begin(), done.end(), arguments.operation) != done.end();
     if (!arguments.json) {
       std::printf("operation %llu: %s\n", static_cast<unsigned long long>(arguments.operation),
@@ -91,31 +90,29 @@ int show_status(const ClusterArguments& arguments, const Config& config) {
     }
     if (!found) return kNotDone;
   }
-  if (!arguments.check || report["healthy"].get<bool>()) return 0;
+  if (!arguments.check || report.is_healthy()) return 0;
   return unhealthy_exit_status(report);
 }
 
 /// Once logs do not reach back to the start, a replica's disk may have the only state. Another one
 /// has to have it, or to be about to: for that the coordinator waits by itself.
-Status expect_other_disk(const Config& config, const NodeConfig& goes, const json& report) {
+Status expect_other_disk(const Config& config, const NodeConfig& goes,
+                         const ClusterReport& report) {
   if (config.cluster.durability != Durability::kDisk) return {};
-  if (report.value("floor", std::uint64_t{0}) == raw(consensus::kFirstInstance)) return {};
-  const json& nodes = report["nodes"];
-  const auto own = std::find_if(nodes.begin(), nodes.end(),
-                                [&](const json& node) { return node["name"] == goes.name; });
-  const auto partitions = [](const json& node) { return node.value("partitions", ""); };
+  if (report.floor == raw(consensus::kFirstInstance)) return {};
+  const std::vector<NodeReport>& nodes = report.nodes;
+  const auto own = std::ranges::find(nodes, goes.name, &NodeAnswer::name);
   bool runs = false;
   bool writes = false;
-  for (const json& node : nodes) {
-    if (node["kind"] != "replica") continue;
-    if (own != nodes.end() && partitions(node) != partitions(*own)) continue;
-    const bool has = node["standing"] == "executes" || node["standing"] == "catches up" ||
-                     node["standing"] == "left behind";
+  for (const NodeReport& node : nodes) {
+    if (node.kind != NodeKind::kReplica) continue;
+    if (own != nodes.end() && node.partitions != own->partitions) continue;
+    const bool has = node.follows_order();
     runs |= has;
-    if (node["name"] == goes.name || (!has && node["standing"] != "recovers")) continue;
-    const NodeConfig* const listed = config.cluster.find(node["name"].get<std::string>());
+    if (node.name == goes.name || (!has && node.standing != NodeState::kRecovers)) continue;
+    const NodeConfig* const listed = config.cluster.find(node.name);
     const bool diskless = listed != nullptr && listed->directory.empty();
-    writes |= !diskless && !node["told"].contains("cannot_write");
+    writes |= !diskless && !node.told.cannot_write;
   }
   if (runs && writes) return {};
   if (runs) {
@@ -135,20 +132,21 @@ Status expect_other_disk(const Config& config, const NodeConfig& goes, const jso
 /// Of a divided state: a replica goes only while another one executes its partitions, and who comes
 /// in its place has the same. Else the change would wait, and be made once the last one is down.
 Status expect_spare(const Config& config, const NodeConfig& goes, const Change& change,
-                    const json& best) {
+                    const MemberList& best) {
   if (goes.kind != NodeKind::kReplica || change.verb == ChangeVerb::kAdd) return {};
   const bool divided = config.cluster.partitions > 1 || has_several_groups(config, best);
   if (!divided && config.cluster.durability != Durability::kDisk) return {};
-  const json report = make_report(config, ask_cluster(config));
+  const ClusterReport report = make_report(config, ask_cluster(config));
   if (!divided) return expect_other_disk(config, goes, report);
-  const std::string held = partitions_text((*member_at(goes, best))["partitions"]);
+  const std::string held = partitions_text(replica_at(goes, best)->partitions);
   if (change.verb == ChangeVerb::kReplace && partitions_text(change.partitions) != held) {
     return Error{goes.name + " holds partitions " + held +
                  "; give its replacement the same 'partitions'"};
   }
-  for (const json& node : report["nodes"]) {
-    const bool like = node["name"] != goes.name && node.value("partitions", "") == held;
-    if (like && node["standing"] == "executes") return expect_other_disk(config, goes, report);
+  for (const NodeReport& node : report.nodes) {
+    const bool like = node.name != goes.name && node.partitions == held;
+    if (like && node.standing == NodeState::kExecutes)
+      return expect_other_disk(config, goes, report);
   }
   return Error{goes.name + " cannot be removed: no other replica executes partitions " + held +
                ". Start one, or add one, and wait until " + program_name() +
@@ -156,7 +154,7 @@ Status expect_spare(const Config& config, const NodeConfig& goes, const Change& 
 }
 
 Result<Change> make_change(const Succession& nodes, const std::string& peer,
-                           std::uint64_t operation, const Config& config, const json& best) {
+                           std::uint64_t operation, const Config& config, const MemberList& best) {
   const ChangeVerb verb = nodes.verb();
   const auto node = find_member(config, verb == ChangeVerb::kAdd ? nodes.joining : nodes.leaving);
   if (!node) return node.error();
@@ -166,12 +164,12 @@ Result<Change> make_change(const Succession& nodes, const std::string& peer,
                                                      : consensus::JoinKind::kReplica;
   change.operation = operation;
   if (verb != ChangeVerb::kAdd) {
-    const json* const member = member_at(**node, best);
+    const ListedMember* const member = member_at(**node, best);
     if (member == nullptr) {
       return Error{nodes.leaving + ", at " + dataplane::to_string((*node)->address) +
                    ", is not a member; see " + program_name() + " cluster status"};
     }
-    change.member = consensus::NodeId{(*member)["id"].get<std::uint32_t>()};
+    change.member = member->id;
   }
   const NodeConfig* comes = *node;
   if (verb == ChangeVerb::kReplace) {
@@ -196,7 +194,8 @@ Result<Change> make_change(const Succession& nodes, const std::string& peer,
 
 /// Makes the changes in turn. The last one has the id that the operator has given.
 int change_nodes(const ClusterArguments& arguments, const Config& config,
-                 const std::vector<Succession>& steps, const Patience& patience, json members) {
+                 const std::vector<Succession>& steps, const Patience& patience,
+                 MemberList members) {
   std::uint64_t operation = arguments.operation;
   for (const Succession& step : steps) {
     const bool is_given = arguments.operation != 0 && &step == &steps.back();
@@ -206,11 +205,12 @@ int change_nodes(const ClusterArguments& arguments, const Config& config,
     if (const int status = carry_out(config, *change, patience, members)) return status;
     if (arguments.json) continue;
     std::printf("operation %llu: done, configuration %u in force from instance %llu\n",
-                static_cast<unsigned long long>(operation), members["epoch"].get<unsigned>(),
-                members["from"].get<unsigned long long>());
+                static_cast<unsigned long long>(operation), members.epoch,
+                static_cast<unsigned long long>(members.from));
   }
   if (arguments.json) {
-    std::printf("%s\n", json{{"operation", operation}, {"members", members}}.dump().c_str());
+    std::printf("{\"members\":%s,\"operation\":%llu}\n", write_status(members).c_str(),
+                static_cast<unsigned long long>(operation));
   }
   std::fflush(stdout);
   return 0;
@@ -218,7 +218,7 @@ int change_nodes(const ClusterArguments& arguments, const Config& config,
 
 /// Returns the configuration with the joining server, whose table it first writes if that is new.
 Result<Config> with_joining_server(const ClusterArguments& arguments, const Config& config,
-                                   const json& members) {
+                                   const MemberList& members) {
   NewServer table = arguments.table;
   table.name = arguments.names.joining;
   table.joins = true;
@@ -239,7 +239,8 @@ Result<Config> with_joining_server(const ClusterArguments& arguments, const Conf
   return load_config(config.path, ServiceNames::kAny);
 }
 
-int change_servers(const ClusterArguments& arguments, const Config& before, const json& members) {
+int change_servers(const ClusterArguments& arguments, const Config& before,
+                   const MemberList& members) {
   const Succession& names = arguments.names;
   if (const Status known = expect_server(before, names.leaving); !known) return exit_status(known);
   const Result<Config> config = with_joining_server(arguments, before, members);

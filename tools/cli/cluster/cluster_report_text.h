@@ -1,18 +1,19 @@
 // Prints a report (cluster_report.h) for people.
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
 #include <string>
+
+#include "node/server/status/cluster_report.h"
 
 namespace annulus::tools {
 
 /// One line that begins with "serves:", "does not serve:" or "unknown:".
-std::string report_summary(const nlohmann::json& report);
+std::string report_summary(const ClusterReport& report);
 
-void print_report(const nlohmann::json& report);
-/// Prints a report's "partitions": which replicas hold which.
-void print_groups(const nlohmann::json& groups);
+void print_report(const ClusterReport& report);
+/// Prints which replicas hold which partitions.
+void print_groups(const ClusterReport& report);
 /// Prints which servers must not stop although the cluster is healthy.
-void print_stop_risks(const nlohmann::json& report);
+void print_stop_risks(const ClusterReport& report);
 
 }  // namespace annulus::tools

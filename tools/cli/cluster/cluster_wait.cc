@@ -7,14 +7,13 @@
 
 #include "node/assembly/server.h"
 #include "node/server/health/cluster_verdict.h"
+#include "node/server/status/status_json.h"
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 
 namespace annulus::tools {
 namespace {
-
-using nlohmann::json;
 
 /// Longer than the age of what a node says about itself, so that two rounds are independent.
 constexpr std::chrono::milliseconds kBetweenRounds{250};
@@ -41,10 +40,10 @@ Result<AwaitedServers> resolve_names(const Config& config, const std::vector<std
 }
 
 /// What is still in the way, as sentences. `awaited` is empty if all nodes are awaited.
-std::vector<std::string> obstacles(const Config& config, const json& report,
+std::vector<std::string> obstacles(const Config& config, const ClusterReport& report,
                                    const AwaitedServers& awaited) {
-  std::vector<std::string> all = report["waits"];
-  if (!report["serves"].get<bool>()) {
+  std::vector<std::string> all = report.problems();
+  if (!report.serves) {
     all.insert(all.begin(), report_summary(report));
     return all;
   }
@@ -53,30 +52,30 @@ std::vector<std::string> obstacles(const Config& config, const json& report,
   for (const Server& server : awaited) {
     // A node that was removed may still be in the file, but the report does not list it.
     bool listed = false;
-    for (const json& node : report["nodes"]) {
-      if (!server.has(node["name"].get<std::string>())) continue;
+    for (const NodeReport& node : report.nodes) {
+      if (!server.has(node.name)) continue;
       listed = true;
-      own.insert(own.end(), node["problems"].begin(), node["problems"].end());
+      own.insert(own.end(), node.problems.begin(), node.problems.end());
     }
     if (!listed) own.push_back(server.name + " is neither running nor a member");
   }
   if (!own.empty()) return own;
   // With a single server there is no rolling restart, so its caller only waits for it to serve.
-  if (report["stop_risks"].empty() || servers_of(config.cluster).size() == 1) return {};
-  const std::string risk = report["stop_risks"].front();
+  if (report.stop_risks().empty() || servers_of(config.cluster).size() == 1) return {};
+  const std::string risk = report.stop_risks().front();
   std::erase(all, risk);
   all.insert(all.begin(), risk);
   return all;
 }
 
-int print_outcome(const WaitArguments& arguments, const json& report,
+int print_outcome(const WaitArguments& arguments, const ClusterReport& report,
                   const std::vector<std::string>& left) {
   if (arguments.json) {
-    std::printf("%s\n", report.dump().c_str());
+    std::printf("%s\n", write_status(report).c_str());
   } else if (left.empty()) {
     std::printf("%s\n", report_summary(report).c_str());
-    for (const json& other : report["waits"]) {
-      std::printf("warning: %s\n", other.get<std::string>().c_str());
+    for (const std::string& other : report.problems()) {
+      std::printf("warning: %s\n", other.c_str());
     }
     print_stop_risks(report);
   }
@@ -93,7 +92,7 @@ int wait_for_cluster(const WaitArguments& arguments, const Config& config,
   const std::chrono::duration<double> timeout(arguments.timeout_seconds);
   auto progress_at = begun;
   for (bool clear_before = false;; std::this_thread::sleep_for(kBetweenRounds)) {
-    const json report = current_report(config);
+    const ClusterReport report = current_report(config);
     const std::vector<std::string> left = obstacles(config, report, awaited);
     const auto now = std::chrono::steady_clock::now();
     // The first clear round may rest on what a node said just before it was stopped.

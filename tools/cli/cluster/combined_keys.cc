@@ -22,12 +22,12 @@ using statemachine::kv::TagRule;
 Result<std::map<std::string, CombinationRecord>> fetch_records(const Config& config,
                                                                const ClusterAnswers& answers) {
   std::vector<dataplane::Endpoint> asked;
-  for (const nlohmann::json& member : answers.members["replicas"]) {
-    const std::string address = member["address"];
+  for (const ListedReplica& member : answers.members->replicas) {
+    const std::string& address = member.address;
     const auto node = std::ranges::find(answers.nodes, address, &NodeAnswer::address);
     const auto endpoint = dataplane::parse_endpoint(address);
-    if (endpoint && node != answers.nodes.end() && node->told.contains("supports") &&
-        node->told["supports"].value("feature_level", 0) >= consensus::kPagedReportLevel) {
+    if (endpoint && node != answers.nodes.end() && node->told.supports &&
+        node->told.supports->newest.level() >= consensus::kPagedReportLevel) {
       asked.push_back(*endpoint);
     }
   }
@@ -101,15 +101,15 @@ Result<CombinedKeys> find_combined_keys(const Config& config, const std::vector<
   const std::string unknown = "cannot tell which keys commands have combined, because ";
   const std::string advice = "; see `" + program_name() + " cluster status`";
   const ClusterAnswers answers = ask_cluster(config);
-  if (answers.members.is_null()) return Error{unknown + "no acceptor answers" + advice};
+  if (!answers.members) return Error{unknown + "no acceptor answers" + advice};
   const auto records = fetch_records(config, answers);
   if (!records) return records.error();
   std::optional<CombinationRecord> all;
   std::uint64_t held = 0;
   std::uint64_t recorded = 0;
-  for (const nlohmann::json& member : answers.members["replicas"]) {
-    const std::string address = member["address"];
-    const std::uint64_t partitions = member["partitions"];
+  for (const ListedReplica& member : answers.members->replicas) {
+    const std::string& address = member.address;
+    const std::uint64_t partitions = raw(member.partitions);
     held |= partitions;
     if (const auto record = records->find(address); record != records->end()) {
       recorded |= partitions;

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <cstdio>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <thread>
 
 #include "node/config/config_edits.h"
@@ -14,6 +13,7 @@
 #include "node/config/secret_file.h"
 #include "node/server/health/cluster_verdict.h"
 #include "node/server/members_answer.h"
+#include "node/server/status/status_json.h"
 #include "node/server/telemetry/request_proof.h"
 #include "node/server/telemetry/telemetry.h"
 #include "tools/cli/commands.h"
@@ -21,15 +21,13 @@
 namespace annulus::tools {
 namespace {
 
-using nlohmann::json;
-
 /// An acceptor that was removed ends two seconds later, and on a DPDK server it may be the only way
 /// to ask the others. Several rounds of questions must fit into that time.
 constexpr std::chrono::milliseconds kAskBriefly{200};
 
 /// What each acceptor of this machine that answers says, by its name.
-std::map<std::string, json> ask_all(const Config& config, const std::string& query = "") {
-  std::map<std::string, json> answers;
+std::map<std::string, MemberList> ask_all(const Config& config, const std::string& query = "") {
+  std::map<std::string, MemberList> answers;
   for (const NodeConfig& node : config.cluster.nodes) {
     if (node.kind != NodeKind::kAcceptor) continue;
     const std::string socket = telemetry_path(config.process.runtime, node.name);
@@ -39,20 +37,21 @@ std::map<std::string, json> ask_all(const Config& config, const std::string& que
     if (!request) continue;
     const auto text = fetch_telemetry(socket, *request);
     if (!text) continue;
-    json answer = json::parse(*text, nullptr, false);
-    name_hosts(answer);
-    if (answer.is_object()) answers[node.name] = answer;
+    auto answer = read_status<MemberList>(*text);
+    if (!answer) continue;
+    name_hosts(*answer);
+    answers[node.name] = *answer;
     // One is enough to pass a change on to whoever coordinates.
-    if (!query.empty() && answer.value("standing", "") == "member") break;
+    if (!query.empty() && answer->own.standing == NodeState::kMember) break;
   }
   return answers;
 }
 
 /// The one that knows most; fails if none answers.
-Result<json> newest(const Config& config, const std::map<std::string, json>& answers) {
-  const json* best = nullptr;
+Result<MemberList> newest(const Config& config, const std::map<std::string, MemberList>& answers) {
+  const MemberList* best = nullptr;
   for (const auto& [name, answer] : answers) {
-    if (best == nullptr || answer["epoch"] > (*best)["epoch"]) best = &answer;
+    if (best == nullptr || answer.epoch > best->epoch) best = &answer;
   }
   if (best != nullptr) return *best;
   return Error{config.path + ": none of its acceptors answers on this machine, at " +
@@ -61,37 +60,38 @@ Result<json> newest(const Config& config, const std::map<std::string, json>& ans
 }
 
 /// An upgrade is also done if somebody else has asked for the same one.
-bool has_change(const json& members, const consensus::Change& change) {
+bool has_change(const MemberList& members, const consensus::Change& change) {
   if (change.verb == consensus::ChangeVerb::kUpgrade)
-    return versions_of(members).covers(change.versions);
-  const json& done = members["operations"];
-  return std::find(done.begin(), done.end(), change.operation) != done.end();
+    return members.versions.covers(change.versions);
+  return std::ranges::count(members.operations, change.operation) != 0;
 }
 
 /// A majority of the acceptors acts under a configuration that has the change.
-bool in_force(const Config& config, const consensus::Change& change, json& best) {
+bool in_force(const Config& config, const consensus::Change& change, MemberList& best) {
   const auto answers = ask_all(config);
   const auto known = newest(config, answers);
   // The change may have removed the only acceptor of this machine.
-  best = known ? *known : ask_cluster(config, kAskBriefly).members;
-  if (best.is_null() || !has_change(best, change)) return false;
-  const auto is_majority = [&best](const json& acceptors) {
+  const auto members = known ? *known : ask_cluster(config, kAskBriefly).members;
+  if (!members || !has_change(*members, change)) return false;
+  best = *members;
+  const auto is_majority = [&best](const std::map<std::string, OwnMembership>& acceptors) {
     std::size_t settled = 0;
-    for (const json& each : acceptors) {
-      settled += each["epoch"] == best["epoch"] && each["settled"] && each["standing"] == "member";
+    for (const auto& [name, own] : acceptors) {
+      settled += own.epoch == best.epoch && own.settled && own.standing == NodeState::kMember;
     }
-    return 2 * settled > best["acceptors"].size();
+    return 2 * settled > best.acceptors.size();
   };
-  if (is_majority(answers)) return true;
+  std::map<std::string, OwnMembership> local;
+  for (const auto& [name, answer] : answers) local[name] = answer.own;
+  if (is_majority(local)) return true;
   // Asking those of other machines takes all of the time whenever any node is silent.
-  return answers.size() < best["acceptors"].size() &&
-         is_majority(make_report(config, ask_cluster(config, kAskBriefly))["by_node"]);
+  return answers.size() < best.acceptors.size() &&
+         is_majority(make_report(config, ask_cluster(config, kAskBriefly)).memberships);
 }
 
-bool takers_hold(const consensus::Change& move, const json& members) {
-  return std::ranges::any_of(members["replicas"], [&move](const json& each) {
-    return (move.takers >> each["index"].get<std::uint32_t>() & 1U) != 0 &&
-           contains(each["partitions"].get<consensus::PartitionMask>(), move.partitions);
+bool takers_hold(const consensus::Change& move, const MemberList& members) {
+  return std::ranges::any_of(members.replicas, [&move](const ListedReplica& each) {
+    return (move.takers >> each.index & 1U) != 0 && contains(each.partitions, move.partitions);
   });
 }
 
@@ -120,7 +120,7 @@ bool Patience::wait() const {
   return true;
 }
 
-Result<json> members_now(const Config& config) { return newest(config, ask_all(config)); }
+Result<MemberList> members_now(const Config& config) { return newest(config, ask_all(config)); }
 
 Result<const NodeConfig*> find_member(const Config& config, const std::string& name) {
   if (const NodeConfig* node = config.cluster.find(name)) {
@@ -132,19 +132,21 @@ Result<const NodeConfig*> find_member(const Config& config, const std::string& n
                "'; its nodes are: " + config.cluster.names()};
 }
 
-const json* member_at(const NodeConfig& node, const json& members) {
-  for (const json& member : members[node.kind == NodeKind::kAcceptor ? "acceptors" : "replicas"]) {
-    if (member["address"] == dataplane::to_string(node.address)) return &member;
-  }
-  return nullptr;
+const ListedMember* member_at(const NodeConfig& node, const MemberList& members) {
+  if (node.kind != NodeKind::kAcceptor) return replica_at(node, members);
+  return members.acceptor_at(dataplane::to_string(node.address));
+}
+
+const ListedReplica* replica_at(const NodeConfig& node, const MemberList& members) {
+  return members.replica_at(dataplane::to_string(node.address));
 }
 
 Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfig& node,
-                                           const json& members) {
+                                           const MemberList& members) {
   if (partition_count(config.cluster) == 1 || node.kind != NodeKind::kReplica)
     return node.partitions;
-  for (const json& member : members["replicas"]) {
-    const auto held = member["partitions"].get<consensus::PartitionMask>();
+  for (const ListedReplica& member : members.replicas) {
+    const auto held = member.partitions;
     if (contains(held, node.partitions)) return held;
     if (!intersects(held, node.partitions)) continue;
     return Error{
@@ -166,13 +168,13 @@ std::uint64_t new_operation() {
 }
 
 int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
-              json& members) {
+              MemberList& members) {
   std::string verdict = "no acceptor that is a member answers here";
   if (const std::string& file = config.cluster.secret_file; !file.empty()) {
     if (const auto keyring = read_secret_file(file); !keyring) verdict = keyring.error().message;
   }
   for (const auto& [name, answer] : ask_all(config, to_query(change))) {
-    if (answer["standing"] == "member") verdict = answer["verdict"];
+    if (answer.own.standing == NodeState::kMember) verdict = answer.verdict;
   }
   const bool is_upgrade = change.verb == consensus::ChangeVerb::kUpgrade;
   const bool may_be_same_upgrade =

@@ -1,13 +1,13 @@
 // Has a cluster's members changed, through the acceptors that run on this machine. For the
-// subcommands of `annulus cluster`; members are as members_answer.h tells them.
+// subcommands of `annulus cluster`.
 #pragma once
 
 #include <chrono>
-#include <nlohmann/json_fwd.hpp>
 #include <string>
 
 #include "consensus/membership/membership.h"
 #include "node/config.h"
+#include "node/server/status/member_list.h"
 
 namespace annulus::tools {
 
@@ -27,20 +27,21 @@ class Patience {
 };
 
 /// As the acceptor has them that knows most; fails if none answers.
-Result<nlohmann::json> members_now(const Config& config);
+Result<MemberList> members_now(const Config& config);
 /// The file's acceptor or replica of that name.
 Result<const NodeConfig*> find_member(const Config& config, const std::string& name);
 /// Who stands at the node's address; null: nobody.
-const nlohmann::json* member_at(const NodeConfig& node, const nlohmann::json& members);
+const ListedMember* member_at(const NodeConfig& node, const MemberList& members);
+const ListedReplica* replica_at(const NodeConfig& node, const MemberList& members);
 /// The partitions with which a replica is admitted: all of the group that holds its own, for it
 /// gets their state.
 Result<consensus::PartitionMask> group_for(const Config& config, const NodeConfig& node,
-                                           const nlohmann::json& members);
+                                           const MemberList& members);
 
 std::uint64_t new_operation();
 /// Asks for a change, and waits until it is in force with `members`. Returns the exit status, and
 /// has printed what is wrong.
 int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
-              nlohmann::json& members);
+              MemberList& members);
 
 }  // namespace annulus::tools

@@ -16,7 +16,6 @@ namespace annulus::tools {
 namespace {
 
 using consensus::PartitionMask;
-using nlohmann::json;
 
 struct MergeArguments {
   std::string file;
@@ -28,7 +27,7 @@ struct MergeArguments {
 
 /// Returns null if the servers have left their group already.
 Result<const ServerGroup*> choose_givers(const std::string& name, const Config& config,
-                                         const ServerGroups& groups, const json& members) {
+                                         const ServerGroups& groups, const MemberList& members) {
   const ServerGroup* givers = nullptr;
   if (name.empty()) {
     // With a default, a repeated command would merge a further group.
@@ -57,10 +56,10 @@ Result<const ServerGroup*> choose_givers(const std::string& name, const Config& 
 /// By default they are the neighbour with fewer partitions, which usually undoes the latest split.
 Result<const ServerGroup*> choose_takers(const std::string& name, const Config& config,
                                          const ServerGroups& groups, const ServerGroup& givers,
-                                         const json& members) {
+                                         const MemberList& members) {
   PartitionMask wanted = consensus::kAllPartitions;
-  if (members.contains("merge") && members["merge"]["givers"] == raw(givers.partitions)) {
-    wanted = members["merge"]["takers"];
+  if (members.merge.givers == givers.partitions) {
+    wanted = members.merge.takers;
   } else if (!name.empty()) {
     const auto held = partitions_held_by(config, name, members);
     if (!held) return held.error();
@@ -81,25 +80,25 @@ Result<const ServerGroup*> choose_takers(const std::string& name, const Config& 
 
 std::vector<NodeConfig> tables_of_group(const Config& config, const ServerGroup& group) {
   std::vector<NodeConfig> tables;
-  for (const json& node : group.replicas) tables.push_back(*config.cluster.find(node["name"]));
+  for (const NodeReport& node : group.replicas) tables.push_back(*config.cluster.find(node.name));
   return tables;
 }
 
 Status expect_mergeable(const Config& config, const ServerGroup& givers, const ServerGroup& takers,
-                        const json& report) {
-  const json& members = report["members"];
-  if (members.contains("merge") && members["merge"]["givers"] == raw(givers.partitions)) return {};
+                        const ClusterReport& report) {
+  const MemberList& members = report.members;
+  if (members.merge.givers == givers.partitions) return {};
   if (Status idle = expect_no_move(members); !idle) return idle;
   for (const ServerGroup* group : {&givers, &takers}) {
     if (Status working = group->expect_working(); !working) return working;
   }
-  const auto change = plan_merge(config, tables_of_group(config, takers), givers.partitions,
-                                 members, report["nodes"]);
+  const auto change =
+      plan_merge(config, tables_of_group(config, takers), givers.partitions, members, report.nodes);
   return change ? Status() : Status(change.error());
 }
 
 /// The cluster finishes a merge by itself, so an interrupted command leaves such tables behind.
-std::vector<std::string> emptied_servers(const Config& config, const json& members) {
+std::vector<std::string> emptied_servers(const Config& config, const MemberList& members) {
   std::vector<std::string> names;
   for (const ServerConfig& server : config.cluster.servers) {
     if (server.host.empty() || has_acceptor(config.cluster, server.name)) continue;
@@ -128,7 +127,7 @@ int remove_emptied(const MergeArguments& arguments, const Config& config,
 int merge_groups(const MergeArguments& arguments, const Config& config) {
   const auto report = report_for_regrouping(config);
   if (!report) return exit_status(report.error());
-  const json& members = (*report)["members"];
+  const MemberList& members = report->members;
   const ServerGroups groups = server_groups(config, *report);
   const auto chosen = choose_givers(arguments.server, config, groups, members);
   if (!chosen) return exit_status(chosen.error());

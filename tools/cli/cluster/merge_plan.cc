@@ -1,6 +1,5 @@
 #include "tools/cli/cluster/merge_plan.h"
 
-#include <nlohmann/json.hpp>
 #include <string>
 
 #include "consensus/membership/partitions.h"
@@ -11,40 +10,34 @@ namespace annulus::tools {
 namespace {
 
 using consensus::PartitionMask;
-using nlohmann::json;
 
 /// A bit for the index of each replica of the group.
-std::uint32_t places_of(PartitionMask group, const json& members) {
+std::uint32_t places_of(PartitionMask group, const MemberList& members) {
   std::uint32_t places = 0;
-  for (const json& each : members["replicas"]) {
-    if (each["partitions"] == raw(group)) places |= 1U << each["index"].get<std::uint32_t>();
+  for (const ListedReplica& each : members.replicas) {
+    if (each.partitions == group) places |= 1U << each.index;
   }
   return places;
 }
 
 /// What a replica of the group has told of itself, or null if none has.
-const json* told_by(PartitionMask group, const json& nodes) {
-  for (const json& node : nodes) {
-    const bool has_told = node.contains("told") && node["told"].is_object();
-    if (has_told && node["told"].value("partitions", PartitionMask{}) == group)
-      return &node["told"];
+const NodeStatus* told_by(PartitionMask group, const std::vector<NodeReport>& nodes) {
+  for (const NodeReport& node : nodes) {
+    if (node.told.partitions == group) return &node.told;
   }
   return nullptr;
 }
 
-Status expect_room(const json& taker, const json& giver) {
+Status expect_room(const NodeStatus& taker, const NodeStatus& giver) {
   constexpr std::uint64_t kMebibyte = 1U << 20U;
-  if (taker.value("cannot_merge", false)) {
+  if (taker.cannot_merge) {
     return Error{
         "a service of this cluster is divided among partitions but stored as one unit, so groups "
         "of replicas cannot merge; the service has to implement ClassStorage"};
   }
-  const json stores = taker.value("stores", json::object());
-  for (const auto& [service, store] : stores.items()) {
-    const auto both =
-        store.value("used_bytes", std::uint64_t{0}) +
-        giver.value(json::json_pointer("/stores") / service / "used_bytes", std::uint64_t{0});
-    const auto limit = store.value("limit_bytes", both);
+  for (const auto& [service, store] : taker.stores) {
+    const std::uint64_t both = store.used_bytes + giver.store(service).used_bytes;
+    const std::uint64_t limit = store.limit_bytes;
     if (both <= limit) continue;
     return Error{"the two groups hold " + std::to_string((both + kMebibyte - 1) / kMebibyte) +
                  " MiB of service '" + service + "', and a replica's limit is " +
@@ -57,8 +50,9 @@ Status expect_room(const json& taker, const json& giver) {
 }  // namespace
 
 Result<consensus::Change> plan_merge(const Config& config, const std::vector<NodeConfig>& takers,
-                                     PartitionMask moved, const json& members, const json& nodes) {
-  const PartitionMask group = (*member_at(takers.front(), members))["partitions"];
+                                     PartitionMask moved, const MemberList& members,
+                                     const std::vector<NodeReport>& nodes) {
+  const PartitionMask group = replica_at(takers.front(), members)->partitions;
   const std::string holds = takers.front().name + " holds partitions " + partitions_text(group);
   if (!is_run(PartitionMask{raw(group) | raw(moved)})) {
     return Error{holds + " and cannot take " + partitions_text(moved) +
@@ -73,8 +67,8 @@ Result<consensus::Change> plan_merge(const Config& config, const std::vector<Nod
                            .kind = consensus::JoinKind::kReplica,
                            .partitions = moved};
   for (const NodeConfig& taker : takers) {
-    const json* const member = member_at(taker, members);
-    change.takers |= member == nullptr ? ~0U : 1U << (*member)["index"].get<std::uint32_t>();
+    const ListedReplica* const member = replica_at(taker, members);
+    change.takers |= member == nullptr ? ~0U : 1U << member->index;
     if (config.cluster.durability == Durability::kDisk && taker.directory.empty()) {
       return Error{config.path + ": " + taker.name +
                    " has no 'directory', but a move requires checkpoints on disk; set its "
@@ -84,16 +78,16 @@ Result<consensus::Change> plan_merge(const Config& config, const std::vector<Nod
   if (change.takers != places_of(group, members)) {
     return Error{holds + ", so --to must list all replicas that hold these, and no others"};
   }
-  for (const json& node : nodes) {
-    const std::string held = node.value("partitions", "");
+  for (const NodeReport& node : nodes) {
+    const std::string& held = node.partitions;
     if (held != partitions_text(group) && held != partitions_text(moved)) continue;
-    if (!node["told"].contains("cannot_write")) continue;
-    return Error{node["name"].get<std::string>() +
+    if (!node.told.cannot_write) continue;
+    return Error{node.name +
                  " cannot write its checkpoint, and the merge would wait for that; free space on "
                  "its disk first"};
   }
-  const json* const taker = told_by(group, nodes);
-  const json* const giver = told_by(moved, nodes);
+  const NodeStatus* const taker = told_by(group, nodes);
+  const NodeStatus* const giver = told_by(moved, nodes);
   if (taker == nullptr || giver == nullptr) return change;
   if (Status fits = expect_room(*taker, *giver); !fits) return fits.error();
   return change;

@@ -2,18 +2,17 @@
 // off, so whatever would make it fail is refused before it begins.
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
 #include <vector>
 
 #include "consensus/membership/membership.h"
 #include "node/config.h"
+#include "node/server/status/cluster_report.h"
 
 namespace annulus::tools {
 
-/// Returns the change to ask for. The first of `takers` is a member. `members` are as in
-/// members_answer.h, and `nodes` as in cluster_report.h.
+/// Returns the change to ask for. The first of `takers` is a member.
 Result<consensus::Change> plan_merge(const Config& config, const std::vector<NodeConfig>& takers,
-                                     consensus::PartitionMask moved, const nlohmann::json& members,
-                                     const nlohmann::json& nodes);
+                                     consensus::PartitionMask moved, const MemberList& members,
+                                     const std::vector<NodeReport>& nodes);
 
 }  // namespace annulus::tools

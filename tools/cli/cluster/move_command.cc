@@ -3,10 +3,10 @@
 #include <CLI/CLI.hpp>
 #include <charconv>
 #include <cstdio>
-#include <nlohmann/json.hpp>
 
 #include "consensus/membership/partitions.h"
 #include "node/config/partitions.h"
+#include "node/server/status/status_json.h"
 #include "tools/cli/cluster/cluster_report_text.h"
 #include "tools/cli/cluster/combined_keys.h"
 #include "tools/cli/cluster/partition_move.h"
@@ -19,7 +19,6 @@ namespace annulus::tools {
 namespace {
 
 using consensus::PartitionMask;
-using nlohmann::json;
 
 struct MoveArguments {
   std::string file;
@@ -65,9 +64,9 @@ Result<std::vector<NodeConfig>> find_takers(const Config& config,
 bool draws_border(const Config& config, PartitionMask moved, const NodeConfig& taker) {
   const auto members = members_now(config);
   if (!members) return false;
-  const json* const member = member_at(taker, *members);
+  const ListedReplica* const member = replica_at(taker, *members);
   if (member == nullptr) return true;
-  const PartitionMask held = (*member)["partitions"];
+  const PartitionMask held = member->partitions;
   return held != moved && contains(held, moved);
 }
 
@@ -95,10 +94,10 @@ int move_partitions(const MoveArguments& arguments, const Config& config) {
   if (arguments.json) move.hide_progress();
   if (const int status = move.run()) return status;
   if (arguments.json) {
-    std::printf("%s\n", json{{"members", move.members()}}.dump().c_str());
+    std::printf("{\"members\":%s}\n", write_status(move.members()).c_str());
   } else {
     std::printf("done\n");
-    print_groups(move.report()["partitions"]);
+    print_groups(move.report());
   }
   return 0;
 }

@@ -14,15 +14,14 @@ namespace annulus::tools {
 namespace {
 
 using consensus::PartitionMask;
-using nlohmann::json;
 
 PartitionMask left_by(PartitionMask moved, PartitionMask group) {
   return PartitionMask{raw(group) & raw(consensus::kAllSlices) & ~raw(moved)};
 }
 
 /// It rises in steps of a tenth, because each new text is printed as a line.
-std::string copy_progress(const json& node, const ServerGroup& group) {
-  if (node["standing"] != "recovers" || group.used_bytes() == 0) return "";
+std::string copy_progress(const NodeReport& node, const ServerGroup& group) {
+  if (node.standing != NodeState::kRecovers || group.used_bytes() == 0) return "";
   return ", " + std::to_string(10 * stored_bytes(node) / group.used_bytes() * 10) + " % copied";
 }
 
@@ -44,7 +43,7 @@ int PartitionMove::run() {
   return kNotDone;
 }
 
-bool PartitionMove::takes(const json& address) const {
+bool PartitionMove::takes(const std::string& address) const {
   return std::ranges::any_of(takers_, [&](const NodeConfig& each) {
     return address == dataplane::to_string(each.address);
   });
@@ -53,8 +52,8 @@ bool PartitionMove::takes(const json& address) const {
 /// Refuses a move before anything is changed for it.
 Status PartitionMove::expect_possible(PartitionMask group) const {
   const std::string held = partitions_text(group);
-  const bool any_stays = std::ranges::any_of(members_["replicas"], [&](const json& each) {
-    return each["partitions"] == raw(group) && !takes(each["address"]);
+  const bool any_stays = std::ranges::any_of(members_.replicas, [&](const ListedReplica& each) {
+    return each.partitions == group && !takes(each.address);
   });
   if (group == moved_ && any_stays) {
     return Error{"partitions " + held +
@@ -74,11 +73,11 @@ Status PartitionMove::expect_possible(PartitionMask group) const {
   }
   for (const NodeConfig& node : config_.cluster.nodes) {
     if (node.kind != NodeKind::kReplica) continue;
-    const json* const member = member_at(node, members_);
-    const bool of_group = member != nullptr && (*member)["partitions"] == raw(group);
+    const ListedReplica* const member = replica_at(node, members_);
+    const bool of_group = member != nullptr && member->partitions == group;
     if (!of_group && !takes(dataplane::to_string(node.address))) continue;
     if (member != nullptr && !of_group) {
-      return Error{node.name + " holds partitions " + partitions_text((*member)["partitions"]) +
+      return Error{node.name + " holds partitions " + partitions_text(member->partitions) +
                    ", unlike the first replica in --to; list new replicas and replicas that hold " +
                    held + ", or else all replicas of one neighbouring group"};
     }
@@ -96,8 +95,8 @@ std::optional<int> PartitionMove::step() {
   auto members = members_now(config_);
   if (!members) return told_.empty() ? exit_status(members.error()) : tell(members.error().message);
   members_ = std::move(members).value();
-  if (const json* const first = member_at(takers_.front(), members_)) {
-    const PartitionMask group = (*first)["partitions"];
+  if (const ListedReplica* const first = replica_at(takers_.front(), members_)) {
+    const PartitionMask group = first->partitions;
     is_merge_ = is_merge_ || !intersects(group, moved_);
     if (is_merge_) return merge_step(group);
   }
@@ -106,26 +105,26 @@ std::optional<int> PartitionMove::step() {
   if (const Status possible = expect_possible(*group); !possible)
     return exit_status(possible.error());
   report_ = make_report(config_, ask_cluster(config_));
-  for (const json& refused : report_["refusals"]) {
-    for (const json& each : refused) {
-      if (each["name"] != "") return tell("waiting: " + each["refusal"].get<std::string>());
+  for (const auto& [name, refused] : report_.refusals) {
+    for (const RefusedPeer& each : refused) {
+      if (!each.name.empty()) return tell("waiting: " + each.refusal);
     }
   }
   // Each change of replicas would call it off.
   if (another_moves(*group)) return wait_for_other_move();
-  const json& nodes = report_["nodes"];
-  for (const json& node : nodes) {
-    if (!takes(node["address"]) || node["member"].get<bool>()) continue;
-    if (node["standing"] == "waits to be admitted") continue;
-    return tell("waiting for " + node["name"].get<std::string>() + " to start with joins = true");
+  const std::vector<NodeReport>& nodes = report_.nodes;
+  for (const NodeReport& node : nodes) {
+    if (!takes(node.address) || node.is_member()) continue;
+    if (node.standing == NodeState::kAwaitsAdmission) continue;
+    return tell("waiting for " + node.name + " to start with joins = true");
   }
   consensus::Change change{.operation = new_operation(), .kind = consensus::JoinKind::kReplica};
   bool begun = true;
   for (const NodeConfig& taker : takers_) {
-    const json* const member = member_at(taker, members_);
+    const ListedReplica* const member = replica_at(taker, members_);
     if (member == nullptr) return admit(taker, *group, change.operation);
-    change.takers |= 1u << (*member)["index"].get<std::uint32_t>();
-    begun = begun && (*member)["keeps"] == raw(moved_);
+    change.takers |= 1u << member->index;
+    begun = begun && member->keeps == moved_;
   }
   if (const std::string waits = awaited(*group); !waits.empty()) return tell(waits);
   if (*group == moved_) return 0;
@@ -141,13 +140,13 @@ std::optional<int> PartitionMove::step() {
 /// The takers hold the partitions `group`, and are to hold the moved ones too.
 std::optional<int> PartitionMove::merge_step(PartitionMask group) {
   report_ = make_report(config_, ask_cluster(config_));
-  const json& nodes = report_["nodes"];
+  const std::vector<NodeReport>& nodes = report_.nodes;
   if (contains(group, moved_)) return 0;
-  if (members_.value("merge", json()) == json{{"givers", moved_}, {"takers", group}}) {
+  if (members_.merge.givers == moved_ && members_.merge.takers == group) {
     std::string text = "loading partitions " + partitions_text(moved_);
-    for (const json& node : nodes) {
-      if (!node.contains("merge") || node["problems"].empty()) continue;
-      text += "; " + node["problems"][0].get<std::string>();
+    for (const NodeReport& node : nodes) {
+      if (node.merge == NodeReport::MergePart::kNone || node.problems.empty()) continue;
+      text += "; " + node.problems[0];
     }
     return tell(text);
   }
@@ -165,11 +164,10 @@ std::optional<int> PartitionMove::wait_for_other_move() {
 }
 
 bool PartitionMove::another_moves(PartitionMask group) const {
-  return members_.contains("merge") ||
-         std::ranges::any_of(members_["replicas"], [&](const json& each) {
-           const std::uint64_t wanted =
-               takes(each["address"]) ? raw(moved_) : raw(left_by(moved_, group));
-           return each["keeps"] != 0 && each["keeps"] != wanted;
+  return members_.merge.is_under_way() ||
+         std::ranges::any_of(members_.replicas, [&](const ListedReplica& each) {
+           const PartitionMask wanted = takes(each.address) ? moved_ : left_by(moved_, group);
+           return each.is_splitting() && each.keeps != wanted;
          });
 }
 
@@ -177,16 +175,15 @@ bool PartitionMove::another_moves(PartitionMask group) const {
 std::string PartitionMove::awaited(PartitionMask partitions) const {
   const ServerGroups groups = server_groups(config_, report_);
   const auto group = std::ranges::find(groups, partitions, &ServerGroup::partitions);
-  if (group == groups.end() || report_["members"]["epoch"] != members_["epoch"]) {
+  if (group == groups.end() || report_.members.epoch != members_.epoch) {
     return told_.empty() ? "waiting for a change of the members" : told_;
   }
-  for (const json& node : group->replicas) {
-    const std::string waits = "waiting for " + node["name"].get<std::string>();
-    if (node["standing"] == "silent") return waits + " (silent); start it, or see its log";
-    if (node["standing"] != "executes")
-      return waits + " (" + node["standing"].get<std::string>() + copy_progress(node, *group) + ")";
-    if (partitions != consensus::kAllPartitions &&
-        node["told"].value("partitions", PartitionMask{}) != partitions)
+  for (const NodeReport& node : group->replicas) {
+    const std::string waits = "waiting for " + node.name;
+    if (node.standing == NodeState::kSilent) return waits + " (silent); start it, or see its log";
+    if (node.standing != NodeState::kExecutes)
+      return waits + " (" + to_string(node.standing) + copy_progress(node, *group) + ")";
+    if (partitions != consensus::kAllPartitions && node.told.partitions != partitions)
       return waits + " to drop its other partitions";
   }
   return "";

@@ -3,11 +3,11 @@
 // the cluster is.
 #pragma once
 
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "node/server/status/cluster_report.h"
 #include "tools/cli/cluster/member_changes.h"
 
 namespace annulus::tools {
@@ -22,12 +22,12 @@ class PartitionMove {
   /// Returns the exit status, and has printed what is wrong.
   int run();
 
-  /// These two describe the cluster at the last step, as in members_answer.h and cluster_report.h.
-  const nlohmann::json& members() const { return members_; }
-  const nlohmann::json& report() const { return report_; }
+  /// These two describe the cluster at the last step.
+  const MemberList& members() const { return members_; }
+  const ClusterReport& report() const { return report_; }
 
  private:
-  bool takes(const nlohmann::json& address) const;
+  bool takes(const std::string& address) const;
   Status expect_possible(consensus::PartitionMask group) const;
   std::optional<int> step();
   std::optional<int> merge_step(consensus::PartitionMask group);
@@ -45,8 +45,8 @@ class PartitionMove {
   std::vector<NodeConfig> takers_;
   bool shows_progress_ = true;
   bool is_merge_ = false;
-  nlohmann::json members_;
-  nlohmann::json report_;
+  MemberList members_;
+  ClusterReport report_;
   std::string told_;  // the latest line of progress
 };
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <nlohmann/json.hpp>
 
 #include "node/config/config_edits.h"
 #include "node/config/program_name.h"
@@ -22,21 +21,20 @@ Status expect_server(const Config& config, const std::string& name) {
       ". If it was added on another machine, use that file. Adding a new one needs --host"};
 }
 
-Status expect_current_file(const Config& config, const nlohmann::json& members) {
+Status expect_current_file(const Config& config, const MemberList& members) {
   const auto address_of = [](const NodeConfig& node) { return dataplane::to_string(node.address); };
-  for (const char* kind : {"acceptors", "replicas"}) {
-    for (const nlohmann::json& member : members[kind]) {
-      const std::string address = member["address"];
-      if (std::ranges::count(config.cluster.nodes, address, address_of) != 0) continue;
-      return Error{config.path + ": is outdated, because it lacks the member at " + address +
-                   "; first copy the file from the machine on which that was added"};
-    }
+  std::vector<ListedMember> all = members.acceptors;
+  all.insert(all.end(), members.replicas.begin(), members.replicas.end());
+  for (const auto& [id, address] : all) {
+    if (std::ranges::count(config.cluster.nodes, address, address_of) != 0) continue;
+    return Error{config.path + ": is outdated, because it lacks the member at " + address +
+                 "; first copy the file from the machine on which that was added"};
   }
   return {};
 }
 
 Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,
-                                                   const nlohmann::json& members) {
+                                                   const MemberList& members) {
   const ServerConfig* const successor = config.cluster.find_server(servers.joining);
   if (successor != nullptr && !successor->host.empty() &&
       has_acceptor(config.cluster, servers.leaving) &&
@@ -73,7 +71,7 @@ bool await_joining_nodes(const Config& config, const std::string& server,
                          const std::vector<Succession>& steps, const Patience& patience) {
   const auto all_answer = [&] {
     return std::ranges::none_of(ask_cluster(config).nodes, [&](const NodeAnswer& node) {
-      return node.told.is_null() && std::ranges::count(steps, node.name, &Succession::joining) != 0;
+      return !node.has_status() && std::ranges::count(steps, node.name, &Succession::joining) != 0;
     });
   };
   if (server.empty() || all_answer()) return true;

@@ -2,7 +2,6 @@
 // out those that are done, so an interrupted command can be repeated.
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
 #include <string>
 #include <vector>
 
@@ -25,12 +24,12 @@ struct Succession {
 Status expect_server(const Config& config, const std::string& name);
 
 /// Fails if the file lacks a member. A new table could then repeat its name and ids.
-Status expect_current_file(const Config& config, const nlohmann::json& members);
+Status expect_current_file(const Config& config, const MemberList& members);
 
 /// Returns the changes of nodes that remain. Acceptors come last, because the command may be
 /// talking to the cluster through the one that leaves.
 Result<std::vector<Succession>> plan_server_change(const Config& config, const Succession& servers,
-                                                   const nlohmann::json& members);
+                                                   const MemberList& members);
 
 /// Waits until all joining nodes answer, since a change for a node that does not run would block
 /// later ones. It tells the operator how to start `server`. Returns false if the time is up.

@@ -14,7 +14,6 @@ namespace annulus::tools {
 namespace {
 
 using consensus::PartitionMask;
-using nlohmann::json;
 
 std::vector<const NodeConfig*> nodes_on(const ClusterConfig& cluster, const ServerConfig* server,
                                         NodeKind kind) {
@@ -30,7 +29,7 @@ std::vector<const NodeConfig*> nodes_on(const ClusterConfig& cluster, const Serv
 
 std::uint64_t ServerGroup::used_bytes(const std::string& service) const {
   std::uint64_t most = 0;
-  for (const json& node : replicas) most = std::max(most, stored_bytes(node, service));
+  for (const NodeReport& node : replicas) most = std::max(most, stored_bytes(node, service));
   return most;
 }
 
@@ -41,33 +40,32 @@ std::string ServerGroup::text() const {
 
 Status ServerGroup::expect_working() const {
   for (std::size_t i = 0; i < replicas.size(); ++i) {
-    const std::string standing = replicas[i]["standing"];
-    if (replicas[i]["told"].contains("cannot_write")) {
+    const NodeState standing = replicas[i].standing;
+    if (replicas[i].told.cannot_write) {
       return Error{servers[i] + " cannot write its checkpoint; free space on its disk first"};
     }
-    if (standing == "executes" || standing == "catches up") continue;
+    if (standing == NodeState::kExecutes || standing == NodeState::kCatchesUp) continue;
     return Error{"this needs every server of the group, but " + servers[i] +
-                 " executes no commands (" + standing +
+                 " executes no commands (" + to_string(standing) +
                  "). Start, replace or remove it first; see " + program_name() + " cluster status"};
   }
   return {};
 }
 
-ServerGroups server_groups(const Config& config, const json& report) {
+ServerGroups server_groups(const Config& config, const ClusterReport& report) {
   ServerGroups groups;
-  for (const json& node : report["nodes"]) {
-    for (const json& member : report["members"]["replicas"]) {
-      if (member["address"] != node["address"]) continue;
-      const PartitionMask held = member["partitions"];
-      auto group = std::ranges::lower_bound(groups, held, {}, &ServerGroup::partitions);
-      if (group == groups.end() || group->partitions != held)
-        group = groups.insert(group, ServerGroup{held});
-      const std::string name = node["name"];
-      const ServerConfig* const server = config.cluster.server_of(name);
-      const bool is_alone = nodes_on(config.cluster, server, NodeKind::kReplica).size() == 1;
-      group->servers.push_back(is_alone ? server->name : name);
-      group->replicas.push_back(node);
-    }
+  for (const NodeReport& node : report.nodes) {
+    const ListedReplica* const member = report.members.replica_at(node.address);
+    if (member == nullptr) continue;
+    const PartitionMask held = member->partitions;
+    auto group = std::ranges::lower_bound(groups, held, {}, &ServerGroup::partitions);
+    if (group == groups.end() || group->partitions != held)
+      group = groups.insert(group, ServerGroup{held});
+    const std::string& name = node.name;
+    const ServerConfig* const server = config.cluster.server_of(name);
+    const bool is_alone = nodes_on(config.cluster, server, NodeKind::kReplica).size() == 1;
+    group->servers.push_back(is_alone ? server->name : name);
+    group->replicas.push_back(node);
   }
   return groups;
 }
@@ -78,11 +76,10 @@ void print_server_groups(const ServerGroups& groups) {
   std::fflush(stdout);
 }
 
-std::uint64_t stored_bytes(const json& node, const std::string& service) {
-  if (!node["told"].contains("stores")) return 0;
+std::uint64_t stored_bytes(const NodeReport& node, const std::string& service) {
   std::uint64_t bytes = 0;
-  for (const auto& [name, store] : node["told"]["stores"].items()) {
-    if (service.empty() || name == service) bytes += store.value("used_bytes", std::uint64_t{0});
+  for (const auto& [name, store] : node.told.stores) {
+    if (service.empty() || name == service) bytes += store.used_bytes;
   }
   return bytes;
 }
@@ -97,18 +94,18 @@ std::string server_list(const std::vector<std::string>& names) {
   return text;
 }
 
-Result<json> report_for_regrouping(const Config& config) {
+Result<ClusterReport> report_for_regrouping(const Config& config) {
   if (Status divisible = expect_divisible(config); !divisible) return divisible.error();
   if (const auto members = members_now(config); !members) return members.error();
-  json report = make_report(config, ask_cluster(config));
+  ClusterReport report = make_report(config, ask_cluster(config));
   // Acceptors that are busy, or have just changed their members, may miss one survey.
-  for (int retry = 0; retry < 3 && !report["majority"].get<bool>(); ++retry) {
+  for (int retry = 0; retry < 3 && !report.majority; ++retry) {
     std::this_thread::sleep_for(std::chrono::seconds(1));
     report = make_report(config, ask_cluster(config));
   }
-  if (Status current = expect_current_file(config, report["members"]); !current)
+  if (Status current = expect_current_file(config, report.members); !current)
     return current.error();
-  if (report["majority"].get<bool>()) return report;
+  if (report.majority) return report;
   return Error{"no majority of the acceptors answers; see " + program_name() + " cluster status"};
 }
 
@@ -120,17 +117,17 @@ Status expect_divisible(const Config& config) {
                "see \"Adding partitions\" in the manual"};
 }
 
-bool has_several_groups(const Config& config, const json& members) {
-  const json& replicas = members["replicas"];
+bool has_several_groups(const Config& config, const MemberList& members) {
+  const std::vector<ListedReplica>& replicas = members.replicas;
   return partition_count(config.cluster) > 1 &&
-         std::ranges::any_of(replicas, [&](const json& each) {
-           return each["partitions"] != replicas[0]["partitions"];
+         std::ranges::any_of(replicas, [&](const ListedReplica& each) {
+           return each.partitions != replicas[0].partitions;
          });
 }
 
-Status expect_no_move(const json& members) {
-  const auto moves = [](const json& each) { return each["keeps"] != 0; };
-  if (!members.contains("merge") && std::ranges::none_of(members["replicas"], moves)) return {};
+Status expect_no_move(const MemberList& members) {
+  const auto moves = [](const ListedReplica& each) { return each.is_splitting(); };
+  if (!members.merge.is_under_way() && std::ranges::none_of(members.replicas, moves)) return {};
   return Error{"another split or merge is under way; wait until " + program_name() +
                " cluster status shows that it has finished"};
 }
@@ -159,17 +156,16 @@ Result<const NodeConfig*> find_replica(const Config& config, const std::string& 
 }
 
 Result<PartitionMask> partitions_held_by(const Config& config, const std::string& name,
-                                         const json& members) {
+                                         const MemberList& members) {
   const auto replica = find_replica(config, name);
   if (!replica) return replica.error();
-  if (const json* const member = member_at(**replica, members))
-    return (*member)["partitions"].get<PartitionMask>();
+  if (const ListedReplica* const member = replica_at(**replica, members)) return member->partitions;
   return Error{name + " is in no group, because it is not a member; see " + program_name() +
                " cluster status"};
 }
 
 Result<PartitionMask> group_to_join(const Config& config, NodeConfig node, const std::string& peer,
-                                    const json& members) {
+                                    const MemberList& members) {
   const std::uint32_t count = partition_count(config.cluster);
   if (node.kind != NodeKind::kReplica || count == 1 ||
       !contains(node.partitions, consensus::first_partitions(count))) {

@@ -148,7 +148,7 @@ Result<std::vector<std::string>> absent_servers(const Config& config, const Spli
   for (const std::string& server : plan.servers) {
     const std::string& replica = (*find_replica(config, server))->name;
     const NodeAnswer& answer = *std::ranges::find(answers.nodes, replica, &NodeAnswer::name);
-    if (answer.told.is_null()) {
+    if (!answer.has_status()) {
       absent.push_back(server);
     } else if (Status fits = expect_room_for_copy(plan.group, server, answer.told); !fits) {
       return fits.error();

@@ -13,7 +13,6 @@ namespace annulus::tools {
 namespace {
 
 using consensus::PartitionMask;
-using nlohmann::json;
 
 /// The lower half stays, because the first partition has what is not divided. The result is empty
 /// for a single partition.
@@ -79,13 +78,13 @@ Status add_to_plan(const Config& config, NewServer server, SplitPlan& plan) {
 
 /// `joined` has some of the plan's servers. Those of an interrupted split are its newest members,
 /// so a host that is named by mistake does not tear a group apart.
-Status resume_split(const ServerGroup& joined, const json& members, SplitPlan& plan) {
+Status resume_split(const ServerGroup& joined, const MemberList& members, SplitPlan& plan) {
   std::vector<std::string> present;
   std::uint32_t oldest_taker = UINT32_MAX;
   std::uint32_t newest_other = 0;
   plan.group = {joined.partitions};
   for (std::size_t i = 0; i < joined.servers.size(); ++i) {
-    const std::uint32_t id = joined.replicas[i]["id"];
+    const std::uint32_t id = *joined.replicas[i].id;
     if (is_in_plan(plan, joined.servers[i])) {
       present.push_back(joined.servers[i]);
       oldest_taker = std::min(oldest_taker, id);
@@ -105,17 +104,17 @@ Status resume_split(const ServerGroup& joined, const json& members, SplitPlan& p
         ". Name only new servers, or exactly those of the split that is to be continued. If the "
         "group has got another server since then, `cluster remove` them and begin again"};
   }
-  const auto takes = [&](const json& each) { return each["keeps"] == raw(plan.moved); };
-  const bool divides = is_done || std::ranges::any_of(members["replicas"], takes);
+  const auto takes = [&](const ListedReplica& each) { return each.keeps == plan.moved; };
+  const bool divides = is_done || std::ranges::any_of(members.replicas, takes);
   plan.progress = divides ? SplitPlan::Progress::kDividing : SplitPlan::Progress::kCopying;
   return {};
 }
 
-Result<ServerGroup> group_to_divide(const Config& config, const json& report,
+Result<ServerGroup> group_to_divide(const Config& config, const ClusterReport& report,
                                     const std::string& name) {
   const ServerGroups groups = server_groups(config, report);
   if (!name.empty()) {
-    const auto held = partitions_held_by(config, name, report["members"]);
+    const auto held = partitions_held_by(config, name, report.members);
     if (!held) return held.error();
     return *std::ranges::find(groups, *held, &ServerGroup::partitions);
   }
@@ -123,7 +122,7 @@ Result<ServerGroup> group_to_divide(const Config& config, const json& report,
                                    [](const ServerGroup& group) { return group.used_bytes(); });
 }
 
-Status expect_splittable(const Config& config, const json& members, const SplitPlan& plan) {
+Status expect_splittable(const Config& config, const MemberList& members, const SplitPlan& plan) {
   if (plan.moved == PartitionMask{}) {
     return Error{"the group of " + plan.group.text() +
                  " has a single partition, which cannot be divided; raise memory_mb, or name "
@@ -131,16 +130,16 @@ Status expect_splittable(const Config& config, const json& members, const SplitP
   }
   if (Status idle = expect_no_move(members); !idle) return idle;
   if (Status working = plan.group.expect_working(); !working) return working;
-  for (const json& node : plan.group.replicas) {
-    const NodeConfig& replica = *config.cluster.find(node["name"]);
+  for (const NodeReport& node : plan.group.replicas) {
+    const NodeConfig& replica = *config.cluster.find(node.name);
     if (config.cluster.durability != Durability::kDisk || !replica.directory.empty()) continue;
     return Error{config.path + ": " + replica.name +
                  " has no 'directory', but a split requires checkpoints on disk; set its "
                  "'directory' and restart it"};
   }
-  json limits = json::object();  // The new servers get a copy of this file.
+  NodeStatus limits;  // The new servers get a copy of this file.
   for (const ServiceConfig& service : config.cluster.services)
-    limits["memory_mb"][service.name] = service.memory_mb;
+    limits.memory_mb[service.name] = service.memory_mb;
   if (Status fits = expect_room_for_copy(plan.group, plan.servers.front(), limits); !fits)
     return fits;
   const auto text = text_with_servers(config.path, plan.tables);
@@ -149,10 +148,10 @@ Status expect_splittable(const Config& config, const json& members, const SplitP
 
 }  // namespace
 
-Result<SplitPlan> plan_split(const Config& config, const json& report,
+Result<SplitPlan> plan_split(const Config& config, const ClusterReport& report,
                              const std::vector<NewServer>& given, const std::string& group) {
-  const json& members = report["members"];
-  if (const int level = members.value("feature_level", 1); level < consensus::kGrowthLevel) {
+  const MemberList& members = report.members;
+  if (const int level = members.versions.level(); level < consensus::kGrowthLevel) {
     return Error{"a split needs feature level " + std::to_string(consensus::kGrowthLevel) +
                  ", and the cluster is at level " + std::to_string(level) +
                  ". Run this release on all servers, and then: " + program_name() +
@@ -181,24 +180,23 @@ Result<SplitPlan> plan_split(const Config& config, const json& report,
   return plan;
 }
 
-Status expect_room_for_copy(const ServerGroup& group, const std::string& server, const json& told) {
+Status expect_room_for_copy(const ServerGroup& group, const std::string& server,
+                            const NodeStatus& told) {
   const std::string copies = server + " first copies the whole state of the group, which has ";
-  const json limits = told.value("memory_mb", json::object());
-  for (const auto& [service, limit_mb] : limits.items()) {
+  for (const auto& [service, limit_mb] : told.memory_mb) {
     const std::uint64_t used = group.used_bytes(service);
-    const std::uint64_t limit = limit_mb.get<std::uint64_t>() << 20U;
+    const std::uint64_t limit = limit_mb << 20U;
     // A full store exceeds its limit a little, and must still fit a server with the same limit.
-    const json& source = group.replicas.front()["told"];
-    const auto path = json::json_pointer("/stores") / service / "limit_bytes";
-    if (limit >= used || (source.contains(path) && limit >= source[path].get<std::uint64_t>()))
+    const auto& stores = group.replicas.front().told.stores;
+    if (limit >= used || (stores.contains(service) && limit >= stores.at(service).limit_bytes))
       continue;
     return Error{copies + whole_mebibytes(used) + " in service '" + service +
-                 "', but its file has memory_mb = " + limit_mb.dump() +
+                 "', but its file has memory_mb = " + std::to_string(limit_mb) +
                  "; raise that, and restart the server if it runs"};
   }
   // Blocks are partly filled, and a server has buffers.
   const std::uint64_t needed = group.used_bytes() + group.used_bytes() / 4;
-  const std::uint64_t memory = told.value("memory_bytes", needed);
+  const std::uint64_t memory = told.memory_bytes.value_or(needed);
   if (memory >= needed) return {};
   return Error{copies + whole_mebibytes(group.used_bytes()) + " and needs " +
                whole_mebibytes(needed) + " of memory, but its machine or cgroup has " +

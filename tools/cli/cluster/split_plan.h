@@ -26,12 +26,12 @@ struct SplitPlan {
 
 /// `given` are the servers of the command line. `group` is a server of the group to divide, or
 /// empty for the fullest one.
-Result<SplitPlan> plan_split(const Config& config, const nlohmann::json& report,
+Result<SplitPlan> plan_split(const Config& config, const ClusterReport& report,
                              const std::vector<NewServer>& given, const std::string& group);
 
 /// Fails if the group's whole state does not fit a new server. `told` is the status of its replica,
 /// which waits to be admitted.
 Status expect_room_for_copy(const ServerGroup& group, const std::string& server,
-                            const nlohmann::json& told);
+                            const NodeStatus& told);
 
 }  // namespace annulus::tools

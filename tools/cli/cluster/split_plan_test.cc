@@ -14,7 +14,6 @@ namespace annulus::tools {
 namespace {
 
 using consensus::PartitionMask;
-using nlohmann::json;
 
 /// server1 and server2 have the lower half, and server3 the upper. Each uses 40 of its 80 MiB.
 class SplitPlanTest : public testing::Test {
@@ -39,7 +38,7 @@ name = "server3"
 host = "10.0.0.3"
 )";
     config_ = load_config(path_).value();
-    report_["members"]["feature_level"] = consensus::kGrowthLevel;
+    report_.members.versions = consensus::Versions::at_level(consensus::kGrowthLevel);
     add_member("replica1", PartitionMask{0xff});
     add_member("replica2", PartitionMask{0xff});
     add_member("replica3", kUpperHalf);
@@ -48,17 +47,16 @@ host = "10.0.0.3"
 
   void add_member(const std::string& name, PartitionMask held) {
     const std::string address = dataplane::to_string(config_.cluster.find(name)->address);
-    const std::size_t index = report_["nodes"].size();
-    report_["members"]["replicas"][index] = {
-        {"address", address}, {"index", index}, {"partitions", raw(held)}, {"keeps", 0}};
-    report_["nodes"][index] = {{"address", address},
-                               {"name", name},
-                               {"partitions", partitions_text(held)},
-                               {"standing", "executes"}};
-    told(index)["partitions"] = raw(held);
-    told(index)["stores"]["kv"] = {{"used_bytes", 40U << 20U}, {"limit_bytes", 80U << 20U}};
+    const auto index = static_cast<std::uint32_t>(report_.nodes.size());
+    report_.members.replicas.push_back({{.address = address}, index, held});
+    NodeReport node{{name, NodeKind::kReplica, address}};
+    node.partitions = partitions_text(held);
+    node.standing = NodeState::kExecutes;
+    node.told.partitions = held;
+    node.told.stores["kv"] = {.used_bytes = 40U << 20U, .limit_bytes = 80U << 20U};
+    report_.nodes.push_back(node);
   }
-  json& told(std::size_t index) { return report_["nodes"][index]["told"]; }
+  NodeStatus& told(std::size_t index) { return report_.nodes[index].told; }
   /// Returns an empty text if the lower half can be split.
   std::string refusal_of_split() const {
     const auto plan = plan_split(config_, report_, {{.host = "10.0.0.4"}}, "server1");
@@ -68,43 +66,43 @@ host = "10.0.0.3"
   std::string refusal_of_merge() const {
     const auto change =
         plan_merge(config_, {*config_.cluster.find("replica1"), *config_.cluster.find("replica2")},
-                   kUpperHalf, report_["members"], report_["nodes"]);
+                   kUpperHalf, report_.members, report_.nodes);
     return change ? "" : change.error().message;
   }
 
   const std::string path_ = testing::TempDir() + "split-" + std::to_string(getpid()) + ".toml";
   Config config_;
-  json report_;
+  ClusterReport report_;
 };
 
 TEST_F(SplitPlanTest, ASplitIsRefusedDuringAnotherSplitOrAMerge) {
   EXPECT_EQ(refusal_of_split(), "");
-  json& members = report_["members"];
-  members["replicas"][2]["keeps"] = 0x0f00;
+  MemberList& members = report_.members;
+  members.replicas[2].keeps = PartitionMask{0x0f00};
   EXPECT_TRUE(refusal_of_split().starts_with("another split or merge"));
-  members["replicas"][2]["keeps"] = 0;
-  members["merge"]["givers"] = raw(kUpperHalf);
+  members.replicas[2].keeps = {};
+  members.merge.givers = kUpperHalf;
   EXPECT_TRUE(refusal_of_split().starts_with("another split or merge"));
 }
 
 TEST_F(SplitPlanTest, EveryReplicaThatTakesPartMustBeAbleToWrite) {
-  told(2)["cannot_write"] = true;
+  told(2).cannot_write = true;
   EXPECT_EQ(refusal_of_split(), "");
   EXPECT_TRUE(refusal_of_merge().starts_with("replica3 cannot write"));
-  told(1)["cannot_write"] = true;
+  told(1).cannot_write = true;
   EXPECT_TRUE(refusal_of_split().starts_with("server2 cannot write"));
   EXPECT_TRUE(refusal_of_merge().starts_with("replica2 cannot write"));
 }
 
 TEST_F(SplitPlanTest, TheCopyMayTakeFourFifthsOfANewMachine) {
   const ServerGroup group = server_groups(config_, report_).front();
-  EXPECT_TRUE(expect_room_for_copy(group, "server4", {{"memory_bytes", 50U << 20U}}).ok());
-  EXPECT_FALSE(expect_room_for_copy(group, "server4", {{"memory_bytes", 49U << 20U}}).ok());
+  EXPECT_TRUE(expect_room_for_copy(group, "server4", {.memory_bytes = 50U << 20U}).ok());
+  EXPECT_FALSE(expect_room_for_copy(group, "server4", {.memory_bytes = 49U << 20U}).ok());
 }
 
 TEST_F(SplitPlanTest, AMergeNeedsRoomForTheKeysOfBothGroups) {
   EXPECT_EQ(refusal_of_merge(), "");
-  told(2)["stores"]["kv"]["used_bytes"] = 41U << 20U;
+  told(2).stores["kv"].used_bytes = 41U << 20U;
   EXPECT_TRUE(refusal_of_merge().starts_with("the two groups hold 81 MiB"));
 }
 

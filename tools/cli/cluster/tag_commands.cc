@@ -109,8 +109,8 @@ Status run_tags_add(const TagArguments& arguments, const Config& /*config*/,
 /// keeps together.
 Status review_removal(const Config& config, const std::vector<TagRule>& before,
                       const std::vector<TagRule>& after) {
-  const nlohmann::json members = ask_cluster(config).members;
-  if (!members.is_null() && !has_several_groups(config, members)) return {};
+  const std::optional<MemberList> members = ask_cluster(config).members;
+  if (members && !has_several_groups(config, *members)) return {};
   const auto apart_already = find_combined_keys(config, before);
   if (!apart_already) return apart_already.error();
   auto found = find_combined_keys(config, after);

@@ -8,7 +8,6 @@
 
 #include "node/config/program_name.h"
 #include "node/server/health/cluster_verdict.h"
-#include "node/server/members_answer.h"
 #include "recovery/store/upgrade_images.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/command_line.h"
@@ -18,7 +17,6 @@ namespace annulus::tools {
 namespace {
 
 using consensus::Versions;
-using nlohmann::json;
 
 struct UpgradeArguments {
   std::string file;
@@ -39,37 +37,38 @@ struct ClusterSupport {
 };
 
 /// Only replicas execute services, so all other nodes do for any version of them.
-Versions supported_by(const json& node) {
-  Versions versions = versions_of(node["told"]["supports"]);
-  if (node["kind"] != "replica") std::fill(versions.of.begin() + 1, versions.of.end(), UINT16_MAX);
+Versions supported_by(const NodeReport& node) {
+  Versions versions = node.told.supports->newest;
+  if (node.kind != NodeKind::kReplica)
+    std::fill(versions.of.begin() + 1, versions.of.end(), UINT16_MAX);
   return versions;
 }
 
-void append_name(std::string& names, const json& node) {
-  const std::string name = node["name"] == "-" ? node["address"] : node["name"];
-  names += (names.empty() ? "" : ", ") + name;
+void append_name(std::string& names, const NodeReport& node) {
+  names += (names.empty() ? "" : ", ") + node.display_name();
 }
 
 /// A proxy counts while it runs, because it would not offer the commands of a later level.
-ClusterSupport find_support(const json& report) {
-  ClusterSupport support{.active = versions_of(report["members"])};
+ClusterSupport find_support(const ClusterReport& report) {
+  ClusterSupport support{.active = report.members.versions};
   support.by_all.of.fill(UINT16_MAX);
-  std::vector<const json*> answered;
-  for (const json& node : report["nodes"]) {
-    const bool is_member = node["member"];
-    if (!node["told"].contains("supports")) {
+  std::vector<const NodeReport*> answered;
+  for (const NodeReport& node : report.nodes) {
+    const bool is_member = node.is_member();
+    if (!node.told.supports) {
       if (is_member) append_name(support.silent, node);
       continue;
     }
-    if (!is_member && node["kind"] != "proxy") continue;
+    if (!is_member && node.kind != NodeKind::kProxy) continue;
     answered.push_back(&node);
     const Versions its = supported_by(node);
     for (std::size_t i = 0; i < its.of.size(); ++i) {
       support.by_all.of[i] = std::min(support.by_all.of[i], its.of[i]);
     }
-    support.by_any.raise_to(node["kind"] == "replica" ? its : Versions::at_level(its.level()));
+    support.by_any.raise_to(node.kind == NodeKind::kReplica ? its
+                                                            : Versions::at_level(its.level()));
   }
-  for (const json* node : answered) {
+  for (const NodeReport* node : answered) {
     if (!supported_by(*node).covers(support.by_any)) append_name(support.behind, *node);
   }
   return support;
@@ -116,9 +115,9 @@ void print_outcome(const UpgradeArguments& arguments, const Config& config, cons
                    const Versions& after) {
   const bool rises = !before.covers(after);
   if (arguments.json) {
-    const json outcome = {{"feature_level", after.level()},
-                          {"service_versions", service_versions_json(after)},
-                          {"changed", rises && !arguments.dry_run}};
+    const nlohmann::json outcome = {{"feature_level", after.level()},
+                                    {"service_versions", listed_service_versions(after)},
+                                    {"changed", rises && !arguments.dry_run}};
     std::printf("%s\n", outcome.dump().c_str());
     return;
   }
@@ -133,12 +132,12 @@ Status wait_for_images(const Config& config, const Versions& versions, double se
   const std::uint64_t upgrades = recovery::count_service_upgrades(versions);
   const auto begun = std::chrono::steady_clock::now();
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
-    const json report = make_report(config, ask_cluster(config));
-    std::string behind = report["members"].is_null() ? "the cluster does not answer" : "";
-    for (const json& node : report["nodes"]) {
-      const json& told = node["told"];
-      const bool is_done = told.contains("upgrades_stored") && told["upgrades_stored"] >= upgrades;
-      if (node["kind"] == "replica" && node["member"] && !is_done) append_name(behind, node);
+    const ClusterReport report = make_report(config, ask_cluster(config));
+    std::string behind;
+    for (const NodeReport& node : report.nodes) {
+      const bool is_done = node.told.upgrades_stored >= upgrades;
+      if (node.kind == NodeKind::kReplica && node.is_member() && !is_done)
+        append_name(behind, node);
     }
     if (behind.empty() || upgrades == 0) return {};
     if (std::chrono::steady_clock::now() - begun < std::chrono::duration<double>(seconds)) continue;
@@ -148,7 +147,7 @@ Status wait_for_images(const Config& config, const Versions& versions, double se
 }
 
 int upgrade(const UpgradeArguments& arguments, const Config& config) {
-  Result<json> members = members_now(config);
+  Result<MemberList> members = members_now(config);
   if (!members) return exit_status(members.error());
   const ClusterSupport support = find_support(make_report(config, ask_cluster(config)));
   const Result<Versions> target = choose_target(arguments, config, support);
@@ -170,7 +169,7 @@ int upgrade(const UpgradeArguments& arguments, const Config& config) {
 
 }  // namespace
 
-std::string versions_line(const Config& config, const json& report) {
+std::string versions_line(const Config& config, const ClusterReport& report) {
   const ClusterSupport support = find_support(report);
   const std::string active = versions_text(config, support.active);
   if (support.active.covers(support.by_any)) return active;

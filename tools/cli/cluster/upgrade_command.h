@@ -2,14 +2,14 @@
 // members support (docs/operating/upgrading.md).
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
 #include <string>
 
 #include "node/config.h"
+#include "node/server/status/cluster_report.h"
 
 namespace annulus::tools {
 
 /// For `cluster status`: the active versions in a report, and whether an upgrade is under way.
-std::string versions_line(const Config& config, const nlohmann::json& report);
+std::string versions_line(const Config& config, const ClusterReport& report);
 
 }  // namespace annulus::tools

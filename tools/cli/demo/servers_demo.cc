@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <cmath>
 #include <filesystem>
-#include <nlohmann/json.hpp>
 
 #include "dataplane/dpdk/host_checks.h"
+#include "node/server/status/status_json.h"
 #include "node/server/telemetry/telemetry.h"
 #include "recovery/uring_disk.h"
 #include "tools/cli/demo/pipelined_load.h"
@@ -42,8 +42,8 @@ std::vector<Server> coordinating_servers(const LocalServers& servers) {
     if (node.kind != NodeKind::kAcceptor) return false;
     const auto text = fetch_telemetry(telemetry_path(servers.directory(), node.name), "/status");
     if (!text) return false;
-    const auto status = nlohmann::json::parse(*text, nullptr, false);
-    return status.is_object() && status.value("coordinates", false);
+    const auto status = read_status<NodeStatus>(*text);
+    return status && status->coordinates;
   };
   std::vector<Server> found = servers_of(servers.config());
   std::erase_if(found,

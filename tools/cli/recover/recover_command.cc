@@ -64,15 +64,17 @@ Status expect_stopped(const ClusterAnswers& answers, const NamedNodes& named) {
   std::string survivors;
   for (const NodeAnswer& node : answers.nodes) {
     const bool is_starting = node.refusal.starts_with("runs but");
-    const std::string& name = node.name == "-" ? node.address : node.name;
+    const std::string& name = node.display_name();
     const bool is_of_other_cluster = node.refusal.find("belongs to cluster") != std::string::npos;
-    if (node.kind == "acceptor" && !node.refusal.empty() && !is_starting && !is_of_other_cluster) {
+    if (node.kind == NodeKind::kAcceptor && !node.refusal.empty() && !is_starting &&
+        !is_of_other_cluster) {
       return Error{name + " is running, and may be part of a majority: it " + node.refusal +
                    ". Correct that on this machine, or stop it"};
     }
-    if (node.told.is_null() && !is_starting) continue;
+    if (!node.has_status() && !is_starting) continue;
     if (std::ranges::count(named, node.name, &NodeConfig::name) != 0) survivors += " " + name;
-    if (node.kind == "acceptor" && (is_starting || node.told.value("standing", "") != "joining")) {
+    if (node.kind == NodeKind::kAcceptor &&
+        (is_starting || node.told.membership.standing != NodeState::kJoining)) {
       acceptors += " " + name;
     }
   }
@@ -88,11 +90,11 @@ Status expect_stopped(const ClusterAnswers& answers, const NamedNodes& named) {
 
 void warn_of_replicas_ahead(const ClusterAnswers& answers, const RecoveryPlan& plan) {
   for (const NodeAnswer& node : answers.nodes) {
-    if (!node.told.contains("position") || node.told["position"] < raw(plan.end)) continue;
+    if (!node.told.position || node.told.position < raw(plan.end)) continue;
     std::printf(
         "WILL BE LOST: %s is running, and has executed up to instance %s. To keep that, leave it "
         "running, and use %s backup --without-quorum instead of this command.\n",
-        node.name.c_str(), node.told["position"].dump().c_str(), program_name().c_str());
+        node.name.c_str(), std::to_string(*node.told.position).c_str(), program_name().c_str());
   }
 }
 

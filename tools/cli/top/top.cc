@@ -10,6 +10,7 @@
 #include "node/server/health/group_summary.h"
 #include "node/server/health/store_text.h"
 #include "node/server/health/units.h"
+#include "node/server/status/status_json.h"
 
 namespace annulus::tools {
 namespace {
@@ -55,54 +56,49 @@ void add_table(Screen& screen, std::size_t text_columns, const std::vector<Scree
   }
 }
 
-std::ptrdiff_t rank_of(const json& judged) {
-  const std::string level = judged["level"];
-  return std::find(std::begin(kFindingLevels), std::end(kFindingLevels), level) - kFindingLevels;
-}
-
-void add_headline(const std::vector<json>& reports, Screen& screen) {
-  const json& worst = *std::ranges::min_element(reports, {}, rank_of);
-  const json& best = *std::ranges::max_element(reports, {}, [](const json& report) {
-    return std::pair{report["serves"].get<bool>(), report["coordinator"] != ""};
-  });
-  std::string text = worst["headline"];
-  if (worst["serves"] != best["serves"]) {
-    text = "Serving, but not on " + worst["process"].get<std::string>();
+void add_headline(const std::vector<ProcessReport>& reports, Screen& screen) {
+  const ProcessReport& worst = *std::ranges::min_element(reports, {}, &ProcessReport::level);
+  const ProcessReport& best =
+      *std::ranges::max_element(reports, {}, [](const ProcessReport& report) {
+        return std::pair{report.serves(), !report.coordinator.empty()};
+      });
+  std::string text = worst.headline;
+  if (worst.serves() != best.serves()) {
+    text = "Serving, but not on " + worst.process;
   }
-  if (best["acceptors"] != 0) {
-    const std::string coordinator = best["coordinator"];
+  if (best.acceptors != 0) {
+    const std::string& coordinator = best.coordinator;
     text += ": " +
             (coordinator.empty() ? "no coordinator is known" : coordinator + " coordinates") +
-            ", " + best["acceptors_heard"].dump() + " of " + best["acceptors"].dump() +
+            ", " + std::to_string(best.acceptors_heard) + " of " + std::to_string(best.acceptors) +
             " acceptors answer";
   }
   add_wrapped(screen, text + ".");
 }
 
 /// Commands and clients add up over the processes. The other figures are the highest of any.
-void add_summary(const std::vector<json>& reports, Screen& screen) {
-  std::map<std::string, double> sum;
-  std::map<std::string, double> most;
+void add_summary(const std::vector<ProcessReport>& reports, Screen& screen) {
+  ProcessReport all;
   std::map<std::string, std::pair<std::uint64_t, std::uint64_t>> stores;
-  for (const json& report : reports) {
-    for (const char* name : {"commands_per_second", "clients"})
-      sum[name] += report.value(name, 0.0);
-    for (const char* name : {"ordered_per_second", "p50_ns", "p99_ns"}) {
-      most[name] = std::max(most[name], report.value(name, 0.0));
-    }
-    for (const json& store : report["stores"]) {
-      auto& fullest = stores[store["service"]];
-      fullest = std::max(fullest, std::pair{store["used_bytes"].get<std::uint64_t>(),
-                                            store["limit_bytes"].get<std::uint64_t>()});
+  for (const ProcessReport& report : reports) {
+    all.commands_per_second += report.commands_per_second;
+    all.clients += report.clients;
+    all.ordered_per_second = std::max(all.ordered_per_second, report.ordered_per_second);
+    all.p50_ns = std::max(all.p50_ns, report.p50_ns);
+    all.p99_ns = std::max(all.p99_ns, report.p99_ns);
+    for (const StoreUse& store : report.stores) {
+      auto& fullest = stores[store.service];
+      fullest = std::max(fullest, std::pair{store.used_bytes, store.limit_bytes});
     }
   }
-  add_wrapped(screen, "Commands  " + count_text(sum["commands_per_second"]) + "/s from " +
-                          count_text(sum["clients"]) +
-                          (sum["clients"] == 1 ? " client" : " clients") + " here, " +
-                          count_text(most["ordered_per_second"]) + "/s ordered in the cluster");
-  add_wrapped(screen, most["p99_ns"] == 0 ? "Latency   no recent replies"
-                                          : "Latency   p50 " + duration_text(most["p50_ns"]) +
-                                                ", p99 " + duration_text(most["p99_ns"]));
+  add_wrapped(screen, "Commands  " + count_text(all.commands_per_second) + "/s from " +
+                          count_text(all.clients) + (all.clients == 1 ? " client" : " clients") +
+                          " here, " + count_text(all.ordered_per_second) +
+                          "/s ordered in the cluster");
+  add_wrapped(screen, all.p99_ns == 0
+                          ? "Latency   no recent replies"
+                          : "Latency   p50 " + duration_text(static_cast<double>(all.p50_ns)) +
+                                ", p99 " + duration_text(static_cast<double>(all.p99_ns)));
   std::string memory;
   for (const auto& [service, bytes] : stores) {
     memory += (memory.empty() ? "" : ", ") + store_text(service, bytes.first, bytes.second);
@@ -110,49 +106,50 @@ void add_summary(const std::vector<json>& reports, Screen& screen) {
   if (!memory.empty()) add_wrapped(screen, "Memory    " + memory);
 }
 
-void add_groups(const std::vector<json>& reports, Screen& screen) {
-  const auto report =
-      std::ranges::find_if(reports, [](const json& each) { return each.contains("groups"); });
+void add_groups(const std::vector<ProcessReport>& reports, Screen& screen) {
+  const auto report = std::ranges::find_if(
+      reports, [](const ProcessReport& each) { return each.summary.has_value(); });
   if (report == reports.end()) return;
   screen.emplace_back();
-  for (std::string& line : group_lines(*report)) add_wrapped(screen, std::move(line));
+  for (std::string& line : group_lines(*report->summary)) add_wrapped(screen, std::move(line));
 }
 
 /// The processes of a machine often find the same, so each text and each advice appears once.
-void add_findings(const std::vector<json>& reports, Screen& screen) {
-  std::vector<json> findings;
+void add_findings(const std::vector<ProcessReport>& reports, Screen& screen) {
+  std::vector<Finding> findings;
   std::set<std::string> texts;
-  for (const json& report : reports) {
-    for (const json& finding : report["findings"]) {
-      if (texts.insert(finding["text"].get<std::string>()).second) findings.push_back(finding);
+  for (const ProcessReport& report : reports) {
+    for (const Finding& finding : report.findings) {
+      if (texts.insert(finding.text).second) findings.push_back(finding);
     }
   }
-  std::ranges::stable_sort(findings, {}, [](const json& finding) {
-    return std::pair{rank_of(finding), finding["advice"].get<std::string>()};
+  std::ranges::stable_sort(findings, {}, [](const Finding& finding) {
+    return std::pair{finding.level, finding.advice};
   });
-  if (!findings.empty() && findings.front()["level"] != "note") {
-    std::erase_if(findings, [](const json& finding) { return finding["level"] == "note"; });
+  if (!findings.empty() && findings.front().level != Finding::Level::kNote) {
+    std::erase_if(findings,
+                  [](const Finding& finding) { return finding.level == Finding::Level::kNote; });
   }
   screen.emplace_back();
   for (std::size_t i = 0; i < findings.size(); ++i) {
-    add_wrapped(screen, findings[i]["text"]);
-    const std::string advice = findings[i]["advice"];
-    const bool is_repeated = i + 1 < findings.size() && findings[i + 1]["advice"] == advice;
+    add_wrapped(screen, findings[i].text);
+    const std::string& advice = findings[i].advice;
+    const bool is_repeated = i + 1 < findings.size() && findings[i + 1].advice == advice;
     if (!advice.empty() && !is_repeated) add_wrapped(screen, "  " + advice);
   }
-  for (const json& report : reports) {
-    for (const json& recovery : report["recoveries"]) add_wrapped(screen, recovery["text"]);
+  for (const ProcessReport& report : reports) {
+    for (const auto& recovery : report.recoveries) add_wrapped(screen, recovery.text);
   }
 }
 
-void add_worker_waits(const std::vector<json>& reports, Screen& screen) {
+void add_worker_waits(const std::vector<ProcessReport>& reports, Screen& screen) {
   std::vector<Screen> rows = {{"REPLICA", "ALL WORKERS WAIT FOR", "TIME"}};
-  for (const json& report : reports) {
-    for (const json& waits : report["worker_waits"]) {
-      rows.push_back({waits["replica"], "any command", percent_text(waits["share"])});
-      const json& causes = waits["causes"];
+  for (const ProcessReport& report : reports) {
+    for (const WorkerWaits& waits : report.worker_waits) {
+      rows.push_back({waits.replica, "any command", percent_text(waits.share)});
+      const auto& causes = waits.causes;
       for (std::size_t i = 0; i < std::min(causes.size(), kCausesShown); ++i) {
-        rows.push_back({"", causes[i]["text"], percent_text(causes[i]["share"])});
+        rows.push_back({"", causes[i].text, percent_text(causes[i].share)});
       }
     }
   }
@@ -272,10 +269,10 @@ void add_drops(const std::vector<Period>& periods, Screen& screen) {
 }  // namespace
 
 std::vector<std::string> render_verdict(const std::vector<std::string>& reports) {
-  std::map<std::string, std::vector<json>> clusters;
+  std::map<std::string, std::vector<ProcessReport>> clusters;
   for (const std::string& text : reports) {
-    const json report = json::parse(text);
-    clusters[report["cluster"]].push_back(report);
+    if (const auto report = read_status<ProcessReport>(text))
+      clusters[report->cluster].push_back(*report);
   }
   Screen screen;
   for (const auto& [cluster, own] : clusters) {

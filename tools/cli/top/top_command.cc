@@ -12,6 +12,7 @@
 #include <thread>
 
 #include "node/server/health/status_page.h"
+#include "node/server/status/status_json.h"
 #include "node/server/telemetry/telemetry.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -61,7 +62,7 @@ std::vector<std::string> top_screen(const TopRound& previous, const TopRound& cu
     const auto pid = nlohmann::json::parse(current.snapshots[i])["pid"].get<std::int64_t>();
     if (!pids.insert(pid).second) continue;
     const Result<std::string> report = fetch_telemetry(current.sockets[i], kStatusReportPath);
-    if (report && nlohmann::json::accept(*report)) reports.push_back(*report);
+    if (report && read_status<ProcessReport>(*report)) reports.push_back(*report);
   }
   std::vector<std::string> screen = render_verdict(reports);
   if (reports.size() != pids.size()) {

@@ -1,0 +1,117 @@
+// What a node says about itself, over the cluster's network (version_handshake.h) and in answer to
+// `GET /status`. StatusReporter fills it in. All fields are empty if the node has not answered.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "node/config.h"
+#include "node/server/status/member_list.h"
+
+namespace annulus::tools {
+
+struct StoreSize {
+  std::uint64_t used_bytes = 0;
+  std::uint64_t limit_bytes = 0;
+};
+
+struct LogStatus {
+  std::uint64_t free_bytes = 0;
+  std::uint64_t full_percent = 0;
+  bool full = false;
+  std::uint64_t slow_write_ms = 0;  // It is 0 unless the disk is slow.
+};
+
+struct CheckpointStatus {
+  std::uint64_t instance = 0;
+  std::uint64_t bytes = 0;
+  std::uint64_t age_seconds = 0;
+};
+
+struct NodeStatus {
+  /// Returns a replica's position, or the last instance that an acceptor knows to be decided.
+  std::optional<std::uint64_t> instance() const { return position ? position : decided; }
+  bool has_slow_disk() const { return log && log->slow_write_ms != 0; }
+  StoreSize store(const std::string& service) const {
+    return stores.contains(service) ? stores.at(service) : StoreSize{};
+  }
+
+  std::string name;
+  NodeKind kind = NodeKind::kAcceptor;
+  std::string address;
+  std::string release;
+  std::string waits;  // It says what keeps the node from working, as in "recovers its state".
+  OwnMembership membership;
+
+  // A node has these once it runs.
+  std::optional<consensus::VersionSupport> supports;
+  std::map<std::string, std::uint64_t> silent;  // It has the seconds of silence, by address.
+  std::vector<std::string> never_heard;
+  std::string large_packets_lost_to;
+  std::vector<std::string> faults;  // These and the warnings are NodeFault::key()s.
+  std::vector<std::string> warnings;
+  bool slow_command = false;
+  std::optional<std::uint64_t> decided;
+  std::uint64_t refused_at_border = 0;
+
+  // Only a running acceptor has these.
+  std::optional<std::uint64_t> coordinator;  // It is a member's id, or 0.
+  bool coordinates = false;
+  std::uint64_t floor = 0;
+  std::int64_t clock_ahead_ms = 0;
+  std::optional<LogStatus> log;
+
+  // Only a running replica has these, and the last two only if there are several groups.
+  std::optional<std::uint64_t> position;
+  bool recovering = false;
+  bool falling_behind = false;
+  bool gets_nothing = false;  // It lacks its state, and no replica provides it.
+  bool cannot_write = false;
+  bool cannot_merge = false;
+  std::uint64_t upgrades_stored = 0;
+  std::uint64_t key_classes_missing = 0;
+  std::optional<consensus::PartitionMask> partitions;
+  std::map<std::string, StoreSize> stores;  // The key is the service.
+  std::optional<CheckpointStatus> checkpoint;
+  std::optional<std::uint64_t> executed_per_second;
+  std::string server;
+
+  // A replica that waits to be admitted says how much its machine and each service can hold.
+  std::optional<std::uint64_t> memory_bytes;
+  std::map<std::string, std::uint64_t> memory_mb;
+
+  std::string received_json;  // See status_json.h.
+};
+
+/// One node that the configuration file lists, or that is a member by now, and what it answered.
+struct NodeAnswer {
+  bool has_status() const { return !told.name.empty(); }
+  const std::string& display_name() const { return name == "-" ? address : name; }
+
+  std::string name = "-";  // It stays "-" if the file does not list the node.
+  NodeKind kind = NodeKind::kAcceptor;
+  std::string address;
+  NodeStatus told;
+  /// It answered something else: "speaks wire version 3, and this release 2".
+  std::string refusal;
+  /// It is a replica, and has executed a probe (order_probe.h) of this round of questions.
+  bool executed_probe = false;
+};
+
+/// A server's answer to `GET /cluster` (survey_relay.h).
+struct SurveyReply {
+  std::vector<NodeAnswer> nodes;
+  std::optional<MemberList> members;
+  std::string error;
+};
+
+/// A peer that cannot work with a node. `GET /peers` lists them.
+struct RefusedPeer {
+  std::string name;
+  std::string address;
+  std::string refusal;
+};
+
+}  // namespace annulus::tools
