@@ -17,7 +17,7 @@
 namespace annulus::tools {
 namespace {
 
-constexpr std::uint32_t kBuffers = 512;
+constexpr std::uint32_t kSurveySocketBuffers = 512;
 
 /// Whether the kernel of this machine has a way to the nodes: DPDK's ports answer it as any host
 /// does, but for those that join processes only.
@@ -69,7 +69,7 @@ bool ask_by_kernel(const Config& config, std::chrono::milliseconds patience,
   if (!on_network(config.cluster)) return false;
   const auto from = address_towards_cluster(config.cluster);
   if (!from) return false;
-  auto transport = open_tool_socket(config.cluster, *from, kBuffers);
+  auto transport = open_tool_socket(config.cluster, *from, kSurveySocketBuffers);
   if (!transport) {
     warn_of_unreadable_secret(config.cluster);
     return false;
