@@ -41,7 +41,7 @@ const std::vector<std::string> kWaysToRead = {"ordered", "index", "lease"};
 const std::vector<std::string> kIdlePolicies = {"auto", "spin", "yield", "sleep", "doze"};
 constexpr std::uint64_t kPartitionLast = 63;
 
-std::string quoted(const std::string& text, char mark = '\'') { return mark + text + mark; }
+std::string in_marks(const std::string& text, char mark = '\'') { return mark + text + mark; }
 
 /// Returns whether an address of proxy `a` is in use by proxy `b`. Proxies of different machines
 /// may all listen on their own loopback or wildcard address.
@@ -184,7 +184,7 @@ class Loader {
     for (const char* key : {"window", "retain"}) {
       const std::uint32_t value = key == std::string("window") ? out.window : out.retain;
       if (std::has_single_bit(value)) continue;
-      reader.note(key, quoted(key) + " in [limits] is " + std::to_string(value) +
+      reader.note(key, in_marks(key) + " in [limits] is " + std::to_string(value) +
                            "; it must be a power of two, such as " +
                            std::to_string(std::bit_ceil(value)));
     }
@@ -204,7 +204,7 @@ class Loader {
     for (const toml::table* table : tables) {
       TomlReader reader(mistakes_, table, "[[services]]");
       ServiceConfig service;
-      reader.require("name", quoted(service_names().front(), '"').c_str());
+      reader.require("name", in_marks(service_names().front(), '"').c_str());
       if (names_ == ServiceNames::kAny) {
         reader.text("name", service.name);
       } else {
@@ -233,7 +233,7 @@ class Loader {
       }
       partitions_begin(reader, service);
       if (!service.name.empty() && !seen.insert(service.name).second) {
-        reader.note("name", "service " + quoted(service.name) + " is listed twice");
+        reader.note("name", "service " + in_marks(service.name) + " is listed twice");
       }
       reader.finish();
       config_.cluster.services.push_back(service);
@@ -247,7 +247,7 @@ class Loader {
     std::vector<std::uint64_t>& begin = service.partitions_begin;
     if (!reader.numbers("partitions_begin", INT64_MAX, begin)) return;
     const std::uint32_t wanted = config_.cluster.partitions - 1;
-    const std::string where = "'partitions_begin' of service " + quoted(service.name);
+    const std::string where = "'partitions_begin' of service " + in_marks(service.name);
     const bool known = find_service(service.name) != nullptr;
     if (known && !has_ordered_keys(service.name)) {
       reader.note("partitions_begin",
@@ -273,7 +273,7 @@ class Loader {
       reader.text("name", node.name);
       if (!reader.has("name")) unnamed_.push_back(node.name);
       if (!is_plain_name(node.name)) {
-        reader.note("name", quoted(node.name) +
+        reader.note("name", in_marks(node.name) +
                                 " is not a node name: use letters, digits, '-' and '_'; it becomes "
                                 "part of file names");
       }
@@ -338,7 +338,7 @@ class Loader {
       wanted = wanted || reader.has(key);
       // An unset variable in a template must not turn the protection off.
       if (reader.has(key) && path->empty()) {
-        reader.note(key, quoted(key) + " is empty; name a PEM file, or remove the key");
+        reader.note(key, in_marks(key) + " is empty; name a PEM file, or remove the key");
       }
     }
     if (!wanted) return;
@@ -354,7 +354,7 @@ class Loader {
     for (const std::uint64_t partition : list) mask |= std::uint64_t{1} << partition;
     if (mask == 0) {
       reader.note("partitions",
-                  "'partitions' of " + quoted(node.name) +
+                  "'partitions' of " + in_marks(node.name) +
                       " is empty: it would execute nothing; leave the key out for all partitions");
     }
     node.partitions = consensus::PartitionMask{mask};
@@ -367,20 +367,21 @@ class Loader {
     if (log) reader.number("log_mb", 1, 1u << 20, node.log_mb);
     if (!log) reader.number("replay_mb", 1, 1'024, node.replay_mb);
     if (disk && log)
-      reader.require("directory", quoted("/var/lib/annulus/" + node.name, '"').c_str());
+      reader.require("directory", in_marks("/var/lib/annulus/" + node.name, '"').c_str());
     for (const char* key : {"directory", log ? "log_mb" : "replay_mb"}) {
       if (!disk && reader.has(key)) {
-        reader.note(key, quoted(key) + " has no meaning without durability = \"disk\"; remove it");
+        reader.note(key,
+                    in_marks(key) + " has no meaning without durability = \"disk\"; remove it");
       }
     }
   }
 
   void distinct(TomlReader& reader, const NodeConfig& node) {
     for (const NodeConfig& other : config_.cluster.nodes) {
-      const std::string by = " is already used by " + quoted(other.name) + "; ";
+      const std::string by = " is already used by " + in_marks(other.name) + "; ";
       if (other.name == node.name) {
         reader.note("name",
-                    "node name " + quoted(node.name) + " is used twice; give each node its own");
+                    "node name " + in_marks(node.name) + " is used twice; give each node its own");
       }
       if (other.id == node.id && consensus::raw(node.id) != 0) {
         reader.note("id", "node id " + std::to_string(consensus::raw(node.id)) + by +
@@ -392,7 +393,7 @@ class Loader {
       }
       if (other.directory == node.directory && !node.directory.empty() &&
           on_same_machine(node, other)) {
-        reader.note("directory", "directory " + quoted(node.directory) + by +
+        reader.note("directory", "directory " + in_marks(node.directory) + by +
                                      "give each node its own directory");
       }
       for (const auto& [key, address] :
@@ -430,7 +431,7 @@ class Loader {
     const NodeConfig& first = *std::ranges::find_if(cluster.nodes, [&](const NodeConfig& each) {
       return cluster.server_of(each.name) == server;
     });
-    return &first == &node ? "" : "only the server's first node has it, " + quoted(first.name);
+    return &first == &node ? "" : "only the server's first node has it, " + in_marks(first.name);
   }
 
   void proxy_threads(TomlReader& reader) {
@@ -458,17 +459,17 @@ class Loader {
       if (is_same_word(list, "auto")) list = "auto";
       out.cores[role] = list;
       if (const std::string why = why_no_stage(role); !why.empty()) {
-        cores.note(role.c_str(), quoted(role) + " in [cores]: there is no such stage; " + why);
+        cores.note(role.c_str(), in_marks(role) + " in [cores]: there is no such stage; " + why);
       }
       if (list == "auto") continue;
       const Result<std::vector<std::uint32_t>> parsed = dataplane::parse_cpu_list(list);
       if (!parsed) {
-        cores.note(role.c_str(), quoted(role) + " in [cores]: " + parsed.error().message);
+        cores.note(role.c_str(), in_marks(role) + " in [cores]: " + parsed.error().message);
         continue;
       }
       for (const std::uint32_t cpu : *parsed) {
         if (std::find(online.begin(), online.end(), cpu) != online.end()) continue;
-        cores.note(role.c_str(), quoted(role) + " in [cores] names core " + std::to_string(cpu) +
+        cores.note(role.c_str(), in_marks(role) + " in [cores] names core " + std::to_string(cpu) +
                                      "; this machine has cores " + dataplane::to_cpu_list(online));
       }
     }
