@@ -18,7 +18,7 @@ TEST(ClientRefusal, SaysWhyNodesDoNotTakeWhatItSends) {
   members.dissemination = consensus::Dissemination::kFanout;
   const consensus::Endpoint node = members.acceptors[0].endpoint;
   const std::vector<consensus::Endpoint> endpoints = {node, members.learners[0].endpoint,
-                                                      endpoint_of(proposer_id(0))};
+                                                      support::endpoint_of(proposer_id(0))};
   dataplane::LocalSwitch fabric(endpoints, {.mtu = 9'000, .link_depth = 256});
   consensus::VersionHandshake handshake("a = 1\n");
   handshake.serve();

@@ -11,15 +11,15 @@ namespace annulus::statemachine {
 namespace {
 
 using consensus::Fragment;
-using Outcome = ReplyAssembly::Outcome;
+using AssemblyOutcome = ReplyAssembly::Outcome;
 
 constexpr std::uint32_t kFragmentBytes = 100;
 
 class ReplyAssemblyTest : public testing::Test {
  protected:
   /// Hands over one frame of a stream that consists of `fill`, and is named by it.
-  Outcome add(char fill, std::uint32_t index, std::uint32_t bytes = 250,
-              std::uint16_t replica = 0) {
+  AssemblyOutcome add(char fill, std::uint32_t index, std::uint32_t bytes = 250,
+                      std::uint16_t replica = 0) {
     const Fragment fragment = consensus::cut(bytes, kFragmentBytes, index);
     consensus::Reply message{};
     message.value = consensus::to_wire(consensus::ValueId{consensus::NodeId{9}, 1, 7});
@@ -43,28 +43,28 @@ class ReplyAssemblyTest : public testing::Test {
 };
 
 TEST_F(ReplyAssemblyTest, FramesInAnyOrderMakeAStream) {
-  EXPECT_EQ(add('a', 2), Outcome::kPartial);
-  EXPECT_EQ(add('a', 0), Outcome::kPartial);
-  EXPECT_EQ(add('a', 0), Outcome::kPartial) << "twice";
-  EXPECT_EQ(add('a', 1), Outcome::kComplete);
+  EXPECT_EQ(add('a', 2), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('a', 0), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('a', 0), AssemblyOutcome::kPartial) << "twice";
+  EXPECT_EQ(add('a', 1), AssemblyOutcome::kComplete);
   EXPECT_EQ(taken(), std::string(250, 'a'));
 }
 
 TEST_F(ReplyAssemblyTest, T8_AnswersOfOneReplicaThatWereReadAtDifferentTimesAreNotJoined) {
-  EXPECT_EQ(add('a', 0), Outcome::kPartial);
-  EXPECT_EQ(add('b', 1), Outcome::kPartial);
-  EXPECT_EQ(add('b', 2), Outcome::kPartial);
-  EXPECT_EQ(add('a', 1), Outcome::kPartial);
-  EXPECT_EQ(add('b', 0), Outcome::kComplete);
+  EXPECT_EQ(add('a', 0), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('b', 1), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('b', 2), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('a', 1), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('b', 0), AssemblyOutcome::kComplete);
   EXPECT_EQ(taken(), std::string(250, 'b'));
-  EXPECT_EQ(add('a', 2), Outcome::kComplete);
+  EXPECT_EQ(add('a', 2), AssemblyOutcome::kComplete);
   EXPECT_EQ(taken(), std::string(250, 'a'));
 }
 
 TEST_F(ReplyAssemblyTest, TheSameAnswerOfTwoReplicasIsOne) {
-  EXPECT_EQ(add('a', 0, 250, 0), Outcome::kPartial);
-  EXPECT_EQ(add('a', 1, 250, 1), Outcome::kPartial);
-  EXPECT_EQ(add('a', 2, 250, 1), Outcome::kComplete);
+  EXPECT_EQ(add('a', 0, 250, 0), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('a', 1, 250, 1), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('a', 2, 250, 1), AssemblyOutcome::kComplete);
   EXPECT_EQ(taken(), std::string(250, 'a'));
 }
 
@@ -72,11 +72,11 @@ TEST_F(ReplyAssemblyTest, TheStreamLeastLatelyAddedToMakesRoom) {
   add('a', 0);
   add('b', 0);
   add('c', 0);
-  EXPECT_EQ(add('b', 1), Outcome::kPartial);
-  EXPECT_EQ(add('b', 2), Outcome::kComplete);
+  EXPECT_EQ(add('b', 1), AssemblyOutcome::kPartial);
+  EXPECT_EQ(add('b', 2), AssemblyOutcome::kComplete);
   taken();
-  EXPECT_EQ(add('a', 1), Outcome::kPartial) << "begun anew";
-  EXPECT_EQ(add('a', 2), Outcome::kPartial);
+  EXPECT_EQ(add('a', 1), AssemblyOutcome::kPartial) << "begun anew";
+  EXPECT_EQ(add('a', 2), AssemblyOutcome::kPartial);
 }
 
 }  // namespace

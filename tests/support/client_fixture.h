@@ -20,6 +20,7 @@
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"
 #include "tests/lossy_transport.h"
+#include "tests/support/test_batches.h"
 
 namespace annulus::statemachine {
 
@@ -28,7 +29,6 @@ using consensus::NodeId;
 using tests::LossyTransport;
 
 inline constexpr std::uint64_t kCluster = 31;
-inline constexpr std::uint8_t kKv = 1;
 inline constexpr Endpoint kGroup{0xef000001, 4000};
 inline constexpr Nanos kTurn = 10 * kMicrosecond;
 
