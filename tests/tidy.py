@@ -47,7 +47,8 @@ services/lua/: . core libraries
 services/redis/: . keys notifications pubsub sorted_sets streams
 statemachine/: execution import sessions storage
 statemachine/execution/: . checkpointing outputs parallelizers sequencer speculation worker
-tools/cli/: backup cluster demo dev health node recorder replay top
+tools/cli/: backup recorder replay
+tools/cli/: demo dev
 tools/cli/: follow migrate
 """
 # Programs know two headers of the services by these paths. Each only includes the real header, and
