@@ -1,5 +1,9 @@
 """The released commits, and their programs, which are built from git once and then kept.
 
+To compare speed with a release, this prints the path of its program:
+
+    PYTHONPATH=tests python3 tests/compat/releases.py COMMIT annulus-bench
+
 After a release, append it to RELEASES, and store its examples with their pages of the manual:
 
     git archive COMMIT docs/embedding services/examples tools/example \\
@@ -23,6 +27,7 @@ RELEASES = {
     "bf9661c": ["samples.py", "samples_types.py"],
     "c91cf31": ["samples.py", "samples_types.py", "samples_users.py"],
     "1d09a289": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
+    "d0db9d99": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
 }
 FIRST_RELEASE, *_, LAST_RELEASE = RELEASES
 KEPT = ROOT / "build-releases"
@@ -55,22 +60,29 @@ def build(commit, program, lock):
     step("git", "clone", "--quiet", "--shared", "--no-checkout", "--no-tags", ROOT, source)
     step("git", "-C", source, "checkout", "--quiet", "--detach", commit)
     step("meson", "setup", "-Dtests=disabled", source / "build", source)
-    step("ninja", "-C", source / "build", f"-j{len(os.sched_getaffinity(0))}", "annulus")
-    step("sync", source / "build/annulus")
-    (source / "build/annulus").rename(program)
+    names = sorted({"annulus", program.name})  # annulus-bench starts the annulus beside it.
+    step("ninja", "-C", source / "build", f"-j{len(os.sched_getaffinity(0))}", *names)
+    for name in names:
+        step("sync", source / "build" / name)
+        (source / "build" / name).rename(program.parent / name)
     shutil.rmtree(source)
 
 
-def released_program(commit):
-    """Returns the path of that commit's `annulus`, and builds it if necessary."""
-    program = KEPT / commit / "annulus"
+def released_program(commit, name="annulus"):
+    """Returns the path of that commit's program, and builds it if necessary."""
+    program = KEPT / commit / name
     program.parent.mkdir(parents=True, exist_ok=True)
     with open(program.parent / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not program.exists():
             require_commit(commit)
             build(commit, program, lock)
-    version = subprocess.run([program, "--version"], capture_output=True, text=True)
+    version = subprocess.run([program.parent / "annulus", "--version"], capture_output=True,
+                             text=True)
     assert commit in version.stdout, \
         f"{program} is not a working build of {commit}; remove it to have it rebuilt: {version}"
     return program
+
+
+if __name__ == "__main__":
+    print(released_program(*sys.argv[1:]))

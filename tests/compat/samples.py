@@ -7,6 +7,8 @@ The folder, by default ../shared/compat beside the checkout, is only read. It ho
 
   dev-disk-COMMIT[-pN].tar.xz  a directory of `annulus dev --durability disk`, with N partitions
   backup-COMMIT.tar.xz         a directory of `annulus backup`
+  split-COMMIT.tar.xz          a cluster of two groups with its continuous backup
+  samples_growth.py            it starts and checks that cluster
   the scripts in RELEASES      they wrote the data, and `SCRIPT check PORT` compares it
 """
 
@@ -30,6 +32,7 @@ from releases import FIRST_RELEASE, RELEASES
 # The scripts do not check this setting, because only some samples of a release have it.
 WITH_EXPIRY_EVENTS = {"dev-disk-c91cf31-p1.tar.xz", "backup-c91cf31.tar.xz"}
 WITH_HASH_TAGS = {"backup-1d09a289.tar.xz"}  # `annulus dev` reads the setting from its directory.
+GROWTH_SCRIPT = "samples_growth.py"
 
 
 def expect_contents(sample, commit, clients, is_restart):
@@ -81,6 +84,12 @@ def backup_opens(sample, commit, annulus, directory):
             expect(counter(found[name], "state_receiver", "installed", required=True), 0)
 
 
+def split_cluster_opens(sample, annulus, directory):
+    run("tar", "-xf", sample, "-C", directory)
+    run(sys.executable, "-B", sample.parent / GROWTH_SCRIPT, "check", annulus, directory,
+        timeout=600)
+
+
 def check_for(sample):
     """Returns the function that checks this sample, given the program and an empty directory."""
     commits = "|".join(RELEASES)
@@ -88,6 +97,8 @@ def check_for(sample):
         return partial(directory_opens, sample, match[1], match[2] or 1)
     if match := re.fullmatch(rf"backup-({commits})\.tar\.xz", sample.name):
         return partial(backup_opens, sample, match[1])
+    if re.fullmatch(rf"split-({commits})\.tar\.xz", sample.name):
+        return partial(split_cluster_opens, sample)
     sys.exit(f"{sample} is of an unknown kind or release; add it to samples.py or releases.py in "
              "tests/compat")
 
@@ -98,7 +109,7 @@ def main():
         print(f"there are no samples, because {folder} does not exist")
         sys.exit(SKIPPED)
     require_clients()
-    not_samples = {"README.md", "__pycache__"}.union(*RELEASES.values())
+    not_samples = {"README.md", "__pycache__", GROWTH_SCRIPT}.union(*RELEASES.values())
     checks = {path.name: check_for(path) for path in sorted(folder.iterdir())
               if path.name not in not_samples}
     assert checks, f"{folder} has no samples"
