@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Annulus builds without warnings on Debian 13, with its newer DPDK and GCC, and runs there: a
-cluster of processes on memif devices serves redis-cli, and a program links by annulus.pc.
+cluster of processes on memif devices serves redis-cli, and a program links by annulus.pc. The
+packages of tools/test can be installed there too.
 
 usage: debian13.py SOURCE_DIRECTORY
 """
@@ -27,6 +28,8 @@ def main():
     machine.install()
     shutil.copytree(sys.argv[1], machine.home / "annulus", ignore=is_not_source)
     machine.run('source annulus/tools/setup\n'
+                'apt-get --simulate install "${setup_build_packages[@]}" '
+                '"${setup_test_packages[@]}" "${setup_arm_packages[@]}"\n'
                 'apt-get install "${setup_build_packages[@]}" redis-tools', timeout=900)
     machine.run("annulus/tools/lua-source lua")  # This fills the cache while there is a network.
     machine.boot()
