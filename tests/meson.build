@@ -2,6 +2,7 @@
 python = find_program('python3')
 test('tidy', python, args: files('tidy.py'), suite: 'tidy', timeout: 300)
 test('tidy_rules', python, args: files('structure_test.py'), suite: 'unit')
+test('interrupted_run', python, args: files('run_test.py'), suite: 'unit', timeout: 120)
 test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()],
      suite: 'tidy', timeout: 2400)
 test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench, annulus_sim],
