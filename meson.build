@@ -71,9 +71,11 @@ with_exceptions = here + {'cpp_args': ['-fno-rtti', '-fno-semantic-interposition
 library = here + {'cpp_args': with_exceptions['cpp_args'] + '-fno-exceptions'}
 # Optimizing takes most of the compiler's time. `cold` is for code that does not run for each command,
 # key or byte, and `warm` for code that does, but outside a server.
-cold = here + {'override_options': together + 'optimization=0'}
-warm = get_option('optimization') == '0' ? cold : (
-       here + {'override_options': together + 'optimization=1'})
+# -Og compiles as quickly as -O0, because it leaves less code to emit.
+unoptimized = here + {'override_options': together + 'optimization=0'}
+is_optimized = get_option('optimization') != '0'
+cold = is_optimized ? here + {'override_options': together + 'optimization=g'} : here
+warm = is_optimized ? here + {'override_options': together + 'optimization=1'} : here
 # Folders add to these: the headers that are installed, and the programs of unit tests, which
 # tests/meson.build describes.
 public_headers = {'': files(
@@ -97,12 +99,13 @@ subdir('tools')
 
 # What others build with: headers and one archive, found by meson (as a subproject, too), pkg-config
 # and CMake.
-libannulus = static_library('annulus', link_whole: [dataplane, dataplane_dpdk, consensus, statemachine,
-                                                    recovery, services, proxy, embed, remote, tools,
-                                                    simulated_world, service_simulation],
-                            install: alone)
+libannulus = static_library('annulus', install: alone, link_whole: optimized_units + [
+  dataplane_dpdk, proxy_administration, embed, remote, data_tools, tools, commit_name,
+  simulated_world, service_simulation])
+link_order = '-Wl,--undefined=annulus_optimized_units'  # See node/link_order.cc.
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
-                                 link_with: libannulus, dependencies: [jemalloc, threads])
+                                 link_with: libannulus, link_args: link_order,
+                                 dependencies: [jemalloc, threads])
 meson.override_dependency('annulus', annulus_dep)
 if not alone
   subdir_done()
@@ -122,7 +125,7 @@ import('pkgconfig').generate(
   requires: ['libcrypto', 'liblz4', 'liblzf', 'libmicrohttpd', 'libssl', 'liburing', 'libzstd',
              'mpfr', 'ncurses', 'tomlplusplus'],
   variables: {'allocator': jemalloc.found() ? '-ljemalloc' : '-lc'},
-  libraries: ['-L${libdir}', '-lannulus', '-Wl,--as-needed', '${allocator}'] +
+  libraries: ['-L${libdir}', link_order, '-lannulus', '-Wl,--as-needed', '${allocator}'] +
              (has_ipsec_mb ? ['-lIPSec_MB'] : []) + (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],
   extra_cflags: '-pthread')
 install_data('tools/annulus-config.cmake', install_dir: get_option('libdir') / 'cmake/annulus')
@@ -134,11 +137,11 @@ subdir('tests/chaos')
 subdir('tests/sim')
 allocator = declare_dependency(dependencies: jemalloc,
                                sources: jemalloc.found() ? files('tools/cli/faketime_fallback.cc') : [])
-annulus = executable('annulus', 'tools/cli/main.cc', link_with: tools, dependencies: allocator,
-                     install: true, kwargs: here)
+annulus = executable('annulus', 'tools/cli/main.cc', link_with: tools,
+                     dependencies: [optimized_first, allocator], install: true, kwargs: here)
 annulus_bench = executable('annulus-bench', 'perf/bench/main.cc', link_with: [tools, bench, chaos],
-                           link_depends: copy_counter, dependencies: [allocator, absl], install: true,
-                           kwargs: here)
+                           link_depends: copy_counter, dependencies: [optimized_first, allocator, absl],
+                           install: true, kwargs: here)
 annulus_sim = executable('annulus-sim', 'tests/sim/main.cc', link_with: simulation, install: true,
                          dependencies: allocator, kwargs: here + {'cpp_args': sim_args})
 

@@ -6,7 +6,11 @@ service_calls = static_library('service_calls', files(
   'assembly/running_call.cc',
   'embedding/cluster_cores.cc',
   'entities/shared_endpoint.cc',
-), link_with: services, kwargs: here)
+  'link_order.cc',
+), link_with: [proxy, recovery], kwargs: here)
+# Programs link these before any other unit; link_order.cc says why. Callers come before callees.
+optimized_units = [service_calls, proxy, recovery, services, statemachine, consensus, dataplane]
+optimized_first = declare_dependency(link_whole: optimized_units)
 
 # A cluster in one process: what embedders link.
 embed = static_library('embed', files(
@@ -33,7 +37,7 @@ embed = static_library('embed', files(
   'embedding/cluster_progress.cc',
   'embedding/cluster_upgrade.cc',
   'entities/service_gauges.cc',
-), link_with: [service_calls, proxy, recovery], kwargs: cold)
+), link_with: [service_calls, proxy_administration], kwargs: cold)
 
 # Clusters of several processes: their configuration file, their transports, their clients.
 remote = static_library('remote', files(

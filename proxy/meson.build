@@ -88,11 +88,10 @@ proxy = static_library('proxy', files(
   'tracking/tracking_table.cc',
   'transactions/transaction.cc',
   'transactions/transaction_commands.cc',
-), link_with: [proxy_administration, services], dependencies: [libssl, libcrypto],
-   kwargs: library + proxy_args)
+), link_with: services, dependencies: [libssl, libcrypto], kwargs: library + proxy_args)
 
 test_programs += {'proxy': {
-  'link_with': proxy,
+  'link_with': [proxy, proxy_administration],
   'dependencies': [libssl, libcrypto],
   'cpp_args': release,
   'tests': {

@@ -5,6 +5,8 @@ test('tidy_rules', python, args: files('structure_test.py'), suite: 'unit')
 test('interrupted_run', python, args: files('run_test.py'), suite: 'unit', timeout: 120)
 test('lint', python, args: [files('lint/lint.py'), meson.project_build_root()],
      suite: 'tidy', timeout: 2400)
+test('lint_using', python, suite: 'tidy', timeout: 2400,
+     args: [files('lint/lint.py'), meson.project_build_root(), '--unused-using'])
 test('docs', python, args: [files('docs.py'), annulus], depends: [annulus_bench, annulus_sim],
      suite: 'tidy')
 
@@ -21,7 +23,8 @@ for_people = ['bench', 'call_guard', 'chaos', 'node', 'server', 'tools']
 # its own. A program may also name what it links, and more `sources`, `dependencies` and `cpp_args`.
 unit_tests = {}
 if gtest.found()
-  test_main = static_library('test_main', 'support/test_main.cc', dependencies: gtest, kwargs: cold)
+  test_main = static_library('test_main', 'support/test_main.cc', dependencies: gtest,
+                             kwargs: unoptimized)
 endif
 foreach program_name, parts : gtest.found() ? test_programs : {}
   sources = []
@@ -42,7 +45,7 @@ foreach program_name, parts : gtest.found() ? test_programs : {}
   program = executable(program_name + '_test', sources, parts.get('sources', []),
                        link_with: [parts.get('link_with', [recovery, services]), test_main],
                        dependencies: [gtest, parts.get('dependencies', [])],
-                       cpp_args: parts.get('cpp_args', []), kwargs: cold)
+                       cpp_args: parts.get('cpp_args', []), kwargs: unoptimized)
   foreach name, suite : suites
     test_files = parts['tests'][name]
     unit_tests += {name: {'program': program, 'files': test_files}}

@@ -4,6 +4,7 @@ microhttpd = dependency('libmicrohttpd')
 ncurses = dependency('ncurses')
 commit = vcs_tag(command: ['git', 'describe', '--always', '--dirty'], fallback: meson.project_version(),
                  input: 'commit.cc.in', output: 'commit.cc', replace_string: '@COMMIT@')
+commit_name = static_library('commit', commit, kwargs: cold)
 
 # These files handle each command, key or byte of a backup, a migration or a demo.
 data_tools = static_library('data_tools', server_tunnel, files(
@@ -128,7 +129,7 @@ tools = static_library('tools', server_sources, files(
   'cli/top/top.cc',
   'cli/top/top_command.cc',
   'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
-), link_with: [static_library('commit', commit, kwargs: cold), data_tools, remote],
+), link_with: [commit_name, data_tools, remote],
    dependencies: [cli11, json, microhttpd, ncurses], cpp_args: release, kwargs: cold)
 
 # Names under which programs know the headers of node/.

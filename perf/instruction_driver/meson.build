@@ -4,4 +4,4 @@ instruction_driver = executable('instruction_driver', files(
     'counted_cluster.cc',
     'main.cc',
     'workload.cc',
-  ), link_with: embed, kwargs: here)
+  ), link_with: embed, dependencies: get_variable('optimized_first', []), kwargs: here)

@@ -19,7 +19,7 @@ if get_option('fuzz')
     'request': [files('request_fuzz.cc', '../../node/config/program_name.cc', '../../node/config/secret_file.cc',
                       '../../node/server/telemetry/request_guard.cc'), [dataplane]],
     'rdb': [files('rdb_fuzz.cc'), [services]],
-    'resp': [files('resp_fuzz.cc'), [proxy, dataplane]],
+    'resp': [files('resp_fuzz.cc'), [proxy, proxy_administration]],
   }
     target = executable(name + '_fuzz', parts[0], link_with: parts[1],
                         link_args: '-fsanitize=fuzzer', kwargs: here + {

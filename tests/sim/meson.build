@@ -69,7 +69,7 @@ simulation = static_library('annulus_sim', history_sources, files(
 ), link_whole: simulated_engine + simulated_world, link_with: embed,
    dependencies: [ciphers, codecs, liburing, mpfr, threads], kwargs: simulated)
 
-# The throughput gates run production's own objects, and are optimized like them.
+# The throughput gates run production's own objects.
 if gtest.found() and not sanitized
   throughput_test = executable('throughput_test', files(
       '../../tools/cli/recorder/acceptor_poll.cc',
@@ -80,14 +80,14 @@ if gtest.found() and not sanitized
       'stalled_disk_test.cc',
       'cluster/testbed.cc',
       'throughput_test.cc',
-    ), link_with: [simulated_world, recovery, services, proxy, embed], dependencies: gtest, kwargs: here)
+    ), link_with: [simulated_world, embed], dependencies: [optimized_first, gtest], kwargs: warm)
   test('sim_throughput', throughput_test, suite: 'sim', protocol: 'gtest', timeout: 600)
 endif
 
 if gtest.found() and not sanitized
   crash_sweep_test = executable('crash_sweep_test', files('faults/crash_sweep.cc', 'faults/crash_sweep_test.cc'),
                                 link_with: simulation, dependencies: [gtest, jemalloc],
-                                kwargs: here + {'cpp_args': sim_args})
+                                kwargs: cold + {'cpp_args': sim_args})
   test('sim_crash_sweep', crash_sweep_test, suite: 'sim', protocol: 'gtest', timeout: 900,
        workdir: meson.project_source_root())
 endif
