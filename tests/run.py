@@ -91,7 +91,8 @@ DEFAULT = [
 TIERS = {
     "quick": QUICK,
     "default": DEFAULT,
-    "long": [*DEFAULT, "release/suite:cluster", "asan/suite:asan", "tsan/suite:tsan"],
+    "long": [*DEFAULT, "release/lint_using", "release/suite:cluster", "asan/suite:asan",
+             "tsan/suite:tsan"],
     "compat": ["release/suite:compat"],
     "full": ["*/*"],
 }

@@ -5,7 +5,10 @@ Files that were there before a linter are in its list, TOOL.older, and are not c
 shrinks: it never holds more files than in any earlier commit, nor one that is gone. So take a
 renamed file's old name out for its new one, and a file out for good when you have mended it.
 
-usage: lint.py BUILD_DIRECTORY     whose compile commands clang-tidy uses
+usage: lint.py BUILD_DIRECTORY [--unused-using]
+
+clang-tidy uses that directory's compile commands. The option runs only its check for unused `using`
+declarations, which is slow because it has to parse each file alone.
 """
 
 import hashlib
@@ -16,6 +19,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -67,13 +71,18 @@ def older(tool, present, complaints):
     return set(listed)
 
 
+@cache
+def includes(name):
+    found = re.findall(r'^#include "([^"]+)"', (ROOT / name).read_text(), re.M)
+    return [include for include in found if (ROOT / include).exists()]
+
+
 def with_headers(name, seen):
     """A file and the project's headers that it includes, directly or not."""
     if name not in seen:
         seen.add(name)
-        for include in re.findall(r'^#include "([^"]+)"', (ROOT / name).read_text(), re.M):
-            if (ROOT / include).exists():
-                with_headers(include, seen)
+        for include in includes(name):
+            with_headers(include, seen)
     return seen
 
 
@@ -103,47 +112,50 @@ def may_have_unused_using(name):
     return False
 
 
-def looks(roots, build, commands):
-    """(what clang-tidy is to look at, the files in it, for which checks). What is compiled together
-    is parsed together, but a `using` that only another file needs shows in one alone."""
-    compiled = compile_commands(build)
+def units(roots, compiled):
+    """Groups files as the build does, because parsing their common headers takes most of the time.
+    Returns pairs of a compile command and its files. The command is None if the build has none."""
+    users = {}
+    for name in compiled:
+        for header in with_headers(name, set()) if (ROOT / name).exists() else []:
+            users.setdefault(header, name)
     groups = {}
     for name in roots:
-        groups.setdefault(compiled.get(name, {}).get("output", name), []).append(name)
+        # A header that only older files include joins the unit of the first of them.
+        command = compiled.get(name) or compiled.get(users.get(name))
+        groups.setdefault(command["output"] if command else name, (command, []))[1].append(name)
+    place = {name: number for number, name in enumerate(compiled)}
+    return [(command, sorted(names, key=lambda name: place.get(name, -1)))
+            for command, names in groups.values()]
+
+
+def looks(roots, build, commands, unused_using):
+    """Returns what clang-tidy is to parse, the files in it, and the checks, largest first."""
+    chosen = units(roots, compile_commands(build))
+    if unused_using:
+        chosen = [(command, [name]) for command, names in chosen for name in names
+                  if name.endswith(".cc") and may_have_unused_using(name)]
     listed = []
     found = []
-
-    def look(path, names, checks):
-        found.append((path, names, checks))
-        # A header that only older files include is compiled as the first of them is.
-        users = (each for each in compiled if names[0] in with_headers(each, set()))
-        user = names[0] if names[0].endswith(".cc") else next(users, None)
-        if user in compiled:
-            told = compiled[user]
-            source = f"-x c++-header -c {path}" if path.suffix == ".h" else f"-c {path}"
-            listed.append({"directory": told["directory"], "file": str(path), "command":
-                           told["command"].replace(f"-c {told['file']}", source)})
-
-    for number, names in enumerate(groups.values()):
-        if len(names) == 1:
-            look(ROOT / names[0], names, [*CHECKS, ALONE])
-            continue
-        together = commands / f"{number}.cc"
-        together.write_text("".join(f'#include "{ROOT / name}"\n' for name in names))
-        look(together, names, CHECKS)
-        for name in names:
-            if may_have_unused_using(name):
-                look(ROOT / name, [name], [ALONE])
+    for number, (command, names) in enumerate(sorted(chosen, key=lambda unit: -len(unit[1]))):
+        path = ROOT / names[0]
+        if len(names) > 1 or path.suffix == ".h":
+            path = commands / f"{number}.cc"
+            path.write_text("".join(f'#include "{ROOT / name}"\n' for name in names))
+        found.append((path, names, [ALONE] if unused_using else CHECKS))
+        if command:
+            listed.append({"directory": command["directory"], "file": str(path), "command":
+                           command["command"].replace(f"-c {command['file']}", f"-c {path}")})
     (commands / "compile_commands.json").write_text(json.dumps(listed))
     return found
 
 
-def clang_tidy(names, build):
+def clang_tidy(names, build, unused_using):
     """Complaints of clang-tidy; what it found clean it is not asked again while nothing changes."""
     if names and not (build / "compile_commands.json").exists():
         return [f"{build}: has no compile commands; run: meson setup {build}"]
     clean = build / "lint-clean"
-    commands = build / "lint-commands"
+    commands = build / ("lint-using-commands" if unused_using else "lint-commands")
     for directory in (clean, commands):
         directory.mkdir(exist_ok=True)
     # A header is looked at with the files that include it, by itself if none does.
@@ -176,7 +188,7 @@ def clang_tidy(names, build):
         return found
 
     with ThreadPoolExecutor(2) as pool:
-        found = pool.map(check, looks(roots, build, commands))
+        found = pool.map(check, looks(roots, build, commands, unused_using))
         return sorted({line for lines in found for line in lines})
 
 
@@ -193,7 +205,10 @@ def main():
     build = Path(sys.argv[1] if len(sys.argv) > 1 else ROOT / "build").resolve()
     complaints = []
     count = 0
+    unused_using = "--unused-using" in sys.argv[2:]
     for tool, present in files().items():
+        if unused_using and tool != "clang-tidy":
+            continue
         if shutil.which(tool) is None:
             complaints.append(f"{tool} is missing: apt-get install {tool}")
             continue
@@ -201,7 +216,7 @@ def main():
         names = [name for name in present if name not in excused]
         count += len(names)
         if tool == "clang-tidy":
-            complaints += clang_tidy(names, build)
+            complaints += clang_tidy(names, build, unused_using)
         elif tool == "mypy" and names:
             complaints += mypy(names, build)
         elif names:
