@@ -56,7 +56,7 @@ libssl = dependency('libssl', version: '>=3.0')
 # The sanitizers bring allocators of their own.
 jemalloc = dependency(get_option('jemalloc') and not sanitized ? 'jemalloc' : '',
                       required: get_option('jemalloc') and not sanitized)
-gtest = dependency('gtest', required: get_option('tests'))
+gtest = dependency('gtest_main', main: true, required: get_option('tests'))
 release = ['-DANNULUS_RELEASE="' + meson.project_version() + '"']
 
 # Headers take longer to compile than what includes them, so the files of a target share them, and names

@@ -53,11 +53,11 @@ class WatchedDiskTest : public testing::Test {
   }
 
   void open(bool copy_if_renamed = true) {
-    constexpr std::uint64_t kBytes = kWatchedBlocks * kBlockBytes;
-    auto disk =
-        open_watched({.open = [this] { return UringDisk::open_growing(path_, kBytes, kBytes); },
-                      .copy_if_renamed = copy_if_renamed,
-                      .health = health_});
+    constexpr std::uint64_t kWatchedBytes = kWatchedBlocks * kBlockBytes;
+    auto disk = open_watched(
+        {.open = [this] { return UringDisk::open_growing(path_, kWatchedBytes, kWatchedBytes); },
+         .copy_if_renamed = copy_if_renamed,
+         .health = health_});
     ASSERT_TRUE(disk.ok()) << disk.error().message;
     disk_ = std::move(disk).value();
     ASSERT_TRUE(disk_->attach({memory_.get(), kBlockBytes}).ok());

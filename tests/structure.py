@@ -15,6 +15,7 @@ DEFINITION = re.compile(
     r"^(?![\s/#}]|using|static_assert)(?:[^\n(=]*?[ &*])?"
     r"((?:[A-Z]\w*(?:<[^>\n]*>)?::)+)(?:~?\w+|operator\S+?)\(", re.M)
 CLASS_HEAD = re.compile(r"( *)(?:class|struct) (?:\[\[\w+\]\] |alignas\S+ )?([\w:]+)[^;]*\{$")
+FREE_NAME = re.compile(r"(?!using|template|namespace)[a-zA-Z\[][^(={]*?[ &*](\w+)(?:\(| = |\{)")
 METHOD = re.compile(r"(?!using|static_assert|friend|//)[^=({]*?[ &*](?:[a-z]\w*|operator\S+?)\(")
 INCLUDE = re.compile(r'^#include ["<](\S+)[">]', re.M)
 
@@ -123,9 +124,39 @@ def cycle_complaints(sources: dict[str, str], listed: set[str]) -> Iterator[str]
         yield f"{cycle}: this cycle has changed or is gone; update CYCLES in tests/tidy.py"
 
 
+def declared_names(text: str) -> Iterator[tuple[str, str, bool]]:
+    """The functions and constants outside classes: namespace, name, and whether it is anonymous."""
+    scopes: list[str] = []
+    for line in text.splitlines():
+        if opened := re.match(r"namespace ?([\w:]*) \{$", line):
+            scopes.append(opened[1])
+        elif line.startswith("}  // namespace"):
+            del scopes[-1:]
+        elif declared := FREE_NAME.match(line):
+            yield "".join(f"{scope}::" for scope in scopes if scope), declared[1], "" in scopes
+
+
+def hiding_names(sources: dict[str, str]) -> Iterator[str]:
+    """The files of a unit share their anonymous namespace. A name in it silently replaces that of
+    a header for all later files, if the types fit."""
+    product = {name: list(declared_names(text)) for name, text in sources.items()
+               if name.endswith((".h", ".cc")) and not name.endswith("_test.cc")
+               and not name.startswith(("tests/", "perf/"))}
+    headers = defaultdict(list)
+    for name, declared in product.items():
+        for scope, word, _ in declared if name.endswith(".h") else []:
+            headers[word].append((scope, name))
+    for name, declared in product.items():
+        for scope, word, is_anonymous in declared:
+            for outer, header in headers[word] if is_anonymous else []:
+                if scope.startswith(outer):
+                    yield f"{name}: its {word} hides that of {header} in a unit; rename it"
+
+
 def structure_complaints(sources: dict[str, str]) -> Iterator[str]:
     """`sources` maps the path of each source file to its text."""
     yield from spread_classes(sources)
+    yield from hiding_names(sources)
     for name, text in sources.items():
         if not name.endswith(".py"):
             yield from large_classes(name, text)

@@ -37,6 +37,12 @@ class StructureTest(unittest.TestCase):
         self.assertEqual(complaints({"a/node.cc": source("annulus::a", "void Node::start()"),
                                      "b/node.cc": source("annulus::b", "void Node::start()")}), [])
 
+    def test_a_local_name_may_not_hide_that_of_a_header(self):
+        local = {"a/keys.cc": "namespace annulus::a {\nnamespace {\nint growth(int) {\n}\n"}
+        for namespace, count in {"annulus::a": 1, "annulus": 1, "annulus::b": 0}.items():
+            found = complaints(local | {"a/growth.h": source(namespace, "inline int growth(int)")})
+            self.assertEqual(len(found), count, namespace)
+
     def test_a_large_class_says_why(self):
         self.assertEqual(complaints({"a/big.h": header(METHODS_MAX)}), [])
         self.assertEqual(len(complaints({"a/big.h": header(METHODS_MAX + 1, "/// Big.\n")})), 1)

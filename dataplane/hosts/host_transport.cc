@@ -11,7 +11,7 @@
 namespace annulus::dataplane {
 namespace {
 
-constexpr std::size_t kBurstFrames = 128;
+constexpr std::size_t kHostBurstFrames = 128;
 /// How often one receive() reads the device to make up for what it has dropped.
 constexpr std::uint32_t kReadsMax = 8;
 constexpr Nanos kQuestionInterval = 20 * kMillisecond;
@@ -35,7 +35,7 @@ HostTransport::HostTransport(std::unique_ptr<Transport> device, std::uint32_t ho
       host_(host),
       heads_(is_host_id(host) ? kHeaderBytes + kMtuMax : 0) {
   CHECK(is_host_id(host) || host == bound_.address);
-  burst_.reserve(kBurstFrames);
+  burst_.reserve(kHostBurstFrames);
 }
 
 std::uint32_t HostTransport::receive(Nanos now, std::span<RxFrame> frames) {
@@ -135,7 +135,7 @@ void HostTransport::transmit(Nanos now, std::span<TxFrame> frames) {
       continue;
     }
     const std::size_t bytes = is_named ? kHeaderBytes + frame.head.size() : 0;
-    if (burst_.size() == kBurstFrames || bytes > room.size()) send_burst();
+    if (burst_.size() == kHostBurstFrames || bytes > room.size()) send_burst();
     burst_.push_back({to, frame.head, std::move(frame.payload), frame.priority});
     if (!is_named) continue;
     CHECK(bytes <= room.size());

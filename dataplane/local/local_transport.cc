@@ -157,7 +157,8 @@ std::uint32_t LocalTransport::receive(Nanos, std::span<RxFrame> frames) {
   return filled;
 }
 
-void LocalTransport::transmit(Nanos, std::span<TxFrame> frames) {
+/// It is flattened, because in a unit of this size the compiler stops inlining the slices' release.
+[[gnu::flatten]] void LocalTransport::transmit(Nanos, std::span<TxFrame> frames) {
   for (TxFrame& frame : frames) {
     const std::uint64_t bytes = frame.head.size() + std::uint64_t{frame.payload.size()};
     const LocalSwitch::Entry* entry = switch_.find(frame.to);

@@ -20,7 +20,7 @@ struct Transcript {
   std::string error;
 };
 
-std::string encode(const Command& command) {
+std::string encode_request(const Command& command) {
   std::string text = "*" + std::to_string(command.size()) + "\r\n";
   for (const std::string& argument : command) {
     text += "$" + std::to_string(argument.size()) + "\r\n" + argument + "\r\n";
@@ -81,14 +81,15 @@ TEST(RespParser, ReadsAPipelineOfEveryShape) {
                                          {"MSET", "a", "1", "b", std::string("\r\n\0$5", 5)},
                                          {"PING"}};
   std::string stream;
-  for (const Command& command : commands) stream += encode(command);
+  for (const Command& command : commands) stream += encode_request(command);
   EXPECT_EQ(parse(stream).commands, commands);
 }
 
 TEST(RespParser, EverySplitPositionGivesTheSameCommands) {
-  const std::string stream = encode({"SET", "k", "value"}) + "PING\r\n" + encode({"GET", "k"}) +
-                             "*0\r\n" + "  ECHO \"a b\\x41\"\n" + encode({"MGET", "a", "b", ""}) +
-                             encode({"SET", "k", std::string(20, 'x')});
+  const std::string stream = encode_request({"SET", "k", "value"}) + "PING\r\n" +
+                             encode_request({"GET", "k"}) + "*0\r\n" + "  ECHO \"a b\\x41\"\n" +
+                             encode_request({"MGET", "a", "b", ""}) +
+                             encode_request({"SET", "k", std::string(20, 'x')});
   const Transcript whole = parse(stream);
   ASSERT_EQ(whole.commands.size(), 7u);
   for (std::size_t first = 0; first <= stream.size(); ++first) {
@@ -110,7 +111,7 @@ TEST(RespParser, ACommandThatIsNotDroppedIsFoundAgain) {
   RespParser parser;
   auto arguments = std::make_unique<Arguments>();
   std::size_t consumed = 0;
-  const std::string stream = encode({"GET", "k"});
+  const std::string stream = encode_request({"GET", "k"});
   for (int i = 0; i < 3; ++i) {
     ASSERT_EQ(parser.next(stream, *arguments, consumed), ParseOutcome::kCommand);
     EXPECT_EQ(consumed, stream.size());
@@ -151,18 +152,18 @@ TEST(RespParser, ErrorsAreWordedAsInRedis) {
 }
 
 TEST(RespParser, NegativeCountsAreIgnored) {
-  EXPECT_EQ(parse("*-1\r\n*0\r\n" + encode({"PING"})).commands,
+  EXPECT_EQ(parse("*-1\r\n*0\r\n" + encode_request({"PING"})).commands,
             (std::vector<Command>{{}, {}, {"PING"}}));
 }
 
 TEST(RespParser, OversizedCommandsAreSkippedWithoutBeingHeld) {
-  const std::string good = encode({"GET", "k"});
+  const std::string good = encode_request({"GET", "k"});
   const std::string half(kCommandBytesMax / 2, 'v');
   const std::vector<std::string> bad = {
-      encode({"SET", "k", std::string(kArgumentBytesMax + 1, 'v')}),
-      encode({"SET", std::string(2 * kArgumentBytesMax, 'k'), "v", "w"}),
-      encode(Command(kArgumentsMax + 1, "a")),
-      encode({"MSET", "a", half, "b", half, "c", "v"}),
+      encode_request({"SET", "k", std::string(kArgumentBytesMax + 1, 'v')}),
+      encode_request({"SET", std::string(2 * kArgumentBytesMax, 'k'), "v", "w"}),
+      encode_request(Command(kArgumentsMax + 1, "a")),
+      encode_request({"MSET", "a", half, "b", half, "c", "v"}),
   };
   for (const std::string& stream : bad) {
     for (std::size_t piece : {std::size_t{1'000}, std::size_t{65'536}, stream.size() * 2}) {
@@ -177,7 +178,7 @@ TEST(RespParser, OversizedCommandsAreSkippedWithoutBeingHeld) {
     }
   }
   const std::string largest(kArgumentBytesMax, 'v');
-  EXPECT_EQ(parse(encode({"SET", "k", largest})).commands.at(0).at(2), largest);
+  EXPECT_EQ(parse(encode_request({"SET", "k", largest})).commands.at(0).at(2), largest);
 }
 
 TEST(RespParser, HostileBytesNeverHangOrOverrun) {
@@ -186,7 +187,8 @@ TEST(RespParser, HostileBytesNeverHangOrOverrun) {
   for (int run = 0; run < 20'000; ++run) {
     Feeder feeder;
     std::string stream;
-    if (run % 2 == 0) stream = encode({"SET", "key", "value"}) + encode({"GET", "key"});
+    if (run % 2 == 0)
+      stream = encode_request({"SET", "key", "value"}) + encode_request({"GET", "key"});
     for (int i = 0; i < 40; ++i) {
       const char c = alphabet[random() % alphabet.size()];
       if (!stream.empty() && run % 2 == 0) {

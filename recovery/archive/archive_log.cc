@@ -27,7 +27,7 @@ struct ArchiveRecordHead {
 };
 static_assert(sizeof(ArchiveRecordHead) == 66);
 
-std::uint64_t checksum_of(const ArchiveRecordHead& head) {
+std::uint64_t record_head_checksum(const ArchiveRecordHead& head) {
   return dataplane::hash_bytes(std::as_bytes(std::span{&head, 1}).subspan(sizeof head.checksum));
 }
 
@@ -71,7 +71,7 @@ void append_record(const ArchiveRecord& record, std::vector<std::byte>& out) {
                          .instance = raw(record.instance),
                          .time_us = static_cast<std::uint64_t>(record.time_us),
                          .value = to_wire(record.value)};
-  head.checksum = checksum_of(head);
+  head.checksum = record_head_checksum(head);
   for (const std::span<const std::byte> part : {std::as_bytes(std::span{&head, 1}), record.bytes}) {
     out.insert(out.end(), part.begin(), part.end());
   }
@@ -81,7 +81,7 @@ RecordOutcome take_record(std::span<const std::byte>& bytes, ArchiveRecord& reco
   using Kind = ArchiveRecord::Kind;
   if (bytes.size() < sizeof(ArchiveRecordHead)) return RecordOutcome::kCutShort;
   const auto& head = *reinterpret_cast<const ArchiveRecordHead*>(bytes.data());
-  if (head.checksum != checksum_of(head) || head.format != kArchiveFormat ||
+  if (head.checksum != record_head_checksum(head) || head.format != kArchiveFormat ||
       head.kind < Kind::kValue || head.kind > Kind::kEnd) {
     return RecordOutcome::kDamaged;
   }

@@ -83,7 +83,7 @@ void keys_of_move(Arguments arguments, std::vector<Key>& keys) {
   if (parse_database(arguments[2], database).empty()) keys.emplace_back(database, arguments[1]);
 }
 
-std::uint32_t move_growth(Arguments /*arguments*/) { return kMoveGrowth; }
+std::uint32_t database_move_growth(Arguments /*arguments*/) { return kMoveGrowth; }
 
 struct CopyOptions {
   std::uint8_t database = Key::kSelectedDatabase;
@@ -164,7 +164,7 @@ constexpr auto kKeyCommands = std::to_array<CommandInfo>({
      {"copy", -3, kWrites | kDenyOom | kStoresInLastKey, kFirstTwoKeys, copy_command, "6.2.0",
      "generic", "Store a key's value under a second key too", unbounded_growth, keys_of_copy}),
     {"move", 3, kWrites | kFast | kRevealsContent, kFirstKey, move_command, "1.0.0", "generic",
-     "Move a key to another database, unless it exists there", move_growth, keys_of_move},
+     "Move a key to another database, unless it exists there", database_move_growth, keys_of_move},
 });
 // clang-format on
 
