@@ -24,11 +24,11 @@ TEST(ClientRefusal, SaysWhyNodesDoNotTakeWhatItSends) {
   handshake.serve();
   consensus::Port port(
       fabric.transport(0),
-      {.cluster = kCluster, .node = acceptor_id(0), .epoch = 1, .handshake = &handshake}, members,
-      kValueBytesMax);
+      {.cluster = support::kCluster, .node = acceptor_id(0), .epoch = 1, .handshake = &handshake},
+      members, kValueBytesMax);
   dataplane::TscClock clock;
   // Polled by the client's own thread, in between its calls.
-  BlockingClient client({.cluster = kCluster + 1}, members, fabric.transport(2), clock);
+  BlockingClient client({.cluster = support::kCluster + 1}, members, fabric.transport(2), clock);
   std::string told;
   for (int i = 0; i < 100 && told.find("0x4d") == std::string::npos; ++i) {
     const auto reply = client.call(1, 0, {}, 2 * kMillisecond);
