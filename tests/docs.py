@@ -46,7 +46,7 @@ LAYERS = ["dataplane", "consensus", "statemachine", "recovery", "services", "pro
 README_LINES_MAX = 100
 # What the manual names of other programs: the test runner, DPDK, redis-cli, Celery and so on.
 FOREIGN_FILES = {"celeryconfig.py", "dpdk-devbind.py", "dpdk-telemetry.py"}
-FOREIGN_OPTIONS = {"--base", "--functions", "--single",
+FOREIGN_OPTIONS = {"--base", "--functions", "--single", "--cycles", "--undefined",
                    "--resume", "--status-dev", "--system", "--user-group", "--reference", "--rdb",
                    "--cflags", "--libs", "--define-variable", "--singledb", "--ignore-encoding",
                    "--ignore-digest", "--without-heartbeat", "--without-gossip", "--without-mingle",
@@ -68,6 +68,7 @@ ELSEWHERE = {
     ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
     ("docs/operating/growing.md", "Moving partitions"): "by tests/cluster/membership/move.py",
     ("docs/operating/performance.md", "Repeating the run"): "by tests/performance_page.py",
+    ("docs/internals/building.md", "Rebuilding after an edit"): "not run: it is one more build",
     ("docs/internals/testing.md", "Testing"): "runs this test",
     ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
     ("docs/internals/testing.md", "Everything at once"): "by the test sim_everything",
