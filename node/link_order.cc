@@ -1,4 +1,4 @@
-// Of the copies of an inline function, the linker keeps the first that it loads, and a copy from an
+// The linker keeps the first copy of an inline function that it loads, and a copy from an
 // unoptimized unit would slow down every command. Programs that link libannulus.a therefore pass
 // --undefined=annulus_optimized_units. The references below then load the optimized units, which
 // come first in the archive, before any other.
