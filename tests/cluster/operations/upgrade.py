@@ -33,7 +33,7 @@ from runbooks import DATA, Servers
 
 WAIT, START, UPGRADE = Page(ROOT, "docs/operating/upgrading.md").commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
-OLD, NEW = 5, 6  # kNewestLevel and kTestLevel; see consensus/test_level.h
+OLD, NEW = 6, 7  # kNewestLevel and kTestLevel; see consensus/test_level.h
 
 
 class Writer(threading.Thread):
