@@ -102,6 +102,7 @@ test_programs += {'node': {
       'embedding/host_program_test.cc',
       'embedding/partitions_test.cc',
     ),
+    'clean_stop': files('embedding/clean_stop_test.cc'),
     'embedded_timers': files('entities/embedded_timers_test.cc'),
     'node': files(
       'assembly/automatic_layout_test.cc',

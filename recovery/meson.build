@@ -34,6 +34,7 @@ recovery_sources = files(
   'store/catalog.cc',
   'store/checkpointer.cc',
   'store/extent_writer.cc',
+  'store/final_images.cc',
   'store/image_writer.cc',
   'store/root_writer.cc',
   'store/scrubber.cc',

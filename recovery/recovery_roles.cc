@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "recovery/loader/recoverer.h"
+#include "recovery/store/final_images.h"
 #include "recovery/store/storage_stage.h"
 #include "recovery/transfer/backup_marker.h"
 #include "recovery/transfer/state_server.h"
@@ -112,6 +113,11 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
       position_ = setting_.learner.delivered_below() - 1;
       if (checkpointer_.cut_if_due(position_)) deadline = now;
     }
+    if (std::atomic<bool>* const awaits = options_.awaits_final_images;
+        awaits != nullptr && awaits->load(std::memory_order_relaxed)) {
+      if (write_final_images()) awaits->store(false, std::memory_order_relaxed);
+      deadline = std::min(deadline, now + kMillisecond);
+    }
     return deadline;
   }
 
@@ -196,6 +202,18 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     }
     merges_ = merges;
   }
+  /// Returns true when a stop need not wait any longer. It does not wait for a recovery.
+  bool write_final_images() {
+    if (checkpointer_.has_disk() && !standing().is_recovering && setting_.check.may_copy_state()) {
+      if (!final_images_) {
+        final_images_.emplace(*checkpointer_.store(), link_.units, options_.store,
+                              checkpointer_.counters(), position_);
+      }
+      if (!final_images_->poll()) return false;
+    }
+    final_images_.reset();
+    return true;
+  }
   bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
   bool engine_has_room(const StoreLock& lock) {
@@ -229,6 +247,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   Recoverer recoverer_;
   StateServer server_;
   OrderBuffer& buffer_;
+  std::optional<FinalImages> final_images_;
   consensus::Instance position_{};  // All up to here is with the engine.
   bool has_handed_over_ = false;
   std::uint64_t written_ = 0;  // bytes of the state file, as of the last turn

@@ -1,6 +1,7 @@
 // Puts a replica's store, loader and state transfer together for its network stage.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -24,6 +25,9 @@ struct RecoveryOptions {
   /// A replica with a disk calls this at most once, in a turn of its learner. Its host then has to
   /// replace it by a new one, with new services and this value as `start_from`.
   std::function<void(StartFrom)> on_fallback = {};
+  /// The host sets it before a clean stop, and the learner clears it when FinalImages is done. It
+  /// publishes no data.
+  std::atomic<bool>* awaits_final_images = nullptr;
 };
 
 /// Without a file the replica has no disk, and may begin with a `restored` state. The link outlives

@@ -5,8 +5,7 @@ namespace annulus::tools {
 std::string divergence_advice(const std::vector<std::string>& services) {
   std::string suspects;
   for (const std::string& name : services) {
-    if (name != "kv" && name != "btree")
-      suspects += (suspects.empty() ? "'" : " or '") + name + "'";
+    if (!is_built_in_service(name)) suspects += (suspects.empty() ? "'" : " or '") + name + "'";
   }
   if (suspects.empty()) return "";
   return ". The likely cause is that service " + suspects +

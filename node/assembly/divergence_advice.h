@@ -6,6 +6,8 @@
 
 namespace annulus::tools {
 
+inline bool is_built_in_service(const std::string& name) { return name == "kv" || name == "btree"; }
+
 /// Returns sentences that name those of `services` that are not built in, or "" if there are none.
 /// They begin with the full stop of the sentence before them, and have no final one.
 std::string divergence_advice(const std::vector<std::string>& services);

@@ -247,6 +247,10 @@ ReplicaNodeOptions options_for_replica(const NodeSetup& setup, const NodeMachine
   storage.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
   storage.transfer.epoch = machine.epoch != 0 ? epoch : epoch >> 16U;
   storage.start_from = setup.start_from;
+  for (std::size_t id = 1; id < services.size(); ++id) {
+    if (services[id] == nullptr || is_built_in_service(services[id]->name())) continue;
+    storage.store.own_services.push_back(static_cast<std::uint8_t>(id));
+  }
   if (machine.adjust_replica) machine.adjust_replica(options);
   return options;
 }
@@ -270,6 +274,8 @@ class ReplicaHost final : public Node {
     auto file = open_node_checkpoint(setup.cluster, setup.node, options.recovery.store,
                                      host->engine_, recorded, std::move(machine.disk));
     if (!file) return file.error();
+    host->writes_final_images_ = file->has_value() && !options.recovery.store.own_services.empty();
+    options.recovery.awaits_final_images = &host->awaits_final_images_;
     auto restored = read_restored_state(setup, host->engine_.storage().units);
     if (!restored) return restored.error();
     if (options.drives_timers) host->drive_timers(setup, factory, *machine.clock);
@@ -298,6 +304,13 @@ class ReplicaHost final : public Node {
   std::optional<recovery::StartFrom> fallback() const override {
     const recovery::StartFrom start = fallback_.load(std::memory_order_relaxed);
     return start == recovery::StartFrom::kBestRoot ? std::nullopt : std::optional(start);
+  }
+  void begin_stop() override {
+    awaits_final_images_.store(writes_final_images_, std::memory_order_relaxed);
+  }
+  bool is_drained() const override {
+    return !awaits_final_images_.load(std::memory_order_relaxed) || failed() || fallback() ||
+           learner_->removed();
   }
   void close_files() override {
     is_closed_ = true;
@@ -382,6 +395,8 @@ class ReplicaHost final : public Node {
 
   /// It is kBestRoot until the replica falls back. Nothing else is published through it.
   std::atomic<recovery::StartFrom> fallback_{recovery::StartFrom::kBestRoot};
+  std::atomic<bool> awaits_final_images_{false};  // see RecoveryOptions
+  bool writes_final_images_ = false;
   bool is_closed_ = false;
   Services services_;
   // Both are null without entity services.

@@ -106,8 +106,8 @@ class Node {
   /// Lets a successor open a replica's files while this one still exists. It must not be polled any
   /// more, and counts as failed.
   virtual void close_files() {}
-  /// Makes a proxy finish its commands and close its connections, and a coordinator hand over. It
-  /// must still be polled.
+  /// Makes a proxy finish its commands and close its connections, a coordinator hand over, and a
+  /// replica write images of the program's own services. It must still be polled.
   virtual void begin_stop() {}
   virtual bool is_drained() const { return true; }
   /// Whether it is a proxy to which its own Sentinel sends the clients.

@@ -1,5 +1,6 @@
 #include "node/cluster.h"
 
+#include <algorithm>
 #include <chrono>
 #include <cstdio>
 #include <filesystem>
@@ -25,6 +26,9 @@
 namespace annulus::tools {
 
 constexpr std::chrono::milliseconds kSuperviseEvery{100};
+/// A stop waits so long for the replicas to execute the last commands, and to write their images.
+constexpr Nanos kLastCommandsTakeMax = 200 * kMillisecond;
+constexpr Nanos kFinalImagesTakeMax = 10 * kSecond;
 
 /// Owns the network, the nodes and the clients. Members refer to those that are declared before
 /// them.
@@ -39,6 +43,7 @@ struct Cluster::Impl {
   Status replace_node(std::uint32_t index, std::unique_ptr<Node> node);
   Status fall_back(std::uint32_t index, recovery::StartFrom start);
   void supervise(const std::shared_future<void>& stop);
+  void drain_replicas();
   ClientPlace next_client();
   /// Makes a Client or a PartitionedClient, which `owner` keeps, and registers its counters.
   template <typename Polled>
@@ -202,6 +207,22 @@ void Cluster::Impl::supervise(const std::shared_future<void>& stop) {
   }
 }
 
+void Cluster::Impl::drain_replicas() {
+  const auto wait_for = [this](Nanos patience, const auto& is_done) {
+    for (const Nanos until = clock.now() + patience; !is_done() && clock.now() < until;) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    }
+  };
+  wait_for(kLastCommandsTakeMax, [this] { return instances_between_replicas(nodes) == 0; });
+  std::vector<Node*> replicas;
+  for (const std::unique_ptr<Node>& node : nodes) {
+    if (node->worker() == nullptr || cores.is_held(node->name())) continue;
+    node->begin_stop();
+    replicas.push_back(node.get());
+  }
+  wait_for(kFinalImagesTakeMax, [&] { return std::ranges::all_of(replicas, &Node::is_drained); });
+}
+
 Cluster::ClientPlace Cluster::Impl::next_client() {
   CHECK(clients < clients_max);
   const std::uint32_t first_client = network.size() - clients_max;
@@ -302,6 +323,7 @@ void Cluster::stop() {
   if (impl_->supervisor.joinable()) {
     impl_->stop_supervisor.set_value();
     impl_->supervisor.join();
+    impl_->drain_replicas();
   }
   impl_->cores.stop();
 }

@@ -32,6 +32,10 @@ class ClusterCores {
   bool started() const { return cores_ != nullptr; }
   const std::string& plan() const { return cores_->text(); }
   Gate& gate(const std::string& node);
+  /// Whether the node's gate keeps it from running.
+  bool is_held(const std::string& node) const {
+    return gates_.contains(node) && gates_.at(node).slowness() == Gate::kStopped;
+  }
 
  private:
   void put_behind_gate(Cores::Entry& entry);

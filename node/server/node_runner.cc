@@ -342,7 +342,7 @@ void NodeRunner::finish_giving() {
   const Clock::duration waited = Clock::now() - phase_began_;
   if (waited < kStepWhileStopping) return;
   status_->renew();
-  if (!status_->gives_state() || waited >= kGivingTakesMax) return end({});
+  if (!status_->gives_state() || waited >= kGivingTakesMax) return finish_draining();
   if (std::exchange(told_giving_, true)) return;
   std::printf("%s: stops once another replica has fetched its state, in a minute at most\n",
               name_.c_str());

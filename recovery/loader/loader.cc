@@ -297,8 +297,16 @@ void Loader::on_result(const Handed& handed, const LoadResult& result) {
   } else if (result.outcome == LoadResult::Outcome::kRefused) {
     options_.tell("error: " + what + " cannot be installed: " + result.error);
   } else {
+    const std::uint8_t service = service_of(link_.units.name(job.unit));
+    std::string advice;
+    if (std::ranges::count(options_.own_services, service) != 0) {
+      advice = std::string(". If the code of service '") + link_.services[service]->name() +
+               "' has changed, start the previous program, and put the change under a new "
+               "version; see \"Changing a service\" in the manual";
+    }
     options_.tell("warning: " + what +
-                  " does not come to its recorded hash; the replica loads it from elsewhere");
+                  " does not come to its recorded hash; the replica loads it from elsewhere" +
+                  advice);
   }
   suspect.unusable.insert(job.unit);
 }

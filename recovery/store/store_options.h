@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "dataplane/clock.h"
 #include "dataplane/counters.h"
@@ -34,6 +35,8 @@ struct StoreOptions {
   std::uint64_t scrub_bytes_per_ms = 8'000;
   /// The number of the cluster's partitions. Checkpoints of versions up to 3 do not record it.
   std::uint32_t partitions = 1;
+  /// The ids of the services that are not built in, and whose code their authors may edit.
+  std::vector<std::uint8_t> own_services = {};
   void (*tell)(const std::string& text) = tell_on_stderr;
 };
 

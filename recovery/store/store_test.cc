@@ -51,6 +51,23 @@ TEST_P(StoreTest, RestartGivesTheSameStateFromImagesAndTails) {
   EXPECT_EQ(store_messages(), "");
 }
 
+TEST_P(StoreTest, WrongHashOfAnOwnServiceSuggestsANewVersion) {
+  ASSERT_TRUE(replica_->write_root(instance_));
+  decide({put("edited", "1")});
+  ASSERT_TRUE(
+      replica_->deliveries.push({consensus::DeliveryKind::kCut, consensus::Instance{instance_}}));
+  std::unique_ptr<statemachine::Cut> cut;
+  while (!replica_->storage().sealed_cuts.pop(cut)) replica_->turn();
+  cut->pieces[unit_of_key("edited")].summary->hash = {};
+  replica_->store->take(std::move(cut), 0);
+  ASSERT_TRUE(replica_->write_root(instance_));
+  restart();
+  replica_->options.own_services = {statemachine::kKv};
+  EXPECT_FALSE(replica_->load());
+  EXPECT_NE(store_messages().find("service 'kv' has changed"), std::string::npos)
+      << store_messages();
+}
+
 TEST_P(StoreTest, RepeatedWriteGetsItsFirstAnswerAfterARestart) {
   const TestCommand increment =
       write(statemachine::kv_body(statemachine::kv::KvOp::kIncrement, "count", "", 5));

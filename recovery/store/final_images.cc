@@ -1,0 +1,50 @@
+#include "recovery/store/final_images.h"
+
+namespace annulus::recovery {
+
+FinalImages::FinalImages(Store& store, const statemachine::UnitTable& units,
+                         const StoreOptions& options, const StoreCounters& counters,
+                         consensus::Instance position)
+    : store_(store), units_(units), options_(options), counters_(counters), position_(position) {
+  if (store_.held() < position_) store_.demand_root(position_);
+}
+
+bool FinalImages::poll() {
+  if (failures() != failures_before_) return true;
+  // Only a root tells which units have tails, and how large each service is.
+  if (store_.held() < position_) return false;
+  if (!has_asked_for_images_) {
+    for (const std::uint8_t service : options_.own_services) rewrite_tails(service);
+    has_asked_for_images_ = true;
+  }
+  if (!awaited_revision_ && store_.is_rewriting()) {
+    // While a peer reads the checkpoint, no image begins, and a root would change nothing.
+    if (!store_.has_readers()) store_.demand_root();
+    return false;
+  }
+  if (!awaited_revision_) awaited_revision_ = store_.next_revision() - 1;
+  return store_.head().prefix.revision >= *awaited_revision_;
+}
+
+std::uint64_t FinalImages::failures() const {
+  return counters_.checkpoint[CheckpointCounter::kFailed].get() +
+         counters_.checkpoint[CheckpointCounter::kGivenUp].get();
+}
+
+void FinalImages::rewrite_tails(std::uint8_t service) {
+  const auto [first, end] =
+      units_.between(statemachine::class_id(service, 0),
+                     statemachine::class_id(service, statemachine::kClassesMax - 1));
+  const std::vector<StoredUnit>& stored = store_.catalog().units;
+  std::uint64_t bytes = 0;
+  for (std::uint32_t unit = first; unit < end; ++unit) {
+    bytes += units_.is_whole_service(unit) ? bytes_of(stored[unit].image)
+                                           : stored[unit].record.weight.get();
+  }
+  if (bytes >= options_.replay_bytes) return;
+  for (std::uint32_t unit = first; unit < end; ++unit) {
+    if (!stored[unit].pieces.empty()) store_.rewrite(unit);
+  }
+}
+
+}  // namespace annulus::recovery

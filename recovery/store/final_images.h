@@ -1,0 +1,36 @@
+// Before a clean stop, it has the tails of a program's own services replaced by images. The next
+// start then executes none of their commands again, so their code may have been edited meanwhile.
+// A service above StoreOptions::replay_bytes keeps its tails, because a stop must be quick.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "recovery/store/store.h"
+
+namespace annulus::recovery {
+
+class FinalImages {
+ public:
+  /// The images will be as of `position` or later. The references outlive this object.
+  FinalImages(Store& store, const statemachine::UnitTable& units, const StoreOptions& options,
+              const StoreCounters& counters, consensus::Instance position);
+
+  /// Returns true once the images are durable, or cannot be written.
+  bool poll();
+
+ private:
+  std::uint64_t failures() const;
+  void rewrite_tails(std::uint8_t service);
+
+  Store& store_;
+  const statemachine::UnitTable& units_;
+  const StoreOptions& options_;
+  const StoreCounters& counters_;
+  const consensus::Instance position_;
+  const std::uint64_t failures_before_ = failures();
+  bool has_asked_for_images_ = false;
+  std::optional<std::uint64_t> awaited_revision_;  // of the root that has the last image
+};
+
+}  // namespace annulus::recovery
