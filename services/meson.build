@@ -201,8 +201,10 @@ entity_engine = static_library('entity_engine', files(
   'entity/entity_store.cc',
   'entity/event_log.cc',
   'entity/invocation.cc',
+  'entity/map_catalog.cc',
   'entity/open_entity.cc',
   'entity/timer_queue.cc',
+  'entity/unlisted_maps.cc',
 ), kwargs: with_exceptions)
 
 mpfr = dependency('mpfr')

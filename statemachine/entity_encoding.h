@@ -5,11 +5,13 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <span>
 #include <string>
 #include <string_view>
 #include <tuple>
 #include <type_traits>
+#include <utility>
 #include <vector>
 
 #include "statemachine/state_stream.h"
@@ -31,19 +33,28 @@ class ByteMap {
     std::string_view value;
   };
 
-  explicit ByteMap(OpenMap& map) : map_(&map) {}
+  /// `shape` is from map_shape(). It is null below the feature level that records shapes.
+  ByteMap(OpenMap& map, const std::string* shape) : map_(&map), shape_(shape) {}
 
+  bool keeps_padding() const { return shape_ == nullptr; }
   std::uint64_t size() const;
   std::uint64_t changes() const;
   Place search(std::string_view key) const;
   Entry at(std::uint64_t rank) const;
   bool put(std::string_view key, std::string_view value);
   bool erase(std::string_view key);
+  void clear();
+  /// Keeps an object until execute() or on_timer() returns.
+  void keep_alive(std::shared_ptr<const void> object) const;
   /// Fails the command with a sentence whose subject is this map.
   [[noreturn]] void fail(const char* predicate) const;
 
  private:
+  void check_shape() const;
+  void compare_shapes() const;
+
   OpenMap* map_;
+  const std::string* shape_;
 };
 
 /// Flipping this bit puts negative numbers first. Plain char is signed on some machines only, so it
@@ -53,11 +64,70 @@ constexpr std::uint64_t kSignBit = std::is_signed_v<Integer> && !std::is_same_v<
                                        ? std::uint64_t{1} << (8 * sizeof(Integer) - 1)
                                        : 0;
 
+template <typename Number>
+std::string number_shape() {
+  if (std::is_same_v<Number, bool>) return "bool";
+  // The signs of these two types depend on the machine.
+  constexpr bool kIsText = std::is_same_v<Number, char> || std::is_same_v<Number, wchar_t>;
+  std::string kind = std::is_signed_v<Number> && !kIsText ? "i" : "u";
+  if (std::is_floating_point_v<Number>) kind[0] = 'f';
+  return kind.append(std::to_string(8 * (sizeof(Number) - kinds::kPaddingBytes<Number>)));
+}
+
+/// Describes how a type is encoded, without any name from C++. Types with the same encoding, such
+/// as an enum and its integer, or a vector and a list, have the same shape.
+template <typename Qualified>
+void append_shape(std::string& shape) {
+  using T = std::remove_cvref_t<Qualified>;
+  constexpr std::size_t kShapeBytesMax = 256;  // A container may contain its own type.
+  if (shape.size() > kShapeBytesMax) return;
+  if constexpr (kinds::Saves<T> || kinds::Loads<T>) {
+    shape += "struct";
+  } else if constexpr (std::is_enum_v<T>) {
+    shape += number_shape<std::underlying_type_t<T>>();
+  } else if constexpr (kinds::kNumber<T>) {
+    shape += number_shape<T>();
+  } else if constexpr (kinds::Duration<T>) {
+    append_shape<typename T::rep>(shape);
+    shape.append("*").append(std::to_string(T::period::num));
+    shape.append("s/").append(std::to_string(T::period::den));
+  } else if constexpr (kinds::TimePoint<T>) {
+    append_shape<typename T::duration>(shape += "time ");
+  } else if constexpr (kinds::Optional<T>) {
+    append_shape<typename T::value_type>(shape += '(');
+    shape += ")?";
+  } else if constexpr (kinds::Tuple<T>) {
+    const auto append_each = [&]<std::size_t... kIndex>(std::index_sequence<kIndex...>) {
+      (append_shape<std::tuple_element_t<kIndex, T>>(shape += kIndex == 0 ? "" : ","), ...);
+    };
+    append_each(std::make_index_sequence<std::tuple_size_v<T>>());
+  } else if constexpr (kinds::Container<T>) {
+    if constexpr (requires { std::tuple_size<T>::value; }) {
+      shape += std::to_string(std::tuple_size_v<T>);
+    }
+    append_shape<kinds::ElementOf<T>>(shape += '[');
+    shape += ']';
+  }
+}
+
+/// Returns the shapes of the key and the value with a colon between them, such as "i64,u32:[u8]".
+template <typename Key, typename Value>
+const std::string& map_shape() {
+  // It is never destroyed, because workers may still be running when the process exits.
+  static const std::string* const kShape = [] {
+    auto* const shape = new std::string();
+    append_shape<Key>(*shape);
+    append_shape<Value>(*shape += ':');
+    return shape;
+  }();
+  return *kShape;
+}
+
 /// Encodes one key or one value. The result is valid as long as the encoder.
 class Encoder final : public StateWriter {
  public:
   // NOLINTNEXTLINE(cppcoreguidelines-pro-type-member-init): only what was written is read.
-  Encoder() { room_ = short_; }
+  explicit Encoder(bool keeps_padding = false) : StateWriter(keeps_padding) { room_ = short_; }
 
   template <typename Key>
   std::string_view key(const Key& whole) {
@@ -86,11 +156,19 @@ class Encoder final : public StateWriter {
         if (each == '\0') put('\1');
       }
       put('\0', '\0');
+    } else if constexpr (kinds::Duration<Key>) {
+      put_key(part.count());
+    } else if constexpr (kinds::TimePoint<Key>) {
+      put_key(part.time_since_epoch());
+    } else if constexpr (kinds::Optional<Key>) {
+      put(part.has_value());
+      if (part) put_key(*part);
     } else if constexpr (kinds::Tuple<Key>) {
       std::apply([this](const auto&... each) { (this->put_key(each), ...); }, part);
     } else {
       static_assert(kinds::kUnknown<Key>,
-                    "A key is an integer, an enum, a std::string, or a pair or tuple of keys.");
+                    "A key is an integer, an enum, a std::string, a time, a duration, or a pair, "
+                    "tuple or optional of keys.");
     }
   }
   std::string_view written() const {
@@ -126,6 +204,16 @@ class Decoder final : public StateReader {
       for (char each = get<char>(); each != '\0' || get<char>() != '\0'; each = get<char>()) {
         part.push_back(each);
       }
+    } else if constexpr (kinds::Duration<Key>) {
+      typename Key::rep count{};
+      get_key(count);
+      part = Key(count);
+    } else if constexpr (kinds::TimePoint<Key>) {
+      typename Key::duration since_epoch{};
+      get_key(since_epoch);
+      part = Key(since_epoch);
+    } else if constexpr (kinds::Optional<Key>) {
+      if (get<bool>()) get_key(part.emplace());
     } else {
       std::apply([this](auto&... each) { (this->get_key(each), ...); }, part);
     }

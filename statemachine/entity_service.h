@@ -172,8 +172,12 @@ class EntityService::Context {
   /// same types. entity_map.h lists the possible types.
   template <typename Key, typename Value>
   Map<Key, Value> map(std::string_view map_name) {
-    return Map<Key, Value>(byte_map(map_name));
+    return Map<Key, Value>(byte_map(map_name, entity::map_shape<Key, Value>()));
   }
+  /// Deletes the entity's maps, timers and events, and resets keep_events(). The entity and its
+  /// maps can be used again at once. No id or number of an event repeats, and a cursor into the
+  /// deleted events gets an error. It takes linear time, and needs feature level 6.
+  void erase_entity();
   /// Returns 1, 2, 3 and so on, separately for each entity. It counts as a change.
   std::uint64_t next_id();
   /// Returns 64 pseudorandom bits, the same on all replicas. They are predictable, so make no
@@ -210,7 +214,7 @@ class EntityService::Context {
   void count(std::string_view counter, std::uint64_t amount = 1);
 
  private:
-  entity::ByteMap byte_map(std::string_view map_name);
+  entity::ByteMap byte_map(std::string_view map_name, const std::string& shape);
 
   entity::OpenEntity& open_;
 };

@@ -15,6 +15,7 @@ namespace {
 
 constexpr std::uint32_t kSegmentBytes = 1u << 20;
 constexpr std::uint32_t kKeyClass = 0;  // the only one: commands are not told apart
+constexpr std::uint16_t kZeroPaddingLevel = 6;
 
 /// One stretch of what save() wrote. Segments are installed in any order.
 struct Stretch {
@@ -32,7 +33,8 @@ std::uint32_t segments_for(std::uint64_t bytes) {
 /// Into a store whose segments, if there are any, were prepared for this.
 class SegmentWriter final : public StateWriter {
  public:
-  explicit SegmentWriter(SegmentStore& store) : store_(store) {}
+  SegmentWriter(SegmentStore& store, bool keeps_padding)
+      : StateWriter(keeps_padding), store_(store) {}
 
   /// All was written. Returns how many bytes: more than the store holds, if it was too much.
   std::uint64_t end() {
@@ -71,6 +73,8 @@ class SegmentReader final : public StateReader {
   SegmentReader(const SegmentStore& store, std::span<const SegmentId> ids)
       : StateReader(bytes_in(store, ids)), store_(store), ids_(ids) {}
 
+  using StateReader::has_read_padding;
+
  private:
   static std::uint64_t bytes_in(const SegmentStore& store, std::span<const SegmentId> ids) {
     std::uint64_t bytes = 0;
@@ -89,6 +93,8 @@ class SegmentReader final : public StateReader {
 
 class HashWriter final : public StateWriter {
  public:
+  explicit HashWriter(bool keeps_padding) : StateWriter(keeps_padding) {}
+
   std::uint64_t end() { return hash_of(buffer_.size() - room_.size()); }
   /// At least so many were written, and not much less.
   std::uint64_t bytes() const { return bytes_; }
@@ -128,7 +134,10 @@ class MachineService final : public Service {
 
   void execute(std::span<const Command> commands, Replies& replies) override {
     for (const Command& command : commands) {
-      if (!machine_->reads_only(text(command.body))) hash_.reset();
+      if (!machine_->reads_only(text(command.body))) {
+        hash_.reset();
+        keeps_padding_ = replies.feature_level() < kZeroPaddingLevel;
+      }
       const StateMachine::Reply reply =
           machine_->execute_at_version(replies.version(), text(command.body));
       const auto bytes =
@@ -151,7 +160,7 @@ class MachineService final : public Service {
     constexpr std::uint64_t kPageBytes = 4'096;
     constexpr std::uint64_t kLineBytes = 64;
     if (wanted_ == 0) {
-      HashWriter writer;
+      HashWriter writer(keeps_padding_);
       machine_->save(writer);
       wanted_ = segments_for(std::min(writer.bytes() / 8 * 9, state_bytes_max_));  // it may grow
     }
@@ -168,7 +177,7 @@ class MachineService final : public Service {
     return false;
   }
   Status before_segments_copied() override {
-    SegmentWriter writer(*segments_);
+    SegmentWriter writer(*segments_, keeps_padding_);
     machine_->save(writer);
     const std::uint64_t bytes = writer.end();
     const std::string takes = "the state of service '" + name_ + "' takes " +
@@ -192,9 +201,11 @@ class MachineService final : public Service {
     hash_.reset();
     machine_.reset();  // there may be no room for both
     machine_ = make_();
+    keeps_padding_ = false;
     if (ids->empty()) return {};
     SegmentReader reader(*segments_, *ids);
     machine_->load(reader);
+    keeps_padding_ = reader.has_read_padding();
     if (reader.more()) reader.fail("it leaves some of what save() wrote unread");
     if (!reader.status()) {
       return Error{
@@ -214,7 +225,7 @@ class MachineService final : public Service {
   }
   /// Differs from the other if a command changed the state that is said to only read.
   void recompute_hashes(std::span<ContentHash> per_class) const override {
-    HashWriter writer;
+    HashWriter writer(keeps_padding_);
     machine_->save(writer);
     const std::uint64_t hash = writer.end();
     if (!hash_) hash_ = hash;
@@ -254,6 +265,8 @@ class MachineService final : public Service {
   const std::uint64_t state_bytes_max_;
   const MakeStateMachine make_;
   std::unique_ptr<StateMachine> machine_;
+  /// It follows the level of the last write. A loaded state is saved as it came, to keep its hash.
+  bool keeps_padding_ = false;
   std::optional<SegmentStore> segments_;
   std::uint32_t wanted_ = 0;                   // segments for the next copy
   std::uint64_t touched_ = 0;                  // bytes of them

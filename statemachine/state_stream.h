@@ -1,11 +1,15 @@
 // A state machine's state as bytes: StateWriter takes what save() puts, StateReader gives it to
-// load(), in the same order. Numbers, text, pairs, standard containers of these, and whatever has
-// save() and load() of its own. See state_machine.h.
+// load(), in the same order. They handle numbers, times, text, pairs, optionals, standard
+// containers of these, and whatever has save() and load() of its own. See state_machine.h.
 #pragma once
 
 #include <algorithm>
+#include <array>
+#include <chrono>
 #include <cstdint>
 #include <cstring>
+#include <limits>
+#include <optional>
 #include <ranges>
 #include <span>
 #include <string>
@@ -26,6 +30,19 @@ class StateReader;
 namespace kinds {
 template <typename T>
 constexpr bool kNumber = std::is_arithmetic_v<T> || std::is_enum_v<T>;
+/// The bytes at the end of a number that have no meaning. Only the long double of x86 has any.
+template <typename T>
+constexpr std::size_t kPaddingBytes = 0;
+template <>
+inline constexpr std::size_t kPaddingBytes<long double> =
+    std::numeric_limits<long double>::digits == 64 ? sizeof(long double) - 10 : 0;
+template <typename T>
+concept Duration = std::is_same_v<T, std::chrono::duration<typename T::rep, typename T::period>>;
+template <typename T>
+concept TimePoint =
+    std::is_same_v<T, std::chrono::time_point<typename T::clock, typename T::duration>>;
+template <typename T>
+concept Optional = std::is_same_v<T, std::optional<typename T::value_type>>;
 template <typename T>
 concept Saves = requires(const T& value, StateWriter& out) {
   value.save(out);
@@ -89,6 +106,8 @@ class StateWriter {
 
  protected:
   StateWriter() = default;
+  /// Below feature level 6, the padding of a number is written as it lies in memory.
+  explicit StateWriter(bool keeps_padding) : keeps_padding_(keeps_padding) {}
   ~StateWriter() = default;
   /// The room is full: more of it.
   virtual std::span<std::byte> next() = 0;
@@ -100,7 +119,14 @@ class StateWriter {
     if constexpr (kinds::Saves<T>) {
       value.save(*this);
     } else if constexpr (kinds::kNumber<T>) {
-      write(std::as_bytes(std::span(&value, 1)));
+      put_numbers(&value, 1);
+    } else if constexpr (kinds::Duration<T>) {
+      put_one(value.count());
+    } else if constexpr (kinds::TimePoint<T>) {
+      put_one(value.time_since_epoch());
+    } else if constexpr (kinds::Optional<T>) {
+      put_one(value.has_value());
+      if (value) put_one(*value);
     } else if constexpr (kinds::Tuple<T>) {
       std::apply([this](const auto&... each) { this->put(each...); }, value);
     } else if constexpr (kinds::Container<T>) {
@@ -111,7 +137,7 @@ class StateWriter {
         put_one(static_cast<std::uint64_t>(std::ranges::distance(value)));
       }
       if constexpr (kinds::kFlat<T>) {
-        write(std::as_bytes(std::span(std::ranges::data(value), std::ranges::size(value))));
+        put_numbers(std::ranges::data(value), std::ranges::size(value));
       } else {
         for (const std::ranges::range_value_t<T>& each : value) put_one(each);
       }
@@ -121,6 +147,17 @@ class StateWriter {
                     "save(StateWriter&) const and load(StateReader&).");
     }
   }
+  template <typename T>
+  void put_numbers(const T* numbers, std::size_t count) {
+    constexpr std::array<std::byte, kinds::kPaddingBytes<T>> kZeros{};
+    if (kZeros.empty() || keeps_padding_) return write(std::as_bytes(std::span(numbers, count)));
+    for (const T& number : std::span(numbers, count)) {
+      write(std::as_bytes(std::span(&number, 1)).first(sizeof(T) - kZeros.size()));
+      write(kZeros);
+    }
+  }
+
+  bool keeps_padding_ = false;
 };
 
 class StateReader {
@@ -168,6 +205,8 @@ class StateReader {
   ~StateReader() = default;
   /// What follows; called only if there is something.
   virtual std::span<const std::byte> next() = 0;
+  /// Whether any number so far had padding that was not zero.
+  bool has_read_padding() const { return has_read_padding_; }
   std::uint64_t left_;
 
  private:
@@ -178,7 +217,14 @@ class StateReader {
     } else if constexpr (std::is_same_v<T, bool>) {
       value = get<std::uint8_t>() != 0;
     } else if constexpr (kinds::kNumber<T>) {
-      read(std::as_writable_bytes(std::span(&value, 1)));
+      get_numbers(&value, 1);
+    } else if constexpr (kinds::Duration<T>) {
+      value = T(get<typename T::rep>());
+    } else if constexpr (kinds::TimePoint<T>) {
+      value = T(get<typename T::duration>());
+    } else if constexpr (kinds::Optional<T>) {
+      value.reset();
+      if (get<bool>()) value.emplace(get<typename T::value_type>());
     } else if constexpr (kinds::Tuple<T>) {
       std::apply([this](auto&... each) { this->get(each...); }, value);
     } else if constexpr (kinds::Container<T> && kinds::Grows<T>) {
@@ -202,13 +248,24 @@ class StateReader {
     }
     if constexpr (kinds::kFlat<T>) {
       values.resize(count);
-      read(std::as_writable_bytes(std::span(std::ranges::data(values), count)));
+      get_numbers(std::ranges::data(values), count);
     } else {
       for (; count > 0 && status_.ok(); --count) values.insert(values.end(), get<Each>());
     }
   }
+  template <typename T>
+  void get_numbers(T* numbers, std::size_t count) {
+    read(std::as_writable_bytes(std::span(numbers, count)));
+    if constexpr (kinds::kPaddingBytes<T> != 0) {
+      for (const T& number : std::span(numbers, count)) {
+        const auto padding = std::as_bytes(std::span(&number, 1)).last(kinds::kPaddingBytes<T>);
+        for (const std::byte each : padding) has_read_padding_ |= each != std::byte{};
+      }
+    }
+  }
 
   std::span<const std::byte> ahead_;
+  bool has_read_padding_ = false;
   Status status_;
 };
 

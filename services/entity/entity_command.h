@@ -38,6 +38,12 @@ class EntityCommand {
   }
   bool writes() const { return writes_; }
   const Route& route() const { return route_; }
+  /// Visits the key classes of a call or a timer request, and may repeat one.
+  template <typename Visit>
+  void for_each_class(const Visit& visit) const {
+    if (route_.first_class == route_.last_class) return visit(route_.first_class);
+    for (const std::string& name : entities()) visit(kv::class_of(entity_hash(name)));
+  }
   /// What EntityService::execute() may add.
   std::uint32_t call_growth_max() const { return call_growth_max_; }
 

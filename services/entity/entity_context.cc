@@ -2,6 +2,7 @@
 // Each method checks the rules of the invocation, and then works on an OpenEntity.
 #include <algorithm>
 #include <array>
+#include <utility>
 
 #include "services/entity/open_entity.h"
 #include "services/kv/kv_key_space.h"
@@ -21,8 +22,19 @@ EntityService::Context& EntityService::Context::other(std::string_view entity) {
                                 "timer can use only its own entity");
 }
 
-entity::ByteMap EntityService::Context::byte_map(std::string_view map_name) {
-  return entity::ByteMap(open_.map(map_name));
+entity::ByteMap EntityService::Context::byte_map(std::string_view map_name,
+                                                 const std::string& shape) {
+  return {open_.map(map_name), open_.catalog().is_active() ? &shape : nullptr};
+}
+
+void EntityService::Context::erase_entity() {
+  open_.invocation().require_write("erase_entity()");
+  if (!open_.catalog().is_active()) {
+    open_.invocation().refuse(CommandStatus::kFailed,
+                              "erase_entity() needs feature level 6: run `annulus cluster upgrade` "
+                              "once all nodes have this release");
+  }
+  open_.erase();
 }
 
 std::uint64_t EntityService::Context::next_id() {
@@ -103,12 +115,31 @@ std::uint64_t ByteMap::size() const { return map_->items.size(); }
 
 std::uint64_t ByteMap::changes() const { return map_->changes; }
 
+inline void ByteMap::check_shape() const {
+  if (map_->checked_shape != shape_ && !map_->items.empty()) compare_shapes();
+}
+
+void ByteMap::compare_shapes() const {
+  CHECK(shape_ != nullptr);
+  const std::optional<std::string_view> stored = map_->catalog.shape_of(map_->name);
+  if (stored && *stored != *shape_) {
+    const bool has_same_key = stored->starts_with(shape_->substr(0, shape_->find(':') + 1));
+    std::string text = has_same_key ? "has a value" : "has a key";
+    text.append(" that was stored with another type: it holds <").append(*stored);
+    text.append(">, and is used as <").append(*shape_);
+    fail(text.append(">. Keep its types, or move the entries to a new map").c_str());
+  }
+  map_->checked_shape = shape_;
+}
+
 ByteMap::Place ByteMap::search(std::string_view key) const {
+  check_shape();
   const kv::Position position = map_->items.search(key);
   return {position.rank, position.found};
 }
 
 ByteMap::Entry ByteMap::at(std::uint64_t rank) const {
+  check_shape();
   const kv::Item item = map_->items.at(rank);
   return {item.key, item.value};
 }
@@ -118,6 +149,11 @@ bool ByteMap::put(std::string_view key, std::string_view value) {
   invocation.require_write("put()");
   invocation.require_size("an entry of a map", key.size() + value.size(),
                           EntityService::kMessageBytesMax);
+  check_shape();
+  if (shape_ != nullptr && map_->items.empty()) {
+    map_->catalog.add(map_->name, *shape_);
+    map_->checked_shape = shape_;
+  }
   const std::uint64_t before = map_->items.weight();
   const bool is_new = map_->items.put(key, value);
   ++map_->changes;
@@ -128,11 +164,22 @@ bool ByteMap::put(std::string_view key, std::string_view value) {
 bool ByteMap::erase(std::string_view key) {
   Invocation& invocation = map_->invocation;
   invocation.require_write("erase()");
+  check_shape();
   const std::uint64_t before = map_->items.weight();
   const bool was_present = map_->items.remove(key);
+  if (was_present && map_->items.empty()) map_->catalog.remove(map_->name);
   ++map_->changes;
   invocation.map_growth += invocation.note_growth(before, map_->items.weight());
   return was_present;
+}
+
+void ByteMap::clear() {
+  map_->invocation.require_write("clear()");
+  map_->clear();
+}
+
+void ByteMap::keep_alive(std::shared_ptr<const void> object) const {
+  map_->invocation.kept_alive.push_back(std::move(object));
 }
 
 void ByteMap::fail(const char* predicate) const {

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <cstring>
+#include <deque>
 #include <functional>
 #include <map>
 #include <random>
@@ -32,6 +34,7 @@ class Scripted final : public EntityService {
   static constexpr std::uint64_t kThrows = 7;
   static constexpr std::uint64_t kRepeats = 8;
   static constexpr std::uint64_t kTrespasses = 9;
+  static constexpr std::uint64_t kDeletes = 13;
 
   std::function<void(Context&)> custom;  // The step "custom" calls this.
 
@@ -55,6 +58,10 @@ class Scripted final : public EntityService {
       if (step == "to") c = &c->other(std::string(1, static_cast<char>('a' + n)));
       if (step == "put") map.put(n, std::string(n, 'v'));
       if (step == "erase") map.erase(n);
+      if (step == "clear") map.clear();
+      if (step == "delete") c->erase_entity();
+      if (step == "map") c->map<int, std::string>(std::to_string(n)).put(0, std::string(n, 'm'));
+      if (step == "last" && !map.empty()) reply += std::to_string(map.rbegin()->first);
       if (step == "size") reply += std::to_string(map.size());
       if (step == "id") reply += std::to_string(c->next_id());
       if (step == "random") reply += std::to_string(c->random());
@@ -74,6 +81,7 @@ class Scripted final : public EntityService {
   /// From id 10,000 on, a timer stores as many bytes as its id has beyond that.
   void on_timer(Context& c, std::uint64_t id) const override {
     c.emit(std::to_string(id));
+    if (id == kDeletes) c.erase_entity();
     if (id == kThrows) throw std::runtime_error("late");
     if (id == kRepeats) c.set_timer(id, c.now());
     if (id == kTrespasses) c.other("b");
@@ -94,7 +102,7 @@ class EntityTest : public testing::Test, public HintSink {
   Answer run(const std::string& body) {
     Replies::Entry entry{};
     Replies replies(memory_, {&entry, 1}, static_cast<std::uint32_t>(memory_.size()));
-    replies.set_versions(consensus::kNewestLevel, version_);
+    replies.set_versions(level_, version_);
     replies.set_origin(instance_, nullptr);
     replies.set_hints(this);
     const Command command{nullptr, kv::bytes(body)};
@@ -146,6 +154,7 @@ class EntityTest : public testing::Test, public HintSink {
   EventCursor cursor_;
   std::uint64_t instance_ = 1;
   std::uint16_t version_ = 1;
+  std::uint16_t level_ = consensus::kNewestLevel;
 };
 
 TEST_F(EntityTest, AMapBehavesLikeStdMap) {
@@ -166,6 +175,16 @@ TEST_F(EntityTest, AMapBehavesLikeStdMap) {
       ASSERT_EQ(found->first, wanted->first);
     }
     ASSERT_EQ(found == map.end(), wanted == model.end());
+    auto below = map.rbegin_below(key);
+    auto before = std::make_reverse_iterator(model.lower_bound(key));
+    for (int i = 0; i < 3 && before != model.rend(); ++i, ++below, ++before) {
+      ASSERT_EQ(below->first, before->first);
+    }
+    ASSERT_EQ(below == map.rend(), before == model.rend());
+    if (random() % 500 == 0) {
+      map.clear();
+      model.clear();
+    }
     const Value value(random() % 20 == 0 ? 3'000 : random() % 100, 7);
     if (random() % 3 == 0) {
       ASSERT_EQ(map.erase(key), model.erase(key) == 1);
@@ -193,8 +212,147 @@ TEST_F(EntityTest, AnIteratorSurvivesChanges) {
   EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
 }
 
-TEST_F(EntityTest, AMisusedMapIsExplained) {
+TEST_F(EntityTest, AReversedLoopSurvivesChanges) {
+  run("a: put 0 put 1 put 3 put 4 put 5");
+  std::vector<std::uint32_t> seen;
+  service_->custom = [&](Context& c) {
+    auto map = c.map<std::uint32_t, std::string>("m");
+    for (const auto& [key, value] : map.reversed()) {
+      if (key == 5) map.erase(4);
+      if (key == 3) map.put(2, "");
+      if (key == 1) map.clear();
+      seen.push_back(key);
+    }
+  };
+  EXPECT_EQ(run("a: custom 0 custom 0 size 0").bytes, "0");
+  EXPECT_EQ(seen, (std::vector<std::uint32_t>{5, 3, 2, 1}));
+}
+
+TEST_F(EntityTest, AnEntryOutlivesAnIteratorWithoutAName) {
+  static_assert(std::ranges::input_range<EntityMap<int, int>>);
+  service_->custom = [](Context& c) {
+    auto map = c.map<std::uint32_t, std::string>("m");
+    const auto& [key, first] = *map.begin();
+    const std::string& second = map.upper_bound(key)->second;
+    const std::string_view last = (*map.rbegin()).second;
+    map.clear();
+    EXPECT_EQ((first + second).append(last), std::string(40 + 41 + 42, 'v'));
+  };
+  EXPECT_EQ(run("a: put 40 put 41 put 42 custom 0").status, kOk);
+}
+
+TEST_F(EntityTest, TimesAndOptionalsAreKeysAndValues) {
+  using std::chrono::seconds;
+  using Key = std::optional<EntityService::Time>;
+  using Value = std::pair<seconds, Key>;
+  service_->custom = [](Context& c) {
+    const std::vector<std::pair<Key, Value>> sorted{{std::nullopt, {seconds(-1), c.now()}},
+                                                    {c.now() - seconds(9), {}},
+                                                    {c.now(), {seconds(1), std::nullopt}}};
+    auto map = c.map<Key, Value>("times");
+    for (const auto& [key, value] : sorted) map.put(key, value);
+    EXPECT_TRUE(std::ranges::equal(map, sorted));
+  };
+  EXPECT_EQ(run("a: custom 0").status, kOk);
+}
+
+TEST_F(EntityTest, PaddingIsZeroedFromLevel6On) {
+  const auto state_with = [this](int padding) {
+    service_->custom = [padding](Context& c) {
+      std::vector<long double> value{1.5L};
+      std::memset(reinterpret_cast<char*>(value.data()) + 10, padding,
+                  kinds::kPaddingBytes<long double>);
+      c.map<int, std::vector<long double>>("many").put(0, value);
+      c.map<int, long double>("one").put(0, value[0]);
+      EXPECT_EQ((c.map<int, long double>("one").find(0)), 1.5L);
+    };
+    run("a: custom 0");
+    return hashes(*engine_);
+  };
+  level_ = 5;
+  EXPECT_EQ(state_with(1) == state_with(2), kinds::kPaddingBytes<long double> == 0);
+  level_ = 6;
+  EXPECT_TRUE(state_with(1) == state_with(2));
+}
+
+TEST(MapShape, IsStoredAndSoNeverChanges) {
+  struct Opaque {
+    void save(StateWriter& /*out*/) const {}
+  };
+  struct Nested : std::vector<Nested> {};
+  EXPECT_EQ((map_shape<std::pair<int, CommandStatus>, std::string>()), "i32,u8:[u8]");
+  EXPECT_EQ((map_shape<bool, std::map<char, std::array<float, 3>>>()), "bool:[u8,3[f32]]");
+  EXPECT_EQ((map_shape<EntityService::Time, std::optional<Opaque>>()),
+            "time i64*1s/1000:(struct)?");
+  EXPECT_LT((map_shape<int, Nested>().size()), 600U);
+}
+
+TEST_F(EntityTest, AMapKeepsItsShapeUntilItIsEmpty) {
   run("a: put 1");
+  service_->custom = [](Context& c) { c.map<int, std::string>("m").contains(1); };
+  expect_error("a?: custom 0", kFailed, "it holds <u32:[u8]>, and is used as <i32:[u8]>");
+  service_->custom = [](Context& c) { c.map<int, std::string>("m").erase(1); };
+  expect_error("a: custom 0", kFailed, "has a key");
+  service_->custom = [](Context& c) { c.map<std::uint32_t, std::deque<char>>("m").put(1, {}); };
+  EXPECT_EQ(run("a: custom 0").status, kOk);
+  service_->custom = [](Context& c) { c.map<std::uint32_t, double>("m").put(2, 0); };
+  expect_error("a: custom 0", kFailed, "has a value");
+  expect_error("a: clear 0 custom 0 put 1", kFailed, "has a value");
+  EXPECT_EQ(run("a: erase 1 custom 0").status, kOk);
+}
+
+TEST_F(EntityTest, ADeletionLeavesNothingOfAnyLevel) {
+  run("a: delete 0");
+  level_ = 5;
+  run("a {a}x: map 1 map 5000 put 1");
+  run("{a}x: put 1 map 1");
+  expect_error("a: delete 0", kFailed, "needs feature level 6");
+  level_ = 6;
+  for (int i = 0; i < 300; ++i) ASSERT_EQ(run("a: map " + std::to_string(i)).status, kOk);
+  expect_error("a: delete 0 throw 0", kFailed, "thrown");
+  EXPECT_EQ(run("a: put 2 size 0 timer 5 keep 1 delete 0 size 0").bytes, "20");
+  EXPECT_EQ(run("{a}x: size 0 delete 0").bytes, "1");
+  EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
+}
+
+TEST_F(EntityTest, ADeletionFindsTheOldMapsThatARollbackHasRestored) {
+  level_ = 5;
+  run("a: map 1");
+  level_ = 6;
+  service_->custom = [](Context& c) { c.map<int, std::string>("1").clear(); };
+  const auto cleared = speculate("a: custom 0");
+  engine_->apply_inverse(0, speculate("{a}x: delete 0"));
+  engine_->apply_inverse(0, cleared);
+  expect_error("a {a}x: custom 0 map 1 delete 0 throw 0", kFailed, "thrown");
+  run("a: delete 0");
+  EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
+}
+
+TEST_F(EntityTest, AfterADeletionNoIdRepeatsAndOldCursorsAreRefused) {
+  run("a: id 0 emit 1 put 100");
+  events();
+  make_full();
+  hints_.clear();
+  EXPECT_EQ(run("a: delete 0").status, kOk);
+  EXPECT_EQ(hints_, std::vector{event_topic(1, "a")});
+  expect_error(read_events_request("a", cursor_, 1), kNotFound, "subscribe again");
+  EXPECT_EQ(run("a: id 0 emit 2").bytes, "2");
+  expect_error(read_events_request("a", cursor_, 1), kNotFound, "subscribe again");
+  EXPECT_EQ(events(kOldestEvent), Texts{"ee"});
+}
+
+TEST_F(EntityTest, ATimerCanDeleteItsEntityWithItsOtherTimers) {
+  run("a: put 1 timer 13 timer 14");
+  tick(2'000);
+  EXPECT_EQ(run("a: size 0").bytes, "0");
+  EXPECT_EQ(counter("timers"), 1U);
+  EXPECT_EQ(tick(3'000).earliest_ms, 0U);
+}
+
+TEST_F(EntityTest, AMisusedMapIsExplained) {
+  level_ = 5;  // The map gets no shape, so only the sizes of its entries show a mistake.
+  run("a: put 1");
+  level_ = 6;
   service_->custom = [](Context& c) { c.map<std::uint32_t, int>("m").find(1); };
   expect_error("a: custom 0", kFailed, "map 'm' has a value that was stored with another type");
   service_->custom = [](Context& c) { c.map<std::uint64_t, std::string>("m").begin(); };
@@ -239,7 +397,7 @@ TEST_F(EntityTest, EachEntityHasItsOwnRandomNumbers) {
 
 TEST_F(EntityTest, AReadCannotWrite) {
   for (const std::string step :
-       {"put", "erase", "id", "timer", "cancel", "emit", "keep", "count"}) {
+       {"put", "erase", "id", "timer", "cancel", "emit", "keep", "count", "clear", "delete"}) {
     expect_error("a?: " + step + " 1", kFailed, "only reads");
   }
   EXPECT_EQ(run("a?: random 0").status, kOk);
@@ -486,7 +644,7 @@ Texts random_commands(std::uint64_t seed) {
   const std::vector<std::pair<std::string, std::uint32_t>> steps{
       {"put", 200}, {"put", 200},  {"put", 9'000}, {"erase", 200},    {"erase", 200}, {"size", 1},
       {"id", 1},    {"random", 1}, {"timer", 20},  {"timer", 19'000}, {"cancel", 20}, {"emit", 400},
-      {"keep", 30}, {"count", 5},  {"to", 4},      {"status", 3}};
+      {"keep", 30}, {"count", 5},  {"to", 4},      {"status", 3},     {"map", 9},     {"last", 1}};
   const Texts names{"a", "b", "c", "d", "{a}x"};
   std::mt19937_64 random(seed);
   Texts all;
@@ -501,6 +659,7 @@ Texts random_commands(std::uint64_t seed) {
     for (std::uint64_t left = random() % 6; left > 0; --left) {
       const auto& [step, bound] = steps[random() % steps.size()];
       command += ' ' + step + ' ' + std::to_string(random() % bound);
+      if (random() % 150 == 0) command += random() % 2 == 0 ? " delete 0" : " clear 0";
     }
   }
   return all;

@@ -62,7 +62,11 @@ EntityExecutor::Reply EntityExecutor::dispatch(const EntityCommand& command,
   if (!shared_.held.has(classes)) return CommandStatus::kOtherPartition;
   if (const auto& error = command.error()) return *error;
   invocation_.writes = command.writes();
-  return command.writes() ? write(command, memory) : read(command);
+  if (!command.writes()) return read(command);
+  command.for_each_class([this](std::uint32_t c) { shared_.unlisted.before_write(store_, c); });
+  Reply reply = write(command, memory);
+  command.for_each_class([this](std::uint32_t c) { shared_.unlisted.after_write(store_, c); });
+  return reply;
 }
 
 EntityExecutor::Reply EntityExecutor::timer_status(const KeyClasses& part) {
@@ -87,7 +91,7 @@ OpenEntities EntityExecutor::open(std::span<const std::string> names) {
   for (auto name = names.begin(); name != names.end(); ++name) {
     if (std::find(names.begin(), name, *name) != name) continue;
     if (count == entities_.size()) {
-      entities_.push_back(std::make_unique<OpenEntity>(store_, invocation_));
+      entities_.push_back(std::make_unique<OpenEntity>(store_, invocation_, shared_.unlisted));
     }
     entities_[count++]->open({*name, kv::class_of(entity_hash(*name))});
   }

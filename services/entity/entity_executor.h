@@ -25,6 +25,7 @@ struct SharedByExecutors {
   kv::KvTable& table;
   const KeyClasses& held;
   EntityCounters counters{};
+  UnlistedMaps unlisted{};
 };
 
 /// The weight of the whole state before a command, and its limit.

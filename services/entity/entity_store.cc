@@ -54,6 +54,19 @@ void EntityStore::open(kv::Collection& collection, const EntityName& entity, Par
                   table_.find(table_.locate(key.hash), key.bytes));
 }
 
+void EntityStore::for_each_map(
+    std::uint32_t key_class,
+    const std::function<void(const EntityName&, std::string_view)>& visit) const {
+  for (const kv::Place place : table_.directory().places(key_class)) {
+    table_.index().at(place).for_each_live([&](const kv::KvEntry& entry) {
+      const std::string_view key = kv::as_text(entry.key_span()).substr(sizeof(ClassTag));
+      if (static_cast<Part>(key[0]) != Part::kMap) return;
+      const std::size_t name_bytes = static_cast<std::uint8_t>(key[1]);
+      visit({key.substr(2, name_bytes), key_class}, key.substr(2 + name_bytes));
+    });
+  }
+}
+
 EntityRecord EntityStore::load_record(const EntityName& entity) {
   const Key key = make_key(entity, Part::kRecord);
   const kv::KvEntry* const entry = table_.find(table_.locate(key.hash), key.bytes);

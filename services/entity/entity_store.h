@@ -5,6 +5,7 @@
 
 #include <array>
 #include <cstdint>
+#include <functional>
 #include <string_view>
 
 #include "services/kv/collections/collection.h"
@@ -19,6 +20,7 @@ enum class Part : std::uint8_t {
   kTimersByTime = 4,  // see TimerQueue
   kTimersById = 5,
   kClassTimers = 6,  // see ClassTimers; the entity's name is empty
+  kCatalog = 7,      // see MapCatalog
 };
 
 struct EntityName {
@@ -45,6 +47,14 @@ class EntityStore {
             std::string_view map_name = {});
   EntityRecord load_record(const EntityName& entity);
   void store_record(const EntityName& entity, const EntityRecord& record);
+
+  std::uint16_t feature_level() const { return owner_.feature_level; }
+  const ContentHash& hash_of_class(std::uint32_t key_class) const {
+    return table_.directory().state(key_class).hash;
+  }
+  /// Reads every key of the class. `visit` gets an entity and a map's name, and must not write.
+  void for_each_map(std::uint32_t key_class,
+                    const std::function<void(const EntityName&, std::string_view)>& visit) const;
 
  private:
   struct Key {

@@ -17,6 +17,13 @@ void EventLog::keep(std::uint32_t count) {
   trim();
 }
 
+void EventLog::clear(std::uint64_t now_ms) {
+  // Even a subscriber who has seen everything misses this event, and so learns of the deletion.
+  if (record_.event_last != 0) append("", now_ms);
+  items_.erase(0, items_.size());
+  record_.event_limit = 0;
+}
+
 void EventLog::trim() {
   const std::uint64_t kept =
       record_.event_limit == 0 ? EntityService::Context::kEventsKept : record_.event_limit - 1;

@@ -24,6 +24,8 @@ class EventLog {
   std::uint64_t weight() const { return items_.weight(); }
   void append(std::string_view event, std::uint64_t now_ms);
   void keep(std::uint32_t count);
+  /// Drops all events and the limit, and makes every cursor into them too late.
+  void clear(std::uint64_t now_ms);
   /// Answers read_events_request().
   EntityService::Reply read(EventCursor from, std::uint32_t count_max) const;
 

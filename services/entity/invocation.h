@@ -62,7 +62,8 @@ struct Invocation {
   std::int64_t item_growth = 0;  // of maps, timers and events
   std::int64_t map_growth = 0;
   std::optional<EntityService::Reply> refusal;
-  std::vector<PendingCount> counts;  // of all calls of the current command
+  std::vector<PendingCount> counts;                     // of all calls of the current command
+  std::vector<std::shared_ptr<const void>> kept_alive;  // see ByteMap::keep_alive()
 };
 
 /// Puts a name of any bytes into quotes, in a form that is safe for a log.

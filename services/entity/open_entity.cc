@@ -1,9 +1,26 @@
 #include "services/entity/open_entity.h"
 
+#include <algorithm>
 #include <cstring>
 #include <utility>
 
 namespace annulus::statemachine::entity {
+
+void OpenMap::open(EntityStore& store, const EntityName& entity, std::string_view map_name) {
+  store.open(items, entity, Part::kMap, map_name);
+  name = items.stored_key();
+  name.remove_prefix(name.size() - map_name.size());
+  checked_shape = nullptr;
+}
+
+void OpenMap::clear() {
+  if (items.empty()) return;
+  const std::uint64_t before = items.weight();
+  items.erase(0, items.size());
+  catalog.remove(name);
+  ++changes;
+  invocation.map_growth += invocation.note_growth(before, items.weight());
+}
 
 void OpenEntity::commit() {
   for (std::size_t i = 0; i < maps_open_; ++i) maps_[i]->items.commit();
@@ -21,6 +38,24 @@ void OpenEntity::accept(ClassTimers& class_timers) {
   accepted_ = record_;
 }
 
+void OpenEntity::erase() {
+  const std::span in_use(maps_.data(), maps_open_);
+  for (const auto& each : in_use) each->clear();
+  // An entity may have more maps than a command can keep open.
+  OpenMap other(invocation_, catalog_);
+  for (const std::string& map_name : catalog_.possible_names()) {
+    const auto is_same = [&map_name](const auto& each) { return each->name == map_name; };
+    if (std::ranges::any_of(in_use, is_same)) continue;
+    other.open(store_, name_, map_name);
+    other.clear();
+    other.items.commit();
+  }
+  const std::uint64_t before = timers().weight() + events().weight();
+  timers_.clear();
+  events_.clear(now_ms());
+  invocation_.note_growth(before, timers_.weight() + events_.weight());
+}
+
 OpenMap& OpenEntity::map(std::string_view map_name) {
   for (std::size_t i = 0; i < maps_open_; ++i) {
     if (maps_[i]->name == map_name) return *maps_[i];
@@ -31,11 +66,9 @@ OpenMap& OpenEntity::map(std::string_view map_name) {
                        "it uses more than " + std::to_string(maps_open_) +
                            " maps of one entity. Use one map whose keys are pairs");
   }
-  if (maps_open_ == maps_.size()) maps_.push_back(std::make_unique<OpenMap>(invocation_));
+  if (maps_open_ == maps_.size()) maps_.push_back(std::make_unique<OpenMap>(invocation_, catalog_));
   OpenMap& opened = *maps_[maps_open_++];
-  store_.open(opened.items, name_, Part::kMap, map_name);
-  opened.name = opened.items.stored_key();
-  opened.name.remove_prefix(opened.name.size() - map_name.size());
+  opened.open(store_, name_, map_name);
   return opened;
 }
 

@@ -10,23 +10,31 @@
 #include "services/entity/entity_store.h"
 #include "services/entity/event_log.h"
 #include "services/entity/invocation.h"
+#include "services/entity/map_catalog.h"
 #include "services/entity/timer_queue.h"
 
 namespace annulus::statemachine::entity {
 
 /// What a ByteMap refers to.
 struct OpenMap {
-  explicit OpenMap(Invocation& its_invocation) : invocation(its_invocation) {}
+  OpenMap(Invocation& its_invocation, MapCatalog& its_catalog)
+      : invocation(its_invocation), catalog(its_catalog) {}
+
+  void open(EntityStore& store, const EntityName& entity, std::string_view map_name);
+  void clear();
 
   Invocation& invocation;
-  std::string_view name;  // It lies in the collection's key.
+  MapCatalog& catalog;
+  const std::string* checked_shape = nullptr;  // The entries may be used with this shape.
+  std::string_view name;                       // It lies in the collection's key.
   std::uint64_t changes = 0;
   kv::Collection items;
 };
 
 class OpenEntity {
  public:
-  OpenEntity(EntityStore& store, Invocation& invocation) : store_(store), invocation_(invocation) {}
+  OpenEntity(EntityStore& store, Invocation& invocation, UnlistedMaps& unlisted)
+      : store_(store), invocation_(invocation), catalog_(store, name_, unlisted) {}
 
   /// Begins to work on an entity as the table has it. The name must stay valid.
   void open(const EntityName& name) {
@@ -42,7 +50,11 @@ class OpenEntity {
   void close() {
     maps_open_ = 0;
     are_timers_open_ = are_events_open_ = false;
+    catalog_.close();
+    invocation_.kept_alive.clear();
   }
+  /// Removes everything but the numbers that must not repeat.
+  void erase();
 
   const EntityName& name() const { return name_; }
   std::uint64_t now_ms() const { return store_.now_ms(name_.key_class); }
@@ -55,6 +67,7 @@ class OpenEntity {
   EntityService::Context& context() { return context_; }
   Invocation& invocation() { return invocation_; }
   EntityRecord& record() { return record_; }
+  const MapCatalog& catalog() const { return catalog_; }
   OpenMap& map(std::string_view map_name);
   TimerQueue& timers();
   EventLog& events();
@@ -64,6 +77,7 @@ class OpenEntity {
   Invocation& invocation_;
   EntityService::Context context_{*this};
   EntityName name_;
+  MapCatalog catalog_;
   EntityRecord record_;
   EntityRecord accepted_;  // the record before the current invocation
   std::vector<std::unique_ptr<OpenMap>> maps_;

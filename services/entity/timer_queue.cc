@@ -47,6 +47,11 @@ bool TimerQueue::cancel(std::uint64_t id) {
   return true;
 }
 
+void TimerQueue::clear() {
+  by_time_.erase(0, by_time_.size());
+  by_id_.erase(0, by_id_.size());
+}
+
 ClassTimers::First ClassTimers::first(std::uint32_t key_class) {
   store_.open(index_, {"", key_class}, Part::kClassTimers);
   if (index_.empty()) return {};

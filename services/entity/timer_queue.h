@@ -23,6 +23,7 @@ class TimerQueue {
   std::uint64_t weight() const { return by_time_.weight() + by_id_.weight(); }
   void set(const Timer& timer);
   bool cancel(std::uint64_t id);
+  void clear();
 
  private:
   kv::Collection by_time_;  // The keys are the time and the id, and the values are empty.
