@@ -25,6 +25,7 @@
 #include "statemachine/class_storage.h"
 #include "statemachine/entity_service.h"
 #include "statemachine/owned_service.h"
+#include "statemachine/quoted_arguments.h"
 #include "statemachine/segment.h"
 #include "statemachine/service.h"
 #include "statemachine/state_machine.h"
@@ -50,6 +51,7 @@ using statemachine::EffectSink;
 using statemachine::EntityService;
 using statemachine::Footprint;
 using statemachine::OwnedService;
+using statemachine::quote_arguments;
 using statemachine::Replies;
 using statemachine::SegmentHeader;
 using statemachine::SegmentId;
@@ -59,5 +61,6 @@ using statemachine::ServiceVersions;
 using statemachine::StateMachine;
 using statemachine::StateReader;
 using statemachine::StateWriter;
+using statemachine::unquote_arguments;
 
 }  // namespace annulus

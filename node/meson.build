@@ -73,6 +73,7 @@ simulated_world = static_library('simulated_world', files(
 
 # annulus::simulate(), which runs an author's service in that world.
 service_simulation = static_library('service_simulation', files(
+  'simulation/entity_harness.cc',
   'simulation/recording_client.cc',
   'simulation/run_checker.cc',
   'simulation/run_history.cc',
@@ -85,6 +86,7 @@ service_simulation = static_library('service_simulation', files(
 public_headers += {'node': files(
   'cluster.h',
   'config.h',
+  'entity_harness.h',
   'gate.h',
   'remote_cluster.h',
   'services.h',

@@ -53,6 +53,9 @@ struct ServiceMaker {
   bool splits_online = false;
   /// It runs an EntityService. Only entity_service() sets this.
   bool has_entities = false;
+  /// SERVICE.CALL and SERVICE.READ make its commands with quote_arguments(), so that
+  /// unquote_arguments() gives it each argument whole. Otherwise they only put spaces between them.
+  bool quotes_arguments = false;
 };
 
 /// Registers an EntityService that `make` constructs, for each replica and client in this process.

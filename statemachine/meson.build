@@ -86,8 +86,9 @@ statemachine_sources = files(
   'storage/storage_check.cc',
   'storage/unit_table.cc',
 )
-# The exceptions of a read pass through this file.
-machine_service = static_library('machine_service', 'state_machine.cc', kwargs: with_exceptions)
+# The exceptions of a read pass through these files.
+machine_service = static_library('machine_service', 'quoted_arguments.cc', 'state_machine.cc',
+                                 kwargs: with_exceptions)
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
 statemachine = static_library('statemachine', statemachine_sources, link_whole: machine_service,
                               link_with: consensus, dependencies: codecs, kwargs: library)
@@ -110,6 +111,7 @@ public_headers += {'statemachine': files(
   'partition_layout.h',
   'partition_map.h',
   'partitioned_client.h',
+  'quoted_arguments.h',
   'segment.h',
   'service.h',
   'service_harness.h',

@@ -5,11 +5,13 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <cstring>
 #include <deque>
 #include <map>
 #include <set>
 #include <vector>
 
+#include "statemachine/quoted_arguments.h"
 #include "statemachine/service_harness.h"
 
 namespace annulus::statemachine {
@@ -157,6 +159,49 @@ TEST(StateMachine, GoesOnWithAStateThatIsTooLargeToBeCopied) {
       << copied.error().message;
   EXPECT_EQ(first->segments().count(), 0u);
   EXPECT_EQ(harness.run(*first, "?").bytes, "400");
+}
+
+/// A command fills the padding of its number.
+class PaddedRate final : public StateMachine {
+  Reply execute(std::string_view command) override {
+    std::memset(reinterpret_cast<char*>(&rate_) + 10, command[0],
+                kinds::kPaddingBytes<long double>);
+    return "";
+  }
+  void save(StateWriter& out) const override { out.put(rate_); }
+  void load(StateReader& in) override { in.get(rate_); }
+
+  long double rate_ = 1.5L;
+};
+
+TEST(StatePadding, IsZeroedFromLevel6OnAndOlderStatesKeepTheirHash) {
+  const auto hash_after = [](std::uint16_t level, const std::string& command) {
+    const auto make = [] { return std::make_unique<PaddedRate>(); };
+    const auto service = make_service("rate", 1, make, 1U << 20U);
+    ServiceHarness harness;
+    harness.set_feature_level(level);
+    harness.run(*service, command);
+    EXPECT_TRUE(Copy(*service, make_service("rate", 1, make, 1U << 20U)).made().ok());
+    ContentHash hash;
+    service->hashes({&hash, 1});
+    return hash;
+  };
+  EXPECT_EQ(hash_after(5, "a") == hash_after(5, "b"), kinds::kPaddingBytes<long double> == 0);
+  EXPECT_TRUE(hash_after(6, "a") == hash_after(6, "b"));
+}
+
+TEST(QuotedArguments, ComeBackWhole) {
+  std::vector<std::string> all{""};
+  for (std::size_t i = 0; all[i].size() < 3; ++i) {
+    for (const char each : {' ', '"', '\0'}) all.push_back(all[i] + each);
+  }
+  for (const std::string& first : all) {
+    for (const std::string& second : all) {
+      ASSERT_EQ(unquote_arguments(quote_arguments({first, second})), (std::vector{first, second}));
+    }
+  }
+  EXPECT_EQ(quote_arguments({"push", "my queue", "5\""}), "push \"my queue\" 5\"");
+  EXPECT_EQ(unquote_arguments(" a  \"b c"), (std::vector<std::string>{"a", "b c"}));
 }
 
 }  // namespace

@@ -69,11 +69,11 @@ SUPPORTING = {
     "consensus": "client_counters ring types versions",
     "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
                  "transport wire_int",
-    "node": "cluster config gate remote_cluster services simulation",
+    "node": "cluster config entity_harness gate remote_cluster services simulation",
     "services": "btree/btree_codec entity/event_subscriber kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "
                     "partition_layout partition_map partitioned_client segment service_harness "
-                    "entity_encoding entity_map entity_service state_hash "
+                    "entity_encoding entity_map entity_service quoted_arguments state_hash "
                     "state_machine state_stream storage_check",
 }
 BANNED = re.compile(r"\b(TODO|FIXME|XXX|HACK|for now|temporar(?:y|ily)|work in progress)\b", re.I)

@@ -75,7 +75,8 @@ std::vector<proxy::OwnService> own_services(const ClusterConfig& cluster) {
   for (const ServiceConfig& service : cluster.services) {
     const ServiceMaker* const maker = find_service(service.name);
     if (maker == nullptr || maker->redis) continue;
-    own.push_back({service.name, service_id(cluster.services, service.name), maker->has_entities});
+    own.push_back({service.name, service_id(cluster.services, service.name), maker->has_entities,
+                   maker->quotes_arguments});
   }
   return own;
 }

@@ -48,7 +48,7 @@ Answer SequentialService::execute(const std::string& body, bool is_read) {
   statemachine::Replies::Entry entry{};
   statemachine::Replies replies({reply_memory_.get(), kLongReplyBytesMax}, {&entry, 1},
                                 kLongReplyBytesMax);
-  replies.set_versions(consensus::kNewestLevel, service_->supported_service_versions().newest);
+  replies.set_versions(consensus::kNewestLevel, version_);
   // Without an instance the service would take this for a replay, and count no timers.
   replies.set_origin(1, nullptr);
   service_->execute({&command, 1}, replies);

@@ -29,6 +29,7 @@ class SequentialService final : public SimulatedState {
   /// The hash that the service maintains, which is quick to get.
   std::uint64_t hash() const;
   statemachine::Service& service() { return *service_; }
+  void set_version(std::uint16_t version) { version_ = version; }
 
   /// These two throw if the invariant misuses them.
   std::string read(const std::string& command) override;
@@ -38,6 +39,7 @@ class SequentialService final : public SimulatedState {
  private:
   const bool has_entities_;
   const std::unique_ptr<statemachine::Service> service_;
+  std::uint16_t version_ = service_->supported_service_versions().newest;
   const std::unique_ptr<std::byte[]> reply_memory_{new std::byte[statemachine::kLongReplyBytesMax]};
   std::vector<SimulatedWrite> writes_;
 };

@@ -5,10 +5,13 @@
 
 #include <ctime>
 #include <map>
+#include <set>
 #include <sstream>
 #include <stdexcept>
 
+#include "node/entity_harness.h"
 #include "statemachine/entity_service.h"
+#include "statemachine/quoted_arguments.h"
 
 namespace annulus::tools {
 namespace {
@@ -132,6 +135,64 @@ TEST(Simulation, CorrectServicePassesUnderEveryKindOfFault) {
   EXPECT_GT(report.recoveries, 0U);
   EXPECT_GT(report.rollbacks, 0U);
   EXPECT_EQ(simulate_bank<Mistake::kNone>(report.seed, 1).writes, report.writes);
+}
+
+/// A command is a verb and two queues. Each second, a queue drops its newest job, and the last one
+/// deletes the queue.
+class JobQueues final : public statemachine::EntityService {
+  Target target(std::string_view command) const override {
+    const std::vector<std::string> words = statemachine::unquote_arguments(command);
+    return Target::write(words.at(1)).add(words.at(2));
+  }
+  Reply execute(Context& queue, std::string_view command) const override {
+    const std::vector<std::string> words = statemachine::unquote_arguments(command);
+    if (words[0] == "clear") jobs(queue.other(words[2])).clear();
+    if (words[0] == "delete" || words[0] == "fail") queue.other(words[2]).erase_entity();
+    if (words[0] == "fail") return CommandStatus::kRefused;
+    const std::uint64_t id = queue.next_id();
+    jobs(queue).put({queue.now(), id}, std::string(900, 'j'));
+    queue.set_timer(0, queue.now() + std::chrono::seconds(1));
+    return words[1] + std::to_string(id);
+  }
+  void on_timer(Context& queue, std::uint64_t id) const override {
+    if (jobs(queue).size() <= 1) return queue.erase_entity();
+    const auto& [key, job] = *jobs(queue).rbegin();
+    jobs(queue).erase(key);
+    queue.emit(std::to_string((queue.now() - key.first).count()));
+    queue.set_timer(id, queue.now() + std::chrono::seconds(1));
+  }
+  static Map<std::pair<Time, std::uint64_t>, std::string> jobs(Context& queue) {
+    return queue.map<std::pair<Time, std::uint64_t>, std::string>("jobs");
+  }
+};
+
+TEST(Simulation, DeletedEntitiesRepeatNoId) {
+  const auto generate = [](SimulatedUser& user) {
+    const auto queue = [&user] { return user.pick({"my queue", "", "{a}x", "{a}y"}); };
+    const std::string verb = user.pick({"add", "add", "add", "add", "clear", "delete", "fail"});
+    return statemachine::quote_arguments({verb, queue(), queue()});
+  };
+  const SimulationReport report = simulate(entity_service<JobQueues>("queues"),
+                                           {.generate = generate, .runs = 2, .commands = 400});
+  EXPECT_EQ(report.failure, "");
+  EXPECT_GT(std::min({report.timers, report.recoveries, report.rollbacks}), 0U);
+  EXPECT_EQ(report.failed_timers, 0U);
+  std::set<std::string> ids;
+  for (const SimulatedWrite& write : report.writes) {
+    EXPECT_TRUE(!write.ok() || ids.insert(write.reply).second) << write.reply;
+  }
+}
+
+TEST(EntityHarness, RunsEachTimerAtItsOwnTime) {
+  EntityHarness harness(entity_service<JobQueues>("queues"));
+  for (int i = 0; i < 4; ++i) harness.run("add a a");
+  harness.advance(std::chrono::milliseconds(2'999));
+  EXPECT_EQ(harness.events("a"), (std::vector<std::string>{"1000", "2000"}));
+  EXPECT_EQ((harness.now() - EntityHarness::kStart).count(), 2'999);
+  harness.advance(std::chrono::years(10));
+  EXPECT_EQ(harness.counter("timers"), 4U);
+  EXPECT_THROW(harness.advance(std::chrono::seconds(-1)), std::invalid_argument);
+  EXPECT_THROW(EntityHarness{kv_service()}, std::invalid_argument);
 }
 
 TEST(Simulation, FullStoreRefusesTheSameCommandsEverywhere) {

@@ -6,6 +6,7 @@
 #include "services/entity/cursor_text.h"
 #include "services/redis/errors.h"
 #include "statemachine/entity_service.h"
+#include "statemachine/quoted_arguments.h"
 
 namespace annulus::proxy {
 namespace {
@@ -37,9 +38,13 @@ std::string ServiceRequest::parse(std::span<const OwnService> services, const Co
     return "ERR " + in_quotes(name) + " is no entity service, so it has no events";
   }
   shape_ = ReplyShape::kService;
-  words_ = arguments.subspan(2);
+  if (service->quotes_arguments) {
+    body_ = statemachine::quote_arguments(arguments.subspan(2));
+  } else {
+    words_ = arguments.subspan(2);
+  }
   static_assert(entity::kRequestMark.find(' ') == std::string_view::npos, "it spans no two words");
-  if (!entity::is_request(words_[0])) return {};
+  if (!entity::is_request(arguments[2])) return {};
   return "ERR the command begins with bytes that are reserved for the cluster's own requests";
 }
 
@@ -67,18 +72,18 @@ std::string ServiceRequest::parse_events(redis::Arguments arguments) {
     }
   }
   shape_ = ReplyShape::kEvents;
-  read_events_ = entity::read_events_request(arguments[2], *cursor, count_);
+  body_ = entity::read_events_request(arguments[2], *cursor, count_);
   return {};
 }
 
 std::uint32_t ServiceRequest::body_bytes() const {
-  std::size_t bytes = words_.empty() ? read_events_.size() : words_.size() - 1;
+  std::size_t bytes = words_.empty() ? body_.size() : words_.size() - 1;
   for (const std::string_view word : words_) bytes += word.size();
   return static_cast<std::uint32_t>(bytes);
 }
 
 void ServiceRequest::encode(std::span<std::byte> body) const {
-  char* at = std::ranges::copy(read_events_, reinterpret_cast<char*>(body.data())).out;
+  char* at = std::ranges::copy(body_, reinterpret_cast<char*>(body.data())).out;
   for (std::size_t i = 0; i < words_.size(); ++i) {
     if (i != 0) *at++ = ' ';
     at = std::ranges::copy(words_[i], at).out;

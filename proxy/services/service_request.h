@@ -19,6 +19,7 @@ struct OwnService {
   std::string name;
   std::uint8_t id = 0;
   bool has_entities = false;
+  bool quotes_arguments = false;
 };
 
 /// It refers to the arguments that it was made from.
@@ -43,8 +44,8 @@ class ServiceRequest {
 
   std::uint8_t service_ = 0;
   ReplyShape shape_{};
-  redis::Arguments words_;  // The body has these with spaces between them, or else read_events_.
-  std::string read_events_;
+  redis::Arguments words_;  // The body has these with spaces between them, or else body_.
+  std::string body_;
   std::uint32_t count_ = kDefaultCount;
   std::optional<std::uint64_t> block_ms_;
 };

@@ -1,9 +1,10 @@
 // Replicas execute any bytes as a call or a request of an entity service, and clients decode the
-// replies. Each line of the input is tried as all three.
+// replies. Each line of the input is tried as all three, and as quoted arguments.
 #include <sstream>
 
 #include "services/entity/entity_engine.h"
 #include "services/entity/entity_protocol.h"
+#include "statemachine/quoted_arguments.h"
 #include "statemachine/service_harness.h"
 #include "tools/example/exchange/exchange.h"
 
@@ -16,6 +17,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   std::istringstream lines(std::string(data, data + size));
   for (std::string line; std::getline(lines, line);) {
     harness.run_all(*engine, {line, std::string(entity::kRequestMark) + line});
+    statemachine::unquote_arguments(line);
+    CHECK(statemachine::unquote_arguments(statemachine::quote_arguments({line})) ==
+          std::vector{line});
     entity::decode_events(line);
     entity::decode_timer_status(line);
   }

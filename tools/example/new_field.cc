@@ -1,8 +1,10 @@
 // Adds a field to a StateMachine, and checks that the new program can run beside the old one.
+// It also adds a field to a struct in the map of an EntityService.
 #include <annulus/testing.h>
 
 #include <cstdint>
 #include <cstdio>
+#include <optional>
 #include <string>
 
 class OldVisits final : public annulus::StateMachine {
@@ -43,7 +45,49 @@ annulus::ContentHash hash_after_visit(const annulus::ServiceMaker& maker, std::u
   return hash;
 }
 
+struct Page {
+  std::uint64_t visits = 0;
+  std::optional<std::string> last_visitor;  // Only version 2 and later set this field.
+
+  void save(annulus::StateWriter& out) const {
+    out.put(visits);
+    if (last_visitor) out.put(*last_visitor);
+  }
+  void load(annulus::StateReader& in) {
+    in.get(visits);
+    if (in.more()) last_visitor = in.get<std::string>();
+  }
+};
+
+/// "PAGE VISITOR" returns the number of visits and the previous visitor.
+class Pages final : public annulus::EntityService {
+  Target target(std::string_view command) const override {
+    return Target::write(annulus::unquote_arguments(command).at(0));
+  }
+  Reply execute(Context& context, std::string_view command) const override {
+    auto stored = context.map<int, Page>("page");
+    Page page = stored.find(0).value_or(Page{});
+    std::string reply = std::to_string(++page.visits) + " " + page.last_visitor.value_or("unknown");
+    if (context.version() >= 2) page.last_visitor = annulus::unquote_arguments(command).at(1);
+    stored.put(0, page);
+    return reply;
+  }
+};
+
+bool page_gains_its_field() {
+  annulus::ServiceMaker pages = annulus::entity_service<Pages>("pages", {.oldest = 1, .newest = 2});
+  pages.quotes_arguments = true;
+  annulus::EntityHarness harness(pages);
+  const std::string visit = annulus::quote_arguments({"my page", "Ada King"});
+  harness.set_version(1);
+  harness.run(visit);
+  harness.set_version(2);
+  if (harness.run(visit).bytes != "2 unknown") return false;
+  return harness.run(visit).bytes == "3 Ada King";
+}
+
 int main() {
+  if (!page_gains_its_field()) return 1;
   annulus::ServiceMaker visits = annulus::state_machine<Visits>("visits");
   visits.versions = {.oldest = 1, .newest = 2};
 

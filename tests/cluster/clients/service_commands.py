@@ -49,7 +49,7 @@ def follow(cluster, symbol, cursor):
 
 
 def any_service_can_be_called(cluster):
-    """The words of a command are joined, and a read cannot write."""
+    """The words of a command are joined or quoted, and a read cannot write."""
     cluster.init(*hosts(1), "--log-mb", 64, "--memory-mb", 64)
     cluster.start_servers(1)
     cluster.wait_until_healthy()
@@ -61,6 +61,8 @@ def any_service_can_be_called(cluster):
     assert ask(client, "SERVICE.CALL exchange quote A") == "0 7 1"
     expect_error(client, "MALFORMED", "SERVICE.READ counter add")
     assert [ask(client, "SERVICE.CALL counter", each) for each in ("", "x" * 200_000)] == ["1", "2"]
+    for argument in ("my queue", "", '"a" \0"'):
+        assert ask(client, "SERVICE.CALL last", argument, argument) == argument
     pipeline = client.pipeline(transaction=False)
     for price in range(1, 30):
         pipeline.execute_command("SERVICE.CALL", "exchange", "buy", "P", 1, price)

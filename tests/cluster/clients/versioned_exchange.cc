@@ -1,4 +1,4 @@
-// The exchange in three releases, beside a StateMachine. The variable RELEASE chooses one: the
+// The exchange in three releases, beside other services. The variable RELEASE chooses one: the
 // second adds version 2, in which an expiry has another event, and the third retires version 1.
 #include <cstdlib>
 
@@ -21,6 +21,14 @@ class VersionedExchange final : public Exchange {
   }
 };
 
+class LastArgument final : public annulus::StateMachine {
+  Reply execute(std::string_view command) override {
+    return annulus::unquote_arguments(command).back();
+  }
+  void save(annulus::StateWriter& /*out*/) const override {}
+  void load(annulus::StateReader& /*in*/) override {}
+};
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -29,8 +37,10 @@ int main(int argc, char** argv) {
   annulus::tools::ServiceVersions versions;
   if (release != "1") versions.newest = 2;
   if (release == "3") versions.oldest = 2;
+  annulus::ServiceMaker last = annulus::state_machine<LastArgument>("last");
+  last.quotes_arguments = true;
   return annulus::main(argc, argv,
                        {annulus::entity_service<VersionedExchange>("exchange", versions),
                         annulus::state_machine<annulus::support::VersionedCounter>("counter"),
-                        annulus::kv_service()});
+                        annulus::kv_service(), last});
 }

@@ -2,6 +2,7 @@
 // Usage: ledger-test [SEED [RUNS]]
 #include <annulus/testing.h>
 
+#include <chrono>
 #include <cstdint>
 #include <sstream>
 #include <string>
@@ -49,9 +50,20 @@ std::string audit(annulus::SimulatedState& state) {
   return missing == 0 ? "" : "the deposits exceed the balances by " + std::to_string(missing);
 }
 
+bool hold_expires_on_time() {
+  annulus::EntityHarness ledger(annulus::entity_service<Ledger>("ledger"));
+  ledger.run("deposit ada 100");
+  ledger.run("hold ada 30 5000");
+  ledger.advance(std::chrono::milliseconds(4'999));
+  if (ledger.run("balance ada").bytes != "100 30") return false;
+  ledger.advance(std::chrono::milliseconds(1));
+  return ledger.events("ada").back() == "expired 0 -30";
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
+  if (!hold_expires_on_time()) return 1;
   annulus::SimulationOptions options{.generate = any_command, .invariant = audit, .commands = 400};
   if (argc > 1) options.seed = std::stoull(argv[1]);
   if (argc > 2) options.runs = std::stoul(argv[2]);
