@@ -4,8 +4,9 @@
 
 #include "perf/bench/experiment.h"
 #include "tests/chaos/chaos_command.h"
+#include "tests/chaos/entities/journal.h"
 
 int main(int argc, char** argv) {
-  return annulus::main(argc, argv, {annulus::kv_service(), annulus::btree_service()},
+  return annulus::main(argc, argv, annulus::chaos::program_services(),
                        {annulus::bench::add_bench_command, annulus::chaos::add_chaos_command});
 }

@@ -24,7 +24,9 @@ void CachingClient::send(const std::string& command, const Pending& pending) {
 
 /// With OPTIN it reads as rueidis does.
 void CachingClient::read(const Key& key) {
-  if (!has_room() || key.type == KeyType::kTree || key.type == KeyType::kLarge) return;
+  if (!has_room() || key.type == KeyType::kTree || key.type == KeyType::kLarge ||
+      key.type == KeyType::kEntity)
+    return;
   const std::string command =
       key.type == KeyType::kList ? "LRANGE " + key.name() + " 0 -1" : "GET " + key.name();
   if (mode_ != Mode::kOptIn) return send(command, {Purpose::kRead, key});

@@ -136,7 +136,7 @@ void add_chaos_command(CLI::App& app, int& status) {
       ->capture_default_str();
   chaos->add_flag("--everything", arguments->run.everything,
                   "Use all at once: several workers, speculation, events, eviction, expiring "
-                  "fields and wrong clocks");
+                  "fields, entities and wrong clocks");
   std::vector<std::string> names;
   for (const FaultType& type : fault_types()) names.emplace_back(type.name);
   chaos
@@ -165,7 +165,8 @@ void add_chaos_command(CLI::App& app, int& status) {
       "their Redis ports. Meanwhile it kills and pauses servers, cuts links and damages files.\n"
       "As root it also makes disks slow or full. It checks that the cluster serves again after\n"
       "each fault, that the history is strictly serializable, and that each connection keeps\n"
-      "its order. If a check fails, it exits with 1 and keeps its directory.");
+      "its order. It also checks an entity service, and restores moments of a continuous backup.\n"
+      "If a check fails, it exits with 1 and keeps its directory.");
   chaos->callback([arguments, &status] { status = run(*arguments); });
 }
 

@@ -29,6 +29,8 @@ std::uint32_t leading_number(std::string_view text) {
   return number;
 }
 
+bool is_concatenated(const Key& key) { return key.is_appended() && key.type != KeyType::kList; }
+
 Words command_of(const Access& access, TransactionId id) {
   constexpr const char* kWrites[] = {"APPEND", "RPUSH", "SET", "SET", "BT.INSERT"};
   const Key& key = access.key;
@@ -37,8 +39,17 @@ Words command_of(const Access& access, TransactionId id) {
   return {"GET", key.name()};
 }
 
+Words journal_command_of(const Transaction& transaction) {
+  const std::string value = value_of(transaction.accesses[0].key, transaction.id);
+  Words words = transaction.writes() ? Words{"SERVICE.CALL", kJournal, "append", value}
+                                     : Words{"SERVICE.READ", kJournal, "read", "-"};
+  for (const Access& access : transaction.accesses) words.push_back(access.key.name());
+  return words;
+}
+
 Words single_command_of(const Transaction& transaction) {
   const std::vector<Access>& accesses = transaction.accesses;
+  if (accesses[0].key.type == KeyType::kEntity) return journal_command_of(transaction);
   if (accesses.size() == 1) return command_of(accesses[0], transaction.id);
   if (accesses[0].key.type == KeyType::kTree) {
     return {"BT.RANGE", accesses.front().key.name(), accesses.back().key.name()};
@@ -85,10 +96,22 @@ bool decode_range(const Reply& reply, std::span<Access> accesses) {
   return reply.type == '*' && next == reply.elements.size();
 }
 
+bool decode_entities(std::string_view results, std::span<Access> accesses) {
+  for (Access& access : accesses) {
+    const std::string_view result = results.substr(0, results.find(' '));
+    const bool is_valid = access.is_write ? decode_length(leading_number(result), access)
+                                          : result.empty() || decode_value(result, access);
+    if (!is_valid || result.size() == results.size()) return false;
+    results.remove_prefix(result.size() + 1);
+  }
+  return results.empty();
+}
+
 bool decode_results(const std::vector<Reply>& replies, Transaction& transaction) {
   const Reply& last = replies.back();
   std::span<Access> accesses = transaction.accesses;
   if (transaction.form == Form::kCommand) {
+    if (accesses[0].key.type == KeyType::kEntity) return decode_entities(last.text, accesses);
     if (accesses.size() == 1 || transaction.writes()) return decode_access(last, accesses[0]);
     if (accesses[0].key.type == KeyType::kTree) return decode_range(last, accesses);
   }
@@ -101,7 +124,7 @@ bool decode_results(const std::vector<Reply>& replies, Transaction& transaction)
 
 Outcome outcome_of_error(std::string_view error, bool is_pipelined_read) {
   if (error.starts_with("ERR outcome unknown")) return Outcome::kUnknown;
-  if (error.starts_with("LOADING")) return Outcome::kNotExecuted;
+  if (error.starts_with("LOADING") || error.starts_with("TRYAGAIN")) return Outcome::kNotExecuted;
   if (is_pipelined_read && error.starts_with("ERR this read was not answered in time")) {
     return Outcome::kNotExecuted;
   }
@@ -123,7 +146,7 @@ std::string value_of(const Key& key, TransactionId writer) {
 
 bool decode_value(std::string_view value, Access& access) {
   do {
-    const auto part = access.key.type == KeyType::kString ? value.substr(0, kElementBytes) : value;
+    const auto part = is_concatenated(access.key) ? value.substr(0, kElementBytes) : value;
     access.seen.push_back(leading_number(part));
     if (part != value_of(access.key, access.seen.back())) return false;
     value.remove_prefix(part.size());
@@ -132,9 +155,15 @@ bool decode_value(std::string_view value, Access& access) {
 }
 
 bool decode_length(std::uint64_t length, Access& access) {
-  const std::size_t unit = access.key.type == KeyType::kString ? kElementBytes : 1;
+  const std::size_t unit = is_concatenated(access.key) ? kElementBytes : 1;
   access.length = static_cast<std::uint32_t>(length / unit);
   return length != 0 && length % unit == 0;
+}
+
+std::int64_t Reply::integer() const {
+  std::int64_t number = 0;
+  std::from_chars(text.data(), text.data() + text.size(), number);
+  return number;
 }
 
 std::optional<Reply> take_reply(std::string_view& input) {
@@ -181,6 +210,14 @@ void decode_replies(const std::vector<Reply>& replies, bool is_followed, Transac
     if (is_before_multi && outcome != Outcome::kUnexpected) outcome = Outcome::kUnknown;
     // The lost reply may have said that the watched key had changed.
     if (watches && outcome == Outcome::kReplyLost) outcome = Outcome::kUnknown;
+    const std::vector<Access>& accesses = transaction.accesses;
+    const auto has_other_tag = [&](const Access& each) {
+      return each.key.tag != accesses[0].key.tag;
+    };
+    if (accesses[0].key.type == KeyType::kEntity && error->text.starts_with("CROSSSLOT") &&
+        std::ranges::any_of(accesses, has_other_tag)) {
+      outcome = Outcome::kNotExecuted;  // The entities are in different groups at present.
+    }
   } else if (watches && last.type == '_') {
     outcome = Outcome::kNotExecuted;
   } else if (decode_results(replies, transaction)) {

@@ -10,6 +10,9 @@
 
 namespace annulus::chaos {
 
+/// The name of the service in entities/journal.h.
+constexpr const char* kJournal = "journal";
+
 /// What a transaction writes or appends to a key.
 std::string value_of(const Key& key, TransactionId writer);
 /// These store a result in `access`. They return false if no sequence of writes could produce it.
@@ -21,6 +24,9 @@ struct Reply {
   char type = 0;  // the first byte, or '_' for a null
   std::string_view text;
   std::vector<Reply> elements;
+
+  /// Returns the number with which the text begins, or 0.
+  std::int64_t integer() const;
 };
 /// Removes one reply from `input`. If that is incomplete, `input` is left at an arbitrary place.
 std::optional<Reply> take_reply(std::string_view& input);

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "tests/chaos/verify.h"
+
 namespace annulus::chaos {
 namespace {
 
@@ -41,6 +43,20 @@ TEST(ChaosCodec, AllowsOnlyErrorsThatAFaultJustifies) {
   EXPECT_EQ(outcome_for(read, "-ERR syntax error\r\n", true), Outcome::kUnexpected);
   EXPECT_EQ(outcome_for(write, "-ERR outcome unknown\r\n"), Outcome::kUnknown);
   EXPECT_EQ(outcome_for(write, "-LOADING not executed\r\n"), Outcome::kNotExecuted);
+}
+
+TEST(ChaosCodec, ShowsThatAnEntityHasExecutedACommandTwice) {
+  constexpr Key kFirst{KeyType::kEntity, 1};
+  constexpr Key kOther{KeyType::kEntity, 2};
+  for (const bool is_repeated : {false, true}) {
+    History history;
+    decode_replies({Reply{'$', "11 "}}, false, record({.accesses = {{kFirst, true}}}, history));
+    decode_replies({Reply{'$', is_repeated ? " 0000000001;0000000001; " : " 0000000001; "}}, false,
+                   record({.accesses = {{kOther}, {kFirst}}}, history));
+    const Verdict verdict = verify(history);
+    EXPECT_EQ(verdict.anomalies.empty(), !is_repeated);
+    EXPECT_EQ(verdict.anomalies.contains(Anomaly::kExecutedTwice), is_repeated);
+  }
 }
 
 TEST(ChaosCodec, JudgesAWatchedTransactionByItsExec) {

@@ -23,6 +23,7 @@ void Driver::sleep(Nanos duration) {
     expect(servers_.reap());
     if (load_ == nullptr) continue;
     load_->poll();
+    for (const TimerClient& client : load_->timer_clients()) expect(client.status());
     if (load_->is_silent()) idle_until_ = run_time();
   }
 }

@@ -11,6 +11,7 @@
 
 #include "dataplane/clock.h"
 #include "dataplane/result.h"
+#include "tests/chaos/history.h"
 
 namespace annulus::chaos {
 
@@ -19,12 +20,6 @@ constexpr std::string_view kProbePrefix = "probe:";
 constexpr std::string_view kCachePrefix = "cache:";
 /// A script counts, and sets and deletes the key with this prefix and the count.
 constexpr std::string_view kSequencePrefix = "sequence:";
-
-/// From sending a command to its reply, in run_time().
-struct Interval {
-  Nanos begin = 0;
-  Nanos end = kNever;
-};
 
 /// A key and a field of a hash, which get the same TTL at the same time.
 struct Probe {
@@ -49,6 +44,7 @@ class FeatureChecks {
   /// In such a period no majority of right clocks may be running, so the time may fall behind.
   void begin_excuse(Nanos now) { excuses_.push_back({now}); }
   void end_excuse(Nanos now) { excuses_.back().end = now; }
+  bool is_excused(const Interval& interval) const;
   void set_clock_wrong(bool is_wrong) { is_clock_wrong_ = is_wrong; }
 
   // Each of these judges what a client of `server` has received.
@@ -67,7 +63,6 @@ class FeatureChecks {
   const std::map<std::string, std::uint64_t>& counts() const { return counts_; }
 
  private:
-  bool is_excused(const Interval& interval) const;
   void on_sequence_event(const std::string& server, bool is_deleted, std::uint64_t number,
                          SequenceCursor& cursor);
   void fail(const std::string& kind, const std::string& server, const std::string& what);

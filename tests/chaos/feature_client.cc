@@ -1,12 +1,8 @@
 #include "tests/chaos/feature_client.h"
 
 #include <algorithm>
-#include <chrono>
-#include <cstdlib>
+#include <functional>
 #include <memory>
-#include <utility>
-
-#include "tests/chaos/connection.h"
 
 namespace annulus::chaos {
 namespace {
@@ -28,76 +24,32 @@ std::string hash_of_probe(std::uint64_t number) {
   return "fields:" + std::to_string(number % 4 == 0 ? number : number % 4);
 }
 
-std::int64_t leading_integer(const Reply& reply) {
-  return std::strtoll(std::string(reply.text).c_str(), nullptr, 10);
-}
-
 }  // namespace
 
 void FeatureClient::poll(bool is_silent) {
-  if (connect(subscriber_)) {
+  if (subscriber_.connect()) {
     cursor_ = {};
-    subscriber_.output = "PSUBSCRIBE __keyevent@0__:*\r\n";
+    subscriber_.subscribe({"PSUBSCRIBE", "__keyevent@0__:*"},
+                          std::bind_front(&FeatureClient::on_message, this));
   }
-  if (connect(commands_)) pending_.clear();
-  if (commands_.socket && !is_silent && run_time() >= send_at_ &&
-      pending_.size() < kFeatureCommandsPendingMax) {
+  commands_.connect();
+  if (commands_.is_open() && !is_silent && run_time() >= send_at_ &&
+      commands_.outstanding() < kFeatureCommandsPendingMax) {
     send_at_ = run_time() + kRoundInterval;
     send_round();
   }
-  exchange(commands_, std::bind_front(&FeatureClient::on_answer, this));
-  exchange(subscriber_, std::bind_front(&FeatureClient::on_message, this));
-}
-
-bool FeatureClient::connect(Link& link) const {
-  if (link.socket || run_time() < link.connect_at) return false;
-  link = {.connect_at = run_time() + 50 * kMillisecond};
-  auto socket = network_.connect(server_);
-  if (socket) link.socket = std::move(socket).value();
-  return link.socket.has_value();
-}
-
-/// `on_reply` returns false if the connection is of no use.
-void FeatureClient::exchange(Link& link, const std::function<bool(const Reply&)>& on_reply) {
-  if (!link.socket) return;
-  bool is_alive = transfer(link.socket->descriptor(), link.output, link.input);
-  std::string_view rest = link.input;
-  std::size_t taken = 0;
-  for (std::optional<Reply> reply; is_alive && (reply = take_reply(rest));) {
-    is_alive = on_reply(*reply);
-    taken = link.input.size() - rest.size();
+  for (Pipeline* pipeline : {&commands_, &subscriber_}) {
+    // Eviction must make room for every write, so OOM is among the unexpected errors.
+    const Status polled = pipeline->poll();
+    if (!polled) checks_.on_unexpected(client_name(server_), polled.error().message);
   }
-  link.input.erase(0, taken);
-  if (!is_alive) link.socket.reset();
 }
 
-/// Eviction must make room for every write, so OOM is among the unexpected errors.
-bool FeatureClient::on_answer(const Reply& reply) {
-  if (pending_.empty()) return false;  // A proxy that has no room for the client says so unasked.
-  const Pending pending = std::move(pending_.front());
-  pending_.pop_front();
-  const auto nested = std::ranges::find(reply.elements, '-', &Reply::type);
-  const Reply& first = nested != reply.elements.end() ? *nested : reply;
-  if (first.type != '-') {
-    if (pending.handler) pending.handler(reply, {pending.sent, run_time()});
-  } else if (!is_caused_by_fault(first.text)) {
-    checks_.on_unexpected(client_name(server_), first.text);
-  }
-  return true;
-}
-
-bool FeatureClient::on_message(const Reply& reply) {
-  if (reply.elements.size() == 4) {
-    const std::string_view channel = reply.elements[2].text;
-    checks_.on_event(client_name(server_), channel.substr(channel.find(':') + 1),
-                     reply.elements[3].text, run_time(), cursor_);
-  }
-  return reply.type != '-';
-}
-
-void FeatureClient::send(const std::vector<std::string>& words, Handler handler) {
-  tools::append_command({words.begin(), words.end()}, commands_.output);
-  pending_.push_back({run_time(), std::move(handler)});
+void FeatureClient::on_message(const Reply& reply, const Interval& interval) {
+  if (reply.elements.size() != 4) return;
+  const std::string_view channel = reply.elements[2].text;
+  checks_.on_event(client_name(server_), channel.substr(channel.find(':') + 1),
+                   reply.elements[3].text, interval.end, cursor_);
 }
 
 void FeatureClient::send_round() {
@@ -106,7 +58,7 @@ void FeatureClient::send_round() {
   add_to_stream();
   // With partitions, a script reaches only the keys of its own.
   const std::string tag = settings_.partitions > 1 || settings_.groups > 1 ? "{sequence}" : "";
-  send({"EVAL", kSequenceScript, "1", "count" + tag, std::string(kSequencePrefix), tag});
+  commands_.send({"EVAL", kSequenceScript, "1", "count" + tag, std::string(kSequencePrefix), tag});
   // A rare burst is larger than the memory that eviction keeps free, so it meets the limit.
   for (int left = random_.below(300) == 0 ? 80 : 1; left > 0; --left) write_cache_entry();
 }
@@ -115,10 +67,10 @@ void FeatureClient::send_round() {
 void FeatureClient::write_cache_entry() {
   const std::string key = std::string(kCachePrefix) + std::to_string(random_.below(1'000'000));
   const std::uint64_t bytes = std::min<std::uint64_t>(settings_.memory_mb * 5'000ULL, 1'000'000);
-  send({"MULTI"});
-  send({"SET", key, "", "EX", "3600"});
-  send({"SETRANGE", key, std::to_string(bytes), "."});
-  send({"EXEC"});
+  commands_.send({"MULTI"});
+  commands_.send({"SET", key, "", "EX", "3600"});
+  commands_.send({"SETRANGE", key, std::to_string(bytes), "."});
+  commands_.send({"EXEC"});
 }
 
 void FeatureClient::write_probe() {
@@ -131,8 +83,8 @@ void FeatureClient::write_probe() {
   };
   const std::string name = std::to_string(number);
   const std::string ttl = std::to_string(ttl_ms);
-  send({"SET", std::string(kProbePrefix) + name, "", "PX", ttl}, on_written);
-  send({"HSETEX", hash_of_probe(number), "PX", ttl, "FIELDS", "1", name, ""}, on_written);
+  commands_.send({"SET", std::string(kProbePrefix) + name, "", "PX", ttl}, on_written);
+  commands_.send({"HSETEX", hash_of_probe(number), "PX", ttl, "FIELDS", "1", name, ""}, on_written);
 }
 
 /// It may be a probe of any server.
@@ -142,21 +94,19 @@ void FeatureClient::read_probe() {
   const auto on_ttl = [this, number](const Reply& reply, const Interval& read) {
     const bool is_field = !reply.elements.empty();
     checks_.on_ttl(client_name(server_), number, is_field,
-                   leading_integer(is_field ? reply.elements[0] : reply), read);
+                   (is_field ? reply.elements[0] : reply).integer(), read);
   };
-  send({"PTTL", std::string(kProbePrefix) + std::to_string(number)}, on_ttl);
-  send({"HPTTL", hash_of_probe(number), "FIELDS", "1", std::to_string(number)}, on_ttl);
+  commands_.send({"PTTL", std::string(kProbePrefix) + std::to_string(number)}, on_ttl);
+  commands_.send({"HPTTL", hash_of_probe(number), "FIELDS", "1", std::to_string(number)}, on_ttl);
 }
 
 /// The stream is new each time, because ids never go back within one.
 void FeatureClient::add_to_stream() {
   const std::string key = "stream:" + client_name(server_);
-  send({"DEL", key});
-  send({"XADD", key, "*", "field", ""}, [this](const Reply& id, const Interval& write) {
-    const Nanos calendar =
-        std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count();
-    checks_.on_stream_id(client_name(server_),
-                         leading_integer(id) * kMillisecond - calendar + run_time(), write);
+  commands_.send({"DEL", key});
+  commands_.send({"XADD", key, "*", "field", ""}, [this](const Reply& id, const Interval& write) {
+    checks_.on_stream_id(client_name(server_), id.integer() * kMillisecond - calendar_time(0),
+                         write);
   });
 }
 

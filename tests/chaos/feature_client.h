@@ -4,15 +4,9 @@
 #pragma once
 
 #include <cstdint>
-#include <deque>
-#include <functional>
-#include <optional>
-#include <string>
-#include <vector>
 
-#include "tests/chaos/codec.h"
 #include "tests/chaos/feature_checks.h"
-#include "tests/chaos/network.h"
+#include "tests/chaos/pipeline.h"
 
 namespace annulus::chaos {
 
@@ -20,51 +14,31 @@ class FeatureClient {
  public:
   FeatureClient(const Network& network, std::uint32_t server, const Settings& settings,
                 std::uint64_t seed, FeatureChecks& checks)
-      : network_(network),
-        server_(server),
+      : server_(server),
         settings_(settings),
         random_(seed + server),
-        checks_(checks) {}
+        checks_(checks),
+        commands_(network, server),
+        subscriber_(network, server) {}
 
   /// A silent client sends nothing new.
   void poll(bool is_silent);
 
  private:
-  struct Link {
-    std::optional<tools::RedisLink> socket;
-    Nanos connect_at = 0;
-    std::string output;
-    std::string input;
-  };
-  /// It is not called for an error.
-  using Handler = std::function<void(const Reply& reply, const Interval& interval)>;
-  struct Pending {
-    Nanos sent = 0;
-    Handler handler;
-  };
-
-  /// Returns true if it has just connected.
-  bool connect(Link& link) const;
-  static void exchange(Link& link, const std::function<bool(const Reply&)>& on_reply);
-  bool on_answer(const Reply& reply);
-  bool on_message(const Reply& reply);
-
-  void send(const std::vector<std::string>& words, Handler handler = {});
+  void on_message(const Reply& reply, const Interval& interval);
   void send_round();
   void write_cache_entry();
   void write_probe();
   void read_probe();
   void add_to_stream();
 
-  const Network& network_;
   const std::uint32_t server_;
   const Settings& settings_;
   bench::Random random_;
   FeatureChecks& checks_;
-  Link commands_;
-  std::deque<Pending> pending_;
+  Pipeline commands_;
   Nanos send_at_ = 0;
-  Link subscriber_;
+  Pipeline subscriber_;
   SequenceCursor cursor_;
 };
 

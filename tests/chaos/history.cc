@@ -20,7 +20,7 @@ std::string seconds_text(Nanos time) {
 }  // namespace
 
 std::string Key::name() const {
-  constexpr const char* kPrefixes[] = {"string", "list", "register", "large", ""};
+  constexpr const char* kPrefixes[] = {"string", "list", "register", "large", "", "entity"};
   return kPrefixes[static_cast<int>(type)] + std::to_string(number) +
          (tag == 0 ? "" : "{" + std::to_string(tag) + "}");
 }
@@ -30,6 +30,15 @@ bool Transaction::writes() const { return std::ranges::any_of(accesses, &Access:
 Nanos run_time() {
   static const auto kStart = std::chrono::steady_clock::now();
   return std::chrono::nanoseconds(std::chrono::steady_clock::now() - kStart).count();
+}
+
+Nanos calendar_time(Nanos time) {
+  while (true) {
+    const Nanos before = run_time();
+    const std::chrono::nanoseconds calendar = std::chrono::system_clock::now().time_since_epoch();
+    // The thread may have been descheduled between the two clocks.
+    if (run_time() - before < kMillisecond) return calendar.count() - before + time;
+  }
 }
 
 Transaction& record(Transaction transaction, History& history) {

@@ -25,6 +25,7 @@ enum class KeyType : std::uint8_t {
   kRegister,  // SET and GET
   kLarge,     // a register whose values may exceed a batch
   kTree,      // a key of the B-tree, which is inserted once
+  kEntity,    // an entity of the journal, which behaves like kString
 };
 
 struct Key {
@@ -32,7 +33,9 @@ struct Key {
   std::uint32_t number = 0;
   std::uint32_t tag = 0;  // The hash tag decides the partition. 0 means none.
 
-  bool is_appended() const { return type == KeyType::kString || type == KeyType::kList; }
+  bool is_appended() const {
+    return type == KeyType::kString || type == KeyType::kList || type == KeyType::kEntity;
+  }
   std::string name() const;
   auto operator<=>(const Key&) const = default;
 };
@@ -45,7 +48,7 @@ struct Access {
 };
 
 enum class Form : std::uint8_t {
-  kCommand,  // With several keys, this is MGET, MSET or BT.RANGE.
+  kCommand,  // With several keys, this is MGET, MSET, BT.RANGE or a command of the journal.
   kMulti,
   kWatch,  // The first access is a read between WATCH and MULTI.
   kScript,
@@ -85,6 +88,14 @@ using History = std::deque<Transaction>;
 /// The time since the first call. A history needs a fresh reading before each request and after
 /// each reply, because a thread can be descheduled at any point of its turn.
 Nanos run_time();
+/// Converts a run_time() to the time since 1970.
+Nanos calendar_time(Nanos time);
+
+/// A period in run_time(), such as that from sending a command to its reply.
+struct Interval {
+  Nanos begin = 0;
+  Nanos end = kNever;
+};
 
 /// Adds a transaction that is about to be sent, and gives it its id and time.
 Transaction& record(Transaction transaction, History& history);

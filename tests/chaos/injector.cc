@@ -2,6 +2,7 @@
 
 #include <cmath>
 
+#include "tests/chaos/backup/moments.h"
 #include "tests/chaos/damage.h"
 
 namespace annulus::chaos {
@@ -9,6 +10,7 @@ namespace annulus::chaos {
 bool Injector::run() {
   using enum FaultKind;
   if (fault_.noise) driver_.expect(network_.disturb(*fault_.noise, fault_));
+  if (fault_.backup) disturb_backup();
   driver_.set_idle(fault_.begins_idle);
   if (fault_.begins_idle) driver_.sleep(kSecond / 2);
   if (kind_ != kClockAtStart) set_clock(true);
@@ -19,6 +21,9 @@ bool Injector::run() {
       start(victim_);
       break;
     case kClockStep:
+    case kBackupKill:
+    case kBackupPause:
+    case kBackupClock:
       hold();
       break;
     case kKill:
@@ -29,6 +34,9 @@ bool Injector::run() {
       break;
     case kKillInTurn:
       restart_in_turn();
+      break;
+    case kBackupDown:
+      random_.below(3) == 0 ? restart_all() : restart_in_turn();
       break;
     case kKillAll:
     case kDamagedCheckpoints:
@@ -51,6 +59,7 @@ bool Injector::run() {
   driver_.set_idle(false);
   if (fault_.noise) driver_.sleep(kSecond);
   driver_.expect(network_.heal(fault_));
+  if (fault_.backup) heal_backup();
   if (fault_.clock) correct_clock();
   return kind_ < kSlowDisk || effects_on_files_ != 0;
 }
@@ -77,6 +86,28 @@ void Injector::correct_clock() {
   driver_.sleep(Clocks::kStepDelay + 2 * kSecond);
   set_clock(false);
   driver_.sleep(Clocks::kStepDelay);
+}
+
+void Injector::disturb_backup() {
+  if (fault_.backup == FaultKind::kBackupKill) backup_.kill();
+  if (fault_.backup == FaultKind::kBackupPause) backup_.set_paused(true);
+  if (fault_.backup == FaultKind::kBackupClock) {
+    backup_.set_clock(fault_.backup_offset_seconds);
+    if (random_.below(2) == 0) {
+      backup_.kill();
+      backup_.start();
+    }
+  }
+  driver_.sleep(2 * kMomentLagMax);  // The wrong times of a shorter period would go unnoticed.
+}
+
+void Injector::heal_backup() {
+  if (fault_.backup == FaultKind::kBackupKill) backup_.start();
+  if (fault_.backup == FaultKind::kBackupPause) backup_.set_paused(false);
+  if (fault_.backup == FaultKind::kBackupClock) {
+    backup_.set_clock(0);
+    driver_.sleep(Clocks::kStepDelay);
+  }
 }
 
 void Injector::await_end(std::uint32_t server) {

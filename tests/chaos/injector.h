@@ -2,14 +2,20 @@
 // than the cluster promises to survive.
 #pragma once
 
-#include "tests/chaos/driver.h"
+#include "tests/chaos/backup/backup_process.h"
 
 namespace annulus::chaos {
 
 class Injector {
  public:
-  Injector(const Fault& fault, Servers& servers, const Network& network, Driver& driver)
-      : fault_(fault), servers_(servers), network_(network), driver_(driver), random_(fault.seed) {}
+  Injector(const Fault& fault, Servers& servers, BackupProcess& backup, const Network& network,
+           Driver& driver)
+      : fault_(fault),
+        servers_(servers),
+        backup_(backup),
+        network_(network),
+        driver_(driver),
+        random_(fault.seed) {}
 
   /// Returns false if the fault had no effect, because no file had anything to damage or to write.
   bool run();
@@ -18,6 +24,8 @@ class Injector {
   void hold();
   void set_clock(bool is_wrong);
   void correct_clock();
+  void disturb_backup();
+  void heal_backup();
   void await_end(std::uint32_t server);
   void stop(std::uint32_t server, int signal = SIGKILL);
   void start(std::uint32_t server, bool mounts_files = false);
@@ -29,6 +37,7 @@ class Injector {
 
   const Fault& fault_;
   Servers& servers_;
+  BackupProcess& backup_;
   const Network& network_;
   Driver& driver_;
   bench::Random random_;

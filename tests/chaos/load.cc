@@ -46,6 +46,7 @@ void Load::poll() {
   for (Connection& subscriber : subscribers_) subscriber.poll(ended);
   for (CachingClient& cache : caches_) cache.poll();
   for (std::size_t i = 0; i < feature_clients_.size(); ++i) feature_clients_[i].poll(is_silent_[i]);
+  for (std::size_t i = 0; i < timer_clients_.size(); ++i) timer_clients_[i].poll(is_silent_[i]);
   for (const Transaction* each : ended) {
     if (!caches_.empty() && phase_ == Phase::kRunning) {
       caches_[each->id % caches_.size()].read(each->accesses.front().key);
@@ -80,6 +81,7 @@ std::uint64_t Load::send_burst() {
 void Load::finish() {
   phase_ = Phase::kDraining;
   feature_clients_.clear();
+  for (TimerClient& client : timer_clients_) client.finish();
   unread_ = workload_.final_reads();
 }
 

@@ -4,6 +4,7 @@
 
 #include "tests/chaos/caching_client.h"
 #include "tests/chaos/connection.h"
+#include "tests/chaos/entities/timer_client.h"
 #include "tests/chaos/feature_client.h"
 #include "tests/chaos/native_client.h"
 #include "tests/chaos/workload.h"
@@ -20,6 +21,9 @@ class Load {
   std::vector<CachingClient>& caches() { return caches_; }
   /// With --everything there is one for each server, until the workload ends.
   std::deque<FeatureClient>& feature_clients() { return feature_clients_; }
+  /// With the journal there is one for each server.
+  std::deque<TimerClient>& timer_clients() { return timer_clients_; }
+  const Workload& workload() const { return workload_; }
   /// A silent client sends no new transactions.
   void set_silent(std::uint32_t client, bool is_silent) { is_silent_[client] = is_silent; }
   bool is_silent() const { return std::ranges::count(is_silent_, false) == 0; }
@@ -50,6 +54,7 @@ class Load {
   std::vector<Connection> subscribers_;
   std::vector<CachingClient> caches_;
   std::deque<FeatureClient> feature_clients_;
+  std::deque<TimerClient> timer_clients_;
   Phase phase_ = Phase::kRunning;
   std::array<bool, kNativeClient + 1> is_silent_{};
   bool is_throttled_ = false;

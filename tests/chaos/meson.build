@@ -1,6 +1,8 @@
 # The checks go through every command of a run.
 chaos_checks = static_library('chaos_checks', files(
+  'backup/moments.cc',
   'codec.cc',
+  'entities/timer_checks.cc',
   'feature_checks.cc',
   'history.cc',
   'plan.cc',
@@ -16,18 +18,23 @@ faulty_file_server = executable('faulty-file', 'faulty_file_main.cc', link_with:
                                 kwargs: here)
 
 chaos = static_library('chaos', files(
+  'backup/backup_process.cc',
+  'backup/restorer.cc',
   'caching_client.cc',
   'chaos_command.cc',
   'clocks.cc',
   'connection.cc',
   'damage.cc',
   'driver.cc',
+  'entities/journal.cc',
+  'entities/timer_client.cc',
   'feature_client.cc',
   'growth.cc',
   'injector.cc',
   'load.cc',
   'native_client.cc',
   'network.cc',
+  'pipeline.cc',
   'report.cc',
   'run.cc',
   'servers.cc',
@@ -38,7 +45,9 @@ test_programs += {'chaos': {
   'link_with': chaos_checks,
   'tests': {
     'chaos': files(
+      'backup/moments_test.cc',
       'codec_test.cc',
+      'entities/timer_checks_test.cc',
       'feature_checks_test.cc',
       'plan_test.cc',
       'verify_test.cc',

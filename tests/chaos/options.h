@@ -24,6 +24,7 @@ struct RunOptions {
   std::string directory;  // It exists, and is empty.
 
   bool has_disks() const { return durability == "disk"; }
+  std::string archive() const { return directory + "/archive"; }
 };
 
 }  // namespace annulus::chaos

@@ -24,6 +24,8 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   settings.replay_mb = one_or_more(2);
   settings.hash_tags = random.below(3) != 0 && settings.partitions == 1;
   settings.caching = (seed & 2U) != 0;
+  // The ticks of an entity service never let the cluster be idle, so half of the seeds have none.
+  settings.entities = (seed & 4U) != 0;
   return settings;
 }
 
@@ -33,7 +35,7 @@ void add_everything(std::uint64_t seed, double transactions, Settings& settings)
   // The transactions' keys have no TTL, so they stay. Each adds about half of this many bytes.
   constexpr double kBytesPerTransaction = 40;
   settings.workers = std::max(settings.workers, 2U);
-  settings.notifications = settings.always_speculates = true;
+  settings.notifications = settings.always_speculates = settings.entities = true;
   settings.reads = "lease";
   settings.eviction_policy = kPolicies[bench::Random(~seed).below(std::size(kPolicies))];
   settings.memory_mb = 16 + static_cast<std::uint32_t>(transactions * kBytesPerTransaction / 1e6);
@@ -46,6 +48,8 @@ std::string describe(const Settings& settings) {
   if (settings.caching) text += ", caching clients";
   for (const std::string& stage : settings.stages) text += ", " + stage + " stage";
   if (settings.hash_tags) text += ", hash tags";
+  if (settings.entities) text += ", entities";
+  if (settings.backup) text += ", backup";
   if (settings.memory_mb != 0) {
     text += ", " + settings.eviction_policy + " at " + std::to_string(settings.memory_mb) + " MiB";
   }
@@ -68,6 +72,10 @@ std::span<const FaultType> fault_types() {
       {kNoMulticast, "no-multicast", kBridge, 1},
       {kClockAtStart, "clock-at-start", kClocks, 1},
       {kClockStep, "clock-step", kClocks, 0},
+      {kBackupDown, "backup-down", kBackup, 3},
+      {kBackupKill, "backup-kill", kBackup, 0},
+      {kBackupPause, "backup-pause", kBackup, 0},
+      {kBackupClock, "backup-clock", kBackupAndClocks, 0},
       {kLoss, "loss", kHub, 0},
       {kDelay, "delay", kHub, 0},
       {kReorder, "reorder", kHub, 0},
@@ -84,7 +92,13 @@ std::span<const FaultType> fault_types() {
 
 bool Fault::may_outvote_right_clocks() const {
   if (!clock || type->requirement == Requirement::kClocks) return false;
+  if (type->kind == backup) return false;
   return type->disabled_servers != 1 || clock->server != servers[0];
+}
+
+bool Fault::may_lose_witnesses(bool backup_needs_server) const {
+  if (type->kind == FaultKind::kKillInTurn) return backup.has_value() || backup_needs_server;
+  return type->disabled_servers == kServers || type->kind == FaultKind::kSlowDisks;
 }
 
 std::string describe(const Fault& fault) {
@@ -97,8 +111,12 @@ std::string describe(const Fault& fault) {
     text += ", the clock of " + std::to_string(fault.clock->server + 1) + " off by " +
             std::to_string(fault.clock->offset_seconds) + " s";
   }
-  if (!fault.noise) return text;
-  return text + ", with " + std::ranges::find(fault_types(), *fault.noise, &FaultType::kind)->name;
+  for (const std::optional<FaultKind>& kind : {fault.noise, fault.backup}) {
+    if (!kind || kind == fault.type->kind) continue;
+    text.append(", with ").append(std::ranges::find(fault_types(), *kind, &FaultType::kind)->name);
+  }
+  if (fault.backup_offset_seconds == 0) return text;
+  return text + ", the backup's clock off by " + std::to_string(fault.backup_offset_seconds) + " s";
 }
 
 std::array<std::uint32_t, kServers> shuffled_servers(bench::Random& random) {
@@ -112,6 +130,12 @@ Plan::Plan(std::uint64_t seed, std::vector<const FaultType*> types)
       types_(std::move(types)),
       server_with_bad_log_(static_cast<std::uint32_t>(random_.below(kServers))) {
   CHECK(!types_.empty());
+}
+
+/// The offset lies between five seconds and ten years, in either direction.
+std::int64_t Plan::draw_clock_seconds() {
+  const auto seconds = static_cast<std::int64_t>(5 * std::pow(63e6, std::pow(random_.unit(), 2)));
+  return random_.below(2) == 0 ? seconds : -seconds;
 }
 
 Fault Plan::next() {
@@ -138,11 +162,13 @@ Fault Plan::next() {
   const bool has_clocks =
       std::ranges::count(types_, Requirement::kClocks, &FaultType::requirement) != 0;
   if (is_of_clock || (has_clocks && random_.below(3) == 0)) {
-    // The offset lies between five seconds and ten years.
-    const auto seconds = static_cast<std::int64_t>(5 * std::pow(63e6, std::pow(random_.unit(), 2)));
-    fault.clock = {fault.servers[is_of_clock ? 0 : random_.below(kServers)],
-                   random_.below(2) == 0 ? seconds : -seconds};
+    fault.clock = {fault.servers[is_of_clock ? 0 : random_.below(kServers)], draw_clock_seconds()};
   }
+  for (const FaultKind kind : {other, fault.type->kind}) {
+    if (kind == FaultKind::kBackupDown) fault.backup = FaultKind::kBackupKill;
+    if (kind >= FaultKind::kBackupKill && kind <= FaultKind::kBackupClock) fault.backup = kind;
+  }
+  if (fault.backup == FaultKind::kBackupClock) fault.backup_offset_seconds = draw_clock_seconds();
   return fault;
 }
 

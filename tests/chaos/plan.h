@@ -22,6 +22,8 @@ struct Settings {
   std::string reads;
   std::uint32_t replay_mb = 0;
   bool hash_tags = false;
+  bool entities = false;
+  bool backup = false;       // Every run that can have a continuous backup has one.
   std::uint32_t groups = 1;  // as in RunOptions
   // Only --everything sets these three.
   bool always_speculates = false;
@@ -47,6 +49,11 @@ enum class FaultKind : std::uint8_t {
   kNoMulticast,
   kClockAtStart,
   kClockStep,
+  kBackupDown,
+  // These three act only on the backup, and can accompany the faults of the cluster.
+  kBackupKill,
+  kBackupPause,
+  kBackupClock,
   // These four are the noise that can accompany any fault.
   kLoss,
   kDelay,
@@ -61,7 +68,17 @@ enum class FaultKind : std::uint8_t {
   kDamagedCheckpoints,
 };
 
-enum class Requirement : std::uint8_t { kNone, kDisks, kMounts, kLinks, kHub, kBridge, kClocks };
+enum class Requirement : std::uint8_t {
+  kNone,
+  kDisks,
+  kMounts,
+  kLinks,
+  kHub,
+  kBridge,
+  kClocks,
+  kBackup,
+  kBackupAndClocks
+};
 
 struct FaultType {
   FaultKind kind;
@@ -91,9 +108,15 @@ struct Fault {
   std::uint64_t seed = 0;  // for the choices that only one kind has
   /// It lasts through the fault and the restarts, and may accompany any fault.
   std::optional<WrongClock> clock = {};
+  /// What happens to the backup. It lasts through the fault and the restarts.
+  std::optional<FaultKind> backup = {};
+  std::int64_t backup_offset_seconds = 0;  // of its clock
 
   /// Whether it may leave no majority of running servers with right clocks, beside a wrong one.
   bool may_outvote_right_clocks() const;
+  /// Whether all acceptors may restart before the backup has got their times. A backup that talks
+  /// through a local server is interrupted by that server's restart.
+  bool may_lose_witnesses(bool backup_needs_server) const;
 };
 std::string describe(const Fault& fault);
 
@@ -104,6 +127,8 @@ class Plan {
   Fault next();
 
  private:
+  std::int64_t draw_clock_seconds();
+
   bench::Random random_;
   const std::vector<const FaultType*> types_;
   std::vector<const FaultType*> deck_;

@@ -130,6 +130,13 @@ void print_report(const RunOptions& options, const RunReport& report) {
     std::printf("%9" PRIu64 " times a cached value was confirmed\n",
                 report.cached_values_confirmed);
   }
+  if (report.settings.entities) {
+    std::printf("%9" PRIu64 " timers fired once, and not early\n", report.timers_fired);
+  }
+  if (report.settings.backup) {
+    std::printf("%9u restored moments matched the history, and %u unwitnessed ones were refused\n",
+                report.moments_restored, report.moments_refused);
+  }
   if (!report.rare_paths.empty()) std::printf("\nrare paths\n");
   for (const auto& [what, count] : report.rare_paths) {
     std::printf("  %-48s %" PRIu64 "%s\n", what.c_str(), count, count == 0 ? "  NEVER" : "");
@@ -166,6 +173,9 @@ Status write_report(const RunOptions& options, const RunReport& report, const st
               {"connections_lost", report.connections_lost},
               {"notifications", report.notifications},
               {"cached_values_confirmed", report.cached_values_confirmed},
+              {"timers_fired", report.timers_fired},
+              {"moments_restored", report.moments_restored},
+              {"moments_refused", report.moments_refused},
               {"longest_stall_ms", longest_stall_ms(report)},
               {"replicas_equal", report.replicas_equal},
               {"operations_judged", report.interrupted ? 0 : report.history.size()},

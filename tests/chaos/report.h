@@ -25,6 +25,9 @@ struct RunReport {
   std::uint64_t connections_lost = 0;
   std::uint64_t notifications = 0;
   std::uint64_t cached_values_confirmed = 0;
+  std::uint64_t timers_fired = 0;
+  std::uint32_t moments_restored = 0;
+  std::uint32_t moments_refused = 0;  // because nobody had witnessed them
   std::uint32_t replicas_equal = 0;
   /// With --everything: each rare path, and how often it was taken.
   std::vector<std::pair<std::string, std::uint64_t>> rare_paths = {};

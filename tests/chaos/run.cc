@@ -5,6 +5,11 @@
 
 #include "node/assembly/transports.h"
 #include "node/server/state_answer.h"
+#include "node/server/telemetry/telemetry.h"
+#include "recovery/archive/archive_log.h"
+#include "tests/chaos/backup/moments.h"
+#include "tests/chaos/backup/restorer.h"
+#include "tests/chaos/entities/journal.h"
 #include "tests/chaos/growth.h"
 #include "tests/chaos/injector.h"
 
@@ -28,6 +33,18 @@ constexpr std::pair<const char*, const char*> kEnginePaths[] = {
 std::string missing_for(Requirement requirement, const RunOptions& options, const Status& mounts,
                         const Clocks& clocks) {
   using enum Requirement;
+  if (requirement == kBackup || requirement == kBackupAndClocks) {
+    // Another release may have no continuous backup, so it gets one only on request.
+    const auto is_of_backup = [](const std::string& name) { return name.starts_with("backup-"); };
+    if (!options.program.empty() && std::ranges::none_of(options.faults, is_of_backup)) {
+      return "being named in --faults";
+    }
+    // Over memif it runs in a network namespace, which needs the same privilege as a mount.
+    std::string missing =
+        missing_for(options.transport == "memif" ? kMounts : kDisks, options, mounts, clocks);
+    if (!missing.empty() || requirement == kBackup) return missing;
+    requirement = kClocks;
+  }
   if (requirement == kClocks && !options.everything) return "--everything";
   if (requirement == kClocks && !clocks.has_library()) return "libfaketime (Debian: faketime)";
   if ((requirement == kDisks || requirement == kMounts) && !options.has_disks()) {
@@ -63,6 +80,24 @@ Status find_partitions(const Network& network, std::vector<std::uint32_t>& tag_p
   return {};
 }
 
+/// Like tools::fetch_states(), but for replicas that ticks never let rest. It asks all of them for
+/// the instance `at`, and moves that ahead of them if one has passed it.
+Status fetch_moving_states(const std::string& directory, const std::vector<std::string>& names,
+                           std::uint64_t& at, std::vector<tools::StateTold>& states) {
+  constexpr std::uint64_t kLeadInstances = 10;
+  Status fetched;
+  for (std::size_t i = 0; i < names.size(); ++i) {
+    if (states[i].executed >= at) continue;
+    const auto state = tools::fetch_state(tools::telemetry_path(directory, names[i]), at);
+    if (state) states[i] = *state;
+    if (!state) fetched = state.error();
+  }
+  const auto [first, last] = std::ranges::minmax(states, {}, &tools::StateTold::executed);
+  if (!fetched || first.executed == last.executed) return fetched;
+  at = last.executed + kLeadInstances + 4 * (last.executed - first.executed);
+  return Error{"they have executed different instances"};
+}
+
 class Run {
  public:
   Run(const RunOptions& options, const tools::StopSignals& signals, RunReport& report)
@@ -82,7 +117,12 @@ class Run {
   bool inject(const Fault& fault);
   void check_features();
   void check_caches();
+  void check_timers();
   void compare_replicas();
+  void start_backup();
+  void await_backup(const Fault& fault, Nanos recovered);
+  void check_backup();
+  Status restore(Nanos moment, const std::string& time);
 
   const RunOptions& options_;
   RunReport& report_;
@@ -91,13 +131,18 @@ class Run {
   Servers servers_;
   Growth growth_{servers_, options_.groups};
   FeatureChecks features_;
+  TimerClient::Checks timers_;
   std::map<std::string, std::uint64_t> worker_counts_;
   std::optional<Load> load_;
   Driver driver_;
+  BackupProcess backup_{options_, servers_, driver_};
+  BackupPeriods periods_;
 };
 
 Status Run::choose_faults() {
   const Status mounts = use_private_mounts();
+  report_.settings.backup =
+      missing_for(Requirement::kBackup, options_, mounts, servers_.clocks()).empty();
   std::map<std::string, std::string> skipped;
   for (const FaultType& type : fault_types()) {
     const bool is_named = std::ranges::count(options_.faults, type.name) != 0;
@@ -154,7 +199,8 @@ Status Run::start() {
   auto transport = tools::open_transport(config.cluster, client);
   if (!transport) return transport.error();
   driver_.set_load(load_.emplace(
-      options_, network_, Workload(options_.seed, std::move(tag_partitions)),
+      options_, network_,
+      Workload(options_.seed, std::move(tag_partitions), report_.settings.entities),
       std::make_unique<NativeClient>(config, std::move(transport).value(), report_.history),
       report_.settings.notifications, report_.history));
   for (std::uint32_t server = 0; server < kServers && report_.settings.caching; ++server) {
@@ -165,6 +211,9 @@ Status Run::start() {
   for (std::uint32_t server = 0; server < kServers && options_.everything; ++server) {
     load_->feature_clients().emplace_back(network_, server, report_.settings, options_.seed,
                                           features_);
+  }
+  for (std::uint32_t server = 0; server < kServers && report_.settings.entities; ++server) {
+    load_->timer_clients().emplace_back(network_, server, options_.seed, timers_, features_);
   }
   return {};
 }
@@ -192,6 +241,8 @@ void Run::inject_faults() {
     driver_.await_recovery();
     driver_.expect(features_.status());
     const Nanos recovered = note(driver_.is_over() ? "the run ends" : "recovered");
+    if (fault.backup) periods_.disturbed.push_back({begun + kMomentLagMax, removed});
+    if (report_.settings.backup) await_backup(fault, recovered);
     if (had_effect) {
       report_.faults.push_back(
           {fault.type, std::max(begun, driver_.idle_until()), removed, recovered});
@@ -208,7 +259,7 @@ bool Run::inject(const Fault& fault) {
   if (options_.everything) servers_.add_worker_counts(worker_counts_);
   if (fault.may_outvote_right_clocks()) features_.begin_excuse(run_time());
   features_.set_clock_wrong(fault.clock.has_value());
-  const bool had_effect = Injector(fault, servers_, network_, driver_).run();
+  const bool had_effect = Injector(fault, servers_, backup_, network_, driver_).run();
   features_.set_clock_wrong(false);
   if (fault.may_outvote_right_clocks()) features_.end_excuse(run_time());
   return had_effect;
@@ -243,6 +294,15 @@ void Run::check_caches() {
   load_->caches().clear();
 }
 
+void Run::check_timers() {
+  for (const TimerClient& client : load_->timer_clients()) {
+    driver_.await("the last timers", [&] { return client.check_finished(); });
+  }
+  load_->timer_clients().clear();
+  for (const TimerChecks& entity : timers_) report_.timers_fired += entity.fired();
+  if (report_.timers_fired == 0) driver_.expect(Error{"no timer could be set"});
+}
+
 void Run::compare_replicas() {
   std::map<consensus::PartitionMask, std::vector<std::string>> groups;
   for (const tools::NodeConfig& node : servers_.config().cluster.nodes) {
@@ -251,8 +311,11 @@ void Run::compare_replicas() {
   for (const auto& group : groups) {
     const std::vector<std::string>& names = group.second;
     std::vector<tools::StateTold> states(names.size());
-    driver_.await("the replicas to reach one instance",
-                  [&] { return tools::fetch_states(options_.directory, names, states); });
+    std::uint64_t at = 1;
+    driver_.await("the replicas to reach one instance", [&] {
+      return report_.settings.entities ? fetch_moving_states(options_.directory, names, at, states)
+                                       : tools::fetch_states(options_.directory, names, states);
+    });
     for (std::size_t i = 0; i < names.size() && !driver_.is_over(); ++i) {
       if (states[i].kept != states[i].recomputed) {
         driver_.expect(Error{"the state of " + names[i] + " does not match its own hash"});
@@ -263,6 +326,56 @@ void Run::compare_replicas() {
       }
     }
   }
+}
+
+void Run::start_backup() {
+  backup_.set_clock(0);
+  backup_.start();
+  backup_.await_recorded(run_time());
+  periods_.recorded.begin = periods_.recorded.end = run_time();
+  backup_.await_recorded(periods_.recorded.end);
+}
+
+/// The backup catches up after each fault, so that only this fault can cost it any times.
+void Run::await_backup(const Fault& fault, Nanos recovered) {
+  backup_.await_recorded(recovered);
+  if (fault.may_lose_witnesses(options_.transport != "udp") || fault.may_outvote_right_clocks()) {
+    periods_.unwitnessed.push_back({periods_.recorded.end, run_time()});
+  }
+  periods_.recorded.end = recovered;
+}
+
+/// The history is complete. A longer run restores more moments.
+void Run::check_backup() {
+  if (driver_.is_over()) return;
+  backup_.await_recorded(periods_.recorded.end + kMomentLagMax);
+  backup_.kill();
+  periods_.add_standstills(report_.history);
+  bench::Random random(options_.seed);
+  for (int round = 0; round <= static_cast<int>(options_.minutes / 2); ++round) {
+    for (const Nanos moment : periods_.draw_moments(random)) {
+      if (driver_.is_over()) return;
+      const std::string time = recovery::utc_text(calendar_time(moment) / kMicrosecond);
+      const Status right = restore(moment, time);
+      if (right) continue;
+      driver_.expect(Error{right.error().message + " (--time " + time + ", which is second " +
+                           std::to_string(static_cast<double>(moment) / kSecond) + ")"});
+    }
+  }
+  if (report_.moments_restored == 0) driver_.expect(Error{"no moment could be restored"});
+}
+
+Status Run::restore(Nanos moment, const std::string& time) {
+  Restorer restorer(options_, driver_);
+  if (const Status extracted = restorer.extract(time); !extracted) {
+    Status justified = periods_.check_refusal(moment, extracted.error().message);
+    report_.moments_refused += justified ? 1 : 0;
+    return justified;
+  }
+  const auto restored = restorer.read(load_->workload().final_reads());
+  Status right = restored ? check_moment(report_.history, moment, *restored) : restored.error();
+  report_.moments_restored += right ? 1 : 0;
+  return right;
 }
 
 Status Run::execute() {
@@ -279,12 +392,15 @@ Status Run::execute() {
     driver_.await("a notification",
                   [&] { return load_->notifications() != 0 ? Status{} : Error{"none came"}; });
   }
+  if (report_.settings.backup) start_backup();
   inject_faults();
   driver_.await("the splits and merges", [&] {
     growth_.advance(1);
     return growth_.check_finished();
   });
   if (options_.everything) check_features();
+  driver_.sleep(100 * kMillisecond);  // Whatever the faults were, these moments are witnessed.
+  periods_.recorded.end = run_time();
   load_->finish();
   driver_.await("the last replies and a read of every key",
                 [&] { return load_->is_finished() ? Status{} : Error{"see history.txt"}; });
@@ -293,7 +409,9 @@ Status Run::execute() {
     driver_.await("notifications to end", [&] { return set_notifications(""); });
   }
   check_caches();
+  if (report_.settings.entities) check_timers();
   compare_replicas();
+  if (report_.settings.backup) check_backup();
   report_.duration = run_time();
   report_.elections = servers_.count_log_lines("became the coordinator");
   report_.connections_lost = load_->connections_lost();
@@ -312,6 +430,8 @@ Result<RunReport> run_chaos(const RunOptions& options, const tools::StopSignals&
     add_everything(options.seed, options.minutes * 60 * options.rate, report.settings);
   }
   report.settings.caching |= options.drop_period != 0;
+  report.settings.entities &= options.program.empty();  // Only this program has the journal.
+  if (report.settings.entities) offer_journal();
   if (Status ran = Run(options, signals, report).execute(); !ran) return ran.error();
   if (!report.interrupted) report.verdict = verify(report.history);
   return report;

@@ -26,6 +26,7 @@ class Servers {
   bool is_hub_ready() const;
   const tools::Config& config() const { return config_; }
   const Clocks& clocks() const { return clocks_; }
+  bool fakes_clocks() const { return options_.everything && clocks_.has_library(); }
 
   /// With `mounts_files`, its log and checkpoints are faulty files until it ends.
   Status start(std::uint32_t server, bool mounts_files = false);
@@ -56,7 +57,6 @@ class Servers {
 
  private:
   void apply(Settings& settings, std::uint32_t groups);
-  bool fakes_clocks() const { return options_.everything && clocks_.has_library(); }
 
   const RunOptions& options_;
   const Network& network_;

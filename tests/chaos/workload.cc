@@ -21,12 +21,13 @@ Transaction tree_range(std::uint32_t first) {
 
 }  // namespace
 
-Workload::Workload(std::uint64_t seed, std::vector<std::uint32_t> tag_partitions)
-    : random_(seed), tag_partitions_(std::move(tag_partitions)) {
+Workload::Workload(std::uint64_t seed, std::vector<std::uint32_t> tag_partitions, bool has_entities)
+    : random_(seed), tag_partitions_(std::move(tag_partitions)), has_entities_(has_entities) {
   for (const auto& [type, count] : {std::pair{KeyType::kString, 12},
                                     {KeyType::kList, 5},
                                     {KeyType::kRegister, 6},
-                                    {KeyType::kLarge, 1}}) {
+                                    {KeyType::kLarge, 1},
+                                    {KeyType::kEntity, has_entities ? 6 : 0}}) {
     for (int i = 0; i < count; ++i) hot_.push_back({new_key(type)});
   }
 }
@@ -87,6 +88,9 @@ Transaction Workload::draw(bool writes) {
   if (percent < 28) return draw_tree(writes);
   if (percent < 40 && !writes) return draw_keys(Form::kCommand, kStrings, keys, false);
   if (percent < 33) return draw_keys(Form::kCommand, kOverwritten, keys, true);
+  if (percent >= 85 && has_entities_) {
+    return draw_keys(Form::kCommand, type_bit(KeyType::kEntity), percent < 90 ? keys : 1, writes);
+  }
   if (percent >= 36) return draw_keys(Form::kCommand, kAnyType, 1, writes);
   Transaction watched = draw_keys(Form::kWatch, kAnyType & ~kOverwritten, 1, true);
   watched.accesses.insert(watched.accesses.begin(), Access{watched.accesses[0].key});

@@ -13,7 +13,8 @@ class Workload {
  public:
   /// `tag_partitions` has the partition of each hash tag from 1 on. If it is empty, keys have no
   /// tags.
-  Workload(std::uint64_t seed, std::vector<std::uint32_t> tag_partitions);
+  Workload(std::uint64_t seed, std::vector<std::uint32_t> tag_partitions,
+           bool has_entities = false);
 
   Transaction draw(bool writes);
   /// Draws one command that the native client has, too.
@@ -36,6 +37,7 @@ class Workload {
 
   bench::Random random_;
   const std::vector<std::uint32_t> tag_partitions_;
+  const bool has_entities_;
   std::vector<HotKey> hot_;
   std::vector<Key> keys_;
   std::uint32_t tree_key_next_ = 0;

@@ -211,7 +211,7 @@ foreach name, arguments : {
                   'deaf,pause,one-way,kill-all,damaged-checkpoint'],
   'chaos_memif_long': ['run', 'memif', 'disk', '3', '60'],
   'chaos_everything': ['run', 'udp', 'disk', '1', '15', '--everything', '--faults',
-                       'clock-at-start,clock-step,kill'],
+                       'clock-at-start,clock-step,kill,backup-down,backup-clock'],
   'chaos_planted': ['planted', 'udp', 'disk', '4', '5'],
   'chaos_stale': ['stale', 'udp', 'memory', '2', '3'],
   'chaos_outage': ['outage', 'memif', 'memory', '1', '60'],

@@ -56,6 +56,8 @@ def run(words, parent):
     assert told["native"]["answered"] > 20 and told["proxy"]["answered"] > 200, told
     assert told["replicas_equal"] >= 3, told
     assert "caching" not in told["settings"] or told["cached_values_confirmed"] > 20, told
+    assert "entities" not in told["settings"] or told["timers_fired"] > 20, told
+    assert "backup" not in told["settings"] or told["moments_restored"] >= 1, told
     os.remove(report)
     assert not os.listdir(parent), os.listdir(parent)
 
