@@ -11,25 +11,25 @@ namespace annulus::statemachine::kv {
 void KvPieces::resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& first,
                       std::uint32_t count) {
   PieceRef last = kNoPiece;
-  PieceRef next = first;
+  PieceRef rest = first;
   std::uint32_t index = 0;
-  for (; index < count && next != kNoPiece; ++index) {
-    last = next;
-    next = at(next).next;
+  for (; index < count && rest != kNoPiece; ++index) {
+    last = rest;
+    rest = next(rest);
   }
   const auto hang = [&](PieceRef piece) {
-    (last == kNoPiece ? first : mutable_at(last).next) = piece;
+    (last == kNoPiece ? first : link_of(last).next) = piece;
   };
-  if (next != kNoPiece) hang(kNoPiece);
-  while (next != kNoPiece) {
-    const PieceRef given = next;
-    next = at(given).next;
+  if (rest != kNoPiece) hang(kNoPiece);
+  while (rest != kNoPiece) {
+    const PieceRef given = rest;
+    rest = next(given);
     give_back(room, given);
   }
   for (; index < count; ++index) {
     const PieceRef fresh = take(room, key_class);
     KvPiece& piece = mutable_at(fresh);
-    piece.next = kNoPiece;
+    link_of(fresh).next = kNoPiece;
     piece.key_bytes = static_cast<std::uint16_t>(key.size());
     piece.index = static_cast<std::uint16_t>(index);
     std::memcpy(piece.key.data(), key.data(), key.size());
@@ -39,11 +39,10 @@ void KvPieces::resize(Room& room, std::uint32_t key_class, Bytes key, PieceRef& 
 }
 
 void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
-  for (; first != kNoPiece; first = at(first).next) {
-    if (at(first).index < index) continue;
+  for (first = skip(first, index); first != kNoPiece; first = next(first)) {
     KvPiece& piece = mutable_at(first);
     std::memcpy(piece.data.data(), bytes.data(), kPieceBytes);
-    piece.hash = piece.computed_hash();
+    link_of(first).hash = piece.hash = piece.computed_hash();
     bytes = bytes.subspan(kPieceBytes);
   }
 }
@@ -51,12 +50,12 @@ void KvPieces::write(PieceRef first, std::uint32_t index, Bytes bytes) {
 void KvPieces::patch(PieceRef first, std::size_t offset, Bytes bytes) {
   count_work(kPieceBytes / 2);  // for the hash of a piece
   count_bytes(bytes.size());
-  for (; offset >= kPieceBytes; offset -= kPieceBytes) first = at(first).next;
-  for (; !bytes.empty(); first = at(first).next, offset = 0) {
+  for (; offset >= kPieceBytes; offset -= kPieceBytes) first = next(first);
+  for (; !bytes.empty(); first = next(first), offset = 0) {
     KvPiece& piece = mutable_at(first);
     const std::size_t count = std::min(kPieceBytes - offset, bytes.size());
     std::memcpy(&piece.data[offset], bytes.data(), count);
-    piece.hash = piece.computed_hash();
+    link_of(first).hash = piece.hash = piece.computed_hash();
     bytes = bytes.subspan(count);
   }
 }
@@ -69,13 +68,13 @@ std::uint64_t add_hash(std::uint64_t sum, std::uint64_t hash) {
 
 std::uint64_t KvPieces::hash(PieceRef first) const {
   std::uint64_t sum = 0;
-  for (; first != kNoPiece; first = at(first).next) sum = add_hash(sum, at(first).hash);
+  for (; first != kNoPiece; first = next(first)) sum = add_hash(sum, link_of(first).hash);
   return sum;
 }
 
 std::uint64_t KvPieces::computed_hash(PieceRef first) const {
   std::uint64_t sum = 0;
-  for (; first != kNoPiece; first = at(first).next) sum = add_hash(sum, at(first).computed_hash());
+  for (; first != kNoPiece; first = next(first)) sum = add_hash(sum, at(first).computed_hash());
   return sum;
 }
 
@@ -140,12 +139,9 @@ bool KvPieceSegment::sound(const KvPlacement& placement) const {
 
 void KvValue::copy_long(std::size_t first, std::span<std::byte> to) const {
   count_work(first / kPieceBytes * 32);  // for the way to the first piece
-  for (PieceRef ref = entry_->first_piece(); ref != kNoPiece; ref = pieces_.at(ref).next) {
+  PieceRef ref = pieces_.skip(entry_->first_piece(), first / kPieceBytes);
+  for (first %= kPieceBytes; ref != kNoPiece; ref = pieces_.next(ref)) {
     const KvPiece& piece = pieces_.at(ref);
-    if (first >= kPieceBytes) {
-      first -= kPieceBytes;
-      continue;
-    }
     const std::size_t bytes = std::min(kPieceBytes - first, to.size());
     std::memcpy(to.data(), piece.data.data() + first, bytes);
     to = to.subspan(bytes);
@@ -159,7 +155,7 @@ bool KvValue::operator==(Bytes other) const {
   count_bytes(other.size());
   if (other.size() != size()) return false;
   if (other.empty()) return true;
-  for (PieceRef ref = entry_->first_piece(); ref != kNoPiece; ref = pieces_.at(ref).next) {
+  for (PieceRef ref = entry_->first_piece(); ref != kNoPiece; ref = pieces_.next(ref)) {
     if (std::memcmp(pieces_.at(ref).data.data(), other.data(), kPieceBytes) != 0) return false;
     other = other.subspan(kPieceBytes);
   }

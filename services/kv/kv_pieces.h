@@ -17,7 +17,7 @@ namespace annulus::statemachine::kv {
 /// A piece says whose it is: by that its value finds it again where segments have other ids.
 struct KvPiece {
   std::uint64_t hash;       // of the data
-  PieceRef next;            // of the same value; has a meaning in this process only
+  std::uint32_t unused;     // Stored segments may have any value here.
   std::uint16_t key_bytes;  // 0: free
   u16le index;              // in the value
   std::array<std::byte, 1'136> key;
@@ -46,7 +46,7 @@ static_assert(sizeof(KvPieceSegment) <= kSegmentBytes);
 
 class KvPieces {
  public:
-  explicit KvPieces(KvSegmentStore& segments) : segments_(segments) {}
+  explicit KvPieces(KvSegmentStore& segments) : segments_(segments), links_(segments.count_max()) {}
 
   /// What is kept for each key class. Zero: it has no segments of pieces, or rebuild() is to come.
   struct Room {
@@ -56,6 +56,13 @@ class KvPieces {
 
   const KvPiece& at(PieceRef ref) const {
     return segment(raw(ref) / kSlots - 1).pieces[raw(ref) % kSlots];
+  }
+
+  PieceRef next(PieceRef ref) const { return link_of(ref).next; }
+  /// Returns the piece that comes `count` after `ref`. Behind the last one, that is kNoPiece.
+  PieceRef skip(PieceRef ref, std::size_t count) const {
+    for (; count != 0 && ref != kNoPiece; --count) ref = next(ref);
+    return ref;
   }
 
   /// Makes `count` pieces of those of a key's value that start at `first`: the first ones stay, new
@@ -68,7 +75,7 @@ class KvPieces {
 
   std::uint32_t count(PieceRef first) const {
     std::uint32_t pieces = 0;
-    for (; first != kNoPiece; first = at(first).next) ++pieces;
+    for (; first != kNoPiece; first = next(first)) ++pieces;
     return pieces;
   }
   /// One hash of all pieces from `first` on, 0 without any: from the hashes kept with them, or from
@@ -85,14 +92,23 @@ class KvPieces {
     installed.before = installed.after = 0;
     if (installed.free > 0) push(room, index);
     for (std::uint32_t i = 0; i < installed.pieces.size(); ++i) {
-      installed.pieces[i].next = kNoPiece;
+      links_[index][i] = {installed.pieces[i].hash, kNoPiece};
       if (installed.pieces[i].key_bytes != 0) visit(ref_of(index, i), installed.pieces[i]);
     }
   }
-  void link(PieceRef piece, PieceRef next) { mutable_at(piece).next = next; }
+  void link(PieceRef piece, PieceRef following) { link_of(piece).next = following; }
 
  private:
   static constexpr std::uint32_t kSlots = 8;  // for each segment in a PieceRef
+
+  /// A small change or read of a long value walks over all its pieces. They lie at the same few
+  /// offsets of their segments, so each step would miss the caches, and take many times what a
+  /// script pays for it. The walks therefore read only this dense table.
+  struct Link {
+    std::uint64_t hash;  // a copy of KvPiece::hash
+    PieceRef next;       // of the same value
+  };
+
   static std::uint32_t raw(PieceRef ref) { return static_cast<std::uint32_t>(ref); }
   static PieceRef ref_of(std::uint32_t id, std::uint32_t slot) {
     return PieceRef{(id + 1) * kSlots + slot};
@@ -108,12 +124,17 @@ class KvPieces {
   KvPiece& mutable_at(PieceRef ref) {
     return mutable_segment(raw(ref) / kSlots - 1).pieces[raw(ref) % kSlots];
   }
+  const Link& link_of(PieceRef ref) const {
+    return links_[raw(ref) / kSlots - 1][raw(ref) % kSlots];
+  }
+  Link& link_of(PieceRef ref) { return links_[raw(ref) / kSlots - 1][raw(ref) % kSlots]; }
   PieceRef take(Room& room, std::uint32_t key_class);
   void give_back(Room& room, PieceRef piece);
   void push(Room& room, std::uint32_t id);
   void unlink(Room& room, std::uint32_t id);
 
   KvSegmentStore& segments_;
+  SegmentTable<std::array<Link, kSlots>> links_;
 };
 
 /// The value of an entry, where it lies. Of no entry: empty.

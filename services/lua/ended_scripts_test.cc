@@ -1,4 +1,6 @@
 // What a script leaves behind when we end it, and which scripts the default budgets let finish.
+#include <sys/mman.h>
+
 #include "services/lua/script_harness.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -62,6 +64,39 @@ TEST(ScriptBudgets, SmallChangesOfALongValueNeedLittleMemory) {
   EXPECT_EQ(redis.eval("for i = 3000, 1, -1 do redis.call('SETBIT', 'b', i * 250, 1) end "
                        "return redis.call('BITCOUNT', 'b')"),
             ":3000");
+}
+
+// A visit to each piece would take several times what the script pays. Here it would crash.
+TEST(ScriptBudgets, SmallChangesOfALongValueDoNotTouchItsOtherPieces) {
+  ScriptHarness redis;
+  redis("SETRANGE k 1000000 x");
+  const auto protect_first_pieces = [&redis](int access) {
+    const KvTable& table = std::as_const(redis->service()).table();
+    const Bytes key = as_bytes("k");
+    const PieceRef first = table.find(table.locate(table.place_hash(key)), key)->first_piece();
+    auto* const piece = reinterpret_cast<const std::byte*>(&table.pieces().at(first));
+    auto* const segment = const_cast<std::byte*>(piece) - offsetof(KvPieceSegment, pieces);
+    ASSERT_EQ(mprotect(segment, kSegmentBytes, access), 0);
+  };
+  protect_first_pieces(PROT_NONE);
+  EXPECT_EQ(redis.eval("redis.call('EXPIRE', 'k', 99) redis.call('PERSIST', 'k') "
+                       "redis.call('APPEND', 'k', 'y') redis.call('SETBIT', 'k', 7e6, 1) "
+                       "return redis.call('GETRANGE', 'k', -2, -1)"),
+            "xy");
+  protect_first_pieces(PROT_READ | PROT_WRITE);
+}
+
+TEST(ScriptBudgets, FromLevel6ANewExpiryTimeCostsMoreForALongValue) {
+  for (const std::uint32_t bytes : {kPieceBytes - 9, 320 * kPieceBytes}) {
+    ScriptHarness redis;
+    redis("SETRANGE k " + std::to_string(bytes) + " x");
+    redis("SCRIPT BUDGET INSTRUCTIONS 90000");
+    const std::string loop = "for i = 1, 100 do redis.call('EXPIRE', 'k', 99) end";
+    redis->set_feature_level(5);
+    EXPECT_EQ(redis.eval(loop), "nil");
+    redis->set_feature_level(6);
+    EXPECT_CONTAINS(redis.eval(loop), "instructions");
+  }
 }
 
 TEST(ScriptBudgets, GarbageIsCollectedAndLiveValuesStay) {

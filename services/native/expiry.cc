@@ -8,6 +8,7 @@
 #include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/table/kv_sweep.h"
+#include "services/kv/undo/undo_log.h"
 #include "services/native/families.h"
 #include "services/redis/body.h"
 #include "services/redis/notifications/key_events.h"
@@ -39,6 +40,9 @@ CommandStatus set_expiry(const Operation& op, Expiry expiry) {
     return CommandStatus::kOk;
   }
   const std::span<std::byte> tail = op.context.scratch(entry.tail_bytes);
+  if (op.owner.undo != nullptr && op.owner.feature_level >= kKeptValuePriceLevel) {
+    count_bytes(tail.size());
+  }
   std::copy_n(entry.tail(), tail.size(), tail.begin());
   return op.store(tail, expiry, entry.pieces());
 }

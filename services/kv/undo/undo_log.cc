@@ -152,6 +152,11 @@ void UndoLog::save_entry(std::uint64_t hash, const KvEntry& entry, std::uint32_t
     add({.kind = Kind::kAbsent, .counts = table_.watches().counts(probe.hash)}, key, 0);
     return;
   }
+  // The store will hash the kept pieces' hashes, one after the other. It is charged here because
+  // every write of a script comes this way, and an ordinary one does not.
+  if (pieces_kept != 0 && owner_.feature_level >= kKeptValuePriceLevel) {
+    count_work(std::uint64_t{pieces_kept} * 256);
+  }
   std::uint32_t same_front = pieces_kept * kPieceBytes;
   std::uint32_t same_back = 0;
   if (entry->tail_bytes >= kComparedBytes && entry->pieces() == pieces_kept &&
