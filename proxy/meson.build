@@ -37,6 +37,7 @@ proxy = static_library('proxy', files(
   'cluster/dedicated_sessions.cc',
   'cluster/garbage_collector.cc',
   'cluster/partition_budget.cc',
+  'cluster/script_spreader.cc',
   'cluster/session_pool.cc',
   'cluster/submitter.cc',
   'commands/btree_commands.cc',

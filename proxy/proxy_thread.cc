@@ -54,7 +54,7 @@ ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadCli
       name_(stage_name(state)),
       client_(with_sessions(client.options, state.options), configuration, *client.transport,
               *this),
-      submitter_(state, client_, sessions_, clock_, memory_, replies_, publishers_,
+      submitter_(state, client_, sessions_, clock_, memory_, replies_, publishers_, settings_,
                  statemachine::whole_body_bytes_max(client.options.value_bytes_max)) {
   retained_inputs_.reserve(kInputsRetainedMax);
   state.connections = &connections_;
@@ -239,6 +239,7 @@ Progress ProxyThread::receive(Connection& connection, Nanos now) {
   }
   state_.counters[ProxyCounter::kBytesIn].add(*added);
   connection.active_at = now;
+  connection.has_checked_border = false;
   std::string_view input(buffer.data(), stored + *added);
   const bool may_have_command = *added > 0 && input.size() >= connection.parser.needed();
   const Progress progress =

@@ -104,17 +104,18 @@ class ProxyThread final : public dataplane::Stage,
   Tracking tracking_{state_, changes_, connections_, memory_, replies_, *this};
   SettingsSync settings_{state_, client_, sessions_, connections_, replies_};
   ExpirySweeper sweeper_{state_, sessions_, clock_, settings_};
+  ScriptSpreader scripts_{state_, client_, sessions_, connections_};
   Submitter submitter_;
-  Dispatcher dispatcher_{state_,     connections_, memory_,      replies_, clock_,
-                         submitter_, blocked_,     subscribers_, settings_};
+  Dispatcher dispatcher_{state_,     connections_, memory_,      replies_,  clock_,
+                         submitter_, blocked_,     subscribers_, settings_, scripts_};
   HealthMonitor health_{state_, client_, sessions_, clock_, connections_, blocked_};
   PeerBeacons beacons_;
   GarbageCollector garbage_{state_, sessions_};
   std::unique_ptr<Sentinel> sentinel_;
   /// The jobs of each TurnPhase are polled in this order.
   JobList<BlockedCommands, Subscribers, HubClient, PublishThrottle, Evictor, ClientPause, Monitors,
-          ClockSync, ClusterLevel, SettingsSync, ExpirySweeper, GarbageCollector, ChangeFeed,
-          Tracking, HealthMonitor>
+          ClockSync, ClusterLevel, ScriptSpreader, SettingsSync, ExpirySweeper, GarbageCollector,
+          ChangeFeed, Tracking, HealthMonitor>
       jobs_{blocked_,
             subscribers_,
             subscribers_.hub_client(),
@@ -124,6 +125,7 @@ class ProxyThread final : public dataplane::Stage,
             monitors_,
             clock_,
             submitter_.level(),
+            scripts_,
             settings_,
             sweeper_,
             garbage_,

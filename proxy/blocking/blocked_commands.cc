@@ -197,7 +197,7 @@ void BlockedCommands::end_early(Connection& connection, Ending ending) {
 void BlockedCommands::forget(Connection& connection) {
   Waiter& waiter = waiters_.at(connection.waiter);
   if (waiter.state == State::kInFlight && waiter.removes_elements) {
-    undelivered_.adopt(tag_for(waiter.ticket), waiter.place, std::move(waiter.body));
+    undelivered_.adopt(tag_for(waiter.ticket), std::move(waiter.body));
   }
   remove(waiter);
 }
@@ -257,6 +257,11 @@ void BlockedCommands::wake(Line& line, Nanos now) {
 void BlockedCommands::queue(Waiter& waiter) {
   for (const Lines::iterator line : waiter.lines) {
     if (*line->second.waiters.begin() == waiter.ticket) line->second.may_have_changed = false;
+  }
+  if (waiter.connection->blocked) {
+    // A tag rule, a split or a merge may have moved its keys. The replicas refuse separated ones.
+    const std::uint32_t place = client_.client().place_of(waiter.service, waiter.body);
+    if (place != statemachine::PartitionMap::kNowhere) waiter.place = place;
   }
   waiter.state = State::kQueued;
   set_timer(waiter, waiter.ends_at);

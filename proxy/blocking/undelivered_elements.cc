@@ -51,9 +51,8 @@ UndeliveredElements::~UndeliveredElements() {
   for (const auto& each : commands_) report_loss(each.second);
 }
 
-void UndeliveredElements::adopt(std::uint64_t tag, std::uint32_t place,
-                                std::vector<std::byte> body) {
-  commands_.emplace(tag, Command{place, std::move(body)});
+void UndeliveredElements::adopt(std::uint64_t tag, std::vector<std::byte> body) {
+  commands_.emplace(tag, Command{std::move(body)});
 }
 
 void UndeliveredElements::on_answer(const statemachine::Completion& completion) {
@@ -91,12 +90,13 @@ void UndeliveredElements::send(DedicatedSessions& sessions, Nanos now) {
   for (std::size_t left = unsent_.size(); left != 0; --left, unsent_.pop_front()) {
     const std::uint64_t tag = unsent_.front();
     const Command& undo = commands_.at(tag);
-    if (sessions.is_down(undo.place)) {
+    const std::uint32_t place = sessions.place_of(undo.body);
+    if (sessions.is_down(place)) {
       unsent_.push_back(tag);
       continue;
     }
-    const SubmitOutcome outcome = sessions.submit(
-        {undo.place, 0, state_.options.stream(OwnStream::kWrites), tag, undo.body}, now);
+    const SubmitOutcome outcome =
+        sessions.submit({place, 0, state_.options.stream(OwnStream::kWrites), tag, undo.body}, now);
     if (outcome == SubmitOutcome::kBusy) return;
     if (outcome == SubmitOutcome::kTooLarge) {
       on_answer({.tag = tag, .status = statemachine::CommandStatus::kTooLarge});

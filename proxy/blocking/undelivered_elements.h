@@ -23,7 +23,7 @@ class UndeliveredElements {
   /// BLMOVE and XREADGROUP do not, because they leave what they return in the store.
   static bool removes_elements(const CommandInfo& command);
   /// Takes over such a command that is in flight with this tag. The tag serves for the undo, too.
-  void adopt(std::uint64_t tag, std::uint32_t place, std::vector<std::byte> body);
+  void adopt(std::uint64_t tag, std::vector<std::byte> body);
   /// Answers with other tags are ignored.
   void on_answer(const statemachine::Completion& completion);
   void send(DedicatedSessions& sessions, Nanos now);
@@ -33,7 +33,6 @@ class UndeliveredElements {
 
  private:
   struct Command {
-    std::uint32_t place = 0;
     std::vector<std::byte> body;
     bool is_undo = false;
   };

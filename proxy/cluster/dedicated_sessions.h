@@ -35,6 +35,9 @@ class DedicatedSessions {
   /// Returns kAccepted, kTooLarge, or kBusy if it is to be tried again.
   statemachine::SubmitOutcome submit(const Command& command, Nanos now);
 
+  std::uint32_t place_of(std::span<const std::byte> body) const {
+    return client_.client().place_of(service_, body);
+  }
   bool is_down(std::uint32_t place) const { return client_.is_down(place); }
 
  private:

@@ -11,7 +11,7 @@ namespace annulus::proxy {
 
 Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client,
                      SessionPool& sessions, ClockSync& clock, ReplyMemory& memory,
-                     ReplyQueue& replies, PublishThrottle& publishers,
+                     ReplyQueue& replies, PublishThrottle& publishers, SettingsSync& settings,
                      std::uint32_t whole_bytes_max)
     : state_(state),
       client_(client),
@@ -20,6 +20,7 @@ Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client
       memory_(memory),
       replies_(replies),
       publishers_(publishers),
+      settings_(settings),
       whole_bytes_max_(whole_bytes_max) {
   builder_.follow_feature_level(state.feature_level);
 }
@@ -34,6 +35,17 @@ std::uint32_t Submitter::place_of(const Command& command) {
 }
 template std::uint32_t Submitter::place_of(const Request&);
 
+/// A client learns of new rules only from the replicas' answers, and gets them with any read. One
+/// read is enough for all commands that the connection has received before it.
+[[gnu::cold]] Submitter::Outcome Submitter::check_border(Connection& connection, Nanos now) {
+  if (!connection.has_checked_border && settings_.read_for(connection, now)) {
+    connection.has_checked_border = true;
+    return Outcome::kWait;
+  }
+  state_.counters[ProxyCounter::kRefusedAtBorder].add();
+  return Outcome::kUnroutable;
+}
+
 /// `command` is a Request or a Transaction.
 template <typename Command>
 [[gnu::always_inline]] inline Submitter::Outcome Submitter::submit(Connection& connection,
@@ -44,10 +56,7 @@ template <typename Command>
     return Outcome::kUnready;
   }
   const std::uint32_t place = place_of(command);
-  if (place == statemachine::PartitionMap::kNowhere) {
-    state_.counters[ProxyCounter::kRefusedAtBorder].add();
-    return Outcome::kUnroutable;
-  }
+  if (place == statemachine::PartitionMap::kNowhere) return check_border(connection, now);
   // Waiting would hold up the connections that queue behind this one.
   if (client_.is_down(place) && flags != statemachine::kStaleRead) return Outcome::kGroupDown;
   const std::uint8_t service = command.service();

@@ -15,6 +15,7 @@
 #include "proxy/connection/reply_queue.h"
 #include "proxy/eviction/evictor.h"
 #include "proxy/pubsub/publish_throttle.h"
+#include "proxy/settings/settings_sync.h"
 
 namespace annulus::proxy {
 
@@ -40,7 +41,7 @@ class Submitter {
   /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
   Submitter(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
             ClockSync& clock, ReplyMemory& memory, ReplyQueue& replies, PublishThrottle& publishers,
-            std::uint32_t whole_bytes_max);
+            SettingsSync& settings, std::uint32_t whole_bytes_max);
 
   /// The caller prepares each command in this.
   RequestBuilder& builder() { return builder_; }
@@ -48,6 +49,9 @@ class Submitter {
   bool is_long(std::uint32_t body_bytes) const { return body_bytes > whole_bytes_max_; }
   /// Returns the request's place among the partitions.
   std::uint32_t request_place() { return place_of(request()); }
+  /// Takes a command that has no place. Returns kUnroutable, or kWait if the thread must first make
+  /// sure that it has the newest tag rules.
+  Outcome check_border(Connection& connection, Nanos now);
 
   /// Sends the request, or answers it with an error. Returns false if the connection must wait.
   bool submit_request(Connection& connection, Nanos now);
@@ -98,6 +102,7 @@ class Submitter {
   ReplyMemory& memory_;
   ReplyQueue& replies_;
   PublishThrottle& publishers_;
+  SettingsSync& settings_;
   const std::uint32_t whole_bytes_max_;
   ClusterLevel level_{sessions_, [this] { builder_.on_redis_level(); }};
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};

@@ -33,7 +33,8 @@ constexpr std::string_view kCommandTooLarge =
 
 Dispatcher::Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
                        ReplyQueue& replies, ClockSync& clock, Submitter& submitter,
-                       BlockedCommands& blocked, Subscribers& subscribers, SettingsSync& settings)
+                       BlockedCommands& blocked, Subscribers& subscribers, SettingsSync& settings,
+                       ScriptSpreader& scripts)
     : state_(state),
       connections_(connections),
       memory_(memory),
@@ -42,7 +43,8 @@ Dispatcher::Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMe
       submitter_(submitter),
       blocked_(blocked),
       subscribers_(subscribers),
-      settings_(settings) {}
+      settings_(settings),
+      scripts_(scripts) {}
 
 Progress Dispatcher::run(Connection& connection, std::string_view& input, Nanos now) {
   for (std::uint32_t commands = 0;; ++commands) {
@@ -202,8 +204,11 @@ bool Dispatcher::execute(Connection& connection, const CommandInfo& command, Nan
   submitter_.builder().set_client(connection.resp3, connection.user.get());
   submitter_.builder().set_events(state_.events);
   if (state_.eviction.evicts()) submitter_.builder().mark_uses(connection.no_touch);
-  if (connection.transaction.open())
-    return transactions_.queue(connection, command, arguments_.all(), now);
+  if (connection.transaction.open()) {
+    if (!transactions_.queue(connection, command, arguments_.all(), now)) return false;
+    scripts_.on_command(connection, command, arguments_.all(), now);
+    return true;
+  }
   return is_replicated(command) || configures_script_budget(command, arguments_.all())
              ? execute_replicated(connection, command, now)
              : execute_local(connection, command, now);
@@ -226,6 +231,9 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
                ? start_blocking(connection, now)
                : submitter_.submit_request(connection, now);
   }
+  if ((command.traits & (redis::kBlocking | redis::kAnyKey)) == 0) [[likely]] {
+    return submitter_.submit_request(connection, now);
+  }
   // BlockedCommands can repeat a command before later ones run, but serves no client that has left,
   // and none while the proxy stops.
   const bool may_be_repeated = redis::may_deliver_too_much(command, arguments) &&
@@ -233,7 +241,9 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
   const bool may_block = BlockedCommands::may_block(command, arguments);
   if (may_block && moves_to_block(connection)) return false;
   if (may_be_repeated || may_block) return start_blocking(connection, now);
-  return submitter_.submit_request(connection, now);
+  if (!submitter_.submit_request(connection, now)) return false;
+  scripts_.on_command(connection, command, arguments, now);
+  return true;
 }
 
 bool Dispatcher::execute_local(Connection& connection, const CommandInfo& command, Nanos now) {
@@ -324,7 +334,7 @@ bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
   const std::uint32_t place = submitter_.request_place();
   if (place == statemachine::PartitionMap::kNowhere) {
-    state_.counters[ProxyCounter::kRefusedAtBorder].add();
+    if (submitter_.check_border(connection, now) == Submitter::Outcome::kWait) return false;
     submitter_.refuse(connection, Submitter::Outcome::kUnroutable, 0);
     return true;
   }

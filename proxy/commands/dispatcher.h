@@ -8,6 +8,7 @@
 
 #include "proxy/access/access_control.h"
 #include "proxy/blocking/blocked_commands.h"
+#include "proxy/cluster/script_spreader.h"
 #include "proxy/pubsub/subscribers.h"
 #include "proxy/transactions/transaction_commands.h"
 
@@ -26,7 +27,7 @@ class Dispatcher {
  public:
   Dispatcher(ThreadState& state, ConnectionTable& connections, ReplyMemory& memory,
              ReplyQueue& replies, ClockSync& clock, Submitter& submitter, BlockedCommands& blocked,
-             Subscribers& subscribers, SettingsSync& settings);
+             Subscribers& subscribers, SettingsSync& settings, ScriptSpreader& scripts);
 
   /// Executes the commands at the start of `input`, and removes them from it.
   Progress run(Connection& connection, std::string_view& input, Nanos now);
@@ -66,6 +67,7 @@ class Dispatcher {
   BlockedCommands& blocked_;
   Subscribers& subscribers_;
   SettingsSync& settings_;
+  ScriptSpreader& scripts_;
   AccessControl access_{state_, submitter_, settings_};
   Arguments arguments_;  // of the present command
   LocalCommands local_{state_};

@@ -100,7 +100,8 @@ struct Connection {
   /// Its user may do everything, so AccessControl need not look at its commands. Only that class
   /// sets it.
   bool is_unrestricted = false;
-  bool has_read_settings = false;  // for the command that waits; see SettingsSync::read_for()
+  bool has_read_settings = false;   // for the command that waits; see SettingsSync::read_for()
+  bool has_checked_border = false;  // since it last received; see Submitter::check_border()
   bool resp3 = false;
   bool is_redirect_target = false;       // It gets the invalidations of another connection.
   bool stale_reads = false;              // READONLY

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "services/kv/work_meter.h"
+#include "services/lua/internal_commands.h"
 #include "services/lua/level2_command_price.h"
 #include "services/redis/body.h"
 #include "services/redis/command_id.h"
@@ -54,9 +55,12 @@ bool Bridge::roll_back() {
 
 const CommandInfo* Bridge::find() const {
   const CommandInfo* const command = find_command(arguments_);
-  // Scripts cannot call services, and must get the same error as in earlier releases.
-  if (command != nullptr && command->id == CommandId::kService) return nullptr;
-  if (command == nullptr || has_level_4_) return command;
+  // Scripts cannot call these two, and must get the same error as in earlier releases.
+  if (command == nullptr || command->id == CommandId::kService ||
+      command->name == kStoreTextCommand) {
+    return nullptr;
+  }
+  if (has_level_4_) return command;
   // Replicas of earlier releases do not know it, and all must give the same error.
   const bool is_new = command->has(kSinceLevel4) || (is_level2_ && command->has(kSinceLevel3));
   return is_new ? nullptr : command;

@@ -1,6 +1,7 @@
-// Two commands about scripts that only proxies send, from feature level 4 on.
+// The commands about scripts that only proxies send. They need feature level 4 or more.
 #pragma once
 
+#include <cstdint>
 #include <string_view>
 
 namespace annulus::statemachine::kv::redis::lua {
@@ -12,5 +13,9 @@ constexpr std::string_view kRestoreFunctionsCommand = "function_payload";
 /// Its arguments are "evalsha" and a digest, or "fcall" and a function's name. It answers 1 if the
 /// first partition has that script with the flag no-writes, and otherwise 0.
 constexpr std::string_view kOnlyReadsCommand = "script_only_reads";
+
+/// Its argument is the text of a script, which every group stores as EVAL would, but does not run.
+constexpr std::string_view kStoreTextCommand = "script_text";
+constexpr std::uint16_t kStoreTextLevel = 6;
 
 }  // namespace annulus::statemachine::kv::redis::lua

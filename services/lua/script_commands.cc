@@ -5,6 +5,7 @@
 #include <array>
 #include <string>
 
+#include "services/lua/internal_commands.h"
 #include "services/lua/interpreter.h"
 #include "services/lua/script_call.h"
 #include "services/lua/script_store.h"
@@ -135,6 +136,16 @@ void script_load(Call& call) {
   call.reply().bulk(digest);
 }
 
+void script_text(Call& call) {
+  if (call.executor().feature_level() < lua::kStoreTextLevel) {
+    return call.error("ERR storing a script in all groups needs feature level 6");
+  }
+  const lua::Script* const script = call.executor().interpreter().compile(call[1], call.reply());
+  if (script == nullptr) return;
+  remember_evaluated(call, script->digest.text());
+  call.reply().ok();
+}
+
 void script_exists(Call& call) {
   lua::ScriptStore store(call.keys());
   call.reply().array(call.size() - 2);
@@ -247,6 +258,8 @@ constexpr auto kScriptCommands = std::to_array<CommandInfo>({
      unbounded_growth},
     {lua::kScriptUsageCommand, 1, kReads | kInternal | kEverywhere, kNoKeys, script_usage, "0.4.0",
      "scripting", "Return the number and the size of the stored scripts"},
+    {lua::kStoreTextCommand, 2, kWrites | kInternal | kEverywhere, kNoKeys, script_text, "0.7.0",
+     "scripting", "Store a script that may be evicted", unbounded_growth},
 });
 // clang-format on
 

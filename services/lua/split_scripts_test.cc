@@ -1,5 +1,6 @@
 // What happens to stored scripts and functions when a store is split.
 #include "consensus/membership/partitions.h"
+#include "services/lua/internal_commands.h"
 #include "services/lua/script_store.h"
 #include "services/lua/sha1.h"
 #include "services/redis/redis_harness.h"
@@ -54,6 +55,23 @@ TEST_P(SplitScriptsTest, TheyAreKeptAndOnlyEvaluatedOnesAreEvicted) {
   EXPECT_EQ(evalsha("return 1"), ":1\r\n");
   EXPECT_TRUE(evalsha("return 2").starts_with("-NOSCRIPT"));
   EXPECT_TRUE(hashes_agree(service_));
+}
+
+TEST_P(SplitScriptsTest, FromLevel6AnyGroupStoresATextOfTheProxyUntilItIsEvicted) {
+  split();
+  const std::string store(lua::kStoreTextCommand);
+  run({store, "return 5"});
+  EXPECT_TRUE(evalsha("return 5").starts_with("-NOSCRIPT"));
+  EXPECT_TRUE(eval("return redis.pcall('" + store + "')").starts_with("-ERR Unknown"));
+  harness_.set_feature_level(lua::kStoreTextLevel);
+  run({store, "return 1"});
+  run({store, "return 5"});
+  EXPECT_EQ(evalsha("return 5"), ":5\r\n");
+  for (std::uint64_t i = 0; i < lua::ScriptStore::kEvictableScriptsMax; ++i) {
+    run({store, "return -" + std::to_string(i)});
+  }
+  EXPECT_EQ(evalsha("return 1"), ":1\r\n");
+  EXPECT_TRUE(evalsha("return 5").starts_with("-NOSCRIPT"));
 }
 
 TEST_P(SplitScriptsTest, HoldingChangesNoClassThatStays) {

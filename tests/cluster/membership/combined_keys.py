@@ -113,8 +113,15 @@ def splits_copy_scripts(cluster):
     """The copies are stored. SCRIPT EXISTS asks every group."""
     all_groups_run_the_first_scripts(cluster)
     move(cluster, "12-15", "server3")
+    # The first group is full meanwhile, so only the others store these scripts.
+    ballast = next(key for key in KEYS if not refusal(
+        cluster.redis.execute_command, "EVAL_RO", "redis.call('GET', ARGV[1])", 0, key))
+    cluster.redis.set(ballast, "x" * 3_000_000)
+    cluster.redis.config_set("maxmemory", 2_000_000)
     for key in KEYS:
         cluster.redis.eval(own_script(key), 1, key)
+    cluster.redis.delete(ballast)
+    cluster.redis.config_set("maxmemory", 0)
     cluster.kill(*SERVERS)
     start(cluster)
     all_groups_run_the_first_scripts(cluster)
