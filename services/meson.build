@@ -23,6 +23,9 @@ services_sources = files(
   'kv/collections/tree_check.cc',
   'kv/collections/tree_move.cc',
   'kv/collections/tree_pages.cc',
+  'kv/combinations/combination_record.cc',
+  'kv/combinations/key_pattern.cc',
+  'kv/combinations/shared_combinations.cc',
   'kv/eviction/overdraft.cc',
   'kv/eviction/use_exchange.cc',
   'kv/eviction/use_records.cc',
@@ -72,9 +75,7 @@ services_sources = files(
   'redis/acl/refusal.cc',
   'redis/body.cc',
   'redis/call.cc',
-  'redis/combinations/combination_record.cc',
   'redis/combinations/combination_sampler.cc',
-  'redis/combinations/key_pattern.cc',
   'redis/combinations/kv_combinations.cc',
   'redis/command.cc',
   'redis/command_table.cc',
@@ -194,6 +195,7 @@ redis_extensions = static_library('redis_extensions', files(
 
 # This unit catches the exceptions of an EntityService.
 entity_engine = static_library('entity_engine', files(
+  'entity/entity_combinations.cc',
   'entity/entity_command.cc',
   'entity/entity_context.cc',
   'entity/entity_engine.cc',

@@ -15,8 +15,12 @@ namespace {
 
 /// A new pattern is saved within a second, but counts and times only this often.
 constexpr std::uint64_t kSaveCountsEverySeconds = 300;
-constexpr std::uint64_t kCombinationFileBytesMax = 1U << 20U;
+constexpr std::uint64_t kCombinationFileBytesMax = 16U << 20U;
 constexpr std::chrono::seconds kLastSaveTakesMax{2};
+/// The record of the key-value store comes first and has no heading, because release 0.6 reads it
+/// there and ignores the rest. Each other record follows this text, its service's name and a
+/// newline.
+constexpr std::string_view kServiceHeading = "\nservice ";
 
 std::uint64_t calendar_seconds() {
   const auto since_1970 = std::chrono::system_clock::now().time_since_epoch();
@@ -31,19 +35,28 @@ std::string combination_path(const NodeConfig& replica) {
 
 }  // namespace
 
-CombinationKeeper::CombinationKeeper(const NodeConfig& replica,
-                                     statemachine::CombinationObserver& record,
+std::string_view record_of_service(std::string_view text, const std::string& service) {
+  if (service != "kv") {
+    const std::string heading = std::string(kServiceHeading) + service + "\n";
+    const std::size_t at = text.find(heading);
+    if (at == std::string_view::npos) return {};
+    text.remove_prefix(at + heading.size());
+  }
+  return text.substr(0, text.find(kServiceHeading));
+}
+
+CombinationKeeper::CombinationKeeper(const NodeConfig& replica, const ServiceRecords& records,
                                      consensus::PagedReport& report)
     : replica_(replica),
       path_(combination_path(replica)),
-      record_(record),
+      records_(records),
       report_(report),
       now_s_(calendar_seconds()) {
-  record_.set_time(now_s_);
+  for (const auto& each : records_) each.second->set_time(now_s_);
   std::error_code failure;
   if (!std::filesystem::exists(path_, failure)) return;
   const auto saved = recovery::read_whole_file(path_, kCombinationFileBytesMax);
-  if (saved && record_.load({reinterpret_cast<const char*>(saved->data()), saved->size()})) return;
+  if (saved && load({reinterpret_cast<const char*>(saved->data()), saved->size()})) return;
   std::fprintf(stderr,
                "warning: %s: %s is damaged or unreadable, so the record of combined keys starts "
                "again. No data is affected\n",
@@ -51,7 +64,7 @@ CombinationKeeper::CombinationKeeper(const NodeConfig& replica,
 }
 
 CombinationKeeper::~CombinationKeeper() {
-  if (record_.version() == 0 || !finish_save(kLastSaveTakesMax)) return;
+  if (version() == 0 || !finish_save(kLastSaveTakesMax)) return;
   begin_save();
   finish_save(kLastSaveTakesMax);
 }
@@ -59,22 +72,45 @@ CombinationKeeper::~CombinationKeeper() {
 void CombinationKeeper::step() {
   if (const std::uint64_t now_s = calendar_seconds(); now_s != now_s_) {
     now_s_ = now_s;
-    record_.set_time(now_s);
-    const bool is_due =
-        record_.version() != saved_version_ || now_s - saved_s_ >= kSaveCountsEverySeconds;
+    for (const auto& each : records_) each.second->set_time(now_s);
+    const bool is_due = version() != saved_version_ || now_s - saved_s_ >= kSaveCountsEverySeconds;
     if (finish_save({}) && is_due) begin_save();
   }
-  report_.renew([this] { return record_.save(); });
+  report_.renew([this] { return encode(); });
+}
+
+std::uint64_t CombinationKeeper::version() const {
+  std::uint64_t sum = 0;
+  for (const auto& each : records_) sum += each.second->version();
+  return sum;
+}
+
+std::string CombinationKeeper::encode() const {
+  std::string text = records_.contains("kv") ? records_.at("kv")->save() : "";
+  for (const auto& [service, record] : records_) {
+    if (service != "kv") text.append(kServiceHeading).append(service + "\n").append(record->save());
+  }
+  return text;
+}
+
+/// Returns false if the text is damaged. It may lack a service, whose record then starts now.
+bool CombinationKeeper::load(std::string_view text) {
+  bool is_sound = text.ends_with('\n');
+  for (const auto& [service, record] : records_) {
+    const std::string_view part = record_of_service(text, service);
+    is_sound &= part.empty() || record->load(part);
+  }
+  return is_sound;
 }
 
 /// The thread is detached, because a hung disk must not keep the node from stopping.
 void CombinationKeeper::begin_save() {
   if (path_.empty()) return;
   saved_s_ = now_s_;
-  saved_version_ = record_.version();
+  saved_version_ = version();
   const auto outcome = std::make_shared<std::promise<Status>>();
   saving_ = outcome->get_future();
-  const auto save = [outcome, path = path_, text = record_.save()] {
+  const auto save = [outcome, path = path_, text = encode()] {
     outcome->set_value(write_durably(path, text));
   };
   std::thread thread;

@@ -108,12 +108,14 @@ void remove_counters(dataplane::Registry& registry, const Config& config, const 
   (void)dataplane::serve_registry_on_telemetry(registry);  // only its first call can fail
 }
 
-statemachine::CombinationObserver* find_combination_observer(const Services& services) {
+ServiceRecords find_combination_records(const Services& services) {
+  ServiceRecords records;
   for (const auto& service : services) {
     if (service == nullptr || service->owned() == nullptr) continue;
-    if (auto* const observer = service->owned()->combination_observer()) return observer;
+    if (auto* const record = service->owned()->combination_observer())
+      records[service->name()] = record;
   }
-  return nullptr;
+  return records;
 }
 
 }  // namespace
@@ -131,7 +133,7 @@ void NodeRunner::begin_start() {
   // Whoever makes services need not expect to be called by several threads at once.
   Services services;
   if (kind_ == NodeKind::kReplica) services = service_factory(context_->config.cluster.services)();
-  combinations_ = find_combination_observer(services);
+  combinations_ = find_combination_records(services);
   try {
     start_ = std::async(std::launch::async, start_node, std::ref(*context_), std::move(services));
   } catch (const std::system_error& refusal) {
@@ -240,8 +242,8 @@ void NodeRunner::check_founding() {
 }
 
 void NodeRunner::serve() {
-  if (combinations_ != nullptr) {
-    combination_keeper_.emplace(context_->node, *combinations_, context_->handshake.report());
+  if (!combinations_.empty()) {
+    combination_keeper_.emplace(context_->node, combinations_, context_->handshake.report());
   }
   context_->handshake.serve();
   shared_.cores.attach(*node_);

@@ -95,7 +95,7 @@ class NodeRunner {
   std::future<Result<std::unique_ptr<Node>>> start_;
   std::unique_ptr<Node> node_;
   std::unique_ptr<BootstrapStart> founding_;
-  statemachine::CombinationObserver* combinations_ = nullptr;  // of one of the node's services
+  ServiceRecords combinations_;
   std::optional<CombinationKeeper> combination_keeper_;
   std::optional<StatusReporter> status_;
   std::optional<Readiness> readiness_;

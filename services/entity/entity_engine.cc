@@ -29,7 +29,9 @@ class EntityEngine final : public kv::KvStore {
 
   const char* name() const override { return shared_.name.c_str(); }
   const EntityCounters* entity_counters() const override { return &shared_.counters; }
+  CombinationObserver* combination_observer() override { return &shared_.combinations; }
   void set_owners(std::uint32_t owners) override {
+    shared_.combinations.set_owners(owners);
     resize_executors(executors_, owners, [this](std::uint32_t i) {
       return std::make_unique<EntityExecutor>(shared_, i);
     });

@@ -11,8 +11,10 @@
 
 #include "services/entity/entity_counters.h"
 #include "services/entity/entity_protocol.h"
+#include "services/kv/combinations/shared_combinations.h"
 #include "services/kv/kv_bodies.h"
 #include "statemachine/batch/router.h"
+#include "statemachine/conditional_group.h"
 #include "statemachine/entity_service.h"
 #include "statemachine/execution/memory_limit.h"
 #include "statemachine/execution/sequencer/memory_budget.h"
@@ -156,6 +158,24 @@ class EntityTest : public testing::Test, public HintSink {
   std::uint16_t version_ = 1;
   std::uint16_t level_ = consensus::kNewestLevel;
 };
+
+TEST_F(EntityTest, EntitiesThatASplitCouldSeparateAreRecorded) {
+  CombinationObserver& observer = *engine_->combination_observer();
+  const auto recorded = [&] {
+    return kv::CombinationRecord::decode(observer.save())->uses().size();
+  };
+  const Texts bodies{"c: put 1", "d: put 1"};
+  const std::vector<AtomicCommand> parts{{1, kv::bytes(bodies[0])}, {1, kv::bytes(bodies[1])}};
+  AtomicHead head{};
+  observer.on_atomic_group(0, head, parts);
+  run("{t}a {t}b: put 1");
+  EXPECT_EQ(recorded(), 0U);
+  run("a b?: size 0");
+  EXPECT_EQ(recorded(), 2U);
+  make_conditional(head);
+  observer.on_atomic_group(0, head, parts);
+  EXPECT_EQ(recorded(), 4U);
+}
 
 TEST_F(EntityTest, AMapBehavesLikeStdMap) {
   using Key = std::tuple<std::int8_t, std::string, std::int64_t>;

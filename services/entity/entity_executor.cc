@@ -59,6 +59,7 @@ EntityExecutor::Reply EntityExecutor::dispatch(const EntityCommand& command,
     if (command.writes()) shared_.table.advance(command.request()->number, part);
     return timer_status(part);
   }
+  if (classes.first != classes.last) shared_.combinations.note(worker_, command.entities());
   if (!shared_.held.has(classes)) return CommandStatus::kOtherPartition;
   if (const auto& error = command.error()) return *error;
   invocation_.writes = command.writes();

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "services/entity/entity_combinations.h"
 #include "services/entity/entity_command.h"
 #include "services/entity/open_entity.h"
 #include "services/kv/kv_journal.h"
@@ -26,6 +27,7 @@ struct SharedByExecutors {
   const KeyClasses& held;
   EntityCounters counters{};
   UnlistedMaps unlisted{};
+  EntityCombinations combinations{id, *service};
 };
 
 /// The weight of the whole state before a command, and its limit.

@@ -4,17 +4,13 @@
 #include <cctype>
 #include <utility>
 
+#include "services/kv/combinations/key_pattern.h"
 #include "services/kv/kv_tag.h"
-#include "services/redis/combinations/key_pattern.h"
 #include "services/redis/combinations/named_keys.h"
 #include "statemachine/conditional_group.h"
 
 namespace annulus::statemachine::kv {
 namespace {
-
-constexpr std::uint32_t kAlwaysNotedPerSecond = 8;
-/// It is prime, so that a client that repeats a few commands in turn has each of them sampled.
-constexpr std::uint32_t kCommandsPerSample = 251;
 
 /// It ends before the first digit, where an id may begin.
 std::uint64_t signature_of(std::string_view text) {
@@ -112,17 +108,11 @@ void CombinationSampler::add_every_key(std::string_view command) {
   const std::uint32_t weight = weight_of(signature_of(command));
   if (weight == 0) return;
   const std::string name = upper_case_name(command) + (command == command_ ? "" : " in a script");
-  const std::lock_guard lock(shared_.mutex);
-  shared_.record.add({std::string(kEveryKey)}, 0, name, weight);
+  shared_.add({std::string(kEveryKey)}, 0, name, weight);
 }
 
-/// Returns for how many commands this one is noted, which is 0 for most of a frequent kind.
 std::uint32_t CombinationSampler::weight_of(std::uint64_t signature) {
-  Kind& kind = kinds_[(signature * 0x9e3779b97f4a7c15 >> 40U) % kKinds];
-  const std::uint32_t second = shared_.second.load(std::memory_order_relaxed);
-  if (kind.second != second) kind = {second, 0, kind.skipped};
-  if (++kind.seen <= kAlwaysNotedPerSecond) return 1;
-  return ++kind.skipped < kCommandsPerSample ? 0 : std::exchange(kind.skipped, 0);
+  return kinds_[(signature * 0x9e3779b97f4a7c15 >> 40U) % kKinds].next_weight(shared_.second());
 }
 
 /// Leaves only the first key.
@@ -134,8 +124,7 @@ void CombinationSampler::sample() {
     for (const Tag& key : keys_) {
       if (key.space != kInternalSpace) patterns.push_back(pattern_of_key(text_of(key)));
     }
-    const std::lock_guard lock(shared_.mutex);
-    shared_.record.add(std::move(patterns), databases_, upper_case_name(command_), weight);
+    shared_.add(std::move(patterns), databases_, upper_case_name(command_), weight);
   }
   keys_.resize(1);
   text_.resize(keys_[0].bytes);

@@ -5,25 +5,16 @@
 #pragma once
 
 #include <array>
-#include <atomic>
 #include <cstdint>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "services/kv/combinations/shared_combinations.h"
 #include "services/kv/kv_command.h"
 #include "services/redis/body.h"
-#include "services/redis/combinations/combination_record.h"
 
 namespace annulus::statemachine::kv {
-
-struct SharedCombinations {
-  mutable std::mutex mutex;  // guards `record`
-  CombinationRecord record;
-  /// The record's time. It only restarts the sampling, so it pairs with no other access.
-  alignas(64) std::atomic<std::uint32_t> second{0};
-};
 
 class CombinationSampler {
  public:
@@ -56,11 +47,6 @@ class CombinationSampler {
     std::uint32_t offset = 0;  // in `text_`
     std::uint32_t bytes = 0;
   };
-  struct Kind {
-    std::uint32_t second = 0;
-    std::uint32_t seen = 0;     // in that second
-    std::uint32_t skipped = 0;  // since the last sample
-  };
 
   void start(std::string_view command);
   std::string_view text_of(const Tag& tag) const { return {text_.data() + tag.offset, tag.bytes}; }
@@ -73,7 +59,7 @@ class CombinationSampler {
   std::string text_;
   std::uint16_t databases_ = 0;
   bool is_transaction_dependent_ = false;
-  std::array<Kind, kKinds> kinds_{};
+  std::array<SampleCounter, kKinds> kinds_{};
 };
 
 }  // namespace annulus::statemachine::kv

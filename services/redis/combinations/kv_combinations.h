@@ -5,11 +5,10 @@
 #include <vector>
 
 #include "services/redis/combinations/combination_sampler.h"
-#include "statemachine/execution/combination_observer.h"
 
 namespace annulus::statemachine::kv {
 
-class KvCombinations final : public CombinationObserver {
+class KvCombinations final : public SharedCombinations {
  public:
   explicit KvCombinations(std::uint8_t service) : service_(service) {}
 
@@ -20,14 +19,9 @@ class KvCombinations final : public CombinationObserver {
                        std::span<const AtomicCommand> parts) override {
     samplers_[owner]->note(head, parts, service_);
   }
-  void set_time(std::uint64_t now_s) override;
-  std::uint64_t version() const override;
-  std::string save() const override;
-  bool load(std::string_view text) override;
 
  private:
   const std::uint8_t service_;
-  SharedCombinations shared_;
   std::vector<std::unique_ptr<CombinationSampler>> samplers_;
 };
 

@@ -79,10 +79,11 @@ ServiceCaller::ServiceCaller(ExecutionContext& context, std::uint32_t worker,
       replies_({scratch_.mutable_data(), scratch_.size()}, entries_,
                context.options.reply_bytes_max, sizeof(ReplyEntry)),
       group_reply_(context.options.long_reply_bytes_max) {
-  for (std::size_t id = 0; id < context.services.size() && combinations_ == nullptr; ++id) {
+  for (std::size_t id = 0; id < context.services.size(); ++id) {
     if (context.services[id] == nullptr || context.services[id]->owned() == nullptr) continue;
-    combinations_ = context.services[id]->owned()->combination_observer();
-    observed_service_ = static_cast<std::uint8_t>(id);
+    if (auto* const observer = context.services[id]->owned()->combination_observer()) {
+      combinations_.emplace_back(static_cast<std::uint8_t>(id), observer);
+    }
   }
 }
 
@@ -254,8 +255,8 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
                has_room_for(*parts)) {
       outcome = execute_parts(*parts, head, read_only, held);
       group_inverses_.release();
-      if (combinations_ != nullptr) {
-        combinations_->on_atomic_group(is_alone(observed_service_) ? 0 : worker_, head, *parts);
+      for (const auto& [observed, observer] : combinations_) {
+        observer->on_atomic_group(is_alone(observed) ? 0 : worker_, head, *parts);
       }
     } else if (held == nullptr) {
       outcome = Outcome{CommandStatus::kNoSpace, {}};

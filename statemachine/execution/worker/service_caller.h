@@ -130,8 +130,7 @@ class ServiceCaller {
   const CommandHeader* group_ = nullptr;  // while its parts are executed
   Inverses group_inverses_;
   std::vector<KeyClasses> guessed_classes_;
-  CombinationObserver* combinations_ = nullptr;
-  std::uint8_t observed_service_ = 0;  // which has `combinations_`
+  std::vector<std::pair<std::uint8_t, CombinationObserver*>> combinations_;  // with the service
 };
 
 }  // namespace annulus::statemachine

@@ -4,6 +4,7 @@
 usage: tag_rule_changes.py ANNULUS
 """
 
+import hashlib
 import os
 import re
 import shutil
@@ -101,6 +102,8 @@ def mistakes_change_nothing(cluster):
     assert "needs a pattern" in cluster.tags("add", "jobs", code=1)
     assert "write a name" in cluster.tags("add", "queue:*", "lock:*", code=1)
     assert "between the braces" in cluster.tags("add", "jobs", "a{b}*", code=1)
+    assert "ends with a comma" in cluster.tags("add", "jobs", "a,", "b", code=1)
+    assert "jobs: 20 keys" in cluster.tags("add", "jobs", r"queue\x3a*", "--dry-run")
     assert "no tag rule 'jobs'" in cluster.tags("remove", "jobs", code=1)
     assert "no tag rules" in cluster.tags("list")
 
@@ -180,6 +183,40 @@ def a_split_keeps_the_keys_together(cluster):
         assert "CROSSSLOT" in client("EVAL", COUNT_KEYS, "0", *KEYS)
 
 
+def every_group_learns_an_evaluated_script(cluster):
+    """That holds in a pipeline, after MULTI, for a long text, and again after a flush."""
+    client = cluster.client()
+    for text in ("return 7", "return 7", "return 7 --" + "x" * 300_000):
+        calls = [("EVALSHA", hashlib.sha1(text.encode()).hexdigest(), "1", key) for key in KEYS]
+        expect(client("SCRIPT", "FLUSH"), "OK")
+        expect(set(client.pipeline([("EVAL", text, "0"), *calls])), {7})
+        expect(client("SCRIPT", "FLUSH"), "OK")
+        client.pipeline([("MULTI",), ("EVAL", text, "0")])
+        client.call("EXEC")
+        expect(set(client.pipeline(calls)), {7})
+
+
+def a_proxy_follows_moved_keys(cluster):
+    """It combines them at once, and wakes their waiters although their former group is down."""
+    path = cluster.file
+    text = path.read_text()
+    path.write_text(text.replace("command_deadline_ms = 60000", "command_deadline_ms = 4000"))
+    cluster.start_all()
+    client, blocked, keys = cluster.client(), cluster.client(), [f"late:{i}" for i in range(20)]
+    far = next(key for key in keys if client("EVAL", COUNT_KEYS, "0", key) != 0)
+    blocked.send(encode("BLPOP", far, "0"))
+    assert "CROSSSLOT" in client("PFCOUNT", *keys)
+    cluster.tags("add", "late", "late:*", "--force")
+    expect(client("PFCOUNT", *keys), 0)
+    cluster.kill("server3")
+    eventually("the group counts as down", lambda: "no server of" in str(client("DBSIZE")))
+    expect(client.pipeline([("EVAL", "return 8", "0"), ("RPUSH", far, "job")]), [8, 1])
+    expect(blocked.reply(), encode(far, "job"))
+    path.write_text(text)
+    cluster.start_all()
+    cluster.tags("remove", "late", "--force")
+
+
 def keys_that_do_not_fit_stay(cluster):
     """Each group has room for its half of them, but the first has none for all."""
     client, keys = cluster.client(), [f"big:{i}" for i in range(60)]
@@ -244,5 +281,6 @@ def a_backup_has_the_rules(cluster):
 if __name__ == "__main__":
     sys.exit(perform(Cluster(sys.argv[1]), mistakes_change_nothing, clients_do_not_notice_a_change,
                      the_proxy_learns_the_rules, rules_survive_restarts,
-                     a_split_keeps_the_keys_together, keys_that_do_not_fit_stay,
+                     a_split_keeps_the_keys_together, every_group_learns_an_evaluated_script,
+                     a_proxy_follows_moved_keys, keys_that_do_not_fit_stay,
                      keys_travel_between_groups, a_backup_has_the_rules))

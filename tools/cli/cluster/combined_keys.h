@@ -4,12 +4,14 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
+#include <map>
 #include <string>
 #include <vector>
 
 #include "dataplane/result.h"
 #include "node/config.h"
-#include "services/kv/tag_rules.h"
+#include "tools/cli/cluster/tag_commands.h"
 
 namespace annulus::tools {
 
@@ -21,7 +23,14 @@ struct CombinedLine {
   std::string command;      // such as "EVALSHA"
   std::uint64_t count = 0;  // an estimate, since frequent commands are sampled
   std::uint64_t age_s = 0;  // of the last such command
+  /// It names the service and some patterns if the line is about entities, which no rule covers.
+  std::string entities{};
 };
+
+/// Works like size_tag_rules().
+using MeasureRules = std::function<Result<std::vector<TagRuleSize>>(const std::vector<TagRule>&)>;
+/// By the pattern of a family, the size of its keys that no command is known to combine.
+using FamilySizes = std::map<std::string, TagRuleSize>;
 
 struct CombinedKeys {
   std::vector<CombinedLine> lines;  // the most frequent first
@@ -31,6 +40,10 @@ struct CombinedKeys {
   bool has_overflowed = false;
   /// The replicas that gave no record. Reads that only they have executed are missing.
   std::vector<std::string> silent_replicas;
+  /// The services that a split divides, but that keep no record.
+  std::vector<std::string> unchecked_services;
+  /// The lines cover only a part of these families.
+  FamilySizes too_large;
 
   /// Whether no known command would be refused at a border.
   bool is_safe() const { return lines.empty() && !has_overflowed; }
@@ -40,12 +53,16 @@ struct CombinedKeys {
 };
 
 /// Asks all replicas, which takes a few seconds at most, and leaves out what `rules` cover. To
-/// check the removal of a rule, pass the others. It fails if some group gives no record.
+/// check the removal of a rule, pass the others. It fails if some group gives no record. With
+/// `measure` it proposes whole families of keys, and otherwise only the recorded patterns.
 Result<CombinedKeys> find_combined_keys(const Config& config,
-                                        const std::vector<statemachine::kv::TagRule>& rules);
+                                        const std::vector<statemachine::kv::TagRule>& rules,
+                                        const MeasureRules& measure = {});
 
 /// Whole lines for the operator: a heading and the table, or that nothing was found, and then how
 /// far back the records reach and what they may lack. The caller adds the remedy.
 std::string combined_keys_text(const CombinedKeys& found);
+/// The part of that text which names the families that are too large.
+std::string large_families_text(const CombinedKeys& found);
 
 }  // namespace annulus::tools

@@ -1,7 +1,8 @@
 // The way from executed commands to proposed tag rules: patterns, sampling, the record and its
 // transfer.
 #include "consensus/wire/paged_report.h"
-#include "services/redis/combinations/key_pattern.h"
+#include "node/server/combination_keeper.h"
+#include "services/kv/combinations/key_pattern.h"
 #include "services/redis/redis_harness.h"
 #include "tools/cli/cluster/rule_proposals.h"
 
@@ -37,6 +38,26 @@ class CombinedKeysTest : public testing::Test {
     return lines;
   }
 
+  /// Returns the patterns for a store with keys of these MiB, and "!" before each too large family.
+  Words families(const std::map<std::string, std::uint64_t>& keys) {
+    const auto measure = [&keys](const std::vector<TagRule>& rules) {
+      std::vector<TagRuleSize> sizes(rules.size());
+      for (const auto& [key, size] : keys) {
+        sizes[kv::TagRules::make(rules)->find(0, key).value()].bytes += size << 20U;
+      }
+      return sizes;
+    };
+    CombinedKeys found;
+    EXPECT_TRUE(propose_families(record(), {}, measure, found).ok());
+    Words all;
+    for (const TagRule& rule : found.proposed_rules()) {
+      all.insert(all.end(), rule.patterns.begin(), rule.patterns.end());
+    }
+    for (const auto& each : found.too_large) all.push_back("!" + each.first);
+    std::ranges::sort(all);
+    return all;
+  }
+
   kv::redis::RedisHarness redis_;
   statemachine::CombinationObserver& observer_ = *redis_.service().combination_observer();
 };
@@ -49,7 +70,7 @@ TEST(KeyPattern, ReplacesIdsAndKeepsNames) {
 }
 
 TEST(KeyPattern, AlwaysMatchesItsKeyAndSurvivesEscaping) {
-  constexpr std::string_view kAlphabet = "aaz019:.-* \\x\n\xff";
+  constexpr std::string_view kAlphabet = "aaz019:.-* ',\\x\n\xff";
   std::uint64_t random = 1;
   for (std::size_t i = 0; i < 3'000; ++i) {
     std::string key;
@@ -61,6 +82,9 @@ TEST(KeyPattern, AlwaysMatchesItsKeyAndSurvivesEscaping) {
     ASSERT_LE(pattern.size(), kv::kKeyPatternBytesMax);
     ASSERT_TRUE(kv::TagRules::make({{"rule", {pattern}}})->find(0, key)) << key;
     ASSERT_EQ(kv::unescape_pattern(kv::escape_pattern(pattern)), pattern);
+    const std::string quoted = kv::quote_pattern(pattern);
+    ASSERT_EQ(kv::pattern_of_argument(quoted), pattern);
+    ASSERT_EQ(kv::pattern_of_argument(quoted.substr(1, quoted.size() - 2)), pattern);
   }
 }
 
@@ -126,6 +150,30 @@ TEST_F(CombinedKeysTest, ARuleForOneDatabaseDoesNotCoverTheSameNamesInAnother) {
   redis_("RENAME draft page");
   EXPECT_EQ(proposed({{"first", {}, 0b01}}), Words{"RENAME draft draft page"});
   EXPECT_EQ(proposed({{"both", {}, 0b11}}), Words{});
+}
+
+TEST_F(CombinedKeysTest, OneCommandIsEnoughToProposeItsWholeFamilies) {
+  redis_("SINTER my-app:worker:host mail.wait shard1 7:lock 7:jobs:done plain");
+  redis_("BRPOP rq:queue:high rq:queue:low 1");
+  EXPECT_EQ(families({}),
+            (Words{"*:jobs:*", "*:lock", "mail.*", "my-app:*", "plain", "rq:*", "shard*"}));
+}
+
+TEST_F(CombinedKeysTest, FamiliesAreNarrowedOnlyIfTheirOtherKeysAreMostOfTheData) {
+  redis_("RENAME app:jobs:wait log:last");
+  EXPECT_EQ(families({{"app:jobs:wait", 900}, {"app:page", 9}}), (Words{"app:*", "log:*"}));
+  EXPECT_EQ(families({{"app:page", 40}, {"log:old", 30}, {"other", 30}}),
+            (Words{"!app:*", "app:jobs:*", "log:*"}));
+  EXPECT_EQ(families({{"app:jobs:old", 9}}),
+            (Words{"!app:*", "!app:jobs:*", "app:jobs:wait", "log:*"}));
+}
+
+TEST(CombinedKeys, AReportHasAPartForEachService) {
+  const std::string report = "a\n\nservice jobs2\nb\n\nservice jobs\nc\n";
+  EXPECT_EQ(record_of_service(report, "kv"), "a\n");
+  EXPECT_EQ(record_of_service(report, "jobs2"), "b\n");
+  EXPECT_EQ(record_of_service(report, "jobs"), "c\n");
+  EXPECT_EQ(record_of_service(report, "job"), "");
 }
 
 TEST(CombinedKeys, RulesSufficeOnlyIfEachLineIsKnownAndHasOne) {

@@ -4,9 +4,11 @@
 #include <cctype>
 #include <map>
 #include <optional>
+#include <span>
 
+#include "services/kv/combinations/key_pattern.h"
 #include "services/kv/kv_key_space.h"
-#include "services/redis/combinations/key_pattern.h"
+#include "statemachine/batch/tagged_service.h"
 
 namespace annulus::tools {
 namespace {
@@ -19,6 +21,9 @@ using Patterns = std::vector<std::string>;
 constexpr std::size_t kPatternsPerLine = 8;
 /// Further families share one rule, since the number of rules is limited.
 constexpr std::size_t kUnrecognizedLinesMax = 12;
+
+/// Families may add half of all data to the first group, and this much in any case.
+constexpr std::uint64_t kSmallFamiliesBytes = 4U << 20U;
 
 struct KnownQueue {
   std::string application;
@@ -74,11 +79,11 @@ void add_pattern(Patterns& patterns, const std::string& pattern) {
   patterns.insert(std::ranges::lower_bound(patterns, pattern), pattern);
 }
 
-void shorten_patterns(Patterns& patterns) {
+void shorten_patterns(Patterns& patterns, const FamilySizes* too_large) {
   for (std::size_t left = patterns.size(); left != 0 && patterns.size() > kPatternsPerLine;
        --left) {
     const std::string prefix = statemachine::kv::longest_shared_prefix(patterns, 3);
-    if (prefix.empty()) return;
+    if (prefix.empty() || (too_large != nullptr && too_large->contains(prefix + "*"))) return;
     add_pattern(patterns, prefix + "*");
   }
 }
@@ -107,7 +112,8 @@ void sort_by_count(std::vector<CombinedLine>& lines) {
 }
 
 /// Families whose patterns begin with the same word share a rule, which has that name.
-std::vector<CombinedLine> name_families(const std::map<std::uint64_t, CombinedLine>& families) {
+std::vector<CombinedLine> name_families(const std::map<std::uint64_t, CombinedLine>& families,
+                                        const FamilySizes* too_large) {
   std::vector<CombinedLine> sorted;
   for (const auto& family : families) sorted.push_back(family.second);
   sort_by_count(sorted);
@@ -120,15 +126,68 @@ std::vector<CombinedLine> name_families(const std::map<std::uint64_t, CombinedLi
   std::vector<CombinedLine> lines;
   for (auto& [name, line] : named) {
     line.rule.name = name;
-    shorten_patterns(line.rule.patterns);
+    shorten_patterns(line.rule.patterns, too_large);
     lines.push_back(std::move(line));
   }
   return lines;
 }
 
+std::string widen_pattern(const std::string& pattern, const FamilySizes* too_large) {
+  for (const std::string& family : statemachine::kv::families_of_pattern(pattern)) {
+    if (too_large != nullptr && !too_large->contains(family)) return family;
+  }
+  return pattern;
+}
+
+Patterns patterns_of_lines(const std::vector<CombinedLine>& lines) {
+  Patterns all;
+  for (const CombinedLine& line : lines) {
+    for (const std::string& pattern : line.rule.patterns) add_pattern(all, pattern);
+  }
+  return all;
+}
+
+/// Adds to `sizes` what each family has beyond the keys of `kept`. Returns the bytes of all keys.
+Result<std::uint64_t> measure_families(std::span<const std::string> families, const TagRule& kept,
+                                       const MeasureRules& measure, FamilySizes& sizes) {
+  // So many of the longest patterns fit into the half of the rules' bytes that `kept` leaves.
+  constexpr std::size_t kFamiliesAtOnce = 16;
+  std::uint64_t all_bytes = 0;
+  while (!families.empty()) {
+    const std::size_t count = std::min(families.size(), kFamiliesAtOnce);
+    std::vector<TagRule> rules{kept};
+    for (std::size_t i = 0; i < count; ++i) rules.push_back({std::to_string(i), {families[i]}});
+    rules.push_back({"rest", {"*"}});
+    const auto measured = measure(rules);
+    if (!measured) return measured.error();
+    all_bytes = 0;
+    for (const TagRuleSize& size : *measured) all_bytes += size.bytes;
+    for (std::size_t i = 0; i < count; ++i) sizes[families[i]] = (*measured)[1 + i];
+    families = families.subspan(count);
+  }
+  return all_bytes;
+}
+
+/// Returns a rule for the keys that stay in the first group anyway. It has only as many patterns as
+/// fit into half of the rules' bytes, so a family may seem larger than it is.
+TagRule rule_of_kept_keys(Patterns patterns, const TagRules& existing) {
+  TagRule kept{"kept"};
+  for (const TagRule& rule : existing.rules()) {
+    kept.databases |= rule.databases;
+    patterns.insert(patterns.end(), rule.patterns.begin(), rule.patterns.end());
+  }
+  std::size_t bytes = 0;
+  for (const std::string& pattern : patterns) {
+    bytes += 1 + pattern.size();
+    if (bytes <= statemachine::kTagRuleBytesMax / 2) kept.patterns.push_back(pattern);
+  }
+  return kept;
+}
+
 }  // namespace
 
-std::vector<CombinedLine> propose_rules(const CombinationRecord& record, const TagRules& existing) {
+std::vector<CombinedLine> propose_rules(const CombinationRecord& record, const TagRules& existing,
+                                        const FamilySizes* too_large) {
   const auto line_of = [&record](Patterns patterns, const CombinationRecord::Use& use) {
     return CombinedLine{
         {"", std::move(patterns)}, "", use.command, use.count, record.age_of(use.last_s)};
@@ -139,8 +198,11 @@ std::vector<CombinedLine> propose_rules(const CombinationRecord& record, const T
     const std::optional<KnownQueue> queue = recognize_queue(pattern, use.command);
     for (const std::string& needed : queue ? queue->patterns : Patterns{}) {
       if (do_rules_cover(existing, needed, use.databases)) continue;
-      add_to_line(queues[queue->application], line_of({needed}, use));
-      add_pattern(of_queues, needed);
+      // Other applications name their queues as Sidekiq does, and have more keys beside them.
+      const std::string wide =
+          queue->application == "Sidekiq" ? widen_pattern(needed, too_large) : needed;
+      add_to_line(queues[queue->application], line_of({wide}, use));
+      add_pattern(of_queues, wide);
     }
   }
   std::vector<CombinedLine> lines;
@@ -155,12 +217,40 @@ std::vector<CombinedLine> propose_rules(const CombinationRecord& record, const T
       lines.push_back(line_of({}, use));
     } else if (!do_rules_cover(existing, pattern, use.databases) &&
                !does_any_cover(of_queues, pattern)) {
-      add_to_line(families[use.family], line_of({pattern}, use));
+      add_to_line(families[use.family], line_of({widen_pattern(pattern, too_large)}, use));
     }
   }
-  for (CombinedLine& line : name_families(families)) lines.push_back(std::move(line));
+  for (CombinedLine& line : name_families(families, too_large)) lines.push_back(std::move(line));
   sort_by_count(lines);
   return lines;
+}
+
+/// Each round replaces the families that are too large by the next narrower ones.
+Status propose_families(const CombinationRecord& record, const TagRules& existing,
+                        const MeasureRules& measure, CombinedKeys& found) {
+  const Patterns recorded = patterns_of_lines(propose_rules(record, existing));
+  const TagRule kept = rule_of_kept_keys(recorded, existing);
+  for (bool has_narrowed = true; has_narrowed;) {
+    found.lines = propose_rules(record, existing, &found.too_large);
+    Patterns families = patterns_of_lines(found.lines);
+    std::erase_if(families, [&](const auto& each) { return does_any_cover(recorded, each); });
+    FamilySizes sizes;
+    const auto all_bytes = measure_families(families, kept, measure, sizes);
+    if (!all_bytes) return all_bytes.error();
+    std::ranges::sort(families, {}, [&sizes](const auto& each) { return sizes[each].bytes; });
+    TagRuleSize room{kLargeTagRule.keys,
+                     std::clamp(*all_bytes / 2, kSmallFamiliesBytes, kLargeTagRule.bytes)};
+    has_narrowed = false;
+    for (const std::string& family : families) {
+      const TagRuleSize size = sizes[family];
+      if (size.keys <= room.keys && size.bytes <= room.bytes) {
+        room = {room.keys - size.keys, room.bytes - size.bytes};
+      } else {
+        has_narrowed |= found.too_large.emplace(family, size).second;
+      }
+    }
+  }
+  return {};
 }
 
 }  // namespace annulus::tools

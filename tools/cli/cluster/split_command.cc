@@ -66,7 +66,9 @@ Result<CombinedKeys> keys_without_rule(const Config& config) {
     return find_combined_keys(config, {});
   const auto rules = list_tag_rules(config);
   if (!rules) return rules.error();
-  return find_combined_keys(config, *rules);
+  return find_combined_keys(config, *rules, [&config](const std::vector<TagRule>& measured) {
+    return size_tag_rules(config, measured);
+  });
 }
 
 bool is_accepted(const SplitArguments& arguments, const CombinedKeys& found) {
@@ -86,6 +88,11 @@ Status review_combined_keys(const SplitArguments& arguments, const Config& confi
   std::fflush(stdout);
   if (found->is_safe() || (arguments.force && !arguments.keep_together)) return {};
   const std::string refusal = "these commands could fail with CROSSSLOT after the split. ";
+  if (found->proposed_rules().empty()) {
+    if (arguments.force) return {};
+    return Error{refusal +
+                 "Tag rules cannot cover them. To accept that, repeat the command with --force"};
+  }
   if (!has_slices(config.cluster)) {
     return Error{refusal +
                  "A cluster with 'partitions' has no tag rules, so give these keys a common hash "
@@ -123,6 +130,7 @@ Status keep_keys_together(const SplitArguments& arguments, const Config& config)
   }
   const std::vector<TagRule> rules = found->proposed_rules();
   if (rules.empty()) return {};
+  std::printf("%s", large_families_text(*found).c_str());
   for (const TagRule& rule : rules) std::printf("adding the tag rule %s\n", rule.name.c_str());
   std::fflush(stdout);
   return add_tag_rules(config, rules, arguments.force);

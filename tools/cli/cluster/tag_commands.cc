@@ -6,9 +6,9 @@
 #include <cstdio>
 
 #include "node/server/survey/cluster_answers.h"
+#include "services/kv/combinations/key_pattern.h"
 #include "services/kv/kv_key_space.h"
 #include "services/kv/kv_tag.h"
-#include "services/rdb/input.h"
 #include "tools/cli/cluster/combined_keys.h"
 #include "tools/cli/cluster/server_groups.h"
 #include "tools/cli/cluster/tag_rule_client.h"
@@ -17,9 +17,6 @@
 
 namespace annulus::tools {
 namespace {
-
-/// Moving more than this pauses the cluster for long enough that proxies may refuse commands.
-constexpr TagRuleSize kLargeTagRule{.keys = 500'000, .bytes = std::uint64_t{512} << 20U};
 
 struct TagArguments {
   std::string file;
@@ -44,7 +41,7 @@ std::vector<TagRule> with_tag_rules(std::vector<TagRule> rules, const std::vecto
 void print_tag_rule(const TagRule& rule, const TagRuleSize& size) {
   std::string matched;
   for (const std::string& pattern : rule.patterns)
-    matched += ", " + statemachine::kv::redis::rdb::quoted_name(pattern);
+    matched += ", " + statemachine::kv::quote_pattern(pattern);
   for (unsigned database = 0; database < statemachine::kv::kDatabases; ++database) {
     if ((rule.databases & 1U << database) != 0) matched += ", database " + std::to_string(database);
   }
@@ -95,11 +92,16 @@ Status run_tags_add(const TagArguments& arguments, const Config& /*config*/,
     return Error{"'" + rule.name + "' is a pattern; write a name for the rule before its patterns"};
   }
   for (const unsigned database : arguments.databases) rule.databases |= 1U << database;
-  for (const std::string& pattern : rule.patterns) {
+  for (std::string& pattern : rule.patterns) {
+    if (pattern.ends_with(',')) {
+      return Error{"the pattern \"" + pattern +
+                   "\" ends with a comma; separate patterns only by spaces, or write \\x2c if the "
+                   "keys end with one"};
+    }
+    pattern = kv::pattern_of_argument(pattern);
     if (kv::hash_tag(kv::as_bytes(pattern)).size() == pattern.size()) continue;
     return Error{"a key with a {tag} is matched by its tag alone; in the pattern " +
-                 statemachine::kv::redis::rdb::quoted_name(pattern) +
-                 ", keep only what is between the braces"};
+                 kv::quote_pattern(pattern) + ", keep only what is between the braces"};
   }
   const std::vector<TagRule> after = with_tag_rules(client.rules(), {rule});
   return change_tag_rules(arguments, client, after, after);
@@ -187,7 +189,8 @@ void add_tags_command(CLI::App& cluster, int& status) {
     command->add_flag("--force", arguments->force,
                       "Accept a long pause, or that combined keys are separated");
   }
-  add->add_option("patterns", arguments->rule.patterns, "Key names, in which * matches anything");
+  add->add_option("patterns", arguments->rule.patterns,
+                  "Key names, in which * matches anything and \\xNN is a byte");
   add->add_option("--database", arguments->databases, "Include all keys of this database")
       ->allow_extra_args(false)
       ->check(CLI::Range(0, statemachine::kv::kDatabases - 1));

@@ -23,6 +23,9 @@ struct TagRuleSize {
   std::uint64_t bytes = 0;
 };
 
+/// Moving more than this pauses the cluster for long enough that proxies may refuse commands.
+constexpr TagRuleSize kLargeTagRule{.keys = 500'000, .bytes = std::uint64_t{512} << 20U};
+
 Result<std::vector<TagRule>> list_tag_rules(const Config& config);
 /// The size of each of these rules, which need not be in force. A key counts for its first rule.
 Result<std::vector<TagRuleSize>> size_tag_rules(const Config& config,

@@ -1,9 +1,9 @@
-#include "services/redis/combinations/combination_record.h"
+#include "services/kv/combinations/combination_record.h"
 
 #include <algorithm>
 #include <sstream>
 
-#include "services/redis/combinations/key_pattern.h"
+#include "services/kv/combinations/key_pattern.h"
 
 namespace annulus::statemachine::kv {
 namespace {

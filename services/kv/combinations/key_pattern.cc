@@ -1,4 +1,4 @@
-#include "services/redis/combinations/key_pattern.h"
+#include "services/kv/combinations/key_pattern.h"
 
 #include <algorithm>
 #include <charconv>
@@ -79,6 +79,19 @@ std::string longest_shared_prefix(std::span<const std::string> sorted, std::size
   return longest;
 }
 
+std::vector<std::string> families_of_pattern(std::string_view pattern) {
+  const auto word =
+      static_cast<std::size_t>(std::ranges::find_if(pattern, is_in_word) - pattern.begin());
+  const bool has_colon = pattern.find(':', word) != std::string_view::npos;
+  std::vector<std::string> families;
+  for (std::size_t bytes = word + 1; bytes <= pattern.size(); ++bytes) {
+    if (has_colon ? pattern[bytes - 1] == ':' : is_pattern_prefix(pattern, bytes)) {
+      families.emplace_back(pattern.substr(0, bytes)).push_back('*');
+    }
+  }
+  return families;
+}
+
 std::string escape_pattern(std::string_view pattern) {
   constexpr std::string_view kDigits = "0123456789abcdef";
   std::string text;
@@ -97,12 +110,35 @@ std::string unescape_pattern(std::string_view text) {
   std::string pattern;
   while (!text.empty()) {
     auto byte = static_cast<std::uint8_t>(text[0]);
-    const bool is_escaped = text.starts_with("\\x") && text.size() >= 4;
+    const bool is_escaped = text.starts_with("\\x") && text.size() >= 4 && is_hex_digit(text[2]) &&
+                            is_hex_digit(text[3]);
     if (is_escaped) std::from_chars(text.data() + 2, text.data() + 4, byte, 16);
     pattern += static_cast<char>(byte);
     text.remove_prefix(is_escaped ? 4 : 1);
   }
   return pattern;
+}
+
+std::string quote_pattern(std::string_view pattern) {
+  std::string text = "'";
+  for (const char c : escape_pattern(pattern)) {
+    if (c == '\'') {
+      text += "\\x27";
+    } else if (c == ',') {
+      text += "\\x2c";
+    } else if (text.size() == 1 && (c == '-' || c == '[')) {
+      text += c == '-' ? "\\x2d" : "\\x5b";  // These would begin an option or a list.
+    } else {
+      text += c;
+    }
+  }
+  return text + "'";
+}
+
+std::string pattern_of_argument(std::string_view argument) {
+  const bool is_quoted =
+      argument.size() >= 2 && argument.front() == '\'' && argument.back() == '\'';
+  return unescape_pattern(is_quoted ? argument.substr(1, argument.size() - 2) : argument);
 }
 
 }  // namespace annulus::statemachine::kv
