@@ -75,6 +75,7 @@ proxy = static_library('proxy', files(
   'sentinel/peer_probes.cc',
   'sentinel/proxy_directory.cc',
   'sentinel/sentinel.cc',
+  'services/call_repeater.cc',
   'services/service_reply.cc',
   'services/service_request.cc',
   'settings/cluster_settings.cc',

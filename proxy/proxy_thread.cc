@@ -336,6 +336,11 @@ void ProxyThread::on_completions(std::span<const Completion> completions, Nanos 
     publishers_.on_completed(static_cast<std::uint32_t>(completion.tag));
     if (status != CommandStatus::kOk && status != CommandStatus::kNotFound &&
         status != CommandStatus::kRefused) {
+      Connection* const connection = replies_.connection_of(completion.tag);
+      if (status == CommandStatus::kTryAgain && connection != nullptr &&
+          submitter_.repeater().repeat(*connection, completion.tag, now)) {
+        continue;
+      }
       state_.counters[ProxyCounter::kErrorReplies].add();
     }
     if (status != CommandStatus::kOutcomeUnknown) sessions_.set_cluster_silent(false);

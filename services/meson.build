@@ -8,6 +8,7 @@ services_sources = files(
   'entity/entity_protocol.cc',
   'entity/event_subscriber.cc',
   'entity/timer_driver.cc',
+  'entity/timer_guard.cc',
   'kv/changes/change_log.cc',
   'kv/clock_keeper.cc',
   'kv/collections/class_trees.cc',

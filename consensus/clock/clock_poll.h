@@ -21,6 +21,8 @@ class ClockPoll final : public ClientRole {
   static constexpr Nanos kHurriedInterval = 20 * kMillisecond;
   /// A reading no longer counts once this many rounds have begun after it.
   static constexpr std::uint64_t kRoundsValid = 4;
+  /// The clocks of entity services count as current for this long after a tick.
+  static constexpr Nanos kTickLifetime = kSecond;
 
   /// `host` must outlive it.
   explicit ClockPoll(const HostClock& host) : host_(host) {}
@@ -32,6 +34,8 @@ class ClockPoll final : public ClientRole {
   void set_hurried(bool is_hurried) { is_hurried_ = is_hurried; }
   /// Sets the base of the cluster's calendar time, against which skew is measured.
   void set_cluster_base(std::int64_t base) { cluster_base_ = base; }
+  /// Has the acceptors told that the clocks of entity services have just ticked.
+  void report_tick(Nanos now);
 
   MajorityTime time() const;
   /// It rises whenever time() may have changed.
@@ -57,6 +61,7 @@ class ClockPoll final : public ClientRole {
   std::uint16_t feature_level_ = kOldestLevel;
   std::optional<std::int64_t> cluster_base_;
   bool is_hurried_ = false;
+  Nanos current_until_ = 0;
   Nanos round_at_ = 0;
   Nanos repeat_at_ = 0;
   std::uint64_t round_ = 0;

@@ -253,6 +253,28 @@ TEST_F(ClusterClockTest, WitnessKeepsItsSkewWhileClientsStartAndForgetsItLater) 
   ask({});
   EXPECT_EQ(witness.skew_ms(now()), -kHour);
   EXPECT_EQ(witness.skew_ms(now() + ClockWitness::kSkewLifetime), 0);
+  ask({.has_skew = 1});
+  EXPECT_EQ(witness.skew_ms(now()), -kHour);
+  elapsed_ += ClockWitness::kAlarmLifetime / kMillisecond;
+  ask({.has_skew = 1});
+  EXPECT_EQ(witness.skew_ms(now()), 0);
+}
+
+TEST_F(ClusterClockTest, ClientsWaitForAReportedTickButNotForEver) {
+  ClockWitness witness(*this);
+  for (const std::uint16_t level : {kProvisionalTimeLevel, kAwaitTicksLevel}) {
+    set_level(level);
+    clock_.poll().report_tick(now());
+    step();
+    witness.on_frame(frames_.frame(support::proposer_id(0), MessageType::kClockAsk, asks_[0]),
+                     now(), effects_);
+    EXPECT_EQ(witness.awaits_tick(true, now()), level < kAwaitTicksLevel);
+  }
+  Nanos later = now();
+  for (int i = 0; i < 100; ++i) EXPECT_TRUE(witness.awaits_tick(false, later += kSecond));
+  for (Nanos waited = kSecond; waited < 2 * ClockWitness::kTickPatience; waited += kSecond) {
+    EXPECT_EQ(witness.awaits_tick(true, later + waited), waited < ClockWitness::kTickPatience);
+  }
 }
 
 }  // namespace

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/wire/clock_messages.h"
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/lease_messages.h"
 #include "dataplane/defect.h"
@@ -518,8 +519,16 @@ void AcceptorNode::on_pull(const Received& in, Nanos now) {
   coordinator_.on_pull(in, now);
 }
 
+/// Such a value is dropped. Its proposer's probes are answered, so it sends the value again.
+bool AcceptorNode::must_await_tick(const Received& in, Nanos now) {
+  return in.type == MessageType::kSubmit && configuration_.versions.level() >= kAwaitTicksLevel &&
+         clock_witness_.awaits_tick(coordinator_.active(), now) &&
+         std::ranges::count(configuration_.learners, in.from, &LearnerMember::endpoint) == 0;
+}
+
 void AcceptorNode::on_submit(const Received& in, Nanos now) {
   if (!coordinator_.idle()) {
+    if (options_.awaits_ticks && must_await_tick(in, now)) return;
     coordinator_.on_submit(in, now);
     if (in.type != MessageType::kSubmitProbe) return;
     const auto& probe = message<SubmitProbe>(in.frame);

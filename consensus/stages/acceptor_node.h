@@ -44,6 +44,8 @@ struct AcceptorNodeOptions {
   std::vector<GroupFeed*> feeds = {};
   /// It must outlive the node.
   const HostClock* clock = &system_host_clock();
+  /// The replicas drive the clocks of entity services, and after a pause their ticks come first.
+  bool awaits_ticks = false;
 };
 
 /// A node's place among the members.
@@ -150,6 +152,7 @@ class AcceptorNode final : public dataplane::Stage {
   void on_phase1a(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_pull(const Received& in, Nanos now);
+  bool must_await_tick(const Received& in, Nanos now);
   void on_submit(const Received& in, Nanos now);
   void on_learner_report(const Received& in, Nanos now);
 

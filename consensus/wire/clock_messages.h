@@ -12,11 +12,17 @@ namespace annulus::consensus {
 /// Clock readings are microseconds below this bound, so that their differences cannot overflow.
 constexpr std::int64_t kClockReadingEnd = std::int64_t{1} << 61;
 
+/// From this feature level on, a coordinator can make clients wait for ticks (clock_witness.h).
+constexpr std::uint16_t kAwaitTicksLevel = 6;
+
 struct ClockAsk {
   u64le asked_at_us;  // on the sender's steady clock
   u64le skew_ms;      // signed: how far the receiver's last reading was ahead of the cluster's time
   std::uint8_t has_skew;  // 0 if the sender lacks that reading or that time
-  std::array<std::uint8_t, 7> reserved;
+  /// The sender has seen the clocks of entity services tick, so they count as current for this
+  /// long. It is 0 below kAwaitTicksLevel.
+  u16le current_for_ms;
+  std::array<std::uint8_t, 5> reserved;
 };
 static_assert(sizeof(ClockAsk) == 24);
 

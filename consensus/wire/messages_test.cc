@@ -121,7 +121,7 @@ class MessagesTest : public testing::Test {
     add(MessageType::kReplyPull, ReplyPull{7ull, 9ull, 3ull, 2u, 0, {}});
     add(MessageType::kReplyChunk, ReplyChunk{7ull, 9ull, 2u, 100u}, chunk);
     add(MessageType::kQueryDone, QueryDone{{7u, 8ull, 2ull}});
-    add(MessageType::kClockAsk, ClockAsk{7ull, 8ull, 1, {}});
+    add(MessageType::kClockAsk, ClockAsk{7ull, 8ull, 1, {}, {}});
     add(MessageType::kClockAnswer, ClockAnswer{7ull, 8ull, 9ull});
     add(MessageType::kLeaseAsk, LeaseAsk{7ull, 8ull, 1, {}});
     add(MessageType::kLeaseAnswer, LeaseAnswer{7ull, 8ull});

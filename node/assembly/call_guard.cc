@@ -7,6 +7,8 @@
 #include <string_view>
 #include <utility>
 
+#include "services/entity/entity_counters.h"
+
 namespace annulus::tools {
 namespace {
 
@@ -49,10 +51,12 @@ statemachine::Route route_of(const statemachine::OwnedService& service,
 
 CallGuard::CallGuard(statemachine::Service& service, std::string name,
                      std::vector<std::string> skip, bool is_built_in)
-    : service_(service),
-      name_(std::move(name)),
-      skip_(std::move(skip)),
-      is_built_in_(is_built_in) {}
+    : service_(service), name_(std::move(name)), skip_(std::move(skip)), is_built_in_(is_built_in) {
+  const statemachine::OwnedService* const owned = service.owned();
+  if (owned != nullptr && owned->entity_counters() != nullptr) {
+    owned->entity_counters()->timer_guard().add_skipped(skip_);
+  }
+}
 
 /// Reads and writes never share a call. A service may look at all commands of a call before it
 /// answers the first, so it would not be known which one has thrown, and which were executed.

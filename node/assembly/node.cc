@@ -148,6 +148,10 @@ class AcceptorHost final : public Node {
     options.report = report_on_stderr(setup.node.name);
     if (!setup.bootstrap && log_ == nullptr) options.incarnation = options.identity.epoch;
     options.coordinate = setup.bootstrap && setup.ring.acceptor_index(setup.node.id) == 0;
+    options.awaits_ticks = std::ranges::any_of(setup.cluster.services, [](const auto& service) {
+      const ServiceMaker* const maker = find_service(service.name);
+      return maker != nullptr && maker->has_entities;
+    });
     if (machine.adjust_acceptor) machine.adjust_acceptor(options);
     return options;
   }

@@ -37,7 +37,7 @@ class Text {
   std::string_view text() const { return {text_, used_}; }
 
  private:
-  char text_[1'024];
+  char text_[2'048];
   std::size_t used_ = 0;
 };
 
@@ -48,6 +48,18 @@ void name_command(Text& text, const statemachine::Command& command) {
   } else {
     (text << kBodyMark).number(dataplane::hash_bytes(command.body), 16, 16);
   }
+}
+
+void advise_on_timer(Text& text, const statemachine::RunningTimer& timer) {
+  (text << "timer ").number(timer.id) << " of entity '";
+  for (const char& each : timer.entity) {
+    text << (each >= ' ' && each <= '~' ? std::string_view(&each, 1) : "?");
+  }
+  text << "'\n  Every replica runs this timer, at every start. Fix on_timer(), or drop the timer: "
+          "write skip = [\""
+       << statemachine::RunningTimer::kSkipMark;
+  text.number(timer.hash(), 16, 16)
+      << "\"] in the service's [[services]] table on all nodes, and restart them all\n";
 }
 
 void show_body(Text& text, std::span<const std::byte> body) {
@@ -72,6 +84,8 @@ void RunningCall::report_current(std::string_view cause) {
   text << "\nerror: service '" << call.service_ << "' ended this process (" << cause << ") ";
   if (call.storage_call_ != nullptr) {
     (text << "in " << call.storage_call_ << " of key class ").number(call.key_class_) << "\n";
+  } else if (const auto* const timer = statemachine::TimerGuard::of_this_thread()) {
+    advise_on_timer(text << "in ", *timer);
   } else if (at >= call.commands_.size()) {
     text << "after it had answered its commands\n";
   } else if (is_read(call.commands_[at])) {
@@ -123,16 +137,23 @@ std::string command_name(const statemachine::Command& command) {
   return std::string(text.text());
 }
 
+std::string timer_advice(const statemachine::RunningTimer& timer) {
+  Text text;
+  advise_on_timer(text, timer);
+  return std::string(text.text());
+}
+
 Status check_command_name(const std::string& name) {
   const auto only = [](std::string_view text, const char* characters) {
     return !text.empty() && text.find_first_not_of(characters) == std::string_view::npos;
   };
   const std::size_t colon = name.find(':');
   const std::string_view rest = std::string_view(name).substr(std::min(colon, name.size() - 1) + 1);
-  const bool good = name.starts_with(kBodyMark)
-                        ? rest.size() == 16 && only(rest, "0123456789abcdef")
-                        : colon != std::string::npos && only(name.substr(0, colon), "0123456789") &&
-                              only(rest, "0123456789");
+  const bool good =
+      name.starts_with(kBodyMark) || name.starts_with(statemachine::RunningTimer::kSkipMark)
+          ? rest.size() == 16 && only(rest, "0123456789abcdef")
+          : colon != std::string::npos && only(name.substr(0, colon), "0123456789") &&
+                only(rest, "0123456789");
   if (good) return {};
   return Error{
       "'" + name +

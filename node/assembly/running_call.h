@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "dataplane/result.h"
+#include "services/entity/timer_guard.h"
 #include "statemachine/batch/command_sequence.h"
 #include "statemachine/service.h"
 
@@ -19,6 +20,8 @@ namespace annulus::tools {
 /// of its bytes stand for every such command with these. A read must never be reported by this
 /// name, which is that of its client's next write.
 std::string command_name(const statemachine::Command& command);
+/// Names the timer's id and entity, and says how to skip it.
+std::string timer_advice(const statemachine::RunningTimer& timer);
 Status check_command_name(const std::string& name);
 
 /// Whether the command, or else its atomic group, has the flag kReadOnly. `group` may be null.

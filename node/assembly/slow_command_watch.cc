@@ -5,6 +5,7 @@
 
 #include "dataplane/threads.h"
 #include "node/assembly/running_call.h"
+#include "services/entity/entity_counters.h"
 #include "services/kv_service/kv_description.h"
 #include "statemachine/batch/router.h"
 
@@ -84,6 +85,7 @@ void SlowCommandWatch::identify(Worker& worker) {
   const bool in_group = worker.position->group != 0;
   worker.command = in_group ? "a transaction" : "a command";
   worker.skip_name.clear();
+  worker.timer.clear();
   const auto copy = worker.trace->copy_command(*worker.position);
   if (!copy) return;
   const std::string service = copy->service->name();
@@ -94,12 +96,22 @@ void SlowCommandWatch::identify(Worker& worker) {
   // A read has the sequence number of the next write, which must not be skipped in its place.
   const statemachine::Command command{copy->header ? &*copy->header : nullptr, copy->body};
   if (is_sent_as_read(command, copy->group ? &*copy->group : nullptr)) return;
+  // Service::owned() changes nothing, although it is not const.
+  const auto* const owned = const_cast<statemachine::Service*>(copy->service)->owned();
+  if (owned != nullptr && owned->entity_counters() != nullptr) {
+    if (const auto timer = owned->entity_counters()->timer_guard().running_in(command.header)) {
+      worker.command = "a timer of service '" + service + "'";
+      worker.timer = "  It is " + timer_advice(*timer);
+      return;
+    }
+  }
   worker.skip_name = command_name(command);
 }
 
 void SlowCommandWatch::report_running(Worker& worker) {
   const bool is_new = worker.command.empty();
-  if (is_new) identify(worker);
+  // One command can run several timers.
+  if (is_new || (!worker.timer.empty() && worker.spent >= worker.log_at)) identify(worker);
   worker.shown_ms->store(static_cast<std::uint64_t>(worker.spent.count()),
                          std::memory_order_relaxed);
   const std::uint64_t instance = raw(worker.position->instance);
@@ -112,8 +124,9 @@ void SlowCommandWatch::report_running(Worker& worker) {
   std::fprintf(stderr,
                "warning: %s: has been executing %s for %.0f s%s. Later commands wait for it, and "
                "nodes that share its core are silent, which can look like a lost majority; see "
-               "\"A slow command\" in the manual\n",
-               node_.c_str(), name.c_str(), in_seconds(worker.spent), id.c_str());
+               "\"A slow command\" in the manual\n%s",
+               node_.c_str(), name.c_str(), in_seconds(worker.spent), id.c_str(),
+               worker.timer.c_str());
 }
 
 void SlowCommandWatch::report_end(Worker& worker) {

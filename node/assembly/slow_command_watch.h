@@ -49,6 +49,7 @@ class SlowCommandWatch {
     Duration log_at{};    // when `spent` reaches this
     std::string command;  // empty until the step is known to be slow
     std::string skip_name;
+    std::string timer;  // the advice, if the command is running a timer
     /// The value of its gauge, which may outlive the watch. It publishes nothing else.
     std::shared_ptr<std::atomic<std::uint64_t>> shown_ms;
     std::string shown_name;  // empty if it has no gauge

@@ -63,6 +63,7 @@ struct Cluster::Impl {
   dataplane::LocalSwitch network;
   const ServiceFactory services;
   std::vector<ServiceVersions> service_versions;  // as the first replica's services say
+  bool has_entities = false;
   std::shared_ptr<const statemachine::RoutingServices> routing;
   std::map<std::uint32_t, consensus::LocalReads> local_reads;  // by the index of a replica
   std::vector<std::unique_ptr<Node>> nodes;
@@ -127,7 +128,9 @@ Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
                     .service_versions = service_versions,
                     .start_from = start,
                     .local_reads = own},
-                   factory);
+                   factory, {.adjust_acceptor = [this](auto& acceptor) {
+                     acceptor.awaits_ticks = has_entities;
+                   }});
 }
 
 /// With data on disk, each node is made by its own thread, because reading the data takes long.
@@ -144,6 +147,10 @@ Status Cluster::Impl::make_nodes() {
     services_by_node[i] = services();
     if (routing == nullptr) routing = routing_like(services_by_node[i], config);
     if (service_versions.empty()) service_versions = versions_of(services_by_node[i]);
+    has_entities = std::ranges::any_of(services_by_node[i], [](const auto& service) {
+      return service != nullptr && service->owned() != nullptr &&
+             service->owned()->entity_counters() != nullptr;
+    });
   }
   if (Status valid = check_versions(service_versions); !valid) return valid;
   std::vector<std::optional<Result<std::unique_ptr<Node>>>> made(count);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "services/entity/entity_protocol.h"
+#include "statemachine/batch/timer_flags.h"
 
 namespace annulus::tools {
 
@@ -35,7 +36,11 @@ dataplane::PollResult RecordingClient::poll(Nanos now, std::uint32_t budget) {
 bool RecordingClient::submit(const PlannedCall& call, Nanos now) {
   const auto bytes = static_cast<std::uint32_t>(call.body.size());
   const bool is_read = call.is_read && bytes <= read_bytes_max_;
-  const std::uint8_t flags = is_read ? statemachine::kReadOnly : 0;
+  std::uint8_t flags = is_read ? statemachine::kReadOnly : 0;
+  const auto* const request = statemachine::entity::parse_request(call.body);
+  if (request != nullptr && request->kind == statemachine::entity::RequestKind::kTick) {
+    flags = statemachine::kPlainTick;
+  }
   std::span<std::byte> body;
   if (client_.submit(session_, kSimulatedService, flags, bytes, history_.next_tag(), now, body) !=
       statemachine::SubmitOutcome::kAccepted) {

@@ -9,7 +9,6 @@
 #include "node/embedding/cluster_layout.h"
 #include "node/server/process/signals.h"
 #include "perf/exchange_bench/order_load.h"
-#include "services/entity/entity_protocol.h"
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/dev/local_servers.h"
 
@@ -154,11 +153,7 @@ Status fill_books(const ExchangeRun& run) {
   if (!cluster) return cluster.error();
   traffic.set_client((*cluster)->make_partitioned_client(traffic));
   (*cluster)->add_stage("client", traffic);
-  statemachine::BlockingClient& client = (*cluster)->make_blocking_client();
   if (Status started = (*cluster)->start(); !started) return started;
-  // After a tick every class is stored, so that none counts as loaded from the start.
-  const auto ticked = client.call(kExchangeId, statemachine::entity::tick_request(1));
-  if (!ticked) return ticked.error();
   const auto sent = send(traffic, run.resting);
   return sent ? Status() : sent.error();
 }

@@ -5,8 +5,12 @@
 #include <bit>
 #include <cstdio>
 #include <cstdlib>
+#include <functional>
 #include <string>
 #include <utility>
+
+#include "services/entity/entity_protocol.h"
+#include "statemachine/batch/timer_flags.h"
 
 namespace annulus::proxy {
 namespace {
@@ -22,7 +26,7 @@ constexpr Nanos kAskInterval = kSecond;
 /// From this feature level on, every replica compares the keys of a read with its proxy's time.
 constexpr std::uint16_t kReaderTimeLevel = 4;
 
-enum OwnCommand : std::uint8_t { kTimeId, kKeeperId };
+enum OwnCommand : std::uint8_t { kTimeId, kKeeperId, kEntityMarkId };
 
 }  // namespace
 
@@ -114,6 +118,26 @@ bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {
   return sessions_.submit_own(statemachine::PartitionMap::answered_by(place), 0, body, tag, now);
 }
 
+bool ClockSync::mark_entity_clocks(Nanos now) {
+  if (state_.feature_level < statemachine::kTimerFlagsLevel) return true;
+  // This time is in the past, so the tick does nothing else.
+  const std::string tick = statemachine::entity::tick_request(1);
+  const auto mark = [&](std::uint8_t service, statemachine::SessionHandle session) {
+    std::span<std::byte> body;
+    const auto outcome = client_.submit(
+        statemachine::PartitionMap::kAnyGroup, session, service, statemachine::kProvisionalTick,
+        static_cast<std::uint32_t>(tick.size()), tag_for(kEntityMarkId), now, body,
+        state_.options.deadline, state_.options.stream(OwnStream::kWrites));
+    if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
+    std::ranges::copy(std::as_bytes(std::span(tick)), body.begin());
+    return true;
+  };
+  return std::ranges::all_of(state_.options.own_services, [&](const OwnService& own) {
+    return !own.has_entities ||
+           std::ranges::any_of(sessions_.group(false).handles, std::bind_front(mark, own.id));
+  });
+}
+
 void ClockSync::ask_status_if_old(Nanos now) {
   if (now - keeper_.status_asked_at() >= kAskInterval) keeper_.want_status();
 }
@@ -154,6 +178,7 @@ void ClockSync::on_answer(const statemachine::Completion& completion, Nanos now)
     if (is_ok) time_.learn_time(statemachine::kv::decode_integer(completion.reply));
     return;
   }
+  if (id_of(completion) == kEntityMarkId) return;
   if (is_ok) sessions_.set_cluster_silent(false);
   if (const auto status = keeper_.on_answer(completion.status, completion.reply, now)) {
     state_.expiring_keys = status->expiring;

@@ -15,6 +15,7 @@
 #include "proxy/connection/reply_queue.h"
 #include "proxy/eviction/evictor.h"
 #include "proxy/pubsub/publish_throttle.h"
+#include "proxy/services/call_repeater.h"
 #include "proxy/settings/settings_sync.h"
 
 namespace annulus::proxy {
@@ -79,6 +80,7 @@ class Submitter {
   PartitionBudget& partition_budget() { return budget_; }
   const PartitionBudget& partition_budget() const { return budget_; }
   Evictor& evictor() { return evictor_; }
+  CallRepeater& repeater() { return repeater_; }
   void trim_memory() {
     if (placed_.capacity() > InputBuffer::kBlockBytes) placed_ = std::vector<std::byte>();
   }
@@ -110,6 +112,7 @@ class Submitter {
   RequestBuilder builder_{state_.options.services, clock_.time(), state_.options.own_services};
   std::vector<std::byte> placed_;  // the body whose place was found last
   std::uint8_t placed_service_ = 0;
+  CallRepeater repeater_{client_, state_.options.deadline};
 };
 
 }  // namespace annulus::proxy

@@ -227,9 +227,10 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
     return true;
   }
   if (command.id == CommandId::kService) [[unlikely]] {
-    return builder.request().service_request().block_ms()
-               ? start_blocking(connection, now)
-               : submitter_.submit_request(connection, now);
+    if (builder.request().service_request().block_ms()) return start_blocking(connection, now);
+    if (!submitter_.submit_request(connection, now)) return false;
+    submitter_.repeater().keep(connection, builder.request(), now);
+    return true;
   }
   if ((command.traits & (redis::kBlocking | redis::kAnyKey)) == 0) [[likely]] {
     return submitter_.submit_request(connection, now);
@@ -301,6 +302,9 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
   if (!error.empty()) {
     replies_.reject(connection, error);
     return true;
+  }
+  if (submitter_.request().shape() == ReplyShape::kOffset && !clock_.mark_entity_clocks(now)) {
+    return submitter_.wait_or_refuse(connection) != Gate::kWait;
   }
   return submitter_.submit_request(connection, now);
 }

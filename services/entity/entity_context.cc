@@ -67,7 +67,8 @@ void EntityService::Context::set_timer(std::uint64_t id, Time when) {
   const Time due = std::max(when, now() + std::chrono::milliseconds(1));
   entity::TimerQueue& timers = open_.timers();
   const std::uint64_t before = timers.weight();
-  timers.set({static_cast<std::uint64_t>(due.time_since_epoch().count()), id});
+  timers.set(
+      {static_cast<std::uint64_t>(due.time_since_epoch().count()) - open_.correction_ms(), id});
   open_.invocation().note_growth(before, timers.weight());
 }
 

@@ -12,6 +12,8 @@
 #include <utility>
 #include <vector>
 
+#include "services/entity/timer_guard.h"
+
 namespace annulus::statemachine {
 
 class EntityCounters {
@@ -29,6 +31,8 @@ class EntityCounters {
   void add(std::uint32_t worker, std::uint32_t index, std::uint64_t amount) {
     rows_[worker % rows_.size()].values[index].fetch_add(amount, std::memory_order_relaxed);
   }
+  /// Like the counters, it belongs to this replica, and the node reaches it from other threads.
+  TimerGuard& timer_guard() const { return timer_guard_; }
 
  private:
   static constexpr std::uint32_t kCountersMax = kOther + 1 + 64;
@@ -40,6 +44,7 @@ class EntityCounters {
 
   std::optional<std::uint32_t> find(std::string_view name) const;
 
+  mutable TimerGuard timer_guard_;
   std::array<Row, 64> rows_{};
   std::array<std::string, kCountersMax> names_{"timers", "timer_failures", "other"};
   /// The store in index_of() publishes a new name to the loads in find() and totals().

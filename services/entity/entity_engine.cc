@@ -150,12 +150,20 @@ void EntityEngine::merge(const Command& /*command*/, std::span<const PartAnswer>
 void EntityEngine::record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
                                   const KeyClasses& classes, EffectSink& effects) {
   if (status == CommandStatus::kNoSpace) return;
-  const RequestHead* const tick = request_of_kind(command, RequestKind::kTick);
-  if (tick == nullptr) return executors_[owner]->journal().write_to(effects);
-  const kv::KvCommand native{.op = kv::KvOp::kTime,
-                             .flags = kv::kNoSweep,
-                             .first = static_cast<std::int64_t>(tick->number.get())};
-  record_native(owner, native, status, classes, effects);
+  if (request_of_kind(command, RequestKind::kTick) == nullptr) {
+    return executors_[owner]->journal().write_to(effects);
+  }
+  for (std::uint32_t c = classes.first; c <= std::min(classes.last, kv::kKeyClasses - 1); ++c) {
+    const kv::KvClassClock& clock = table().clocks()[c];
+    kv::KvCommand native{.op = kv::KvOp::kTime,
+                         .flags = kv::kNoSweep,
+                         .first = static_cast<std::int64_t>(clock.now)};
+    record_native(owner, native, status, {c, c}, effects);
+    if (!executors_[owner]->has_changed_offset()) continue;
+    native = {.op = kv::KvOp::kSetOffset, .first = clock.offset};
+    if (clock.is_provisional) native.flags = kv::kProvisional;
+    record_native(owner, native, status, {c, c}, effects);
+  }
 }
 
 }  // namespace

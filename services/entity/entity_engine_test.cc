@@ -14,6 +14,7 @@
 #include "services/kv/combinations/shared_combinations.h"
 #include "services/kv/kv_bodies.h"
 #include "statemachine/batch/router.h"
+#include "statemachine/batch/timer_flags.h"
 #include "statemachine/conditional_group.h"
 #include "statemachine/entity_service.h"
 #include "statemachine/execution/memory_limit.h"
@@ -101,13 +102,15 @@ class EntityTest : public testing::Test, public HintSink {
     return make_entity_engine("scripted", 1, service_, memory);
   }
   void raise(std::uint64_t topic) override { hints_.push_back(topic); }
-  Answer run(const std::string& body) {
+  Answer run(const std::string& body, std::uint8_t flags = 0) {
     Replies::Entry entry{};
     Replies replies(memory_, {&entry, 1}, static_cast<std::uint32_t>(memory_.size()));
     replies.set_versions(level_, version_);
     replies.set_origin(instance_, nullptr);
     replies.set_hints(this);
-    const Command command{nullptr, kv::bytes(body)};
+    CommandHeader header{};
+    header.flags = flags;
+    const Command command{&header, kv::bytes(body)};
     engine_->execute({&command, 1}, replies);
     return {entry.status, kv::text(replies.bytes(entry))};
   }
@@ -117,8 +120,8 @@ class EntityTest : public testing::Test, public HintSink {
     run(body);
     return inverse;
   }
-  TimerStatus tick(std::uint64_t ms) {
-    return decode_timer_status(run(tick_request(ms)).bytes).value();
+  TimerStatus tick(std::uint64_t ms, std::uint8_t flags = kPlainTick) {
+    return decode_timer_status(run(tick_request(ms), flags).bytes).value();
   }
   Answer run_timers() { return run(run_timers_request(class_of_entity("a"))); }
   Texts events(EventCursor from = {}, std::uint32_t count = 1'000) {
@@ -525,7 +528,69 @@ TEST_F(EntityTest, TheTimersOfEveryNamedEntityRunBeforeAWrite) {
   EXPECT_EQ(events(), Texts{"5"});
 }
 
+TEST_F(EntityTest, ACorrectionOfTheTimeBringsNoTimerCloser) {
+  service_->custom = [](Context& c) { c.set_timer(1, c.now() + std::chrono::seconds(5)); };
+  run("a: custom 0");
+  EXPECT_TRUE(tick(1, kProvisionalTick).is_provisional);
+  EXPECT_EQ(tick(1'100).earliest_ms, 6'000U);
+  const TimerStatus corrected = tick(100'000, kConfirmingTick);
+  EXPECT_EQ(corrected.clock_ms, 100'000U);
+  EXPECT_EQ(corrected.earliest_ms, 104'700U);
+  EXPECT_FALSE(corrected.is_provisional);
+  run("a: timer 50");
+  EXPECT_TRUE(tick(100'049).due_classes.empty());
+  tick(100'050);
+  run_timers();
+  EXPECT_EQ(events(), Texts{"50"});
+  EXPECT_FALSE(tick(104'700).due_classes.empty());
+}
+
+TEST_F(EntityTest, OnlyTheTimerInSkipIsDropped) {
+  std::ostringstream name;
+  name << RunningTimer::kSkipMark << std::hex << RunningTimer{"a", 5, 1'005}.hash();
+  engine_->entity_counters()->timer_guard().add_skipped(Texts{name.str()});
+  run("a b: timer 5 timer 6 to 1 timer 5");
+  tick(2'000);
+  run("a b: timer 5");
+  tick(3'000);
+  run_timers();
+  EXPECT_EQ(events(), (Texts{"6", "5"}));
+  EXPECT_EQ(counter("timer_failures"), 1U);
+}
+
+TEST_F(EntityTest, WritesAndOtherEntitiesPassTimersThatDoNotFit) {
+  run("a: put 1 timer 17001 timer 17002 timer 17003 timer 17004");
+  run("{a}x: timer 50");
+  make_full();
+  tick(2'000);
+  EXPECT_EQ(run_timers().status, kNoSpace);
+  run(run_timers_request(class_of_entity("a")), kPostponeTimers);
+  EXPECT_EQ(run_timers().status, kOk);
+  EXPECT_EQ(counter("timers"), 1U);
+  EXPECT_EQ(run("a: cancel 17001").bytes, "yes");
+  tick(3'000);
+  EXPECT_EQ(run_timers().status, kNoSpace);
+  EXPECT_EQ(run("a: erase 1").status, kOk);
+  engine_->memory_limit()->set_limit(1U << 20U);
+  run_timers();
+  run("a: emit 1");
+  EXPECT_EQ(events(), (Texts{"17002", "17003", "17004", "e"}));
+}
+
+TEST_F(EntityTest, TimersAndTheCallShareTheGrowthOfTheirCommand) {
+  for (int i = 1; i <= 15; ++i) run("a: timer " + std::to_string(11'000 + i));
+  tick(2'000);
+  EXPECT_EQ(run("a: timer 17001 timer 17002 timer 17003 timer 17004").status, kOk);
+  tick(3'000);
+  EXPECT_EQ(run_timers().bytes, kMoreTimersDue);
+  EXPECT_EQ(run("a: id 0 put 7000").status, kTryAgain);
+  EXPECT_EQ(run("a: id 0 put 7000").bytes, "1");
+  EXPECT_EQ(events().size(), 19U);
+  EXPECT_EQ(counter("timers"), 19U);
+}
+
 TEST_F(EntityTest, LargeTimersStayWithinTheGrowthOfTheirCommand) {
+  level_ = 5;
   run("a: timer 17001 timer 17002 timer 17003");
   tick(2'000);
   EXPECT_EQ(run_timers().bytes, kMoreTimersDue);

@@ -5,10 +5,13 @@
 #include <cstdio>
 
 #include "services/kv/kv_key_space.h"
+#include "statemachine/batch/timer_flags.h"
 #include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine::entity {
 namespace {
+
+constexpr const char* kTimersComeFirst = "the entity has many timers to run first; try again";
 
 /// The other statuses mean something to the engine or to its clients.
 bool may_be_returned(CommandStatus status) {
@@ -40,6 +43,7 @@ bool exceeds_limit(const MemoryUse& memory, std::int64_t timer_growth, std::int6
 void EntityExecutor::execute(const Command& command, const MemoryUse* memory,
                              const KeyClasses& part, Replies& replies) {
   replies_ = &replies;
+  header_ = command.header;
   owner_.feature_level = replies.feature_level();
   invocation_.version = replies.version();
   journal_.clear();
@@ -56,8 +60,7 @@ EntityExecutor::Reply EntityExecutor::dispatch(const EntityCommand& command,
                                                const MemoryUse* memory, const KeyClasses& part) {
   const KeyClasses classes{command.route().first_class, command.route().last_class};
   if (command.request() != nullptr && classes.first != classes.last) {
-    if (command.writes()) shared_.table.advance(command.request()->number, part);
-    return timer_status(part);
+    return command.writes() ? tick(command.request()->number, part) : timer_status(part);
   }
   if (classes.first != classes.last) shared_.combinations.note(worker_, command.entities());
   if (!shared_.held.has(classes)) return CommandStatus::kOtherPartition;
@@ -70,6 +73,25 @@ EntityExecutor::Reply EntityExecutor::dispatch(const EntityCommand& command,
   return reply;
 }
 
+std::uint8_t EntityExecutor::timer_flags() const {
+  return header_ != nullptr && owner_.feature_level >= kTimerFlagsLevel ? header_->flags : 0;
+}
+
+EntityExecutor::Reply EntityExecutor::tick(std::uint64_t time_ms, const KeyClasses& part) {
+  const std::uint8_t flags = timer_flags();
+  // Every write of a client has a session. Those of a test harness have none.
+  const CommandHeader* const sender = header_ != nullptr ? header_ : replies_->group();
+  if (owner_.feature_level >= kTimerFlagsLevel && sender != nullptr && sender->session != 0 &&
+      !is_tick_flag(flags)) {
+    return CommandStatus::kMalformed;
+  }
+  has_changed_offset_ = false;
+  for (std::uint32_t c = part.first; c <= std::min(part.last, kv::kKeyClasses - 1); ++c) {
+    has_changed_offset_ |= store_.tick(c, time_ms, flags);
+  }
+  return timer_status(part);
+}
+
 EntityExecutor::Reply EntityExecutor::timer_status(const KeyClasses& part) {
   static_assert(sizeof(TimerStatusPart) <= kReplyBytesLeast &&
                 8 * sizeof(TimerStatusPart::due) == kv::kKeyClasses);
@@ -77,9 +99,12 @@ EntityExecutor::Reply EntityExecutor::timer_status(const KeyClasses& part) {
   const std::uint32_t last = std::min({part.last, shared_.held.last, kv::kKeyClasses - 1});
   for (std::uint32_t c = std::max(part.first, shared_.held.first); c <= last; ++c) {
     const std::uint64_t time_ms = class_timers_.first(c).time_ms;
-    status.clock_ms = std::max(status.clock_ms.get(), store_.now_ms(c));
-    status.add_timer(time_ms);
-    if (time_ms != 0 && time_ms <= store_.now_ms(c)) {
+    const std::uint64_t mark =
+        shared_.table.clocks()[c].is_provisional ? TimerStatusPart::kProvisionalBit : 0;
+    status.clock_ms = std::max(status.clock_ms.get(), store_.now_ms(c) | mark);
+    if (time_ms == 0) continue;
+    status.add_timer(time_ms + store_.correction_ms(c));
+    if (time_ms <= store_.ordered_ms(c)) {
       status.due[c / 8] |= static_cast<std::uint8_t>(1U << (c % 8));
     }
   }
@@ -138,6 +163,9 @@ EntityExecutor::Reply EntityExecutor::invoke_atomically(OpenEntities entities,
   const std::int64_t growth = owner_.weight - weight_before;
   if (reply.status == CommandStatus::kOk && growth > growth_max) {
     reply = {CommandStatus::kTooLarge, invocation_.describe_growth()};
+  } else if (reply.status == CommandStatus::kOk &&
+             accepted_growth_ + growth > accepted_growth_max_) {
+    reply = {CommandStatus::kTryAgain, kTimersComeFirst};
   }
   if (reply.status == CommandStatus::kOk) {
     accepted_growth_ += growth;
@@ -172,6 +200,8 @@ EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const 
   const std::int64_t weight_before = owner_.weight;
   timers_run_ = 0;
   accepted_growth_ = 0;
+  accepted_growth_max_ = kTimerGrowthBytes + EntityService::kGrowthBytesMax +
+                         std::max(command.call_growth_max(), EntityService::kGrowthBytesMax);
   owner_.journal = route.first_class != route.last_class ? &journal_ : nullptr;
   command_savepoint_.begin();
 
@@ -185,7 +215,7 @@ EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const 
   Reply reply = [&]() -> Reply {
     if (entities.empty()) return std::string(are_timers_done ? "" : kMoreTimersDue);
     if (are_timers_done) return invoke_atomically(entities, command.call_growth_max(), call);
-    return {CommandStatus::kTryAgain, "the entity has many timers to run first; try again"};
+    return {CommandStatus::kTryAgain, kTimersComeFirst};
   }();
 
   const std::int64_t growth = owner_.weight - weight_before;
@@ -202,12 +232,24 @@ EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const 
   return reply;
 }
 
-/// Returns false if timers of the class are still due.
+/// Returns false if timers of the class may still be due.
 bool EntityExecutor::run_class_timers(std::uint32_t key_class) {
   for (;;) {
     const ClassTimers::First first = class_timers_.first(key_class);
-    if (first.time_ms == 0 || first.time_ms > store_.now_ms(key_class)) return true;
-    if (!run_first_timer(open({&first.entity, 1}))) return false;
+    if (first.time_ms == 0 || first.time_ms > store_.ordered_ms(key_class)) return true;
+    const OpenEntities only = open({&first.entity, 1});
+    if (timer_flags() == kPostponeTimers) {
+      only[0]->postpone_timers(class_timers_);
+      return false;
+    }
+    if (only[0]->are_timers_postponed()) {
+      // They get a request of their own, because a refusal would undo the timers of others too.
+      if (timers_run_ != 0) return false;
+      only[0]->resume_timers(class_timers_);
+      run_entity_timers(only);
+      return false;
+    }
+    if (!run_first_timer(only)) return false;
   }
 }
 
@@ -223,16 +265,25 @@ bool EntityExecutor::run_entity_timers(OpenEntities entities) {
 
 /// Returns false if the command may not run another timer.
 bool EntityExecutor::run_first_timer(OpenEntities only) {
-  if (timers_run_ == kTimersPerCommand || accepted_growth_ >= kTimerGrowthBytes) return false;
+  if (timers_run_ == kTimersPerCommand) return false;
+  if (accepted_growth_ >= kTimerGrowthBytes && owner_.feature_level < kSharedAllowanceLevel) {
+    return false;
+  }
   ++timers_run_;
   OpenEntity& entity = *only[0];
   CHECK(entity.has_due_timer());
-  const std::uint64_t id = entity.timers().first().id;
+  const TimerQueue::Timer timer = entity.timers().first();
+  const std::uint64_t id = timer.id;
+  TimerGuard& guard = shared_.counters.timer_guard();
+  const bool may_run = guard.begin(worker_, header_, entity.name().text, id, timer.time_ms);
   const Reply reply = invoke_atomically(only, EntityService::kGrowthBytesMax, [&](OpenEntity&) {
+    if (!may_run) return Reply(CommandStatus::kRefused, "it is listed in skip");
     CHECK(entity.timers().cancel(id));
     shared_.service->on_timer(entity.context(), id);
     return Reply(CommandStatus::kOk);
   });
+  guard.end(worker_);
+  if (reply.status == CommandStatus::kTryAgain) return false;
   invocation_.counts.push_back({EntityCounters::kTimers, 1});
   if (reply.status == CommandStatus::kOk) return true;
   CHECK(entity.timers().cancel(id));

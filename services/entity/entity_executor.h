@@ -53,11 +53,15 @@ class alignas(64) EntityExecutor {
   kv::KvTable::Owner& owner() { return owner_; }
   /// The changes of the last command, if that was a call which spans key classes.
   const kv::KvJournal& journal() const { return journal_; }
+  /// Whether the last tick has changed the correction or the mark of a clock.
+  bool has_changed_offset() const { return has_changed_offset_; }
 
  private:
   using Reply = EntityService::Reply;
 
   Reply dispatch(const EntityCommand& command, const MemoryUse* memory, const KeyClasses& part);
+  std::uint8_t timer_flags() const;
+  Reply tick(std::uint64_t time_ms, const KeyClasses& part);
   Reply timer_status(const KeyClasses& part);
   Reply read(const EntityCommand& command);
   Reply write(const EntityCommand& command, const MemoryUse* memory);
@@ -88,8 +92,11 @@ class alignas(64) EntityExecutor {
 
   // These describe the current command.
   const Replies* replies_ = nullptr;
+  const CommandHeader* header_ = nullptr;
+  bool has_changed_offset_ = false;
   std::uint32_t timers_run_ = 0;
   std::int64_t accepted_growth_ = 0;
+  std::int64_t accepted_growth_max_ = 0;
 };
 
 }  // namespace annulus::statemachine::entity

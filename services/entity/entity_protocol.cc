@@ -70,7 +70,8 @@ bool TimerStatusPart::add_parts(std::string_view reply) {
 std::optional<TimerStatus> decode_timer_status(std::string_view reply) {
   TimerStatusPart sum{};
   if (reply.empty() || !sum.add_parts(reply)) return std::nullopt;
-  TimerStatus status{sum.clock_ms, sum.earliest_ms, {}};
+  TimerStatus status{sum.clock_ms & ~TimerStatusPart::kProvisionalBit, sum.earliest_ms, {}};
+  status.is_provisional = status.clock_ms != sum.clock_ms;
   for (std::uint32_t c = 0; c < kStatusClasses; ++c) {
     if ((sum.due[c / 8] & (1U << (c % 8))) != 0) status.due_classes.push_back(c);
   }

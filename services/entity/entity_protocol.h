@@ -35,7 +35,7 @@ struct RequestHead {
 };
 static_assert(sizeof(RequestHead) == 28);
 
-/// Whoever forwards calls from less trusted clients must refuse the bodies for which this is true.
+/// Such a body never reaches the author's service.
 inline bool is_request(std::string_view body) {
   return !body.empty() && body[0] == kRequestMark[0] && body.starts_with(kRequestMark);
 }
@@ -43,7 +43,8 @@ inline bool is_request(std::string_view body) {
 const RequestHead* parse_request(std::string_view body);
 
 /// A write to all key classes of all groups. It moves the clock to `time_ms`, which is not 0,
-/// unless the clock is later already. Its reply is for decode_timer_status().
+/// unless the clock is later already. Its reply is for decode_timer_status(). A client must send it
+/// with one of the flags in statemachine/batch/timer_flags.h.
 std::string tick_request(std::uint64_t time_ms);
 
 /// A read of all key classes of all groups. The replies of several groups can be concatenated.
@@ -52,11 +53,14 @@ struct TimerStatus {
   std::uint64_t clock_ms = 0;     // It is 0 before the first tick.
   std::uint64_t earliest_ms = 0;  // It is 0 if there is no timer.
   std::vector<std::uint32_t> due_classes;
+  bool is_provisional = false;
 };
 std::optional<TimerStatus> decode_timer_status(std::string_view reply);
 /// The reply has one of these for each run of key classes.
 struct TimerStatusPart {
-  u64le clock_ms;
+  static constexpr std::uint64_t kProvisionalBit = std::uint64_t{1} << 63U;
+
+  u64le clock_ms;  // It may have kProvisionalBit.
   u64le earliest_ms;
   std::array<std::uint8_t, 32> due;  // one bit for each key class
 
@@ -66,7 +70,8 @@ struct TimerStatusPart {
 };
 
 /// A write to one key class, which runs some of its due timers. Repeating it is harmless. Its reply
-/// is kMoreTimersDue or empty. It gets kNoSpace if the timers do not fit into the headroom.
+/// is kMoreTimersDue or empty. It gets kNoSpace if the timers do not fit into the headroom. The
+/// sender then repeats it with the flag kPostponeTimers.
 std::string run_timers_request(std::uint32_t key_class);
 constexpr std::string_view kMoreTimersDue = "more";
 

@@ -2,6 +2,7 @@
 #include "services/entity/entity_counters.h"
 #include "services/entity/entity_engine.h"
 #include "services/entity/entity_protocol.h"
+#include "statemachine/batch/timer_flags.h"
 #include "tests/support/engine_fixture.h"
 #include "tools/example/exchange/exchange.h"
 
@@ -35,6 +36,7 @@ class EntityReplicaTest : public testing::TestWithParam<std::uint32_t> {
       if (i < 4) body = i % 2 == 0 ? tick_request(1'000 + i) : "buy X 1 5 1";
       const auto bytes = kv::bytes(body);
       commands.push_back({session_, i + 1, {bytes.begin(), bytes.end()}, kJournal});
+      if (is_request(body)) commands.back().flags = kPlainTick;
     }
     push(commands);
   }
@@ -55,6 +57,37 @@ TEST_P(EntityReplicaTest, ALargeBatchTakesSeveralTurns) {
   }
   EXPECT_EQ(replica_.answer(instance_, kOrders - 1).bytes, "598 1");
   EXPECT_EQ(fills(replica_), 298U);
+}
+
+TEST_P(EntityReplicaTest, TheBytesOfATickAloneMoveNoClock) {
+  push({{session_, 1, to_bytes(tick_request(9'000)), kJournal},
+        {session_, 2, to_bytes(tick_request(1'000)), kJournal, kPlainTick}});
+  replica_.poll();
+  EXPECT_EQ(replica_.answer(instance_, 0).status, CommandStatus::kMalformed);
+  EXPECT_EQ(decode_timer_status(replica_.answer(instance_, 1).bytes).value().clock_ms, 1'000U);
+}
+
+TEST_P(EntityReplicaTest, ATailHasCorrectionsAndPostponements) {
+  replica_.storage().records = true;
+  replica_.ask_for_copy(instance_);
+  StateCopy copy = replica_.take_copy().value();
+  const std::string timers =
+      run_timers_request(static_cast<std::uint32_t>(entity_hash("X") >> 56U));
+  push({{session_, 1, to_bytes(tick_request(1'000)), kJournal, kProvisionalTick},
+        {session_, 2, to_bytes("buy X 1 5 1"), kJournal},
+        {session_, 3, to_bytes(tick_request(9'000)), kJournal, kConfirmingTick},
+        {session_, 4, to_bytes(timers), kJournal, kPostponeTimers},
+        {session_, 5, to_bytes("sell X 2 5 1"), kJournal}});
+  replica_.ask_for_copy(instance_);
+  replica_.poll();
+  EXPECT_EQ(replica_.answer(instance_, 4).bytes, "2 1");
+  copy.add_tails(replica_.storage());
+
+  Replica loaded = make_replica();
+  ASSERT_TRUE(loaded.begin_load(copy.root, copy.through));
+  ASSERT_TRUE(copy.load(loaded.storage(), [&] { loaded.turn(); }));
+  loaded.poll();
+  EXPECT_EQ(loaded.hashes().recomputed, replica_.hashes().recomputed);
 }
 
 TEST_P(EntityReplicaTest, ACutIsWantedBeforeARestartWouldLackRoom) {

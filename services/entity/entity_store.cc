@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "services/kv/kv_key_space.h"
+#include "statemachine/batch/timer_flags.h"
 
 namespace annulus::statemachine::entity {
 namespace {
@@ -43,6 +44,21 @@ EntityStore::Key EntityStore::make_key(const EntityName& entity, Part part,
       std::uint64_t{entity.key_class} << 56U | kv::KvTable::hash_of(key) << 8U >> 8U;
   DCHECK(hash == table_.place_hash(key));
   return {key, hash};
+}
+
+bool EntityStore::tick(std::uint32_t key_class, std::uint64_t time_ms, std::uint8_t flags) {
+  // Ordinary ticks are closer together than this.
+  constexpr std::uint64_t kProvisionalStepMsMax = 200;
+  const kv::KvClassClock& clock = table_.clocks()[key_class];
+  const std::uint64_t step = time_ms - std::min(time_ms, now_ms(key_class));
+  const std::uint64_t passed = clock.is_provisional ? std::min(step, kProvisionalStepMsMax) : step;
+  table_.advance(clock.now + passed, {key_class, key_class});
+  const bool is_provisional =
+      flags == kProvisionalTick || (clock.is_provisional && flags != kConfirmingTick);
+  if (passed == step && is_provisional == clock.is_provisional) return false;
+  table_.clocks().set_offset(clock.offset - static_cast<std::int64_t>(step - passed),
+                             is_provisional, {key_class, key_class});
+  return true;
 }
 
 /// To a collection, the type only says whether its items are in a sequence or sorted by key.

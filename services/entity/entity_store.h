@@ -30,6 +30,9 @@ struct EntityName {
 
 /// What an entity has besides its collections. It is absent from the table while it is all zero.
 struct EntityRecord {
+  /// With this bit, `first_timer_ms` says when the entity's postponed timers are tried again.
+  static constexpr std::uint64_t kPostponedBit = std::uint64_t{1} << 63U;
+
   u64le id_last{};
   u64le random_draws{};
   u64le first_timer_ms{};  // It is 0 if there is no timer.
@@ -42,7 +45,18 @@ class EntityStore {
  public:
   EntityStore(kv::KvTable& table, kv::KvTable::Owner& owner) : table_(table), owner_(owner) {}
 
-  std::uint64_t now_ms(std::uint32_t key_class) const { return table_.clocks()[key_class].now; }
+  /// Timers count on the ordered clock, which a correction of the time does not move.
+  std::uint64_t ordered_ms(std::uint32_t key_class) const { return table_.clocks()[key_class].now; }
+  /// Returns the sum of all corrections, by which calendar time is ahead of the ordered clock.
+  std::uint64_t correction_ms(std::uint32_t key_class) const {
+    return static_cast<std::uint64_t>(-table_.clocks()[key_class].offset);
+  }
+  std::uint64_t now_ms(std::uint32_t key_class) const {
+    return ordered_ms(key_class) + correction_ms(key_class);
+  }
+  /// Executes a tick with these flags in one class. Returns true if it has changed the correction
+  /// or the mark.
+  bool tick(std::uint32_t key_class, std::uint64_t time_ms, std::uint8_t flags);
   void open(kv::Collection& collection, const EntityName& entity, Part part,
             std::string_view map_name = {});
   EntityRecord load_record(const EntityName& entity);

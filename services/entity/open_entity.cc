@@ -26,7 +26,8 @@ void OpenEntity::commit() {
   for (std::size_t i = 0; i < maps_open_; ++i) maps_[i]->items.commit();
   if (are_events_open_) events_.commit();
   if (are_timers_open_) {
-    record_.first_timer_ms = timers_.first().time_ms;
+    const std::uint64_t first_ms = timers_.first().time_ms;
+    if (!are_timers_postponed() || !is_due(first_ms)) record_.first_timer_ms = first_ms;
     timers_.commit();
   }
   if (std::memcmp(&record_, &accepted_, sizeof record_) != 0) store_.store_record(name_, record_);
@@ -54,6 +55,21 @@ void OpenEntity::erase() {
   timers_.clear();
   events_.clear(now_ms());
   invocation_.note_growth(before, timers_.weight() + events_.weight());
+}
+
+void OpenEntity::postpone_timers(ClassTimers& class_timers) {
+  constexpr std::uint64_t kRetryAfterMs = 500;
+  CHECK(record_.first_timer_ms != 0);
+  record_.first_timer_ms =
+      (store_.ordered_ms(name_.key_class) + kRetryAfterMs) | EntityRecord::kPostponedBit;
+  commit();
+  accept(class_timers);
+}
+
+void OpenEntity::resume_timers(ClassTimers& class_timers) {
+  record_.first_timer_ms = timers().first().time_ms;
+  commit();
+  accept(class_timers);
 }
 
 OpenMap& OpenEntity::map(std::string_view map_name) {

@@ -46,6 +46,9 @@ class OpenEntity {
   void commit();
   void accept(ClassTimers& class_timers);
   void reject() { record_ = accepted_; }
+  /// Lets writes go ahead of the due timers, for which a full service has no room.
+  void postpone_timers(ClassTimers& class_timers);
+  void resume_timers(ClassTimers& class_timers);
   /// Closes the collections after a read.
   void close() {
     maps_open_ = 0;
@@ -58,8 +61,11 @@ class OpenEntity {
 
   const EntityName& name() const { return name_; }
   std::uint64_t now_ms() const { return store_.now_ms(name_.key_class); }
-  bool has_due_timer() const {
-    return record_.first_timer_ms != 0 && record_.first_timer_ms <= now_ms();
+  std::uint64_t correction_ms() const { return store_.correction_ms(name_.key_class); }
+  /// Postponed timers are not due.
+  bool has_due_timer() const { return is_due(record_.first_timer_ms); }
+  bool are_timers_postponed() const {
+    return record_.first_timer_ms >= EntityRecord::kPostponedBit;
   }
   bool may_have_timers() const { return are_timers_open_ || record_.first_timer_ms != 0; }
   bool has_new_events() const { return record_.event_last.get() != accepted_.event_last.get(); }
@@ -73,6 +79,10 @@ class OpenEntity {
   EventLog& events();
 
  private:
+  bool is_due(std::uint64_t time_ms) const {
+    return time_ms != 0 && time_ms <= store_.ordered_ms(name_.key_class);
+  }
+
   EntityStore& store_;
   Invocation& invocation_;
   EntityService::Context context_{*this};

@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <bit>
+#include <cstdio>
 #include <utility>
 
+#include "statemachine/batch/timer_flags.h"
 #include "statemachine/partition_map.h"
 
 namespace annulus::statemachine::entity {
@@ -25,6 +27,7 @@ TimerDriver::TimerDriver(const Options& options, const ClientOptions& client,
                          const consensus::Configuration& configuration,
                          dataplane::Transport& transport, const consensus::HostClock& host)
     : patience_(kWatchInterval + options.rank * kPatiencePerRank),
+      is_unreplicated_(client.client_server),
       clock_(host),
       client_(client, configuration, transport, *this) {
   if (!client.client_server) client_.attach(clock_.poll());
@@ -32,7 +35,9 @@ TimerDriver::TimerDriver(const Options& options, const ClientOptions& client,
 }
 
 dataplane::PollResult TimerDriver::poll(Nanos now, std::uint32_t budget) {
+  const Nanos saw_tick_before = saw_tick_at_;
   dataplane::PollResult turn = client_.poll(now, budget);
+  const bool saw_tick = saw_tick_at_ != saw_tick_before;
   if (!prepare(now)) return {turn.work, std::min(turn.deadline, now + kTickInterval)};
   const std::uint32_t outstanding = client_.outstanding();
   for (std::size_t index = 0; index < services_.size(); ++index) {
@@ -41,19 +46,23 @@ dataplane::PollResult TimerDriver::poll(Nanos now, std::uint32_t budget) {
     turn.deadline =
         std::min({turn.deadline, service.tick_at, service.stands_by ? service.ask_at : kNever});
   }
-  return {turn.work, client_.outstanding() == outstanding ? turn.deadline : now};
+  // The tick that was answered may be an old one, so this follows the sending of a new one.
+  if (saw_tick) clock_.poll().report_tick(now);
+  return {turn.work, client_.outstanding() == outstanding && !saw_tick ? turn.deadline : now};
 }
 
 /// Returns true once it has the time and a session.
 bool TimerDriver::prepare(Nanos now) {
   // No tick moves a clock back, so the first one need not wait for a reading of that clock.
   if (!clock_.is_known()) clock_.learn(0, {}, now);
+  // The update tells the acceptors how far off they are, so a lead must be accepted before it.
+  correct_time();
   clock_.update(now);
-  // Ticks carry calendar time, so nobody else needs the offset.
-  if (const auto offset = clock_.wanted_offset()) clock_.on_offset_stored(*offset);
 
   const SessionState state = session_ ? client_.session_state(*session_) : SessionState::kClosed;
   if (state == SessionState::kReady) return clock_.is_known();
+  // No tick can come until a client has closed its session, so clients must not wait for one.
+  if (state == SessionState::kRefused) clock_.poll().report_tick(now);
   if (state == SessionState::kOpening || now < open_at_) return false;
   open_at_ = now + kWatchInterval;
   if (session_) client_.close_session(*session_, now);
@@ -62,9 +71,40 @@ bool TimerDriver::prepare(Nanos now) {
   return false;
 }
 
-std::uint64_t TimerDriver::time_ms() {
-  const std::int64_t calendar_ms = clock_.now_ms() - clock_.offset().ms;
-  return static_cast<std::uint64_t>(std::max<std::int64_t>(calendar_ms, 1));
+/// The time never goes back, so a lead over the acceptors is accepted and kept in the offset. For
+/// the same reason, a large lag is made up only if the clocks are provisional.
+void TimerDriver::correct_time() {
+  std::optional<consensus::ClockOffset> offset = clock_.wanted_offset();
+  if (!offset) {
+    if (!clock_.is_wrong()) return;
+    offset = clock_.corrected_offset();
+    const bool lags = offset->ms < -consensus::kClockToleranceMs;
+    if (lags && !std::ranges::all_of(services_, &Driven::is_provisional)) return;
+  }
+  if (offset->ms < 0) clock_.learn_time(clock_.now_ms() - offset->ms);
+  if (offset->ms <= consensus::kClockToleranceMs) {
+    offset->ms = 0;
+  } else if (clock_.offset().ms == 0) {
+    std::fprintf(
+        stderr,
+        "warning: now() of the entity services is %lld s ahead of the acceptors' clocks. "
+        "It never goes back, so it keeps that lead; see \"Time and timers\" in the manual\n",
+        static_cast<long long>(offset->ms / 1'000));
+  }
+  clock_.on_offset_stored(*offset);
+}
+
+bool TimerDriver::sends_flags() const {
+  return is_unreplicated_ || client_.feature_level() >= kTimerFlagsLevel;
+}
+
+std::uint8_t TimerDriver::tick_flags(const Driven& service) {
+  if (!sends_flags()) return 0;
+  if (clock_.offset().is_provisional) return kProvisionalTick;
+  if (!service.is_provisional || clock_.is_wrong()) return kPlainTick;
+  const bool is_certain =
+      is_unreplicated_ || clock_.poll().time().agreement == consensus::Agreement::kPrecise;
+  return is_certain ? kConfirmingTick : kPlainTick;
 }
 
 /// What cannot be sent now is left to the next round.
@@ -73,7 +113,8 @@ void TimerDriver::send_due(std::uint8_t index, Nanos now) {
   // Just before a tick, the clock shows whether another driver has ticked since the last one.
   if (now >= service.ask_at && (service.stands_by || now >= service.tick_at)) {
     service.ask_at = now + (service.stands_by ? patience_ : kRarerWhileTicking * patience_);
-    submit_to_groups({index, RequestKind::kTimerStatus}, timer_status_request(), now);
+    submit_to_groups({.service = index, .kind = RequestKind::kTimerStatus, .flags = kReadOnly},
+                     timer_status_request(), now);
   }
   if (now >= service.tick_at) {
     if (service.tick_ms == 0) service.ask_at = now + patience_;
@@ -81,7 +122,13 @@ void TimerDriver::send_due(std::uint8_t index, Nanos now) {
     service.tick_at = now + patience_ + kWatchInterval;
     service.ticked_at = now;
     service.earlier_tick_ms = std::exchange(service.tick_ms, time_ms());
-    submit_to_groups({index, RequestKind::kTick}, tick_request(service.tick_ms), now);
+    submit_to_groups({.service = index, .kind = RequestKind::kTick, .flags = tick_flags(service)},
+                     tick_request(service.tick_ms), now);
+    // A replica that is loading answers no tick, but this read shows that the tick was ordered.
+    if (sends_flags() && now - saw_tick_at_ > kWatchInterval) {
+      submit({.service = index, .kind = RequestKind::kReadEvents, .flags = kOrderedRead},
+             read_events_request("", kNewEvents, 0), now);
+    }
   }
   run_timers(index, now);
 }
@@ -93,8 +140,10 @@ void TimerDriver::run_timers(std::uint8_t index, Nanos now) {
         static_cast<std::uint16_t>((service.last_class + 1U) % service.due.size());
     service.last_class = key_class;
     if (service.due[key_class] && !service.running[key_class]) {
-      service.running[key_class] =
-          submit({index, RequestKind::kRunTimers, key_class}, run_timers_request(key_class), now);
+      Request request{index, RequestKind::kRunTimers, key_class};
+      if (service.refused[key_class]) request.flags = kPostponeTimers;
+      service.running[key_class] = submit(request, run_timers_request(key_class), now);
+      service.refused.reset(key_class);
     }
     service.due.reset(key_class);
   }
@@ -103,7 +152,7 @@ void TimerDriver::run_timers(std::uint8_t index, Nanos now) {
 /// Each group answers by itself, so that one that is down stops no timers of the others.
 void TimerDriver::submit_to_groups(Request request, std::string_view body, Nanos now) {
   for (std::uint64_t left = raw(client_.group_starts()); left != 0; left &= left - 1) {
-    request.partition = static_cast<std::uint32_t>(std::countr_zero(left));
+    request.partition = static_cast<std::uint16_t>(std::countr_zero(left));
     submit(request, body, now);
   }
 }
@@ -112,15 +161,15 @@ bool TimerDriver::submit(const Request& request, std::string_view body, Nanos no
   CHECK(session_.has_value());
   const std::span<const std::byte> bytes = std::as_bytes(std::span(body));
   const std::uint8_t id = services_[request.service].id;
-  const bool is_read = request.kind == RequestKind::kTimerStatus;
-  const std::uint32_t place = request.kind == RequestKind::kRunTimers
-                                  ? client_.place_of(id, bytes)
-                                  : PartitionMap::answered_by(request.partition);
+  const bool has_one_class =
+      request.kind == RequestKind::kRunTimers || request.kind == RequestKind::kReadEvents;
+  const std::uint32_t place =
+      has_one_class ? client_.place_of(id, bytes) : PartitionMap::answered_by(request.partition);
   if (client_.is_down(place)) return false;
   std::span<std::byte> room;
-  const SubmitOutcome outcome = client_.submit_at(place, *session_, id, is_read ? kReadOnly : 0,
-                                                  static_cast<std::uint32_t>(bytes.size()),
-                                                  std::bit_cast<std::uint64_t>(request), now, room);
+  const SubmitOutcome outcome = client_.submit_at(
+      place, *session_, id, static_cast<std::uint8_t>(request.flags),
+      static_cast<std::uint32_t>(bytes.size()), std::bit_cast<std::uint64_t>(request), now, room);
   if (outcome == SubmitOutcome::kAccepted) std::ranges::copy(bytes, room.begin());
   return outcome == SubmitOutcome::kAccepted;
 }
@@ -133,20 +182,44 @@ void TimerDriver::on_completions(std::span<const Completion> completions, Nanos 
     const std::string_view reply(reinterpret_cast<const char*>(completion.reply.data()),
                                  completion.reply.size());
     if (request.kind == RequestKind::kRunTimers) {
-      service.running.reset(request.key_class);
-      service.due[request.key_class] = is_ok && reply == kMoreTimersDue;
-    } else if (const auto status = is_ok ? decode_timer_status(reply) : std::nullopt) {
+      on_timers_run(request, completion.status, reply, now);
+      continue;
+    }
+    if (!is_ok) continue;
+    if (request.kind != RequestKind::kTimerStatus) saw_tick_at_ = now;
+    if (request.kind == RequestKind::kReadEvents) continue;
+    if (const auto status = decode_timer_status(reply)) {
       request.kind == RequestKind::kTick ? on_ticked(service, *status)
                                          : on_status(service, *status, now);
+      learn(service, *status);
     }
   }
 }
 
-void TimerDriver::on_ticked(Driven& service, const TimerStatus& status) {
+void TimerDriver::on_timers_run(const Request& request, CommandStatus status,
+                                std::string_view reply, Nanos now) {
+  Driven& service = services_[request.service];
+  const bool has_more = status == CommandStatus::kOk && reply == kMoreTimersDue;
+  const bool is_refused = status == CommandStatus::kNoSpace && sends_flags();
+  service.running.reset(request.key_class);
+  service.refused[request.key_class] = is_refused;
+  service.due[request.key_class] = has_more || is_refused;
+  if (!has_more) return;
+  // An early tick would make recurring timers due again before any write has had its turn.
+  service.tick_at = std::max(service.tick_at,
+                             std::min(now + kTickIntervalMin, service.ticked_at + kTickInterval));
+}
+
+/// A driver that stands by runs timers too, because the one that ticks may be getting no answers.
+void TimerDriver::learn(Driven& service, const TimerStatus& status) {
   // A clock that was set ahead keeps running from there, because timers would otherwise stop.
   const auto clock_ms = std::min<std::uint64_t>(status.clock_ms, consensus::kOrderedTimeMax);
-  clock_.learn_time(static_cast<std::int64_t>(clock_ms) + clock_.offset().ms);
+  clock_.learn_time(static_cast<std::int64_t>(clock_ms));
+  service.is_provisional = status.is_provisional;
   for (const std::uint32_t key_class : status.due_classes) service.due[key_class] = true;
+}
+
+void TimerDriver::on_ticked(Driven& service, const TimerStatus& status) {
   if (service.stands_by) return;
   std::uint64_t wait_ms = kTickInterval / kMillisecond;
   if (status.earliest_ms != 0) {
@@ -158,12 +231,11 @@ void TimerDriver::on_ticked(Driven& service, const TimerStatus& status) {
 
 /// The driver ticks unless this puts that off. So the clock also moves while the replicas are
 /// loading, when they execute commands but answer nothing that needs all key classes.
-void TimerDriver::on_status(Driven& service, const TimerStatus& status, Nanos now) const {
-  // The driver that ticks may be getting no answers.
-  for (const std::uint32_t key_class : status.due_classes) service.due[key_class] = true;
+void TimerDriver::on_status(Driven& service, const TimerStatus& status, Nanos now) {
   const bool is_own =
       status.clock_ms == service.tick_ms || status.clock_ms <= service.earlier_tick_ms;
   if (is_own || status.clock_ms <= service.seen_ms) return;
+  if (time_ms() < status.clock_ms + kWatchInterval / kMillisecond) saw_tick_at_ = now;
   service.seen_ms = status.clock_ms;
   service.stands_by = true;
   service.ask_at = now + patience_;

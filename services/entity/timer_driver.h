@@ -49,33 +49,45 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
     std::uint64_t earlier_tick_ms = 0;
     std::uint64_t seen_ms = 0;  // in the latest tick of another driver
     bool stands_by = false;
+    bool is_provisional = false;
     std::uint16_t last_class = 0;  // The due classes take turns.
     Classes due{};
     Classes running{};
+    Classes refused{};  // Their last timers have found the service full.
   };
   /// It is the tag of a request.
   struct Request {
     std::uint8_t service = 0;  // the index in services_
     RequestKind kind{};
     std::uint16_t key_class = 0;
-    std::uint32_t partition = 0;
+    std::uint16_t partition = 0;
+    std::uint16_t flags = 0;
   };
 
   bool prepare(Nanos now);
-  std::uint64_t time_ms();
+  void correct_time();
+  std::uint64_t time_ms() { return static_cast<std::uint64_t>(clock_.now_ms()); }
+  bool sends_flags() const;
+  std::uint8_t tick_flags(const Driven& service);
   void send_due(std::uint8_t index, Nanos now);
   void run_timers(std::uint8_t index, Nanos now);
   void submit_to_groups(Request request, std::string_view body, Nanos now);
   bool submit(const Request& request, std::string_view body, Nanos now);
   void on_completions(std::span<const Completion> completions, Nanos now) override;
-  void on_ticked(Driven& service, const TimerStatus& status);
-  void on_status(Driven& service, const TimerStatus& status, Nanos now) const;
+  void on_timers_run(const Request& request, CommandStatus status, std::string_view reply,
+                     Nanos now);
+  void learn(Driven& service, const TimerStatus& status);
+  static void on_ticked(Driven& service, const TimerStatus& status);
+  void on_status(Driven& service, const TimerStatus& status, Nanos now);
 
   const Nanos patience_;
+  const bool is_unreplicated_;
+  /// Its time is that of EntityService::Context::now(), and its offset is never negative.
   consensus::ClusterClock clock_;
   Client client_;
   std::optional<SessionHandle> session_;
   Nanos open_at_ = 0;
+  Nanos saw_tick_at_ = -kSecond;
   std::vector<Driven> services_;
 };
 

@@ -62,7 +62,7 @@ ClassTimers::First ClassTimers::first(std::uint32_t key_class) {
 void ClassTimers::move(const EntityName& entity, std::uint64_t from_ms, std::uint64_t to_ms) {
   if (from_ms == to_ms) return;
   const auto key_for = [&entity](std::uint64_t time_ms) {
-    return std::string(Encoder().key(time_ms)).append(entity.text);
+    return std::string(Encoder().key(time_ms & ~EntityRecord::kPostponedBit)).append(entity.text);
   };
   store_.open(index_, {"", entity.key_class}, Part::kClassTimers);
   if (from_ms != 0) CHECK(index_.remove(key_for(from_ms)));

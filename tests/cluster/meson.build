@@ -157,6 +157,9 @@ foreach durability : ['memory', 'disk']
 endforeach
 versioned_exchange = executable('versioned_exchange', 'clients/versioned_exchange.cc',
                                 dependencies: annulus_dep)
+test('entity_timers', find_program('/usr/bin/python3', 'python3'),
+     args: [files('faults/entity_timers.py'), versioned_exchange],
+     suite: 'cluster', timeout: 900, env: python_env)
 foreach name : ['service_commands', 'timers_and_events']
   test(name, find_program('/usr/bin/python3', 'python3'),
        args: [files('clients' / name + '.py'), versioned_exchange, exchange_client],

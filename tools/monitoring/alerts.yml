@@ -164,6 +164,7 @@ groups:
         expr: >
           (annulus_kv_used_bytes / annulus_kv_limit_bytes > 0.9 unless annulus_kv_can_evict == 1)
             or annulus_btree_used_bytes / annulus_btree_limit_bytes > 0.9
+            or annulus_service_used_bytes / annulus_service_limit_bytes > 0.9
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -218,6 +218,15 @@ class Page {
               label_value(stage.substr(kServiceCountStage.size())) + ",name=" + label_value(figure),
           std::to_string(value));
     }
+    if (constexpr std::string_view kPrefix = "service.";
+        stage.starts_with(kPrefix) && (figure == "used_bytes" || figure == "limit_bytes")) {
+      sample(
+          "service_" + figure, "gauge",
+          figure == "used_bytes" ? "What an entity service counts towards its memory limit."
+                                 : "An entity service's memory limit, at which writes are refused.",
+          "", "node=" + label_value(node) + ",service=" + label_value(stage.substr(kPrefix.size())),
+          std::to_string(value));
+    }
     if (figure.starts_with("drop") || figure.starts_with("rx_drop_") ||
         figure.starts_with("tx_drop_")) {
       sample("dropped_total", "counter",

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 
+#include "statemachine/batch/timer_flags.h"
 #include "statemachine/execution/descriptor_reader.h"
 
 namespace annulus::statemachine {
@@ -25,9 +26,13 @@ void add_growth(Descriptor& descriptor, const Growth& growth, const AtomicComman
 
 bool CommandPlacer::is_placeable(const Command& command) const {
   const CommandHeader& header = *command.header;
-  return has_valid_flags(header) &&
-         (header.service == kSystemService ? system_kind(command.body) == SystemCommand::kAtomic
-                                           : router_.knows(header.service));
+  if (!has_valid_flags(header)) [[unlikely]] {
+    if (!is_timer_flag(header.flags) || !router_.knows(header.service)) return false;
+    const OwnedService* const service = router_.owned(header.service);
+    return service != nullptr && service->entity_counters() != nullptr;
+  }
+  return header.service == kSystemService ? system_kind(command.body) == SystemCommand::kAtomic
+                                          : router_.knows(header.service);
 }
 
 /// A malformed or empty group touches no service, and belongs to kSystemClass.

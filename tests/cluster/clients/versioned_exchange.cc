@@ -1,6 +1,7 @@
 // The exchange in three releases, beside other services. The variable RELEASE chooses one: the
 // second adds version 2, in which an expiry has another event, and the third retires version 1.
 #include <cstdlib>
+#include <thread>
 
 #include "annulus/main.h"
 #include "tests/support/versioned_counter.h"
@@ -10,12 +11,28 @@ namespace {
 
 class VersionedExchange final : public Exchange {
  public:
+  // No order has these ids.
+  static constexpr std::uint64_t kCrashes = 1'000'000'000;
+  static constexpr std::uint64_t kLoops = kCrashes + 1;
+
   Reply execute(Context& symbol, std::string_view command) const override {
-    if (!command.starts_with("shorten ")) return Exchange::execute(symbol, command);
-    symbol.keep_events(2);
+    const std::string_view verb = command.substr(0, command.find(' '));
+    if (verb == "time") return std::to_string(symbol.now().time_since_epoch().count());
+    if (verb == "shorten") {
+      symbol.keep_events(2);
+    } else if (verb == "crash" || verb == "loop") {
+      symbol.set_timer(verb == "crash" ? kCrashes : kLoops, symbol.now() + std::chrono::seconds(1));
+    } else if (verb == "burst") {
+      for (std::uint64_t i = 1; i <= 100; ++i) symbol.set_timer(kLoops + i, symbol.now());
+    } else {
+      return Exchange::execute(symbol, command);
+    }
     return "";
   }
   void on_timer(Context& symbol, std::uint64_t order) const override {
+    if (order == kCrashes) std::abort();
+    if (order == kLoops) std::this_thread::sleep_for(std::chrono::hours(1));
+    if (order > kLoops) return;
     Exchange::on_timer(symbol, order);
     if (symbol.version() == 2) symbol.emit("refund " + std::to_string(order));
   }

@@ -103,9 +103,10 @@ def names_exist(pages):
         text = re.sub("annulus:lag_instances", "", (FILES / file).read_text())
         named = set(re.findall(r"\bannulus_\w+", text))
         tls = {name for name in named if name.startswith("annulus_tls_")}  # see redis_tls.py
-        # slow_command.py, three_servers.py and worker_waits.py see these.
+        # entity_timers.py, slow_command.py, three_servers.py and worker_waits.py see these.
         elsewhere = {"annulus_slow_command_seconds", "annulus_port_out_of_service",
-                     "annulus_port_hangs_total", "annulus_wait_cause_seconds_total"}
+                     "annulus_port_hangs_total", "annulus_wait_cause_seconds_total",
+                     "annulus_service_used_bytes", "annulus_service_limit_bytes"}
         assert named and named - tls - elsewhere <= served, named - tls - elsewhere - served
 
 

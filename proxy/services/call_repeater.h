@@ -1,0 +1,37 @@
+// Sends a SERVICE.CALL again when an entity has answered kTryAgain, as BlockingClient does. It
+// repeats only a call that is alone on its connection, because later commands must not overtake
+// it. One thread of the proxy owns it.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "proxy/commands/request.h"
+#include "proxy/connection/connection.h"
+#include "statemachine/partitioned_client.h"
+
+namespace annulus::proxy {
+
+class CallRepeater {
+ public:
+  CallRepeater(statemachine::PartitionedClient& client, Nanos deadline)
+      : client_(client), deadline_(deadline) {}
+
+  /// Call it after each request for one of the program's own services was sent or refused.
+  void keep(const Connection& connection, const Request& request, Nanos now);
+  /// Returns true if the call with this tag is on its way again.
+  bool repeat(Connection& connection, std::uint64_t tag, Nanos now);
+
+ private:
+  struct KeptCall {
+    Nanos repeat_until = 0;
+    std::uint8_t service = 0;
+    std::vector<std::byte> body;
+  };
+
+  statemachine::PartitionedClient& client_;
+  const Nanos deadline_;
+  std::vector<KeptCall> calls_;  // by the index of the connection
+};
+
+}  // namespace annulus::proxy
