@@ -198,6 +198,7 @@ class EntityService::Context {
   /// A timer takes effect exactly once, also across crashes. An entity's due timers run by time and
   /// then by id, and before its next write. While very many are due, its writes get
   /// CommandStatus::kTryAgain. Reads run no timers, so a read may see what is about to expire.
+  /// Timers that do not fit into a full service wait for room, and writes go ahead of them.
   void set_timer(std::uint64_t id, Time when);
   /// Returns false if the entity has no such timer.
   bool cancel_timer(std::uint64_t id);

@@ -6,8 +6,29 @@
 #include "node/simulation/sequential_service.h"
 #include "services/entity/entity_counters.h"
 #include "services/entity/entity_protocol.h"
+#include "statemachine/batch/timer_flags.h"
 
 namespace annulus::tools {
+namespace {
+
+/// Runs the due timers. With `postpones`, it treats those that do not fit as a TimerDriver does.
+void run_harness_timers(SequentialService& service, bool postpones) {
+  namespace protocol = statemachine::entity;
+  const protocol::TimerStatus status =
+      protocol::decode_timer_status(service.read(protocol::timer_status_request())).value();
+  for (const std::uint32_t key_class : status.due_classes) {
+    const std::string request = protocol::run_timers_request(key_class);
+    for (bool has_more = true; has_more;) {
+      statemachine::Answer answer = service.execute(request, false);
+      if (postpones && answer.status == statemachine::CommandStatus::kNoSpace) {
+        answer = service.execute(request, false, statemachine::kPostponeTimers);
+      }
+      has_more = answer.bytes == protocol::kMoreTimersDue;
+    }
+  }
+}
+
+}  // namespace
 
 EntityHarness::EntityHarness(const ServiceMaker& service, Time start, std::uint32_t memory_mb) {
   if (!service.has_entities || memory_mb == 0) {
@@ -41,6 +62,8 @@ void EntityHarness::advance(std::chrono::milliseconds duration) {
     // Without a later time, there is no timer, or the first one is waiting for memory.
     move_to(next > now_ ? std::min(next, end) : end);
   } while (now_ < end);
+  // If timers were postponed earlier, the loop would stop at each of their retries.
+  run_harness_timers(*service_, /*postpones=*/true);
 }
 
 void EntityHarness::move_to(Time time) {
@@ -51,12 +74,7 @@ void EntityHarness::move_to(Time time) {
     throw std::invalid_argument("the clock cannot show a time before 1970 or so far ahead");
   }
   now_ = time;
-  const protocol::TimerStatus status = protocol::decode_timer_status(answer.bytes).value();
-  for (const std::uint32_t key_class : status.due_classes) {
-    const std::string request = protocol::run_timers_request(key_class);
-    while (service_->execute(request, false).bytes == protocol::kMoreTimersDue) {
-    }
-  }
+  run_harness_timers(*service_, /*postpones=*/false);
 }
 
 void EntityHarness::set_version(std::uint16_t version) { service_->set_version(version); }

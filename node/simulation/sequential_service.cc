@@ -38,11 +38,12 @@ SequentialService::SequentialService(const ServiceMaker& maker, const Simulation
     : has_entities_(maker.has_entities),
       service_(std::move(simulated_services(maker, options)()[kSimulatedService])) {}
 
-Answer SequentialService::execute(const std::string& body, bool is_read) {
+Answer SequentialService::execute(const std::string& body, bool is_read, std::uint8_t timer_flags) {
   using statemachine::kLongReplyBytesMax;
   statemachine::CommandHeader header{};
   header.bytes = static_cast<std::uint32_t>(body.size());
   header.service = kSimulatedService;
+  header.flags = timer_flags;
   if (is_read) header.flags = statemachine::kReadOnly;
   const statemachine::Command command{&header, std::as_bytes(std::span(body))};
   statemachine::Replies::Entry entry{};

@@ -21,7 +21,7 @@ class SequentialService final : public SimulatedState {
  public:
   SequentialService(const ServiceMaker& maker, const SimulationOptions& options);
 
-  statemachine::Answer execute(const std::string& body, bool is_read);
+  statemachine::Answer execute(const std::string& body, bool is_read, std::uint8_t timer_flags = 0);
   /// Names the command that was executed last, for a message.
   std::string describe(const std::string& body, bool is_read) const;
   /// Whether the body is a tick or another request of Annulus, and no command of the author.
