@@ -19,9 +19,9 @@ constexpr std::uint32_t kMergeGranules = kSegmentGranules / 2;
 
 /// Most segments that entries of weight `limit` can come to. Two neighbours in a class fill more
 /// than half a segment; leaves are a third full on average at least, so an entry takes at most
-/// 52 bytes of leaf where its weight counts 32.
+/// 52 bytes of leaf where its weight counts 32. A merge of two full groups brings twice the limit.
 std::uint32_t segments_max(std::uint64_t limit) {
-  return static_cast<std::uint32_t>(8 * limit / kSegmentBytes + 2 * kKeyClasses);
+  return static_cast<std::uint32_t>(8 * (2 * limit) / kSegmentBytes + 2 * kKeyClasses);
 }
 
 constexpr const char* kExceedsMemory =

@@ -35,8 +35,9 @@ std::uint32_t sum_in_spaces(std::uint32_t all, const std::array<KvSpaceTotals, k
 
 }  // namespace
 
+/// Half of the segments are a reserve for merges, which should not spread out the near rows.
 KvDirectory::KvDirectory(std::uint32_t segments_max)
-    : near_steps_(steps_for(segments_max / kKeyClasses)),
+    : near_steps_(steps_for(segments_max / 2 / kKeyClasses)),
       far_steps_(steps_for(segments_max)),
       near_bytes_(row_bytes(near_steps_)),
       far_bytes_(row_bytes(far_steps_) * kKeyClasses),

@@ -1,9 +1,11 @@
 #include "services/kv/table/kv_segment_store.h"
 
+#include <algorithm>
 #include <string>
 
 #include "services/kv/kv_key_space.h"
 #include "services/kv/kv_pieces.h"
+#include "services/kv/table/kv_directory.h"
 #include "statemachine/execution/memory_limit.h"
 
 namespace annulus::statemachine::kv {
@@ -15,8 +17,10 @@ namespace {
 /// or merges. Of segments with pieces, a fifth is in use at least. One has the clock, and each
 /// class may have a watch table. The factor also covers with_headroom(): 4 x 9/8 x 7/5 for entries,
 /// 5 x 7/5 for pieces, and 3 x 4/3 x 7/5 for pages, of which a class may have three more segments.
+/// A merge of two full groups needs twice that, which costs only address space until it happens.
 std::uint32_t segments_max(std::uint64_t limit) {
-  return static_cast<std::uint32_t>(7 * limit / kSegmentBytes + 7 * kKeyClasses + 1);
+  const std::uint64_t count = 7 * (2 * limit) / kSegmentBytes + 7 * kKeyClasses + 1;
+  return static_cast<std::uint32_t>(std::min<std::uint64_t>(count, (1U << kPlaceIdBits) - 1));
 }
 }  // namespace
 

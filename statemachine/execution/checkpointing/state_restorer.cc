@@ -21,6 +21,17 @@ std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service) {
   return weight;
 }
 
+/// Services reserve some headroom above their limit, so that a full state always fits. Writes may
+/// fill both groups just before a merge, so they also have room for two such states. That room is
+/// not for a replica with less memory than the state's limit, whose setting has to be corrected.
+std::uint64_t loadable_weight(std::span<const LimitEntry> limits, std::uint8_t service,
+                              std::uint64_t reserved_bytes) {
+  const bool covers_limit = std::ranges::any_of(limits, [&](const LimitEntry& each) {
+    return each.service == service && each.replica != 0 && each.bytes <= reserved_bytes;
+  });
+  return (covers_limit ? 2 : 1) * (reserved_bytes + reserved_bytes / 5 * 2);
+}
+
 }  // namespace
 
 StateRestorer::StateRestorer(ExecutionContext& context, Sequencer& sequencer,
@@ -115,12 +126,13 @@ Status StateRestorer::replace_state() {
     context_.services[id]->segments().clear();
     if (Status emptied = context_.services[id]->on_segments_installed(); !emptied) return emptied;
   }
-  if (Status fits = check_fit(); !fits) return fits;
   if (context_.tagged != nullptr &&
       !context_.tagged->use_tag_rules(EngineState::tag_rules_in(link_.root.directory))) {
     return Error{"its tag rules are damaged"};
   }
-  return link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
+  const Status loaded =
+      link_.root.directory.empty() ? Status() : context_.state.load(link_.root.directory);
+  return loaded ? check_fit() : loaded;
 }
 
 /// Whether the root's classes fit beside those that are in memory.
@@ -135,8 +147,8 @@ Status StateRestorer::check_fit() const {
       weight += storage->summarize(key_class, nullptr).weight;
     }
     const MemoryLimit* const limit = service.memory_limit();
-    // Services reserve some headroom above their limit, so that a full state always fits.
-    if (limit == nullptr || weight <= limit->reserved_bytes() / 5 * 7) continue;
+    if (limit == nullptr) continue;
+    if (weight <= loadable_weight(context_.state.limits, number, limit->reserved_bytes())) continue;
     return Error{"it holds " + std::to_string(to_mebibytes(weight)) + " MiB of service '" +
                  service.name() + "', and this replica has memory_mb = " +
                  std::to_string(to_mebibytes(limit->reserved_bytes())) +

@@ -96,6 +96,19 @@ TEST_P(LimitTest, ComesBackFromACopyOfTheState) {
   expect_same_state(first_, third);
 }
 
+// A merge can leave a state that is far above the limit.
+TEST_P(LimitTest, OverfullStateIsLoadedOnlyByAReplicaThatHasMemoryForTheLimit) {
+  decide({report(LimitAction::kInitialize, 1, kReserved)});
+  for (int i = 0; i < 16; ++i) decide({write(set("key" + std::to_string(i), kReserved / 20))});
+  auto smaller = options_;
+  smaller.limit_bytes = kReserved / 3;
+  EXPECT_FALSE(Replica(0, smaller).take_state_of(first_));
+  decide({report(LimitAction::kReport, 1, kReserved / 3)});
+  Replica third(0, smaller);
+  ASSERT_TRUE(third.take_state_of(first_));
+  expect_same_state(first_, third);
+}
+
 TEST_P(LimitTest, ChangeAppliesBetweenTheCommandsAroundIt) {
   const std::uint64_t value = decide({write(set("a", 5'000)), request(1'000),
                                       write(set("b", 5'000)), request(0), write(set("c", 5'000))});
