@@ -38,6 +38,7 @@ consensus_sources = files(
   'membership/founding.cc',
   'membership/founding_check.cc',
   'membership/membership.cc',
+  'membership/pending_changes.cc',
   'membership/replacement_poll.cc',
   'proposer/hint_listener.cc',
   'proposer/order_watch.cc',
@@ -136,6 +137,7 @@ test_programs += {'consensus': {
     'founding': files(
       'membership/founding_check_test.cc',
       'membership/founding_test.cc',
+      'membership/pending_changes_test.cc',
       'membership/replacement_poll_test.cc',
       'wire/founding_filter_test.cc',
     ),

@@ -154,6 +154,7 @@ enum class Defect : std::uint8_t {
   kTransactionCrossesBorder,  // each group executes its part of a dependent transaction
   kFenceNotStored,            // a checkpoint omits a change of the tag rules that is under way
   kMovedKeysNotStored,        // tails go on across a change of the tag rules
+  kRequestNeverExpires,       // a request for a merge waits after its operator has left
   kCount,
 };
 
@@ -301,6 +302,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "transaction-crosses-border",
     "fence-not-stored",
     "moved-keys-not-stored",
+    "request-never-expires",
 };
 
 #ifdef ANNULUS_SIMULATION

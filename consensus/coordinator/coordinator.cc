@@ -326,7 +326,8 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
       break;
     }
     if (change) {
-      if (!propose_change(now, effects)) break;
+      changes_.drop_abandoned(own_time(now));
+      if (changes_.is_waiting() && !propose_change(now, effects)) break;
     } else if (recovering) {
       Recovered& place = promises_.at(next_);
       if (!propose(place.assembly.value(), place.assembly.bytes(), now, now, effects)) break;

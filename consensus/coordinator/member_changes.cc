@@ -1,5 +1,7 @@
 #include "consensus/coordinator/member_changes.h"
 
+#include "consensus/membership/pending_changes.h"
+
 namespace annulus::consensus {
 namespace {
 
@@ -12,6 +14,7 @@ bool replica_goes(const Change& change) {
 
 ChangeVerdict MemberChanges::request(const Change& change, const Credit::Front& front, Nanos now) {
   DCHECK(judge(members_, change) == ChangeVerdict::kAllowed);
+  drop_abandoned(now);
   const bool goes = replica_goes(change);
   if (waiting_ && waiting_->operation != change.operation) {
     // A change that a replica holds up gives way to one that may take out that very replica. It
@@ -25,7 +28,12 @@ ChangeVerdict MemberChanges::request(const Change& change, const Credit::Front& 
     return ChangeVerdict::kLastState;
   }
   waiting_ = change;
+  abandoned_at_ = now + kUnrepeatedRequestLifetime;
   return ChangeVerdict::kAllowed;
+}
+
+void MemberChanges::drop_abandoned(Nanos now) {
+  if (now >= abandoned_at_) clear();
 }
 
 /// The last holder of a state may not leave, because its successor needs that state, unless it has
@@ -104,6 +112,7 @@ void MemberChanges::add_founding_values(Ballot ballot, Instance next) {
   const bool is_new =
       next == kFirstInstance && !members_.versions.covers(options_.founding_versions);
   if (!is_new && (waiting_ || !lacks_founding_id(members_))) return;
+  clear();
   waiting_ = Change{.operation = raw(ballot),
                     .verb = ChangeVerb::kUpgrade,
                     .kind = JoinKind::kAcceptor,

@@ -37,6 +37,9 @@ class MemberChanges {
   /// Adds the upgrade that gives a new cluster its versions, or any cluster its missing identity.
   void add_founding_values(Ballot ballot, Instance next);
 
+  /// Drops a waiting request that is no longer repeated, because it has expired or was cancelled.
+  void drop_abandoned(Nanos now);
+
   bool is_waiting() const { return waiting_.has_value(); }
   /// Returns the replica that the waiting change removes or replaces, or kNoNode.
   NodeId leaving() const;
@@ -46,7 +49,10 @@ class MemberChanges {
   /// if the change has to wait longer.
   Slice encode_next(const Credit::Front& front, dataplane::BufferPool& pool) const;
   /// Call it once the change is proposed, and when the term ends or the members change.
-  void clear() { waiting_.reset(); }
+  void clear() {
+    waiting_.reset();
+    abandoned_at_ = kNever;
+  }
 
  private:
   bool may_go(const Change& change, const Credit::Front& front, Nanos now) const;
@@ -60,6 +66,7 @@ class MemberChanges {
   const Credit& credit_;
   const Options options_;
   std::optional<Change> waiting_;
+  Nanos abandoned_at_ = kNever;  // The changes that this class adds are never abandoned.
 };
 
 }  // namespace annulus::consensus

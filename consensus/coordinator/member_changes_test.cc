@@ -36,6 +36,16 @@ TEST_F(MemberChangesTest, OneChangeWaitsAtATime) {
   EXPECT_EQ(remove_replica(1, 2 * kSecond), ChangeVerdict::kAllowed);
 }
 
+TEST_F(MemberChangesTest, ARequestWaitsOnlyWhileItIsRepeated) {
+  for (Nanos now = 2 * kSecond; now < 3 * kSecond; now += 100 * kMillisecond) {
+    ASSERT_EQ(remove_replica(0, now), ChangeVerdict::kAllowed);
+    changes_.drop_abandoned(now + 100 * kMillisecond);
+    EXPECT_TRUE(changes_.is_waiting());
+  }
+  changes_.drop_abandoned(4 * kSecond);
+  EXPECT_FALSE(changes_.is_waiting());
+}
+
 TEST_F(MemberChangesTest, AMissingIdentityWaitsUntilAllEarlierInstancesAreDecided) {
   members_.versions.of[0] = kFoundingIdLevel;
   const Instance next{5};

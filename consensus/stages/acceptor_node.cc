@@ -168,11 +168,13 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   }
   if (member()) adopt_chosen(now);
   if (!member()) {
+    requests_.withhold(now);
     // Both calls have effects, and compilers evaluate arguments in different orders.
     const Nanos log_deadline = submit_log(now);
     return port_.finish_turn(now, {work, std::min(poll_nonmember(now), log_deadline)});
   }
   if (!check_history(now)) {
+    requests_.withhold(now);
     return port_.finish_turn(now, {work, std::min(history_.deadline(), submit_log(now))});
   }
   reserve(Effects::kPerStepMax, now);

@@ -83,9 +83,10 @@ class AcceptorNode final : public dataplane::Stage {
   Handover& handover() { return leadership_.handover(); }
   const Handover& handover() const { return leadership_.handover(); }
 
-  /// Asks the coordinator, whoever that is, for a change of members: again until the configuration
-  /// has it. One thread at a time; false while it is still at the last one.
-  bool ask_change(const Change& change) { return requests_.ask(change); }
+  /// Asks the coordinator, whoever that is, for a change of members. Any thread may call it; see
+  /// PendingChanges::add().
+  bool ask_change(const Change& change) { return pending_changes().add(change); }
+  PendingChanges& pending_changes() { return requests_.pending(); }
 
   /// Its log has failed or holds another history or founding, or it lacks the cluster's feature
   /// level: it says nothing any more. Any thread.

@@ -7,10 +7,6 @@
 namespace annulus::consensus {
 namespace {
 
-constexpr Nanos kChangeInterval = 20 * kMillisecond;
-/// An upgrade ends the way back, so a request for one must not wait until its operator has left.
-constexpr Nanos kUpgradeWaitsMax = 2 * kSecond;
-
 bool has_incarnation(const Configuration& members, std::uint64_t incarnation) {
   const auto is_it = [&](const auto& each) { return each.incarnation == incarnation; };
   return std::ranges::any_of(members.acceptors, is_it) ||
@@ -20,22 +16,9 @@ bool has_incarnation(const Configuration& members, std::uint64_t incarnation) {
 }  // namespace
 
 void ChangeRequests::forward(Ballot promised, Nanos now, Effects& effects) {
-  const Change* change = asked_.front();
-  if (change == nullptr || (forward_at_ != kNever && now < forward_at_)) return;
-  const ChangeVerdict verdict = judge(members_, *change);
-  if (forward_at_ == kNever) forwarded_since_ = now;
-  // A merge or an upgrade waits for members that may be dead, and the next change may be their
-  // removal.
-  const bool is_upgrade = change->verb == ChangeVerb::kUpgrade;
-  const bool gives_way = ((is_upgrade || change->verb == ChangeVerb::kMove) && asked_.size() > 1 &&
-                          forward_at_ != kNever) ||
-                         (is_upgrade && now - forwarded_since_ >= kUpgradeWaitsMax);
-  if (verdict != ChangeVerdict::kAllowed || gives_way) {
-    asked_.pop();
-    forward_at_ = kNever;
-    return;
-  }
-  forward_at_ = now + kChangeInterval;
+  if (pending_.empty()) return;
+  const std::optional<Change> change = pending_.poll(members_, now);
+  if (!change) return;
   if (coordinator_.active()) return on_change(*change, now, effects);
   const NodeId owner = coordinator_of(std::max(promised, coordinator_.highest_seen()));
   const auto coordinator = members_.acceptor_index(owner);

@@ -7,10 +7,10 @@
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/join_requests.h"
 #include "consensus/membership/membership.h"
+#include "consensus/membership/pending_changes.h"
 #include "consensus/membership/replacement_poll.h"
 #include "consensus/side_role.h"
 #include "consensus/stages/node_reporting.h"
-#include "dataplane/spsc_ring.h"
 
 namespace annulus::consensus {
 
@@ -22,13 +22,12 @@ class ChangeRequests final : public SideRole {
                  dataplane::Counters<NodeCounter>& counters)
       : members_(members), port_(port), coordinator_(coordinator), counters_(counters) {}
 
-  /// Queues an operator's request. One other thread at a time may call it. It returns false while
-  /// earlier requests fill the queue.
-  bool ask(const Change& change) { return asked_.push(Change(change)); }
-  /// Passes the oldest queued request on, until the configuration has it or forbids it. `promised`
-  /// is the ballot of the node's acceptor.
+  PendingChanges& pending() { return pending_; }
+  /// Passes the oldest pending request on. `promised` is the ballot of the node's acceptor.
   void forward(Ballot promised, Nanos now, Effects& effects);
-  Nanos deadline() const override { return forward_at_; }
+  /// Takes the place of forward() while the node may send nothing, so that requests still expire.
+  void withhold(Nanos now) { (void)pending_.poll(members_, now); }
+  Nanos deadline() const override { return pending_.deadline(); }
   bool on_frame(const Received& in, Nanos now, Effects& effects) override;
 
   /// Returns whether the request comes from the address of an acceptor, which has therefore lost
@@ -50,9 +49,7 @@ class ChangeRequests final : public SideRole {
   JoinRequests joins_;
   ReplacementPoll replacement_poll_{members_};
   SupportPoll support_poll_{members_, port_.identity()};
-  dataplane::SpscRing<Change> asked_{2};
-  Nanos forward_at_ = kNever;
-  Nanos forwarded_since_ = 0;
+  PendingChanges pending_;
 };
 
 }  // namespace annulus::consensus

@@ -52,8 +52,6 @@ bool parse(const std::string& query, Change& change) {
   return true;
 }
 
-}  // namespace
-
 NodeState node_state_of(consensus::Standing standing) {
   switch (standing) {
     case consensus::Standing::kMember:
@@ -66,6 +64,36 @@ NodeState node_state_of(consensus::Standing standing) {
       return NodeState::kMajorityLost;
   }
   return NodeState::kUnknown;
+}
+
+PendingRequest describe_request(const Change& change, const consensus::Configuration& members) {
+  using consensus::ChangeVerb;
+  PendingRequest request{change.operation, "upgrade"};
+  if (change.verb == ChangeVerb::kAdd) request.kind = "addition";
+  if (change.verb == ChangeVerb::kRemove) request.kind = "removal";
+  if (change.verb == ChangeVerb::kReplace) request.kind = "replacement";
+  if (change.verb == ChangeVerb::kMove) request.kind = "split or merge";
+  if (change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace)
+    request.joining = dataplane::to_string(change.comes.endpoint);
+  if (change.member == consensus::kNoNode) return request;
+  if (const auto index = members.acceptor_index(change.member))
+    request.leaving = dataplane::to_string(members.acceptors[*index].endpoint);
+  if (const auto index = members.learner_index(change.member))
+    request.leaving = dataplane::to_string(members.learners[*index].endpoint);
+  return request;
+}
+
+}  // namespace
+
+OwnMembership own_membership(consensus::AcceptorNode& node,
+                             const consensus::Configuration& members) {
+  OwnMembership own{node_state_of(node.standing()), members.epoch, node.settled(),
+                    node.majority_lost()};
+  for (const Change& change : node.pending_changes().list()) {
+    if (consensus::judge(members, change) != consensus::ChangeVerdict::kDone)
+      own.pending.push_back(describe_request(change, members));
+  }
+  return own;
 }
 
 std::string to_query(const Change& change) {
@@ -87,13 +115,14 @@ std::string to_query(const Change& change) {
 std::string MembersAnswer::operator()(const std::string& query) {
   const consensus::Configuration now = consensus::decode(node_.board().read(), ring_);
   MemberList answer = MemberList::of(now);
-  answer.own.settled = node_.settled();
-  answer.own.standing = node_state_of(node_.standing());
-  answer.own.majority_lost = node_.majority_lost();
+  answer.own = own_membership(node_, now);
   Change change;
   if (const Status admitted = query.empty() ? Status{} : guard_.admit("/members", query);
       !admitted) {
     answer.verdict = admitted.error().message;
+  } else if (const std::uint64_t cancelled = numbers(query)["cancel"]; cancelled != 0) {
+    node_.pending_changes().cancel(cancelled);
+    answer.verdict = consensus::to_string(consensus::ChangeVerdict::kDone);
   } else if (!query.empty()) {
     consensus::ChangeVerdict verdict = consensus::ChangeVerdict::kBusy;
     if (parse(query, change)) {

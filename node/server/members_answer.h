@@ -1,12 +1,13 @@
 // What an acceptor tells of the cluster's members over the telemetry socket, and the changes of
 // them that it is asked for there: `GET /members`, `GET /members?operation=7&verb=1&...`.
+// `GET /members?cancel=7` withdraws such a request.
 #pragma once
 
 #include <cstdint>
 #include <string>
 
 #include "consensus/stages/acceptor_node.h"
-#include "node/server/status/node_state.h"
+#include "node/server/status/member_list.h"
 
 namespace annulus::tools {
 
@@ -31,6 +32,8 @@ class MembersAnswer {
 };
 
 std::string to_query(const consensus::Change& change);
-NodeState node_state_of(consensus::Standing standing);
+/// `members` are those that the node has published.
+OwnMembership own_membership(consensus::AcceptorNode& node,
+                             const consensus::Configuration& members);
 
 }  // namespace annulus::tools

@@ -53,6 +53,7 @@ std::string fitting(NodeStatus told) {
   }
   if (text.size() <= consensus::kSettingsBytesMax) return text;
   told.stores.clear();
+  told.membership.pending.clear();
   return write_status(told);
 }
 
@@ -199,11 +200,10 @@ void StatusReporter::renew() {
 
 void StatusReporter::describe_acceptor(Clock::time_point now, NodeStatus& told) {
   consensus::AcceptorNode& acceptor = *runs_.acceptor();
-  const NodeState standing = node_state_of(acceptor.standing());
   const consensus::Configuration members = consensus::decode(acceptor.board().read(), {});
   tell_floor(members, now);
   log_coordinator(members);
-  told.membership = {standing, members.epoch, acceptor.settled(), acceptor.majority_lost()};
+  told.membership = own_membership(acceptor, members);
   told.coordinator = figure("order", "coordinator");
   told.coordinates = figure("order", "coordinates") != 0;
   told.decided = figure("order", "decided_instance");

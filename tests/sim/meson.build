@@ -39,6 +39,7 @@ simulation = static_library('annulus_sim', history_sources, files(
   'cluster/rolling_upgrade.cc',
   'cluster/tag_operator.cc',
   'cluster/testbed.cc',
+  'faults/abandoned_merge.cc',
   'faults/clock_scenario.cc',
   'faults/damaged_roots.cc',
   'faults/fault_injector.cc',

@@ -13,6 +13,7 @@
 
 #include "dataplane/defect.h"
 #include "tests/sim/child.h"
+#include "tests/sim/faults/abandoned_merge.h"
 #include "tests/sim/faults/incidents.h"
 #include "tests/sim/search.h"
 
@@ -172,6 +173,7 @@ constexpr Found kRecorded[] = {
     {Defect::kRestartForgetsLease, 2},
     {Defect::kLeaseIgnoresPause, 2},
     {Defect::kLateGrantRevivesLease, 2},
+    {Defect::kRequestNeverExpires, 29},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
@@ -291,6 +293,8 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
     case Defect::kMergeForgetsAnswers:
     case Defect::kGiverGoesOn:
       return plan.merges_at != 0;
+    case Defect::kRequestNeverExpires:
+      return has_abandoned_merge(plan);
     case Defect::kMergedClassNotStored:
       return plan.checkpoints && plan.merges_at != 0;
     case Defect::kImageOffByOne:

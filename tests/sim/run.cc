@@ -5,6 +5,7 @@
 #include <span>
 
 #include "tests/sim/checkers/rare_paths.h"
+#include "tests/sim/faults/abandoned_merge.h"
 #include "tests/sim/faults/clock_scenario.h"
 #include "tests/sim/faults/founding_scenario.h"
 #include "tests/sim/faults/incidents.h"
@@ -189,7 +190,8 @@ RunReport run_seed(const RunOptions& options) {
 
   collect(cluster.hosts().registry(), report);
   report.failure = world.failure().what();
-  if (report.failure.empty() && !options.liveness && !options.everything && !options.tags) {
+  const bool is_ordinary = !options.liveness && !options.everything && !options.tags;
+  if (report.failure.empty() && is_ordinary) {
     report.failure = run_incident(options.seed, options.schedule);
   }
   report.trace_hash = world.trace().hash();
@@ -206,6 +208,11 @@ RunReport run_seed(const RunOptions& options) {
   }
   cluster.count(report.counters);
   report.commands = cluster.hosts().history().completed;
+  // It comes last, so that its idle time is not among the figures.
+  if (report.failure.empty() && is_ordinary && has_abandoned_merge(scene.plan)) {
+    run_abandoned_merge(world, scene.plan, cluster.hosts());
+    report.failure = world.failure().what();
+  }
   world.trace().note(world.now(), report.failure.empty() ? "done" : report.failure);
   report.transcript = world.trace().notes();
   return report;

@@ -10,6 +10,7 @@
 #include "node/server/health/group_summary.h"
 #include "node/server/health/node_faults.h"
 #include "node/server/health/stop_risks.h"
+#include "node/server/survey/survey.h"
 
 namespace annulus::tools {
 namespace {
@@ -229,6 +230,23 @@ void add_lost_state(ClusterReport& report) {
           " inspect checkpoint), and start it again; or restore a backup of the cluster");
 }
 
+/// Reports what will happen without any further command.
+void add_pending_changes(ClusterReport& report, const Config& config) {
+  for (const NodeReport& node : report.nodes) {
+    const ListedReplica* const member = report.members.replica_at(node.address);
+    if (member == nullptr || !member->is_splitting()) continue;
+    add_problem(report, "split",
+                node.name + " is to keep partitions " + partitions_text(member->keeps) +
+                    " once the other replicas of its group have saved their state");
+  }
+  for (const auto& [name, own] : report.memberships) {
+    for (const PendingRequest& request : own.pending) {
+      report.findings.push_back({Finding::Level::kNote, ClusterReport::kWarning,
+                                 pending_request_text(config, name, request)});
+    }
+  }
+}
+
 /// Notes which partitions each replica holds, and reports where these are not the assigned ones.
 void add_partitions(ClusterReport& report, std::uint32_t partitions) {
   using consensus::PartitionMask;
@@ -246,11 +264,6 @@ void add_partitions(ClusterReport& report, std::uint32_t partitions) {
     const PartitionMask assigned = member->partitions;
     node.partitions = partitions_text(assigned);
     report.partitions[partitions_text(assigned)].push_back(name);
-    if (member->is_splitting()) {
-      add_problem(report, "split",
-                  name + " is to keep partitions " + partitions_text(member->keeps) +
-                      " once the other replicas of its group have saved their state");
-    }
     if (!node.told.position || node.standing == NodeState::kRecovers) continue;
     const PartitionMask held = node.told.partitions.value_or(assigned);
     const bool takes = node.merge == NodeReport::MergePart::kTakers;
@@ -279,8 +292,12 @@ bool blocked_by_full_logs(const std::vector<NodeReport>& nodes, std::size_t acce
 }
 
 /// What to do if the missing acceptors cannot simply be started again.
-std::string advice_without_majority(const ClusterConfig& cluster) {
+std::string advice_without_majority(const ClusterConfig& cluster, const ClusterReport& report) {
   const std::string section = "see \"Losing a majority\" in the manual";
+  if (!report.memberships.empty() && !report.has_history()) {
+    return "no node that answers has any data, so start the other servers. A new cluster waits "
+           "for them; see \"Starting a server\" in the manual";
+  }
   if (cluster.durability == Durability::kMemory) {
     return "if a majority of the acceptors has ended, keep the replicas running and save their "
            "state with " +
@@ -389,6 +406,7 @@ ClusterReport make_report(const Config& config, const ClusterAnswers& answers) {
   report.serves = !report.logs_full && std::any_of(nodes.begin(), nodes.end(), executes_now);
   add_node_findings(report, ordered);
   add_lost_state(report);
+  add_pending_changes(report, config);
   // An acceptor that refuses this machine's questions may be serving everybody else.
   const bool any_refuses = std::ranges::any_of(answers.nodes, [](const NodeAnswer& node) {
     return node.kind == NodeKind::kAcceptor && !node.refusal.empty();
@@ -397,7 +415,7 @@ ClusterReport make_report(const Config& config, const ClusterAnswers& answers) {
   report.slow_command = std::ranges::any_of(
       answers.nodes, [](const NodeAnswer& node) { return node.told.slow_command; });
   if (!report.majority && answers.network_reached && !any_refuses && !report.slow_command) {
-    report.advice = advice_without_majority(config.cluster);
+    report.advice = advice_without_majority(config.cluster, report);
   }
   const auto is_split = [](const ListedReplica& each) {
     return each.partitions != consensus::kAllPartitions;
@@ -432,6 +450,23 @@ ClusterReport current_report(const Config& config) {
   if (!outdated) return report;
   std::this_thread::sleep_for(std::chrono::milliseconds(250));
   return ask();
+}
+
+std::string pending_request_text(const Config& config, const std::string& acceptor,
+                                 const PendingRequest& request) {
+  const auto name_at = [&config](const std::string& address) {
+    for (const NodeConfig& node : config.cluster.nodes) {
+      if (dataplane::to_string(node.address) == with_host_name(address)) return node.name;
+    }
+    return address;
+  };
+  std::string text = "the " + request.kind;
+  if (!request.leaving.empty()) text += " of " + name_at(request.leaving);
+  if (!request.joining.empty())
+    text += (request.leaving.empty() ? " of " : " by ") + name_at(request.joining);
+  return text +
+         " is pending, and later changes wait for it. To withdraw it, run this on the machine of " +
+         acceptor + ": " + program_name() + " cluster cancel " + std::to_string(request.operation);
 }
 
 int unhealthy_exit_status(const ClusterReport& report) { return report.serves ? 4 : 5; }

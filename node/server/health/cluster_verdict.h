@@ -14,6 +14,10 @@ ClusterReport make_report(const Config& config, const ClusterAnswers& answers);
 /// that are neither members nor running, such as those that were removed.
 ClusterReport current_report(const Config& config);
 
+/// Says what an acceptor has been asked for, and how to cancel that.
+std::string pending_request_text(const Config& config, const std::string& acceptor,
+                                 const PendingRequest& request);
+
 /// For scripts: 4 if the cluster executes commands, and 5 if it does not.
 int unhealthy_exit_status(const ClusterReport& report);
 

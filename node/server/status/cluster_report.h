@@ -63,6 +63,8 @@ struct ClusterReport {
   std::vector<std::string> warnings() const { return texts(Finding::Level::kNote, kWarning); }
   std::vector<std::string> stop_risks() const { return texts(Finding::Level::kNote, kStopRisk); }
   bool is_healthy() const { return serves && problems().empty(); }
+  /// Whether any node that answers shows that the cluster has ever run.
+  bool has_history() const { return serves || decided != 0 || members.epoch > 1; }
 
   /// It has the problems of all nodes too, and exactly one outage unless the cluster serves.
   std::vector<Finding> findings;

@@ -9,12 +9,21 @@
 
 namespace annulus::tools {
 
+/// A change of members that an acceptor was asked for, and that is not done yet.
+struct PendingRequest {
+  std::uint64_t operation = 0;
+  std::string kind;     // It is a noun, such as "addition".
+  std::string joining;  // These two are addresses, or empty.
+  std::string leaving;
+};
+
 /// What an acceptor, or a node that waits to be admitted, says about its place among the members.
 struct OwnMembership {
   NodeState standing = NodeState::kUnknown;
   std::uint32_t epoch = 0;
   bool settled = false;  // It has learned what was decided before it joined.
   bool majority_lost = false;
+  std::vector<PendingRequest> pending = {};
 };
 
 struct ListedMember {

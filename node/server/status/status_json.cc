@@ -116,11 +116,19 @@ void map_json(JsonPlace at, consensus::GroupMerge& merge) {
   at.key("takers", merge.takers);
 }
 
+void map_json(JsonPlace at, PendingRequest& request) {
+  at.key("operation", request.operation);
+  at.key("kind", request.kind);
+  at.key_if_set("joining", request.joining);
+  at.key_if_set("leaving", request.leaving);
+}
+
 void map_json(JsonPlace at, OwnMembership& own) {
   at.key("standing", own.standing);
   at.key("epoch", own.epoch);
   at.key("settled", own.settled);
   at.key("majority_lost", own.majority_lost);
+  at.key_if_set("pending", own.pending);
 }
 
 void map_json(JsonPlace at, ListedMember& member) {

@@ -59,6 +59,9 @@ def majority_waits(cluster):
     for number in (1, 2):
         cluster.said(f"server{number}", "has an empty disk, and waits for server3.")
     cluster.status_says("acceptor1 has an empty disk, and waits for server3.")
+    status = cluster.status()
+    assert "start the other servers" in status, status
+    assert "recover;" not in status and "upgrade" not in status, status
 
 
 def wrong_setting_is_not_recorded(cluster):

@@ -87,9 +87,17 @@ def members_change(cluster):
     assert "must be running" in told, told
     operation = told.split("operation ")[1].split()[0]
     cluster.command("status", "--operation", operation, code=3)
+    # A removal that waits behind the addition must not follow it once that is out of the way.
+    told = cluster.command("remove", "acceptor3", "--seconds", "0", code=3)
+    assert "has expired" in told and f"cluster cancel {operation}" in told, told
+    assert "the addition of acceptor4 is pending" in cluster.command("status")
+    cluster.command("cancel", operation)
+    assert "is not pending" in cluster.command("cancel", operation, code=1)
     cluster.start("acceptor4")
+    cluster.command("status", "--operation", operation, code=3)
     cluster.command("add", "acceptor4", "--operation", operation)
     cluster.command("add", "acceptor4", "--operation", operation)  # it is done once
+    assert "done already" in cluster.command("cancel", operation, code=1)
     cluster.command("status", "--operation", operation)
     assert len(cluster.report()["members"]["acceptors"]) == 4
     assert "proxies can be started and stopped" in cluster.command("remove", "proxy1", code=1)

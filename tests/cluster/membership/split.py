@@ -233,6 +233,9 @@ def init_makes_several_groups(cluster):
                                                  code=1)
     cluster.init(*INIT, *SIZES)
     cluster.start_servers(*cluster.listed())
+    cluster.command("wait")
+    assert [node["told"].get("partitions") for node in cluster.report()["nodes"]
+            if node["kind"] == "replica"] == [0x00ff] * 3 + [0xff00] * 3
     fill(cluster)
     assert cluster.groups() == {"0-7": [1, 2, 3], "8-15": [4, 5, 6]}
     assert len(cluster.report()["members"]["acceptors"]) == 3

@@ -243,6 +243,10 @@ int change_servers(const ClusterArguments& arguments, const Config& before,
                    const MemberList& members) {
   const Succession& names = arguments.names;
   if (const Status known = expect_server(before, names.leaving); !known) return exit_status(known);
+  if (const ServerConfig* const leaving = before.cluster.find_server(names.leaving)) {
+    if (const Status cancelled = cancel_admission(before, *leaving); !cancelled)
+      return exit_status(cancelled);
+  }
   const Result<Config> config = with_joining_server(arguments, before, members);
   if (!config) return exit_status(config.error());
   const auto steps = plan_server_change(*config, names, members);
@@ -279,6 +283,14 @@ int change_members(const ClusterArguments& arguments, const Config& config) {
   if (!is_node || !arguments.table.host.empty()) return change_servers(arguments, config, *members);
   return change_nodes(arguments, config, {names},
                       Patience(arguments.seconds.value_or(kNodeChangeSeconds)), *members);
+}
+
+int cancel_change(const ClusterArguments& arguments, const Config& config) {
+  const Status cancelled = cancel_request(config, arguments.operation);
+  if (!cancelled) return exit_status(cancelled);
+  std::printf(arguments.json ? "{\"cancelled\":%llu}\n" : "operation %llu: cancelled\n",
+              static_cast<unsigned long long>(arguments.operation));
+  return 0;
 }
 
 void add_change_options(CLI::App& command, ClusterArguments& arguments, ChangeVerb verb) {
@@ -351,6 +363,10 @@ void add_cluster_command(CLI::App& app, int& status) {
   changer("add", "Add a server, or a single acceptor or replica", ChangeVerb::kAdd);
   changer("remove", "Remove a server, or a single acceptor or replica", ChangeVerb::kRemove);
   changer("replace", "Replace a server, an acceptor or a replica", ChangeVerb::kReplace);
+  CLI::App* cancel = cluster->add_subcommand("cancel", "Cancel a pending addition or replacement");
+  cancel->add_option("operation", arguments->operation, "Its id, which `cluster status` shows")
+      ->required();
+  set_callback(cancel, arguments, status, cancel_change);
   add_split_command(*cluster, status);
   add_merge_command(*cluster, status);
   add_move_command(*cluster, status);

@@ -5,7 +5,9 @@
 #include <cstdio>
 #include <thread>
 
+#include "consensus/membership/partitions.h"
 #include "node/assembly/server.h"
+#include "node/config/partitions.h"
 #include "node/server/health/cluster_verdict.h"
 #include "node/server/status/status_json.h"
 #include "tools/cli/cluster/cluster_report_text.h"
@@ -39,6 +41,22 @@ Result<AwaitedServers> resolve_names(const Config& config, const std::vector<std
   return servers;
 }
 
+/// Replicas drop the partitions of other groups a few seconds after the members say so. That
+/// includes the first start of a cluster with several groups.
+std::vector<std::string> unfinished_splits(const Config& config, const ClusterReport& report) {
+  std::vector<std::string> texts;
+  for (const NodeReport& node : report.nodes) {
+    if (node.partitions.empty() || !node.follows_order()) continue;
+    // A replica with slices reports no partitions before its first split.
+    if (!node.told.partitions && !has_slices(config.cluster)) continue;
+    const std::string held = partitions_text(node.told.partitions.value_or(consensus::kAllSlices));
+    if (held == node.partitions || node.merge != NodeReport::MergePart::kNone) continue;
+    texts.push_back(node.display_name() + " has not finished the split that leaves it partitions " +
+                    node.partitions);
+  }
+  return texts;
+}
+
 /// What is still in the way, as sentences. `awaited` is empty if all nodes are awaited.
 std::vector<std::string> obstacles(const Config& config, const ClusterReport& report,
                                    const AwaitedServers& awaited) {
@@ -48,7 +66,7 @@ std::vector<std::string> obstacles(const Config& config, const ClusterReport& re
     return all;
   }
   if (awaited.empty() && !all.empty()) return all;
-  std::vector<std::string> own;
+  std::vector<std::string> own = unfinished_splits(config, report);
   for (const Server& server : awaited) {
     // A node that was removed may still be in the file, but the report does not list it.
     bool listed = false;

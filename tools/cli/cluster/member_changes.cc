@@ -5,15 +5,17 @@
 #include <algorithm>
 #include <cstdio>
 #include <map>
+#include <set>
 #include <thread>
 
+#include "consensus/membership/pending_changes.h"
 #include "node/config/config_edits.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
-#include "node/config/secret_file.h"
 #include "node/server/health/cluster_verdict.h"
 #include "node/server/members_answer.h"
 #include "node/server/status/status_json.h"
+#include "node/server/survey/survey.h"
 #include "node/server/telemetry/request_proof.h"
 #include "node/server/telemetry/telemetry.h"
 #include "tools/cli/commands.h"
@@ -25,24 +27,31 @@ namespace {
 /// to ask the others. Several rounds of questions must fit into that time.
 constexpr std::chrono::milliseconds kAskBriefly{200};
 
+/// By then a coordinator has dropped a cancelled request, or the acceptors have heard of its
+/// change.
+constexpr std::chrono::duration<double> kCancelTakes =
+    std::chrono::nanoseconds(consensus::kUnrepeatedRequestLifetime + 200 * kMillisecond);
+
+Result<MemberList> ask_acceptor(const Config& config, const std::string& name,
+                                const std::string& query = "") {
+  const std::string socket = telemetry_path(config.process.runtime, name);
+  const Result<std::string> request =
+      query.empty() ? std::string("/members")
+                    : prove_request(config.cluster, socket, "/members", query);
+  if (!request) return request.error();
+  const auto text = fetch_telemetry(socket, *request);
+  auto answer = read_status<MemberList>(text ? *text : "");
+  if (!answer) return Error{name + " does not answer at " + socket};
+  name_hosts(*answer);
+  return *answer;
+}
+
 /// What each acceptor of this machine that answers says, by its name.
-std::map<std::string, MemberList> ask_all(const Config& config, const std::string& query = "") {
+std::map<std::string, MemberList> ask_all(const Config& config) {
   std::map<std::string, MemberList> answers;
   for (const NodeConfig& node : config.cluster.nodes) {
     if (node.kind != NodeKind::kAcceptor) continue;
-    const std::string socket = telemetry_path(config.process.runtime, node.name);
-    const Result<std::string> request =
-        query.empty() ? std::string("/members")
-                      : prove_request(config.cluster, socket, "/members", query);
-    if (!request) continue;
-    const auto text = fetch_telemetry(socket, *request);
-    if (!text) continue;
-    auto answer = read_status<MemberList>(*text);
-    if (!answer) continue;
-    name_hosts(*answer);
-    answers[node.name] = *answer;
-    // One is enough to pass a change on to whoever coordinates.
-    if (!query.empty() && answer->own.standing == NodeState::kMember) break;
+    if (const auto answer = ask_acceptor(config, node.name)) answers[node.name] = *answer;
   }
   return answers;
 }
@@ -112,6 +121,59 @@ void keep_names(const Config& config) {
   }
 }
 
+/// Returns the acceptor that passes the request on to the coordinator. Only one that has just
+/// answered is asked, because a frozen one would find the request whenever it resumes.
+Result<std::string> submit_request(const Config& config, const consensus::Change& change,
+                                   const MemberList& members) {
+  using consensus::ChangeVerb;
+  const auto answers = ask_all(config);
+  const auto asked = std::ranges::find_if(
+      answers, [](const auto& each) { return each.second.own.standing == NodeState::kMember; });
+  if (asked == answers.end()) return Error{"refused: no acceptor that is a member answers here"};
+  const auto answer = ask_acceptor(config, asked->first, to_query(change));
+  const std::string verdict = answer ? answer->verdict : answer.error().message;
+  const bool may_be_same_upgrade =
+      change.verb == ChangeVerb::kUpgrade && verdict == to_string(consensus::ChangeVerdict::kBusy);
+  if (verdict != "allowed" && verdict != "done" && !may_be_same_upgrade)
+    return Error{"refused: " + verdict + pending_request_lines(config)};
+  const bool merges = change.verb == ChangeVerb::kMove && !takers_hold(change, members);
+  if (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace || merges) {
+    keep_names(config);
+  }
+  return asked->first;
+}
+
+Status withdraw_request(const Config& config, const std::string& acceptor,
+                        std::uint64_t operation) {
+  const auto answer = ask_acceptor(config, acceptor, "cancel=" + std::to_string(operation));
+  if (!answer) return answer.error();
+  return answer->verdict == "done" ? Status() : Error{"refused: " + answer->verdict};
+}
+
+bool await_change(const Config& config, const consensus::Change& change, const Patience& patience,
+                  MemberList& members) {
+  do {
+    if (in_force(config, change, members)) return true;
+  } while (patience.wait());
+  return false;
+}
+
+std::string not_done_text(const Config& config, const consensus::Change& change) {
+  if (change.verb == consensus::ChangeVerb::kUpgrade) {
+    return "the upgrade is not done: it needs all members to answer, and no merge of groups to be "
+           "under way. Check " +
+           program_name() + " cluster status, and run this command again";
+  }
+  const std::string number = std::to_string(change.operation);
+  return "operation " + number + " is not done" +
+         (consensus::request_expires(change.verb)
+              ? ", and its request has expired. It takes effect only if the acceptors are already "
+                "voting on it"
+              : " yet; the new node must be running, so that it can ask to be admitted") +
+         ". Ask again: " + program_name() + " cluster status --config " + config.path +
+         " --operation " + number;
+}
+
 }  // namespace
 
 bool Patience::wait() const {
@@ -169,44 +231,78 @@ std::uint64_t new_operation() {
 
 int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
               MemberList& members) {
-  std::string verdict = "no acceptor that is a member answers here";
-  if (const std::string& file = config.cluster.secret_file; !file.empty()) {
-    if (const auto keyring = read_secret_file(file); !keyring) verdict = keyring.error().message;
+  if (consensus::request_expires(change.verb)) {
+    const Result<bool> first = attempt_change(config, change, members);
+    if (!first) return exit_status(first.error());
+    if (*first) return 0;
+    while (patience.wait()) {
+      // A repeated request may find no acceptor here, because the first one has removed it.
+      const Result<bool> done = attempt_change(config, change, members);
+      if (done ? *done : in_force(config, change, members)) return 0;
+    }
+  } else {
+    const auto acceptor = submit_request(config, change, members);
+    if (!acceptor) return exit_status(acceptor.error());
+    if (await_change(config, change, patience, members)) return 0;
   }
-  for (const auto& [name, answer] : ask_all(config, to_query(change))) {
-    if (answer.own.standing == NodeState::kMember) verdict = answer.verdict;
-  }
-  const bool is_upgrade = change.verb == consensus::ChangeVerb::kUpgrade;
-  const bool may_be_same_upgrade =
-      is_upgrade && verdict == to_string(consensus::ChangeVerdict::kBusy);
-  if (verdict != "allowed" && verdict != "done" && !may_be_same_upgrade) {
-    print_error("refused: " + verdict);
-    return 1;
-  }
-  using consensus::ChangeVerb;
-  const bool merges = change.verb == ChangeVerb::kMove && !takers_hold(change, members);
-  if (change.verb == ChangeVerb::kRemove || change.verb == ChangeVerb::kReplace || merges) {
-    keep_names(config);
-  }
-  do {
-    if (in_force(config, change, members)) return 0;
-    // An acceptor soon drops an upgrade that it cannot carry out.
-    if (is_upgrade) ask_all(config, to_query(change));
-  } while (patience.wait());
-  if (is_upgrade) {
-    print_error(
-        "the upgrade is not done: it needs all members to answer, and no merge of groups to be "
-        "under way. Check " +
-        program_name() + " cluster status, and run this command again");
-    return kNotDone;
-  }
-  const bool comes = change.verb == ChangeVerb::kAdd || change.verb == ChangeVerb::kReplace;
-  const std::string number = std::to_string(change.operation);
-  print_error("operation " + number + " is not done yet" +
-              (comes ? "; the new node must be running, so that it can ask to be admitted" : "") +
-              ". Ask again: " + program_name() + " cluster status --config " + config.path +
-              " --operation " + number);
+  print_error(not_done_text(config, change) + pending_request_lines(config));
   return kNotDone;
+}
+
+Result<bool> attempt_change(const Config& config, const consensus::Change& change,
+                            MemberList& members) {
+  CHECK(consensus::request_expires(change.verb));
+  const auto acceptor = submit_request(config, change, members);
+  if (!acceptor) return acceptor.error();
+  const Patience lifetime(static_cast<double>(consensus::kRequestLifetime) / kSecond);
+  if (await_change(config, change, lifetime, members)) return true;
+  // An acceptor whose core is stalled has not begun to count the request's lifetime.
+  (void)withdraw_request(config, *acceptor, change.operation);
+  return await_change(config, change, Patience(kCancelTakes.count()), members);
+}
+
+Status cancel_request(const Config& config, std::uint64_t operation) {
+  bool was_pending = false;
+  for (const auto& [name, answer] : ask_all(config)) {
+    if (std::ranges::count(answer.own.pending, operation, &PendingRequest::operation) == 0)
+      continue;
+    if (Status withdrawn = withdraw_request(config, name, operation); !withdrawn) return withdrawn;
+    was_pending = true;
+  }
+  if (was_pending) std::this_thread::sleep_for(kCancelTakes);
+  const auto members = members_now(config);
+  if (!members) return members.error();
+  const std::string subject = "operation " + std::to_string(operation);
+  if (std::ranges::count(members->operations, operation) != 0)
+    return Error{subject + " is done already, so only another change can undo it"};
+  if (was_pending) return {};
+  return Error{subject + " is not pending on this machine; " + program_name() +
+               " cluster status lists the pending ones, and where to cancel them"};
+}
+
+Status cancel_admission(const Config& config, const ServerConfig& server) {
+  std::set<std::string> addresses;
+  for (const NodeConfig& node : config.cluster.nodes) {
+    if (config.cluster.server_of(node.name) == &server)
+      addresses.insert(dataplane::to_string(node.address));
+  }
+  for (const auto& [name, answer] : ask_all(config)) {
+    for (const PendingRequest& request : answer.own.pending) {
+      if (!addresses.contains(with_host_name(request.joining))) continue;
+      if (Status cancelled = cancel_request(config, request.operation); !cancelled)
+        return cancelled;
+    }
+  }
+  return {};
+}
+
+std::string pending_request_lines(const Config& config) {
+  std::string lines;
+  for (const auto& [name, answer] : ask_all(config)) {
+    for (const PendingRequest& request : answer.own.pending)
+      lines += "\n  " + pending_request_text(config, name, request);
+  }
+  return lines;
 }
 
 }  // namespace annulus::tools

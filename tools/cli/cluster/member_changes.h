@@ -43,5 +43,16 @@ std::uint64_t new_operation();
 /// has printed what is wrong.
 int carry_out(const Config& config, const consensus::Change& change, const Patience& patience,
               MemberList& members);
+/// Asks once for a change whose request expires. Returns true when it is in force with `members`,
+/// and false when the request has expired.
+Result<bool> attempt_change(const Config& config, const consensus::Change& change,
+                            MemberList& members);
+
+/// Withdraws a request that waits at an acceptor of this machine. Fails if that is too late.
+Status cancel_request(const Config& config, std::uint64_t operation);
+/// Withdraws the requests at this machine's acceptors that would admit a node of the server.
+Status cancel_admission(const Config& config, const ServerConfig& server);
+/// Returns a line for each request at this machine's acceptors. Each begins with a line break.
+std::string pending_request_lines(const Config& config);
 
 }  // namespace annulus::tools

@@ -20,13 +20,8 @@ std::uint32_t places_of(PartitionMask group, const MemberList& members) {
   return places;
 }
 
-/// What a replica of the group has told of itself, or null if none has.
-const NodeStatus* told_by(PartitionMask group, const std::vector<NodeReport>& nodes) {
-  for (const NodeReport& node : nodes) {
-    if (node.told.partitions == group) return &node.told;
-  }
-  return nullptr;
-}
+/// The rest of the limit is for the writes between the last check and the start of the merge.
+constexpr std::uint64_t kMergedPercentMax = 90;
 
 Status expect_room(const NodeStatus& taker, const NodeStatus& giver) {
   constexpr std::uint64_t kMebibyte = 1U << 20U;
@@ -38,11 +33,12 @@ Status expect_room(const NodeStatus& taker, const NodeStatus& giver) {
   for (const auto& [service, store] : taker.stores) {
     const std::uint64_t both = store.used_bytes + giver.store(service).used_bytes;
     const std::uint64_t limit = store.limit_bytes;
-    if (both <= limit) continue;
+    if (both == store.used_bytes || 100 * both <= kMergedPercentMax * limit) continue;
     return Error{"the two groups hold " + std::to_string((both + kMebibyte - 1) / kMebibyte) +
                  " MiB of service '" + service + "', and a replica's limit is " +
-                 std::to_string(limit / kMebibyte) +
-                 " MiB; raise memory_mb on all replicas, or delete keys first"};
+                 std::to_string(limit / kMebibyte) + " MiB, of which a merge may fill " +
+                 std::to_string(kMergedPercentMax) +
+                 " %; raise memory_mb on all replicas, or delete keys first"};
   }
   return {};
 }
@@ -86,10 +82,13 @@ Result<consensus::Change> plan_merge(const Config& config, const std::vector<Nod
                  " cannot write its checkpoint, and the merge would wait for that; free space on "
                  "its disk first"};
   }
-  const NodeStatus* const taker = told_by(group, nodes);
-  const NodeStatus* const giver = told_by(moved, nodes);
-  if (taker == nullptr || giver == nullptr) return change;
-  if (Status fits = expect_room(*taker, *giver); !fits) return fits.error();
+  // A replica that lags may hold less than the others of its group.
+  for (const NodeReport& taker : nodes) {
+    for (const NodeReport& giver : nodes) {
+      if (taker.told.partitions != group || giver.told.partitions != moved) continue;
+      if (Status fits = expect_room(taker.told, giver.told); !fits) return fits.error();
+    }
+  }
   return change;
 }
 

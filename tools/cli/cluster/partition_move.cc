@@ -39,7 +39,7 @@ int PartitionMove::run() {
     if (const std::optional<int> status = step()) return *status;
   } while (patience_.wait());
   print_error("the move has not finished: " + told_ +
-              ". Run the same command again to continue it");
+              ". Run the same command again to continue it" + pending_request_lines(config_));
   return kNotDone;
 }
 
@@ -95,6 +95,8 @@ std::optional<int> PartitionMove::step() {
   auto members = members_now(config_);
   if (!members) return told_.empty() ? exit_status(members.error()) : tell(members.error().message);
   members_ = std::move(members).value();
+  // A split that has begun may be called off, and then needs a new request.
+  if (std::ranges::count(members_.operations, operation_) != 0) operation_ = new_operation();
   if (const ListedReplica* const first = replica_at(takers_.front(), members_)) {
     const PartitionMask group = first->partitions;
     is_merge_ = is_merge_ || !intersects(group, moved_);
@@ -118,11 +120,11 @@ std::optional<int> PartitionMove::step() {
     if (node.standing == NodeState::kAwaitsAdmission) continue;
     return tell("waiting for " + node.name + " to start with joins = true");
   }
-  consensus::Change change{.operation = new_operation(), .kind = consensus::JoinKind::kReplica};
+  consensus::Change change{.kind = consensus::JoinKind::kReplica};
   bool begun = true;
   for (const NodeConfig& taker : takers_) {
     const ListedReplica* const member = replica_at(taker, members_);
-    if (member == nullptr) return admit(taker, *group, change.operation);
+    if (member == nullptr) return admit(taker, *group);
     change.takers |= 1u << member->index;
     begun = begun && member->keeps == moved_;
   }
@@ -189,19 +191,24 @@ std::string PartitionMove::awaited(PartitionMask partitions) const {
   return "";
 }
 
-std::optional<int> PartitionMove::admit(const NodeConfig& taker, PartitionMask group,
-                                        std::uint64_t operation) {
+std::optional<int> PartitionMove::admit(const NodeConfig& taker, PartitionMask group) {
   tell("adding " + taker.name + ", which copies partitions " + partitions_text(group));
-  return ask({.operation = operation,
-              .verb = consensus::ChangeVerb::kAdd,
-              .kind = consensus::JoinKind::kReplica,
-              .comes = {.endpoint = taker.address},
-              .partitions = group});
-}
-
-std::optional<int> PartitionMove::ask(const consensus::Change& change) {
+  const consensus::Change change{.operation = new_operation(),
+                                 .verb = consensus::ChangeVerb::kAdd,
+                                 .kind = consensus::JoinKind::kReplica,
+                                 .comes = {.endpoint = taker.address},
+                                 .partitions = group};
   const int status = carry_out(config_, change, patience_, members_);
   return status == 0 ? std::nullopt : std::optional(status);
+}
+
+/// It asks only once, so that a move never begins long after the checks of its step.
+std::optional<int> PartitionMove::ask(consensus::Change change) {
+  change.operation = operation_;
+  const Result<bool> begun = attempt_change(config_, change, members_);
+  if (!begun) return exit_status(begun.error());
+  if (!*begun) return tell("the cluster has not begun the move, and the request has expired");
+  return is_merge_ ? tell("loading partitions " + partitions_text(moved_)) : std::nullopt;
 }
 
 std::optional<int> PartitionMove::tell(const std::string& text) {

@@ -34,9 +34,8 @@ class PartitionMove {
   std::optional<int> wait_for_other_move();
   bool another_moves(consensus::PartitionMask group) const;
   std::string awaited(consensus::PartitionMask partitions) const;
-  std::optional<int> admit(const NodeConfig& taker, consensus::PartitionMask group,
-                           std::uint64_t operation);
-  std::optional<int> ask(const consensus::Change& change);
+  std::optional<int> admit(const NodeConfig& taker, consensus::PartitionMask group);
+  std::optional<int> ask(consensus::Change change);
   std::optional<int> tell(const std::string& text);
 
   const Config& config_;
@@ -45,6 +44,7 @@ class PartitionMove {
   std::vector<NodeConfig> takers_;
   bool shows_progress_ = true;
   bool is_merge_ = false;
+  std::uint64_t operation_ = new_operation();  // All attempts to begin the move use this id.
   MemberList members_;
   ClusterReport report_;
   std::string told_;  // the latest line of progress

@@ -53,7 +53,7 @@ host = "10.0.0.3"
     node.partitions = partitions_text(held);
     node.standing = NodeState::kExecutes;
     node.told.partitions = held;
-    node.told.stores["kv"] = {.used_bytes = 40U << 20U, .limit_bytes = 80U << 20U};
+    node.told.stores["kv"] = {.used_bytes = 40U << 20U, .limit_bytes = 89U << 20U};
     report_.nodes.push_back(node);
   }
   NodeStatus& told(std::size_t index) { return report_.nodes[index].told; }
@@ -100,10 +100,20 @@ TEST_F(SplitPlanTest, TheCopyMayTakeFourFifthsOfANewMachine) {
   EXPECT_FALSE(expect_room_for_copy(group, "server4", {.memory_bytes = 49U << 20U}).ok());
 }
 
-TEST_F(SplitPlanTest, AMergeNeedsRoomForTheKeysOfBothGroups) {
+TEST_F(SplitPlanTest, AMergeNeedsRoomForTheKeysOfBothGroupsAndAMargin) {
   EXPECT_EQ(refusal_of_merge(), "");
   told(2).stores["kv"].used_bytes = 41U << 20U;
   EXPECT_TRUE(refusal_of_merge().starts_with("the two groups hold 81 MiB"));
+}
+
+TEST_F(SplitPlanTest, AMergeGoesByTheFullestReplicaOfEachGroup) {
+  told(1).stores["kv"].used_bytes = 41U << 20U;
+  EXPECT_TRUE(refusal_of_merge().starts_with("the two groups hold 81 MiB"));
+}
+
+TEST_F(SplitPlanTest, AMergeNeedsNoRoomInAServiceToWhichItAddsNothing) {
+  told(0).stores["btree"] = {.used_bytes = 100, .limit_bytes = 100};
+  EXPECT_EQ(refusal_of_merge(), "");
 }
 
 }  // namespace

@@ -170,6 +170,7 @@ int upgrade(const UpgradeArguments& arguments, const Config& config) {
 }  // namespace
 
 std::string versions_line(const Config& config, const ClusterReport& report) {
+  if (!report.has_history()) return "the feature level is not known yet";
   const ClusterSupport support = find_support(report);
   const std::string active = versions_text(config, support.active);
   if (support.active.covers(support.by_any)) return active;
