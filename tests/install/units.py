@@ -83,8 +83,9 @@ def continuous_backup(machine):
     for unit, user in zip(UNITS, ("annulus", "root")):
         machine.run(f"systemctl start {unit} annulus-backup")
         eventually("it verifies", lambda: machine.succeeds(f"annulus backup verify {backup}"))
+        eventually("it records", lambda: machine.succeeds(f"ls {backup}/log/*.open"))
         expect(machine.run(f"stat -c '%U %a' {backup}/log"), f"{user} 700\n")
-        machine.run(f"""systemctl stop annulus-backup {unit}; rm -r {backup}/*
+        machine.run(f"""systemctl stop annulus-backup {unit}
             mkdir -p /etc/units/annulus-backup.service.d
             printf '[Service]\\nUser=root\\n' >/etc/units/annulus-backup.service.d/user.conf
             systemctl daemon-reload""")
