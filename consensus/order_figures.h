@@ -26,6 +26,7 @@ enum class OrderFigure : std::uint8_t {
   kFallingBehind,     // of a replica, 1: see CatchUp::is_losing()
   kBackupAgeMs,       // of an acceptor: see BackupWitness
   kBackupGaps,
+  kBackupFailures,
   kCount,
 };
 using OrderFigures = dataplane::Counters<OrderFigure>;

@@ -42,6 +42,7 @@ data_tools = static_library('data_tools', server_tunnel, files(
   'cli/recorder/archive_check.cc',
   'cli/recorder/log_fetcher.cc',
   'cli/recorder/recorder.cc',
+  'cli/recorder/recorder_clock.cc',
   'cli/recover/log_writer.cc',
   'cli/recover/stopped_log.cc',
   'cli/replay/change_finder.cc',
@@ -50,6 +51,8 @@ data_tools = static_library('data_tools', server_tunnel, files(
   'cli/replay/replay.cc',
   'cli/replay/replayed_groups.cc',
   'cli/replay/text_finder.cc',
+  'cli/replay/timeline.cc',
+  'cli/replay/timeline_reader.cc',
 ), cpp_args: release, kwargs: warm)
 
 # CLI11 and the JSON library add many seconds to a unit, so all files that include them belong here.
@@ -146,7 +149,7 @@ test_programs += {'tools': {
   'tests': {
     'combined_keys': files('cli/cluster/combined_keys_test.cc'),
     'follow': files('cli/follow/follow_test.cc'),
-    'moment': files('cli/replay/moment_test.cc'),
+    'moment': files('cli/replay/moment_test.cc', 'cli/replay/timeline_test.cc'),
     'recovery_plan': files('cli/recover/recovery_plan_test.cc'),
     'server': server_tests,
     'split_plan': files('cli/cluster/split_plan_test.cc'),

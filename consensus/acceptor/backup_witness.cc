@@ -6,23 +6,40 @@ namespace annulus::consensus {
 
 static_assert(sizeof(BackupAnswer) + kDecisionTimesMax * sizeof(DecisionTime) <= kSettingsBytesMax,
               "an answer must fit into one packet, as a greeting does");
+static_assert(sizeof(BackupAnswerTail) <=
+              (kDecisionTimesMax - kDecisionTimesWithTailMax) * sizeof(DecisionTime));
 
-/// A new mark replaces one that is close in time, so a recorded time is never too early.
+/// Marks that are close in time become one that spans both, so a time is never too early.
 void BackupWitness::add_mark(Instance below, Nanos now) {
-  if (are_close(marks_.back().at, now)) marks_.pop_back();
-  marks_.push_back({below, now});
+  if (are_close(marks_.back().at, now)) {
+    marks_.back().below = below;
+    marks_.back().at = now;
+    return;
+  }
+  marks_.push_back({below, next_accepted_at(now), now});
   while (marks_.size() == kMarksMax) {
     resolution_ *= 2;
-    const auto kept = std::unique(marks_.rbegin(), marks_.rend(),
-                                  [this](Mark a, Mark b) { return are_close(a.at, b.at); });
-    marks_.erase(marks_.begin(), kept.base());
+    std::size_t kept = 0;
+    for (Mark mark : marks_) {
+      if (kept != 0 && are_close(marks_[kept - 1].at, mark.at)) {
+        mark.accepted_at = marks_[--kept].accepted_at;
+      }
+      marks_[kept++] = mark;
+    }
+    marks_.resize(kept);
   }
+}
+
+void BackupWitness::note_accepted(Instance accepted_below, Nanos now) {
+  if (!marks_.empty() && marks_.back().below < pending_below_) return;
+  pending_below_ = accepted_below;
+  pending_since_ = marks_.empty() ? kUnwitnessed : now;
 }
 
 bool BackupWitness::on_frame(const Received& in, Nanos now, Effects& effects) {
   if (in.type != MessageType::kBackupAsk) return false;
   if (log_ == nullptr) return true;
-  log_->keep_for_backup(Instance{message<BackupAsk>(in.frame).needed_from.get()});
+  note_accepted(acceptor_.accepted_below(), now);
   const BackupAnswer answer{.fingerprint = fingerprint_,
                             .kept_from = raw(log_->kept_from()),
                             .chosen_below = raw(acceptor_.chosen_below())};
@@ -30,33 +47,67 @@ bool BackupWitness::on_frame(const Received& in, Nanos now, Effects& effects) {
   return true;
 }
 
-void BackupWitness::on_ask(const Received& in, BackupAnswer answer, Nanos now, Effects& effects) {
+/// The last mark always stays and is always sent, even if it is not after the instance.
+std::vector<BackupWitness::Mark>::iterator BackupWitness::first_mark_after(std::uint64_t instance) {
+  return std::partition_point(marks_.begin(), marks_.end() - 1,
+                              [instance](Mark mark) { return raw(mark.below) <= instance; });
+}
+
+/// Takes what the backup says of itself, unless it is a second one. That would release the log that
+/// the first still needs, and hide its age.
+bool BackupWitness::admit(const Received& in, Nanos now) {
   const auto& ask = message<BackupAsk>(in.frame);
+  const BackupAskTail* const sent = backup_tail(ask, in.frame.message.size());
+  const BackupAskTail tail = sent != nullptr ? *sent : BackupAskTail{};
+  // A backup sends no tail until it has heard of the level, but its epoch stays the same.
+  const bool is_same = tail.backup == backup_ || in.frame.header->sender_epoch == backup_epoch_;
+  if (!marks_.empty() && !is_same && now - asked_at_ < kTakeoverAfter) return false;
+  backup_ = tail.backup;
+  backup_epoch_ = in.frame.header->sender_epoch;
+  asked_at_ = now;
+  failures_ = tail.failures;
   restorable_at_ = now - static_cast<Nanos>(ask.age_us.get()) * kMicrosecond;
   gaps_ = ask.gaps;
+  if (log_ != nullptr) log_->keep_for_backup(Instance{ask.needed_from.get()});
+  return true;
+}
+
+void BackupWitness::on_ask(const Received& in, BackupAnswer answer, Nanos now, Effects& effects) {
+  const auto& ask = message<BackupAsk>(in.frame);
+  const bool has_tail = backup_tail(ask, in.frame.message.size()) != nullptr;
+  const bool is_admitted = admit(in, now);
+  if (!is_admitted && !has_tail) return;
   const Instance chosen_below{answer.chosen_below.get()};
-  if (marks_.empty()) marks_.push_back({chosen_below, now});
+  if (marks_.empty()) marks_.push_back({chosen_below, kUnwitnessed, now});
   note(chosen_below, now);
-  // The last mark always stays and is always sent, even if it is not after the instance.
-  const auto first_after = [this](std::uint64_t instance) {
-    return std::partition_point(marks_.begin(), marks_.end() - 1,
-                                [instance](Mark mark) { return raw(mark.below) <= instance; });
-  };
-  marks_.erase(marks_.begin(), first_after(ask.needed_from));
+  if (const auto kept = first_mark_after(ask.needed_from); is_admitted && kept != marks_.begin()) {
+    forgotten_below_ = std::prev(kept)->below;
+    marks_.erase(marks_.begin(), kept);
+  }
   if (marks_.size() < kMarksMax / 8) resolution_ = kResolution;
 
-  auto mark = first_after(ask.times_from);
+  const auto in_ms = [](Nanos duration) {
+    return static_cast<std::uint32_t>(
+        std::min<Nanos>(duration / kMillisecond, BackupAnswerTail::kUnknown));
+  };
+  BackupAnswerTail tail{.serves_another = static_cast<std::uint8_t>(!is_admitted),
+                        .pending_ms = in_ms(now - next_accepted_at(now))};
+  auto mark = first_mark_after(ask.times_from);
   answer.asked_at = ask.asked_at;
-  answer.count =
-      static_cast<std::uint8_t>(std::min<std::ptrdiff_t>(marks_.end() - mark, kDecisionTimesMax));
-  Outgoing& out = effects.send_now(in.from, MessageType::kBackupAnswer,
-                                   sizeof answer + answer.count * sizeof(DecisionTime));
+  answer.count = static_cast<std::uint8_t>(std::min<std::ptrdiff_t>(
+      marks_.end() - mark, has_tail ? kDecisionTimesWithTailMax : kDecisionTimesMax));
+  const std::size_t bytes = sizeof answer + answer.count * sizeof(DecisionTime);
+  Outgoing& out =
+      effects.send_now(in.from, MessageType::kBackupAnswer, bytes + (has_tail ? sizeof tail : 0));
   out.is_datagram = true;
   std::memcpy(out.message(), &answer, sizeof answer);
   auto* const times = reinterpret_cast<DecisionTime*>(out.message() + sizeof answer);
   for (std::uint32_t i = 0; i < answer.count; ++i, ++mark) {
     times[i] = {raw(mark->below), static_cast<std::uint64_t>((now - mark->at) / kMicrosecond)};
+    if (has_tail) tail.accepted_ms[i] = in_ms(mark->at - mark->accepted_at);
   }
+  if (ask.times_from < raw(forgotten_below_)) tail.accepted_ms[0] = BackupAnswerTail::kUnknown;
+  if (has_tail) std::memcpy(out.message() + bytes, &tail, sizeof tail);
 }
 
 std::uint64_t BackupWitness::age_ms(Nanos now) const {
@@ -66,6 +117,7 @@ std::uint64_t BackupWitness::age_ms(Nanos now) const {
 void BackupWitness::set_figures(OrderFigures& figures, Nanos now) const {
   figures[OrderFigure::kBackupAgeMs].set(age_ms(now));
   figures[OrderFigure::kBackupGaps].set(gaps());
+  figures[OrderFigure::kBackupFailures].set(failures_);
 }
 
 }  // namespace annulus::consensus

@@ -16,6 +16,8 @@ class BackupWitness final : public SideRole {
   /// Times are late by less than this. It doubles whenever kMarksMax of them are waiting.
   static constexpr Nanos kResolution = 10 * kMillisecond;
   static constexpr std::size_t kMarksMax = 8'192;
+  /// It serves one backup, and takes another only after the first has been silent for this long.
+  static constexpr Nanos kTakeoverAfter = 3 * kSecond;
 
   /// The acceptor and the log outlive it. Without a log, it answers no backup.
   BackupWitness(const Acceptor& acceptor, AcceptorLog* log, std::uint64_t fingerprint)
@@ -29,6 +31,8 @@ class BackupWitness final : public SideRole {
   void note(Instance chosen_below, Nanos now) {
     if (!marks_.empty() && chosen_below > marks_.back().below) add_mark(chosen_below, now);
   }
+  /// Call it every few milliseconds.
+  void note_accepted(Instance accepted_below, Nanos now);
   /// Completes the answer with `asked_at` and the times, and sends it.
   void on_ask(const Received& in, BackupAnswer answer, Nanos now, Effects& effects);
 
@@ -37,12 +41,22 @@ class BackupWitness final : public SideRole {
   std::uint32_t gaps() const { return gaps_; }
 
  private:
+  static constexpr Nanos kUnwitnessed = INT64_MIN / 2;
+
+  /// It stands for the instances from the previous mark up to `below`.
   struct Mark {
     Instance below{};
-    Nanos at = 0;
+    Nanos accepted_at = 0;  // of the first of them
+    Nanos at = 0;           // All were known to be decided by then.
   };
 
+  bool admit(const Received& in, Nanos now);
   void add_mark(Instance below, Nanos now);
+  std::vector<Mark>::iterator first_mark_after(std::uint64_t instance);
+  /// When the instance after the last mark was accepted, or else `now`.
+  Nanos next_accepted_at(Nanos now) const {
+    return marks_.back().below < pending_below_ ? pending_since_ : now;
+  }
   bool are_close(Nanos a, Nanos b) const { return a / resolution_ == b / resolution_; }
 
   const Acceptor& acceptor_;
@@ -50,6 +64,15 @@ class BackupWitness final : public SideRole {
   const std::uint64_t fingerprint_;
   std::vector<Mark> marks_;  // ascending
   Nanos resolution_ = kResolution;
+  Instance forgotten_below_{};
+  Instance pending_below_{};  // The instances before it were accepted by `pending_since_`.
+  Nanos pending_since_ = kUnwitnessed;
+
+  // These describe the backup that it serves.
+  std::uint64_t backup_ = 0;
+  std::uint64_t backup_epoch_ = 0;
+  Nanos asked_at_ = 0;
+  std::uint32_t failures_ = 0;
   Nanos restorable_at_ = 0;
   std::uint32_t gaps_ = 0;
 };

@@ -18,6 +18,20 @@ class BackupWitnessTest : public testing::Test {
     const DecisionTime first = entries<DecisionTime>(message<BackupAnswer>(in.frame), 1).front();
     return now_ - static_cast<Nanos>(first.age_us.get()) * kMicrosecond;
   }
+  BackupAnswerTail tail_for(std::uint64_t instance, std::uint64_t backup = 1) {
+    Received ask = frames_.list(kNoNode, MessageType::kBackupAsk,
+                                BackupAsk{.needed_from = instance, .times_from = instance},
+                                std::vector{BackupAskTail{.backup = backup}});
+    dataplane::FrameHeader header = *ask.frame.header;
+    header.sender_epoch = backup;
+    ask.frame.header = &header;
+    effects_.clear();
+    witness_.on_ask(ask, {.chosen_below = raw(chosen_below_)}, now_, effects_);
+    const Received in = frames_.carry(support::acceptor_id(0), effects_.frames().front());
+    const auto* const tail = backup_tail(message<BackupAnswer>(in.frame), in.frame.message.size());
+    CHECK(tail != nullptr);
+    return *tail;
+  }
   void decide(std::uint64_t count, Nanos interval) {
     for (; count > 0; --count) witness_.note(++chosen_below_, now_ += interval);
   }
@@ -59,6 +73,36 @@ TEST_F(BackupWitnessTest, ALongOutageMakesTimesCoarserButNeverEarly) {
   time_of(kInAnHour, kInAnHour);
   decide(10, kStep);
   EXPECT_EQ(time_of(kInAnHour + 3), (kInAnHour + 3) * kStep);
+}
+
+TEST_F(BackupWitnessTest, WhatItAcceptedBeforeTheFirstQuestionHasNoTime) {
+  decide(1, kSecond);
+  witness_.note_accepted(Instance{3}, now_);
+  EXPECT_EQ(tail_for(1).accepted_ms[0], BackupAnswerTail::kUnknown);
+  EXPECT_EQ(tail_for(2).pending_ms, BackupAnswerTail::kUnknown);
+  decide(2, kSecond);
+  EXPECT_EQ(tail_for(2).accepted_ms[0], BackupAnswerTail::kUnknown);
+  EXPECT_EQ(tail_for(3).accepted_ms[0], 0U);
+  EXPECT_EQ(tail_for(2).accepted_ms[0], BackupAnswerTail::kUnknown) << "its mark is gone";
+}
+
+TEST_F(BackupWitnessTest, ADecisionThatItLearnsLateMayBeAsOldAsItsVote) {
+  tail_for(1);
+  witness_.note_accepted(Instance{2}, now_ += kSecond);
+  witness_.note_accepted(Instance{2}, now_ += kSecond);
+  EXPECT_EQ(tail_for(1).pending_ms, 1'000U);
+  decide(1, 4 * kSecond);
+  EXPECT_EQ(tail_for(1).accepted_ms[0], 5'000U);
+}
+
+TEST_F(BackupWitnessTest, ASecondBackupChangesNothingUntilTheFirstIsSilent) {
+  tail_for(1);
+  decide(2, kSecond);
+  EXPECT_EQ(tail_for(3, 2).serves_another, 1);
+  EXPECT_EQ(witness_.age_ms(now_), 2'001U);
+  EXPECT_EQ(tail_for(1).accepted_ms[0], 0U);
+  now_ += BackupWitness::kTakeoverAfter;
+  EXPECT_EQ(tail_for(3, 2).serves_another, 0);
 }
 
 }  // namespace

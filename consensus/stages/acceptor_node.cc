@@ -346,6 +346,7 @@ void AcceptorNode::run_timers(bool heard, Nanos now) {
 
 void AcceptorNode::refresh_figures(Nanos now) {
   figures_at_ = now + kOrderFiguresEvery;
+  backup_witness_.note_accepted(acceptor_.accepted_below(), now);
   side_roles_.set_figures(figures_, now);
   figures_[OrderFigure::kDecidedInstance].set(raw(acceptor_.chosen_below()) - 1);
   figures_[OrderFigure::kFloorInstance].set(raw(acceptor_.trimmed_below()));

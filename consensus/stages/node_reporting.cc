@@ -13,4 +13,4 @@ COUNTER_NAMES(consensus::OrderFigure, "coordinator", "coordinates", "decided_ins
               "delivered_instance", "recovering", "floor_instance", "log_free_bytes",
               "log_full_percent", "floor_held_by", "log_stalled_seconds", "route", "clock_ahead_ms",
               "clock_behind_ms", "clock_skew_seconds", "falling_behind", "backup_age_ms",
-              "backup_gaps");
+              "backup_gaps", "backup_failures");

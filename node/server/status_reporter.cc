@@ -212,6 +212,8 @@ void StatusReporter::describe_acceptor(Clock::time_point now, NodeStatus& told) 
                                                         figure("order", "clock_behind_ms"));
   if (clock_ahead_ms / 1'000 != 0) told.clock_ahead_ms = clock_ahead_ms;
   if (config_.cluster.durability != Durability::kDisk) return;
+  told.backup_age_ms = figure("order", "backup_age_ms");
+  told.backup_failures = figure("order", "backup_failures");
   told.log = {figure("order", "log_free_bytes"), figure("order", "log_full_percent"),
               log_stays_full(), slow_disk_.slow_write_ms()};
 }

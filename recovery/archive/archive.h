@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -15,15 +16,26 @@ namespace annulus::recovery {
 
 constexpr const char* kFullFolder = "/full";
 constexpr const char* kLogFolder = "/log";
+/// A full backup has an empty file with this prefix, followed by FullBackup::log_number.
+constexpr const char* kLogNumberPrefix = "log-";
+
+/// A *history* is what was recorded since a directory was empty. A copy can collect several, so
+/// each numbers its log files from a random start, and numbers that are far apart tell them apart.
+std::uint64_t random_first_log_number();
 
 struct FullBackup {
   std::string directory;  // for Backup::open()
   Manifest manifest;
-  std::int64_t time_us = 0;  // Its instance was decided by then. The directory has this name.
+  std::int64_t time_us = 0;      // Its instance was decided by then. The directory has this name.
+  std::uint64_t log_number = 0;  // of a log file of its history
 };
 
+/// The files of one history.
 struct ArchiveListing {
-  /// Reads the names and manifests, and takes no lock.
+  /// Reads the names and manifests, and takes no lock. The histories ascend by their last full
+  /// backups, after those that have none. There is at least one, which may be empty.
+  static Result<std::vector<ArchiveListing>> read_all(const std::string& directory);
+  /// Returns the last of them.
   static Result<ArchiveListing> read(const std::string& directory);
   std::uint32_t gaps() const;
 
@@ -38,8 +50,8 @@ class Archive {
  public:
   /// Whether the directory looks like that of a continuous backup.
   static bool is_at(const std::string& directory);
-  /// Fails unless it lists at least one full backup.
-  static Result<Archive> open(const std::string& directory);
+  /// Returns each history that has a full backup, the newest last. Fails if there is none.
+  static Result<std::vector<Archive>> open(const std::string& directory);
 
   const ArchiveListing& listing() const { return listing_; }
   /// To continue a full backup, pass the instance after that of its manifest.
@@ -48,11 +60,12 @@ class Archive {
   }
 
  private:
-  Archive(std::string directory, dataplane::Descriptor lock, ArchiveListing listing)
+  Archive(std::string directory, std::shared_ptr<dataplane::Descriptor> lock,
+          ArchiveListing listing)
       : directory_(std::move(directory)), lock_(std::move(lock)), listing_(std::move(listing)) {}
 
   std::string directory_;
-  dataplane::Descriptor lock_;
+  std::shared_ptr<dataplane::Descriptor> lock_;
   ArchiveListing listing_;
 };
 

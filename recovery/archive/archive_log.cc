@@ -36,6 +36,49 @@ std::string with_zeros(std::uint64_t number, std::size_t digits) {
   return std::string(digits - std::min(digits, text.size()), '0') + text;
 }
 
+void append_stored_record(const ArchiveRecord& record, std::vector<std::byte>& out) {
+  CHECK(record.bytes.size() ==
+        (record.kind == ArchiveRecord::Kind::kValue ? record.value.bytes : 0));
+  ArchiveRecordHead head{.format = kArchiveFormat,
+                         .kind = record.kind,
+                         .instance = raw(record.instance),
+                         .time_us = static_cast<std::uint64_t>(record.time_us),
+                         .value = to_wire(record.value)};
+  head.checksum = record_head_checksum(head);
+  for (const std::span<const std::byte> part : {std::as_bytes(std::span{&head, 1}), record.bytes}) {
+    out.insert(out.end(), part.begin(), part.end());
+  }
+}
+
+RecordOutcome take_stored_record(std::span<const std::byte>& bytes, ArchiveRecord& record) {
+  using Kind = ArchiveRecord::Kind;
+  if (bytes.size() < sizeof(ArchiveRecordHead)) return RecordOutcome::kCutShort;
+  const auto& head = *reinterpret_cast<const ArchiveRecordHead*>(bytes.data());
+  if (head.format != kArchiveFormat || head.checksum != record_head_checksum(head) ||
+      head.kind < Kind::kValue || head.kind > Kind::kEnd) {
+    return RecordOutcome::kDamaged;
+  }
+  const std::size_t size = head.kind == Kind::kValue ? head.value.bytes.get() : 0;
+  if (bytes.size() - sizeof head < size) return RecordOutcome::kCutShort;
+  const auto content = bytes.subspan(sizeof head, size);
+  if (size != 0 && dataplane::hash_bytes(content) != head.value.content_hash) {
+    return RecordOutcome::kDamaged;
+  }
+  record = {head.kind, consensus::Instance{head.instance.get()},
+            static_cast<std::int64_t>(head.time_us.get()), from_wire(head.value), content};
+  bytes = bytes.subspan(sizeof head + size);
+  return RecordOutcome::kTaken;
+}
+
+/// A loss of power can leave any bytes after the last sync. If an intact record follows the bad
+/// one, the damage may be to what was synced.
+bool is_torn_end(std::span<const std::byte> bytes) {
+  for (ArchiveRecord record; !bytes.empty(); bytes = bytes.subspan(1)) {
+    if (take_record(bytes, record) == RecordOutcome::kTaken) return false;
+  }
+  return true;
+}
+
 }  // namespace
 
 std::string utc_text(std::int64_t time_us) {
@@ -64,36 +107,29 @@ std::optional<LogFileName> LogFileName::parse(const std::string& name) {
 }
 
 void append_record(const ArchiveRecord& record, std::vector<std::byte>& out) {
-  CHECK(record.bytes.size() ==
-        (record.kind == ArchiveRecord::Kind::kValue ? record.value.bytes : 0));
-  ArchiveRecordHead head{.format = kArchiveFormat,
-                         .kind = record.kind,
-                         .instance = raw(record.instance),
-                         .time_us = static_cast<std::uint64_t>(record.time_us),
-                         .value = to_wire(record.value)};
-  head.checksum = record_head_checksum(head);
-  for (const std::span<const std::byte> part : {std::as_bytes(std::span{&head, 1}), record.bytes}) {
-    out.insert(out.end(), part.begin(), part.end());
+  if (record.earliest_us != ArchiveRecord::kUnchecked) {
+    const bool is_value = record.kind == ArchiveRecord::Kind::kValue;
+    append_stored_record({ArchiveRecord::Kind::kTime, record.instance - (is_value ? 1 : 0),
+                          -record.earliest_us, is_value ? consensus::Value{} : record.value},
+                         out);
   }
+  append_stored_record(record, out);
 }
 
 RecordOutcome take_record(std::span<const std::byte>& bytes, ArchiveRecord& record) {
-  using Kind = ArchiveRecord::Kind;
-  if (bytes.size() < sizeof(ArchiveRecordHead)) return RecordOutcome::kCutShort;
-  const auto& head = *reinterpret_cast<const ArchiveRecordHead*>(bytes.data());
-  if (head.checksum != record_head_checksum(head) || head.format != kArchiveFormat ||
-      head.kind < Kind::kValue || head.kind > Kind::kEnd) {
-    return RecordOutcome::kDamaged;
+  std::span<const std::byte> rest = bytes;
+  std::optional<std::int64_t> earliest_us;
+  ArchiveRecord taken;
+  while (true) {
+    const RecordOutcome outcome = take_stored_record(rest, taken);
+    if (outcome != RecordOutcome::kTaken) return outcome;
+    if (taken.kind != ArchiveRecord::Kind::kTime || taken.time_us >= 0) break;
+    earliest_us = -std::max(taken.time_us, -INT64_MAX);
   }
-  const std::size_t size = head.kind == Kind::kValue ? head.value.bytes.get() : 0;
-  if (bytes.size() - sizeof head < size) return RecordOutcome::kCutShort;
-  const auto content = bytes.subspan(sizeof head, size);
-  if (size != 0 && dataplane::hash_bytes(content) != head.value.content_hash) {
-    return RecordOutcome::kDamaged;
-  }
-  record = {head.kind, consensus::Instance{head.instance.get()},
-            static_cast<std::int64_t>(head.time_us.get()), from_wire(head.value), content};
-  bytes = bytes.subspan(sizeof head + size);
+  taken.earliest_us = earliest_us.value_or(
+      taken.time_us == record.time_us ? record.earliest_us : ArchiveRecord::kUnchecked);
+  record = taken;
+  bytes = rest;
   return RecordOutcome::kTaken;
 }
 
@@ -136,6 +172,14 @@ Status LogCursor::open_next_file() {
 }
 
 Result<const ArchiveRecord*> LogCursor::next() {
+  while (true) {
+    auto record = next_of_any_kind();
+    if (!record || *record == nullptr) return record;
+    if (last_.kind == ArchiveRecord::Kind::kValue && last_.instance >= first_) return record;
+  }
+}
+
+Result<const ArchiveRecord*> LogCursor::next_of_any_kind() {
   using Kind = ArchiveRecord::Kind;
   if (files_.empty()) return Error{folder_ + ": all of its files are missing"};
   while (true) {
@@ -145,12 +189,12 @@ Result<const ArchiveRecord*> LogCursor::next() {
       if (Status opened = open_next_file(); !opened) return opened.error();
     }
     std::span<const std::byte> rest = std::span{content_}.subspan(offset_);
-    ArchiveRecord record;
-    const RecordOutcome outcome = take_record(rest, record);
-    if (outcome == RecordOutcome::kDamaged) return damaged("is damaged");
-    if (outcome == RecordOutcome::kCutShort) {
-      if (file_->is_open && file_next_ == files_.size()) return nullptr;
-      return damaged("is cut short");
+    ArchiveRecord record = last_;
+    if (const RecordOutcome outcome = take_record(rest, record); outcome != RecordOutcome::kTaken) {
+      const bool is_short = outcome == RecordOutcome::kCutShort;
+      const bool is_newest = file_->is_open && file_next_ == files_.size();
+      if (is_newest && (is_short || is_torn_end(rest))) return nullptr;
+      return damaged(is_short ? "is cut short" : "is damaged");
     }
     const bool is_value = record.kind == Kind::kValue;
     const bool repeats_value =
@@ -160,9 +204,12 @@ Result<const ArchiveRecord*> LogCursor::next() {
       return damaged("does not continue this backup's log");
     }
     offset_ = content_.size() - rest.size();
-    last_ = record;
-    last_.time_us = time_us_ = std::max(time_us_, record.time_us);
-    if (is_value && record.instance >= first_) return &last_;
+    returned_ = last_ = record;
+    // Release 0.6 repeats a negated time at the end of a file if a crash has left nothing after it.
+    const bool was_set_back = record.time_us > 0 && record.time_us < time_us_ - kArchiveToleranceUs;
+    returned_.time_us = was_set_back ? record.time_us : std::max(time_us_, record.time_us);
+    if (record.earliest_us != ArchiveRecord::kNoTime) time_us_ = returned_.time_us;
+    if (record.instance + 1 >= first_) return &returned_;
   }
 }
 

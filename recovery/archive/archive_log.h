@@ -28,7 +28,15 @@ struct LogFileName {
   bool is_open = false;
 };
 
+/// A time counts as known if it can be late by no more than this.
+constexpr std::int64_t kArchiveToleranceUs = 1'000'000;
+
 struct ArchiveRecord {
+  // These are the special values of `earliest_us`.
+  static constexpr std::int64_t kUnchecked = 0;  // Release 0.6 took `time_us` from its own clock.
+  static constexpr std::int64_t kNoTime = 1;     // No majority of the clocks vouches for `time_us`.
+  static constexpr std::int64_t kUnwitnessed = 2;  // Nobody knows how late `time_us` is.
+
   enum class Kind : std::uint8_t {
     kValue = 1,
     // These repeat the last instance and its value, without the bytes. The value is Value{} if that
@@ -43,11 +51,15 @@ struct ArchiveRecord {
   std::int64_t time_us = 0;
   consensus::Value value = {};
   std::span<const std::byte> bytes = {};
+  /// The value, or for the other kinds the next value, was not decided before this time. It is
+  /// stored negated in a kTime ahead of the record, which release 0.6 skips as a time in the past.
+  std::int64_t earliest_us = kUnchecked;
 };
 
 void append_record(const ArchiveRecord& record, std::vector<std::byte>& out);
 enum class RecordOutcome : std::uint8_t { kTaken, kCutShort, kDamaged };
-/// Removes the first record from `bytes` if it is intact.
+/// Removes the first record from `bytes` if it is intact. `record` holds the previous one of the
+/// file, whose `earliest_us` still applies if the time is the same.
 RecordOutcome take_record(std::span<const std::byte>& bytes, ArchiveRecord& record);
 
 /// A file is finished when it has this size. No reader takes one that is twice as long.
@@ -59,9 +71,11 @@ class LogCursor {
   LogCursor(std::string folder, std::vector<LogFileName> files, consensus::Instance first);
 
   /// Returns the next kValue record, which is valid until the next call, or null at the end of the
-  /// log. Its time never goes back. An error names the damaged or missing file, or the gap, and
-  /// comes after all intact records before it. Do not call it again after an error.
+  /// log. Its time goes back only if a clock was set. An error names the damaged or missing file,
+  /// or the gap, and comes after all intact records before it. Do not call it again after an error.
   Result<const ArchiveRecord*> next();
+  /// Like next(), but returns records of all kinds, and also those of the instance before `first`.
+  Result<const ArchiveRecord*> next_of_any_kind();
   /// The time up to which the log has been read, or 0. At the end or after an error it can be later
   /// than that of the last value, because the log also notes that nothing was decided.
   std::int64_t time_us() const { return time_us_; }
@@ -81,6 +95,7 @@ class LogCursor {
   std::vector<std::byte> content_;
   std::size_t offset_ = 0;
   ArchiveRecord last_{.kind = ArchiveRecord::Kind::kEnd};
+  ArchiveRecord returned_;
   std::int64_t time_us_ = 0;
   bool is_at_gap_ = false;
 };

@@ -22,7 +22,7 @@ class ArchiveTest : public testing::Test {
   void SetUp() override {
     ASSERT_NE(mkdtemp(directory_.data()), nullptr);
     restart();
-    ASSERT_TRUE(writer_->begin_at(Instance{2}, 10));
+    ASSERT_TRUE(writer_->begin_at(Instance{2}, 10, 1));
     add_full(1);
     for (const std::uint64_t last : {4, 7, 10}) {
       write_through(last);
@@ -66,7 +66,7 @@ class ArchiveTest : public testing::Test {
   ArchiveListing listing() const { return ArchiveListing::read(directory_).value(); }
   /// Returns the last instance that can be read, followed by the error without the directory.
   std::string read_from(std::uint64_t next) const {
-    LogCursor cursor = Archive::open(directory_)->read_from(Instance{next});
+    LogCursor cursor = Archive::open(directory_)->back().read_from(Instance{next});
     auto record = cursor.next();
     for (; record && *record != nullptr; record = cursor.next(), ++next) {
       EXPECT_EQ((*record)->value.id.sequence, next);
@@ -96,9 +96,10 @@ TEST_F(ArchiveTest, IsReadFromAnyInstance) {
   EXPECT_TRUE(listing().is_end_restorable);
 }
 
-TEST_F(ArchiveTest, TimePassesWithoutValuesAndNeverGoesBack) {
-  LogCursor cursor = Archive::open(directory_)->read_from(Instance{11});
-  ASSERT_TRUE(writer_->note_time(5'007'000) && writer_->note_time(3) && writer_->finish_file());
+TEST_F(ArchiveTest, TimePassesWithoutValuesAndSmallStepsBackAreIgnored) {
+  LogCursor cursor = Archive::open(directory_)->back().read_from(Instance{11});
+  ASSERT_TRUE(writer_->note_time(5'007'000, 0) && writer_->note_time(4'900'000, 0) &&
+              writer_->finish_file());
   const auto end = cursor.next();
   ASSERT_TRUE(end && *end == nullptr);
   EXPECT_EQ(utc_text(cursor.time_us()), "1970-01-01T00:00:05.007Z");
@@ -162,7 +163,7 @@ TEST_F(ArchiveTest, OnlyWhatNoKeptMomentNeedsExpires) {
   add_full(3);
   add_full(4);
   const auto left_from = [this](std::int64_t oldest_us, std::size_t fulls_min) {
-    EXPECT_TRUE(remove_expired(directory_, oldest_us, fulls_min));
+    EXPECT_TRUE(remove_expired(directory_, oldest_us, 2'000, fulls_min));
     EXPECT_EQ(read_from(raw(listing().fulls.front().manifest.instance) + 1), "10");
     return std::pair<int, int>(listing().fulls.size(), listing().logs.size());
   };
@@ -179,7 +180,7 @@ TEST_F(ArchiveTest, OnlyWhatNoKeptMomentNeedsExpires) {
 TEST_F(ArchiveTest, ADamagedManifestHidesOnlyItsBackup) {
   add_full(4);
   replace("/full/40/manifest", {});
-  EXPECT_TRUE(remove_expired(directory_, 1'000, 0));
+  EXPECT_TRUE(remove_expired(directory_, 1'000, 2'000, 0));
   EXPECT_TRUE(listing().damage.at(0).starts_with(directory_ + "/full/40/manifest"));
   EXPECT_EQ(read_from(2), "10");
 }
@@ -210,9 +211,58 @@ TEST_F(ArchiveTest, TheLogOfADamagedBackupStaysWhileItsMomentsAreKept) {
   add_full(7);
   const std::vector<std::byte> manifest = content_of("/full/10/manifest");
   replace("/full/10/manifest", {});
-  EXPECT_TRUE(remove_expired(directory_, 69, 0));
+  EXPECT_TRUE(remove_expired(directory_, 69, 2'000, 0));
   replace("/full/10/manifest", manifest);
   EXPECT_EQ(read_from(2), "10");
+}
+
+TEST_F(ArchiveTest, AReaderStopsAtATornEndButReportsDamageBeforeIt) {
+  std::vector<std::byte> content = content_of(kOpenFile);
+  for (const std::byte filler : {std::byte{0}, std::byte{1}}) {
+    content.resize(content.size() + 100, filler);
+    replace(kOpenFile, content);
+    EXPECT_EQ(read_from(2), "10");
+  }
+  content[70] ^= std::byte{1};
+  replace(kOpenFile, content);
+  EXPECT_EQ(read_from(2), "7 /log/0000000003-8.open: is damaged at byte 66");
+}
+
+TEST_F(ArchiveTest, TheEarliestTimeOutlastsRestartsAndNewFiles) {
+  for (std::uint64_t i = 11; i <= 14; ++i) {
+    ASSERT_TRUE(writer_->append({.instance = Instance{i}, .time_us = 500, .earliest_us = 400}));
+    ASSERT_TRUE(i == 12 ? writer_->finish_file() : writer_->sync());
+    restart();
+    LogCursor cursor = Archive::open(directory_)->back().read_from(Instance{i});
+    EXPECT_EQ(cursor.next().value()->earliest_us, 400);
+  }
+}
+
+TEST_F(ArchiveTest, ABackupFromTheFutureExpiresWithTheNextOne) {
+  add_full(3);
+  add_full(4);
+  fs::rename(directory_ + "/full/30", directory_ + "/full/9000");
+  EXPECT_TRUE(remove_expired(directory_, 39, 100, 0));
+  EXPECT_EQ(listing().fulls.size(), 3U);
+  EXPECT_TRUE(remove_expired(directory_, 40, 100, 0));
+  EXPECT_EQ(listing().fulls.size(), 1U);
+}
+
+TEST_F(ArchiveTest, TwoHistoriesInOneDirectoryStayApart) {
+  const std::string copy = std::exchange(directory_, directory_ + "/new");
+  restart();
+  ASSERT_TRUE(writer_->begin_at(Instance{2}, 10));
+  add_full(3);
+  write_through(6);
+  directory_ = copy;
+  fs::copy(copy + "/new/log", copy + "/log");
+  EXPECT_EQ(read_from(8), "10");
+  fs::copy(copy + "/new/full", copy + "/full", fs::copy_options::recursive);
+  EXPECT_EQ(read_from(4), "6");
+  ASSERT_TRUE(fs::remove(copy + "/full/10/log-1"));  // Release 0.6 writes no such file.
+  const ArchiveListing older = Archive::open(copy)->front().listing();
+  EXPECT_EQ(older.fulls.size(), 1U);
+  EXPECT_EQ(older.logs.size(), 3U);
 }
 
 }  // namespace

@@ -42,7 +42,10 @@ Status ArchiveWriter::resume() {
   last_.reset();
   const auto listing = ArchiveListing::read(directory_);
   if (!listing) return listing.error();
-  if (listing->logs.empty()) return {};
+  if (listing->logs.empty()) {
+    if (!listing->fulls.empty()) name_.number = listing->fulls.back().log_number;
+    return {};
+  }
   name_ = listing->logs.back();
   const auto content = read_whole_file(path(), 2 * kArchiveFileBytes);
   if (!content) return content.error();
@@ -81,21 +84,34 @@ Status ArchiveWriter::begin_file(bool follows_gap) {
   file_ =
       dataplane::Descriptor(::open(path().c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
   if (file_.get() < 0) return fail();
-  buffer({ArchiveRecord::Kind::kTime, last_->instance, last_->time_us, last_->value});
+  repeat_last_as(ArchiveRecord::Kind::kTime);
   return sync_directory(directory_ + kLogFolder);
 }
 
-Status ArchiveWriter::begin_at(consensus::Instance first, std::int64_t time_us) {
+Status ArchiveWriter::begin_at(consensus::Instance first, std::int64_t time_us,
+                               std::uint64_t first_number) {
   if (Status finished = finish_file(); !finished) return finished;
   last_ = ArchiveRecord{.instance = first - 1, .time_us = time_us};
-  if (Status begun = begin_file(name_.number != 0); !begun) return begun;
+  const bool is_new = name_.number == 0;
+  if (is_new) name_.number = first_number - 1;
+  if (Status begun = begin_file(!is_new); !begun) return begun;
   return sync();
 }
 
-void ArchiveWriter::buffer(const ArchiveRecord& record) {
-  append_record(record, buffer_);
+/// The values of one mark share their times, so only the first of them stores `earliest_us`.
+void ArchiveWriter::buffer(ArchiveRecord record) {
+  const bool shares_times = record.kind == ArchiveRecord::Kind::kValue &&
+                            record.time_us == last_->time_us &&
+                            record.earliest_us == last_->earliest_us;
   last_ = record;
   last_->bytes = {};
+  if (shares_times) record.earliest_us = ArchiveRecord::kUnchecked;
+  append_record(record, buffer_);
+}
+
+void ArchiveWriter::repeat_last_as(ArchiveRecord::Kind kind) {
+  last_->kind = kind;
+  append_record(*last_, buffer_);
 }
 
 Status ArchiveWriter::append(const ArchiveRecord& record) {
@@ -108,8 +124,9 @@ Status ArchiveWriter::append(const ArchiveRecord& record) {
   return buffer_.size() >= kBufferBytes ? write_buffer() : Status();
 }
 
-Status ArchiveWriter::note_time(std::int64_t time_us) {
-  return append({ArchiveRecord::Kind::kTime, last_->instance, time_us, last_->value});
+Status ArchiveWriter::note_time(std::int64_t time_us, std::int64_t earliest_us) {
+  return append(
+      {ArchiveRecord::Kind::kTime, last_->instance, time_us, last_->value, {}, earliest_us});
 }
 
 Status ArchiveWriter::write_buffer() {
@@ -131,9 +148,7 @@ Status ArchiveWriter::sync() {
 
 Status ArchiveWriter::finish_file() {
   if (!name_.is_open) return {};
-  if (last_->kind != ArchiveRecord::Kind::kEnd) {
-    buffer({ArchiveRecord::Kind::kEnd, last_->instance, last_->time_us, last_->value});
-  }
+  if (last_->kind != ArchiveRecord::Kind::kEnd) repeat_last_as(ArchiveRecord::Kind::kEnd);
   if (Status synced = sync(); !synced) return synced;
   // The file is seldom read, and must not push a server's data out of the cache.
   posix_fadvise(file_.get(), 0, 0, POSIX_FADV_DONTNEED);

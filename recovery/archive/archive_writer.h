@@ -21,12 +21,14 @@ class ArchiveWriter {
   /// The last record, without its bytes. There is none if the log is empty or its last finished
   /// file is damaged, and then begin_at() must be called next.
   const std::optional<ArchiveRecord>& last() const { return last_; }
-  /// Continues with `first` in a new file, after a gap if there are earlier files.
-  Status begin_at(consensus::Instance first, std::int64_t time_us);
+  /// Continues with `first` in a new file, after a gap if there are earlier files. Otherwise that
+  /// file gets the number `first_number`.
+  Status begin_at(consensus::Instance first, std::int64_t time_us,
+                  std::uint64_t first_number = random_first_log_number());
   /// Takes the value of the instance after last().
   Status append(const ArchiveRecord& record);
   /// Records that nothing after last() had been decided at that time.
-  Status note_time(std::int64_t time_us);
+  Status note_time(std::int64_t time_us, std::int64_t earliest_us);
   /// Makes everything up to last() durable.
   Status sync();
   /// Syncs and finishes the current file, if there is one. The next record begins another.
@@ -37,7 +39,8 @@ class ArchiveWriter {
       : directory_(std::move(directory)), lock_(std::move(lock)) {}
   std::string path() const { return directory_ + kLogFolder + "/" + name_.text(); }
   Status begin_file(bool follows_gap);
-  void buffer(const ArchiveRecord& record);
+  void buffer(ArchiveRecord record);
+  void repeat_last_as(ArchiveRecord::Kind kind);
   Status write_buffer();
   Error fail();
 

@@ -16,9 +16,10 @@ using TakeBackup = std::function<Result<std::int64_t>(const std::string& directo
 /// The backup appears in one step once it is complete. A failed one leaves nothing behind.
 Status add_full_backup(const std::string& directory, const TakeBackup& take);
 
-/// Removes what no moment from `oldest_us` on needs. It leaves at least `fulls_min` full backups,
-/// so that a clock that jumps ahead does not erase the history. It does nothing while an Archive is
-/// open.
-Status remove_expired(const std::string& directory, std::int64_t oldest_us, std::size_t fulls_min);
+/// Removes what no moment from `oldest_us` to `now_us` needs. It leaves at least `fulls_min` full
+/// backups, so that a clock that jumps ahead does not erase the history. It does nothing while an
+/// Archive is open.
+Status remove_expired(const std::string& directory, std::int64_t oldest_us, std::int64_t now_us,
+                      std::size_t fulls_min);
 
 }  // namespace annulus::recovery

@@ -1,6 +1,7 @@
 // The fetcher of a continuous backup follows simulated acceptors through loss and power cuts.
 #include <gtest/gtest.h>
 
+#include <map>
 #include <memory>
 #include <string>
 
@@ -14,6 +15,7 @@ namespace {
 struct RecordedLog {
   recovery::ArchiveRecord last;
   consensus::OrderHistory history;
+  std::map<consensus::Instance, recovery::ArchiveRecord> records;
 };
 
 class BackupStage final : public dataplane::Stage {
@@ -22,7 +24,8 @@ class BackupStage final : public dataplane::Stage {
               dataplane::Transport& links, RecordedLog& log)
       : log_(log),
         fetcher_({.cluster = options.cluster, .epoch = options.epoch, .value_bytes_max = 65'536},
-                 members, links, clock_) {
+                 members, links, calendar_) {
+    clock_.error_ms = 7'200'000;
     fetcher_.continue_after(log.last);
   }
 
@@ -34,6 +37,7 @@ class BackupStage final : public dataplane::Stage {
       log_.history.append(record->value);
       log_.last = *record;
       log_.last.bytes = {};
+      log_.records[record->instance] = log_.last;
     }
     EXPECT_FALSE(fetcher_.has_other_history());
     return {0, now + kMillisecond};
@@ -44,6 +48,7 @@ class BackupStage final : public dataplane::Stage {
   RecordedLog& log_;
   Nanos now_ = 0;
   SimHostClock clock_{[this] { return now_; }};
+  tools::RecorderClock calendar_{clock_};
   tools::LogFetcher fetcher_;
 };
 
@@ -112,6 +117,44 @@ TEST_P(ContinuousBackupTest, OneThatStaysAwayLosesItsPlaceAndDelaysNoWrite) {
       bed_.run_until([&] { return client.submitted() > client.answered() + 20; }, 4 * kSecond));
   await_all_writes();
   EXPECT_GT(kept_from(), raw(log_.history.below()));
+}
+
+/// The backup's own clock is wrong throughout, and it is down while the values are decided.
+TEST(ContinuousBackupTimesTest, OnlyAMajorityOfTheAcceptorsVouchesForATime) {
+  RecordedLog log;
+  Testbed bed({.clients = 2, .log_blocks = 4'096, .starts_empty = true});
+  const SimHostClock right([&bed] { return bed.now(); });
+  const auto record_for_a_while = [&] {
+    bed.replace_client(1, [&log](const auto& options, const auto& members, auto& links) {
+      return std::make_unique<BackupStage>(options, members, links, log);
+    });
+    bed.run_for(kSecond);
+    bed.crash(Testbed::kFirstClient + 1);
+  };
+  for (const std::uint32_t host : bed.nodes()) bed.start_node(host);
+  record_for_a_while();
+  for (std::uint32_t restarts = 0; restarts <= 3; ++restarts) {
+    bed.run_for(2 * kSecond);
+    const consensus::Instance instance = bed.acceptor(0).acceptor().chosen_below();
+    bed.restart_client(0);
+    ASSERT_TRUE(bed.run_until([&] { return bed.acceptor(0).acceptor().chosen_below() > instance; },
+                              3 * kSecond));
+    const std::int64_t decided_us = right.calendar_us();
+    for (std::uint32_t host = 0; host < restarts; ++host) {
+      bed.run_for(kSecond);
+      bed.stop_node(host);
+      bed.start_node(host);
+    }
+    bed.run_for(2 * kSecond);
+    record_for_a_while();
+    ASSERT_TRUE(log.records.contains(instance)) << restarts;
+    const recovery::ArchiveRecord& record = log.records[instance];
+    constexpr std::int64_t kSlackUs = 100'000;
+    EXPECT_GT(record.time_us, decided_us - kSlackUs);
+    EXPECT_LT(record.earliest_us, decided_us + kSlackUs);
+    EXPECT_EQ(record.time_us < decided_us + kSlackUs, restarts < 3) << restarts;
+    EXPECT_EQ(record.earliest_us > decided_us - kSlackUs, restarts < 2) << restarts;
+  }
 }
 
 }  // namespace

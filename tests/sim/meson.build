@@ -75,6 +75,7 @@ if gtest.found() and not sanitized
   throughput_test = executable('throughput_test', files(
       '../../tools/cli/recorder/acceptor_poll.cc',
       '../../tools/cli/recorder/log_fetcher.cc',
+      '../../tools/cli/recorder/recorder_clock.cc',
       'continuous_backup_test.cc',
       'lagging_follower_test.cc',
       'workloads/load_client.cc',

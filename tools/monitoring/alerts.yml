@@ -198,6 +198,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The continuous backup of {{ $labels.job }} lacks more than the last minute"
+      - alert: AnnulusBackupFailing
+        expr: max by (job) (annulus_backup_failures) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} cannot take or remove full backups"
       - alert: AnnulusBackupGap
         expr: max by (job) (annulus_backup_gaps) > max by (job) (annulus_backup_gaps offset 1h)
         labels: {severity: warning}

@@ -62,6 +62,8 @@ struct NodeStatus {
   std::uint64_t floor = 0;
   std::int64_t clock_ahead_ms = 0;
   std::optional<LogStatus> log;
+  std::uint64_t backup_age_ms = 0;  // It is 0 unless a continuous backup has reported.
+  std::uint64_t backup_failures = 0;
 
   // Only a running replica has these, and the last two only if there are several groups.
   std::optional<std::uint64_t> position;

@@ -203,6 +203,8 @@ void map_json(JsonPlace at, NodeStatus& status) {
   at.key("coordinates", status.coordinates, status.coordinator.has_value());
   at.key("floor", status.floor, status.coordinator.has_value());
   at.key_if_set("clock_ahead_ms", status.clock_ahead_ms);
+  at.key_if_set("backup_age_ms", status.backup_age_ms);
+  at.key_if_set("backup_failures", status.backup_failures);
   at.key_if_set("log", status.log);
   at.key_if_set("position", status.position);
   at.key("recovering", status.recovering, status.position.has_value());

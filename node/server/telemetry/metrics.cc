@@ -85,6 +85,8 @@ constexpr Metric kMetrics[] = {
      "Age of the last moment that the continuous backup can restore; 0 if none has reported."},
     {"order", "backup_gaps", "log", "backup_gaps", "gauge", 1,
      "Gaps in the log that the continuous backup keeps."},
+    {"order", "backup_failures", "log", "backup_failures", "gauge", 1,
+     "Failed attempts in a row of the continuous backup to take or remove a full backup."},
     {"checkpoint", "held_instance", "", "checkpoint_instance", "gauge", 1,
      "The last instance that the replica's newest checkpoint includes."},
     {"cluster", "checkpoint_age_seconds", "", "checkpoint_age_seconds", "gauge", 1,

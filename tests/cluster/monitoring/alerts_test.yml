@@ -115,6 +115,8 @@ tests:
       - {series: 'annulus_backup_age_seconds{job="late",node="acceptor1"}', values: 0x70}
       - {series: 'annulus_backup_age_seconds{job="late",node="acceptor2"}', values: 1+60x70}
       - {series: 'annulus_backup_gaps{job="late",node="acceptor2"}', values: 0x30 1x40}
+      - {series: 'annulus_backup_failures{job="good",node="acceptor1"}', values: 0x60 1x10}
+      - {series: 'annulus_backup_failures{job="late",node="acceptor2"}', values: 0x30 1+1x40}
       - {series: 'annulus_backup_age_seconds{job="forgotten",node="acceptor1"}', values: 1x30 0x40}
     promql_expr_test:
       - expr: count by (job, alertname) (ALERTS{alertstate="firing",alertname=~"AnnulusBackup.*"})
@@ -122,4 +124,5 @@ tests:
         exp_samples:
           - {labels: '{job="late",alertname="AnnulusBackupBehind"}', value: 1}
           - {labels: '{job="late",alertname="AnnulusBackupGap"}', value: 1}
+          - {labels: '{job="late",alertname="AnnulusBackupFailing"}', value: 1}
           - {labels: '{job="forgotten",alertname="AnnulusBackupBehind"}', value: 1}

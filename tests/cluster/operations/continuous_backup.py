@@ -130,6 +130,10 @@ def begins(cluster):
                                    ("new", ["--continuous", "--keep", "7"], "is no period")):
         told = cluster.run(*single, cluster.directory / directory, *words, code=None)
         assert text in told, told
+    if not cluster.is_memif:  # There, a second one waits for the tunnel.
+        told = cluster.run(*single, cluster.directory / "second", "--continuous", code=1)
+        assert "is recording this cluster" in told, told
+    assert "backup has an age of" in cluster.run("cluster", "status", "--config", cluster.file)
 
 
 def is_killed(cluster):
@@ -211,6 +215,10 @@ def expires(cluster):
     cluster.record(keep="1s", every="1s")
     cluster.running["recorder"].said(f"{last.name} is damaged")
     eventually("old files go", lambda: not any(path.exists() for path in (*old, last)))
+    limit_files(cluster, LARGE // 2)
+    eventually("failed full backups are reported", lambda: cluster.metric("backup_failures"))
+    limit_files(cluster, -1)
+    eventually("the report ends", lambda: not cluster.metric("backup_failures"))
     expect(cluster.running.pop("recorder").stop(), 0)
     cluster.verify()
 

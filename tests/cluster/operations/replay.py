@@ -85,6 +85,10 @@ def damage_is_not_taken_for_the_end(backup):
 def mistakes_are_refused(backup):
     def refusal(*words):
         return run(backup.program, *words, code=1)
+    period = re.search(r"restore (\S+) to (\S+)",
+                       run(backup.program, "backup", "verify", backup.path))
+    for end in (*period.groups(), "@" + backup.fulls()[0].name):
+        backup.extract("--time", end)
     backup.extract("--latest")
     assert "holds a backup already" in refusal("backup", "extract", backup.path, "--latest",
                                                "--to", backup.extracted)

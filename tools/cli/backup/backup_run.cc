@@ -40,11 +40,11 @@ constexpr const char* kMayLackMemory =
     "only when `cluster status` is healthy and each such replica has as much memory free as its "
     "state takes";
 
-std::string utc_now() {
-  const std::time_t now = std::time(nullptr);
+std::string utc_seconds_text(std::int64_t time_us) {
+  const std::time_t seconds = time_us / 1'000'000;
   std::tm parts{};
   std::array<char, 32> text{};
-  std::strftime(text.data(), text.size(), "%FT%TZ", gmtime_r(&now, &parts));
+  std::strftime(text.data(), text.size(), "%FT%TZ", gmtime_r(&seconds, &parts));
   return text.data();
 }
 
@@ -151,11 +151,13 @@ Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
     is_hopeless_ = true;
     return newer;
   }
-  time_us_ = consensus::system_host_clock().calendar_us();
+  const consensus::HostClock& host = consensus::system_host_clock();
+  time_us_ =
+      arguments_.clock_base_us ? *arguments_.clock_base_us + host.steady_us() : host.calendar_us();
   manifest_ = {.release = arguments_.release,
                .cluster = config_.cluster.id,
                .instance = attempt.instance(),
-               .time = utc_now(),
+               .time = utc_seconds_text(time_us_),
                .had_quorum = !plan.acceptors.empty(),
                .settings = RecordedSettings::of_state(config_.cluster)};
   std::string names;

@@ -19,6 +19,8 @@ struct BackupArguments {
   std::uint32_t seconds = 60;
   bool without_quorum = false;
   std::string release;
+  /// The calendar time minus the steady clock, if a better one is known than this machine's.
+  std::optional<std::int64_t> clock_base_us = {};
 };
 
 /// Fails unless the file's cluster can be backed up while it runs, and its secret can be read.

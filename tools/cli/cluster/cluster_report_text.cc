@@ -99,6 +99,25 @@ void print_wrong_clocks(const std::vector<NodeReport>& nodes) {
   }
 }
 
+/// An acceptor that the backup cannot reach reports too high an age, so the lowest one counts.
+static void print_backup_age(const std::vector<NodeReport>& nodes) {
+  constexpr std::uint64_t kBehindMs = 60'000;
+  const NodeStatus* best = nullptr;
+  for (const NodeReport& node : nodes) {
+    if (node.told.backup_age_ms == 0) continue;
+    if (best == nullptr || node.told.backup_age_ms < best->backup_age_ms) best = &node.told;
+  }
+  if (best == nullptr) return;
+  std::printf("the continuous backup has an age of %.1f s\n",
+              static_cast<double>(best->backup_age_ms) / 1'000);
+  if (best->backup_age_ms > kBehindMs) {
+    std::puts("warning: the continuous backup is behind; start it, or read its log");
+  }
+  if (best->backup_failures != 0) {
+    std::puts("warning: the continuous backup fails to take or remove full backups; read its log");
+  }
+}
+
 void print_report(const ClusterReport& report) {
   std::printf("%s\n", report_summary(report).c_str());
   std::printf("configuration %u, in force from instance %llu\n", report.members.epoch,
@@ -114,6 +133,7 @@ void print_report(const ClusterReport& report) {
   for (const std::string& warning : report.warnings()) {
     std::printf("warning: %s\n", warning.c_str());
   }
+  print_backup_age(report.nodes);
   print_wrong_clocks(report.nodes);
   print_stop_risks(report);
   for (const auto& [name, answer] : report.memberships) {

@@ -1,15 +1,41 @@
 #include "tools/cli/recorder/acceptor_poll.h"
 
 #include <algorithm>
+#include <cstring>
+#include <functional>
+
+#include "consensus/acceptor/backup_witness.h"
 
 namespace annulus::tools {
 
 using consensus::Instance;
 
+namespace {
+
+/// The last time at which the acceptor had not accepted the instance. Without a tail, the time at
+/// which it learned of the decision has to do.
+std::optional<Nanos> unaccepted_at(const AcceptorPoll::Answer& answer, Instance instance) {
+  Nanos at = answer.asked_at;
+  std::uint32_t earlier_ms = answer.tail ? answer.tail->pending_ms.get() : 0;
+  if (instance < answer.chosen_below) {
+    std::size_t mark = 0;
+    while (mark + 1 < answer.times.size() && answer.times[mark].below <= raw(instance)) ++mark;
+    if (!answer.tail && instance < answer.first_mark_below) return std::nullopt;
+    at -= static_cast<Nanos>(answer.times[mark].age_us.get()) * kMicrosecond;
+    if (answer.tail) earlier_ms = answer.tail->accepted_ms[mark];
+  }
+  if (earlier_ms == consensus::BackupAnswerTail::kUnknown) return std::nullopt;
+  return at - earlier_ms * kMillisecond;
+}
+
+}  // namespace
+
 void AcceptorPoll::tick(const BackupStanding& standing, Instance next, Nanos now,
                         consensus::Effects& effects) {
   std::erase_if(answers_,
                 [now](const Answer& each) { return now - each.asked_at > kAnswerLifetime; });
+  if (answers_.empty()) rounds_ = 0;
+  if (has_majority()) refused_since_ = kNever;
   if (now < ask_at_) return;
   ask_at_ = now + kInterval;
   ++rounds_;
@@ -22,7 +48,13 @@ void AcceptorPoll::tick(const BackupStanding& standing, Instance next, Nanos now
     const consensus::BackupAsk ask{static_cast<std::uint64_t>(now), raw(needed), raw(next),
                                    std::min(standing.age_us, consensus::kBackupAgeEnd - 1),
                                    standing.gaps};
-    effects.send_now(acceptor.endpoint, consensus::MessageType::kBackupAsk, ask).is_datagram = true;
+    const consensus::BackupAskTail tail{standing.backup, standing.failures};
+    consensus::Outgoing& out =
+        effects.send_now(acceptor.endpoint, consensus::MessageType::kBackupAsk,
+                         sizeof ask + (has_tails() ? sizeof tail : 0));
+    out.is_datagram = true;
+    std::memcpy(out.message(), &ask, sizeof ask);
+    if (has_tails()) std::memcpy(out.message() + sizeof ask, &tail, sizeof tail);
   }
 }
 
@@ -31,6 +63,19 @@ void AcceptorPoll::on_answer(const consensus::Received& in, Nanos now) {
   if (m.asked_at > static_cast<std::uint64_t>(now)) return;
   const auto times = consensus::entries<consensus::DecisionTime>(m, m.count);
   unanswered_ = 0;
+  const consensus::BackupAnswerTail* const tail = backup_tail(m, in.frame.message.size());
+  if (tail == nullptr && has_tails()) return;
+  if (tail != nullptr && tail->serves_another != 0) {
+    // The other backup may have just been stopped in favor of this one.
+    refused_since_ = std::min(refused_since_, now);
+    is_refused_ = static_cast<Nanos>(m.asked_at.get()) - refused_since_ >
+                  consensus::BackupWitness::kTakeoverAfter + kSecond;
+    return;
+  }
+  const Answer* const before = answer_of(in.from);
+  const bool is_first = before == nullptr || before->epoch != in.frame.header->sender_epoch;
+  const Instance first_mark_below =
+      is_first ? Instance{times.front().below.get()} : before->first_mark_below;
   std::erase_if(answers_, [&in](const Answer& each) { return each.from == in.from; });
   answers_.push_back({.from = in.from,
                       .node = in.sender(),
@@ -39,7 +84,9 @@ void AcceptorPoll::on_answer(const consensus::Received& in, Nanos now) {
                       .received_at = now,
                       .kept_from = Instance{m.kept_from.get()},
                       .chosen_below = Instance{m.chosen_below.get()},
-                      .times = {times.begin(), times.end()}});
+                      .times = {times.begin(), times.end()},
+                      .tail = tail != nullptr ? std::optional(*tail) : std::nullopt,
+                      .first_mark_below = first_mark_below});
 }
 
 const AcceptorPoll::Answer* AcceptorPoll::answer_of(const dataplane::Endpoint& acceptor) const {
@@ -55,8 +102,7 @@ Instance AcceptorPoll::chosen_below() const {
 
 Instance AcceptorPoll::timed_below() const {
   // The first to answer may have restarted, and so have forgotten the times.
-  constexpr std::int64_t kRoundsForAll = 25;
-  if (!has_all() && rounds_ < kRoundsForAll) return {};
+  if (!has_all() && is_starting()) return {};
   Instance below = chosen_below();
   for (const Answer& each : answers_) {
     const Instance told{each.times.back().below.get()};
@@ -76,9 +122,16 @@ Nanos AcceptorPoll::decided_at(Instance instance, Nanos now) const {
   return at;
 }
 
-std::optional<Nanos> AcceptorPoll::undecided_at(Instance next) const {
-  if (!has_majority() || chosen_below() != next) return std::nullopt;
-  return std::ranges::min_element(answers_, {}, &Answer::asked_at)->asked_at;
+/// One acceptor is not enough, because it may have been frozen or cut off while the others decided.
+std::optional<Nanos> AcceptorPoll::undecided_at(Instance instance) const {
+  std::vector<Nanos> times;
+  times.reserve(answers_.size());
+  for (const Answer& each : answers_) {
+    if (const std::optional<Nanos> at = unaccepted_at(each, instance)) times.push_back(*at);
+  }
+  if (std::ssize(times) < members_.majority()) return std::nullopt;
+  std::ranges::sort(times, std::greater());
+  return times[static_cast<std::size_t>(members_.majority()) - 1];
 }
 
 }  // namespace annulus::tools

@@ -16,6 +16,8 @@ struct BackupStanding {
   consensus::Instance last{};
   std::uint64_t age_us = 0;
   std::uint32_t gaps = 0;
+  std::uint64_t backup = 0;  // See BackupAskTail for these two.
+  std::uint32_t failures = 0;
 };
 
 class AcceptorPoll {
@@ -32,6 +34,10 @@ class AcceptorPoll {
     consensus::Instance kept_from{};
     consensus::Instance chosen_below{};
     std::vector<consensus::DecisionTime> times;
+    std::optional<consensus::BackupAnswerTail> tail;
+    /// The first mark that an acceptor tells may stand for all that it did not witness. Only a tail
+    /// says whether it does.
+    consensus::Instance first_mark_below{};
   };
 
   /// `members` outlives it.
@@ -47,6 +53,10 @@ class AcceptorPoll {
   const Answer* answer_of(const dataplane::Endpoint& acceptor) const;
   bool has_majority() const { return std::ssize(answers_) >= members_.majority(); }
   bool has_all() const { return answers_.size() >= members_.acceptors.size(); }
+  /// The first answers are so recent that more may follow.
+  bool is_starting() const { return rounds_ < kRoundsForAll; }
+  /// The acceptors go on serving another backup.
+  bool is_refused() const { return is_refused_; }
   /// Counts rounds of questions, so that a pause of this process does not look like silence.
   Nanos silence() const { return unanswered_ * kInterval; }
 
@@ -55,14 +65,20 @@ class AcceptorPoll {
   consensus::Instance timed_below() const;
   /// The earliest time at which an acceptor knew the instance to be decided, or else `now`.
   Nanos decided_at(consensus::Instance instance, Nanos now) const;
-  /// A recent time at which a majority knew of no decision from `next` on.
-  std::optional<Nanos> undecided_at(consensus::Instance next) const;
+  /// The last time at which the instance cannot have been decided, if a majority has witnessed one.
+  std::optional<Nanos> undecided_at(consensus::Instance instance) const;
 
  private:
+  static constexpr std::int64_t kRoundsForAll = 25;
+
+  bool has_tails() const { return members_.versions.level() >= consensus::kBackupTailLevel; }
+
   const consensus::Configuration& members_;
   std::vector<Answer> answers_;
   Nanos ask_at_ = 0;
-  std::int64_t rounds_ = 0;
+  std::int64_t rounds_ = 0;  // since there have been answers
+  Nanos refused_since_ = kNever;
+  bool is_refused_ = false;
   std::int64_t unanswered_ = 0;
 };
 

@@ -23,14 +23,16 @@ constexpr std::size_t kValuesPerPull = 32;
 }  // namespace
 
 LogFetcher::LogFetcher(const Options& options, consensus::Configuration members,
-                       dataplane::Transport& links, const consensus::HostClock& clock)
+                       dataplane::Transport& links, RecorderClock& clock)
     : fingerprint_(options.fingerprint),
       members_(std::move(members)),
       links_(links),
       clock_(clock),
       buffers_(kWindow + 1, options.value_bytes_max),
       port_(links_, {.cluster = options.cluster, .epoch = options.epoch, .handshake = &handshake_},
-            members_, options.value_bytes_max) {}
+            members_, options.value_bytes_max) {
+  clock_.poll().on_configuration(members_);
+}
 
 void LogFetcher::continue_after(const recovery::ArchiveRecord& last) {
   next_ = last.instance + 1;
@@ -46,6 +48,8 @@ void LogFetcher::wait() {
 
 Status LogFetcher::step(const BackupStanding& standing) {
   is_idle_ = receive() == 0;
+  clock_.update();
+  clock_.poll().poll(now_, effects_);
   poll_.tick(standing, next_, now_, effects_);
   if (poll_.timed_below() <= wanted_) waiting_since_ = now_;
   if (!is_source_good()) choose_source();
@@ -62,15 +66,16 @@ Status LogFetcher::step(const BackupStanding& standing) {
 }
 
 std::size_t LogFetcher::receive() {
-  const std::span<consensus::Received> burst = port_.receive(clock_.steady_us() * kMicrosecond);
+  const std::span<consensus::Received> burst = port_.receive(clock_.steady_now());
   // In this order, a pause of the process can only make a value seem later than it was.
-  now_ = clock_.steady_us() * kMicrosecond;
-  calendar_offset_us_ = clock_.calendar_us() - now_ / kMicrosecond;
+  now_ = clock_.steady_now();
   for (const consensus::Received& in : burst) {
+    clock_.poll().on_frame(in);
     if (in.type == MessageType::kValue) on_value(in);
     if (in.type == MessageType::kConfiguration) {
       consensus::Configuration heard = consensus::decode(in.frame.message, members_);
       if (heard.epoch > members_.epoch) members_ = std::move(heard);
+      clock_.poll().on_configuration(members_);
     }
     if (in.type != MessageType::kBackupAnswer) continue;
     if (consensus::message<consensus::BackupAnswer>(in.frame).fingerprint == fingerprint_) {
@@ -112,7 +117,7 @@ bool LogFetcher::is_source_good() const {
 /// It begins with the last acceptor, which is the least likely to coordinate.
 void LogFetcher::choose_source() {
   source_.reset();
-  if (poll_.timed_below() == Instance{}) return;
+  if (poll_.timed_below() == Instance{} || (poll_.is_starting() && !clock_.is_known())) return;
   const std::size_t count = members_.acceptors.size();
   for (std::size_t tried = 0; tried < count && !source_; ++tried) {
     const consensus::Member& acceptor = members_.acceptors[count - 1 - source_turn_++ % count];
@@ -154,19 +159,28 @@ std::optional<recovery::ArchiveRecord> LogFetcher::next() {
     if (instance < next_) continue;
     ++next_;
     recent_bytes_ = std::max(last_.value().bytes, recent_bytes_ - recent_bytes_ / 16);
-    return recovery::ArchiveRecord{
-        .instance = instance,
-        .time_us = poll_.decided_at(instance, now_) / kMicrosecond + calendar_offset_us_,
-        .value = last_.value(),
-        .bytes = last_.bytes().bytes()};
+    return recovery::ArchiveRecord{.instance = instance,
+                                   .time_us = clock_.calendar_us(poll_.decided_at(instance, now_)),
+                                   .value = last_.value(),
+                                   .bytes = last_.bytes().bytes(),
+                                   .earliest_us = earliest_us(instance)};
   }
   return std::nullopt;
 }
 
+std::int64_t LogFetcher::earliest_us(Instance instance) const {
+  using recovery::ArchiveRecord;
+  if (!clock_.is_known()) return ArchiveRecord::kNoTime;
+  const std::optional<Nanos> at = poll_.undecided_at(instance);
+  return std::max(at ? clock_.calendar_us(*at) : 0, ArchiveRecord::kUnwitnessed);
+}
+
 std::optional<std::int64_t> LogFetcher::complete_at_us() const {
   const std::optional<Nanos> at = poll_.undecided_at(next_);
-  if (!at || !is_following()) return std::nullopt;
-  return *at / kMicrosecond + calendar_offset_us_;
+  if (!at || !is_following() || poll_.chosen_below() != next_) return std::nullopt;
+  // An old time in the log would look like a clock that was set back.
+  if ((now_ - *at) / kMicrosecond > recovery::kArchiveToleranceUs) return std::nullopt;
+  return clock_.calendar_us(*at);
 }
 
 }  // namespace annulus::tools

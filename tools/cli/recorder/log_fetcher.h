@@ -7,11 +7,11 @@
 #include <optional>
 #include <string>
 
-#include "consensus/clock/host_clock.h"
 #include "consensus/wire/assembly.h"
 #include "consensus/wire/version_handshake.h"
 #include "recovery/archive/archive_log.h"
 #include "tools/cli/recorder/acceptor_poll.h"
+#include "tools/cli/recorder/recorder_clock.h"
 
 namespace annulus::tools {
 
@@ -26,7 +26,7 @@ class LogFetcher {
 
   /// The links and the clock outlive it.
   LogFetcher(const Options& options, consensus::Configuration members, dataplane::Transport& links,
-             const consensus::HostClock& clock);
+             RecorderClock& clock);
   LogFetcher(const LogFetcher&) = delete;
   LogFetcher& operator=(const LogFetcher&) = delete;
 
@@ -59,11 +59,12 @@ class LogFetcher {
   bool is_source_good() const;
   void choose_source();
   void pull();
+  std::int64_t earliest_us(consensus::Instance instance) const;
 
   const std::uint64_t fingerprint_;
   consensus::Configuration members_;
   dataplane::Transport& links_;
-  const consensus::HostClock& clock_;
+  RecorderClock& clock_;
   dataplane::BufferPool buffers_;
   consensus::VersionHandshake handshake_;
   consensus::Port port_;
@@ -72,7 +73,6 @@ class LogFetcher {
   std::string refusal_;  // why an acceptor cannot be used
   Nanos now_ = 0;
   bool is_idle_ = false;  // The last step has received nothing.
-  std::int64_t calendar_offset_us_ = 0;
 
   std::optional<AcceptorPoll::Answer> source_;  // as of when it was chosen
   std::size_t source_turn_ = 0;

@@ -1,14 +1,18 @@
 #include "tools/cli/recorder/recorder.h"
 
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
+#include <filesystem>
 
 #include "consensus/clock/host_clock.h"
+#include "dataplane/hash.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/threads.h"
 #include "node/assembly/recorded_settings.h"
@@ -30,7 +34,14 @@ constexpr Nanos kFullPauseMax = 600 * kSecond;
 constexpr Nanos kSourceAwaited = 5 * kSecond;
 constexpr std::int64_t kSecondUs = 1'000'000;
 
-std::int64_t calendar_now_us() { return consensus::system_host_clock().calendar_us(); }
+/// A backup is known by its place, so that a copy of its directory counts as another one.
+std::uint64_t backup_identity(const std::string& directory) {
+  std::array<char, 256> host{};
+  gethostname(host.data(), host.size() - 1);
+  std::error_code ignored;
+  const std::string place = host.data() + std::filesystem::canonical(directory, ignored).string();
+  return dataplane::hash_bytes(std::as_bytes(std::span{place}));
+}
 
 void log_event(const std::string& text) {
   std::printf("%s\n", text.c_str());
@@ -44,12 +55,13 @@ class Upkeep {
       : arguments_(arguments), schedule_(schedule) {}
 
   /// Starts what is due. Returns true when that has ended, since the directory may have changed.
-  bool poll(bool wants_full, Nanos now);
+  bool poll(bool wants_full, Nanos now, const RecorderClock& calendar, std::int64_t restorable_us);
+  std::uint32_t failures() const { return failed_fulls_ + failed_removals_; }
   /// Returns false if a full backup is under way, which cannot be interrupted.
   bool join();
 
  private:
-  Status work() const;
+  Status work(std::int64_t base_us, std::int64_t now_us) const;
 
   const BackupArguments& arguments_;
   const RecorderSchedule& schedule_;
@@ -60,27 +72,33 @@ class Upkeep {
   Nanos full_pause_ = kSecond;
   Nanos full_at_ = 0;
   Nanos expire_at_ = 0;
+  std::uint32_t failed_fulls_ = 0;  // Both count since the last success.
+  std::uint32_t failed_removals_ = 0;
 };
 
-Status Upkeep::work() const {
+Status Upkeep::work(std::int64_t base_us, std::int64_t now_us) const {
   if (!takes_full_) {
     return recovery::remove_expired(
-        arguments_.directory, calendar_now_us() - schedule_.keep_seconds * kSecondUs,
+        arguments_.directory, now_us - schedule_.keep_seconds * kSecondUs, now_us,
         static_cast<std::size_t>(schedule_.keep_seconds / schedule_.full_every_seconds));
   }
-  return recovery::add_full_backup(arguments_.directory, [this](const std::string& directory) {
+  return recovery::add_full_backup(arguments_.directory, [&](const std::string& directory) {
     BackupArguments full = arguments_;
     full.directory = directory;
+    full.clock_base_us = base_us;
     return take_backup(full);
   });
 }
 
-bool Upkeep::poll(bool wants_full, Nanos now) {
+bool Upkeep::poll(bool wants_full, Nanos now, const RecorderClock& calendar,
+                  std::int64_t restorable_us) {
   if (has_ended_.exchange(false)) {
     if (thread_.joinable()) thread_.join();
     if (!outcome_)
       log_event((takes_full_ ? "warning: the full backup has failed: " : "warning: ") +
                 outcome_.error().message);
+    std::uint32_t& failed = takes_full_ ? failed_fulls_ : failed_removals_;
+    failed = outcome_ ? 0 : failed + 1;
     expire_at_ = takes_full_ ? now : now + kExpireEvery;
     if (takes_full_) {
       full_pause_ = outcome_ ? kSecond : std::min(2 * full_pause_, kFullPauseMax);
@@ -90,9 +108,13 @@ bool Upkeep::poll(bool wants_full, Nanos now) {
   }
   if (thread_.joinable() || (now < expire_at_ && (!wants_full || now < full_at_))) return false;
   takes_full_ = now < expire_at_;
-  const Status started =
-      dataplane::start_background_thread(thread_, "full-backup", "for full backups", [this] {
-        outcome_ = work();
+  const std::int64_t base_us = calendar.base_us();
+  // This machine's clock alone must not expire anything.
+  const std::int64_t now_us =
+      std::min(calendar.now_us(), calendar.is_known() ? INT64_MAX : restorable_us);
+  const Status started = dataplane::start_background_thread(
+      thread_, "full-backup", "for full backups", [this, base_us, now_us] {
+        outcome_ = work(base_us, now_us);
         has_ended_ = true;
       });
   if (!started) {
@@ -147,13 +169,16 @@ class Recorder {
   Upkeep& upkeep_;
   const StopSignals signals_;
   dataplane::TscClock clock_;
+  RecorderClock calendar_{consensus::system_host_clock()};
+  const Nanos started_at_ = calendar_.steady_now();
   std::vector<std::string> settings_;
   recovery::ArchiveListing listing_;
-  BackupStanding standing_;
+  BackupStanding standing_{.backup = backup_identity(arguments_.directory)};
   std::int64_t restorable_us_ = 0;
   Nanos lost_since_ = kNever;  // No acceptor has been able to continue the log since then.
   Nanos finish_at_ = 0;
   std::string warning_;  // the last one, until the log grows again
+  bool lacks_time_ = false;
   bool is_hopeless_ = false;
 };
 
@@ -165,7 +190,8 @@ Status Recorder::run() {
     if (std::exchange(warning_, outcome.error().message) != outcome.error().message) {
       log_event("warning: the log is not being recorded: " + warning_);
     }
-    upkeep_.poll(false, clock_.now());  // What expires may free a full disk.
+    // What expires may free a full disk.
+    upkeep_.poll(false, clock_.now(), calendar_, restorable_us_);
     // It keeps asking silent acceptors, so that they know of it before they trim after a restart.
     if (signals_.wait(clock_.now() < retry_at ? 1'000 : 0)) return {};
   }
@@ -195,7 +221,7 @@ Status Recorder::record() {
   const ClusterConfig& cluster = config->cluster;
   LogFetcher fetcher(
       {cluster.id, fingerprint(cluster), dataplane::random_epoch(), cluster.limits.value_bytes},
-      client_configuration(cluster), **links, consensus::system_host_clock());
+      client_configuration(cluster), **links, calendar_);
   if (writer_.last()) fetcher.continue_after(*writer_.last());
   lost_since_ = kNever;
   finish_at_ = clock_.now() + kFinishFileEvery;
@@ -210,9 +236,23 @@ Status Recorder::record() {
 
 Status Recorder::fetch(LogFetcher& fetcher) {
   fetcher.wait();
-  standing_.age_us =
-      static_cast<std::uint64_t>(std::max<std::int64_t>(calendar_now_us() - restorable_us_, 0));
+  // A backup that has nothing to restore yet ages from its start.
+  const std::int64_t since_us =
+      restorable_us_ != 0 ? restorable_us_ : calendar_.calendar_us(started_at_);
+  standing_.age_us = static_cast<std::uint64_t>(std::abs(calendar_.now_us() - since_us));
+  standing_.failures = upkeep_.failures();
   if (Status stepped = fetcher.step(standing_); !stepped) return stepped;
+  if (fetcher.poll().is_refused()) {
+    is_hopeless_ = true;
+    return Error{arguments_.directory +
+                 ": another continuous backup is recording this cluster, which can have only one. "
+                 "Stop that one first, or copy its directory instead"};
+  }
+  if (calendar_.take_step() && writer_.last()) {
+    // The times that the clocks have skipped must not look like an idle period.
+    Status noted = writer_.note_time(writer_.last()->time_us, recovery::ArchiveRecord::kNoTime);
+    if (!noted) return noted;
+  }
   while (const auto record = fetcher.next()) {
     if (Status appended = writer_.append(*record); !appended) return appended;
   }
@@ -220,7 +260,10 @@ Status Recorder::fetch(LogFetcher& fetcher) {
     return refuse("holds other commands than the cluster, which was created anew or set back");
   }
   if (Status found = find_place(fetcher); !found) return found;
-  if (!upkeep_.poll(fetcher.is_following() && wants_full(), clock_.now())) return {};
+  if (!upkeep_.poll(fetcher.is_following() && wants_full(), clock_.now(), calendar_,
+                    restorable_us_)) {
+    return {};
+  }
   return list();
 }
 
@@ -251,7 +294,7 @@ Status Recorder::find_place(LogFetcher& fetcher) {
       !(std::ranges::all_of(poll.answers(), has_trimmed) && (poll.has_all() || has_waited))) {
     return {};
   }
-  if (Status begun = writer_.begin_at(first, calendar_now_us()); !begun) return begun;
+  if (Status begun = writer_.begin_at(first, calendar_.now_us()); !begun) return begun;
   if (last) {
     log_event("warning: the backup has a gap from " + recovery::utc_text(last->time_us) +
               " until the next full backup, because the acceptors no longer have instance " +
@@ -268,7 +311,15 @@ Status Recorder::find_place(LogFetcher& fetcher) {
 Status Recorder::sync(const LogFetcher& fetcher) {
   const std::optional<std::int64_t> complete_at_us = fetcher.complete_at_us();
   if (complete_at_us) {
-    if (Status noted = writer_.note_time(*complete_at_us); !noted) return noted;
+    Status noted = writer_.note_time(
+        *complete_at_us, calendar_.is_known() ? *complete_at_us : recovery::ArchiveRecord::kNoTime);
+    if (!noted) return noted;
+  }
+  const bool lacks_time = fetcher.is_following() && !calendar_.is_known();
+  if (!std::exchange(lacks_time_, lacks_time) && lacks_time) {
+    log_event(
+        "warning: the log is recorded without times, because no majority of the acceptors' clocks "
+        "agrees; start the missing servers, or correct the clocks");
   }
   const bool finishes = clock_.now() >= finish_at_;
   if (finishes) finish_at_ = clock_.now() + kFinishFileEvery;
@@ -299,9 +350,7 @@ Status Recorder::list() {
   return {};
 }
 
-/// A backup that has nothing to restore yet ages from its start.
 void Recorder::note_durable() {
-  if (restorable_us_ == 0) restorable_us_ = calendar_now_us();
   if (!writer_.last()) return;
   standing_.last = writer_.last()->instance;
   if (listing_.is_end_restorable) restorable_us_ = writer_.last()->time_us;
@@ -311,7 +360,7 @@ bool Recorder::wants_full() const {
   if (!listing_.is_end_restorable) return true;
   const recovery::FullBackup& newest = listing_.fulls.back();
   return newest.manifest.settings != settings_ ||
-         std::abs(calendar_now_us() - newest.time_us) >= schedule_.full_every_seconds * kSecondUs;
+         std::abs(calendar_.now_us() - newest.time_us) >= schedule_.full_every_seconds * kSecondUs;
 }
 
 }  // namespace

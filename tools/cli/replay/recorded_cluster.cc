@@ -1,5 +1,7 @@
 #include "tools/cli/replay/recorded_cluster.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <sstream>
 
@@ -65,6 +67,10 @@ Result<ClusterConfig> recorded_cluster(const recovery::Manifest& manifest,
          .partitions = is_split ? consensus::kAllPartitions : group.partitions});
   }
   return cluster;
+}
+
+std::uint64_t machine_memory_mb() {
+  return static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE)) >> 20U;
 }
 
 }  // namespace annulus::tools

@@ -1,7 +1,5 @@
 #include "tools/cli/replay/replay.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <array>
 #include <cinttypes>
@@ -15,31 +13,22 @@ namespace {
 
 constexpr std::chrono::seconds kReplayProgressEvery{10};
 
-std::string restorable_text(consensus::Instance last, std::int64_t time_us) {
-  return recovery::utc_text(time_us) + " (--before " + position_text(last + 1, 0) + ")";
-}
-
 /// The text has milliseconds, and must not name a time before the backup.
-std::string restorable_text(const recovery::FullBackup& full) {
+std::string full_moment_text(const recovery::FullBackup& full) {
   return restorable_text(full.manifest.instance, full.time_us + 999);
 }
 
 }  // namespace
 
-Result<std::unique_ptr<Replay>> Replay::open(const std::string& directory) {
-  auto archive = recovery::Archive::open(directory);
-  if (!archive) return archive.error();
-  for (const std::string& what : archive->listing().damage) {
+Result<std::unique_ptr<Replay>> Replay::open(recovery::Archive archive) {
+  for (const std::string& what : archive.listing().damage) {
     std::fprintf(stderr, "warning: %s\n", what.c_str());
   }
-  // The log sets the memory limits, so each service reserves all that this machine could give it.
-  const auto machine_bytes =
-      static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
   // Replicas replay old commands with their newest settings too, such as a later `skip`.
-  auto cluster = recorded_cluster(archive->listing().fulls.back().manifest, machine_bytes >> 20U);
-  if (!cluster) return Error{directory + ": " + cluster.error().message};
-  return std::unique_ptr<Replay>(
-      new Replay(std::move(archive).value(), std::move(cluster).value()));
+  const recovery::FullBackup& newest = archive.listing().fulls.back();
+  auto cluster = recorded_cluster(newest.manifest, machine_memory_mb());
+  if (!cluster) return Error{newest.directory + ": " + cluster.error().message};
+  return std::unique_ptr<Replay>(new Replay(std::move(archive), std::move(cluster).value()));
 }
 
 Status Replay::load(const recovery::FullBackup& full) {
@@ -54,8 +43,8 @@ Status Replay::load(const recovery::FullBackup& full) {
 Status Replay::load_before(const Moment& moment) {
   std::string later;
   for (auto full = fulls().rbegin(); full != fulls().rend(); ++full) {
-    if (!moment.follows(full->manifest.instance, full->time_us)) {
-      later = ". The first moment that can be restored is " + restorable_text(*full);
+    if (full->manifest.instance >= moment.instance) {
+      later = ". The first moment that can be restored is " + full_moment_text(*full);
       continue;
     }
     const Status loaded = load(*full);
@@ -73,29 +62,23 @@ const recovery::FullBackup* Replay::next_full() const {
 }
 
 bool Replay::has_reached(const Moment& moment) const {
-  return instance_ + (moment.command == 0 ? 1 : 0) >= moment.instance ||
-         cursor_->time_us() > moment.time_us;
-}
-
-bool Replay::covers(const Moment& moment) const {
-  return std::max(cursor_->time_us(), time_us_) >= moment.time_us;
+  return instance_ + (moment.command == 0 ? 1 : 0) >= moment.instance;
 }
 
 Error Replay::stopped_by(const std::string& reason, std::int64_t complete_us) const {
   std::string text = reason + ". The last moment that can be restored before it is " +
-                     restorable_text(instance_, std::max(complete_us, time_us_));
+                     restorable_text(instance_, complete_us != 0 ? complete_us : time_us_ + 999);
   if (const recovery::FullBackup* const next = next_full()) {
-    text += ", and the first one after it is " + restorable_text(*next);
+    text += ", and the first one after it is " + full_moment_text(*next);
   }
   return Error{text};
 }
 
 Result<bool> Replay::step(const Moment& until, ReplayedGroups::Observer* observer) {
-  const auto record = cursor_->next();
-  // Damage beyond the moment does not matter.
   if (has_reached(until)) return false;
+  const auto record = cursor_->next();
   if (!record || *record == nullptr) {
-    if (covers(until) || (record && next_full() == nullptr)) return false;
+    if (record && next_full() == nullptr) return false;
     return stopped_by(record ? "the end of the log is missing" : record.error().message,
                       cursor_->time_us());
   }
@@ -122,7 +105,7 @@ Status Replay::run_to(const Moment& moment) {
   Result<bool> has_more = true;
   while (has_more && *has_more) has_more = step(moment);
   if (!has_more) return has_more.error();
-  if (has_reached(moment) || covers(moment) || moment == Moment{}) return {};
+  if (has_reached(moment) || moment == Moment{}) return {};
   return stopped_by("the log has not reached that moment", cursor_->time_us());
 }
 

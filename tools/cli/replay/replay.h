@@ -14,7 +14,7 @@ namespace annulus::tools {
 
 class Replay {
  public:
-  static Result<std::unique_ptr<Replay>> open(const std::string& directory);
+  static Result<std::unique_ptr<Replay>> open(recovery::Archive archive);
 
   /// Loads the last intact full backup before the moment, and warns of damaged ones.
   Status load_before(const Moment& moment);
@@ -40,7 +40,6 @@ class Replay {
   Replay(recovery::Archive archive, ClusterConfig cluster)
       : archive_(std::move(archive)), groups_(std::move(cluster)) {}
   bool has_reached(const Moment& moment) const;
-  bool covers(const Moment& moment) const;
   Error stopped_by(const std::string& reason, std::int64_t complete_us) const;
   void count_batch();
 

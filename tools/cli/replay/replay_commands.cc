@@ -10,15 +10,85 @@
 #include "tools/cli/replay/change_finder.h"
 #include "tools/cli/replay/replay.h"
 #include "tools/cli/replay/text_finder.h"
+#include "tools/cli/replay/timeline_reader.h"
 
 namespace annulus::tools {
 namespace {
 
-Result<Moment> chosen_moment(const ExtractArguments& arguments) {
-  if (arguments.time) return Moment::at_time(*arguments.time);
-  if (arguments.before) return Moment::before_command(*arguments.before);
+using Histories = std::vector<recovery::Archive>;
+
+/// Drops the histories that begin after `until_us`, and returns the timeline of the last one left.
+Timeline choose_history(Histories& histories, std::int64_t since_us, std::int64_t until_us) {
+  for (;; histories.pop_back()) {
+    const recovery::Archive& last = histories.back();
+    Timeline timeline = read_timeline(last, last.listing().fulls, since_us, until_us);
+    const Result<consensus::Instance> place = timeline.place(Timeline::kUntil);
+    if (histories.size() == 1 || !place || *place != consensus::Instance{}) return timeline;
+  }
+}
+
+/// Leaves only the history that has the position, unless none has it.
+Status choose_history(Histories& histories, const Moment& moment) {
+  if (histories.size() == 1) return {};
+  Histories fitting = histories;
+  std::erase_if(fitting, [&moment](const recovery::Archive& each) {
+    if (each.listing().fulls.front().manifest.instance >= moment.instance) return true;
+    if (each.listing().fulls.back().manifest.instance + 1 >= moment.instance) return false;
+    recovery::LogCursor cursor = each.read_from(moment.instance - 1);
+    const auto record = cursor.next();
+    return record && *record == nullptr;
+  });
+  if (fitting.size() > 1) {
+    return Error{"that position may belong to " + history_text(fitting[0]) + ", or to " +
+                 history_text(fitting[1]) +
+                 "; use --time, or move the full backups of one of them away"};
+  }
+  if (!fitting.empty()) histories = std::move(fitting);
+  return {};
+}
+
+/// Afterwards, the last of the histories is the one that has the moment.
+Result<Moment> chosen_moment(const ExtractArguments& arguments, Histories& histories) {
   if (arguments.latest) return Moment{};
-  return Error{"name the moment with --before, --time or --latest; see --help"};
+  if (arguments.before) {
+    Result<Moment> moment = Moment::before_command(*arguments.before);
+    if (!moment) return moment;
+    if (Status chosen = choose_history(histories, *moment); !chosen) return chosen.error();
+    return moment;
+  }
+  if (!arguments.time) {
+    return Error{"name the moment with --before, --time or --latest; see --help"};
+  }
+  const Result<std::int64_t> time_us = parse_time_us(*arguments.time);
+  if (!time_us) return time_us.error();
+  const Timeline timeline = choose_history(histories, *time_us, *time_us);
+  if (Status known = timeline.expect_recorded(Timeline::kUntil); !known) return known.error();
+  return Moment{*timeline.place(Timeline::kUntil) + 1};
+}
+
+/// Returns the moments between which `backup find` searches.
+Result<std::pair<Moment, Moment>> searched_range(const FindArguments& arguments,
+                                                 const Timeline& timeline) {
+  std::pair range{Moment{timeline.segments().front().first + 1}, Moment{}};
+  if (arguments.since) {
+    const auto place = timeline.place(Timeline::kSince);
+    const Status recorded = timeline.expect_recorded(Timeline::kSince);
+    // An empty list must not stand for a period of which the log has nothing.
+    if (!place || (!recorded && *place == timeline.segments().back().last)) {
+      return Error{"--since: " + recorded.error().message};
+    }
+    range.first.instance = std::max(range.first.instance, *place + 1);
+  }
+  if (arguments.until) {
+    const auto place = timeline.place(Timeline::kUntil);
+    const Status recorded = timeline.expect_recorded(Timeline::kUntil);
+    if (!place || *place == consensus::Instance{}) {
+      return Error{"--until: " + recorded.error().message};
+    }
+    // If the log breaks off before the time, the replay has to run into that and report it.
+    range.second.instance = *place + (recorded ? 1 : 2);
+  }
+  return range;
 }
 
 Status write_moment(const ExtractArguments& arguments, const Moment& moment, Replay& replay) {
@@ -67,16 +137,17 @@ Result<std::unique_ptr<CommandFinder>> make_finder(const FindArguments& argument
   return {std::make_unique<ChangeFinder>(store, database, arguments.key)};
 }
 
-Status print_findings(Replay& replay, CommandFinder& finder, const Moment& since,
-                      const Moment& until, std::uint64_t& count) {
+Status print_findings(Replay& replay, CommandFinder& finder, const Timeline& timeline,
+                      const Moment& since, const Moment& until, std::uint64_t& count) {
   while (true) {
     const Result<bool> has_more = replay.step(until, &finder);
     if (!has_more) return has_more.error();
     if (!*has_more) return {};
     for (const auto& [command, text] : finder.take_findings()) {
-      if (replay.time_us() < since.time_us) break;
-      std::printf("%s  %s  %s\n", recovery::utc_text(replay.time_us()).c_str(),
-                  position_text(replay.instance(), command).c_str(), text.c_str());
+      if (replay.instance() < since.instance) break;
+      std::printf("%s  %s  %s%s\n", recovery::utc_text(replay.time_us()).c_str(),
+                  position_text(replay.instance(), command).c_str(), text.c_str(),
+                  timeline.has_time(replay.instance()) ? "" : " (its true time is unknown)");
       std::fflush(stdout);
       ++count;
     }
@@ -86,9 +157,11 @@ Status print_findings(Replay& replay, CommandFinder& finder, const Moment& since
 }  // namespace
 
 Status extract_backup(const ExtractArguments& arguments) {
-  const Result<Moment> moment = chosen_moment(arguments);
+  auto histories = recovery::Archive::open(arguments.from);
+  if (!histories) return histories.error();
+  const Result<Moment> moment = chosen_moment(arguments, *histories);
   if (!moment) return moment.error();
-  const auto opened = Replay::open(arguments.from);
+  const auto opened = Replay::open(histories->back());
   if (!opened) return opened.error();
   Replay& replay = **opened;
   if (Status written = write_moment(arguments, *moment, replay); !written) return written;
@@ -96,48 +169,50 @@ Status extract_backup(const ExtractArguments& arguments) {
     return Error{sound.error().message + ". Do not restore that directory"};
   }
   const consensus::Instance next = replay.instance() + (moment->command == 0 ? 1 : 0);
-  std::printf("%s holds a backup of all commands before %s, the last of them decided at %s\n",
-              arguments.to.c_str(), position_text(next, moment->command).c_str(),
-              recovery::utc_text(replay.time_us()).c_str());
+  std::printf(
+      "%s holds a backup of all commands before %s, the last of them decided at %s or earlier\n",
+      arguments.to.c_str(), position_text(next, moment->command).c_str(),
+      recovery::utc_text(replay.time_us()).c_str());
   return {};
 }
 
 Status find_commands(const FindArguments& arguments) {
-  const auto since = arguments.since ? Moment::at_time(*arguments.since) : Moment{.time_us = 0};
-  if (!since) return since.error();
-  const auto until = arguments.until ? Moment::at_time(*arguments.until) : Moment{};
-  if (!until) return until.error();
-  if (since->time_us > until->time_us) return Error{"--since must not be later than --until"};
-  const auto opened = Replay::open(arguments.from);
+  const auto since_us = arguments.since ? parse_time_us(*arguments.since) : 0;
+  if (!since_us) return since_us.error();
+  const auto until_us = arguments.until ? parse_time_us(*arguments.until) : INT64_MAX;
+  if (!until_us) return until_us.error();
+  if (*since_us > *until_us) return Error{"--since must not be later than --until"};
+  auto histories = recovery::Archive::open(arguments.from);
+  if (!histories) return histories.error();
+  const Timeline timeline = choose_history(*histories, *since_us, *until_us);
+  const auto range = searched_range(arguments, timeline);
+  if (!range) return range.error();
+  const auto& [since, until] = *range;
+  const auto opened = Replay::open(histories->back());
   if (!opened) return opened.error();
   Replay& replay = **opened;
   const auto finder = make_finder(arguments, replay.groups().cluster());
   if (!finder) return finder.error();
-  const recovery::FullBackup& first = replay.fulls().front();
-  if (until->time_us < first.time_us) {
-    return Error{arguments.from + ": begins at " + recovery::utc_text(first.time_us) +
-                 "; give --until a later time"};
+  bool is_complete = histories->size() == 1 || timeline.expect_recorded(Timeline::kSince).ok();
+  if (!is_complete) {
+    std::fprintf(stderr, "warning: only %s is searched; choose an earlier one with --until\n",
+                 history_text(histories->back()).c_str());
   }
-  Status status = since->time_us < first.time_us ? replay.load(first) : replay.load_before(*since);
+  const recovery::FullBackup& first = replay.fulls().front();
+  Status status = replay.load_before(since);
   std::uint64_t count = 0;
-  bool is_complete = true;
   while (true) {
-    if (status) status = print_findings(replay, **finder, *since, *until, count);
+    if (status) status = print_findings(replay, **finder, timeline, since, until, count);
     if (status) break;
     std::fprintf(stderr, "warning: %s\n", status.error().message.c_str());
     is_complete = false;
     const recovery::FullBackup* const next = replay.next_full();
-    if (next == nullptr || next->time_us > until->time_us) break;
+    if (next == nullptr || next->manifest.instance >= until.instance) break;
     status = replay.load(*next);
   }
-  // An empty list must not stand for a period of which the log has nothing.
-  if (is_complete && replay.time_us() < since->time_us) {
-    if (Status reached = replay.run_to(*since); !reached)
-      return Error{"--since: " + reached.error().message};
-  }
   std::printf("%s\nfound %" PRIu64 " between %s and %s\n", replay.speed_text().c_str(), count,
-              recovery::utc_text(std::max(since->time_us, first.time_us)).c_str(),
-              recovery::utc_text(std::max(since->time_us, replay.time_us())).c_str());
+              recovery::utc_text(std::max(*since_us, first.time_us)).c_str(),
+              recovery::utc_text(std::max(*since_us, replay.time_us())).c_str());
   return is_complete ? Status() : Error{"the list is incomplete, as the warnings above explain"};
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <list>
+#include <utility>
 #include <vector>
 
 #include "services/kv_service/kv_service.h"
@@ -40,6 +41,10 @@ class ReplayedGroups {
   /// Commits the state as a backup. It fills in the groups and the settings of the manifest.
   Status save(recovery::Manifest manifest, recovery::BackupWriter& writer);
   std::vector<statemachine::StateHashes> hashes();
+  /// How far the clock of the key-value store, which must exist, is ahead of calendar time.
+  std::int64_t clock_offset_ms() const {
+    return std::as_const(*groups_.front().store).table().clocks().main().offset;
+  }
   const ClusterConfig& cluster() const { return cluster_; }
 
  private:
