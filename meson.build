@@ -19,6 +19,13 @@ endif
 compiler = meson.get_compiler('cpp')
 quiet = compiler.get_supported_arguments('-Wno-restrict')
 add_project_arguments(march + quiet + ['-Wshadow', '-Wno-missing-field-initializers'], language: 'cpp')
+if compiler.get_id() == 'gcc'
+  # These passes mostly duplicate code for numeric loops, and GCC's default heap is too small for
+  # our units. Together they would add a tenth to the time of the build.
+  add_project_arguments('-fno-gcse-after-reload', '-fno-ipa-cp-clone', '-fno-schedule-insns2',
+                        '-fno-split-loops', '-fno-split-paths', '-fno-tree-partial-pre',
+                        '-fno-unswitch-loops', '--param=ggc-min-heapsize=500000', language: 'cpp')
+endif
 if get_option('fuzz')
   # Coverage of the libraries guides the fuzzer, not only that of its own file.
   add_project_arguments('-fsanitize=fuzzer-no-link', language: 'cpp')
@@ -101,7 +108,7 @@ subdir('tools')
 # and CMake.
 libannulus = static_library('annulus', install: alone, link_whole: optimized_units + [
   dataplane_dpdk, proxy_administration, embed, remote, data_tools, tools, commit_name,
-  simulated_world, service_simulation])
+  simulated_world, service_simulation, storage_checks])
 link_order = '-Wl,--undefined=annulus_optimized_units'  # See node/link_order.cc.
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
                                  link_with: libannulus, link_args: link_order,

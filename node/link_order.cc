@@ -4,7 +4,6 @@
 // come first in the archive, before any other.
 
 #include "proxy/commands/password.h"
-#include "recovery/directory.h"
 #include "services/entity/entity_engine.h"
 
 namespace annulus::tools {
@@ -12,7 +11,6 @@ namespace annulus::tools {
 /// One function of each optimized unit that no other one calls. Any function will do.
 struct OptimizedUnits {
   decltype(&proxy::read_password) of_proxy = proxy::read_password;
-  decltype(&recovery::sync_directory) of_recovery = recovery::sync_directory;
   decltype(&statemachine::make_entity_engine) of_entities = statemachine::make_entity_engine;
 };
 

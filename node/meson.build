@@ -7,9 +7,9 @@ service_calls = static_library('service_calls', files(
   'embedding/cluster_cores.cc',
   'entities/shared_endpoint.cc',
   'link_order.cc',
-), link_with: [proxy, recovery], kwargs: here)
+), link_with: proxy, kwargs: here)
 # Programs link these before any other unit; link_order.cc says why. Callers come before callees.
-optimized_units = [service_calls, proxy, recovery, services, statemachine, consensus, dataplane]
+optimized_units = [service_calls, proxy, services, replica, consensus, dataplane]
 optimized_first = declare_dependency(link_whole: optimized_units)
 
 # A cluster in one process: what embedders link.

@@ -74,7 +74,7 @@ foreach name, parts : {
   'btree': [files('micro/btree_bench.cc'), [services],
             ['--benchmark_filter=keys:100000(/|$)']],
   'kv': [files('micro/kv_bench.cc'), [services], ['--benchmark_filter=keys:100000/']],
-  'disk': [files('micro/disk_bench.cc'), [recovery]],
+  'disk': [files('micro/disk_bench.cc'), [replica]],
   'frame': [files('micro/frame_bench.cc'), [consensus]],
   'local': [files('micro/local_bench.cc'), [dataplane]],
   'ordering': [files('micro/ordering_bench.cc'), [consensus]],

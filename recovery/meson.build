@@ -54,8 +54,8 @@ recovery_sources = files(
   'watched_disk.cc',
 )
 liburing = dependency('liburing')
-recovery = static_library('recovery', recovery_sources, link_with: statemachine,
-                          dependencies: liburing, kwargs: library)
+replica = static_library('replica', statemachine_sources, recovery_sources, link_whole: machine_service,
+                         link_with: consensus, dependencies: [codecs, liburing], kwargs: library)
 
 test_programs += {'recovery': {
   'tests': {

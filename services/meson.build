@@ -213,7 +213,7 @@ entity_engine = static_library('entity_engine', files(
 mpfr = dependency('mpfr')
 services = static_library('services', services_sources,
                           link_whole: [lua_core, redis_extensions, entity_engine],
-                          link_with: statemachine, dependencies: [codecs, libcrypto, mpfr],
+                          link_with: replica, dependencies: [codecs, libcrypto, mpfr],
                           kwargs: library + {'cpp_args': services_args})
 
 public_headers += {'services': files(

@@ -1,3 +1,4 @@
+# recovery/meson.build compiles these with its own files, which include the same headers.
 statemachine_sources = files(
   'batch/batch.cc',
   'batch/batch_indexer.cc',
@@ -79,19 +80,18 @@ statemachine_sources = files(
   'storage/engine_state.cc',
   'storage/image_copy.cc',
   'storage/segment.cc',
-  'storage/segment_watch.cc',
   'storage/state_auditor.cc',
   'storage/state_hash.cc',
   'storage/state_parts.cc',
-  'storage/storage_check.cc',
   'storage/unit_table.cc',
 )
 # The exceptions of a read pass through these files.
 machine_service = static_library('machine_service', 'quoted_arguments.cc', 'state_machine.cc',
                                  kwargs: with_exceptions)
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
-statemachine = static_library('statemachine', statemachine_sources, link_whole: machine_service,
-                              link_with: consensus, dependencies: codecs, kwargs: library)
+# Only tests call storage_fault(), ours and those of authors.
+storage_checks = static_library('storage_checks', 'storage/segment_watch.cc', 'storage/storage_check.cc',
+                                kwargs: warm + {'cpp_args': library['cpp_args']})
 
 public_headers += {'statemachine': files(
   'batch.h',

@@ -43,7 +43,7 @@ foreach program_name, parts : gtest.found() ? test_programs : {}
   endif
   # The engine's tests drive it with the services, which are built on top of it.
   program = executable(program_name + '_test', sources, parts.get('sources', []),
-                       link_with: [parts.get('link_with', [recovery, services]), test_main],
+                       link_with: [parts.get('link_with', services), storage_checks, test_main],
                        dependencies: [gtest, parts.get('dependencies', [])],
                        cpp_args: parts.get('cpp_args', []), kwargs: unoptimized)
   foreach name, suite : suites

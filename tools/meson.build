@@ -8,9 +8,6 @@ commit_name = static_library('commit', commit, kwargs: cold)
 
 # These files handle each command, key or byte of a backup, a migration or a demo.
 data_tools = static_library('data_tools', server_tunnel, files(
-  'cli/backup/offline_replica.cc',
-  'cli/backup/repartition.cc',
-  'cli/backup/verification.cc',
   'cli/demo/failover_load.cc',
   'cli/demo/pipelined_load.cc',
   'cli/demo/traffic.cc',
@@ -41,31 +38,29 @@ data_tools = static_library('data_tools', server_tunnel, files(
   'cli/recorder/acceptor_poll.cc',
   'cli/recorder/archive_check.cc',
   'cli/recorder/log_fetcher.cc',
-  'cli/recorder/recorder.cc',
   'cli/recorder/recorder_clock.cc',
   'cli/recover/log_writer.cc',
   'cli/recover/stopped_log.cc',
-  'cli/replay/change_finder.cc',
   'cli/replay/recorded_batch.cc',
-  'cli/replay/recorded_cluster.cc',
-  'cli/replay/replay.cc',
-  'cli/replay/replayed_groups.cc',
-  'cli/replay/text_finder.cc',
   'cli/replay/timeline.cc',
   'cli/replay/timeline_reader.cc',
 ), cpp_args: release, kwargs: warm)
 
-# CLI11 and the JSON library add many seconds to a unit, so all files that include them belong here.
+# CLI11, the JSON library and the engine's headers add many seconds to a unit, so all files that include
+# them belong here.
 tools = static_library('tools', server_sources, files(
   'cli/backup/backup_attempt.cc',
   'cli/backup/backup_command.cc',
   'cli/backup/backup_run.cc',
   'cli/backup/backup_sources.cc',
+  'cli/backup/offline_replica.cc',
   'cli/backup/progress_bar.cc',
+  'cli/backup/repartition.cc',
   'cli/backup/restore_command.cc',
   'cli/backup/restore_folder.cc',
   'cli/backup/same_history.cc',
   'cli/backup/source_link.cc',
+  'cli/backup/verification.cc',
   'cli/bench/sample_command.cc',
   'cli/cluster/cluster_command.cc',
   'cli/cluster/cluster_report_text.cc',
@@ -122,16 +117,22 @@ tools = static_library('tools', server_sources, files(
   'cli/prepare/data_directory.cc',
   'cli/prepare/prepare_command.cc',
   'cli/process/reserved_ports.cc',
+  'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
+  'cli/recorder/recorder.cc',
   'cli/recover/recover_command.cc',
   'cli/recover/recovery_plan.cc',
   'cli/recover/stopped_checkpoint.cc',
   'cli/recover/survivors.cc',
+  'cli/replay/change_finder.cc',
   'cli/replay/moment.cc',
+  'cli/replay/recorded_cluster.cc',
+  'cli/replay/replay.cc',
   'cli/replay/replay_commands.cc',
   'cli/replay/replay_options.cc',
+  'cli/replay/replayed_groups.cc',
+  'cli/replay/text_finder.cc',
   'cli/top/top.cc',
   'cli/top/top_command.cc',
-  'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
 ), link_with: [commit_name, data_tools, remote],
    dependencies: [cli11, json, microhttpd, ncurses], cpp_args: release, kwargs: cold)
 

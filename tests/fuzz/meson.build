@@ -2,7 +2,7 @@
 if get_option('fuzz')
   foreach name, parts : {
     'auth': [files('auth_fuzz.cc'), [dataplane]],
-    'backup': [files('backup_fuzz.cc'), [recovery]],
+    'backup': [files('backup_fuzz.cc'), [replica]],
     'batch': [files('batch_fuzz.cc'), [services]],
     'entity': [files('entity_fuzz.cc'), [services]],
     'frame': [files('frame_fuzz.cc'), [consensus]],
@@ -11,10 +11,10 @@ if get_option('fuzz')
     'host': [files('host_fuzz.cc'), [dataplane]],
     'kv': [files('kv_fuzz.cc'), [services]],
     'link': [files('link_fuzz.cc'), [dataplane]],
-    'log': [files('log_fuzz.cc'), [recovery]],
+    'log': [files('log_fuzz.cc'), [replica]],
     'lua': [files('lua_fuzz.cc'), [services]],
-    'old_sessions': [files('old_sessions_fuzz.cc'), [recovery]],
-    'store': [files('store_fuzz.cc'), [recovery, services]],
+    'old_sessions': [files('old_sessions_fuzz.cc'), [replica]],
+    'store': [files('store_fuzz.cc'), [services]],
     'tag_rules': [files('tag_rules_fuzz.cc'), [services]],
     'request': [files('request_fuzz.cc', '../../node/config/program_name.cc', '../../node/config/secret_file.cc',
                       '../../node/server/telemetry/request_guard.cc'), [dataplane]],

@@ -33,6 +33,7 @@ CHECKS = ["bugprone-assert-side-effect", "bugprone-dangling-handle", "bugprone-i
           "performance-unnecessary-copy-initialization"]
 ALONE = "misc-unused-using-decls"
 NOT_CODE = r"""//.*|(?s:/\*.*?\*/)|(?s:R"(\w*)\(.*?\)\1")|'\\?"'|"(?:\\.|[^"\\\n])*"|#include.*"""
+GCC_OPTIMIZATION = r" (--param=|-fno-(?!rtti|exceptions))\S+"  # Clang refuses some of these.
 CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option",
               "--config={CheckOptions: [{key: bugprone-assert-side-effect.AssertMacros, "
               "value: 'assert,DCHECK'}]}"]
@@ -144,8 +145,9 @@ def looks(roots, build, commands, unused_using):
             path.write_text("".join(f'#include "{ROOT / name}"\n' for name in names))
         found.append((path, names, [ALONE] if unused_using else CHECKS))
         if command:
+            words = re.sub(GCC_OPTIMIZATION, "", command["command"])
             listed.append({"directory": command["directory"], "file": str(path), "command":
-                           command["command"].replace(f"-c {command['file']}", f"-c {path}")})
+                           words.replace(f"-c {command['file']}", f"-c {path}")})
     (commands / "compile_commands.json").write_text(json.dumps(listed))
     return found
 
