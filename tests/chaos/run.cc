@@ -39,9 +39,7 @@ std::string missing_for(Requirement requirement, const RunOptions& options, cons
     if (!options.program.empty() && std::ranges::none_of(options.faults, is_of_backup)) {
       return "being named in --faults";
     }
-    // Over memif it runs in a network namespace, which needs the same privilege as a mount.
-    std::string missing =
-        missing_for(options.transport == "memif" ? kMounts : kDisks, options, mounts, clocks);
+    std::string missing = missing_for(kDisks, options, mounts, clocks);
     if (!missing.empty() || requirement == kBackup) return missing;
     requirement = kClocks;
   }

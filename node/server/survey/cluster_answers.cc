@@ -19,15 +19,6 @@ namespace {
 
 constexpr std::uint32_t kSurveySocketBuffers = 512;
 
-/// Whether the kernel of this machine has a way to the nodes: DPDK's ports answer it as any host
-/// does, but for those that join processes only.
-bool on_network(const ClusterConfig& cluster) {
-  return std::any_of(cluster.nodes.begin(), cluster.nodes.end(), [&](const NodeConfig& node) {
-    return cluster.transport == TransportKind::kUdp ||
-           (node.device.rfind("net_memif", 0) != 0 && node.device.rfind("net_ring", 0) != 0);
-  });
-}
-
 /// What a node of this machine tells on its socket.
 struct LocalAnswer {
   NodeStatus status;
@@ -103,6 +94,13 @@ bool ask_by_server(const Config& config, const std::vector<std::shared_future<Lo
 }
 
 }  // namespace
+
+bool on_network(const ClusterConfig& cluster) {
+  return std::any_of(cluster.nodes.begin(), cluster.nodes.end(), [&](const NodeConfig& node) {
+    return cluster.transport == TransportKind::kUdp ||
+           (node.device.rfind("net_memif", 0) != 0 && node.device.rfind("net_ring", 0) != 0);
+  });
+}
 
 void name_hosts(MemberList& members) {
   for (ListedMember& each : members.acceptors) each.address = with_host_name(each.address);

@@ -27,6 +27,10 @@ struct ClusterAnswers {
   bool probed = false;
 };
 
+/// Returns false if the nodes' devices only join processes. A kernel socket must then not send to
+/// their addresses, which may belong to other hosts on the real network.
+bool on_network(const ClusterConfig& cluster);
+
 /// A probe takes a place in the order, so only commands that need its answer send one.
 enum class Probing : std::uint8_t { kOff, kOn };
 /// A replica that needs longer than this for a probe is reported as stalled.

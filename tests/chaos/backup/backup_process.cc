@@ -29,8 +29,6 @@ Nanos backup_age_at(const std::string& socket_path) {
 void BackupProcess::start() {
   if (driver_.is_over()) return;
   std::vector<std::string> prefix;
-  // While no server runs, it would look for the hub's addresses on this machine's real network.
-  if (options_.transport == "memif") prefix = {"unshare", "--net"};
   if (servers_.fakes_clocks()) {
     std::ranges::copy(servers_.clocks().command_prefix(kBackupClockNumber),
                       std::back_inserter(prefix));

@@ -113,6 +113,10 @@ class Cluster(Nodes):
 
 def begins(cluster):
     """It takes a full backup, stays current in an idle cluster, and leaves room for other tools."""
+    if cluster.is_memif:  # It must not look for the hub's addresses on the real network.
+        cluster.record()
+        cluster.running["recorder"].said("and none is running")
+        cluster.kill("recorder")
     cluster.start_servers("--bootstrap")
     expect(cluster.metric("backup_age_seconds"), 0)
     cluster.record()

@@ -16,6 +16,7 @@
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
 #include "node/remote_cluster.h"
+#include "node/server/survey/cluster_answers.h"
 #include "node/server/telemetry/frame_tunnel.h"
 #include "node/server/telemetry/telemetry.h"
 #include "tools/cli/backup/backup_attempt.h"
@@ -263,6 +264,11 @@ Result<std::unique_ptr<dataplane::Transport>> open_backup_links(
     refusal = tunnel.error();
   }
   if (refusal) return *refusal;
+  if (!on_network(cluster)) {
+    return Error{config.path +
+                 ": its virtual devices can be reached only through a server of this machine, and "
+                 "none is running. Start the cluster"};
+  }
   const auto from = peer ? address_towards(*peer) : address_towards_cluster(cluster);
   if (!from) return from.error();
   constexpr std::uint32_t kBuffers = 4'096;
