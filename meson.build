@@ -19,12 +19,10 @@ endif
 compiler = meson.get_compiler('cpp')
 quiet = compiler.get_supported_arguments('-Wno-restrict')
 add_project_arguments(march + quiet + ['-Wshadow', '-Wno-missing-field-initializers'], language: 'cpp')
-if compiler.get_id() == 'gcc'
-  # These passes mostly duplicate code for numeric loops, and GCC's default heap is too small for
-  # our units. Together they would add a tenth to the time of the build.
-  add_project_arguments('-fno-gcse-after-reload', '-fno-ipa-cp-clone', '-fno-schedule-insns2',
-                        '-fno-split-loops', '-fno-split-paths', '-fno-tree-partial-pre',
-                        '-fno-unswitch-loops', '--param=ggc-min-heapsize=500000', language: 'cpp')
+is_gcc = compiler.get_id() == 'gcc'
+if is_gcc
+  # GCC's default heap is too small for our units, so it would collect its garbage too often.
+  add_project_arguments('--param=ggc-min-heapsize=500000', language: 'cpp')
 endif
 if get_option('fuzz')
   # Coverage of the libraries guides the fuzzer, not only that of its own file.
@@ -74,8 +72,17 @@ here = {'include_directories': include_directories('.'), 'implicit_include_direc
         'override_options': together}
 # The libraries are position-independent, for shared objects that embed them. GCC would therefore not
 # inline their functions, in case another object replaces them.
-with_exceptions = here + {'cpp_args': ['-fno-rtti', '-fno-semantic-interposition']}
-library = here + {'cpp_args': with_exceptions['cpp_args'] + '-fno-exceptions'}
+exception_args = ['-fno-rtti', '-fno-semantic-interposition']
+library_args = exception_args + '-fno-exceptions'
+# The libraries gain from the inlining of -O3. Its other passes serve numeric loops, and take a tenth
+# of the compiler's time.
+hot_args = is_gcc and get_option('optimization') == '3' ? [
+  '-O2', '-fno-schedule-insns2', '--param=early-inlining-insns=14',
+  '--param=inline-heuristics-hint-percent=600', '--param=inline-min-speedup=15',
+  '--param=max-inline-insns-auto=30', '--param=max-inline-insns-single=200',
+] : []
+with_exceptions = here + {'cpp_args': exception_args + hot_args}
+library = here + {'cpp_args': library_args + hot_args}
 # Optimizing takes most of the compiler's time. `cold` is for code that does not run for each command,
 # key or byte, and `warm` for code that does, but outside a server.
 # -Og compiles as quickly as -O0, because it leaves less code to emit.

@@ -51,7 +51,7 @@ dataplane_sources = files(
 )
 dataplane_apart = [
   # Nothing that other files share may be compiled for this file's wider instruction set.
-  static_library('hash_wide', 'hash_wide.cc', kwargs: library),
+  static_library('hash_wide', 'hash_wide.cc', cpp_args: library_args, kwargs: here),
   # This file catches the exceptions of std::thread.
   static_library('threads', 'threads.cc', kwargs: with_exceptions),
 ]

@@ -4,7 +4,6 @@ service_calls = static_library('service_calls', files(
   'assembly/guarded_service.cc',
   'assembly/routing.cc',
   'assembly/running_call.cc',
-  'embedding/cluster_cores.cc',
   'entities/shared_endpoint.cc',
   'link_order.cc',
 ), link_with: proxy, kwargs: here)
@@ -33,6 +32,7 @@ embed = static_library('embed', files(
   'config/partitions.cc',
   'config/program_name.cc',
   'embedding/cluster.cc',
+  'embedding/cluster_cores.cc',
   'embedding/cluster_layout.cc',
   'embedding/cluster_progress.cc',
   'embedding/cluster_upgrade.cc',

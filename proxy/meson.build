@@ -1,4 +1,3 @@
-proxy_args = {'cpp_args': library['cpp_args'] + release}
 # Nothing here runs for each command or in each turn of a proxy's thread.
 proxy_administration = static_library('proxy_administration', files(
   'access/acl_commands.cc',
@@ -19,7 +18,7 @@ proxy_administration = static_library('proxy_administration', files(
   'sentinel/sentinel_queries.cc',
   'tls/tls_context.cc',
   'tls/tls_reloader.cc',
-), kwargs: cold + proxy_args)
+), cpp_args: library_args + release, kwargs: cold)
 
 proxy = static_library('proxy', files(
   'access/access_control.cc',
@@ -90,7 +89,8 @@ proxy = static_library('proxy', files(
   'tracking/tracking_table.cc',
   'transactions/transaction.cc',
   'transactions/transaction_commands.cc',
-), link_with: services, dependencies: [libssl, libcrypto], kwargs: library + proxy_args)
+), link_with: services, dependencies: [libssl, libcrypto],
+   kwargs: library + {'cpp_args': library['cpp_args'] + release})
 
 test_programs += {'proxy': {
   'link_with': [proxy, proxy_administration],

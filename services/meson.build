@@ -124,7 +124,7 @@ services_sources = files(
 # can fuse a multiplication with an addition.
 exact_arithmetic = ['-ffp-contract=off']
 subdir('lua/core')
-services_args = library['cpp_args'] + exact_arithmetic + lua_headers
+services_args = library_args + exact_arithmetic + lua_headers
 
 # The simulator links this unit as it is, so a file with a DEFECT belongs in the list above.
 redis_extensions = static_library('redis_extensions', files(
@@ -192,7 +192,7 @@ redis_extensions = static_library('redis_extensions', files(
   'redis/streams/stream_info.cc',
   'redis/streams/stream_reads.cc',
   'redis/streams/streams.cc',
-), kwargs: library + {'cpp_args': services_args})
+), kwargs: library + {'cpp_args': services_args + hot_args})
 
 # This unit catches the exceptions of an EntityService.
 entity_engine = static_library('entity_engine', files(
@@ -214,7 +214,7 @@ mpfr = dependency('mpfr')
 services = static_library('services', services_sources,
                           link_whole: [lua_core, redis_extensions, entity_engine],
                           link_with: replica, dependencies: [codecs, libcrypto, mpfr],
-                          kwargs: library + {'cpp_args': services_args})
+                          kwargs: library + {'cpp_args': services_args + hot_args})
 
 public_headers += {'services': files(
   'btree/btree_codec.h',

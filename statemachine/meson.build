@@ -91,7 +91,7 @@ machine_service = static_library('machine_service', 'quoted_arguments.cc', 'stat
 codecs = [dependency('liblz4'), dependency('liblzf'), dependency('libzstd')]
 # Only tests call storage_fault(), ours and those of authors.
 storage_checks = static_library('storage_checks', 'storage/segment_watch.cc', 'storage/storage_check.cc',
-                                kwargs: warm + {'cpp_args': library['cpp_args']})
+                                cpp_args: library_args, kwargs: warm)
 
 public_headers += {'statemachine': files(
   'batch.h',

@@ -43,7 +43,6 @@ data_tools = static_library('data_tools', server_tunnel, files(
   'cli/recover/stopped_log.cc',
   'cli/replay/recorded_batch.cc',
   'cli/replay/timeline.cc',
-  'cli/replay/timeline_reader.cc',
 ), cpp_args: release, kwargs: warm)
 
 # CLI11, the JSON library and the engine's headers add many seconds to a unit, so all files that include
@@ -131,6 +130,7 @@ tools = static_library('tools', server_sources, files(
   'cli/replay/replay_options.cc',
   'cli/replay/replayed_groups.cc',
   'cli/replay/text_finder.cc',
+  'cli/replay/timeline_reader.cc',
   'cli/top/top.cc',
   'cli/top/top_command.cc',
 ), link_with: [commit_name, data_tools, remote],

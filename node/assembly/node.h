@@ -21,6 +21,7 @@
 #include "dataplane/page_toucher.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
+#include "node/assembly/client_options.h"
 #include "node/config.h"
 #include "node/services.h"
 #include "recovery/disk.h"
@@ -144,14 +145,6 @@ void add_client_counters(dataplane::Registry& registry, const std::string& node,
                          const statemachine::Client& client);
 void add_client_counters(dataplane::Registry& registry, const std::string& node,
                          const statemachine::PartitionedClient& client);
-
-/// What a native client needs to know of the cluster.
-statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,
-                                           bool compress = false,
-                                           const std::string& reads = "index");
-/// Returns the options for a client that is not a cluster member, from its process settings.
-statemachine::ClientOptions client_options(const ClusterConfig& cluster,
-                                           const ProcessConfig& process);
 
 /// Memory of a node by pools and tables, each with its reason. `threads` are the workers of a
 /// replica, or the threads of a proxy.

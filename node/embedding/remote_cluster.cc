@@ -5,8 +5,8 @@
 
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/udp/udp_socket.h"
+#include "node/assembly/client_options.h"
 #include "node/assembly/host_lookup.h"
-#include "node/assembly/node.h"
 #include "node/assembly/running_call.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"

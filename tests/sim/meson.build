@@ -1,6 +1,6 @@
 # The simulator runs the same sources, compiled once more with the DEFECT seam (dataplane/defect.h)
 # and with DCHECK on; production objects never see either. In sanitizer builds all objects do.
-simulated = warm + {'cpp_args': library['cpp_args'] + sim_args}
+simulated = warm + {'cpp_args': library_args + sim_args}
 simulated_engine = []
 if not sanitized
   foreach name, sources : {

@@ -18,5 +18,5 @@ lua_headers = ['-isystem' + lua_directory / 'src']
 # names, so each file that includes them is compiled alone.
 lua_core = static_library('lua_core', 'core.cc', 'level2_vm_prices.cc', kwargs: library + {
   'override_options': ['unity=off'],
-  'cpp_args': library['cpp_args'] + exact_arithmetic + lua_headers +
+  'cpp_args': library_args + exact_arithmetic + lua_headers +
               ['-fwrapv', '-fno-strict-aliasing']})

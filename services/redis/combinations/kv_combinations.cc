@@ -9,4 +9,9 @@ CombinationSampler& KvCombinations::sampler_of(std::size_t owner) {
   return *samplers_[owner];
 }
 
+void KvCombinations::on_atomic_group(std::uint32_t owner, const AtomicHead& head,
+                                     std::span<const AtomicCommand> parts) {
+  samplers_[owner]->note(head, parts, service_);
+}
+
 }  // namespace annulus::statemachine::kv

@@ -16,9 +16,7 @@ class KvCombinations final : public SharedCombinations {
   CombinationSampler& sampler_of(std::size_t owner);
 
   void on_atomic_group(std::uint32_t owner, const AtomicHead& head,
-                       std::span<const AtomicCommand> parts) override {
-    samplers_[owner]->note(head, parts, service_);
-  }
+                       std::span<const AtomicCommand> parts) override;
 
  private:
   const std::uint8_t service_;
