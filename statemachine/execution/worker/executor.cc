@@ -215,8 +215,8 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
 }
 
 /// Replaying a write gives its answer again, so the tail needs only one of the two.
-inline void Executor::cache(ClassId home, const Command& write, bool is_unrecorded,
-                            const Outcome& outcome) {
+[[gnu::always_inline]] inline void Executor::cache(ClassId home, const Command& write,
+                                                   bool is_unrecorded, const Outcome& outcome) {
   const CommandHeader& header = *write.header;
   home = home_of(home);
   CachedAnswer answer{.session = header.session,
