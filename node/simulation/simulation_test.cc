@@ -195,6 +195,30 @@ TEST(EntityHarness, RunsEachTimerAtItsOwnTime) {
   EXPECT_THROW(EntityHarness{kv_service()}, std::invalid_argument);
 }
 
+/// Each command erases one short page, and starts a timer that adds a page every second.
+class GrowingDiary final : public statemachine::EntityService {
+  Target target(std::string_view command) const override { return Target::write(command); }
+  Reply execute(Context& diary, std::string_view /*command*/) const override {
+    diary.map<std::uint64_t, std::string>("pages").erase(diary.next_id());
+    diary.set_timer(0, diary.now());
+    return "";
+  }
+  void on_timer(Context& diary, std::uint64_t id) const override {
+    auto pages = diary.map<std::uint64_t, std::string>("pages");
+    pages.put(pages.size(), std::string(pages.size() < 10 ? 100 : 7'000, 'p'));
+    diary.set_timer(id, diary.now() + std::chrono::seconds(1));
+  }
+};
+
+TEST(EntityHarness, AWritePassesTimersThatDoNotFit) {
+  EntityHarness harness(entity_service<GrowingDiary>("diary"), EntityHarness::kStart, 1);
+  harness.run("a");
+  harness.advance(std::chrono::hours(1));
+  const std::uint64_t timers_run = harness.counter("timers");
+  EXPECT_EQ(harness.run("a").status, CommandStatus::kOk);
+  EXPECT_EQ(harness.counter("timers"), timers_run);
+}
+
 TEST(Simulation, FullStoreRefusesTheSameCommandsEverywhere) {
   const auto generate = [](SimulatedUser& user) {
     if (user.between(0, 3) != 0) return bank_command(user);

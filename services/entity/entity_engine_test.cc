@@ -110,6 +110,7 @@ class EntityTest : public testing::Test, public HintSink {
     replies.set_hints(this);
     CommandHeader header{};
     header.flags = flags;
+    header.session = session_;
     const Command command{&header, kv::bytes(body)};
     engine_->execute({&command, 1}, replies);
     return {entry.status, kv::text(replies.bytes(entry))};
@@ -158,6 +159,7 @@ class EntityTest : public testing::Test, public HintSink {
   std::vector<std::uint64_t> hints_;
   EventCursor cursor_;
   std::uint64_t instance_ = 1;
+  std::uint64_t session_ = 0;
   std::uint16_t version_ = 1;
   std::uint16_t level_ = consensus::kNewestLevel;
 };
@@ -347,6 +349,21 @@ TEST_F(EntityTest, ADeletionFindsTheOldMapsThatARollbackHasRestored) {
   engine_->apply_inverse(0, speculate("{a}x: delete 0"));
   engine_->apply_inverse(0, cleared);
   expect_error("a {a}x: custom 0 map 1 delete 0 throw 0", kFailed, "thrown");
+  run("a: delete 0");
+  EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
+}
+
+TEST_F(EntityTest, ADeletionFindsAnOldMapThatAFailedCommandHadReplaced) {
+  level_ = 5;
+  run("a: map 1");
+  level_ = 6;
+  service_->custom = [](Context& c) {
+    auto map = c.map<int, std::string>("1");
+    map.clear();
+    map.put(0, "");
+    c.other("{a}x").erase_entity();
+  };
+  expect_error("a {a}x: custom 0 throw 0", kFailed, "thrown");
   run("a: delete 0");
   EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
 }
@@ -575,6 +592,41 @@ TEST_F(EntityTest, WritesAndOtherEntitiesPassTimersThatDoNotFit) {
   run_timers();
   run("a: emit 1");
   EXPECT_EQ(events(), (Texts{"17002", "17003", "17004", "e"}));
+}
+
+TEST_F(EntityTest, ADeletionEndsThePostponementOfTimers) {
+  run("a: timer 17001");
+  tick(2'000);
+  run(run_timers_request(class_of_entity("a")), kPostponeTimers);
+  expect_error("a: delete 0 throw 0", kFailed, "thrown");
+  run("a: delete 0");
+  EXPECT_EQ(engine_->memory_limit()->used_bytes(), 0U);
+  run("a: timer 5");
+  tick(2'005);
+  run("a: emit 1");
+  EXPECT_EQ(events(), (Texts{"5", "e"}));
+}
+
+TEST_F(EntityTest, ARefusedRetryUndoesNoTimerOfAnotherEntity) {
+  run("a: timer 17001 timer 17002 timer 17003");
+  tick(2'000);
+  run(run_timers_request(class_of_entity("a")), kPostponeTimers);
+  run("{a}x: timer 50");
+  make_full();
+  tick(3'000);
+  EXPECT_EQ(run_timers().bytes, kMoreTimersDue);
+  EXPECT_EQ(run_timers().status, kNoSpace);
+  EXPECT_EQ(counter("timers"), 1U);
+}
+
+TEST_F(EntityTest, ATickNeedsItsFlagOnlyFromLevel6On) {
+  session_ = 1;
+  level_ = 5;
+  EXPECT_EQ(run(tick_request(2'000)).status, kOk);
+  EXPECT_FALSE(tick(1, kProvisionalTick).is_provisional);
+  level_ = 6;
+  EXPECT_EQ(run(tick_request(3'000)).status, kMalformed);
+  EXPECT_EQ(tick(1).clock_ms, 2'000U);
 }
 
 TEST_F(EntityTest, TimersAndTheCallShareTheGrowthOfTheirCommand) {
