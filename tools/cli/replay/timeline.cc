@@ -82,8 +82,19 @@ void Timeline::add(const recovery::ArchiveRecord& record, std::optional<std::int
     // A tick is sent before it is decided, so it stands in for the witnesses.
     earliest_us = std::max(earliest_us, *tick_us);
   } else if (tick_us && is_unchecked) {
-    add_doubt({std::min(time_us, *tick_us), std::max(time_us, *tick_us), previous, record.instance,
-               kTicksDiffer});
+    Period doubt{std::min(time_us, *tick_us), std::max(time_us, *tick_us), previous,
+                 record.instance, kTicksDiffer};
+    // Some commands need no tick. The values before this one that are dated after its tick may have
+    // been decided at any time since the last run that the tick does not contradict.
+    const auto sound = std::find_if(runs_.rbegin(), runs_.rend(), [&doubt](const Run& run) {
+      return run.from_us <= doubt.from_us + kArchiveToleranceUs;
+    });
+    if (*tick_us < time_us && sound != runs_.rend() && sound->last < previous &&
+        (doubts_.empty() || doubts_.back().last <= sound->last)) {
+      doubt.from_us = std::min(doubt.from_us, sound->to_us + 1);
+      doubt.first = sound->last;
+    }
+    add_doubt(doubt);
   } else if (is_unchecked && !doubts_.empty() && doubts_.back().last == previous &&
              doubts_.back().contains(time_us)) {
     doubts_.back().last = record.instance;

@@ -101,5 +101,26 @@ TEST_F(TimelineTest, TimesThatOccurTwiceAreRefused) {
   EXPECT_EQ(places({149, 151, 199, 201, 202}), (std::vector{1, 0, 1, 0, 4}));
 }
 
+TEST_F(TimelineTest, ATickAlsoContradictsTheLateValuesBeforeIt) {
+  decide(200, Record::kUnchecked);
+  decide(200, Record::kUnchecked, 150);
+  decide(300, Record::kUnchecked, 250);
+  decide(300, Record::kUnchecked, 260);
+  EXPECT_EQ(places({100, 120, 170, 220, 255}), (std::vector{1, 0, 0, 3, 0}));
+  EXPECT_FALSE(timeline(0).has_time(consensus::Instance{2}));
+}
+
+TEST_F(TimelineTest, ALeapOfTheClockDoesNotEndTheReading) {
+  Timeline made(0, 150 * kUs);
+  made.begin_segment(last_);
+  const auto is_done_at = [&](std::int64_t seconds) {
+    made.add({.instance = last_, .time_us = seconds * kUs}, std::nullopt);
+    return made.is_far_enough();
+  };
+  EXPECT_FALSE(is_done_at(100));
+  for (int seconds = 9'000; seconds <= 12'600; ++seconds) ASSERT_FALSE(is_done_at(seconds));
+  EXPECT_TRUE(is_done_at(12'601));
+}
+
 }  // namespace
 }  // namespace annulus::tools
