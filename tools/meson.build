@@ -150,7 +150,11 @@ test_programs += {'tools': {
   'tests': {
     'combined_keys': files('cli/cluster/combined_keys_test.cc'),
     'follow': files('cli/follow/follow_test.cc'),
-    'moment': files('cli/replay/moment_test.cc', 'cli/replay/timeline_test.cc'),
+    'moment': files(
+      'cli/recorder/recorder_clock_test.cc',
+      'cli/replay/moment_test.cc',
+      'cli/replay/timeline_test.cc',
+    ),
     'recovery_plan': files('cli/recover/recovery_plan_test.cc'),
     'server': server_tests,
     'split_plan': files('cli/cluster/split_plan_test.cc'),

@@ -105,5 +105,14 @@ TEST_F(BackupWitnessTest, ASecondBackupChangesNothingUntilTheFirstIsSilent) {
   EXPECT_EQ(tail_for(3, 2).serves_another, 0);
 }
 
+TEST_F(BackupWitnessTest, ACoarseMarkReachesBackToItsFirstInstance) {
+  tail_for(1, 0);
+  decide(2 * BackupWitness::kMarksMax, kSecond);
+  for (std::uint64_t instance = 100; instance < 110; ++instance) {
+    const Nanos span = tail_for(instance, 0).accepted_ms[0] * kMillisecond;
+    EXPECT_LE(time_of(instance) - span, static_cast<Nanos>(instance) * kSecond);
+  }
+}
+
 }  // namespace
 }  // namespace annulus::consensus

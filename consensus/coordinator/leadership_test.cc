@@ -1,5 +1,6 @@
 #include "consensus/coordinator/leadership.h"
 
+#include "consensus/wire/handover_messages.h"
 #include "consensus/wire/lease_messages.h"
 #include "tests/support/coordinator_fixture.h"
 #include "tests/support/set_clock.h"
@@ -45,6 +46,17 @@ TEST_F(LeadershipTest, AHigherCandidateEndsTheTerm) {
   ASSERT_TRUE(has_term_after_turn());
   EXPECT_TRUE(leadership_->yield_to(support::ballot(2, 1), now_, effects_));
   EXPECT_FALSE(has_term_after_turn());
+}
+
+TEST_F(LeadershipTest, OnlyTheLatestCoordinatorCanHandOver) {
+  ASSERT_TRUE(has_term_after_turn());
+  ASSERT_TRUE(leadership_->yield_to(support::ballot(3, 1), now_, effects_));
+  for (const std::uint64_t round : {2, 3}) {
+    const SuccessorAsk ask{.ballot = raw(support::ballot(round, 1)), .takes_over = 1};
+    const Received in = frames_.frame(support::acceptor_id(1), MessageType::kSuccessorAsk, ask);
+    ASSERT_TRUE(leadership_->on_frame(in, now_, effects_));
+    EXPECT_EQ(has_term_after_turn(), round == 3);
+  }
 }
 
 }  // namespace

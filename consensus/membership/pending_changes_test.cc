@@ -48,5 +48,14 @@ TEST_F(PendingChangesTest, ARepeatedAdditionWaitsUntilItIsCancelled) {
   EXPECT_EQ(pending_.deadline(), kNever);
 }
 
+TEST_F(PendingChangesTest, AnUpgradeGivesWayBeforeTheRemovalBehindItExpires) {
+  Change upgrade{3, ChangeVerb::kUpgrade, JoinKind::kAcceptor};
+  upgrade.versions.of[0] = kNewestLevel;
+  ASSERT_TRUE(pending_.add(upgrade) && pending_.add(removal_));
+  EXPECT_EQ(sent_at(0), 3U);
+  EXPECT_EQ(sent_at(kRequestLifetime / 2), 0U);
+  EXPECT_EQ(sent_at(kRequestLifetime / 2), 2U);
+}
+
 }  // namespace
 }  // namespace annulus::consensus

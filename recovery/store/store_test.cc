@@ -7,6 +7,7 @@
 #include <map>
 #include <random>
 
+#include "recovery/store/final_images.h"
 #include "recovery/store/scrubber.h"
 #include "recovery/store/shrinker.h"
 #include "tests/support/store_fixture.h"
@@ -49,6 +50,23 @@ TEST_P(StoreTest, RestartGivesTheSameStateFromImagesAndTails) {
   }
   EXPECT_NE(replica_->store->catalog().units[unit_of_key("key7")].record.image_cut, 0u);
   EXPECT_EQ(store_messages(), "");
+}
+
+TEST_P(StoreTest, OnlyASmallServiceGetsFinalImages) {
+  ASSERT_TRUE(replica_->write_root(instance_));
+  decide({put("edited", std::string(1'000, 'v'))});
+  for (const std::uint64_t replay_bytes : {500, 5'000}) {
+    const StoreOptions options{.replay_bytes = replay_bytes, .own_services = {statemachine::kKv}};
+    FinalImages images(*replica_->store, replica_->storage().units, options, replica_->counters,
+                       consensus::Instance{instance_});
+    for (int turns = 0; !images.poll(); ++turns) {
+      ASSERT_LT(turns, 10'000);
+      replica_->store_step(instance_);
+    }
+    expect_same_state_after_restart();
+    EXPECT_EQ(replica_->store->catalog().units[unit_of_key("edited")].pieces.empty(),
+              replay_bytes == 5'000);
+  }
 }
 
 TEST_P(StoreTest, WrongHashOfAnOwnServiceSuggestsANewVersion) {

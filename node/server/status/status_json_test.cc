@@ -104,5 +104,14 @@ TEST(StatusJson, AMalformedStatusIsRefused) {
   }
 }
 
+TEST(StatusJson, AnAcceptorTellsOfTheBackupAndOfPendingChanges) {
+  const std::string text =
+      R"({"address":"a","backup_age_ms":5,"backup_failures":2,"epoch":1,"kind":"acceptor",)"
+      R"("majority_lost":false,"name":"n",)"
+      R"("pending":[{"joining":"b","kind":"replacement","leaving":"c","operation":7}],)"
+      R"("release":"r","settled":true,"standing":"member","waits":""})";
+  EXPECT_EQ(write_status(read_only_fields<NodeStatus>(text)), text);
+}
+
 }  // namespace
 }  // namespace annulus::tools
