@@ -125,8 +125,8 @@ def eval_texts_are_evicted(annulus, directory):
         texts = [("EVAL", f"return {i} --{'.' * 10_000}", 1, i) for i in range(first, first + 50)]
         assert client.pipeline(texts) == list(range(first, first + 50))
     info = dict(line.split(":", 1) for line in client("INFO").split("\r\n") if ":" in line)
-    # A sixteenth of the limit holds six such texts.
-    assert (info["number_of_cached_scripts"], info["evicted_scripts"]) == ("14", "288"), info
+    # Both partitions get every text, and a sixteenth of the limit holds six.
+    assert (info["number_of_cached_scripts"], info["evicted_scripts"]) == ("14", "588"), info
     assert 120_000 < int(info["used_memory_scripts_eval"]) < MIB // 8, info
     assert client("EVALSHA", loaded, 0) == 7
     assert client("SET", "key", "v" * 800_000) == "OK"
