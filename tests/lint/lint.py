@@ -179,7 +179,10 @@ def clang_tidy(names, build, unused_using):
         stamp = clean / key.hexdigest()
         if stamp.exists():
             return []
-        told = run(["clang-tidy", "-p", str(commands), *CLANG_TIDY, f"--header-filter=/({shown})$",
+        # A file without a compile command borrows that of any unit, which may lack exceptions.
+        borrowed = [] if f'"{path}"' in listed else ["--extra-arg=-fexceptions"]
+        told = run(["clang-tidy", "-p", str(commands), *CLANG_TIDY, *borrowed,
+                    f"--header-filter=/({shown})$",
                     "--checks=-*," + ",".join(checks), str(path)])
         places = re.findall(r"^(/.+?)(:\d+:\d+: (?:warning|error): .*)$", told.stdout, re.M)
         found = [os.path.relpath(path, ROOT) + what for path, what in places]
@@ -189,8 +192,10 @@ def clang_tidy(names, build, unused_using):
             stamp.touch()
         return found
 
+    chosen = looks(roots, build, commands, unused_using)
+    listed = (commands / "compile_commands.json").read_text()
     with ThreadPoolExecutor(2) as pool:
-        found = pool.map(check, looks(roots, build, commands, unused_using))
+        found = pool.map(check, chosen)
         return sorted({line for lines in found for line in lines})
 
 
