@@ -116,7 +116,10 @@ class LogTest : public testing::Test {
       if (value.ballot == consensus::kNoBallot) return 0;
       const auto made = content(instance, raw(value.ballot), value.value.bytes);
       EXPECT_EQ(value.value, value_of(made));
-      EXPECT_TRUE(std::ranges::equal(value.bytes.bytes(), made));
+      // Unit tests are not optimized, so std::ranges::equal would take most of their time.
+      const auto stored = value.bytes.bytes();
+      EXPECT_TRUE(stored.size() == made.size() &&
+                  (made.empty() || std::memcmp(stored.data(), made.data(), made.size()) == 0));
       return raw(value.ballot);
     }
     return 0;
