@@ -2,6 +2,7 @@
 // each group until all of them have answered. The client's core owns it.
 #pragma once
 
+#include <bit>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -23,7 +24,8 @@ class ReplyMerger {
   struct Place {
     std::uint64_t value = 0;
     std::uint32_t command = 0;
-    std::uint64_t key() const { return value * kCommandsPerBatchMax + command; }
+    /// The two highest bits tell batches of reads from values, and must not be shifted out.
+    std::uint64_t key() const { return std::rotl(value, 2) * kCommandsPerBatchMax + command; }
   };
 
   struct Command {

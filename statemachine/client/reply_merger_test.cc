@@ -7,6 +7,7 @@
 
 #include "services/kv/kv_bodies.h"
 #include "services/kv_service/kv_service.h"
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/conditional_group.h"
 
 namespace annulus::statemachine {
@@ -43,6 +44,13 @@ TEST_F(ReplyMergerTest, AnswersOnceEachPartitionHas) {
   EXPECT_EQ(add(2, 5, 10), std::nullopt);
   EXPECT_EQ(add(2, 5, 10), std::nullopt) << "another replica of the same partition";
   EXPECT_EQ(add(1, 5, 3), 13);
+}
+
+TEST_F(ReplyMergerTest, EndOfAReadKeepsTheWriteWithTheSameNumber) {
+  EXPECT_EQ(add(2, 0, 10), std::nullopt);
+  merger_.forget({7 | kPositionedBit, 0});
+  merger_.forget({7 | std::uint64_t{1} << 63U, 0});  // consensus::Reader marks its batches so.
+  EXPECT_EQ(add(1, 0, 3), 13);
 }
 
 TEST_F(ReplyMergerTest, PutsTogetherWhatWasReadAtOneInstance) {
