@@ -116,7 +116,6 @@ tools = static_library('tools', server_sources, files(
   'cli/prepare/data_directory.cc',
   'cli/prepare/prepare_command.cc',
   'cli/process/reserved_ports.cc',
-  'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
   'cli/recorder/recorder.cc',
   'cli/recover/recover_command.cc',
   'cli/recover/recovery_plan.cc',
@@ -133,6 +132,7 @@ tools = static_library('tools', server_sources, files(
   'cli/replay/timeline_reader.cc',
   'cli/top/top.cc',
   'cli/top/top_command.cc',
+  'cli/program.cc',  # It comes last, because the public headers add names to the namespace.
 ), link_with: [commit_name, data_tools, remote],
    dependencies: [cli11, json, microhttpd, ncurses], cpp_args: release, kwargs: cold)
 
