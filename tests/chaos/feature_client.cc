@@ -12,6 +12,8 @@ constexpr std::size_t kFeatureCommandsPendingMax = 64;
 /// The three clients write about this many probes in 15 s, which is the longest TTL and some time
 /// for it to be overdue.
 constexpr std::uint64_t kRecentProbes = 225;
+/// A group has room for 200 of them.
+constexpr std::uint64_t kCacheEntries = 4'000;
 
 /// Its second key is not among its KEYS, so it escapes from a guessed route.
 constexpr const char* kSequenceScript =
@@ -59,18 +61,27 @@ void FeatureClient::send_round() {
   // With partitions, a script reaches only the keys of its own.
   const std::string tag = settings_.partitions > 1 || settings_.groups > 1 ? "{sequence}" : "";
   commands_.send({"EVAL", kSequenceScript, "1", "count" + tag, std::string(kSequencePrefix), tag});
+  if (is_merging_) return delete_cache_entries();
   // A rare burst is larger than the memory that eviction keeps free, so it meets the limit.
   for (int left = random_.below(300) == 0 ? 80 : 1; left > 0; --left) write_cache_entry();
 }
 
 /// The gap before the offset fills the store without being sent.
 void FeatureClient::write_cache_entry() {
-  const std::string key = std::string(kCachePrefix) + std::to_string(random_.below(1'000'000));
+  const std::string key = std::string(kCachePrefix) + std::to_string(random_.below(kCacheEntries));
   const std::uint64_t bytes = std::min<std::uint64_t>(settings_.memory_mb * 5'000ULL, 1'000'000);
   commands_.send({"MULTI"});
   commands_.send({"SET", key, "", "EX", "3600"});
   commands_.send({"SETRANGE", key, std::to_string(bytes), "."});
   commands_.send({"EXEC"});
+}
+
+void FeatureClient::delete_cache_entries() {
+  std::vector<std::string> command{"DEL"};
+  while (command.size() <= kCacheEntries / 20) {
+    command.push_back(std::string(kCachePrefix) + std::to_string(random_.below(kCacheEntries)));
+  }
+  commands_.send(command);
 }
 
 void FeatureClient::write_probe() {

@@ -23,11 +23,14 @@ class FeatureClient {
 
   /// A silent client sends nothing new.
   void poll(bool is_silent);
+  /// Two full groups cannot merge, so the cache entries are deleted meanwhile.
+  void set_merging(bool is_merging) { is_merging_ = is_merging; }
 
  private:
   void on_message(const Reply& reply, const Interval& interval);
   void send_round();
   void write_cache_entry();
+  void delete_cache_entries();
   void write_probe();
   void read_probe();
   void add_to_stream();
@@ -38,6 +41,7 @@ class FeatureClient {
   FeatureChecks& checks_;
   Pipeline commands_;
   Nanos send_at_ = 0;
+  bool is_merging_ = false;
   Pipeline subscriber_;
   SequenceCursor cursor_;
 };

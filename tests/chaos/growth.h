@@ -20,6 +20,9 @@ class Growth {
   std::uint32_t group_of(const std::string& key) const;
   /// Starts the step that is due once this share of the run has passed, unless one is running.
   void advance(double progress);
+  bool is_merging() const {
+    return !tool_.empty() && step_ >= groups_ + kChangesInGroups && step_ + 1 < steps();
+  }
   /// Succeeds once the cluster is one group again.
   Status check_finished() const;
 

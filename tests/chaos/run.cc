@@ -111,6 +111,7 @@ class Run {
   Status choose_faults();
   Status set_notifications(const char* events) const;
   Status start();
+  void grow(double progress);
   void inject_faults();
   bool inject(const Fault& fault);
   void check_features();
@@ -216,6 +217,11 @@ Status Run::start() {
   return {};
 }
 
+void Run::grow(double progress) {
+  growth_.advance(progress);
+  for (FeatureClient& client : load_->feature_clients()) client.set_merging(growth_.is_merging());
+}
+
 void Run::inject_faults() {
   std::ofstream log(options_.directory + "/chaos.log");
   const auto note = [&](const std::string& text) {
@@ -231,7 +237,7 @@ void Run::inject_faults() {
   while (run_time() < until || report_.faults.size() < 3 || !owed.empty()) {
     driver_.sleep(100 * kMillisecond);  // The checks of health have paused the load.
     if (driver_.is_over()) return;
-    growth_.advance(static_cast<double>(run_time()) / static_cast<double>(until));
+    grow(static_cast<double>(run_time()) / static_cast<double>(until));
     const Fault fault = plan.next();
     const Nanos begun = note(describe(fault));
     const bool had_effect = inject(fault);
@@ -393,7 +399,7 @@ Status Run::execute() {
   if (report_.settings.backup) start_backup();
   inject_faults();
   driver_.await("the splits and merges", [&] {
-    growth_.advance(1);
+    grow(1);
     return growth_.check_finished();
   });
   if (options_.everything) check_features();
