@@ -451,7 +451,6 @@ class Loader {
   void process() {
     ProcessConfig& out = config_.process;
     TomlReader cores(mistakes_, root_.table("cores"), "[cores]");
-    const std::vector<std::uint32_t> online = dataplane::this_host().online;
     for (const std::string& role : core_roles()) {
       std::string list;
       cores.text(role.c_str(), list);
@@ -462,15 +461,9 @@ class Loader {
         cores.note(role.c_str(), in_marks(role) + " in [cores]: there is no such stage; " + why);
       }
       if (list == "auto") continue;
-      const Result<std::vector<std::uint32_t>> parsed = dataplane::parse_cpu_list(list);
-      if (!parsed) {
+      // Clients and tools read the servers' file too, so the CPUs need not exist on this machine.
+      if (const auto parsed = dataplane::parse_cpu_list(list); !parsed) {
         cores.note(role.c_str(), in_marks(role) + " in [cores]: " + parsed.error().message);
-        continue;
-      }
-      for (const std::uint32_t cpu : *parsed) {
-        if (std::find(online.begin(), online.end(), cpu) != online.end()) continue;
-        cores.note(role.c_str(), in_marks(role) + " in [cores] names core " + std::to_string(cpu) +
-                                     "; this machine has cores " + dataplane::to_cpu_list(online));
       }
     }
     cores.finish();

@@ -9,6 +9,7 @@
 
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/host_lookup.h"
+#include "node/assembly/node.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
@@ -43,9 +44,19 @@ Result<std::unique_ptr<proxy::TlsContext>> load_tls(const TlsOptions& tls) {
   return proxy::TlsContext::load({tls.cert_file, tls.key_file, tls.client_ca_file});
 }
 
+/// Reports a CPU that [cores] names for the node, and that this machine lacks. The affinity of this
+/// process does not count, because a server's unit may have another.
+std::vector<std::string> core_faults(const ProcessConfig& process, const NodeConfig& node) {
+  dataplane::Host host = dataplane::this_host();
+  host.cpus = host.online;
+  const Result<std::string> plan = core_plan_text(process, node, host);
+  if (plan) return {};
+  return {plan.error().message};
+}
+
 /// Of a node that is to run here.
 std::vector<std::string> faults_of(const Config& config, const NodeConfig& node) {
-  std::vector<std::string> found;
+  std::vector<std::string> found = core_faults(config.process, node);
   const ClusterConfig& cluster = config.cluster;
   if (cluster.transport == TransportKind::kUdp) {
     // Any free port: the node itself may be running.

@@ -265,9 +265,19 @@ TEST(ConfigMistakes, NodeNameThatIsNoFileName) {
   expect_error(with("\"a2\"", "\"../a2\""), "c.toml:12: ", "letters, digits");
 }
 
-TEST(ConfigMistakes, CoreThatDoesNotExist) {
-  expect_error(std::string(kThree) + "[cores]\nworker = \"4000\"\n",
-               "c.toml:30: ", "this machine has cores 0");
+TEST(ConfigMistakes, MissingCoreMattersOnlyWhereItsStageRuns) {
+  const auto config = parse_config(std::string(kThree) + "[cores]\nworker = \"4000\"\n", "c.toml");
+  ASSERT_TRUE(config) << config.error().message;
+  for (const NodeConfig& node : config->cluster.nodes) {
+    const bool is_reported =
+        std::ranges::any_of(faults_here(*config, node.name), [](const std::string& fault) {
+          return fault.find("[cores] worker: there is no CPU 4000") != std::string::npos;
+        });
+    EXPECT_EQ(is_reported, node.kind == NodeKind::kReplica) << node.name;
+  }
+}
+
+TEST(ConfigMistakes, ListOfCoresThatCannotBeRead) {
   expect_error(std::string(kThree) + "[cores]\nworker = \"1-\"\n",
                "c.toml:30: ", "not a list of CPUs");
 }
