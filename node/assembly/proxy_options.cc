@@ -18,9 +18,14 @@ Result<std::string> address_to_listen_at(const dataplane::Endpoint& endpoint) {
   return dataplane::host_text(resolved->address);
 }
 
-/// `announce_host` is never probed, because it may belong to another machine.
+/// A proxy that listens on all addresses is probed at its `announce_host`. That may belong to
+/// another machine, but the proxy then cannot send from it, and so sends no probes.
 std::uint32_t probe_address(const NodeConfig& node) {
-  const std::uint32_t address = node.listen.address;
+  std::uint32_t address = node.listen.address;
+  if (dataplane::is_wildcard(address)) {
+    const Result<std::uint32_t> host = dataplane::parse_host(node.sentinel.announce_host);
+    if (host) address = *host;
+  }
   const std::uint32_t sentinel = node.sentinel.listen.address;
   const bool has_both_ports = sentinel == address || dataplane::is_wildcard(sentinel);
   if (dataplane::is_loopback(address) || dataplane::is_wildcard(address)) return 0;

@@ -4,6 +4,8 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
+#include "dataplane/hosts/host_id.h"
+#include "dataplane/hosts/host_table.h"
 #include "dataplane/hosts/socket_address.h"
 
 namespace annulus::proxy {
@@ -11,6 +13,12 @@ namespace {
 
 // A server that has crashed must fall silent before the probes to it can change the verdict.
 static_assert(ClientNetwork::kRounds > PeerBeacons::kSilentRoundsMax + 1);
+
+/// Many distributions map a machine's own name to 127.0.1.1, from which no peer can be reached.
+bool stands_for_loopback(std::uint32_t address) {
+  const dataplane::NamedHost* const host = dataplane::HostTable::instance().find(address);
+  return host != nullptr && dataplane::is_loopback(host->address);
+}
 
 /// Returns no socket if the process is out of descriptors or a name is unresolved, which says
 /// nothing about the network. Any other failure, such as a missing address or route, leaves the
@@ -28,7 +36,7 @@ dataplane::Descriptor start_probe(std::uint32_t own_address, const AnnouncedProx
   setsockopt(probe.get(), SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof(reset_on_close));
   setsockopt(probe.get(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof(on));
   // The answer must come to the address that clients use, even if there is another route.
-  if (from.bind(probe.get())) to.connect(probe.get());
+  if (stands_for_loopback(own_address) || from.bind(probe.get())) to.connect(probe.get());
   return probe;
 }
 
@@ -50,7 +58,10 @@ void PeerProbes::add_target(const AnnouncedProxy& proxy) {
   if (known != targets_.end() && *known->proxy == proxy) return;
   if (known != targets_.end()) targets_.erase(known);
   const std::uint32_t address = proxy.probe_address;
-  if (own_address_ != 0 && address != 0 && address != own_address_) targets_.push_back({&proxy});
+  if (own_address_ == 0 || address == 0 || address == own_address_) return;
+  // The name of a proxy that has joined later is not in this process's file.
+  if (dataplane::is_host_id(address)) (void)dataplane::parse_host(proxy.host);
+  targets_.push_back({&proxy});
 }
 
 ProbeCounts PeerProbes::next_round() {
