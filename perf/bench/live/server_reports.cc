@@ -111,7 +111,10 @@ std::vector<dataplane::Endpoint> metrics_ports_of(const tools::Config& config) {
     std::uint32_t host = first.address.address;
     if (config.cluster.transport == tools::TransportKind::kDpdk) {
       // The kernel does not have the address of a DPDK port, but it has that of the Redis port.
-      host = server->nodes.back().listen.address;
+      const tools::NodeConfig& proxy = server->nodes.back();
+      const auto announced = dataplane::parse_host(proxy.sentinel.announce_host);
+      host = dataplane::is_wildcard(proxy.listen.address) && announced ? *announced
+                                                                       : proxy.listen.address;
     }
     if (dataplane::is_loopback(host) && !dataplane::is_wildcard(configured.address)) {
       host = configured.address;
