@@ -107,6 +107,15 @@ std::uint32_t port_after_others(const toml::table& root, const char* host_key,
   return next;
 }
 
+/// Whether the file has Sentinel ports, and the server lacks one only for want of a `client_host`.
+bool would_lack_sentinel(const toml::table& root, const NewServer& server) {
+  const auto defaults = root["server_defaults"];
+  const std::string transport = root["cluster"]["transport"].value_or(std::string());
+  return is_same_word(transport, "dpdk") && server.client_host.empty() &&
+         root["servers"][0]["client_host"] && !defaults[kSentinelPort.key] &&
+         !defaults["announce_host"];
+}
+
 using LineNumbers = std::set<std::uint32_t>;
 
 void add_lines(const toml::node& first, const toml::node& last, LineNumbers& lines) {
@@ -188,6 +197,11 @@ Result<std::string> with_server_table(const std::string& text, const NewServer& 
     return Error{
         "servers at '" + first + "' and '" + server.host +
         "' could not reach each other; use the loopback interface for all servers or for none"};
+  }
+  if (would_lack_sentinel(*root, server)) {
+    return Error{server.name +
+                 " would have no Sentinel port, because clients cannot connect to a DPDK port; say "
+                 "where they reach it, with --client-host, or --client-hosts for several servers"};
   }
   std::ostringstream out;
   out << text << (text.ends_with('\n') ? "" : "\n")

@@ -58,5 +58,20 @@ TEST_F(ConfigNames, LeavesInlineTablesAlone) {
   EXPECT_EQ(contents(), text);
 }
 
+TEST(NewServerTable, NeedsAClientHostBesideDpdkServersWithSentinels) {
+  const std::string dpdk = "[cluster]\ntransport = 'dpdk'\n";
+  const std::string first = "[[servers]]\nhost = '10.0.0.1'\n";
+  const std::string named = first + "client_host = 'db1'\n";
+  const NewServer bare{"server2", "10.0.0.2"};
+  const auto refused = with_server_table(dpdk + named, bare);
+  ASSERT_FALSE(refused.ok());
+  EXPECT_NE(refused.error().message.find("--client-host"), std::string::npos);
+  EXPECT_TRUE(with_server_table(dpdk + named, {"server2", "10.0.0.2", "db2"}).ok());
+  EXPECT_TRUE(with_server_table(dpdk + first, bare).ok());
+  EXPECT_TRUE(with_server_table(named, bare).ok());
+  EXPECT_TRUE(
+      with_server_table(dpdk + "[server_defaults]\nsentinel_port = 0\n" + named, bare).ok());
+}
+
 }  // namespace
 }  // namespace annulus::tools

@@ -46,6 +46,14 @@ Result<RestoredFile> changed_file(const Config& old, const RestoreChanges& chang
   if (!text) return text.error();
   const auto config = parse_config(*text, folder / "cluster.toml");
   if (!config) return config.error();
+  const auto has_sentinel = [](const NodeConfig& node) { return node.sentinel.listen.port != 0; };
+  if (old.cluster.transport == TransportKind::kDpdk &&
+      std::ranges::any_of(old.cluster.nodes, has_sentinel) &&
+      std::ranges::none_of(config->cluster.nodes, has_sentinel)) {
+    return Error{
+        "the new servers would have no Sentinel ports, because clients cannot connect to a DPDK "
+        "port; say where they reach the servers, with --client-hosts"};
+  }
   return RestoredFile{*text, *config};
 }
 
