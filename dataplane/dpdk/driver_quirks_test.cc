@@ -20,5 +20,14 @@ TEST(DriverQuirks, BnxtCanBeSteeredBeforeItReportsATable) {
   EXPECT_FALSE(can_steer(40, rss_table_entries("net_virtio", 0)));
 }
 
+TEST(DriverQuirks, ChecksumsStayInSoftwareWhereTheyWouldSlowTransmit) {
+  for (const char* driver : {"net_i40e", "net_ixgbe", "net_ixgbe_vf", "net_bnxt"}) {
+    EXPECT_TRUE(checksums_slow_transmit(driver)) << driver;
+  }
+  for (const char* driver : {"net_ice", "net_ena", "mlx5_pci"}) {
+    EXPECT_FALSE(checksums_slow_transmit(driver)) << driver;
+  }
+}
+
 }  // namespace
 }  // namespace annulus::dataplane

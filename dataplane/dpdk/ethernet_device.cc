@@ -240,11 +240,17 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   rx_offloads_ =
       info.rx_offload_capa & (RTE_ETH_RX_OFFLOAD_IPV4_CKSUM | RTE_ETH_RX_OFFLOAD_UDP_CKSUM);
   // An offload that is enabled but unused can cost a driver its vector path.
-  if ((info.tx_offload_capa & kTxChecksums) == kTxChecksums) tx_offloads_ |= kTxChecksums;
+  if ((info.tx_offload_capa & kTxChecksums) == kTxChecksums && !checksums_slow_transmit(driver_)) {
+    tx_offloads_ |= kTxChecksums;
+  }
+  tx_offloads_ |= info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_MBUF_FAST_FREE;
+  has_link_interrupt_ =
+      needs_link_interrupt(driver_) && (*info.dev_flags & RTE_ETH_DEV_INTR_LSC) != 0;
   // Only ena knows whether its device wants the sum of the pseudo-header, and it marks frames that
   // must not be fragmented. What other drivers prepare, senders do more cheaply.
   driver_prepares_ = driver_ == "net_ena" && tx_completes_checksums();
-  rx_descriptors_ = static_cast<std::uint16_t>(config_.rx_queue_frames);
+  rx_descriptors_ =
+      static_cast<std::uint16_t>(std::max(config_.rx_queue_frames, rx_descriptors_min(driver_)));
   tx_descriptors_ = static_cast<std::uint16_t>(config_.tx_queue_frames);
   if (int r = rte_eth_dev_adjust_nb_rx_tx_desc(id_, &rx_descriptors_, &tx_descriptors_); r != 0) {
     return step_error(config_, "sizing its queues", r, said);
@@ -279,6 +285,7 @@ Status EthernetDevice::set_up_queues() {
   rte_eth_conf conf{};
   conf.rxmode.offloads = rx_offloads_;
   conf.txmode.offloads = tx_offloads_;
+  conf.intr_conf.lsc = has_link_interrupt_;
   if (!understates_mtu(driver_.c_str())) conf.rxmode.mtu = config_.mtu;
   if (rx_queues_ > 1) {
     conf.rxmode.mq_mode = RTE_ETH_MQ_RX_RSS;

@@ -64,7 +64,8 @@ class EthernetDevice {
         rte_eth_rx_burst(id_, queue, burst.data(), static_cast<std::uint16_t>(burst.size())));
   }
   /// Sends what the queue takes and returns how many; the rest stays the caller's. Takes nothing
-  /// while another thread uses the queue or the device is being restarted.
+  /// while another thread uses the queue or the device is being restarted. A card may free the
+  /// frames in bulk, so they must come from one pool, and have no other reference.
   std::uint16_t transmit(std::uint16_t queue, std::span<rte_mbuf*> burst) {
     const BurstGuard claim(id_, BurstGuard::kFirstTransmitQueue + queue);
     if (!claim || !running_) return 0;
@@ -167,6 +168,7 @@ class EthernetDevice {
   std::atomic<bool> reset_requested_{false};  // Set by the driver's callback; publishes no data.
   std::atomic<Recovery> recovery_{Recovery::kNone};  // Set by the callback; publishes no data.
   bool driver_prepares_ = false;
+  bool has_link_interrupt_ = false;
   bool probed_here_ = false;
   bool memif_client_ = false;
   std::uint16_t tx_queues_ = 1;

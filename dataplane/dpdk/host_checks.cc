@@ -25,6 +25,7 @@ constexpr std::uint32_t kAfPacketOverhead = 96;
 constexpr std::uint32_t kEthernetBytes = 14;
 constexpr std::uint32_t kFramingBytes = kEthernetBytes + 4;
 constexpr std::uint32_t kMemifBufferDefault = 2048;
+constexpr const char* kMellanoxVendor = "0x15b3";
 
 std::uint64_t number_in(const std::filesystem::path& file) {
   std::ifstream in(file);
@@ -174,10 +175,16 @@ Status check_pci_device(const std::string& sys, const std::string& device) {
                  "'dpdk-devbind.py --status-dev net' lists the network ports it has"};
   }
   const std::string driver = driver_of(entry);
-  if (driver == "vfio-pci") return check_iommu_group(entry, device);
-  if (driver == "uio_pci_generic" || driver == "igb_uio") return check_untranslated(entry, device);
   // These let DPDK and the kernel share the port; all others must be bound to a user-space driver.
   if (driver == "mlx4_core" || driver == "mlx5_core") return {};
+  if (first_word(entry / "vendor") == kMellanoxVendor) {
+    return Error{"device '" + device +
+                 "': DPDK reaches a ConnectX card only through its kernel driver; take it out of "
+                 "/etc/dpdk/interfaces, and run 'dpdk-devbind.py --bind=mlx5_core " +
+                 address + "' (mlx4_core for a ConnectX-3)"};
+  }
+  if (driver == "vfio-pci") return check_iommu_group(entry, device);
+  if (driver == "uio_pci_generic" || driver == "igb_uio") return check_untranslated(entry, device);
   return Error{"device '" + device + "': it is bound to " +
                (driver.empty() ? "no driver" : "the kernel's driver '" + driver + "'") +
                ", and DPDK needs vfio-pci; 'modprobe vfio-pci && dpdk-devbind.py --bind=vfio-pci " +

@@ -33,8 +33,8 @@ bool shares_memory(const std::string& device);
 std::string complete_device(const std::string& device, std::uint32_t own_address,
                             std::uint32_t mtu);
 
-/// Refuses a PCI device that is not there, belongs to a kernel driver, shares its IOMMU group with
-/// a device that does, or is bound to uio behind an IOMMU that translates. `sys` is /sys.
+/// Refuses a PCI device that is not there, has the wrong kernel driver, shares its IOMMU group with
+/// a device of the kernel, or is bound to uio behind an IOMMU that translates. `sys` is /sys.
 Status check_pci_device(const std::string& sys, const std::string& device);
 
 /// The directory from which DPDK loads its drivers; empty in a build without DPDK.

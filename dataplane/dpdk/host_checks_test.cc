@@ -60,6 +60,16 @@ class HostChecks : public testing::Test {
   fs::path sys_;
 };
 
+TEST_F(HostChecks, ConnectXNeedsItsKernelDriver) {
+  for (const auto& [address, driver] :
+       {std::pair{"0000:01:00.0", "vfio-pci"}, std::pair{"0000:01:00.1", "mlx5_core"}}) {
+    add_pci(address, driver);
+    std::ofstream(sys_ / "bus/pci/devices" / address / "vendor") << "0x15b3\n";
+  }
+  expect_error(check_pci_device(sys_, "01:00.0"), {"--bind=mlx5_core 0000:01:00.0"});
+  EXPECT_TRUE(check_pci_device(sys_, "01:00.1").ok());
+}
+
 TEST_F(HostChecks, DeviceStrings) {
   EXPECT_TRUE(is_pci_device("0000:01:00.0"));
   EXPECT_TRUE(is_pci_device("01:00.1,arg=1"));
