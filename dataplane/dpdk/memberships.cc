@@ -15,8 +15,10 @@ constexpr std::uint8_t kModeIsExclude = 2;
 constexpr std::uint8_t kChangeToExclude = 4;
 constexpr std::uint32_t kAllV3Routers = 0xe0000016;  // 224.0.0.22
 constexpr Nanos kResponseOfV1 = 10 * kSecond;
-constexpr Nanos kAnnounceAgainAfter = kSecond;
-constexpr std::uint32_t kAnnouncements = 2;
+/// The pause doubles after each report, so the last one is sent after 63 s. Spanning tree may block
+/// a port that has just come up for 50 s.
+constexpr Nanos kFirstAnnouncementPause = kSecond;
+constexpr std::uint32_t kAnnouncements = 7;
 
 struct IgmpMessage {
   std::uint8_t type;
@@ -100,8 +102,8 @@ bool Memberships::next_due(Nanos now, Report& report) {
               .version3 = version3,
               .joined_just_now = announce};
     if (announce) {
+      group.announce_at = now + (kFirstAnnouncementPause << (kAnnouncements - group.announcements));
       --group.announcements;
-      group.announce_at = now + kAnnounceAgainAfter;
     } else {
       group.answer_at = kNever;
     }

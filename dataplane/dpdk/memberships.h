@@ -1,5 +1,6 @@
-// The multicast groups of a port and what IGMP tells the switches about them: a report at once and
-// again a second later (one may be lost), and one for every query (RFC 2236, RFC 3376).
+// The multicast groups of a port and what IGMP tells the switches about them: several reports in
+// the first minute, because the early ones may be lost, and one for every query (RFC 2236, RFC
+// 3376).
 #pragma once
 
 #include <array>

@@ -203,11 +203,14 @@ TEST_F(NetStackTest, OtherIcmpIsDropped) {
   EXPECT_EQ(count(NetStackCounter::kIcmpDropOther), 2u);
 }
 
-TEST_F(NetStackTest, ReportsAGroupTwiceAfterJoining) {
+TEST_F(NetStackTest, ReportsAGroupUntilSpanningTreeHasOpenedThePort) {
   ASSERT_TRUE(stack.join(kJoinedGroup));
   ASSERT_TRUE(stack.join(kJoinedGroup));  // a second port
-  for (Nanos now = 0; now < 5 * kSecond; now += 5 * kMillisecond) stack.tick(now);
-  EXPECT_EQ(count(NetStackCounter::kIgmpReportsSent), 2u);
+  Nanos now = 0;
+  for (const auto& [seconds, reports] : {std::pair{2, 2U}, {50, 6U}, {300, 7U}}) {
+    for (; now < seconds * kSecond; now += 5 * kMillisecond) stack.tick(now);
+    EXPECT_EQ(count(NetStackCounter::kIgmpReportsSent), reports) << seconds;
+  }
   const Bytes expected =
       bytes_of({1,    0, 0x5e, 0,    0, 0x16, 2,    0, 0, 0, 0,    1,    8,    0,  //
                 0x46, 0, 0,    40,   0, 0,    0x40, 0, 1, 2, 0xfa, 0x6b, 10,   77, 0, 1,
@@ -221,11 +224,14 @@ TEST_F(NetStackTest, ReportsAGroupTwiceAfterJoining) {
   EXPECT_EQ(packet.kind, PacketKind::kIgmp);
 }
 
+/// By this time a group's unsolicited reports have all been sent.
+constexpr Nanos kAnnounced = 70 * kSecond;
+
 TEST_F(NetStackTest, AnswersAVersion3QueryWithinItsResponseTime) {
   stack.join(kJoinedGroup);
-  for (Nanos now = 0; now < 2 * kSecond; now += 5 * kMillisecond) stack.tick(now);
+  for (Nanos now = 0; now < kAnnounced; now += 5 * kMillisecond) stack.tick(now);
   sent.clear();
-  const Nanos asked = 2 * kSecond;
+  const Nanos asked = kAnnounced;
   receive(asked, ip_packet(kProtocolIgmp, 0xe0000001,
                            bytes_of({0x11, 20, 0, 0, 0, 0, 0, 0, 2, 125, 0, 0})));
   for (Nanos now = asked; now <= asked + 2 * kSecond + 20 * kMillisecond; now += kMillisecond) {
@@ -238,11 +244,11 @@ TEST_F(NetStackTest, AnswersAVersion3QueryWithinItsResponseTime) {
 
 TEST_F(NetStackTest, AnswersAVersion2QueryInVersion2ToTheGroup) {
   stack.join(kJoinedGroup);
-  for (Nanos now = 0; now < 2 * kSecond; now += 5 * kMillisecond) stack.tick(now);
+  for (Nanos now = 0; now < kAnnounced; now += 5 * kMillisecond) stack.tick(now);
   sent.clear();
-  receive(2 * kSecond,
-          ip_packet(kProtocolIgmp, 0xe0000001, bytes_of({0x11, 10, 0, 0, 0, 0, 0, 0})));
-  for (Nanos now = 2 * kSecond; now <= 4 * kSecond; now += kMillisecond) stack.tick(now);
+  receive(kAnnounced, ip_packet(kProtocolIgmp, 0xe0000001, bytes_of({0x11, 10, 0, 0, 0, 0, 0, 0})));
+  for (Nanos now = kAnnounced; now <= kAnnounced + 2 * kSecond; now += kMillisecond)
+    stack.tick(now);
   ASSERT_EQ(sent.size(), 1u);
   const Bytes& report = sent[0];
   ASSERT_EQ(report.size(), 14u + 24 + 8);
@@ -254,11 +260,12 @@ TEST_F(NetStackTest, AnswersAVersion2QueryInVersion2ToTheGroup) {
 
 TEST_F(NetStackTest, AQueryForAnotherGroupIsNotAnswered) {
   stack.join(kJoinedGroup);
-  for (Nanos now = 0; now < 2 * kSecond; now += 5 * kMillisecond) stack.tick(now);
+  for (Nanos now = 0; now < kAnnounced; now += 5 * kMillisecond) stack.tick(now);
   sent.clear();
-  receive(2 * kSecond,
+  receive(kAnnounced,
           ip_packet(kProtocolIgmp, 0xe0000001, bytes_of({0x11, 1, 0, 0, 0xef, 1, 2, 9})));
-  for (Nanos now = 2 * kSecond; now <= 4 * kSecond; now += kMillisecond) stack.tick(now);
+  for (Nanos now = kAnnounced; now <= kAnnounced + 2 * kSecond; now += kMillisecond)
+    stack.tick(now);
   EXPECT_TRUE(sent.empty());
 }
 
