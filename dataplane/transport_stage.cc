@@ -8,14 +8,13 @@ namespace annulus::dataplane {
 /// The role's core owns it. It calls only those methods of the device that read what is constant.
 class TransportStage::Front final : public Transport {
  public:
-  Front(std::shared_ptr<TransportStage> stage, void (*before_receive)())
-      : stage_(std::move(stage)), device_(*stage_->device_), before_receive_(before_receive) {}
+  explicit Front(std::shared_ptr<TransportStage> stage)
+      : stage_(std::move(stage)), device_(*stage_->device_) {}
   Front(const Front&) = delete;
   Front& operator=(const Front&) = delete;
   ~Front() override { stage_->has_role_.store(false, std::memory_order_release); }
 
   std::uint32_t receive(Nanos /*now*/, std::span<RxFrame> frames) override {
-    if (before_receive_ != nullptr) before_receive_();
     std::uint32_t count = 0;
     while (count < frames.size() && stage_->received_.pop(frames[count])) ++count;
     counters_[TransportCounter::kRxFrames].add(count);
@@ -71,16 +70,14 @@ class TransportStage::Front final : public Transport {
 
   const std::shared_ptr<TransportStage> stage_;
   const Transport& device_;
-  void (*const before_receive_)();
 };
 
 TransportStage::TransportStage(std::unique_ptr<Transport> device) : device_(std::move(device)) {
   for (Burst& burst : bursts_) emptied_.push(&burst);
 }
 
-std::unique_ptr<Transport> TransportStage::make_front(std::shared_ptr<TransportStage> stage,
-                                                      void (*before_receive)()) {
-  return std::make_unique<Front>(std::move(stage), before_receive);
+std::unique_ptr<Transport> TransportStage::make_front(std::shared_ptr<TransportStage> stage) {
+  return std::make_unique<Front>(std::move(stage));
 }
 
 PollResult TransportStage::poll(Nanos now, std::uint32_t budget) {

@@ -20,9 +20,7 @@ class TransportStage final : public Stage {
   explicit TransportStage(std::unique_ptr<Transport> device);
 
   /// Returns the transport for the role, which shares the ownership of the stage. Call it once.
-  /// The role's thread calls `before_receive`, if there is one, before it gets any frames.
-  static std::unique_ptr<Transport> make_front(std::shared_ptr<TransportStage> stage,
-                                               void (*before_receive)() = nullptr);
+  static std::unique_ptr<Transport> make_front(std::shared_ptr<TransportStage> stage);
 
   PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "transport"; }

@@ -115,8 +115,8 @@ inline Result<std::unique_ptr<Transport>> open_dpdk_transport(const DpdkConfig& 
 /// Whether this program has DPDK. Without it, everything here that can fail does.
 bool built_with_dpdk();
 
-/// For threads other than the transport's that drop received frames (workers): lets them keep a
-/// cache of free frames. Without it they still may, only slower. Undone when the thread ends.
+/// Gives the calling thread a cache of free frames in every pool, until it ends. Polling a port or
+/// freeing a received frame does that too.
 void register_dpdk_thread();
 
 /// Serves the registry on DPDK's telemetry socket: /annulus/counters lists "node/stage" names,

@@ -78,6 +78,17 @@ class SharedPortTest : public testing::Test {
   Registry registry;
 };
 
+TEST_F(SharedPortTest, AThreadThatOnlyFreesFramesGetsACache) {
+  open();
+  send(*remote, kRoles[0], 1);
+  std::vector<RxFrame> frames = poll(*roles[0]);
+  ASSERT_EQ(frames.size(), 1U);
+  std::thread([&frames] {
+    frames.clear();
+    EXPECT_NE(rte_lcore_id(), LCORE_ID_ANY);
+  }).join();
+}
+
 TEST_F(SharedPortTest, FewerReceiveQueuesThanAskedForAreLogged) {
   start_test_eal();
   DpdkConfig config = test_config(joined_ports(1).first, {});

@@ -13,9 +13,12 @@ namespace {
 
 bool is_memif(const DpdkConfig& config) { return config.device.starts_with("net_memif"); }
 
-std::uint32_t cached(const DpdkConfig& config, std::uint32_t roles) {
-  // The thread that opened the port and the device monitor have caches too.
-  return (config.threads + roles + 2) * MbufPool::kCachedMax;
+/// Any thread may free a received frame, but only those that poll the port free a sent one.
+FrameCounts cached(const DpdkConfig& config, std::uint32_t roles) {
+  // The receiver stage, the thread that opened the port and the device monitor have caches too.
+  const std::uint32_t pollers = roles + 3;
+  return {.rx = (config.threads + pollers) * MbufPool::kCachedMax,
+          .tx = pollers * MbufPool::kCachedMax};
 }
 
 constexpr std::uint32_t kMemifRingLog2Max = 14;
@@ -81,9 +84,9 @@ std::uint32_t inbox_frames(const DpdkConfig& config, std::uint32_t roles) {
 FrameCounts frame_counts(const DpdkConfig& config, std::uint32_t roles) {
   const FrameCounts rings = device_rings(config);
   return {.rx = rings.rx + config.rx_queue_frames + config.rx_frames_held + kBurstFrames +
-                roles * inbox_frames(config, roles) + cached(config, roles),
+                roles * inbox_frames(config, roles) + cached(config, roles).rx,
           .tx = rings.tx + roles * (config.tx_queue_frames + kBacklogFrames + 1) +
-                cached(config, roles)};
+                cached(config, roles).tx};
 }
 
 std::uint32_t frame_data_bytes(const std::string& device, std::uint32_t mtu) {
@@ -110,7 +113,7 @@ std::uint32_t eal_memory_mib(std::uint64_t bytes) {
 MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
   const std::uint64_t frame =
       MbufPool::mbuf_bytes(frame_data_bytes(config.device, config.mtu), config.eal.hugepages);
-  const std::uint64_t caches = cached(config, roles);
+  const FrameCounts caches = cached(config, roles);
   const std::uint64_t each_role = roles;
   const FrameCounts rings = device_rings(config);
   return {
@@ -119,10 +122,10 @@ MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
        {"received frames that the node holds", config.rx_frames_held, frame},
        {"the burst in hand, received", kBurstFrames, frame},
        {"received frames that wait for their role", each_role * inbox_frames(config, roles), frame},
-       {"free frames in the threads' caches, received", caches, frame},
+       {"free frames in the threads' caches, received", caches.rx, frame},
        {"frames in the transmit queues", each_role * config.tx_queue_frames, frame},
        {"frames that wait for a transmit queue", each_role * (kBacklogFrames + 1), frame},
-       {"free frames in the threads' caches, sent", caches, frame}}};
+       {"free frames in the threads' caches, sent", caches.tx, frame}}};
 }
 
 }  // namespace annulus::dataplane

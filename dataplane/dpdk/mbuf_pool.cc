@@ -15,7 +15,10 @@ void construct(rte_mempool*, void*, void* object, unsigned) {
   auto* mbuf = static_cast<rte_mbuf*>(object);
   auto* const own = new (rte_mbuf_to_priv(mbuf)) Buffer;
   own->owner = mbuf;
-  own->release = [](Buffer* buffer) { rte_pktmbuf_free(static_cast<rte_mbuf*>(buffer->owner)); };
+  own->release = [](Buffer* buffer) {
+    register_dpdk_thread();  // Workers free frames, but poll no port that would register them.
+    rte_pktmbuf_free(static_cast<rte_mbuf*>(buffer->owner));
+  };
 }
 
 }  // namespace

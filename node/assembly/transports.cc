@@ -6,7 +6,6 @@
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/hint_messages.h"
 #include "dataplane/auth/authenticated_transport.h"
-#include "dataplane/dpdk/dpdk.h"
 #include "dataplane/hosts/host_transport.h"
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/link/link_transport.h"
@@ -15,6 +14,7 @@
 #include "dataplane/udp/udp_transport.h"
 #include "node/assembly/automatic_layout.h"
 #include "node/assembly/host_lookup.h"
+#include "node/assembly/node.h"
 #include "node/config/secret_file.h"
 
 namespace annulus::tools {
@@ -90,23 +90,9 @@ Result<Transports> open_port(const ClusterConfig& cluster, const std::vector<Nod
                              const std::vector<dataplane::Endpoint>& endpoints,
                              TransportStages* stages) {
   const NodeConfig& first = nodes.front();
-  const DpdkOptions options = effective_dpdk_options(first);
-  const ServerConfig* const server = cluster.server_of(first.name);
-  dataplane::DpdkConfig config;
-  config.eal.hugepages = *options.hugepages;
-  config.eal.memory_mib = *options.memory_mib;
-  config.eal.file_prefix = "annulus-" + (server != nullptr ? server->name : first.name);
-  config.eal.arguments = first.eal;
-  config.device = first.device;
-  config.mtu = cluster.mtu;
-  config.link_wait_ms = *options.link_wait_ms;
-  config.rx_queue_frames = *options.rx_queue_frames;
-  config.tx_queue_frames = *options.tx_queue_frames;
-  config.rx_frames_held = static_cast<std::uint32_t>(endpoints.size() - nodes.size()) * kToolFrames;
-  for (const NodeConfig& node : nodes) config.rx_frames_held += frames_held(cluster, node);
-  config.rx_queues = options.rx_queues.value_or(1);
-  config.has_receiver_stage =
-      stages != nullptr && has_stage(stages->process, first.name, "receiver");
+  const dataplane::DpdkConfig config =
+      port_config(cluster, stages != nullptr ? stages->process : ProcessConfig{}, nodes,
+                  static_cast<std::uint32_t>(endpoints.size() - nodes.size()));
   std::shared_ptr<dataplane::Stage> receiver;
   Result<Transports> opened = dataplane::open_dpdk_transports(config, endpoints, &receiver);
   if (receiver != nullptr) stages->opened.push_back({first.name, receiver});
@@ -188,6 +174,31 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node) {
           .rx_queues = given.rx_queues};
 }
 
+dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessConfig& process,
+                                  const std::vector<NodeConfig>& nodes, std::uint32_t tools) {
+  const NodeConfig& first = nodes.front();
+  const DpdkOptions options = effective_dpdk_options(first);
+  const ServerConfig* const server = cluster.server_of(first.name);
+  dataplane::DpdkConfig config;
+  config.eal.hugepages = *options.hugepages;
+  config.eal.memory_mib = *options.memory_mib;
+  config.eal.file_prefix = "annulus-" + (server != nullptr ? server->name : first.name);
+  config.eal.arguments = first.eal;
+  config.device = first.device;
+  config.mtu = cluster.mtu;
+  config.link_wait_ms = *options.link_wait_ms;
+  config.rx_queue_frames = *options.rx_queue_frames;
+  config.tx_queue_frames = *options.tx_queue_frames;
+  config.rx_frames_held = tools * kToolFrames;
+  for (const NodeConfig& node : nodes) {
+    config.rx_frames_held += frames_held(cluster, node);
+    if (node.kind == NodeKind::kReplica) config.threads += workers_of(process, node);
+  }
+  config.rx_queues = options.rx_queues.value_or(1);
+  config.has_receiver_stage = has_stage(process, first.name, "receiver");
+  return config;
+}
+
 Result<Transports> open_transports(const ClusterConfig& cluster, const Server& server,
                                    std::span<const dataplane::Endpoint> tools,
                                    TransportStages* stages) {
@@ -228,10 +239,7 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
         has_stage(stages->process, node.name, "transport")) {
       const auto stage = std::make_shared<dataplane::TransportStage>(std::move(device));
       stages->opened.push_back({node.name, stage});
-      // The acceptor frees the frames that the stage receives, for which DPDK gives it a cache.
-      const bool is_dpdk = cluster.transport == TransportKind::kDpdk;
-      device = dataplane::TransportStage::make_front(
-          stage, is_dpdk ? dataplane::register_dpdk_thread : nullptr);
+      device = dataplane::TransportStage::make_front(stage);
     }
     auto linked = with_links(cluster, std::move(device), frames[i]);
     links.push_back(linked.get());

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "dataplane/core_map.h"
+#include "dataplane/dpdk/dpdk.h"
 #include "dataplane/result.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
@@ -55,6 +56,9 @@ constexpr std::uint32_t kServerToolEndpoints = 2;
 
 /// The node's DPDK options, with the default in place of each that the file leaves out.
 DpdkOptions effective_dpdk_options(const NodeConfig& node);
+/// The DPDK port that these nodes share with that many endpoints of tools.
+dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessConfig& process,
+                                  const std::vector<NodeConfig>& nodes, std::uint32_t tools);
 
 /// This machine as the server's process finds it: shared with the processes that have its IPv4
 /// address, or, on memif devices, with all that have such a device.

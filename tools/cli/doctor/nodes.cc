@@ -88,16 +88,10 @@ PciPort port_of(const tools::ClusterConfig& cluster, const Server& server,
 
 /// The memory that the server's process reserves for its port. Beside its nodes it has the roles
 /// that serve local tools, which hold few frames.
-std::uint64_t port_memory_mib(const tools::ClusterConfig& cluster, const Server& server) {
-  const tools::DpdkOptions options = tools::effective_dpdk_options(server.nodes.front());
-  if (*options.memory_mib != 0) return *options.memory_mib;
-  dataplane::DpdkConfig config{.eal = {.hugepages = true},
-                               .device = server.nodes.front().device,
-                               .mtu = cluster.mtu,
-                               .rx_queue_frames = *options.rx_queue_frames,
-                               .tx_queue_frames = *options.tx_queue_frames,
-                               .rx_frames_held = tools::kServerToolEndpoints * tools::kToolFrames};
-  for (const NodeConfig& node : server.nodes) config.rx_frames_held += frames_held(cluster, node);
+std::uint64_t port_memory_mib(const tools::Config& laid_out, const Server& server) {
+  const dataplane::DpdkConfig config = tools::port_config(
+      laid_out.cluster, laid_out.process, server.nodes, tools::kServerToolEndpoints);
+  if (config.eal.memory_mib != 0) return config.eal.memory_mib;
   const auto roles = static_cast<std::uint32_t>(server.nodes.size() + tools::kServerToolEndpoints);
   return dataplane::eal_memory_mib(dataplane::plan_dpdk_memory(config, roles).bytes());
 }
@@ -166,7 +160,7 @@ HugepageNeeds hugepage_needs(const Machine& machine, const tools::Config& config
     tools::Config laid_out = config;
     laid_out.process = with_automatic_layout(config, server, host_of(config.cluster, server));
     const std::uint64_t mib =
-        std::max(counted, port_memory_mib(config.cluster, with_proxy_threads(laid_out, server)));
+        std::max(counted, port_memory_mib(laid_out, with_proxy_threads(laid_out, server)));
     needs[numa_node_of(machine, port)] += mib - std::exchange(counted, mib);
   }
   return needs;
