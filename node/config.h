@@ -73,6 +73,7 @@ struct DpdkOptions {
   std::optional<std::uint32_t> rx_queue_frames = {};
   std::optional<std::uint32_t> tx_queue_frames = {};
   std::optional<std::uint32_t> rx_queues = {};
+  std::optional<std::uint32_t> vlan = {};
   bool operator==(const DpdkOptions&) const = default;
 };
 

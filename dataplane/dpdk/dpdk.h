@@ -66,6 +66,8 @@ struct DpdkConfig {
   std::uint32_t rx_queues = 1;
   /// The port has one receive queue, which a stage of its own reads for all roles.
   bool has_receiver_stage = false;
+  /// The port tags its frames with this VLAN, and takes no others. With 0 it sends no tags.
+  std::uint16_t vlan = 0;
 };
 
 /// How many roles may share one port.

@@ -77,7 +77,8 @@ Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
        .tx_queues_wanted = roles,
        .link_wait_ms = config.link_wait_ms,
        .rx_queues_wanted = config.has_receiver_stage ? 1 : std::min(config.rx_queues, roles),
-       .udp_ports = udp_ports});
+       .udp_ports = udp_ports,
+       .vlan = config.vlan});
 }
 
 /// Adds the amount to set, if the pools failed because the configured memory is too small.

@@ -239,6 +239,8 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   memif_client_ = driver_ == "net_memif" && device_argument(config_.device, "role") != "server";
   rx_offloads_ =
       info.rx_offload_capa & (RTE_ETH_RX_OFFLOAD_IPV4_CKSUM | RTE_ETH_RX_OFFLOAD_UDP_CKSUM);
+  // Some virtual functions get no tagged frames without a filter.
+  if (config_.vlan != 0) rx_offloads_ |= info.rx_offload_capa & RTE_ETH_RX_OFFLOAD_VLAN_FILTER;
   // An offload that is enabled but unused can cost a driver its vector path.
   if ((info.tx_offload_capa & kTxChecksums) == kTxChecksums && !checksums_slow_transmit(driver_)) {
     tx_offloads_ |= kTxChecksums;
@@ -361,6 +363,16 @@ void EthernetDevice::steer_ports() {
   }
 }
 
+Status EthernetDevice::restore_filters() {
+  const EalLog said;
+  steer_ports();
+  if ((rx_offloads_ & RTE_ETH_RX_OFFLOAD_VLAN_FILTER) != 0) {
+    const int r = rte_eth_dev_vlan_filter(id_, config_.vlan, 1);
+    if (r != 0) return step_error(config_, "joining its VLAN", r, said);
+  }
+  return groups_.empty() ? Status{} : set_multicast_filter();
+}
+
 Status EthernetDevice::start() {
   constexpr std::chrono::milliseconds kStep{5};
   const auto deadline =
@@ -371,7 +383,7 @@ Status EthernetDevice::start() {
     const bool was_running = running_;
     const int result = was_running ? 0 : try_start();
     if (result == 0 && !was_running) {
-      steer_ports();
+      if (Status status = restore_filters(); !status) return status;
       warn_of_fewer_queues(config_, "receive", rx_queues_, config_.rx_queues_wanted);
     }
     // Some drivers program the steering only now, and may refuse it.

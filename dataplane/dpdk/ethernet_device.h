@@ -33,6 +33,7 @@ struct DeviceConfig {
   /// If the device can, it has so many receive queues, and steers `udp_ports` to them in turn.
   std::uint32_t rx_queues_wanted = 1;
   std::vector<std::uint16_t> udp_ports = {};
+  std::uint16_t vlan = 0;  // The device lets its frames in. The caller adds and checks the tags.
 };
 
 class EthernetDevice {
@@ -85,6 +86,7 @@ class EthernetDevice {
   /// The NUMA node that the device is attached to, or SOCKET_ID_ANY.
   int numa_node() const { return rte_eth_dev_socket_id(id_); }
   const MacAddress& mac() const { return mac_; }
+  std::uint16_t vlan() const { return config_.vlan; }
   std::uint16_t tx_queues() const { return tx_queues_; }
   std::uint16_t rx_queues() const { return rx_queues_; }
   /// The first queue, which gets the group's frames and all that are not steered, is the longest.
@@ -111,11 +113,8 @@ class EthernetDevice {
   enum class Recovery : std::uint8_t { kNone, kRunning, kSucceeded, kFailed };
   /// Returns the driver's latest report. It returns kSucceeded once, and kNone after that.
   Recovery take_recovery();
-  /// Restores what a driver's own recovery may have lost.
-  Status restore_filters() {
-    steer_ports();
-    return groups_.empty() ? Status{} : set_multicast_filter();
-  }
+  /// Sets the steering and the filters, which a start or a driver's own recovery may have lost.
+  Status restore_filters();
   /// Resets the device and restores its queues, address and multicast filter.
   Status reset();
   /// Frames that the device could not receive for want of memory, and could not send.

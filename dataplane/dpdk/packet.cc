@@ -157,6 +157,7 @@ bool not_ours(PacketFault fault) {
     case PacketFault::kForeignAddress:
     case PacketFault::kForeignProtocol:
     case PacketFault::kForeignPort:
+    case PacketFault::kForeignVlan:
       return true;
     default:
       return false;
@@ -206,9 +207,20 @@ PacketFault parse_packet(std::span<const std::byte> bytes, const PacketFilter& f
   if (ethernet->from == filter.mac) return PacketFault::kOwnFrame;
   if (ethernet->to != filter.mac && !ethernet->to.multicast()) return PacketFault::kForeignMac;
   packet.ethernet = ethernet;
-  const auto body = bytes.subspan(sizeof(EthernetHeader));
-  if (ethernet->type == kEtherTypeIpv4) return parse_ipv4(body, filter, verified, packet);
-  if (ethernet->type == kEtherTypeArp) return parse_arp(body, filter.mac, packet);
+  auto body = bytes.subspan(sizeof(EthernetHeader));
+  std::uint16_t type = ethernet->type;
+  // A virtual function that its host has put into a VLAN may report that tag. The port has none
+  // then.
+  std::uint16_t vlan = filter.vlan != 0 ? verified.removed_vlan : 0;
+  if (type == kEtherTypeVlan) {
+    if (body.size() < sizeof(VlanTag)) return PacketFault::kTruncated;
+    vlan = header_at<VlanTag>(body)->control & VlanTag::kIdMask;
+    type = header_at<VlanTag>(body)->type;
+    body = body.subspan(sizeof(VlanTag));
+  }
+  if (vlan != filter.vlan) return PacketFault::kForeignVlan;
+  if (type == kEtherTypeIpv4) return parse_ipv4(body, filter, verified, packet);
+  if (type == kEtherTypeArp) return parse_arp(body, filter.mac, packet);
   return PacketFault::kForeignType;
 }
 
@@ -240,6 +252,14 @@ void build_udp(UdpHeaders& headers, const MacAddress& from_mac, const MacAddress
       .from_port = from.port, .to_port = to.port, .bytes = udp_bytes, .checksum = std::uint16_t{0}};
 }
 
+void add_vlan_tag(std::byte* frame, std::uint16_t vlan) {
+  std::byte* const begin = frame - sizeof(VlanTag);
+  std::memmove(begin, frame, 2 * sizeof(MacAddress));
+  reinterpret_cast<EthernetHeader*>(begin)->type = kEtherTypeVlan;
+  // The frame's own type is now where the tag has its own.
+  reinterpret_cast<VlanTag*>(begin + sizeof(EthernetHeader))->control = vlan;
+}
+
 std::uint16_t udp_pseudo_sum(const UdpHeaders& headers) {
   InternetChecksum checksum;
   add_pseudo_header(checksum, headers.ip, headers.udp.bytes);
@@ -254,4 +274,4 @@ COUNTER_NAMES(dataplane::PacketFault, "none", "rx_drop_truncated", "rx_drop_own_
               "rx_drop_fragment", "rx_drop_ttl_zero", "rx_drop_bad_source",
               "rx_drop_bad_ip_checksum", "rx_drop_foreign_address", "rx_drop_foreign_protocol",
               "rx_drop_foreign_port", "rx_drop_bad_udp_length", "rx_drop_bad_udp_checksum",
-              "rx_drop_bad_icmp", "rx_drop_bad_igmp");
+              "rx_drop_bad_icmp", "rx_drop_bad_igmp", "rx_drop_foreign_vlan");

@@ -55,6 +55,7 @@ MacAddress multicast_mac(std::uint32_t group);
 
 constexpr std::uint16_t kEtherTypeIpv4 = 0x0800;
 constexpr std::uint16_t kEtherTypeArp = 0x0806;
+constexpr std::uint16_t kEtherTypeVlan = 0x8100;
 constexpr std::uint8_t kProtocolIcmp = 1;
 constexpr std::uint8_t kProtocolIgmp = 2;
 constexpr std::uint8_t kProtocolUdp = 17;
@@ -66,6 +67,14 @@ struct EthernetHeader {
   u16be type;
 };
 static_assert(sizeof(EthernetHeader) == 14 && alignof(EthernetHeader) == 1);
+
+/// IEEE 802.1Q. It follows an Ethernet header of the type kEtherTypeVlan.
+struct VlanTag {
+  static constexpr std::uint16_t kIdMask = 0xfff;
+  u16be control;  // The priority, and the VLAN's id. A tag with id 0 carries only the priority.
+  u16be type;
+};
+static_assert(sizeof(VlanTag) == 4 && alignof(VlanTag) == 1);
 
 struct ArpMessage {
   u16be hardware_type;  // 1, Ethernet
@@ -159,6 +168,7 @@ enum class PacketFault : std::uint8_t {
   kBadUdpChecksum,
   kBadIcmp,  // truncated or checksum wrong
   kBadIgmp,  // truncated or checksum wrong
+  kForeignVlan,
   kCount,
 };
 /// Whether the sender meant somebody else, rather than sent something broken.
@@ -172,6 +182,7 @@ struct PacketFilter {
   Endpoint own;  // Port 0 admits every UDP port of the address.
   std::array<Endpoint, kGroupsMax> groups{};
   std::uint32_t group_count = 0;
+  std::uint16_t vlan = 0;  // With 0, frames must be untagged or have only a priority.
   bool joined(std::uint32_t address) const;
 };
 
@@ -179,6 +190,7 @@ struct PacketFilter {
 struct DeviceVerified {
   bool ip = false;
   bool udp = false;
+  std::uint16_t removed_vlan = 0;  // The id of a tag that the device has taken off.
 };
 
 enum class PacketKind : std::uint8_t { kUdp, kArp, kIcmp, kIgmp };
@@ -205,6 +217,8 @@ std::uint16_t ipv4_checksum(const Ipv4Header& ip);
 /// Fills all headers of one datagram; both checksums are left zero.
 void build_udp(UdpHeaders& headers, const MacAddress& from_mac, const MacAddress& to_mac,
                const Endpoint& from, const Endpoint& to, std::uint32_t body_bytes);
+/// Puts a tag into an untagged frame, which then begins sizeof(VlanTag) bytes earlier.
+void add_vlan_tag(std::byte* frame, std::uint16_t vlan);
 /// What a device that completes checksums wants in the field: the pseudo header's sum.
 std::uint16_t udp_pseudo_sum(const UdpHeaders& headers);
 

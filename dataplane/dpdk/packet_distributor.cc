@@ -21,7 +21,7 @@ PacketDistributor::PacketDistributor(EthernetDevice& device, std::uint16_t queue
       rx_pool_(rx_pool),
       stack_(stack),
       inboxes_(inboxes),
-      filter_{.mac = mac, .own = {inboxes.front()->endpoint().address, 0}} {}
+      filter_{.mac = mac, .own = {inboxes.front()->endpoint().address, 0}, .vlan = device.vlan()} {}
 
 std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
                                          std::span<RxFrame> frames) {
@@ -137,7 +137,9 @@ rte_mbuf* PacketDistributor::in_one_piece(const Poller& poller, rte_mbuf* mbuf) 
     std::memcpy(rte_pktmbuf_append(whole, part->data_len), rte_pktmbuf_mtod(part, const void*),
                 part->data_len);
   }
-  whole->ol_flags |= mbuf->ol_flags & (RTE_MBUF_F_RX_IP_CKSUM_MASK | RTE_MBUF_F_RX_L4_CKSUM_MASK);
+  whole->ol_flags |= mbuf->ol_flags & (RTE_MBUF_F_RX_IP_CKSUM_MASK | RTE_MBUF_F_RX_L4_CKSUM_MASK |
+                                       RTE_MBUF_F_RX_VLAN_STRIPPED);
+  whole->vlan_tci = mbuf->vlan_tci;
   rte_pktmbuf_free(mbuf);
   return whole;
 }
@@ -145,11 +147,14 @@ rte_mbuf* PacketDistributor::in_one_piece(const Poller& poller, rte_mbuf* mbuf) 
 DeviceVerified PacketDistributor::verified(const rte_mbuf& mbuf) const {
   const std::uint64_t ip = mbuf.ol_flags & RTE_MBUF_F_RX_IP_CKSUM_MASK;
   const std::uint64_t udp = mbuf.ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK;
+  const bool lost_tag = (mbuf.ol_flags & RTE_MBUF_F_RX_VLAN_STRIPPED) != 0;
   // "None" says that the field is not filled in yet, but the data never left this machine. What is
   // found bad is summed again, which finds the fault and names it.
-  return {.ip = device_.rx_verifies_ip() && ip == RTE_MBUF_F_RX_IP_CKSUM_GOOD,
-          .udp = device_.rx_verifies_udp() &&
-                 (udp == RTE_MBUF_F_RX_L4_CKSUM_GOOD || udp == RTE_MBUF_F_RX_L4_CKSUM_NONE)};
+  return {
+      .ip = device_.rx_verifies_ip() && ip == RTE_MBUF_F_RX_IP_CKSUM_GOOD,
+      .udp = device_.rx_verifies_udp() &&
+             (udp == RTE_MBUF_F_RX_L4_CKSUM_GOOD || udp == RTE_MBUF_F_RX_L4_CKSUM_NONE),
+      .removed_vlan = static_cast<std::uint16_t>(lost_tag ? mbuf.vlan_tci & VlanTag::kIdMask : 0)};
 }
 
 bool PacketDistributor::admit(const Endpoint& group) {

@@ -143,6 +143,43 @@ TEST(Packet, HeaderFaultsByName) {
   EXPECT_EQ(broken([](auto& h) { h.ip.protocol = kProtocolIgmp; }), kBadIgmp);
 }
 
+std::vector<std::byte> tagged_datagram(std::uint16_t control) {
+  auto bytes = datagram(kOwn, kOurMac, 5);
+  bytes.insert(bytes.begin(), sizeof(VlanTag), std::byte{});
+  add_vlan_tag(bytes.data() + sizeof(VlanTag), control);
+  return bytes;
+}
+
+TEST(Packet, ATagFollowsTheAddresses) {
+  auto expected = datagram(kOwn, kOurMac, 5);
+  expected.insert(expected.begin() + 12,
+                  {std::byte{0x81}, std::byte{0}, std::byte{1}, std::byte{2}});
+  EXPECT_EQ(tagged_datagram(0x102), expected);
+}
+
+TEST(Packet, APortWithoutAVlanTakesTagsThatHaveOnlyAPriority) {
+  EXPECT_EQ(parse(tagged_datagram(0xa000)), PacketFault::kNone);
+  EXPECT_EQ(parse(tagged_datagram(7)), PacketFault::kForeignVlan);
+  EXPECT_EQ(parse(datagram(kOwn, kOurMac, 5), {.removed_vlan = 7}), PacketFault::kNone);
+  const auto bytes = tagged_datagram(0);
+  for (auto end = bytes.begin(); end != bytes.end(); ++end) {
+    EXPECT_NE(parse({bytes.begin(), end}), PacketFault::kNone);
+  }
+}
+
+TEST(Packet, APortInAVlanTakesOnlyItsFrames) {
+  PacketFilter in_vlan = filter();
+  in_vlan.vlan = 7;
+  Packet packet;
+  const auto untagged = datagram(kOwn, kOurMac, 5);
+  ASSERT_EQ(parse_packet(tagged_datagram(0xa007), in_vlan, {}, packet), PacketFault::kNone);
+  EXPECT_EQ(packet.body.size(), 5U);
+  EXPECT_EQ(parse_packet(untagged, in_vlan, {.removed_vlan = 7}, packet), PacketFault::kNone);
+  for (const auto& other : {untagged, tagged_datagram(0), tagged_datagram(8)}) {
+    EXPECT_EQ(parse_packet(other, in_vlan, {}, packet), PacketFault::kForeignVlan);
+  }
+}
+
 TEST(Packet, HeaderLengthBeyondThePacketIsRefused) {
   auto bytes = datagram(kOwn, kOurMac, 0);
   reinterpret_cast<UdpHeaders*>(bytes.data())->ip.version_words = 0x4f;  // 60 bytes of 28

@@ -171,7 +171,8 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node) {
           .link_wait_ms = given.link_wait_ms.value_or(defaults.link_wait_ms),
           .rx_queue_frames = given.rx_queue_frames.value_or(defaults.rx_queue_frames),
           .tx_queue_frames = given.tx_queue_frames.value_or(defaults.tx_queue_frames),
-          .rx_queues = given.rx_queues};
+          .rx_queues = given.rx_queues,
+          .vlan = given.vlan};
 }
 
 dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessConfig& process,
@@ -195,6 +196,7 @@ dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessCon
     if (node.kind == NodeKind::kReplica) config.threads += workers_of(process, node);
   }
   config.rx_queues = options.rx_queues.value_or(1);
+  config.vlan = static_cast<std::uint16_t>(options.vlan.value_or(0));
   config.has_receiver_stage = has_stage(process, first.name, "receiver");
   return config;
 }

@@ -183,6 +183,7 @@ class Writer {
     if (dpdk.hugepages) out_ << "hugepages = " << *dpdk.hugepages << "\n";
     if (dpdk.memory_mib) out_ << "memory_mib = " << *dpdk.memory_mib << "\n";
     if (dpdk.rx_queues) out_ << "rx_queues = " << *dpdk.rx_queues << "\n";
+    if (dpdk.vlan) out_ << "vlan = " << *dpdk.vlan << "\n";
     if (dpdk.link_wait_ms) out_ << "link_wait_ms = " << *dpdk.link_wait_ms << "\n";
     if (dpdk.rx_queue_frames) out_ << "rx_queue_frames = " << *dpdk.rx_queue_frames << "\n";
     if (dpdk.tx_queue_frames) out_ << "tx_queue_frames = " << *dpdk.tx_queue_frames << "\n";

@@ -164,6 +164,7 @@ void read_port_keys(TomlReader& reader, const ClusterConfig& cluster, NodeConfig
   if (reader.has("hugepages")) node.dpdk.hugepages = hugepages;
   read_optional(reader, "memory_mib", 0, 1u << 20, node.dpdk.memory_mib);
   read_optional(reader, "rx_queues", 1, 16, node.dpdk.rx_queues);
+  read_optional(reader, "vlan", 1, 4'094, node.dpdk.vlan);
   read_optional(reader, "link_wait_ms", 0, 600'000, node.dpdk.link_wait_ms);
   read_optional(reader, "rx_queue_frames", 64, 32'768, node.dpdk.rx_queue_frames);
   read_optional(reader, "tx_queue_frames", 64, 32'768, node.dpdk.tx_queue_frames);
