@@ -115,6 +115,7 @@ test_programs += {'dataplane': {
       'link/reorder_window_test.cc',
     ),
     'packet': files(
+      'dpdk/bond_test.cc',
       'dpdk/driver_quirks_test.cc',
       'dpdk/group_table_test.cc',
       'dpdk/hang_detector_test.cc',

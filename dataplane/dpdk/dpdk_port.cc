@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/dpdk/host_checks.h"
@@ -64,7 +65,8 @@ Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
   std::vector<std::uint16_t> udp_ports;
   for (const Endpoint& endpoint : endpoints) udp_ports.push_back(endpoint.port);
   EalConfig eal = config.eal;
-  if (is_pci_device(config.device)) eal.pci_devices.insert(eal.pci_devices.begin(), config.device);
+  const std::vector<std::string> own = pci_devices_of(config.device);
+  eal.pci_devices.insert(eal.pci_devices.begin(), own.begin(), own.end());
   const std::uint32_t memory_mib = eal.memory_mib != 0
                                        ? eal.memory_mib
                                        : eal_memory_mib(plan_dpdk_memory(config, roles).bytes());

@@ -2,6 +2,7 @@
 
 #include <rte_dev.h>
 #include <rte_errno.h>
+#include <rte_version.h>
 #include <sched.h>
 
 #include <algorithm>
@@ -16,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/driver_quirks.h"
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/host_checks.h"
@@ -137,6 +139,9 @@ Result<std::unique_ptr<EthernetDevice>> EthernetDevice::probe(const DeviceConfig
   if (Status status = check_frame_room(config.device, config.mtu); !status) return status.error();
   std::unique_ptr<EthernetDevice> device(new EthernetDevice(config));
   if (Status status = device->find(); !status) return status.error();
+  if (device->is_bond_) {
+    if (Status status = device->attach_members(); !status) return status.error();
+  }
   for (const rte_eth_event_type event : kDeviceEvents) {
     rte_eth_dev_callback_register(device->id_, event, &on_event, device.get());
   }
@@ -162,7 +167,8 @@ EthernetDevice::Recovery EthernetDevice::take_recovery() {
 bool EthernetDevice::can_hang() const {
   constexpr std::array kSoftware = {"net_af_packet", "net_af_xdp", "net_memif", "net_null",
                                     "net_pcap",      "net_tap",    "net_vhost", "net_virtio_user"};
-  return std::ranges::find(kSoftware, driver_) == kSoftware.end();
+  // A bond sends nothing while it waits for LACP.
+  return !is_bond_ && std::ranges::find(kSoftware, driver_) == kSoftware.end();
 }
 
 EthernetDevice::~EthernetDevice() {
@@ -191,7 +197,8 @@ Status EthernetDevice::find() {
   std::vector<std::uint16_t> ports = ports_of(device);
   int result = 0;
   if (ports.empty()) {
-    result = rte_dev_probe(device.c_str());
+    constexpr bool kSaysMember = RTE_VERSION >= RTE_VERSION_NUM(23, 11, 0, 0);
+    result = rte_dev_probe(with_member_key(device, kSaysMember ? "member" : "slave").c_str());
     ports = ports_of(device);
     probed_here_ = true;
   }
@@ -222,6 +229,32 @@ Status EthernetDevice::find() {
   return {};
 }
 
+/// A bond takes its members when it is first configured, and only then knows what they can do.
+Status EthernetDevice::attach_members() {
+  const ControlLock control;
+  const EalLog said;
+  for (const std::string& member : bond_members(config_.device)) {
+    if (ports_of(member).empty()) rte_dev_probe(member.c_str());
+    const std::vector<std::uint16_t> ports = ports_of(member);
+    rte_eth_dev_info info;
+    if (ports.size() != 1 || rte_eth_dev_info_get(ports.front(), &info) != 0) {
+      return Error{"device '" + config_.device + "': its member " + member +
+                   " is not a single port of DPDK; 'annulus doctor' checks a card, and a virtual "
+                   "member with arguments needs --vdev in 'eal'" +
+                   said.quoted()};
+    }
+    if (!driver_.empty() && driver_ != info.driver_name) {
+      return Error{"device '" + config_.device + "': its members have the drivers " + driver_ +
+                   " and " + info.driver_name + "; bond ports of one kind"};
+    }
+    driver_ = info.driver_name;
+  }
+  const rte_eth_conf defaults{};
+  const int result = rte_eth_dev_configure(id_, 1, 1, &defaults);
+  if (result != 0) return step_error(config_, "adding its members", result, said);
+  return {};
+}
+
 Status EthernetDevice::configure(rte_mempool* rx_pool) {
   const ControlLock control;
   const EalLog said;
@@ -229,14 +262,16 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   if (int r = rte_eth_dev_info_get(id_, &info); r != 0) {
     return step_error(config_, "reading its capabilities", r, said);
   }
+  if (is_bond_) info.driver_name = driver_.c_str();  // The members' driver decides what works.
   if (!understates_mtu(info.driver_name) && config_.mtu > mtu_max(info)) {
     return Error{
         "device '" + config_.device + "': it supports an MTU of " + std::to_string(mtu_max(info)) +
         " at most, but the configuration has mtu = " + std::to_string(config_.mtu) + "; lower mtu"};
   }
   rx_pool_ = rx_pool;
-  driver_ = info.driver_name;
-  memif_client_ = driver_ == "net_memif" && device_argument(config_.device, "role") != "server";
+  if (!is_bond_) driver_ = info.driver_name;
+  memif_client_ =
+      !is_bond_ && driver_ == "net_memif" && device_argument(config_.device, "role") != "server";
   rx_offloads_ =
       info.rx_offload_capa & (RTE_ETH_RX_OFFLOAD_IPV4_CKSUM | RTE_ETH_RX_OFFLOAD_UDP_CKSUM);
   // Some virtual functions get no tagged frames without a filter.
@@ -245,7 +280,8 @@ Status EthernetDevice::configure(rte_mempool* rx_pool) {
   if ((info.tx_offload_capa & kTxChecksums) == kTxChecksums && !checksums_slow_transmit(driver_)) {
     tx_offloads_ |= kTxChecksums;
   }
-  tx_offloads_ |= info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_MBUF_FAST_FREE;
+  // A bond sends LACP frames from a pool of its own through the same queues.
+  if (!is_bond_) tx_offloads_ |= info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_MBUF_FAST_FREE;
   has_link_interrupt_ =
       needs_link_interrupt(driver_) && (*info.dev_flags & RTE_ETH_DEV_INTR_LSC) != 0;
   // Only ena knows whether its device wants the sum of the pseudo-header, and it marks frames that
@@ -312,6 +348,12 @@ Status EthernetDevice::set_up_queues() {
           "warning: device '%s': it refuses promiscuous mode (%s); if it receives nothing, "
           "give this process CAP_NET_ADMIN\n",
           config_.device.c_str(), reason(r).c_str());
+    }
+  }
+  // With LACP, the bonding driver takes broadcasts for multicasts, and would drop ARP requests.
+  if (is_bond_ && device_argument(config_.device, "mode") == "4") {
+    if (int r = rte_eth_allmulticast_enable(id_); r != 0) {
+      return step_error(config_, "letting broadcasts in", r, said);
     }
   }
   // The descriptors go where the frames are, which is the port's NUMA node if that had memory.

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "dataplane/counters.h"
+#include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/burst_guard.h"
 #include "dataplane/dpdk/hang_detector.h"
 #include "dataplane/dpdk/packet.h"
@@ -80,6 +81,11 @@ class EthernetDevice {
       }
     }
     return tx_use_[queue].count(rte_eth_tx_burst(id_, queue, burst.data(), count));
+  }
+
+  /// A bond sends its LACP frames only within a burst, so call this at least every 100 ms.
+  void send_control_frames() {
+    if (is_bond_) transmit(0, {});
   }
 
   const std::string& name() const { return config_.device; }
@@ -150,8 +156,10 @@ class EthernetDevice {
   };
 
   static int on_event(std::uint16_t port, rte_eth_event_type event, void* device, void* result);
-  explicit EthernetDevice(DeviceConfig config) : config_(std::move(config)) {}
+  explicit EthernetDevice(DeviceConfig config)
+      : config_(std::move(config)), is_bond_(is_bond(config_.device)) {}
   Status find();
+  Status attach_members();
   Status set_up_queues();
   Status set_up_single_rx_queue();
   Status set_multicast_filter();
@@ -181,7 +189,8 @@ class EthernetDevice {
   std::uint64_t tx_offloads_ = 0;
   MacAddress mac_;
   const DeviceConfig config_;
-  std::string driver_;
+  const bool is_bond_;
+  std::string driver_;  // A bond has that of its members.
   rte_mempool* rx_pool_ = nullptr;
   std::vector<MacAddress> groups_;
   std::array<QueueUse, BurstGuard::kFirstTransmitQueue> rx_use_;

@@ -15,6 +15,8 @@
 #include <filesystem>
 #include <fstream>
 
+#include "dataplane/dpdk/bond.h"
+
 namespace annulus::dataplane {
 namespace {
 
@@ -111,6 +113,7 @@ bool is_pci_device(const std::string& device) {
 }
 
 Status check_device_name(const std::string& device) {
+  if (is_bond(device)) return check_bond(device);
   // Every bus address has punctuation, and every virtual driver's name has an underscore.
   const std::string name = device_name(device);
   if (!std::ranges::all_of(name, [](unsigned char c) { return std::isalnum(c) != 0; })) return {};

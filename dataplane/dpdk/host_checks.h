@@ -12,7 +12,8 @@ namespace annulus::dataplane {
 /// Whether the device string names a PCI device rather than a virtual one.
 bool is_pci_device(const std::string& device);
 
-/// Refuses a string that can name no DPDK device: an empty one, or a kernel interface's name.
+/// Refuses a string that can name no DPDK device: an empty one, a kernel interface's name, or a
+/// wrong bond.
 Status check_device_name(const std::string& device);
 
 /// The device as DPDK and /sys name it: "0000:0a:00.0" of "0A:00.0". Virtual ones stay as they are.

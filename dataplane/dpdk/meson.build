@@ -3,6 +3,7 @@ dpdk = dependency('libdpdk', version: '>=22.11', include_type: 'system',
                   required: get_option('tests').enabled() and get_option('dpdk').auto() ? true :
                             get_option('dpdk'))
 dpdk_sources = files(
+  'bond.cc',
   'group_table.cc',
   'hang_detector.cc',
   'host_checks.cc',
@@ -50,6 +51,7 @@ if dpdk.found() and alone
         'eal_test.cc',
         'software_switch_test.cc',
       ),
+      'dpdk_bond': files('bonded_port_test.cc'),
       'dpdk_start': files('start_errors_test.cc'),
     },
   }}

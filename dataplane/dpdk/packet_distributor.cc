@@ -52,6 +52,7 @@ void PacketDistributor::run_timers(Nanos now, const Poller& poller) {
   const std::uint64_t recoveries = monitor_.counters()[DeviceCounter::kLinkRecoveries].get();
   if (std::exchange(recoveries_announced_, recoveries) != recoveries) stack_.announce_again();
   stack_.tick(now, poller.sink);
+  device_.send_control_frames();
   const EthernetDevice::Drops drops = monitor_.drops();
   poller.counters[TransportCounter::kRxDropNoBuffer].add(drops.no_buffer -
                                                          drops_counted_.no_buffer);

@@ -6,6 +6,8 @@
 #include "consensus/wire/group_feed.h"
 #include "consensus/wire/hint_messages.h"
 #include "dataplane/auth/authenticated_transport.h"
+#include "dataplane/dpdk/bond.h"
+#include "dataplane/dpdk/host_checks.h"
 #include "dataplane/hosts/host_transport.h"
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/link/link_transport.h"
@@ -30,12 +32,11 @@ static_assert(std::max(sizeof(consensus::Greeting) + consensus::kSettingsBytesMa
 
 bool is_memif(const NodeConfig& node) { return node.device.rfind("net_memif", 0) == 0; }
 
-/// Is empty unless the node's device has a PCI address, whose domain may be left out.
+/// Is empty unless the node's port has a PCI device. A bond counts as its first member.
 std::string sysfs_directory_of(const NodeConfig& node) {
-  const std::string address = node.device.substr(0, node.device.find(','));
-  const auto colons = std::ranges::count(address, ':');
-  if (colons == 0) return "";
-  return (colons == 1 ? "/sys/bus/pci/devices/0000:" : "/sys/bus/pci/devices/") + address;
+  const std::vector<std::string> devices = dataplane::pci_devices_of(node.device);
+  if (devices.empty()) return "";
+  return "/sys/bus/pci/devices/" + dataplane::device_name(dataplane::canonical_device(devices[0]));
 }
 
 }  // namespace
@@ -166,7 +167,9 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node) {
   const dataplane::DpdkConfig defaults;
   const DpdkOptions& given = node.dpdk;
   // A virtual device runs without hugepages, a physical one does not.
-  return {.hugepages = given.hugepages.value_or(!node.device.starts_with("net_")),
+  const bool is_physical =
+      !node.device.starts_with("net_") || !dataplane::pci_devices_of(node.device).empty();
+  return {.hugepages = given.hugepages.value_or(is_physical),
           .memory_mib = given.memory_mib.value_or(defaults.eal.memory_mib),
           .link_wait_ms = given.link_wait_ms.value_or(defaults.link_wait_ms),
           .rx_queue_frames = given.rx_queue_frames.value_or(defaults.rx_queue_frames),

@@ -282,6 +282,9 @@ if dpdk.found()
                 files('network/netns_cluster_test.py'), annulus, device],
          suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)
   endforeach
+  test('bonds', netns,
+       args: ['--kernel', '3', '2', '1500', python.full_path(), files('network/bonds.py'),
+              dpdk_peer], suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)
   test('host_names_dpdk', netns,
        args: ['5', '1500', python.full_path(), files('network/host_names.py'), annulus, kv_client,
               'dpdk'], suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/automatic_layout.h"
@@ -72,10 +73,12 @@ std::string port_name(const Server& server) {
 }
 
 /// Servers on different machines often have their ports at the same PCI address. Without --name any
-/// of `candidates` may be the one that runs here.
+/// of `candidates` may be the one that runs here. A bond counts as its first member.
 PciPort port_of(const tools::ClusterConfig& cluster, const Server& server,
                 const std::vector<Server>& candidates) {
   PciPort port{server.name, server.nodes.front().device, server.nodes.front().eal, {}};
+  const std::vector<std::string> devices = dataplane::pci_devices_of(port.device);
+  if (!devices.empty()) port.device = devices.front();
   for (const Server& candidate : candidates) {
     if (port_name(candidate) != port_name(server)) continue;
     for (const NodeConfig& node : candidate.nodes) {
@@ -128,12 +131,13 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
   const bool dpdk = cluster.transport == tools::TransportKind::kDpdk;
   const std::vector<Server> servers = servers_here(config, name);
   for (const Server& server : servers) {
-    if (dpdk && dataplane::is_pci_device(server.nodes.front().device)) {
-      const std::vector<Finding> port = check_pci_port(machine, port_of(cluster, server, servers));
-      findings.insert(findings.end(), port.begin(), port.end());
-    } else if (dpdk) {
-      findings.push_back(check_virtual_device(cluster, server));
+    const std::vector<std::string> devices = dataplane::pci_devices_of(server.nodes.front().device);
+    for (const std::string& device : devices) {
+      PciPort port = port_of(cluster, server, servers);
+      port.device = device;
+      std::ranges::copy(check_pci_port(machine, port), std::back_inserter(findings));
     }
+    if (dpdk && devices.empty()) findings.push_back(check_virtual_device(cluster, server));
     if (cluster.group.port != 0 && uses_network(cluster, server)) {
       findings.push_back(check_multicast(cluster, server));
     } else if (const auto advice = advise_on_multicast(cluster, server, multicast_trial_seconds)) {

@@ -94,6 +94,19 @@ TEST_F(PciPortTest, TheNodesOfAServerHaveOnePort) {
   EXPECT_EQ(found("driver").state, "net_ice");
 }
 
+TEST_F(PciPortTest, EachMemberOfABondIsChecked) {
+  std::string text = kTwoServers;
+  text.replace(text.find("01:00.0"), 7, "net_bonding0,mode=1,member=01:00.0,member=02:00.0");
+  const tools::Config bonded = tools::parse_config(text, "test.toml").value();
+  std::vector<Finding> devices = check_nodes(machine_, bonded, "server1");
+  std::erase_if(devices, [](const Finding& each) { return each.subject != "server1: device"; });
+  ASSERT_EQ(devices.size(), 2U);
+  EXPECT_EQ(devices[0].health, Health::kGood);
+  expect_bad(devices[1], "0000:02:00.0': this machine has no such PCI device", "dpdk-devbind.py");
+  EXPECT_EQ(hugepage_needs(machine_, bonded, "server1"),
+            hugepage_needs(machine_, config(), "server1"));
+}
+
 TEST_F(PciPortTest, AHalfBoundIommuGroupIsBad) {
   add_port("0000:01:00.1", "ice");
   expect_bad(found("device"), "IOMMU group with 0000:01:00.1", "--bind=vfio-pci 0000:01:00.1");
