@@ -97,6 +97,8 @@ tools = static_library('tools', server_sources, files(
   'cli/doctor/doctor_command.cc',
   'cli/doctor/dpdk_drivers.cc',
   'cli/doctor/machine.cc',
+  'cli/doctor/mtu.cc',
+  'cli/doctor/mtu_trial.cc',
   'cli/doctor/multicast.cc',
   'cli/doctor/multicast_trial.cc',
   'cli/doctor/nodes.cc',

@@ -71,6 +71,11 @@ Result<std::unique_ptr<UdpTransport>> UdpTransport::open(const UdpOptions& optio
   CHECK(options.mtu >= kMtuMin && options.mtu <= kMtuMax && options.receive_buffers > kBurst);
   Result<Descriptor> unicast = open_unicast_socket(options.local, options.mtu);
   if (!unicast) return unicast.error();
+  const int never = IP_PMTUDISC_PROBE;
+  if (!options.may_fragment &&
+      setsockopt(unicast->get(), IPPROTO_IP, IP_MTU_DISCOVER, &never, sizeof never) != 0) {
+    return Error{std::string("cannot turn fragmentation off: ") + std::strerror(errno)};
+  }
   Descriptor epoll(epoll_create1(EPOLL_CLOEXEC));
   if (epoll.get() < 0) return Error{std::string("cannot make an epoll: ") + std::strerror(errno)};
   // With port 0 the kernel has chosen one, and endpoint() must name it.

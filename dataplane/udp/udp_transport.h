@@ -28,6 +28,8 @@ struct UdpOptions {
   std::uint32_t receive_buffers = 4096;
   /// Of the kernel, each socket and direction.
   std::uint32_t socket_buffer_bytes = 4 << 20;
+  /// Otherwise a datagram that is too long for its path is lost, even if the kernel knows the path.
+  bool may_fragment = true;
 };
 
 class UdpTransport final : public Transport {

@@ -79,6 +79,17 @@ bool on_same_machine(const NodeConfig& a, const NodeConfig& b) {
          (never_leaves_machine(a) && never_leaves_machine(b));
 }
 
+std::vector<Server> first_servers_of_machines(const ClusterConfig& cluster) {
+  std::vector<Server> firsts;
+  for (const Server& each : servers_of(cluster)) {
+    const auto is_beside = [&each](const Server& other) {
+      return on_same_machine(each.nodes.front(), other.nodes.front());
+    };
+    if (std::ranges::none_of(firsts, is_beside)) firsts.push_back(each);
+  }
+  return firsts;
+}
+
 Status expect_own_directories(const Config& config, const std::vector<NodeConfig>& nodes) {
   for (const NodeConfig& node : nodes) {
     const NodeConfig& first = *std::ranges::find(nodes, node.directory, &NodeConfig::directory);

@@ -30,6 +30,9 @@ std::vector<Server> servers_of(const ClusterConfig& cluster);
 /// The configuration does not name machines, so addresses and devices have to tell.
 bool on_same_machine(const NodeConfig& a, const NodeConfig& b);
 
+/// One entry of servers_of() for each machine, the first that runs there.
+std::vector<Server> first_servers_of_machines(const ClusterConfig& cluster);
+
 /// Nodes of different machines may have the same directory. Fails if two of these have.
 Status expect_own_directories(const Config& config, const std::vector<NodeConfig>& nodes);
 

@@ -279,6 +279,21 @@ TransportResult open_tool_socket(const ClusterConfig& cluster, const dataplane::
   return with_secret_and_names(cluster, std::move(opened).value(), local.address, frames);
 }
 
+TransportResult open_trial_transport(const ClusterConfig& cluster, const Server& server,
+                                     const dataplane::Endpoint& local, std::uint32_t mtu) {
+  if (cluster.transport == TransportKind::kUdp) {
+    auto opened =
+        dataplane::UdpTransport::open({.local = local, .mtu = mtu, .may_fragment = false});
+    if (!opened) return opened.error();
+    return {std::move(opened).value()};
+  }
+  dataplane::DpdkConfig port = port_config(cluster, {}, server.nodes, 0);
+  port.endpoint = local;
+  port.mtu = mtu;
+  port.rx_frames_held = kToolFrames;
+  return dataplane::open_dpdk_transport(port);
+}
+
 dataplane::Host host_of(const ClusterConfig& cluster, const Server& server) {
   dataplane::Host host = dataplane::this_host(sysfs_directory_of(server.nodes.front()));
   host.processes = 0;

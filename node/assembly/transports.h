@@ -1,5 +1,5 @@
 // Opens the transports that a configuration names for the nodes of a process. Nothing else opens a
-// socket or a DPDK port to a cluster, so that every packet is protected by the cluster's secret.
+// socket or a DPDK port to its nodes, so that every packet is protected by the cluster's secret.
 #pragma once
 
 #include <memory>
@@ -46,6 +46,13 @@ Result<std::unique_ptr<dataplane::Transport>> open_transport(const ClusterConfig
 Result<std::unique_ptr<dataplane::Transport>> open_tool_socket(const ClusterConfig& cluster,
                                                                const dataplane::Endpoint& local,
                                                                std::uint32_t frames);
+
+/// A bare socket or the server's DPDK port, for probes of the network between machines. It has no
+/// secret, so it cannot talk to nodes, and it never fragments.
+Result<std::unique_ptr<dataplane::Transport>> open_trial_transport(const ClusterConfig& cluster,
+                                                                   const Server& server,
+                                                                   const dataplane::Endpoint& local,
+                                                                   std::uint32_t mtu);
 
 /// Frames that a node's window, log and assembly may hold at once.
 std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node);

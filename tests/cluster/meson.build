@@ -260,6 +260,9 @@ test('faulty_paths', netns,
 test('host_names_udp', netns,
      args: ['5', '1500', python.full_path(), files('network/host_names.py'), annulus, kv_client,
             'udp'], suite: 'cluster', timeout: 300, env: python_env)
+test('mtu_trial_udp', netns,
+     args: ['3', '9000', python.full_path(), files('network/mtu_trial.py'), annulus, 'udp'],
+     suite: 'cluster', timeout: 300, env: python_env)
 test('blocked_multicast', netns,
      args: ['6', '1500', python.full_path(), files('network/blocked_multicast.py'), annulus],
      suite: 'cluster', timeout: 300, env: python_env)
@@ -285,6 +288,9 @@ if dpdk.found()
   test('bonds', netns,
        args: ['--kernel', '3', '2', '1500', python.full_path(), files('network/bonds.py'),
               dpdk_peer], suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)
+  test('mtu_trial_dpdk', netns,
+       args: ['--kernel', '4', '3', '9000', python.full_path(), files('network/mtu_trial.py'),
+              annulus, 'dpdk'], suite: 'cluster', timeout: 300, env: python_env)
   test('host_names_dpdk', netns,
        args: ['5', '1500', python.full_path(), files('network/host_names.py'), annulus, kv_client,
               'dpdk'], suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)

@@ -18,13 +18,13 @@ namespace {
 struct DoctorArguments {
   std::string file;
   std::string name;
-  std::uint32_t trial_seconds = 0;
+  TrialSeconds trials;
   bool json = false;
 };
 
 /// With a configuration, what only some nodes need is missed only if these are among them.
 std::vector<Finding> examine(const tools::Config* config, const std::string& name,
-                             std::uint32_t trial_seconds) {
+                             const TrialSeconds& trials) {
   const Machine machine;
   utsname system{};
   uname(&system);
@@ -47,7 +47,7 @@ std::vector<Finding> examine(const tools::Config* config, const std::string& nam
     findings.back().health = Health::kWeak;
     findings.back().reason = "the nodes start, but this is probably a mistake";
   }
-  add(check_nodes(machine, *config, name, trial_seconds));
+  add(check_nodes(machine, *config, name, trials));
   return findings;
 }
 
@@ -72,8 +72,12 @@ int run(const DoctorArguments& arguments) {
       return tools::exit_status(server.error());
     }
   }
+  if (config && config->cluster.transport == tools::TransportKind::kDpdk &&
+      arguments.trials.mtu != 0 && arguments.name.empty()) {
+    return tools::exit_status(Error{"--try-mtu opens a server's DPDK port; say which with --name"});
+  }
   const std::vector<Finding> findings =
-      examine(config ? &*config : nullptr, arguments.name, arguments.trial_seconds);
+      examine(config ? &*config : nullptr, arguments.name, arguments.trials);
   const auto bad = std::count_if(findings.begin(), findings.end(), [](const Finding& finding) {
     return finding.health == Health::kBad;
   });
@@ -104,16 +108,23 @@ void add_doctor_command(CLI::App& app, int& status) {
   const CLI::Option* const file = tools::add_config_option(
       *doctor, arguments->file,
       "Also check what this configuration's nodes on this machine need. The default applies only "
-      "with --name or --try-multicast");
+      "with --name or a trial");
   doctor->add_option("--name,--server", arguments->name, "Only this server, or these nodes");
   doctor
-      ->add_option("--try-multicast", arguments->trial_seconds,
+      ->add_option("--try-multicast", arguments->trials.multicast,
                    "If the cluster uses no multicast, try it for up to this many seconds. Run this "
                    "on all servers at once")
       ->check(CLI::Range(1, 3'600));
+  doctor
+      ->add_option(
+          "--try-mtu", arguments->trials.mtu,
+          "Find the largest MTU that passes between the servers, within this many seconds. "
+          "Run this on all servers at once; with DPDK, stop them first")
+      ->check(CLI::Range(1, 3'600));
   doctor->add_flag("--json", arguments->json, "Report as JSON");
   doctor->callback([arguments, file, &status] {
-    const bool needs_file = !arguments->name.empty() || arguments->trial_seconds != 0;
+    const bool needs_file =
+        !arguments->name.empty() || arguments->trials.multicast != 0 || arguments->trials.mtu != 0;
     if (file->count() == 0 && !needs_file) arguments->file.clear();
     status = run(*arguments);
   });

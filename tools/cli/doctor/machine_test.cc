@@ -110,13 +110,14 @@ listen = "127.0.0.1:6379"
                                           "test.toml");
   ASSERT_TRUE(config) << config.error().message;
   const std::vector<Finding> found = check_nodes(machine_, *config, "");
-  ASSERT_EQ(found.size(), 3u);
+  ASSERT_EQ(found.size(), 4u);
   EXPECT_EQ(found[0].subject, "acceptor1: multicast");
   EXPECT_EQ(found[0].health, Health::kWeak);
   EXPECT_EQ(found[0].state, "239.10.0.90:7590 through lo, no other host heard");
-  EXPECT_EQ(found[1].subject, "acceptor1: disk");
-  EXPECT_EQ(found[1].health, Health::kBad) << found[1].state;
-  EXPECT_EQ(found[2].subject, "replica1: multicast");
+  EXPECT_EQ(found[1].subject, "acceptor1: MTU");
+  EXPECT_EQ(found[2].subject, "acceptor1: disk");
+  EXPECT_EQ(found[2].health, Health::kBad) << found[2].state;
+  EXPECT_EQ(found[3].subject, "replica1: multicast");
 }
 
 TEST_F(MachineTest, WhoeverSendsToTheGroupFromAnotherHostIsHeard) {

@@ -207,15 +207,11 @@ std::optional<Finding> advise_on_multicast(const tools::ClusterConfig& cluster,
   const auto report = [&server](const std::string& state) {
     return Finding{.subject = server.name + ": multicast", .state = "not in use; " + state};
   };
-  // A machine is known by its first server or member.
-  std::vector<tools::Server> machines;
-  for (const tools::Server& each : tools::servers_of(cluster)) {
-    const auto is_beside = [&each](const tools::Server& other) {
-      return tools::on_same_machine(each.nodes.front(), other.nodes.front());
-    };
-    const bool has_member = each.nodes.front().kind != tools::NodeKind::kProxy;
-    if (has_member && std::ranges::none_of(machines, is_beside)) machines.push_back(each);
-  }
+  std::vector<tools::Server> machines = tools::first_servers_of_machines(cluster);
+  // Proxies do not join the group.
+  std::erase_if(machines, [](const tools::Server& each) {
+    return each.nodes.front().kind == tools::NodeKind::kProxy;
+  });
   if (std::erase_if(machines, [&](const auto& each) { return each.name == server.name; }) == 0 ||
       machines.empty())
     return std::nullopt;

@@ -15,6 +15,7 @@
 #include "node/assembly/server.h"
 #include "node/assembly/transports.h"
 #include "tools/cli/config/config_here.h"
+#include "tools/cli/doctor/mtu.h"
 #include "tools/cli/doctor/multicast.h"
 #include "tools/cli/doctor/pci_port.h"
 
@@ -119,10 +120,22 @@ bool uses_network(const tools::ClusterConfig& cluster, const Server& server) {
          !(device.starts_with("net_memif") || device.starts_with("net_ring"));
 }
 
+/// A trial would take the frames of a running server, if their card can be opened twice.
+std::optional<Finding> check_mtu(const Machine& machine, const tools::Config& config,
+                                 const Server& server, std::uint32_t trial_seconds) {
+  const bool has_card = !dataplane::pci_devices_of(server.nodes.front().device).empty();
+  if (trial_seconds != 0 && has_card &&
+      in_use_by_owner(machine, port_of(config.cluster, server, {server}))) {
+    return Finding{server.name + ": MTU", Health::kWeak, "not tried",
+                   "the server is using its port", "stop all servers for the trial"};
+  }
+  return advise_on_mtu(config, server, trial_seconds);
+}
+
 }  // namespace
 
 std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
-                                 const std::string& name, std::uint32_t multicast_trial_seconds) {
+                                 const std::string& name, const TrialSeconds& trials) {
   std::vector<Finding> findings;
   for (const std::string& fault : tools::faults_here(config, name)) {
     findings.push_back(finding_of("configuration", Error{fault}, ""));
@@ -140,9 +153,11 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
     if (dpdk && devices.empty()) findings.push_back(check_virtual_device(cluster, server));
     if (cluster.group.port != 0 && uses_network(cluster, server)) {
       findings.push_back(check_multicast(cluster, server));
-    } else if (const auto advice = advise_on_multicast(cluster, server, multicast_trial_seconds)) {
+    } else if (const auto advice = advise_on_multicast(cluster, server, trials.multicast)) {
       findings.push_back(*advice);
     }
+    if (const auto advice = check_mtu(machine, config, server, trials.mtu))
+      findings.push_back(*advice);
     for (const NodeConfig& node : server.nodes) {
       if (!node.directory.empty()) findings.push_back(check_disk(node));
     }
