@@ -136,7 +136,9 @@ void DeviceMonitor::try_reset(Time now) {
 }
 
 void DeviceMonitor::watch_link(Time now) {
-  const bool up = device_.link_up();
+  const EthernetDevice::Link link = device_.link();
+  const bool up = link.is_up;
+  counters_[DeviceCounter::kLinkMbps].set(link.mbps);
   if (up != link_up()) {
     link_up_.store(up, std::memory_order_relaxed);
     counters_[up ? DeviceCounter::kLinkRecoveries : DeviceCounter::kLinkLosses].add();
@@ -162,6 +164,8 @@ void DeviceMonitor::read_statistics(Time now) {
     rx_drops_.add(growth(drops_read_.no_buffer, read->drops.no_buffer));
     tx_errors_.add(growth(drops_read_.tx_errors, read->drops.tx_errors) + read->refused -
                    refused_read_);
+    counters_[DeviceCounter::kRxErrors].add(growth(rx_errors_read_, read->rx_errors));
+    rx_errors_read_ = read->rx_errors;
     drops_read_ = read->drops;
     refused_read_ = read->refused;
     activity = read->activity;
@@ -176,4 +180,4 @@ void DeviceMonitor::read_statistics(Time now) {
 }  // namespace annulus::dataplane
 
 COUNTER_NAMES(dataplane::DeviceCounter, "link_losses", "link_recoveries", "resets",
-              "reset_failures", "hangs", "out_of_service", "failed");
+              "reset_failures", "hangs", "out_of_service", "failed", "rx_errors", "link_mbps");

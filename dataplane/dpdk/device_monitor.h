@@ -24,6 +24,8 @@ enum class DeviceCounter : std::uint8_t {
   kHangs,           // The port stopped working, and its driver reported nothing.
   kOutOfService,    // 1 during a reset or a recovery, and once the port has failed.
   kFailed,          // 1 once the driver has given the port up. Only a new process can use it.
+  kRxErrors,        // Frames that the device has refused, as damaged or too long.
+  kLinkMbps,        // It is 0 while the link is down, or its speed is unknown.
   kCount,
 };
 
@@ -70,6 +72,7 @@ class DeviceMonitor {
   EthernetDevice::Drops drops_read_;
   HangDetector hangs_;
   std::uint64_t refused_read_ = 0;
+  std::uint64_t rx_errors_read_ = 0;
   Time read_statistics_at_;
   std::optional<Time> recovering_since_;
   bool reset_pending_ = false;

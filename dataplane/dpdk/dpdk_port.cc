@@ -167,6 +167,7 @@ DpdkPort::DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints
       device_(std::move(device)),
       mac_(own_mac(device_->mac(), config.endpoint.address)),
       frame_bytes_max_(config.mtu - kIpUdpHeaderBytes),
+      queue_frames_(port_queue_frames(config, device_->rx_descriptors())),
       role_queue_frames_(queue_share(config, device_->rx_descriptors(),
                                      static_cast<std::uint32_t>(endpoints.size()))),
       inbox_frames_(inbox_frames(config, static_cast<std::uint32_t>(endpoints.size()))),
@@ -209,6 +210,9 @@ void DpdkPort::register_counters(Registry& registry, const std::string& node) co
   for (std::size_t queue = 0; queue < distributors_.size(); ++queue) {
     const std::string label = queue == 0 ? node : node + ".queue" + std::to_string(queue + 1);
     distributors_[queue]->register_counters(registry, label);
+    const std::uint64_t capacity =
+        queue == 0 ? queue_frames_ : device_->rx_descriptors(static_cast<std::uint16_t>(queue));
+    registry.add({label, "receive_queue", "capacity", [capacity] { return capacity; }});
   }
   if (has_receiver_stage_) registry.add(node + ".receiver", "transport", receiver_counters_);
   registry.add(node, "net_stack", stack_.counters());

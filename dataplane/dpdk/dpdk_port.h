@@ -60,6 +60,7 @@ class DpdkPort {
   std::unique_ptr<EthernetDevice> device_;
   const MacAddress mac_;
   const std::uint32_t frame_bytes_max_;
+  const std::uint32_t queue_frames_;  // of the first receive queue
   const std::uint32_t role_queue_frames_;
   const std::uint32_t inbox_frames_;
   const RoleInboxes inboxes_;

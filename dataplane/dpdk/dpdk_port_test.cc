@@ -78,6 +78,26 @@ class SharedPortTest : public testing::Test {
   Registry registry;
 };
 
+TEST_F(SharedPortTest, CountsWhatCrossesTheDeviceAndHowManyFramesWaitedThere) {
+  open();
+  const std::uint64_t packets = counted("rx_packets");
+  for (std::uint32_t i = 0; i < 40; ++i) send(*remote, kRoles[0], i);
+  EXPECT_EQ(poll(*roles[0]).size(), 40U);
+  send(*remote, kRoles[0], 0);
+  poll(*roles[0]);
+  EXPECT_EQ(counted("rx_packets"), packets + 41);
+  const auto histograms = registry.histograms();
+  const auto backlogs =
+      std::ranges::find(histograms, "rx_queue_frames", &Registry::NamedHistogram::name);
+  ASSERT_NE(backlogs, histograms.end());
+  EXPECT_EQ(backlogs->histogram->snapshot().max, 40U);
+
+  const std::uint64_t bytes = counted("bytes");
+  send(*roles[0], kRoles[1], 1);
+  send(*roles[0], kRemote, 2);
+  EXPECT_EQ(counted("bytes"), bytes + sizeof(UdpHeaders) + sizeof(std::uint32_t));
+}
+
 TEST_F(SharedPortTest, AThreadThatOnlyFreesFramesGetsACache) {
   open();
   send(*remote, kRoles[0], 1);

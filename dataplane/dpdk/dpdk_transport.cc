@@ -2,6 +2,7 @@
 
 #include <cstring>
 
+#include "dataplane/counter_names.h"
 #include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/dpdk/receiver_stage.h"
 
@@ -207,15 +208,21 @@ void DpdkTransport::drain() {
   const TransmitQueue::Amount sent = queue_.drain();
   counters_[TransportCounter::kTxFrames].add(sent.frames);
   counters_[TransportCounter::kTxBytes].add(sent.bytes);
+  sent_[TransmitCounter::kPackets].add(sent.frames);
+  sent_[TransmitCounter::kBytes].add(sent.bytes + sent.frames * sizeof(UdpHeaders));
+  if (queue_.empty()) return;
+  backlogs_.record(queue_.size());
   // Without a link the queue would stay full, and the role would stop sending to its siblings too.
-  if (!queue_.empty() && !port_->monitor().link_up()) {
-    counters_[TransportCounter::kTxDropFull].add(queue_.discard());
-  }
+  if (!port_->monitor().link_up()) counters_[TransportCounter::kTxDropFull].add(queue_.discard());
 }
 
 void DpdkTransport::register_counters(Registry& registry, const std::string& node) const {
   registry.add(node, "transport", counters_);
+  registry.add(node, "transmit_queue", sent_);
+  registry.add(node, "tx_waiting_frames", backlogs_);
   if (role_ == 0) port_->register_counters(registry, node);
 }
 
 }  // namespace annulus::dataplane
+
+COUNTER_NAMES(dataplane::TransmitCounter, "packets", "bytes");

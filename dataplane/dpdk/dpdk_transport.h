@@ -10,6 +10,13 @@
 
 namespace annulus::dataplane {
 
+/// What the device has taken from one role. Frames to other roles of the port do not count.
+enum class TransmitCounter : std::uint8_t {
+  kPackets,
+  kBytes,  // They include the Ethernet headers.
+  kCount,
+};
+
 class DpdkTransport final : public Transport, private PacketSink {
  public:
   DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role);
@@ -36,6 +43,8 @@ class DpdkTransport final : public Transport, private PacketSink {
   void enqueue(rte_mbuf* mbuf, TransmitQueue::Amount amount);
   void drain();
 
+  Counters<TransmitCounter> sent_;
+  Histogram backlogs_;  // of the frames that a full device queue has left waiting
   const std::shared_ptr<DpdkPort> port_;
   const std::uint32_t role_;
   const std::uint32_t roles_;

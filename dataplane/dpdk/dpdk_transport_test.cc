@@ -240,8 +240,8 @@ TEST_F(DpdkTransportTest, EveryCounterGroupIsRegistered) {
   a->register_counters(registry, "n1");
   std::vector<std::string> stages;
   for (const Registry::Group& group : registry.groups()) stages.push_back(group.stage);
-  EXPECT_EQ(stages, (std::vector<std::string>{"transport", "packet", "shared_port", "net_stack",
-                                              "device"}));
+  EXPECT_EQ(stages, (std::vector<std::string>{"transport", "transmit_queue", "packet",
+                                              "shared_port", "net_stack", "device"}));
 }
 
 TEST_F(DpdkTransportTest, TheMemoryPlanIsASumThatHolds) {

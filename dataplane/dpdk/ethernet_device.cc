@@ -35,6 +35,13 @@ bool understates_mtu(const char* driver) {
   return std::strcmp(driver, "net_af_packet") == 0 || std::strcmp(driver, "net_memif") == 0;
 }
 
+/// These drivers have no card behind them, and report a link speed that means nothing.
+bool is_software(const std::string& driver) {
+  constexpr std::array kSoftware = {"net_af_packet", "net_af_xdp", "net_memif", "net_null",
+                                    "net_pcap",      "net_tap",    "net_vhost", "net_virtio_user"};
+  return std::ranges::find(kSoftware, driver) != kSoftware.end();
+}
+
 /// What rte_eth_dev_configure() accepts: drivers tell the longest frame, or the MTU, or both.
 std::uint32_t mtu_max(const rte_eth_dev_info& info) {
   if (info.max_mtu != UINT16_MAX && info.max_rx_pktlen > info.max_mtu) return info.max_mtu;
@@ -164,12 +171,8 @@ EthernetDevice::Recovery EthernetDevice::take_recovery() {
   return latest;
 }
 
-bool EthernetDevice::can_hang() const {
-  constexpr std::array kSoftware = {"net_af_packet", "net_af_xdp", "net_memif", "net_null",
-                                    "net_pcap",      "net_tap",    "net_vhost", "net_virtio_user"};
-  // A bond sends nothing while it waits for LACP.
-  return !is_bond_ && std::ranges::find(kSoftware, driver_) == kSoftware.end();
-}
+/// A bond sends nothing while it waits for LACP.
+bool EthernetDevice::can_hang() const { return !is_bond_ && !is_software(driver_); }
 
 EthernetDevice::~EthernetDevice() {
   if (id_ == RTE_MAX_ETHPORTS) return;
@@ -432,7 +435,7 @@ Status EthernetDevice::start() {
     if (result != 0 && rx_queues_ > 1 && set_up_single_rx_queue()) continue;
     // A memif client starts only once its peer listens; for all others, one failure is final.
     if (result != 0 && !memif_client_) return step_error(config_, "starting it", result, said);
-    if (result == 0 && (config_.link_wait_ms == 0 || link_up())) return {};
+    if (result == 0 && (config_.link_wait_ms == 0 || link().is_up)) return {};
     if (std::chrono::steady_clock::now() >= deadline) return link_error(config_);
     if (stop_signal_pending()) {
       return Error{"device '" + config_.device + "': interrupted while waiting for its link"};
@@ -487,9 +490,11 @@ Status EthernetDevice::reset() {
   return restore_filters();
 }
 
-bool EthernetDevice::link_up() const {
+EthernetDevice::Link EthernetDevice::link() const {
   rte_eth_link link;
-  return rte_eth_link_get_nowait(id_, &link) == 0 && link.link_status == RTE_ETH_LINK_UP;
+  if (rte_eth_link_get_nowait(id_, &link) != 0 || link.link_status != RTE_ETH_LINK_UP) return {};
+  const bool has_speed = !is_software(driver_) && link.link_speed != RTE_ETH_SPEED_NUM_UNKNOWN;
+  return {true, has_speed ? link.link_speed : 0};
 }
 
 Status EthernetDevice::admit_multicast(const MacAddress& group) {
@@ -521,6 +526,7 @@ std::optional<EthernetDevice::Statistics> EthernetDevice::statistics() const {
   if (const int r = rte_eth_stats_get(id_, &stats); r != 0 && r != -ENOTSUP) return std::nullopt;
   Statistics all{
       .drops = {.no_buffer = stats.imissed + stats.rx_nombuf, .tx_errors = stats.oerrors},
+      .rx_errors = stats.ierrors,
       .activity = {.arrived = stats.ipackets + stats.imissed,
                    .sent = stats.opackets,
                    .no_buffer = stats.rx_nombuf}};

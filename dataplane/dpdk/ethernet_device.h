@@ -109,7 +109,11 @@ class EthernetDevice {
 
   // The caller of the following holds a ControlLock if other threads control the device too.
 
-  bool link_up() const;
+  struct Link {
+    bool is_up = false;
+    std::uint32_t mbps = 0;  // It is 0 if the speed is unknown.
+  };
+  Link link() const;
   /// Tries once to find the peer of a memif client, which does not do that by itself.
   void reconnect();
   /// Whether the driver has asked for a reset since the last call.
@@ -131,6 +135,7 @@ class EthernetDevice {
   struct Statistics {
     Drops drops;
     std::uint64_t refused = 0;  // frames that the driver could not prepare; no reset clears this
+    std::uint64_t rx_errors = 0;
     PortActivity activity;
   };
   /// Returns nothing if the device does not answer.

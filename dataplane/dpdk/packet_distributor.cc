@@ -34,16 +34,31 @@ std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
   std::array<rte_mbuf*, kBurstFrames> burst;
   // Frames for other roles leave `frames` empty, and the poller must get back to its own work.
   constexpr std::uint32_t kBurstsMax = 8;
-  for (std::uint32_t bursts = 0; bursts < kBurstsMax && (frames.empty() || count < frames.size());
-       ++bursts) {
+  bool is_empty = false;
+  for (std::uint32_t bursts = 0;
+       !is_empty && bursts < kBurstsMax && (frames.empty() || count < frames.size()); ++bursts) {
     const auto received = std::span{burst}.first(device_.receive(claim, burst, queue_));
-    for (rte_mbuf* mbuf : received) rte_prefetch0(rte_pktmbuf_mtod(mbuf, void*));
+    if (!received.empty()) count_burst(received);
     for (rte_mbuf* mbuf : received) {
       if (distribute(now, poller, mbuf, count < frames.size() ? &frames[count] : nullptr)) ++count;
     }
-    if (received.size() < burst.size()) break;
+    is_empty = received.size() < burst.size();
   }
+  if (backlog_ != 0) backlogs_.record(backlog_);
+  if (is_empty) backlog_ = 0;
   return count;
+}
+
+/// It also prefetches the frames, which are parsed next.
+void PacketDistributor::count_burst(std::span<rte_mbuf* const> received) {
+  std::uint64_t bytes = 0;
+  for (const rte_mbuf* mbuf : received) {
+    rte_prefetch0(rte_pktmbuf_mtod(mbuf, void*));
+    bytes += rte_pktmbuf_pkt_len(mbuf);
+  }
+  counters_[PortCounter::kRxPackets].add(received.size());
+  counters_[PortCounter::kRxBytes].add(bytes);
+  backlog_ += received.size();
 }
 
 void PacketDistributor::run_timers(Nanos now, const Poller& poller) {
@@ -173,9 +188,11 @@ bool PacketDistributor::admit(const Endpoint& group) {
 void PacketDistributor::register_counters(Registry& registry, const std::string& node) const {
   registry.add(node, "packet", faults_);
   registry.add(node, "shared_port", counters_);
+  registry.add(node, "rx_queue_frames", backlogs_);
   registry.add({node, "receive_queue", "frames", [this] { return frames_read(); }});
 }
 
 }  // namespace annulus::dataplane
 
-COUNTER_NAMES(dataplane::PortCounter, "rx_handed_over", "rx_drop_inbox_full");
+COUNTER_NAMES(dataplane::PortCounter, "rx_handed_over", "rx_drop_inbox_full", "rx_packets",
+              "rx_bytes");

@@ -16,6 +16,8 @@ namespace annulus::dataplane {
 enum class PortCounter : std::uint8_t {
   kRxHandedOver,     // Frames that one role read from the device for another.
   kRxDropInboxFull,  // Frames for a role that is not polled often enough.
+  kRxPackets,
+  kRxBytes,  // They include the Ethernet headers.
   kCount,
 };
 
@@ -50,6 +52,7 @@ class PacketDistributor {
 
  private:
   void run_timers(Nanos now, const Poller& poller);
+  void count_burst(std::span<rte_mbuf* const> received);
   bool distribute(Nanos now, const Poller& poller, rte_mbuf* mbuf, RxFrame* own);
   bool deliver(const Poller& poller, const Packet& packet, Slice&& body, RxFrame* own);
   void count_fault(const Poller& poller, PacketFault fault);
@@ -58,6 +61,9 @@ class PacketDistributor {
 
   Counters<PacketFault> faults_;
   Counters<PortCounter> counters_;
+  /// Each poll that finds frames records how many were read since the queue was last empty.
+  Histogram backlogs_;
+  std::uint64_t backlog_ = 0;
   EthernetDevice& device_;
   const std::uint16_t queue_;
   const DeviceMonitor& monitor_;

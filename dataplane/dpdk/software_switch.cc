@@ -259,7 +259,7 @@ void MemifSwitch::flush(SwitchPort& port) {
   port.counters[SwitchCounter::kTxFrames].add(sent.frames);
   port.counters[SwitchCounter::kTxBytes].add(sent.bytes);
   // memif answers link_up() from a flag. Frames for a process that is gone must not reach the next.
-  if (!port.queue.empty() && !port.device->link_up()) {
+  if (!port.queue.empty() && !port.device->link().is_up) {
     port.counters[SwitchCounter::kTxDropFull].add(port.queue.discard());
   }
 }

@@ -28,6 +28,7 @@ class TransmitQueue {
   TransmitQueue& operator=(const TransmitQueue&) = delete;
   ~TransmitQueue() { discard(); }
 
+  std::uint32_t size() const { return size_; }
   bool empty() const { return size_ == 0; }
   bool full() const { return size_ == capacity_; }
 

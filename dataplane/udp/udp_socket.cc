@@ -3,8 +3,10 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <ifaddrs.h>
+#include <linux/ethtool.h>
 #include <linux/filter.h>
 #include <linux/sock_diag.h>
+#include <linux/sockios.h>
 #include <net/if.h>
 #include <netinet/in.h>
 #include <sys/ioctl.h>
@@ -197,6 +199,15 @@ std::uint32_t interface_mtu(const std::string& interface) {
 bool interface_has_link(const std::string& interface) {
   ifreq request{};
   return ask_interface(interface, SIOCGIFFLAGS, request) && (request.ifr_flags & IFF_RUNNING) != 0;
+}
+
+std::uint32_t link_mbps(std::uint32_t address) {
+  ethtool_cmd settings{.cmd = ETHTOOL_GSET};
+  ifreq request{};
+  request.ifr_data = reinterpret_cast<char*>(&settings);
+  if (!ask_interface(interface_of({address, 0}), SIOCETHTOOL, request)) return 0;
+  const std::uint32_t mbps = ethtool_cmd_speed(&settings);
+  return mbps == static_cast<std::uint32_t>(SPEED_UNKNOWN) ? 0 : mbps;
 }
 
 std::string size_socket_buffer(int socket, SocketBuffer which, std::uint32_t bytes) {

@@ -50,6 +50,9 @@ bool set_membership(int socket, const Endpoint& group, const Endpoint& local, bo
 std::uint32_t interface_mtu(const std::string& interface);
 bool interface_has_link(const std::string& interface);
 
+/// Returns the speed of the interface that has the address, or 0 if it reports none.
+std::uint32_t link_mbps(std::uint32_t address);
+
 enum class SocketBuffer : std::uint8_t { kReceive, kSend };
 /// Asks for a kernel buffer of `bytes`. When the kernel grants less: what it granted, and how to
 /// raise the limit. Empty when all is well.

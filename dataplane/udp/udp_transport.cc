@@ -101,6 +101,13 @@ UdpTransport::UdpTransport(const UdpOptions& options, Descriptor epoll)
 
 UdpTransport::~UdpTransport() = default;
 
+/// The speed is read only once, because some drivers take milliseconds to tell it.
+void UdpTransport::register_counters(Registry& registry, const std::string& node) const {
+  Transport::register_counters(registry, node);
+  const std::uint64_t mbps = link_mbps(local_.address);
+  registry.add({node, "device", "link_mbps", [mbps] { return mbps; }});
+}
+
 std::uint32_t UdpTransport::receive_queue_frames() const {
   // The kernel reports twice what it granted, and charges a datagram up to twice its size.
   int reported = 0;

@@ -46,6 +46,7 @@ class UdpTransport final : public Transport {
   int wait_descriptor() const override { return epoll_.get(); }
   std::uint32_t receive_queue_frames() const override;
   void touch_memory(std::uint32_t frames, std::uint64_t bytes) override;
+  void register_counters(Registry& registry, const std::string& node) const override;
 
   /// What an operator should hear after start-up, a sentence each; see kSocketBuffersClamped.
   const std::vector<std::string>& warnings() const { return warnings_; }

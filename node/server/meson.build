@@ -18,6 +18,7 @@ server_sources = [page_files] + files(
   'health/cluster_verdict.cc',
   'health/figures.cc',
   'health/group_summary.cc',
+  'health/network_load.cc',
   'health/node_faults.cc',
   'health/status_page.cc',
   'health/stop_risks.cc',

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "dataplane/dpdk/host_checks.h"
 #include "node/config/partitions.h"
 
 namespace annulus::tools {
@@ -57,6 +58,10 @@ ClusterView view_from_server(const ClusterConfig& cluster, const Server& server,
   char id[17];
   std::snprintf(id, sizeof id, "%016llx", static_cast<unsigned long long>(cluster.id));
   ClusterView view{id, server.name};
+  view.transport = cluster.transport == TransportKind::kDpdk
+                       ? "DPDK on " + dataplane::device_name(server.nodes.front().device)
+                       : "kernel UDP";
+  view.mtu = cluster.mtu;
   const NodeRunner* observer = nullptr;
   std::optional<consensus::Configuration> members;
   for (const auto& runner : runners) {

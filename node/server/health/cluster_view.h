@@ -39,6 +39,8 @@ struct ClusterView {
   bool can_split = false;
   bool has_several_groups = false;
   std::optional<GroupSummary> groups = {};
+  std::string transport = {};  // It is empty if the process uses no network.
+  std::uint32_t mtu = 0;
 };
 
 }  // namespace annulus::tools

@@ -5,6 +5,7 @@
 
 #include "consensus/stages/node_reporting.h"
 #include "node/server/health/bottleneck.h"
+#include "node/server/health/network_load.h"
 #include "node/server/health/page_files.h"
 #include "node/server/health/verdict.h"
 #include "node/server/status/status_json.h"
@@ -140,6 +141,7 @@ std::string StatusPage::report(bool with_history) const {
   add_load(period, all);
   add_recoveries(view, period, classes_to_load_, all);
   all.summary = view.groups;
+  all.network = network_load(view, period);
   if (with_history) all.history.emplace(history_.begin(), history_.end());
   return write_status(std::move(all));
 }

@@ -187,6 +187,16 @@ bool find_packet_loss(const ClusterView& view, const Period& period, Findings& f
   return true;
 }
 
+bool find_damaged_packets(const ClusterView& view, const Period& period, Findings& findings) {
+  const double errors = period.total_rate("device", "rx_errors");
+  if (errors < kEventsPerSecondMin) return false;
+  findings.push_back({Level::kProblem, "network",
+                      "The port of " + view.process + " refuses " + count_text(errors) +
+                          " packets a second as damaged or too long.",
+                      "Check its cable and transceiver, and that all nodes have the same mtu."});
+  return true;
+}
+
 bool find_waiting_workers(const Period& period, Findings& findings) {
   const std::size_t known = findings.size();
   for (const WorkerWaits& waits : worker_waits(period)) {
@@ -228,6 +238,7 @@ void find_limits(const ClusterView& view, const Period& period, Findings& findin
   // The pauses of a quota would be mistaken for busy stages and slow disks.
   if (find_throttling(view, period, findings)) return;
   bool is_explained = find_slow_disks(period, findings);
+  is_explained |= find_damaged_packets(view, period, findings);
   is_explained |= find_packet_loss(view, period, findings);
   if (find_waiting_workers(period, findings)) return;
   std::optional<Finding> stage = describe_bottleneck(stage_loads(period));

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "node/assembly/slow_command_watch.h"
+#include "node/server/health/network_load.h"
 #include "statemachine/execution/wait_gauge_names.h"
 
 namespace annulus::tools {
@@ -134,6 +135,42 @@ TEST_F(VerdictTest, NamesTheCommandForWhichAllWorkersWaitNow) {
   EXPECT_EQ(causes(), "none") << "a single worker waits for nobody";
   set("replica1", "stage.worker2", "turns", 1);
   EXPECT_EQ(worst().text, "All workers of replica1 wait 50 % of the time, mostly for KEYS.");
+}
+
+TEST_F(VerdictTest, APortThatRefusesPacketsIsAProblem) {
+  set("acceptor1", "device", "rx_errors", 2);
+  EXPECT_EQ(causes(), "none");
+  set("acceptor1", "device", "rx_errors", 500);
+  EXPECT_EQ(causes(), "network");
+  EXPECT_EQ(worst().level, Finding::Level::kProblem);
+}
+
+TEST_F(VerdictTest, TheLoadOfAPortLeavesOutWhatItsRolesSendEachOther) {
+  EXPECT_FALSE(network_load(view_, {before_, now_}));
+  view_.transport = "some";
+  set("acceptor1", "transport", "rx_frames", 30);
+  set("replica1", "transport", "rx_frames", 40);
+  set("replica1", "transport", "tx_drop_full", 3);
+  set("acceptor1", "device", "rx_errors", 2);
+  set("acceptor1", "device", "link_mbps", 25'000);
+  NetworkLoad load = network_load(view_, {before_, now_}).value();
+  EXPECT_EQ(load.received.packets, 70);
+  EXPECT_EQ(load.overflows, 3);
+  EXPECT_EQ(load.errors, 2);
+  EXPECT_EQ(load.link_mbps, 25'000U);
+  EXPECT_FALSE(load.receive_queue_fill);
+
+  set("acceptor1", "receive_queue", "capacity", 100);
+  set("acceptor1", "shared_port", "rx_packets", 50);
+  set("replica1", "transmit_queue", "bytes", 900);
+  dataplane::Histogram backlogs;
+  for (const std::uint64_t frames : {1, 25, 2}) backlogs.record(frames);
+  now_.histograms[{"acceptor1", "rx_queue_frames"}] = backlogs.snapshot();
+  load = network_load(view_, {before_, now_}).value();
+  EXPECT_EQ(load.received.packets, 50);
+  EXPECT_EQ(load.sent.bytes, 900);
+  EXPECT_EQ(load.receive_queue_fill, 0.25);
+  EXPECT_EQ(load.frames_waiting_to_send, 0U);
 }
 
 }  // namespace

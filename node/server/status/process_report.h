@@ -37,6 +37,24 @@ struct StageLoad {
   bool blocks_cpu = false;
 };
 
+/// The traffic of a process's DPDK port, or of all its sockets. The rates are for one second.
+struct NetworkLoad {
+  struct Flow {
+    double packets = 0;
+    double bytes = 0;
+  };
+  std::string transport;  // such as "DPDK on 0000:01:00.0"
+  std::uint32_t mtu = 0;
+  std::uint64_t link_mbps = 0;  // It is 0 if the speed is unknown.
+  Flow received = {};
+  Flow sent = {};
+  double errors = 0;     // Packets that were damaged or too long, or that the device refused.
+  double overflows = 0;  // Packets that found a queue full.
+  /// The highest fill of a receive queue in the period. Only a DPDK port has these two.
+  std::optional<double> receive_queue_fill = {};
+  std::optional<std::uint64_t> frames_waiting_to_send = {};
+};
+
 struct ProcessReport {
   struct Node {
     std::string name;
@@ -79,6 +97,7 @@ struct ProcessReport {
   std::vector<Recovery> recoveries;
   std::optional<GroupSummary> summary;
   std::optional<std::vector<Point>> history;
+  std::optional<NetworkLoad> network;  // A cluster in one process has none.
 };
 
 }  // namespace annulus::tools

@@ -339,6 +339,23 @@ void map_json(JsonPlace at, ProcessReport::Recovery& recovery) {
   at.key("done", recovery.done);
 }
 
+void map_json(JsonPlace at, NetworkLoad::Flow& flow) {
+  at.key("packets_per_second", flow.packets);
+  at.key("bytes_per_second", flow.bytes);
+}
+
+void map_json(JsonPlace at, NetworkLoad& load) {
+  at.key("transport", load.transport);
+  at.key("mtu", load.mtu);
+  at.key("link_mbps", load.link_mbps);
+  at.key("received", load.received);
+  at.key("sent", load.sent);
+  at.key("errors_per_second", load.errors);
+  at.key("overflows_per_second", load.overflows);
+  at.key_if_set("receive_queue_fill", load.receive_queue_fill);
+  at.key_if_set("frames_waiting_to_send", load.frames_waiting_to_send);
+}
+
 void map_json(JsonPlace at, ProcessReport& report) {
   at.derived_key("serves", report.serves());
   at.derived_key("level", report.level());
@@ -363,6 +380,7 @@ void map_json(JsonPlace at, ProcessReport& report) {
   at.key("worker_waits", report.worker_waits);
   at.key("recoveries", report.recoveries);
   at.key_if_set("history", report.history);
+  at.key_if_set("network", report.network);
   if (!at.reads || at.has("groups")) map_json(at, report.summary);
 }
 

@@ -45,6 +45,11 @@ def shows_the_load(browser, port, seconds):
     assert browser.count("#ring .member") == 3 and browser.count("#ring .coordinator") == 1
 
 
+def shows_the_network(browser):
+    assert "kernel UDP · MTU" in browser.text("#transport")
+    assert re.search(r"Received[\d.]+ [kM]bit/s[1-9].*Sent.*Errors0/s", browser.text("#network"))
+
+
 def fits_every_screen(browser):
     for width in (320, 900, 1240):
         browser.set_screen(width)
@@ -81,6 +86,7 @@ def main():
             url = open_page(browser, dev)
             fits_every_screen(browser)
             shows_the_load(browser, dev.port, 55 if screenshots else 2)
+            shows_the_network(browser)
             for path in screenshots:
                 browser.screenshot(Path(path))
             eventually("all nodes are up", lambda: browser.count("#servers .up") == 9)

@@ -106,6 +106,40 @@ void add_summary(const std::vector<ProcessReport>& reports, Screen& screen) {
   if (!memory.empty()) add_wrapped(screen, "Memory    " + memory);
 }
 
+std::string bit_rate_text(double bits) {
+  return bits < 999.5e6 ? rounded_text(bits / 1e6) + " Mbit/s"
+                        : rounded_text(bits / 1e9) + " Gbit/s";
+}
+
+void add_transports(const std::vector<ProcessReport>& reports, Screen& screen) {
+  std::set<std::string> shown;
+  for (const ProcessReport& report : reports) {
+    if (!report.network) continue;
+    const NetworkLoad& load = *report.network;
+    std::string text = "Network   " + load.transport + ", MTU " + std::to_string(load.mtu);
+    if (load.link_mbps != 0)
+      text += ", " + bit_rate_text(1e6 * static_cast<double>(load.link_mbps));
+    if (shown.insert(text).second) add_wrapped(screen, text);
+  }
+}
+
+void add_traffic(const std::vector<ProcessReport>& reports, Screen& screen) {
+  std::vector<Screen> rows = {
+      {"PROCESS", "WAY", "PACKETS/S", "MBIT/S", "QUEUE", "ERRORS/S", "OVERFLOWS/S"}};
+  for (const ProcessReport& report : reports) {
+    if (!report.network) continue;
+    const NetworkLoad& load = *report.network;
+    const auto& fill = load.receive_queue_fill;
+    const auto& waiting = load.frames_waiting_to_send;
+    rows.push_back({report.process, "in", count_text(load.received.packets),
+                    rounded_text(8e-6 * load.received.bytes), fill ? percent_text(*fill) : "-",
+                    count_text(load.errors), count_text(load.overflows)});
+    rows.push_back({"", "out", count_text(load.sent.packets), rounded_text(8e-6 * load.sent.bytes),
+                    waiting ? std::to_string(*waiting) + " wait" : "-", "", ""});
+  }
+  add_table(screen, 2, rows);
+}
+
 void add_groups(const std::vector<ProcessReport>& reports, Screen& screen) {
   const auto report = std::ranges::find_if(
       reports, [](const ProcessReport& each) { return each.summary.has_value(); });
@@ -280,9 +314,11 @@ std::vector<std::string> render_verdict(const std::vector<std::string>& reports)
     if (clusters.size() > 1) add_wrapped(screen, "Cluster " + cluster);
     add_headline(own, screen);
     add_summary(own, screen);
+    add_transports(own, screen);
     add_groups(own, screen);
     add_findings(own, screen);
     add_worker_waits(own, screen);
+    add_traffic(own, screen);
   }
   return screen;
 }

@@ -191,6 +191,27 @@ function drawGroups({groups = [], refused_at_border = 0}) {
   }));
 }
 
+function drawNetwork({network}) {
+  byId("network").parentElement.hidden = !network;
+  if (!network) return;
+  const {transport, mtu, link_mbps, received, sent, receive_queue_fill, frames_waiting_to_send} = network;
+  const bits = value => scaled(value / 1000, 1000, [" kbit/s", " Mbit/s", " Gbit/s"]);
+  const figure = (title, value, detail) =>
+    html("div", "", html("div", "legend", title), html("b", "", value), html("div", "legend", detail));
+  const flow = (title, {bytes_per_second, packets_per_second}) =>
+    figure(title, bits(8 * bytes_per_second), `${count(packets_per_second)} packets/s`);
+  fill("transport", [`${transport} · MTU ${mtu}${link_mbps ? ` · ${bits(1e6 * link_mbps)}` : ""}`]);
+  const figures = [
+    flow("Received", received), flow("Sent", sent),
+    figure("Errors", `${count(network.errors_per_second)}/s`, `${count(network.overflows_per_second)}/s found a queue full`),
+  ];
+  if (receive_queue_fill !== undefined) {
+    figures.push(figure("Receive queue", `${percent(receive_queue_fill)} full at most`,
+                        `${count(frames_waiting_to_send)} frames waited to be sent`));
+  }
+  fill("network", figures);
+}
+
 function draw(report) {
   document.querySelector("main").hidden = false;
   fill("process", [report.process]);
@@ -206,6 +227,7 @@ function draw(report) {
   drawRing(report);
   drawServers(report);
   drawCores(report);
+  drawNetwork(report);
 }
 
 let latest = null;
