@@ -285,6 +285,9 @@ if dpdk.found()
                 files('network/netns_cluster_test.py'), annulus, device],
          suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)
   endforeach
+  test('dpdk_cluster', netns,
+       args: ['--kernel', '5', '4', '1500', python.full_path(), files('network/dpdk_cluster.py'),
+              annulus], depends: annulus_bench, suite: 'cluster', timeout: 300, env: python_env)
   test('bonds', netns,
        args: ['--kernel', '3', '2', '1500', python.full_path(), files('network/bonds.py'),
               dpdk_peer], suite: 'cluster', timeout: 300, is_parallel: false, env: python_env)
