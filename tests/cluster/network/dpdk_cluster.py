@@ -75,9 +75,10 @@ def is_measured_from_a_client(cluster):
 
 
 def shows_its_ports(cluster):
-    """`top` names the transport, and shows the traffic of each server."""
+    """`top` names the transport, shows the traffic of each server, and sums up the usual drops."""
     screen = cluster.run("top", "--once", "--dir", cluster.directory)
     assert "Network   DPDK on net_af_packet0, MTU 1500\n" in screen, screen
+    assert "USUAL DROPS" in screen and "tx_drop_no_route" not in screen, screen
     assert len(re.findall(r"(?m)^server\d +in +[1-9]\d* +[\d.]+ +\d+ % +0 ", screen)) == 3, screen
 
 

@@ -11,6 +11,7 @@
 #include "node/server/health/store_text.h"
 #include "node/server/health/units.h"
 #include "node/server/status/status_json.h"
+#include "tools/cli/top/usual_drops.h"
 
 namespace annulus::tools {
 namespace {
@@ -290,14 +291,25 @@ void add_disks(const Figures& figures, Screen& screen) {
 
 void add_drops(const std::vector<Period>& periods, Screen& screen) {
   std::vector<Screen> rows = {{"NODE", "STAGE", "DROPPED", "TOTAL", "NEW"}};
+  std::map<std::string, std::pair<std::uint64_t, double>> usual;
   for (const Period& period : periods) {
     for (const auto& [key, total] : period.now.values) {
       if (total == 0 || key.name.find("drop") == std::string::npos) continue;
-      rows.push_back(
-          {key.node, key.stage, key.name, std::to_string(total), count_text(period.growth(key))});
+      if (const char* const reason = usual_reason_of_drop(key)) {
+        usual[reason].first += total;
+        usual[reason].second += period.growth(key);
+      } else if (!is_detail_of_usual_drop(key)) {
+        rows.push_back(
+            {key.node, key.stage, key.name, std::to_string(total), count_text(period.growth(key))});
+      }
     }
   }
   add_table(screen, 3, rows);
+  rows = {{"USUAL DROPS", "TOTAL", "NEW"}};
+  for (const auto& [reason, sums] : usual) {
+    rows.push_back({reason, std::to_string(sums.first), count_text(sums.second)});
+  }
+  add_table(screen, 1, rows);
 }
 
 }  // namespace

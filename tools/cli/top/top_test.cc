@@ -48,6 +48,24 @@ TEST(Top, ShowsWhatHappenedBetweenTwoSnapshots) {
   EXPECT_TRUE(any_line_has(lines, {"replica1", "tx_drop_full", "3    3"}));
 }
 
+TEST(Top, SumsUpTheDropsOfAHealthyClusterByTheirReason) {
+  dataplane::Registry registry;
+  const auto add = [&registry](const char* node, const char* stage, const char* name) {
+    registry.add({node, stage, name, [] { return std::uint64_t{4}; }});
+  };
+  add("acceptor1", "auth", "drop_stale");
+  add("replica1", "transport", "tx_drop_no_route");
+  add("acceptor1", "packet", "rx_drop_foreign_address");
+  add("acceptor1", "packet", "rx_drop_foreign_vlan");
+  add("acceptor1", "auth", "drop_bad_tag");
+  const auto lines = render_tables({}, {snapshot_json(registry, "acceptor1,replica1")});
+  EXPECT_TRUE(any_line_has(lines, {"not yet known", " 8 "}));
+  EXPECT_FALSE(any_line_has(lines, {"drop_stale"}));
+  EXPECT_FALSE(any_line_has(lines, {"rx_drop_foreign_address"}));
+  EXPECT_TRUE(any_line_has(lines, {"acceptor1", "rx_drop_foreign_vlan"}));
+  EXPECT_TRUE(any_line_has(lines, {"acceptor1", "drop_bad_tag"}));
+}
+
 TEST(Top, FitsLongNamesAndGivesCountsNoUnit) {
   dataplane::Registry registry;
   dataplane::Histogram records;
