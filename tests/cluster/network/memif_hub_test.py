@@ -122,7 +122,7 @@ def stock_telemetry_client(cluster):
                           check=True, timeout=30, **cluster.options).stdout
     assert '"peer/transport"' in told and '"peer/net_stack"' in told, told
     assert f'"tx_frames": {peer.report()["transport"]["tx_frames"]}' in told, told
-    assert '"/annulus/latency": []' in told, told
+    assert '"/annulus/latency": ["peer/tx_waiting_frames", "peer/rx_queue_frames"]' in told, told
 
 
 def killed_client_resumes(cluster):
