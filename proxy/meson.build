@@ -105,6 +105,7 @@ test_programs += {'proxy': {
       'connection/input_buffer_test.cc',
       'connection/reply_queue_test.cc',
       'proxy_test.cc',
+      'pubsub/hub_sources_test.cc',
       'resp/resp_parser_test.cc',
       'transactions/watch_test.cc',
     ),

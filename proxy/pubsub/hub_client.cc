@@ -24,6 +24,19 @@ constexpr std::uint32_t kReadingSerial = 0xffffffff;
 constexpr std::uint64_t kReportShare = 64;
 constexpr Nanos kReportDelay = 20 * kMillisecond;
 
+/// Takes the notice of a hub's sources off the front of a reading. Returns 0 if there is none.
+std::uint32_t take_sources(std::string_view& records) {
+  std::string_view rest = records;
+  hubs::HubRecord record{};
+  hubs::HubMessage notice{};
+  if (!take_wire(rest, record) || !take_wire(rest, notice) ||
+      notice.channel_bytes != hubs::kSourcesMark) {
+    return 0;
+  }
+  records = rest;
+  return static_cast<std::uint32_t>(notice.members.get());
+}
+
 }  // namespace
 
 HubClient::HubClient(statemachine::PartitionedClient& client, std::uint8_t service,
@@ -146,7 +159,9 @@ void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
     if (!is_needed) leave();
     if (std::ranges::any_of(hubs_, is_silent)) fail();
   }
+  const bool is_divided = hubs_.size() > 1;
   for (Hub& hub : hubs_) {
+    hub.may_have_news |= renews && is_divided;  // Its sources may have changed.
     if (hub.is_answered() && (renews || now >= hub.report_at)) {
       update(hub, HubAction::kUnsubscribe, 0, {});
     }
@@ -155,7 +170,7 @@ void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
     hub.is_reading = true;
     unsent_.push_back(
         {{hub.place, statemachine::kReadOnly, stream_, tag_of(hub, kReadingSerial), {}},
-         body_of(hubs::kHubReadCommand, hub, {}, {})});
+         body_of(hubs::kHubReadCommand, hub, is_divided ? HubAction::kDeliver : HubAction{}, {})});
   }
   send_unsent(now);
 }
@@ -207,6 +222,8 @@ bool HubClient::take_reading(Hub& hub, const statemachine::Completion& completio
   std::string_view rest = hub_reply_content(completion, '$').value_or("");
   hubs::HubReading reading{};
   if (!take_wire(rest, reading)) return false;
+  const std::uint32_t sources = take_sources(rest);
+  if (read_earlier_hubs_first(hub, sources)) return true;
   hub.unreported_bytes += rest.size();
   if (reading.cursor.get() != hub.cursor) {
     const bool is_much = hub.unreported_bytes > log_bytes_max_ / kReportShare;
@@ -229,8 +246,20 @@ bool HubClient::take_reading(Hub& hub, const statemachine::Completion& completio
                      content.substr(message.channel_bytes));
   }
   advance(hub, reading.cursor);
+  hub.sources.on_delivered(sources, reading.cursor, reading.log_next);
   hub.may_have_news |= reading.cursor < reading.log_next;
   return true;
+}
+
+/// Returns true if the hub has to be read again after others. Hubs cannot wait for each other: a
+/// hub waits only for lower ones, and for those without sources, which never wait.
+bool HubClient::read_earlier_hubs_first(Hub& hub, std::uint32_t sources) {
+  bool has_to_wait = false;
+  for (Hub& other : hubs_) {
+    if (&other == &hub || !other.sources.overlaps(hub.key_class, sources)) continue;
+    other.may_have_news = hub.may_have_news = has_to_wait = true;
+  }
+  return has_to_wait;
 }
 
 /// All messages below `cursor` were delivered, so the changes that came before it take effect.

@@ -15,6 +15,7 @@
 #include "proxy/cluster/dedicated_sessions.h"
 #include "proxy/jobs/background_job.h"
 #include "proxy/pubsub/hub_commands.h"
+#include "proxy/pubsub/hub_sources.h"
 
 namespace annulus::proxy {
 
@@ -79,6 +80,7 @@ class HubClient final : public BackgroundJob {
   struct Hub {
     std::uint8_t key_class = 0;
     std::uint32_t place = 0;
+    HubSources sources{key_class};
     std::uint64_t topic = 0;
     std::optional<std::uint64_t> cursor;  // known once it has joined
     std::deque<Update> updates;
@@ -112,6 +114,7 @@ class HubClient final : public BackgroundJob {
   void send_unsent(Nanos now);
   bool take_update(Hub& hub, std::uint32_t serial, const statemachine::Completion& completion);
   bool take_reading(Hub& hub, const statemachine::Completion& completion, Nanos now);
+  bool read_earlier_hubs_first(Hub& hub, std::uint32_t sources);
   void advance(Hub& hub, std::uint64_t cursor);
 
   statemachine::PartitionedClient& client_;

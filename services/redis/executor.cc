@@ -88,6 +88,7 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
 /// Returns false if the command needs a class that this replica does not hold.
 bool Executor::begin(const ParsedBody& parsed, const KeyClasses& held) {
   const CommandInfo& command = parsed.command();
+  held_ = held;
   ClassSet classes;
   KeyClasses range{kKeyClasses, 0};
   const auto add = [&](std::uint32_t key_class) {

@@ -75,6 +75,8 @@ class Executor {
   Keyspace& keys() { return keys_; }
   /// The level at the instance of the command that is being executed.
   std::uint16_t feature_level() const { return keys_.feature_level(); }
+  /// The classes of this replica. Only commands without has_one_key() may ask.
+  const KeyClasses& held() const { return held_; }
   bool has_waited() const { return (outer_->head().flags & kHasWaited) != 0; }
   bool has_room(const CommandInfo& command, std::uint64_t bytes);
   bool has_outputs() const { return outer_->has_outputs(); }
@@ -109,6 +111,7 @@ class Executor {
   ScriptGuess guess_;
   lua::LazyInterpreter interpreter_;
   const ParsedBody* outer_ = nullptr;
+  KeyClasses held_;
   bool owns_partition_ = false;  // The outer command may touch any key.
   bool is_collecting_events_ = false;
   std::string refusal_note_;

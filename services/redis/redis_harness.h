@@ -59,6 +59,10 @@ class RedisHarness final : private SenderClock {
   bool use_tag_rules(const TagRuleSet& rules) {
     return service_.tagged()->use_tag_rules(rules) && replayed_.tagged()->use_tag_rules(rules);
   }
+  void hold(const KeyClasses& classes) {
+    service_.hold(classes);
+    replayed_.hold(classes);
+  }
   void set_feature_level(std::uint16_t level) { harness_.set_feature_level(level); }
   /// How much the engine would have stored so far of commands that span key classes.
   std::uint64_t effect_bytes() const { return effect_bytes_; }

@@ -197,6 +197,13 @@ std::uint32_t update_hub_growth(Arguments arguments) {
   return static_cast<std::uint32_t>(std::min<std::uint64_t>(bytes, kUnboundedGrowth - 1));
 }
 
+std::string sources_notice(const KeyClasses& held, const HubRequest& request) {
+  const std::uint32_t count =
+      held.first == request.key_class ? std::min(held.last, kKeyClasses - 1) + 1 - held.first : 0;
+  return std::string(wire_text(HubRecord{request.cursor, sizeof(HubMessage)}))
+      .append(wire_text(HubMessage{count, ChannelKind::kChannel, kSourcesMark}));
+}
+
 void read_hub(Call& call) {
   const std::optional<HubRequest> request = hub_request_in(call.arguments());
   if (!request) return call.error(kMalformedHubRequest);
@@ -205,8 +212,12 @@ void read_hub(Call& call) {
   if (request->member == kNoHubMember && has_level_3(call)) {
     return call.reply().bulk(wire_text(hub->backlog()));
   }
-  const std::optional<std::string> reading = hub->read(request->member, request->cursor);
-  reading ? call.reply().bulk(*reading) : call.error("ERR the proxy has missed pub/sub messages");
+  std::optional<std::string> reading = hub->read(request->member, request->cursor);
+  if (!reading) return call.error("ERR the proxy has missed pub/sub messages");
+  if (request->action == HubAction::kDeliver) {
+    reading->insert(sizeof(HubReading), sources_notice(call.executor().held(), *request));
+  }
+  call.reply().bulk(*reading);
 }
 
 constexpr CommandInfo subscription_row(CommandId id, std::string_view name, std::string_view since,

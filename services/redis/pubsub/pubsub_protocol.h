@@ -34,7 +34,8 @@ std::string_view hub_key(std::uint8_t key_class);
 constexpr std::string_view kHubUpdateCommand = "pubsub-update";
 /// Its argument is a HubRequest. It answers a bulk string: a HubReading, and then for each message
 /// a HubRecord, a HubMessage, the channel and the payload. From feature level 3 on, it answers a
-/// request of kNoHubMember with a HubBacklog.
+/// request of kNoHubMember with a HubBacklog. If the action is kDeliver, the first record is a
+/// notice with kSourcesMark. Replicas before release 0.7 leave that out.
 constexpr std::string_view kHubReadCommand = "pubsub-read";
 
 enum class HubAction : std::uint8_t {
@@ -83,7 +84,10 @@ struct HubMessage {
 /// the channel that follows it. A proxy of release 0.3 must not deliver it as a message. It finds
 /// the length impossible, and disconnects all of its subscribers.
 constexpr std::uint16_t kMissedChannelMark = 0xffff;
-static_assert(kMissedChannelMark > kChannelBytesMax);
+/// In a HubMessage with this `channel_bytes`, `members` says how many key classes deliver their
+/// outputs to this hub now. They begin with the hub's own class.
+constexpr std::uint16_t kSourcesMark = 0xfffe;
+static_assert(kMissedChannelMark > kChannelBytesMax && kSourcesMark > kChannelBytesMax);
 
 struct HubBacklog {
   u64le bytes;    // that the slowest responsive member has not read

@@ -93,6 +93,26 @@ TEST_F(PubsubTest, MembersReadOnlyTheirMessagesFromWhereTheyJoined) {
   EXPECT_TRUE(read(3, 0).starts_with("-ERR"));
 }
 
+TEST_F(PubsubTest, AReadingNamesTheClassesThatDeliverToItsHub) {
+  const auto sources_of = [this](std::uint8_t key_class) {
+    const auto run = [&](std::string_view command, HubAction action) {
+      const HubRequest request{key_class, action, log_bytes_max_, 1};
+      return redis_.run({std::string(command), std::string(wire_text(request))});
+    };
+    run(kHubUpdateCommand, HubAction::kJoin);
+    const std::string reply = run(kHubReadCommand, HubAction::kDeliver);
+    std::string_view rest = std::string_view(reply).substr(sizeof(HubReading) + sizeof(HubRecord));
+    HubMessage notice{};
+    EXPECT_TRUE(take_wire(rest, notice) && notice.channel_bytes == kSourcesMark && rest.empty());
+    return notice.members.get();
+  };
+  EXPECT_EQ(sources_of(0), 256U);
+  EXPECT_EQ(sources_of(64), 0U);
+  redis_.hold({64, 191});
+  EXPECT_EQ(sources_of(64), 128U);
+  EXPECT_EQ(sources_of(128), 0U);
+}
+
 TEST_F(PubsubTest, MessagesStayUntilAllHaveReadThemAndNothingStaysAfterTheLastMember) {
   join(1, "a");
   join(2, "a");

@@ -4,6 +4,8 @@
 usage: slices.py ANNULUS
 """
 
+import collections
+import itertools
 import sys
 import threading
 import time
@@ -21,6 +23,10 @@ KEYS = [f"key:{n}" for n in range(24)]
 LIBRARY = """#!lua name=news
 redis.register_function('tell', function(keys) return redis.call('PUBLISH', 'news', keys[1]) end)"""
 DEADLINE_SECONDS = 5
+MOVED_KEY = "key:1"
+# A proxy reads one such message at a time, so it stays behind the publisher.
+PUBLISH_LONG = """local message = ARGV[1] .. string.rep(' ', 600000)
+for _ = 1, 12 do redis.call('PUBLISH', 'long', message) end"""
 
 
 class Cluster(Nodes):
@@ -105,6 +111,27 @@ def messages(subscriber, count):
     return sorted(subscriber.connection.read_response()[2] for _ in range(count))
 
 
+@contextmanager
+def checking_message_order(cluster):
+    """Publishes from a key, whose messages go to another hub when it moves."""
+    listener, _ = subscribe(cluster, "long")
+    serials, unread = itertools.count(), collections.deque()
+
+    def read_all_but(count):
+        while len(unread) > count:
+            assert int(messages(listener, 1)[0][:12]) == unread.popleft()
+
+    def publish(client):
+        serial = next(serials)
+        client.eval(PUBLISH_LONG, 1, MOVED_KEY, serial)
+        unread.extend([serial] * 12)
+        read_all_but(24)
+
+    with repeating(cluster, publish):
+        yield
+    read_all_but(0)
+
+
 def found(cluster):
     """It is the cluster of `annulus init`."""
     cluster.run("init", "127.0.0.1", "127.0.0.2", "127.0.0.3", "--dir", cluster.directory,
@@ -124,7 +151,7 @@ def clients_go_on_through_a_split(cluster):
     listener, _ = subscribe(cluster, "news")
     with ThreadPoolExecutor(len(KEYS)) as pool:
         pops = [pool.submit(cluster.connect().blpop, f"jobs:{key}", 50) for key in KEYS]
-        with repeating(cluster, write_in_order, read_backwards):
+        with repeating(cluster, write_in_order, read_backwards), checking_message_order(cluster):
             cluster.move_upper_half("server3")
             time.sleep(1)
         for key in KEYS:
@@ -142,6 +169,7 @@ def a_command_may_use_what_one_group_holds(cluster):
     for key in KEYS:  # A script without keys runs in the first group.
         error = error_of(client.eval, "return redis.call('GET', ARGV[1])", 0, key)
         (cluster.upper if error else cluster.lower).append(key)
+    assert MOVED_KEY in cluster.upper, cluster.upper
     for keys in cluster.lower, cluster.upper:
         assert len(keys) > 4 and client.msetnx(dict.fromkeys(keys, 0)) is False
     before = client.mget(KEYS)
@@ -223,7 +251,7 @@ def the_split_survives_a_restart(cluster):
 
 def a_merge_restores_every_command(cluster):
     """Any keys can be combined again."""
-    with repeating(cluster, write_in_order, read_backwards):
+    with repeating(cluster, write_in_order, read_backwards), checking_message_order(cluster):
         cluster.move_upper_half("server1,server2")
     client = cluster.connect()
     assert client.rename(cluster.lower[0], cluster.upper[0])
