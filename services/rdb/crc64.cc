@@ -30,6 +30,7 @@ std::uint64_t crc64(std::string_view bytes, std::uint64_t before) {
   for (; bytes.size() >= 8; bytes.remove_prefix(8)) {
     const std::uint64_t word = crc ^ reinterpret_cast<const u64le*>(bytes.data())->get();
     crc = 0;
+#pragma GCC unroll 8  // GCC leaves the loop at -O2, and an import then spends half its time here.
     for (std::size_t i = 0; i < 8; ++i) crc ^= kCrcTables[7 - i][word >> (8 * i) & 0xffU];
   }
   for (const char byte : bytes) {
