@@ -266,6 +266,8 @@ TEST_F(ManySessionsForgotten, ReplicaThatFetchedThemAnswersRepetitionsAsBefore) 
   EXPECT_EQ(counted("replica2", "worker", "executed"), 0u);
   expect_repeated("replica2", repeated_);
   const std::uint64_t added = go_on(*other_);  // the sessions go on where they were
+  // The first worker adds up the counters after it has sent the replies.
+  EXPECT_TRUE(eventually([&] { return counted("replica2", "worker", "executed") >= added; }));
   EXPECT_EQ(counted("replica2", "worker", "executed"), added);
   cluster_->gate("replica1").open();
   expect_executed(kSessions + added);
