@@ -43,6 +43,7 @@ embed = static_library('embed', files(
 remote = static_library('remote', files(
   'assembly/automatic_layout.cc',
   'assembly/host_lookup.cc',
+  'assembly/local_channels.cc',
   'assembly/proxy_threads.cc',
   'assembly/server.cc',
   'assembly/transports.cc',

@@ -134,10 +134,10 @@ Result<std::unique_ptr<Node>> make_from(NodeContext& context, Services& services
                     .initial_members_unknown = context.initial_members_unknown,
                     .start_from = context.start_from,
                     .restore = context.flags.restore,
-                    .feeds = context.feeds,
+                    .feeds = context.channels.feeds,
                     .thread_transports = thread_transports,
-                    .local_replies = context.local_replies,
-                    .local_reads = context.local_reads,
+                    .local_replies = context.channels.replies,
+                    .local_reads = context.channels.reads,
                     .founding = context.founding},
                    [&] { return std::move(services); });
 }

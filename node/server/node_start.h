@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "consensus/wire/version_handshake.h"
+#include "node/assembly/local_channels.h"
 #include "node/assembly/node.h"
 #include "node/assembly/server.h"
 #include "node/config.h"
@@ -45,9 +46,7 @@ struct NodeContext {
   std::vector<std::unique_ptr<dataplane::Transport>> thread_transports;  // see NodeSetup
   recovery::StartFrom start_from = recovery::StartFrom::kBestRoot;       // for a replica
   StartFlags flags;  // `bootstrap` is cleared if the cluster turns out to exist
-  std::vector<consensus::GroupFeed*> feeds;                 // see NodeSetup
-  consensus::LocalReplies* local_replies = nullptr;         // see NodeSetup
-  std::vector<consensus::LocalReads*> local_reads;          // see NodeSetup
+  LocalChannels::Ends channels;
   consensus::FoundingId founding = consensus::kNoFounding;  // see founding_on_disk()
   consensus::Configuration ring;
   bool initial_members_unknown = false;  // see NodeSetup

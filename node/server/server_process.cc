@@ -2,13 +2,12 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <map>
 #include <set>
 
-#include "consensus/wire/group_feed.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "node/assembly/automatic_layout.h"
 #include "node/assembly/host_lookup.h"
+#include "node/assembly/local_channels.h"
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
 #include "node/config/config_warnings.h"
@@ -82,8 +81,6 @@ class ServerProcess {
  private:
   bool over_dpdk() const { return config_.cluster.transport == TransportKind::kDpdk; }
   Status open_network();
-  void connect_workers_to_proxies();
-  std::vector<consensus::GroupFeed*> feeds_of(const NodeConfig& node);
   void start_nodes(NodeKind kind);
   void serve_tools(std::chrono::milliseconds duration);
   void step();
@@ -99,15 +96,12 @@ class ServerProcess {
   // Made before the transports: DPDK starts threads, which must inherit the signal mask.
   const StopSignals signals_;
   dataplane::Registry registry_;
-  // The next two members are used by the transports.
-  TransportStages transport_stages_{config_.process};
-  std::map<std::string, consensus::LocalReplies> local_replies_;  // by replica
-  Transports transports_;  // by node of `with_threads_`, until it is started
+  TransportStages transport_stages_{config_.process};  // The transports use it.
+  // These two keep the DPDK port open for `channels_`.
   std::unique_ptr<SurveyRelay> relay_;
   std::unique_ptr<TunnelServer> tunnel_;
-  // By replica. They may hold frames of the DPDK port, which the two members above keep open.
-  std::map<std::string, consensus::GroupFeed> feeds_;
-  std::map<std::string, consensus::LocalReads> local_reads_;  // by replica
+  LocalChannels channels_;
+  Transports transports_;  // by node of `with_threads_`, until it is started
   std::unique_ptr<Cores> cores_;
   RequestGuard guard_;
   std::unique_ptr<TelemetryServer> telemetry_;
@@ -136,32 +130,11 @@ Status ServerProcess::open_network() {
   auto opened = open_transports(config_.cluster, with_threads_, tools, &transport_stages_);
   if (!opened) return opened.error();
   transports_ = std::move(opened).value();
-  connect_workers_to_proxies();
+  channels_.connect(config_, with_threads_, transports_);
   if (!over_dpdk()) return {};
   relay_ = std::make_unique<SurveyRelay>(config_.cluster, std::move(transports_.back()));
   tunnel_ = std::make_unique<TunnelServer>(std::move(transports_[with_threads_.nodes.size()]));
   return dataplane::serve_registry_on_telemetry(registry_);
-}
-
-void ServerProcess::connect_workers_to_proxies() {
-  const std::vector<NodeConfig>& nodes = with_threads_.nodes;
-  std::vector<dataplane::Endpoint> proxies;
-  // Over UDP, the kernel has chosen the ports of a proxy's further threads.
-  for (std::size_t i = 0; i < nodes.size(); ++i) {
-    if (nodes[i].kind == NodeKind::kProxy) proxies.push_back(transports_[i]->endpoint());
-  }
-  for (const NodeConfig& replica : server_.nodes) {
-    if (replica.kind != NodeKind::kReplica || proxies.empty()) continue;
-    local_reads_.try_emplace(replica.name, replica.address);
-    const consensus::LocalReplies::Options options{config_.cluster.id, replica.address,
-                                                   workers_of(config_.process, replica), proxies};
-    consensus::LocalReplies& replies =
-        local_replies_.try_emplace(replica.name, options).first->second;
-    for (std::size_t i = 0; i < nodes.size(); ++i) {
-      if (nodes[i].kind == NodeKind::kProxy)
-        transports_[i] = replies.add_to(std::move(transports_[i]));
-    }
-  }
 }
 
 Status ServerProcess::open() {
@@ -201,19 +174,6 @@ Status ServerProcess::open() {
   return cores_->start();
 }
 
-/// The server's first acceptor feeds all of its replicas.
-std::vector<consensus::GroupFeed*> ServerProcess::feeds_of(const NodeConfig& node) {
-  std::vector<consensus::GroupFeed*> feeds;
-  const auto acceptor = std::ranges::find(server_.nodes, NodeKind::kAcceptor, &NodeConfig::kind);
-  if (acceptor == server_.nodes.end()) return feeds;
-  for (const NodeConfig& other : server_.nodes) {
-    if (other.kind == NodeKind::kReplica && (&node == &other || &node == &*acceptor)) {
-      feeds.push_back(&feeds_[other.name]);
-    }
-  }
-  return feeds;
-}
-
 void ServerProcess::start_nodes(NodeKind kind) {
   for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
     const NodeConfig& node = server_.nodes[i];
@@ -221,12 +181,7 @@ void ServerProcess::start_nodes(NodeKind kind) {
     auto context =
         std::make_unique<NodeContext>(config_, node, std::move(transports_[i]), node_flags_[i]);
     context->founding = founding_on_disk(config_.cluster, server_, node);
-    context->feeds = feeds_of(node);
-    for (auto& [replica, reads] : local_reads_) {
-      if (node.kind == NodeKind::kProxy || node.name == replica)
-        context->local_reads.push_back(&reads);
-    }
-    if (local_replies_.contains(node.name)) context->local_replies = &local_replies_.at(node.name);
+    context->channels = channels_.ends_of(node);
     for (std::size_t further = server_.nodes.size(); further < with_threads_.nodes.size();
          ++further) {
       if (with_threads_.nodes[further].name != node.name) continue;
