@@ -64,6 +64,10 @@ foreach transport : ['udp'] + (dpdk.found() ? ['memif'] : [])
        args: ['bench', 'workload', '--transport', transport, '--keys', '2000', '--read', '50',
               '--update', '50', '--seconds', '0.3', '--warmup', '0.1'])
 endforeach
+if dpdk.found()
+  test('bench_emulate', python, args: [files('../tests/emulation.py'), annulus],
+       depends: annulus_bench, suite: 'perf', timeout: 450, env: python_env)
+endif
 test('bench_workload_workers', annulus, depends: annulus_bench, suite: 'perf', timeout: 300,
      args: ['bench', 'workload', '--workers', '2', '--speculate-writes', 'on', '--keys', '2000',
             '--read', '50', '--update', '50', '--seconds', '0.3', '--warmup', '0.1'])

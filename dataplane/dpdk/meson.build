@@ -38,6 +38,8 @@ dataplane_dpdk = static_library('dataplane_dpdk', dpdk_sources, dependencies: dp
                                 link_whole: dpdk_telemetry, link_with: dataplane, kwargs: with_dpdk)
 
 if dpdk.found() and alone
+  software_card = static_library('software_card', 'card/software_card.cc', dependencies: dpdk,
+                                 link_with: dataplane_dpdk, kwargs: with_dpdk)
   test_programs += {'dpdk': {
     'link_with': dataplane_dpdk,
     'dependencies': [dpdk, compiler.find_library('rte_net_ring')],

@@ -192,6 +192,8 @@ class Cores {
   void attach(const std::string& node, const std::vector<dataplane::Stage*>& stages);
   /// Returns when no core polls the node's stages any more. The other nodes keep running.
   void detach(const std::string& node);
+  /// The attached stages of each core, for a caller that polls them itself and never calls start().
+  std::vector<std::vector<dataplane::Stage*>> stages_by_core() const;
 
  private:
   class Core;

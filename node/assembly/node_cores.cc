@@ -161,6 +161,15 @@ class Cores::Core {
     return assigned;
   }
 
+  /// While the thread runs, the caller holds the mutex.
+  std::vector<Stage*> attached() const {
+    std::vector<Stage*> stages;
+    for (const Slot& slot : slots_) {
+      if (slot.stage != nullptr) stages.push_back(slot.stage);
+    }
+    return stages;
+  }
+
   Status start(std::shared_ptr<dataplane::SharedActivity> activity) {
     loop_.enable_idle_backoff(std::move(activity));
     ending_ = false;
@@ -194,11 +203,7 @@ class Cores::Core {
     if (!placed) std::fprintf(stderr, "warning: %s\n", placed.error().message.c_str());
     std::unique_lock lock(mutex_);
     while (!ending_) {
-      std::vector<Stage*> stages;
-      for (const Slot& slot : slots_) {
-        if (slot.stage != nullptr) stages.push_back(slot.stage);
-      }
-      loop_.set_stages(std::move(stages));
+      loop_.set_stages(attached());
       outdated_ = false;
       changed_.notify_all();
       if (loop_.stages().empty()) {
@@ -326,6 +331,12 @@ void Cores::attach(const std::string& node, const std::vector<Stage*>& stages) {
 
 void Cores::detach(const std::string& node) {
   for (const auto& core : cores_) core->assign(node, {});
+}
+
+std::vector<std::vector<Stage*>> Cores::stages_by_core() const {
+  std::vector<std::vector<Stage*>> all;
+  for (const auto& core : cores_) all.push_back(core->attached());
+  return all;
 }
 
 Result<std::string> core_plan_text(const ProcessConfig& process, const NodeConfig& node,

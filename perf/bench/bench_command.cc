@@ -96,6 +96,7 @@ void add_bench_command(CLI::App& app, int& status) {
 #endif
   std::vector<Experiment> experiments = every_experiment();
   experiments.push_back(memory_experiment(std::make_shared<std::uint32_t>(kMemoryMinutes)));
+  experiments.push_back(emulate_experiment());
   experiments.push_back(endurance_experiment());
   experiments.push_back(jobs_experiment());
   experiments.push_back(workload_experiment());

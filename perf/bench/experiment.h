@@ -39,6 +39,7 @@ Experiment btree_experiment();
 Experiment redis_experiment();
 Experiment cluster_experiment();
 Experiment types_experiment();
+Experiment emulate_experiment();
 Experiment jobs_experiment();
 Experiment elements_experiment();
 Experiment ycsb_experiment();

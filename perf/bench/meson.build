@@ -30,6 +30,20 @@ bench_loads = static_library('bench_loads', files(
   'workloads/workload_client.cc',
 ), kwargs: here + bench_args)
 
+# The emulation's servers run on DPDK's ports.
+emulation = static_library('emulation', files(
+  'emulation/emulated_cores.cc',
+  'emulation/emulated_disk.cc',
+), dpdk.found() ? files(
+  'emulation/emulated_cluster.cc',
+  'emulation/emulated_network.cc',
+  'emulation/emulated_server.cc',
+  'emulation/emulation.cc',
+  'emulation/native_load.cc',
+  'emulation/pipeline_load.cc',
+  'emulation/turn_timer.cc',
+) : files('emulation/absent.cc'), link_with: dpdk.found() ? software_card : [], kwargs: warm + bench_args)
+
 # These files set experiments up and report them.
 bench = static_library('bench', files(
   'bench_command.cc',
@@ -48,6 +62,7 @@ bench = static_library('bench', files(
   'experiments/compression.cc',
   'experiments/durable.cc',
   'experiments/elements.cc',
+  'experiments/emulate.cc',
   'experiments/endurance.cc',
   'experiments/execution.cc',
   'experiments/experiments.cc',
@@ -78,7 +93,7 @@ bench = static_library('bench', files(
   'result_text.cc',
   'workloads/ratio_chart.cc',
   'workloads/workload_comparison.cc',
-), link_with: [bench_loads, tools], kwargs: cold + bench_args)
+), link_with: [bench_loads, emulation, tools], kwargs: cold + bench_args)
 
 # `bench cluster` preloads this into its servers. The compiler must not turn its copy into a memmove.
 copy_counter = shared_module('copy_counter', 'harness/copy_counter.cc',
@@ -90,6 +105,7 @@ test_programs += {'bench': {
     'bench': files(
       'cluster/capacity_model_test.cc',
       'confidence_test.cc',
+      'emulation/emulated_cores_test.cc',
       'harness/child_test.cc',
       'harness/redis_benchmark_test.cc',
       'harness/udp_loss_test.cc',

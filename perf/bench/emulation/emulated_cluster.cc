@@ -1,0 +1,217 @@
+#include "perf/bench/emulation/emulated_cluster.h"
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "dataplane/auth/cipher.h"
+#include "dataplane/dpdk/card/software_card.h"
+#include "dataplane/dpdk/frame_memory.h"
+#include "node/config/secret_file.h"
+#include "perf/bench/emulation/native_load.h"
+#include "perf/bench/emulation/pinned_cores.h"
+#include "perf/bench/emulation/pipeline_load.h"
+
+namespace annulus::bench {
+namespace {
+
+using Placement = EmulationOptions::Placement;
+constexpr std::uint32_t kEmulatedServers = EmulationOptions::kServers;
+
+/// A lease would lapse, because it is measured in real time. So reads go by index.
+std::string emulated_config_text(const EmulationOptions& options) {
+  std::string text = R"(
+    [[services]]
+    name = "kv"
+    [[services]]
+    name = "btree"
+    [process]
+    proxy_threads = "auto"
+    [cluster]
+    id = 1
+    transport = "dpdk"
+    dissemination = "fanout"
+    hash_tags = true
+    secret_file = "cluster.key"
+  )";
+  text += "mtu = " + std::to_string(options.mtu) + "\n";
+  if (options.has_disks) text += "durability = \"disk\"\n[server_defaults]\nlog_mb = 256\n";
+  for (std::uint32_t i = 0; i < kEmulatedServers; ++i) {
+    const std::string number = std::to_string(i + 1);
+    text.append("[[servers]]\nname = \"server").append(number);
+    text.append("\"\nhost = \"10.77.0.").append(number);
+    text.append("\"\ndevice = \"").append(dataplane::SoftwareCard::device(i)).append("\"\n");
+  }
+  return text;
+}
+
+}  // namespace
+
+Nanos useful_time(const dataplane::Stage& stage) {
+  const std::uint64_t cycles = stage.stage_counters()[dataplane::StageCounter::kUsefulCycles].get();
+  return static_cast<Nanos>(static_cast<double>(cycles) / dataplane::TscClock::cycles_per_nano());
+}
+
+EmulatedCluster::EmulatedCluster(const EmulationOptions& options)
+    : options_(options),
+      network_(options.placement == Placement::kTwoRealCores ? nullptr : &emulated_cores_,
+               options.gigabits_per_second,
+               static_cast<Nanos>(options.round_trip_us * kMicrosecond / 2)) {
+  if (options.placement != Placement::kOwnCores) cores_ = {{"the first"}, {"the second"}};
+  if (options.placement != Placement::kTwoRealCores) return;
+  CHECK(!options.has_disks);
+  real_cores_ = std::make_unique<PinnedCores>();
+  runner_ = real_cores_.get();
+}
+
+Status EmulatedCluster::start(const std::string& directory) {
+  if (Status read = read_config(directory); !read) return read;
+  for (const tools::Server& server : tools::servers_of(config_.cluster)) {
+    servers_.emplace_back(config_, server, options_);
+  }
+  const std::uint32_t memory_mib = dpdk_memory_mib();
+  for (std::uint32_t i = 0; i < kEmulatedServers; ++i) {
+    EmulatedDrive& drive = drives_.emplace_back(
+        EmulatedDrive{emulated_cores_, SerialChannel(options_.disk_mb_per_second * 1e6),
+                      static_cast<Nanos>(options_.disk_latency_us * kMicrosecond)});
+    EmulatedServer& server = servers_[i];
+    Status started =
+        server.start(network_, options_.has_disks ? &drive : nullptr, memory_mib, registry_);
+    if (!started) return started;
+    linked_machines_.push_back(server.name());
+    for (const auto& stages : server.stages_by_core()) place(server.name(), i, stages);
+  }
+  for (std::uint32_t number = 0; number < options_.clients_used(); ++number) {
+    if (Status started = start_client(number); !started) return started;
+  }
+  if (options_.placement == Placement::kOwnCores) return {};
+  for (const Core& core : cores_) runner_->add_core(0, core.stages);
+  return {};
+}
+
+/// The nodes get no files, no Sentinel, no password, and no socket of DPDK that a real server on
+/// this machine might have too.
+Status EmulatedCluster::read_config(const std::string& directory) {
+  dataplane::auth::Keyring keyring;
+  dataplane::auth::fill_random(keyring.current);
+  if (Status made = tools::create_secret_file(directory + "/cluster.key", keyring); !made) {
+    return made;
+  }
+  auto config = tools::parse_config(emulated_config_text(options_), directory + "/cluster.toml");
+  if (!config) return config.error();
+  config_ = std::move(config).value();
+  unsetenv("ANNULUS_PASSWORD");
+  std::uint16_t redis_port = redis_ports_.first();
+  for (tools::NodeConfig& node : config_.cluster.nodes) {
+    node.directory.clear();
+    node.sentinel = {};
+    node.eal = {"--no-telemetry", "--file-prefix=annulus-emulation"};
+    if (node.kind == tools::NodeKind::kProxy) node.listen = {dataplane::kLoopback, redis_port++};
+  }
+  return {};
+}
+
+tools::NodeConfig EmulatedCluster::client_node(std::uint32_t number) const {
+  tools::NodeConfig node{.kind = tools::NodeKind::kProxy,
+                         .name = "client" + std::to_string(number + 1),
+                         .address = config_.cluster.nodes.back().address,
+                         .device = dataplane::SoftwareCard::device(kEmulatedServers + number)};
+  node.address.address += number + 1;
+  return node;
+}
+
+std::uint32_t EmulatedCluster::dpdk_memory_mib() const {
+  const dataplane::DpdkConfig client =
+      tools::port_config(config_.cluster, config_.process, {client_node(0)}, 0);
+  std::uint64_t bytes = options_.clients_used() * dataplane::plan_dpdk_memory(client).bytes();
+  for (const EmulatedServer& server : servers_) {
+    bytes += dataplane::plan_dpdk_memory(server.port(), server.roles()).bytes();
+  }
+  return dataplane::eal_memory_mib(bytes);
+}
+
+/// A Redis client counts as a core of its server's machine, because they share the kernel's queues.
+Status EmulatedCluster::start_client(std::uint32_t number) {
+  const tools::NodeConfig node = client_node(number);
+  std::uint32_t machine = kEmulatedServers + number;
+  if (options_.load.uses_redis_port()) {
+    machine = number % kEmulatedServers;
+    auto load = std::make_unique<PipelineLoad>(options_, number + 1);
+    Status connected = load->connect(static_cast<std::uint16_t>(redis_ports_.first() + machine));
+    if (!connected) return connected;
+    loads_.push_back(std::move(load));
+  } else {
+    auto transport = tools::open_transport(config_.cluster, node);
+    if (!transport) return transport.error();
+    Status connected = network_.connect(
+        tools::port_config(config_.cluster, config_.process, {node}, 0), {node.address.port});
+    if (!connected) return connected;
+    linked_machines_.push_back(node.name);
+    auto load =
+        std::make_unique<NativeLoad>(options_, number + 1, config_, std::move(transport).value());
+    load->add_counters(registry_, node.name);
+    loads_.push_back(std::move(load));
+  }
+  place(node.name, machine, {&loads_.back()->stage()});
+  return {};
+}
+
+/// Of two cores, the first has the coordinator's server and the native clients.
+void EmulatedCluster::place(const std::string& machine_name, std::uint32_t machine,
+                            const std::vector<dataplane::Stage*>& stages) {
+  std::string name = machine_name + "'s";
+  for (const dataplane::Stage* const stage : stages) {
+    stages_.push_back({machine_name, stage});
+    name.append(stage == stages.front() ? " " : "+").append(stage->name());
+  }
+  if (options_.placement == Placement::kOwnCores) {
+    cores_.push_back({name, stages});
+    return runner_->add_core(machine, stages);
+  }
+  Core& shared = cores_[machine == 0 || machine >= kEmulatedServers ? 0 : 1];
+  shared.stages.insert(shared.stages.end(), stages.begin(), stages.end());
+}
+
+std::vector<EmulatedCluster::Resource> EmulatedCluster::resources() const {
+  std::vector<Resource> all;
+  for (const Core& core : cores_) {
+    Nanos busy = 0;
+    for (const dataplane::Stage* const stage : core.stages) busy += useful_time(*stage);
+    all.push_back({Resource::Kind::kCore, core.name + " core", busy});
+  }
+  for (std::size_t i = 0; i < linked_machines_.size(); ++i) {
+    const EmulatedNetwork::LinkUse use = network_.use_of(i);
+    all.push_back({Resource::Kind::kLink, "the link from " + linked_machines_[i], use.sending});
+    all.push_back({Resource::Kind::kLink, "the link to " + linked_machines_[i], use.receiving});
+  }
+  for (std::size_t i = 0; i < drives_.size(); ++i) {
+    all.push_back(
+        {Resource::Kind::kDisk, servers_[i].name() + "'s disk", drives_[i].channel.busy()});
+  }
+  return all;
+}
+
+/// Proxies and replicas order commands of their own, so an answer may be for a later instance.
+Status EmulatedCluster::expect_equal_replicas() {
+  const Nanos until = runner_->now() + 10 * kSecond;
+  while (runner_->now() < until) {
+    consensus::Instance furthest{};
+    for (EmulatedServer& each : servers_) furthest = std::max(furthest, each.engine().executed());
+    std::vector<std::uint64_t> tickets;
+    for (EmulatedServer& each : servers_) {
+      tickets.push_back(each.engine().ask_state_hashes(furthest));
+    }
+    std::vector<statemachine::StateHashes> hashes(servers_.size());
+    for (std::size_t i = 0; i < servers_.size(); ++i) {
+      while (!servers_[i].engine().state_hashes(tickets[i], hashes[i]) && runner_->now() < until) {
+        runner_->run_for(kMillisecond);
+      }
+    }
+    const auto is_level = [&](const auto& each) { return each.executed == hashes[0].executed; };
+    if (runner_->now() >= until || !std::ranges::all_of(hashes, is_level)) continue;
+    if (statemachine::agree(hashes)) return {};
+    return Error{"the replicas differ: the figures are void, and this is a bug"};
+  }
+  return Error{"the replicas have not reached the same instance: the figures are void"};
+}
+
+}  // namespace annulus::bench

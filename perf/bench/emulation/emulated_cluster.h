@@ -1,0 +1,82 @@
+// The machines of one point of the emulation: the servers of `annulus init --device`, their disks,
+// the clients and the network. A process can have only one, because it starts DPDK.
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "dataplane/memory_releaser.h"
+#include "dataplane/page_toucher.h"
+#include "perf/bench/emulation/checked_load.h"
+#include "perf/bench/emulation/emulated_server.h"
+#include "tools/cli/process/reserved_ports.h"
+
+namespace annulus::bench {
+
+class EmulatedCluster {
+ public:
+  /// A core, a link or a disk, with the time for which it has worked so far.
+  struct Resource {
+    enum class Kind : std::uint8_t { kCore, kLink, kDisk };
+    Kind kind{};
+    std::string name;
+    Nanos busy = 0;
+  };
+  struct PlacedStage {
+    std::string machine;
+    const dataplane::Stage* stage = nullptr;
+  };
+
+  explicit EmulatedCluster(const EmulationOptions& options);
+  /// `directory` gets the secret.
+  Status start(const std::string& directory);
+
+  CoreRunner& runner() { return *runner_; }
+  const std::vector<std::unique_ptr<CheckedLoad>>& loads() const { return loads_; }
+  const std::vector<PlacedStage>& stages() const { return stages_; }
+  const dataplane::Registry& registry() const { return registry_; }
+  std::uint64_t packets_dropped() const { return network_.packets_dropped(); }
+  /// Their order is the same in every call.
+  std::vector<Resource> resources() const;
+  /// Runs the cluster, which has no load, until the replicas have answered with their hashes.
+  Status expect_equal_replicas();
+
+ private:
+  struct Core {
+    std::string name;
+    std::vector<dataplane::Stage*> stages;
+  };
+
+  Status read_config(const std::string& directory);
+  tools::NodeConfig client_node(std::uint32_t number) const;
+  std::uint32_t dpdk_memory_mib() const;
+  Status start_client(std::uint32_t number);
+  void place(const std::string& machine_name, std::uint32_t machine,
+             const std::vector<dataplane::Stage*>& stages);
+
+  const EmulationOptions options_;
+  const tools::ReservedPorts redis_ports_{EmulationOptions::kServers};
+  tools::Config config_;
+  dataplane::Registry registry_;
+  ThreadTimer timer_;
+  EmulatedCores emulated_cores_{timer_};
+  EmulatedNetwork network_;
+  std::vector<std::string> linked_machines_;  // by link
+  std::deque<EmulatedDrive> drives_;          // by server
+  std::deque<EmulatedServer> servers_;
+  std::vector<std::unique_ptr<CheckedLoad>> loads_;
+  std::vector<Core> cores_;
+  std::vector<PlacedStage> stages_;
+  std::unique_ptr<CoreRunner> real_cores_;
+  CoreRunner* runner_ = &emulated_cores_;
+  // Like a server, the emulation has real threads for these.
+  dataplane::PageToucher page_toucher_;
+  dataplane::MemoryReleaser memory_releaser_;
+};
+
+/// The time of the stage's turns that have done work.
+Nanos useful_time(const dataplane::Stage& stage);
+
+}  // namespace annulus::bench

@@ -1,0 +1,95 @@
+#include "perf/bench/emulation/emulated_cores.h"
+
+#include <algorithm>
+#include <bit>
+#include <cmath>
+
+#include "dataplane/core_loop.h"
+
+namespace annulus::bench {
+namespace {
+
+/// A stage may pass something on in a turn that it reports as idle. So a core without an event
+/// still has turns, after pauses that double between these bounds.
+constexpr Nanos kIdlePauseMin = kMicrosecond;
+constexpr Nanos kIdlePauseMax = 100 * kMicrosecond;
+
+}  // namespace
+
+void EmulatedCores::add_core(std::uint32_t machine, std::vector<dataplane::Stage*> stages) {
+  if (machines_.size() <= machine) machines_.resize(machine + 1);
+  std::vector<std::uint32_t>& members = machines_[machine];
+  CHECK(members.size() < kCoresOfMachineMax);
+  cores_.push_back({std::move(stages), machine, std::uint64_t{1} << members.size(), now_, now_});
+  members.push_back(static_cast<std::uint32_t>(due_.size()));
+  due_.push_back(now_);
+}
+
+void EmulatedCores::run_for(Nanos duration) {
+  const Nanos until = now_ + duration;
+  while (true) {
+    const auto earliest = std::ranges::min_element(due_);
+    const Nanos turn_at = std::min(*earliest, until);
+    if (!events_.empty() && events_.top().at <= turn_at) {
+      const Event event = events_.top();
+      events_.pop();
+      CHECK(event.at >= now_);
+      now_ = event.at;
+      event.device->on_event(event.kind, event.item);
+      continue;
+    }
+    CHECK(turn_at >= now_);
+    now_ = turn_at;
+    if (turn_at == until) return;
+    run_turn(static_cast<std::uint32_t>(earliest - due_.begin()));
+  }
+}
+
+void EmulatedCores::run_turn(std::uint32_t index) {
+  using dataplane::StageCounter;
+  Core& core = cores_[index];
+  running_ = &core;
+  has_input_ = false;
+  bool has_worked = false;
+  std::uint64_t cycles = 0;
+  Nanos deadline = kNever;
+  for (dataplane::Stage* const stage : core.stages) {
+    timer_.start();
+    const dataplane::PollResult result = stage->poll(now_, dataplane::LoopOptions{}.budget);
+    const std::uint64_t taken = timer_.stop();
+    cycles += taken;
+    deadline = std::min(deadline, result.deadline);
+    if (result.work == 0) continue;
+    has_worked = true;
+    stage->stage_counters()[StageCounter::kUsefulTurns].add();
+    stage->stage_counters()[StageCounter::kUsefulCycles].add(taken);
+  }
+  core.free_at =
+      now_ + std::max<Nanos>(std::llround(static_cast<double>(cycles) / cycles_per_nano_), 1);
+  for (const Event& event : posted_) schedule(core.free_at, *event.device, event.kind, event.item);
+  posted_.clear();
+  core.event_at = std::max(deadline, core.free_at);
+  core.pause = std::clamp(2 * core.pause, kIdlePauseMin, kIdlePauseMax);
+  due_[index] = std::min(core.event_at, core.free_at + core.pause);
+  if (has_worked || has_input_) wake_after_work(core.machine, core.free_at);
+}
+
+/// No core takes its turn after a pause before `at`, because it would see the work too early.
+void EmulatedCores::wake_after_work(std::uint32_t machine, Nanos at) {
+  for (const std::uint32_t index : machines_[machine]) {
+    Core& core = cores_[index];
+    core.pause = 0;
+    due_[index] = core.event_at = std::min(core.event_at, std::max(at, core.free_at));
+  }
+}
+
+void EmulatedCores::wake(const Pollers& pollers) {
+  for (std::uint64_t left = pollers.cores; left != 0; left &= left - 1) {
+    const std::uint32_t index = machines_[pollers.machine][std::countr_zero(left)];
+    Core& core = cores_[index];
+    core.event_at = std::min(core.event_at, std::max(now_, core.free_at));
+    due_[index] = std::min(due_[index], core.event_at);
+  }
+}
+
+}  // namespace annulus::bench

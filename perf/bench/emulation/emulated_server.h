@@ -1,0 +1,55 @@
+// One server of the emulation, which production's assembly makes: the automatic layout, the port,
+// the secret, the links and the nodes. It has no threads, no telemetry and no watchdogs.
+#pragma once
+
+#include <memory>
+#include <vector>
+
+#include "node/assembly/local_channels.h"
+#include "node/assembly/node.h"
+#include "perf/bench/emulation/emulated_disk.h"
+#include "perf/bench/emulation/emulated_network.h"
+#include "perf/bench/emulation/emulation.h"
+
+namespace annulus::bench {
+
+class EmulatedServer {
+ public:
+  EmulatedServer(const tools::Config& config, tools::Server server,
+                 const EmulationOptions& options);
+
+  /// These two are known before it starts.
+  dataplane::DpdkConfig port() const;
+  std::uint32_t roles() const;
+
+  /// Opens the port and makes the nodes. `drive` is null in a cluster without disks. DPDK reserves
+  /// `dpdk_memory_mib` if this is the first port of the process.
+  Status start(EmulatedNetwork& network, EmulatedDrive* drive, std::uint32_t dpdk_memory_mib,
+               dataplane::Registry& registry);
+
+  const std::string& name() const { return server_.name; }
+  std::vector<std::vector<dataplane::Stage*>> stages_by_core() const {
+    return cores_->stages_by_core();
+  }
+  statemachine::Engine& engine() { return *engine_; }
+
+ private:
+  Status open_port(EmulatedNetwork& network, std::uint32_t dpdk_memory_mib);
+  Status start_node(std::size_t index, EmulatedDrive* drive, dataplane::Registry& registry);
+
+  tools::Config config_;  // with this server's layout
+  const tools::Server server_;
+  const dataplane::Host host_;
+  tools::Server with_threads_;
+  const consensus::Configuration members_ = tools::ring_configuration(config_.cluster);
+  const consensus::Configuration client_members_ = tools::client_configuration(config_.cluster);
+  tools::TransportStages transport_stages_{config_.process};
+  tools::Transports tools_;  // They keep the port open for `channels_`.
+  tools::LocalChannels channels_;
+  tools::Transports transports_;  // by node of `with_threads_`
+  std::vector<std::unique_ptr<tools::Node>> nodes_;
+  std::unique_ptr<tools::Cores> cores_;  // They are planned, and never started.
+  statemachine::Engine* engine_ = nullptr;
+};
+
+}  // namespace annulus::bench

@@ -1,0 +1,167 @@
+#include "perf/bench/emulation/emulation.h"
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <cstring>
+#include <map>
+
+#include "perf/bench/emulation/emulated_cluster.h"
+#include "perf/bench/harness/counter_values.h"
+#include "perf/bench/harness/forked.h"
+#include "tools/cli/process/scratch_directory.h"
+
+namespace annulus::bench {
+namespace {
+
+using Resource = EmulatedCluster::Resource;
+
+/// A core, a link or a disk that works for this share of the time is a limit.
+constexpr double kLimitingShare = 0.9;
+
+/// What the cluster and its clients have counted until some moment.
+struct Totals {
+  explicit Totals(EmulatedCluster& cluster)
+      : time(cluster.runner().now()),
+        resources(cluster.resources()),
+        packets_dropped(cluster.packets_dropped()),
+        counters(cluster.registry()) {
+    for (const auto& load : cluster.loads()) {
+      commands += load->counters()[LoadCounter::kCommands].get();
+      latency.merge(load->latency().snapshot());
+    }
+    for (const auto& placed : cluster.stages()) stage_times.push_back(useful_time(*placed.stage));
+  }
+
+  Nanos time;
+  std::vector<Resource> resources;
+  std::uint64_t packets_dropped;
+  CounterValues counters;
+  std::uint64_t commands = 0;
+  dataplane::Histogram::Snapshot latency;
+  std::vector<Nanos> stage_times;
+};
+
+EmulatedFigures::Name figure_name(const std::string& text) {
+  EmulatedFigures::Name name{};
+  text.copy(name.data(), name.size() - 1);
+  return name;
+}
+
+Status expect_right_replies(const EmulatedCluster& cluster) {
+  std::uint64_t wrong = 0;
+  std::uint64_t failed = 0;
+  for (const auto& load : cluster.loads()) {
+    wrong += load->counters()[LoadCounter::kWrong].get();
+    failed += load->counters()[LoadCounter::kFailed].get();
+  }
+  if (wrong + failed == 0) return {};
+  return Error{std::to_string(wrong) + " replies were wrong and " + std::to_string(failed) +
+               " commands failed: the run is void"};
+}
+
+Status settle(EmulatedCluster& cluster) {
+  CoreRunner& runner = cluster.runner();
+  const Nanos until = runner.now() + 20 * kSecond;
+  do {
+    if (runner.now() > until) return Error{"after 20 s there are commands without a reply"};
+    runner.run_for(kMillisecond);
+    if (Status right = expect_right_replies(cluster); !right) return right;
+  } while (!std::ranges::all_of(cluster.loads(), &CheckedLoad::settled));
+  return {};
+}
+
+void find_limit(const Totals& before, const Totals& after, bool is_lone, EmulatedFigures& figures) {
+  double highest = kLimitingShare;
+  figures.limit = figure_name(is_lone ? "the round trip" : "a window");
+  for (std::size_t i = 0; i < after.resources.size(); ++i) {
+    const Resource& resource = after.resources[i];
+    const double share = static_cast<double>(resource.busy - before.resources[i].busy) /
+                         static_cast<double>(after.time - before.time);
+    double& of_kind = resource.kind == Resource::Kind::kCore   ? figures.core_share
+                      : resource.kind == Resource::Kind::kLink ? figures.link_share
+                                                               : figures.disk_share;
+    of_kind = std::max(of_kind, share);
+    if (share <= highest) continue;
+    highest = share;
+    figures.limit = figure_name(resource.name);
+  }
+}
+
+void find_role_costs(const EmulatedCluster& cluster, const Totals& before, const Totals& after,
+                     EmulatedFigures& figures) {
+  std::map<std::string, std::map<std::string, EmulatedFigures::Role>> roles;  // then by machine
+  for (std::size_t i = 0; i < cluster.stages().size(); ++i) {
+    const auto& [machine, stage] = cluster.stages()[i];
+    const std::string name = dataplane::role_of(stage->name());
+    EmulatedFigures::Role& role = roles[name][name == "client" ? "" : machine];
+    const auto time = static_cast<double>(after.stage_times[i] - before.stage_times[i]);
+    role.name = figure_name(name);
+    ++role.threads;
+    role.ns_per_command += time / static_cast<double>(after.commands - before.commands);
+    role.busiest_share =
+        std::max(role.busiest_share, time / static_cast<double>(after.time - before.time));
+  }
+  for (std::size_t next = 0; const auto& [name, machines] : roles) {
+    const auto cost = [](const auto& entry) { return entry.second.ns_per_command; };
+    figures.roles.at(next++) = std::ranges::max_element(machines, {}, cost)->second;
+  }
+}
+
+void print_counter_growth(const Totals& before, const Totals& after) {
+  for (std::size_t i = 0; const auto& [node, stage, name, count] : after.counters.all()) {
+    const auto growth = static_cast<long long>(count - before.counters.all().at(i++).count);
+    if (growth == 0) continue;
+    std::printf("%s %s.%s %lld\n", node.c_str(), stage.c_str(), name.c_str(), growth);
+  }
+  std::fflush(stdout);
+}
+
+Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
+                     EmulatedFigures& figures) {
+  if (Status opened = settle(cluster); !opened) return opened;
+  cluster.loads().front()->set_phase(Load::Phase::kLoading);
+  if (Status loaded = settle(cluster); !loaded) return loaded;
+  for (const auto& load : cluster.loads()) load->set_phase(Load::Phase::kRunning);
+  cluster.runner().run_for(static_cast<Nanos>(options.warmup_seconds * kSecond));
+  const Totals first(cluster);
+  Totals last = first;
+  for (std::uint32_t round = 0; round < options.rounds; ++round) {
+    cluster.runner().run_for(static_cast<Nanos>(options.round_seconds * kSecond));
+    const Totals before = std::exchange(last, Totals(cluster));
+    figures.per_second.at(round) = 1e9 * static_cast<double>(last.commands - before.commands) /
+                                   static_cast<double>(last.time - before.time);
+  }
+  for (const auto& load : cluster.loads()) load->set_phase(Load::Phase::kIdle);
+  if (Status rested = settle(cluster); !rested) return rested;
+  if (Status equal = cluster.expect_equal_replicas(); !equal) return equal;
+  if (last.commands == first.commands) return Error{"no command was answered; raise --seconds"};
+  figures.latency = latency_figures(last.latency.since(first.latency));
+  figures.packets_dropped = last.packets_dropped - first.packets_dropped;
+  find_limit(first, last, options.load.outstanding == 1, figures);
+  find_role_costs(cluster, first, last, figures);
+  if (options.prints_counters) print_counter_growth(first, last);
+  return {};
+}
+
+}  // namespace
+
+annulus::Result<EmulatedFigures> emulate(const EmulationOptions& options) {
+  const tools::ScratchDirectory scratch;
+  if (scratch.path().empty()) {
+    return Error{std::string("cannot create a directory in $TMPDIR or /tmp: ") +
+                 std::strerror(errno)};
+  }
+  EmulatedFigures figures;
+  // Only the child makes it, and exits without the time that its destruction would take.
+  std::unique_ptr<EmulatedCluster> cluster;
+  const auto work = [&]() -> Status {
+    cluster = std::make_unique<EmulatedCluster>(options);
+    if (Status started = cluster->start(scratch.path()); !started) return started;
+    return measure_point(*cluster, options, figures);
+  };
+  if (Status done = run_forked(work, &figures); !done) return done.error();
+  return figures;
+}
+
+}  // namespace annulus::bench

@@ -1,0 +1,91 @@
+// One point of the emulation: three servers with cores, cards and disks of their own, under one
+// load. docs/internals/emulation.md says what it charges and what it leaves out.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string_view>
+
+#include "dataplane/clock.h"
+#include "perf/bench/report.h"
+
+namespace annulus::bench {
+
+struct EmulatedLoad {
+  enum class Kind : std::uint8_t { kUpdates, kRanges, kScripts, kRedisSets, kRedisGets };
+
+  std::string_view name;
+  Kind kind{};
+  std::uint32_t value_bytes = 0;
+  std::uint32_t outstanding = 0;  // commands of each client; with 1 there is only one client
+
+  bool uses_redis_port() const { return kind == Kind::kRedisSets || kind == Kind::kRedisGets; }
+};
+
+/// An update has a key of 8 bytes beside its value.
+inline constexpr std::array kEmulatedLoads{
+    EmulatedLoad{"updates-64", EmulatedLoad::Kind::kUpdates, 56, 4'096},
+    EmulatedLoad{"updates-288", EmulatedLoad::Kind::kUpdates, 280, 2'048},
+    EmulatedLoad{"updates-1k", EmulatedLoad::Kind::kUpdates, 1'024, 1'024},
+    EmulatedLoad{"ranges", EmulatedLoad::Kind::kRanges, 8, 64},
+    EmulatedLoad{"scripts", EmulatedLoad::Kind::kScripts, 8, 64},
+    EmulatedLoad{"redis-set", EmulatedLoad::Kind::kRedisSets, 100, 1'024},
+    EmulatedLoad{"redis-get", EmulatedLoad::Kind::kRedisGets, 100, 1'024},
+    EmulatedLoad{"one-at-a-time", EmulatedLoad::Kind::kUpdates, 280, 1},
+};
+
+struct EmulationOptions {
+  /// The last two put all stages on two cores, to compare the emulation with a real run.
+  enum class Placement : std::uint8_t { kOwnCores, kTwoEmulatedCores, kTwoRealCores };
+
+  static constexpr std::uint32_t kServers = 3;
+  static constexpr std::uint32_t kCoresMax = 64;
+  static constexpr std::uint32_t kClientsMax = 24;
+  static constexpr std::uint32_t kRoundsMax = 25;
+
+  EmulatedLoad load;
+  Placement placement = Placement::kOwnCores;
+  std::uint32_t cores = 16;   // of each server
+  std::uint32_t workers = 0;  // of each replica; 0 leaves that to the automatic layout
+  std::uint32_t clients = 9;  // Each has a core of its own.
+  std::uint32_t keys = 100'000;
+  std::uint32_t mtu = 1'500;
+  double gigabits_per_second = 100;
+  double round_trip_us = 20;
+  bool has_disks = true;
+  double disk_latency_us = 30;
+  double disk_mb_per_second = 4'000;
+  double warmup_seconds = 0.1;
+  double round_seconds = 0.1;
+  std::uint32_t rounds = 3;
+  bool prints_counters = false;
+
+  std::uint32_t clients_used() const { return load.outstanding == 1 ? 1 : clients; }
+};
+
+/// It is trivially copyable, because a child process returns it.
+struct EmulatedFigures {
+  using Name = std::array<char, 64>;
+  /// The stages of one role, on the machine where their time for a command is highest.
+  struct Role {
+    Name name{};  // It is empty in unused entries.
+    std::uint32_t threads = 0;
+    double ns_per_command = 0;  // the sum of all threads
+    double busiest_share = 0;   // of the time, for one thread
+  };
+
+  std::array<double, EmulationOptions::kRoundsMax> per_second{};  // by round
+  LatencyFigures latency;
+  Name limit{};
+  // These are the shares of the time for which the busiest core, link and disk have worked.
+  double core_share = 0;
+  double link_share = 0;
+  double disk_share = 0;
+  std::uint64_t packets_dropped = 0;
+  std::array<Role, 8> roles{};
+};
+
+/// Runs the point in a child process. Fails if a reply was wrong or the replicas differ.
+annulus::Result<EmulatedFigures> emulate(const EmulationOptions& options);
+
+}  // namespace annulus::bench

@@ -1,0 +1,51 @@
+#include "perf/bench/emulation/native_load.h"
+
+#include <algorithm>
+#include <bit>
+
+#include "node/assembly/node.h"
+
+namespace annulus::bench {
+namespace {
+
+LoadOptions emulated_load_options(const EmulationOptions& emulation, std::uint64_t seed) {
+  const EmulatedLoad& load = emulation.load;
+  LoadOptions options{.value_bytes = load.value_bytes, .keys = emulation.keys, .seed = seed};
+  options.window = std::min(options.window, load.outstanding);
+  options.clients = load.outstanding / options.window;
+  if (load.kind == EmulatedLoad::Kind::kScripts) options.script_command = "EVAL";
+  if (load.kind == EmulatedLoad::Kind::kRanges) {
+    options.service = ServiceKind::kBtree;
+    options.mix = {.update = 0, .scan = 100};
+    options.scans_max = load.outstanding;
+  }
+  return options;
+}
+
+statemachine::ClientOptions emulated_client_options(const tools::Config& config,
+                                                    const LoadOptions& load) {
+  statemachine::ClientOptions options = tools::client_options(config.cluster, config.process);
+  options.sessions_max = load.clients;
+  options.session_window_max = std::bit_ceil(load.window);
+  options.streams = load.clients * load.window;
+  return options;
+}
+
+}  // namespace
+
+NativeLoad::NativeLoad(const EmulationOptions& options, std::uint64_t seed,
+                       const tools::Config& config, std::unique_ptr<dataplane::Transport> transport)
+    : transport_(std::move(transport)),
+      options_(emulated_load_options(options, seed)),
+      load_(options_),
+      client_(emulated_client_options(config, options_),
+              tools::client_configuration(config.cluster), *transport_, load_.sink()) {
+  load_.attach(client_);
+}
+
+void NativeLoad::add_counters(dataplane::Registry& registry, const std::string& name) {
+  transport_->register_counters(registry, name);
+  tools::add_client_counters(registry, name, client_);
+}
+
+}  // namespace annulus::bench

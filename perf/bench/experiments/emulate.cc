@@ -1,0 +1,199 @@
+// `annulus bench emulate`: the emulation's points for several loads and sizes of servers, and its
+// comparison with real runs.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdio>
+#include <memory>
+#include <sstream>
+
+#include "dataplane/core_map.h"
+#include "perf/bench/emulation/emulation.h"
+#include "perf/bench/experiment.h"
+#include "perf/bench/result_text.h"
+#include "statemachine/execution/engine_options.h"
+
+namespace annulus::bench {
+namespace {
+
+struct EmulateChoices {
+  EmulationOptions point;
+  std::vector<std::string> loads = {"updates-288"};
+  std::vector<std::uint32_t> cores = {4, 16, 32};
+  std::string durability = "disk";
+  bool compares_with_real = false;
+};
+
+std::string shortest_text(double number) {
+  std::ostringstream text;
+  text << number;
+  return text.str();
+}
+
+const EmulatedLoad& emulated_load_named(const std::string& name) {
+  return *std::ranges::find(kEmulatedLoads, name, &EmulatedLoad::name);
+}
+
+Spread rate_of(const EmulationOptions& options, const EmulatedFigures& figures) {
+  return spread_of({figures.per_second.begin(), figures.per_second.begin() + options.rounds});
+}
+
+Result emulated_result(const EmulationOptions& options, const EmulatedFigures& figures) {
+  const bool is_real = options.placement == EmulationOptions::Placement::kTwoRealCores;
+  const bool has_own_cores = options.placement == EmulationOptions::Placement::kOwnCores;
+  const std::string cores = has_own_cores ? std::to_string(options.cores) : "2 in all";
+  Result result{.experiment = "emulate",
+                .label = std::string(options.load.name) + (is_real ? ", real" : ", emulated"),
+                .config = {{"cores", cores},
+                           {"clients", std::to_string(options.clients_used())},
+                           {"keys", std::to_string(options.keys)},
+                           {"value_bytes", std::to_string(options.load.value_bytes)},
+                           {"mtu", std::to_string(options.mtu)},
+                           {"gigabits_per_second", shortest_text(options.gigabits_per_second)},
+                           {"round_trip_us", shortest_text(options.round_trip_us)},
+                           {"durability", options.has_disks ? "disk" : "memory"},
+                           {"limit", figures.limit.data()}},
+                .per_second = rate_of(options, figures).median,
+                .unit = is_real ? "commands/s" : "commands/s, emulated",
+                .latency = figures.latency,
+                .hashes_compared = true,
+                .state_hashes_equal = true};
+  note(result, "per_second", rate_of(options, figures));
+  result.extra["busiest_core_share"] = figures.core_share;
+  result.extra["busiest_link_share"] = figures.link_share;
+  result.extra["busiest_disk_share"] = figures.disk_share;
+  result.extra["packets_dropped"] = static_cast<double>(figures.packets_dropped);
+  for (const EmulatedFigures::Role& role : figures.roles) {
+    if (role.threads != 0) result.cpu_ns_per_command[role.name.data()] = role.ns_per_command;
+  }
+  return result;
+}
+
+void print_point(const EmulationOptions& options, const EmulatedFigures& figures) {
+  const Spread rate = rate_of(options, figures);
+  std::printf("\n%s on %u cores: %s commands/s (%s to %s), median %.0f us, p99 %.0f us\n",
+              std::string(options.load.name).c_str(), options.cores,
+              grouped_text(rate.median).c_str(), grouped_text(rate.least).c_str(),
+              grouped_text(rate.most).c_str(), figures.latency.p50_us, figures.latency.p99_us);
+  std::printf("  The limit is %s. Busiest core %.0f %%, link %.0f %%, disk %.0f %%; %s drops.\n",
+              figures.limit.data(), 100 * figures.core_share, 100 * figures.link_share,
+              100 * figures.disk_share,
+              grouped_text(static_cast<double>(figures.packets_dropped)).c_str());
+  std::printf("  %-10s %7s %13s %8s\n", "stage", "threads", "ns a command", "busiest");
+  for (const EmulatedFigures::Role& role : figures.roles) {
+    if (role.threads == 0) continue;
+    std::printf("  %-10s %7u %13s %6.0f %%\n", role.name.data(), role.threads,
+                grouped_text(role.ns_per_command).c_str(), 100 * role.busiest_share);
+  }
+  std::fflush(stdout);
+}
+
+Status emulate_points(const EmulateChoices& choices, Report& report) {
+  EmulationOptions options = choices.point;
+  options.has_disks = choices.durability == "disk";
+  std::printf("EMULATED: 3 servers with a secret and fanout, %g Gbit/s, MTU %u, round trip %g us, ",
+              options.gigabits_per_second, options.mtu, options.round_trip_us);
+  if (options.has_disks) {
+    std::printf("disks of %g MB/s and %g us.\n", options.disk_mb_per_second,
+                options.disk_latency_us);
+  } else {
+    std::printf("in memory.\n");
+  }
+  for (const std::string& load : choices.loads) {
+    options.load = emulated_load_named(load);
+    for (const std::uint32_t cores : choices.cores) {
+      options.cores = cores;
+      const auto figures = emulate(options);
+      if (!figures) return figures.error();
+      print_point(options, *figures);
+      if (Status kept = report.record(emulated_result(options, *figures)); !kept) return kept;
+    }
+  }
+  return {};
+}
+
+/// Real threads have no links and no disks, so the emulation gets links that cost nothing.
+Status compare_with_real(const EmulateChoices& choices, Report& report) {
+  using enum EmulationOptions::Placement;
+  if (dataplane::this_host().cpus.size() < 2) {
+    return Error{"--compare-with-real needs two CPUs, and this process may use only one"};
+  }
+  EmulationOptions options = choices.point;
+  options.cores = options.clients = 1;
+  options.has_disks = false;
+  options.gigabits_per_second = 1e6;
+  options.round_trip_us = 0;
+  std::printf("Three servers in memory and one client, all on two cores; commands/s\n");
+  std::printf("%-14s %33s %33s %6s\n", "load", "real", "emulated", "ratio");
+  for (const std::string& load : choices.loads) {
+    options.load = emulated_load_named(load);
+    std::vector<Spread> rates;
+    for (const auto placement : {kTwoRealCores, kTwoEmulatedCores}) {
+      options.placement = placement;
+      const auto figures = emulate(options);
+      if (!figures) return figures.error();
+      rates.push_back(rate_of(options, *figures));
+      if (Status kept = report.record(emulated_result(options, *figures)); !kept) return kept;
+    }
+    std::printf("%-14s", load.c_str());
+    for (const Spread& rate : rates) {
+      const std::string text = grouped_text(rate.median) + " (" + grouped_text(rate.least) +
+                               " to " + grouped_text(rate.most) + ")";
+      std::printf(" %33s", text.c_str());
+    }
+    std::printf(" %6.2f\n", rates[1].median / rates[0].median);
+  }
+  return {};
+}
+
+void add_emulate_options(CLI::App& app, EmulateChoices& choices) {
+  EmulationOptions& point = choices.point;
+  std::vector<std::string> loads;
+  for (const EmulatedLoad& load : kEmulatedLoads) loads.emplace_back(load.name);
+  app.add_option("--load", choices.loads, "The loads, separated by commas")
+      ->delimiter(',')
+      ->check(CLI::IsMember(loads));
+  app.add_option("--cores", choices.cores, "The cores of each server, separated by commas")
+      ->delimiter(',')
+      ->check(CLI::Range(1U, EmulationOptions::kCoresMax));
+  app.add_option("--workers", point.workers, "Workers of each replica; 0 is the automatic layout")
+      ->check(CLI::Range(0U, statemachine::kWorkersMax));
+  app.add_option("--clients", point.clients, "Number of clients, each with a core of its own")
+      ->check(CLI::Range(1U, EmulationOptions::kClientsMax));
+  app.add_option("--keys", point.keys, "Number of keys")->check(CLI::Range(2, 300'000));
+  app.add_option("--gbits", point.gigabits_per_second, "Rate of each link in Gbit/s")
+      ->check(CLI::Range(0.1, 10'000.0));
+  app.add_option("--round-trip-us", point.round_trip_us, "Round trip between two machines")
+      ->check(CLI::Range(0.0, 10'000.0));
+  app.add_option("--mtu", point.mtu, "MTU in bytes")->check(CLI::Range(1'280, 9'000));
+  app.add_option("--durability", choices.durability, "Where the acceptors keep their votes")
+      ->check(CLI::IsMember({"memory", "disk"}));
+  app.add_option("--disk-mb-per-second", point.disk_mb_per_second, "Rate of each server's disk")
+      ->check(CLI::Range(10.0, 1'000'000.0));
+  app.add_option("--disk-latency-us", point.disk_latency_us, "Time until a write is durable")
+      ->check(CLI::Range(0.0, 20'000.0));
+  app.add_option("--seconds", point.round_seconds, "Emulated seconds of each round")
+      ->check(CLI::Range(0.001, 60.0));
+  app.add_option("--warmup", point.warmup_seconds, "Emulated seconds before the first round")
+      ->check(CLI::Range(0.0, 60.0));
+  app.add_option("--rounds", point.rounds, "Number of rounds of each point")
+      ->check(CLI::Range(1U, EmulationOptions::kRoundsMax));
+  app.add_flag("--counters", point.prints_counters, "Print the counters that the rounds changed");
+  app.add_flag("--compare-with-real", choices.compares_with_real,
+               "Run each load on two real cores, and on two emulated ones");
+}
+
+}  // namespace
+
+Experiment emulate_experiment() {
+  const auto choices = std::make_shared<EmulateChoices>();
+  return {"emulate",
+          "Emulate three DPDK servers with cores, links and disks of their own, and name their "
+          "limit",
+          "1 min", [choices](CLI::App& app) { add_emulate_options(app, *choices); },
+          [choices](Report& report) {
+            return choices->compares_with_real ? compare_with_real(*choices, report)
+                                               : emulate_points(*choices, report);
+          }};
+}
+
+}  // namespace annulus::bench
