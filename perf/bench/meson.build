@@ -47,7 +47,6 @@ emulation = static_library('emulation', files(
 # These files set experiments up and report them.
 bench = static_library('bench', files(
   'bench_command.cc',
-  'cluster/capacity_model.cc',
   'cluster/cluster_experiment.cc',
   'cluster/cluster_round.cc',
   'cluster/cluster_tables.cc',
@@ -103,7 +102,6 @@ test_programs += {'bench': {
   'link_with': bench,
   'tests': {
     'bench': files(
-      'cluster/capacity_model_test.cc',
       'confidence_test.cc',
       'emulation/emulated_cores_test.cc',
       'harness/child_test.cc',

@@ -6,9 +6,8 @@ namespace annulus::bench {
 namespace {
 
 ServerWork work_per_command(ServerWork work, const ServerWork& before, double commands) {
-  for (const auto part :
-       {&ServerWork::written_bytes, &ServerWork::sent_bytes, &ServerWork::wire_bytes_out,
-        &ServerWork::wire_bytes_in, &ServerWork::cpu_ns, &ServerWork::polling_ns}) {
+  for (const auto part : {&ServerWork::written_bytes, &ServerWork::sent_bytes, &ServerWork::cpu_ns,
+                          &ServerWork::polling_ns}) {
     work.*part = (work.*part - before.*part) / commands;
   }
   // A poll's time includes the time for which the kernel gave its core to another process.

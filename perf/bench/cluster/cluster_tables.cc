@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "perf/bench/cluster/capacity_model.h"
 #include "perf/bench/result_text.h"
 
 namespace annulus::bench {
@@ -42,18 +41,6 @@ double median_of_maxima(const LoadRounds& rounds, Figure figure) {
   return spread_of(rounds, most).median;
 }
 
-CommandCost command_cost(const LoadRounds& rounds) {
-  CommandCost cost;
-  for (const auto& entry : rounds.front().servers.front().stage_ns) {
-    cost.stage_ns[entry.first] = median_of_maxima(
-        rounds, [&](const ServerWork& server) { return server.stage_ns.at(entry.first); });
-  }
-  cost.wire_bytes = median_of_maxima(rounds, [](const ServerWork& server) {
-    return std::max(server.wire_bytes_in, server.wire_bytes_out);
-  });
-  return cost;
-}
-
 Result load_result(const SystemFigures& system, const ClusterLoad& load, const LoadRounds& rounds) {
   Result result{.experiment = "cluster", .label = system.name + ": " + load.label};
   result.config = system.config;
@@ -69,7 +56,10 @@ Result load_result(const SystemFigures& system, const ClusterLoad& load, const L
     result.latency.*quantile =
         spread_of(rounds, [&](const LoadFigures& round) { return round.latency.*quantile; }).median;
   }
-  result.cpu_ns_per_command = command_cost(rounds).stage_ns;
+  for (const auto& entry : rounds.front().servers.front().stage_ns) {
+    result.cpu_ns_per_command[entry.first] = median_of_maxima(
+        rounds, [&](const ServerWork& server) { return server.stage_ns.at(entry.first); });
+  }
   result.extra["servers_cpu_ns"] = median_of_sums(rounds, &ServerWork::cpu_ns);
   result.extra["client_cpu_ns"] = spread_of(rounds, &LoadFigures::client_cpu_ns).median;
   result.extra["sent_bytes"] = median_of_sums(rounds, &ServerWork::sent_bytes);
@@ -168,33 +158,6 @@ Status report_curve(const SystemFigures& system, Report& report, std::vector<Pan
   return {};
 }
 
-Status report_model(const SystemFigures& annulus, std::size_t load, Report& report) {
-  const LoadRounds rounds = peaks_of(annulus, load);
-  const CommandCost cost = command_cost(rounds);
-  const double written_bytes = median_of_maxima(rounds, &ServerWork::written_bytes);
-  for (const auto& [cores, gigabits] : {std::pair{8, 25}, {8, 100}, {32, 25}, {32, 100}}) {
-    const Capacity capacity = model_capacity(cost, cores, gigabits);
-    Result result{.experiment = "cluster",
-                  .label = std::string("model: ") + kClusterLoads[load].label,
-                  .config = {{"cores", std::to_string(cores)},
-                             {"gigabits_per_second", std::to_string(gigabits)},
-                             {"limit", capacity.limit}},
-                  .per_second = capacity.per_second,
-                  .has_latency = false};
-    const double disk_mb = capacity.per_second * written_bytes / 1e6;
-    result.extra["disk_mb_per_second"] = disk_mb;
-    std::printf("%-23s %5d %6d %11s %10.0f  %-9s", kClusterLoads[load].label, cores, gigabits,
-                grouped_text(capacity.per_second).c_str(), disk_mb, capacity.limit.c_str());
-    for (const auto& [stage, threads] : capacity.threads) {
-      if (threads > 1) std::printf(" %s %u", stage.c_str(), threads);
-      result.extra[stage + "_threads"] = threads;
-    }
-    std::printf("\n");
-    if (Status recorded = report.record(result); !recorded) return recorded;
-  }
-  return {};
-}
-
 }  // namespace
 
 Status report_cluster(const std::vector<SystemFigures>& systems, Report& report,
@@ -205,18 +168,6 @@ Status report_cluster(const std::vector<SystemFigures>& systems, Report& report,
               "p99, us", "p99.9, us");
   for (const SystemFigures& system : systems) {
     if (Status reported = report_curve(system, report, panels); !reported) return reported;
-  }
-  if (command_cost(peaks_of(systems.front(), kCurveLoad)).wire_bytes == 0) {
-    std::printf("\nThe model of larger servers needs the hub's counters; use --transport memif\n");
-    return {};
-  }
-  std::printf(
-      "\nA MODEL, not a measurement: what these stage costs allow on three larger servers whose\n"
-      "disks keep up\n%-23s %5s %6s %11s %10s  %-9s %s\n",
-      "", "cores", "Gbit/s", "commands/s", "disk, MB/s", "limit", "threads");
-  for (std::size_t load = 0; load < kClusterLoads.size(); ++load) {
-    if (kClusterLoads[load].pipeline == 1) continue;  // Latency limits these loads.
-    if (Status reported = report_model(systems.front(), load, report); !reported) return reported;
   }
   return {};
 }

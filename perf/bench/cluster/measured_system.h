@@ -21,10 +21,8 @@ struct ServerWork {
   double cpu_ns = 0;         // of its process, with idle polling
   double written_bytes = 0;  // to disk
   double sent_bytes = 0;     // to other servers, where a multicast counts once
-  /// The rest is known only of Annulus. These bytes include Ethernet's framing.
-  double wire_bytes_out = 0;
-  double wire_bytes_in = 0;
-  /// The time of the polls that did work, by kind of stage: "worker" includes "worker2".
+  /// The rest is known only of Annulus. This is the time of the polls that did work, by kind of
+  /// stage: "worker" includes "worker2".
   std::map<std::string, double> stage_ns;
   double polling_ns = 0;  // of all polls
 };

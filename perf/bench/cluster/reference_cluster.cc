@@ -12,9 +12,6 @@
 namespace annulus::bench {
 namespace {
 
-/// The preamble, the checksum and the gap of an Ethernet frame.
-constexpr double kFramingBytes = 8 + 4 + 12;
-
 void add_stage_times(const CounterValues& values, ServerWork& work) {
   constexpr std::string_view kPrefix = "stage.";
   for (const auto& [node, group, name, count] : values.all()) {
@@ -71,12 +68,7 @@ Status ReferenceCluster::add_hub_traffic(std::vector<ServerWork>& work) const {
   std::string name;
   for (double count = 0; lines >> port >> name >> count && port <= work.size();) {
     // The hub receives what a server sends.
-    ServerWork& server = work[port - 1];
-    if (name == "rx_bytes") server.sent_bytes = count;
-    if (name == "rx_bytes") server.wire_bytes_out += count;
-    if (name == "rx_frames") server.wire_bytes_out += count * kFramingBytes;
-    if (name == "tx_bytes") server.wire_bytes_in += count;
-    if (name == "tx_frames") server.wire_bytes_in += count * kFramingBytes;
+    if (name == "rx_bytes") work[port - 1].sent_bytes = count;
   }
   return {};
 }

@@ -1,5 +1,5 @@
-// `annulus bench execution`: several workers of a replica beside one, a model of more workers than
-// the machine has cores, and what the engine costs by itself. This file has options and reports.
+// `annulus bench execution`: several workers of a replica beside one, and what the engine costs by
+// itself. This file has options and reports.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
@@ -42,17 +42,12 @@ std::vector<ExecutionWorkload> workloads(std::uint64_t keys) {
           {.label = "updates of one key", .keys = 1}};
 }
 
-/// The measured number of workers is modelled too, which shows how far the model is off.
 ExecutionOptions with_contenders(const Choices& choices) {
   ExecutionOptions options = choices.run;
   for (const statemachine::ExecutionMode& mode : statemachine::execution_modes()) {
     if (choices.mode.empty() ? mode.uses_several_workers : choices.mode == mode.name) {
       options.modes.emplace_back(mode.name);
     }
-  }
-  options.modelled_workers = {options.workers};
-  for (const std::uint32_t workers : {8U, 32U}) {
-    if (workers > options.workers) options.modelled_workers.push_back(workers);
   }
   return options;
 }
@@ -83,24 +78,6 @@ class ExecutionFigures {
            spread_of(rounds_.rounds,
                      [&](const ExecutionRound& r) { return r.by_mode[0] / nanos(r); }));
     }
-    return result;
-  }
-
-  Result modelled(std::size_t at) const {
-    const std::uint32_t workers = options_.modelled_workers[at];
-    const ModelledCosts& costs = rounds_.by_modelled_workers[at];
-    Result result =
-        result_of("model of " + std::to_string(workers) + " workers", workers, options_.modes[0],
-                  [&](const ExecutionRound&) { return costs.busiest_worker; });
-    result.unit = "commands/s, modelled";
-    result.config["cores"] = "1";
-    const double batch = rounds_.commands_of_batch;
-    result.extra["execution_ns_per_command"] = costs.execution;
-    // The only owner of a single key may be the first worker, whose costs then cannot be told
-    // apart.
-    if (workload_.keys == 1) return result;
-    result.extra["sequencer_ns_per_batch"] = batch * costs.sequencer;
-    result.extra["scan_and_replies_of_a_worker_ns_per_batch"] = batch * costs.scan_and_replies;
     return result;
   }
 
@@ -145,14 +122,9 @@ Status report_workload(const ExecutionOptions& options, const ExecutionWorkload&
   std::vector<Result> results{figures.one_worker()};
   for (std::size_t i = 0; i < options.modes.size(); ++i) {
     results.push_back(figures.measured(i));
-    const std::string curve = options.modes[i] + ", measured";
+    const std::string& curve = options.modes[i];
     add_point(panels, panel, curve, 1, results.front().per_second);
     add_point(panels, panel, curve, options.workers, results.back().per_second);
-  }
-  for (std::size_t i = 0; i < options.modelled_workers.size(); ++i) {
-    results.push_back(figures.modelled(i));
-    add_point(panels, panel, options.modes[0] + ", modelled", options.modelled_workers[i],
-              results.back().per_second);
   }
   for (const Result& result : results) {
     if (Status added = report.add(result); !added) return added;
@@ -166,9 +138,7 @@ Status run_workloads(const Choices& choices, Report& report) {
   }
   std::printf(
       "In the modes graph and bitmap the first worker only schedules.\n"
-      "A model is not a measurement of that many cores. One core polls all workers in turn, and "
-      "the\n"
-      "busiest one gives the rate. Waiting, traffic between caches and sending are left out.\n\n");
+      "For more workers than this machine has cores, see `annulus bench emulate --workers`.\n\n");
   const ExecutionOptions options = with_contenders(choices);
   std::vector<Panel> panels;
   for (const ExecutionWorkload& workload : workloads(choices.keys)) {

@@ -7,7 +7,6 @@
 
 #include "perf/bench/harness/lone_replica.h"
 #include "perf/bench/harness/ordered_batches.h"
-#include "perf/bench/harness/timed_service.h"
 #include "perf/bench/report.h"
 #include "services/btree/btree.h"
 #include "services/btree/btree_codec.h"
@@ -109,61 +108,6 @@ struct MeasuredReplica {
   LoneReplica replica;
 };
 
-/// A replica whose workers are polled by one core, and are timed one by one.
-class ModelledReplica {
- public:
-  ModelledReplica(ServiceKind kind, std::uint32_t workers, const std::string& mode)
-      : service_(make_measured_service(kind)),
-        timed_(*service_),
-        replica_(only_service(kind, timed_), workers, mode),
-        workers_(workers) {
-    CHECK(workers > 1);
-  }
-
-  LoneReplica& replica() { return replica_; }
-
-  void execute_round(LoneReplica::Order order, double commands) {
-    for (std::uint32_t i = 0; i < workers_.size(); ++i)
-      workers_[i].cycles_before = timed_.cycles(i);
-    const std::vector<double> nanos = replica_.execute_in_turn(order);
-    for (std::uint32_t i = 0; i < workers_.size(); ++i) {
-      const double in_service = static_cast<double>(timed_.cycles(i) - workers_[i].cycles_before) /
-                                dataplane::TscClock::cycles_per_nano();
-      workers_[i].in_service.push_back(in_service / commands);
-      workers_[i].outside.push_back((nanos[i] - in_service) / commands);
-    }
-  }
-
-  /// Takes each worker's median first. A stall of the machine is charged to whichever worker was
-  /// being polled, which would make that one the busiest of its round.
-  ModelledCosts costs() const {
-    ModelledCosts costs;
-    std::vector<double> outside;
-    for (const WorkerTimes& worker : workers_) {
-      const double in_service = spread_of(worker.in_service).median;
-      outside.push_back(spread_of(worker.outside).median);
-      costs.execution += in_service;
-      costs.busiest_worker = std::max(costs.busiest_worker, in_service + outside.back());
-    }
-    costs.scan_and_replies = spread_of({outside.begin() + 1, outside.end()}).median;
-    costs.sequencer = std::max(outside[0] - costs.scan_and_replies, 0.0);
-    return costs;
-  }
-
- private:
-  struct WorkerTimes {
-    std::uint64_t cycles_before = 0;  // in the service, before the present round
-    // For each round, in nanoseconds per command.
-    std::vector<double> in_service;
-    std::vector<double> outside;
-  };
-
-  const std::unique_ptr<statemachine::OwnedService> service_;
-  TimedService timed_;
-  LoneReplica replica_;
-  std::vector<WorkerTimes> workers_;
-};
-
 class Comparison {
  public:
   Comparison(const ExecutionOptions& options, const ExecutionWorkload& workload)
@@ -182,10 +126,6 @@ class Comparison {
     for (const std::string& mode : options.modes) {
       replicas_.push_back(&by_mode_.emplace_back(workload.service, options.workers, mode).replica);
     }
-    for (const std::uint32_t workers : options.modelled_workers) {
-      replicas_.push_back(
-          &modelled_.emplace_back(workload.service, workers, options.modes[0]).replica());
-    }
   }
 
   void fill_state() {
@@ -201,23 +141,12 @@ class Comparison {
     const std::uint64_t period = kDefaults.batches_per_balance;
     execute_untimed(form, kBalancingPeriods * period * form.commands_of_batch,
                     [&](std::span<std::byte> body) { bodies_.next(body); });
-    for (std::uint32_t i = 0; i < kWarmupRounds; ++i) {
-      const auto order = next_round();
-      measure(order, i);
-      for (ModelledReplica& each : modelled_) each.replica().execute_in_turn(order);
-    }
+    for (std::uint32_t i = 0; i < kWarmupRounds; ++i) measure(next_round(), i);
   }
   ExecutionRounds run(std::uint32_t rounds) {
     for (LoneReplica* replica : replicas_) replica->set_reading_replies(false);
-    ExecutionRounds all{batch_, {}, {}};
-    for (std::uint32_t i = 0; i < rounds; ++i) {
-      const auto order = next_round();
-      all.rounds.push_back(measure(order, i));
-      for (ModelledReplica& each : modelled_) {
-        each.execute_round(order, static_cast<double>(commands_));
-      }
-    }
-    for (const ModelledReplica& each : modelled_) all.by_modelled_workers.push_back(each.costs());
+    ExecutionRounds all{batch_, {}};
+    for (std::uint32_t i = 0; i < rounds; ++i) all.rounds.push_back(measure(next_round(), i));
     return all;
   }
   Status verify() {
@@ -267,7 +196,6 @@ class Comparison {
   MeasuredReplica one_worker_;
   OrderedBatches batches_;
   std::deque<MeasuredReplica> by_mode_;
-  std::deque<ModelledReplica> modelled_;
   std::vector<LoneReplica*> replicas_;  // all of the above, in that order
 };
 

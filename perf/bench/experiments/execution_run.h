@@ -1,6 +1,5 @@
 // Runs one workload of `annulus bench execution` on several replicas without a cluster, in turn:
-// one with a single worker, one with several worker cores for each execution mode, and some whose
-// workers are all polled by one core, as a model of a machine with more cores.
+// one with a single worker, and one with several worker cores for each execution mode.
 #pragma once
 
 #include <cstdint>
@@ -16,8 +15,7 @@ namespace annulus::bench {
 
 struct ExecutionOptions {
   std::uint32_t workers = 2;
-  std::vector<std::string> modes;  // The first is also modelled.
-  std::vector<std::uint32_t> modelled_workers;
+  std::vector<std::string> modes;
   std::uint32_t batch = statemachine::ClientOptions{}.batch_commands;
   std::uint32_t rounds = 25;
   std::uint64_t commands = 200'000;  // of a round, at most
@@ -32,16 +30,6 @@ struct ExecutionWorkload {
   double speedup_wanted = 0;        // of two worker cores; 0 if there is no target
 };
 
-/// The time of workers that one core polled in turn, in nanoseconds for each command of a round.
-/// The model assumes that on a core each they would be as fast as the busiest of them was here. It
-/// leaves out waiting, traffic between caches, and the network stage that sends the replies.
-struct ModelledCosts {
-  double busiest_worker = 0;
-  double execution = 0;         // in the service, by all workers together
-  double scan_and_replies = 0;  // outside the service, by the median worker other than the first
-  double sequencer = 0;         // what the first worker spent outside the service beyond that
-};
-
 /// What one round took, in nanoseconds for each command.
 struct ExecutionRound {
   double one_worker = 0;
@@ -52,7 +40,6 @@ struct ExecutionRounds {
   std::uint32_t commands_of_batch =
       0;  // A client's limit on bytes may allow fewer than were asked.
   std::vector<ExecutionRound> rounds;
-  std::vector<ModelledCosts> by_modelled_workers;
 };
 
 /// Fails if a command fails, or if the replicas come to different states or replies.
