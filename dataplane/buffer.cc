@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <new>
 
+#include "dataplane/copy_range.h"
 #include "dataplane/mapping.h"
 
 namespace annulus::dataplane {
@@ -48,7 +49,7 @@ Slice copy_to_heap(std::span<const std::byte> bytes) {
     delete[] released->data;
     delete released;
   };
-  std::ranges::copy(bytes, buffer->data);
+  copy_range(bytes, buffer->data);
   return Slice::adopt(buffer, 0, buffer->capacity);
 }
 

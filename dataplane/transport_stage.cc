@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/copy_range.h"
+
 namespace annulus::dataplane {
 
 /// The role's core owns it. It calls only those methods of the device that read what is constant.
@@ -56,7 +58,7 @@ class TransportStage::Front final : public Transport {
     std::span<std::byte> room = burst.heads;
     for (TxFrame& frame : frames.first(std::min<std::size_t>(frames.size(), kBurstFrames))) {
       if (frame.head.size() > room.size()) break;
-      std::ranges::copy(frame.head, room.begin());
+      copy_range(frame.head, room.begin());
       TxFrame& copy = burst.frames[count++];
       copy.to = frame.to;
       copy.head = room.first(frame.head.size());

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "dataplane/copy_range.h"
 #include "dataplane/hash.h"
 
 namespace annulus::statemachine {
@@ -147,7 +148,7 @@ class MachineService final : public Service {
         replies.done(CommandStatus::kTooLarge);
         continue;
       }
-      std::ranges::copy(std::as_bytes(std::span(reply.bytes)), room.begin());
+      copy_range(std::as_bytes(std::span(reply.bytes)), room.begin());
       replies.done(reply.status, bytes);
     }
   }

@@ -7,6 +7,7 @@
 #include <string_view>
 #include <utility>
 
+#include "dataplane/copy_range.h"
 #include "services/entity/entity_counters.h"
 
 namespace annulus::tools {
@@ -34,7 +35,7 @@ void answer_failure(const statemachine::Command& command, statemachine::Replies&
                     std::string_view text) {
   if (!is_sent_as_read(command, replies.group())) text = {};
   const std::span<std::byte> room = replies.reserve(static_cast<std::uint32_t>(text.size()));
-  std::ranges::copy(std::as_bytes(std::span(text)).first(room.size()), room.begin());
+  copy_range(std::as_bytes(std::span(text)).first(room.size()), room.begin());
   replies.done(replies.feature_level() >= kFailedStatusLevel ? CommandStatus::kFailed
                                                              : CommandStatus::kRefused,
                static_cast<std::uint32_t>(room.size()));

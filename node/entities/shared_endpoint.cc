@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "consensus/wire/messages.h"
+#include "dataplane/copy_range.h"
 #include "dataplane/frame.h"
 
 namespace annulus::tools {
@@ -96,7 +97,7 @@ void SharedEndpoint::Inbox::divert(dataplane::Transport& wire, Nanos now,
     const auto bytes = static_cast<std::uint32_t>(frame->head.size()) + payload.size();
     dataplane::Slice copy = copies_.allocate();
     if (bytes > copy.size()) continue;
-    std::ranges::copy(payload.bytes(), std::ranges::copy(frame->head, copy.mutable_data()).out);
+    copy_range(payload.bytes(), copy_range(frame->head, copy.mutable_data()));
     add({own, copy.part(0, bytes), {}, true});
   }
 }

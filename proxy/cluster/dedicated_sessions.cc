@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/copy_range.h"
+
 namespace annulus::proxy {
 namespace {
 
@@ -30,7 +32,7 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
         client_.submit(command.place, *session, service, command.flags,
                        static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
                        kNoDeadline, command.stream);
-    if (outcome == SubmitOutcome::kAccepted) std::ranges::copy(command.body, body.begin());
+    if (outcome == SubmitOutcome::kAccepted) copy_range(command.body, body.begin());
     if (outcome != SubmitOutcome::kWindowFull && outcome != SubmitOutcome::kSessionNotReady) {
       return outcome;
     }

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/copy_range.h"
+
 namespace annulus::proxy {
 
 void SessionPool::maintain(Nanos now) {
@@ -38,7 +40,7 @@ bool SessionPool::submit_own(std::uint32_t place, std::uint8_t flags,
                        static_cast<std::uint32_t>(body.size()), tag, now, to, options.deadline,
                        options.stream(flags == 0 ? OwnStream::kWrites : OwnStream::kReads));
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
-    std::ranges::copy(body, to.begin());
+    copy_range(body, to.begin());
     return true;
   }
   return false;

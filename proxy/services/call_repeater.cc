@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/copy_range.h"
+
 namespace annulus::proxy {
 
 void CallRepeater::keep(const Connection& connection, const Request& request, Nanos now) {
@@ -29,7 +31,7 @@ bool CallRepeater::repeat(Connection& connection, std::uint64_t tag, Nanos now) 
       client_.client().place_of(call.service, call.body), connection.session, call.service, 0,
       static_cast<std::uint32_t>(call.body.size()), tag, now, body, deadline_, connection.index);
   if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
-  std::ranges::copy(call.body, body.begin());
+  copy_range(call.body, body.begin());
   connection.settling = true;
   return true;
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "dataplane/copy_range.h"
 #include "proxy/resp/resp_parser.h"
 #include "services/entity/cursor_text.h"
 #include "services/redis/errors.h"
@@ -83,10 +84,10 @@ std::uint32_t ServiceRequest::body_bytes() const {
 }
 
 void ServiceRequest::encode(std::span<std::byte> body) const {
-  char* at = std::ranges::copy(body_, reinterpret_cast<char*>(body.data())).out;
+  char* at = copy_range(body_, reinterpret_cast<char*>(body.data()));
   for (std::size_t i = 0; i < words_.size(); ++i) {
     if (i != 0) *at++ = ' ';
-    at = std::ranges::copy(words_[i], at).out;
+    at = copy_range(words_[i], at);
   }
 }
 

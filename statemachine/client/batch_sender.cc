@@ -4,6 +4,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "dataplane/copy_range.h"
+
 namespace annulus::statemachine {
 namespace {
 
@@ -193,8 +195,8 @@ void BatchSender::carry_if_displaced(PositionedRead& place, const CommandHeader&
   const ReadQueues::Read& read = queues_.at(place.read.slot);
   if (command_bytes(read.bytes) > spare_bytes) return;
   spare_bytes -= command_bytes(read.bytes);
-  std::ranges::copy(read.body(),
-                    builder_.append(positioned_.header_of(place, write), read.command).data());
+  copy_range(read.body(),
+             builder_.append(positioned_.header_of(place, write), read.command).data());
   builder_.batch()->carries_positioned_reads = true;
   reads_.on_ordered_submitted(read.command.stream);
   place.read = {};
@@ -225,7 +227,7 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
     if (context_.merger != nullptr) {
       context_.merger->move({batch.sequence, i}, {retry.sequence, index});
     }
-    std::ranges::copy(command.body, builder_.append(header, pending).data());
+    copy_range(command.body, builder_.append(header, pending).data());
     // The first execution of a write may be in either batch, so both have the reads next to it.
     for (PositionedRead& read : neighbours) {
       if (read.is_after) carry_if_displaced(read, header, spare_bytes);

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "consensus/proposer/proposer.h"
+#include "dataplane/copy_range.h"
 #include "statemachine/client/client_session.h"
 #include "statemachine/client/positioned_batches.h"
 #include "statemachine/client/read_batches.h"
@@ -57,7 +58,7 @@ class BatchSender {
     if (!make_room(command_bytes(header.bytes), now)) return false;
     std::byte* const body = builder_.append(header, command).data();
     std::memcpy(body, &head, sizeof head);
-    std::ranges::copy(rest, body + sizeof head);
+    copy_range(rest, body + sizeof head);
     return true;
   }
   /// Sends the batches of reads that are due, and returns when to be called again.

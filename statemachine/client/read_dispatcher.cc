@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/copy_range.h"
+
 namespace annulus::statemachine {
 namespace {
 
@@ -132,7 +134,7 @@ Nanos ReadDispatcher::send_unsent(ReadQueues::Stream& stream, std::uint64_t time
                                .acked_distance = kNoWriteAwaited,
                                .service = read.service,
                                .flags = kReadOnly};
-    std::ranges::copy(read.body(), builder->append(header, read.command).data());
+    copy_range(read.body(), builder->append(header, read.command).data());
   }
   return kNever;
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "dataplane/copy_range.h"
 #include "dataplane/defect.h"
 
 namespace annulus::statemachine {
@@ -47,7 +48,7 @@ bool Speculation::execute(const Descriptor& descriptor, const Task& task) {
   executor_.counters()[WorkerCounter::kEarly].add(is_undecided ? 1 : 0);
   batch.commands.push_back({task, begin, outcome->status, is_undecided});
   batch.answer_bytes.resize(begin.answer_bytes + outcome->bytes.size());
-  std::ranges::copy(outcome->bytes, batch.answer_bytes.data() + begin.answer_bytes);
+  copy_range(outcome->bytes, batch.answer_bytes.data() + begin.answer_bytes);
   held_bytes_ += batch.held_bytes() - bytes_before;
   if (DEFECT(kReplyBeforeDecision)) {
     CommandHeader as_read = header;
