@@ -1,7 +1,12 @@
 // `annulus bench emulate`: the emulation's points for several loads and sizes of servers, and its
 // comparison with real runs.
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <csignal>
 #include <cstdio>
 #include <memory>
 #include <sstream>
@@ -111,6 +116,21 @@ Status emulate_points(const EmulateChoices& choices, Report& report) {
   return {};
 }
 
+/// A real run keeps two CPUs busy, and they slow each other down if they share a physical core or a
+/// cache. So the emulation that it is compared with has a copy of itself running beside it.
+annulus::Result<EmulatedFigures> emulate_beside_copy(const EmulationOptions& options) {
+  std::fflush(nullptr);
+  const pid_t copy = fork();
+  CHECK(copy >= 0);
+  if (copy == 0) {
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    _exit(emulate(options) ? 0 : 1);
+  }
+  auto figures = emulate(options);
+  CHECK(waitpid(copy, nullptr, 0) == copy);
+  return figures;
+}
+
 /// Real threads have no links and no disks, so the emulation gets links that cost nothing.
 Status compare_with_real(const EmulateChoices& choices, Report& report) {
   using enum EmulationOptions::Placement;
@@ -129,7 +149,8 @@ Status compare_with_real(const EmulateChoices& choices, Report& report) {
     std::vector<Spread> rates;
     for (const auto placement : {kTwoRealCores, kTwoEmulatedCores}) {
       options.placement = placement;
-      const auto figures = emulate(options);
+      const auto figures =
+          placement == kTwoRealCores ? emulate(options) : emulate_beside_copy(options);
       if (!figures) return figures.error();
       rates.push_back(rate_of(options, *figures));
       if (Status kept = report.record(emulated_result(options, *figures)); !kept) return kept;
