@@ -68,6 +68,10 @@ struct DpdkConfig {
   bool has_receiver_stage = false;
   /// The port tags its frames with this VLAN, and takes no others. With 0 it sends no tags.
   std::uint16_t vlan = 0;
+  /// The roles get equal shares of a receive queue, but the first `member_roles` get more: they
+  /// keep what they would have if the port had `further_thread_roles` roles fewer.
+  std::uint32_t member_roles = 0;
+  std::uint32_t further_thread_roles = 0;
 };
 
 /// How many roles may share one port.

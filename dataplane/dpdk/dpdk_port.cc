@@ -110,10 +110,15 @@ RoleInboxes make_inboxes(const DpdkConfig& config, std::span<const Endpoint> end
   return inboxes;
 }
 
-std::uint32_t queue_share(const DpdkConfig& config, std::uint32_t descriptors,
-                          std::uint32_t roles) {
-  const std::uint32_t whole = port_queue_frames(config, descriptors);
-  return roles == 1 ? whole : std::clamp(whole / roles, 1u, inbox_frames(config, roles));
+std::vector<std::uint32_t> queue_shares(const DpdkConfig& config, std::uint32_t queue_frames,
+                                        std::uint32_t roles) {
+  if (roles == 1) return {queue_frames};
+  std::vector<std::uint32_t> shares;
+  for (std::uint32_t role = 0; role < roles; ++role) {
+    shares.push_back(std::clamp(queue_share(config, queue_frames, roles, role), 1U,
+                                inbox_frames(config, roles)));
+  }
+  return shares;
 }
 
 }  // namespace
@@ -168,8 +173,8 @@ DpdkPort::DpdkPort(const DpdkConfig& config, std::span<const Endpoint> endpoints
       mac_(own_mac(device_->mac(), config.endpoint.address)),
       frame_bytes_max_(config.mtu - kIpUdpHeaderBytes),
       queue_frames_(port_queue_frames(config, device_->rx_descriptors())),
-      role_queue_frames_(queue_share(config, device_->rx_descriptors(),
-                                     static_cast<std::uint32_t>(endpoints.size()))),
+      role_queue_frames_(
+          queue_shares(config, queue_frames_, static_cast<std::uint32_t>(endpoints.size()))),
       inbox_frames_(inbox_frames(config, static_cast<std::uint32_t>(endpoints.size()))),
       inboxes_(make_inboxes(config, endpoints)),
       monitor_(*device_),

@@ -39,7 +39,7 @@ class DpdkPort {
   /// One role's share of the frames that may wait to be received.
   std::uint32_t role_queue_frames(std::uint32_t role) const {
     const std::uint16_t queues = device_->rx_queues();
-    if (queues == 1 || role >= queues) return role_queue_frames_;
+    if (queues == 1 || role >= queues) return role_queue_frames_[role];
     // Other roles move the frames to its inbox if it does not poll for a while.
     return std::min<std::uint32_t>(device_->rx_descriptors(static_cast<std::uint16_t>(role)),
                                    inbox_frames_);
@@ -61,7 +61,7 @@ class DpdkPort {
   const MacAddress mac_;
   const std::uint32_t frame_bytes_max_;
   const std::uint32_t queue_frames_;  // of the first receive queue
-  const std::uint32_t role_queue_frames_;
+  const std::vector<std::uint32_t> role_queue_frames_;
   const std::uint32_t inbox_frames_;
   const RoleInboxes inboxes_;
   DeviceMonitor monitor_;

@@ -244,6 +244,21 @@ TEST_F(SharedPortTest, RolesShareTheReceiveQueueThatTheyAdvertise) {
   EXPECT_EQ(port_queue_frames(test_config("net_af_packet0,framecnt=128", {}), 4'096), 128u);
 }
 
+TEST(QueueShareTest, FurtherProxyThreadsTakeNothingFromAcceptorsAndReplicas) {
+  for (std::uint32_t further = 0; further <= 11; ++further) {
+    const DpdkConfig config{.member_roles = 2, .further_thread_roles = further};
+    const std::uint32_t roles = 5 + further;
+    std::uint32_t sum = 0;
+    for (std::uint32_t role = 0; role < roles; ++role) {
+      const std::uint32_t share = queue_share(config, 1'024, roles, role);
+      EXPECT_GE(share, role < 2 ? 204U : 44U) << further;
+      EXPECT_LE(2 * share, inbox_frames(config, roles)) << further;
+      sum += share;
+    }
+    EXPECT_LE(sum, 1'024U) << further;
+  }
+}
+
 /// Sends numbered frames to all peers, at most 16 ahead of each, and expects theirs in order.
 void SharedPortTest::exchange_with_all(Transport& self, const std::vector<Endpoint>& peers) {
   constexpr std::uint32_t kFrames = 3'000;

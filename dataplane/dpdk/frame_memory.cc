@@ -72,13 +72,20 @@ std::uint32_t port_queue_frames(const DpdkConfig& config, std::uint32_t descript
   return descriptors;
 }
 
+std::uint32_t queue_share(const DpdkConfig& config, std::uint32_t queue_frames, std::uint32_t roles,
+                          std::uint32_t role) {
+  const std::uint32_t of_member = queue_frames / (roles - config.further_thread_roles);
+  if (role < config.member_roles) return of_member;
+  return (queue_frames - config.member_roles * of_member) / (roles - config.member_roles);
+}
+
 std::uint32_t inbox_frames(const DpdkConfig& config, std::uint32_t roles) {
   // A lone role queues only the part of a burst that its caller had no room for.
   if (roles == 1) return kBurstFrames;
-  // Twice the role's share, so that a role that falls behind for a moment loses no frames that the
-  // device's queue would have kept.
-  return std::bit_ceil(
-      std::max(2 * port_queue_frames(config, config.rx_queue_frames) / roles, kBurstFrames));
+  // Twice the largest share, so that a role that falls behind for a moment loses no frames that
+  // the device's queue would have kept.
+  const std::uint32_t doubled = 2 * port_queue_frames(config, config.rx_queue_frames);
+  return std::bit_ceil(std::max(queue_share(config, doubled, roles, 0), kBurstFrames));
 }
 
 FrameCounts frame_counts(const DpdkConfig& config, std::uint32_t roles) {

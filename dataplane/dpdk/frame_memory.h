@@ -28,6 +28,10 @@ std::string device_to_open(const DpdkConfig& config);
 /// the receive queue as DPDK reports it; virtual devices ignore that and have rings of their own.
 std::uint32_t port_queue_frames(const DpdkConfig& config, std::uint32_t descriptors);
 
+/// One role's share of a receive queue of `queue_frames` that all roles have in common.
+std::uint32_t queue_share(const DpdkConfig& config, std::uint32_t queue_frames, std::uint32_t roles,
+                          std::uint32_t role);
+
 /// The capacity of each ring that leads to a role.
 std::uint32_t inbox_frames(const DpdkConfig& config, std::uint32_t roles);
 

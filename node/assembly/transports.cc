@@ -197,6 +197,11 @@ dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessCon
   for (const NodeConfig& node : nodes) {
     config.rx_frames_held += frames_held(cluster, node);
     if (node.kind == NodeKind::kReplica) config.threads += workers_of(process, node);
+    if (node.kind != NodeKind::kProxy) ++config.member_roles;
+    // A further thread has the name of its proxy; see with_proxy_threads().
+    if (&*std::ranges::find(nodes, node.name, &NodeConfig::name) != &node) {
+      ++config.further_thread_roles;
+    }
   }
   config.rx_queues = options.rx_queues.value_or(1);
   config.vlan = static_cast<std::uint16_t>(options.vlan.value_or(0));
