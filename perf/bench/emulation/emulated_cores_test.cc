@@ -4,9 +4,11 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <cmath>
 #include <deque>
 #include <functional>
+#include <utility>
 
 #include "perf/bench/emulation/emulated_disk.h"
 
@@ -19,9 +21,11 @@ class EmulatedCoresTest : public testing::Test, private TurnTimer {
   using Turn = std::function<Nanos(Nanos)>;
   static constexpr Nanos kIdleTurn = 10;
 
+  dataplane::Stage* new_stage(Turn turn, Nanos deadline = kNever) {
+    return &stages_.emplace_back(*this, std::move(turn), deadline);
+  }
   void add_core(std::uint32_t machine, Turn turn, Nanos deadline = kNever) {
-    ScriptedStage& stage = stages_.emplace_back(*this, std::move(turn), deadline);
-    cores_.add_core(machine, {&stage});
+    cores_.add_core(machine, {new_stage(std::move(turn), deadline)});
   }
   /// The core works once, from `begin` on.
   void add_one_turn(std::uint32_t machine, Nanos begin, Turn turn) {
@@ -60,6 +64,33 @@ class EmulatedCoresTest : public testing::Test, private TurnTimer {
   std::deque<ScriptedStage> stages_;
 };
 
+/// A device that gets one input, `delay` after its construction.
+class OneInput final : private EmulatedCores::Device {
+ public:
+  OneInput(EmulatedCores& cores, Nanos delay) : cores_(cores) {
+    cores.schedule(cores.now() + delay, *this, 0, nullptr);
+  }
+  /// Returns whether this call has taken the input.
+  bool poll() {
+    const bool takes = has_arrived_ && !std::exchange(is_taken_, true);
+    cores_.on_polled(pollers_, takes);
+    return takes;
+  }
+  /// Polls, but leaves the input where it is.
+  void watch() { cores_.on_polled(pollers_, false); }
+
+ private:
+  void on_event(std::uint32_t /*kind*/, void* /*item*/) override {
+    has_arrived_ = true;
+    cores_.wake(pollers_);
+  }
+
+  EmulatedCores& cores_;
+  EmulatedCores::Pollers pollers_;
+  bool has_arrived_ = false;
+  bool is_taken_ = false;
+};
+
 /// The cycle counter of some processors has only 25 MHz.
 constexpr double kRoundingNanos = 100;
 
@@ -88,6 +119,65 @@ TEST_F(EmulatedCoresTest, AnIdleCoreHasFewTurnsBesideABusyMachine) {
   add_core(1, [&](Nanos) { return ++idle_turns, 0; });
   cores_.run_for(10 * kMillisecond);
   EXPECT_NEAR(idle_turns, 105, 5);
+}
+
+TEST_F(EmulatedCoresTest, ACoreWakesAtTheEarliestDeadlineOfItsStages) {
+  constexpr Nanos kDeadline = 777 * kMicrosecond;
+  std::vector<Nanos> turns;
+  cores_.add_core(0, {new_stage([&](Nanos now) { return turns.push_back(now), 0; }, kDeadline),
+                      new_stage([](Nanos) { return 0; }, 2 * kDeadline)});
+  cores_.run_for(kMillisecond);
+  EXPECT_EQ(std::ranges::count(turns, kDeadline), 1);
+}
+
+TEST_F(EmulatedCoresTest, AnInputWakesEveryCoreThatPollsForIt) {
+  constexpr Nanos kArrival = 777 * kMicrosecond;
+  OneInput input(cores_, kArrival);
+  std::array<std::vector<Nanos>, 2> turns;
+  for (std::vector<Nanos>& of_core : turns) {
+    add_core(0, [&](Nanos now) { return input.watch(), of_core.push_back(now), 0; });
+  }
+  cores_.run_for(kMillisecond);
+  for (const auto& of_core : turns) EXPECT_EQ(std::ranges::count(of_core, kArrival), 1);
+}
+
+TEST_F(EmulatedCoresTest, AnInputWaitsForTheEndOfItsPollersTurn) {
+  OneInput input(cores_, 100 * kMicrosecond);
+  Nanos taken_at = kNever;
+  add_core(0, [&](Nanos now) {
+    if (input.poll()) taken_at = now;
+    return 300 * kMicrosecond;
+  });
+  cores_.run_for(kMillisecond);
+  EXPECT_NEAR(taken_at, 300 * kMicrosecond, kRoundingNanos);
+}
+
+TEST_F(EmulatedCoresTest, ATurnThatTakesAnInputWakesItsMachineEvenIfItReportsNoWork) {
+  constexpr Nanos kArrival = 777 * kMicrosecond;
+  OneInput input(cores_, kArrival);
+  bool is_sent = false;
+  Nanos seen_at = kNever;
+  add_core(0, [&](Nanos) { return is_sent |= input.poll(), 0; });
+  add_core(0, [&](Nanos now) { return seen_at = is_sent ? std::min(seen_at, now) : kNever, 0; });
+  cores_.run_for(kMillisecond);
+  EXPECT_NEAR(seen_at, kArrival + kIdleTurn, kRoundingNanos);
+}
+
+TEST_F(EmulatedCoresTest, ThePartsOfAWriteAreStoredOneAfterAnother) {
+  constexpr std::uint32_t kBlock = recovery::kBlockBytes;
+  EmulatedDrive drive{cores_, SerialChannel(1e9), kMicrosecond};
+  EmulatedDisk disk(drive, std::make_shared<dataplane::Mapping>(2 * kBlock));
+  std::vector<std::byte> data(kBlock, std::byte{1});
+  data.resize(2 * kBlock, std::byte{2});
+  const std::array<iovec, 2> parts{{{data.data(), kBlock}, {data.data() + kBlock, kBlock}}};
+  add_one_turn(0, 0, [&](Nanos) {
+    disk.start({.write = true, .bytes = 2 * kBlock, .parts = parts});
+    return kMicrosecond;
+  });
+  cores_.run_for(kMillisecond);
+  std::vector<std::byte> stored(2 * kBlock);
+  ASSERT_TRUE(disk.read(0, stored));
+  EXPECT_EQ(stored, data);
 }
 
 TEST_F(EmulatedCoresTest, WritesWaitForTheEndOfTheirTurnForTheDrivesRateAndForItsLatency) {
