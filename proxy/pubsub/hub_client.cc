@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <charconv>
+#include <utility>
 
 #include "dataplane/random_epoch.h"
 #include "services/kv/kv_topics.h"
@@ -159,9 +160,8 @@ void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
     if (!is_needed) leave();
     if (std::ranges::any_of(hubs_, is_silent)) fail();
   }
-  const bool is_divided = hubs_.size() > 1;
   for (Hub& hub : hubs_) {
-    hub.may_have_news |= renews && is_divided;  // Its sources may have changed.
+    hub.may_have_news |= renews && hubs_.size() > 1;  // Its sources may have changed.
     if (hub.is_answered() && (renews || now >= hub.report_at)) {
       update(hub, HubAction::kUnsubscribe, 0, {});
     }
@@ -170,7 +170,7 @@ void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
     hub.is_reading = true;
     unsent_.push_back(
         {{hub.place, statemachine::kReadOnly, stream_, tag_of(hub, kReadingSerial), {}},
-         body_of(hubs::kHubReadCommand, hub, is_divided ? HubAction::kDeliver : HubAction{}, {})});
+         body_of(hubs::kHubReadCommand, hub, HubAction::kDeliver, {})});
   }
   send_unsent(now);
 }
@@ -248,18 +248,19 @@ bool HubClient::take_reading(Hub& hub, const statemachine::Completion& completio
   advance(hub, reading.cursor);
   hub.sources.on_delivered(sources, reading.cursor, reading.log_next);
   hub.may_have_news |= reading.cursor < reading.log_next;
+  for (Hub& each : hubs_) each.may_have_news |= std::exchange(each.waits_for_others, false);
   return true;
 }
 
 /// Returns true if the hub has to be read again after others. Hubs cannot wait for each other: a
 /// hub waits only for lower ones, and for those without sources, which never wait.
 bool HubClient::read_earlier_hubs_first(Hub& hub, std::uint32_t sources) {
-  bool has_to_wait = false;
+  hub.waits_for_others = false;
   for (Hub& other : hubs_) {
     if (&other == &hub || !other.sources.overlaps(hub.key_class, sources)) continue;
-    other.may_have_news = hub.may_have_news = has_to_wait = true;
+    other.may_have_news = hub.waits_for_others = true;
   }
-  return has_to_wait;
+  return hub.waits_for_others;
 }
 
 /// All messages below `cursor` were delivered, so the changes that came before it take effect.

@@ -87,6 +87,7 @@ class HubClient final : public BackgroundJob {
     std::uint32_t serial_next = 0;
     bool may_have_news = false;
     bool is_reading = false;
+    bool waits_for_others = false;       // See read_earlier_hubs_first().
     bool lacks_subscriptions = false;    // It belongs to a new group, and has yet to confirm them.
     std::uint64_t unreported_bytes = 0;  // of readings since the hub last heard of the cursor
     Nanos report_at = kNever;
