@@ -155,7 +155,8 @@ Status EmulatedCluster::start_client(std::uint32_t number) {
   return {};
 }
 
-/// Of two cores, the first has the coordinator's server and the native clients.
+/// When the cluster runs on only two cores, the first core runs the coordinator's server and the
+/// native clients, and the second core runs the other servers.
 void EmulatedCluster::place(const std::string& machine_name, std::uint32_t machine,
                             const std::vector<dataplane::Stage*>& stages) {
   std::string name = machine_name + "'s";
