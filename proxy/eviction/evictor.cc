@@ -158,9 +158,12 @@ void Evictor::begin_round(std::uint32_t place, Nanos now) {
   partition.surveyed_bytes = partition.waiting_bytes;
   partition.commands_seen = 1 + state_.counters[ProxyCounter::kCommandsReplicated].get();
   partition.has_exchange = state_.feature_level >= kv::kHotKeysLevel;
-  const auto flags = static_cast<std::uint8_t>((partition.has_exchange ? kv::kWithExchange : 0) |
-                                               (state_.events != 0 ? kv::kLeaveRoomForEvents : 0) |
-                                               (partition.leader != place ? kv::kHeadOnly : 0));
+  std::uint8_t flags = partition.has_exchange ? kv::kWithExchange : 0;
+  if (partition.leader != place) {
+    flags |= kv::kHeadOnly;
+  } else if (state_.events != 0) {
+    flags |= kv::kLeaveRoomForEvents;
+  }
   partition.unsent.push_back(
       eviction_body({.op = kv::KvOp::kSurvey, .flags = flags, .first = partition.surveyed_bytes}));
 }

@@ -13,6 +13,7 @@
 
 namespace annulus::statemachine::kv {
 
+/// Replicas refuse the first two together, because those bits exclude each other in all operations.
 enum SurveyFlag : std::uint8_t {
   kLeaveRoomForEvents = 1,
   kHeadOnly = 2,      // The sender gets this replica's victims and uses through another partition.

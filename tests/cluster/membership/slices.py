@@ -148,6 +148,8 @@ def clients_go_on_through_a_split(cluster):
     client = cluster.connect()
     client.execute_command("FUNCTION", "LOAD", LIBRARY)
     client.execute_command("BT.INSERT", 2**62, 7)
+    client.config_set("maxmemory-policy", "volatile-lru")
+    client.config_set("notify-keyspace-events", "Ex")
     listener, _ = subscribe(cluster, "news")
     with ThreadPoolExecutor(len(KEYS)) as pool:
         pops = [pool.submit(cluster.connect().blpop, f"jobs:{key}", 50) for key in KEYS]
@@ -190,7 +192,6 @@ def both_groups_report_changes(cluster):
     for key in cluster.lower[0], cluster.upper[0]:
         client.set(key, cache.get(key))
         assert messages(invalidations, 1) == [[key]]
-    client.config_set("notify-keyspace-events", "Ex")
     expiries, _ = subscribe(cluster, "__keyevent@0__:expired")
     for key in KEYS:
         client.set(f"brief:{key}", 1, px=50)
@@ -199,15 +200,16 @@ def both_groups_report_changes(cluster):
 
 
 def both_groups_evict(cluster):
-    """The memory limit applies to each."""
+    """The memory limit applies to each. The policy and the events are older than the split."""
     client = cluster.connect()
     client.config_set("maxmemory", 8 << 20)
-    client.config_set("maxmemory-policy", "volatile-lru")
     names = [f"cached:{n}" for n in range(1_200)]
     pipeline = client.pipeline(transaction=False)
     for name in names:
         pipeline.set(name, "x" * 20_000, ex=3_600)
     assert all(pipeline.execute())
+    eventually("the fullest group is below its limit",
+               lambda: client.info("memory")["used_memory"] < 8 << 20)
     assert 500 < client.delete(*names) < 900, "one group holds about 400"
     client.config_set("maxmemory-policy", "noeviction")
     client.config_set("maxmemory", 0)
@@ -261,6 +263,6 @@ def a_merge_restores_every_command(cluster):
 
 if __name__ == "__main__":
     sys.exit(perform(Cluster(sys.argv[1]), found, clients_go_on_through_a_split,
-                     a_command_may_use_what_one_group_holds, both_groups_report_changes,
-                     both_groups_evict, a_dead_group_holds_up_no_other,
+                     a_command_may_use_what_one_group_holds, both_groups_evict,
+                     both_groups_report_changes, a_dead_group_holds_up_no_other,
                      the_split_survives_a_restart, a_merge_restores_every_command))
