@@ -38,7 +38,8 @@ if sanitized
                         language: 'cpp')
 endif
 if get_option('b_sanitize').contains('undefined')
-  add_project_arguments('-fno-sanitize=vptr', language: 'cpp')  # needs RTTI
+  # The check of vptr needs RTTI. Code that need not go on after a report compiles sooner.
+  add_project_arguments('-fno-sanitize=vptr', '-fno-sanitize-recover=undefined', language: 'cpp')
 endif
 
 # What is found below is out of date once packages come or go. A file that is read here is watched:
@@ -85,10 +86,10 @@ with_exceptions = here + {'cpp_args': exception_args + hot_args}
 library = here + {'cpp_args': library_args + hot_args}
 # Optimizing takes most of the compiler's time. `cold` is for code that does not run for each command,
 # key or byte, and `warm` for code that does, but outside a server.
-# -Og compiles as quickly as -O0, because it leaves less code to emit.
+# GCC's -Og compiles as quickly as -O0, because it leaves less code to emit. Clang's is its -O1.
 unoptimized = here + {'override_options': together + 'optimization=0'}
 is_optimized = get_option('optimization') != '0'
-cold = is_optimized ? here + {'override_options': together + 'optimization=g'} : here
+cold = is_optimized and is_gcc ? here + {'override_options': together + 'optimization=g'} : unoptimized
 warm = is_optimized ? here + {'override_options': together + 'optimization=1'} : here
 # Folders add to these: the headers that are installed, and the programs of unit tests, which
 # tests/meson.build describes.
