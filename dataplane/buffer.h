@@ -103,6 +103,36 @@ class Slice {
   std::uint32_t length_ = 0;
 };
 
+/// Drops the references of many slices, with one locked instruction for each run that has the same
+/// buffer. Such an instruction waits for all earlier stores, which is slow after a copy.
+class ReferenceDropper {
+ public:
+  ReferenceDropper() = default;
+  ReferenceDropper(const ReferenceDropper&) = delete;
+  ReferenceDropper& operator=(const ReferenceDropper&) = delete;
+  ~ReferenceDropper() { end_run(); }
+
+  /// Leaves the slice empty.
+  void drop(Slice& slice) {
+    if (!slice) return;
+    if (slice.buffer() != buffer_) end_run();
+    buffer_ = slice.detach();
+    ++count_;
+  }
+
+ private:
+  void end_run() {
+    // The order is that of Slice::reset().
+    if (count_ != 0 && buffer_->references.fetch_sub(count_, std::memory_order_acq_rel) == count_) {
+      buffer_->release(buffer_);
+    }
+    count_ = 0;
+  }
+
+  Buffer* buffer_ = nullptr;
+  std::uint32_t count_ = 0;
+};
+
 /// A copy that belongs to no pool, for bytes that are kept long.
 Slice copy_to_heap(std::span<const std::byte> bytes);
 

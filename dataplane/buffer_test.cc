@@ -137,6 +137,29 @@ TEST(Slice, LastReferenceGivesTheBufferBack) {
   EXPECT_TRUE(pool.allocate());
 }
 
+TEST(ReferenceDropper, GivesEachBufferBackWithItsLastReference) {
+  BufferPool pool(2, 64);
+  Slice first = pool.allocate();
+  Slice second = pool.allocate();
+  Slice kept = second;
+  std::vector<Slice> burst{first, {}, first.part(8, 4), second, second, first};
+  first.reset();
+  second.reset();
+  {
+    ReferenceDropper dropper;
+    for (Slice& slice : burst) {
+      EXPECT_FALSE(pool.allocate());
+      dropper.drop(slice);
+      EXPECT_FALSE(slice);
+    }
+  }
+  first = pool.allocate();
+  EXPECT_TRUE(first);
+  EXPECT_FALSE(pool.allocate());
+  kept.reset();
+  EXPECT_TRUE(pool.allocate());
+}
+
 TEST(Slice, MoveAndDetachTransferTheReference) {
   BufferPool pool(1, 64);
   Slice first = pool.allocate();

@@ -1,5 +1,9 @@
-// Starts loading a cache line that is about to be used.
+// Starts loading cache lines that are about to be used.
 #pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <span>
 
 namespace annulus::dataplane {
 
@@ -12,6 +16,19 @@ inline void prefetch_to_read(const void* address) {
 inline void prefetch_to_write(const void* address) {
   __builtin_prefetch(address, 1);
   asm volatile("");
+}
+
+/// Loads them only into the second level of the cache, which waits for more lines at a time than
+/// the first. Stores leave a core in order, so a copy into cold memory would hold up all that
+/// follow it.
+inline void prefetch_range(std::span<const std::byte> bytes) {
+  for (std::size_t at = 0; at < bytes.size(); at += 64) __builtin_prefetch(&bytes[at], 0, 2);
+  asm volatile("");
+}
+/// For the next packet of a burst, which a card or another core has written. The processor finds
+/// the rest of a longer one by itself.
+inline void prefetch_packet(std::span<const std::byte> bytes) {
+  prefetch_range(bytes.first(std::min<std::size_t>(bytes.size(), 1'536)));
 }
 
 }  // namespace annulus::dataplane

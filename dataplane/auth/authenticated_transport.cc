@@ -4,6 +4,7 @@
 
 #include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
+#include "dataplane/prefetch.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -36,6 +37,7 @@ std::uint32_t AuthenticatedTransport::receive(Nanos now, std::span<RxFrame> fram
     const std::span<RxFrame> room = frames.subspan(count);
     const std::uint32_t received = device_->receive(now, room);
     for (RxFrame& datagram : room.first(received)) {
+      if (&datagram != &room[received - 1]) prefetch_packet((&datagram + 1)->head.bytes());
       if (!open(datagram, now)) {
         datagram = {};
       } else if (RxFrame& place = frames[count++]; &place != &datagram) {

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/prefetch.h"
+
 namespace annulus::dataplane::auth {
 namespace {
 
@@ -25,6 +27,7 @@ void Sealer::transmit(Nanos now, std::uint8_t type, std::span<TxFrame> datagrams
   }
   const PacketKey& key = keys_.key(KeySchedule::kCurrentSlot, name_, key_);
   for (TxFrame& datagram : datagrams) {
+    if (&datagram != &datagrams.back()) prefetch_packet((&datagram + 1)->payload.bytes());
     const std::size_t body_bytes = datagram.head.size() + datagram.payload.size();
     if (body_bytes > body_bytes_max_) {
       device_.counters()[TransportCounter::kTxDropTooLong].add();

@@ -93,9 +93,10 @@ std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> f
 void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   register_dpdk_thread();
   std::uint32_t routed = 0;
+  ReferenceDropper payloads;
   for (TxFrame& frame : frames) {
     route(now, frame);
-    frame.payload.reset();
+    payloads.drop(frame.payload);
     if (++routed % kBurstFrames == 0) drain();
   }
   drain();

@@ -5,6 +5,7 @@
 
 #include "dataplane/counter_names.h"
 #include "dataplane/hosts/host_packets.h"
+#include "dataplane/prefetch.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -55,6 +56,7 @@ bool LinkTransport::receive_burst(Nanos now) {
   counters_[TransportCounter::kRxFrames].add(count);
   const bool is_authentic = count != 0 && device_.authenticates();
   for (RxFrame& datagram : std::span(burst_).first(count)) {
+    if (&datagram != &burst_[count - 1]) prefetch_packet((&datagram + 1)->head.bytes());
     const std::span<const std::byte> head = datagram.head.bytes();
     links::ParsedPacket packet;
     if (!links::is_link_packet(head)) {

@@ -189,6 +189,14 @@ TEST_F(LinkTest, AcknowledgementsRideOnTheAnswer) {
   EXPECT_EQ(sent_.size(), 40U);
 }
 
+TEST_F(LinkTest, ALongFrameIsHeldUntilItIsAcknowledgedAndNoLonger) {
+  const Bytes frame = send(0, address(1), 30'000);
+  EXPECT_TRUE(link_holds_last_payload());
+  run(10 * kMillisecond);
+  EXPECT_EQ(host(1).received, std::vector<Bytes>{frame});
+  EXPECT_FALSE(link_holds_last_payload());
+}
+
 TEST_F(LinkTest, ReplyIsCopiedAndAClientThatReadsNothingIsBounded) {
   host(1).runs = false;
   send(0, address(1), 30'000);

@@ -38,6 +38,24 @@ std::uint32_t PacketWriter::write_acks(PacketHeader& header, InboundLinks& inbou
   return written;
 }
 
+/// Like Slice::part(), but only the first of a run with the same buffer is counted at once. That
+/// one keeps the buffer alive until count_references() has added the others.
+Slice PacketWriter::refer_to(const Slice& payload, std::uint32_t offset, std::uint32_t bytes) {
+  if (payload.buffer() == run_buffer_) {
+    ++uncounted_;
+    return Slice::adopt(run_buffer_, payload.offset() + offset, bytes);
+  }
+  count_references();
+  run_buffer_ = payload.buffer();
+  return payload.part(offset, bytes);
+}
+
+void PacketWriter::count_references() {
+  if (uncounted_ != 0) run_buffer_->references.fetch_add(uncounted_, std::memory_order_relaxed);
+  run_buffer_ = nullptr;
+  uncounted_ = 0;
+}
+
 std::uint64_t PacketWriter::send_data(const Endpoint& to, const DataPacket& packet,
                                       InboundLinks* inbound, Nanos now) {
   const Piece& piece = packet.piece;
@@ -72,7 +90,7 @@ std::uint64_t PacketWriter::send_data(const Endpoint& to, const DataPacket& pack
   datagram.head = {head, size + copied};
   if (copied < piece.bytes) {
     datagram.payload =
-        parcel.payload.part(piece.offset + copied - parcel.head_bytes, piece.bytes - copied);
+        refer_to(parcel.payload, piece.offset + copied - parcel.head_bytes, piece.bytes - copied);
   }
   return header.number;
 }
@@ -96,6 +114,7 @@ void PacketWriter::send_bare(const Endpoint& to, const TxFrame& frame, Nanos now
 
 void PacketWriter::flush(Nanos now) {
   if (count_ == 0) return;
+  count_references();
   device_.transmit(now, {burst_.data(), count_});
   count_ = 0;
 }

@@ -31,6 +31,9 @@ class PacketWriter {
         incarnation_(incarnation),
         room_(room),
         counters_(counters) {}
+  PacketWriter(const PacketWriter&) = delete;
+  PacketWriter& operator=(const PacketWriter&) = delete;
+  ~PacketWriter() { count_references(); }
 
   /// `inbound` are the links from the same peer, or null. Returns the packet's number.
   std::uint64_t send_data(const Endpoint& to, const DataPacket& packet, InboundLinks* inbound,
@@ -53,6 +56,8 @@ class PacketWriter {
   PacketHeader& write_header(std::byte* head, std::uint8_t flags, Nanos now);
   std::uint32_t write_acks(PacketHeader& header, InboundLinks& inbound, std::span<std::byte> space,
                            Nanos now);
+  Slice refer_to(const Slice& payload, std::uint32_t offset, std::uint32_t bytes);
+  void count_references();
 
   Transport& device_;
   const std::uint32_t packet_bytes_;
@@ -61,6 +66,8 @@ class PacketWriter {
   Counters<LinkCounter>& counters_;
   std::uint64_t next_number_ = 1;
   std::uint32_t count_ = 0;
+  Buffer* run_buffer_ = nullptr;  // The last payload in burst_ lies in it.
+  std::uint32_t uncounted_ = 0;   // of the references that burst_ has to it
   std::array<TxFrame, kBurst> burst_;
   std::array<Head, kBurst> heads_;
 };

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "dataplane/prefetch.h"
+
 namespace annulus::dataplane::links {
 
 Reassembly::Outcome Reassembly::add(const ParsedPacket& packet, std::span<const std::byte> head,
@@ -22,6 +24,9 @@ Reassembly::Outcome Reassembly::add(const ParsedPacket& packet, std::span<const 
   // Segments that contradict each other leave a frame that fails its own checksum.
   const auto bytes = static_cast<std::uint32_t>(head.size() + payload.size());
   if (segment.frame_bytes == partial->frame.size()) {
+    // Acceptors retain their frames, so a buffer has left the cache by the time it is used again.
+    const std::uint32_t ahead = segment.offset + std::min(2 * bytes, 4'096U);
+    if (ahead < segment.frame_bytes) prefetch_packet(partial->frame.bytes().subspan(ahead));
     std::byte* const place = partial->frame.mutable_data() + segment.offset;
     // The ranges::copy of GCC 12 would be a loop here, and not memmove().
     std::copy(payload.begin(), payload.end(), std::copy(head.begin(), head.end(), place));
