@@ -391,22 +391,23 @@ inline void write_items(const KvRequest& request, bool wide, std::byte* to) {
 /// Writes the body. `body` holds body_bytes(request); the request is encodable().
 inline void encode(const KvRequest& request, std::span<std::byte> body) {
   DCHECK(encodable(request) && body.size() == body_bytes(request));
-  KvHead head{};
+  // The head is written in place, because a copy would have to wait for its narrow stores.
+  KvHead& head = *reinterpret_cast<KvHead*>(body.data()) = {};
+  std::byte* to = body.data() + sizeof head;
+  const bool is_wide = wide(request);
   head.op = static_cast<std::uint8_t>(request.op);
   head.flags = request.flags;
-  head.wide = wide(request) ? 1 : 0;
+  head.wide = is_wide ? 1 : 0;
   if (has_items(request.op)) {
     const std::size_t count = request.items.size() / (has_pairs(request.op) ? 2 : 1);
     head.extra = static_cast<std::uint16_t>(count);
-    return detail::write_items(request, head.wide != 0, detail::write(body.data(), head));
+    return detail::write_items(request, is_wide, to);
   }
-  if (head.wide == 0) {
+  if (!is_wide) {
     head.key_bytes = static_cast<std::uint8_t>(request.key.size());
     head.value_bytes = static_cast<std::uint16_t>(request.value.size());
     head.extra = static_cast<std::uint16_t>(request.expected.size());
-  }
-  std::byte* to = detail::write(body.data(), head);
-  if (head.wide != 0) {
+  } else {
     KvWideHead lengths{};
     lengths.value_bytes = static_cast<std::uint32_t>(request.value.size());
     lengths.expected_bytes = static_cast<std::uint32_t>(request.expected.size());

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "dataplane/hash.h"
+#include "dataplane/prefetch.h"
 #include "statemachine/batch/block_arena.h"
 #include "statemachine/batch/packed_batch.h"
 #include "statemachine/client/client_context.h"
@@ -138,6 +139,12 @@ class BatchBuilder {
   std::span<std::byte> append(const CommandHeader& header, const PendingCommand& command) {
     const std::uint32_t bytes = header.bytes;
     std::byte* const body = arena_.at() + used_ + sizeof header;
+    // The next commands are likely to be as long as this one.
+    const std::uint32_t ahead = used_ + kPrefetchedBytes;
+    if (const std::uint32_t next = std::min(command_bytes(bytes), kPrefetchedBytes);
+        ahead + next <= arena_.room()) {
+      dataplane::prefetch_range({arena_.at() + ahead, next});
+    }
     std::memcpy(body - sizeof header, &header, sizeof header);
     if (bytes != 0) std::memset(body + padded(bytes) - 8, 0, 8);
     batch_->commands.emplace_back(command).offset = used_;
@@ -185,6 +192,8 @@ class BatchBuilder {
   }
 
  private:
+  static constexpr std::uint32_t kPrefetchedBytes = 2'048;
+
   ClientContext& context_;
   BlockArena arena_;
   PendingBatch* batch_ = nullptr;

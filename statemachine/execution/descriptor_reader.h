@@ -2,10 +2,12 @@
 // shared ones. It reads only the index until it finds one.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <utility>
 
+#include "dataplane/prefetch.h"
 #include "statemachine/execution/descriptor.h"
 
 namespace annulus::statemachine {
@@ -120,6 +122,23 @@ class DescriptorReader {
             .verdict = verdicts_ == nullptr ? Verdict::kVerify : verdicts_[at]};
     return true;
   }
+  /// Starts to load the beginnings of the next `count` commands that next_before_shared() gives.
+  /// That reads their headers one by one, and another core may have received them.
+  /// It does nothing until those of the last call have been read.
+  void prefetch(const ClassFilter& filter, std::uint32_t count) {
+    constexpr std::uint32_t kBytesMax = 512;
+    if (at_ < prefetched_end_) return;
+    std::uint32_t at = at_;
+    for (std::uint64_t offset = offset_; at != stop_ && count != 0;
+         offset += entries_[at++].bytes()) {
+      if (!filter.has(entries_[at].id())) continue;
+      const std::uint32_t bytes = std::min(entries_[at].bytes(), kBytesMax);
+      if (offset + bytes <= commands_.size())
+        dataplane::prefetch_range(commands_.subspan(offset, bytes));
+      --count;
+    }
+    prefetched_end_ = at;
+  }
   /// Makes it give the task of the last next_before_shared() again.
   void step_back() { offset_ -= entries_[--at_].bytes(); }
 
@@ -139,6 +158,7 @@ class DescriptorReader {
   std::uint32_t at_ = 0;
   std::uint32_t stop_ = 0;  // the entry of the next shared command, or the end
   std::uint32_t shared_ = 0;
+  std::uint32_t prefetched_end_ = 0;  // an entry
 };
 
 }  // namespace annulus::statemachine

@@ -50,16 +50,19 @@ AnswerSnapshot AnswerLog::snapshot() {
 
 void AnswerLog::trim(const SessionFloors& floors) {
   if (is_held()) return;
-  const std::shared_ptr<std::byte[]> from = memory_;
-  if (std::exchange(is_shared_, false))
-    memory_ = std::make_unique_for_overwrite<std::byte[]>(capacity_);
+  const std::byte* const from = memory_.get();
+  std::shared_ptr<std::byte[]> shared;
+  if (std::exchange(is_shared_, false)) {
+    shared = std::exchange(memory_, std::make_unique_for_overwrite<std::byte[]>(capacity_));
+  }
   const std::size_t end = used_;
   std::size_t kept = 0;
   for (std::size_t offset = 0; offset < end;) {
-    const auto& answer = *reinterpret_cast<const CachedAnswer*>(from.get() + offset);
+    const auto& answer = *reinterpret_cast<const CachedAnswer*>(from + offset);
     const std::size_t size = answer.size();
     if (floors.is_needed(answer.session, answer.sequence) || is_held()) {
-      if (kept != offset || from != memory_) std::memmove(memory_.get() + kept, &answer, size);
+      if (kept != offset || from != memory_.get())
+        std::memmove(memory_.get() + kept, &answer, size);
       kept += size;
     }
     offset += size;

@@ -9,6 +9,7 @@
 #include <span>
 #include <vector>
 
+#include "dataplane/prefetch.h"
 #include "dataplane/wire_int.h"
 #include "statemachine/batch.h"
 #include "statemachine/sessions/session_floors.h"
@@ -44,11 +45,20 @@ class alignas(64) AnswerLog {
   std::size_t capacity() const { return capacity_; }
   bool has_room(const CachedAnswer& answer) const { return answer.size() <= capacity_ - used_; }
 
+  void prefetch_end() const { dataplane::prefetch_to_write(memory_.get() + used_); }
   /// There must be room. `reply` has `answer.bytes` bytes.
   void append(const CachedAnswer& answer, const std::byte* reply) {
     std::byte* const place = memory_.get() + used_;
     used_ += answer.size();
-    std::memcpy(place, &answer, sizeof answer);
+    // The caller has just stored the fields. A wider load could not take them from those stores,
+    // and would wait until all earlier ones have reached the cache.
+    auto& kept = *reinterpret_cast<CachedAnswer*>(place);
+    kept.session = answer.session.get();
+    kept.sequence = answer.sequence.get();
+    kept.bytes = answer.bytes.get();
+    kept.status = answer.status;
+    kept.partitions = answer.partitions;
+    kept.zero = 0;
     if (answer.bytes == 0) return;
     std::memset(place + answer.size() - 8, 0, 8);
     std::memcpy(place + sizeof answer, reply, answer.bytes);

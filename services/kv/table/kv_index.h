@@ -45,7 +45,7 @@ class KvIndex {
   UseRecords& uses() { return uses_; }
   KvSegment& at(Place place) const { return segments_.get(id_of(place)); }
 
-  Probe locate(std::uint64_t hash) const {
+  [[gnu::always_inline]] Probe locate(std::uint64_t hash) const {
     std::uint32_t index = 0;
     const Place place = directory_.find(hash, index);
     return probe_of(hash, place, index);

@@ -56,6 +56,7 @@ std::uint32_t Executor::add_alike(DescriptorReader& reader, const ClassFilter& f
   if (queued_ == 0) return 0;
   // These are copies, because every store into the queue could otherwise have changed them.
   DescriptorReader ahead = reader;
+  ahead.prefetch(filter, kQueuedMax - queued_);
   const std::uint8_t service = service_;
   const Verdict verdict = verdict_;
   const bool skips_reads = !replying_;
@@ -204,6 +205,9 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
         (is_read(*command.header) && !router.only_reads({service_, command.body}))) [[unlikely]] {
       refuse(places_[i].index);
       continue;
+    }
+    if (!is_read(*command.header)) {
+      context_.state.answers.log_of(home_of(places_[i].key_class)).prefetch_end();
     }
     if (valid != i) [[unlikely]] {
       commands_[valid] = command;
