@@ -29,7 +29,11 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
                       std::uint64_t hash, KvType type, const KvEntry* entry) {
   table_ = &table;
   owner_ = &owner;
-  if (key_ != key) key_ = key;
+  if (key_.size() == key.size()) {
+    std::memmove(key_.data(), key.data(), key.size());
+  } else {
+    key_ = key;
+  }
   hash_ = hash;
   type_ = type;
   expiry_ = entry == nullptr ? kNoExpiry : entry->expiry();
@@ -67,6 +71,7 @@ bool Collection::commit(const KvTable::Probe& probe) {
     const auto expiry = has_entry_ ? std::optional(stored_expiry_) : std::nullopt;
     owner_->undo->before_commit(hash_, as_bytes(key_), type_, expiry, inverse_splices_);
   }
+  inverse_splices_.clear();
   stored_expiry_ = expiry_;
   has_entry_ = !empty();
   count_work(kChangeWork);
@@ -241,6 +246,18 @@ Position Collection::search_unsorted(std::string_view key) const {
       return {i, true};
   }
   return {run.count(), false};
+}
+
+bool Collection::has_packed(const Item& item) const {
+  if (tree_) return false;
+  const RunView run = packed();
+  const std::size_t bytes = encoded_bytes(item.key.size(), item.value.size());
+  for (std::uint32_t i = 0; i < run.count(); ++i) {
+    if (run[i].size() != bytes) continue;
+    const Item other = decode_item(run[i]);
+    if (other.key == item.key && other.value == item.value) return true;
+  }
+  return false;
 }
 
 Position Collection::search(std::string_view key) const {

@@ -70,6 +70,10 @@ class Collection {
   /// all items.
   Position search_unsorted(std::string_view key) const;
 
+  /// Whether it is packed, and has an item with this key and this value. That is quicker than a
+  /// search if there are few items, and counts no work.
+  bool has_packed(const Item& item) const;
+
   // These are for sorted items.
   Position search(std::string_view key) const;
   /// The rank of the first item whose key is not below `key`.

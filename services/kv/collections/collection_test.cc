@@ -123,6 +123,30 @@ TEST(Collection, KeepsSortedItemsLikeAMap) {
   }
 }
 
+TEST(Collection, FindsTheKeysAroundTheEndOfATree) {
+  auto keys = std::make_unique<OneKeyTable>();
+  Collection& collection = keys->open(KvType::kSortedSet);
+  for (std::uint64_t rank = 0; rank < 1'000; ++rank) {
+    const std::string key = std::to_string(10'000'000 + 2 * rank);
+    ASSERT_EQ(collection.lower_bound(key), rank);
+    ASSERT_TRUE(collection.put(key, "value"));
+    ASSERT_TRUE(collection.search(key).found);
+    ASSERT_EQ(collection.lower_bound(key.substr(0, 7)), rank / 5 * 5);
+    ASSERT_EQ(collection.lower_bound(key + "0"), rank + 1);
+  }
+}
+
+TEST(Collection, APackedItemMatchesOnlyWithItsKeyAndItsValue) {
+  auto keys = std::make_unique<OneKeyTable>();
+  Collection& collection = keys->open(KvType::kSortedSet);
+  collection.put("", "abc");
+  collection.put("ab", "c");
+  EXPECT_TRUE(collection.has_packed({"", "abc"}));
+  EXPECT_TRUE(collection.has_packed({"ab", "c"}));
+  EXPECT_FALSE(collection.has_packed({"a", "bc"}));
+  EXPECT_FALSE(collection.has_packed({"ab", "d"}));
+}
+
 TEST(Collection, KeepsItemsByRankLikeAVector) {
   std::mt19937_64 random(2);
   OneKeyTable keys;

@@ -100,9 +100,13 @@ class RunView {
     return {memory_ + head_bytes() + begin_of(index), begin_of(index + 1) - begin_of(index)};
   }
 
+  const char* address_of(std::size_t index) const {
+    return memory_ + head_bytes() + begin_of(index);
+  }
+
   /// The key of an item, unless it has 128 bytes or more or the item is a stub.
   std::optional<std::string_view> short_key(std::size_t index) const {
-    const char* const item = memory_ + head_bytes() + begin_of(index);
+    const char* const item = address_of(index);
     const auto bytes = static_cast<std::uint8_t>(*item);
     if (bytes >= 0x80) return std::nullopt;
     return std::string_view(item + 1, bytes);

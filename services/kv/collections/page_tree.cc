@@ -4,6 +4,8 @@
 #include <cstring>
 #include <utility>
 
+#include "dataplane/prefetch.h"
+
 namespace annulus::statemachine::kv {
 namespace {
 
@@ -76,6 +78,35 @@ std::uint64_t count_between(const Branch& branch, std::size_t first, std::size_t
   return sum + sums[0] + sums[1] + sums[2] + sums[3];
 }
 
+/// Each step of a binary search waits for a cache line. These two functions load the lines of the
+/// first three steps side by side.
+constexpr std::uint32_t kPrefetchedParts = 8;
+
+void prefetch_for_search(const Branch& branch) {
+  const std::size_t size = branch.size;
+#pragma GCC unroll 8
+  for (std::size_t i = 1; i < kPrefetchedParts; ++i) {
+    dataplane::prefetch_to_read(&branch.prefixes[size * i / kPrefetchedParts]);
+  }
+  dataplane::prefetch_to_read(&branch.children[size / 4]);
+  dataplane::prefetch_to_read(&branch.children[size * 3 / 4]);
+  dataplane::prefetch_to_read(&branch.counts[size / 4]);
+  dataplane::prefetch_to_read(&branch.counts[size * 3 / 4]);
+}
+
+void prefetch_for_search(const RunView& run) {
+#pragma GCC unroll 8
+  for (std::uint32_t i = 1; i < kPrefetchedParts; ++i) {
+    dataplane::prefetch_to_read(run.address_of(run.count() * i / kPrefetchedParts));
+  }
+}
+
+/// Whether a key with this leading word certainly belongs behind all items of a leaf.
+bool is_behind(const RunView& run, std::uint64_t word) {
+  const std::optional<std::string_view> last = run.short_key(run.count() - 1);
+  return last && last->size() >= sizeof(word) && leading_word(last->data()) < word;
+}
+
 Page& new_branch(PageHeap& heap) {
   Page& page = heap.allocate(PageKind::kBranch, kNodeBytes);
   branch_of(page) = {};
@@ -98,6 +129,7 @@ Position PageTree::search(std::string_view key) const {
   const Page* page = &heap_->read(head_.root);
   while (page->kind == PageKind::kBranch) {
     const Branch& branch = branch_of(*page);
+    prefetch_for_search(branch);
     const std::uint32_t slot = child_for(*heap_, branch, key, word);
     path_.steps[depth++] = {page->number, slot};
     page = &heap_->read(branch.children[slot]);
@@ -109,6 +141,12 @@ Position PageTree::search(std::string_view key) const {
   path_.leaf = page->number;
   path_.first = first;
   path_.count = run.count();
+  if (first + run.count() != head_.count) {
+    prefetch_for_search(run);
+  } else if (is_behind(run, word)) {
+    // Keys that count up, such as ids and times, are added here.
+    return {head_.count, false};
+  }
   const Position within = run.search(word, [&](std::string_view encoded) {
     return is_stub(encoded) ? compare_key(*heap_, encoded, key)
                             : decode_item(encoded).key.compare(key);

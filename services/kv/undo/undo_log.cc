@@ -176,7 +176,7 @@ void UndoLog::before_patch(const KvEntry& entry, std::size_t offset, std::size_t
 }
 
 void UndoLog::before_commit(std::uint64_t hash, Bytes key, KvType type,
-                            std::optional<Expiry> expiry, Splices& splices) {
+                            std::optional<Expiry> expiry, const Splices& splices) {
   if (!expiry) {
     const KvEntry* const expired = table_.find_even_expired(table_.locate(hash), key);
     if (expired != nullptr) save_entry(hash, *expired, 0, 0);
@@ -185,8 +185,6 @@ void UndoLog::before_commit(std::uint64_t hash, Bytes key, KvType type,
                         .counts = table_.watches().counts(hash),
                         .extension = extension_of(type, expiry.value_or(kNoExpiry))};
   copy_range(as_bytes(splices.bytes_), add(trailer, key, splices.bytes_.size()).begin());
-  splices.bytes_.clear();
-  if (splices.bytes_.capacity() > kSegmentBytes) splices.bytes_.shrink_to_fit();
 }
 
 /// The counts of the source are in a record of their own, which is applied after the move back.

@@ -29,6 +29,10 @@ class UndoLog {
     void before_replace(std::uint64_t rank, const Item& old) { add(rank, Action::kReplace, old); }
     /// The items of a range are passed in ascending order, each with the range's first rank.
     void before_erase(std::uint64_t rank, const Item& old) { add(rank, Action::kInsert, old); }
+    void clear() {
+      bytes_.clear();
+      if (bytes_.capacity() > kSegmentBytes) bytes_.shrink_to_fit();
+    }
 
    private:
     friend class UndoLog;
@@ -65,9 +69,9 @@ class UndoLog {
   void before_store(const KvTable::Probe& probe, Bytes key, Bytes value, std::uint32_t pieces_kept);
   void before_remove(std::uint64_t hash, const KvEntry& entry);
   void before_patch(const KvEntry& entry, std::size_t offset, std::size_t bytes);
-  /// `expiry` is that of the collection's entry, if it has one. This empties `splices`.
+  /// `expiry` is that of the collection's entry, if it has one.
   void before_commit(std::uint64_t hash, Bytes key, KvType type, std::optional<Expiry> expiry,
-                     Splices& splices);
+                     const Splices& splices);
   void before_tree_move(Bytes from, Bytes to);
   void before_counts_restart(std::uint32_t key_class);
   /// Takes the place of ClassTrees::discard().
