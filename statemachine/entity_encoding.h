@@ -5,6 +5,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 #include <memory>
 #include <span>
 #include <string>
@@ -136,7 +137,11 @@ class Encoder final : public StateWriter {
   }
   template <typename Value>
   std::string_view value(const Value& whole) {
-    put(whole);
+    if constexpr (std::is_integral_v<Value>) {
+      write_number(std::as_bytes(std::span(&whole, 1)));
+    } else {
+      put(whole);
+    }
     return written();
   }
 
@@ -149,11 +154,13 @@ class Encoder final : public StateWriter {
     } else if constexpr (std::is_integral_v<Key> && sizeof(Key) <= 8) {
       const std::uint64_t bits =
           __builtin_bswap64(static_cast<std::uint64_t>(part) ^ kSignBit<Key>);
-      write(std::as_bytes(std::span(&bits, 1)).last(sizeof(Key)));
+      write_number(std::as_bytes(std::span(&bits, 1)).last(sizeof(Key)));
     } else if constexpr (std::is_same_v<Key, std::string>) {
-      for (const char each : part) {
-        put(each);
-        if (each == '\0') put('\1');
+      for (std::string_view rest = part;; put('\0', '\1')) {
+        const std::string_view text = rest.substr(0, rest.find('\0'));
+        write(std::as_bytes(std::span(text)));
+        if (text.size() == rest.size()) break;
+        rest.remove_prefix(text.size() + 1);
       }
       put('\0', '\0');
     } else if constexpr (kinds::Duration<Key>) {
@@ -171,6 +178,12 @@ class Encoder final : public StateWriter {
                     "tuple or optional of keys.");
     }
   }
+  /// Unlike write(), it is small enough to be inlined, and then takes one store.
+  void write_number(std::span<const std::byte> bytes) {
+    if (room_.size() < bytes.size()) return write(bytes);
+    std::memcpy(room_.data(), bytes.data(), bytes.size());
+    room_ = room_.subspan(bytes.size());
+  }
   std::string_view written() const {
     const std::byte* const first = long_.empty() ? short_.data() : long_.data();
     return {reinterpret_cast<const char*>(first), static_cast<std::size_t>(room_.data() - first)};
@@ -186,9 +199,10 @@ class Encoder final : public StateWriter {
   std::vector<std::byte> long_;
 };
 
-class Decoder final : public StateReader {
+/// Reads what Encoder::key() wrote. Missing bytes read as zeros.
+class KeyDecoder {
  public:
-  explicit Decoder(std::string_view bytes) : StateReader(bytes.size()), bytes_(bytes) {}
+  explicit KeyDecoder(std::string_view bytes) : rest_(bytes) {}
 
   template <typename Key>
   void get_key(Key& part) {
@@ -197,12 +211,13 @@ class Decoder final : public StateReader {
       get_key(number);
       part = static_cast<Key>(number);
     } else if constexpr (std::is_integral_v<Key>) {
-      std::uint64_t bits = 0;
-      read(std::as_writable_bytes(std::span(&bits, 1)).last(sizeof(Key)));
-      part = static_cast<Key>(__builtin_bswap64(bits) ^ kSignBit<Key>);
+      part = static_cast<Key>(take<sizeof(Key)>() ^ kSignBit<Key>);
     } else if constexpr (std::is_same_v<Key, std::string>) {
-      for (char each = get<char>(); each != '\0' || get<char>() != '\0'; each = get<char>()) {
-        part.push_back(each);
+      for (;; part.push_back('\0')) {
+        const std::string_view text = rest_.substr(0, rest_.find('\0'));
+        part.append(text);
+        rest_.remove_prefix(text.size());
+        if (take<2>() == 0) break;
       }
     } else if constexpr (kinds::Duration<Key>) {
       typename Key::rep count{};
@@ -213,11 +228,36 @@ class Decoder final : public StateReader {
       get_key(since_epoch);
       part = Key(since_epoch);
     } else if constexpr (kinds::Optional<Key>) {
-      if (get<bool>()) get_key(part.emplace());
+      if (take<1>() != 0) get_key(part.emplace());
     } else {
       std::apply([this](auto&... each) { (this->get_key(each), ...); }, part);
     }
   }
+  bool has_read_exactly_all() const { return rest_.empty() && !was_too_short_; }
+
+ private:
+  /// Reads a big-endian number.
+  template <std::size_t kBytes>
+  std::uint64_t take() {
+    if (rest_.size() < kBytes) {
+      was_too_short_ = true;
+      return 0;
+    }
+    std::uint64_t bits = 0;
+    std::memcpy(std::as_writable_bytes(std::span(&bits, 1)).last(kBytes).data(), rest_.data(),
+                kBytes);
+    rest_.remove_prefix(kBytes);
+    return __builtin_bswap64(bits);
+  }
+
+  std::string_view rest_;
+  bool was_too_short_ = false;
+};
+
+class ValueDecoder final : public StateReader {
+ public:
+  explicit ValueDecoder(std::string_view bytes) : StateReader(bytes.size()), bytes_(bytes) {}
+
   bool has_read_exactly_all() const { return !more() && status().ok(); }
 
  private:
@@ -228,7 +268,7 @@ class Decoder final : public StateReader {
 
 template <typename Key>
 Key decode_key(const ByteMap& map, std::string_view bytes) {
-  Decoder decoder(bytes);
+  KeyDecoder decoder(bytes);
   Key key{};
   decoder.get_key(key);
   if (!decoder.has_read_exactly_all()) map.fail("has a key that was stored with another type");
@@ -237,7 +277,13 @@ Key decode_key(const ByteMap& map, std::string_view bytes) {
 
 template <typename Value>
 Value decode_value(const ByteMap& map, std::string_view bytes) {
-  Decoder decoder(bytes);
+  if constexpr (std::is_integral_v<Value> && !std::is_same_v<Value, bool>) {
+    if (Value number = 0; bytes.size() == sizeof(number)) {
+      std::memcpy(&number, bytes.data(), sizeof(number));
+      return number;
+    }
+  }
+  ValueDecoder decoder(bytes);
   auto value = decoder.get<Value>();
   if (!decoder.has_read_exactly_all()) map.fail("has a value that was stored with another type");
   return value;

@@ -117,11 +117,13 @@ std::uint64_t ByteMap::size() const { return map_->items.size(); }
 std::uint64_t ByteMap::changes() const { return map_->changes; }
 
 inline void ByteMap::check_shape() const {
-  if (map_->checked_shape != shape_ && !map_->items.empty()) compare_shapes();
+  if (map_->checked_shape == shape_ || map_->items.empty()) return;
+  CHECK(shape_ != nullptr);
+  if (!map_->catalog.certainly_lists(map_->name, *shape_)) compare_shapes();
+  map_->checked_shape = shape_;
 }
 
 void ByteMap::compare_shapes() const {
-  CHECK(shape_ != nullptr);
   const std::optional<std::string_view> stored = map_->catalog.shape_of(map_->name);
   if (stored && *stored != *shape_) {
     const bool has_same_key = stored->starts_with(shape_->substr(0, shape_->find(':') + 1));
@@ -130,18 +132,18 @@ void ByteMap::compare_shapes() const {
     text.append(">, and is used as <").append(*shape_);
     fail(text.append(">. Keep its types, or move the entries to a new map").c_str());
   }
-  map_->checked_shape = shape_;
 }
 
 ByteMap::Place ByteMap::search(std::string_view key) const {
   check_shape();
-  const kv::Position position = map_->items.search(key);
+  const kv::Position position = map_->search(key);
   return {position.rank, position.found};
 }
 
 ByteMap::Entry ByteMap::at(std::uint64_t rank) const {
   check_shape();
   const kv::Item item = map_->items.at(rank);
+  map_->last_read = rank;
   return {item.key, item.value};
 }
 
@@ -156,10 +158,15 @@ bool ByteMap::put(std::string_view key, std::string_view value) {
     map_->checked_shape = shape_;
   }
   const std::uint64_t before = map_->items.weight();
-  const bool is_new = map_->items.put(key, value);
+  const kv::Position position = map_->search(key);
+  if (position.found) {
+    map_->items.replace(position.rank, {key, value});
+  } else {
+    map_->items.insert(position.rank, {key, value});
+  }
   ++map_->changes;
   invocation.map_growth += invocation.note_growth(before, map_->items.weight());
-  return is_new;
+  return !position.found;
 }
 
 bool ByteMap::erase(std::string_view key) {
@@ -167,11 +174,13 @@ bool ByteMap::erase(std::string_view key) {
   invocation.require_write("erase()");
   check_shape();
   const std::uint64_t before = map_->items.weight();
-  const bool was_present = map_->items.remove(key);
-  if (was_present && map_->items.empty()) map_->catalog.remove(map_->name);
+  const kv::Position position = map_->search(key);
+  if (!position.found) return false;
+  map_->items.erase(position.rank);
+  if (map_->items.empty()) map_->catalog.remove(map_->name);
   ++map_->changes;
   invocation.map_growth += invocation.note_growth(before, map_->items.weight());
-  return was_present;
+  return true;
 }
 
 void ByteMap::clear() {

@@ -7,6 +7,7 @@
 #include <functional>
 #include <map>
 #include <random>
+#include <set>
 #include <sstream>
 
 #include "services/entity/entity_counters.h"
@@ -26,6 +27,7 @@ namespace annulus::statemachine::entity {
 namespace {
 
 using enum CommandStatus;
+using namespace std::string_literals;
 using Context = EntityService::Context;
 using Texts = std::vector<std::string>;
 
@@ -218,6 +220,36 @@ TEST_F(EntityTest, AMapBehavesLikeStdMap) {
     }
   };
   for (int i = 0; i < 2'000 && !HasFailure(); ++i) ASSERT_EQ(run("a: custom 0").status, kOk);
+}
+
+TEST_F(EntityTest, TheEntryThatWasReadLastIsNotTakenForAnother) {
+  service_->custom = [](Context& c) {
+    auto map = c.map<std::string, int>("names");
+    for (const char* const key : {"a", "ab", "b"}) map.put(key, 1);
+    EXPECT_EQ(map.find("ab"), 1);
+    EXPECT_TRUE(map.put("aa", 2));
+    EXPECT_EQ(map.find("b"), 1);
+    EXPECT_FALSE(map.put("b", 3));
+    EXPECT_EQ(map.find("b"), 3);
+    map.clear();
+    EXPECT_FALSE(map.erase("b"));
+  };
+  EXPECT_EQ(run("a: custom 0").status, kOk);
+}
+
+TEST(EncodedKey, IsStoredAndIsReadOnlyIfItIsWhole) {
+  using Key = std::tuple<std::string, std::optional<std::int16_t>, std::string>;
+  const Key key{"\0a\0"s, -2, std::string(200, 'k')};
+  const std::string bytes(Encoder().key(key));
+  EXPECT_EQ(bytes, "\0\1a\0\1\0\0\1\x7f\xfe"s + std::string(200, 'k') + "\0\0"s);
+  const std::string longer = bytes + 'x';
+  for (std::size_t size = 0; size <= longer.size(); ++size) {
+    KeyDecoder decoder(std::string_view(longer).substr(0, size));
+    Key decoded;
+    decoder.get_key(decoded);
+    EXPECT_TRUE(size != bytes.size() || decoded == key);
+    EXPECT_EQ(decoder.has_read_exactly_all(), size == bytes.size());
+  }
 }
 
 TEST_F(EntityTest, AnIteratorSurvivesChanges) {
@@ -488,6 +520,37 @@ TEST_F(EntityTest, WhatIsTooLargeChangesNothing) {
     for (int i = 0;; ++i) c.map<int, int>(std::to_string(i)).put(0, 0);
   };
   expect_error("a: custom 0", kTooLarge, "more than 256 maps");
+}
+
+// Only a worker that need not check the memory limit may commit without undo records.
+TEST_F(EntityTest, AWorkerUndoesEveryCommandThatGrowsTooMuch) {
+  ServiceHarness harness;
+  const std::string name(EntityService::kNameBytesMax, 'n');
+  const auto expect_same_as_sequential = [&](const std::string& body) {
+    const auto engine = make();
+    harness.run(*engine, tick_request(1'000));
+    engine_ = make();
+    tick(1'000);
+    for (const std::string& each : {"a: map 5000"s, "a: map 6000"s}) {
+      harness.run(*engine, each);
+      run(each);
+    }
+    const Answer answer = harness.run_owned(*engine, 0, {body})[0];
+    EXPECT_EQ(answer, run(body));
+    EXPECT_EQ(hashes(*engine), hashes(*engine_));
+    return answer.status;
+  };
+  std::uint32_t bytes = 0;
+  service_->custom = [&](Context& c) {
+    for (const char last : {'x', 'y', 'z'}) c.map<int, int>(name.substr(1) + last).put(1, 1);
+    c.map<int, std::string>(name).put(1, std::string(bytes, 'v'));
+  };
+  for (const std::string& body :
+       {name + ": id 0 timer 1 emit 1 custom 0", "a: delete 0 custom 0"s}) {
+    std::set<CommandStatus> statuses;
+    for (bytes = 0; bytes < 22'000; bytes += 400) statuses.insert(expect_same_as_sequential(body));
+    EXPECT_EQ(statuses, (std::set{kOk, kTooLarge}));
+  }
 }
 
 TEST_F(EntityTest, MalformedRequestsChangeNothing) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <cstdio>
+#include <utility>
 
 #include "services/kv/kv_key_space.h"
 #include "statemachine/batch/timer_flags.h"
@@ -158,8 +159,8 @@ EntityExecutor::Reply EntityExecutor::invoke_atomically(OpenEntities entities,
   invocation_.item_growth = invocation_.map_growth = 0;
   invocation_savepoint_.begin();
   Reply reply = invoke(entities, call);
-  // A collection changes its pages in place, and gives the undo log its inverse when it commits.
-  for (const auto& entity : entities) entity->commit();
+  const std::int64_t allowed = std::min(growth_max, accepted_growth_max_ - accepted_growth_);
+  commit(entities, reply.status == CommandStatus::kOk, allowed - (owner_.weight - weight_before));
   const std::int64_t growth = owner_.weight - weight_before;
   if (reply.status == CommandStatus::kOk && growth > growth_max) {
     reply = {CommandStatus::kTooLarge, invocation_.describe_growth()};
@@ -184,6 +185,19 @@ EntityExecutor::Reply EntityExecutor::invoke_atomically(OpenEntities entities,
   return reply;
 }
 
+/// A collection changes its pages in place, and gives the undo log its inverse when it commits.
+/// That is left out if nothing can take the changes back any more.
+void EntityExecutor::commit(OpenEntities entities, bool has_succeeded, std::int64_t growth_left) {
+  std::int64_t growth_max = invocation_.item_growth;
+  for (const auto& entity : entities) growth_max += entity->commit_overhead_max();
+  const bool is_final = has_succeeded && !may_be_undone_ && growth_max <= growth_left;
+  const std::int64_t weight_before = owner_.weight;
+  kv::UndoLog* const undo = std::exchange(owner_.undo, is_final ? nullptr : owner_.undo);
+  for (const auto& entity : entities) entity->commit();
+  owner_.undo = undo;
+  CHECK(!is_final || owner_.weight - weight_before <= growth_left);
+}
+
 EntityExecutor::Reply EntityExecutor::read(const EntityCommand& command) {
   const OpenEntities entities = open(command.entities());
   Reply reply = invoke(entities, [&](OpenEntity& entity) {
@@ -198,6 +212,7 @@ EntityExecutor::Reply EntityExecutor::read(const EntityCommand& command) {
 EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const MemoryUse* memory) {
   const Route& route = command.route();
   const std::int64_t weight_before = owner_.weight;
+  may_be_undone_ = memory != nullptr || undo_.records() != nullptr;
   timers_run_ = 0;
   accepted_growth_ = 0;
   accepted_growth_max_ = kTimerGrowthBytes + EntityService::kGrowthBytesMax +

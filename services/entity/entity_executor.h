@@ -74,6 +74,7 @@ class alignas(64) EntityExecutor {
   Reply invoke(OpenEntities entities, const Call& call);
   template <typename Call>
   Reply invoke_atomically(OpenEntities entities, std::int64_t growth_max, const Call& call);
+  void commit(OpenEntities entities, bool has_succeeded, std::int64_t growth_left);
   void settle_counts();
   bool is_replaying() const { return replies_->instance() == 0; }
 
@@ -94,6 +95,7 @@ class alignas(64) EntityExecutor {
   const Replies* replies_ = nullptr;
   const CommandHeader* header_ = nullptr;
   bool has_changed_offset_ = false;
+  bool may_be_undone_ = false;  // as a whole, for lack of memory or with its inverse
   std::uint32_t timers_run_ = 0;
   std::int64_t accepted_growth_ = 0;
   std::int64_t accepted_growth_max_ = 0;

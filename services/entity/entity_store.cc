@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "dataplane/copy_range.h"
 #include "services/kv/kv_key_space.h"
 #include "statemachine/batch/timer_flags.h"
 
@@ -28,22 +29,19 @@ std::array<ClassTag, kv::kKeyClasses> find_class_tags() {
 
 }  // namespace
 
-EntityStore::Key EntityStore::make_key(const EntityName& entity, Part part,
-                                       std::string_view map_name) {
+void EntityStore::make_key(Key& key, const EntityName& entity, Part part,
+                           std::string_view map_name) const {
   static const std::array<ClassTag, kv::kKeyClasses> kTags = find_class_tags();
   CHECK(entity.text.size() <= UINT8_MAX && map_name.size() <= UINT8_MAX);
-  std::memcpy(key_.data(), &kTags[entity.key_class], sizeof(ClassTag));
-  char* end = &key_[sizeof(ClassTag)];
-  *end++ = static_cast<char>(part);
-  *end++ = static_cast<char>(entity.text.size());
-  end = std::copy(entity.text.begin(), entity.text.end(), end);
-  end = std::copy(map_name.begin(), map_name.end(), end);
-  const kv::Bytes key = kv::as_bytes(std::string_view(key_.data(), end));
+  std::memcpy(key.memory.data(), &kTags[entity.key_class], sizeof(ClassTag));
+  std::byte* end = &key.memory[sizeof(ClassTag)];
+  *end++ = static_cast<std::byte>(part);
+  *end++ = static_cast<std::byte>(entity.text.size());
+  end = copy_range(kv::as_bytes(map_name), copy_range(kv::as_bytes(entity.text), end));
+  key.size = static_cast<std::size_t>(end - key.memory.data());
   // The class is known, so the tag need not be found and hashed.
-  const std::uint64_t hash =
-      std::uint64_t{entity.key_class} << 56U | kv::KvTable::hash_of(key) << 8U >> 8U;
-  DCHECK(hash == table_.place_hash(key));
-  return {key, hash};
+  key.hash = std::uint64_t{entity.key_class} << 56U | kv::KvTable::hash_of(key.bytes()) << 8U >> 8U;
+  DCHECK(key.hash == table_.place_hash(key.bytes()));
 }
 
 bool EntityStore::tick(std::uint32_t key_class, std::uint64_t time_ms, std::uint8_t flags) {
@@ -64,10 +62,10 @@ bool EntityStore::tick(std::uint32_t key_class, std::uint64_t time_ms, std::uint
 /// To a collection, the type only says whether its items are in a sequence or sorted by key.
 void EntityStore::open(kv::Collection& collection, const EntityName& entity, Part part,
                        std::string_view map_name) {
-  const Key key = make_key(entity, part, map_name);
-  collection.open(table_, owner_, kv::as_text(key.bytes), key.hash,
+  make_key(key_, entity, part, map_name);
+  collection.open(table_, owner_, kv::as_text(key_.bytes()), key_.hash,
                   part == Part::kEvents ? kv::KvType::kList : kv::KvType::kSortedSet,
-                  table_.find(table_.locate(key.hash), key.bytes));
+                  table_.find(table_.locate(key_.hash), key_.bytes()));
 }
 
 void EntityStore::for_each_map(
@@ -83,21 +81,19 @@ void EntityStore::for_each_map(
   }
 }
 
-EntityRecord EntityStore::load_record(const EntityName& entity) {
-  const Key key = make_key(entity, Part::kRecord);
-  const kv::KvEntry* const entry = table_.find(table_.locate(key.hash), key.bytes);
+EntityRecord EntityStore::load_record(const Key& key) {
+  const kv::KvEntry* const entry = table_.find(table_.locate(key.hash), key.bytes());
   if (entry == nullptr) return {};
   CHECK(entry->tail_bytes == sizeof(EntityRecord));
   return *reinterpret_cast<const EntityRecord*>(entry->tail());
 }
 
-void EntityStore::store_record(const EntityName& entity, const EntityRecord& record) {
-  const Key key = make_key(entity, Part::kRecord);
+void EntityStore::store_record(const Key& key, const EntityRecord& record) {
   if (const EntityRecord empty; std::memcmp(&record, &empty, sizeof record) == 0) {
-    table_.remove(owner_, table_.locate(key.hash), key.bytes);
+    table_.remove(owner_, table_.locate(key.hash), key.bytes());
     return;
   }
-  CHECK(table_.store(owner_, table_.locate(key.hash), key.bytes, kv::object_bytes(record)));
+  CHECK(table_.store(owner_, table_.locate(key.hash), key.bytes(), kv::object_bytes(record)));
 }
 
 }  // namespace annulus::statemachine::entity

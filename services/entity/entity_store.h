@@ -43,6 +43,17 @@ struct EntityRecord {
 
 class EntityStore {
  public:
+  struct Key {
+    /// The tag, the part, the length of the entity's name, and both names.
+    static constexpr std::size_t kBytesMax = 5 + 1 + 1 + 2 * UINT8_MAX;
+
+    kv::Bytes bytes() const { return kv::Bytes(memory).first(size); }
+
+    std::uint64_t hash = 0;
+    std::size_t size = 0;
+    std::array<std::byte, kBytesMax> memory{};
+  };
+
   EntityStore(kv::KvTable& table, kv::KvTable::Owner& owner) : table_(table), owner_(owner) {}
 
   /// Timers count on the ordered clock, which a correction of the time does not move.
@@ -59,8 +70,10 @@ class EntityStore {
   bool tick(std::uint32_t key_class, std::uint64_t time_ms, std::uint8_t flags);
   void open(kv::Collection& collection, const EntityName& entity, Part part,
             std::string_view map_name = {});
-  EntityRecord load_record(const EntityName& entity);
-  void store_record(const EntityName& entity, const EntityRecord& record);
+  void make_key(Key& key, const EntityName& entity, Part part,
+                std::string_view map_name = {}) const;
+  EntityRecord load_record(const Key& key);
+  void store_record(const Key& key, const EntityRecord& record);
 
   std::uint16_t feature_level() const { return owner_.feature_level; }
   const ContentHash& hash_of_class(std::uint32_t key_class) const {
@@ -71,16 +84,9 @@ class EntityStore {
                     const std::function<void(const EntityName&, std::string_view)>& visit) const;
 
  private:
-  struct Key {
-    kv::Bytes bytes;  // They are valid until the next key is made.
-    std::uint64_t hash;
-  };
-
-  Key make_key(const EntityName& entity, Part part, std::string_view map_name = {});
-
   kv::KvTable& table_;
   kv::KvTable::Owner& owner_;
-  std::array<char, kv::kKeyBytesMax> key_{};
+  Key key_;
 };
 
 }  // namespace annulus::statemachine::entity

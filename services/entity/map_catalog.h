@@ -25,6 +25,10 @@ class MapCatalog {
   std::optional<std::string_view> shape_of(std::string_view map_name) {
     return shapes().find(map_name);
   }
+  /// It may return false for a large catalog, whatever that lists.
+  bool certainly_lists(std::string_view map_name, std::string_view shape) {
+    return shapes().has_packed({map_name, shape});
+  }
   void add(std::string_view map_name, std::string_view shape);
   /// The map, which need not be listed, has lost its last entry.
   void remove(std::string_view map_name);

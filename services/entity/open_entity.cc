@@ -11,6 +11,15 @@ void OpenMap::open(EntityStore& store, const EntityName& entity, std::string_vie
   name = items.stored_key();
   name.remove_prefix(name.size() - map_name.size());
   checked_shape = nullptr;
+  last_read.reset();
+}
+
+kv::Position OpenMap::search(std::string_view key) {
+  const std::optional<std::uint64_t> guess = std::exchange(last_read, std::nullopt);
+  if (guess && *guess < items.size() && items.key_at(*guess, key.size() + 1) == key) {
+    return {*guess, true};
+  }
+  return items.search(key);
 }
 
 void OpenMap::clear() {
@@ -30,8 +39,20 @@ void OpenEntity::commit() {
     if (!are_timers_postponed() || !is_due(first_ms)) record_.first_timer_ms = first_ms;
     timers_.commit();
   }
-  if (std::memcmp(&record_, &accepted_, sizeof record_) != 0) store_.store_record(name_, record_);
+  if (std::memcmp(&record_, &accepted_, sizeof record_) != 0)
+    store_.store_record(record_key_, record_);
   close();
+}
+
+std::int64_t OpenEntity::commit_overhead_max() const {
+  // The record, the events and the two collections of timers have an entry each, as a map has.
+  const std::size_t entries = maps_open_ + 4;
+  // An entry is rounded up to whole granules, and the size of its items is not known here.
+  constexpr std::size_t kHeadBytesMax =
+      std::max(sizeof(EntityRecord), sizeof(kv::TreeHead) + kv::KvEntry::kExtensionBytes);
+  constexpr std::size_t kEntryWeightMax =
+      kv::entry_weight(EntityStore::Key::kBytesMax, kHeadBytesMax) + kGranuleBytes;
+  return static_cast<std::int64_t>(entries * kEntryWeightMax + erased_weight_);
 }
 
 void OpenEntity::accept(ClassTimers& class_timers) {
@@ -48,6 +69,7 @@ void OpenEntity::erase() {
     const auto is_same = [&map_name](const auto& each) { return each->name == map_name; };
     if (std::ranges::any_of(in_use, is_same)) continue;
     other.open(store_, name_, map_name);
+    erased_weight_ += other.items.weight();
     other.clear();
     other.items.commit();
   }

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string_view>
 #include <vector>
 
@@ -21,6 +22,8 @@ struct OpenMap {
       : invocation(its_invocation), catalog(its_catalog) {}
 
   void open(EntityStore& store, const EntityName& entity, std::string_view map_name);
+  /// An entry is often changed right after it was read, so this tries that entry first.
+  kv::Position search(std::string_view key);
   void clear();
 
   Invocation& invocation;
@@ -28,6 +31,7 @@ struct OpenMap {
   const std::string* checked_shape = nullptr;  // The entries may be used with this shape.
   std::string_view name;                       // It lies in the collection's key.
   std::uint64_t changes = 0;
+  std::optional<std::uint64_t> last_read;  // The rank is only a guess.
   kv::Collection items;
 };
 
@@ -39,11 +43,14 @@ class OpenEntity {
   /// Begins to work on an entity as the table has it. The name must stay valid.
   void open(const EntityName& name) {
     name_ = name;
-    record_ = accepted_ = store_.load_record(name);
+    store_.make_key(record_key_, name, Part::kRecord);
+    record_ = accepted_ = store_.load_record(record_key_);
   }
   /// Writes all changes to the table, and closes the collections. Then call accept(), or have the
   /// undo log take the changes back and call reject().
   void commit();
+  /// Returns a bound on what commit() adds to the state beyond Invocation::item_growth.
+  std::int64_t commit_overhead_max() const;
   void accept(ClassTimers& class_timers);
   void reject() { record_ = accepted_; }
   /// Lets writes go ahead of the due timers, for which a full service has no room.
@@ -52,6 +59,7 @@ class OpenEntity {
   /// Closes the collections after a read.
   void close() {
     maps_open_ = 0;
+    erased_weight_ = 0;
     are_timers_open_ = are_events_open_ = false;
     catalog_.close();
     invocation_.kept_alive.clear();
@@ -88,10 +96,13 @@ class OpenEntity {
   EntityService::Context context_{*this};
   EntityName name_;
   MapCatalog catalog_;
+  EntityStore::Key record_key_;
   EntityRecord record_;
   EntityRecord accepted_;  // the record before the current invocation
   std::vector<std::unique_ptr<OpenMap>> maps_;
   std::size_t maps_open_ = 0;
+  /// Invocation::item_growth includes the removal of these items, but erase() has committed it.
+  std::uint64_t erased_weight_ = 0;
   bool are_timers_open_ = false;
   bool are_events_open_ = false;
   TimerQueue timers_;

@@ -33,18 +33,22 @@ TimerQueue::Timer TimerQueue::first() const {
 }
 
 void TimerQueue::set(const Timer& timer) {
-  cancel(timer.id);
-  by_id_.put(Encoder().key(timer.id), Encoder().key(timer.time_ms));
+  const kv::Position position = by_id_.search(Encoder().key(timer.id));
+  if (position.found) erase(position.rank, timer.id);
+  by_id_.insert(position.rank, {Encoder().key(timer.id), Encoder().key(timer.time_ms)});
   by_time_.put(Encoder().key(std::pair(timer.time_ms, timer.id)), "");
 }
 
 bool TimerQueue::cancel(std::uint64_t id) {
   const kv::Position position = by_id_.search(Encoder().key(id));
-  if (!position.found) return false;
-  const std::uint64_t time_ms = number_in(by_id_.at(position.rank).value);
-  by_id_.erase(position.rank);
+  if (position.found) erase(position.rank, id);
+  return position.found;
+}
+
+void TimerQueue::erase(std::uint64_t rank_by_id, std::uint64_t id) {
+  const std::uint64_t time_ms = number_in(by_id_.at(rank_by_id).value);
+  by_id_.erase(rank_by_id);
   CHECK(by_time_.remove(Encoder().key(std::pair(time_ms, id))));
-  return true;
 }
 
 void TimerQueue::clear() {

@@ -26,6 +26,8 @@ class TimerQueue {
   void clear();
 
  private:
+  void erase(std::uint64_t rank_by_id, std::uint64_t id);
+
   kv::Collection by_time_;  // The keys are the time and the id, and the values are empty.
   kv::Collection by_id_;    // It maps the id to the time.
 };
