@@ -1,4 +1,4 @@
-#include "dataplane/transport_stage.h"
+#include "dataplane/offload/transport_stage.h"
 
 #include <gtest/gtest.h>
 
