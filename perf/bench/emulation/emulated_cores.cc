@@ -13,6 +13,10 @@ namespace {
 /// still has turns, after pauses that double between these bounds.
 constexpr Nanos kIdlePauseMin = kMicrosecond;
 constexpr Nanos kIdlePauseMax = 100 * kMicrosecond;
+/// The turns of idle cores evict from the one real cache what the busy ones need. So a core that
+/// has had no work for kLongIdle notices the work of others only after kLongIdlePause.
+constexpr Nanos kLongIdle = 2 * kMillisecond;
+constexpr Nanos kLongIdlePause = 20 * kMicrosecond;
 
 }  // namespace
 
@@ -20,16 +24,17 @@ void EmulatedCores::add_core(std::uint32_t machine, std::vector<dataplane::Stage
   if (machines_.size() <= machine) machines_.resize(machine + 1);
   std::vector<std::uint32_t>& members = machines_[machine];
   CHECK(members.size() < kCoresOfMachineMax);
-  cores_.push_back({std::move(stages), machine, std::uint64_t{1} << members.size(), now_, now_});
+  cores_.push_back(
+      {std::move(stages), machine, std::uint64_t{1} << members.size(), now_, now_, 0, now_});
   members.push_back(static_cast<std::uint32_t>(due_.size()));
   due_.push_back(now_);
 }
 
 void EmulatedCores::run_for(Nanos duration) {
   const Nanos until = now_ + duration;
+  find_earliest();
   while (true) {
-    const auto earliest = std::ranges::min_element(due_);
-    const Nanos turn_at = std::min(*earliest, until);
+    const Nanos turn_at = std::min(due_[earliest_], until);
     if (!events_.empty() && events_.top().at <= turn_at) {
       const Event event = events_.top();
       events_.pop();
@@ -41,8 +46,16 @@ void EmulatedCores::run_for(Nanos duration) {
     CHECK(turn_at >= now_);
     now_ = turn_at;
     if (turn_at == until) return;
-    run_turn(static_cast<std::uint32_t>(earliest - due_.begin()));
+    run_turn(earliest_);
+    find_earliest();
   }
+}
+
+/// Two passes are faster than one, because the first has no branch.
+void EmulatedCores::find_earliest() {
+  Nanos least = kNever;
+  for (const Nanos at : due_) least = at < least ? at : least;
+  earliest_ = static_cast<std::uint32_t>(std::ranges::find(due_, least) - due_.begin());
 }
 
 void EmulatedCores::run_turn(std::uint32_t index) {
@@ -71,6 +84,7 @@ void EmulatedCores::run_turn(std::uint32_t index) {
   core.event_at = std::max(deadline, core.free_at);
   core.pause = std::clamp(2 * core.pause, kIdlePauseMin, kIdlePauseMax);
   due_[index] = std::min(core.event_at, core.free_at + core.pause);
+  if (has_worked) core.worked_at = now_;
   if (has_worked || has_input_) wake_after_work(core.machine, core.free_at);
 }
 
@@ -79,7 +93,9 @@ void EmulatedCores::wake_after_work(std::uint32_t machine, Nanos at) {
   for (const std::uint32_t index : machines_[machine]) {
     Core& core = cores_[index];
     core.pause = 0;
-    due_[index] = core.event_at = std::min(core.event_at, std::max(at, core.free_at));
+    const bool is_long_idle = core.free_at - core.worked_at > kLongIdle;
+    const Nanos ready_at = core.free_at + (is_long_idle ? kLongIdlePause : 0);
+    due_[index] = core.event_at = std::min(core.event_at, std::max(at, ready_at));
   }
 }
 
@@ -89,6 +105,7 @@ void EmulatedCores::wake(const Pollers& pollers) {
     Core& core = cores_[index];
     core.event_at = std::min(core.event_at, std::max(now_, core.free_at));
     due_[index] = std::min(due_[index], core.event_at);
+    if (due_[index] < due_[earliest_]) earliest_ = index;
   }
 }
 

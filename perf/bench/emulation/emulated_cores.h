@@ -67,6 +67,7 @@ class EmulatedCores final : public CoreRunner {
     Nanos free_at = 0;      // the end of its last turn
     Nanos event_at = 0;     // It does not include the turn after a pause.
     Nanos pause = 0;
+    Nanos worked_at = 0;
   };
   struct Event {
     Nanos at = 0;
@@ -80,6 +81,7 @@ class EmulatedCores final : public CoreRunner {
     }
   };
 
+  void find_earliest();
   void run_turn(std::uint32_t index);
   void wake_after_work(std::uint32_t machine, Nanos at);
 
@@ -87,6 +89,7 @@ class EmulatedCores final : public CoreRunner {
   const double cycles_per_nano_ = dataplane::TscClock::cycles_per_nano();
   std::vector<Core> cores_;
   std::vector<Nanos> due_;                            // the next turn of each core
+  std::uint32_t earliest_ = 0;                        // the core whose turn is next
   std::vector<std::vector<std::uint32_t>> machines_;  // indices of cores
   std::priority_queue<Event, std::vector<Event>, std::greater<>> events_;
   std::uint64_t events_scheduled_ = 0;
