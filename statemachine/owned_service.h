@@ -100,6 +100,12 @@ class OwnedService : public Service {
   /// Answers such a command as execute() would. `parts`: by class, ascending. Pure.
   virtual void merge(const Command& /*command*/, std::span<const PartAnswer> /*parts*/,
                      Replies& /*replies*/) const {}
+  /// For such a command that only reads: whether no later part can change what merge() answers, as
+  /// when this one has reached a limit. Later parts may then be left out. If this is the first
+  /// part, it is the answer. Pure.
+  virtual bool ends_answer(const Command& /*command*/, const PartAnswer& /*part*/) const {
+    return false;
+  }
 
   // A worker may execute a command before it is decided, and take it back. The parts of an atomic
   // group with make_all_or_nothing() are taken back in the same way if its reply is too large.

@@ -44,7 +44,8 @@ struct ReplyFrame {
   Endpoint to;
   Reply message;
   dataplane::Slice payload;
-  Instance stale{};  // not 0: a StaleReply, as of this instance
+  std::uint64_t payload_hash = 0;  // With 0 the network stage computes it.
+  Instance stale{};                // not 0: a StaleReply, as of this instance
   /// The other kinds are described in long_reply_messages.h.
   enum class Kind : std::uint8_t {
     kStream,

@@ -472,6 +472,7 @@ std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
                         : effects_.send_now(reply->to, MessageType::kStaleReply,
                                             StaleReply{reply->message, raw(reply->stale)});
     out.payload = std::move(reply->payload);
+    out.payload_hash = reply->payload_hash;
     rings_.replies.pop();
   }
   counters_[NodeCounter::kRepliesSent].add(sent);

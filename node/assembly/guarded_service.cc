@@ -227,6 +227,13 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
              Replies& replies) const override {
     guard_.merge(command, parts, replies);
   }
+  bool ends_answer(const Command& command, const statemachine::PartAnswer& part) const override {
+    if (part.status == CommandStatus::kFailed) return false;
+    bool is_last = false;
+    guard_.describe("ends_answer()",
+                    [&] { is_last = service_->owned()->ends_answer(command, part); });
+    return is_last;
+  }
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override {
     return guard_.make_inverse(owner, command, inverse);

@@ -401,6 +401,12 @@ void BtreeService::execute_part(std::uint32_t owner, const Command& command,
   run(owners_[owner], staged, replies);
 }
 
+bool BtreeService::ends_answer(const Command& command, const PartAnswer& part) const {
+  BtreeRequest request;
+  return decode(command.body, request) == CommandStatus::kOk && request.op == BtreeOp::kRange &&
+         RangeReply(part.bytes).more();
+}
+
 /// Each part had the room that all have together: where one was cut, so is the whole.
 void BtreeService::merge(const Command& command, std::span<const PartAnswer> parts,
                          Replies& replies) const {

@@ -40,6 +40,7 @@ class BtreeService final : public OwnedService, public MemoryLimit {
                     Replies& replies) override;
   void merge(const Command& command, std::span<const PartAnswer> parts,
              Replies& replies) const override;
+  bool ends_answer(const Command& command, const PartAnswer& part) const override;
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override;
   void apply_inverse(std::uint32_t owner, std::span<const std::byte> inverse) override;

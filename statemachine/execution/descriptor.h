@@ -89,6 +89,8 @@ struct SharedCommand {
   // Workers change these through std::atomic_ref; see Worker::meet().
   std::uint32_t arrived = 0;
   std::uint32_t parts_done = 0;
+  std::uint32_t last_needed_part = UINT32_MAX;  // See OwnedService::ends_answer().
+  bool is_answered = false;                     // Only the collector uses it.
 
   /// Whether this worker both executes and answers it alone.
   bool concerns_only(std::uint32_t worker) const {

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "statemachine/execution/descriptor_reader.h"
@@ -39,6 +40,13 @@ class Ownership {
   void sample(std::span<const IndexEntry> entries);
   /// Counts a guessed command that will probably run in `guessed`, and is answered from `home`.
   void sample_guess(ClassId guessed, ClassId home);
+  /// Counts a read of an interval of classes, which does most of its work in the first of them.
+  void sample_interval(ClassId first) {
+    add_sample(first);
+    ++intervals_;
+  }
+  /// How many intervals were sampled since the last call.
+  std::uint32_t take_intervals() { return std::exchange(intervals_, 0); }
   /// Plans new borders from the samples, and returns true if the busiest worker would be clearly
   /// less busy with them.
   bool plan_move();
@@ -67,6 +75,7 @@ class Ownership {
   std::uint32_t version_ = 1;
   std::uint32_t sample_at_ = 0;
   std::uint32_t guesses_ = 0;
+  std::uint32_t intervals_ = 0;
 };
 
 }  // namespace annulus::statemachine

@@ -107,7 +107,7 @@ void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, Reach& r
   shared.collector = context_.ownership.owner_of(reach.home);
   for (std::size_t i = 0; i < reach.parts.size(); ++i) {
     if (guess(i, shared, reach) || context_.options.workers == 1) continue;
-    shared.owners |= owners_of(reach.parts[i], routes_[i]);
+    shared.owners |= owners_of(reach.parts[i], routes_[i], is_read(*shared.header));
   }
   if (shared.owners == 0) shared.owners = std::uint64_t{1} << shared.collector;
   const auto owners = static_cast<std::uint32_t>(std::popcount(shared.owners));
@@ -161,13 +161,14 @@ void CommandPlacer::count_guess(Descriptor& descriptor, SharedCommand& shared) {
   descriptor.wait_cause = {shared.service, shared.command.body};
 }
 
-std::uint64_t CommandPlacer::owners_of(const AtomicCommand& part, const Route& route) {
-  const Ownership& ownership = context_.ownership;
+std::uint64_t CommandPlacer::owners_of(const AtomicCommand& part, const Route& route, bool reads) {
+  Ownership& ownership = context_.ownership;
   const std::uint64_t all =
       ownership.owners_of(part.service, {route.first_class, route.last_class});
   classes_.clear();
   if (std::has_single_bit(all) ||
       !router_.owned(part.service)->list_classes({nullptr, part.body}, classes_)) {
+    if (reads) ownership.sample_interval(class_id(part.service, route.first_class));
     return all;
   }
   return owners_of_listed(part.service);

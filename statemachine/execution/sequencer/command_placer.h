@@ -73,7 +73,7 @@ class CommandPlacer {
   bool guess(std::size_t part, SharedCommand& shared, Reach& reach);
   void count_guess(Descriptor& descriptor, SharedCommand& shared);
   std::uint64_t owners_of_listed(std::uint8_t service) const;
-  std::uint64_t owners_of(const AtomicCommand& part, const Route& route);
+  std::uint64_t owners_of(const AtomicCommand& part, const Route& route, bool reads);
 
   ExecutionContext& context_;
   WorkerCounters& counters_;

@@ -105,8 +105,8 @@ void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool 
   if (!moves_classes_) return;
   counters_[WorkerCounter::kSectionRuns].add(context_.options.workers);
   context_.ownership.sample(descriptor.entries);
-  // Every guessed command is a sample, so these give a reliable picture sooner.
-  batches_since_balance_ += 1 + guesses / 2;
+  // Every guessed command and every interval is a sample, so these give a reliable picture sooner.
+  batches_since_balance_ += 1 + (guesses + context_.ownership.take_intervals()) / 2;
   if (batches_since_balance_ < context_.options.batches_per_balance || has_move_) return;
   batches_since_balance_ = 0;
   has_move_ = context_.ownership.plan_move();

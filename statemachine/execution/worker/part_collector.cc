@@ -1,7 +1,9 @@
 #include "statemachine/execution/worker/part_collector.h"
 
 #include <algorithm>
+#include <bit>
 #include <string>
+#include <utility>
 
 namespace annulus::statemachine {
 namespace {
@@ -9,6 +11,14 @@ namespace {
 constexpr std::uint64_t kUnmergedBytesMax = 8U << 20U;
 /// Such a short part lies within its std::string, and takes no further memory.
 constexpr std::size_t kUncountedPartBytes = 15;
+
+/// Nothing is published through it: the collector reads it after all parts are done.
+void note_last_needed_part(SharedCommand& command, std::uint32_t number) {
+  const std::atomic_ref last(command.last_needed_part);
+  std::uint32_t seen = last.load(std::memory_order_relaxed);
+  while (number < seen && !last.compare_exchange_weak(seen, number, std::memory_order_relaxed)) {
+  }
+}
 
 }  // namespace
 
@@ -32,6 +42,30 @@ void PartCollector::add_part(Descriptor& descriptor, SharedCommand& command, std
   std::atomic_ref(command.parts_done).fetch_add(1, std::memory_order_release);
 }
 
+/// A worker never waits to learn whether its part is needed. One that is ahead of the earlier
+/// owners executes parts in vain, and so falls behind them, where it no longer does.
+void PartCollector::execute_part(Descriptor& descriptor, SharedCommand& command,
+                                 const KeyClasses& classes) {
+  const std::uint64_t earlier_owners = command.owners & ((std::uint64_t{1} << worker_) - 1);
+  const auto number = static_cast<std::uint32_t>(std::popcount(earlier_owners));
+  if (number > std::atomic_ref(command.last_needed_part).load(std::memory_order_relaxed)) {
+    std::atomic_ref(command.parts_done).fetch_add(1, std::memory_order_release);
+    return;
+  }
+  const bool reads = is_read(*command.header);
+  ServiceCaller& caller = executor_.caller();
+  Outcome outcome = caller.execute_part(command.service, command.command, classes, !reads);
+  if (reads && caller.ends_answer(command.service, command.command,
+                                  {classes, outcome.status, outcome.bytes})) {
+    note_last_needed_part(command, number);
+    if (number == 0 && command.collector == worker_) {
+      executor_.answer(command.index, *command.header, command.home, std::exchange(outcome, {}));
+      command.is_answered = true;
+    }
+  }
+  add_part(descriptor, command, number, classes, outcome);
+}
+
 bool PartCollector::expects(const CommandHeader& write) const {
   return std::ranges::any_of(expected_, [&write](const Expected& expected) {
     const CommandHeader& header = *expected.command->header;
@@ -51,17 +85,21 @@ bool PartCollector::collect() {
   return true;
 }
 
+Outcome PartCollector::merge(const SharedCommand& command, std::span<const Part> parts) {
+  if (!command.divided) return {parts[0].status, std::as_bytes(std::span{parts[0].bytes})};
+  answers_.clear();
+  for (std::size_t i = 0; i < parts.size() && i <= command.last_needed_part; ++i) {
+    answers_.push_back(
+        {parts[i].classes, parts[i].status, std::as_bytes(std::span{parts[i].bytes})});
+  }
+  return executor_.caller().merge(command.service, command.command, answers_);
+}
+
 void PartCollector::answer(Descriptor& descriptor, const SharedCommand& command) {
   const std::span parts = std::span{descriptor.parts}.subspan(command.first_part, command.parts);
-  Outcome outcome{parts[0].status, std::as_bytes(std::span{parts[0].bytes})};
-  if (command.divided) {
-    answers_.clear();
-    for (const Part& part : parts) {
-      answers_.push_back({part.classes, part.status, std::as_bytes(std::span{part.bytes})});
-    }
-    outcome = executor_.caller().merge(command.service, command.command, answers_);
+  if (!command.is_answered) {
+    executor_.answer(command.index, *command.header, command.home, merge(command, parts));
   }
-  executor_.answer(command.index, *command.header, command.home, outcome);
   for (Part& part : parts) {
     if (part.bytes.size() <= kUncountedPartBytes) continue;
     unmerged_[part.worker].bytes.fetch_sub(part.bytes.size(), std::memory_order_relaxed);

@@ -30,6 +30,9 @@ class PartCollector {
   /// `number` counts the command's parts by ascending class.
   void add_part(Descriptor& descriptor, SharedCommand& command, std::uint32_t number,
                 const KeyClasses& classes, Outcome outcome);
+  /// Does this worker's share of a divided command, for which it owns `classes`. The descriptor is
+  /// selected in the executor.
+  void execute_part(Descriptor& descriptor, SharedCommand& command, const KeyClasses& classes);
   static bool is_complete(SharedCommand& command) {
     // Pairs with add_part(), and with the executing owner of a meeting.
     return std::atomic_ref(command.parts_done).load(std::memory_order_acquire) == command.parts;
@@ -61,6 +64,7 @@ class PartCollector {
     SharedCommand* command;
   };
 
+  Outcome merge(const SharedCommand& command, std::span<const Part> parts);
   void answer(Descriptor& descriptor, const SharedCommand& command);
 
   Executor& executor_;

@@ -21,6 +21,10 @@ static_assert(consensus::kOfferBytesMax == kLongReplyBytesMax);
 /// Each reply of a batch may be a stream, and one of the batch before may still have been open.
 constexpr std::uint32_t kStreamsPendingMax = 2 * kCommandsPerBatchMax;
 
+/// A stream of several frames is hashed twice, and its client has to copy it. So a reply of this
+/// size begins a new stream rather than a second frame.
+constexpr std::uint32_t kUncutBytesLeast = 4'096;
+
 std::uint32_t first_entry_bytes(std::span<const std::byte> entries) {
   return std::uint32_t{sizeof(ReplyEntry)} +
          padded(reinterpret_cast<const ReplyEntry*>(entries.data())->bytes);
@@ -104,6 +108,7 @@ void ReplyWriter::add(std::uint32_t command, CommandStatus status, std::span<con
   }
   const auto bytes = static_cast<std::uint32_t>(reply.size());
   const std::uint32_t needed = std::uint32_t{sizeof(ReplyEntry)} + padded(bytes);
+  if (needed >= kUncutBytesLeast && written_ + needed > fragment_bytes_) end_stream();
   if (!make_room(needed)) return;
   std::byte* const place = arena_.at() + written_;
   const ReplyEntry entry{static_cast<std::uint16_t>(command), static_cast<std::uint8_t>(status),
@@ -246,6 +251,8 @@ bool ReplyWriter::push_fragments(Pending& pending) {
                                     offset, std::min(fragment.bytes, bytes - offset)),
         .stale = pending.frame.stale};
     frame.message.fragment = consensus::to_wire(fragment);
+    // The bytes are in this core's cache, and one learner sends for all workers.
+    frame.payload_hash = dataplane::hash_bytes(frame.payload.bytes());
     out_.push(std::move(frame));
     counters_[WorkerCounter::kReplyFrames].add();
   }

@@ -5,6 +5,7 @@
 
 #include "consensus/learner/local_replies.h"
 #include "consensus/wire/port.h"
+#include "dataplane/hash.h"
 #include "statemachine/client/reply_assembly.h"
 #include "tests/support/queue_device.h"
 
@@ -69,6 +70,22 @@ TEST_F(ReplyWriterTest, TheLearnerSendsToOtherClients) {
   reply(kRemote);
   EXPECT_EQ(rings_.size(), 1U);
   EXPECT_TRUE(client_.receive(0).empty());
+}
+
+TEST_F(ReplyWriterTest, LongRepliesShareFramesButAreNotCutAndComeWithTheirHash) {
+  ReplyWriter writer({.frame_bytes_max = 65'000}, rings_, 0, counters_);
+  writer.begin({.to = kRemote}, 0);
+  for (std::uint32_t i = 0; i < 7; ++i) {
+    writer.add(i, CommandStatus::kOk, std::vector<std::byte>(18'000, std::byte{7}));
+  }
+  writer.end_stream();
+  ASSERT_TRUE(writer.flush());
+  EXPECT_EQ(rings_.size(), 3U);
+  for (; rings_.front() != nullptr; rings_.pop()) {
+    const consensus::ReplyFrame& frame = *rings_.front();
+    EXPECT_EQ(frame.message.fragment.count, 1U);
+    EXPECT_EQ(frame.payload_hash, dataplane::hash_bytes(frame.payload.bytes()));
+  }
 }
 
 TEST_F(ReplyWriterTest, AReplicaThatMustNotAnswerDoesNotAnswerLocally) {

@@ -72,6 +72,9 @@ class ServiceCaller {
                                  const Attempt& held);
   Outcome execute_part(std::uint8_t service, const Command& command, const KeyClasses& classes,
                        bool records);
+  bool ends_answer(std::uint8_t service, const Command& command, const PartAnswer& part) const {
+    return context_.executing[service]->owned()->ends_answer(command, part);
+  }
   Outcome merge(std::uint8_t service, const Command& command, std::span<const PartAnswer> parts);
 
   /// Takes the memory of the last replies, if there is other memory to go on with.

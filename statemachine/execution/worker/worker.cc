@@ -334,10 +334,7 @@ bool Worker::take_part(Descriptor& descriptor, SharedCommand& command) {
     if (command.divided) {
       KeyClasses classes = owned_.classes(command.service);
       classes.last = std::min(classes.last, context_.services[command.service]->key_classes() - 1);
-      const auto number = static_cast<std::uint32_t>(std::popcount(command.owners & (bit_ - 1)));
-      collector_.add_part(descriptor, command, number, classes,
-                          executor_.caller().execute_part(command.service, command.command, classes,
-                                                          !is_read(*command.header)));
+      collector_.execute_part(descriptor, command, classes);
     } else if (!meet(descriptor, command)) {
       return false;
     }

@@ -1,6 +1,8 @@
 // Who waits for whom. There are four workers, and the last one is stalled.
 #include "statemachine/execution/worker/worker.h"
 
+#include "services/btree/btree_bodies.h"
+#include "services/btree/btree_classes.h"
 #include "tests/support/engine_fixture.h"
 
 namespace annulus::statemachine {
@@ -66,6 +68,57 @@ TEST_P(StalledWorkerTest, OthersGoOnPastATick) {
   EXPECT_FALSE(first_.has_answer(value));
   release();
   EXPECT_EQ(first_.answer(value).bytes, kv::integer(5'000));
+}
+
+class StalledRangeTest : public StalledWorkerTest {
+ protected:
+  /// Each worker has two entries.
+  StalledRangeTest() {
+    release();
+    for (std::uint32_t entry = 0; entry < 2 * (kStalled + 1); ++entry) {
+      decide({write(to_bytes(btree::insert_body(key_of_entry(entry), "value")), kBtree)});
+    }
+    first_.stalled = {kStalled};
+  }
+  static std::uint64_t key_of_entry(std::uint32_t entry) {
+    return btree::class_first(btree::kKeyClasses * (entry / 2 * 2 + 1) / 8) + entry % 2;
+  }
+  std::uint64_t decide_range(std::uint32_t limit) {
+    const std::string body = btree::range_body(key_of_entry(0), btree::kLastKey, limit);
+    return decide({{session_, 1, to_bytes(body), kBtree, kReadOnly}});
+  }
+  void expect_entries(std::uint64_t value, std::uint32_t count) {
+    btree::Entries expected;
+    for (std::uint32_t i = 0; i < count; ++i) expected.emplace_back(key_of_entry(i), "value");
+    EXPECT_EQ(btree::entries_of(first_.answer(value)), expected);
+    EXPECT_EQ(btree::RangeReply(btree::bytes(first_.answer(value).bytes)).more(), count < 8);
+  }
+};
+INSTANTIATE_TEST_SUITE_P(Indexed, StalledRangeTest, testing::Bool());
+
+TEST_P(StalledRangeTest, ARangeThatEndsInItsFirstPartWaitsForNoOtherWorker) {
+  const std::uint64_t executed = first_.count(WorkerCounter::kExecuted);
+  const auto value = decide_range(1);
+  ASSERT_TRUE(first_.has_answer(value));
+  expect_entries(value, 1);
+  release();
+  EXPECT_EQ(first_.count(WorkerCounter::kExecuted), executed + 1);
+}
+
+TEST_P(StalledRangeTest, ALongerRangeIsMergedFromItsParts) {
+  release();
+  for (std::uint32_t limit = 2; limit <= 8; ++limit) expect_entries(decide_range(limit), limit);
+}
+
+TEST_P(StalledRangeTest, RangesAloneMoveTheOwners) {
+  release();
+  std::vector<TestCommand> ranges;
+  for (std::uint32_t key_class = 0; key_class < 64; ++key_class) {
+    const std::string body = btree::range_body(btree::class_first(key_class), btree::kLastKey, 1);
+    ranges.push_back({session_, 1, to_bytes(body), kBtree, kReadOnly});
+  }
+  for (int batch = 0; batch < 100; ++batch) decide(ranges);
+  EXPECT_EQ(first_.count(WorkerCounter::kOwnersMoved), 1U);
 }
 
 TEST_P(StalledWorkerTest, OthersGoOnPastADuplicate) {
