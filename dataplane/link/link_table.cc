@@ -147,6 +147,7 @@ void LinkTable::send_due_acks(Nanos now) {
 }
 
 void LinkTable::run_timers(Nanos now) {
+  if (now >= parcels_.deadline()) parcels_.copy_overdue(now);
   if (now >= timers_at_ || now >= expire_at_) {
     timers_at_ = kNever;
     std::erase_if(busy_, [&](Outbound* link) {

@@ -27,7 +27,7 @@ class LinkTable final : private InboundFinder {
   void run_timers(Nanos now);
 
   /// When send() or run_timers() next has work, unless the device's queue is full.
-  Nanos deadline() const { return std::min(acks_at_, timers_at_); }
+  Nanos deadline() const { return std::min({acks_at_, timers_at_, parcels_.deadline()}); }
   /// Whether links are waiting for room in the device's queue.
   bool waits_for_device() const { return !ready_.empty(); }
   LinkState state(const Endpoint& endpoint) const;

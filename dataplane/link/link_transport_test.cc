@@ -197,18 +197,36 @@ TEST_F(LinkTest, ALongFrameIsHeldUntilItIsAcknowledgedAndNoLonger) {
   EXPECT_FALSE(link_holds_last_payload());
 }
 
-TEST_F(LinkTest, ReplyIsCopiedAndAClientThatReadsNothingIsBounded) {
+TEST_F(LinkTest, ReplyThatWaitsIsCopiedAndAClientThatReadsNothingIsBounded) {
   host(1).runs = false;
   send(0, address(1), 30'000);
   EXPECT_TRUE(link_holds_last_payload());
   for (int i = 0; i < 1'100; ++i) {
     send(0, address(1), 3'000, Priority::kReply);
+    if (i % 100 != 0) continue;
+    ASSERT_TRUE(link_holds_last_payload());
+    run(2 * links::ParcelPool::kBorrowFor + kLatency);
     ASSERT_FALSE(link_holds_last_payload());
   }
   EXPECT_EQ(count(0, LinkCounter::kDropQueueFull), 1'101 - links::SendQueue::kParcelsMax);
   const Bytes other = send(0, address(2), 3'000, Priority::kReply);
   run(kMillisecond);
   EXPECT_EQ(host(2).received, std::vector<Bytes>{other});
+}
+
+TEST_F(LinkTest, RepliesArriveWholeWhenSomeAreCopiedAndOthersAcknowledged) {
+  warm_up(0, address(2));
+  host(2).received.clear();
+  host(1).runs = false;
+  std::array<std::vector<Bytes>, 2> expected;
+  for (std::uint32_t i = 0; i < 40; ++i) {
+    expected[i % 2].push_back(send(0, address(1 + i % 2), 3'000 + i, Priority::kReply));
+    run(links::ParcelPool::kBorrowFor / 7);
+  }
+  host(1).runs = true;
+  run(100 * kMillisecond);
+  EXPECT_EQ(host(1).received, expected[0]);
+  EXPECT_EQ(host(2).received, expected[1]);
 }
 
 TEST_F(LinkTest, LinkGivesUpOnASilentPeerAndWorksAgainAfterwards) {

@@ -26,24 +26,39 @@ Parcel* ParcelPool::allocate() {
 
 void ParcelPool::release(Parcel* parcel) {
   --parcels_used_;
-  if (parcel->payload_copied) --copies_used_;
+  if (parcel->holds_copy) --copies_used_;
+  if (parcel->borrowed_index != Parcel::kNotBorrowed) end_borrowing(*parcel);
   const Slice memory = std::move(parcel->self);
   parcel->~Parcel();
 }
 
-void ParcelPool::copy_into(Parcel& parcel, const Slice& payload) {
-  // The device may still be sending from a copy whose parcel is gone, so the pool can be empty
-  // before all copies are counted. A reference is then held instead.
-  Slice copy = copies_.allocate();
-  if (!copy) {
-    parcel.payload = payload;
-    return;
-  }
-  copy.truncate(payload.size());
-  std::memcpy(copy.mutable_data(), payload.data(), payload.size());
-  parcel.payload = std::move(copy);
-  parcel.payload_copied = true;
+void ParcelPool::borrow(Parcel& parcel) {
+  if (borrowed_.empty()) look_at_ = parcel.queued_at + kBorrowFor;
+  parcel.holds_copy = true;
   ++copies_used_;
+  parcel.borrowed_index = static_cast<std::uint32_t>(borrowed_.size());
+  borrowed_.push_back(&parcel);
+}
+
+void ParcelPool::end_borrowing(Parcel& parcel) {
+  borrowed_.back()->borrowed_index = parcel.borrowed_index;
+  borrowed_[std::exchange(parcel.borrowed_index, Parcel::kNotBorrowed)] = borrowed_.back();
+  borrowed_.pop_back();
+}
+
+void ParcelPool::copy_overdue(Nanos now) {
+  look_at_ = now + kBorrowFor;
+  for (std::size_t i = borrowed_.size(); i-- != 0;) {
+    Parcel& parcel = *borrowed_[i];
+    if (now - parcel.queued_at < kBorrowFor) continue;
+    // The device may still be sending from a copy whose parcel is gone, so the pool can be empty.
+    Slice copy = copies_.allocate();
+    if (!copy) return;
+    copy.truncate(parcel.payload.size());
+    std::memcpy(copy.mutable_data(), parcel.payload.data(), parcel.payload.size());
+    parcel.payload = std::move(copy);
+    end_borrowing(parcel);
+  }
 }
 
 Parcel* SendQueue::append_parcel(List& list) {
@@ -72,11 +87,10 @@ void SendQueue::push(TxFrame& frame, Nanos now) {
   append_bytes(*parcel, frame.head);
   if (is_short) {
     append_bytes(*parcel, frame.payload.bytes());
-  } else if (copies) {
-    pool_.copy_into(*parcel, frame.payload);
   } else {
     parcel->payload = std::move(frame.payload);
   }
+  if (copies) pool_.borrow(*parcel);
   list.bytes += bytes;
   counters_[LinkCounter::kFramesSent].add();
   if (shares) counters_[LinkCounter::kFramesShared].add();

@@ -3,6 +3,7 @@
 
 #include <array>
 #include <cstdint>
+#include <vector>
 
 #include "dataplane/buffer.h"
 #include "dataplane/link/link_counters.h"
@@ -16,12 +17,14 @@ namespace annulus::dataplane::links {
 struct Parcel {
   static constexpr std::uint32_t kHeadCapacity = 1'428;
   static_assert(kHeadCapacity >= kHeadBytesMax);
+  static constexpr std::uint32_t kNotBorrowed = UINT32_MAX;
 
   Slice self;  // The memory of this object.
   Parcel* next = nullptr;
   Slice payload;
-  Nanos queued_at = kNever;     // Set only in the normal lane; see LinkState.
-  bool payload_copied = false;  // The payload is one of the pool's copies.
+  Nanos queued_at = kNever;  // Set only in the normal lane; see LinkState.
+  bool holds_copy = false;   // One of the pool's copies is its payload, or is set aside for it.
+  std::uint32_t borrowed_index = kNotBorrowed;  // See ParcelPool::borrow().
   std::uint32_t head_bytes = 0;
   std::array<std::byte, kHeadCapacity> head;
 
@@ -33,15 +36,23 @@ class ParcelPool {
  public:
   static constexpr std::uint32_t kParcels = 32'768;
   static constexpr std::uint32_t kCopies = 4'096;
+  /// A peer on the same network acknowledges sooner, so its replies are never copied.
+  static constexpr Nanos kBorrowFor = 5 * kMillisecond;
 
   explicit ParcelPool(std::uint32_t frame_bytes_max)
-      : parcels_(kParcels, sizeof(Parcel)), copies_(kCopies, frame_bytes_max) {}
+      : parcels_(kParcels, sizeof(Parcel)), copies_(kCopies, frame_bytes_max) {
+    borrowed_.reserve(kCopies);
+  }
 
   /// Returns null if the pool is exhausted.
   Parcel* allocate();
   void release(Parcel* parcel);
-  /// Gives the parcel a copy of `payload`. The caller has checked can_copy().
-  void copy_into(Parcel& parcel, const Slice& payload);
+  /// Sets a copy aside for the parcel's payload, which stays a reference until copy_overdue() finds
+  /// it older than kBorrowFor. The caller has checked can_copy().
+  void borrow(Parcel& parcel);
+  void copy_overdue(Nanos now);
+  /// When to call copy_overdue(), which looks at all borrowed parcels.
+  Nanos deadline() const { return borrowed_.empty() ? kNever : look_at_; }
   bool can_copy() const { return copies_used_ < kCopies; }
   /// Whether three quarters of the parcels or of the copies are in use.
   bool scarce() const {
@@ -49,10 +60,14 @@ class ParcelPool {
   }
 
  private:
+  void end_borrowing(Parcel& parcel);
+
   BufferPool parcels_;
   BufferPool copies_;
   std::uint32_t parcels_used_ = 0;
   std::uint32_t copies_used_ = 0;
+  std::vector<Parcel*> borrowed_;  // in no order
+  Nanos look_at_ = 0;
 };
 
 /// The part of a parcel that one packet carries.
