@@ -4,6 +4,7 @@
 
 #include <compare>
 #include <cstdint>
+#include <memory>
 #include <span>
 #include <string>
 #include <vector>
@@ -40,7 +41,7 @@ Result<Endpoint> parse_endpoint(const std::string& text);
 enum class Priority : std::uint8_t {
   kNormal,    // Repaired when lost; waits for the congestion window.
   kControl,   // Repaired when lost; bypasses the window. For votes, heartbeats and the like.
-  kReply,     // Like kNormal, but copied, so that a slow client never pins its sender's memory.
+  kReply,     // Like kNormal, but copied if it waits, so that a slow client pins no memory.
   kBulk,      // Like kNormal, but yields to it. For catching up and for state transfer.
   kDatagram,  // Sent once, in a packet of its own, and never acknowledged.
 };
@@ -174,6 +175,11 @@ class Transport {
   /// Touches the memory that `frames` received and kept take, which are `bytes` at most together,
   /// if it is the transport's own. Before the first receive().
   virtual void touch_memory(std::uint32_t /*frames*/, std::uint64_t /*bytes*/) {}
+
+  /// Returns a transport through which another core can send from this endpoint, or null if there
+  /// can be none. That transport receives nothing, and reaches only single endpoints of other
+  /// hosts. Start-up only.
+  virtual std::unique_ptr<Transport> make_sender() { return nullptr; }
 
   /// Adds all that this transport counts to the registry, as stages of `node`.
   virtual void register_counters(Registry& registry, const std::string& node) const {

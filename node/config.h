@@ -178,9 +178,12 @@ struct ClusterConfig {
 };
 
 /// The keys of [cores] are these stages of all nodes, or one node's: "replica1.worker".
-/// The last three exist only where they are named.
-constexpr const char* kCoreRoles[] = {"acceptor", "learner", "worker",    "proxy",
-                                      "client",   "storage", "transport", "receiver"};
+/// The last four exist only where they are named.
+constexpr const char* kCoreRoles[] = {"acceptor", "learner",   "worker",   "proxy", "client",
+                                      "storage",  "transport", "receiver", "sender"};
+
+/// The most sender stages of a server.
+constexpr std::uint32_t kSenderStagesMax = 8;
 
 /// A DPDK port serves this many beside an acceptor and a replica.
 constexpr std::uint32_t kProxyThreadsMax = 12;
@@ -217,6 +220,8 @@ struct ProcessConfig {
   std::uint32_t automatic_workers = 1;
   /// The file says proxy_threads = "auto", so a server sets `proxy_threads` when it starts.
   bool automatic_proxy_threads = false;
+  /// The sender stages of a server for which `cores` says "auto". No file sets this.
+  std::uint32_t automatic_senders = 1;
 };
 
 /// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.

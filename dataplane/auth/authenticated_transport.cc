@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "dataplane/auth/sealing_transport.h"
 #include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 #include "dataplane/prefetch.h"
@@ -30,6 +31,7 @@ AuthenticatedTransport::AuthenticatedTransport(std::unique_ptr<Transport> device
 
 std::uint32_t AuthenticatedTransport::receive(Nanos now, std::span<RxFrame> frames) {
   keys_.refresh();
+  if (has_senders_) sealer_.mark(now);
   admission_.begin_turn(now);
   std::uint32_t count = take_ready(frames);
   // Callers take a short result to mean that nothing else has arrived.
@@ -147,7 +149,15 @@ bool AuthenticatedTransport::unwrap(const auth::PacketKey& key, const auth::Enve
 
 void AuthenticatedTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   keys_.refresh();
-  sealer_.transmit(now, encrypt_ ? auth::kEncryptedType : auth::kAuthenticatedType, frames);
+  sealer_.transmit(now, envelope_type(), frames);
+}
+
+std::unique_ptr<Transport> AuthenticatedTransport::make_sender() {
+  std::unique_ptr<Transport> device = device_->make_sender();
+  if (device == nullptr) return nullptr;
+  has_senders_ = true;
+  return std::make_unique<auth::SealingTransport>(std::move(device), keys_.clone(), sealer_,
+                                                  envelope_type());
 }
 
 Nanos AuthenticatedTransport::flush(Nanos now) {

@@ -52,6 +52,7 @@ class AuthenticatedTransport final : public Transport {
   }
   int wait_descriptor() const override { return device_->wait_descriptor(); }
   void touch_memory(std::uint32_t frames, std::uint64_t bytes) override;
+  std::unique_ptr<Transport> make_sender() override;
   void register_counters(Registry& registry, const std::string& node) const override;
 
   const AuthCounters& auth_counters() const { return auth_counters_; }
@@ -83,6 +84,9 @@ class AuthenticatedTransport final : public Transport {
     return false;
   }
   std::uint32_t take_ready(std::span<RxFrame> frames);
+  std::uint8_t envelope_type() const {
+    return encrypt_ ? auth::kEncryptedType : auth::kAuthenticatedType;
+  }
 
   AuthCounters auth_counters_;
   auth::DerivedKey unknown_key_;  // For the datagram in hand, if its sender is not admitted.
@@ -90,6 +94,7 @@ class AuthenticatedTransport final : public Transport {
   const std::shared_ptr<const auth::SharedKeyring> keyring_;
   const Endpoint endpoint_;
   const bool encrypt_;
+  bool has_senders_ = false;
   std::vector<Endpoint> groups_;
   // The roles of a DPDK port share a multicast's memory, so nothing is decrypted in place.
   BufferPool decrypted_;

@@ -114,6 +114,31 @@ TEST_P(AuthTest, TheFirstDatagramsInBothDirectionsAreNotLost) {
   EXPECT_EQ(carried_.size(), 3U);
 }
 
+TEST_P(AuthTest, SendersOfOtherCoresShareTheSaltAndNeverRepeatANumber) {
+  const std::array senders{host(0).transport->make_sender(), host(0).transport->make_sender()};
+  const auto send_through = [&](Transport& sender, const std::string& text) {
+    TxFrame frame{address(1), std::as_bytes(std::span(text)), {}};
+    sender.transmit(now_, {&frame, 1});
+    run(auth::Sealer::kMarkEvery);
+  };
+  run();
+  send_through(*senders[0], "before any challenge");
+  send_through(*senders[1], "second");
+  send_through(*host(0).transport, "third");
+  host(0).keyring->store({kNewSecret, kOldSecret});
+  host(1).keyring->store({kNewSecret});
+  send_through(*senders[0], "with the new secret");
+  EXPECT_EQ(host(1).received,
+            (Texts{"before any challenge", "second", "third", "with the new secret"}));
+  std::set<std::uint64_t> numbers;
+  for (QueuedDatagram& each : carried_) {
+    if (each.from != address(0)) continue;
+    EXPECT_TRUE(numbers.insert(envelope(each).number).second);
+    EXPECT_EQ(envelope(each).type == auth::kAuthenticatedType,
+              !GetParam() && envelope(each).type != auth::kChallengeType);
+  }
+}
+
 TEST_P(AuthTest, ALostChallengeIsRepeated) {
   host(1).inbox.push_back(seal(0, address(1), "one"));
   poll(host(1));

@@ -40,6 +40,9 @@ class KeySchedule {
     reload();
   }
 
+  /// A schedule of the same keyring and cluster, for another core.
+  KeySchedule clone() const { return {keyring_, cluster_}; }
+
   /// Takes over a changed keyring. Slots keep their meaning until the next call.
   void refresh() {
     if (keyring_->generation() != generation_) reload();

@@ -21,10 +21,20 @@ Sealer::Sealer(Transport& device, KeySchedule& keys, const Salt& salt, AuthCount
       body_bytes_max_(device.frame_bytes_max() - kEnvelopeBytes),
       heads_(kHeadsBytes) {}
 
+Sealer::Sealer(Transport& device, KeySchedule& keys, const Sealer& first, AuthCounters& counters)
+    : Sealer(device, keys, first.salt(), counters) {
+  CHECK(name_ == first.name_);
+  numbers_ = first.numbers_;
+}
+
+void Sealer::mark(Nanos now) {
+  if (newer_.number != 0 && now - newer_.at < kMarkEvery) return;
+  older_ = std::exchange(newer_, {now, numbers_->next.load()});
+}
+
 void Sealer::transmit(Nanos now, std::uint8_t type, std::span<TxFrame> datagrams) {
-  if (newer_.number == 0 || now - newer_.at >= kMarkEvery) {
-    older_ = std::exchange(newer_, {now, next_number_});
-  }
+  mark(now);
+  std::uint64_t number = numbers_->next.fetch_add(datagrams.size());
   const PacketKey& key = keys_.key(KeySchedule::kCurrentSlot, name_, key_);
   for (TxFrame& datagram : datagrams) {
     if (&datagram != &datagrams.back()) prefetch_packet((&datagram + 1)->payload.bytes());
@@ -38,13 +48,13 @@ void Sealer::transmit(Nanos now, std::uint8_t type, std::span<TxFrame> datagrams
     const std::size_t bytes =
         sizeof(Envelope) + (type == kEncryptedType ? body_bytes : datagram.head.size());
     if (count_ == kBurst || heads_used_ + bytes > heads_.size()) flush(now);
-    seal(key, type, datagram, std::span(heads_).subspan(heads_used_, bytes));
+    seal(key, type, number++, datagram, std::span(heads_).subspan(heads_used_, bytes));
     heads_used_ += bytes;
   }
   flush(now);
 }
 
-void Sealer::seal(const PacketKey& key, std::uint8_t type, TxFrame& datagram,
+void Sealer::seal(const PacketKey& key, std::uint8_t type, std::uint64_t number, TxFrame& datagram,
                   std::span<std::byte> head) {
   auto& envelope = *reinterpret_cast<Envelope*>(head.data());
   envelope = {.magic = kFrameMagic,
@@ -55,7 +65,7 @@ void Sealer::seal(const PacketKey& key, std::uint8_t type, TxFrame& datagram,
               .to_address = datagram.to.address,
               .to_port = datagram.to.port,
               .key = keys_.current_id(),
-              .number = next_number_++,
+              .number = number,
               .salt = name_.salt};
   const Nonce nonce = envelope.nonce();
   const std::span<std::byte> body = head.subspan(sizeof envelope);
@@ -83,7 +93,7 @@ std::uint64_t Sealer::first_number_within(Nanos period, Nanos now) const {
   for (const Mark& mark : {older_, newer_}) {
     if (mark.number != 0 && now - mark.at <= period) return mark.number;
   }
-  return next_number_;
+  return numbers_->next.load();
 }
 
 }  // namespace annulus::dataplane::auth

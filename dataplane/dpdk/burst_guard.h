@@ -17,7 +17,8 @@ class BurstGuard {
   static constexpr std::size_t kPortsMax = 32;
   /// The receive queues of a port are numbered from 0, and its transmit queues follow.
   static constexpr std::uint16_t kFirstTransmitQueue = 16;
-  static constexpr std::size_t kQueuesMax = std::size_t{2} * kFirstTransmitQueue;
+  static constexpr std::uint16_t kTransmitQueuesMax = 32;
+  static constexpr std::size_t kQueuesMax = kFirstTransmitQueue + kTransmitQueuesMax;
 
   explicit BurstGuard(std::uint16_t port, std::uint16_t queue = 0)
       : turn_(turns_[port * kQueuesMax + queue].count),

@@ -72,10 +72,14 @@ struct DpdkConfig {
   /// keep what they would have if the port had `further_thread_roles` roles fewer.
   std::uint32_t member_roles = 0;
   std::uint32_t further_thread_roles = 0;
+  /// How often Transport::make_sender() will be called, for all roles together.
+  std::uint32_t further_senders = 0;
 };
 
 /// How many roles may share one port.
 constexpr std::uint32_t kDpdkRolesMax = 16;
+/// Roles and further senders beyond this number share transmit queues.
+constexpr std::uint32_t kDpdkTransmitQueuesMax = 32;
 
 /// What a port allocates, once, as a sum with a reason a term.
 struct MemoryPlan {

@@ -13,6 +13,7 @@ namespace annulus::dataplane {
 namespace {
 
 static_assert(kDpdkRolesMax <= BurstGuard::kFirstTransmitQueue);
+static_assert(kDpdkTransmitQueuesMax <= BurstGuard::kTransmitQueuesMax);
 
 Status check_config(const DpdkConfig& config) {
   if (Status status = check_device_name(config.device); !status) return status;
@@ -76,7 +77,7 @@ Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
        .mtu = config.mtu,
        .rx_queue_frames = config.rx_queue_frames,
        .tx_queue_frames = config.tx_queue_frames,
-       .tx_queues_wanted = roles,
+       .tx_queues_wanted = std::min(roles + config.further_senders, kDpdkTransmitQueuesMax),
        .link_wait_ms = config.link_wait_ms,
        .rx_queues_wanted = config.has_receiver_stage ? 1 : std::min(config.rx_queues, roles),
        .udp_ports = udp_ports,

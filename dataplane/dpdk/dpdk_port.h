@@ -31,6 +31,10 @@ class DpdkPort {
   }
   Counters<TransportCounter>& receiver_counters() { return receiver_counters_; }
   const RoleInboxes& inboxes() const { return inboxes_; }
+  /// Numbers the senders that are no roles, after those that are. Start-up only.
+  std::uint32_t take_sender_number() {
+    return static_cast<std::uint32_t>(inboxes_.size()) + further_senders_++;
+  }
   MbufPool& tx_pool() { return pools_.tx; }
   /// Buffers for the frames that `role` sends to other roles of the port, if there are others.
   BufferPool& sibling_pool(std::uint32_t role) { return *sibling_pools_[role]; }
@@ -68,6 +72,7 @@ class DpdkPort {
   SharedNetStack stack_;
   std::vector<std::unique_ptr<PacketDistributor>> distributors_;  // by receive queue
   const bool has_receiver_stage_;
+  std::uint32_t further_senders_ = 0;
   Counters<TransportCounter> receiver_counters_;
 };
 

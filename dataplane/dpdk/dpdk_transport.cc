@@ -1,26 +1,39 @@
 #include "dataplane/dpdk/dpdk_transport.h"
 
-#include <cstring>
-
-#include "dataplane/counter_names.h"
-#include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/dpdk/receiver_stage.h"
+#include "dataplane/send_only_transport.h"
 
 namespace annulus::dataplane {
-namespace {
+/// It has a transmit queue of its own, if the device has enough.
+class DpdkTransport::FurtherSender final : public SendOnlyTransport {
+ public:
+  FurtherSender(std::shared_ptr<DpdkPort> port, const Endpoint& endpoint)
+      : port_(std::move(port)),
+        endpoint_(endpoint),
+        sender_(*port_, endpoint, port_->take_sender_number(), counters_) {}
 
-std::uint32_t body_bytes(const TxFrame& frame) {
-  return static_cast<std::uint32_t>(frame.head.size()) + frame.payload.size();
-}
-
-void copy_body(const TxFrame& frame, std::byte* to) {
-  if (!frame.head.empty()) std::memcpy(to, frame.head.data(), frame.head.size());
-  if (frame.payload.size() > 0) {
-    std::memcpy(to + frame.head.size(), frame.payload.data(), frame.payload.size());
+  void transmit(Nanos now, std::span<TxFrame> frames) override {
+    register_dpdk_thread();
+    ReferenceDropper payloads;
+    for (TxFrame& frame : frames) {
+      sender_.send(now, frame);
+      payloads.drop(frame.payload);
+    }
+    sender_.drain();
   }
-}
+  Nanos flush(Nanos now) override { return sender_.flush(now); }
+  bool transmit_queue_full() const override { return sender_.has_backlog(); }
+  Endpoint endpoint() const override { return endpoint_; }
+  std::uint32_t frame_bytes_max() const override { return port_->frame_bytes_max(); }
+  void register_counters(Registry& registry, const std::string& node) const override {
+    sender_.register_counters(registry, node);
+  }
 
-}  // namespace
+ private:
+  const std::shared_ptr<DpdkPort> port_;
+  const Endpoint endpoint_;
+  DpdkSender sender_;
+};
 
 Result<std::vector<std::unique_ptr<Transport>>> open_dpdk_transports(
     const DpdkConfig& config, std::span<const Endpoint> endpoints,
@@ -40,13 +53,10 @@ DpdkTransport::DpdkTransport(std::shared_ptr<DpdkPort> port, std::uint32_t role)
       role_(role),
       roles_(static_cast<std::uint32_t>(port_->inboxes().size())),
       inbox_(*port_->inboxes()[role]),
-      queue_(port_->device(), static_cast<std::uint16_t>(role % port_->device().tx_queues()),
-             kBacklogFrames),
-      routes_(port_->stack(), *this) {}
+      sender_(*port_, inbox_.endpoint(), role, counters_) {}
 
-DpdkTransport::~DpdkTransport() {
-  drain();
-  inbox_.close();
+std::unique_ptr<Transport> DpdkTransport::make_sender() {
+  return std::make_unique<FurtherSender>(port_, endpoint());
 }
 
 std::uint32_t DpdkTransport::receive(Nanos now, std::span<RxFrame> frames) {
@@ -60,7 +70,7 @@ std::uint32_t DpdkTransport::receive(Nanos now, std::span<RxFrame> frames) {
     if (++source == roles_) source = 0;
   }
   if (++first_source_ == roles_) first_source_ = 0;
-  drain();
+  sender_.drain();
   if (count == 0) return 0;
   std::uint64_t bytes = 0;
   for (const RxFrame& frame : frames.first(count)) bytes += frame.head.size();
@@ -74,7 +84,7 @@ std::uint32_t DpdkTransport::receive(Nanos now, std::span<RxFrame> frames) {
 std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> frames) {
   constexpr Nanos kNeglectedAfter = 200 * kMicrosecond;
   if (frames.empty()) return 0;
-  const PacketDistributor::Poller poller{inbox_, *this, counters_};
+  const PacketDistributor::Poller poller{inbox_, sender_, counters_};
   PacketDistributor* const own = port_->distributor_of(role_);
   if (now >= check_others_at_) {
     check_others_at_ = now + kNeglectedAfter;
@@ -92,38 +102,24 @@ std::uint32_t DpdkTransport::receive_from_device(Nanos now, std::span<RxFrame> f
 
 void DpdkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   register_dpdk_thread();
-  std::uint32_t routed = 0;
   ReferenceDropper payloads;
   for (TxFrame& frame : frames) {
     route(now, frame);
     payloads.drop(frame.payload);
-    if (++routed % kBurstFrames == 0) drain();
   }
-  drain();
-}
-
-Nanos DpdkTransport::flush(Nanos now) {
-  // A full transmit queue of the smallest size, 64 frames, lasts 77 us at 10 Gbit/s.
-  constexpr Nanos kRetryAfter = 20 * kMicrosecond;
-  drain();
-  return queue_.empty() ? kNever : now + kRetryAfter;
+  sender_.drain();
 }
 
 void DpdkTransport::route(Nanos now, TxFrame& frame) {
   if (frame.head.size() + frame.payload.size() > frame_bytes_max()) {
     return counters_[TransportCounter::kTxDropTooLong].add();
   }
-  if (frame.to.multicast()) {
-    send_to_siblings(frame);
-    return send_to_device(frame, multicast_mac(frame.to.address));
+  const bool is_for_own_host = frame.to.address == inbox_.endpoint().address;
+  if (!is_for_own_host) sender_.send(now, frame);
+  if (frame.to.multicast()) send_to_siblings(frame);
+  if (is_for_own_host && !send_to_siblings(frame)) {
+    counters_[TransportCounter::kTxDropNoRoute].add();
   }
-  if (frame.to.address == inbox_.endpoint().address) {
-    if (!send_to_siblings(frame)) counters_[TransportCounter::kTxDropNoRoute].add();
-    return;
-  }
-  const MacAddress* to = frame.to.address == 0 ? nullptr : routes_.resolve(now, frame.to.address);
-  if (to == nullptr) return counters_[TransportCounter::kTxDropNoRoute].add();
-  send_to_device(frame, *to);
 }
 
 /// Returns whether any other role of the port is a receiver. All receivers share one copy; a
@@ -145,8 +141,8 @@ bool DpdkTransport::send_to_siblings(const TxFrame& frame) {
         counters_[TransportCounter::kTxDropNoBuffer].add();
         break;
       }
-      copy_body(frame, copy.mutable_data());
-      copy.truncate(body_bytes(frame));
+      DpdkSender::copy_body(frame, copy.mutable_data());
+      copy.truncate(DpdkSender::body_bytes(frame));
     }
     if (frame.to.multicast()) {  // It is counted once, when the device takes it.
       ring.push({.from = inbox_.endpoint(), .head = copy});
@@ -154,76 +150,15 @@ bool DpdkTransport::send_to_siblings(const TxFrame& frame) {
     }
     ring.push({.from = inbox_.endpoint(), .head = std::move(copy)});
     counters_[TransportCounter::kTxFrames].add();
-    counters_[TransportCounter::kTxBytes].add(body_bytes(frame));
+    counters_[TransportCounter::kTxBytes].add(DpdkSender::body_bytes(frame));
     break;
   }
   return addressed;
 }
 
-void DpdkTransport::send_to_device(const TxFrame& frame, const MacAddress& to) {
-  rte_mbuf* mbuf = port_->tx_pool().allocate();
-  if (mbuf == nullptr) return counters_[TransportCounter::kTxDropNoBuffer].add();
-  const std::uint32_t bytes = body_bytes(frame);
-  auto* data = rte_pktmbuf_mtod(mbuf, std::byte*);
-  auto& headers = *reinterpret_cast<UdpHeaders*>(data);
-  build_udp(headers, port_->mac(), to, inbox_.endpoint(), frame.to, bytes);
-  copy_body(frame, data + sizeof(UdpHeaders));
-  complete_checksums(mbuf, headers);
-  mbuf->pkt_len = sizeof(UdpHeaders) + bytes;
-  mbuf->data_len = static_cast<std::uint16_t>(mbuf->pkt_len);
-  enqueue(mbuf, {.frames = 1, .bytes = bytes});
-}
-
-void DpdkTransport::complete_checksums(rte_mbuf* mbuf, UdpHeaders& headers) const {
-  if (port_->device().tx_completes_checksums()) {
-    if (!port_->device().driver_prepares_checksums())
-      headers.udp.checksum = udp_pseudo_sum(headers);
-    mbuf->ol_flags |= RTE_MBUF_F_TX_IPV4 | RTE_MBUF_F_TX_IP_CKSUM | RTE_MBUF_F_TX_UDP_CKSUM;
-    mbuf->l2_len = sizeof(EthernetHeader);
-    mbuf->l3_len = sizeof(Ipv4Header);
-    return;
-  }
-  // The UDP checksum stays zero, which means "none" (RFC 768). The layers above hash every frame,
-  // so summing the payload here and at the receiver would read it twice more for nothing.
-  headers.ip.checksum = ipv4_checksum(headers.ip);
-}
-
-void DpdkTransport::send_packet(std::span<const std::byte> packet) {
-  rte_mbuf* mbuf = port_->tx_pool().copy(packet);
-  if (mbuf == nullptr) return counters_[TransportCounter::kTxDropNoBuffer].add();
-  enqueue(mbuf, {});  // The net stack counts its own packets.
-}
-
-void DpdkTransport::enqueue(rte_mbuf* mbuf, TransmitQueue::Amount amount) {
-  if (const std::uint16_t vlan = port_->device().vlan(); vlan != 0) {
-    add_vlan_tag(rte_pktmbuf_mtod(mbuf, std::byte*), vlan);
-    rte_pktmbuf_prepend(mbuf, sizeof(VlanTag));
-    mbuf->l2_len = sizeof(EthernetHeader) + sizeof(VlanTag);
-  }
-  if (queue_.full()) drain();
-  if (!queue_.push(mbuf, amount)) counters_[TransportCounter::kTxDropFull].add();
-}
-
-void DpdkTransport::drain() {
-  if (queue_.empty()) return;
-  const TransmitQueue::Amount sent = queue_.drain();
-  counters_[TransportCounter::kTxFrames].add(sent.frames);
-  counters_[TransportCounter::kTxBytes].add(sent.bytes);
-  sent_[TransmitCounter::kPackets].add(sent.frames);
-  sent_[TransmitCounter::kBytes].add(sent.bytes + sent.frames * sizeof(UdpHeaders));
-  if (queue_.empty()) return;
-  backlogs_.record(queue_.size());
-  // Without a link the queue would stay full, and the role would stop sending to its siblings too.
-  if (!port_->monitor().link_up()) counters_[TransportCounter::kTxDropFull].add(queue_.discard());
-}
-
 void DpdkTransport::register_counters(Registry& registry, const std::string& node) const {
-  registry.add(node, "transport", counters_);
-  registry.add(node, "transmit_queue", sent_);
-  registry.add(node, "tx_waiting_frames", backlogs_);
+  sender_.register_counters(registry, node);
   if (role_ == 0) port_->register_counters(registry, node);
 }
 
 }  // namespace annulus::dataplane
-
-COUNTER_NAMES(dataplane::TransmitCounter, "packets", "bytes");

@@ -87,6 +87,20 @@ TEST_F(DpdkTransportTest, FirstFrameWaitsForArpAndIsCounted) {
   EXPECT_EQ(count(*b, TransportCounter::kRxBytes), 90u);
 }
 
+TEST_F(DpdkTransportTest, AFurtherSenderSendsFromTheSameEndpointAndMayOutliveItsRole) {
+  open();
+  introduce();
+  const std::unique_ptr<Transport> sender = a->make_sender();
+  a.reset();
+  const auto head = pattern(90, 1);
+  send(*sender, kB, head, copy_to_heap(head));
+  const auto received = poll(*b);
+  ASSERT_EQ(received.size(), 1u);
+  EXPECT_EQ(received[0].from, kA);
+  EXPECT_TRUE(std::ranges::equal(received[0].head.bytes().subspan(90), head));
+  EXPECT_EQ(count(*sender, TransportCounter::kTxBytes), 180u);
+}
+
 TEST_F(DpdkTransportTest, HeadAndPayloadOfEveryLengthArriveWhole) {
   for (const std::uint32_t mtu : {1500u, 9000u}) {
     open(mtu);

@@ -199,7 +199,7 @@ class EthernetDevice {
   rte_mempool* rx_pool_ = nullptr;
   std::vector<MacAddress> groups_;
   std::array<QueueUse, BurstGuard::kFirstTransmitQueue> rx_use_;
-  std::array<QueueUse, BurstGuard::kFirstTransmitQueue> tx_use_;
+  std::array<QueueUse, BurstGuard::kTransmitQueuesMax> tx_use_;
 };
 
 }  // namespace annulus::dataplane

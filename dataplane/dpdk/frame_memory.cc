@@ -18,7 +18,7 @@ FrameCounts cached(const DpdkConfig& config, std::uint32_t roles) {
   // The receiver stage, the thread that opened the port and the device monitor have caches too.
   const std::uint32_t pollers = roles + 3;
   return {.rx = (config.threads + pollers) * MbufPool::kCachedMax,
-          .tx = pollers * MbufPool::kCachedMax};
+          .tx = (pollers + config.further_senders) * MbufPool::kCachedMax};
 }
 
 constexpr std::uint32_t kMemifRingLog2Max = 14;
@@ -90,9 +90,10 @@ std::uint32_t inbox_frames(const DpdkConfig& config, std::uint32_t roles) {
 
 FrameCounts frame_counts(const DpdkConfig& config, std::uint32_t roles) {
   const FrameCounts rings = device_rings(config);
+  const std::uint32_t senders = roles + config.further_senders;
   return {.rx = rings.rx + config.rx_queue_frames + config.rx_frames_held + kBurstFrames +
                 roles * inbox_frames(config, roles) + cached(config, roles).rx,
-          .tx = rings.tx + roles * (config.tx_queue_frames + kBacklogFrames + 1) +
+          .tx = rings.tx + senders * (config.tx_queue_frames + kBacklogFrames + 1) +
                 cached(config, roles).tx};
 }
 
@@ -122,6 +123,7 @@ MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
       MbufPool::mbuf_bytes(frame_data_bytes(config.device, config.mtu), config.eal.hugepages);
   const FrameCounts caches = cached(config, roles);
   const std::uint64_t each_role = roles;
+  const std::uint64_t each_sender = roles + config.further_senders;
   const FrameCounts rings = device_rings(config);
   return {
       {{"frames in the receive queue", config.rx_queue_frames, frame},
@@ -130,8 +132,8 @@ MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
        {"the burst in hand, received", kBurstFrames, frame},
        {"received frames that wait for their role", each_role * inbox_frames(config, roles), frame},
        {"free frames in the threads' caches, received", caches.rx, frame},
-       {"frames in the transmit queues", each_role * config.tx_queue_frames, frame},
-       {"frames that wait for a transmit queue", each_role * (kBacklogFrames + 1), frame},
+       {"frames in the transmit queues", each_sender * config.tx_queue_frames, frame},
+       {"frames that wait for a transmit queue", each_sender * (kBacklogFrames + 1), frame},
        {"free frames in the threads' caches, sent", caches.tx, frame}}};
 }
 

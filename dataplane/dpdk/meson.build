@@ -18,6 +18,7 @@ if dpdk.found()
     'burst_guard.cc',
     'device_monitor.cc',
     'dpdk_port.cc',
+    'dpdk_sender.cc',
     'dpdk_transport.cc',
     'eal.cc',
     'ethernet_device.cc',

@@ -147,6 +147,14 @@ void HostTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   send_burst();
 }
 
+bool HostTransport::set_group(const ReceiverGroup& group) {
+  ReceiverGroup resolved = group;
+  for (ReceiverGroup::Receiver& receiver : resolved.receivers) {
+    receiver.endpoint.address = address_of(receiver.endpoint.address);
+  }
+  return device_->set_group(resolved);
+}
+
 void HostTransport::ask_for_names(const Endpoint& peer, Nanos now) {
   if (now < ask_again_at_) return;
   ask_again_at_ = now + kQuestionInterval;

@@ -32,6 +32,7 @@ class HostTransport final : public Transport {
   std::uint32_t frame_bytes_max() const override {
     return device_->frame_bytes_max() - (is_host_id(host_) ? kHeaderBytes : 0);
   }
+  bool set_group(const ReceiverGroup& group) override;
   void register_counters(Registry& registry, const std::string& node) const override;
 
   Nanos flush(Nanos now) override { return device_->flush(now); }

@@ -126,6 +126,7 @@ Nanos LinkTransport::flush(Nanos now) {
 
 bool LinkTransport::set_group(const ReceiverGroup& group) {
   links_.set_group(group);
+  device_.set_group(group);
   return true;
 }
 

@@ -3,11 +3,11 @@
 #pragma once
 
 #include <array>
-#include <atomic>
 #include <cstdint>
 #include <memory>
-#include <vector>
+#include <utility>
 
+#include "dataplane/offload/send_lane.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
@@ -17,7 +17,7 @@ namespace annulus::dataplane {
 class TransportStage final : public Stage {
  public:
   /// `device` carries single packets, and has joined its groups.
-  explicit TransportStage(std::unique_ptr<Transport> device);
+  explicit TransportStage(std::unique_ptr<Transport> device) : device_(std::move(device)) {}
 
   /// Returns the transport for the role, which shares the ownership of the stage. Call it once.
   static std::unique_ptr<Transport> make_front(std::shared_ptr<TransportStage> stage);
@@ -28,25 +28,13 @@ class TransportStage final : public Stage {
  private:
   class Front;
   static constexpr std::uint32_t kBurstFrames = 32;
-  static constexpr std::uint32_t kBursts = 64;
   static constexpr std::uint32_t kReceivedMax = 256;
 
-  /// Frames to send, with copies of their heads.
-  struct Burst {
-    std::uint32_t count = 0;
-    std::array<TxFrame, kBurstFrames> frames;
-    std::array<std::byte, 8'192> heads;
-  };
-
-  std::uint32_t send(Nanos now, std::uint32_t budget);
   std::uint32_t receive(Nanos now, std::uint32_t budget);
   void close(Nanos now);
 
   std::unique_ptr<Transport> device_;  // It is null once the role has ended.
-  std::atomic<bool> has_role_{true};
-  std::vector<Burst> bursts_{kBursts};
-  SpscRing<Burst*> filled_{kBursts};   // from the role
-  SpscRing<Burst*> emptied_{kBursts};  // to the role
+  SendLane lane_;
   SpscRing<RxFrame> received_{kReceivedMax};
   std::array<RxFrame, kBurstFrames> arriving_;
 };

@@ -17,9 +17,14 @@ constexpr double kWorkerCost = 26;
 constexpr double kAcceptorCost = 20;
 constexpr double kTransportCost = 7;
 constexpr double kLearnerCost = 7;  // with its storage stage
+/// On the same scale, this is the sealing and sending under a load of writes with fanout, as
+/// `annulus bench emulate` shows it.
+constexpr double kSendingCost = 18;
 
 /// Each of these still owns several key classes, which the balancing of the load needs.
 constexpr std::uint32_t kAutomaticWorkersMax = 32;
+/// More of them would send faster than one learner can make packets.
+constexpr std::uint32_t kAutomaticSendersMax = 4;
 /// The kernel, which does the work of TCP and the disks, keeps one of so many cores.
 constexpr std::uint32_t kCoresPerKernelCore = 8;
 
@@ -29,8 +34,9 @@ struct SharedWork {
   std::uint32_t nodes = 0;  // Each of them needs a core for a further thread.
   std::uint32_t threads_max = 1;
   std::uint32_t threads = 1;
+  std::uint32_t other_threads = 0;  // of other stages, which do the work while it has no thread
 
-  double load() const { return cost / threads; }
+  double load() const { return cost / (threads + other_threads); }
 };
 
 /// Gives one core after the other to the work whose threads are busiest.
@@ -80,13 +86,7 @@ std::uint32_t proxy_threads_max(const ClusterConfig& cluster, const Server& serv
 /// Returns 0 if [cores] names no CPUs for the server's proxies.
 std::uint32_t named_cpus_per_proxy(const ProcessConfig& process, const Server& server) {
   const auto proxy = std::ranges::find(server.nodes, NodeKind::kProxy, &NodeConfig::kind);
-  if (proxy == server.nodes.end()) return 0;
-  for (const std::string& role : {proxy->name + ".proxy", std::string("proxy")}) {
-    if (!process.cores.contains(role)) continue;
-    const auto cpus = dataplane::parse_cpu_list(process.cores.at(role));
-    if (cpus) return static_cast<std::uint32_t>(cpus->size());
-  }
-  return 0;
+  return proxy == server.nodes.end() ? 0 : named_cpus(process, proxy->name, "proxy");
 }
 
 /// Loopback addresses belong to one machine even if they differ.
@@ -111,20 +111,31 @@ ProcessConfig with_automatic_layout(const Config& config, const Server& server,
 
   const std::uint32_t replicas = count_nodes(server, NodeKind::kReplica);
   const bool stores = config.cluster.durability == Durability::kDisk;
+  const bool has_port = config.cluster.transport == TransportKind::kDpdk;
+  const bool has_member = replicas + count_nodes(server, NodeKind::kAcceptor) != 0;
   // The second thread of an acceptor is its transport stage, and that of a learner its storage
   // stage.
-  std::array<SharedWork, 4> all{{
+  std::array<SharedWork, 5> all{{
       {kProxyCost, count_nodes(server, NodeKind::kProxy), threads_max, process.proxy_threads},
       {kWorkerCost, replicas, kAutomaticWorkersMax},
       {kAcceptorCost + kTransportCost, count_nodes(server, NodeKind::kAcceptor), 2},
       {kLearnerCost, replicas, stores ? 2U : 1U},
+      {.cost = kSendingCost,
+       .nodes = has_port && has_member ? 1U : 0U,
+       .threads_max = kAutomaticSendersMax,
+       .threads = 0,
+       .other_threads = 1},
   }};
   share_cores(cores_for_stages(host), all);
-  const auto& [proxy, worker, acceptor, learner] = all;
+  const auto& [proxy, worker, acceptor, learner, sender] = all;
   process.proxy_threads = proxy.threads;
   process.automatic_workers = worker.threads;
   if (acceptor.threads > 1) process.cores.emplace("transport", "auto");
   if (learner.threads > 1) process.cores.emplace("storage", "auto");
+  if (sender.threads != 0) {
+    process.cores.emplace("sender", "auto");
+    process.automatic_senders = sender.threads;
+  }
   return process;
 }
 

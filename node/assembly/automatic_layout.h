@@ -1,6 +1,8 @@
 // Decides how many workers and proxy threads a server runs, and which further stages.
 #pragma once
 
+#include <algorithm>
+
 #include "dataplane/core_map.h"
 #include "node/assembly/server.h"
 #include "node/config.h"
@@ -17,6 +19,25 @@ ProcessConfig with_automatic_layout(const Config& config, const Server& server,
 inline bool has_stage(const ProcessConfig& process, const std::string& node,
                       const std::string& role) {
   return process.cores.contains(role) || process.cores.contains(node + "." + role);
+}
+
+/// The CPUs that [cores] names for a stage of the node. It is 0 if it names none, or says "auto".
+inline std::uint32_t named_cpus(const ProcessConfig& process, const std::string& node,
+                                const std::string& role) {
+  for (const std::string& key : {node + "." + role, role}) {
+    if (!process.cores.contains(key)) continue;
+    // A list that is wrong is refused where the stages are placed.
+    const auto cpus = dataplane::parse_cpu_list(process.cores.at(key));
+    if (cpus) return static_cast<std::uint32_t>(cpus->size());
+  }
+  return 0;
+}
+
+/// The sender stages of the server whose first node this is.
+inline std::uint32_t sender_stages_of(const ProcessConfig& process, const NodeConfig& first) {
+  if (first.device.empty() || !has_stage(process, first.name, "sender")) return 0;
+  const std::uint32_t named = named_cpus(process, first.name, "sender");
+  return named == 0 ? process.automatic_senders : std::min(named, kSenderStagesMax);
 }
 
 }  // namespace annulus::tools

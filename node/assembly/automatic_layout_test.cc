@@ -72,22 +72,28 @@ TEST_F(AutomaticLayoutTest, ProxyThreadsLeaveTheCoordinatorRoomForOtherProposers
 // This is the table of docs/operating/sizing.md.
 TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
   struct Row {
-    std::uint32_t cores, proxy_threads, workers;
+    TransportKind network;
+    std::uint32_t cores, proxy_threads, workers, senders;
     bool transport, storage;
   };
   config_ = with_proxy_threads_of("\"Auto\"").value();
-  for (const TransportKind transport : {TransportKind::kDpdk, TransportKind::kUdp}) {
-    config_.cluster.transport = transport;
-    for (const Row& row :
-         {Row{1, 1, 1, false, false}, Row{4, 1, 1, false, false}, Row{6, 2, 1, false, false},
-          Row{8, 2, 2, true, false}, Row{16, 6, 4, true, true}, Row{32, 12, 12, true, true},
-          Row{64, 12, 32, true, true}}) {
-      EXPECT_LE(lay_out(row.cores), row.cores);
-      EXPECT_EQ(process_.proxy_threads, row.proxy_threads) << plan_;
-      EXPECT_EQ(process_.automatic_workers, row.workers) << plan_;
-      EXPECT_EQ(has("acceptor1.transport"), row.transport) << plan_;
-      EXPECT_EQ(has("replica1.storage"), row.storage) << plan_;
-    }
+  using enum TransportKind;
+  for (const Row& row :
+       {Row{kDpdk, 1, 1, 1, 0, false, false}, Row{kDpdk, 4, 1, 1, 0, false, false},
+        Row{kDpdk, 6, 2, 1, 0, false, false}, Row{kDpdk, 8, 2, 2, 0, true, false},
+        Row{kDpdk, 16, 5, 4, 2, true, false}, Row{kDpdk, 32, 12, 8, 4, true, true},
+        Row{kDpdk, 64, 12, 32, 4, true, true}, Row{kUdp, 1, 1, 1, 0, false, false},
+        Row{kUdp, 4, 1, 1, 0, false, false}, Row{kUdp, 6, 2, 1, 0, false, false},
+        Row{kUdp, 8, 2, 2, 0, true, false}, Row{kUdp, 16, 6, 4, 0, true, true},
+        Row{kUdp, 32, 12, 12, 0, true, true}, Row{kUdp, 64, 12, 32, 0, true, true}}) {
+    config_.cluster.transport = row.network;
+    EXPECT_LE(lay_out(row.cores), row.cores);
+    EXPECT_EQ(process_.proxy_threads, row.proxy_threads) << plan_;
+    EXPECT_EQ(process_.automatic_workers, row.workers) << plan_;
+    EXPECT_EQ(sender_stages_of(process_, config_.cluster.nodes.front()), row.senders) << plan_;
+    EXPECT_EQ(has("acceptor1.sender2"), row.senders >= 2) << plan_;
+    EXPECT_EQ(has("acceptor1.transport"), row.transport) << plan_;
+    EXPECT_EQ(has("replica1.storage"), row.storage) << plan_;
   }
 }
 
@@ -118,6 +124,16 @@ TEST_F(AutomaticLayoutTest, AutoFollowsTheNamedCpusAndFitsTheDpdkPort) {
   Server server = find_server(config_, "server1").value();
   server.nodes.push_back(server.nodes.back());
   EXPECT_EQ(with_automatic_layout(config_, server, host_).proxy_threads, 6U);
+}
+
+TEST_F(AutomaticLayoutTest, EachCpuThatIsNamedForSenderGetsOne) {
+  config_.process.cores["sender"] = "auto";
+  EXPECT_EQ(lay_out(32), 5U);
+  config_.process.cores["sender"] = "4-6";
+  EXPECT_EQ(lay_out(32), 7U);
+  EXPECT_TRUE(has("acceptor1.sender3"));
+  config_.process.cores["sender"] = "4-30";
+  EXPECT_EQ(lay_out(32), 4U + kSenderStagesMax);
 }
 
 TEST_F(AutomaticLayoutTest, AutoIsWrittenBackAndOtherWordsAreRefused) {

@@ -5,6 +5,7 @@
 #include <mutex>
 
 #include "dataplane/idle_backoff.h"
+#include "dataplane/offload/sender_stage.h"
 #include "dataplane/threads.h"
 #include "node/assembly/automatic_layout.h"
 #include "node/assembly/node.h"
@@ -57,7 +58,7 @@ std::vector<std::string> stage_names(const ProcessConfig& process, const NodeCon
   return names;
 }
 
-/// The stages that open_transports() makes for the node. The first node runs the port's receiver.
+/// The stages that open_transports() makes for the node. The first node runs those of the port.
 std::vector<std::string> transport_stage_names(const ProcessConfig& process, const NodeConfig& node,
                                                bool is_first) {
   std::vector<std::string> names;
@@ -66,6 +67,9 @@ std::vector<std::string> transport_stage_names(const ProcessConfig& process, con
   }
   if (node.kind == NodeKind::kAcceptor && has_stage(process, node.name, "transport")) {
     names.emplace_back("transport");
+  }
+  for (std::uint32_t i = 0; is_first && i < sender_stages_of(process, node); ++i) {
+    names.push_back(dataplane::SenderStage::name_of(i));
   }
   return names;
 }
@@ -84,15 +88,8 @@ std::shared_ptr<dataplane::SharedActivity> share_activity(const std::string& dir
 std::uint32_t workers_of(const ProcessConfig& process, const NodeConfig& node) {
   const auto* const mode = statemachine::find_execution_mode(process.execution);
   if (mode == nullptr || !mode->uses_several_workers) return 1;
-  for (const std::string& role : {node.name + ".worker", std::string("worker")}) {
-    const auto entry = process.cores.find(role);
-    if (entry == process.cores.end() || entry->second == "auto") continue;
-    const auto cpus = dataplane::parse_cpu_list(entry->second);
-    if (!cpus) return 1;  // refused where the stages are placed
-    return std::clamp<std::uint32_t>(static_cast<std::uint32_t>(cpus->size()), 1,
-                                     statemachine::kWorkersMax);
-  }
-  return process.automatic_workers;
+  const std::uint32_t named = named_cpus(process, node.name, "worker");
+  return named == 0 ? process.automatic_workers : std::min(named, statemachine::kWorkersMax);
 }
 
 std::vector<Cores::Entry> Cores::entries(const std::vector<std::unique_ptr<Node>>& nodes) {
@@ -245,9 +242,9 @@ Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placeme
   for (const dataplane::CorePlan::Core& planned : plan.value().cores) {
     std::vector<Core::Slot> slots;
     for (const std::uint32_t i : planned.placements) {
-      const std::string& name = placements[i].stage;
+      const std::string role = dataplane::role_of(placements[i].stage);
       const bool is_transport_stage =
-          stages[i] != nullptr && (name == "transport" || name == "receiver");
+          stages[i] != nullptr && (role == "transport" || role == "receiver" || role == "sender");
       slots.push_back({placements[i], stages[i], is_transport_stage});
     }
     cores->cores_.push_back(

@@ -11,6 +11,7 @@
 #include "dataplane/hosts/host_transport.h"
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/link/link_transport.h"
+#include "dataplane/offload/spreading_transport.h"
 #include "dataplane/offload/transport_stage.h"
 #include "dataplane/random_epoch.h"
 #include "dataplane/udp/udp_transport.h"
@@ -112,13 +113,31 @@ TransportResult protect(const ClusterConfig& cluster, std::unique_ptr<dataplane:
   return {std::make_unique<dataplane::AuthenticatedTransport>(std::move(device), options)};
 }
 
-/// Adds the layers between a device and the links. Others know the result by `host`.
-TransportResult with_secret_and_names(const ClusterConfig& cluster,
-                                      std::unique_ptr<dataplane::Transport> device,
-                                      std::uint32_t host, std::uint32_t frames) {
-  TransportResult inner = protect(cluster, std::move(device), frames);
-  if (!inner) return inner;
-  return {std::make_unique<dataplane::HostTransport>(std::move(inner).value(), host)};
+/// Others know the result by `host`.
+std::unique_ptr<dataplane::Transport> with_names(std::unique_ptr<dataplane::Transport> device,
+                                                 std::uint32_t host) {
+  return std::make_unique<dataplane::HostTransport>(std::move(device), host);
+}
+
+/// Hands the work of the members' devices to the stages that [cores] asks for. `devices` begin with
+/// those of `nodes`.
+void add_transport_stages(const std::vector<NodeConfig>& nodes, Transports& devices,
+                          TransportStages& stages) {
+  std::vector<std::shared_ptr<dataplane::SenderStage>> senders;
+  for (std::uint32_t i = 0; i < sender_stages_of(stages.process, nodes.front()); ++i) {
+    senders.push_back(std::make_shared<dataplane::SenderStage>(i));
+    stages.opened.push_back({nodes.front().name, senders.back()});
+  }
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    const NodeConfig& node = nodes[i];
+    if (node.kind == NodeKind::kAcceptor && has_stage(stages.process, node.name, "transport")) {
+      const auto stage = std::make_shared<dataplane::TransportStage>(std::move(devices[i]));
+      stages.opened.push_back({node.name, stage});
+      devices[i] = dataplane::TransportStage::make_front(stage);
+    }
+    if (node.kind == NodeKind::kProxy || senders.empty()) continue;
+    devices[i] = std::make_unique<dataplane::SpreadingTransport>(std::move(devices[i]), senders);
+  }
 }
 
 Result<std::vector<dataplane::Endpoint>> addresses_to_bind(
@@ -206,6 +225,7 @@ dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessCon
   config.rx_queues = options.rx_queues.value_or(1);
   config.vlan = static_cast<std::uint16_t>(options.vlan.value_or(0));
   config.has_receiver_stage = has_stage(process, first.name, "receiver");
+  config.further_senders = config.member_roles * sender_stages_of(process, first);
   return config;
 }
 
@@ -232,8 +252,7 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
                                   : open_port(cluster, server.nodes, *bound, stages);
   if (!opened) return opened;
   for (std::size_t i = 0; i < endpoints.size(); ++i) {
-    TransportResult device = with_secret_and_names(cluster, std::move(opened.value()[i]),
-                                                   endpoints[i].address, frames[i]);
+    TransportResult device = protect(cluster, std::move(opened.value()[i]), frames[i]);
     if (!device) return device.error();
     opened.value()[i] = std::move(device).value();
   }
@@ -241,17 +260,13 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
     if (server.nodes[i].kind == NodeKind::kProxy || cluster.group.port == 0) continue;
     if (Status joined = opened.value()[i]->join(cluster.group); !joined) return joined.error();
   }
+  if (stages != nullptr) add_transport_stages(server.nodes, *opened, *stages);
+  for (std::size_t i = 0; i < endpoints.size(); ++i) {
+    opened.value()[i] = with_names(std::move(opened.value()[i]), endpoints[i].address);
+  }
   std::vector<dataplane::LinkTransport*> links;
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
-    const NodeConfig& node = server.nodes[i];
-    std::unique_ptr<dataplane::Transport> device = std::move(opened.value()[i]);
-    if (stages != nullptr && node.kind == NodeKind::kAcceptor &&
-        has_stage(stages->process, node.name, "transport")) {
-      const auto stage = std::make_shared<dataplane::TransportStage>(std::move(device));
-      stages->opened.push_back({node.name, stage});
-      device = dataplane::TransportStage::make_front(stage);
-    }
-    auto linked = with_links(cluster, std::move(device), frames[i]);
+    auto linked = with_links(cluster, std::move(opened.value()[i]), frames[i]);
     links.push_back(linked.get());
     opened.value()[i] = std::move(linked);
   }
@@ -281,7 +296,9 @@ TransportResult open_tool_socket(const ClusterConfig& cluster, const dataplane::
     opened = dataplane::UdpTransport::open(options);
   }
   if (!opened) return opened.error();
-  return with_secret_and_names(cluster, std::move(opened).value(), local.address, frames);
+  TransportResult device = protect(cluster, std::move(opened).value(), frames);
+  if (!device) return device;
+  return with_names(std::move(device).value(), local.address);
 }
 
 TransportResult open_trial_transport(const ClusterConfig& cluster, const Server& server,

@@ -419,7 +419,8 @@ class Loader {
     const ClusterConfig& cluster = config_.cluster;
     const std::size_t dot = key.rfind('.');
     const std::string role = key.substr(dot + 1);
-    if (role == "receiver" && cluster.transport != TransportKind::kDpdk) {
+    const bool is_of_port = role == "receiver" || role == "sender";
+    if (is_of_port && cluster.transport != TransportKind::kDpdk) {
       return "it needs transport = \"dpdk\"";
     }
     if (dot == std::string::npos) return "";
@@ -427,7 +428,7 @@ class Loader {
     if (role == "transport" && node.kind != NodeKind::kAcceptor) return "only acceptors have it";
     if (role == "storage" && node.kind != NodeKind::kReplica) return "only replicas have it";
     const ServerConfig* const server = cluster.server_of(node.name);
-    if (role != "receiver" || server == nullptr) return "";
+    if (!is_of_port || server == nullptr) return "";
     const NodeConfig& first = *std::ranges::find_if(cluster.nodes, [&](const NodeConfig& each) {
       return cluster.server_of(each.name) == server;
     });

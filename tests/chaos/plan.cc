@@ -18,6 +18,7 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   for (const char* stage : {"transport", "storage", "receiver"}) {
     if (random.below(3) == 0) settings.stages.emplace_back(stage);
   }
+  if ((seed & 8U) != 0) settings.stages.emplace_back("sender");
   settings.notifications = random.below(3) == 0;
   constexpr const char* kReads[] = {"ordered", "index", "lease", "lease"};
   settings.reads = kReads[random.below(std::size(kReads))];

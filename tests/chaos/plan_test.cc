@@ -47,8 +47,9 @@ TEST(ChaosPlan, WrongClocksAreAheadAndBehindBySecondsToYears) {
 }
 
 TEST(ChaosPlan, SeedsVaryEverySetting) {
-  for (const char* setting : {"partitions 1", "workers 1", "proxy threads 1", "ordered",
-                              "transport", "storage", "receiver", "notifications", "entities"}) {
+  for (const char* setting :
+       {"partitions 1", "workers 1", "proxy threads 1", "ordered", "transport", "storage",
+        "receiver", "sender", "notifications", "entities"}) {
     std::set<bool> cases;
     for (std::uint64_t seed = 1; seed <= 20; ++seed) {
       cases.insert(describe(draw_settings(seed, 0)).find(setting) != std::string::npos);

@@ -71,8 +71,13 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
   settings.workers = static_cast<std::uint32_t>(cpus.size());
   config_.process.cores["worker"] = cpus.size() == 1 ? "auto" : dataplane::to_cpu_list(cpus);
   if (options_.transport == "udp") std::erase(settings.stages, "receiver");
+  if (options_.transport == "udp" || !options_.program.empty())
+    std::erase(settings.stages, "sender");
   if (!options_.has_disks()) std::erase(settings.stages, "storage");
-  for (const std::string& stage : settings.stages) config_.process.cores[stage] = "auto";
+  for (const std::string& stage : settings.stages) {
+    config_.process.cores[stage] =
+        stage == "sender" ? dataplane::to_cpu_list(allowed_cpus(2)) : "auto";
+  }
   config_.process.reads = settings.reads;
   if (settings.always_speculates) config_.process.speculate_writes = "on";
   for (tools::ServiceConfig& service : config_.cluster.services) {

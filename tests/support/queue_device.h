@@ -3,6 +3,7 @@
 
 #include <cstddef>
 #include <deque>
+#include <memory>
 #include <vector>
 
 #include "dataplane/transport.h"
@@ -37,6 +38,9 @@ class QueueDevice final : public dataplane::Transport {
       CHECK(bytes.size() <= frame_bytes_max());
       frame.payload.reset();
     }
+  }
+  std::unique_ptr<Transport> make_sender() override {
+    return std::make_unique<QueueDevice>(endpoint_, in_, out_);
   }
   Status join(const dataplane::Endpoint& /*group*/) override { return {}; }
   dataplane::Endpoint endpoint() const override { return endpoint_; }

@@ -30,6 +30,8 @@ TEST(Bottleneck, NamesTheSaturatedStageAndItsSetting) {
   EXPECT_TRUE(advises(stages, "transport in [cores]"));
   stages.push_back({"acceptor1", "transport", 7});
   EXPECT_TRUE(advises(stages, "mtu"));
+  stages.back().busy = 1;
+  EXPECT_TRUE(advises(stages, "sender in [cores]"));
 }
 
 TEST(Bottleneck, GivesNoAdviceWhileEveryCpuHasTimeLeft) {

@@ -41,7 +41,7 @@ class EmulatedNetwork::Link final : public SoftwareCard::Wire, private EmulatedC
   }
 
  private:
-  static constexpr std::uint32_t kQueuesMax = dataplane::kDpdkRolesMax;
+  static constexpr std::uint32_t kQueuesMax = dataplane::kDpdkTransmitQueuesMax;
   /// The kind of an event is one of these steps, and a queue.
   enum Step : std::uint8_t { kQueued, kSent, kArrived };
 

@@ -182,6 +182,7 @@ TEST(ConfigMistakes, WrongKeyNamesTheNearest) {
   expect_error(std::string(kThree) + "[cores]\nwroker = \"0\"\n",
                "c.toml:30: ", "did you mean 'worker'?");
   for (const auto& [key, why] : {std::pair{"receiver", "needs transport = \"dpdk\""},
+                                 {"sender", "needs transport = \"dpdk\""},
                                  {"\"r1.transport\"", "only acceptors"},
                                  {"\"a1.storage\"", "only replicas"}}) {
     expect_error(std::string(kThree) + "[cores]\n" + key + " = \"0\"\n", "c.toml:30: ", why);

@@ -1,0 +1,67 @@
+#include "dataplane/offload/send_lane.h"
+
+#include <utility>
+
+#include "dataplane/copy_range.h"
+#include "dataplane/prefetch.h"
+
+namespace annulus::dataplane {
+
+SendLane::SendLane() {
+  for (Burst& burst : bursts_) emptied_.push(&burst);
+}
+
+/// The other core has used the bursts last, so the next one is fetched while this one is filled.
+bool SendLane::open_burst() {
+  if (!emptied_.pop(open_)) return false;
+  open_->count = 0;
+  head_room_ = open_->heads;
+  if (Burst* const* const next = emptied_.front()) {
+    constexpr std::size_t kUsualHeadBytes = 64;
+    const auto bytes = std::as_bytes(std::span(*next, 1));
+    prefetch_range(
+        bytes.first(bytes.size() - sizeof open_->heads + kBurstPackets * kUsualHeadBytes));
+  }
+  return true;
+}
+
+bool SendLane::add(TxFrame& packet) {
+  if (open_ == nullptr || open_->count == kBurstPackets || packet.head.size() > head_room_.size()) {
+    publish();
+    if (!open_burst()) {
+      packet.payload.reset();
+      return false;
+    }
+    CHECK(packet.head.size() <= head_room_.size());
+  }
+  copy_range(packet.head, head_room_.begin());
+  TxFrame& copy = open_->packets[open_->count++];
+  copy.to = packet.to;
+  copy.head = head_room_.first(packet.head.size());
+  std::swap(copy.payload, packet.payload);
+  head_room_ = head_room_.subspan(packet.head.size());
+  return true;
+}
+
+void SendLane::publish() {
+  if (open_ != nullptr) filled_.push(std::exchange(open_, nullptr));
+}
+
+std::uint32_t SendLane::send(Transport& device, Nanos now, std::uint32_t budget) {
+  std::uint32_t sent = 0;
+  Burst* burst = nullptr;
+  while (sent < budget && !device.transmit_queue_full() && filled_.pop(burst)) {
+    device.transmit(now, std::span(burst->packets).first(burst->count));
+    sent += burst->count;
+    emptied_.push(std::exchange(burst, nullptr));
+  }
+  return sent;
+}
+
+void SendLane::finish(Transport& device, Nanos now) {
+  send(device, now, kBursts * kBurstPackets);
+  device.flush(now);
+  bursts_.clear();
+}
+
+}  // namespace annulus::dataplane
