@@ -24,8 +24,8 @@ def emulate(options):
 
 
 def every_load_is_answered():
-    loads = "updates-64,ranges,scripts,redis-set,redis-get"
-    results = emulate(f"--load {loads} --cores 8 --clients 3 --warmup 0.01 --seconds 0.03")
+    loads = "updates-64,ranges,scripts,exchange,redis-set,redis-get"
+    results = emulate(f"--load {loads} --cores 16 --clients 3 --warmup 0.01 --seconds 0.03")
     assert [each["label"] for each in results] == [f"{n}, emulated" for n in loads.split(",")]
     assert all(each["commands_per_second"] > 0 for each in results), results
 

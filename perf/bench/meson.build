@@ -5,6 +5,7 @@ bench_args = {'dependencies': [absl, cli11, json, threads],
               'cpp_args': absl[1].found() ? ['-DANNULUS_ABSL'] : []}
 # These files have the loops that are measured.
 bench_loads = static_library('bench_loads', files(
+  'emulation/exchange_load.cc',
   'experiments/btree.cc',
   'experiments/catchup.cc',
   'experiments/execution_run.cc',

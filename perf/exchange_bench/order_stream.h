@@ -11,7 +11,8 @@ namespace annulus::perf {
 
 class OrderStream {
  public:
-  explicit OrderStream(std::uint64_t resting) : resting_(resting) {}
+  explicit OrderStream(std::uint64_t resting, std::uint64_t seed = 1)
+      : resting_(resting), random_(seed) {}
 
   std::string next() {
     const std::uint64_t symbol = random_() % placed_.size();
@@ -32,7 +33,7 @@ class OrderStream {
   const std::uint64_t resting_;
   std::uint64_t made_ = 0;
   std::array<std::uint64_t, 256> placed_{};
-  std::mt19937_64 random_{1};
+  std::mt19937_64 random_;
 };
 
 }  // namespace annulus::perf

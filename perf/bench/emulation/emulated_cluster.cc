@@ -7,6 +7,7 @@
 #include "dataplane/dpdk/card/software_card.h"
 #include "dataplane/dpdk/frame_memory.h"
 #include "node/config/secret_file.h"
+#include "perf/bench/emulation/exchange_load.h"
 #include "perf/bench/emulation/native_load.h"
 #include "perf/bench/emulation/pinned_cores.h"
 #include "perf/bench/emulation/pipeline_load.h"
@@ -35,6 +36,10 @@ std::string emulated_config_text(const EmulationOptions& options) {
   )";
   text += "mtu = " + std::to_string(options.mtu) + "\n";
   if (options.has_disks) text += "durability = \"disk\"\n[server_defaults]\nlog_mb = 256\n";
+  if (options.load.kind == EmulatedLoad::Kind::kExchange) {
+    text.append("[[services]]\nmemory_mb = 2048\nname = \"").append(ExchangeLoad::kService) +=
+        "\"\n";
+  }
   for (std::uint32_t i = 0; i < kEmulatedServers; ++i) {
     const std::string number = std::to_string(i + 1);
     text.append("[[servers]]\nname = \"server").append(number);
@@ -96,6 +101,9 @@ Status EmulatedCluster::read_config(const std::string& directory) {
   if (Status made = tools::create_secret_file(directory + "/cluster.key", keyring); !made) {
     return made;
   }
+  Status offered =
+      tools::offer_services({tools::kv_service(), tools::btree_service(), ExchangeLoad::service()});
+  if (!offered) return offered;
   auto config = tools::parse_config(emulated_config_text(options_), directory + "/cluster.toml");
   if (!config) return config.error();
   config_ = std::move(config).value();
@@ -129,6 +137,18 @@ std::uint32_t EmulatedCluster::dpdk_memory_mib() const {
   return dataplane::eal_memory_mib(bytes);
 }
 
+std::unique_ptr<CheckedLoad> EmulatedCluster::make_native_load(
+    std::uint32_t number, std::unique_ptr<dataplane::Transport> transport) {
+  if (options_.load.kind == EmulatedLoad::Kind::kExchange) {
+    // Only the first client has a loading phase.
+    return std::make_unique<ExchangeLoad>(number == 0 ? options_.keys : 0, number + 1, config_,
+                                          std::move(transport));
+  }
+  auto load = std::make_unique<NativeLoad>(options_, number + 1, config_, std::move(transport));
+  load->add_counters(registry_, client_node(number).name);
+  return load;
+}
+
 /// A Redis client counts as a core of its server's machine, because they share the kernel's queues.
 Status EmulatedCluster::start_client(std::uint32_t number) {
   const tools::NodeConfig node = client_node(number);
@@ -146,10 +166,7 @@ Status EmulatedCluster::start_client(std::uint32_t number) {
         tools::port_config(config_.cluster, config_.process, {node}, 0), {node.address.port});
     if (!connected) return connected;
     linked_machines_.push_back(node.name);
-    auto load =
-        std::make_unique<NativeLoad>(options_, number + 1, config_, std::move(transport).value());
-    load->add_counters(registry_, node.name);
-    loads_.push_back(std::move(load));
+    loads_.push_back(make_native_load(number, std::move(transport).value()));
   }
   place(node.name, machine, {&loads_.back()->stage()});
   return {};

@@ -12,12 +12,13 @@
 namespace annulus::bench {
 
 struct EmulatedLoad {
-  enum class Kind : std::uint8_t { kUpdates, kRanges, kScripts, kRedisSets, kRedisGets };
+  enum class Kind : std::uint8_t { kUpdates, kRanges, kScripts, kExchange, kRedisSets, kRedisGets };
 
   std::string_view name;
   Kind kind{};
   std::uint32_t value_bytes = 0;
   std::uint32_t outstanding = 0;  // commands of each client; with 1 there is only one client
+  std::uint32_t clients = 9;      // So many keep up with the largest servers.
 
   bool uses_redis_port() const { return kind == Kind::kRedisSets || kind == Kind::kRedisGets; }
 };
@@ -27,8 +28,9 @@ inline constexpr std::array kEmulatedLoads{
     EmulatedLoad{"updates-64", EmulatedLoad::Kind::kUpdates, 56, 4'096},
     EmulatedLoad{"updates-288", EmulatedLoad::Kind::kUpdates, 280, 2'048},
     EmulatedLoad{"updates-1k", EmulatedLoad::Kind::kUpdates, 1'024, 1'024},
-    EmulatedLoad{"ranges", EmulatedLoad::Kind::kRanges, 8, 64},
+    EmulatedLoad{"ranges", EmulatedLoad::Kind::kRanges, 8, 64, 24},
     EmulatedLoad{"scripts", EmulatedLoad::Kind::kScripts, 8, 64},
+    EmulatedLoad{"exchange", EmulatedLoad::Kind::kExchange, 0, 2'048, 4},
     EmulatedLoad{"redis-set", EmulatedLoad::Kind::kRedisSets, 100, 1'024},
     EmulatedLoad{"redis-get", EmulatedLoad::Kind::kRedisGets, 100, 1'024},
     EmulatedLoad{"one-at-a-time", EmulatedLoad::Kind::kUpdates, 280, 1},
@@ -47,7 +49,7 @@ struct EmulationOptions {
   Placement placement = Placement::kOwnCores;
   std::uint32_t cores = 16;   // of each server
   std::uint32_t workers = 0;  // of each replica; 0 leaves that to the automatic layout
-  std::uint32_t clients = 9;  // Each has a core of its own.
+  std::uint32_t clients = 0;  // Each has a core of its own. 0 leaves the number to the load.
   std::uint32_t keys = 100'000;
   std::uint32_t mtu = 1'500;
   double gigabits_per_second = 100;
@@ -60,7 +62,9 @@ struct EmulationOptions {
   std::uint32_t rounds = 3;
   bool prints_counters = false;
 
-  std::uint32_t clients_used() const { return load.outstanding == 1 ? 1 : clients; }
+  std::uint32_t clients_used() const {
+    return load.outstanding == 1 ? 1 : clients != 0 ? clients : load.clients;
+  }
 };
 
 /// It is trivially copyable, because a child process returns it.
@@ -82,7 +86,7 @@ struct EmulatedFigures {
   double link_share = 0;
   double disk_share = 0;
   std::uint64_t packets_dropped = 0;
-  std::array<Role, 8> roles{};
+  std::array<Role, 9> roles{};
 };
 
 /// Runs the point in a child process. Fails if a reply was wrong or the replicas differ.

@@ -178,8 +178,9 @@ void add_emulate_options(CLI::App& app, EmulateChoices& choices) {
       ->check(CLI::Range(1U, EmulationOptions::kCoresMax));
   app.add_option("--workers", point.workers, "Workers of each replica; 0 is the automatic layout")
       ->check(CLI::Range(0U, statemachine::kWorkersMax));
-  app.add_option("--clients", point.clients, "Number of clients, each with a core of its own")
-      ->check(CLI::Range(1U, EmulationOptions::kClientsMax));
+  app.add_option("--clients", point.clients,
+                 "Clients, each with a core of its own; 0 suits the load")
+      ->check(CLI::Range(0U, EmulationOptions::kClientsMax));
   app.add_option("--keys", point.keys, "Number of keys")->check(CLI::Range(2, 300'000));
   app.add_option("--gbits", point.gigabits_per_second, "Rate of each link in Gbit/s")
       ->check(CLI::Range(0.1, 10'000.0));

@@ -293,9 +293,10 @@ bool Load::submit_request(const Request& request, const InFlight& command, Nanos
 
 bool Load::right_value(std::uint64_t record, std::span<const std::byte> value) const {
   const std::uint64_t mark = ~record;
-  return value.size() == options_.value_bytes &&
-         std::memcmp(value.data(), &mark,
-                     std::min<std::size_t>(options_.value_bytes, sizeof mark)) == 0;
+  if (value.size() != options_.value_bytes) return false;
+  // A constant size makes this one comparison, and a range has a thousand values.
+  if (value.size() >= sizeof mark) return std::memcmp(value.data(), &mark, sizeof mark) == 0;
+  return std::memcmp(value.data(), &mark, value.size()) == 0;
 }
 
 bool Load::right_generation(const InFlight& command, std::span<const std::byte> value) const {
