@@ -11,6 +11,7 @@
 #include <string>
 
 #include "dataplane/buffer.h"
+#include "dataplane/prefetch.h"
 #include "dataplane/result.h"
 
 namespace annulus::dataplane {
@@ -37,6 +38,15 @@ class MbufPool {
   ~MbufPool();
 
   rte_mbuf* allocate() { return rte_pktmbuf_alloc(pool_); }
+  /// Starts to load what allocate() will return next in this thread, with `bytes` of its data. A
+  /// card returns an mbuf only after a queue's length of others, so it has left the cache.
+  void prefetch_next(std::size_t bytes) const {
+    const rte_mempool_cache* const cache = rte_mempool_default_cache(pool_, rte_lcore_id());
+    if (cache == nullptr || cache->len == 0) return;
+    const auto* const next = static_cast<const std::byte*>(cache->objs[cache->len - 1]);
+    prefetch_range({next, sizeof(rte_mbuf)});
+    prefetch_packet({next + sizeof(rte_mbuf) + sizeof(Buffer) + RTE_PKTMBUF_HEADROOM, bytes});
+  }
   /// Returns an mbuf that holds `packet`, or null.
   rte_mbuf* copy(std::span<const std::byte> packet) {
     rte_mbuf* const mbuf = allocate();

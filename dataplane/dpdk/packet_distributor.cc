@@ -49,11 +49,12 @@ std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
   return count;
 }
 
-/// It also prefetches the frames, which are parsed next.
+/// It also prefetches the frames, which are parsed next, and their Buffers.
 void PacketDistributor::count_burst(std::span<rte_mbuf* const> received) {
   std::uint64_t bytes = 0;
-  for (const rte_mbuf* mbuf : received) {
+  for (rte_mbuf* mbuf : received) {
     rte_prefetch0(rte_pktmbuf_mtod(mbuf, void*));
+    rte_prefetch0(rte_mbuf_to_priv(mbuf));
     bytes += rte_pktmbuf_pkt_len(mbuf);
   }
   counters_[PortCounter::kRxPackets].add(received.size());

@@ -7,7 +7,16 @@ namespace annulus::dataplane::links {
 
 std::byte* PacketWriter::next_head(Nanos now) {
   if (count_ == kBurst) flush(now);
-  return heads_[count_].data();
+  return heads_.data() + heads_used_;
+}
+
+/// The head has been written to next_head().
+TxFrame& PacketWriter::add_packet(const Endpoint& to, std::size_t head_bytes) {
+  TxFrame& packet = burst_[count_++];
+  packet.to = to;
+  packet.head = {heads_.data() + heads_used_, head_bytes};
+  heads_used_ += head_bytes;
+  return packet;
 }
 
 PacketHeader& PacketWriter::write_header(std::byte* head, std::uint8_t flags, Nanos now) {
@@ -78,16 +87,14 @@ std::uint64_t PacketWriter::send_data(const Endpoint& to, const DataPacket& pack
     if (written != 0) counters_[LinkCounter::kAcksPiggybacked].add();
     size += written;
   }
-  seal_link_packet({head, size});
+  unsealed_[unsealed_count_++] = {head, size};
 
   std::uint32_t copied = 0;
   if (piece.offset < parcel.head_bytes) {
     copied = std::min<std::uint32_t>(piece.bytes, parcel.head_bytes - piece.offset);
     std::memcpy(head + size, parcel.head.data() + piece.offset, copied);
   }
-  TxFrame& datagram = burst_[count_++];
-  datagram.to = to;
-  datagram.head = {head, size + copied};
+  TxFrame& datagram = add_packet(to, size + copied);
   if (copied < piece.bytes) {
     datagram.payload =
         refer_to(parcel.payload, piece.offset + copied - parcel.head_bytes, piece.bytes - copied);
@@ -100,23 +107,27 @@ void PacketWriter::send_acks(const Endpoint& to, InboundLinks& inbound, Nanos no
   PacketHeader& header = write_header(head, 0, now);
   const std::span space(head + sizeof header, std::size_t{2} * kAckBytesMax);
   const std::span packet(head, sizeof header + write_acks(header, inbound, space, now));
-  seal_link_packet(packet);
-  burst_[count_++] = {to, packet, {}};
+  unsealed_[unsealed_count_++] = packet;
+  add_packet(to, packet.size());
   counters_[LinkCounter::kAckPackets].add();
 }
 
 void PacketWriter::send_bare(const Endpoint& to, const TxFrame& frame, Nanos now) {
   std::byte* const head = next_head(now);
   std::copy(frame.head.begin(), frame.head.end(), head);
-  burst_[count_++] = {to, {head, frame.head.size()}, frame.payload};
+  add_packet(to, frame.head.size()).payload = frame.payload;
   counters_[LinkCounter::kFramesSent].add();
 }
 
 void PacketWriter::flush(Nanos now) {
   if (count_ == 0) return;
   count_references();
+  for (const std::span<std::byte> headers : std::span(unsealed_).first(unsealed_count_)) {
+    seal_link_packet(headers);
+  }
   device_.transmit(now, {burst_.data(), count_});
-  count_ = 0;
+  count_ = unsealed_count_ = 0;
+  heads_used_ = 0;
 }
 
 }  // namespace annulus::dataplane::links

@@ -50,9 +50,11 @@ class PacketWriter {
   std::uint32_t packet_bytes() const { return packet_bytes_; }
 
  private:
-  using Head = std::array<std::byte, kSegmentOverhead + 2 * kAckBytesMax + Parcel::kHeadCapacity>;
+  static constexpr std::size_t kHeadRoom =
+      kSegmentOverhead + 2 * kAckBytesMax + Parcel::kHeadCapacity;
 
   std::byte* next_head(Nanos now);
+  TxFrame& add_packet(const Endpoint& to, std::size_t head_bytes);
   PacketHeader& write_header(std::byte* head, std::uint8_t flags, Nanos now);
   std::uint32_t write_acks(PacketHeader& header, InboundLinks& inbound, std::span<std::byte> space,
                            Nanos now);
@@ -69,7 +71,12 @@ class PacketWriter {
   Buffer* run_buffer_ = nullptr;  // The last payload in burst_ lies in it.
   std::uint32_t uncounted_ = 0;   // of the references that burst_ has to it
   std::array<TxFrame, kBurst> burst_;
-  std::array<Head, kBurst> heads_;
+  // flush() computes the checksums. Reading a header just after its fields were stored would wait
+  // until all earlier stores have reached the cache.
+  std::uint32_t unsealed_count_ = 0;
+  std::array<std::span<std::byte>, kBurst> unsealed_;
+  std::size_t heads_used_ = 0;
+  std::array<std::byte, kBurst * kHeadRoom> heads_;  // those of burst_, one after the other
 };
 
 }  // namespace annulus::dataplane::links
