@@ -101,6 +101,27 @@ TEST_F(DpdkTransportTest, AFurtherSenderSendsFromTheSameEndpointAndMayOutliveIts
   EXPECT_EQ(count(*sender, TransportCounter::kTxBytes), 180u);
 }
 
+TEST_F(DpdkTransportTest, EachFurtherSenderHasATransmitQueueOfItsOwn) {
+  DpdkConfig config = test_config(joined_ports(4).first, kA);
+  config.further_senders = 2;
+  const auto port = DpdkPort::open(config, {&kA, 1});
+  ASSERT_TRUE(port) << port.error().message;
+  EXPECT_EQ(port.value()->device().tx_queues(), 3u);
+  EXPECT_EQ(port.value()->take_sender_number(), 1u);
+  EXPECT_EQ(port.value()->take_sender_number(), 2u);
+}
+
+TEST_F(DpdkTransportTest, ThePoolHasFramesForTheQueuesOfFurtherSenders) {
+  DpdkConfig config = test_config("net_null0", kA);
+  const std::uint32_t without_senders = frame_counts(config).tx;
+  config.further_senders = 3;
+  const FrameCounts counts = frame_counts(config);
+  EXPECT_GE(counts.tx, without_senders + 3 * (config.tx_queue_frames + kBacklogFrames));
+  std::uint64_t planned = 0;
+  for (const MemoryPlan::Term& term : plan_dpdk_memory(config).terms) planned += term.count;
+  EXPECT_EQ(planned, counts.rx + counts.tx);
+}
+
 TEST_F(DpdkTransportTest, HeadAndPayloadOfEveryLengthArriveWhole) {
   for (const std::uint32_t mtu : {1500u, 9000u}) {
     open(mtu);

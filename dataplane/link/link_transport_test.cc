@@ -214,6 +214,15 @@ TEST_F(LinkTest, ReplyThatWaitsIsCopiedAndAClientThatReadsNothingIsBounded) {
   EXPECT_EQ(host(2).received, std::vector<Bytes>{other});
 }
 
+TEST_F(LinkTest, AYoungReplyIsNotCopiedTogetherWithAnOldOne) {
+  host(1).runs = false;
+  send(0, address(1), 3'000, Priority::kReply);
+  run(links::ParcelPool::kBorrowFor / 2);
+  send(0, address(1), 3'000, Priority::kReply);
+  run(links::ParcelPool::kBorrowFor - kLatency);
+  EXPECT_TRUE(link_holds_last_payload());
+}
+
 TEST_F(LinkTest, RepliesArriveWholeWhenSomeAreCopiedAndOthersAcknowledged) {
   warm_up(0, address(2));
   host(2).received.clear();

@@ -5,6 +5,9 @@
 #include <cstring>
 #include <map>
 
+#include "dataplane/hosts/host_transport.h"
+#include "dataplane/link/link_transport.h"
+#include "dataplane/send_only_transport.h"
 #include "tests/support/queue_device.h"
 
 namespace annulus::dataplane {
@@ -66,6 +69,29 @@ TEST_F(SpreadingTransportTest, TheReceiversOfTheGroupGetDifferentStages) {
   EXPECT_EQ(poll(1).size(), 1U);
 }
 
+// By their addresses alone, the two receivers would share a stage.
+TEST_F(SpreadingTransportTest, TheGroupArrivesThroughTheLinksWithItsNamesResolved) {
+  constexpr Endpoint kOwn{0x0a000001, 1};
+  auto spreading = std::make_unique<SpreadingTransport>(
+      std::make_unique<support::QueueDevice>(kOwn, wire_, wire_), stages_);
+  LinkTransport links(std::make_unique<HostTransport>(std::move(spreading), kOwn.address),
+                      {.incarnation = 1});
+  ReceiverGroup group{.name = {0xffffffff, 0}, .multicast = false};
+  for (const std::uint32_t address : {0x0a000002U, 0x0a000004U}) {
+    const std::uint32_t id = host_id_of("spread" + std::to_string(address));
+    NamedHost& host = *HostTable::instance().find_or_add(id);
+    host.is_watched = true;
+    host.address = address;
+    group.receivers.push_back({{id, 1}});
+  }
+  links.set_group(group);
+  const std::array<std::byte, 100> head{};
+  TxFrame frame{group.name, head, {}};
+  links.transmit(0, {&frame, 1});
+  EXPECT_EQ(poll(0).size(), 1U);
+  EXPECT_EQ(poll(1).size(), 1U);
+}
+
 TEST_F(SpreadingTransportTest, PacketsForTheOwnHostAndMulticastsStayWithTheDevice) {
   const Endpoint remote{11, 1};
   send({{10, 2}, remote, {0xe0000001, 7}, {10, 3}, remote});
@@ -93,6 +119,48 @@ TEST_F(SpreadingTransportTest, TheLastPacketsOfAnEndedRoleAreSent) {
     EXPECT_EQ(poll(stage).size(), 1U);
     EXPECT_TRUE(poll(stage).empty());
   }
+}
+
+/// A device whose queue is full with one packet, until the test empties it.
+class OnePacketDevice final : public SendOnlyTransport {
+ public:
+  static constexpr Nanos kRetryAfter = 20;
+
+  void transmit(Nanos /*now*/, std::span<TxFrame> frames) override { queued += frames.size(); }
+  Nanos flush(Nanos now) override { return queued == 0 ? kNever : now + kRetryAfter; }
+  bool transmit_queue_full() const override { return queued != 0; }
+  Endpoint endpoint() const override { return kSpreading; }
+  std::uint32_t frame_bytes_max() const override { return 1'472; }
+
+  std::size_t queued = 0;
+};
+
+class SenderStageTest : public testing::Test {
+ protected:
+  void publish_packet() {
+    TxFrame packet{{11, 1}, {}, {}};
+    EXPECT_TRUE(outlet_.lane.add(packet));
+    outlet_.lane.publish();
+  }
+
+  SenderStage stage_{0};
+  SenderStage::Outlet& outlet_ = stage_.add_outlet(std::make_unique<OnePacketDevice>());
+  OnePacketDevice& device_ = static_cast<OnePacketDevice&>(*outlet_.device);
+};
+
+TEST_F(SenderStageTest, PacketsWaitInTheLaneWhileTheDeviceIsFull) {
+  publish_packet();
+  publish_packet();
+  EXPECT_EQ(stage_.poll(0, 100).work, 1U);
+  EXPECT_EQ(stage_.poll(0, 100).work, 0U);
+  device_.queued = 0;
+  EXPECT_EQ(stage_.poll(0, 100).work, 1U);
+}
+
+TEST_F(SenderStageTest, ItIsPolledAgainWhenTheDeviceWantsToRetry) {
+  EXPECT_EQ(stage_.poll(7, 100).deadline, kNever);
+  publish_packet();
+  EXPECT_EQ(stage_.poll(7, 100).deadline, 7 + OnePacketDevice::kRetryAfter);
 }
 
 }  // namespace
