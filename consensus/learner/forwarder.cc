@@ -89,8 +89,8 @@ bool Forwarder::is_new(const Received& in) {
   return (std::exchange(passed.fragments, passed.fragments | fragment) & fragment) == 0;
 }
 
-/// Frames are sent with the priority of replies, whose payload the link copies. Otherwise the queue
-/// of a dead child would hold on to this replica's receive buffers.
+/// Frames are sent with the priority of replies, whose payload the link copies if it waits.
+/// Otherwise the queue of a dead child would hold on to this replica's receive buffers.
 void Forwarder::send_to_children(const Received& in, Nanos now) {
   if (!is_new(in)) return;
   const std::span head{reinterpret_cast<const std::byte*>(in.frame.header),

@@ -223,6 +223,19 @@ TEST_F(LinkTest, AYoungReplyIsNotCopiedTogetherWithAnOldOne) {
   EXPECT_TRUE(link_holds_last_payload());
 }
 
+TEST_F(LinkTest, ManyOverdueRepliesAreCopiedOverSeveralTurns) {
+  host(1).runs = false;
+  send(0, address(1), 3'000, Priority::kReply);
+  const Slice first = last_payload_;
+  for (int i = 0; i < 200; ++i) send(0, address(1), 3'000, Priority::kReply);
+  now_ += links::ParcelPool::kBorrowFor;
+  poll(host(0));
+  const auto is_held = [&] { return first.buffer()->references.load() > 1; };
+  EXPECT_NE(is_held(), link_holds_last_payload());
+  run(kMicrosecond);
+  EXPECT_FALSE(is_held() || link_holds_last_payload());
+}
+
 TEST_F(LinkTest, RepliesArriveWholeWhenSomeAreCopiedAndOthersAcknowledged) {
   warm_up(0, address(2));
   host(2).received.clear();

@@ -48,9 +48,16 @@ void ParcelPool::end_borrowing(Parcel& parcel) {
 
 void ParcelPool::copy_overdue(Nanos now) {
   look_at_ = now + kBorrowFor;
+  // This keeps a turn short when a client with many replies stops.
+  constexpr std::uint32_t kCopiesPerCall = 64;
+  std::uint32_t copied = 0;
   for (std::size_t i = borrowed_.size(); i-- != 0;) {
     Parcel& parcel = *borrowed_[i];
     if (now - parcel.queued_at < kBorrowFor) continue;
+    if (copied++ == kCopiesPerCall) {
+      look_at_ = now;
+      return;
+    }
     // The device may still be sending from a copy whose parcel is gone, so the pool can be empty.
     Slice copy = copies_.allocate();
     if (!copy) return;

@@ -36,7 +36,7 @@ class ParcelPool {
  public:
   static constexpr std::uint32_t kParcels = 32'768;
   static constexpr std::uint32_t kCopies = 4'096;
-  /// A peer on the same network acknowledges sooner, so its replies are never copied.
+  /// A peer on the same network that keeps up acknowledges sooner, which saves the copy.
   static constexpr Nanos kBorrowFor = 5 * kMillisecond;
 
   explicit ParcelPool(std::uint32_t frame_bytes_max)
