@@ -32,7 +32,9 @@ void Admission::drop_oldest() {
 
 bool Admission::accept(Sender& sender, const Origin& origin, Nanos now) {
   if (sender.accept(origin.number, origin.multicast, now) || DEFECT(kReplayAccepted)) return true;
-  counters_[AuthCounter::kDropReplayed].add();
+  // The answer to a challenge can overtake datagrams that another core has sealed before it.
+  const bool is_stale = sender.unicast.is_before_first(origin.number);
+  counters_[is_stale ? AuthCounter::kDropStale : AuthCounter::kDropReplayed].add();
   return false;
 }
 

@@ -220,6 +220,9 @@ TEST_P(AuthTest, AReceiverThatRestartsAtOnceAcceptsNothingAgain) {
   send(0, 1, "new");
   deliver(1, old);
   EXPECT_EQ(host(1).received, Texts{"new"});
+  const std::uint64_t stale = count(1, AuthCounter::kDropStale);
+  deliver(1, old);
+  EXPECT_EQ(count(1, AuthCounter::kDropStale), stale + 1);
 }
 
 TEST_P(AuthTest, ARecordingOfASenderThatIsGoneAdmitsNobody) {

@@ -15,6 +15,9 @@ class ReplayWindow {
   /// Numbers below `first` are refused.
   explicit ReplayWindow(std::uint64_t first = 0) : first_(first), top_word_(first / 64) {}
 
+  /// Whether the number was used before its sender was admitted.
+  bool is_before_first(std::uint64_t number) const { return number < first_; }
+
   bool accept(std::uint64_t number) {
     const std::uint64_t word = number / 64;
     if (number < first_ || word + kWords <= top_word_) return false;

@@ -78,7 +78,8 @@ class Client::Impl {
     } else if (std::ranges::any_of(roles, [&](auto* role) { return role->is_malformed(in); })) {
       context.port.counters()[consensus::PortCounter::kDropBadMessage].add();
     } else if (std::ranges::none_of(roles, [&](auto* role) { return role->on_frame(in); }) &&
-               in.type != MessageType::kBeacon) {  // Proxies without a Sentinel get beacons too.
+               in.type != MessageType::kBeacon && in.type != MessageType::kPull) {
+      // Proxies without a Sentinel get beacons too, and a node asks any sender for newer members.
       context.count(ClientCounter::kMessageDropUnwanted);
     }
   }

@@ -43,16 +43,16 @@ std::string advice_for(const StageLoad& busiest, std::span<const StageLoad> stag
   if (role == "acceptor" && lacks("transport")) {
     return "Name a CPU for transport in [cores], which takes over its cipher and its packets.";
   }
-  if (role == "learner" && lacks("storage")) {
-    return "If it writes checkpoints, name a CPU for storage in [cores], which takes them over.";
+  if (role == "learner") {
+    const std::string advice =
+        "If it sends long replies over DPDK, name CPUs for sender in [cores]. ";
+    return advice + (lacks("storage")
+                         ? "If it writes checkpoints, name a CPU for storage in [cores]."
+                         : "A larger mtu or batch_commands makes each command cheaper.");
   }
   if (role == "transport" || role == "sender") {
     return "With DPDK, name more CPUs for sender in [cores], which share the sending among them. A "
            "larger mtu makes each command cheaper.";
-  }
-  if (role == "learner") {
-    return "If it sends long replies over DPDK, name CPUs for sender in [cores]. A larger mtu or "
-           "batch_commands makes each command cheaper for it.";
   }
   if (role == "client") return "Spread the load over more clients.";
   return "It has one thread. A larger mtu or batch_commands makes each command cheaper for it.";

@@ -26,6 +26,7 @@ TEST(Bottleneck, NamesTheSaturatedStageAndItsSetting) {
   EXPECT_TRUE(advises(server_limited_by("worker"), "worker in [cores]"));
   EXPECT_TRUE(advises(server_limited_by("proxy"), "proxy_threads"));
   EXPECT_TRUE(advises(server_limited_by("learner"), "storage in [cores]"));
+  EXPECT_TRUE(advises(server_limited_by("learner"), "sender in [cores]"));
   std::vector<StageLoad> stages = server_limited_by("acceptor");
   EXPECT_TRUE(advises(stages, "transport in [cores]"));
   stages.push_back({"acceptor1", "transport", 7});

@@ -35,7 +35,9 @@ std::optional<NetworkLoad> network_load(const ClusterView& view, const Period& p
   load.errors = period.total_rate("device", "rx_errors") + rate("rx_drop_bad_header") +
                 rate("rx_drop_too_long") + rate("tx_drop_error");
   load.overflows = rate("rx_drop_no_buffer") + rate("tx_drop_full") + rate("tx_drop_no_buffer") +
-                   period.total_rate("shared_port", "rx_drop_inbox_full");
+                   period.total_rate("shared_port", "rx_drop_inbox_full") +
+                   period.total_rate("transport_stage", "tx_drop_full") +
+                   period.total_rate("sender_stages", "tx_drop_full");
   const auto capacities = period.now.by_node("receive_queue", "capacity");
   if (!capacities.empty()) add_port_figures(period, capacities, load);
   return load;

@@ -163,12 +163,15 @@ TEST_F(VerdictTest, TheLoadOfAPortLeavesOutWhatItsRolesSendEachOther) {
   set("acceptor1", "receive_queue", "capacity", 100);
   set("acceptor1", "shared_port", "rx_packets", 50);
   set("replica1", "transmit_queue", "bytes", 900);
+  set("replica1", "sender_stages", "tx_drop_full", 4);
+  set("acceptor1", "transport_stage", "tx_drop_full", 10);
   dataplane::Histogram backlogs;
   for (const std::uint64_t frames : {1, 25, 2}) backlogs.record(frames);
   now_.histograms[{"acceptor1", "rx_queue_frames"}] = backlogs.snapshot();
   load = network_load(view_, {before_, now_}).value();
   EXPECT_EQ(load.received.packets, 50);
   EXPECT_EQ(load.sent.bytes, 900);
+  EXPECT_EQ(load.overflows, 17);
   EXPECT_EQ(load.receive_queue_fill, 0.25);
   EXPECT_EQ(load.frames_waiting_to_send, 0U);
 }

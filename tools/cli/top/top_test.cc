@@ -58,8 +58,10 @@ TEST(Top, SumsUpTheDropsOfAHealthyClusterByTheirReason) {
   add("acceptor1", "packet", "rx_drop_foreign_address");
   add("acceptor1", "packet", "rx_drop_foreign_vlan");
   add("acceptor1", "auth", "drop_bad_tag");
+  add("replica1", "node", "drop_unconfirmed_reply");
   const auto lines = render_tables({}, {snapshot_json(registry, "acceptor1,replica1")});
   EXPECT_TRUE(any_line_has(lines, {"not yet known", " 8 "}));
+  EXPECT_TRUE(any_line_has(lines, {"replica was starting", " 4 "}));
   EXPECT_FALSE(any_line_has(lines, {"drop_stale"}));
   EXPECT_FALSE(any_line_has(lines, {"rx_drop_foreign_address"}));
   EXPECT_TRUE(any_line_has(lines, {"acceptor1", "rx_drop_foreign_vlan"}));
