@@ -44,7 +44,8 @@ void DpdkSender::send_to(const MacAddress& to, const TxFrame& frame) {
   rte_mbuf* mbuf = port_.tx_pool().allocate();
   if (mbuf == nullptr) return counters_[TransportCounter::kTxDropNoBuffer].add();
   const std::uint32_t bytes = body_bytes(frame);
-  port_.tx_pool().prefetch_next(sizeof(UdpHeaders) + bytes);
+  // A full packet is a segment of a long frame, so another one follows.
+  if (bytes == port_.frame_bytes_max()) port_.tx_pool().prefetch_next(sizeof(UdpHeaders) + bytes);
   auto* data = rte_pktmbuf_mtod(mbuf, std::byte*);
   auto& headers = *reinterpret_cast<UdpHeaders*>(data);
   build_udp(headers, port_.mac(), to, endpoint_, frame.to, bytes);
