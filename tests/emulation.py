@@ -52,7 +52,7 @@ def a_lone_command_takes_two_round_trips_and_a_write():
 
 
 def real_threads_run_the_same_cluster():
-    results = emulate("--compare-with-real --load updates-288")
+    results = emulate("--compare-with-real --pairs 1 --load updates-288")
     assert [each["label"] for each in results] == ["updates-288, real", "updates-288, emulated"]
 
 

@@ -32,7 +32,7 @@ inline constexpr std::array kEmulatedLoads{
     EmulatedLoad{"scripts", EmulatedLoad::Kind::kScripts, 8, 64},
     EmulatedLoad{"exchange", EmulatedLoad::Kind::kExchange, 0, 2'048, 4},
     EmulatedLoad{"redis-set", EmulatedLoad::Kind::kRedisSets, 100, 1'024},
-    EmulatedLoad{"redis-get", EmulatedLoad::Kind::kRedisGets, 100, 1'024},
+    EmulatedLoad{"redis-get", EmulatedLoad::Kind::kRedisGets, 100, 1'024, 18},
     EmulatedLoad{"one-at-a-time", EmulatedLoad::Kind::kUpdates, 280, 1},
 };
 

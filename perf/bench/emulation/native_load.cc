@@ -11,6 +11,8 @@ namespace {
 LoadOptions emulated_load_options(const EmulationOptions& emulation, std::uint64_t seed) {
   const EmulatedLoad& load = emulation.load;
   LoadOptions options{.value_bytes = load.value_bytes, .keys = emulation.keys, .seed = seed};
+  // The keys are loaded one at a time too, which would take minutes.
+  if (load.outstanding == 1) options.keys = std::min<decltype(options.keys)>(options.keys, 1'000);
   options.window = std::min(options.window, load.outstanding);
   options.clients = load.outstanding / options.window;
   if (load.kind == EmulatedLoad::Kind::kScripts) options.script_command = "EVAL";

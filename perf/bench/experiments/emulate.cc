@@ -6,8 +6,10 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <array>
 #include <csignal>
 #include <cstdio>
+#include <iterator>
 #include <memory>
 #include <sstream>
 
@@ -26,6 +28,7 @@ struct EmulateChoices {
   std::vector<std::uint32_t> cores = {4, 16, 32};
   std::string durability = "disk";
   bool compares_with_real = false;
+  std::uint32_t pairs = 5;
 };
 
 std::string shortest_text(double number) {
@@ -131,7 +134,8 @@ annulus::Result<EmulatedFigures> emulate_beside_copy(const EmulationOptions& opt
   return figures;
 }
 
-/// Real threads have no links and no disks, so the emulation gets links that cost nothing.
+/// Real threads have no links and no disks, so the emulation gets links that cost nothing. The two
+/// take turns, because the speed of a virtual machine changes within seconds.
 Status compare_with_real(const EmulateChoices& choices, Report& report) {
   using enum EmulationOptions::Placement;
   if (dataplane::this_host().cpus.size() < 2) {
@@ -143,25 +147,26 @@ Status compare_with_real(const EmulateChoices& choices, Report& report) {
   options.gigabits_per_second = 1e6;
   options.round_trip_us = 0;
   std::printf("Three servers in memory and one client, all on two cores; commands/s\n");
-  std::printf("%-14s %33s %33s %6s\n", "load", "real", "emulated", "ratio");
+  std::printf("%-14s %33s %33s %7s %7s\n", "load", "real", "emulated", "medians", "fastest");
   for (const std::string& load : choices.loads) {
     options.load = emulated_load_named(load);
-    std::vector<Spread> rates;
-    for (const auto placement : {kTwoRealCores, kTwoEmulatedCores}) {
-      options.placement = placement;
-      const auto figures =
-          placement == kTwoRealCores ? emulate(options) : emulate_beside_copy(options);
+    std::array<std::vector<double>, 2> rounds;  // real, and emulated
+    for (std::uint32_t run = 0; run < 2 * choices.pairs; ++run) {
+      const bool is_real = run % 2 == 0;
+      options.placement = is_real ? kTwoRealCores : kTwoEmulatedCores;
+      const auto figures = is_real ? emulate(options) : emulate_beside_copy(options);
       if (!figures) return figures.error();
-      rates.push_back(rate_of(options, *figures));
+      std::copy_n(figures->per_second.begin(), options.rounds, std::back_inserter(rounds[run % 2]));
       if (Status kept = report.record(emulated_result(options, *figures)); !kept) return kept;
     }
+    const std::array rates{spread_of(rounds[0]), spread_of(rounds[1])};
     std::printf("%-14s", load.c_str());
     for (const Spread& rate : rates) {
       const std::string text = grouped_text(rate.median) + " (" + grouped_text(rate.least) +
                                " to " + grouped_text(rate.most) + ")";
       std::printf(" %33s", text.c_str());
     }
-    std::printf(" %6.2f\n", rates[1].median / rates[0].median);
+    std::printf(" %7.2f %7.2f\n", rates[1].median / rates[0].median, rates[1].most / rates[0].most);
   }
   return {};
 }
@@ -202,6 +207,8 @@ void add_emulate_options(CLI::App& app, EmulateChoices& choices) {
   app.add_flag("--counters", point.prints_counters, "Print the counters that the rounds changed");
   app.add_flag("--compare-with-real", choices.compares_with_real,
                "Run each load on two real cores, and on two emulated ones");
+  app.add_option("--pairs", choices.pairs, "Real and emulated runs of each load in that comparison")
+      ->check(CLI::Range(1U, 100U));
 }
 
 }  // namespace
