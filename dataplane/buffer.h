@@ -137,7 +137,7 @@ class ReferenceDropper {
 Slice copy_to_heap(std::span<const std::byte> bytes);
 
 /// A fixed number of equal buffers. One core allocates; any core may drop the last reference.
-/// The pool must outlive every slice of it.
+/// Slices may outlive the pool, whose memory is freed with the last of them.
 class BufferPool {
  public:
   /// `count` buffers of `capacity` bytes each. Memory is touched on first use only. Buffers of

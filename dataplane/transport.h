@@ -41,7 +41,7 @@ Result<Endpoint> parse_endpoint(const std::string& text);
 enum class Priority : std::uint8_t {
   kNormal,    // Repaired when lost; waits for the congestion window.
   kControl,   // Repaired when lost; bypasses the window. For votes, heartbeats and the like.
-  kReply,     // Like kNormal, but copied if it waits, so that a slow client pins no memory.
+  kReply,     // Like kNormal, but copied if it waits, so a slow client pins memory briefly.
   kBulk,      // Like kNormal, but yields to it. For catching up and for state transfer.
   kDatagram,  // Sent once, in a packet of its own, and never acknowledged.
 };
@@ -152,6 +152,7 @@ class Transport {
 
   /// Says who receives what is sent to a group, so that links can pace and repair it. Returns false
   /// if the transport has no links; the caller then makes unicast copies itself where it needs any.
+  /// Links pass the group on to their device, which may spread its work by it.
   virtual bool set_group(const ReceiverGroup& /*group*/) { return false; }
 
   /// Becomes a member of a multicast group. Start-up only.

@@ -1,6 +1,6 @@
 // Spreads the packets of one role over the sender stages of its server. All packets for one peer
 // take the same stage, because a link would take reordered packets for lost ones. What the role
-// receives, and what it sends to its own host or by multicast, goes through the device as before.
+// receives, and what it sends to its own host or by multicast, goes through its own device.
 #pragma once
 
 #include <cstdint>

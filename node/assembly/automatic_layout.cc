@@ -17,8 +17,7 @@ constexpr double kWorkerCost = 26;
 constexpr double kAcceptorCost = 20;
 constexpr double kTransportCost = 7;
 constexpr double kLearnerCost = 7;  // with its storage stage
-/// On the same scale, this is the sealing and sending under a load of writes with fanout, as
-/// `annulus bench emulate` shows it.
+/// This one is chosen, not measured: it gives a server of 16 cores a sender for each of two peers.
 constexpr double kSendingCost = 18;
 
 /// Each of these still owns several key classes, which the balancing of the load needs.

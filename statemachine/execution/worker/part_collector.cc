@@ -42,8 +42,9 @@ void PartCollector::add_part(Descriptor& descriptor, SharedCommand& command, std
   std::atomic_ref(command.parts_done).fetch_add(1, std::memory_order_release);
 }
 
-/// A worker never waits to learn whether its part is needed. One that is ahead of the earlier
-/// owners executes parts in vain, and so falls behind them, where it no longer does.
+/// A worker never waits to learn whether its part is needed. If it is ahead of the earlier owners,
+/// it executes parts that are not needed. That delays it until it is behind them and can skip
+/// those.
 void PartCollector::execute_part(Descriptor& descriptor, SharedCommand& command,
                                  const KeyClasses& classes) {
   const std::uint64_t earlier_owners = command.owners & ((std::uint64_t{1} << worker_) - 1);
