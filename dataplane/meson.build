@@ -121,6 +121,7 @@ test_programs += {'dataplane': {
     ),
     'packet': files(
       'dpdk/bond_test.cc',
+      'dpdk/bypass/bypass_sender_test.cc',
       'dpdk/driver_quirks_test.cc',
       'dpdk/group_table_test.cc',
       'dpdk/hang_detector_test.cc',

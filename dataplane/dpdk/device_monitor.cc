@@ -148,8 +148,9 @@ void DeviceMonitor::watch_link(Time now) {
       note("warning: ", "the link is down; check the cable and the switch port, or the hub");
     }
   }
-  if (up || now < reconnect_at_) return;
-  device_.reconnect();
+  if (up) return device_.connect(true);
+  if (now < reconnect_at_) return;
+  device_.connect(false);
   reconnect_at_ = now + kReconnectEvery;
 }
 

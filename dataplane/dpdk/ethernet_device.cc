@@ -435,7 +435,9 @@ Status EthernetDevice::start() {
     if (result != 0 && rx_queues_ > 1 && set_up_single_rx_queue()) continue;
     // A memif client starts only once its peer listens; for all others, one failure is final.
     if (result != 0 && !memif_client_) return step_error(config_, "starting it", result, said);
-    if (result == 0 && (config_.link_wait_ms == 0 || link().is_up)) return {};
+    const bool is_up = result == 0 && link().is_up;
+    if (is_up) connect(true);
+    if (is_up || (result == 0 && config_.link_wait_ms == 0)) return {};
     if (std::chrono::steady_clock::now() >= deadline) return link_error(config_);
     if (stop_signal_pending()) {
       return Error{"device '" + config_.device + "': interrupted while waiting for its link"};
@@ -452,6 +454,8 @@ int EthernetDevice::try_start() {
 void EthernetDevice::stop() {
   if (!running_.exchange(false)) return;
   BurstGuard::await_bursts();
+  bypass_ = nullptr;
+  owned_bypass_.reset();
   tear_down([&] { rte_eth_dev_stop(id_); });
 }
 
@@ -462,11 +466,16 @@ void EthernetDevice::tear_down(const std::function<void()>& step) const {
   step();
 }
 
-void EthernetDevice::reconnect() {
+void EthernetDevice::connect(bool has_link) {
   if (!memif_client_) return;
-  const EalLog quiet;  // nobody listens yet, most of the time
-  stop();
-  try_start();
+  if (!has_link) {
+    const EalLog quiet;  // nobody listens yet, most of the time
+    stop();
+    try_start();
+  } else if (owned_bypass_ == nullptr) {
+    owned_bypass_ = BypassPort::open(device_argument(config_.device, "socket"), rx_pool_);
+    bypass_ = owned_bypass_.get();
+  }
 }
 
 Status EthernetDevice::reset() {

@@ -18,6 +18,7 @@
 #include "dataplane/counters.h"
 #include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/burst_guard.h"
+#include "dataplane/dpdk/bypass/bypass_port.h"
 #include "dataplane/dpdk/hang_detector.h"
 #include "dataplane/dpdk/packet.h"
 #include "dataplane/result.h"
@@ -62,8 +63,11 @@ class EthernetDevice {
   std::uint16_t receive(const BurstGuard& claim, std::span<rte_mbuf*> burst,
                         std::uint16_t queue = 0) {
     if (!claim || !running_) return 0;
-    return rx_use_[queue].count(
-        rte_eth_rx_burst(id_, queue, burst.data(), static_cast<std::uint16_t>(burst.size())));
+    BypassPort* const bypass = bypass_.load(std::memory_order_acquire);
+    const std::uint16_t bypassed = bypass == nullptr ? 0 : bypass->receive(burst);
+    const auto room = static_cast<std::uint16_t>(burst.size() - bypassed);
+    return rx_use_[queue].count(bypassed +
+                                rte_eth_rx_burst(id_, queue, burst.data() + bypassed, room));
   }
   /// Sends what the queue takes and returns how many; the rest stays the caller's. Takes nothing
   /// while another thread uses the queue or the device is being restarted. A card may free the
@@ -71,6 +75,10 @@ class EthernetDevice {
   std::uint16_t transmit(std::uint16_t queue, std::span<rte_mbuf*> burst) {
     const BurstGuard claim(id_, BurstGuard::kFirstTransmitQueue + queue);
     if (!claim || !running_) return 0;
+    BypassPort* const bypass = bypass_.load(std::memory_order_acquire);
+    if (bypass != nullptr && bypass->is_open()) {
+      return tx_use_[queue].count(bypass->transmit(id_, burst));
+    }
     auto count = static_cast<std::uint16_t>(burst.size());
     if (driver_prepares_ && count != 0) {
       count = rte_eth_tx_prepare(id_, queue, burst.data(), count);
@@ -114,8 +122,9 @@ class EthernetDevice {
     std::uint32_t mbps = 0;  // It is 0 if the speed is unknown.
   };
   Link link() const;
-  /// Tries once to find the peer of a memif client, which does not do that by itself.
-  void reconnect();
+  /// Does what a memif client does not do by itself. Without a link it tries once to find its peer,
+  /// and with one it looks for a way around its hub.
+  void connect(bool has_link);
   /// Whether the driver has asked for a reset since the last call.
   bool take_reset_request() { return reset_requested_.exchange(false, std::memory_order_relaxed); }
   /// Some drivers (bnxt) recover from a fault by themselves. From kRunning until kSucceeded, and
@@ -177,6 +186,8 @@ class EthernetDevice {
   // Sequentially consistent: a burst reads it after claiming its queue, and stop() clears it before
   // it waits for the bursts, so no burst runs on a stopped device.
   std::atomic<bool> running_{false};
+  std::atomic<BypassPort*> bypass_{nullptr};  // It publishes *owned_bypass_ to the bursts.
+  std::unique_ptr<BypassPort> owned_bypass_;
   std::atomic<bool> reset_requested_{false};  // Set by the driver's callback; publishes no data.
   std::atomic<Recovery> recovery_{Recovery::kNone};  // Set by the callback; publishes no data.
   bool driver_prepares_ = false;

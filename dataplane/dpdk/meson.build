@@ -4,6 +4,8 @@ dpdk = dependency('libdpdk', version: '>=22.11', include_type: 'system',
                             get_option('dpdk'))
 dpdk_sources = files(
   'bond.cc',
+  'bypass/bypass_memory.cc',
+  'bypass/bypass_sender.cc',
   'group_table.cc',
   'hang_detector.cc',
   'host_checks.cc',
@@ -16,6 +18,7 @@ dpdk_sources = files(
 if dpdk.found()
   dpdk_sources += files(
     'burst_guard.cc',
+    'bypass/bypass_port.cc',
     'device_monitor.cc',
     'dpdk_port.cc',
     'dpdk_sender.cc',

@@ -9,8 +9,10 @@
 #include <cstring>
 #include <filesystem>
 #include <optional>
+#include <utility>
 #include <vector>
 
+#include "dataplane/dpdk/bypass/bypass_memory.h"
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/ethernet_device.h"
 #include "dataplane/dpdk/frame_memory.h"
@@ -21,7 +23,7 @@
 namespace annulus::dataplane {
 namespace {
 
-static_assert(kSwitchPortsMax <= RTE_MAX_ETHPORTS);
+static_assert(kSwitchPortsMax <= RTE_MAX_ETHPORTS && kSwitchPortsMax <= BypassMemory::kPortsMax);
 static_assert(kSwitchPortsMax <= 8 * sizeof(GroupTable::Ports));
 
 /// Bursts that are taken from one port in a turn. The hub carries the traffic of all its processes
@@ -29,6 +31,9 @@ static_assert(kSwitchPortsMax <= 8 * sizeof(GroupTable::Ports));
 constexpr std::uint32_t kBurstsPerTurn = 8;
 /// How soon a port whose ring was full is tried again if the hub sleeps.
 constexpr Nanos kRetryFullRingAfter = 50 * kMicrosecond;
+
+/// How often the hub looks which ports may go around it.
+constexpr Nanos kReviewBypassEvery = kMillisecond;
 
 /// xorshift64*: a sequence that a seed repeats on every machine.
 class Dice {
@@ -77,6 +82,7 @@ struct SwitchPort {
   Counters<SwitchCounter> counters;
   std::unique_ptr<EthernetDevice> device;
   TransmitQueue queue;
+  std::array<std::uint64_t, 4> bypass_counted{};  // What `counters` include of the bypass.
 };
 
 struct Delayed {
@@ -95,7 +101,9 @@ class MemifSwitch final : public SoftwareSwitch {
       : pool_(std::move(pool)),
         dice_(config.seed),
         delayed_max_(config.delayed_frames_max),
-        faults_(std::size_t{config.ports} * config.ports) {
+        faults_(std::size_t{config.ports} * config.ports),
+        bypass_(BypassMemory::create(config.directory, config.ports,
+                                     config.mtu + EthernetDevice::kFramingBytes)) {
     delayed_.reserve(delayed_max_);
     ports_.reserve(config.ports);
   }
@@ -107,11 +115,11 @@ class MemifSwitch final : public SoftwareSwitch {
   PollResult poll(Nanos now, std::uint32_t budget) override;
   std::uint32_t ports() const override { return static_cast<std::uint32_t>(ports_.size()); }
   LinkFaults& faults(std::uint32_t from, std::uint32_t to) override {
+    if (bypass_ != nullptr) bypass_->header().open[from - 1] &= ~(1U << (to - 1));
     return between(from - 1, to - 1);
   }
-  const Counters<SwitchCounter>& port_counters(std::uint32_t port) const override {
-    return ports_[port - 1]->counters;
-  }
+  const Counters<SwitchCounter>& port_counters(std::uint32_t port) override;
+  bool is_bypassed() const override { return is_bypassed_; }
 
  private:
   LinkFaults& between(std::uint32_t from, std::uint32_t to) {
@@ -123,6 +131,9 @@ class MemifSwitch final : public SoftwareSwitch {
   void deliver(Nanos now, Nanos due, std::uint32_t to, rte_mbuf* mbuf);
   void enqueue(std::uint32_t to, rte_mbuf* mbuf);
   void flush(SwitchPort& port);
+  BypassMemory::Ports receivers_of(const MacAddress& to) const;
+  void update_routes(const MacAddress& to);
+  void review_bypass();
 
   MbufPool pool_;  // before the ports, which receive into it
   std::vector<std::unique_ptr<SwitchPort>> ports_;
@@ -132,7 +143,10 @@ class MemifSwitch final : public SoftwareSwitch {
   const std::uint32_t delayed_max_;
   std::vector<Delayed> delayed_;  // heap, earliest first
   std::uint64_t arrivals_ = 0;
-  std::vector<LinkFaults> faults_;  // by sender, then receiver
+  std::vector<LinkFaults> faults_;              // by sender, then receiver
+  const std::unique_ptr<BypassMemory> bypass_;  // It is null if the system has refused it.
+  Nanos review_bypass_at_ = 0;
+  bool is_bypassed_ = false;
 };
 
 Status MemifSwitch::add_port(const SwitchConfig& config, std::uint32_t port) {
@@ -184,7 +198,69 @@ PollResult MemifSwitch::poll(Nanos now, std::uint32_t budget) {
     flush(*port);
     if (!port->queue.empty()) deadline = std::min(deadline, now + kRetryFullRingAfter);
   }
+  if (bypass_ != nullptr && now >= review_bypass_at_) {
+    review_bypass_at_ = now + kReviewBypassEvery;
+    review_bypass();
+  }
+  if (work != 0 || deadline != kNever) is_bypassed_ = false;
   return {.work = work, .deadline = deadline};
+}
+
+/// Returns no port for an address whose frames go to all.
+BypassMemory::Ports MemifSwitch::receivers_of(const MacAddress& to) const {
+  if (to.multicast()) return groups_.members(to) == GroupTable::kAllPorts ? 0 : groups_.members(to);
+  const std::optional<std::uint32_t> port = stations_.find(to);
+  return port ? 1U << *port : 0;
+}
+
+/// Follows a frame to `to`. A station shows where it is by a broadcast, and joins a group by a
+/// multicast, so those may change any route.
+void MemifSwitch::update_routes(const MacAddress& to) {
+  if (receivers_of(to) != 0) bypass_->set_route(to, receivers_of(to));
+  if (!to.multicast()) return;
+  for (BypassMemory::Route& route : bypass_->routes()) {
+    if (const auto ports = receivers_of(route.to); route.ports != ports) route.ports = ports;
+  }
+}
+
+void MemifSwitch::review_bypass() {
+  BypassMemory::Ports listeners = 0;
+  is_bypassed_ = std::ranges::none_of(faults_, &LinkFaults::any);
+  for (std::uint32_t port = 0; port < ports_.size(); ++port) {
+    std::atomic<bool>& is_listening = bypass_->port(port).is_listening;
+    if (!ports_[port]->device->link().is_up) {
+      if (is_listening) is_listening = false;
+    } else if (is_listening) {
+      listeners |= 1U << port;
+    } else {
+      is_bypassed_ = false;
+    }
+  }
+  for (std::uint32_t from = 0; from < ports_.size(); ++from) {
+    BypassMemory::Ports open = listeners;
+    for (std::uint32_t to = 0; to < ports_.size(); ++to) {
+      if (between(from, to).any()) open &= ~(1U << to);
+    }
+    // A needless store would take the line out of the caches of all senders.
+    if (bypass_->header().open[from] != open) bypass_->header().open[from] = open;
+  }
+}
+
+const Counters<SwitchCounter>& MemifSwitch::port_counters(std::uint32_t port) {
+  SwitchPort& own = *ports_[port - 1];
+  if (bypass_ == nullptr) return own.counters;
+  const auto growth = [&](std::size_t which, const Counter& counter) {
+    const std::uint64_t value = counter.get();
+    return value - std::exchange(own.bypass_counted[which], value);
+  };
+  const BypassMemory::Port& bypassed = bypass_->port(port - 1);
+  const std::uint64_t frames = growth(0, bypassed.sent_frames);
+  own.counters[SwitchCounter::kRxBypassed].add(frames);
+  own.counters[SwitchCounter::kRxFrames].add(frames);
+  own.counters[SwitchCounter::kRxBytes].add(growth(1, bypassed.sent_bytes));
+  own.counters[SwitchCounter::kTxFrames].add(growth(2, bypassed.received_frames));
+  own.counters[SwitchCounter::kTxBytes].add(growth(3, bypassed.received_bytes));
+  return own.counters;
 }
 
 /// Takes the mbuf over; every receiver gets a reference of its own.
@@ -211,6 +287,7 @@ void MemifSwitch::forward(Nanos now, std::uint32_t from, rte_mbuf* mbuf) {
       if (to != from && (members >> to & 1) != 0) pass(now, from, to, mbuf);
     }
   }
+  if (bypass_ != nullptr) update_routes(ethernet.to);
   rte_pktmbuf_free(mbuf);
 }
 

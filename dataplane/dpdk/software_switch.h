@@ -1,6 +1,7 @@
 // The switch behind `annulus hub`: joins memif ports of processes on one machine, forwards by
 // hardware address, sends multicast to the ports that reported the group, queues frames for a port
-// whose ring is full, and does to frames what bad networks do.
+// whose ring is full, and does to frames what bad networks do. Between ports without such faults,
+// UDP goes around it (bypass/bypass_memory.h).
 // Includes no DPDK header; in a build without DPDK, open_software_switch() refuses.
 #pragma once
 
@@ -25,6 +26,8 @@ struct LinkFaults {
   Nanos delay_min = 0;  // every frame waits, uniformly between the two
   Nanos delay_max = 0;
   bool cut = false;  // nothing passes
+
+  bool any() const { return cut || loss > 0 || duplicate > 0 || reorder > 0 || delay_max > 0; }
 };
 
 struct SwitchConfig {
@@ -55,6 +58,7 @@ enum class SwitchCounter : std::uint8_t {
   kFaultDuplicated,
   kFaultDelayed,
   kTxDropDelayFull,  // more held back than delayed_frames_max
+  kRxBypassed,       // Those of kRxFrames that went around the hub.
   kCount,
 };
 
@@ -68,7 +72,9 @@ class SoftwareSwitch : public Stage {
   virtual std::uint32_t ports() const = 0;
   /// Ports count from 1. Takes effect for frames that arrive from now on.
   virtual LinkFaults& faults(std::uint32_t from, std::uint32_t to) = 0;
-  virtual const Counters<SwitchCounter>& port_counters(std::uint32_t port) const = 0;
+  virtual const Counters<SwitchCounter>& port_counters(std::uint32_t port) = 0;
+  /// Whether all ports may go around it, and none has needed it for a moment.
+  virtual bool is_bypassed() const = 0;
 };
 
 /// Starts DPDK if need be and serves all ports. Sockets that a killed switch left are replaced;

@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <thread>
 
+#include "dataplane/dpdk/bypass/bypass_memory.h"
 #include "dataplane/dpdk/test_ports.h"
 
 namespace annulus::dataplane {
@@ -62,6 +63,41 @@ class HubTest : public testing::Test {
     }
     return false;
   }
+  /// Returns once a frame arrives without a turn of the hub.
+  bool await_bypass() {
+    for (int waited_ms = 0; waited_ms < 20'000; ++waited_ms) {
+      if (!await_delivery()) return false;
+      hub->poll(clock.now(), 32);
+      poll(*roles[1]);
+      if (arrives_without_hub()) return true;
+      std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    }
+    return false;
+  }
+  bool arrives_without_hub() {
+    TxFrame frame{.to = kRoles[1], .head = std::as_bytes(std::span{"hello"})};
+    sender->transmit(clock.now(), {&frame, 1});
+    return poll(*roles[1]) == 1;
+  }
+  /// Returns how many frames the role receives while the hub forwards all that it holds.
+  std::uint32_t drain(Transport& role) {
+    std::uint32_t received = 0;
+    for (int turn = 0; turn < 200; ++turn) {
+      received += poll(role);
+      hub->poll(clock.now(), 32);
+    }
+    return received;
+  }
+  void expect_room_for_advertised_frames() {
+    // Room for the announcements that both ports send during their first second.
+    const std::uint32_t frames = roles[0]->receive_queue_frames() - 2;
+    ASSERT_GT(frames, 500U);
+    for (std::uint32_t i = 0; i < frames; ++i) {
+      for (const Endpoint& role : kRoles) send(role);
+    }
+    for (const auto& role : roles) EXPECT_EQ(drain(*role), frames);
+    EXPECT_EQ(hub->port_counters(1)[SwitchCounter::kTxDropFull].get(), 0U);
+  }
 
   const std::string directory =
       std::filesystem::temp_directory_path() / ("annulus_hub_" + std::to_string(getpid()));
@@ -72,21 +108,50 @@ class HubTest : public testing::Test {
 };
 
 TEST_F(HubTest, AllFramesThatRolesAdvertiseWaitForThem) {
-  // Room for the announcements that both ports send during their first second.
-  const std::uint32_t frames = roles[0]->receive_queue_frames() - 2;
-  ASSERT_GT(frames, 500U);
-  for (std::uint32_t i = 0; i < frames; ++i) {
-    for (const Endpoint& role : kRoles) send(role);
+  hub->faults(2, 1).reorder = 1;  // It delays nothing, but closes the bypass.
+  drain(*roles[1]);
+  expect_room_for_advertised_frames();
+}
+
+TEST_F(HubTest, AllFramesThatRolesAdvertiseWaitInTheBypass) {
+  ASSERT_TRUE(await_bypass());
+  expect_room_for_advertised_frames();
+}
+
+TEST_F(HubTest, AFaultClosesTheBypassAtOnceAndUntilItIsCleared) {
+  ASSERT_TRUE(await_bypass());
+  hub->faults(2, 1).cut = true;
+  for (int i = 0; i < 3; ++i) {
+    EXPECT_FALSE(arrives_without_hub());
+    std::this_thread::sleep_for(std::chrono::milliseconds(2));
+    EXPECT_EQ(drain(*roles[1]), 0U);
+    EXPECT_FALSE(hub->is_bypassed());
   }
-  for (const auto& role : roles) {
-    std::uint32_t received = 0;
-    for (int turn = 0; turn < 200; ++turn) {
-      received += poll(*role);
-      hub->poll(clock.now(), 32);
-    }
-    EXPECT_EQ(received, frames);
-  }
-  EXPECT_EQ(hub->port_counters(1)[SwitchCounter::kTxDropFull].get(), 0U);
+  hub->faults(2, 1) = {};
+  EXPECT_TRUE(await_bypass());
+}
+
+TEST_F(HubTest, ItsCountersIncludeTheBypass) {
+  ASSERT_TRUE(await_bypass());
+  const auto counts = [&] {
+    return std::array{hub->port_counters(2)[SwitchCounter::kRxBypassed].get(),
+                      hub->port_counters(2)[SwitchCounter::kRxFrames].get(),
+                      hub->port_counters(1)[SwitchCounter::kTxFrames].get(),
+                      hub->port_counters(2)[SwitchCounter::kRxBytes].get(),
+                      hub->port_counters(1)[SwitchCounter::kTxBytes].get()};
+  };
+  const auto before = counts();
+  ASSERT_TRUE(arrives_without_hub());
+  constexpr std::uint64_t kBytes = sizeof(UdpHeaders) + sizeof "hello";
+  EXPECT_EQ(counts(), (std::array{before[0] + 1, before[1] + 1, before[2] + 1, before[3] + kBytes,
+                                  before[4] + kBytes}));
+}
+
+TEST_F(HubTest, WhatTheBypassHasNoRoomForGoesThroughTheHub) {
+  ASSERT_TRUE(await_bypass());
+  constexpr std::uint32_t kFrames = BypassMemory::kRingFrames + 100;
+  for (std::uint32_t i = 0; i < kFrames; ++i) send(kRoles[1]);
+  EXPECT_EQ(drain(*roles[1]), kFrames);
 }
 
 TEST_F(HubTest, ASharedPortFindsAReplacedHubWhileItsRolesKeepPolling) {
@@ -100,6 +165,7 @@ TEST_F(HubTest, ASharedPortFindsAReplacedHubWhileItsRolesKeepPolling) {
   hub.reset();
   open_hub();
   EXPECT_TRUE(await_delivery());
+  EXPECT_TRUE(await_bypass());
 }
 
 }  // namespace

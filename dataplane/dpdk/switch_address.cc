@@ -21,4 +21,4 @@ std::string switch_client_device(const std::string& directory, std::uint32_t por
 
 COUNTER_NAMES(dataplane::SwitchCounter, "rx_frames", "rx_bytes", "tx_frames", "tx_bytes",
               "rx_flooded", "rx_drop_bad", "tx_drop_full", "fault_lost", "fault_cut",
-              "fault_duplicated", "fault_delayed", "tx_drop_delay_full");
+              "fault_duplicated", "fault_delayed", "tx_drop_delay_full", "rx_bypassed");

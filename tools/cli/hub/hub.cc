@@ -1,6 +1,7 @@
 // `annulus hub`: the software switch that joins memif nodes on one machine, and the client of its
 // control socket.
 #include <CLI/CLI.hpp>
+#include <chrono>
 #include <cstdio>
 #include <memory>
 #include <thread>
@@ -23,6 +24,21 @@ struct HubArguments {
   std::string tell;
   std::string idle = "yield";
   std::string activity_directory;
+};
+
+/// A hub that is bypassed gets only ARP and IGMP, which can wait. If it went on polling, it would
+/// take CPU time from the processes that it connects.
+class HubRest final : public dataplane::Stage {
+ public:
+  explicit HubRest(const dataplane::SoftwareSwitch& hub) : hub_(hub) {}
+  const char* name() const override { return "rest"; }
+  dataplane::PollResult poll(Nanos /*now*/, std::uint32_t /*budget*/) override {
+    if (hub_.is_bypassed()) std::this_thread::sleep_for(std::chrono::milliseconds(2));
+    return {.deadline = kNever};
+  }
+
+ private:
+  const dataplane::SoftwareSwitch& hub_;
 };
 
 int tell(const HubArguments& arguments) {
@@ -51,7 +67,8 @@ int serve(const HubArguments& arguments) {
     }
   }
   dataplane::TscClock clock;
-  dataplane::CoreLoop loop({hub.value().get(), &control}, {.idle = idle.value()}, clock);
+  HubRest rest(*hub.value());
+  dataplane::CoreLoop loop({hub.value().get(), &control, &rest}, {.idle = idle.value()}, clock);
   if (!arguments.activity_directory.empty()) {
     auto activity = dataplane::map_activity(arguments.activity_directory);
     if (!activity) return exit_status(activity.error());

@@ -104,7 +104,7 @@ class Command {
   bool wrong_ = false;
 };
 
-std::string counters_text(const SoftwareSwitch& hub) {
+std::string counters_text(SoftwareSwitch& hub) {
   std::string text;
   for (std::uint32_t port = 1; port <= hub.ports(); ++port) {
     const auto& counters = hub.port_counters(port);

@@ -1,0 +1,44 @@
+// A memif port's way around the hub (bypass_memory.h). Like memif, it copies a frame once when it
+// sends it and once when it receives it. Includes DPDK headers; for dataplane/dpdk only.
+#pragma once
+
+#include <rte_mbuf.h>
+
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string>
+
+#include "dataplane/dpdk/bypass/bypass_memory.h"
+#include "dataplane/dpdk/bypass/bypass_sender.h"
+
+namespace annulus::dataplane {
+
+class BypassPort {
+ public:
+  /// Returns null unless `socket` is that of a hub which offers a bypass. The caller's link to it
+  /// must be up, which shows that no other process has that port.
+  static std::unique_ptr<BypassPort> open(const std::string& socket, rte_mempool* rx_pool);
+  BypassPort(std::unique_ptr<BypassMemory> memory, std::uint32_t port, rte_mempool* rx_pool);
+
+  // One thread at a time may receive, and one may transmit.
+
+  std::uint16_t receive(std::span<rte_mbuf*> burst);
+  /// Whether any frame may go around the hub.
+  bool is_open() const { return sender_.is_open(); }
+  /// Sends each frame around the hub, or else through the one queue of the memif port `device`.
+  /// Returns how many it has taken.
+  std::uint16_t transmit(std::uint16_t device, std::span<rte_mbuf*> burst);
+
+ private:
+  std::uint16_t receive_from(std::uint32_t sender, std::span<rte_mbuf*> burst);
+  std::uint16_t transmit_around(std::span<rte_mbuf*> burst);
+
+  const std::unique_ptr<BypassMemory> memory_;
+  const std::uint32_t port_;
+  rte_mempool* const rx_pool_;
+  std::uint32_t first_sender_ = 0;  // It rotates, so that no busy sender starves the others.
+  alignas(64) BypassSender sender_;
+};
+
+}  // namespace annulus::dataplane
