@@ -7,6 +7,7 @@
 
 #include "dataplane/copy_range.h"
 #include "dataplane/mapping.h"
+#include "dataplane/pages.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -87,6 +88,11 @@ BufferPool::~BufferPool() {
 
 void BufferPool::touch(std::uint32_t count, std::uint64_t bytes) {
   count = std::min(count, count_);
+  // Huge pages cost little more memory if most of each buffer is touched anyway. An acceptor cycles
+  // through all of these buffers, so with small pages each of them would miss the TLB.
+  if (count > fresh_ && bytes / count >= stride_ / 4 * 3) {
+    prefer_huge_pages({memory_, (data_at_ + count * stride_) / kPageBytes * kPageBytes});
+  }
   // Written, so that each page is the pool's own; from the far end, so that what is handed out
   // first is what was touched last. A node may have received frames before it knew that it would
   // touch its memory, so the buffers that were ever handed out are left alone.
