@@ -147,7 +147,12 @@ class BatchBuilder {
     }
     std::memcpy(body - sizeof header, &header, sizeof header);
     if (bytes != 0) std::memset(body + padded(bytes) - 8, 0, 8);
-    batch_->commands.emplace_back(command).offset = used_;
+    std::vector<PendingCommand>& commands = batch_->commands;
+    if (const std::size_t later = commands.size() + kPrefetchedCommands;
+        later < commands.capacity()) {
+      dataplane::prefetch_to_write(commands.data() + later);
+    }
+    commands.emplace_back(command).offset = used_;
     used_ += command_bytes(bytes);
     ++batch_->unanswered;
     batch_->deadline = std::min(batch_->deadline, command.deadline);
@@ -193,6 +198,7 @@ class BatchBuilder {
 
  private:
   static constexpr std::uint32_t kPrefetchedBytes = 2'048;
+  static constexpr std::uint32_t kPrefetchedCommands = 8;
 
   ClientContext& context_;
   BlockArena arena_;

@@ -1,6 +1,7 @@
 #include "statemachine/client/completion_queue.h"
 
 #include "dataplane/defect.h"
+#include "dataplane/prefetch.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/batch/write_id.h"
 
@@ -8,6 +9,12 @@ namespace annulus::statemachine {
 
 void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandStatus status,
                              std::span<const std::byte> reply, Nanos now) {
+  // Replies mostly come in the order of their batch, which has left the cache since it was sent.
+  constexpr std::uint32_t kAhead = 4;
+  if (index + 2 * kAhead < batch.count()) {
+    dataplane::prefetch_to_write(&batch.commands[index + 2 * kAhead]);
+    sender_.reads().prefetch(batch.commands[index + kAhead].stream);
+  }
   PendingCommand& command = batch.commands[index];
   command.done = true;
   --batch.unanswered;

@@ -43,6 +43,7 @@ class ReadBatches {
   bool admit(std::uint32_t bytes, const PendingCommand& read, bool stale, Nanos now);
 
   void on_ordered_submitted(std::uint32_t stream) { ++stream_at(stream).ordered; }
+  void prefetch(std::uint32_t stream) { dataplane::prefetch_to_write(&stream_at(stream)); }
   void on_ended(std::uint32_t stream, bool was_ordered) {
     --(was_ordered ? stream_at(stream).ordered : stream_at(stream).unordered);
   }
