@@ -316,8 +316,12 @@ void BtreeService::execute(Owner& owner, std::span<const Command> commands, Repl
     for (Staged& staged : all) staged.cursor.prefetch_root();
     for (Staged& staged : all) staged.cursor.seek_group();
     for (Staged& staged : all) staged.cursor.seek_leaf();
-    for (Staged& staged : all) staged.cursor.prefetch_leaf();
-    for (Staged& staged : all) {
+    // A leaf has several cache lines, so it is loaded while a few earlier commands are executed.
+    constexpr std::size_t kAhead = 4;
+    for (Staged& staged : all.first(std::min(size, kAhead))) staged.cursor.prefetch_leaf();
+    for (std::size_t i = 0; i < size; ++i) {
+      if (i + kAhead < size) all[i + kAhead].cursor.prefetch_leaf();
+      Staged& staged = all[i];
       if (staged.status != CommandStatus::kOk) {
         replies.done(staged.status);
         continue;

@@ -68,7 +68,9 @@ void BtreeTree::Cursor::seek_leaf() {
 }
 
 void BtreeTree::Cursor::prefetch_leaf() const {
-  if (segment != nullptr) prefetch_lines(leaf, sizeof(Leaf));
+  if (segment == nullptr) return;
+  prefetch_lines(leaf, sizeof(Leaf));
+  dataplane::prefetch_to_read(&segment->heap.live);  // Every removal looks whether to merge.
 }
 
 bool BtreeTree::find(const Cursor& cursor, Bytes& value) const {

@@ -110,6 +110,18 @@ inline bool KvExecutor::needs_events(const Staged& staged) const {
   native::execute(context_, staged.command, staged.probe, header, replies);
 }
 
+/// Starts to load the key's entry, and what the engine has not loaded of the command.
+inline void KvExecutor::load_ahead(const Staged& staged, Bytes body, bool is_probe_current) const {
+  constexpr std::size_t kLoadedByEngine = 64;
+  constexpr std::size_t kLoadedBytesMax = 1'088;
+  for (std::size_t at = kLoadedByEngine; at < std::min(body.size(), kLoadedBytesMax); at += 64) {
+    dataplane::prefetch_to_read(&body[at]);
+  }
+  if (!staged.single_key) return;
+  KvIndex::prefetch_entry(is_probe_current ? staged.probe : table_.locate(staged.probe.hash),
+                          entry_bytes(staged.command.key.size(), staged.command.value.size(), 0));
+}
+
 [[gnu::noinline]] void KvExecutor::prepare_recording(std::span<const Staged> all) {
   context_.uses.read_clock();
   for (const Staged& staged : all) {
@@ -144,22 +156,21 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
     for (std::size_t i = 0; i < size; ++i) stage(commands[begin + i].body, whole, staged_[i]);
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
-      if (staged.single_key) staged.probe = table_.locate(staged.probe.hash);
+      if (!staged.single_key) continue;
+      staged.probe = table_.index().locate(staged.probe.hash);
+      KvIndex::prefetch_bucket(staged.probe);
     }
-    for (std::size_t i = 0; i < size; ++i) {
-      if (staged_[i].single_key) KvIndex::prefetch_bucket(staged_[i].probe);
-    }
-    for (std::size_t i = 0; i < size; ++i) {
-      if (!staged_[i].single_key) continue;
-      const KvCommand& command = staged_[i].command;
-      KvIndex::prefetch_entry(staged_[i].probe,
-                              entry_bytes(command.key.size(), command.value.size(), 0));
+    for (std::size_t i = 0; i < std::min(size, kLoadedAhead); ++i) {
+      load_ahead(staged_[i], commands[begin + i].body, true);
     }
     const bool records_uses =
         table_.index().uses().is_on() && !context_.uses.is_replaying(commands[begin].header);
     if (records_uses) prepare_recording({staged_.data(), size});
     const std::uint64_t version = owner_.version;
     for (std::size_t i = 0; i < size; ++i) {
+      if (const std::size_t ahead = i + kLoadedAhead; ahead < size) {
+        load_ahead(staged_[ahead], commands[begin + ahead].body, version == owner_.version);
+      }
       Staged& staged = staged_[i];
       // Segments have split or merged since: what was found for the rest may have moved.
       if (version != owner_.version && staged.single_key) {

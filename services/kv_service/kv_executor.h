@@ -62,6 +62,9 @@ class alignas(64) KvExecutor {
  private:
   /// How many commands are looked up together, so that their cache misses overlap.
   static constexpr std::uint32_t kStaged = 64;
+  /// An entry is loaded while so many earlier commands are executed. Loading all at once would
+  /// stall the core, which waits for only about ten cache lines at a time.
+  static constexpr std::size_t kLoadedAhead = 4;
   struct Staged {
     KvCommand command;
     CommandStatus status{};
@@ -74,6 +77,7 @@ class alignas(64) KvExecutor {
   void stage_redis(Bytes body, Staged& staged);
   void execute_staged(Staged& staged, const CommandHeader* header, Replies& replies,
                       std::int64_t weight_max);
+  void load_ahead(const Staged& staged, Bytes body, bool is_probe_current) const;
   void prepare_recording(std::span<const Staged> all);
   void execute_and_record(Staged& staged, const Command& command, Replies& replies,
                           std::int64_t weight_max);

@@ -126,7 +126,7 @@ class DescriptorReader {
   /// That reads their headers one by one, and another core may have received them.
   /// It does nothing until those of the last call have been read.
   void prefetch(const ClassFilter& filter, std::uint32_t count) {
-    constexpr std::uint32_t kBytesMax = 512;
+    constexpr std::uint32_t kBytesMax = 128;
     if (at_ < prefetched_end_) return;
     std::uint32_t at = at_;
     for (std::uint64_t offset = offset_; at != stop_ && count != 0;
