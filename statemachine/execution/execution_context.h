@@ -12,6 +12,7 @@
 #include "statemachine/execution/speculation/guess_history.h"
 #include "statemachine/execution/speculation/read_bypass.h"
 #include "statemachine/execution/worker/wait_causes.h"
+#include "statemachine/sessions/recent_answers.h"
 #include "statemachine/storage/engine_state.h"
 #include "statemachine/storage/storage_link.h"
 
@@ -26,6 +27,9 @@ struct ExecutionContext {
         ownership(options.workers, services.size()),
         ring(options.batches_in_flight),
         storage(services, options.workers) {
+    for (std::uint32_t worker = 0; worker < options.workers; ++worker) {
+      recent_answers.emplace_back(state.answers, state.sessions.floors());
+    }
     for (std::size_t id = 0; id < services.size(); ++id) {
       OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();
       if (owned != nullptr && tagged == nullptr) {
@@ -35,6 +39,11 @@ struct ExecutionContext {
       if (owned == nullptr || owned->output_receiver() == nullptr) continue;
       services_with_outputs.push_back(static_cast<std::uint8_t>(id));
     }
+  }
+
+  /// Completes the cached answers of `state`. No worker may be executing.
+  void settle_answers() {
+    for (RecentAnswers& recent : recent_answers) recent.settle();
   }
 
   /// See OutputReceiver.
@@ -74,6 +83,7 @@ struct ExecutionContext {
   std::uint8_t tagged_id = 0;
   /// Workers touch only the cached answers of their classes.
   EngineState state;
+  std::vector<RecentAnswers> recent_answers;  // by worker; `state` lacks these until they settle
   Ownership ownership;
   DescriptorRing ring;
   ReadBypass bypass{services, options.workers};

@@ -9,7 +9,6 @@
 #include <span>
 #include <vector>
 
-#include "dataplane/prefetch.h"
 #include "dataplane/wire_int.h"
 #include "statemachine/batch.h"
 #include "statemachine/sessions/session_floors.h"
@@ -45,7 +44,6 @@ class alignas(64) AnswerLog {
   std::size_t capacity() const { return capacity_; }
   bool has_room(const CachedAnswer& answer) const { return answer.size() <= capacity_ - used_; }
 
-  void prefetch_end() const { dataplane::prefetch_to_write(memory_.get() + used_); }
   /// There must be room. `reply` has `answer.bytes` bytes.
   void append(const CachedAnswer& answer, const std::byte* reply) {
     std::byte* const place = memory_.get() + used_;
@@ -70,6 +68,7 @@ class alignas(64) AnswerLog {
   /// the log's owner, whose image of a cut needs all answers that the state had at that cut.
   void hold() { holds_.fetch_add(1, std::memory_order_relaxed); }
   void release() { holds_.fetch_sub(1, std::memory_order_relaxed); }
+  bool is_held() const { return holds_.load(std::memory_order_relaxed) != 0; }
   /// Copies nothing.
   AnswerSnapshot snapshot();
 
@@ -88,7 +87,6 @@ class alignas(64) AnswerLog {
   const CachedAnswer& at(std::size_t offset) const {
     return *reinterpret_cast<const CachedAnswer*>(memory_.get() + offset);
   }
-  bool is_held() const { return holds_.load(std::memory_order_relaxed) != 0; }
   void extend_index();
 
   std::shared_ptr<std::byte[]> memory_;

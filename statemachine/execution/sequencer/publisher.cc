@@ -168,6 +168,7 @@ bool Publisher::await_idle() {
   const bool waits = !ring_.empty() || is_loading_;
   if (waits && !is_counted_wait_) counters_[WorkerCounter::kAwaited].add();
   is_counted_wait_ = waits;
+  if (!waits) context_.settle_answers();
   return !waits;
 }
 

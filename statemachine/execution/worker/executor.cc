@@ -17,6 +17,7 @@ Executor::Executor(ExecutionContext& context, std::uint32_t worker, consensus::R
                    WorkerCounters& counters)
     : context_(context),
       counters_(counters),
+      recent_(context.recent_answers[worker]),
       caller_(context, worker, replies.hints(), counters),
       writer_(context.options.replies, replies, worker, counters) {}
 
@@ -24,6 +25,7 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   DCHECK(queued_ == 0);
   descriptor_ = &descriptor;
   replying_ = descriptor.replying;
+  is_owner_ = false;
   caller_.set_mode(mode);
   caller_.tails().select(descriptor);
   caller_.outputs().select(descriptor);
@@ -114,6 +116,7 @@ void Executor::execute_whole(const Task& task, std::uint8_t service, const Comma
 
 /// Without a cached answer nothing is sent: the session's floor has passed the command since.
 void Executor::repeat(const Task& task) {
+  settle_answers();
   AnswerCache& answers = context_.state.answers;
   const WriteName write = write_name(*task.header);
   const CachedAnswer* cached = answers.find(task.key_class, write.session, write.sequence);
@@ -206,9 +209,6 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
       refuse(places_[i].index);
       continue;
     }
-    if (!is_read(*command.header)) {
-      context_.state.answers.log_of(home_of(places_[i].key_class)).prefetch_end();
-    }
     if (valid != i) [[unlikely]] {
       commands_[valid] = command;
       places_[valid] = places_[i];
@@ -230,7 +230,9 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
                       .partitions = descriptor_->recipient.partitions,
                       .zero = 0};
   if (DEFECT(kOldAnswerDivided)) answer.partitions = 0;
-  if (!context_.state.answers.keep(home, answer, outcome.bytes.data())) {
+  if (is_owner_ && outcome.bytes.size() <= RecentAnswers::kReplyBytesMax) {
+    recent_.add(home, answer, outcome.bytes.data());
+  } else if (!context_.state.answers.keep(home, answer, outcome.bytes.data())) {
     counters_[WorkerCounter::kAnswersDropped].add();
   }
   TailWriter& tails = caller_.tails();

@@ -39,6 +39,14 @@ class alignas(64) Executor {
            descriptor.exclusive ? ServiceCaller::Mode::kExclusive : ServiceCaller::Mode::kShared);
   }
   void select(const Descriptor& descriptor, ServiceCaller::Mode mode);
+  /// Like select(), for the worker that owns the classes of the tasks that follow. Their answers
+  /// may stay in its RecentAnswers.
+  void select_as_owner(const Descriptor& descriptor) {
+    select(descriptor);
+    is_owner_ = !descriptor.exclusive || context_.options.workers == 1;
+  }
+  /// Completes the cached answers of the classes that it may touch for the selected descriptor.
+  void settle_answers() { descriptor_->exclusive ? context_.settle_answers() : recent_.settle(); }
   void send_prepared_answers();
 
   /// Executes a task and answers it, at the latest in the next flush(). A shared command is
@@ -102,11 +110,13 @@ class alignas(64) Executor {
 
   ExecutionContext& context_;
   WorkerCounters& counters_;
+  RecentAnswers& recent_;
   ServiceCaller caller_;
   ReplyWriter writer_;
   Overdrafts overdrafts_{context_.services, caller_};
   const Descriptor* descriptor_ = nullptr;
   bool replying_ = false;
+  bool is_owner_ = false;
   std::optional<std::uint64_t> writer_position_;  // of the descriptor whose replies it collects
   // Consecutive commands with the same service and verdict, which are executed together.
   std::uint8_t service_ = 0;

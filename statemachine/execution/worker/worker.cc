@@ -185,7 +185,7 @@ Worker::Step Worker::serve_bypass() {
 }
 
 void Worker::open(Descriptor& descriptor) {
-  executor_.select(descriptor);
+  executor_.select_as_owner(descriptor);
   if (is_open()) return;
   enter(State::kReading);
   filter_ = &filter_for(descriptor);
@@ -221,6 +221,7 @@ Worker::Step Worker::seal(Descriptor& descriptor) {
   Cut& cut = *descriptor.seals;
   if ((cut.closes_gaps || !cut.images.empty()) && !collector_.empty()) return Step::kWaiting;
   open(descriptor);
+  executor_.settle_answers();
   const UnitTable& units = context_.storage.units;
   for (std::uint32_t unit = 0; unit < units.count(); ++unit) {
     if (filter_->has(units.name(unit))) seal_unit(context_, cut, unit);
