@@ -42,13 +42,14 @@ chaos = static_library('chaos', files(
    cpp_args: dpdk.found() ? [] : ['-DANNULUS_WITHOUT_DPDK'], kwargs: cold)
 
 test_programs += {'chaos': {
-  'link_with': chaos_checks,
+  'link_with': chaos,
   'tests': {
     'chaos': files(
       'backup/moments_test.cc',
       'codec_test.cc',
       'entities/timer_checks_test.cc',
       'feature_checks_test.cc',
+      'feature_client_test.cc',
       'plan_test.cc',
       'verify_test.cc',
     ),

@@ -395,6 +395,11 @@ Status Run::execute() {
     driver_.await("notifications to begin", [&] { return set_notifications("KEA"); });
     driver_.await("a notification",
                   [&] { return load_->notifications() != 0 ? Status{} : Error{"none came"}; });
+    driver_.await("all proxies to publish events", [&] {
+      return std::ranges::all_of(load_->feature_clients(), &FeatureClient::proxy_publishes)
+                 ? Status{}
+                 : Error{"CONFIG GET notify-keyspace-events is empty"};
+    });
   }
   if (report_.settings.backup) start_backup();
   inject_faults();
