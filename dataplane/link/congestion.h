@@ -92,7 +92,9 @@ class CongestionWindow {
     limits_only_bulk_ = bulk && (limits_only_bulk_ || !limited_);
     limited_ = true;
   }
-  void on_delivered() { lost_share_ -= lost_share_ / kLossMemory; }
+  void on_delivered() {
+    lost_share_ = lost_share_ < kLostShareMin ? 0 : lost_share_ - lost_share_ / kLossMemory;
+  }
   void on_lost() {
     lost_share_ += (1 - lost_share_) / kLossMemory;
     lost_in_round_ = true;
@@ -114,6 +116,8 @@ class CongestionWindow {
  private:
   /// The share of lost packets is averaged over about this many.
   static constexpr float kLossMemory = 128;
+  /// A share that went on falling would stay subnormal, and x86 is very slow with such numbers.
+  static constexpr float kLostShareMin = 1e-12F;
 
   /// Bulk frames use one part in so many of the window. Competing links converge on equal windows,
   /// so a state transfer takes about a fifth of a contended path and all of an idle one.

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <cfenv>
+
 namespace annulus::dataplane::links {
 namespace {
 
@@ -145,6 +147,14 @@ TEST(ForwardDelayTest, TellsTheTwoDirectionsApartWhateverTheClocksSay) {
     EXPECT_EQ(delay.add(offset + 1'000'000'000, 0), 0) << "the receiver's clock has jumped";
     EXPECT_EQ(delay.add(offset + 1'000'000'000, kQueue), kQueue / 8);
   }
+}
+
+TEST(CongestionWindow, DeliveriesLongAfterALossComputeWithNoSubnormalNumber) {
+  CongestionWindow window(1'500);
+  window.on_lost();
+  std::feclearexcept(FE_UNDERFLOW);
+  for (int i = 0; i < 100'000; ++i) window.on_delivered();
+  EXPECT_EQ(std::fetestexcept(FE_UNDERFLOW), 0);
 }
 
 }  // namespace
