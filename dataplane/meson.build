@@ -35,6 +35,7 @@ dataplane_sources = files(
   'link/receiver.cc',
   'link/receiver_set.cc',
   'link/recipient.cc',
+  'link/run_cutter.cc',
   'link/send_queue.cc',
   'link/sender.cc',
   'link/shortcut.cc',
@@ -118,6 +119,7 @@ test_programs += {'dataplane': {
       'link/receiver_set_test.cc',
       'link/recipient_test.cc',
       'link/reorder_window_test.cc',
+      'link/run_cutter_test.cc',
     ),
     'packet': files(
       'dpdk/bond_test.cc',

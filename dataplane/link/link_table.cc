@@ -11,27 +11,27 @@ constexpr Nanos kExpireEvery = kSecond;
 
 }  // namespace
 
-LinkTable::LinkTable(Transport& device, std::uint64_t incarnation, std::uint32_t peers_max,
-                     std::uint32_t packets_per_turn, ReceiveContext& inbound)
+LinkTable::LinkTable(Transport& device, bool takes_runs, std::uint64_t incarnation,
+                     std::uint32_t peers_max, std::uint32_t packets_per_turn,
+                     ReceiveContext& inbound)
     : device_(device),
       peers_max_(peers_max),
       packets_per_turn_(packets_per_turn),
       inbound_(inbound),
       parcels_(inbound.pool.capacity()),
-      writer_(device, incarnation, inbound.room, inbound.counters) {
+      writer_(device, takes_runs, incarnation, inbound.room, inbound.counters) {
   CHECK(packets_per_turn > 0 && packets_per_turn <= PacketWriter::kBurst);
 }
 
 std::size_t LinkTable::position_of(const Endpoint& endpoint) const {
-  const auto endpoint_of = [](const std::unique_ptr<Peer>& peer) { return peer->endpoint; };
-  return static_cast<std::size_t>(std::ranges::lower_bound(peers_, endpoint, {}, endpoint_of) -
-                                  peers_.begin());
+  return static_cast<std::size_t>(std::ranges::lower_bound(endpoints_, endpoint) -
+                                  endpoints_.begin());
 }
 
 LinkTable::Peer* LinkTable::find(const Endpoint& endpoint) const {
   if (last_used_ != nullptr && last_used_->endpoint == endpoint) return last_used_;
   const std::size_t at = position_of(endpoint);
-  return at < peers_.size() && peers_[at]->endpoint == endpoint ? peers_[at].get() : nullptr;
+  return at < peers_.size() && endpoints_[at] == endpoint ? peers_[at].get() : nullptr;
 }
 
 InboundLinks* LinkTable::inbound_from(const Endpoint& endpoint) {
@@ -46,8 +46,9 @@ LinkTable::Peer* LinkTable::find_or_add(const Endpoint& endpoint, Nanos now) {
       inbound_.counters[LinkCounter::kDropTooManyPeers].add();
       return nullptr;
     }
-    const auto place = peers_.begin() + static_cast<std::ptrdiff_t>(position_of(endpoint));
-    peer = peers_.insert(place, std::make_unique<Peer>())->get();
+    const auto at = static_cast<std::ptrdiff_t>(position_of(endpoint));
+    endpoints_.insert(endpoints_.begin() + at, endpoint);
+    peer = peers_.insert(peers_.begin() + at, std::make_unique<Peer>())->get();
     peer->endpoint = endpoint;
   }
   peer->used_at = now;
@@ -185,6 +186,8 @@ void LinkTable::expire_idle_peers(Nanos now) {
     const bool listed = peer->in_owing || peer->outbound.in_ready || peer->outbound.in_busy;
     return !listed && now - peer->used_at >= kExpireAfter;
   });
+  endpoints_.clear();
+  for (const std::unique_ptr<Peer>& peer : peers_) endpoints_.push_back(peer->endpoint);
 }
 
 LinkState LinkTable::state(const Endpoint& endpoint) const {

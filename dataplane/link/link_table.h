@@ -13,7 +13,7 @@ namespace annulus::dataplane::links {
 
 class LinkTable final : private InboundFinder {
  public:
-  LinkTable(Transport& device, std::uint64_t incarnation, std::uint32_t peers_max,
+  LinkTable(Transport& device, bool takes_runs, std::uint64_t incarnation, std::uint32_t peers_max,
             std::uint32_t packets_per_turn, ReceiveContext& inbound);
 
   /// Takes a valid packet. `unpolled` is how long ago the device's queue was last found empty.
@@ -68,6 +68,7 @@ class LinkTable final : private InboundFinder {
   ParcelPool parcels_;
   PacketWriter writer_;
   std::vector<std::unique_ptr<Peer>> peers_;  // Sorted by endpoint.
+  std::vector<Endpoint> endpoints_;  // Those of peers_, so that a search reads few cache lines.
   Peer* last_used_ = nullptr;
   Outbound group_;
   std::vector<Outbound*> ready_;  // Links that may have something to send, in turn order.

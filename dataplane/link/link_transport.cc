@@ -21,7 +21,8 @@ LinkTransport::LinkTransport(Transport& device, const LinkOptions& options)
       reassembly_(options.reassembly_buffers, kMtuMax),
       room_(device.receive_queue_frames(), device.frame_bytes_max()),
       inbound_{reassembly_, room_, received_, link_counters_},
-      links_(device, options.incarnation, options.peers_max, options.packets_per_turn, inbound_),
+      links_(device, options.device_takes_runs, options.incarnation, options.peers_max,
+             options.packets_per_turn, inbound_),
       bursts_max_(device.receive_queue_frames() / kBurst + 1) {
   CHECK(options.incarnation != 0 && options.frame_bytes_max <= kLinkFrameBytesMax);
   CHECK(device.frame_bytes_max() >=

@@ -31,6 +31,8 @@ struct LinkOptions {
   /// A link sends up to this many packets before the next one has its turn, and the device gets
   /// them at once. It is at most PacketWriter::kBurst.
   std::uint32_t packets_per_turn = 32;
+  /// Whether the device cuts runs into packets (run_cutter.h), as a SpreadingTransport does.
+  bool device_takes_runs = false;
 };
 
 /// The owner calls receive() in every turn, which also runs the timers, and flush() at the end of

@@ -28,6 +28,11 @@ constexpr std::uint8_t kMoreWaiting = 32;  // The sender has more to send than t
 constexpr std::uint8_t kAcksUnicast = 64;  // An acknowledgement of the unicast link follows.
 constexpr std::uint8_t kAcksGroup = 128;   // An acknowledgement of the group link follows.
 
+/// The flags of a segment that is sent together with the next one. `last` are those of the last.
+constexpr std::uint8_t flags_within_run(std::uint8_t last) {
+  return static_cast<std::uint8_t>((last | kMoreWaiting) & ~kAckNow);
+}
+
 struct PacketHeader {
   u32le magic;  // This and the next two fields lie where every wire version has them.
   std::uint8_t version;

@@ -47,26 +47,40 @@ std::uint32_t PacketWriter::write_acks(PacketHeader& header, InboundLinks& inbou
   return written;
 }
 
-/// Like Slice::part(), but only the first of a run with the same buffer is counted at once. That
+/// Like Slice::part(), but only the first of several with the same buffer is counted at once. That
 /// one keeps the buffer alive until count_references() has added the others.
 Slice PacketWriter::refer_to(const Slice& payload, std::uint32_t offset, std::uint32_t bytes) {
-  if (payload.buffer() == run_buffer_) {
+  if (payload.buffer() == last_buffer_) {
     ++uncounted_;
-    return Slice::adopt(run_buffer_, payload.offset() + offset, bytes);
+    return Slice::adopt(last_buffer_, payload.offset() + offset, bytes);
   }
   count_references();
-  run_buffer_ = payload.buffer();
+  last_buffer_ = payload.buffer();
   return payload.part(offset, bytes);
 }
 
 void PacketWriter::count_references() {
-  if (uncounted_ != 0) run_buffer_->references.fetch_add(uncounted_, std::memory_order_relaxed);
-  run_buffer_ = nullptr;
+  if (uncounted_ != 0) last_buffer_->references.fetch_add(uncounted_, std::memory_order_relaxed);
+  last_buffer_ = nullptr;
   uncounted_ = 0;
 }
 
 std::uint64_t PacketWriter::send_data(const Endpoint& to, const DataPacket& packet,
                                       InboundLinks* inbound, Nanos now) {
+  const std::uint32_t last = packet.piece.packets - 1;
+  if (last == 0) return write_data(to, packet, inbound, now);
+  DCHECK(takes_runs_);
+  if (inbound == nullptr || inbound->ack_at() == kNever || !packet.piece.is_last()) {
+    return write_data(to, packet, nullptr, now);
+  }
+  // The end of a frame may leave room for the acknowledgements, but a run cannot carry them.
+  const std::uint64_t number = write_data(to, packet.part(0, last), nullptr, now);
+  write_data(to, packet.part(last), inbound, now);
+  return number;
+}
+
+std::uint64_t PacketWriter::write_data(const Endpoint& to, const DataPacket& packet,
+                                       InboundLinks* inbound, Nanos now) {
   const Piece& piece = packet.piece;
   const Parcel& parcel = *piece.parcel;
   std::byte* const head = next_head(now);
@@ -87,7 +101,9 @@ std::uint64_t PacketWriter::send_data(const Endpoint& to, const DataPacket& pack
     if (written != 0) counters_[LinkCounter::kAcksPiggybacked].add();
     size += written;
   }
-  unsealed_[unsealed_count_++] = {head, size};
+  if (piece.packets == 1) unsealed_[unsealed_count_++] = {head, size};
+  next_number_ += piece.packets - 1;
+  further_packets_ += piece.packets - 1;
 
   std::uint32_t copied = 0;
   if (piece.offset < parcel.head_bytes) {
@@ -126,7 +142,7 @@ void PacketWriter::flush(Nanos now) {
     seal_link_packet(headers);
   }
   device_.transmit(now, {burst_.data(), count_});
-  count_ = unsealed_count_ = 0;
+  count_ = further_packets_ = unsealed_count_ = 0;
   heads_used_ = 0;
 }
 

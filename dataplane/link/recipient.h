@@ -45,6 +45,8 @@ class Recipient {
   /// After how many bytes the sender should ask for an acknowledgement.
   std::uint32_t bytes_per_ack(bool bulk) const;
   bool window_open(bool bulk) const { return in_flight_ < window_bytes(bulk); }
+  /// What an open window has left. The last packet may exceed it.
+  std::uint32_t window_left(bool bulk) const { return window_bytes(bulk) - in_flight_; }
   /// Whether a closed window says nothing about this receiver's speed.
   bool window_will_open() const { return window_.will_open(); }
   void on_window_limited(bool bulk) { window_.on_limited(bulk); }

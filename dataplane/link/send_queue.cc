@@ -103,16 +103,25 @@ void SendQueue::push(TxFrame& frame, Nanos now) {
   if (shares) counters_[LinkCounter::kFramesShared].add();
 }
 
-Piece SendQueue::pop(Lane lane, std::uint64_t sequence) {
+Piece SendQueue::pop(Lane lane, std::uint64_t sequence, std::uint32_t packets_max) {
   List& list = at(lane);
   Parcel* const parcel = list.first;
   if (list.offset == 0) list.first_sequence = sequence;
-  const std::uint32_t bytes =
-      parcel->bytes() <= packet_bytes_ - kFramesOverhead
-          ? parcel->bytes()
-          : std::min(parcel->bytes() - list.offset, packet_bytes_ - kSegmentOverhead);
-  const Piece piece{parcel, static_cast<std::uint32_t>(sequence - list.first_sequence),
-                    static_cast<std::uint16_t>(list.offset), static_cast<std::uint16_t>(bytes)};
+  const std::uint32_t segment = has_segments_next(lane) ? segment_bytes() : 0;
+  std::uint32_t bytes = parcel->bytes() - list.offset;
+  std::uint32_t packets = 1;
+  if (segment != 0) {
+    // Only the first packet of a run can have bytes of the parcel's head.
+    if (list.offset + segment < parcel->head_bytes) packets_max = 1;
+    bytes = std::min(bytes, packets_max * segment);
+    packets = (bytes + segment - 1) / segment;
+  }
+  const Piece piece{parcel,
+                    static_cast<std::uint32_t>(sequence - list.first_sequence),
+                    static_cast<std::uint16_t>(list.offset),
+                    static_cast<std::uint16_t>(bytes),
+                    static_cast<std::uint16_t>(packets),
+                    static_cast<std::uint16_t>(segment)};
   list.bytes -= bytes;
   list.offset += bytes;
   if (!piece.is_last()) return piece;

@@ -70,16 +70,29 @@ class ParcelPool {
   Nanos look_at_ = 0;
 };
 
-/// The part of a parcel that one packet carries.
+/// The part of a parcel that one packet carries, or a run of packets (run_cutter.h).
 struct Piece {
   Parcel* parcel;
   std::uint32_t first_distance;  // See SegmentHeader.
   std::uint16_t offset;
   std::uint16_t bytes;
+  std::uint16_t packets;
+  std::uint16_t segment_bytes;  // of each packet but the last; 0 if the parcel fits one packet
 
-  bool is_segment() const { return bytes != parcel->bytes(); }
+  bool is_segment() const { return segment_bytes != 0; }
   /// Whoever holds the last piece of a parcel owns the parcel.
   bool is_last() const { return offset + bytes == parcel->bytes(); }
+  /// What `count` of its packets carry, from the one with index `first` on.
+  Piece part(std::uint32_t first, std::uint32_t count = 1) const {
+    const std::uint32_t skipped = first * segment_bytes;
+    const std::uint32_t taken = first + count == packets ? bytes - skipped : count * segment_bytes;
+    return {parcel,
+            first_distance + first,
+            static_cast<std::uint16_t>(offset + skipped),
+            static_cast<std::uint16_t>(taken),
+            static_cast<std::uint16_t>(count),
+            segment_bytes};
+  }
 };
 
 class SendQueue {
@@ -98,8 +111,14 @@ class SendQueue {
 
   /// Queues the frame, or drops and counts it if a bound is reached.
   void push(TxFrame& frame, Nanos now);
-  /// Takes what the next packet of a non-empty lane carries. That packet will have `sequence`.
-  Piece pop(Lane lane, std::uint64_t sequence);
+  /// Takes what the next packets of a non-empty lane carry of its first parcel. They are at least
+  /// one and at most `packets_max`, and the first will have `sequence`.
+  Piece pop(Lane lane, std::uint64_t sequence, std::uint32_t packets_max);
+  /// Whether the first parcel of a non-empty lane is too long for one packet.
+  bool has_segments_next(Lane lane) const {
+    return at(lane).first->bytes() > packet_bytes_ - kFramesOverhead;
+  }
+  std::uint32_t segment_bytes() const { return packet_bytes_ - kSegmentOverhead; }
   void clear();
 
   std::uint32_t parcels(Lane lane) const { return at(lane).parcels; }

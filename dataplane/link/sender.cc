@@ -14,6 +14,11 @@ constexpr std::uint32_t kControlReserve = 64;
 constexpr std::uint32_t kGiveUpProbes = 6;
 constexpr Nanos kGiveUpAfter = kSecond;
 
+/// How many packets use up `amount`, which is not 0, if each takes `cost` of it.
+std::uint32_t packets_to_reach(std::uint32_t amount, std::uint32_t cost) {
+  return (amount - 1) / cost + 1;
+}
+
 }  // namespace
 
 // The peer may remember an earlier link that has expired here, so sequence numbers must not go
@@ -62,7 +67,7 @@ void LinkSender::push(TxFrame& frame, Nanos now) {
 
 bool LinkSender::send(std::uint32_t budget, Nanos now) {
   while (control_waiting() != 0 && sequences_free() != 0) {
-    send_next(Lane::kControl, ack_policy(Lane::kControl), now);
+    send_next(Lane::kControl, ack_policy(Lane::kControl), 1, now);
   }
   bool more = false;
   do {
@@ -88,8 +93,11 @@ bool LinkSender::send_lane(Lane lane, std::uint32_t& budget, Nanos now) {
   const AckPolicy policy = ack_policy(lane);
   while (queue_.parcels(lane) != 0 && may_send(lane == Lane::kBulk)) {
     if (budget == 0) return true;
-    budget -= std::min(budget, copies);
-    send_next(lane, policy, now);
+    const std::uint32_t packets_max =
+        queue_.has_segments_next(lane)
+            ? std::min(packets_to_reach(budget, copies), run_packets_max(lane, policy))
+            : 1;
+    budget -= std::min(budget, copies * send_next(lane, policy, packets_max, now));
   }
   return false;
 }
@@ -132,40 +140,88 @@ LinkSender::AckPolicy LinkSender::ack_policy(Lane lane) const {
   return policy;
 }
 
-void LinkSender::send_next(Lane lane, const AckPolicy& policy, Nanos now) {
-  const std::uint64_t sequence = next_++;
-  Sent& sent = at(sequence);
-  sent.piece = queue_.pop(lane, sequence);
+/// A run ends where the windows close, or with the packet that asks for an acknowledgement.
+/// may_send() must hold.
+std::uint32_t LinkSender::run_packets_max(Lane lane, const AckPolicy& policy) const {
+  if (bytes_since_asked_ >= policy.after_bytes) return 1;
+  std::uint32_t bytes = policy.after_bytes - bytes_since_asked_;
+  std::uint32_t sequences = kSequenceSpan;
+  for (const Member& member : receivers_.members()) {
+    if (!member.active) continue;
+    bytes = std::min(bytes, member.recipient.window_left(lane == Lane::kBulk));
+    const auto outstanding = static_cast<std::uint32_t>(next_ - member.recipient.acked_below());
+    sequences = std::min(sequences, kSequenceSpan - kControlReserve - outstanding);
+  }
+  return std::min(sequences, packets_to_reach(bytes, window_cost(queue_.segment_bytes())));
+}
 
-  DataPacket packet{sent.piece, sequence, base_, policy.within, 0};
+/// Returns how many packets each receiver was sent.
+std::uint32_t LinkSender::send_next(Lane lane, const AckPolicy& policy, std::uint32_t packets_max,
+                                    Nanos now) {
+  DataPacket packet{queue_.pop(lane, next_, packets_max), next_, base_, policy.within, 0};
+  const Piece& piece = packet.piece;
+  next_ += piece.packets;
   if (inbound_ == nullptr) packet.flags |= kToGroup;
   if (queue_.has_data()) packet.flags |= kMoreWaiting;
-  bytes_since_asked_ += window_cost(sent.piece.bytes);
+  bytes_since_asked_ += piece.bytes + piece.packets * window_cost(0);
   // The end of a long burst is acknowledged at once, so that a lost tail is noticed soon.
-  const bool ack_now =
-      bytes_since_asked_ >= policy.after_bytes || (sent.piece.is_segment() && !queue_.has_data());
-  if (ack_now) {
+  if (bytes_since_asked_ >= policy.after_bytes || (piece.is_segment() && !queue_.has_data())) {
     packet.flags |= kAckNow;
     bytes_since_asked_ = 0;
   }
 
-  if (multicast_) sent.number = context_.writer.send_data(destination_, packet, nullptr, now);
+  Sent& sent = at(sent_next_++) = {piece, packet.sequence, 0, 1};
+  if (piece.packets == 1 || context_.writer.takes_runs()) {
+    sent.number = send_to_all(packet, now);
+    return piece.packets;
+  }
+  if (!multicast_) sent.number_step = static_cast<std::uint32_t>(receivers_.members().size());
+  sent.number = send_to_all(packet.part(0), now);
+  for (std::uint32_t i = 1; i < piece.packets; ++i) send_to_all(packet.part(i), now);
+  return piece.packets;
+}
+
+/// Returns the number of the first packet, or of its last copy.
+std::uint64_t LinkSender::send_to_all(const DataPacket& packet, Nanos now) {
+  const Piece& piece = packet.piece;
+  std::uint64_t number = 0;
+  if (multicast_) number = context_.writer.send_data(destination_, packet, nullptr, now);
   for (Member& member : receivers_.members()) {
     if (!multicast_) {
       // Only the last piece of a frame leaves room for an acknowledgement.
-      InboundLinks* const inbound = inbound_ == nullptr && sent.piece.is_last()
+      InboundLinks* const inbound = inbound_ == nullptr && piece.is_last()
                                         ? context_.peers.inbound_from(member.endpoint)
                                         : inbound_;
-      sent.number = context_.writer.send_data(member.endpoint, packet, inbound, now);
+      number = context_.writer.send_data(member.endpoint, packet, inbound, now);
     }
-    if (member.active) member.recipient.on_sent(sent.piece.bytes, sent.number, ack_now, now);
+    if (!member.active) continue;
+    const std::uint32_t last = piece.packets - 1;
+    for (std::uint32_t i = 0; i < last; ++i) {
+      member.recipient.on_sent(piece.segment_bytes, number + i, false, now);
+    }
+    member.recipient.on_sent(piece.part(last).bytes, number + last, (packet.flags & kAckNow) != 0,
+                             now);
   }
+  return number;
+}
+
+/// `sequence` must be outstanding.
+const LinkSender::Sent& LinkSender::sent_with(std::uint64_t sequence) const {
+  std::uint64_t first = sent_first_;
+  for (std::uint64_t end = sent_next_; end - first > 1;) {
+    const std::uint64_t middle = first + (end - first) / 2;
+    (at(middle).sequence <= sequence ? first : end) = middle;
+  }
+  DCHECK(first < sent_next_ && sequence - at(first).sequence < at(first).piece.packets);
+  return at(first);
 }
 
 /// A repair goes by unicast. A probe follows the path of the data, because its acknowledgement is
 /// taken as proof that everything sent before it has either arrived or been lost.
 void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, Nanos now) {
-  DataPacket packet{at(sequence).piece, sequence, base_, 0, kAckNow};
+  const Sent& sent = sent_with(sequence);
+  const auto index = static_cast<std::uint32_t>(sequence - sent.sequence);
+  DataPacket packet{sent.piece.part(index), sequence, base_, 0, kAckNow};
   if (inbound_ == nullptr) packet.flags |= kToGroup;
   const bool is_side_channel = multicast_ && !is_probe;
   const bool reaches_all = multicast_ && is_probe;
@@ -178,17 +234,25 @@ void LinkSender::resend(Member& member, std::uint64_t sequence, bool is_probe, N
   member.recipient.on_resent(sequence, number, is_side_channel, now);
 }
 
+/// The receiver is taken to have been sent all that is outstanding.
+void LinkSender::rejoin(Member& member, Nanos now) {
+  member.recipient.restart_at(base_);
+  for (std::uint64_t index = sent_first_; index < sent_next_; ++index) {
+    const Sent& sent = at(index);
+    for (std::uint32_t i = 0; i < sent.piece.packets; ++i) {
+      if (sent.sequence + i < base_) continue;
+      const std::uint64_t number = sent.number + std::uint64_t{i} * sent.number_step;
+      member.recipient.on_sent(sent.piece.part(i).bytes, number, false, now);
+    }
+  }
+}
+
 void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled) {
   Member* const member = receivers_.find(from);
   const bool ours = ack.header->incarnation == context_.writer.incarnation() &&
                     ack.header->newest_number < context_.writer.next_number();
   if (member == nullptr || !ours) return;
-  if (!member->active && receivers_.try_rejoin(*member, now)) {
-    member->recipient.restart_at(base_);
-    for (std::uint64_t sequence = base_; sequence < next_; ++sequence) {
-      member->recipient.on_sent(at(sequence).piece.bytes, at(sequence).number, false, now);
-    }
-  }
+  if (!member->active && receivers_.try_rejoin(*member, now)) rejoin(*member, now);
   Recipient& recipient = member->recipient;
   const bool was_measured = recipient.round_trip().measured();
   recipient.on_ack(ack, now, unpolled, context_.counters);
@@ -223,7 +287,6 @@ void LinkSender::give_up(Member& member) {
   // The skipped number tells receivers to discard a frame whose remaining segments never come.
   base_ = ++next_;
   for (Member& each : receivers_.members()) each.recipient.restart_at(next_);
-  oldest_normal_ = next_;
 }
 
 void LinkSender::release_acknowledged() {
@@ -235,12 +298,16 @@ void LinkSender::release_acknowledged() {
 }
 
 void LinkSender::release_below(std::uint64_t sequence) {
-  for (; base_ < sequence; ++base_) {
-    const Piece& piece = at(base_).piece;
-    if (piece.is_last()) context_.pool.release(piece.parcel);
+  base_ = std::max(base_, sequence);
+  for (; sent_first_ < sent_next_; ++sent_first_) {
+    const Sent& sent = at(sent_first_);
+    if (sent.sequence + sent.piece.packets > base_) break;
+    if (sent.piece.is_last()) context_.pool.release(sent.piece.parcel);
   }
-  oldest_normal_ = std::max(oldest_normal_, base_);
-  while (oldest_normal_ < next_ && at(oldest_normal_).piece.parcel->queued_at == kNever) {
+  // Starting over keeps a link with little in flight within a few cache lines of the ring.
+  if (sent_first_ == sent_next_) sent_first_ = sent_next_ = oldest_normal_ = 0;
+  oldest_normal_ = std::max(oldest_normal_, sent_first_);
+  while (oldest_normal_ < sent_next_ && at(oldest_normal_).piece.parcel->queued_at == kNever) {
     ++oldest_normal_;
   }
 }
@@ -255,11 +322,10 @@ Nanos LinkSender::deadline() const {
 
 LinkState LinkSender::state() const {
   const std::uint64_t queued = queue_.bytes(Lane::kNormal);
-  const bool in_flight = oldest_normal_ >= base_ && oldest_normal_ < next_;
+  const bool in_flight = oldest_normal_ < sent_next_;
   return {.room_bytes = kQueuedBytesTarget - std::min(queued, kQueuedBytesTarget),
-          .oldest_frame_at = in_flight
-                                 ? sent_[oldest_normal_ % kSequenceSpan].piece.parcel->queued_at
-                                 : queue_.oldest_frame_at(),
+          .oldest_frame_at =
+              in_flight ? at(oldest_normal_).piece.parcel->queued_at : queue_.oldest_frame_at(),
           .silent = receivers_.waits_for_silent()};
 }
 

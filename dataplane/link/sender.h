@@ -60,9 +60,12 @@ class LinkSender {
  private:
   using Lane = SendQueue::Lane;
   using Member = ReceiverSet::Member;
+  /// A packet, or a run of them.
   struct Sent {
     Piece piece;
-    std::uint64_t number;  // The packet number of its first transmission, or of its last copy.
+    std::uint64_t sequence;
+    std::uint64_t number;       // of the first packet's first transmission, or of its last copy
+    std::uint32_t number_step;  // from one packet to the next
   };
 
   /// When the receivers are asked to acknowledge.
@@ -71,7 +74,8 @@ class LinkSender {
     std::uint32_t after_bytes;
   };
 
-  Sent& at(std::uint64_t sequence) { return sent_[sequence % kSequenceSpan]; }
+  Sent& at(std::uint64_t index) const { return sent_[index % kSequenceSpan]; }
+  const Sent& sent_with(std::uint64_t sequence) const;
   std::uint32_t sequences_free() const {
     return kSequenceSpan - static_cast<std::uint32_t>(next_ - base_);
   }
@@ -80,7 +84,10 @@ class LinkSender {
   bool may_send(bool bulk);
   bool send_lane(Lane lane, std::uint32_t& budget, Nanos now);
   AckPolicy ack_policy(Lane lane) const;
-  void send_next(Lane lane, const AckPolicy& policy, Nanos now);
+  std::uint32_t run_packets_max(Lane lane, const AckPolicy& policy) const;
+  std::uint32_t send_next(Lane lane, const AckPolicy& policy, std::uint32_t packets_max, Nanos now);
+  std::uint64_t send_to_all(const DataPacket& packet, Nanos now);
+  void rejoin(Member& member, Nanos now);
   void resend(Member& member, std::uint64_t sequence, bool is_probe, Nanos now);
   void release_acknowledged();
   void release_below(std::uint64_t sequence);
@@ -92,10 +99,12 @@ class LinkSender {
   InboundLinks* const inbound_;  // Null for a group.
   SendQueue queue_;
   ReceiverSet receivers_;
-  std::unique_ptr<Sent[]> sent_;  // A ring, valid in [base_, next_).
-  std::uint64_t base_;
+  std::unique_ptr<Sent[]> sent_;  // A ring, valid in [sent_first_, sent_next_).
+  std::uint64_t sent_first_ = 0;
+  std::uint64_t sent_next_ = 0;
+  std::uint64_t base_;  // The sequence numbers in [base_, next_) are outstanding.
   std::uint64_t next_;
-  std::uint64_t oldest_normal_ = 0;      // No packet of the normal lane is outstanding below this.
+  std::uint64_t oldest_normal_ = 0;      // No entry of sent_ below this is of the normal lane.
   std::uint32_t bytes_since_asked_ = 0;  // Sent since the last packet with kAckNow.
 };
 

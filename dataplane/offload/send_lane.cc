@@ -12,15 +12,16 @@ SendLane::SendLane() {
 }
 
 /// The other core has used the bursts last, so the next one is fetched while this one is filled.
+/// It will probably hold as much as the last one.
 bool SendLane::open_burst() {
   if (!emptied_.pop(open_)) return false;
   open_->count = 0;
   head_room_ = open_->heads;
   if (Burst* const* const next = emptied_.front()) {
     constexpr std::size_t kUsualHeadBytes = 64;
-    const auto bytes = std::as_bytes(std::span(*next, 1));
-    prefetch_range(
-        bytes.first(bytes.size() - sizeof open_->heads + kBurstPackets * kUsualHeadBytes));
+    prefetch_to_read(&(*next)->count);
+    prefetch_range(std::as_bytes(std::span((*next)->packets).first(last_count_)));
+    prefetch_range(std::span((*next)->heads).first(last_count_ * kUsualHeadBytes));
   }
   return true;
 }
@@ -44,22 +45,23 @@ bool SendLane::add(TxFrame& packet) {
 }
 
 void SendLane::publish() {
-  if (open_ != nullptr) filled_.push(std::exchange(open_, nullptr));
+  if (open_ == nullptr) return;
+  last_count_ = open_->count;
+  filled_.push(std::exchange(open_, nullptr));
 }
 
 std::uint32_t SendLane::send(Transport& device, Nanos now, std::uint32_t budget) {
   std::uint32_t sent = 0;
   Burst* burst = nullptr;
   while (sent < budget && !device.transmit_queue_full() && filled_.pop(burst)) {
-    device.transmit(now, std::span(burst->packets).first(burst->count));
-    sent += burst->count;
+    sent += cutter_.transmit(device, now, std::span(burst->packets).first(burst->count));
     emptied_.push(std::exchange(burst, nullptr));
   }
   return sent;
 }
 
 void SendLane::finish(Transport& device, Nanos now) {
-  send(device, now, kBursts * kBurstPackets);
+  send(device, now, UINT32_MAX);
   device.flush(now);
   bursts_.clear();
 }

@@ -1,4 +1,5 @@
-// Carries packets in order from the core of a role to the core that gives them to a device.
+// Carries packets in order from the core of a role to the core that gives them to a device. That
+// core also cuts runs into packets.
 #pragma once
 
 #include <array>
@@ -6,6 +7,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "dataplane/link/run_cutter.h"
 #include "dataplane/spsc_ring.h"
 #include "dataplane/transport.h"
 
@@ -49,11 +51,13 @@ class SendLane {
 
   std::atomic<bool> is_closed_{false};
   std::vector<Burst> bursts_{kBursts};
-  SpscRing<Burst*> filled_{kBursts};   // from the role
-  SpscRing<Burst*> emptied_{kBursts};  // to the role
-  // Only the role's core uses these two.
+  SpscRing<Burst*> filled_{kBursts};     // from the role
+  SpscRing<Burst*> emptied_{kBursts};    // to the role
+  alignas(64) links::RunCutter cutter_;  // Only the sending core uses it.
+  // Only the role's core uses the rest.
   alignas(64) Burst* open_ = nullptr;
   std::span<std::byte> head_room_;  // of the open burst
+  std::uint32_t last_count_ = 0;    // of the burst before it
 };
 
 }  // namespace annulus::dataplane

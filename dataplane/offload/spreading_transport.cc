@@ -30,7 +30,7 @@ void SpreadingTransport::transmit(Nanos now, std::span<TxFrame> frames) {
   for (std::size_t next = 0; next < frames.size();) {
     const std::size_t first = next;
     while (next < frames.size() && stays_with_device(frames[next])) ++next;
-    if (next != first) device_->transmit(now, frames.subspan(first, next - first));
+    if (next != first) cutter_.transmit(*device_, now, frames.subspan(first, next - first));
     for (; next < frames.size() && !stays_with_device(frames[next]); ++next) {
       if (lane_to(frames[next].to).add(frames[next])) continue;
       counters_[TransportCounter::kTxDropFull].add();

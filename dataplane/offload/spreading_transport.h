@@ -1,6 +1,7 @@
 // Spreads the packets of one role over the sender stages of its server. All packets for one peer
 // take the same stage, because a link would take reordered packets for lost ones. What the role
 // receives, and what it sends to its own host or by multicast, goes through its own device.
+// It takes runs (link/run_cutter.h), which the stages cut into packets.
 #pragma once
 
 #include <cstdint>
@@ -54,6 +55,7 @@ class SpreadingTransport final : public Transport {
   const std::vector<std::shared_ptr<SenderStage>> stages_;
   std::vector<SenderStage::Outlet*> outlets_;  // by stage
   std::vector<Endpoint> receivers_;            // of the group, on other hosts
+  links::RunCutter cutter_;                    // for what stays with the device
 };
 
 }  // namespace annulus::dataplane

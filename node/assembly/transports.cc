@@ -119,6 +119,11 @@ std::unique_ptr<dataplane::Transport> with_names(std::unique_ptr<dataplane::Tran
   return std::make_unique<dataplane::HostTransport>(std::move(device), host);
 }
 
+/// Whether the node sends through its server's sender stages. `first` is the server's first node.
+bool uses_senders(const ProcessConfig& process, const NodeConfig& first, const NodeConfig& node) {
+  return node.kind != NodeKind::kProxy && sender_stages_of(process, first) != 0;
+}
+
 /// Hands the work of the members' devices to the stages that [cores] asks for. `devices` begin with
 /// those of `nodes`.
 void add_transport_stages(const std::vector<NodeConfig>& nodes, Transports& devices,
@@ -135,7 +140,7 @@ void add_transport_stages(const std::vector<NodeConfig>& nodes, Transports& devi
       stages.opened.push_back({node.name, stage});
       devices[i] = dataplane::TransportStage::make_front(stage);
     }
-    if (node.kind == NodeKind::kProxy || senders.empty()) continue;
+    if (!uses_senders(stages.process, nodes.front(), node)) continue;
     devices[i] = std::make_unique<dataplane::SpreadingTransport>(std::move(devices[i]), senders);
   }
 }
@@ -159,9 +164,10 @@ Result<std::vector<dataplane::Endpoint>> addresses_to_bind(
 /// twice the buffers. They take memory only as they are used.
 std::unique_ptr<dataplane::LinkTransport> with_links(const ClusterConfig& cluster,
                                                      std::unique_ptr<dataplane::Transport> device,
-                                                     std::uint32_t frames) {
+                                                     std::uint32_t frames, bool is_spread) {
   dataplane::LinkOptions options{.incarnation = dataplane::random_epoch(),
-                                 .reassembly_buffers = 2 * frames};
+                                 .reassembly_buffers = 2 * frames,
+                                 .device_takes_runs = is_spread};
   // The kernel takes up to 64 KiB for a peer as one message, and most of its cost is per message.
   if (cluster.transport == TransportKind::kUdp) {
     options.packets_per_turn =
@@ -266,7 +272,9 @@ Result<Transports> open_transports(const ClusterConfig& cluster, const Server& s
   }
   std::vector<dataplane::LinkTransport*> links;
   for (std::size_t i = 0; i < server.nodes.size(); ++i) {
-    auto linked = with_links(cluster, std::move(opened.value()[i]), frames[i]);
+    const bool is_spread =
+        stages != nullptr && uses_senders(stages->process, server.nodes.front(), server.nodes[i]);
+    auto linked = with_links(cluster, std::move(opened.value()[i]), frames[i], is_spread);
     links.push_back(linked.get());
     opened.value()[i] = std::move(linked);
   }
