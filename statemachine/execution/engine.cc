@@ -94,8 +94,10 @@ Engine::Engine(const EngineOptions& options, const std::vector<Service*>& servic
         options.long_reply_bytes_max % 8 == 0);
   CHECK(services.empty() || services[kSystemService] == nullptr);
   const std::uint32_t workers = context_.options.workers;
+  publisher_.worker_times().watch(stage_counters());
   for (std::uint32_t number = 1; number < workers; ++number) {
     other_workers_.push_back(std::make_unique<OtherWorker>(*this, number));
+    publisher_.worker_times().watch(other_workers_.back()->stage_counters());
   }
   for (std::size_t id = 0; id < services.size(); ++id) {
     OwnedService* const owned = services[id] == nullptr ? nullptr : services[id]->owned();

@@ -1,6 +1,7 @@
 #include "statemachine/execution/ownership.h"
 
 #include <algorithm>
+#include <numeric>
 
 namespace annulus::statemachine {
 namespace {
@@ -10,6 +11,8 @@ constexpr std::uint32_t kSamplesPerBatch = 4;
 constexpr std::uint64_t kSampleWeight = 64;
 /// A move makes all workers wait, and samples are noisy. The busiest one must shed a fifth.
 constexpr std::uint64_t kShareLeftAfterMovePercent = 80;
+/// Times tell the load of each worker exactly, so a tenth is enough with them.
+constexpr std::uint64_t kShareLeftAfterTimedMovePercent = 90;
 
 std::uint64_t load_weight(std::uint32_t samples) { return 1 + kSampleWeight * samples; }
 
@@ -29,6 +32,7 @@ void Ownership::share(std::uint8_t service, const KeyClasses& held) {
   if (held.first > held.last) return;
   shares.held = held;
   shares.load.assign(held.last - held.first + 1, 0);
+  shares.recent = shares.load;
   shares.samples = 0;
   shares.planned = even_borders(shares);
   adopt_plan(shares);
@@ -88,17 +92,51 @@ void Ownership::add_sample(ClassId id) {
   if (service_of(id) >= services_.size()) return;
   Shares& shares = services_[service_of(id)];
   if (!shares.held.has(key_class_of(id))) return;
-  ++shares.load[key_class_of(id) - shares.held.first];
+  ++shares.recent[key_class_of(id) - shares.held.first];
   ++shares.samples;
 }
 
-bool Ownership::plan_move() {
+/// Spreads each worker's time over its recent samples, and keeps their sum. That covers commands of
+/// different costs, and the sequencer's work on the first worker.
+void Ownership::weigh_samples(std::span<const std::uint64_t> times) {
+  CHECK(times.size() == workers_);
+  std::vector<double> samples(workers_);
+  for (Shares& shares : services_) {
+    if (shares.samples == 0) continue;
+    const std::uint8_t* const owners = &shares.owners[shares.held.first];
+    for (std::size_t i = 0; i < shares.recent.size(); ++i) {
+      // A worker may be busy without any sample. Its time then stays with its first class.
+      if (i == 0 || owners[i] != owners[i - 1]) ++shares.recent[i];
+      samples[owners[i]] += shares.recent[i];
+    }
+  }
+  const double samples_per_time = std::accumulate(samples.begin(), samples.end(), 0.0) /
+                                  std::accumulate(times.begin(), times.end(), 1.0);
+  for (Shares& shares : services_) {
+    if (shares.samples == 0) continue;
+    double unassigned = 0;  // Many classes may each weigh less than one sample.
+    for (std::size_t i = 0; i < shares.recent.size(); ++i) {
+      const std::uint8_t owner = shares.owners[shares.held.first + i];
+      const double share = shares.recent[i] / samples[owner];
+      unassigned += share * static_cast<double>(times[owner]) * samples_per_time;
+      shares.recent[i] = static_cast<std::uint32_t>(unassigned);
+      unassigned -= shares.recent[i];
+    }
+  }
+}
+
+bool Ownership::plan_move(std::span<const std::uint64_t> times) {
+  if (!times.empty()) weigh_samples(times);
+  const std::uint64_t percent_left =
+      times.empty() ? kShareLeftAfterMovePercent : kShareLeftAfterTimedMovePercent;
   bool pays = false;
   for (Shares& shares : services_) {
     if (shares.samples == 0) continue;
+    for (std::size_t i = 0; i < shares.load.size(); ++i) {
+      shares.load[i] += std::exchange(shares.recent[i], 0);
+    }
     Borders borders = even_borders(shares);
-    if (100 * busiest(shares, borders) <
-        kShareLeftAfterMovePercent * busiest(shares, shares.borders)) {
+    if (100 * busiest(shares, borders) < percent_left * busiest(shares, shares.borders)) {
       shares.planned = std::move(borders);
       pays = true;
     }

@@ -48,8 +48,9 @@ class Ownership {
   /// How many intervals were sampled since the last call.
   std::uint32_t take_intervals() { return std::exchange(intervals_, 0); }
   /// Plans new borders from the samples, and returns true if the busiest worker would be clearly
-  /// less busy with them.
-  bool plan_move();
+  /// less busy with them. `times` says how long each worker has worked since the last call. Without
+  /// them, all samples count the same.
+  bool plan_move(std::span<const std::uint64_t> times = {});
   void move();
 
  private:
@@ -61,12 +62,15 @@ class Ownership {
     Borders planned;
     /// By class, as the borders say. The last element stands for all further classes.
     std::vector<std::uint8_t> owners{0};
-    std::vector<std::uint32_t> load;  // by class, from held.first on
+    // These two are by class, from held.first on.
+    std::vector<std::uint32_t> load;    // of all periods, of which the older ones count less
+    std::vector<std::uint32_t> recent;  // the samples since the last plan
     std::uint64_t samples = 0;
   };
 
   static void adopt_plan(Shares& shares);
   void add_sample(ClassId id);
+  void weigh_samples(std::span<const std::uint64_t> times);
   Borders even_borders(const Shares& shares) const;
   std::uint64_t busiest(const Shares& shares, const Borders& borders) const;
 

@@ -80,5 +80,37 @@ TEST(Ownership, BusyClassesGetAWorkerEachOnceThePlanIsCarriedOut) {
   expect_one_owner_each(ownership, 4);
 }
 
+/// Four workers get equally many commands in each of 256 classes, for 20 periods. Returns the times
+/// of the last period.
+std::vector<std::uint64_t> settled_times(std::uint64_t sequencer_time,
+                                         std::uint64_t first_32_cost) {
+  Ownership ownership(4, 2);
+  ownership.share(1, {0, 255});
+  std::vector<std::uint64_t> times;
+  for (int period = 0; period < 20; ++period) {
+    sample_classes(ownership, 0, 256);
+    times = {sequencer_time, 0, 0, 0};
+    for (std::uint32_t i = 0; i < 256; ++i) {
+      times[ownership.owner_of(class_id(1, i))] += i < 32 ? first_32_cost : 100;
+    }
+    if (!ownership.plan_move(times)) continue;
+    EXPECT_LT(period, 10) << "the borders keep moving";
+    ownership.move();
+  }
+  expect_one_owner_each(ownership, 4);
+  return times;
+}
+
+TEST(Ownership, CostlyClassesAreSpreadByTheTimeThatTheyTake) {
+  constexpr std::uint64_t kEven = (32 * 500 + 224 * 100) / 4;
+  EXPECT_LT(std::ranges::max(settled_times(0, 500)), kEven * 115 / 100);
+}
+
+TEST(Ownership, TheFirstWorkerGetsFewerClassesForItsTimeAsTheSequencer) {
+  constexpr std::uint64_t kEven = (5'000 + 256 * 100) / 4;
+  EXPECT_LT(std::ranges::max(settled_times(5'000, 100)), kEven * 115 / 100);
+  EXPECT_LT(std::ranges::max(settled_times(20'000, 100)), 20'000U * 115 / 100);
+}
+
 }  // namespace
 }  // namespace annulus::statemachine

@@ -66,6 +66,7 @@ void Publisher::make_exclusive(Descriptor& descriptor) {
     if (command.guess != Guess::kExecuted) command.guess = Guess::kNone;
   }
   budget_.forget();
+  times_.discard_period();
   counters_[WorkerCounter::kExclusive].add();
   const auto counted =
       std::ranges::count(descriptor.shared, Guess::kExecuted, &SharedCommand::guess);
@@ -109,7 +110,7 @@ void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool 
   batches_since_balance_ += 1 + (guesses + context_.ownership.take_intervals()) / 2;
   if (batches_since_balance_ < context_.options.batches_per_balance || has_move_) return;
   batches_since_balance_ = 0;
-  has_move_ = context_.ownership.plan_move();
+  has_move_ = context_.ownership.plan_move(times_.end_period(last_turn_at_));
   if (has_move_ && DEFECT(kOwnerMovedEarly)) {
     has_move_ = false;
     context_.ownership.move();
@@ -138,11 +139,13 @@ bool Publisher::can_defer() const {
 void Publisher::end_loading() {
   is_loading_ = false;
   waiting_commands_ = nullptr;
+  times_.discard_period();
   budget_.forget();
   set_executed(deferred_through_);
 }
 
 std::uint32_t Publisher::retire(Nanos now) {
+  last_turn_at_ = now;
   if (ring_.empty()) return 0;
   const auto finished = static_cast<std::uint32_t>(parallelizer_.finished() - ring_.retired());
   for (std::uint32_t i = 0; i < finished; ++i) {

@@ -10,6 +10,7 @@
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/parallelizers/parallelizer.h"
 #include "statemachine/execution/sequencer/memory_budget.h"
+#include "statemachine/execution/sequencer/worker_times.h"
 #include "statemachine/execution/worker_counters.h"
 
 namespace annulus::statemachine {
@@ -60,6 +61,7 @@ class Publisher {
   void end_loading();
   bool is_loading() const { return is_loading_; }
 
+  WorkerTimes& worker_times() { return times_; }
   bool wants_upkeep() const {
     return (has_move_ || context_.state.answers.wants_trim()) && !is_loading_;
   }
@@ -104,6 +106,8 @@ class Publisher {
   std::uint64_t guesses_end_ = 0;  // follows the last position with a guessed command
   bool has_move_ = false;
   std::uint32_t batches_since_balance_ = 0;
+  WorkerTimes times_;
+  Nanos last_turn_at_ = 0;
   std::atomic<std::uint64_t> executed_{0};
   dataplane::Histogram executed_ns_;
 };
