@@ -30,6 +30,12 @@ def every_load_is_answered():
     assert all(each["commands_per_second"] > 0 for each in results), results
 
 
+def clients_share_machines_when_dpdk_has_too_few_ports():
+    """Each client must have opened its sessions before the first round."""
+    [result] = emulate("--load ranges --cores 4 --clients 31 --warmup 0.01 --seconds 0.03")
+    assert result["config"]["clients"] == "31" and result["commands_per_second"] > 0, result
+
+
 def a_slow_link_is_the_limit():
     """The coordinator sends each update to two other servers."""
     [result] = emulate("--load updates-1k --cores 4 --clients 1 --gbits 0.5 --durability memory")
@@ -57,7 +63,8 @@ def real_threads_run_the_same_cluster():
 
 
 if __name__ == "__main__":
-    for check in (every_load_is_answered, a_slow_link_is_the_limit, a_slow_disk_is_the_limit,
+    for check in (every_load_is_answered, clients_share_machines_when_dpdk_has_too_few_ports,
+                  a_slow_link_is_the_limit, a_slow_disk_is_the_limit,
                   a_lone_command_takes_two_round_trips_and_a_write,
                   real_threads_run_the_same_cluster):
         check()

@@ -49,6 +49,10 @@ std::string emulated_config_text(const EmulationOptions& options) {
   return text;
 }
 
+std::string emulated_client_name(std::uint32_t number) {
+  return "client" + std::to_string(number + 1);
+}
+
 }  // namespace
 
 Nanos useful_time(const dataplane::Stage& stage) {
@@ -85,8 +89,10 @@ Status EmulatedCluster::start(const std::string& directory) {
     linked_machines_.push_back(server.name());
     for (const auto& stages : server.stages_by_core()) place(server.name(), i, stages);
   }
-  for (std::uint32_t number = 0; number < options_.clients_used(); ++number) {
-    if (Status started = start_client(number); !started) return started;
+  if (Status started =
+          options_.load.uses_redis_port() ? start_redis_clients() : start_native_clients();
+      !started) {
+    return started;
   }
   if (options_.placement == Placement::kOwnCores) return {};
   for (const Core& core : cores_) runner_->add_core(0, core.stages);
@@ -118,19 +124,32 @@ Status EmulatedCluster::read_config(const std::string& directory) {
   return {};
 }
 
-tools::NodeConfig EmulatedCluster::client_node(std::uint32_t number) const {
-  tools::NodeConfig node{.kind = tools::NodeKind::kProxy,
-                         .name = "client" + std::to_string(number + 1),
-                         .address = config_.cluster.nodes.back().address,
-                         .device = dataplane::SoftwareCard::device(kEmulatedServers + number)};
-  node.address.address += number + 1;
-  return node;
+/// Clients share machines only if DPDK has too few ports.
+std::vector<tools::Server> EmulatedCluster::client_machines() const {
+  const std::uint32_t clients = options_.clients_used();
+  const std::uint32_t of_each = (clients - 1) / EmulationOptions::kClientMachinesMax + 1;
+  std::vector<tools::Server> machines;
+  for (std::uint32_t number = 0; number < clients; ++number) {
+    const std::uint32_t machine = number / of_each;
+    tools::NodeConfig node{.kind = tools::NodeKind::kProxy,
+                           .name = emulated_client_name(number),
+                           .address = config_.cluster.nodes.back().address,
+                           .device = dataplane::SoftwareCard::device(kEmulatedServers + machine)};
+    node.address.address += machine + 1;
+    node.address.port += number % of_each;
+    if (machine == machines.size()) machines.push_back({node.name, {}});
+    machines.back().nodes.push_back(std::move(node));
+  }
+  return machines;
 }
 
 std::uint32_t EmulatedCluster::dpdk_memory_mib() const {
-  const dataplane::DpdkConfig client =
-      tools::port_config(config_.cluster, config_.process, {client_node(0)}, 0);
-  std::uint64_t bytes = options_.clients_used() * dataplane::plan_dpdk_memory(client).bytes();
+  std::uint64_t bytes = 0;
+  for (const tools::Server& machine : client_machines()) {
+    const auto port = tools::port_config(config_.cluster, config_.process, machine.nodes, 0);
+    const auto roles = static_cast<std::uint32_t>(machine.nodes.size());
+    bytes += dataplane::plan_dpdk_memory(port, roles).bytes();
+  }
   for (const EmulatedServer& server : servers_) {
     bytes += dataplane::plan_dpdk_memory(server.port(), server.roles()).bytes();
   }
@@ -145,30 +164,40 @@ std::unique_ptr<CheckedLoad> EmulatedCluster::make_native_load(
                                           std::move(transport));
   }
   auto load = std::make_unique<NativeLoad>(options_, number + 1, config_, std::move(transport));
-  load->add_counters(registry_, client_node(number).name);
+  load->add_counters(registry_, emulated_client_name(number));
   return load;
 }
 
 /// A Redis client counts as a core of its server's machine, because they share the kernel's queues.
-Status EmulatedCluster::start_client(std::uint32_t number) {
-  const tools::NodeConfig node = client_node(number);
-  std::uint32_t machine = kEmulatedServers + number;
-  if (options_.load.uses_redis_port()) {
-    machine = number % kEmulatedServers;
+Status EmulatedCluster::start_redis_clients() {
+  for (std::uint32_t number = 0; number < options_.clients_used(); ++number) {
+    const std::uint32_t machine = number % kEmulatedServers;
     auto load = std::make_unique<PipelineLoad>(options_, number + 1);
     Status connected = load->connect(static_cast<std::uint16_t>(redis_ports_.first() + machine));
     if (!connected) return connected;
     loads_.push_back(std::move(load));
-  } else {
-    auto transport = tools::open_transport(config_.cluster, node);
-    if (!transport) return transport.error();
-    Status connected = network_.connect(
-        tools::port_config(config_.cluster, config_.process, {node}, 0), {node.address.port});
-    if (!connected) return connected;
-    linked_machines_.push_back(node.name);
-    loads_.push_back(make_native_load(number, std::move(transport).value()));
+    place(emulated_client_name(number), machine, {&loads_.back()->stage()});
   }
-  place(node.name, machine, {&loads_.back()->stage()});
+  return {};
+}
+
+Status EmulatedCluster::start_native_clients() {
+  for (const tools::Server& machine : client_machines()) {
+    auto transports = tools::open_transports(config_.cluster, machine);
+    if (!transports) return transports.error();
+    std::vector<std::uint16_t> udp_ports;
+    for (const tools::NodeConfig& node : machine.nodes) udp_ports.push_back(node.address.port);
+    Status connected = network_.connect(
+        tools::port_config(config_.cluster, config_.process, machine.nodes, 0), udp_ports);
+    if (!connected) return connected;
+    const auto machine_number = static_cast<std::uint32_t>(linked_machines_.size());
+    linked_machines_.push_back(machine.name);
+    for (std::unique_ptr<dataplane::Transport>& transport : transports.value()) {
+      const auto number = static_cast<std::uint32_t>(loads_.size());
+      loads_.push_back(make_native_load(number, std::move(transport)));
+      place(emulated_client_name(number), machine_number, {&loads_.back()->stage()});
+    }
+  }
   return {};
 }
 

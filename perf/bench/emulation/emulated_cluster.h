@@ -50,11 +50,12 @@ class EmulatedCluster {
   };
 
   Status read_config(const std::string& directory);
-  tools::NodeConfig client_node(std::uint32_t number) const;
+  std::vector<tools::Server> client_machines() const;
   std::uint32_t dpdk_memory_mib() const;
   std::unique_ptr<CheckedLoad> make_native_load(std::uint32_t number,
                                                 std::unique_ptr<dataplane::Transport> transport);
-  Status start_client(std::uint32_t number);
+  Status start_redis_clients();
+  Status start_native_clients();
   void place(const std::string& machine_name, std::uint32_t machine,
              const std::vector<dataplane::Stage*>& stages);
 

@@ -28,7 +28,7 @@ inline constexpr std::array kEmulatedLoads{
     EmulatedLoad{"updates-64", EmulatedLoad::Kind::kUpdates, 56, 4'096},
     EmulatedLoad{"updates-288", EmulatedLoad::Kind::kUpdates, 280, 2'048},
     EmulatedLoad{"updates-1k", EmulatedLoad::Kind::kUpdates, 1'024, 1'024},
-    EmulatedLoad{"ranges", EmulatedLoad::Kind::kRanges, 8, 64, 24},
+    EmulatedLoad{"ranges", EmulatedLoad::Kind::kRanges, 8, 64, 32},
     EmulatedLoad{"scripts", EmulatedLoad::Kind::kScripts, 8, 64},
     EmulatedLoad{"exchange", EmulatedLoad::Kind::kExchange, 0, 2'048, 4},
     EmulatedLoad{"redis-set", EmulatedLoad::Kind::kRedisSets, 100, 1'024},
@@ -42,7 +42,9 @@ struct EmulationOptions {
 
   static constexpr std::uint32_t kServers = 3;
   static constexpr std::uint32_t kCoresMax = 64;
-  static constexpr std::uint32_t kClientsMax = 24;
+  /// DPDK has 32 ports, and each machine takes one. Further clients share the machines.
+  static constexpr std::uint32_t kClientMachinesMax = 32 - kServers;
+  static constexpr std::uint32_t kClientsMax = 2 * kClientMachinesMax;
   static constexpr std::uint32_t kRoundsMax = 25;
 
   EmulatedLoad load;
