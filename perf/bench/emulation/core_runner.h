@@ -8,6 +8,11 @@
 
 namespace annulus::bench {
 
+inline Nanos useful_time(const dataplane::Stage& stage) {
+  const std::uint64_t cycles = stage.stage_counters()[dataplane::StageCounter::kUsefulCycles].get();
+  return static_cast<Nanos>(static_cast<double>(cycles) / dataplane::TscClock::cycles_per_nano());
+}
+
 class CoreRunner {
  public:
   virtual ~CoreRunner() = default;
@@ -17,6 +22,8 @@ class CoreRunner {
   virtual void add_core(std::uint32_t machine, std::vector<dataplane::Stage*> stages) = 0;
   virtual void run_for(Nanos duration) = 0;
   virtual Nanos now() = 0;
+  /// How long a core has worked. Cores are numbered as they were added.
+  virtual Nanos busy_time(std::uint32_t core) const = 0;
 };
 
 }  // namespace annulus::bench

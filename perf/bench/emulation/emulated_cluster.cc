@@ -55,11 +55,6 @@ std::string emulated_client_name(std::uint32_t number) {
 
 }  // namespace
 
-Nanos useful_time(const dataplane::Stage& stage) {
-  const std::uint64_t cycles = stage.stage_counters()[dataplane::StageCounter::kUsefulCycles].get();
-  return static_cast<Nanos>(static_cast<double>(cycles) / dataplane::TscClock::cycles_per_nano());
-}
-
 EmulatedCluster::EmulatedCluster(const EmulationOptions& options)
     : options_(options),
       network_(options.placement == Placement::kTwoRealCores ? nullptr : &emulated_cores_,
@@ -220,10 +215,8 @@ void EmulatedCluster::place(const std::string& machine_name, std::uint32_t machi
 
 std::vector<EmulatedCluster::Resource> EmulatedCluster::resources() const {
   std::vector<Resource> all;
-  for (const Core& core : cores_) {
-    Nanos busy = 0;
-    for (const dataplane::Stage* const stage : core.stages) busy += useful_time(*stage);
-    all.push_back({Resource::Kind::kCore, core.name + " core", busy});
+  for (std::uint32_t i = 0; i < cores_.size(); ++i) {
+    all.push_back({Resource::Kind::kCore, cores_[i].name + " core", runner_->busy_time(i)});
   }
   for (std::size_t i = 0; i < linked_machines_.size(); ++i) {
     const EmulatedNetwork::LinkUse use = network_.use_of(i);

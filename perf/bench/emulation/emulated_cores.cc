@@ -84,7 +84,10 @@ void EmulatedCores::run_turn(std::uint32_t index) {
   core.event_at = std::max(deadline, core.free_at);
   core.pause = std::clamp(2 * core.pause, kIdlePauseMin, kIdlePauseMax);
   due_[index] = std::min(core.event_at, core.free_at + core.pause);
-  if (has_worked) core.worked_at = now_;
+  if (has_worked) {
+    core.worked_at = now_;
+    core.busy += core.free_at - now_;
+  }
   if (has_worked || has_input_) wake_after_work(core.machine, core.free_at);
 }
 

@@ -40,6 +40,8 @@ class EmulatedCores final : public CoreRunner {
   void add_core(std::uint32_t machine, std::vector<dataplane::Stage*> stages) override;
   void run_for(Nanos duration) override;
   Nanos now() override { return now_; }
+  /// A turn in which one stage works counts whole, because the core has to poll the others too.
+  Nanos busy_time(std::uint32_t core) const override { return cores_[core].busy; }
 
   // Devices call these two within a turn.
   /// The event happens when the turn ends.
@@ -68,6 +70,7 @@ class EmulatedCores final : public CoreRunner {
     Nanos event_at = 0;     // It does not include the turn after a pause.
     Nanos pause = 0;
     Nanos worked_at = 0;
+    Nanos busy = 0;
   };
   struct Event {
     Nanos at = 0;

@@ -94,6 +94,13 @@ class OneInput final : private EmulatedCores::Device {
 /// The cycle counter of some processors has only 25 MHz.
 constexpr double kRoundingNanos = 100;
 
+TEST_F(EmulatedCoresTest, AWorkingTurnCountsWholeAndAnIdleOneNotAtAll) {
+  cores_.add_core(0, {new_stage([](Nanos now) { return now < 500 ? Nanos{990} : 0; }),
+                      new_stage([](Nanos) { return Nanos{0}; })});
+  cores_.run_for(kMillisecond);
+  EXPECT_NEAR(cores_.busy_time(0), 990 + kIdleTurn, 2);
+}
+
 TEST_F(EmulatedCoresTest, BusyCoresWorkSideBySideEachAtItsOwnPace) {
   int quick_turns = 0;
   int slow_turns = 0;

@@ -25,6 +25,7 @@ class PinnedCores final : public CoreRunner {
   /// This process must have a CPU for each core.
   void add_core(std::uint32_t /*machine*/, std::vector<dataplane::Stage*> stages) override {
     CHECK(loops_.size() < cpus_.size());
+    stages_.push_back(stages);
     loops_.emplace_back(std::move(stages), dataplane::LoopOptions{dataplane::IdlePolicy::kSpin},
                         clock_);
   }
@@ -39,10 +40,16 @@ class PinnedCores final : public CoreRunner {
     std::this_thread::sleep_for(std::chrono::nanoseconds(duration));
   }
   Nanos now() override { return clock_.now(); }
+  Nanos busy_time(std::uint32_t core) const override {
+    Nanos busy = 0;
+    for (const dataplane::Stage* const stage : stages_[core]) busy += useful_time(*stage);
+    return busy;
+  }
 
  private:
   const std::vector<std::uint32_t> cpus_ = dataplane::this_host().cpus;
   dataplane::TscClock clock_;
+  std::vector<std::vector<dataplane::Stage*>> stages_;  // by core
   std::deque<dataplane::CoreLoop> loops_;
   std::vector<std::thread> threads_;
 };
