@@ -100,7 +100,7 @@ void LearnerNode::add_counters(dataplane::Registry& registry, const std::string&
 
 std::string LearnerNode::memory_plan(const LearnerNodeOptions& options) {
   return memory_plan_line(
-             "assembly buffers (2 x window + 4 x submit window + 16 queries + 128 reads)",
+             "assembly buffers (2 x window + 4 x submit window + 16 queries + 576 reads)",
              learner_assemblies(options), options.value_bytes_max) +
          memory_plan_line("effects", Effects::kCapacity, sizeof(Outgoing));
 }
@@ -120,8 +120,10 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
   const bool has_stopped = removed() || refused() || diverged();
   allow_local_replies(!has_stopped && history_check_.confirmed());
   if (has_stopped) return port_.finish_turn(now, {poll_stopped(now), kNever});
-  std::uint32_t work = send_replies(now, budget);
+  // Replies have a budget of their own. They can leave only as acknowledgements are read.
+  const std::uint32_t replies = send_replies(now, budget);
   send_proposals(now);
+  std::uint32_t work = 0;
   bool drained = false;
   while (work < budget && !drained) {
     const std::uint32_t fed = options_.feed == nullptr ? 0 : take_from_feed(now);
@@ -133,6 +135,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     Port::release(burst);
     drained = fed < Port::kBurst && burst.size() < Port::kBurst;  // that was all
   }
+  work += replies;
   if (options_.divided && work != 0) follow_partitions(now);
   work += deliver();
   if (rings_.looks_ahead != nullptr) tell_ahead();

@@ -38,6 +38,23 @@ TEST_F(RingTest, ValuesOfOneProposerKeepTheirOrderWhenSubmitsAreReordered) {
   EXPECT_EQ(delivered_[0], up_to(5));
 }
 
+TEST_F(RingTest, ALearnerWithABacklogOfRepliesStillReceives) {
+  start(Dissemination::kMulticast);
+  run(5);
+  submit(1, 100);
+  for (int turn = 0; turn < 20; ++turn) {
+    // The ring holds as many as a turn may send.
+    for (auto& replies = ring_->replies[0]->ring(0); !replies.full();) {
+      ReplyFrame reply{};
+      reply.to = LocalRing::endpoint(LocalRing::kProposer);
+      reply.kind = ReplyFrame::Kind::kQueryDone;
+      replies.push(std::move(reply));
+    }
+    run(1);
+  }
+  EXPECT_EQ(delivered_[0], up_to(1));
+}
+
 TEST_F(RingTest, SpareVotesWhenTheRingIsLate) {
   start(Dissemination::kMulticast);
   run(5);
