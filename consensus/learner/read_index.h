@@ -30,7 +30,8 @@ enum class ReadIndexCounter : std::uint8_t {
 
 class ReadIndex {
  public:
-  static constexpr std::uint32_t kBatchesMax = 64;
+  /// A client whose batch is dropped waits for its timeout, so there is room for many clients.
+  static constexpr std::uint32_t kBatchesMax = 512;
   static constexpr std::uint32_t kStaleMax = 64;  // and further ones, which may be stale
   /// While so many questions are unanswered, further batches gather for the next one.
   static constexpr std::uint32_t kQuestionsMax = 4;
