@@ -50,7 +50,7 @@ class FeatureClientTest : public testing::Test {
     return counts["EVAL"];
   }
 
-  const RunOptions options_;
+  const RunOptions options_{};
   const Settings settings_{};
   const Network network_{options_};
   FeatureChecks checks_;
