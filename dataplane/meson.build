@@ -95,6 +95,7 @@ test_programs += {'dataplane': {
       'core_map_test.cc',
       'counters_test.cc',
       'cpu_quota_test.cc',
+      'endpoint_table_test.cc',
       'frame_test.cc',
       'hash_test.cc',
       'hosts/host_id_test.cc',

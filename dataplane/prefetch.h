@@ -14,8 +14,14 @@ inline void prefetch_to_read(const void* address) {
   asm volatile("");
 }
 inline void prefetch_to_write(const void* address) {
+#if defined(__x86_64__)
+  // The compiler uses this instruction for no level of x86-64, although every processor accepts it.
+  // A plain prefetch would leave the line shared, and the store would wait for the other cores.
+  asm volatile("prefetchw %a0" : : "p"(address));
+#else
   __builtin_prefetch(address, 1);
   asm volatile("");
+#endif
 }
 
 /// Loads them only into the second level of the cache, which waits for more lines at a time than
@@ -24,6 +30,10 @@ inline void prefetch_to_write(const void* address) {
 inline void prefetch_range(std::span<const std::byte> bytes) {
   for (std::size_t at = 0; at < bytes.size(); at += 64) __builtin_prefetch(&bytes[at], 0, 2);
   asm volatile("");
+}
+template <typename Object>
+void prefetch_object(const Object& object) {
+  prefetch_range(std::as_bytes(std::span(&object, 1)));
 }
 /// For the next packet of a burst, which a card or another core has written. The processor finds
 /// the rest of a longer one by itself.

@@ -36,6 +36,7 @@ class Admission {
   Nanos deadline() const { return waiting_.empty() ? kNever : waiting_.front().since + kWaitMax; }
 
   Sender* find(const SenderName& name) { return senders_.find(name); }
+  void prefetch(std::span<const RxFrame> datagrams) const { senders_.prefetch(datagrams); }
   /// `sender` is what find() returned. Returns true if the datagram may be used now. Otherwise it
   /// has been counted as dropped, or has been taken over to wait.
   bool on_datagram(Sender* sender, const Origin& origin, RxFrame& datagram, Nanos now);

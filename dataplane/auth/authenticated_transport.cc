@@ -38,6 +38,7 @@ std::uint32_t AuthenticatedTransport::receive(Nanos now, std::span<RxFrame> fram
   for (std::uint32_t reads = 0; reads < kDeviceReadsMax && count < frames.size(); ++reads) {
     const std::span<RxFrame> room = frames.subspan(count);
     const std::uint32_t received = device_->receive(now, room);
+    if (received > 1) admission_.prefetch(room.first(received));
     for (RxFrame& datagram : room.first(received)) {
       if (&datagram != &room[received - 1]) prefetch_packet((&datagram + 1)->head.bytes());
       if (!open(datagram, now)) {

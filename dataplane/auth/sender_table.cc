@@ -1,36 +1,43 @@
 #include "dataplane/auth/sender_table.h"
 
 #include <algorithm>
+#include <utility>
+
+#include "dataplane/prefetch.h"
 
 namespace annulus::dataplane::auth {
 
-SenderTable::Senders::iterator SenderTable::position_of(const Endpoint& endpoint) {
-  return std::ranges::lower_bound(senders_, endpoint, {},
-                                  [](const auto& sender) { return sender->name.endpoint; });
-}
-
 Sender* SenderTable::find(const SenderName& name) {
-  if (last_found_ != nullptr && last_found_->name == name) return last_found_;
-  const auto position = position_of(name.endpoint);
-  if (position == senders_.end() || (*position)->name != name) return nullptr;
-  return last_found_ = position->get();
+  Sender* const sender = senders_.find(name.endpoint);
+  return sender != nullptr && sender->name == name ? sender : nullptr;
 }
 
-void SenderTable::forget(Senders::iterator sender) {
-  forget_until((*sender)->heard_at);
-  senders_.erase(sender);
-  last_found_ = nullptr;
+void SenderTable::prefetch(std::span<const RxFrame> datagrams) const {
+  if (!senders_.is_crowded()) return;
+  const Sender* previous = nullptr;
+  for (const RxFrame& datagram : datagrams) {
+    const Sender* const sender = senders_.find(datagram.from);
+    if (std::exchange(previous, sender) == sender || sender == nullptr) continue;
+    prefetch_object(sender->name);
+    prefetch_object(sender->unicast);
+    prefetch_object(sender->keys[KeySchedule::kCurrentSlot]);
+  }
+}
+
+void SenderTable::forget(const Sender& sender) {
+  forget_until(sender.heard_at);
+  senders_.erase_if([&sender](const Sender& each) { return &each == &sender; });
 }
 
 Sender& SenderTable::admit(const SenderName& name, std::uint64_t first_number, Nanos now) {
-  const auto earlier = position_of(name.endpoint);
-  if (earlier != senders_.end() && (*earlier)->name.endpoint == name.endpoint) {
-    forget(earlier);
+  if (const Sender* const earlier = senders_.find(name.endpoint)) {
+    forget(*earlier);
   } else if (senders_.size() == senders_max_) {
-    forget(std::ranges::min_element(senders_, {}, [](const auto& each) { return each->heard_at; }));
+    const auto heard_at = [](const auto& each) { return each->heard_at; };
+    forget(**std::ranges::min_element(senders_.entries(), {}, heard_at));
     counters_[AuthCounter::kSendersEvicted].add();
   }
-  Sender& sender = **senders_.insert(position_of(name.endpoint), std::make_unique<Sender>());
+  Sender& sender = senders_.add(name.endpoint);
   sender.name = name;
   sender.heard_at = now;
   sender.unicast = sender.multicast = ReplayWindow(first_number);

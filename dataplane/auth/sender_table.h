@@ -4,12 +4,11 @@
 
 #include <array>
 #include <cstdint>
-#include <memory>
-#include <vector>
 
 #include "dataplane/auth/auth_counters.h"
 #include "dataplane/auth/key_schedule.h"
 #include "dataplane/auth/replay_window.h"
+#include "dataplane/endpoint_table.h"
 
 namespace annulus::dataplane::auth {
 
@@ -36,6 +35,8 @@ class SenderTable {
 
   /// Null unless this start of the sender has been admitted.
   Sender* find(const SenderName& name);
+  /// Starts to load the senders of a burst, so that their cache misses overlap.
+  void prefetch(std::span<const RxFrame> datagrams) const;
   /// Admits the sender's datagrams from `first_number` on. It replaces an earlier start at the same
   /// address or, if the table is full, the sender that has been silent for longest.
   Sender& admit(const SenderName& name, std::uint64_t first_number, Nanos now);
@@ -45,15 +46,11 @@ class SenderTable {
   void forget_until(Nanos time) { complete_after_ = std::max(complete_after_, time); }
 
  private:
-  using Senders = std::vector<std::unique_ptr<Sender>>;
-
-  Senders::iterator position_of(const Endpoint& endpoint);
-  void forget(Senders::iterator sender);
+  void forget(const Sender& sender);
 
   const std::uint32_t senders_max_;
   AuthCounters& counters_;
-  Senders senders_;  // Sorted by address.
-  Sender* last_found_ = nullptr;
+  EndpointTable<Sender> senders_;
   Nanos complete_after_ = INT64_MIN;
 };
 

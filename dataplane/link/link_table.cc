@@ -1,7 +1,10 @@
 #include "dataplane/link/link_table.h"
 
 #include <algorithm>
+#include <array>
 #include <utility>
+
+#include "dataplane/prefetch.h"
 
 namespace annulus::dataplane::links {
 namespace {
@@ -23,36 +26,49 @@ LinkTable::LinkTable(Transport& device, bool takes_runs, std::uint64_t incarnati
   CHECK(packets_per_turn > 0 && packets_per_turn <= PacketWriter::kBurst);
 }
 
-std::size_t LinkTable::position_of(const Endpoint& endpoint) const {
-  return static_cast<std::size_t>(std::ranges::lower_bound(endpoints_, endpoint) -
-                                  endpoints_.begin());
+template <typename Frame>
+void LinkTable::prefetch_links(std::span<const Frame> frames, Endpoint Frame::*endpoint,
+                               bool for_acks) {
+  std::array<Peer*, 32> found;
+  std::size_t count = 0;
+  for (const Frame& frame : frames.first(std::min(frames.size(), found.size()))) {
+    Peer* const peer = peers_.find(frame.*endpoint);
+    if (peer == nullptr || (count != 0 && found[count - 1] == peer)) continue;
+    prefetch_object(*(found[count++] = peer));
+  }
+  for (Peer* const peer : std::span(found).first(count)) {
+    if (peer->outbound.sender) peer->outbound.sender->prefetch_receivers(for_acks);
+  }
+  for (Peer* const peer : std::span(found).first(count)) {
+    if (peer->outbound.sender) peer->outbound.sender->prefetch_packets(for_acks);
+  }
 }
 
-LinkTable::Peer* LinkTable::find(const Endpoint& endpoint) const {
-  if (last_used_ != nullptr && last_used_->endpoint == endpoint) return last_used_;
-  const std::size_t at = position_of(endpoint);
-  return at < peers_.size() && endpoints_[at] == endpoint ? peers_[at].get() : nullptr;
+void LinkTable::prefetch(std::span<const RxFrame> datagrams) {
+  if (peers_.is_crowded()) prefetch_links(datagrams, &RxFrame::from, true);
+}
+
+void LinkTable::prefetch(std::span<const TxFrame> frames) {
+  if (peers_.is_crowded()) prefetch_links(frames, &TxFrame::to, false);
 }
 
 InboundLinks* LinkTable::inbound_from(const Endpoint& endpoint) {
-  Peer* const peer = find(endpoint);
+  Peer* const peer = peers_.find(endpoint);
   return peer != nullptr ? &peer->inbound : nullptr;
 }
 
 LinkTable::Peer* LinkTable::find_or_add(const Endpoint& endpoint, Nanos now) {
-  Peer* peer = find(endpoint);
+  Peer* peer = peers_.find(endpoint);
   if (peer == nullptr) {
     if (peers_.size() == peers_max_) {
       inbound_.counters[LinkCounter::kDropTooManyPeers].add();
       return nullptr;
     }
-    const auto at = static_cast<std::ptrdiff_t>(position_of(endpoint));
-    endpoints_.insert(endpoints_.begin() + at, endpoint);
-    peer = peers_.insert(peers_.begin() + at, std::make_unique<Peer>())->get();
+    peer = &peers_.add(endpoint);
     peer->endpoint = endpoint;
   }
   peer->used_at = now;
-  return last_used_ = peer;
+  return peer;
 }
 
 void LinkTable::mark_ready(Outbound& link) {
@@ -174,25 +190,22 @@ void LinkTable::report_black_hole(Nanos now) {
       if (member.recipient.loses_large_packets(now)) found = member.endpoint;
     }
   };
-  for (const std::unique_ptr<Peer>& peer : peers_) check(peer->outbound);
+  for (const std::unique_ptr<Peer>& peer : peers_.entries()) check(peer->outbound);
   check(group_);
   inbound_.counters[LinkCounter::kLargePacketsLostTo].set(pack_endpoint(found));
 }
 
 void LinkTable::expire_idle_peers(Nanos now) {
   expire_at_ = now + kExpireEvery;
-  last_used_ = nullptr;
-  std::erase_if(peers_, [&](const std::unique_ptr<Peer>& peer) {
-    const bool listed = peer->in_owing || peer->outbound.in_ready || peer->outbound.in_busy;
-    return !listed && now - peer->used_at >= kExpireAfter;
+  peers_.erase_if([&](const Peer& peer) {
+    const bool listed = peer.in_owing || peer.outbound.in_ready || peer.outbound.in_busy;
+    return !listed && now - peer.used_at >= kExpireAfter;
   });
-  endpoints_.clear();
-  for (const std::unique_ptr<Peer>& peer : peers_) endpoints_.push_back(peer->endpoint);
 }
 
 LinkState LinkTable::state(const Endpoint& endpoint) const {
   if (names_group(endpoint)) return group_.sender->state();
-  const Peer* const peer = find(endpoint);
+  const Peer* const peer = peers_.find(endpoint);
   if (peer == nullptr) return {};
   LinkState state = peer->outbound.sender ? peer->outbound.sender->state() : LinkState{};
   state.received_at = peer->received_at;

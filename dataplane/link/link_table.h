@@ -3,10 +3,10 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
 #include <optional>
 #include <vector>
 
+#include "dataplane/endpoint_table.h"
 #include "dataplane/link/sender.h"
 
 namespace annulus::dataplane::links {
@@ -15,6 +15,10 @@ class LinkTable final : private InboundFinder {
  public:
   LinkTable(Transport& device, bool takes_runs, std::uint64_t incarnation, std::uint32_t peers_max,
             std::uint32_t packets_per_turn, ReceiveContext& inbound);
+
+  /// These start to load the links of a burst, so that their cache misses overlap.
+  void prefetch(std::span<const RxFrame> datagrams);
+  void prefetch(std::span<const TxFrame> frames);
 
   /// Takes a valid packet. `unpolled` is how long ago the device's queue was last found empty.
   void on_packet(const ParsedPacket& packet, const RxFrame& datagram, Nanos now, Nanos unpolled);
@@ -50,8 +54,8 @@ class LinkTable final : private InboundFinder {
   bool names_group(const Endpoint& endpoint) const {
     return group_.sender && group_.sender->destination() == endpoint;
   }
-  std::size_t position_of(const Endpoint& endpoint) const;
-  Peer* find(const Endpoint& endpoint) const;
+  template <typename Frame>
+  void prefetch_links(std::span<const Frame> frames, Endpoint Frame::*endpoint, bool for_acks);
   InboundLinks* inbound_from(const Endpoint& endpoint) override;
   Peer* find_or_add(const Endpoint& endpoint, Nanos now);
   void mark_ready(Outbound& link);
@@ -67,9 +71,7 @@ class LinkTable final : private InboundFinder {
   ReceiveContext& inbound_;
   ParcelPool parcels_;
   PacketWriter writer_;
-  std::vector<std::unique_ptr<Peer>> peers_;  // Sorted by endpoint.
-  std::vector<Endpoint> endpoints_;  // Those of peers_, so that a search reads few cache lines.
-  Peer* last_used_ = nullptr;
+  EndpointTable<Peer> peers_;
   Outbound group_;
   std::vector<Outbound*> ready_;  // Links that may have something to send, in turn order.
   std::vector<Outbound*> busy_;   // Links that may need their timer.

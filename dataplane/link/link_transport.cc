@@ -56,6 +56,7 @@ bool LinkTransport::receive_burst(Nanos now) {
   const std::uint32_t count = device_.receive(now, burst_);
   counters_[TransportCounter::kRxFrames].add(count);
   const bool is_authentic = count != 0 && device_.authenticates();
+  if (count > 1) links_.prefetch(std::span<const RxFrame>(burst_).first(count));
   for (RxFrame& datagram : std::span(burst_).first(count)) {
     if (&datagram != &burst_[count - 1]) prefetch_packet((&datagram + 1)->head.bytes());
     const std::span<const std::byte> head = datagram.head.bytes();
@@ -96,6 +97,7 @@ std::uint32_t LinkTransport::receive(Nanos now, std::span<RxFrame> frames) {
 }
 
 void LinkTransport::transmit(Nanos now, std::span<TxFrame> frames) {
+  if (frames.size() > 1) links_.prefetch(std::span<const TxFrame>(frames));
   for (TxFrame& frame : frames) {
     if (frame.head.size() > kHeadBytesMax ||
         frame.head.size() + frame.payload.size() > options_.frame_bytes_max) {

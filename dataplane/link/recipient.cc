@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/prefetch.h"
+
 namespace annulus::dataplane::links {
 namespace {
 
@@ -45,6 +47,8 @@ void Recipient::expect_round_trip(const RoundTrip& other) {
 }
 
 void Recipient::on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack_now, Nanos now) {
+  // Starting over keeps a link with little in flight within a few cache lines of the ring.
+  if (acked_below_ == next_) origin_ = next_;
   at(next_++) = {.number = number,
                  .sent_at = static_cast<std::uint32_t>(now),
                  .lost_sent_at = 0,
@@ -56,6 +60,11 @@ void Recipient::on_sent(std::uint32_t body_bytes, std::uint64_t number, bool ack
   if (probe_at_ == kNever) restart_probe_timer(now);
   if (ack_now && probes_ == 0)
     probe_at_ = std::min(probe_at_, now + round_trip_.probe_after(false));
+}
+
+void Recipient::prefetch(bool for_ack) {
+  const std::uint64_t first = for_ack ? acked_below_ : acked_below_ == next_ ? origin_ : next_;
+  for (std::uint32_t i = 0; i < kPacketsPerAckMax; i += 2) prefetch_to_write(&at(first + i));
 }
 
 void Recipient::on_resent(std::uint64_t sequence, std::uint64_t number, bool is_side_channel,

@@ -33,6 +33,9 @@ class Recipient {
   /// `unpolled` is how long the acknowledgement may have waited in this node's own queue.
   void on_ack(const Ack& ack, Nanos now, Nanos unpolled, Counters<LinkCounter>& counters);
 
+  /// Starts to load the records of the packets that are sent next, or acknowledged next.
+  void prefetch(bool for_ack);
+
   /// If this receiver has never answered, expects it to be as near as `other`.
   void expect_round_trip(const RoundTrip& other);
   /// The link has given up on this receiver, which counts as silent until it answers.
@@ -87,7 +90,7 @@ class Recipient {
     State state;
     Copy copy;
   };
-  Transmission& at(std::uint64_t sequence) { return sent_[sequence % kSequenceSpan]; }
+  Transmission& at(std::uint64_t sequence) { return sent_[(sequence - origin_) % kSequenceSpan]; }
   void measure(const AckHeader& ack, Nanos now, Counters<LinkCounter>& counters);
   bool is_overtaken(const Transmission& packet, const AckHeader& ack) const;
   void detect_reordering(const Transmission& packet, const AckHeader& ack, Nanos now);
@@ -95,6 +98,7 @@ class Recipient {
   void restart_probe_timer(Nanos now);
 
   std::unique_ptr<Transmission[]> sent_;  // A ring, valid in [acked_below_, next_).
+  std::uint64_t origin_ = 0;              // The sequence number that has the ring's first entry.
   std::uint64_t acked_below_;
   std::uint64_t next_;
   std::uint64_t newest_acked_number_ = 0;

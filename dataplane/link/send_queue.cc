@@ -1,12 +1,20 @@
 #include "dataplane/link/send_queue.h"
 
+#include <sys/mman.h>
+
 #include <algorithm>
 #include <cstring>
 #include <new>
 #include <utility>
 
+#include "dataplane/mapping.h"
+#include "dataplane/prefetch.h"
+
 namespace annulus::dataplane::links {
 namespace {
+
+/// That is a parcel up to the end of a frame's headers.
+constexpr std::size_t kUsualParcelBytes = 256;
 
 void append_bytes(Parcel& parcel, std::span<const std::byte> bytes) {
   std::copy(bytes.begin(), bytes.end(), parcel.head.begin() + parcel.head_bytes);
@@ -15,21 +23,35 @@ void append_bytes(Parcel& parcel, std::span<const std::byte> bytes) {
 
 }  // namespace
 
+ParcelPool::ParcelPool(std::uint32_t frame_bytes_max)
+    : parcels_(reinterpret_cast<Parcel*>(map_memory(kParcels * sizeof(Parcel)))),
+      copies_(kCopies, frame_bytes_max) {
+  // Clearing a huge page would stop the data path.
+  madvise(parcels_, kParcels * sizeof(Parcel), MADV_NOHUGEPAGE);
+  borrowed_.reserve(kCopies);
+}
+
+ParcelPool::~ParcelPool() {
+  DCHECK(parcels_used_ == 0);
+  munmap(parcels_, kParcels * sizeof(Parcel));
+}
+
 Parcel* ParcelPool::allocate() {
-  Slice memory = parcels_.allocate();
-  if (!memory) return nullptr;
-  auto* parcel = new (memory.mutable_data()) Parcel;
-  parcel->self = std::move(memory);
+  if (parcels_used_ == kParcels) return nullptr;
+  // With none free, those in use are the first ones.
+  Parcel* const memory =
+      free_ != nullptr ? std::exchange(free_, free_->next) : &parcels_[parcels_used_];
   ++parcels_used_;
-  return parcel;
+  if (free_ != nullptr) prefetch_range(std::as_bytes(std::span(free_, 1)).first(kUsualParcelBytes));
+  return new (memory) Parcel;
 }
 
 void ParcelPool::release(Parcel* parcel) {
   --parcels_used_;
   if (parcel->holds_copy) --copies_used_;
   if (parcel->borrowed_index != Parcel::kNotBorrowed) end_borrowing(*parcel);
-  const Slice memory = std::move(parcel->self);
-  parcel->~Parcel();
+  parcel->payload.reset();
+  parcel->next = std::exchange(free_, parcel);
 }
 
 void ParcelPool::borrow(Parcel& parcel) {
@@ -96,6 +118,7 @@ void SendQueue::push(TxFrame& frame, Nanos now) {
     append_bytes(*parcel, frame.payload.bytes());
   } else {
     parcel->payload = std::move(frame.payload);
+    prefetch_to_write(parcel->payload.buffer());  // Its packets will count their references.
   }
   if (copies) pool_.borrow(*parcel);
   list.bytes += bytes;

@@ -14,12 +14,11 @@ namespace annulus::dataplane::links {
 
 /// One long frame, or as many short frames as fit one packet. Its bytes are `head`, which is a
 /// copy, followed by `payload`, which is a reference.
-struct Parcel {
+struct alignas(64) Parcel {
   static constexpr std::uint32_t kHeadCapacity = 1'428;
   static_assert(kHeadCapacity >= kHeadBytesMax);
   static constexpr std::uint32_t kNotBorrowed = UINT32_MAX;
 
-  Slice self;  // The memory of this object.
   Parcel* next = nullptr;
   Slice payload;
   Nanos queued_at = kNever;  // Set only in the normal lane; see LinkState.
@@ -39,10 +38,11 @@ class ParcelPool {
   /// A peer on the same network that keeps up acknowledges sooner, which saves the copy.
   static constexpr Nanos kBorrowFor = 5 * kMillisecond;
 
-  explicit ParcelPool(std::uint32_t frame_bytes_max)
-      : parcels_(kParcels, sizeof(Parcel)), copies_(kCopies, frame_bytes_max) {
-    borrowed_.reserve(kCopies);
-  }
+  explicit ParcelPool(std::uint32_t frame_bytes_max);
+  ParcelPool(const ParcelPool&) = delete;
+  ParcelPool& operator=(const ParcelPool&) = delete;
+  /// Every parcel must have been released.
+  ~ParcelPool();
 
   /// Returns null if the pool is exhausted.
   Parcel* allocate();
@@ -62,7 +62,8 @@ class ParcelPool {
  private:
   void end_borrowing(Parcel& parcel);
 
-  BufferPool parcels_;
+  Parcel* const parcels_;
+  Parcel* free_ = nullptr;  // The one that was released last comes first, since it is in the cache.
   BufferPool copies_;
   std::uint32_t parcels_used_ = 0;
   std::uint32_t copies_used_ = 0;

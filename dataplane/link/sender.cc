@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "dataplane/prefetch.h"
+
 namespace annulus::dataplane::links {
 namespace {
 
@@ -245,6 +247,16 @@ void LinkSender::rejoin(Member& member, Nanos now) {
       member.recipient.on_sent(sent.piece.part(i).bytes, number, false, now);
     }
   }
+}
+
+void LinkSender::prefetch_receivers(bool for_ack) const {
+  prefetch_range(std::as_bytes(receivers_.members()));
+  prefetch_object(at(for_ack ? sent_first_ : sent_next_));
+}
+
+void LinkSender::prefetch_packets(bool for_ack) {
+  for (Member& member : receivers_.members()) member.recipient.prefetch(for_ack);
+  if (for_ack && sent_first_ != sent_next_) prefetch_to_write(at(sent_first_).piece.parcel);
 }
 
 void LinkSender::on_ack(const Endpoint& from, const Ack& ack, Nanos now, Nanos unpolled) {

@@ -39,6 +39,11 @@ class LinkSender {
   LinkSender& operator=(const LinkSender&) = delete;
   ~LinkSender() { release_below(next_); }
 
+  /// These start to load what an acknowledgement needs, or else a new frame. The second one reads
+  /// what the first one has loaded.
+  void prefetch_receivers(bool for_ack) const;
+  void prefetch_packets(bool for_ack);
+
   void set_group(const ReceiverGroup& group);
   const Endpoint& destination() const { return destination_; }
 
