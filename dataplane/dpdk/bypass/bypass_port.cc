@@ -49,6 +49,7 @@ std::uint16_t BypassPort::receive(std::span<rte_mbuf*> burst) {
 inline std::uint16_t BypassPort::receive_from(std::uint32_t sender, std::span<rte_mbuf*> burst) {
   BypassMemory::Ring& ring = memory_->ring(sender, port_);
   const std::uint32_t first = ring.read.load(std::memory_order_relaxed);
+  prefetch_to_read(&ring.frames[first % BypassMemory::kRingFrames]);
   const std::uint32_t waiting = ring.written.load(std::memory_order_acquire) - first;
   const auto taken = static_cast<std::uint16_t>(std::min<std::size_t>(waiting, burst.size()));
   if (taken == 0 || rte_pktmbuf_alloc_bulk(rx_pool_, burst.data(), taken) != 0) return 0;

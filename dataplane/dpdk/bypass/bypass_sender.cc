@@ -48,8 +48,10 @@ bool BypassSender::has_room(Ports receivers) const {
 bool BypassSender::add(std::span<const std::byte> frame) {
   const Ports receivers = receivers_of(frame);
   if (receivers == 0) return false;
-  if (unpublished_ == 0) reclaim();
-  if (!has_room(receivers)) return false;
+  if (++added_since_reclaim_ == kReclaimEvery || !has_room(receivers)) {
+    reclaim();
+    if (!has_room(receivers)) return false;
+  }
   const std::uint16_t slot = free_slots_.back();
   free_slots_.pop_back();
   std::memcpy(memory_.slot(port_, slot), frame.data(), frame.size());
@@ -74,6 +76,7 @@ void BypassSender::publish() {
 }
 
 void BypassSender::reclaim() {
+  added_since_reclaim_ = 0;
   for (Ports left = unreclaimed_; left != 0; left &= left - 1) {
     const int to = std::countr_zero(left);
     const BypassMemory::Ring& ring = memory_.ring(port_, to);

@@ -23,6 +23,8 @@ class BypassSender {
 
  private:
   using Ports = BypassMemory::Ports;
+  /// Asking a receiver what it has read is a cache miss.
+  static constexpr std::uint32_t kReclaimEvery = 16;
   struct Outlet {
     std::uint32_t written = 0;
     std::uint32_t reclaimed = 0;
@@ -37,6 +39,7 @@ class BypassSender {
   const std::atomic<Ports>& open_;
   Ports unpublished_ = 0;
   Ports unreclaimed_ = 0;
+  std::uint32_t added_since_reclaim_ = 0;
   std::array<Outlet, BypassMemory::kPortsMax> outlets_;
   std::vector<std::uint8_t> readers_;  // by slot
   std::vector<std::uint16_t> free_slots_;
