@@ -18,9 +18,11 @@ std::vector<std::byte> varied_bytes(std::size_t size) {
 
 // Nodes of one cluster run on different processors, and logs are read on others than wrote them.
 TEST(Hash, IsTheSameWhateverVectorsTheProcessorHas) {
-  for (const std::size_t size : {0, 1, 16, 200, 241, 1'024, 2'047, 2'048, 2'049, 8'192, 65'507}) {
+  for (const std::size_t size :
+       {0, 1, 16, 200, 240, 241, 1'024, 2'047, 2'048, 2'049, 8'192, 65'507}) {
     const std::vector<std::byte> bytes = varied_bytes(size);
-    for (const std::uint64_t seed : {0ull, 1ull, 250ull, 0xfedcba9876543210ull}) {
+    for (const std::uint64_t seed :
+         {0ull, 1ull, 250ull, 250ull, 0ull, 250ull, 0xfedcba9876543210ull}) {
       EXPECT_EQ(hash_bytes(bytes, seed), XXH3_64bits_withSeed(bytes.data(), size, seed))
           << size << " bytes, seed " << seed;
     }

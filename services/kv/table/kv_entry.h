@@ -138,7 +138,11 @@ struct KvEntry {
       return dataplane::hash_bytes({tail() + sizeof(TreeHead::root), end_of_content()},
                                    dataplane::hash_bytes(key_span()));
     }
-    return dataplane::hash_bytes({key(), end_of_content()}, pieces_hash + shape + 1);
+    return hash_of({key(), end_of_content()}, pieces_hash);
+  }
+  /// The hash of a string whose key, tail and extension are `content`.
+  std::uint64_t hash_of(Bytes content, std::uint64_t pieces_hash) const {
+    return dataplane::hash_bytes(content, pieces_hash + shape + 1);
   }
   bool has_key(Bytes wanted) const {
     if (key_bytes() != wanted.size()) return false;

@@ -230,6 +230,13 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
   watches_.note_change(probe.hash);
   log_change(owner, sums.key_class, key);
   sums.remove(*present);
+  if (extension == 0 && pieces_kept == 0 && key.data() + key.size() == value.data()) {
+    // Reading the entry back would wait until the copy has reached the cache.
+    present->hash = present->hash_of({key.data(), key.size() + value.size()}, 0);
+    std::memcpy(present->tail(), value.data(), value.size());
+    sums.add(*present);
+    return true;
+  }
   write_value(sums, pieces_, *present, shape, value, extension, present->first_piece());
   probe.segment->note_expiry(extension);
   return true;
