@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "dataplane/defect.h"
+#include "dataplane/prefetch.h"
 
 namespace annulus::consensus {
 
@@ -97,6 +98,9 @@ InstanceWindow::Slot* InstanceWindow::admit(Instance instance, std::uint64_t dur
     return nullptr;
   }
   if (occupied) evict(entry);
+  // The next slots have left the cache since their last use, and so have their buffers.
+  dataplane::prefetch_object(slot(instance + 2));
+  dataplane::prefetch_to_write(slot(instance + 1).held.bytes().buffer());
   entry.instance = instance;
   seen_below_ = std::max(seen_below_, instance + 1);
   return &entry;

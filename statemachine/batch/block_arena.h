@@ -17,6 +17,13 @@ class BlockArena {
   std::byte* at() { return block_ ? block_.mutable_data() + used_ : nullptr; }
   std::uint32_t room() const { return block_ ? block_.size() - used_ : 0; }
 
+  /// Starts the block over if nobody refers to its slices any more, so that a light load stays in
+  /// the cache and touches no new page. Nothing may have been written at at().
+  void rewind_if_unused() {
+    // Pairs with the release in Slice::reset().
+    if (block_ && block_.buffer()->references.load(std::memory_order_acquire) == 1) used_ = 0;
+  }
+
   /// Goes on in a fresh block. False when all are still referenced; nothing changed then.
   bool next_block() {
     dataplane::Slice fresh = pool_.allocate();

@@ -115,6 +115,7 @@ class BatchBuilder {
   }
   /// Starts to fill `batch`. The caller has called reserve().
   void begin(PendingBatch& batch, std::uint64_t sequence, Nanos now) {
+    arena_.rewind_if_unused();
     batch.commands.clear();
     batch.positioned.clear();
     batch = {.sequence = sequence,

@@ -80,6 +80,7 @@ ReplyWriter::ReplyWriter(const ReplyWriterOptions& options, consensus::ReplyRing
 
 void ReplyWriter::begin(const Recipient& recipient, std::uint64_t position) {
   end_stream();
+  arena_.rewind_if_unused();
   position_ = position;
   recipient_ = recipient;
   stream_number_ = 0;
