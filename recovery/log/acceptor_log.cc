@@ -224,9 +224,9 @@ void AcceptorLog::seal_superblock_copy(std::uint64_t copy) {
 /// Continues the scan of what the start left out, and reports the damage found there.
 void AcceptorLog::continue_scan() {
   const std::unique_ptr<LogRest> rest = reader_.advance_rest(trimmed_below_);
-  if (rest == nullptr || rest->found().damage.empty()) return;
+  if (rest == nullptr || rest->damage().empty()) return;
   const std::size_t known = findings_.size();
-  note_damage(rest->found().damage, reader_.lost_count());
+  note_damage(rest->damage(), reader_.lost_count());
   options_.tell("warning: " + disk_->name() + ": " + findings_.substr(known) +
                 "examine it with: annulus inspect log " + disk_->name());
 }
@@ -278,7 +278,7 @@ void AcceptorLog::submit(Nanos now) {
   while (skip_revision_ == 0 && waiting_head_ != waiting_tail_ && start_group(now)) {
   }
   start_superblock(now);
-  reader_.start(durable_block_, next_block_ - begin_, promise_number_ > promise_durable_);
+  reader_.start(durable_block_, next_block_ - begin_, promise_number_ > promise_durable_, now);
   disk_->submit();
 }
 

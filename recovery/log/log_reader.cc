@@ -7,6 +7,12 @@ namespace annulus::recovery {
 using consensus::LogRead;
 using consensus::LogValue;
 
+namespace {
+
+bool is_short(std::uint64_t log_blocks) { return log_blocks * kBlockBytes <= 16U << 20U; }
+
+}  // namespace
+
 LogReader::LogReader(const LogIdentity& identity, LogRing& ring, LogIndex& index,
                      dataplane::Counters<LogCounter>& counters, dataplane::BufferPool& values,
                      std::byte* memory, std::uint32_t read_bytes, std::unique_ptr<LogRest> rest)
@@ -45,8 +51,10 @@ std::int64_t LogReader::on_done(std::uint32_t token) {
 }
 
 std::unique_ptr<LogRest> LogReader::advance_rest(Instance trimmed_below) {
-  if (rest_ == nullptr || rest_->go_on()) return nullptr;
-  counters_[LogCounter::kBlocksReadLater].add(rest_->blocks());
+  if (rest_ == nullptr) return nullptr;
+  const bool goes_on = rest_->go_on();
+  counters_[LogCounter::kBlocksReadLater].set(rest_->blocks());
+  if (goes_on) return nullptr;
   for (Instance i = trimmed_below; i < rest_->below(); ++i) {
     if (index_.at(i).blocks == 0) lost_.push_back(i);
   }
@@ -59,7 +67,8 @@ void LogReader::trim(Instance below) {
 }
 
 bool LogReader::busy() const {
-  return rest_ != nullptr || !wanted_.empty() || std::ranges::any_of(stretches_, &Stretch::reading);
+  return (rest_ != nullptr && (!is_rest_delayed_ || rest_->is_reading())) || !wanted_.empty() ||
+         std::ranges::any_of(stretches_, &Stretch::reading);
 }
 
 /// Whether a node reads in order there: the record follows one that was read, or precedes one that
@@ -76,12 +85,25 @@ bool LogReader::worth_reading_ahead(const RecordPlace& place) const {
   return std::ranges::any_of(stretches_, before) || std::ranges::any_of(wanted_, behind);
 }
 
-void LogReader::start(std::uint64_t durable_block, std::uint64_t log_blocks, bool promise_waits) {
-  // A short log is read in about the time of an election. In a long one, a promise would wait
-  // behind the reads, and an election that waits too long is started again.
-  const bool is_short = log_blocks * kBlockBytes <= 16u << 20;
-  if (rest_ != nullptr)
-    rest_->start(ring_, kRestToken, is_short ? LogRest::kReadsMax : promise_waits ? 0 : 1);
+/// A short log is read in about the time of an election. In a long one, a promise would wait behind
+/// the reads, and an election that waits too long is started again. The replica's first answers
+/// would wait too, so these go first unless somebody needs the log or its space.
+void LogReader::start_rest(std::uint64_t log_blocks, bool promise_waits, Nanos now) {
+  constexpr Nanos kFirstAnswersWithin = kSecond;
+  is_rest_delayed_ = false;
+  if (is_short(log_blocks)) return rest_->start(ring_, kRestToken, LogRest::kReadsMax, false);
+  started_at_ = std::min(started_at_, now);
+  const bool is_awaited =
+      std::ranges::any_of(wanted_, [this](const LogRead& each) { return !knows(each.instance); });
+  const bool is_due = is_awaited || 4 * log_blocks > 3 * ring_.shape().blocks ||
+                      now - started_at_ >= kFirstAnswersWithin;
+  is_rest_delayed_ = !is_due;
+  rest_->start(ring_, kRestToken, is_due && !promise_waits ? 1 : 0, is_awaited);
+}
+
+void LogReader::start(std::uint64_t durable_block, std::uint64_t log_blocks, bool promise_waits,
+                      Nanos now) {
+  if (rest_ != nullptr) start_rest(log_blocks, promise_waits, now);
   // Only stretches without a wanted record are replaced. Otherwise, with more wanted than fits,
   // each would be replaced before anybody had read from it.
   std::array<bool, kReadsMax> needed{};
@@ -104,7 +126,7 @@ void LogReader::start(std::uint64_t durable_block, std::uint64_t log_blocks, boo
     }
     if (oldest == nullptr) return;
     const std::uint64_t blocks =
-        is_short || worth_reading_ahead(place)
+        is_short(log_blocks) || worth_reading_ahead(place)
             ? std::min<std::uint64_t>(read_bytes_ / kBlockBytes, durable_block - place.block)
             : place.blocks;
     *oldest = {place.block, static_cast<std::uint32_t>(blocks), true, ++read_turn_};

@@ -48,7 +48,7 @@ class LogReader {
   /// Returns false if too many reads are waiting.
   bool request(const consensus::LogRead& wanted);
   /// Starts transfers, of blocks below `durable_block` only. The log now has `log_blocks`.
-  void start(std::uint64_t durable_block, std::uint64_t log_blocks, bool promise_waits);
+  void start(std::uint64_t durable_block, std::uint64_t log_blocks, bool promise_waits, Nanos now);
   /// Takes a finished transfer, and returns how many bytes it should have had.
   std::int64_t on_done(std::uint32_t token);
   /// Goes through the newly read blocks of the rest. Returns the rest once it is complete.
@@ -77,6 +77,7 @@ class LogReader {
     }
   };
 
+  void start_rest(std::uint64_t log_blocks, bool promise_waits, Nanos now);
   bool worth_reading_ahead(const RecordPlace& place) const;
   bool knows(Instance instance) const { return rest_ == nullptr || rest_->knows(instance); }
   /// The place has no blocks if the record is lost or has not been found yet.
@@ -95,7 +96,9 @@ class LogReader {
   std::byte* const memory_;
   const std::uint32_t read_bytes_;
   std::unique_ptr<LogRest> rest_;  // null once everything was read
-  std::vector<Instance> lost_;     // that the acceptor is still to be told of
+  Nanos started_at_ = kNever;
+  bool is_rest_delayed_ = false;
+  std::vector<Instance> lost_;  // that the acceptor is still to be told of
   std::array<Stretch, kReadsMax> stretches_;
   std::vector<consensus::LogRead> wanted_;
   std::uint64_t read_turn_ = 0;

@@ -3,40 +3,69 @@
 #include <algorithm>
 
 namespace annulus::recovery {
+namespace {
 
-void LogRest::start(LogRing& ring, std::uint32_t token, std::uint32_t depth) {
-  CHECK(depth <= kReadsMax);
-  for (; tail_ - head_ < depth && next_ < end_ && !over_; ++tail_) {
-    const auto index = static_cast<std::uint32_t>(tail_ % kReadsMax);
-    const auto blocks =
-        static_cast<std::uint32_t>(std::min<std::uint64_t>(kReadBlocks, end_ - next_));
-    reads_[index] = {next_, blocks, false};
-    ring.start({.write = false,
-                .token = token + index,
-                .data = memory_ + std::size_t{index} * kReadBlocks * kBlockBytes,
-                .bytes = blocks * kBlockBytes},
-               next_);
-    next_ += blocks;
+constexpr std::uint64_t kBlocksPerBackPass = std::uint64_t{4} * LogPass::kReadBlocks;
+
+}  // namespace
+
+LogRest::LogRest(const LogIdentity& identity, const LogScan& scan, LogIndex& index, LogReach& reach,
+                 std::byte* memory)
+    : log_{identity, scan.superblock, index, reach, scan.tail},
+      memory_(memory, kMemoryBytes),
+      begin_(scan.begin.block),
+      left_out_{scan.known_from_block, scan.known_from},
+      known_from_(left_out_),
+      first_(scan.recovered.trimmed_below),
+      front_(log_, first_, begin_, true, left_out_.block, memory_.subspan(LogPass::kReadBytes)) {}
+
+void LogRest::start(LogRing& ring, std::uint32_t token, std::uint32_t depth, bool is_awaited) {
+  if (is_awaited && may_go_back_ && !back_ &&
+      front_.walked() + 2 * kBlocksPerBackPass <= known_from_.block) {
+    back_.emplace(log_, first_, known_from_.block - kBlocksPerBackPass, false, known_from_.block,
+                  memory_.first(LogPass::kReadBytes));
   }
+  if (back_ && depth != 0) back_->start(ring, token + kReadsMax, 1);
+  front_.start(ring, token, depth);
 }
 
 std::int64_t LogRest::done(std::uint32_t index) {
-  reads_[index].done = true;
-  return std::int64_t{reads_[index].blocks} * kBlockBytes;
+  return index == kReadsMax ? back_->done(0) : front_.done(index);
+}
+
+void LogRest::end_back_pass() {
+  may_go_back_ = back_->border().has_value();
+  if (may_go_back_) {
+    known_from_ = *back_->border();
+    front_.end_at(known_from_.block);
+    // The next pass reads up to the border, and reports what lies before it.
+    std::vector<DamagedBlocks> found = back_->found().damage;
+    std::erase_if(found, [&](const DamagedBlocks& each) { return each.from < known_from_.block; });
+    damage_behind_.insert(damage_behind_.begin(), found.begin(), found.end());
+  }
+  back_.reset();
 }
 
 bool LogRest::go_on() {
-  for (; head_ != tail_ && reads_[head_ % kReadsMax].done; ++head_) {
-    const Read& read = reads_[head_ % kReadsMax];
-    const std::byte* blocks = memory_ + head_ % kReadsMax * kReadBlocks * kBlockBytes;
-    for (std::uint32_t i = 0; i < read.blocks && !over_; ++i) {
-      walk_.take(walked_++, {blocks + std::size_t{i} * kBlockBytes, kBlockBytes});
-      over_ = walked_ == end_ || (walked_ > until_ && !walk_.open());
-    }
+  if (back_ && !back_->go_on()) end_back_pass();
+  if (front_.go_on()) return true;
+  if (back_) back_->abandon();
+  return back_.has_value();
+}
+
+void LogRest::trim(Instance below) {
+  first_ = std::max(first_, below);
+  front_.trim(below);
+  if (back_) back_->trim(below);
+}
+
+/// Each pass goes on a little beyond its end, so the next one may have found the same.
+std::vector<DamagedBlocks> LogRest::damage() const {
+  std::vector<DamagedBlocks> all = front_.found().damage;
+  for (const DamagedBlocks& each : damage_behind_) {
+    if (all.empty() || each.from >= all.back().below) all.push_back(each);
   }
-  if (!over_ || head_ != tail_) return true;
-  walk_.end(walked_);
-  return false;
+  return all;
 }
 
 }  // namespace annulus::recovery

@@ -1,73 +1,65 @@
-// What a start did not read of an acceptor's log: read while the acceptor runs, from its beginning
-// on, which is also the order in which replicas ask for it. Polled by the log.
+// Reads what a start has left out of an acceptor's log, while the acceptor runs. One pass goes
+// forward from the beginning, which a trim and a replica that was long away need first. A restarted
+// replica needs the end, so while anybody waits, further passes go back from there. Polled by the
+// log.
 #pragma once
 
-#include <array>
 #include <cstdint>
+#include <optional>
+#include <vector>
 
-#include "recovery/log/log_ring.h"
+#include "recovery/log/log_pass.h"
 #include "recovery/log/log_scan.h"
-#include "recovery/log/log_walk.h"
 
 namespace annulus::recovery {
 
 class LogRest {
  public:
-  static constexpr std::uint32_t kReadsMax = 4;
-  static constexpr std::uint32_t kReadBlocks = 256;
-  static constexpr std::uint64_t kMemoryBytes =
-      std::uint64_t{kReadsMax} * kReadBlocks * kBlockBytes;
+  static constexpr std::uint32_t kReadsMax = LogPass::kReadsMax;
+  static constexpr std::uint64_t kMemoryBytes = (kReadsMax + 1) * LogPass::kReadBytes;
 
-  /// Notes what it finds in `index` and `reach`. `memory` for its transfers.
+  /// Notes what it finds in `index` and `reach`. It has kMemoryBytes of `memory` for its transfers.
   LogRest(const LogIdentity& identity, const LogScan& scan, LogIndex& index, LogReach& reach,
-          std::byte* memory)
-      : walk_(identity, scan.superblock, scan.recovered.trimmed_below, index, reach, found_),
-        memory_(memory),
-        next_(scan.begin.block),
-        begin_(scan.begin.block),
-        walked_(begin_),
-        until_(scan.known_from_block),
-        end_(scan.tail),
-        below_(scan.known_from) {}
+          std::byte* memory);
 
-  /// Starts what it wants read, with tokens from `token` on, until `depth` are under way.
-  void start(LogRing& ring, std::uint32_t token, std::uint32_t depth);
+  /// Starts reads from the beginning until `depth` are under way, and with `is_awaited` one from
+  /// the end. It uses kReadsMax + 1 tokens from `token` on.
+  void start(LogRing& ring, std::uint32_t token, std::uint32_t depth, bool is_awaited);
   /// One is done; returns its bytes.
   std::int64_t done(std::uint32_t index);
   /// Goes through what has come. False once that was all.
   bool go_on();
 
+  bool is_reading() const { return front_.is_reading() || (back_ && back_->is_reading()); }
   /// Whether the index has the last record of the instance, or will never have any.
   bool knows(Instance instance) const {
-    return instance >= below_ || instance < walk_.chosen_before();
+    return instance >= known_from_.instance || front_.knows(instance) ||
+           (back_ && back_->knows(instance));
   }
-  void trim(Instance below) { walk_.trim(below); }
-  std::uint64_t blocks() const { return walked_ - begin_; }
-  std::uint64_t noted_below() const { return walk_.noted_below(walked_); }
+  void trim(Instance below);
+  /// How many blocks it has been through.
+  std::uint64_t blocks() const {
+    return front_.walked() - begin_ + (left_out_.block - known_from_.block);
+  }
+  std::uint64_t noted_below() const { return front_.noted_below(); }
   /// Nothing that it reads is of this instance or a later one.
-  Instance below() const { return below_; }
-  const WalkFindings& found() const { return found_; }
+  Instance below() const { return left_out_.instance; }
+  /// In the order of the log.
+  std::vector<DamagedBlocks> damage() const;
 
  private:
-  struct Read {
-    std::uint64_t block = 0;
-    std::uint32_t blocks = 0;
-    bool done = false;
-  };
+  void end_back_pass();
 
-  WalkFindings found_;
-  LogWalk walk_;
-  std::byte* memory_;
-  std::array<Read, kReadsMax> reads_;  // a ring
-  std::uint64_t head_ = 0;
-  std::uint64_t tail_ = 0;
-  std::uint64_t next_;  // to be read
+  const LogPass::Log log_;
+  const std::span<std::byte> memory_;
   const std::uint64_t begin_;
-  std::uint64_t walked_;  // up to here
-  std::uint64_t until_;   // and on to the end of what is open there
-  std::uint64_t end_;
-  Instance below_;
-  bool over_ = false;
+  const LogPass::Border left_out_;  // where the start began to read
+  LogPass::Border known_from_;      // It moves back with each pass from the end.
+  Instance first_;
+  LogPass front_;
+  std::optional<LogPass> back_;
+  bool may_go_back_ = true;
+  std::vector<DamagedBlocks> damage_behind_;  // of known_from_
 };
 
 }  // namespace annulus::recovery

@@ -31,8 +31,8 @@ class LogRestTest : public LogTest {
     return "";
   }
   /// Writes instances up to `last`, so many that the log says how few may be undecided.
-  void fill(std::uint64_t last) {
-    format(8'192);
+  void fill(std::uint64_t last, std::uint64_t blocks = 8'192) {
+    format(blocks);
     ASSERT_EQ(open_end(), "");
     for (std::uint64_t i = 1; i <= last; ++i) {
       accept(i, 50, i > 2 ? i - 2 : 1, 3'000);
@@ -50,7 +50,7 @@ class LogRestTest : public LogTest {
   std::map<std::uint64_t, std::uint64_t> read_all(std::uint64_t end) {
     std::map<std::uint64_t, std::uint64_t> found;
     LogValue value;
-    for (std::uint64_t next = 1; next < end || poll().busy;) {
+    for (std::uint64_t next = 1; next < end || poll(kSecond).busy;) {
       while (next < end && log_->read({Instance{next}, 1, {1, 1}})) ++next;
       poll();
       while (log_->next_read(value)) {
@@ -114,6 +114,48 @@ TEST_P(LogRestFormatsTest, ALongOneIsReadAheadOnlyForWhoReadsInOrder) {
   EXPECT_EQ(disk_reads(), 3u);
   for (std::uint64_t i = 201; i < 400; ++i) EXPECT_EQ(read(i), 50u);
   EXPECT_EQ(disk_reads(), 4u);
+}
+
+TEST_P(LogRestFormatsTest, TheEndOfALongOneIsServedBeforeItsBeginningIsRead) {
+  fill(12'000, 24'000);
+  ASSERT_EQ(open_end(), "");
+  const auto blocks_read = [&] { return log_->counters()[LogCounter::kBlocksReadLater].get(); };
+  for (int i = 0; i < 100; ++i) poll();
+  EXPECT_EQ(blocks_read(), 0U);
+  ASSERT_TRUE(log_->read({Instance{10'500}, 1, {1, 1}}));
+  LogValue value;
+  for (int i = 0; i < 100 && !log_->next_read(value); ++i) poll();
+  EXPECT_EQ(value.value, value_of(content(10'500, 50, 3'000)));
+  EXPECT_LT(blocks_read(), scan(ScanExtent::kEnd)->tail / 2);
+  for (int i = 0; i < 2'000; ++i) poll(kMillisecond);
+  EXPECT_FALSE(poll().busy);
+  EXPECT_EQ(read(1), 50U);
+}
+
+/// Passes from both ends meet, over values that were replaced and blocks that have rotted.
+TEST_P(LogRestFormatsTest, PassesFromTheEndFindWhatReadingTheWholeLogFinds) {
+  for (std::uint64_t seed = 1; seed <= 4; ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    std::mt19937_64 random(seed);
+    fill(1'100, 12'000);
+    std::uint64_t ballot = 50;
+    for (std::uint64_t i = 1'101; i <= 7'000; ++i) {
+      accept(i, ballot, i - 40, 3'000);
+      if (random() % 8 == 0) accept(i - random() % 40, ++ballot, i - 40, random() % 3'000);
+      if (i % 16 == 0) poll();
+    }
+    rest();
+    for (std::uint64_t hits = 4 * seed; hits != 0; --hits) {
+      const std::uint64_t at = 1'000 + random() % 4'000;
+      for (std::uint64_t i = random() % 30; i-- != 0;) corrupt(at + i);
+    }
+    const auto whole = scan(ScanExtent::kWhole);
+    ASSERT_EQ(open_end(), "");
+    EXPECT_EQ(read_all(7'001), read_all(*whole, 7'001));
+    std::uint64_t damaged = 0;
+    for (const DamagedBlocks& each : whole->damage) damaged += each.below - each.from;
+    EXPECT_EQ(log_->counters()[LogCounter::kDamagedBlocks].get(), damaged);
+  }
 }
 
 /// It had more undecided at once, and more blocks past what the superblock covers.
@@ -217,7 +259,7 @@ TEST_P(LogRestFormatsTest, RoomIsMadeOfWhatWasGivenUpBeforeTheStart) {
   }
   ASSERT_EQ(open_end(), "");
   ASSERT_EQ(log_->recovered().trimmed_below, Instance{6'900});
-  while (poll().busy) {
+  while (poll(kSecond).busy) {
   }
   EXPECT_GT(poll().space, 2 * space);
   EXPECT_EQ(read(6'900), 50u);
