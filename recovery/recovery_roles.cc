@@ -115,7 +115,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     }
     if (std::atomic<bool>* const awaits = options_.awaits_final_images;
         awaits != nullptr && awaits->load(std::memory_order_relaxed)) {
-      if (write_final_images()) awaits->store(false, std::memory_order_relaxed);
+      if (write_final_images(now)) awaits->store(false, std::memory_order_relaxed);
       deadline = std::min(deadline, now + kMillisecond);
     }
     return deadline;
@@ -203,13 +203,13 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     merges_ = merges;
   }
   /// Returns true when a stop need not wait any longer. It does not wait for a recovery.
-  bool write_final_images() {
+  bool write_final_images(Nanos now) {
     if (checkpointer_.has_disk() && !standing().is_recovering && setting_.check.may_copy_state()) {
       if (!final_images_) {
         final_images_.emplace(*checkpointer_.store(), link_.units, options_.store,
                               checkpointer_.counters(), position_);
       }
-      if (!final_images_->poll()) return false;
+      if (!final_images_->poll(now)) return false;
     }
     final_images_.reset();
     return true;

@@ -27,7 +27,12 @@ struct ClassSummary {
   std::uint64_t weight = 0;
   /// As Service::hashes() gives it. A loaded class is checked against it.
   ContentHash hash;
-  bool operator==(const ClassSummary&) const = default;
+  /// Only commands on its own keys read the class. Built-in services set it, and it is not
+  /// compared.
+  bool is_plain = false;
+  bool operator==(const ClassSummary& other) const {
+    return weight == other.weight && hash == other.hash;
+  }
 };
 
 /// Receives the effects of a command.
@@ -50,6 +55,8 @@ class EffectSink {
  protected:
   ~EffectSink() = default;
 };
+
+class LoadSupport;
 
 /// Every call concerns only the classes that it names. Other threads make calls for other classes
 /// at the same time, and execute commands on them. `owner` is as in OwnedService::execute_owned().
@@ -84,6 +91,9 @@ class ClassStorage {
   /// Does a short step of freeing what OwnedService::unfreed_bytes() counts of the class. Returns
   /// false if there was nothing. It is called while a tail is replayed, when no limit applies.
   virtual bool free_some(std::uint32_t /*key_class*/) { return false; }
+
+  /// Only built-in services have that.
+  virtual LoadSupport* load_support() { return nullptr; }
 };
 
 }  // namespace annulus::statemachine

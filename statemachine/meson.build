@@ -26,6 +26,8 @@ statemachine_sources = files(
   'client/reply_merger.cc',
   'client/tag_rule_changer.cc',
   'execution/checkpointing/checkpoint_cutter.cc',
+  'execution/checkpointing/load_budget.cc',
+  'execution/checkpointing/partial_execution.cc',
   'execution/checkpointing/state_restorer.cc',
   'execution/checkpointing/tail_review.cc',
   'execution/checkpointing/tail_writer.cc',

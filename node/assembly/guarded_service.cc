@@ -159,6 +159,9 @@ class GuardedStorage final : public statemachine::ClassStorage {
       return service_.class_storage()->free_some(key_class);
     });
   }
+  statemachine::LoadSupport* load_support() override {
+    return service_.class_storage()->load_support();
+  }
 
  private:
   statemachine::OwnedService& service_;

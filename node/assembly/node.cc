@@ -278,7 +278,7 @@ class ReplicaHost final : public Node {
     auto file = open_node_checkpoint(setup.cluster, setup.node, options.recovery.store,
                                      host->engine_, recorded, std::move(machine.disk));
     if (!file) return file.error();
-    host->writes_final_images_ = file->has_value() && !options.recovery.store.own_services.empty();
+    host->writes_final_images_ = file->has_value();
     options.recovery.awaits_final_images = &host->awaits_final_images_;
     auto restored = read_restored_state(setup, host->engine_.storage().units);
     if (!restored) return restored.error();

@@ -28,8 +28,10 @@ constexpr std::uint32_t kDependencyJob = ~0U;
 
 }  // namespace
 
-void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryMode& mode) {
+void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryMode& mode,
+                   FetchedUnits* keeper) {
   mode_ = mode;
+  keeper_ = keeper;
   sources_ = std::move(sources);
   const Catalog& root = *origin.catalog;
   target_ = root.through;
@@ -40,7 +42,8 @@ void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryM
     if (!root.units[unit].is_stored) continue;
     const bool is_kept_by_engine = link_.root.keeps_units && !link_.root.units[unit].is_stored;
     if (is_kept_by_engine) {
-      fetched_.push_back(unit);
+      unstored_.push_back(unit);
+      has_fetched_ = true;
       continue;
     }
     units_[unit].stage = Stage::kWaiting;
@@ -51,6 +54,11 @@ void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryM
   units_left_ = images_left_ = static_cast<std::uint32_t>(background_.size());
   units_[statemachine::kSystemUnit].urgency = Urgency::kEverybody;
   requested_.push_back(statemachine::kSystemUnit);
+  for (const std::uint32_t unit : background_) {
+    if (!link_.root.units[unit].goes_first) continue;
+    units_[unit].urgency = Urgency::kCommand;
+    requested_.push_back(unit);
+  }
   // With nothing to load the workers are done at once, and would never take the log's steps.
   if (mode_.uses_dependency_log && units_left_ != 0) queue_dependencies(origin);
 }
@@ -81,7 +89,10 @@ void Loader::stop() {
   requested_.clear();
   background_.clear();
   stuck_.clear();
-  fetched_.clear();
+  unstored_.clear();
+  has_fetched_ = false;
+  counters_[LoaderCounter::kBytesToLoad].set(0);
+  counters_[LoaderCounter::kBytesLoaded].set(0);
   must_begin_again_ = false;
   for (std::uint32_t stale = 0; link_.requests.pop(stale);) {
   }
@@ -89,13 +100,17 @@ void Loader::stop() {
 
 double Loader::progress() const {
   if (bytes_to_load_ == 0) return 1;
+  return static_cast<double>(bytes_loaded()) / static_cast<double>(bytes_to_load_);
+}
+
+std::uint64_t Loader::bytes_loaded() const {
   std::uint64_t bytes = bytes_loaded_;
   for (const Job& job : jobs_) {
     if (job.has_failed || job.unit == kDependencyJob || !job.ends_unit || job.plan.empty())
       continue;
     bytes += units_[job.unit].bytes / job.plan.size() * (job.started - job.reads.size());
   }
-  return static_cast<double>(bytes) / static_cast<double>(bytes_to_load_);
+  return bytes;
 }
 
 void Loader::retry(std::vector<Source*> sources) {
@@ -123,6 +138,8 @@ Nanos Loader::poll(Nanos now, bool is_behind) {
   });
   if (units_.empty()) return jobs_.empty() ? kNever : now;
   first_poll_at_ = std::min(first_poll_at_, now);
+  counters_[LoaderCounter::kBytesToLoad].set(bytes_to_load_);
+  counters_[LoaderCounter::kBytesLoaded].set(bytes_loaded());
   take_requests();
   start_jobs(requested_);
   jobs_.sort([this](const Job& a, const Job& b) { return urgency_of(a) > urgency_of(b); });
@@ -147,9 +164,9 @@ Nanos Loader::poll(Nanos now, bool is_behind) {
 void Loader::take_requests() {
   for (std::uint32_t unit = 0; link_.requests.pop(unit);) {
     Urgency& urgency = units_[unit].urgency;
-    if (urgency == Urgency::kNobody) {
+    if (!std::exchange(units_[unit].is_requested, true)) {
       counters_[LoaderCounter::kUnitsRequested].add();
-      urgency = Urgency::kCommand;
+      urgency = std::max(urgency, Urgency::kCommand);
       requested_.push_back(unit);
     } else {
       urgency = std::max(urgency, Urgency::kRead);
@@ -216,6 +233,28 @@ void Loader::start_job(std::uint32_t number) {
     job.steps.insert(job.steps.end() - (is_image ? 1 : 0), is_image ? Kind::kImage : Kind::kTail);
   }
   if (takes_tail) job.steps.push_back(Kind::kEnd);
+  job.is_kept = begin_keeping(job);
+}
+
+/// Only a unit whose hash is verified is kept. One with a long tail gets a new image instead, which
+/// is little larger and loads faster.
+bool Loader::begin_keeping(const Job& job) {
+  const std::optional<statemachine::ClassSummary>& summary = link_.root.units[job.unit].summary;
+  if (keeper_ == nullptr || !summary || mode_.uses_dependency_log) return false;
+  const auto is_own = [](const PlannedRead& read) { return read.source->is_own; };
+  const auto fetched = std::ranges::find_if_not(job.plan, is_own);
+  if (std::any_of(fetched, job.plan.end(), is_own)) return false;
+  std::uint64_t tail_bytes = 0;
+  for (const PlannedRead& read : std::span(fetched, job.plan.end())) {
+    tail_bytes += read.extent.kind == ExtentKind::kPiece ? read.extent.bytes.get() : 0;
+  }
+  if (tail_bytes > summary->weight / 2 + options_.pack_bytes / 8) return false;
+  const Catalog& base = *job.base->catalog;
+  if (job.base->is_own) {
+    return fetched != job.plan.end() && fetched->after == base.through &&
+           keeper_->begin(job.unit, std::nullopt);
+  }
+  return fetched == job.plan.begin() && keeper_->begin(job.unit, base.units[job.unit].record);
 }
 
 void Loader::start_reads(Job& job) {
@@ -241,6 +280,8 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
     } else if (is_log || step.kind == Kind::kImage || step.kind == Kind::kTail) {
       if (job->reads.empty() || job->reads.front()->state == Io::State::kPending) return;
       const PlannedRead& read = job->oldest_read();
+      const bool is_kept = job->is_kept && !read.source->is_own;
+      if (is_kept && !keeper_->has_room()) return;
       io = std::move(job->reads.front());
       job->reads.pop_front();
       const auto content = io->content(read.extent);
@@ -254,6 +295,7 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
               consensus::Instance{read.extent.after.get()},
               read.after,
               read.through};
+      if (is_kept) keeper_->add(step, read.extent);
       budget -= std::min<std::uint64_t>(budget, io->bytes);
       job->bytes_queued += io->bytes;
       counters_[read.source->is_own ? LoaderCounter::kBytesFromDisk
@@ -317,7 +359,10 @@ void Loader::end_job(Job& job) {
   const auto is_own = [](const PlannedRead& read) { return read.source->is_own; };
   if (!job.base->is_own || job.base->catalog->through > target_ ||
       !std::ranges::all_of(job.plan, is_own)) {
-    fetched_.push_back(job.unit);
+    has_fetched_ = true;
+    if (!job.is_kept || job.has_failed || !keeper_->confirm(job.unit)) {
+      unstored_.push_back(job.unit);
+    }
   }
   if (!job.has_failed && job.ends_unit) {
     unit.stage = Stage::kLoaded;

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "recovery/loader/load_plan.h"
+#include "recovery/store/fetched_units.h"
 #include "recovery/store/store_options.h"
 #include "statemachine/storage/dependency_log.h"
 #include "statemachine/storage/storage_link.h"
@@ -44,6 +45,8 @@ enum class LoaderCounter : std::uint8_t {
   kBytesFromPeers,
   kUnitsRequested,  // by commands that waited for them
   kUnitsRetried,
+  kBytesToLoad,  // of the present load; these two are 0 without one
+  kBytesLoaded,
   kCount,
 };
 
@@ -54,8 +57,10 @@ class Loader {
       : link_(link), options_(options), queued_(link.load_rings.size()) {}
 
   /// Begins with the root of `origin`, which the engine has taken. The replica's own source is the
-  /// first of `sources`, if it has one. They stay in place until the load has ended.
-  void begin(Source& origin, std::vector<Source*> sources, const RecoveryMode& mode);
+  /// first of `sources`, if it has one. They stay in place until the load has ended. So does
+  /// `keeper`, which gets what is fetched unless it is null.
+  void begin(Source& origin, std::vector<Source*> sources, const RecoveryMode& mode,
+             FetchedUnits* keeper = nullptr);
   /// Hands out nothing more.
   void stop();
   /// Whether the workers have finished all that they were given.
@@ -69,12 +74,16 @@ class Loader {
   std::uint32_t units_left() const { return units_left_; }
   /// From 0 to 1. It goes by bytes, because one unit may hold most of the state.
   double progress() const;
+  std::uint64_t bytes_loaded() const;
   /// The units that no source can give at present. retry() looks for them again.
   const std::vector<std::uint32_t>& stuck_units() const { return stuck_; }
   bool has_other_work() const { return !jobs_.empty() || !background_.empty(); }
   void retry(std::vector<Source*> sources);
-  /// Gives up the units that were loaded from anything but the replica's own intact store.
-  std::vector<std::uint32_t> take_fetched() { return std::exchange(fetched_, {}); }
+  /// Gives up the units to which neither the replica's own store nor the keeper leads.
+  std::vector<std::uint32_t> take_unstored() { return std::exchange(unstored_, {}); }
+  /// Whether anything has come from elsewhere than the replica's own intact store, since the last
+  /// call.
+  bool take_has_fetched() { return std::exchange(has_fetched_, false); }
   /// A class on which commands have run early cannot be loaded again by itself.
   bool must_begin_again() const { return must_begin_again_; }
   /// The replica's own state is intact and does not fit it.
@@ -88,6 +97,7 @@ class Loader {
   struct Unit {
     Stage stage = Stage::kLoaded;
     Urgency urgency = Urgency::kNobody;
+    bool is_requested = false;
     bool has_image = false;
     std::uint32_t worker = 0;
     std::uint64_t image_cut = 0;
@@ -103,6 +113,7 @@ class Loader {
     std::uint32_t results_awaited = 0;
     std::uint64_t bytes_queued = 0;  // with the worker
     bool ends_unit = false;
+    bool is_kept = false;  // What it fetches goes to the keeper.
     bool has_failed = false;
     bool is_rejected = false;  // by the worker, which ignores its further steps
 
@@ -124,6 +135,7 @@ class Loader {
   Urgency urgency_of(const Job& job) const;
   void start_jobs(std::deque<std::uint32_t>& units);
   void start_job(std::uint32_t unit);
+  bool begin_keeping(const Job& job);
   void start_reads(Job& job);
   void hand_out(std::list<Job>::iterator job, std::uint64_t& budget);
   void on_bad_read(Job& job, const PlannedRead& read, const Io& io, const std::string& what);
@@ -134,6 +146,7 @@ class Loader {
   const StoreOptions& options_;
   RecoveryMode mode_ = kRecoveryModes[0];
   std::vector<Source*> sources_;
+  FetchedUnits* keeper_ = nullptr;
   consensus::Instance target_{};
   std::vector<Unit> units_;
   std::uint32_t units_left_ = 0;
@@ -143,7 +156,8 @@ class Loader {
   std::deque<std::uint32_t> requested_;
   std::deque<std::uint32_t> background_;
   std::vector<std::uint32_t> stuck_;
-  std::vector<std::uint32_t> fetched_;
+  std::vector<std::uint32_t> unstored_;
+  bool has_fetched_ = false;
   std::list<Job> jobs_;                     // the most urgent first
   std::vector<std::deque<Handed>> queued_;  // by worker
   std::vector<statemachine::DependencyLog::Mark> unlogged_;
@@ -158,6 +172,7 @@ class Loader {
 
 template <>
 struct annulus::dataplane::CounterNames<annulus::recovery::LoaderCounter> {
-  static constexpr std::array<const char*, 5> names = {
-      "classes_missing", "bytes_from_disk", "bytes_from_peers", "units_requested", "units_retried"};
+  static constexpr std::array<const char*, 7> names = {
+      "classes_missing", "bytes_from_disk", "bytes_from_peers", "units_requested",
+      "units_retried",   "bytes_to_load",   "bytes_loaded"};
 };

@@ -151,7 +151,7 @@ TEST_P(DemandTest, OnlyTheDamagedClassIsLoadedFromAnotherStore) {
   }
   ASSERT_TRUE(replica_->load());
   expect_same_state();
-  EXPECT_EQ(replica_->loader.take_fetched(), std::vector{unit});
+  EXPECT_EQ(replica_->loader.take_unstored(), std::vector{unit});
   EXPECT_EQ(replica_->loader.counters()[LoaderCounter::kBytesFromPeers].get(), piece.bytes);
 }
 

@@ -13,8 +13,10 @@ using Phase = statemachine::StorageLink::Phase;
 
 /// What other acceptors were asked for may still come. Only after this is a value gone.
 constexpr Nanos kBehindFor = 5 * kMillisecond;
-/// For so long after its start a replica finds out whether a peer is far ahead.
+/// For so long a replica finds out whether a peer is far ahead: at its start, and again at this
+/// interval while its backlog may be large. The peer's lease for it ends in between.
 constexpr Nanos kProbeFor = 200 * kMillisecond;
+constexpr Nanos kProbeAgainAfter = 3 * kSecond;
 /// A full buffer holds the order up for at most this long while a peer promises a root.
 constexpr Nanos kBlockMax = 500 * kMillisecond;
 constexpr Nanos kRetryEvery = 2 * kMillisecond;
@@ -192,10 +194,33 @@ Nanos Recoverer::watch_log(Nanos now) {
 std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
   if (state_ == State::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
   if (lacks_state()) return Peer::Wish{std::max(load_.through, consensus::kFirstInstance)};
-  if (!checkpointer_.has_disk() || now - started_at_ > kProbeFor) return {};
-  if (start_ != StartFrom::kBestRoot) return {};
+  if (now > probe_.until) return {};
   return Peer::Wish{.least = setting_.learner.delivered_below(),
-                    .order_bytes_least = checkpointer_.order_bytes() + options_.far_behind_bytes};
+                    .order_bytes_least = checkpointer_.order_bytes() + probe_.lead_bytes};
+}
+
+/// A peer's root is worth taking if it saves more replay than what has to be loaded again. Only the
+/// peer knows the size of the backlog, so an upper bound decides whether it is asked.
+void Recoverer::plan_probe(Nanos now) {
+  if (!checkpointer_.has_disk() || start_ != StartFrom::kBestRoot) return;
+  if (probe_.until < 0) probe_ = {now + kProbeFor, now, options_.far_behind_bytes};
+  if (now <= probe_.until) {
+    // A large root takes longer to read.
+    if (sources_.is_root_promised(now)) probe_.until = std::max(probe_.until, now + kProbeFor / 4);
+    return;
+  }
+  const consensus::Learner& learner = setting_.learner;
+  if (now < probe_.again_at || merger_.is_active() ||
+      learner.decided_below() <= learner.delivered_below()) {
+    return;
+  }
+  const std::uint64_t lead_bytes =
+      options_.far_behind_bytes +
+      (state_ == State::kWhole ? checkpointer_.store()->live_bytes() : loader_.bytes_loaded());
+  const std::uint64_t backlog = learner.decided_below() - learner.delivered_below();
+  if (backlog * options_.value_bytes_max > lead_bytes) {
+    probe_ = {now + kProbeFor, now + kProbeAgainAfter, lead_bytes};
+  }
 }
 
 void Recoverer::begin_asking(Nanos now) {
@@ -304,7 +329,10 @@ void Recoverer::begin_load(Nanos now) {
   }
   is_announced_ = false;
   if (!load_.is_offered()) return begin_asking(now);
-  loader_.begin(*load_.origin, sources_.for_loader(), *load_.mode);
+  const bool keeps_fetched = checkpointer_.has_disk() && !load_.is_salvage;
+  loader_.begin(*load_.origin, sources_.for_loader(), *load_.mode,
+                keeps_fetched ? &checkpointer_.store()->fetched() : nullptr);
+  load_.begun_at = now;
   if (asking_since_ != kNever) {
     absent_ns_.record(static_cast<std::uint64_t>(now - std::exchange(asking_since_, kNever)));
   }
@@ -317,11 +345,10 @@ void Recoverer::follow_load(Nanos now) {
       decided_below > consensus::kFirstInstance) {
     link_.old_below.store(raw(decided_below), std::memory_order_relaxed);
   }
-  for (const std::uint32_t unit : loader_.take_fetched()) {
-    if (!checkpointer_.has_disk()) break;
-    checkpointer_.store()->mark_missing(unit);
-    checkpointer_.owe_root();
+  for (const std::uint32_t unit : loader_.take_unstored()) {
+    if (checkpointer_.has_disk()) checkpointer_.store()->mark_missing(unit);
   }
+  if (loader_.take_has_fetched()) checkpointer_.owe_root();
   failure_ = loader_.failure();
   loader_.counters()[LoaderCounter::kClassesMissing].set(std::max(loader_.units_left(), 1U));
   if (loader_.must_begin_again()) return change_root(*load_.origin, *load_.mode, now);
@@ -366,6 +393,9 @@ void Recoverer::find_stuck_units(Nanos now) {
     }
     return enter(State::kReplaying, now);
   }
+  // Another root means beginning again, so a peer that has fallen silent gets time to come back.
+  const Nanos patience = std::min(stall_.since - load_.begun_at, kStuckMax);
+  if (!has_one_source && sources_.has_silent_peer() && now - stall_.since < patience) return;
   if (load_.is_offered()) exhausted_[load_.origin] = load_.through;
   const Instance least =
       std::max(load_.through + (has_one_source ? 0 : 1), setting_.learner.trimmed_below() - 1);
@@ -449,7 +479,8 @@ void Recoverer::advance(Nanos now) {
 }
 
 Nanos Recoverer::tick(Nanos now, consensus::Effects& effects, bool heard) {
-  if (started_at_ == kNever) started_at_ = entered_at_ = now;
+  entered_at_ = std::min(entered_at_, now);
+  plan_probe(now);
   Nanos deadline = watch_log(now);
   if (state_ == State::kWhole) deadline = std::min(deadline, follow_merge(now, effects, heard));
   if (state_ == State::kWhole && !wish(now)) {

@@ -83,6 +83,7 @@ class Recoverer {
     const RecoveryMode* mode = nullptr;
     bool is_salvage = false;
     bool keeps_units = false;  // as in statemachine::RootToLoad
+    Nanos begun_at = 0;
 
     bool is_fetched() const { return !origin->is_own; }
     bool is_offered() const {
@@ -96,6 +97,12 @@ class Recoverer {
     Nanos retry_at = 0;
     Nanos refresh_at = 0;
   };
+  /// The peers are asked whether they are so far ahead that their root is better than a replay.
+  struct Probe {
+    Nanos until = -1;
+    Nanos again_at = 0;
+    std::uint64_t lead_bytes = 0;
+  };
 
   void enter(State next, Nanos now);
   void check_invariants() const;
@@ -104,6 +111,7 @@ class Recoverer {
   void limit_waiting(std::uint64_t order_bytes, std::uint64_t stored_bytes);
   Nanos watch_log(Nanos now);
   std::optional<Peer::Wish> wish(Nanos now) const;
+  void plan_probe(Nanos now);
   consensus::Instance least_root() const;
   void begin_asking(Nanos now);
   void ask(Nanos now);
@@ -134,6 +142,7 @@ class Recoverer {
   Nanos entered_at_ = kNever;  // the state
   Load load_;
   Stall stall_;
+  Probe probe_;
   /// The roots that have gone into the present load. No fallback could get more out of them.
   std::map<const Source*, consensus::Instance> exhausted_;
   std::size_t absent_peers_ = 0;   // A salvage has waited in vain for so many.
@@ -147,7 +156,6 @@ class Recoverer {
   Nanos behind_since_ = 0;
   consensus::Instance replayed_below_{};
   Nanos blocked_since_ = kNever;  // The buffer is full, or the engine takes no value.
-  Nanos started_at_ = kNever;
   Nanos asking_since_ = kNever;
   std::optional<StartFrom> fallback_;
   std::optional<std::string> failure_;

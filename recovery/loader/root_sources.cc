@@ -78,6 +78,8 @@ std::size_t RootSources::peers_without_root() {
   return count;
 }
 
+bool RootSources::has_silent_peer() { return std::ranges::any_of(peers_.all(), &Peer::is_silent); }
+
 bool RootSources::is_root_promised(Nanos now) {
   return std::ranges::any_of(
       peers_.all(), [now](const Peer& peer) { return now - peer.promised_at() <= kPromiseLasts; });

@@ -31,6 +31,7 @@ class RootSources {
   /// Returns a peer's root as of `least` or later, or null.
   Source* peer_root(consensus::Instance least);
   std::size_t peers_without_root();
+  bool has_silent_peer();
   /// Whether a peer has just said that its root is coming, or has sent a part of it.
   bool is_root_promised(Nanos now);
 

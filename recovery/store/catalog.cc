@@ -16,12 +16,14 @@ std::optional<statemachine::ClassSummary> StoredUnit::summary() const {
   if (record.has_summary == 0) return {};
   statemachine::ClassSummary result{.weight = record.weight, .hash = {}};
   result.hash.sum = statemachine::Uint128{record.hash_high.get()} << 64U | record.hash_low.get();
+  result.is_plain = (record.has_summary & UnitRecord::kPlain) != 0;
   return result;
 }
 
 void StoredUnit::set_summary(const std::optional<statemachine::ClassSummary>& summary) {
-  record.has_summary = summary ? 1U : 0U;
+  record.has_summary = 0U;
   if (!summary) return;
+  record.has_summary = UnitRecord::kSummarized | (summary->is_plain ? UnitRecord::kPlain : 0U);
   record.weight = summary->weight;
   record.hash_low = static_cast<std::uint64_t>(summary->hash.sum);
   record.hash_high = static_cast<std::uint64_t>(summary->hash.sum >> 64U);

@@ -146,6 +146,27 @@ TEST_P(CheaperWritesTest, UniformOverwritesWriteLittleMoreThanTheirTailsWhichSta
   expect_same_state_after_restart();
 }
 
+/// The state needs more extents than `small_extents_max`, as one of 100 GB does with usual sizes.
+TEST_P(CheaperWritesTest, ManyExtentsOfALargeStateCauseNoImages) {
+  replica_->options.small_extents_max = 64;
+  replica_->options.pack_bytes = 32U << 10U;
+  constexpr int kWritesPerCut = 1'500;
+  constexpr int kCuts = 12;
+  std::mt19937 random(1);
+  const auto write_cuts = [&] {
+    for (int round = 0; round < kCuts; ++round) {
+      write_values(kWritesPerCut, [&] { return "key" + std::to_string(random() % 6'000); });
+      write_root();
+    }
+  };
+  write_cuts();
+  const std::uint64_t written = count(StoreCounter::kBytesWritten);
+  write_cuts();
+  EXPECT_GT(replica_->store->catalog().extents, 10 * replica_->options.small_extents_max);
+  EXPECT_LT(count(StoreCounter::kBytesWritten) - written,
+            kCuts * kWritesPerCut * kValueBytes * 16 / 10);
+}
+
 /// Every third class has a younger tail than its neighbours, with which it shares its writes.
 TEST_P(CheaperWritesTest, ClassesGetImagesInTheOrderInWhichTheyLieInTheFile) {
   std::vector<std::string> keys;
@@ -159,7 +180,7 @@ TEST_P(CheaperWritesTest, ClassesGetImagesInTheOrderInWhichTheyLieInTheFile) {
     if (unit_of_key(key) % 3 == 0) replica_->store->rewrite(unit_of_key(key));
   }
   write_root();
-  const std::uint64_t first_cuts = cuts();
+  const std::uint64_t first_cuts = replica_->store->head().index.cut;
   const auto is_rewritten = [&](const std::string& key) {
     return stored(key).record.image_cut > first_cuts;
   };
@@ -225,6 +246,28 @@ TEST_F(CutSizeTest, TheEngineGetsItsCutAfterAnInterval) {
   checkpointer_->run_store(kSecond);
   EXPECT_TRUE(is_cut_due_after(0));
   EXPECT_FALSE(replica_.storage().wants_cut);
+}
+
+TEST_F(CutSizeTest, TheEngineGetsItsCutAtOnceWhenMemoryIsShort) {
+  start(0);
+  replica_.storage().needs_cut = true;
+  EXPECT_TRUE(is_cut_due_after(0));
+  EXPECT_FALSE(replica_.storage().needs_cut);
+}
+
+TEST_F(CutSizeTest, OrderThatComesToRestIsCutUnlessThereIsLittleToReplay) {
+  start(0);
+  Nanos now = 0;
+  const auto is_due_after_pause = [&](Nanos pause) {
+    checkpointer_->prepare_store_turn(false);
+    checkpointer_->run_store(now += pause);
+    return checkpointer_->cut_if_due(consensus::Instance{instance_});
+  };
+  EXPECT_FALSE(is_cut_due_after(kReplayBytes / 100));
+  EXPECT_FALSE(is_due_after_pause(10 * kSecond));
+  EXPECT_FALSE(is_cut_due_after(kReplayBytes / 100));
+  EXPECT_FALSE(is_due_after_pause(kSecond / 2));
+  EXPECT_TRUE(is_due_after_pause(kSecond / 2));
 }
 
 TEST_F(CutSizeTest, LargeStateDoesNotWait) {

@@ -13,6 +13,12 @@ using consensus::Instance;
 constexpr Nanos kReportAgain = kSecond;
 /// The cuts that the engine asks for only speed up a restart, so they must not keep the disk busy.
 constexpr Nanos kWantedCutInterval = 250 * kMillisecond;
+/// The order is at rest when it has taken so long for 1/1,024 of `replay_bytes`. A cut then spares
+/// a restart the replay, if that has at least 1/64 of them: the ticks of the clock take minutes for
+/// that.
+constexpr Nanos kRestAfter = kSecond;
+constexpr std::uint64_t kReplayBytesPerRestByte = 1'024;
+constexpr std::uint64_t kReplayBytesPerByteCutAtRest = 64;
 /// The cuts of a very large state grow with it, so that a tail has only some hundred pieces.
 constexpr std::uint64_t kLiveBytesPerCutByte = 128;
 /// Each root has the whole session directory, which is to stay a small part of what is written.
@@ -111,13 +117,24 @@ std::uint64_t Checkpointer::cut_bytes() const {
 /// A whole service always writes its tail, because its image takes a pause and may fail.
 bool Checkpointer::is_cut_full() const {
   return bytes_since_cut() >= cut_bytes() ||
+         (has_disk() && link_.needs_cut.load(std::memory_order_relaxed)) ||
          link_.whole_service_bytes.load(std::memory_order_relaxed) - whole_service_bytes_at_cut_ >=
              tail_cut_bytes();
 }
 
 bool Checkpointer::is_cut_wanted() const {
-  return has_disk() && link_.wants_cut.load(std::memory_order_relaxed) &&
-         turn_.ran_at >= cut_at_ + kWantedCutInterval;
+  if (!has_disk()) return false;
+  const std::uint64_t ordered = order_bytes_ - order_bytes_at_cut_;
+  if (link_.wants_cut.load(std::memory_order_relaxed) &&
+      turn_.ran_at >= cut_at_ + kWantedCutInterval) {
+    return true;
+  }
+  return turn_.ran_at - busy_at_ >= kRestAfter && !is_order_busy() &&
+         ordered >= options_.replay_bytes / kReplayBytesPerByteCutAtRest;
+}
+
+bool Checkpointer::is_order_busy() const {
+  return order_bytes_ - order_bytes_when_busy_ > options_.replay_bytes / kReplayBytesPerRestByte;
 }
 
 bool Checkpointer::keeps_up() {
@@ -156,6 +173,7 @@ bool Checkpointer::cut_if_due(Instance position) {
   cut_position_ = position;
   cut_at_ = turn_.ran_at;
   link_.wants_cut.store(false, std::memory_order_relaxed);
+  link_.needs_cut.store(false, std::memory_order_relaxed);
   engine_records_ = records;
   return true;
 }
@@ -177,6 +195,10 @@ void Checkpointer::prepare_store_turn(bool is_verified) {
   const consensus::HistoryCheck& check = setting_.check;
   turn_.mark = check.may_copy_state() ? std::optional(check.history().mark()) : std::nullopt;
   turn_.is_verified = is_verified;
+  if (is_order_busy()) {
+    order_bytes_when_busy_ = order_bytes_;
+    busy_at_ = turn_.ran_at;
+  }
   turn_.service_upgrades =
       owes_root() ? 0 : count_service_upgrades(setting_.configuration.versions);
   if (store_ && is_named(setting_.founding.own())) store_->set_founding(setting_.founding.own());

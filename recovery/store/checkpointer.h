@@ -5,7 +5,8 @@
 //
 // Rules:
 // - The acceptors' logs hold the recent commands, so a cut waits until a log needs room or a
-//   restart would replay too much. It comes earlier only where waiting would not save any writes.
+//   restart would replay too much. It comes earlier where waiting would not save any writes, and
+//   when the order has come to rest.
 // - What is reported is on disk, whole, because acceptors trim their logs by it. A newer root is
 //   reported only when they ask, so that the logs stay of use to replicas that lag.
 // - A state that came from another replica is written at once, and so is a damaged one.
@@ -87,6 +88,7 @@ class Checkpointer {
   std::uint64_t cut_bytes() const;
   bool is_cut_full() const;
   bool is_cut_wanted() const;
+  bool is_order_busy() const;
   void report(Nanos now, consensus::Effects& effects);
 
   const consensus::ReplicaRecovery::Setting setting_;
@@ -100,6 +102,8 @@ class Checkpointer {
   std::optional<UpgradeImages> upgrade_images_;
   dataplane::Counter upgrades_stored_;
   std::uint64_t order_bytes_ = 0;
+  std::uint64_t order_bytes_when_busy_ = 0;
+  Nanos busy_at_ = 0;
   // As of the last cut that was delivered.
   std::uint64_t order_bytes_at_cut_ = 0;
   std::uint64_t recorded_bytes_at_cut_ = 0;

@@ -1,5 +1,7 @@
 #include "recovery/store/final_images.h"
 
+#include <algorithm>
+
 namespace annulus::recovery {
 
 FinalImages::FinalImages(Store& store, const statemachine::UnitTable& units,
@@ -9,7 +11,13 @@ FinalImages::FinalImages(Store& store, const statemachine::UnitTable& units,
   if (store_.held() < position_) store_.demand_root(position_);
 }
 
-bool FinalImages::poll() {
+bool FinalImages::poll(Nanos now) {
+  // A root alone only saves time, so a slow disk does not get long for it.
+  constexpr Nanos kRootTakesMax = 2 * kSecond;
+  begun_at_ = std::min(begun_at_, now);
+  if (options_.own_services.empty() &&
+      (store_.held() >= position_ || now - begun_at_ >= kRootTakesMax))
+    return true;
   if (failures() != failures_before_) return true;
   // Only a root tells which units have tails, and how large each service is.
   if (store_.held() < position_) return false;

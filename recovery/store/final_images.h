@@ -1,6 +1,7 @@
-// Before a clean stop, it has the tails of a program's own services replaced by images. The next
-// start then executes none of their commands again, so their code may have been edited meanwhile.
-// A service above StoreOptions::replay_bytes keeps its tails, because a stop must be quick.
+// Before a clean stop, it has a root written, so that the next start replays next to nothing. The
+// tails of a program's own services are replaced by images. The next start then executes none of
+// their commands again, so their code may have been edited meanwhile. A service above
+// StoreOptions::replay_bytes keeps its tails, because a stop must be quick.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +18,7 @@ class FinalImages {
               const StoreCounters& counters, consensus::Instance position);
 
   /// Returns true once the images are durable, or cannot be written.
-  bool poll();
+  bool poll(Nanos now);
 
  private:
   std::uint64_t failures() const;
@@ -29,6 +30,7 @@ class FinalImages {
   const StoreCounters& counters_;
   const consensus::Instance position_;
   const std::uint64_t failures_before_ = failures();
+  Nanos begun_at_ = kNever;
   bool has_asked_for_images_ = false;
   std::optional<std::uint64_t> awaited_revision_;  // of the root that has the last image
 };

@@ -8,8 +8,6 @@ namespace {
 
 using statemachine::ImageCopy;
 
-/// Cuts with few writes make many small pieces, each of which a start has to list and read.
-constexpr std::uint64_t kExtentsMax = 1U << 18U;
 /// These units get their images first. The others follow in turn.
 constexpr std::uint64_t kGapRank = 0;
 constexpr std::uint64_t kAskedForRank = 1;
@@ -18,6 +16,14 @@ constexpr std::uint64_t kAskedForRank = 1;
 /// work, and bounds what a large state writes. It suffices for kStoredPercentMax, at which a unit
 /// has a tail of three times its image when its turn comes.
 constexpr std::uint64_t kImagePercentOfTails = 40;
+
+/// Cuts with few writes make many small pieces, each of which a start has to list and read. Images
+/// cannot lower the number of extents that a large state needs anyway.
+bool has_many_small_extents(const Catalog& catalog, const StoreOptions& options) {
+  const std::uint64_t usual_bytes_least = options.pack_bytes / 16;
+  return catalog.extents > options.small_extents_max +
+                               (catalog.image_bytes + catalog.piece_bytes) / usual_bytes_least;
+}
 
 std::uint32_t unit_with_oldest_piece(const Catalog& catalog) {
   const auto oldest = std::ranges::min_element(catalog.units, {}, [](const StoredUnit& unit) {
@@ -141,7 +147,7 @@ void ImageWriter::schedule(Nanos now) {
   const bool is_file_large = space_.used_bytes() - space_.retired_bytes() >
                              live_bytes_ * kStoredPercentMax / 100 + options_.cut_bytes_least;
   const auto is_rewrite_due = [&] {
-    return (is_file_large && credit_ > 0) || catalog_.extents > kExtentsMax;
+    return (is_file_large && credit_ > 0) || has_many_small_extents(catalog_, options_);
   };
   const auto is_asked_for = [this](const Unit& unit) {
     return unit.rewrite_at != 0 && !defers_rewrites_;

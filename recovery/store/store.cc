@@ -5,6 +5,7 @@
 
 #include "dataplane/defect.h"
 #include "statemachine/storage/dependency_log.h"
+#include "statemachine/storage/engine_state.h"
 
 namespace annulus::recovery {
 namespace {
@@ -52,6 +53,8 @@ void Store::begin_state(const Catalog& root, std::uint64_t loads) {
   drop_uncommitted();
   loads_ = loads;
   demanded_.reset();
+  if (retry_at_ == kNever) fetched_.open(last_cut_ + 1);
+  last_cut_ += FetchedUnits::kCuts;
   images_.set_live_bytes(root.live_bytes());
   for (std::uint32_t unit = 0; unit < root.units.size(); ++unit) {
     const StoredUnit& stored = root.units[unit];
@@ -98,7 +101,11 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
               .after = raw(cut->after),
               .instances = static_cast<std::uint32_t>(cut->through - cut->after),
               .kind = ExtentKind::kPiece};
-  std::vector<statemachine::DependencyLog::Mark> marks(1);  // so that no cut has an empty log
+  using statemachine::DependencyLog;
+  const bool marks_ticks = options_.writes_dependencies &&
+                           statemachine::EngineState::versions_in(written.directory).level() >=
+                               DependencyLog::kTickMarksLevel;
+  std::vector marks{DependencyLog::first_mark(marks_ticks)};
   std::uint64_t bytes = 0;
   for (std::uint32_t unit = 0; unit < cut->pieces.size(); ++unit) {
     const statemachine::TailPiece& piece = cut->pieces[unit];
@@ -120,9 +127,10 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
                                records.size() < options_.pack_bytes;
       taken.unwritten.push_back({name, records, is_in_place ? &block : nullptr});
       bytes += records.size();
-      if (options_.writes_dependencies && link_.units.storage(service_of(id)) != nullptr) {
-        statemachine::DependencyLog::describe(*link_.services[service_of(id)], id, records, marks);
-      }
+      statemachine::ClassStorage* const storage = link_.units.storage(service_of(id));
+      if (!options_.writes_dependencies || storage == nullptr) return;
+      DependencyLog::describe(*link_.services[service_of(id)],
+                              marks_ticks ? storage->load_support() : nullptr, id, records, marks);
     });
   }
   if (options_.writes_dependencies && bytes != 0 && cut->placements == link_.placements.load()) {
@@ -192,6 +200,9 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
   if (!cuts_.empty()) pace_.on_cut(cuts_.back().written.order_bytes, now);
   const bool may_write = now >= next_write_at();
   const std::uint64_t written_before = writer_.bytes_written();
+  if (may_write && writer_.writes_under_way() < kImageWritesMax) {
+    fetched_.write_pack(!cuts_.empty() || !written_.empty());
+  }
   if (may_write && !cuts_.empty() && writer_.writes_under_way() < kWritesMax) write_pieces();
   images_.poll(now, may_write && writer_.writes_under_way() < kImageWritesMax);
   pace_.on_written(writer_.bytes_written() - written_before, now);
@@ -215,9 +226,10 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
   WrittenCut& last = *std::prev(end);
   // Acceptors may have trimmed their logs up to the last root, so no earlier state may replace it.
   if (last.through < held()) return images_.end_closing();
-  if (!images_.completes(last.number)) return;
+  if (!images_.completes(last.number) || !fetched_.is_durable()) return;
   std::vector<Extent> added;
   std::vector<Extent> removed;
+  fetched_.move_to(catalog_, added, removed);
   for (const auto& [unit, summary] : std::exchange(loaded_summaries_, {})) {
     catalog_.units[unit].set_summary(summary);
   }
@@ -272,6 +284,7 @@ void Store::drop_uncommitted() {
   }
   loaded_summaries_.clear();
   root_stop_.reset();
+  fetched_.discard();
   images_.reset();
 }
 
@@ -292,7 +305,9 @@ Nanos Store::deadline(Nanos now) const {
   const bool is_busy = disk_.is_busy() || roots_.is_writing() || writer_.writes_under_way() != 0 ||
                        writer_.has_failed();
   if (is_busy) return now;
-  if (!cuts_.empty() || images_.is_writing()) return std::max(now, next_write_at());
+  if (!cuts_.empty() || images_.is_writing() || fetched_.has_full_pack()) {
+    return std::max(now, next_write_at());
+  }
   return std::min(retry_at_, written_.empty() ? kNever : now + kMillisecond);
 }
 

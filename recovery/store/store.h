@@ -16,6 +16,7 @@
 #include <optional>
 #include <vector>
 
+#include "recovery/store/fetched_units.h"
 #include "recovery/store/image_writer.h"
 #include "recovery/store/root_writer.h"
 #include "recovery/store/write_pace.h"
@@ -49,6 +50,8 @@ class Store {
 
   /// The engine's state is being replaced by that of `root`. Cuts of the previous one are ignored.
   void begin_state(const Catalog& root, std::uint64_t loads);
+  /// Takes what the load of that state fetches.
+  FetchedUnits& fetched() { return fetched_; }
   /// The unit's stored image and tail are damaged, or do not lead to its state in memory.
   void mark_missing(std::uint32_t unit);
   /// Has the unit's image and tail replaced by a new image, while no peer reads the store. Roots
@@ -129,6 +132,7 @@ class Store {
   ExtentWriter writer_{disk_, space_};
   RootWriter roots_;
   ImageWriter images_{link_, catalog_, writer_, space_, options_, counters_};
+  FetchedUnits fetched_{link_.units, writer_, space_, options_};
   WritePace pace_{options_.paced_bytes_per_ms_least};
   std::uint64_t loads_;
   std::uint64_t last_cut_;

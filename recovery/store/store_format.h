@@ -64,8 +64,11 @@ static_assert(sizeof(Extent) == 48);
 
 /// A unit that has none was never written.
 struct UnitRecord {
-  u32le unit;  // its name
-  u32le has_summary;
+  static constexpr std::uint32_t kSummarized = 1;
+  static constexpr std::uint32_t kPlain = 2;  // See statemachine::ClassSummary.
+
+  u32le unit;         // its name
+  u32le has_summary;  // 0, or kSummarized and perhaps kPlain
   /// The unit consists of the image extents of this cut, and the pieces of later cuts.
   u64le image_cut;
   u64le image_instance;

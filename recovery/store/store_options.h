@@ -19,6 +19,8 @@ struct StoreOptions {
   std::uint64_t cut_bytes_least = 16U << 20U;
   /// The size of a write, in whole blocks: two segments of the key-value store with their heads.
   std::uint32_t pack_bytes = 516U << 10U;
+  /// Units get new images while a root has so many more extents than its size explains.
+  std::uint64_t small_extents_max = 1U << 18U;
   /// More images are begun only while those under way have less than this. It bounds the memory for
   /// segments that change before they are written.
   std::uint64_t image_bytes_under_way = 48U << 20U;

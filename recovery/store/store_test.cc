@@ -59,7 +59,7 @@ TEST_P(StoreTest, OnlyASmallServiceGetsFinalImages) {
     const StoreOptions options{.replay_bytes = replay_bytes, .own_services = {statemachine::kKv}};
     FinalImages images(*replica_->store, replica_->storage().units, options, replica_->counters,
                        consensus::Instance{instance_});
-    for (int turns = 0; !images.poll(); ++turns) {
+    for (int turns = 0; !images.poll(0); ++turns) {
       ASSERT_LT(turns, 10'000);
       replica_->store_step(instance_);
     }

@@ -22,19 +22,37 @@ constexpr std::size_t kPullsMax = 16;
 /// Only the tokens of probes have this bit.
 constexpr std::uint64_t kProbeBit = 1;
 
+Extent index_of(const consensus::StateManifest& manifest) {
+  Extent index{};
+  std::memcpy(&index, manifest.index.data(), sizeof index);
+  return index;
+}
+
+/// The usual window, which a receive queue holds, suffices for the default rate.
+std::uint64_t chunks_in_flight_max(const TransferOptions& options) {
+  const std::uint64_t usual = consensus::kAskedMax;
+  return std::max(usual, usual * options.bytes_per_ms / TransferOptions{}.bytes_per_ms);
+}
+
 }  // namespace
+
+void Peer::fail_reads() {
+  for (const Pull& pull : std::exchange(unsent_, {})) pull.io->state = Io::State::kLost;
+  for (const Pull& pull : std::exchange(sent_, {})) pull.io->state = Io::State::kLost;
+  source_.catalog = nullptr;
+  probe_token_ = 0;
+  has_lost_chunks_ = false;
+  patience_ = options_.probe_after;
+}
 
 void Peer::forget(Nanos ask_at) {
   ask_at_ = ask_at;
   if (!offer_) return;
-  for (const Pull& pull : std::exchange(unsent_, {})) pull.io->state = Io::State::kLost;
-  for (const Pull& pull : std::exchange(sent_, {})) pull.io->state = Io::State::kLost;
-  source_.catalog = nullptr;
+  fail_reads();
   source_.damaged.clear();
   source_.unusable.clear();
-  probe_token_ = 0;
-  has_lost_chunks_ = false;
-  patience_ = options_.probe_after;
+  is_silent_ = false;
+  has_chunks_since_silence_ = true;
   offer_.reset();
   parts_.clear();
   reader_.reset();
@@ -47,10 +65,20 @@ void Peer::refuse(Nanos now) {
   forget(now + kAskLater);
 }
 
+void Peer::on_silence(Nanos now) {
+  counters_[ReceiverCounter::kPeersChanged].add();
+  counters_[ReceiverCounter::kChangedMidway].add();
+  is_unhelpful_ = true;
+  if (!catalog_ || !std::exchange(has_chunks_since_silence_, false)) return forget(now);
+  fail_reads();
+  is_silent_ = true;
+  probe_at_ = now;
+}
+
 std::uint64_t Peer::new_token() { return (options_.epoch << 32U) + 2 * ++tokens_used_; }
 
 void Peer::start(std::shared_ptr<Io> io) {
-  if (!offer_) {
+  if (!offer_ || is_silent_) {
     io->state = Io::State::kLost;
     return;
   }
@@ -73,8 +101,7 @@ void Peer::on_manifest(const consensus::StateManifest& manifest, Nanos now) {
   }
   if (offer_ || !wish_) return;
   unanswered_ = 0;
-  Extent index{};
-  std::memcpy(&index, manifest.index.data(), sizeof index);
+  const Extent index = index_of(manifest);
   is_unhelpful_ =
       offer == StateOffer::kNone ||
       (offer == StateOffer::kHere && (Instance{manifest.instance.get()} < wish_->least ||
@@ -93,7 +120,13 @@ void Peer::on_manifest(const consensus::StateManifest& manifest, Nanos now) {
 void Peer::on_probe_answer(std::uint64_t token, Nanos now) {
   if (token != probe_token_) return;
   probe_token_ = 0;
-  has_lost_chunks_ = true;
+  has_lost_chunks_ = !is_silent_;
+  if (std::exchange(is_silent_, false)) {
+    source_.catalog = &*catalog_;
+    is_unhelpful_ = false;
+    patience_ = options_.probe_after;
+    heard_at_ = now;
+  }
   probe_at_ = now + patience_;
 }
 
@@ -109,6 +142,7 @@ void Peer::on_chunk(const consensus::Received& in, Nanos now) {
   if (!pull->chunks.awaits(chunk.index)) return counters_[ReceiverCounter::kDropUnaskedChunk].add();
   probe_token_ = 0;
   has_lost_chunks_ = false;
+  has_chunks_since_silence_ = true;
   patience_ = std::max(patience_ - patience_ / 16, options_.probe_after);
   const std::shared_ptr<Io> io = pull->io;
   if (chunk.bytes == 0) {
@@ -173,9 +207,10 @@ void Peer::send(const Pull& pull, const consensus::Endpoint& at,
 
 void Peer::probe(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects) {
   if (probe_token_ == 0) probe_token_ = new_token() | kProbeBit;
-  effects.send_now(
-      at, MessageType::kStatePull,
-      consensus::StatePull{offer_->lease, probe_token_, sent_.front().io->offset, 1, 1});
+  const std::uint64_t offset =
+      is_silent_ ? index_of(*offer_).offset.get() : sent_.front().io->offset;
+  effects.send_now(at, MessageType::kStatePull,
+                   consensus::StatePull{offer_->lease, probe_token_, offset, 1, 1});
   patience_ = std::max(std::min(2 * patience_, options_.peer_silent / 4), options_.probe_after);
   probe_at_ = now + patience_;
 }
@@ -184,16 +219,17 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
                  bool heard) {
   if (offer_) read_catalog(now);
   if (!offer_) return ask(at, now, effects);
+  if (is_silent_) {
+    if (now >= probe_at_ && effects.room() > 2) probe(at, now, effects);
+    return deadline_ = probe_at_;
+  }
   // If this replica has stood still, so may its peer have.
   if (sent_.empty() || consensus::stood_still(deadline_, now)) {
     heard_at_ = now;
     probe_at_ = now + patience_;
   }
   if (heard && now - heard_at_ >= options_.peer_silent) {
-    counters_[ReceiverCounter::kPeersChanged].add();
-    counters_[ReceiverCounter::kChangedMidway].add();
-    is_unhelpful_ = true;
-    forget(now);
+    on_silence(now);
     return now;
   }
   if (heard && !sent_.empty() && now >= probe_at_ && effects.room() > 2) probe(at, now, effects);
@@ -205,7 +241,7 @@ Nanos Peer::tick(const consensus::Endpoint& at, Nanos now, consensus::Effects& e
   }
   if (repeats) counters_[ReceiverCounter::kChunksPulledAgain].add(chunks);
   while (!unsent_.empty() && sent_.size() < kPullsMax && effects.room() > 2 &&
-         chunks + consensus::kStatePullChunksMax <= consensus::kAskedMax) {
+         chunks + consensus::kStatePullChunksMax <= chunks_in_flight_max(options_)) {
     send(sent_.emplace_back(std::move(unsent_.front())), at, effects);
     chunks += static_cast<std::uint32_t>(std::popcount(sent_.back().chunks.missing()));
     unsent_.pop_front();

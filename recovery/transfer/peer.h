@@ -6,6 +6,9 @@
 // probe, which is a pull of one byte. Its answer takes the same queue as the chunks, and only what
 // is still missing when it arrives is pulled again. The answer may overtake a slow read of the
 // peer's disk, but the peer ignores the repeat of a pull that it has not sent yet.
+//
+// A peer that stays silent fails its reads, so that other sources take over. Its root is put aside,
+// and is used again once the peer answers a probe under the same lease.
 #pragma once
 
 #include <cstdint>
@@ -40,7 +43,9 @@ class Peer final : public ExtentSource {
 
   /// Its catalog is null until a root has been read.
   Source& source() { return source_; }
-  Catalog* catalog() { return catalog_ ? &*catalog_ : nullptr; }
+  Catalog* catalog() { return catalog_ && !is_silent_ ? &*catalog_ : nullptr; }
+  /// Whether its root has been put aside.
+  bool is_silent() const { return is_silent_; }
   /// Asks for a root from now on, unless it has one. Without a wish it stops asking.
   void want(const std::optional<Wish>& wish) { wish_ = wish; }
   /// Drops its root, and fails all reads. It asks again from `ask_at` on.
@@ -70,6 +75,8 @@ class Peer final : public ExtentSource {
   void send(const Pull& pull, const consensus::Endpoint& at, consensus::Effects& effects) const;
   void read_catalog(Nanos now);
   void refuse(Nanos now);
+  void fail_reads();
+  void on_silence(Nanos now);
   void probe(const consensus::Endpoint& at, Nanos now, consensus::Effects& effects);
   void on_probe_answer(std::uint64_t token, Nanos now);
   std::uint64_t new_token();
@@ -83,6 +90,8 @@ class Peer final : public ExtentSource {
   Nanos promised_at_ = 0;
   std::uint32_t unanswered_ = 0;
   bool is_unhelpful_ = false;
+  bool is_silent_ = false;
+  bool has_chunks_since_silence_ = true;
 
   std::optional<consensus::StateManifest> offer_;
   std::deque<std::pair<Extent, std::shared_ptr<Io>>> parts_;  // of the root, being read

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <cstring>
+#include <utility>
 
 #include "consensus/latency.h"
 
@@ -97,7 +98,7 @@ void StateServer::on_pull(const consensus::Received& in, Nanos now, consensus::E
                      manifest_of(StateOffer::kExpired, pull.lease));
     return;
   }
-  lease->second.used_at = now;
+  lease->second.reading_for += now - std::exchange(lease->second.used_at, now);
   lease->second.has_pulled = true;
   const auto is_same = [&](const Reading& each) {
     return each.to == in.from && each.pull.token == pull.token;
@@ -134,7 +135,9 @@ Nanos StateServer::keep_leases(Nanos now) {
     Lease& lease = each->second;
     // If this replica has stood still, so may its peer have.
     if (consensus::stood_still(deadline_, now)) lease.used_at = now;
-    const Nanos duration = is_backup(each->first) ? options_.backup_lease : options_.lease;
+    const Nanos duration = is_backup(each->first)
+                               ? options_.backup_lease
+                               : std::min(options_.lease + lease.reading_for, options_.lease_max);
     if (now - lease.used_at >= duration) {
       each = leases_.erase(each);
       continue;

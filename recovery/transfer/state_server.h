@@ -44,6 +44,7 @@ class StateServer {
     std::uint64_t id = 0;  // 0 while the peer waits for a root
     std::uint64_t revision = 0;
     Nanos used_at = 0;
+    Nanos reading_for = 0;      // the time between its pulls
     bool has_pulled = false;    // since the last offer
     std::uint32_t rereads = 0;  // offers that followed a pull
     // Only a backup uses these: its newest marker, and the root at that marker once it is written.

@@ -19,8 +19,10 @@ struct TransferOptions {
   std::uint64_t epoch = 0;
   Nanos probe_after = 20 * kMillisecond;  // A peer that sends nothing for so long is probed.
   Nanos peer_silent = 500 * kMillisecond;
-  /// A root is kept for a peer that has read nothing for so long.
+  /// A root is kept for a peer that has read nothing for so long. The time for which it has been
+  /// reading is added, up to `lease_max`, because it then has more to lose.
   Nanos lease = 2 * kSecond;
+  Nanos lease_max = 30 * kSecond;
   /// A backup has longer, because it may have to wait for the disk that it writes to.
   Nanos backup_lease = 10 * kSecond;
   std::uint32_t value_bytes_max = 65'536;
@@ -28,7 +30,7 @@ struct TransferOptions {
   std::uint64_t log_bytes = 64U << 20U;
   /// So many bytes, or a quarter of the state if that is more, may be ordered during a load.
   std::uint64_t waiting_bytes = 128U << 20U;
-  /// A replica that starts so far behind a peer's root loads that instead of replaying the log.
+  /// A replica that is so far behind a peer's root loads that instead of replaying the log.
   std::uint64_t far_behind_bytes = 64U << 20U;
 };
 

@@ -302,6 +302,16 @@ void write_effects(const KvTable& table, const KvCommand& command, CommandStatus
   EffectWriter(table, classes, effects).record(command, status, feature_level);
 }
 
+bool only_moves_clock(Bytes effect) {
+  EffectKind kind{};
+  if (!take_front(effect, kind)) return false;
+  if (kind == EffectKind::kTickAndSweep) {
+    return effect.empty() || (effect[0] & std::byte{kWatch}) == std::byte{};
+  }
+  return kind == EffectKind::kTick || kind == EffectKind::kTickWithoutSweep ||
+         kind == EffectKind::kSetOffset || kind == EffectKind::kSetProvisionalOffset;
+}
+
 bool replay_effect(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, Bytes effect) {
   CHECK(key_class < kKeyClasses);
   if (!effect.empty() && effect[0] >= std::byte{KvJournal::kFirstKind}) {

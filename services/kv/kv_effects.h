@@ -18,6 +18,8 @@ void write_effects(const KvTable& table, const KvCommand& command, CommandStatus
                    std::uint16_t feature_level, const KeyClasses& classes, EffectSink& effects);
 /// Repeats one of those effects, or a record of a KvJournal. Returns false if it is malformed.
 bool replay_effect(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, Bytes effect);
+/// Whether the effect only sets the clock and removes what has expired.
+bool only_moves_clock(Bytes effect);
 
 /// Moves the front of `bytes` into `value`. Returns false if there are too few.
 template <typename Value>

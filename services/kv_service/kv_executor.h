@@ -35,6 +35,8 @@ class alignas(64) KvExecutor {
     execute({&command, 1}, replies, KvTable::kNoLimit);
     return redis_.guess().finish();
   }
+  /// See LoadSupport::limit_to().
+  void limit_to(PartialState* state) { redis_.keys().load_bounds().limit_to(state); }
   /// See OwnedService::execute_part().
   void execute_part(const Command& command, const KeyClasses& classes, Replies& replies) {
     context_.part = classes;

@@ -8,6 +8,7 @@
 #include "services/kv/table/kv_rebuild.h"
 #include "services/kv_service/kv_description.h"
 #include "services/kv_service/kv_growth.h"
+#include "services/lua/script_store.h"
 #include "services/native/operation_table.h"
 #include "services/redis/keys/tag_placement.h"
 #include "services/redis/notifications/events.h"
@@ -258,6 +259,12 @@ void KvService::record_effects(std::uint32_t owner, const Command& command, Comm
   KvCommand decoded;
   if (decode(command.body, decoded) != CommandStatus::kOk) return;
   record_native(owner, decoded, status, classes, effects);
+}
+
+ClassSummary KvService::summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const {
+  ClassSummary summary = KvStore::summarize(key_class, extra);
+  summary.is_plain = !redis::lua::ScriptStore::has_scripts_in(table(), key_class);
+  return summary;
 }
 
 SegmentChanges KvService::changes() const {

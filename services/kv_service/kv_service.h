@@ -11,6 +11,7 @@
 #include "services/kv/kv_store.h"
 #include "services/kv/table/kv_tag_placer.h"
 #include "services/kv_service/kv_executor.h"
+#include "services/kv_service/kv_load_support.h"
 #include "services/lua/script_copies.h"
 #include "services/redis/combinations/kv_combinations.h"
 #include "services/redis/pubsub/hub_receiver.h"
@@ -82,6 +83,8 @@ class KvService final : public KvStore, public OnDemandState {
   bool spreads(const Command& command) const override;
   void record_effects(std::uint32_t owner, const Command& command, CommandStatus status,
                       const KeyClasses& classes, EffectSink& effects) override;
+  ClassSummary summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const override;
+  LoadSupport* load_support() override { return &load_support_; }
   const OutputReceiver* output_receiver() const override { return &hub_receiver_; }
   CombinationObserver* combination_observer() override { return &combinations_; }
   SegmentChanges changes() const;
@@ -122,6 +125,7 @@ class KvService final : public KvStore, public OnDemandState {
   Overdraft overdraft_{table(), hub_receiver_};
   KvCombinations combinations_{options_.service};
   std::vector<std::unique_ptr<KvExecutor>> executors_;
+  KvLoadSupport load_support_{table(), held(), executors_};
   KvTagPlacer tag_placer_{table(), held(), owners()};
 };
 

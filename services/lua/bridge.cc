@@ -85,9 +85,10 @@ Bridge::Executed Bridge::execute() {
     return {reply.written(), Level2CommandPrice::kBase};
   }
   // The prices of level 2 look at the keys before they are checked.
-  ScriptGuess& guess = script_.executor().guess();
-  if ((is_level2_ || command->may_touch_any_key(arguments_) || command->group == "pubsub") &&
-      guess.escape()) {
+  Executor& executor = script_.executor();
+  const bool needs_all = is_level2_ || command->may_touch_any_key(arguments_);
+  if (((needs_all || command->group == "pubsub") && executor.guess().escape()) ||
+      (needs_all && executor.keys().load_bounds().stop())) {
     return {.ending = Ending::kEscaped};
   }
   if (!is_level2_ && command->has(kAnyKey) && command->name.starts_with("flush") &&
@@ -100,7 +101,7 @@ Bridge::Executed Bridge::execute() {
   const bool had_written = has_written_;
   const Call::Outcome outcome = run(*command, reply);
   const bool meets_limit = outcome != Call::Outcome::kReplied || reply.overflowed();
-  if (guess.has_escaped()) return {.ending = Ending::kEscaped};
+  if (executor.has_escaped()) return {.ending = Ending::kEscaped};
   const std::uint64_t price = is_level2_ ? level2_price->total(reply.written().size()) : 0;
   if (reply.overflowed()) {
     reply.clear();

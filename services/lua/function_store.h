@@ -45,9 +45,9 @@ class FunctionStore {
   void clear();
   /// Makes every held copy equal to the first, for a state that had one partition until now.
   void fill_other_copies();
+  std::vector<Key> held_copies() const;
 
  private:
-  std::vector<Key> held_copies() const;
   Collection* first_copy();
 
   Keyspace& keys_;

@@ -10,6 +10,7 @@ constexpr std::size_t kFirstScriptKey = 3;
 
 /// After a merge of groups, the classes of each have their own time until the next tick.
 bool have_one_time(Keyspace& keys) {
+  if (keys.load_bounds().is_active()) return false;  // Other workers are loading some clocks.
   const KvClocks& clocks = keys.table().clocks();
   const KvClassClock& home = clocks[keys.home_class()];
   for (std::uint32_t c = 0; c < kKeyClasses; ++c) {

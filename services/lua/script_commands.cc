@@ -84,7 +84,7 @@ void store_evaluated(Call& call, std::string_view digest, std::string_view text)
 /// Stores the text of an EVAL, or counts its use. The call may escape.
 void remember_evaluated(Call& call, std::string_view digest) {
   if (!call.command().has(kAnyKey) || !call.command().has(kWrites)) return;
-  if (use_script(call, digest) != nullptr || call.executor().guess().has_escaped()) return;
+  if (use_script(call, digest) != nullptr || call.executor().has_escaped()) return;
   store_evaluated(call, digest, call[1]);
   use_script(call, digest);  // The next call can then run on a guess.
 }
@@ -97,7 +97,7 @@ void eval(Call& call) {
   const lua::Digest digest = script->digest;
   const bool defers = defers_bookkeeping(call);
   if (!defers) remember_evaluated(call, digest.text());
-  if (call.executor().guess().has_escaped()) return;
+  if (call.executor().has_escaped()) return;
   run_script(call, *script, invocation);
   if (defers && call.outcome() != Call::Outcome::kAtBorder) remember_evaluated(call, digest.text());
 }

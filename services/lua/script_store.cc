@@ -66,7 +66,7 @@ const std::array<ClassTag, kKeyClasses>& lowest_tags() {
 std::vector<std::uint32_t> tags_with_scripts(Keyspace& keys) {
   std::vector<std::uint32_t> tags;
   for (const auto [tag, key_class] : lowest_tags()) {
-    if (keys.classes().test(key_class) &&
+    if (keys.classes().test(key_class) && !keys.load_bounds().missing()[key_class] &&
         keys.table().directory().count({key_class, key_class}, mask_of_space(kInternalSpace)) !=
             0 &&
         keys.type_of(internal_key(tagged_name(tag, "scripts"))) == KvType::kHash) {
@@ -202,6 +202,26 @@ void move_scripts(Keyspace& keys, std::uint32_t from, std::uint32_t to) {
 bool ScriptStore::may_be_scattered() const {
   return keys_.table().placement().is_partitioned &&
          keys_.feature_level() >= consensus::kGrowthLevel;
+}
+
+bool ScriptStore::has_scripts_in(const KvTable& table, std::uint32_t key_class) {
+  if (table.directory().count({key_class, key_class}, mask_of_space(kInternalSpace)) == 0) {
+    return false;
+  }
+  const std::uint32_t tag = std::ranges::find(lowest_tags(), key_class, &ClassTag::key_class)->tag;
+  const StoredKey key(kInternalSpace, tagged_name(tag, "scripts"));
+  const std::uint64_t hash = table.place_hash(key.bytes());
+  return class_of(hash) == key_class &&
+         table.find_even_expired(table.locate(hash), key.bytes()) != nullptr;
+}
+
+void ScriptStore::require_classes(LoadBounds& bounds) {
+  for (const std::string_view name : {"scripts", "script-uses", "budgets"}) {
+    bounds.require(keys_.class_of_key(internal_key(first_held_name(keys_, name))));
+  }
+  for (std::uint32_t c = 0; c < kKeyClasses && may_be_scattered(); ++c) {
+    if (keys_.classes()[c] && !bounds.is_plain(c)) bounds.require(c);
+  }
 }
 
 /// Returns null if the script is not stored.

@@ -24,6 +24,11 @@ class ScriptStore {
 
   explicit ScriptStore(Keyspace& keys) : keys_(keys) {}
 
+  /// Whether any scripts lie in the class. Nobody may be changing it.
+  static bool has_scripts_in(const KvTable& table, std::uint32_t key_class);
+  /// Requires all that the methods other than clear() and set_budgets() may touch.
+  void require_classes(LoadBounds& bounds);
+
   bool has(std::string_view digest);
   /// The text is valid until any key is written.
   std::optional<std::string_view> find(std::string_view digest);

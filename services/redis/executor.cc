@@ -8,6 +8,7 @@
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/work_meter.h"
 #include "services/redis/notifications/key_events.h"
+#include "services/redis/partial_state.h"
 #include "services/redis/routing.h"
 #include "services/redis/version.h"
 #include "statemachine/border_refusal.h"
@@ -64,7 +65,9 @@ void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
   const std::uint8_t flags = head.flags;
   Output reply({reinterpret_cast<char*>(room.data()), room.size()}, (flags & kResp3) != 0);
   Call call(*this, parsed.command(), parsed.arguments(), reply, (flags & kMayBlock) != 0);
-  if (parsed.bytes() <= kKeyBytesMax || accepts_keys(call)) run(call, growth);
+  if (parsed.bytes() <= kKeyBytesMax || accepts_keys(call)) {
+    keys_.load_bounds().is_limited() ? run_on_partial_state(call, growth) : run(call, growth);
+  }
   owner_.journal = nullptr;
   if (probe == nullptr && !guess_.has_escaped()) combinations_.end();
   if (call.outcome() == Call::Outcome::kAtBorder) [[unlikely]] {
@@ -143,6 +146,15 @@ void Executor::run(Call& call, std::uint32_t growth) {
   if (garbage_weight(table_) != 0) reclaim_what_was_added();
 }
 
+[[gnu::noinline]] void Executor::run_on_partial_state(Call& call, std::uint32_t growth) {
+  if (!can_run_on_partial_state(*outer_)) return run(call, growth);
+  LoadBounds& bounds = keys_.load_bounds();
+  bounds.begin(owner_.weight);
+  require_own_classes(*outer_, keys_, bounds);
+  if (!bounds.has_stopped()) run(call, growth);
+  bounds.end();
+}
+
 inline void Executor::call_function(Call& call) {
   call.command().execute != nullptr ? call.command().execute(call) : native_.run(call);
   keys_.commit();
@@ -174,8 +186,8 @@ void Executor::reclaim_what_was_added() {
   const std::int64_t added = owner_.occupied() - occupied_before_;
   if (added <= 0) return;
   const bool is_alone = weight_max_ != KvTable::kNoLimit;
-  owner_.discarded -=
-      reclaim_garbage(table_, owner_, is_alone ? ~ClassSet() : keys_.classes(), added);
+  const ClassSet own = keys_.classes() & ~keys_.load_bounds().missing();
+  owner_.discarded -= reclaim_garbage(table_, owner_, is_alone ? ~ClassSet() : own, added);
 }
 
 Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arguments,
@@ -189,6 +201,14 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
     if (!keys_.is_too_long(key) && !keys_.may_access(key)) outside = key.name;
   });
   Call call(*this, command, arguments, reply, false);
+  if (LoadBounds& bounds = keys_.load_bounds(); bounds.is_active()) [[unlikely]] {
+    command.may_touch_any_key(arguments) ? static_cast<void>(bounds.stop())
+                                         : require_keys(command, arguments, keys_, bounds);
+    if (bounds.has_stopped()) {
+      call.error("LOADING The command is executed again when its keys are loaded");
+      return call.outcome();
+    }
+  }
   if (command.has(kAnyKey) && owns_partition_ && refuses_search(call)) return call.outcome();
   if (outside || (command.has(kAnyKey) && !owns_partition_)) {
     if (guess_.escape() || !outside || !refuse_at_border(call, describe_key(*outside))) {
@@ -238,7 +258,10 @@ bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
   if (bytes > kUnboundedGrowth) return false;
   const std::int64_t wanted = owner_.weight + message_bytes_ + savepoint_.retained_weight() +
                               static_cast<std::int64_t>(bytes);
-  if (wanted > declared_weight_max_ || guess_.escape_above(wanted)) return false;
+  if (wanted > declared_weight_max_ || guess_.escape_above(wanted) ||
+      keys_.load_bounds().stop_above(wanted)) {
+    return false;
+  }
   if (weight_max_ == KvTable::kNoLimit ||
       may_grow_to(
           owner_, wanted,

@@ -53,6 +53,8 @@ class Executor {
   /// of this group, it gets the error that ends the script. Otherwise this returns false.
   bool refuse_at_border(Call& call, std::string_view wanted, std::string_view remedy = kTagRemedy);
   ScriptGuess& guess() { return guess_; }
+  /// Whether the command has met the bounds of a guess or of a load, and has to end at once.
+  bool has_escaped() { return guess_.has_escaped() || keys_.load_bounds().has_stopped(); }
   /// The shared copies may be changed only while no other owner executes anything. That is not
   /// certain for a script without a guess or a limit, such as a read in the mode `graph`.
   lua::ScriptCopies& script_copies() {
@@ -89,6 +91,7 @@ class Executor {
 
  private:
   bool begin(const ParsedBody& parsed, const KeyClasses& held);
+  void run_on_partial_state(Call& call, std::uint32_t growth);
   bool refuses_search(Call& call);
   bool accepts_keys(Call& call);
   bool accepts_long_keys(Call& call);

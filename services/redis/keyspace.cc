@@ -43,9 +43,11 @@ bool Keyspace::is_too_long(const Key& key) const {
 
 bool Keyspace::may_access(const Key& key) const {
   if (is_too_long(key)) return false;
-  if (classes_.all()) return true;
-  const StoredKey stored(space_for(key, database_), key.name);
-  return classes_.test(class_of(table_.place_hash(stored.bytes())));
+  return classes_.all() || classes_.test(class_of_key(key));
+}
+
+std::uint32_t Keyspace::class_of_key(const Key& key) const {
+  return class_of(table_.place_hash(StoredKey(space_for(key, database_), key.name).bytes()));
 }
 
 std::uint64_t Keyspace::now() const { return std::max(table_.clocks()[home_].now, sender_time_); }
@@ -64,6 +66,7 @@ Keyspace::Located::Located(const Keyspace& keys, const Key& named)
     hash = keys.table_.place_hash(key.bytes());
   }
   CHECK(key.text().size() <= kKeyBytesMax && keys.classes_.test(class_of(hash)));
+  CHECK(!keys.load_bounds_.missing()[class_of(hash)]);
 }
 
 const KvEntry* Keyspace::entry_of(const Located& located) const {

@@ -14,6 +14,7 @@
 #include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_table.h"
 #include "services/redis/command.h"
+#include "services/redis/load_bounds.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -38,6 +39,8 @@ class Keyspace {
   void select(std::uint8_t database) { database_ = database; }
   bool is_too_long(const Key& key) const;
   bool may_access(const Key& key) const;
+  /// The key must not be too long.
+  std::uint32_t class_of_key(const Key& key) const;
 
   /// The ordered clock, or the sender's time if that is later. Expiry times are on this clock.
   std::uint64_t now() const;
@@ -75,6 +78,8 @@ class Keyspace {
   KvTable::Owner& owner() { return owner_; }
   const ClassSet& classes() const { return classes_; }
   std::uint32_t home_class() const { return home_; }
+  /// They say which of classes() the command must not touch yet.
+  LoadBounds& load_bounds() { return load_bounds_; }
 
  private:
   struct Located {
@@ -109,6 +114,7 @@ class Keyspace {
   std::uint8_t database_ = 0;
   std::uint64_t sender_time_ = 0;
   Expected expected_;
+  LoadBounds load_bounds_;
   std::vector<std::unique_ptr<Collection>> collections_;  // The first `open_count_` are open.
   std::size_t open_count_ = 0;
   /// By key hash, those that are open beyond the first few. It is never iterated.

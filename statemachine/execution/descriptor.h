@@ -83,6 +83,9 @@ struct SharedCommand {
   /// It has a guess, and can do without the first class that the replica holds.
   bool guess_avoids_first_class = false;
   std::uint64_t guess_kind = 0;
+  /// During a load: the service whose parts of it run on a partial state (load_support.h), or 0.
+  /// No memory is set aside for those parts.
+  std::uint8_t partial_service = 0;
   std::uint32_t first_part = 0;
   std::uint32_t parts = 0;
 
@@ -157,8 +160,9 @@ struct alignas(64) Descriptor {
   std::vector<IndexEntry> own_entries;  // unless `entries` are the client's
   std::vector<std::unique_ptr<std::byte[]>> long_bodies;
   GuessCounts guesses;
-  AtomicCommand wait_cause{};     // the command to blame if the descriptor becomes exclusive
-  std::uint64_t outputs_end = 0;  // It follows the last earlier position that may have outputs.
+  AtomicCommand wait_cause{};       // the command to blame if the descriptor becomes exclusive
+  std::uint64_t outputs_end = 0;    // It follows the last earlier position that may have outputs.
+  bool has_partial_writes = false;  // `growth` lacks theirs; see SharedCommand::partial_service.
   bool is_ordered = false;
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value
@@ -208,7 +212,7 @@ struct alignas(64) Descriptor {
     wait_cause = {};
     own_entries.clear();
     long_bodies.clear();
-    ends_value = ends_query = is_uncharged = false;
+    ends_value = ends_query = is_uncharged = has_partial_writes = false;
     seals = nullptr;
   }
 };

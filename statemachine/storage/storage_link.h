@@ -26,6 +26,7 @@ struct RootToLoad {
   struct Unit {
     bool is_stored = false;  // Otherwise it was never written, and nothing is loaded.
     std::optional<ClassSummary> summary;
+    bool goes_first = false;  // The engine sets it; see LoadSupport::list_first_classes().
   };
   std::vector<std::byte> directory;
   std::vector<Unit> units;
@@ -124,6 +125,8 @@ class StorageLink {
   /// The sequencer sets it when a restart would have to set much memory aside for the commands
   /// since the last cut. The checkpointer clears it. It orders no other data.
   std::atomic<bool> wants_cut{false};
+  /// The same, if that memory is about to exceed what is free. Such a cut cannot wait.
+  std::atomic<bool> needs_cut{false};
   /// Nonzero while any image may protect segments.
   std::atomic<std::uint32_t> images_begun{0};
   std::vector<ImageCopy> images;     // by unit

@@ -34,7 +34,7 @@ class LostSourceTest : public testing::TestWithParam<LostSourceCase> {
   static constexpr std::uint32_t kWriter = 0;
   static constexpr std::uint32_t kReader = 1;
 
-  void SetUp() override {
+  void fall_behind() {
     start();
     put("key", "old");
     if (GetParam().has_own_checkpoint) fill(50);
@@ -44,7 +44,9 @@ class LostSourceTest : public testing::TestWithParam<LostSourceCase> {
     fill(500);
     put("key", "new");
     source_hash_ = bed_->state_hash(kSource);
-
+  }
+  void SetUp() override {
+    ASSERT_NO_FATAL_FAILURE(fall_behind());
     bed_->start_node(kReceiver);
     ASSERT_TRUE(bed_->run_until([&] { return count("state_receiver", "fetched") == 1; }, kSecond));
     bed_->platter(kSource)->quality = {.latency_min = 20 * kMillisecond,
@@ -63,6 +65,7 @@ class LostSourceTest : public testing::TestWithParam<LostSourceCase> {
 
   std::optional<Testbed> bed_;
   std::uint64_t source_hash_ = 0;
+  std::uint64_t transfer_bytes_per_ms_ = recovery::TransferOptions{}.bytes_per_ms;
 
  private:
   void start() {
@@ -70,6 +73,7 @@ class LostSourceTest : public testing::TestWithParam<LostSourceCase> {
     options.recovery.mode = GetParam().recovery_mode;
     options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 256U << 10U;
     options.recovery.transfer.far_behind_bytes = 1U << 20U;
+    options.recovery.transfer.bytes_per_ms = transfer_bytes_per_ms_;
     bed_.emplace(options);
     for (const std::uint32_t index : {kWriter, kReader}) {
       bed_->replace_client(index, [&](const auto& client, const auto& ring, auto& transport) {
@@ -127,6 +131,51 @@ TEST_P(LostSourceTest, StaleReadsWaitUntilTheLogsAreReplayed) {
   }
   ASSERT_TRUE(bed_->run_until([&] { return bed_->holds_state(kReceiver); }, 10 * kSecond));
   EXPECT_EQ(read_stale("key"), "new");
+}
+
+class SlowSourceTest : public LostSourceTest {
+ protected:
+  void SetUp() override {
+    transfer_bytes_per_ms_ = 500;
+    ASSERT_NO_FATAL_FAILURE(fall_behind());
+  }
+};
+INSTANTIATE_TEST_SUITE_P(All, SlowSourceTest,
+                         testing::Values(LostSourceCase{"own_checkpoint", "ranges", true, false}),
+                         [](const auto& each) { return std::string(each.param.name); });
+
+TEST_P(SlowSourceTest, TransferGoesOnAfterTenSilencesOfTwoSeconds) {
+  bed_->start_node(kReceiver);
+  ASSERT_TRUE(bed_->run_until([&] { return count("state_receiver", "fetched") == 1; }, kSecond));
+  for (int silence = 0; silence < 10; ++silence) {
+    bed_->run_for(600 * kMillisecond);
+    ASSERT_FALSE(bed_->holds_state(kReceiver));
+    bed_->cut(kSource, kReceiver);
+    bed_->cut(kReceiver, kSource);
+    bed_->run_for(2 * kSecond);
+    bed_->mend_cuts();
+  }
+  ASSERT_TRUE(bed_->run_until([&] { return bed_->holds_state(kReceiver); }, 20 * kSecond));
+  EXPECT_EQ(count("state_receiver", "changed_midway"), 10U);
+  EXPECT_EQ(count("state_receiver", "fetched"), 1U);
+  EXPECT_EQ(bed_->counter(kSource, "state_source", "copies"), 1U);
+  EXPECT_EQ(bed_->fallbacks(kReceiver), 0U);
+  EXPECT_EQ(bed_->state_hash(kReceiver), source_hash_);
+}
+
+TEST_P(SlowSourceTest, ReplicaThatMissesItsPeerAtTheStartAsksAgainWhileItsBacklogIsLarge) {
+  for (std::uint32_t acceptor = 0; acceptor < Testbed::kFirstReplica; ++acceptor) {
+    bed_->platter(acceptor)->quality = {.latency_min = 100 * kMillisecond,
+                                        .latency_max = 100 * kMillisecond};
+  }
+  bed_->cut(kSource, kReceiver);
+  bed_->start_node(kReceiver);
+  bed_->run_for(250 * kMillisecond);
+  bed_->mend_cuts();
+  ASSERT_TRUE(
+      bed_->run_until([&] { return count("state_receiver", "installed") == 1; }, 20 * kSecond));
+  ASSERT_TRUE(bed_->run_until([&] { return bed_->holds_state(kReceiver); }, 20 * kSecond));
+  EXPECT_EQ(bed_->state_hash(kReceiver), source_hash_);
 }
 
 }  // namespace

@@ -26,6 +26,9 @@ class KvWatches {
 
   /// Registers a key in the watch table of its class.
   void watch(std::uint64_t hash);
+  bool has_any(std::uint32_t key_class) const {
+    return watched_[key_class] || tables_[key_class] != nullptr;
+  }
   /// Returns null if the key is not registered.
   const KvWatch* find(std::uint64_t hash) const;
   /// After a change of the tag rules, this makes `kept` the only registrations, and ends all shared

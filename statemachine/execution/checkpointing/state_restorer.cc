@@ -12,15 +12,6 @@ using consensus::Instance;
 
 namespace {
 
-std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service) {
-  std::uint64_t weight = 0;
-  for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
-    const std::optional<ClassSummary>& summary = link.root.units[unit].summary;
-    if (summary && service_of(link.units.name(unit)) == service) weight += summary->weight;
-  }
-  return weight;
-}
-
 /// Services reserve some headroom above their limit, so that a full state always fits. Writes may
 /// fill both groups just before a merge, so they also have room for two such states. That room is
 /// not for a replica with less memory than the state's limit, whose setting has to be corrected.
@@ -67,12 +58,12 @@ void StateRestorer::begin_load(const Status& prepared) {
                     std::memory_order_release);
   waiting_.reset();
   if (prepared) waiting_.emplace(context_, executor_, progress_);
-  sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr, budget_at_root());
+  sequencer_.begin_loading(waiting_ ? &*waiting_ : nullptr);
 }
 
 void StateRestorer::give_up() {
   drops_deliveries_ = true;
-  sequencer_.begin_loading(nullptr, {});
+  sequencer_.begin_loading(nullptr);
   waiting_.reset();
 }
 
@@ -156,18 +147,6 @@ Status StateRestorer::check_fit() const {
                  " and start it again"};
   }
   return {};
-}
-
-MemoryBudget StateRestorer::budget_at_root() const {
-  MemoryBudget budget;
-  for (std::size_t id = 1; id < context_.services.size(); ++id) {
-    const auto service = static_cast<std::uint8_t>(id);
-    if (link_.units.storage(service) == nullptr) continue;
-    const OwnedService& owned = *context_.services[id]->owned();
-    const std::uint64_t room = owned.room();
-    budget.set_room(service, owned, room - std::min(room, weight_at_root(link_, service)));
-  }
-  return budget;
 }
 
 std::uint32_t StateRestorer::advance() {

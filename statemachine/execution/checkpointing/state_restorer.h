@@ -42,7 +42,6 @@ class StateRestorer {
   Status keep_current_units();
   Status replace_state();
   Status check_fit() const;
-  MemoryBudget budget_at_root() const;
 
   ExecutionContext& context_;
   StorageLink& link_;

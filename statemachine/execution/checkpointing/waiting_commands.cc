@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/outputs/output_receiver.h"
 #include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine {
@@ -11,6 +12,8 @@ namespace {
 
 /// More than a turn takes from the order, so that the FIFOs of loaded units become empty.
 constexpr std::uint32_t kCommandsPerPoll = 1'024;
+/// A script that finds too little room waits for the whole load, so it gets all that there is.
+constexpr std::uint64_t kRoomWorthRenewing = 16U << 20U;
 /// Keeps the positions of these descriptors apart from those in the ring.
 constexpr std::uint64_t kPositionBit = std::uint64_t{1} << 63U;
 
@@ -19,6 +22,23 @@ constexpr std::uint64_t kPositionBit = std::uint64_t{1} << 63U;
 bool is_urgent(const CommandHeader& header, const Descriptor& batch) {
   constexpr std::size_t kSmallBatchCommands = 4;
   return is_read(header) || batch.entries.size() <= kSmallBatchCommands;
+}
+
+const LoadSupport* load_support_of(const UnitTable& units, std::uint8_t service) {
+  return units.storage(service) != nullptr ? units.storage(service)->load_support() : nullptr;
+}
+
+void mark_first_units(StorageLink& link) {
+  for (std::size_t id = 1; id < link.services.size(); ++id) {
+    const auto service = static_cast<std::uint8_t>(id);
+    std::vector<std::uint32_t> classes;
+    if (const LoadSupport* const support = load_support_of(link.units, service)) {
+      support->list_first_classes(classes);
+    }
+    for (const std::uint32_t each : classes) {
+      link.root.units[link.units.unit_of(class_id(service, each))].goes_first = true;
+    }
+  }
 }
 
 }  // namespace
@@ -37,9 +57,31 @@ WaitingCommands::WaitingCommands(ExecutionContext& context, Executor& executor,
   taken_ = (context.storage.loads_announced.load(std::memory_order_relaxed) +
             context.storage.loads_begun.load(std::memory_order_relaxed) + context.state.merges)
            << 40U;
+  mark_first_units(context.storage);
 }
 
-bool WaitingCommands::is_ready() { return units_[kSystemUnit].is_loaded && executor_.is_ready(); }
+bool WaitingCommands::is_ready() {
+  return units_[kSystemUnit].is_loaded && !open_ && executor_.is_ready();
+}
+
+bool WaitingCommands::charge(const Growth& growth) {
+  if (budget_.current().charge(growth)) return true;
+  renew_budget();
+  return budget_.current().charge(growth);
+}
+
+/// Commands that run early change classes whose weights cannot be read yet.
+void WaitingCommands::renew_budget() {
+  if (!std::exchange(is_budget_outdated_, false) || context_.storage.root.uses_dependency_log) {
+    return;
+  }
+  const MemoryBudget before = budget_.current();
+  budget_.renew([this](std::uint32_t unit) { return units_[unit].is_loaded; });
+  const auto fits = [this](const Batch& each) {
+    return budget_.current().charge(each.descriptor.growth);
+  };
+  if (!std::ranges::all_of(batches_, fits)) budget_.current() = before;
+}
 
 void WaitingCommands::take(Descriptor& descriptor) {
   Batch& batch = batches_.emplace_back();
@@ -52,39 +94,109 @@ void WaitingCommands::take(Descriptor& descriptor) {
   const bool is_old =
       own.is_ordered &&
       raw(own.recipient.instance) < context_.storage.old_below.load(std::memory_order_relaxed);
-  static const ClassFilter kEverything = ClassFilter::everything();
   batch.is_new = own.is_ordered && !is_old;
-  std::uint32_t commands = 0;
-  DescriptorReader reader(own);
-  for (Task task; reader.next(kEverything, task);) {
+  batch.waiting = 1;  // while it is open
+  open_ = {.batch = &batch, .reader = DescriptorReader(own), .task = {}, .is_old = is_old};
+  take_open_batch();
+}
+
+void WaitingCommands::take_open_batch() {
+  static const ClassFilter kEverything = ClassFilter::everything();
+  OpenBatch& open = *open_;
+  Batch& batch = *open.batch;
+  const Descriptor& own = batch.descriptor;
+  const Task& task = open.task;
+  while (std::exchange(open.is_waiting, false) || open.reader.next(kEverything, open.task)) {
     const CommandHeader* const header = task.shared != nullptr ? task.shared->header : task.header;
     // A client that still waits for an old read asks for it again.
-    if (header != nullptr && is_read(*header) && (is_old || !own.replying)) continue;
-    const bool is_awaited = own.replying && !is_old;
-    task.shared != nullptr ? take_shared(batch, task, is_awaited)
-                           : take_single(batch, task, is_awaited);
-    ++commands;
+    if (header != nullptr && is_read(*header) && (open.is_old || !own.replying)) continue;
+    const bool is_awaited = own.replying && !open.is_old;
+    if (own.exclusive) {
+      executor_.add(task);
+    } else if (task.shared == nullptr) {
+      take_single(batch, task, is_awaited);
+    } else if (task.shared->partial_service == 0) {
+      take_shared(batch, task, is_awaited);
+    } else if (!take_partial(open)) {
+      open.is_waiting = true;
+      return;
+    }
+    ++open.commands;
   }
   executor_.flush();
+  --batch.waiting;
   if (batch.is_new) {
-    executor_.counters()[WorkerCounter::kRunWhileLoading].add(commands - batch.waiting);
+    executor_.counters()[WorkerCounter::kRunWhileLoading].add(open.commands - batch.waiting);
   }
+  open_.reset();
   if (own.growth.has_outputs) take_deliveries(batch);
-  if (batch.waiting == 0) batches_.erase(batch.place);
+  if (batch.waiting == 0) end_batch(batch);
+}
+
+/// Returns false if the open batch has to wait for units, or for the whole load.
+bool WaitingCommands::take_partial(OpenBatch& open) {
+  const SharedCommand& command = *open.task.shared;
+  const std::uint8_t service = command.partial_service;
+  const auto is_free = [this](std::uint32_t unit) { return units_[unit].is_free(); };
+  executor_.flush();
+  find_units(command);
+  open.awaited = touched_;
+  open.awaited.push_back(table_.unit_of(command.home));
+  std::erase_if(open.awaited, is_free);
+  if (open.awaited.empty()) {
+    if (budget_.current().room_of(service) < kRoomWorthRenewing) renew_budget();
+    const std::uint64_t room = budget_.current().room_of(service);
+    if (partial_.execute(command, is_free, room)) {
+      // Its messages take their memory only when the batch is delivered.
+      const Growth growth{service_bit(service), room - partial_.state().room};
+      open.batch->descriptor.growth.bytes += growth.bytes;
+      CHECK(growth.bytes == 0 || budget_.current().charge(growth));
+      return true;
+    }
+    for (const std::uint32_t key_class : partial_.state().awaited) {
+      open.awaited.push_back(table_.unit_of(class_id(service, key_class)));
+    }
+  }
+  for (const std::uint32_t unit : open.awaited) {
+    request(unit);
+    request(unit, true);
+  }
+  for (std::uint32_t unit = 0; open.awaited.empty() && unit < units_.size(); ++unit) request(unit);
+  return false;
+}
+
+bool WaitingCommands::can_resume(const OpenBatch& open) const {
+  if (open.awaited.empty()) return units_missing_ == 0 && commands_ == 0;
+  return std::ranges::all_of(open.awaited,
+                             [this](std::uint32_t unit) { return units_[unit].is_free(); });
 }
 
 void WaitingCommands::take_deliveries(Batch& batch) {
   for (const std::uint8_t service : context_.services_with_outputs) {
-    Unit& unit = units_[table_.unit_of(context_.receiving_class(service))];
-    if (unit.is_free() && batch.waiting == batch.deliveries) {
-      outputs_.deliver(batch.descriptor, service, ServiceCaller::Mode::kLoading);
-      continue;
-    }
+    const std::uint32_t number = table_.unit_of(context_.receiving_class(service));
+    Unit& unit = units_[number];
+    if (unit.is_free() && pass_delivery(number, batch)) continue;
     unit.fifo.push_back({&batch, {}, nullptr, true});
     ++batch.deliveries;
     ++batch.waiting;
     ++commands_;
   }
+}
+
+/// The receiving unit is at the end of the batch. Returns false if it has to wait for the batch's
+/// other commands, which it need not if nobody listens to their outputs.
+bool WaitingCommands::pass_delivery(std::uint32_t unit, Batch& batch) {
+  using Mode = ServiceCaller::Mode;
+  const std::uint8_t service = service_of(table_.name(unit));
+  if (batch.waiting == batch.deliveries) {
+    const Mode mode = batch.descriptor.exclusive ? Mode::kExclusive : Mode::kLoading;
+    outputs_.deliver(batch.descriptor, service, mode);
+    return true;
+  }
+  if (!context_.services[service]->owned()->output_receiver()->wants_outputs()) return true;
+  if (!units_[unit].is_awaited) return false;
+  for (const std::uint32_t other : std::exchange(batch.units, {})) request(other);
+  return false;
 }
 
 void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaited) {
@@ -94,6 +206,7 @@ void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaite
   if (DEFECT(kWaitingCommandOvertaken) && unit.is_loaded) return executor_.add(task);
   if (unit.has_image && unit.examined == unit.fifo.size()) runnable_.push_back(number);
   unit.fifo.push_back({&batch, task, nullptr});
+  if (batch.descriptor.growth.has_outputs) batch.units.push_back(number);
   ++batch.waiting;
   ++commands_;
   if (!is_awaited) return;
@@ -101,7 +214,8 @@ void WaitingCommands::take_single(Batch& batch, const Task& task, bool is_awaite
   if (task.header != nullptr && is_urgent(*task.header, batch.descriptor)) request(number, true);
 }
 
-/// Returns whether the command can be executed for each class alone.
+/// Returns whether the command can be executed for each class alone. It leaves out the parts that
+/// run on a partial state.
 bool WaitingCommands::find_units(const SharedCommand& command) {
   Router& router = executor_.caller().router();
   touched_.clear();
@@ -109,6 +223,10 @@ bool WaitingCommands::find_units(const SharedCommand& command) {
   const AtomicCommand whole{command.service, command.command.body};
   const auto parts = router.parts_of(whole).value_or(std::span<const AtomicCommand>());
   for (const AtomicCommand& part : parts) {
+    if (part.service == command.partial_service &&
+        load_support_of(table_, part.service)->can_run_on_partial_state(part.body)) {
+      continue;
+    }
     const Route route = router.route(part);
     const KeyClasses held = context_.ownership.held(part.service);
     classes.clear();
@@ -157,6 +275,7 @@ void WaitingCommands::take_shared(Batch& batch, const Task& task, bool is_awaite
     }
     if (unit.is_free() || unit.has_image) runnable_.push_back(touched_[i]);
     unit.fifo.push_back(waiter);
+    if (batch.descriptor.growth.has_outputs) batch.units.push_back(touched_[i]);
     ++joint.units_left;
   }
   ++batch.waiting;
@@ -179,6 +298,9 @@ void WaitingCommands::request(std::uint32_t unit, bool repeats) {
     const auto [number, before] = needed.back();
     needed.pop_back();
     Unit& next = units_[number];
+    if (!next.is_free() && !std::exchange(next.is_awaited, true) && next.is_loaded) {
+      runnable_.push_back(number);  // It may be at a delivery.
+    }
     // Half of the ring stays free for first requests, which must not be lost.
     if (!next.is_loaded &&
         (repeats ? requests.size() < table_.count() : !std::exchange(next.is_requested, true))) {
@@ -217,6 +339,15 @@ std::uint32_t WaitingCommands::poll() {
       runnable_.push_back(unit);
     }
   }
+  if (open_ && can_resume(*open_) && executor_.is_ready()) {
+    Descriptor& own = open_->batch->descriptor;
+    // With all of the state in place, the services can check their own limits.
+    own.exclusive = own.is_uncharged = open_->awaited.empty();
+    executor_.select(
+        own, own.exclusive ? ServiceCaller::Mode::kExclusive : ServiceCaller::Mode::kLoading);
+    take_open_batch();
+    budget -= std::min(budget, 1U);
+  }
   executor_.send();
   return kCommandsPerPoll - budget + static_cast<std::uint32_t>(events.size());
 }
@@ -253,13 +384,11 @@ void WaitingCommands::run(std::uint32_t number, std::uint32_t& budget) {
     Joint* const joint = waiter.joint.get();
     if (waiter.is_delivery) {
       Batch& batch = *waiter.batch;
-      if (batch.waiting != batch.deliveries) return;  // end_wait() makes the unit runnable again.
+      if (!pass_delivery(number, batch)) return;  // end_wait() makes the unit runnable again.
       ++unit.first;
-      outputs_.deliver(batch.descriptor, service_of(table_.name(number)),
-                       ServiceCaller::Mode::kLoading);
       --batch.deliveries;
       --commands_;
-      if (--batch.waiting == 0) batches_.erase(batch.place);
+      if (--batch.waiting == 0) end_batch(batch);
     } else if (joint == nullptr) {
       ++unit.first;
       if (waiter.batch != nullptr) execute(*waiter.batch, waiter.task);
@@ -286,17 +415,21 @@ bool WaitingCommands::run_early(std::uint32_t number, std::uint32_t& budget) {
   Unit& unit = units_[number];
   const std::uint8_t service = service_of(table_.name(number));
   if (table_.storage(service) == nullptr) return true;
+  const LoadSupport* const support = load_support_of(table_, service);
   std::atomic<bool>& latch = progress_.latches[number];
   if (latch.exchange(true, std::memory_order_acquire)) return false;
   for (; unit.examined < unit.fifo.size() && budget != 0 && executor_.is_ready(); --budget) {
     Waiter& waiter = unit.fifo[unit.examined++];
     const Task& task = waiter.task;
-    if (waiter.joint != nullptr || waiter.is_delivery ||
-        (task.header != nullptr && task.header->service != service)) {
+    if (waiter.joint != nullptr && support != nullptr && task.shared->service == service &&
+        support->is_tick(task.shared->command.body)) {
+      progress_.dependencies.add_tick(number);
+    } else if (waiter.joint != nullptr || waiter.is_delivery ||
+               (task.header != nullptr && task.header->service != service)) {
       progress_.dependencies.add_all_keys(number);
     } else if (task.header != nullptr && task.verdict != Verdict::kRepeat) {
-      bool is_independent =
-          progress_.dependencies.admit(*context_.services[service], number, task.command().body);
+      bool is_independent = progress_.dependencies.admit(*context_.services[service], table_,
+                                                         number, task.command().body);
       if (DEFECT(kDependencyIgnored)) is_independent = true;
       if (!is_independent) continue;
       executor_.counters()[WorkerCounter::kRunBeforeTail].add();
@@ -348,12 +481,17 @@ void WaitingCommands::execute(Batch& batch, const Task& task) {
   end_wait(batch);
 }
 
+void WaitingCommands::end_batch(Batch& batch) {
+  batches_.erase(batch.place);
+  is_budget_outdated_ = true;
+}
+
 void WaitingCommands::end_wait(Batch& batch) {
   --commands_;
   if (batch.is_new && units_missing_ != 0)
     executor_.counters()[WorkerCounter::kRunWhileLoading].add();
   if (--batch.waiting == 0) {
-    batches_.erase(batch.place);
+    end_batch(batch);
   } else if (batch.waiting == batch.deliveries) {
     for (const std::uint8_t service : context_.services_with_outputs) {
       const std::uint32_t unit = table_.unit_of(context_.receiving_class(service));

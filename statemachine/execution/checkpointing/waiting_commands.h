@@ -1,14 +1,20 @@
 // Executes the order while units are still being loaded. A command runs at once if its units are
 // loaded and nothing waits for them. Otherwise it waits in one FIFO for each of them, and asks the
 // loader for those units. The other workers only load meanwhile. The sequencer's core owns it.
+//
+// A script shows only by running which units it needs. So nothing that follows it is taken until it
+// has run, and each time that it meets a missing unit it is undone and waits for that one.
 #pragma once
 
 #include <cstdint>
 #include <deque>
 #include <list>
 #include <memory>
+#include <optional>
 #include <vector>
 
+#include "statemachine/execution/checkpointing/load_budget.h"
+#include "statemachine/execution/checkpointing/partial_execution.h"
 #include "statemachine/execution/checkpointing/unit_builder.h"
 #include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/worker/executor.h"
@@ -23,6 +29,9 @@ class WaitingCommands {
   /// Whether take() may be called. Commands are sequenced only after the answers of long commands
   /// are loaded, because those have no order among each other.
   bool is_ready();
+  /// Returns false, with nothing charged, if the growth may not fit beside what waits.
+  bool charge(const Growth& growth);
+  const MemoryBudget& budget() { return budget_.current(); }
   /// Takes the content of a decided descriptor, whose batch must be in memory of its own.
   void take(Descriptor& descriptor);
   /// Executes waiting commands whose units have been loaded. Returns how much it did.
@@ -34,15 +43,26 @@ class WaitingCommands {
 
   std::uint32_t units_missing() const { return units_missing_; }
   std::uint64_t commands() const { return commands_; }
-  bool is_finished() const { return units_missing_ == 0 && commands_ == 0; }
+  bool is_finished() const { return units_missing_ == 0 && commands_ == 0 && !open_; }
 
  private:
   struct Batch {
     Descriptor descriptor;
     std::uint32_t waiting = 0;
-    std::uint32_t deliveries = 0;  // They count as waiting, and run after all its commands.
-    bool is_new = false;           // It was ordered after the load began.
+    std::uint32_t deliveries = 0;      // They count as waiting, and run after all its commands.
+    bool is_new = false;               // It was ordered after the load began.
+    std::vector<std::uint32_t> units;  // that its outputs wait for, until they are requested
     std::list<Batch>::iterator place;
+  };
+  /// The batch whose commands are being taken. It stays open while `task` waits.
+  struct OpenBatch {
+    Batch* batch = nullptr;
+    DescriptorReader reader;
+    Task task;
+    bool is_old = false;
+    std::uint32_t commands = 0;
+    bool is_waiting = false;
+    std::vector<std::uint32_t> awaited = {};  // units; none if it waits for the whole load
   };
   /// A command with several units. Each executes its part alone, or else they all meet.
   struct Joint {
@@ -67,28 +87,39 @@ class WaitingCommands {
     bool is_loaded = false;
     bool has_image = false;
     bool is_requested = false;
+    bool is_awaited = false;  // Somebody waits for its FIFO, even if it is loaded.
     bool is_at_meeting = false;
 
     bool is_free() const { return is_loaded && first == fifo.size(); }
   };
 
+  void take_open_batch();
+  bool take_partial(OpenBatch& open);
+  bool can_resume(const OpenBatch& open) const;
+  void renew_budget();
   void take_single(Batch& batch, const Task& task, bool is_awaited);
   void take_shared(Batch& batch, const Task& task, bool is_awaited);
   void take_deliveries(Batch& batch);
   bool find_units(const SharedCommand& command);
   void request(std::uint32_t unit, bool repeats = false);
+  bool pass_delivery(std::uint32_t unit, Batch& batch);
   void run(std::uint32_t unit, std::uint32_t& budget);
   bool run_early(std::uint32_t unit, std::uint32_t& budget);
   void execute_part(const Waiter& waiter, std::uint32_t first_unit, std::uint32_t last_unit);
   void merge_parts(const Waiter& waiter);
   void execute(Batch& batch, const Task& task);
   void end_wait(Batch& batch);
+  void end_batch(Batch& batch);
 
   ExecutionContext& context_;
   const UnitTable& table_;
   Executor& executor_;
   OutputDelivery outputs_{context_, executor_};
+  PartialExecution partial_{context_, executor_};
+  LoadBudget budget_{context_};
+  bool is_budget_outdated_ = false;
   LoadProgress& progress_;
+  std::optional<OpenBatch> open_;
   std::vector<Unit> units_;
   std::uint32_t units_missing_ = 0;
   std::list<Batch> batches_;

@@ -4,6 +4,7 @@
 #include <bit>
 
 #include "statemachine/batch/timer_flags.h"
+#include "statemachine/execution/checkpointing/load_support.h"
 #include "statemachine/execution/descriptor_reader.h"
 
 namespace annulus::statemachine {
@@ -47,10 +48,24 @@ CommandPlacer::Reach CommandPlacer::reach_of(const AtomicCommand& command) {
     reach.first = std::min(reach.first, first);
     reach.last = std::max(reach.last, class_id(part.service, route.last_class));
     if (route.growth != 0) reach.growth.services |= service_bit(part.service);
-    reach.growth.bytes += route.growth;
+    if (!is_state_partial_ || !runs_on_partial_state(part, reach)) {
+      reach.growth.bytes += route.growth;
+    }
     reach.growth.has_outputs |= route.has_outputs;
   }
   return reach;
+}
+
+bool CommandPlacer::runs_on_partial_state(const AtomicCommand& part, Reach& reach) const {
+  ClassStorage* const storage = context_.storage.units.storage(part.service);
+  const LoadSupport* const support = storage != nullptr ? storage->load_support() : nullptr;
+  if (support == nullptr || context_.executing[part.service] != context_.services[part.service] ||
+      (reach.partial_service != 0 && reach.partial_service != part.service) ||
+      !support->can_run_on_partial_state(part.body)) {
+    return false;
+  }
+  reach.partial_service = part.service;
+  return true;
 }
 
 bool CommandPlacer::place(Descriptor& descriptor, std::uint32_t index, const Command& command) {
@@ -66,7 +81,7 @@ bool CommandPlacer::place_here(Descriptor& descriptor, std::uint32_t index,
   const CommandHeader& header = *command.header;
   const AtomicCommand bare{header.service, command.body};
   Reach reach = reach_of(bare);
-  if (reach.first == reach.last) {
+  if (reach.first == reach.last && (reach.partial_service == 0 || is_read(header))) {
     set_entry(descriptor, index, reach.home, Verdict::kExecute);
   } else if (is_read(header) && header.service != kSystemService && !router_.only_reads(bare)) {
     return false;
@@ -104,6 +119,8 @@ void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, Reach& r
   shared.home = reach.home;
   shared.first = reach.first;
   shared.last = reach.last;
+  shared.partial_service = reach.partial_service;
+  descriptor.has_partial_writes |= reach.partial_service != 0 && !is_read(*shared.header);
   shared.collector = context_.ownership.owner_of(reach.home);
   for (std::size_t i = 0; i < reach.parts.size(); ++i) {
     if (guess(i, shared, reach) || context_.options.workers == 1) continue;

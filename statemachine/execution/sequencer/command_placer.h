@@ -20,6 +20,8 @@ class CommandPlacer {
   Router& router() { return router_; }
   /// Says whether the following commands may be placed by OwnedService::guess_route().
   void allow_guesses(bool allowed) { may_guess_ = allowed; }
+  /// Says whether the following commands may run on a partial state (load_support.h).
+  void allow_partial_state(bool allowed) { is_state_partial_ = allowed; }
   /// Says whether the following commands are skipped if they need only other groups of replicas.
   void skip_other_groups(bool skips) { skips_other_groups_ = skips; }
   bool skips_other_groups() const { return skips_other_groups_; }
@@ -60,6 +62,7 @@ class CommandPlacer {
     ClassId last = kSystemClass;
     std::span<const AtomicCommand> parts;
     Growth growth;
+    std::uint8_t partial_service = 0;  // as in SharedCommand
   };
 
   consensus::PartitionMask partitions_of(const Command& command) const {
@@ -69,6 +72,7 @@ class CommandPlacer {
   bool place_here(Descriptor& descriptor, std::uint32_t index, const Command& command);
   void skip_declared(Descriptor& descriptor) const;
   Reach reach_of(const AtomicCommand& command);
+  bool runs_on_partial_state(const AtomicCommand& part, Reach& reach) const;
   void share(Descriptor& descriptor, SharedCommand shared, Reach& reach);
   bool guess(std::size_t part, SharedCommand& shared, Reach& reach);
   void count_guess(Descriptor& descriptor, SharedCommand& shared);
@@ -79,6 +83,7 @@ class CommandPlacer {
   WorkerCounters& counters_;
   Router router_;
   bool may_guess_ = false;
+  bool is_state_partial_ = false;
   bool skips_other_groups_ = false;
   std::vector<Route> routes_;  // of the last Reach's parts
   std::vector<std::uint32_t> classes_;

@@ -8,12 +8,15 @@
 #include <vector>
 
 #include "statemachine/execution/descriptor.h"
+#include "statemachine/execution/memory_limit.h"
 #include "statemachine/execution/outputs/output_receiver.h"
 
 namespace annulus::statemachine {
 
 class MemoryBudget {
  public:
+  enum class CutUrgency : std::uint8_t { kNone, kWanted, kNeeded };
+
   /// Returns false, with nothing charged, if the growth may not fit.
   bool charge(const Growth& growth) {
     if (growth.services == 0 && !growth.has_outputs) return true;
@@ -39,6 +42,8 @@ class MemoryBudget {
       const std::uint64_t room = owned->room();
       set_room(static_cast<std::uint8_t>(id), *owned,
                room - std::min(room, owned->unfreed_bytes()));
+      const MemoryLimit* const limit = services[id]->memory_limit();
+      accounts_.back().is_slow_to_load = limit != nullptr && limit->used_bytes() >= kQuickLoadBytes;
     }
     is_known_ = true;
   }
@@ -49,31 +54,51 @@ class MemoryBudget {
                          service.growth_allowance(), room});
     is_known_ = true;
   }
-  /// Returns true each time that the allowances have added up to a quarter of a service's room. A
-  /// loading replica cannot refresh(), so it answers only while those since its checkpoint fit.
-  bool count_allowances(const Growth& growth) {
-    constexpr std::uint64_t kCommandsMin = 1'024;
+  /// What is left of the service's room.
+  std::uint64_t room_of(std::uint8_t id) const {
+    std::uint64_t room = is_known_ ? UINT64_MAX : 0;
     for (const Account& account : accounts_) {
-      if (account.allowance == 0 || (account.bit & growth.services) == 0) continue;
-      counted_allowances_ += account.cost_of(growth);
-      if (counted_allowances_ >=
-          std::max(account.measured_room / 4, kCommandsMin * account.allowance)) {
-        counted_allowances_ = 0;
-        return true;
-      }
+      if (account.bit == service_bit(id)) room = std::min(room, account.room);
     }
-    return false;
+    return room;
+  }
+  /// A loading replica answers only while the growth of the commands that wait for their classes
+  /// fits. So this asks for a checkpoint each time that the descriptors have added up to a quarter
+  /// of a service's room. Scripts do not wait, and so count by their size.
+  CutUrgency count_for_restart(const Descriptor& descriptor) {
+    constexpr std::uint64_t kCommandsMin = 1'024;
+    constexpr std::uint64_t kBytesMin = 1U << 20U;
+    Growth growth = descriptor.growth;
+    growth.bytes =
+        std::min(growth.bytes, ordinary_growth(descriptor.commands_end, descriptor.entries.size()));
+    growth.has_outputs = false;
+    for (const Account& account : accounts_) {
+      const std::uint64_t quarter = account.measured_room / 4;
+      // No checkpoint could follow so few bytes quickly enough.
+      const bool counts_bytes = account.is_slow_to_load && quarter >= kBytesMin;
+      if ((account.allowance == 0 && !counts_bytes) || (account.bit & growth.services) == 0)
+        continue;
+      counted_ += account.cost_of(growth);
+      if (counted_ < std::max(quarter, kCommandsMin * account.allowance)) continue;
+      counted_ = 0;
+      return account.allowance != 0 ? CutUrgency::kWanted : CutUrgency::kNeeded;
+    }
+    return CutUrgency::kNone;
   }
   /// The state or a limit has changed in a way that was not charged.
   void forget() { is_known_ = false; }
 
  private:
+  /// A restart may as well wait for all of a smaller state.
+  static constexpr std::uint64_t kQuickLoadBytes = 32U << 20U;
+
   struct Account {
     std::uint32_t bit = 0;
     std::uint64_t room = 0;
     std::uint64_t output_reserve = 0;  // The first batch with outputs pays it for all.
     std::uint64_t allowance = 0;
     std::uint64_t measured_room = 0;
+    bool is_slow_to_load = true;
 
     std::uint64_t cost_of(const Growth& growth) const {
       const std::uint64_t bytes = growth.bytes + allowance * growth.declared_commands;
@@ -81,7 +106,7 @@ class MemoryBudget {
     }
   };
   std::vector<Account> accounts_;
-  std::uint64_t counted_allowances_ = 0;
+  std::uint64_t counted_ = 0;
   bool is_known_ = false;
 };
 

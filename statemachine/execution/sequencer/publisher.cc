@@ -38,17 +38,25 @@ bool Publisher::publish_proposed() {
 
 /// Returns false if the workers may not share the descriptor, at least until they are idle.
 bool Publisher::charge(const Descriptor& descriptor) {
-  if (descriptor.guesses.favours_one_worker()) return false;
   const Growth& growth = descriptor.growth;
+  if (is_loading_) [[unlikely]] {
+    return can_defer() && (waiting_commands_->charge(growth) || DEFECT(kGrowthNotCharged));
+  }
+  if (descriptor.guesses.favours_one_worker() || descriptor.has_partial_writes) return false;
   if (budget_.charge(growth)) return true;
   if (DEFECT(kGrowthNotCharged)) return true;
-  if (!ring_.empty() || is_loading_) return false;
+  if (!ring_.empty()) return false;
   budget_.refresh(context_.executing);
   return budget_.charge(growth);
 }
 
 /// A batch that may not fit even the exact room is executed by one worker, with nothing beside it.
 bool Publisher::resume() {
+  if (is_loading_ && has_unpublished_ && charge(ring_.next())) {
+    is_waiting_ = has_unpublished_ = false;
+    hand_over(ring_.next(), Descriptor::State::kDecided, false);
+    return true;
+  }
   if (!await_idle()) return false;
   is_waiting_ = false;
   if (!std::exchange(has_unpublished_, false)) return true;
@@ -85,8 +93,10 @@ void Publisher::charge_again(std::uint64_t first, bool may_share) {
 
 void Publisher::hand_over(Descriptor& descriptor, Descriptor::State state, bool exclusive) {
   descriptor.cut = context_.open_cut;
-  if (budget_.count_allowances(descriptor.growth)) {
-    context_.storage.wants_cut.store(true, std::memory_order_relaxed);
+  using enum MemoryBudget::CutUrgency;
+  if (const auto urgency = budget_.count_for_restart(descriptor); urgency != kNone) {
+    StorageLink& link = context_.storage;
+    (urgency == kNeeded ? link.needs_cut : link.wants_cut).store(true, std::memory_order_relaxed);
   }
   if (descriptor.growth.has_outputs) descriptor.outputs.resize(context_.options.workers);
   if (is_loading_) [[unlikely]] {
@@ -123,13 +133,13 @@ void Publisher::count(const Descriptor& descriptor) {
   counters_[WorkerCounter::kCommands].add(descriptor.commands);
 }
 
-void Publisher::begin_loading(WaitingCommands* commands, const MemoryBudget& room, Instance root) {
+void Publisher::begin_loading(WaitingCommands* commands, Instance root) {
   deferred_through_ = root;
   ring_.next().clear();
   is_waiting_ = has_unpublished_ = false;
   is_loading_ = true;
   waiting_commands_ = commands;
-  budget_ = room;
+  if (commands != nullptr) budget_ = commands->budget();
 }
 
 bool Publisher::can_defer() const {

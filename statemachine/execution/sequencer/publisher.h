@@ -57,7 +57,7 @@ class Publisher {
   /// While a state is being loaded, descriptors go to `commands` instead of the ring, and the
   /// workers never count as idle. A descriptor that had to wait is dropped. Null means that the
   /// load has failed.
-  void begin_loading(WaitingCommands* commands, const MemoryBudget& room, consensus::Instance root);
+  void begin_loading(WaitingCommands* commands, consensus::Instance root);
   void end_loading();
   bool is_loading() const { return is_loading_; }
 

@@ -70,6 +70,8 @@ bool Sequencer::resume() {
     if (classifier_.is_at_barrier()) {
       if (!publisher_.await_idle() || !classifier_.can_pass_barrier()) return false;
       publisher_.on_state_changed();
+      // A restart that has to replay the barrier answers nothing until all is loaded.
+      context_.storage.wants_cut.store(true, std::memory_order_relaxed);
     }
     Descriptor& descriptor = begin_descriptor();
     classifier_.fill(descriptor);
@@ -109,11 +111,11 @@ void Sequencer::publish_cut(Cut& cut) {
   publisher_.publish();
 }
 
-void Sequencer::begin_loading(WaitingCommands* commands, const MemoryBudget& room) {
+void Sequencer::begin_loading(WaitingCommands* commands) {
   CHECK(proposed_.published() == 0);
   is_classifying_ = false;
   value_ = {};
-  publisher_.begin_loading(commands, room, sequenced_);
+  publisher_.begin_loading(commands, sequenced_);
 }
 
 void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos now) {
@@ -342,6 +344,7 @@ Descriptor& Sequencer::begin_descriptor() {
   // A single worker gains nothing from a guess, except the bound on growth that speculation needs.
   placer_.allow_guesses(!is_loading() && (publisher_.has_several_owners() ||
                                           delivery.kind == DeliveryKind::kProposed));
+  placer_.allow_partial_state(is_loading());
   // A batch of reads goes to one group only, so its client must hear if that was the wrong one.
   placer_.skip_other_groups(context_.has_other_groups() && is_stream_mask(delivery.value.mask) &&
                             !is_read);

@@ -52,7 +52,7 @@ class Sequencer {
   void publish_cut(Cut& cut);
 
   /// See Publisher. A value that is half classified is dropped.
-  void begin_loading(WaitingCommands* commands, const MemoryBudget& room);
+  void begin_loading(WaitingCommands* commands);
   void end_loading() { publisher_.end_loading(); }
   bool is_loading() const { return publisher_.is_loading(); }
 
