@@ -61,6 +61,7 @@ server_tests = files(
   'health/bottleneck_test.cc',
   'health/slow_disk_watch_test.cc',
   'health/verdict_test.cc',
+  'load_estimate_test.cc',
   'replay_watch_test.cc',
   'status/status_json_test.cc',
   'telemetry/request_guard_test.cc',

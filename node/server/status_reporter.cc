@@ -125,8 +125,7 @@ StatusReporter::StatusReporter(const Config& config, const NodeConfig& node, Nod
     add("slow_log_write_ms", [this] { return slow_disk_.slow_write_ms(); });
   }
   if (node.kind != NodeKind::kReplica) return;
-  // Dashboards name this gauge, but nothing estimates the time.
-  add("recovery_seconds_left", [] { return std::uint64_t{0}; });
+  add("recovery_seconds_left", [this] { return load_.seconds_left(); });
   if (node.directory.empty()) return;
   add("checkpoint_age_seconds", [this] { return checkpoint_age(); });
   add("checkpoint_failing", [this] { return std::uint64_t{cannot_write_}; });
@@ -177,6 +176,7 @@ void StatusReporter::renew() {
   note_log_writes(now);
   read_figures();
   note_motions();
+  load_.note(figure("loader", "bytes_loaded"), figure("loader", "bytes_to_load"), now);
   // A slow command can silence the node's core, and would then be mistaken for missing peers.
   const std::string slow_command = slow_command_text(figures_);
   waits_ = slow_command.empty() ? missing() : slow_command;
@@ -229,6 +229,11 @@ void StatusReporter::describe_replica(Clock::time_point now, NodeStatus& told) {
   told.upgrades_stored = figure("checkpoint", "upgrades_stored");
   told.cannot_write = cannot_write_;
   told.key_classes_missing = figure("loader", "classes_missing");
+  if (told.recovering) told.loaded_bytes = figure("loader", "bytes_loaded");
+  if (writes_fetched() && failed_.value == 0) {
+    told.stored_bytes = figure("checkpoint_file", "bytes_written");
+  }
+  told.recovery_seconds_left = load_.seconds_left();
   log_missing_state(now);
   if (figure("worker", "partitions_held") != 0) told.partitions = follow_partitions();
   told.cannot_merge = figure("worker", "cannot_merge") != 0;
@@ -360,9 +365,10 @@ bool StatusReporter::gets_nothing() const {
 
 void StatusReporter::log_missing_state(Clock::time_point now) {
   constexpr std::chrono::seconds kLogEvery{5};
-  if (!gets_nothing() || now < log_missing_state_at_) return;
+  if ((!gets_nothing() && load_.seconds_left() == 0) || now < log_missing_state_at_) return;
   log_missing_state_at_ = now + kLogEvery;
-  std::printf("%s: %s\n", node_.name.c_str(), waits_.c_str());
+  const std::string text = gets_nothing() ? waits_ : "loads its state: " + load_.text();
+  std::printf("%s: %s\n", node_.name.c_str(), text.c_str());
   std::fflush(stdout);
 }
 
@@ -441,7 +447,8 @@ std::string StatusReporter::replica_misses() const {
            "is left behind, because it is slower than the cluster: check its network link, its "
            "disk and its CPUs, or lower the rate of writes";
   }
-  if (lacks_state()) return "recovers its state";
+  if (lacks_state())
+    return "recovers its state" + (load_.text().empty() ? "" : ": " + load_.text());
   if (figure("history", "unconfirmed") != 0) return "checks its state against the acceptors' logs";
   if (writes_fetched()) {
     return "has its state in memory only: keep the other replicas' disks until it has written a "

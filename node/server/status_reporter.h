@@ -15,6 +15,7 @@
 #include "node/assembly/node.h"
 #include "node/config.h"
 #include "node/server/health/slow_disk_watch.h"
+#include "node/server/load_estimate.h"
 #include "node/server/node_peers.h"
 #include "node/server/rate_meter.h"
 #include "node/server/replay_watch.h"
@@ -113,6 +114,7 @@ class StatusReporter {
   std::string text_;
   Clock::time_point renew_at_;
   ReplayWatch replay_;
+  LoadEstimate load_;
   RateMeter executed_;
   SlowDiskWatch slow_disk_;
   Clock::time_point note_log_writes_at_;

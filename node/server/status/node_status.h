@@ -74,6 +74,10 @@ struct NodeStatus {
   bool cannot_merge = false;
   std::uint64_t upgrades_stored = 0;
   std::uint64_t key_classes_missing = 0;
+  // The first two grow while it loads its state, and while it writes one that it has fetched.
+  std::uint64_t loaded_bytes = 0;
+  std::uint64_t stored_bytes = 0;
+  std::uint64_t recovery_seconds_left = 0;
   std::optional<consensus::PartitionMask> partitions;
   std::map<std::string, StoreSize> stores;  // The key is the service.
   std::optional<CheckpointStatus> checkpoint;

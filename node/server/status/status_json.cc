@@ -209,6 +209,9 @@ void map_json(JsonPlace at, NodeStatus& status) {
   at.key_if_set("position", status.position);
   at.key("recovering", status.recovering, status.position.has_value());
   at.key("key_classes_missing", status.key_classes_missing, status.position.has_value());
+  at.key_if_set("loaded_bytes", status.loaded_bytes);
+  at.key_if_set("stored_bytes", status.stored_bytes);
+  at.key_if_set("recovery_seconds_left", status.recovery_seconds_left);
   at.key_if_set("falling_behind", status.falling_behind);
   at.key_if_set("gets_nothing", status.gets_nothing);
   at.key_if_set("cannot_write", status.cannot_write);

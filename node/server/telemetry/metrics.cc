@@ -70,7 +70,7 @@ constexpr Metric kMetrics[] = {
     {"worker", "old_commands", "", "old_commands", "gauge", 1,
      "Always 0; kept for dashboards that name it."},
     {"cluster", "recovery_seconds_left", "", "recovery_seconds_left", "gauge", 1,
-     "Always 0; kept for dashboards that name it."},
+     "How long the replica's load will still take at its rate so far; 0 without an estimate."},
     {"order", "floor_instance", "log", "log_floor_instance", "gauge", 1,
      "The acceptor's log keeps instances from this one on."},
     {"order", "floor_held_by", "log", "log_floor_held_by", "gauge", 1,

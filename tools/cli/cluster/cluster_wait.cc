@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
+#include <map>
 #include <thread>
 
 #include "consensus/membership/partitions.h"
@@ -86,6 +87,30 @@ std::vector<std::string> obstacles(const Config& config, const ClusterReport& re
   return all;
 }
 
+/// Only what a replica has never reached counts, so one that keeps beginning again makes no
+/// progress.
+class RecoveryProgress {
+ public:
+  bool has_advanced(const ClusterReport& report) {
+    bool has_advanced = false;
+    for (const NodeReport& node : report.nodes) {
+      Furthest& furthest = furthest_[node.display_name()];
+      has_advanced |=
+          node.told.loaded_bytes > furthest.loaded || node.told.stored_bytes > furthest.stored;
+      furthest = {std::max(furthest.loaded, node.told.loaded_bytes),
+                  std::max(furthest.stored, node.told.stored_bytes)};
+    }
+    return has_advanced;
+  }
+
+ private:
+  struct Furthest {
+    std::uint64_t loaded = 0;
+    std::uint64_t stored = 0;
+  };
+  std::map<std::string, Furthest> furthest_;
+};
+
 int print_outcome(const WaitArguments& arguments, const ClusterReport& report,
                   const std::vector<std::string>& left) {
   if (arguments.json) {
@@ -106,13 +131,15 @@ int print_outcome(const WaitArguments& arguments, const ClusterReport& report,
 
 int wait_for_cluster(const WaitArguments& arguments, const Config& config,
                      const AwaitedServers& awaited) {
-  const auto begun = std::chrono::steady_clock::now();
+  auto begun = std::chrono::steady_clock::now();
+  RecoveryProgress recovery;
   const std::chrono::duration<double> timeout(arguments.timeout_seconds);
   auto progress_at = begun;
   for (bool clear_before = false;; std::this_thread::sleep_for(kBetweenRounds)) {
     const ClusterReport report = current_report(config);
     const std::vector<std::string> left = obstacles(config, report, awaited);
     const auto now = std::chrono::steady_clock::now();
+    if (recovery.has_advanced(report)) begun = now;
     // The first clear round may rest on what a node said just before it was stopped.
     const bool done = left.empty() ? clear_before : now - begun >= timeout;
     if (done) return print_outcome(arguments, report, left);
@@ -144,7 +171,8 @@ void add_wait_command(CLI::App& cluster, int& status) {
       ->delimiter(',');
   wait->add_option("--timeout", arguments->timeout_seconds,
                    "Seconds after which to give up, with exit status 4 if the cluster is degraded "
-                   "and 5 if it executes no commands")
+                   "and 5 if it executes no commands. They begin again whenever a replica gets "
+                   "further with loading its state")
       ->check(CLI::Range(0.0, 1e6))
       ->capture_default_str();
   wait->add_flag("--json", arguments->json, "Print the last status as JSON");
