@@ -116,6 +116,8 @@ struct NodeConfig {
   TlsOptions tls = {};  // proxies only
   // Replicas only: a checkpoint follows at most so many MiB of commands, which a restart replays.
   std::uint32_t replay_mb = 64;
+  // Replicas only: the rate at which it gives its state to others, in millions of bytes.
+  std::uint32_t transfer_mb_per_second = 250;
   // Proxies only: commands are not refused while the proxy cannot get them ordered.
   bool wait_while_unready = false;
   SentinelConfig sentinel = {};  // proxies only

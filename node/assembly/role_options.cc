@@ -75,6 +75,7 @@ recovery::RecoveryOptions recovery_options(const ClusterConfig& cluster, const N
   recovery::RecoveryOptions options;
   options.store.partitions = cluster.partitions;
   options.store.replay_bytes = std::uint64_t{node.replay_mb} << 20U;
+  options.transfer.bytes_per_ms = std::uint64_t{node.transfer_mb_per_second} * 1'000;
   options.transfer.value_bytes_max = cluster.limits.value_bytes;
   options.transfer.log_bytes = std::max(options.transfer.log_bytes,
                                         16 * recovery::ValueLog::cost(cluster.limits.value_bytes));

@@ -167,6 +167,9 @@ class Writer {
         if (!path.empty()) out_ << key << " = " << std::quoted(path) << "\n";
       }
     }
+    if (node.transfer_mb_per_second != NodeConfig{}.transfer_mb_per_second) {
+      out_ << "transfer_mb_per_second = " << node.transfer_mb_per_second << "\n";
+    }
     if (!node.directory.empty()) {
       out_ << "directory = " << std::quoted(node.directory) << "\n";
       if (node.kind == NodeKind::kAcceptor) out_ << "log_mb = " << node.log_mb << "\n";

@@ -120,9 +120,10 @@ std::string with_changes(const std::string& text, const RestoreChanges& changes,
     has_short_servers |= table->contains("host");
     file.erase_key(*table, "joins");
     file.erase_key(*table, "founding_group");  // The groups are those of the backup.
-    const std::string directory = (*table)["directory"].value_or(std::string());
-    if (!directory.empty())
-      file.set(*table, "directory", restored_directory(directory, changes.id));
+    for (const char* key : {"directory", "state_directory"}) {
+      const std::string directory = (*table)[key].value_or(std::string());
+      if (!directory.empty()) file.set(*table, key, restored_directory(directory, changes.id));
+    }
   }
   const auto defaults = file.root()["server_defaults"];
   if (!on_disk || !has_short_servers || defaults["directory"]) return file.text();

@@ -18,6 +18,7 @@ constexpr std::size_t kShortNameBytesMax = 55;  // A node's name has 64 bytes wi
 constexpr std::pair<const char*, NodeKind> kPassedKeys[] = {
     {"log_mb", NodeKind::kAcceptor},
     {"replay_mb", NodeKind::kReplica},
+    {"transfer_mb_per_second", NodeKind::kReplica},
     {"partitions", NodeKind::kReplica},
     {"founding_group", NodeKind::kReplica},
     {"password_file", NodeKind::kProxy},
@@ -87,8 +88,8 @@ void refuse_short_keys(TomlReader& reader) {
                          "' has no meaning beside 'nodes', because those have tables of their "
                          "own; remove one of the two keys");
   };
-  for (const char* key : {"host", "client_host", "bind", "directory", "joins", "acceptor",
-                          kNodePorts.key, kRedisPort.key, kSentinelPort.key}) {
+  for (const char* key : {"host", "client_host", "bind", "directory", "state_directory", "joins",
+                          "acceptor", kNodePorts.key, kRedisPort.key, kSentinelPort.key}) {
     refuse(key);
   }
   for (const auto& passed : kPassedKeys) refuse(passed.first);
@@ -127,8 +128,10 @@ void ShortServers::read_common_keys(TomlReader& reader, Settings& out) const {
     if (out.redis_port != out.sentinel_port || !reader.has(key)) continue;
     reader.note(key, "'redis_port' and 'sentinel_port' are the same; change one of them");
   }
-  if (reader.text("directory", out.directory) && out.directory.empty()) {
-    reader.note("directory", "'directory' is empty; name one, or remove the key");
+  for (const auto& [key, directory] : {std::pair{"directory", &out.directory},
+                                       std::pair{"state_directory", &out.state_directory}}) {
+    if (!reader.text(key, *directory) || !directory->empty()) continue;
+    reader.note(key, "'" + std::string(key) + "' is empty; name one, or remove the key");
   }
   // The values of the remaining keys are checked when the nodes' tables are read.
   for (const auto& passed : kPassedKeys) reader.find(passed.first);
@@ -209,9 +212,11 @@ void ShortServers::expand(const Settings& server) {
       continue;
     }
     pass_on(server, "joins", table);
-    const toml::node* const directory = find(server, "directory");
+    const bool is_apart = kind == NodeKind::kReplica && !server.state_directory.empty();
+    const toml::node* const directory = find(server, is_apart ? "state_directory" : "directory");
     if (directory == nullptr && cluster_.durability != Durability::kDisk) continue;
-    put(table, "directory", resolve_secret_path(mistakes_.path(), server.directory + "/" + node),
+    const std::string& parent = is_apart ? server.state_directory : server.directory;
+    put(table, "directory", resolve_secret_path(mistakes_.path(), parent + "/" + node),
         directory != nullptr ? directory : name);
   }
   toml::table& table = new_table(server);

@@ -53,6 +53,7 @@ class ShortServers {
     std::string bind{};
     bool has_acceptor = true;
     std::string directory = kDefaultDataDirectory;
+    std::string state_directory{};
     std::uint32_t port = kNodePorts.default_port;
     std::uint32_t redis_port = kRedisPort.default_port;
     std::uint32_t sentinel_port = kSentinelPort.default_port;

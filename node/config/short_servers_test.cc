@@ -93,6 +93,14 @@ TEST_F(ShortServersTest, AServerOverridesTheDefaultsAndPathsAreRelativeToTheFile
   EXPECT_EQ(cluster.find("proxy1")->sentinel.announce_host, "10.0.0.1");
 }
 
+TEST_F(ShortServersTest, TheStateCanHaveADirectoryOfItsOwn) {
+  const ClusterConfig cluster =
+      parse("[server_defaults]\nstate_directory = '/ssd2'\n" + table("server1", 1)).value().cluster;
+  EXPECT_EQ(cluster.find("replica1")->directory, "/ssd2/replica1");
+  EXPECT_EQ(cluster.find("acceptor1")->directory, "/var/lib/annulus/acceptor1");
+  EXPECT_FALSE(parse(table("server1", 1) + "state_directory = ''\n").ok());
+}
+
 TEST_F(ShortServersTest, ClientsDoNotUseTheAddressOfADpdkPort) {
   const ClusterConfig cluster =
       parse("transport = 'dpdk'\n[server_defaults]\ndevice = '0000:01:00.0'\n" +

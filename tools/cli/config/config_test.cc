@@ -372,6 +372,18 @@ TEST(ConfigTest, ReplicasMayDifferInHowMuchTheyReplay) {
   expect_error(with("id = 11\n", "id = 11\nreplay_mb = 8\n"), "c.toml:", "durability");
 }
 
+TEST(ConfigTest, TheRateOfATransferIsASettingOfEachReplica) {
+  const auto with_rate = [](const std::string& rate) {
+    return with("id = 11\n", "id = 11\ntransfer_mb_per_second = " + rate + "\n");
+  };
+  const Config usual = parse_config(with_rate("250"), "c.toml").value();
+  EXPECT_EQ(to_toml(usual).find("transfer_mb_per_second"), std::string::npos);
+  const Config faster = parse_config(with_rate("2000"), "c.toml").value();
+  EXPECT_NE(to_toml(faster).find("transfer_mb_per_second = 2000\n"), std::string::npos);
+  EXPECT_EQ(fingerprint(faster.cluster), fingerprint(usual.cluster));
+  EXPECT_NE(error_of(with_rate("0")).find("'transfer_mb_per_second'"), std::string::npos);
+}
+
 TEST(ConfigTest, OnlyNodesThatEverythingWakesMaySleep) {
   ClusterConfig cluster = parse_config(kThree, "c.toml").value().cluster;
   for (const NodeConfig& node : cluster.nodes) EXPECT_TRUE(host_of(cluster, node).wakes);

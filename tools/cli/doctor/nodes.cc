@@ -1,6 +1,7 @@
 #include "tools/cli/doctor/nodes.h"
 
 #include <linux/magic.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 
 #include <algorithm>
@@ -33,7 +34,19 @@ fs::path existing(fs::path path) {
   return path;
 }
 
-Finding check_disk(const NodeConfig& node) {
+/// Checkpoints and the log then compete for the device, which about halves the peak rate of writes.
+bool shares_device_with_log(const fs::path& place, const Server& server) {
+  const auto device_of = [](const fs::path& path) {
+    struct stat status {};
+    return stat(path.c_str(), &status) == 0 ? std::optional(status.st_dev) : std::nullopt;
+  };
+  return std::ranges::any_of(server.nodes, [&](const NodeConfig& other) {
+    return other.kind == tools::NodeKind::kAcceptor && !other.directory.empty() &&
+           device_of(existing(fs::absolute(other.directory))) == device_of(place);
+  });
+}
+
+Finding check_disk(const NodeConfig& node, const Server& server) {
   Finding finding{.subject = node.name + ": disk", .state = node.directory};
   const fs::path place = existing(fs::absolute(node.directory));
   struct statfs system {};
@@ -43,7 +56,12 @@ Finding check_disk(const NodeConfig& node) {
     finding.reason = "what is stored there does not survive a restart of the machine";
     finding.fix = "name a directory on a disk";
   }
-  if (node.kind != tools::NodeKind::kAcceptor) return finding;
+  if (node.kind != tools::NodeKind::kAcceptor) {
+    if (finding.health == Health::kGood && shares_device_with_log(place, server)) {
+      finding.state += ", beside the log; 'state_directory' on a second device allows more writes";
+    }
+    return finding;
+  }
   std::error_code failure;
   const std::uint64_t wanted = std::uint64_t{node.log_mb} << 20;
   const std::uint64_t free = fs::space(place, failure).available;
@@ -159,7 +177,7 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
     if (const auto advice = check_mtu(machine, config, server, trials.mtu))
       findings.push_back(*advice);
     for (const NodeConfig& node : server.nodes) {
-      if (!node.directory.empty()) findings.push_back(check_disk(node));
+      if (!node.directory.empty()) findings.push_back(check_disk(node, server));
     }
   }
   return findings;

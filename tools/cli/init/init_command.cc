@@ -34,6 +34,7 @@ struct InitArguments {
   std::vector<std::string> devices;
   std::string folder = "annulus-cluster";
   std::optional<std::string> data_directory;
+  std::optional<std::string> state_directory;
   std::optional<std::string> bind;
   std::map<std::string, std::optional<std::uint32_t>> numbers;  // by key of [server_defaults]
   std::uint32_t groups = 1;
@@ -165,6 +166,9 @@ std::string initial_settings(const InitArguments& given, const NewServer& first,
       "# Without the next line, whoever reaches a Sentinel can make clients switch servers.\n"
       "# sentinel_password_file = \"redis-password\"\n";
   if (given.data_directory) text += "directory = " + toml_string(*given.data_directory) + "\n";
+  if (given.state_directory) {
+    text += "state_directory = " + toml_string(*given.state_directory) + "\n";
+  }
   const std::string& reached = first.client_host.empty() ? first.host : first.client_host;
   const bool is_named = reached.find(':') == std::string::npos &&
                         reached.find_first_not_of("0123456789.") != std::string::npos;
@@ -324,6 +328,9 @@ void add_init_command(CLI::App& app, int& status) {
       "--data-dir", [given](const std::string& path) { given->data_directory = path; },
       "Where servers keep their data, absolute or within the folder "
       "(default: /var/lib/annulus)");
+  init->add_option("--state-dir", given->state_directory,
+                   "Where servers keep their checkpoints instead. On a second device, these do not "
+                   "slow the log down");
   init->add_option("--device", given->devices,
                    "Use DPDK on this device, given once or for each server. The hosts are then "
                    "unused addresses for these ports")
