@@ -6,8 +6,11 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <chrono>
 #include <cstdio>
 #include <cstring>
+
+#include "dataplane/threads.h"
 
 namespace annulus::recovery {
 namespace {
@@ -26,6 +29,14 @@ std::string ring_remedy(int error) {
     default:
       return "see the limits of this process (ulimit -a)";
   }
+}
+
+bool can_start_thread() {
+  std::thread thread;
+  if (!dataplane::start_background_thread(thread, "thread-probe", "as a probe", [] {}))
+    return false;
+  thread.detach();
+  return true;
 }
 
 class UringQueue final : public IoQueue {
@@ -86,18 +97,40 @@ class UringQueue final : public IoQueue {
 
   std::optional<IoCompletion> peek() override {
     io_uring_cqe* entry = nullptr;
-    if (io_uring_peek_cqe(&ring_, &entry) != 0) return std::nullopt;
+    if (io_uring_peek_cqe(&ring_, &entry) != 0) {
+      if (submitted_ != 0) cancel_if_stranded();
+      return std::nullopt;
+    }
     return IoCompletion{io_uring_cqe_get_data64(entry), entry->res};
   }
 
   void pop() override {
     io_uring_cq_advance(&ring_, 1);
     --submitted_;
+    check_at_.reset();
   }
 
   int wait_descriptor() const override { return ring_.ring_fd; }
 
  private:
+  using Clock = std::chrono::steady_clock;
+
+  /// A kernel that cannot start a worker thread usually cancels the requests that need one. Some
+  /// keep them for ever instead, as Linux 6.18 does, and only a cancellation gets them back.
+  void cancel_if_stranded() {
+    constexpr std::chrono::milliseconds kCheckAfter{200};
+    const Clock::time_point now = Clock::now();
+    if (!check_at_) check_at_ = lacks_threads_ ? now : now + kCheckAfter;
+    if (now < *check_at_) return;
+    check_at_ = now + kCheckAfter;
+    lacks_threads_ = !can_start_thread();
+    if (!lacks_threads_) return;
+    io_uring_sync_cancel_reg all{};
+    all.flags = IORING_ASYNC_CANCEL_ANY | IORING_ASYNC_CANCEL_ALL;
+    // It finds nothing if a worker has taken the requests, and it does not wait for those.
+    lacks_threads_ = io_uring_register_sync_cancel(&ring_, &all) > 0;
+  }
+
   void prepare_transfer(io_uring_sqe* entry, const IoOperation& operation) const {
     const Transfer& transfer = operation.transfer;
     const bool is_registered = has_registered_memory_ && operation.is_in_attached_memory;
@@ -122,7 +155,9 @@ class UringQueue final : public IoQueue {
   io_uring ring_{};
   bool has_ring_ = false;
   bool has_registered_memory_ = false;
-  int submitted_ = 0;  // ring entries whose completions have not been taken
+  int submitted_ = 0;                          // ring entries whose completions have not been taken
+  std::optional<Clock::time_point> check_at_;  // while no completion comes
+  bool lacks_threads_ = false;
 };
 
 }  // namespace
