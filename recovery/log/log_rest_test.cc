@@ -259,6 +259,7 @@ TEST_P(LogRestFormatsTest, RoomIsMadeOfWhatWasGivenUpBeforeTheStart) {
   }
   ASSERT_EQ(open_end(), "");
   ASSERT_EQ(log_->recovered().trimmed_below, Instance{6'900});
+  poll();
   while (poll(kSecond).busy) {
   }
   EXPECT_GT(poll().space, 2 * space);

@@ -135,18 +135,22 @@ TEST_P(LostSourceTest, StaleReadsWaitUntilTheLogsAreReplayed) {
 
 class SlowSourceTest : public LostSourceTest {
  protected:
-  void SetUp() override {
-    transfer_bytes_per_ms_ = 500;
-    ASSERT_NO_FATAL_FAILURE(fall_behind());
-  }
+  void SetUp() override {}
 };
 INSTANTIATE_TEST_SUITE_P(All, SlowSourceTest,
                          testing::Values(LostSourceCase{"own_checkpoint", "ranges", true, false}),
                          [](const auto& each) { return std::string(each.param.name); });
 
 TEST_P(SlowSourceTest, TransferGoesOnAfterTenSilencesOfTwoSeconds) {
+  transfer_bytes_per_ms_ = 500;
+  ASSERT_NO_FATAL_FAILURE(fall_behind());
+  // The logs would be quicker than the root.
+  for (std::uint32_t acceptor = 0; acceptor < Testbed::kFirstReplica; ++acceptor) {
+    bed_->cut(acceptor, kReceiver);
+  }
   bed_->start_node(kReceiver);
   ASSERT_TRUE(bed_->run_until([&] { return count("state_receiver", "fetched") == 1; }, kSecond));
+  bed_->mend_cuts();
   for (int silence = 0; silence < 10; ++silence) {
     bed_->run_for(600 * kMillisecond);
     ASSERT_FALSE(bed_->holds_state(kReceiver));
@@ -160,17 +164,15 @@ TEST_P(SlowSourceTest, TransferGoesOnAfterTenSilencesOfTwoSeconds) {
   EXPECT_EQ(count("state_receiver", "fetched"), 1U);
   EXPECT_EQ(bed_->counter(kSource, "state_source", "copies"), 1U);
   EXPECT_EQ(bed_->fallbacks(kReceiver), 0U);
-  EXPECT_EQ(bed_->state_hash(kReceiver), source_hash_);
+  EXPECT_EQ(bed_->state_hash(kReceiver), bed_->state_hash(kSource));
 }
 
 TEST_P(SlowSourceTest, ReplicaThatMissesItsPeerAtTheStartAsksAgainWhileItsBacklogIsLarge) {
-  for (std::uint32_t acceptor = 0; acceptor < Testbed::kFirstReplica; ++acceptor) {
-    bed_->platter(acceptor)->quality = {.latency_min = 100 * kMillisecond,
-                                        .latency_max = 100 * kMillisecond};
-  }
+  ASSERT_NO_FATAL_FAILURE(fall_behind());
+  bed_->network().host(kReceiver).megabits_per_second = 10;
   bed_->cut(kSource, kReceiver);
   bed_->start_node(kReceiver);
-  bed_->run_for(250 * kMillisecond);
+  bed_->run_for(kSecond);
   bed_->mend_cuts();
   ASSERT_TRUE(
       bed_->run_until([&] { return count("state_receiver", "installed") == 1; }, 20 * kSecond));

@@ -68,17 +68,16 @@ class MemoryBudget {
   CutUrgency count_for_restart(const Descriptor& descriptor) {
     constexpr std::uint64_t kCommandsMin = 1'024;
     constexpr std::uint64_t kBytesMin = 1U << 20U;
-    Growth growth = descriptor.growth;
-    growth.bytes =
+    const Growth& growth = descriptor.growth;
+    const std::uint64_t bytes =
         std::min(growth.bytes, ordinary_growth(descriptor.commands_end, descriptor.entries.size()));
-    growth.has_outputs = false;
     for (const Account& account : accounts_) {
       const std::uint64_t quarter = account.measured_room / 4;
       // No checkpoint could follow so few bytes quickly enough.
       const bool counts_bytes = account.is_slow_to_load && quarter >= kBytesMin;
       if ((account.allowance == 0 && !counts_bytes) || (account.bit & growth.services) == 0)
         continue;
-      counted_ += account.cost_of(growth);
+      counted_ += account.allowance != 0 ? account.cost_of(growth) : bytes;
       if (counted_ < std::max(quarter, kCommandsMin * account.allowance)) continue;
       counted_ = 0;
       return account.allowance != 0 ? CutUrgency::kWanted : CutUrgency::kNeeded;
