@@ -17,6 +17,13 @@ class MemoryBudget {
  public:
   enum class CutUrgency : std::uint8_t { kNone, kWanted, kNeeded };
 
+  /// A restart may as well wait for all of a smaller state. The workers must be idle.
+  static bool is_slow_to_load(Service* service) {
+    constexpr std::uint64_t kQuickLoadBytes = 32U << 20U;
+    const MemoryLimit* const limit = service != nullptr ? service->memory_limit() : nullptr;
+    return limit != nullptr && limit->used_bytes() >= kQuickLoadBytes;
+  }
+
   /// Returns false, with nothing charged, if the growth may not fit.
   bool charge(const Growth& growth) {
     if (growth.services == 0 && !growth.has_outputs) return true;
@@ -42,8 +49,7 @@ class MemoryBudget {
       const std::uint64_t room = owned->room();
       set_room(static_cast<std::uint8_t>(id), *owned,
                room - std::min(room, owned->unfreed_bytes()));
-      const MemoryLimit* const limit = services[id]->memory_limit();
-      accounts_.back().is_slow_to_load = limit != nullptr && limit->used_bytes() >= kQuickLoadBytes;
+      accounts_.back().is_slow_to_load = is_slow_to_load(services[id]);
     }
     is_known_ = true;
   }
@@ -88,9 +94,6 @@ class MemoryBudget {
   void forget() { is_known_ = false; }
 
  private:
-  /// A restart may as well wait for all of a smaller state.
-  static constexpr std::uint64_t kQuickLoadBytes = 32U << 20U;
-
   struct Account {
     std::uint32_t bit = 0;
     std::uint64_t room = 0;

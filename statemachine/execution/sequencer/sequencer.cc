@@ -71,7 +71,9 @@ bool Sequencer::resume() {
       if (!publisher_.await_idle() || !classifier_.can_pass_barrier()) return false;
       publisher_.on_state_changed();
       // A restart that has to replay the barrier answers nothing until all is loaded.
-      context_.storage.wants_cut.store(true, std::memory_order_relaxed);
+      if (std::ranges::any_of(context_.executing, MemoryBudget::is_slow_to_load)) {
+        context_.storage.wants_cut.store(true, std::memory_order_relaxed);
+      }
     }
     Descriptor& descriptor = begin_descriptor();
     classifier_.fill(descriptor);
