@@ -40,7 +40,7 @@ EXPERIMENTS: dict[str, dict[str, object]] = {
     "checkpoint-large": CHECKPOINTS,
     "checkpoint-tmpfs": {**CHECKPOINTS, "checkpoint-dir": "/dev/shm"},
     "recovery": {"part": "replica", "state-mb": (512, 4), "old-batches": (20_000, 100),
-                 "log-mb": (1_024, 64)},
+                 "log-mb": (512, 64), "dependent": "0,5"},
     "execution": {"rounds": (15, 1), "part": "workloads", "keys": (200_000, 10_000),
                   "commands": (200_000, 2_000)},
 }
@@ -158,7 +158,7 @@ def papers_table(results: dict[str, list[Result]]) -> str:
     speculated = [each for each in results["speculation"]
                   if each["label"].endswith("speculation on")]
     divided = [each for each in results["partitions"] if each["config"]["partitions"] == "4"]
-    on_demand = find(results["recovery"], ", ondemand,")
+    on_demand = find(results["recovery"], ", ondemand, 70 % load, 0 %")
     return table(["gain", "in the paper", "here"], [
         ["Speculation shortens responses by, in percent", "up to 16.2",
          extremes(speculated, "response_time_cut_percent")],
@@ -207,15 +207,21 @@ def checkpoints_table(results: dict[str, list[Result]]) -> str:
 
 
 def recovery_table(results: list[Result]) -> str:
-    classic = find(results, ", classic,")["extra"]
     rows = []
     for result in results:
-        paper_ms = result["extra"].get("paper_first_ms")
+        share = result["label"].rpartition(", ")[2]
+        classic = find([each for each in results if each["label"].endswith(", " + share)],
+                       ", classic,")["extra"]
+        extra = result["extra"]
+        paper_ms = extra.get("paper_first_ms")
         paper = [paper_ms, classic["paper_first_ms"] / paper_ms] if paper_ms else []
-        rows.append([f"`{result['config']['recovery']}`", spread(result, "loaded_ms"),
-                     spread(result, "first_ms"), number(1 / result["extra"]["gamma"]),
+        rows.append([f"`{result['config']['recovery']}`", share.removesuffix(" dependent"),
+                     spread(result, "loaded_ms"), spread(result, "first_ms"),
+                     number(extra["bytes_by_first"] / 1e6), f"{extra['run_before_tail']:,.0f}",
+                     number(1 / extra["gamma"]),
                      *([number(figure) for figure in paper] or ["", ""])])
-    return table(["mode", "caught up, ms", "first new command, ms", "speedup",
+    return table(["mode", "dependent", "caught up, ms", "first new command, ms",
+                  "MB loaded by then", "commands that passed a tail", "speedup",
                   "ICDCS'17: first new command, ms", "speedup"], rows)
 
 

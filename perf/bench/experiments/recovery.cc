@@ -131,7 +131,7 @@ Status run(const RecoveryOptions& options, Report& report) {
 void add_recovery_options(CLI::App& app, RecoveryOptions& options) {
   app.add_option("--part", options.parts,
                  "idle and load restart the whole server, and modes runs both; replica restarts "
-                 "one replica while the other serves; redis compares with redis-server; all runs "
+                 "one replica as in ICDCS'17; redis compares with redis-server; all runs "
                  "these; large is idle with --large-mb on one replica")
       ->delimiter(',')
       ->check(CLI::IsMember({"all", "idle", "load", "modes", "replica", "redis", "large"}));
@@ -150,7 +150,7 @@ void add_recovery_options(CLI::App& app, RecoveryOptions& options) {
       ->check(CLI::Range(1, 100));
   app.add_option(
          "--old-batches", options.restarts.old_batches,
-         "Batches of 50 updates that follow the building of the state, and that a replica misses")
+         "Batches of 50 updates that follow the building of the state, and that a restart replays")
       ->check(CLI::Range(1, 1'000'000));
   app.add_option("--dependent", options.restarts.shares,
                  "Percentages of new commands on the keys of the old batches")
@@ -158,8 +158,7 @@ void add_recovery_options(CLI::App& app, RecoveryOptions& options) {
       ->check(CLI::Range(0, 100));
   app.add_option("--large-mb", options.large_mb, "Size of the large state's values in MiB")
       ->check(CLI::Range(1, 80'000));
-  app.add_option("--log-mb", options.cluster.log_mb,
-                 "Size of each acceptor's log in MiB; the part replica takes four times that")
+  app.add_option("--log-mb", options.cluster.log_mb, "Size of each acceptor's log in MiB")
       ->check(CLI::Range(64, 1 << 20));
   app.add_option("--plot", options.restarts.plot,
                  "Plot the throughput during the last part with load to this PNG file");

@@ -59,6 +59,8 @@ Status RestartSeries::await_loaded(const Metrics& metrics, const std::vector<std
     const auto values = metrics();
     if (!values) return values.error();
     const double now = since_start.seconds();
+    restart.loaded_mb.emplace_back(
+        now, static_cast<double>(values->sum("loader", "bytes_from_disk")) / 1e6);
     bool loaded = true;
     for (const std::string& replica : replicas) {
       const auto executed = values->most("worker", "executed_instance", replica);
@@ -68,17 +70,8 @@ Status RestartSeries::await_loaded(const Metrics& metrics, const std::vector<std
       const auto missing = values->most("loader", "classes_missing", replica);
       loader_metrics_absent_ |= !missing;
       loaded = loaded && *executed >= wanted && *recovering == 0 && (!missing || *missing == 0);
-      // This counts only where no read has been timed.
-      const auto commands = values->most("worker", "executed", replica);
-      if (!commands) return commands.error();
-      // The executed instance does not advance until the load has ended.
-      const auto early = values->most("worker", "run_while_loading", replica);
-      if (!early) return early.error();
-      if (*early != 0 || (*executed > decided && *commands != 0)) {
-        restart.figures.emplace("first_ms", now * 1e3);
-      }
     }
-    if (loaded && restart.figures.contains("first_ms")) {
+    if (loaded) {
       restart.figures["loaded_ms"] = now * 1e3;
       for (const char* name : {"bytes_from_disk", "bytes_from_peers"}) {
         const auto bytes = values->most("loader", name, replicas.front());
@@ -105,8 +98,10 @@ Status RestartSeries::alternate(const std::vector<std::string>& modes,
   // A sweep also waits until a restarted cluster has loaded every class.
   const auto swept = std::exchange(built_, true) ? load_.read_all() : load_.write_all();
   if (!swept) return swept.error();
+  if (Status prepared = on_state_built(); !prepared) return prepared;
   const auto peak = load_.write({.lower_percent = 100, .batches = options_.old_batches});
   if (!peak) return peak.error();
+  if (Status prepared = on_old_batches_written(); !prepared) return prepared;
   // All modes get the same load, so only the first series sets it.
   if (peak_ == 0) peak_ = peak->per_second();
   for (std::size_t i = 0; i < cases.size(); ++i) {
@@ -180,10 +175,10 @@ Status RestartSeries::run(const std::vector<RestartCase>& cases, Report& report)
     });
     return modes;
   };
-  // The papers' modes go first, because they need the dependency log that only they write.
   std::vector<Rounds> rounds(cases.size());
-  if (Status ran = alternate(chosen({"speedy", "ondemand"}), cases, rounds); !ran) return ran;
-  if (Status ran = alternate(chosen({"ranges", "classic"}), cases, rounds); !ran) return ran;
+  for (const std::vector<std::string>& modes : series()) {
+    if (Status ran = alternate(chosen(modes), cases, rounds); !ran) return ran;
+  }
   if (const auto right = load_.read_all(); !right) return right.error();
   if (loader_metrics_absent_) {
     std::printf(
@@ -194,12 +189,16 @@ Status RestartSeries::run(const std::vector<RestartCase>& cases, Report& report)
   for (std::size_t i = 0; i < cases.size(); ++i) {
     Panel panel{
         std::to_string(cases[i].dependent_percent) + " % dependent", "s", "new commands/s", {}};
+    Panel old{panel.title, "s", "MB of images and old commands loaded", {}};
     for (const std::string& mode : chosen({"classic", "speedy", "ondemand", "ranges"})) {
       if (Status added = report.add(result_of(rounds[i], mode, cases[i])); !added) return added;
-      const Noticed& last = rounds[i].at(mode).back().noticed;
-      if (last.commands != 0) panel.curves.push_back(last.curve(mode, last.seconds / 40));
+      const Restart& last = rounds[i].at(mode).back();
+      if (last.noticed.commands == 0) continue;
+      panel.curves.push_back(
+          last.noticed.curve(mode, last.noticed.seconds / 40, last.load_began_s));
+      old.curves.push_back({mode, last.loaded_mb});
     }
-    if (!panel.curves.empty()) panels.push_back(std::move(panel));
+    if (!panel.curves.empty()) panels.insert(panels.end(), {panel, old});
   }
   return panels.empty() ? Status{} : plot(options_.plot, panels);
 }

@@ -44,9 +44,18 @@ class RestartSeries {
   struct Restart {
     std::map<std::string, double> figures;
     Noticed noticed;
+    double load_began_s = 0;
+    std::vector<std::pair<double, double>> loaded_mb;  // by the seconds since the start
   };
   using Metrics = std::function<annulus::Result<CounterValues>()>;
 
+  /// The modes of each series restart in turn. The papers' modes go first, because they need the
+  /// dependency log that only they write.
+  virtual std::vector<std::vector<std::string>> series() const {
+    return {{"speedy", "ondemand"}, {"ranges", "classic"}};
+  }
+  virtual Status on_state_built() { return {}; }
+  virtual Status on_old_batches_written() { return {}; }
   /// Starts the cluster, or starts it again, in `mode`, and connects the load.
   virtual Status start(const std::string& mode) = 0;
   virtual annulus::Result<Restart> restart(const std::string& mode, const RestartCase& load) = 0;
@@ -84,8 +93,8 @@ class RestartSeries {
 /// Kills the whole server, and times a read of the key that was written last.
 Status run_server_restarts(const DurableCluster& cluster, const RestartOptions& options,
                            const std::vector<RestartCase>& cases, Report& report);
-/// The case of ICDCS'17: one replica misses the old batches, and restarts while the other serves.
-/// Each node is a process, and the cases must have load.
+/// The case of ICDCS'17: one replica restarts with the old batches in its tails. Each node is a
+/// process, and the cases must have load.
 Status run_replica_restarts(const DurableCluster& cluster, const RestartOptions& options,
                             const std::vector<RestartCase>& cases, Report& report);
 

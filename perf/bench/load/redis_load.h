@@ -71,6 +71,10 @@ class RedisLoad {
   /// Reads the keys that were written since version() returned `version`.
   annulus::Result<Noticed> read_since(std::uint64_t version);
   std::uint64_t version() const { return version_last_; }
+  /// For a server that is put back to a copy of its files.
+  using Versions = std::vector<std::uint64_t>;
+  const Versions& acknowledged() const { return acknowledged_; }
+  void go_back_to(const Versions& acknowledged) { acknowledged_ = acknowledged; }
 
   struct Traffic {
     std::uint32_t lower_percent = 50;  // to the lower half of the keys; all are drawn at random
