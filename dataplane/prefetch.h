@@ -17,7 +17,7 @@ inline void prefetch_to_write(const void* address) {
 #if defined(__x86_64__)
   // The compiler uses this instruction for no level of x86-64, although every processor accepts it.
   // A plain prefetch would leave the line shared, and the store would wait for the other cores.
-  asm volatile("prefetchw %a0" : : "p"(address));
+  asm volatile("prefetchw (%0)" : : "r"(address));
 #else
   __builtin_prefetch(address, 1);
   asm volatile("");
