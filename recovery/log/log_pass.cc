@@ -77,7 +77,7 @@ void LogPass::abandon() {
   border_.reset();
 }
 
-bool LogPass::go_on() {
+bool LogPass::advance() {
   for (; head_ != tail_ && reads_[head_ % reads_max_].done; ++head_) {
     const std::span<const std::byte> blocks = memory_of(head_);
     std::uint32_t i = border_ || over_ ? 0 : find_border(blocks);

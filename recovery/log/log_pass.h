@@ -39,10 +39,10 @@ class LogPass {
 
   /// Starts reads, with tokens from `token` on, until `depth` are under way.
   void start(LogRing& ring, std::uint32_t token, std::uint32_t depth);
-  /// One is done; returns its bytes.
+  /// Takes a finished read, and returns how many bytes it should have had.
   std::int64_t done(std::uint32_t index);
-  /// Goes through what has come. Returns false once that was all.
-  bool go_on();
+  /// Indexes the blocks that have been read. Returns false once the pass is complete.
+  bool advance();
   /// It begins no further read, and has found nothing that is reliable.
   void abandon();
   void end_at(std::uint64_t until) { until_ = until; }

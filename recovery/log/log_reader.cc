@@ -52,9 +52,9 @@ std::int64_t LogReader::on_done(std::uint32_t token) {
 
 std::unique_ptr<LogRest> LogReader::advance_rest(Instance trimmed_below) {
   if (rest_ == nullptr) return nullptr;
-  const bool goes_on = rest_->go_on();
+  const bool has_more = rest_->advance();
   counters_[LogCounter::kBlocksReadLater].set(rest_->blocks());
-  if (goes_on) return nullptr;
+  if (has_more) return nullptr;
   for (Instance i = trimmed_below; i < rest_->below(); ++i) {
     if (index_.at(i).blocks == 0) lost_.push_back(i);
   }

@@ -46,9 +46,9 @@ void LogRest::end_back_pass() {
   back_.reset();
 }
 
-bool LogRest::go_on() {
-  if (back_ && !back_->go_on()) end_back_pass();
-  if (front_.go_on()) return true;
+bool LogRest::advance() {
+  if (back_ && !back_->advance()) end_back_pass();
+  if (front_.advance()) return true;
   if (back_) back_->abandon();
   return back_.has_value();
 }

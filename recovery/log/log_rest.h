@@ -25,10 +25,10 @@ class LogRest {
   /// Starts reads from the beginning until `depth` are under way, and with `is_awaited` one from
   /// the end. It uses kReadsMax + 1 tokens from `token` on.
   void start(LogRing& ring, std::uint32_t token, std::uint32_t depth, bool is_awaited);
-  /// One is done; returns its bytes.
+  /// Takes a finished read, and returns how many bytes it should have had.
   std::int64_t done(std::uint32_t index);
-  /// Goes through what has come. False once that was all.
-  bool go_on();
+  /// Indexes the blocks that have been read. Returns false once all passes are complete.
+  bool advance();
 
   bool is_reading() const { return front_.is_reading() || (back_ && back_->is_reading()); }
   /// Whether the index has the last record of the instance, or will never have any.

@@ -125,7 +125,7 @@ class StorageLink {
   /// The sequencer sets it when a restart would have to set much memory aside for the commands
   /// since the last cut. The checkpointer clears it. It orders no other data.
   std::atomic<bool> wants_cut{false};
-  /// The same, if that memory is about to exceed what is free. Such a cut cannot wait.
+  /// The sequencer sets this instead when free memory is short. The cut is then made at once.
   std::atomic<bool> needs_cut{false};
   /// Nonzero while any image may protect segments.
   std::atomic<std::uint32_t> images_begun{0};

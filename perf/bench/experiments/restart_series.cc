@@ -189,16 +189,16 @@ Status RestartSeries::run(const std::vector<RestartCase>& cases, Report& report)
   for (std::size_t i = 0; i < cases.size(); ++i) {
     Panel panel{
         std::to_string(cases[i].dependent_percent) + " % dependent", "s", "new commands/s", {}};
-    Panel old{panel.title, "s", "MB of images and old commands loaded", {}};
+    Panel progress{panel.title, "s", "MB of the checkpoint loaded", {}};
     for (const std::string& mode : chosen({"classic", "speedy", "ondemand", "ranges"})) {
       if (Status added = report.add(result_of(rounds[i], mode, cases[i])); !added) return added;
       const Restart& last = rounds[i].at(mode).back();
       if (last.noticed.commands == 0) continue;
       panel.curves.push_back(
           last.noticed.curve(mode, last.noticed.seconds / 40, last.load_began_s));
-      old.curves.push_back({mode, last.loaded_mb});
+      progress.curves.push_back({mode, last.loaded_mb});
     }
-    if (!panel.curves.empty()) panels.insert(panels.end(), {panel, old});
+    if (!panel.curves.empty()) panels.insert(panels.end(), {panel, progress});
   }
   return panels.empty() ? Status{} : plot(options_.plot, panels);
 }
