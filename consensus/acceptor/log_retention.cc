@@ -60,8 +60,8 @@ Instance LogRetention::needed_for_catching_up(Nanos now) const {
     const Nanos since = full_ < kProgressRequiredFrom ? report.heard_at : report.moved_at;
     if (report.below < window_.trimmed_below() || now - since >= kSecond) continue;
     const bool is_worth_space = full_ < kGainRequiredFrom || !report.is_losing;
-    const bool is_kept = is_worth_space ? report.lags || report.lacks_state
-                                        : report.lacks_state && !has_two_current_peers(i, now);
+    const bool is_kept =
+        (report.lags || report.lacks_state) && (is_worth_space || !has_two_current_peers(i, now));
     if (is_kept) needed = std::min(needed, report.below);
   }
   return needed;

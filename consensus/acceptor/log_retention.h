@@ -15,9 +15,9 @@
 // under a steady load it would never finish. So the log is kept for it as long as it reports, or,
 // once the log is 70 % full, as long as it makes progress.
 //
-// While two others of its group are current, the order does not wait for a replica (credit.h), so
-// the log is kept in the same way for one that lags. But from 60 % on it is not kept for such a
-// replica if that says that it is losing, because a fuller log slows the order (log_pace.h).
+// The order does not always wait for a replica (credit.h), so the log is kept in the same way for
+// one that lags. A fuller log slows the order (log_pace.h). So from 60 % on, it is not kept for a
+// replica that says that it is losing, provided that two others of its group are current.
 #pragma once
 
 #include <array>

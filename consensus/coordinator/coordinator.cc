@@ -690,11 +690,10 @@ void Coordinator::pull_votes(Effects& effects) {
 
 // --- Replicas
 
-void Coordinator::on_learner_status(std::uint32_t learner, std::uint64_t epoch,
-                                    Instance delivered_below, bool holds_state, Nanos now,
-                                    const MergeStanding& merges) {
+void Coordinator::on_learner_status(std::uint32_t learner, const Credit::Report& report,
+                                    Nanos now) {
   if (learner >= configuration_.learners.size()) return;
-  credit_.on_report(learner, epoch, delivered_below, holds_state, merges, next_, own_time(now));
+  credit_.on_report(learner, report, next_, own_time(now));
   if (blocked_) schedule(now);  // its word may be what is waited for, to go on without another
 }
 
@@ -775,6 +774,6 @@ COUNTER_NAMES(consensus::CoordinatorCounter, "elections_started", "elections_won
               "decisions_piggybacked", "decisions_flushed", "heartbeats", "votes_pulled",
               "proposals_repeated", "rerouted", "window_full", "credit_blocked", "link_full",
               "log_paced", "replicas_retired", "learners_left", "learners_back", "learners_awaited",
-              "learners_gone", "values_recovered", "holes_filled", "values_pulled",
-              "members_changed", "phase1_unknown", "drop_stale_vote", "drop_mismatched_vote",
-              "drop_too_far_behind");
+              "learners_gone", "recovery_awaited", "values_recovered", "holes_filled",
+              "values_pulled", "members_changed", "phase1_unknown", "drop_stale_vote",
+              "drop_mismatched_vote", "drop_too_far_behind");

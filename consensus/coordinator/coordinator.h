@@ -77,6 +77,7 @@ enum class CoordinatorCounter : std::uint8_t {
   kLearnersBack,     // are within it again
   kLearnersAwaited,  // moved again, and proposals with them, a little slower, until they are near
   kLearnersGone,     // nobody waits for them any more
+  kRecoveryAwaited,  // values waited for a recovering replica, since no other one was current
   kValuesRecovered,
   kHolesFilled,
   kValuesPulled,
@@ -152,9 +153,7 @@ class Coordinator {
   /// A learner's progress, as an acceptor passes it on.
   void on_credit(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below, Nanos now);
   /// A learner's own report: shows that it lives, even without progress.
-  /// `holds_state`: of all before `delivered_below`; others can have it from there.
-  void on_learner_status(std::uint32_t learner, std::uint64_t epoch, Instance delivered_below,
-                         bool holds_state, Nanos now, const MergeStanding& merges = {});
+  void on_learner_status(std::uint32_t learner, const Credit::Report& report, Nanos now);
   /// Notes who is catching up. Without logs, the link keeps waiting for such an acceptor.
   void on_pull(const Received& in, Nanos now) {
     if (acceptor_.keeps_all()) pulls_.on_pull(in, acceptor_.chosen_below(), now);
@@ -299,7 +298,8 @@ class Coordinator {
                  {.left = counters_[CoordinatorCounter::kLearnersLeft],
                   .back = counters_[CoordinatorCounter::kLearnersBack],
                   .awaited = counters_[CoordinatorCounter::kLearnersAwaited],
-                  .gone = counters_[CoordinatorCounter::kLearnersGone]}};
+                  .gone = counters_[CoordinatorCounter::kLearnersGone],
+                  .recovery_awaited = counters_[CoordinatorCounter::kRecoveryAwaited]}};
   MemberChanges changes_{
       configuration_,
       acceptor_,

@@ -55,14 +55,16 @@ void Credit::begin_term(Instance next, Nanos now) {
   choose_optional(next, now);
 }
 
-void Credit::on_report(std::uint32_t learner, std::uint64_t epoch, Instance below, bool holds_state,
-                       const MergeStanding& merges, Instance next, Nanos now) {
+void Credit::on_report(std::uint32_t learner, const Report& report, Instance next, Nanos now) {
+  const auto& [epoch, below, holds_state, is_recovering, merges] = report;
   Replica& replica = replicas_[learner];
   const LearnerProgress before = replica.place;
   if (!before.heeds(epoch, now)) return;  // it has died since
   if (replica.place.tell(epoch, below, now)) note_moved(replica, before, next, now);
   replica.heard = replica.reported = now;
   replica.said = holds_state ? Said::kHolds : Said::kLacks;
+  replica.is_recovering = is_recovering;
+  replica.is_returning |= is_recovering;
   replica.merges = merges;
   if (below < place(learner) && (!holds_state || lost(below))) {
     replica.said = Said::kNothing;  // overtaken by a later report, which may have said otherwise
@@ -85,7 +87,7 @@ void Credit::note_moved(Replica& replica, const LearnerProgress& before, Instanc
     for (Replica& other : replicas_) {
       other.counts |= !acceptor_.keeps_all() && other.place.known() && !lost(other.place.below());
     }
-    replica = {.place = replica.place};
+    replica = {.place = replica.place, .is_returning = true};
   }
   replica.moved = replica.heard = now;
   const Instance below = replica.place.below();
@@ -104,8 +106,8 @@ void Credit::note_moved(Replica& replica, const LearnerProgress& before, Instanc
 
 bool Credit::is_current(std::uint32_t learner, Instance next, Nanos now) const {
   const Replica& replica = replicas_[learner];
-  return replica.said == Said::kHolds && near(learner) && place(learner) + window_ >= next &&
-         silence(learner, now) < kSilentIdle;
+  return replica.said == Said::kHolds && !replica.is_recovering && near(learner) &&
+         place(learner) + window_ >= next && silence(learner, now) < kSilentIdle;
 }
 
 /// A move or a merge needs every replica of its groups, so none of them is optional meanwhile.
@@ -126,8 +128,10 @@ void Credit::choose_optional(Instance next, Nanos now) {
       ahead += is_ahead || !current_[i] ? 1 : 0;
     }
     Replica& replica = replicas_[i];
-    may_lag_[i] = others >= 2 && !is_moving;
-    replica.is_optional = may_lag_[i] && ahead >= 2;
+    replica.is_returning &= !current_[i];
+    const std::uint32_t needed = replica.is_returning ? 1 : 2;
+    may_lag_[i] = others >= needed && !is_moving;
+    replica.is_optional = may_lag_[i] && ahead >= needed;
     // If it still counted, the loss of another replica would make the order wait for its backlog.
     if (replica.is_optional && place(i) + window_ < next) leave_behind(replica);
   }
@@ -159,6 +163,7 @@ Nanos Credit::release(const Front& front, Nanos stall, Nanos now) {
   for (std::uint32_t i = 0; i < configuration_.learners.size(); ++i) {
     Replica& replica = replicas_[i];
     if (limit(replica, front) > front.next || place(i) >= front.decided_below) continue;
+    if (replica.is_returning) events_.recovery_awaited.add();
     const Nanos still = now - replica.moved;
     if (const Nanos left = std::min(stall, kStillMax) - still; left > 0) {
       again = std::min(again, left);

@@ -5,6 +5,7 @@
 // memory above the floor, which is the lowest place of a replica that counts.
 // - With logs, a replica may lag while two others of its group are current. It then limits nothing
 //   and takes its backlog from the logs. Of the current ones, the two furthest ahead set the pace.
+//   From the start of a recovery until it is current again, one other current replica is enough.
 // - The lead is a learner's window. That of one further back shrinks by a tenth of each step it
 //   takes, so it comes near under any load. One that stands still has none.
 // - A replica counts from when it moves within what is kept, with or without its state, until it
@@ -33,6 +34,15 @@ class Credit {
     dataplane::Counter& back;
     dataplane::Counter& awaited;
     dataplane::Counter& gone;
+    dataplane::Counter& recovery_awaited;
+  };
+  /// What a replica says of itself.
+  struct Report {
+    std::uint64_t epoch = 0;
+    Instance delivered_below{};
+    bool holds_state = true;  // of all before `delivered_below`, so that others can have it
+    bool is_recovering = false;
+    MergeStanding merges = {};
   };
   /// How far the order is.
   struct Front {
@@ -48,10 +58,8 @@ class Credit {
   void begin_term(Instance next, Nanos now);
   /// Another member has its place, or none.
   void forget(std::uint32_t learner) { replicas_[learner] = {}; }
-  /// By the replica itself.
-  void on_report(std::uint32_t learner, std::uint64_t epoch, Instance below, bool holds_state,
-                 const MergeStanding& merges, Instance next, Nanos now);
-  /// By an acceptor.
+  void on_report(std::uint32_t learner, const Report& report, Instance next, Nanos now);
+  /// Takes a replica's position from an acceptor.
   void on_passed_on(std::uint32_t learner, std::uint64_t epoch, Instance below, Instance next,
                     Nanos now);
   /// `first` was just decided: who has delivered all before did not stand still until now.
@@ -66,7 +74,7 @@ class Credit {
   /// replaced.
   Instance changes_below(NodeId leaving) const;
 
-  /// The replicas of whose groups two others are current.
+  /// The replicas of whose groups enough others are current.
   std::bitset<kLearnersMax> may_lag() const { return may_lag_; }
   /// Those of them that are not current themselves.
   std::bitset<kLearnersMax> behind() const { return may_lag_ & ~current_; }
@@ -88,7 +96,9 @@ class Credit {
   struct Replica {
     LearnerProgress place;
     bool counts = false;
-    bool is_optional = false;    // It may lag, and is not one of the two that set the pace.
+    bool is_optional = false;    // It may lag, and is not one of those that set the pace.
+    bool is_recovering = false;  // as of its last report
+    bool is_returning = false;   // It has restarted or recovered, and not been current since.
     Said said = Said::kNothing;  // by this start of it, in this term
     MergeStanding merges = {};
     std::uint64_t lead = kNoLead;

@@ -1,4 +1,4 @@
-// What the order and the log do for a replica that lags while two others are current: credit.h and
+// What the order and the log do for a replica that lags while others are current: credit.h and
 // log_retention.h.
 #include <gtest/gtest.h>
 
@@ -128,6 +128,50 @@ TEST_F(LaggingReplicaTest, TheLogIsKeptForItWhileAnotherReplicaLagsToo) {
   tell(1, 1'000);
   tell(2, 100);
   EXPECT_EQ(trimmed_when_full(10), 100U);
+}
+
+TEST_F(LaggingReplicaTest, TheLogIsKeptForALosingReplicaIfOnlyOneOtherIsCurrent) {
+  order(kMany, {0, 1});
+  tell(1, 1'000);
+  tell(2, 100, true);
+  EXPECT_EQ(trimmed_when_full(95), 100U);
+}
+
+/// The third replica has other partitions, so the first two are a group by themselves.
+class RecoveringReplicaTest : public LaggingReplicaTest {
+ protected:
+  void SetUp() override {
+    LaggingReplicaTest::SetUp();
+    configuration_.learners[2].partitions = PartitionMask{1};
+  }
+  void tell_recovering(std::uint32_t replica) {
+    coordinator_->on_learner_status(replica, {kLearnerEpoch, at(next()), true, true}, now_);
+  }
+  std::uint64_t waits() const {
+    return coordinator_->counters()[CoordinatorCounter::kRecoveryAwaited].get();
+  }
+};
+
+TEST_F(RecoveringReplicaTest, OneCurrentReplicaIsEnoughUntilTheOtherHasCaughtUp) {
+  const std::uint64_t loaded_at = next();
+  tell_recovering(1);
+  EXPECT_EQ(order(kMany, {0, 2}), kMany);
+  tell(1, loaded_at + 1);
+  EXPECT_EQ(order(kMany, {0, 2}), kMany);
+  tell(1, next());
+  EXPECT_EQ(order(kMany, {0, 2}), kKept);
+  now_ += kMillisecond;
+  turn();
+  EXPECT_EQ(waits(), 0U);
+}
+
+TEST_F(RecoveringReplicaTest, TheOrderWaitsIfBothRecover) {
+  tell_recovering(0);
+  tell_recovering(1);
+  EXPECT_EQ(order(kMany, {2}), kKept);
+  now_ += kMillisecond;
+  turn();
+  EXPECT_NE(waits(), 0U);
 }
 
 }  // namespace

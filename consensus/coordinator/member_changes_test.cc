@@ -17,7 +17,7 @@ class MemberChangesTest : public testing::Test {
   dataplane::BufferPool pool_{1, support::kValueBytesMax};
   Acceptor acceptor_{members_, 0, {}, pool_};
   dataplane::Counter events_;
-  Credit credit_{members_, acceptor_, 1'024, {events_, events_, events_, events_}};
+  Credit credit_{members_, acceptor_, 1'024, {events_, events_, events_, events_, events_}};
   MemberChanges changes_{members_, acceptor_, credit_, {.founding_random = 77}};
 };
 

@@ -305,13 +305,8 @@ void Learner::report(Nanos now, Effects& effects) {
   const std::size_t to = (self_ + other) % count;
   // And each to the coordinator: nobody else can pass on that this learner lives.
   const auto coordinator = configuration_.acceptor_index(coordinator_of(decided_.ballot));
-  const LearnerStatus status{raw(next_),
-                             lacks_state_,
-                             !merges_.is_possible,
-                             merges_.done,
-                             is_muted_,
-                             catch_up_.is_losing(),
-                             {}};
+  const LearnerStatus status{raw(next_), lacks_state_,          !merges_.is_possible, merges_.done,
+                             is_muted_,  catch_up_.is_losing(), is_recovering_,       {}};
   const bool to_all = std::exchange(reports_to_all_, false) || lacks_state_;
   // A report that only shows that the learner lives is soon followed by the next. It is worth one
   // packet, without an acknowledgement or a copy for an acceptor to pass on.

@@ -101,6 +101,8 @@ class Learner {
   /// What lies before next_ is not here, and is to be had from another learner. Its reports say so,
   /// to every acceptor, for whoever coordinates is not to take it for one that can give it.
   void set_lacks_state(bool lacks);
+  /// The replica is loading its state, so the order should not wait for it if it need not.
+  void set_recovering(bool is_recovering) { is_recovering_ = is_recovering; }
 
   /// Records whether the learner has stopped receiving from the group. The learner reports this to
   /// all acceptors, because any of them may become the coordinator.
@@ -189,6 +191,7 @@ class Learner {
   Decided decided_;                 // at the highest ballot heard
   Instance reported_ = Instance{};  // credit told last
   bool lacks_state_ = false;
+  bool is_recovering_ = false;
   bool is_muted_ = false;
   bool reports_to_all_ = false;  // the next time
   Nanos report_at_ = 0;

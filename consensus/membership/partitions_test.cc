@@ -155,7 +155,8 @@ TEST_F(PartitionHandOver, MergeWaitsForBothGroupsAndEndsOnTheTakersReport) {
   written(1);
   promise(1, {});
   const auto say = [this](std::uint32_t learner, bool holds_state, const MergeStanding& merges) {
-    coordinator_->on_learner_status(learner, kLearnerEpoch, at(1), holds_state, now_, merges);
+    coordinator_->on_learner_status(learner, {kLearnerEpoch, at(1), holds_state, false, merges},
+                                    now_);
   };
   for (std::uint32_t i = 0; i < 2; ++i)
     configuration_.learners[i].partitions = PartitionMask{i + 1};

@@ -568,8 +568,13 @@ void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
   port_.set_learner_muted(*learner, m.is_muted == 1);
   acceptor_.votes().on_learner_status(*learner, epoch, below, now);
   acceptor_.retention().on_report(*learner, below, m.lacks_state != 0, now, m.is_losing == 1);
-  coordinator_.on_learner_status(*learner, epoch, below, m.lacks_state == 0, now,
-                                 {m.merges, m.cannot_merge == 0});
+  coordinator_.on_learner_status(*learner,
+                                 {.epoch = epoch,
+                                  .delivered_below = below,
+                                  .holds_state = m.lacks_state == 0,
+                                  .is_recovering = m.is_recovering == 1,
+                                  .merges = {m.merges, m.cannot_merge == 0}},
+                                 now);
   port_.set_laggards(coordinator_.laggards(now));
   coordinator_.finish_move(now);
 }

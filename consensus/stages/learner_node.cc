@@ -147,6 +147,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     const bool heard = backlog_.heard(drained);
     const ReplicaRecovery::Standing own = standing();
     learner_.set_lacks_state(learner_.behind_log() || own.lacks_state);
+    learner_.set_recovering(own.is_recovering);
     learner_.set_merges(own.merges);
     if (heard && options_.feed == nullptr) deadline = std::min(deadline, follow_parent(now));
     note_backlog(own.is_recovering);

@@ -325,7 +325,8 @@ struct LearnerStatus {
   u16le merges;
   std::uint8_t is_muted;   // 1: it is fed (group_feed.h) or far behind, and wants no frames to all
   std::uint8_t is_losing;  // see CatchUp; earlier releases send 0 and ignore it
-  std::array<std::uint8_t, 2> reserved;
+  std::uint8_t is_recovering;  // 1: it loads or fetches a state; earlier releases send 0
+  std::uint8_t reserved;
 };
 
 /// An acceptor that does not know this message keeps its whole log.

@@ -1,6 +1,6 @@
 // A follower that restarts, loses its disk or has a slow link must not hold the clients up. The
-// cluster has three acceptors with logs and three replicas, and runs at half of its peak load. The
-// follower is the spare acceptor with the replica that it feeds.
+// cluster has three acceptors with logs and two or three replicas, and runs at half of its peak
+// load. The follower is the spare acceptor with the replica that it feeds.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -21,7 +21,8 @@ class FollowerBed {
   static constexpr std::uint32_t kReplica = Testbed::kLastReplica;
   static constexpr std::uint32_t kAcceptor = Testbed::kSpare;
 
-  explicit FollowerBed(consensus::Dissemination dissemination) : bed_(options(dissemination)) {
+  explicit FollowerBed(consensus::Dissemination dissemination, std::uint32_t replicas = 3)
+      : bed_(options(dissemination, replicas)) {
     bed_.world().set_disk_pause_max(50 * kMicrosecond);
     for (const std::uint32_t host : bed_.nodes()) bed_.platter(host)->quality = kDisk;
   }
@@ -112,12 +113,12 @@ class FollowerBed {
   static constexpr std::uint32_t kStoredValues = 800;
   static constexpr std::uint64_t kNear = 256;  // instances
 
-  static TestbedOptions options(consensus::Dissemination dissemination) {
+  static TestbedOptions options(consensus::Dissemination dissemination, std::uint32_t replicas) {
     TestbedOptions made{.clients = kWriters + 1,
                         .megabits_per_second = kMegabits,
                         .dissemination = dissemination,
                         .round_trip = 100 * kMicrosecond,
-                        .replicas = 3,
+                        .replicas = replicas,
                         .log_blocks = 32'768,
                         .has_feeds = true};
     // The state is small, so the room for commands that wait for a load is small too.
@@ -186,6 +187,24 @@ TEST_P(LaggingFollower, HasASlowLink) {
   cluster_.bed().run_for(kSecond / 2);
   expect_p99_at_most_doubled();
   EXPECT_EQ(cluster_.figure(FollowerBed::kReplica, "falling_behind"), 1U);
+}
+
+TEST(TwoReplicas, TheOrderDoesNotWaitForTheOneThatLoadsSlowly) {
+  FollowerBed cluster(consensus::Dissemination::kFanout, 2);
+  Testbed& bed = cluster.bed();
+  const Nanos calm = cluster.warm_up(5'000);
+  bed.stop_node(FollowerBed::kReplica);
+  bed.platter(FollowerBed::kReplica)->quality = {.latency_min = 4 * kMillisecond,
+                                                 .latency_max = 4 * kMillisecond};
+  bed.start_node(FollowerBed::kReplica);
+  bed.run_for(20 * kMillisecond);
+  const Nanos restarted_at = bed.now();
+  bed.run_for(kSecond / 2);
+  EXPECT_EQ(cluster.figure(FollowerBed::kReplica, "recovering"), 1U);
+  EXPECT_TRUE(cluster.catches_up());
+  EXPECT_LE(cluster.p99_since(restarted_at), 2 * calm);
+  EXPECT_EQ(bed.counter(Testbed::kCoordinator, "coordinator", "recovery_awaited"), 0U);
+  EXPECT_EQ(bed.counter(Testbed::kCoordinator, "coordinator", "log_paced"), 0U);
 }
 
 INSTANTIATE_TEST_SUITE_P(, LaggingFollower,

@@ -85,7 +85,7 @@ class CoordinatorTest : public testing::Test {
   /// By the learner itself.
   void report(std::uint32_t learner, Instance below, bool holds_state = true,
               std::uint64_t epoch = kLearnerEpoch) {
-    coordinator_->on_learner_status(learner, epoch, below, holds_state, now_);
+    coordinator_->on_learner_status(learner, {epoch, below, holds_state}, now_);
   }
   /// All learners have delivered everything, and say so.
   void learners_follow() {
