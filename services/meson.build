@@ -21,6 +21,7 @@ services_sources = files(
   'kv/collections/page_heap.cc',
   'kv/collections/page_tree.cc',
   'kv/collections/table_trees.cc',
+  'kv/collections/tree_audit.cc',
   'kv/collections/tree_check.cc',
   'kv/collections/tree_move.cc',
   'kv/collections/tree_pages.cc',

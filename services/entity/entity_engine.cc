@@ -36,12 +36,6 @@ class EntityEngine final : public kv::KvStore {
       return std::make_unique<EntityExecutor>(shared_, i);
     });
   }
-  HashStep recompute_hash_step(std::uint32_t key_class, std::int64_t& budget) override {
-    // Maps have small items, so the store's own limit would allow turns of several milliseconds.
-    constexpr std::uint64_t kAuditedMapWeightMax = 128U << 10U;
-    const std::optional<ContentHash> hash = table().audit(key_class, budget, kAuditedMapWeightMax);
-    return {.is_finished = hash.has_value(), .hash = hash};
-  }
 
   void footprint(std::span<const std::byte> body, Footprint& footprint) const override;
   void route(std::span<const Command> commands, std::span<Route> routes) const override {

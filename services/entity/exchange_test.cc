@@ -56,17 +56,18 @@ TEST_F(ExchangeTest, OneOrderMayTakeAWholeBook) {
   EXPECT_EQ(run("buy X 5000 100").bytes, "2001 2000");
 }
 
-TEST_F(ExchangeTest, AnAuditStepWalksOneLargeMapAtMostAndNoHugeOne) {
+TEST_F(ExchangeTest, TheAuditOfALargerBookTakesMoreSteps) {
   const auto steps_after_orders = [&](int count) {
     for (int i = 0; i < count; ++i) run(i % 2 == 0 ? "sell X 1 100" : "buy X 1 99");
     for (int steps = 1;; ++steps) {
-      std::int64_t budget = 1'000'000'000;
+      std::int64_t budget = 400'000;
       if (engine_->recompute_hash_step(kv::class_of(entity_hash("X")), budget).is_finished)
         return steps;
     }
   };
-  EXPECT_GE(steps_after_orders(4'000), 3);
-  EXPECT_EQ(steps_after_orders(8'000), 1);
+  const int steps = steps_after_orders(4'000);
+  EXPECT_GE(steps, 3);
+  EXPECT_GE(steps_after_orders(36'000), 4 * steps);
 }
 
 TEST_F(ExchangeTest, AgreesWithAPlainBook) {

@@ -289,6 +289,92 @@ TEST(Collection, ARecomputedHashCoversThePagesOfTreesUpToAWeight) {
   EXPECT_EQ(recompute_class_hash(keys.table, class_of(keys.hash), weight - 1), keys.content_hash());
 }
 
+/// A collection of about 3 MB, in which every 500th item is long.
+class TreeAuditTest : public testing::TestWithParam<KvType> {
+ protected:
+  static constexpr std::uint64_t kItems = 20'000;
+
+  TreeAuditTest() {
+    keys_.open(GetParam());
+    for (std::uint64_t i = 0; i < kItems; ++i) add(i, i % 500 == 0 ? 5'000 : 100);
+    keys_.collection.commit();
+  }
+  void add(std::uint64_t rank, std::size_t bytes) {
+    const std::string value(bytes, static_cast<char>(random_()));
+    if (GetParam() == KvType::kList) return keys_.collection.insert(rank, {{}, value});
+    keys_.collection.put(std::to_string(random_()), value);
+  }
+  void change_some() {
+    Collection& collection = keys_.open(GetParam());
+    for (int i = 0; i < 20; ++i) {
+      collection.erase(random_() % (collection.size() - 3), 1 + random_() % 3);
+      add(random_() % collection.size(), random_() % 20 == 0 ? 5'000 : 100);
+    }
+    collection.commit();
+  }
+  std::optional<ContentHash> step() {
+    ++steps_;
+    std::int64_t budget = 200'000;
+    return keys_.table.audit(class_of(keys_.hash), budget);
+  }
+  bool passes(bool changes = false) {
+    std::optional<ContentHash> hash;
+    while (!(hash = step())) {
+      if (changes) change_some();
+    }
+    return *hash == keys_.content_hash();
+  }
+  char& byte_of_item(std::size_t bytes, std::uint64_t from) {
+    const Collection& collection = keys_.open(GetParam());
+    while (collection.at(from).value.size() != bytes) ++from;
+    return const_cast<char&>(collection.at(from).value[50]);
+  }
+
+  OneKeyTable keys_;
+  std::mt19937_64 random_{1};
+  std::uint64_t steps_ = 0;
+};
+INSTANTIATE_TEST_SUITE_P(, TreeAuditTest, testing::Values(KvType::kHash, KvType::kList));
+
+TEST_P(TreeAuditTest, TakesManyStepsAndFollowsChangesBetweenThem) {
+  EXPECT_TRUE(passes());
+  EXPECT_GT(steps_, 30U);
+  for (int pass = 0; pass < 5; ++pass) EXPECT_TRUE(passes(true));
+}
+
+TEST_P(TreeAuditTest, FindsDamageInShortAndLongItems) {
+  for (const std::size_t bytes : {100, 5'000}) {
+    for (const std::uint64_t from : {std::uint64_t{0}, kItems / 4 * 3}) {
+      byte_of_item(bytes, from) ^= 1;
+      EXPECT_FALSE(passes()) << bytes << " " << from;
+      byte_of_item(bytes, from) ^= 1;
+      EXPECT_TRUE(passes());
+    }
+  }
+}
+
+TEST_P(TreeAuditTest, FindsDamageInALeafThatIsErasedBeforeItsTurn) {
+  byte_of_item(100, kItems - 300) ^= 1;
+  ASSERT_FALSE(step());
+  keys_.open(GetParam()).erase(kItems - 1'000, 1'000);
+  keys_.collection.commit();
+  EXPECT_FALSE(passes());
+}
+
+TEST_P(TreeAuditTest, OutlastsTheRemovalOfItsTree) {
+  ASSERT_FALSE(step());
+  keys_.remove();
+  for (int tick = 0; tick < 100; ++tick) sweep_expired(keys_.table, keys_.owner, {});
+  EXPECT_TRUE(passes());
+}
+
+TEST_P(TreeAuditTest, BeginsAgainWhenItsClassIsEmptied) {
+  ASSERT_FALSE(step());
+  keys_.table.clear(keys_.owner, {});
+  keys_.fill(KvType::kHash, 5'000);
+  EXPECT_TRUE(passes());
+}
+
 TEST(Collection, ScatteredDeletesGiveSegmentsBack) {
   OneKeyTable keys;
   keys.fill(KvType::kHash, 50'000);

@@ -168,6 +168,7 @@ void PageHeap::hand_over(std::span<PageNumber> numbers, PageHeap& target) {
 }
 
 void PageHeap::clear() {
+  observer_ = nullptr;
   pages_ = {};
   segments_.clear();
   total_live_bytes_ = 0;

@@ -46,6 +46,15 @@ struct alignas(64) PageSegment {
 constexpr std::size_t kNodeBytes = 4'064;
 constexpr std::size_t kPageContentBytesMax = 16'352;
 
+class PageObserver {
+ public:
+  /// The page is about to be changed or freed.
+  virtual void before_change(PageNumber number) = 0;
+
+ protected:
+  ~PageObserver() = default;
+};
+
 /// Only the owner of the class uses it. Where pages lie, and which numbers they have, differs
 /// between replicas, so nothing that is hashed or answered may depend on it.
 class alignas(64) PageHeap {
@@ -64,6 +73,9 @@ class alignas(64) PageHeap {
   const Page& read(PageNumber number) const { return pages_[number]; }
   /// Every change goes through this, so that a checkpoint can copy the segment first.
   Page& write(PageNumber number) {
+    if (observer_ != nullptr) [[unlikely]] {
+      observer_->before_change(number);
+    }
     Page& page = pages_[number];
     if (!DEFECT(kPageNotProtected)) store_.before_change(segment_of(&page));
     return page;
@@ -75,6 +87,10 @@ class alignas(64) PageHeap {
   bool is_protected(PageNumber number) const {
     return store_.is_protected(segment_of(&pages_[number]));
   }
+
+  /// Null removes the observer, and so does clear().
+  void set_observer(PageObserver* observer) { observer_ = observer; }
+  bool has_observer() const { return observer_ != nullptr; }
 
   /// Gives pages to the heap of another class, and replaces `numbers` by those that they have
   /// there. A segment goes with them if they fill more of it than the other pages do, so it copies
@@ -104,6 +120,7 @@ class alignas(64) PageHeap {
   KvSegmentStore& store_;
   SegmentTable<std::uint32_t>& live_bytes_;
   std::uint32_t key_class_;
+  PageObserver* observer_ = nullptr;
   PageDirectory pages_;
   std::vector<SegmentId> segments_;  // The last one takes new pages.
   std::uint64_t total_live_bytes_ = 0;

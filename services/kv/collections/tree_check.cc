@@ -4,6 +4,13 @@
 
 namespace annulus::statemachine::kv {
 
+bool has_sound_run(const Page& leaf) {
+  return leaf.run_offset <= leaf.capacity() &&
+         RunView::sound({leaf.content() + leaf.run_offset, leaf.capacity() - leaf.run_offset},
+                        true) &&
+         run_of(leaf).count() != 0;
+}
+
 bool TreeCheck::matches(const TreeHead& head, bool is_sequence) {
   sum_ = {};
   is_sequence_ = is_sequence;
@@ -44,11 +51,7 @@ bool TreeCheck::check_node(PageNumber number, std::uint32_t depth) {
 }
 
 bool TreeCheck::check_leaf(const Page& page, std::uint32_t depth) {
-  if (leaf_depth_.value_or(depth) != depth || page.run_offset > page.capacity() ||
-      !RunView::sound({page.content() + page.run_offset, page.capacity() - page.run_offset},
-                      true)) {
-    return false;
-  }
+  if (leaf_depth_.value_or(depth) != depth || !has_sound_run(page)) return false;
   leaf_depth_ = depth;
   const RunView run = run_of(page);
   for (std::uint32_t i = 0; i < run.count(); ++i) {
@@ -61,7 +64,7 @@ bool TreeCheck::check_leaf(const Page& page, std::uint32_t depth) {
     last_hash_ = hash;
   }
   sum_.count = sum_.count + run.count();
-  return run.count() != 0;
+  return true;
 }
 
 bool TreeCheck::check_chain(const ItemStub& stub) {

@@ -12,12 +12,18 @@
 
 namespace annulus::statemachine::kv {
 
+/// Whether the leaf has items, all of which lie within it.
+bool has_sound_run(const Page& leaf);
+
 class TreeCheck {
  public:
   explicit TreeCheck(const PageHeap& heap) : heap_(heap), reached_(heap.end()) {}
 
   /// Whether the pages form a tree that has what `head` says, and shares none with an earlier one.
   bool matches(const TreeHead& head, bool is_sequence);
+  /// Whether the pages of a long item have its hash, and belong to nothing that was checked
+  /// earlier.
+  bool check_chain(const ItemStub& stub);
   /// Whether a page belongs to one of the trees so far.
   bool has_reached(PageNumber number) const { return reached_[number]; }
 
@@ -25,7 +31,6 @@ class TreeCheck {
   const Page* reach(PageNumber number);
   bool check_node(PageNumber number, std::uint32_t depth);
   bool check_leaf(const Page& page, std::uint32_t depth);
-  bool check_chain(const ItemStub& stub);
 
   const PageHeap& heap_;
   std::vector<bool> reached_;

@@ -9,29 +9,28 @@
 namespace annulus::statemachine::kv {
 namespace {
 
+/// An entry that takes so many instructions ends a step. If it has a tree, that gets further steps.
+constexpr std::int64_t kCostlyEntry = 400'000;
+
 /// Estimates the instructions that recomputing the hash of an entry takes.
-std::int64_t audit_cost(const KvEntry& entry, std::uint64_t tree_weight_max) {
+std::int64_t audit_cost(const KvEntry& entry) {
   const TreeHead* const tree = entry.tree();
-  const bool is_walked = tree != nullptr && tree->weight <= tree_weight_max;
-  const std::uint64_t walk = is_walked ? 2 * tree->weight + 180 * tree->count : 0;
+  const std::uint64_t walk = tree != nullptr ? 2 * tree->weight + 180 * tree->count : 0;
   return 130 + (entry.key_bytes() + entry.value_bytes()) / 2 + static_cast<std::int64_t>(walk);
 }
 
 /// Returns the end of the positions of `segment`, at or above `from`, that the budget pays for.
 /// Keys are hashed, so their cost is spread evenly. That does not hold for a few costly ones, each
 /// of which therefore ends a step. It takes at least one position.
-std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from,
-                             std::uint64_t tree_weight_max, std::int64_t& budget) {
+std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::int64_t& budget) {
   constexpr std::int64_t kSkipCost = 50;
-  constexpr std::int64_t kCostlyEntry = 400'000;
   const std::uint64_t begin = std::max<std::uint64_t>(from, segment.first_position);
   std::uint64_t width = std::uint64_t{segment.last_position} + 1 - begin;
   std::uint64_t first_costly = UINT64_MAX;
   std::int64_t cost = 0;
   segment.for_each([&](const KvEntry& entry, std::uint16_t) {
     if (entry.position < begin) return;
-    const std::int64_t its =
-        segment.is_flushed(entry) ? kSkipCost : audit_cost(entry, tree_weight_max);
+    const std::int64_t its = segment.is_flushed(entry) ? kSkipCost : audit_cost(entry);
     if (its < kCostlyEntry) {
       cost += its;
     } else {
@@ -81,30 +80,50 @@ ContentHash recompute_class_hash(const KvTable& table, std::uint32_t key_class,
   return hash;
 }
 
-std::optional<ContentHash> KvAudit::step(const KvTable& table, std::uint32_t key_class,
-                                         std::int64_t& budget, std::uint64_t tree_weight_max) {
+/// Only keys with the same position can have their large trees in one step.
+void KvAudit::add_entry(KvTable& table, std::uint32_t key_class, const KvEntry& entry,
+                        TreeCheck& trees) {
+  const bool is_deferred =
+      entry.tree() != nullptr && audit_cost(entry) >= kCostlyEntry && !large_tree_.is_running();
+  if (is_deferred) {
+    large_tree_.begin(table.trees()[key_class].heap(), *entry.tree(),
+                      entry.type() == KvType::kList);
+  }
+  add_recomputed_hash(table, entry, trees, is_deferred ? 0 : UINT64_MAX, progress_.sum_for(entry));
+}
+
+std::optional<ContentHash> KvAudit::step(KvTable& table, std::uint32_t key_class,
+                                         std::int64_t& budget) {
   const KvClass* const state = &table.directory().state(key_class);
-  if (std::exchange(audited_, state) != state) progress_ = {};
+  if (std::exchange(audited_, state) != state) {
+    progress_ = {};
+    large_tree_.cancel();
+    has_damaged_tree_ = false;
+  }
+  TreeCheck trees(table.trees()[key_class].heap());
+  if (large_tree_.is_running()) has_damaged_tree_ |= !large_tree_.step(trees, budget);
+  if (large_tree_.is_running()) return std::nullopt;
   // Segments may have merged since the last step, so the first one can begin below the position.
   const std::uint64_t from = progress_.next_position;
   const std::span<const Place> places = table.directory().places(key_class);
   const auto is_passed = [&](Place place) { return table.index().at(place).last_position < from; };
-  TreeCheck trees(table.trees()[key_class].heap());
   for (auto place = std::ranges::partition_point(places, is_passed); place != places.end();
        ++place) {
     const KvSegment& segment = table.index().at(*place);
     // Segments that share one position are audited in one step.
     if (budget <= 0 && segment.first_position >= progress_.next_position) return std::nullopt;
-    const std::uint64_t end = take_positions(segment, from, tree_weight_max, budget);
+    const std::uint64_t end = take_positions(segment, from, budget);
     segment.for_each_live([&](const KvEntry& entry) {
       if (entry.position < from || entry.position >= end) return;
-      add_recomputed_hash(table, entry, trees, tree_weight_max, progress_.sum_for(entry));
+      add_entry(table, key_class, entry, trees);
     });
     progress_.next_position = end;
     if (end <= segment.last_position) return std::nullopt;
   }
+  if (large_tree_.is_running()) return std::nullopt;
   audited_ = nullptr;
   ContentHash hash = hash_beside_entries(table, key_class);
+  if (has_damaged_tree_) hash.add(0);  // The hashes then differ.
   for (const ContentHash& sum : progress_.sums) hash += sum;
   return hash;
 }

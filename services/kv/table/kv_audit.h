@@ -7,13 +7,14 @@
 #include <cstdint>
 #include <optional>
 
+#include "services/kv/collections/tree_audit.h"
 #include "services/kv/table/kv_directory.h"
 
 namespace annulus::statemachine::kv {
 
 class KvTable;
 
-/// All workers wait for a step, so the head of a heavier collection is trusted.
+/// Whoever recomputes a class in one pause trusts the head of a heavier collection.
 constexpr std::uint64_t kAuditedTreeWeightMax = 2U << 20U;
 
 /// Does a whole class at once. It trusts the head of a collection above `tree_weight_max`.
@@ -24,8 +25,7 @@ class KvAudit {
  public:
   /// Goes on with `key_class`, or begins it, until `budget` instructions are used up. Returns the
   /// hash once the class is complete.
-  std::optional<ContentHash> step(const KvTable& table, std::uint32_t key_class,
-                                  std::int64_t& budget, std::uint64_t tree_weight_max);
+  std::optional<ContentHash> step(KvTable& table, std::uint32_t key_class, std::int64_t& budget);
 
   void on_added(const KvClass& key_class, const KvEntry& entry) {
     if (has_passed(key_class, entry)) [[unlikely]] {
@@ -56,8 +56,12 @@ class KvAudit {
     return &key_class == audited_ && entry.position < progress_.next_position;
   }
 
+  void add_entry(KvTable& table, std::uint32_t key_class, const KvEntry& entry, TreeCheck& trees);
+
   const KvClass* audited_ = nullptr;  // All workers read this.
   Progress progress_;
+  TreeAudit large_tree_;
+  bool has_damaged_tree_ = false;
 };
 
 }  // namespace annulus::statemachine::kv

@@ -134,9 +134,8 @@ class KvTable {
   /// changes are kept for a while.
   void advance(std::uint64_t now, const KeyClasses& classes = {}, bool watch = false);
   /// Recomputes the hash of a class in steps; see KvAudit.
-  std::optional<ContentHash> audit(std::uint32_t key_class, std::int64_t& budget,
-                                   std::uint64_t tree_weight_max = kAuditedTreeWeightMax) {
-    return audit_.step(*this, key_class, budget, tree_weight_max);
+  std::optional<ContentHash> audit(std::uint32_t key_class, std::int64_t& budget) {
+    return audit_.step(*this, key_class, budget);
   }
 
   KvSegmentStore& segments() { return segments_; }
