@@ -116,6 +116,17 @@ TEST_P(ClientStreamsTest, ALostPositionFailsOnlyTheReadsBeforeAWrite) {
   EXPECT_EQ(end_of(after).reply, "1");
 }
 
+TEST_P(ClientStreamsTest, AReadThatACurrentReplicaNeverAnswersLosesItsPosition) {
+  options_.deadline = 60 * kSecond;
+  start_with_local_replica();
+  local().stopped = true;
+  const std::uint64_t before = read("k");
+  EXPECT_EQ(end_of(put("k", "1")).status, CommandStatus::kOk);
+  wait(5'100 * kMillisecond);
+  ASSERT_TRUE(ended_.contains(before));
+  EXPECT_EQ(end_of(before).status, kPositionLost);
+}
+
 TEST_P(ClientStreamsTest, WithoutALocalReplicaAWriteWaitsForReadsOfAnyKey) {
   start();
   const std::uint64_t tag = read("data");

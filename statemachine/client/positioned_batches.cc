@@ -20,6 +20,9 @@ constexpr Nanos kCheckCopiesEvery = 10 * kMillisecond;
 /// The replica is late if it has not answered a read this long after others have answered its
 /// write.
 constexpr Nanos kPositionLateAfter = 200 * kMillisecond;
+/// A replica that is current after so long has skipped the batch, or its answer was lost. It may
+/// have been closed too briefly for the client to see that.
+constexpr Nanos kPositionLostAfter = 5 * kSecond;
 
 }  // namespace
 
@@ -163,7 +166,10 @@ Nanos PositionedBatches::poll(const consensus::Proposer& proposer, Nanos now,
 void PositionedBatches::check_late(Copy& copy, Nanos now, std::vector<ReadTicket>& lost) {
   copy.writes_ended_at = std::min(copy.writes_ended_at, now);
   if (now - copy.writes_ended_at < kPositionLateAfter) return;
-  const bool is_closed = copy.replica->reads->state() == LocalState::kClosed;
+  const LocalState state = copy.replica->reads->state();
+  const bool is_hopeless =
+      state == LocalState::kClosed ||
+      (state == LocalState::kCurrent && now - copy.writes_ended_at >= kPositionLostAfter);
   for (PendingCommand& command : copy.batch.commands) {
     if (command.done) continue;
     CHECK(command.read && copy.batch.unanswered != 0);
@@ -176,7 +182,7 @@ void PositionedBatches::check_late(Copy& copy, Nanos now, std::vector<ReadTicket
     const ReadQueues::Stream& stream = queues_.stream(command.stream);
     const bool may_ask_again =
         stream.first == command.read.slot && queues_.may_repeat(queues_.at(stream.first));
-    if (is_closed || may_ask_again) lost.push_back(command.read);
+    if (is_hopeless || may_ask_again) lost.push_back(command.read);
   }
 }
 
