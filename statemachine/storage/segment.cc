@@ -20,7 +20,7 @@ namespace {
 constexpr std::size_t kHugePageBytes = dataplane::PageToucher::kBytes;
 /// How far ahead of the segments in use the memory is touched. A smaller store gets no such help,
 /// so that it stays small.
-constexpr std::size_t kTouchedAheadBytes = 4 * kHugePageBytes;
+constexpr std::size_t kTouchedAheadBytes = 8 * kHugePageBytes;
 
 /// Asks for one huge page for each that begins in [from, to) of `memory`.
 void touch_ahead(std::span<std::byte> memory, std::size_t from, std::size_t to) {

@@ -2,6 +2,7 @@
 // Part of a service's segment header; the KV and B-tree services use it.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <bit>
 #include <cstddef>
@@ -87,7 +88,7 @@ class SlabCheck {
  public:
   /// Bounds themselves; `granules_max` is what the segment holds.
   bool start(const SlabHeap& heap, std::uint32_t granules_max) {
-    used_.assign(granules_max, false);
+    used_.assign((granules_max + 63) / 64, 0);
     begin_ = heap.begin;
     top_ = heap.top;
     live_ = 0;
@@ -117,14 +118,17 @@ class SlabCheck {
  private:
   bool mark(std::uint32_t offset, std::uint32_t granules) {
     if (offset < begin_ || offset >= top_ || granules > top_ - offset) return false;
-    for (std::uint32_t i = offset; i < offset + granules; ++i) {
-      if (used_[i]) return false;
-      used_[i] = true;
+    for (const std::uint32_t end = offset + granules; offset < end;) {
+      const std::uint32_t count = std::min(end - offset, 64 - offset % 64);
+      const std::uint64_t bits = ~std::uint64_t{0} >> (64 - count) << offset % 64;
+      if ((used_[offset / 64] & bits) != 0) return false;
+      used_[offset / 64] |= bits;
+      offset += count;
     }
     return true;
   }
 
-  std::vector<bool> used_;
+  std::vector<std::uint64_t> used_;  // a bit for each granule
   std::uint32_t begin_ = 0;
   std::uint32_t top_ = 0;
   std::uint32_t live_ = 0;

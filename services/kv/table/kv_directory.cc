@@ -196,6 +196,7 @@ SpaceMask KvDirectory::used_spaces(std::uint32_t key_class) const {
 }
 
 void KvDirectory::clear(std::uint32_t key_class) {
+  load_plan(key_class) = {};
   if (state(key_class) == KvClass{}) return;  // its memory may never have been touched
   std::fill_n(rows_[key_class]->places(), state(key_class).places, kNoPlace);
   rows_[key_class] = near_row(key_class);

@@ -62,6 +62,12 @@ struct KvSpaceTotals {
 
 class KvDirectory {
  public:
+  /// It is all zeros unless the class is being loaded; see KvIndex::begin_load().
+  struct LoadPlan {
+    std::int64_t weight = 0;
+    std::uint64_t ranges = 0;
+  };
+
   /// For `segments_max` in all, even if they are of one class. Address space is reserved for that;
   /// memory is touched as the classes grow.
   explicit KvDirectory(std::uint32_t segments_max);
@@ -92,6 +98,7 @@ class KvDirectory {
   std::int64_t& expiring_weight(std::uint32_t key_class) {
     return weights_[key_class].expiring_bytes;
   }
+  LoadPlan& load_plan(std::uint32_t key_class) { return weights_[key_class].load_plan; }
   std::int64_t total_weight(const KeyClasses& classes) const;
   /// What the entries of a class outside the internal key space weigh, or only those that expire.
   std::int64_t client_weight(std::uint32_t key_class, bool only_expiring) const {
@@ -179,6 +186,7 @@ class KvDirectory {
     std::int64_t flushed_bytes = 0;
     std::uint32_t flush_cursor = 0;
     std::uint32_t timed_hashes = 0;
+    LoadPlan load_plan;
     std::array<std::uint32_t, kKeySpaces> timed_hashes_by_space{};
     /// Space 0 is not counted here, because it has the rest of the class's totals.
     std::array<KvSpaceTotals, kKeySpaces> spaces;

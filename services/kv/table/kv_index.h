@@ -2,11 +2,12 @@
 // entries themselves.
 //
 // Each class holds its keys in segments, sorted by the range of hash positions they hold. A full
-// segment is compacted or splits at its median, and one with many entries splits a little earlier
-// when no other has split for a while; neighbours that together fill less than half of one
-// merge. So segments are at least a quarter full on average, and a limit on what all entries may
-// weigh (which depends on the content alone, and is the same on every replica) bounds the segments.
-// Flushed entries count as weight for that until they are freed; see kv_garbage.h.
+// segment is compacted or split, and one with many entries splits a little earlier when no other
+// has split for a while. A split makes three segments of two, so that a growing store is three
+// quarters full. Neighbours that together fill less than half of one merge. So segments are at
+// least a quarter full on average, and a limit on what all entries may weigh (which depends on the
+// content alone, and is the same on every replica) bounds the segments. Flushed entries count as
+// weight for that until they are freed; see kv_garbage.h.
 #pragma once
 
 #include <bit>
@@ -103,10 +104,24 @@ class KvIndex {
   /// Merges segment `index` of a class with the next one if they fill half a segment at most, and
   /// neither has FlushMarks.
   bool merge_with_next(Edits& edits, std::uint32_t key_class, std::uint32_t index);
+  /// The class is being loaded, and is going to weigh so much. It then splits at once into the
+  /// segments that it will need, instead of copying its entries again and again.
+  void begin_load(std::uint32_t key_class, std::int64_t weight) {
+    directory_.load_plan(key_class) = {.weight = weight};
+  }
+  /// Merges the segments that have turned out not to be needed.
+  void end_load(Edits& edits, std::uint32_t key_class);
   /// Makes an installed segment the last of its class. Returns false if its range does not follow.
   bool append(SegmentId id);
 
  private:
+  /// A segment that is to be built.
+  struct Part {
+    std::uint32_t first_position = 0;
+    std::uint32_t average_entry_bytes = 0;
+    std::uint32_t bucket_count_max = 0;
+  };
+
   [[gnu::noinline]] KvSegment::Slot find_slot_fully(Probe& probe, Bytes key) const;
   Probe probe_of(std::uint64_t hash, Place place, std::uint32_t index) const {
     if (place == kNoPlace) return {hash, nullptr, 0, 0};
@@ -121,6 +136,12 @@ class KvIndex {
                    std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max);
   void compact(std::uint32_t key_class, std::uint32_t index, SlabSize wanted);
   void split(std::uint32_t key_class, std::uint32_t index);
+  static Part part_of(const KvSegment& segment, std::uint32_t first_position);
+  bool split_as_planned(std::uint32_t key_class, std::uint32_t index);
+  bool split_pair(std::uint32_t key_class, std::uint32_t index);
+  void split_into_siblings(std::uint32_t key_class, std::uint32_t index);
+  void rebuild(std::uint32_t key_class, std::uint32_t index, std::uint32_t count,
+               std::span<const Part> parts);
   bool merge(std::uint32_t key_class, std::uint32_t index);
 
   KvSegmentStore& segments_;

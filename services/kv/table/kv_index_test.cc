@@ -4,7 +4,10 @@
 
 #include <algorithm>
 #include <span>
+#include <string>
+#include <vector>
 
+#include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_table.h"
 
 namespace annulus::statemachine::kv {
@@ -39,6 +42,72 @@ TEST(KvIndex, SegmentsStayEquallyFullWhileTheStateDoubles) {
     EXPECT_LT(segments * kSegmentBytes * 100 / static_cast<std::uint64_t>(owner.weight), 160U)
         << number;
   }
+}
+
+/// All keys have one tag, so they fill many segments of one class.
+class OneClassTest : public testing::Test {
+ protected:
+  static constexpr std::int64_t kWeight = 30'000'000;
+
+  OneClassTest() {
+    table_.place_by_tag();
+    key_class_ = class_of(table_.place_hash(as_bytes("{tag}")));
+  }
+  void grow_to(std::int64_t weight, std::size_t value_bytes = 1'000) {
+    const std::vector<std::byte> value(value_bytes);
+    while (table_.index().directory().weight(key_class_) < weight) {
+      const std::string key = "{tag}" + std::to_string(keys_++);
+      const KvTable::Probe probe = table_.locate(table_.place_hash(as_bytes(key)));
+      ASSERT_TRUE(table_.store(owner_, probe, as_bytes(key), value));
+    }
+  }
+  std::size_t segments() { return table_.directory().places(key_class_).size(); }
+  double memory_per_weight() {
+    return static_cast<double>(segments() * kSegmentBytes) /
+           static_cast<double>(table_.index().directory().weight(key_class_));
+  }
+  void expect_all_keys() {
+    for (std::uint64_t number = 0; number < keys_; ++number) {
+      const std::string key = "{tag}" + std::to_string(number);
+      ASSERT_NE(table_.find(table_.locate(table_.place_hash(as_bytes(key))), as_bytes(key)),
+                nullptr);
+    }
+  }
+
+  KvTable table_{1, std::uint64_t{1} << 28U};
+  KvTable::Owner owner_;
+  std::uint32_t key_class_ = 0;
+  std::uint64_t keys_ = 0;
+};
+
+TEST_F(OneClassTest, ALoadFillsItsSegmentsWithFewSplits) {
+  table_.index().begin_load(key_class_, kWeight);
+  grow_to(kWeight);
+  table_.index().end_load(owner_, key_class_);
+  EXPECT_LT(memory_per_weight(), 1.2);
+  EXPECT_LT(owner_.changes.split, segments() / 4);
+  expect_all_keys();
+}
+
+TEST_F(OneClassTest, TheMemoryStaysLowWhileALoadedClassGrows) {
+  table_.index().begin_load(key_class_, kWeight / 2);
+  grow_to(kWeight / 2);
+  table_.index().end_load(owner_, key_class_);
+  for (std::int64_t weight = kWeight / 2; weight < 2 * kWeight; weight += kWeight / 20) {
+    grow_to(weight);
+    EXPECT_LT(memory_per_weight(), 1.5) << weight;  // Splits into halves would come to 1.7.
+  }
+  expect_all_keys();
+}
+
+TEST_F(OneClassTest, ALoadGivesBackTheSegmentsThatLongValuesDidNotNeed) {
+  table_.index().begin_load(key_class_, kWeight);
+  grow_to(kSegmentBytes);
+  EXPECT_GT(segments(), 10U);
+  grow_to(kWeight, 8 * kPieceBytes);
+  table_.index().end_load(owner_, key_class_);
+  EXPECT_LE(segments(), 5U);
+  expect_all_keys();
 }
 
 }  // namespace

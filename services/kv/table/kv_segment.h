@@ -145,7 +145,10 @@ struct alignas(64) KvSegment {
   void remove(const Slot& slot, std::uint16_t tag, SlabSize size);
 
   /// Granules that the entries would take in a freshly laid out segment, index included.
-  std::uint32_t load() const { return heap.live + (entry_count * 64 + 175) / 176; }
+  std::uint32_t load() const { return load_of(heap.live, entry_count); }
+  static std::uint32_t load_of(std::uint32_t granules, std::uint32_t entries) {
+    return granules + (entries * 64 + 175) / 176;
+  }
 
   /// An entry was written that ends then, or never does.
   void note_expiry(Expiry expiry) {

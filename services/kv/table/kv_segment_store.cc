@@ -13,13 +13,14 @@ namespace annulus::statemachine::kv {
 namespace {
 /// Most segments of entries that weigh at most `limit`. A quarter full on average; less where
 /// ranges cannot merge (siblings, see split()); blocks over 2 KiB are up to an eighth longer than
-/// what they hold; and each class may have one that is nearly empty, and two more while it splits
-/// or merges. Of segments with pieces, a fifth is in use at least. One has the clock, and each
-/// class may have a watch table. The factor also covers with_headroom(): 4 x 9/8 x 7/5 for entries,
-/// 5 x 7/5 for pieces, and 3 x 4/3 x 7/5 for pages, of which a class may have three more segments.
-/// A merge of two full groups needs twice that, which costs only address space until it happens.
+/// what they hold; and each class may have one that is nearly empty, and three more while it
+/// splits or merges. Of segments with pieces, a fifth is in use at least. One has the clock, and
+/// each class may have a watch table. The factor also covers with_headroom(): 4 x 9/8 x 7/5 for
+/// entries, 5 x 7/5 for pieces, and 3 x 4/3 x 7/5 for pages, of which a class may have three more
+/// segments. A merge of two full groups needs twice that, which costs only address space until it
+/// happens.
 std::uint32_t segments_max(std::uint64_t limit) {
-  const std::uint64_t count = 7 * (2 * limit) / kSegmentBytes + 7 * kKeyClasses + 1;
+  const std::uint64_t count = 7 * (2 * limit) / kSegmentBytes + 8 * kKeyClasses + 1;
   return static_cast<std::uint32_t>(std::min<std::uint64_t>(count, (1U << kPlaceIdBits) - 1));
 }
 }  // namespace
