@@ -105,6 +105,7 @@ enum class Defect : std::uint8_t {
   kEffectsReplayedEarly,      // replay moves the clock before earlier writes of the tail
   kRefusedWriteReplayed,      // a write that found no room is executed by the replay
   kWaitingCommandOvertaken,   // a command passes those that wait for its class
+  kWaitingWriteNotInTail,     // a cut during a load leaves out the writes that wait
   kDependencyIgnored,         // a command runs before a tail that writes its key
   kDroppedClassStaysStored,   // the store keeps classes that have moved away
   kMergeLeavesLearnerNarrow,  // a taker passes over the givers' values that follow a merge
@@ -253,6 +254,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "effects-replayed-early",
     "refused-write-replayed",
     "waiting-command-overtaken",
+    "waiting-write-not-in-tail",
     "dependency-ignored",
     "dropped-class-stays-stored",
     "merge-leaves-learner-narrow",

@@ -92,6 +92,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (!lock) return now;
     if (recoverer_.fallback()) return hand_over(now);
     Nanos deadline = recoverer_.tick(now, effects, heard);
+    checkpointer_.follow_load(recoverer_.allows_cuts(), recoverer_.needs_cut());
     if (checkpointer_.store() == nullptr) server_.forget();
     for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
                             setting_.deliveries.size() < kReplayedAhead &&
@@ -109,8 +110,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     deadline = std::min(deadline, checkpointer_.tick(now, effects));
     count_recovered_bytes();
     if (can_cut()) store_merge();
-    if (buffer_.is_bypassed() && can_cut()) {
-      position_ = setting_.learner.delivered_below() - 1;
+    if (buffer_.is_bypassed()) position_ = setting_.learner.delivered_below() - 1;
+    if ((buffer_.is_bypassed() && can_cut()) || checkpointer_.cuts_while_loading()) {
       if (checkpointer_.cut_if_due(position_)) deadline = now;
     }
     if (std::atomic<bool>* const awaits = options_.awaits_final_images;
@@ -218,7 +219,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
   bool engine_has_room(const StoreLock& lock) {
     if (lock && (checkpointer_.has_due_cut() || checkpointer_.awaits_exact_cut())) {
-      if (can_cut()) {
+      if (can_cut() || checkpointer_.cuts_while_loading()) {
         checkpointer_.cut_if_due(position_);
       } else {
         checkpointer_.give_up_exact_cut();
@@ -279,7 +280,7 @@ std::string recovery_memory_plan(const RecoveryOptions& options) {
   const StoreOptions& store = options.store;
   return line(options.transfer.log_bytes, "values that wait for a root (touched only then)") +
          line(options.transfer.waiting_bytes,
-              "commands that wait for their key classes, or a quarter of the state if that is "
+              "commands that wait for their key classes, or a sixteenth of the state if that is "
               "more") +
          line((statemachine::kCutsUnderWayMax + 1) * store.replay_bytes +
                   store.image_bytes_under_way,

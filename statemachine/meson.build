@@ -31,6 +31,7 @@ statemachine_sources = files(
   'execution/checkpointing/state_restorer.cc',
   'execution/checkpointing/tail_review.cc',
   'execution/checkpointing/tail_writer.cc',
+  'execution/checkpointing/unexecuted_writes.cc',
   'execution/checkpointing/unit_builder.cc',
   'execution/checkpointing/waiting_commands.cc',
   'execution/engine.cc',

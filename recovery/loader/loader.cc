@@ -35,6 +35,8 @@ void Loader::begin(Source& origin, std::vector<Source*> sources, const RecoveryM
   sources_ = std::move(sources);
   const Catalog& root = *origin.catalog;
   target_ = root.through;
+  const Catalog* const own = sources_[0]->is_own ? sources_[0]->catalog : nullptr;
+  was_own_root_later_ = own != nullptr && own->through > target_;
   first_poll_at_ = kNever;
   units_.assign(root.units.size(), {});
   bytes_to_load_ = bytes_loaded_ = 0;
@@ -357,8 +359,7 @@ void Loader::end_job(Job& job) {
   if (job.unit == kDependencyJob) return;
   Unit& unit = units_[job.unit];
   const auto is_own = [](const PlannedRead& read) { return read.source->is_own; };
-  if (!job.base->is_own || job.base->catalog->through > target_ ||
-      !std::ranges::all_of(job.plan, is_own)) {
+  if (!job.base->is_own || was_own_root_later_ || !std::ranges::all_of(job.plan, is_own)) {
     has_fetched_ = true;
     if (!job.is_kept || job.has_failed || !keeper_->confirm(job.unit)) {
       unstored_.push_back(job.unit);

@@ -148,6 +148,7 @@ class Loader {
   std::vector<Source*> sources_;
   FetchedUnits* keeper_ = nullptr;
   consensus::Instance target_{};
+  bool was_own_root_later_ = false;  // than the target, before any cut during the load
   std::vector<Unit> units_;
   std::uint32_t units_left_ = 0;
   std::uint32_t images_left_ = 0;

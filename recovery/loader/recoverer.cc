@@ -27,6 +27,7 @@ constexpr Nanos kRefreshMax = kSecond;
 constexpr Nanos kPeersAnswerWithin = kSecond;
 /// The longest wait for a peer or for the engine, if there is another way to go on.
 constexpr Nanos kStuckMax = 5 * kSecond;
+constexpr std::uint64_t kLiveBytesPerWaitingByte = 16;
 /// Acceptors give what their logs hold before they have a coordinator, and all of that is old.
 constexpr std::uint64_t kAllOld = ~std::uint64_t{0};
 
@@ -137,7 +138,19 @@ bool Recoverer::has_room() const {
   }
   const double progress = merger_.is_asking() ? 0 : loader_.progress();
   const double allowed = static_cast<double>(waiting_bytes_max_) * (1 + progress) / 2;
-  return static_cast<double>(checkpointer_.order_bytes() - order_bytes_at_root_) < allowed;
+  return static_cast<double>(std::max(bytes_since_cut(), waiting_bytes())) < allowed;
+}
+
+std::uint64_t Recoverer::bytes_since_cut() const {
+  const std::uint64_t ordered = checkpointer_.order_bytes();
+  return ordered -
+         std::max(order_bytes_at_root_, std::min(checkpointer_.order_bytes_in_cuts(), ordered));
+}
+
+bool Recoverer::allows_cuts() const {
+  return state_ == State::kLoading && link_.root.allows_cuts && !lacks_state() &&
+         !checkpointer_.owes_root() &&
+         setting_.configuration.versions.level() >= statemachine::kCutInLoadLevel;
 }
 
 bool Recoverer::lacks_state() const {
@@ -160,9 +173,9 @@ Instance Recoverer::least_root() const {
   return std::max(next, buffer_.passed_below()) - 1;
 }
 
-void Recoverer::limit_waiting(std::uint64_t order_bytes, std::uint64_t stored_bytes) {
+void Recoverer::limit_waiting(std::uint64_t order_bytes, std::uint64_t live_bytes) {
   order_bytes_at_root_ = order_bytes;
-  waiting_bytes_max_ = std::max(options_.waiting_bytes, stored_bytes / 4);
+  waiting_bytes_max_ = std::max(options_.waiting_bytes, live_bytes / kLiveBytesPerWaitingByte);
 }
 
 /// A replica that comes to a merge after that has been finished needs the state of its own group.
@@ -307,10 +320,12 @@ void Recoverer::deliver_root(Nanos now) {
   const Catalog& root = *load_.origin->catalog;
   link_.root = root.to_load(load_.mode->uses_dependency_log);
   link_.root.keeps_units = load_.keeps_units;
+  link_.root.allows_cuts = checkpointer_.has_disk() && &root == &checkpointer_.store()->catalog() &&
+                           !load_.is_salvage && !mode_.uses_dependency_log;
   link_.old_below.store(kAllOld, std::memory_order_relaxed);
   checkpointer_.begin_state(root);
   if (load_.is_fetched() || load_.keeps_units) checkpointer_.owe_root();
-  limit_waiting(root.order_bytes, root.image_bytes + root.piece_bytes);
+  limit_waiting(root.order_bytes, root.live_bytes());
   CHECK(setting_.deliveries.push({consensus::DeliveryKind::kLoadRoot, load_.through}));
   buffer_.on_root_passed(load_.through);
   ++roots_delivered_;

@@ -12,6 +12,7 @@
 //   roots it replays the logs on the units that it has, and the engine keeps those.
 // - What is ordered during a load waits in memory. Half of the room for that is given at once, and
 //   the rest as the load proceeds, so a load that would be outrun slows the order down instead.
+//   A cut frees the room of the commands that have been executed.
 #pragma once
 
 #include <cstdint>
@@ -62,6 +63,10 @@ class Recoverer {
   bool takes_commands() const;
   /// Whether the engine may be given another value.
   bool has_room() const;
+  /// Whether it loads the replica's own checkpoint, which has been intact so far.
+  bool allows_cuts() const;
+  /// Whether it has no room, and a cut would free most of it.
+  bool needs_cut() const { return !has_room() && waiting_bytes() < bytes_since_cut() / 2; }
   /// The state is not, or not all, on this replica yet.
   bool lacks_state() const;
   /// Whether peers may read its root, which must not be of an abandoned history.
@@ -106,9 +111,13 @@ class Recoverer {
 
   void enter(State next, Nanos now);
   void check_invariants() const;
+  std::uint64_t waiting_bytes() const {
+    return link_.waiting_bytes.load(std::memory_order_relaxed);
+  }
+  std::uint64_t bytes_since_cut() const;
   void advance(Nanos now);
   Nanos follow_merge(Nanos now, consensus::Effects& effects, bool heard);
-  void limit_waiting(std::uint64_t order_bytes, std::uint64_t stored_bytes);
+  void limit_waiting(std::uint64_t order_bytes, std::uint64_t live_bytes);
   Nanos watch_log(Nanos now);
   std::optional<Peer::Wish> wish(Nanos now) const;
   void plan_probe(Nanos now);

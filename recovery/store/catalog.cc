@@ -90,7 +90,9 @@ std::uint64_t Catalog::live_bytes() const {
 
 statemachine::RootToLoad Catalog::to_load(bool uses_dependency_log) const {
   statemachine::RootToLoad root{.directory = directory, .uses_dependency_log = uses_dependency_log};
-  for (const StoredUnit& unit : units) root.units.push_back({unit.is_stored, unit.summary()});
+  for (const StoredUnit& unit : units) {
+    root.units.push_back({unit.is_stored, unit.summary(), unit.record.weight});
+  }
   return root;
 }
 

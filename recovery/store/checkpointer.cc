@@ -27,6 +27,9 @@ constexpr std::uint64_t kCutBytesPerDirectoryByte = 8;
 /// these.
 constexpr std::uint64_t kOverdueFactor = 7;
 constexpr std::uint64_t kOverdueBytesMax = 64U << 20U;
+/// A loading replica makes cuts once a log is this full. The order slows down at 80 percent.
+constexpr std::uint64_t kShortLogPercent = 60;
+constexpr Nanos kRetryDeclinedCutAfter = 20 * kMillisecond;
 /// Records count their instances from the cut before in 32 bits.
 constexpr std::uint64_t kInstancesPerCutMax = 1U << 30U;
 
@@ -48,9 +51,9 @@ Checkpointer::Checkpointer(const consensus::ReplicaRecovery::Setting& setting,
 }
 
 void Checkpointer::begin_state(const Catalog& root) {
-  order_bytes_ = order_bytes_at_cut_ = root.order_bytes;
+  order_bytes_ = order_bytes_at_cut_ = order_bytes_in_cuts_ = root.order_bytes;
   cut_position_ = root.through;
-  has_due_cut_ = awaits_exact_cut_ = false;
+  has_due_cut_ = awaits_exact_cut_ = is_log_short_ = cuts_while_loading_ = false;
   if (!has_disk()) return release_memory();
   store_->begin_state(root, link_.loads_begun.load(std::memory_order_relaxed) + 1);
 }
@@ -84,6 +87,7 @@ void Checkpointer::release_memory() {
 
 void Checkpointer::on_hold(const consensus::Hold& wanted) {
   if (!has_disk()) return;
+  is_log_short_ |= wanted.full >= kShortLogPercent;
   if (raw(reported_) + 1 < wanted.below) reported_ = store_->held();
   if (raw(reported_) + 1 >= wanted.below) {
     report_at_ = 0;
@@ -93,6 +97,11 @@ void Checkpointer::on_hold(const consensus::Hold& wanted) {
   const Instance instance{wanted.below - 1};
   if (!store_->is_committing(instance)) want_root(instance);
   reports_next_root_ = true;
+}
+
+void Checkpointer::follow_load(bool allows_cuts, bool frees_memory) {
+  cuts_while_loading_ = allows_cuts && (cuts_while_loading_ || is_log_short_ || frees_memory);
+  if (cuts_while_loading_ && frees_memory) link_.wants_cut.store(true, std::memory_order_relaxed);
 }
 
 std::uint64_t Checkpointer::bytes_since_cut() const {
@@ -149,6 +158,8 @@ bool Checkpointer::keeps_up() {
 
 bool Checkpointer::cut_if_due(Instance position) {
   has_due_cut_ = false;
+  if (cuts_while_loading_ && (position < cut_position_ || turn_.ran_at < retry_cut_at_))
+    return false;
   const bool records = link_.records.load(std::memory_order_relaxed);
   if (!records) awaits_exact_cut_ = false;
   if (!records && !engine_records_) return false;
@@ -181,6 +192,12 @@ bool Checkpointer::cut_if_due(Instance position) {
 void Checkpointer::prepare_store_turn(bool is_verified) {
   for (std::unique_ptr<statemachine::Cut> cut;
        !cuts_delivered_.empty() && link_.sealed_cuts.pop(cut); cuts_delivered_.pop_front()) {
+    if (cut == nullptr) {
+      retry_cut_at_ = turn_.ran_at + kRetryDeclinedCutAfter;
+      engine_records_ = true;
+      continue;
+    }
+    order_bytes_in_cuts_ = cuts_delivered_.front();
     if (store_) {
       // A new store in memory lacks all before its first cut, even if the engine still records.
       if (!has_disk() && memory_counters_.checkpoint[CheckpointCounter::kParts].get() == 0) {
@@ -243,7 +260,7 @@ Nanos Checkpointer::tick(Nanos now, consensus::Effects& effects) {
     report_at_ = now;
   }
   counters_.checkpoint[CheckpointCounter::kOwed].set(owes_root() && turn_.is_verified ? 1 : 0);
-  const bool may_report = turn_.is_verified && setting_.check.plausible();
+  const bool may_report = (turn_.is_verified || cuts_while_loading_) && setting_.check.plausible();
   if (may_report && now >= report_at_) report(now, effects);
   return std::min(
       {cuts_at, may_report ? report_at_ : kNever, turn_.upkeep_at, store_->deadline(now)});

@@ -7,6 +7,8 @@
 // - The acceptors' logs hold the recent commands, so a cut waits until a log needs room or a
 //   restart would replay too much. It comes earlier where waiting would not save any writes, and
 //   when the order has come to rest.
+// - A replica that loads its own checkpoint makes cuts only if the logs or its memory run short,
+//   because such a cut leaves classes without a recorded hash.
 // - What is reported is on disk, whole, because acceptors trim their logs by it. A newer root is
 //   reported only when they ask, so that the logs stay of use to replicas that lag.
 // - A state that came from another replica is written at once, and so is a damaged one.
@@ -49,16 +51,22 @@ class Checkpointer {
     if (scrubber_) scrubber_->begin_pass(now);
   }
   void on_hold(const consensus::Hold& wanted);
+  /// Call it once a turn. `allows_cuts` is as in RootToLoad, and false without a load.
+  /// `frees_memory` says that the replica takes no more values until it has made a cut.
+  void follow_load(bool allows_cuts, bool frees_memory);
+  bool cuts_while_loading() const { return cuts_while_loading_; }
 
   /// Counts a value that goes to the engine. This and the getters of plain members need no lock.
   void on_delivered(std::uint32_t bytes) { order_bytes_ += bytes + kBytesPerValue; }
   std::uint64_t order_bytes() const { return order_bytes_; }
+  /// The value of order_bytes() at the last cut that the engine has made of its present state.
+  std::uint64_t order_bytes_in_cuts() const { return order_bytes_in_cuts_; }
   /// False while the disk is so far behind that the tails would take too much memory.
   bool keeps_up();
   /// Approximates keeps_up() without the lock, from the limit that keeps_up() last computed.
   bool is_cut_overdue() const { return bytes_since_cut() >= overdue_bytes_; }
-  /// Delivers a cut if one is due. All up to `position` is with the engine, whose state is whole.
-  /// Returns true if one was due.
+  /// Delivers a cut if one is due. All up to `position` is with the engine, whose state is whole
+  /// unless cuts_while_loading(). Returns true if one was due.
   bool cut_if_due(consensus::Instance position);
   bool has_due_cut() const { return has_due_cut_; }
   /// Makes a cut due at `position`, and has a root written of exactly that cut if the store can.
@@ -102,6 +110,7 @@ class Checkpointer {
   std::optional<UpgradeImages> upgrade_images_;
   dataplane::Counter upgrades_stored_;
   std::uint64_t order_bytes_ = 0;
+  std::uint64_t order_bytes_in_cuts_ = 0;
   std::uint64_t order_bytes_when_busy_ = 0;
   Nanos busy_at_ = 0;
   // As of the last cut that was delivered.
@@ -114,6 +123,9 @@ class Checkpointer {
   bool engine_records_ = false;
   bool has_due_cut_ = false;  // for which the ring had no room
   bool awaits_exact_cut_ = false;
+  bool is_log_short_ = false;  // An acceptor has said so since begin_state().
+  bool cuts_while_loading_ = false;
+  Nanos retry_cut_at_ = 0;  // after the engine has declined one
   std::optional<consensus::Instance> wanted_;
   std::uint64_t paid_by_root_ = 0;  // the revision that pays what is owed; 0 if nothing is
   consensus::Instance reported_{};

@@ -146,8 +146,12 @@ void ImageWriter::schedule(Nanos now) {
   // The space also counts replaced extents that share a write with some that are still needed.
   const bool is_file_large = space_.used_bytes() - space_.retired_bytes() >
                              live_bytes_ * kStoredPercentMax / 100 + options_.cut_bytes_least;
+  // A unit that is not loaded yet cannot be copied, and would hold up the cuts during the load.
+  const bool is_loading =
+      link_.phase.load(std::memory_order_relaxed) == statemachine::StorageLink::Phase::kLoading;
   const auto is_rewrite_due = [&] {
-    return (is_file_large && credit_ > 0) || has_many_small_extents(catalog_, options_);
+    return !is_loading &&
+           ((is_file_large && credit_ > 0) || has_many_small_extents(catalog_, options_));
   };
   const auto is_asked_for = [this](const Unit& unit) {
     return unit.rewrite_at != 0 && !defers_rewrites_;

@@ -118,6 +118,7 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
       written.summaries.emplace_back(unit, *piece.summary);
       images_.set_weight(unit, piece.summary->weight);
     }
+    if (piece.weight_max) written.weights_max.emplace_back(unit, *piece.weight_max);
     if (piece.empty() || piece.is_incomplete || images_.needs_no_piece(unit)) continue;
     const statemachine::ClassId id = link_.units.name(unit);
     name.unit = raw(id);
@@ -239,6 +240,10 @@ void Store::commit(const consensus::OrderMark& mark, Nanos now) {
     }
     added.insert(added.end(), cut->pieces.begin(), cut->pieces.end());
     for (const auto& [unit, summary] : cut->summaries) catalog_.units[unit].set_summary(summary);
+    for (const auto& [unit, weight] : cut->weights_max) {
+      catalog_.units[unit].set_summary({});
+      catalog_.units[unit].record.weight = weight;
+    }
   }
   for (const ImageWriter::Image& image : images_.take(last.number)) {
     catalog_.remove_through(image.unit, image.cut, removed);

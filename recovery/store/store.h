@@ -102,6 +102,7 @@ class Store {
     std::vector<std::byte> directory;
     std::vector<Extent> pieces;
     std::vector<std::pair<std::uint32_t, statemachine::ClassSummary>> summaries;
+    std::vector<std::pair<std::uint32_t, std::uint64_t>> weights_max;  // in place of summaries
     std::uint64_t writes_awaited = 0;
   };
   struct UnwrittenBytes {

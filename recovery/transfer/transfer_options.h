@@ -28,7 +28,7 @@ struct TransferOptions {
   std::uint32_t value_bytes_max = 65'536;
   /// The values that are ordered while a replica asks for a root wait in so much memory.
   std::uint64_t log_bytes = 64U << 20U;
-  /// So many bytes, or a quarter of the state if that is more, may be ordered during a load.
+  /// Commands that are ordered during a load may take so much memory, or a sixteenth of the state.
   std::uint64_t waiting_bytes = 128U << 20U;
   /// A replica that is so far behind a peer's root loads that instead of replaying the log.
   std::uint64_t far_behind_bytes = 64U << 20U;

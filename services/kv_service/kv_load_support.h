@@ -12,11 +12,17 @@ namespace annulus::statemachine::kv {
 class KvLoadSupport final : public LoadSupport {
  public:
   /// The arguments outlive it.
-  KvLoadSupport(const KvTable& table, const KeyClasses& held,
+  KvLoadSupport(KvTable& table, const KeyClasses& held,
                 const std::vector<std::unique_ptr<KvExecutor>>& executors)
       : table_(table), held_(held), executors_(executors) {}
 
   void list_first_classes(std::vector<std::uint32_t>& classes) const override;
+  void begin_replay(std::uint32_t key_class, std::uint64_t weight) override {
+    table_.index().begin_load(key_class, static_cast<std::int64_t>(weight));
+  }
+  void end_replay(std::uint32_t owner, std::uint32_t key_class) override {
+    table_.index().end_load(executors_[owner]->owner(), key_class);
+  }
   bool can_run_on_partial_state(Bytes body) const override;
   void limit_to(std::uint32_t owner, PartialState* state) override {
     executors_[owner]->limit_to(state);
@@ -27,7 +33,7 @@ class KvLoadSupport final : public LoadSupport {
   bool is_changed_by_ticks(std::uint32_t key_class) const override;
 
  private:
-  const KvTable& table_;
+  KvTable& table_;
   const KeyClasses& held_;
   const std::vector<std::unique_ptr<KvExecutor>>& executors_;
 };

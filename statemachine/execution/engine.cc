@@ -220,38 +220,27 @@ std::uint32_t Engine::take_deliveries(Nanos now, std::uint32_t budget) {
     if (importer_ != nullptr) finish_import_at(sequencer_.sequenced());
     if (taken == budget) return taken;
     if (is_held_up()) [[unlikely]] {
-      return taken + (catch_up() ? 1 : 0);
+      return taken + (restorer_.meet_need(*division_) ? 1 : 0);
     }
     consensus::Delivery* const delivery = rings_.deliveries.front();
     if (delivery == nullptr) return taken + sequencer_.speculate(now);
-    if (delivery->kind == DeliveryKind::kCut && sequencer_.is_loading()) {
-      ++postponed_cuts_;
-    } else if ((!drops || delivery->kind == DeliveryKind::kLoadRoot) && !take(*delivery, now)) {
-      return taken;
-    }
+    const bool is_dropped =
+        drops && delivery->kind != DeliveryKind::kLoadRoot && delivery->kind != DeliveryKind::kCut;
+    if (!is_dropped && !take(*delivery, now)) return taken;
     rings_.deliveries.pop();
   }
 }
 
-/// A merge of groups begins a load at a value, behind which cuts may have been asked for already.
 bool Engine::is_held_up() const {
   return division_ != nullptr && !sequencer_.is_loading() &&
-         (division_->need() != StorageLink::Need::kNothing || postponed_cuts_ != 0);
-}
-
-/// Returns true if it has done anything.
-bool Engine::catch_up() {
-  if (division_->need() != StorageLink::Need::kNothing) return restorer_.meet_need(*division_);
-  if (!cuts_.cut_at(sequencer_.sequenced())) return false;
-  --postponed_cuts_;
-  return true;
+         division_->need() != StorageLink::Need::kNothing;
 }
 
 /// Returns false if the delivery has to wait.
 bool Engine::take(consensus::Delivery& delivery, Nanos now) {
   switch (delivery.kind) {
     case DeliveryKind::kCut:
-      return cuts_.cut_at(delivery.instance);
+      return cuts_.cut_at(delivery.instance, restorer_.waiting());
     case DeliveryKind::kLoadRoot:
       if (!restorer_.prepare_for_root()) return false;
       restorer_.load_root(delivery.instance);

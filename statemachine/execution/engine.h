@@ -93,7 +93,6 @@ class Engine final : public dataplane::Stage {
   bool offer_to_importer(consensus::Delivery& delivery);
   void finish_import_at(consensus::Instance instance);
   bool is_held_up() const;
-  bool catch_up();
   void adopt_state(consensus::Instance instance, bool is_recorded);
   Nanos do_own_work(Nanos now);
   void add_up_counters();
@@ -123,7 +122,6 @@ class Engine final : public dataplane::Stage {
   StateRestorer restorer_;
   UnitBuilder builder_;
   std::unique_ptr<Importer> importer_;  // null unless an import is under way
-  std::uint32_t postponed_cuts_ = 0;    // until the load has ended
   std::atomic<std::uint64_t> installed_{0};
 };
 

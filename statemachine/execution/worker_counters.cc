@@ -15,6 +15,6 @@ COUNTER_NAMES(statemachine::WorkerCounter, "executed", "runs", "reads_skipped", 
               "long_commands", "sections", "section_runs", "exclusive", "guessed", "escaped",
               "all_waited", "all_waited_ns", "awaited", "owners_moved", "again", "divisions",
               "cannot_merge", "partitions_held", "feature_level", "classes_missing",
-              "commands_waiting", "run_before_tail", "run_while_loading", "queries_resent",
-              "put_off", "old_commands", "bytes_missing", "left_to_peers", "ranges_lost",
-              "fetched_by_range", "ranges_given_up");
+              "commands_waiting", "run_before_tail", "run_while_loading", "stored_while_waiting",
+              "run_on_partial_state", "queries_resent", "put_off", "old_commands", "bytes_missing",
+              "left_to_peers", "ranges_lost", "fetched_by_range", "ranges_given_up");

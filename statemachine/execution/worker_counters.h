@@ -73,10 +73,12 @@ enum class WorkerCounter : std::uint8_t {
   kPartitionsHeld,   // a bit for each; 0 if the state is not divided
   kFeatureLevel,     // at which commands are executed now
 
-  kClassesMissing,   // units that are still to be loaded
-  kCommandsWaiting,  // for those
-  kRunBeforeTail,    // commands that the dependency log has let run early
-  kRunWhileLoading,  // commands that were ordered during a load, and executed before its end
+  kClassesMissing,      // units that are still to be loaded
+  kCommandsWaiting,     // for those
+  kRunBeforeTail,       // commands that the dependency log has let run early
+  kRunWhileLoading,     // commands that were ordered during a load, and executed before its end
+  kStoredWhileWaiting,  // writes that a cut has taken before their classes were loaded
+  kRunOnPartialState,   // scripts that were executed during a load
 
   // These stay 0. They are exported because dashboards and alerts may name them.
   kQueriesResent,

@@ -82,6 +82,7 @@ ContentHash AnswerCache::hash() const {
   ContentHash hash;
   for_each([&](ClassId, const CachedAnswer& answer) {
     const bool may_be_dropped = answer.status == CommandStatus::kReplyDropped ||
+                                answer.is_of_tick != 0 ||
                                 answer.bytes > floors_.reply_bytes(answer.session);
     const CommandStatus status = may_be_dropped ? CommandStatus::kReplyDropped : answer.status;
     const std::array<u64le, 4> name{answer.session, answer.sequence, answer.partitions,

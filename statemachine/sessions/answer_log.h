@@ -22,7 +22,9 @@ struct CachedAnswer {
   u32le bytes;
   CommandStatus status;
   std::uint8_t partitions;  // that the replica held at the time, by pack_run(); 0 if undivided
-  u16le zero;
+  /// 1: the state's hash counts it as dropped, because a loading replica may have dropped it.
+  std::uint8_t is_of_tick = 0;
+  std::uint8_t zero;
 
   std::span<const std::byte> reply() const {
     return {reinterpret_cast<const std::byte*>(this + 1), bytes.get()};
@@ -56,6 +58,7 @@ class alignas(64) AnswerLog {
     kept.bytes = answer.bytes.get();
     kept.status = answer.status;
     kept.partitions = answer.partitions;
+    kept.is_of_tick = answer.is_of_tick;
     kept.zero = 0;
     if (answer.bytes == 0) return;
     std::memset(place + answer.size() - 8, 0, 8);

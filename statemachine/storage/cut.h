@@ -20,6 +20,9 @@
 
 namespace annulus::statemachine {
 
+/// From this feature level on, cuts are also made while a state is being loaded.
+constexpr std::uint16_t kCutInLoadLevel = 6;
+
 /// The records of one unit in one cut. Whoever may touch the unit owns it. Several workers execute
 /// a whole service at a time, so they take `lock` for such a unit.
 class alignas(64) TailPiece {
@@ -41,12 +44,15 @@ class alignas(64) TailPiece {
     last_.clear(!earlier_.empty());
     earlier_.clear();
     summary.reset();
+    weight_max.reset();
     bytes = review_at = 0;
-    is_incomplete = has_owed_image = false;
+    is_incomplete = has_owed_image = is_unloaded = false;
   }
 
   /// As of the cut. The owner of a key class sets it if the class has changed or is copied.
   std::optional<ClassSummary> summary;
+  /// Takes the place of the summary if the records have writes that were not executed yet.
+  std::optional<std::uint64_t> weight_max;
   /// The size of all records, including those that were left out in favour of an image.
   std::uint64_t bytes = 0;
   /// When `bytes` passes this, the owner checks whether an image would be smaller.
@@ -55,6 +61,8 @@ class alignas(64) TailPiece {
   bool is_incomplete = false;
   /// The cut closes gaps, and the unit's owner has begun an image for that.
   bool has_owed_image = false;
+  /// The unit was not loaded yet at the cut, so its memory must be left alone.
+  bool is_unloaded = false;
   std::atomic<bool> lock{false};
 
  private:
@@ -77,6 +85,7 @@ class alignas(64) TailPiece {
 struct LastSeal {
   std::uint64_t weight = 0;
   bool was_image_smaller = false;  // than the piece of its tail
+  bool lacks_summary = false;      // The store has only a bound on its weight.
 };
 
 struct Cut {

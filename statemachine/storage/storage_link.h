@@ -26,12 +26,17 @@ struct RootToLoad {
   struct Unit {
     bool is_stored = false;  // Otherwise it was never written, and nothing is loaded.
     std::optional<ClassSummary> summary;
-    bool goes_first = false;  // The engine sets it; see LoadSupport::list_first_classes().
+    std::uint64_t weight_max = 0;  // of a class without a summary
+    bool goes_first = false;       // The engine sets it; see LoadSupport::list_first_classes().
+
+    std::uint64_t weight() const { return summary ? summary->weight : weight_max; }
   };
   std::vector<std::byte> directory;
   std::vector<Unit> units;
   /// A command may run on an image before the tail is replayed; see dependency_log.h.
   bool uses_dependency_log = false;
+  /// The replica's own store has all units, so cuts may extend their tails before they are loaded.
+  bool allows_cuts = false;
   /// The engine is in an unfinished load, and has been given every value up to this root. It keeps
   /// the units on which it has executed them all, and strikes those out of `units`. Such a root is
   /// announced after the engine has taken it; an earlier announcement makes it keep nothing.
@@ -131,6 +136,7 @@ class StorageLink {
   std::atomic<std::uint32_t> images_begun{0};
   std::vector<ImageCopy> images;     // by unit
   std::vector<LastSeal> last_seals;  // by unit; only the engine uses them
+  /// Has one entry for each kCut delivery. It is null if a load has kept the engine from that cut.
   dataplane::SpscRing<std::unique_ptr<Cut>> sealed_cuts{2 * kCutsUnderWayMax};
   dataplane::SpscRing<std::unique_ptr<Cut>> spare_cuts{kCutsUnderWayMax};
 
@@ -154,6 +160,8 @@ class StorageLink {
   consensus::Instance merged_at{};
   /// Values below this instance were decided before the load began, so nobody waits for them.
   std::atomic<std::uint64_t> old_below{0};
+  /// The size of the ordered batches that wait for units. It orders no other data.
+  std::atomic<std::uint64_t> waiting_bytes{0};
   std::vector<LoadRings> load_rings;            // by worker
   dataplane::SpscRing<std::uint32_t> requests;  // units that clients wait for
 };

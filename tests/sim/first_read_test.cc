@@ -23,21 +23,12 @@ using statemachine::btree::BtreeRequest;
 using statemachine::kv::KvOp;
 using statemachine::kv::KvRequest;
 
-/// A key of the key-value store in this class. A hash tag would move it to another one.
-std::string key_of_class(std::uint64_t key_class, std::uint64_t number = 0) {
-  std::uint64_t hash = key_class << 56U | number << 32U;
-  while (name_with_hash(hash).find('{') != std::string::npos) ++hash;
-  return name_with_hash(hash);
-}
 /// A key of the B-tree. There are 64 classes of such keys.
 std::uint64_t tree_key(std::uint32_t class_from_end, std::uint64_t number = 0) {
   namespace btree = statemachine::btree;
   return btree::class_first(btree::kKeyClasses - 1 - class_from_end) + number;
 }
 
-Draw put_command(const std::string& key, const std::string& value) {
-  return to_draw(KvRequest{.op = KvOp::kPut, .key = as_bytes(key), .value = as_bytes(value)});
-}
 Draw insert_command(std::uint64_t key, const std::string& value) {
   return to_draw(BtreeRequest{.op = BtreeOp::kInsert, .key = key, .value = as_bytes(value)});
 }

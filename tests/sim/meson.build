@@ -109,6 +109,7 @@ test_programs += {'sim': {
       'checkers/linearizability_test.cc',
       'cluster/cluster_test.cc',
       'first_read_test.cc',
+      'slow_load_test.cc',
     ),
     'stored_upgrade': files('stored_upgrade_test.cc'),
     'undo': files('undo_test.cc'),

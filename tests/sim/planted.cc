@@ -141,6 +141,7 @@ constexpr Found kRecorded[] = {
     {Defect::kAnswerNotInTail, 71},
     {Defect::kAnswersNotInImage, 151},
     {Defect::kWaitingCommandOvertaken, 28},
+    {Defect::kWaitingWriteNotInTail, 1},
     {Defect::kUpgradeUnasked, 12},
     {Defect::kTailAtLatestLevel, 139},
     {Defect::kHeadBeforeData, 3},
@@ -270,6 +271,7 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
     case Defect::kCutBeforeAllSealed:
     case Defect::kEffectsReplayedEarly:
     case Defect::kWaitingCommandOvertaken:
+    case Defect::kWaitingWriteNotInTail:
     case Defect::kHeadBeforeData:
     case Defect::kSpaceReusedEarly:
       return plan.checkpoints;

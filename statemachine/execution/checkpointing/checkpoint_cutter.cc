@@ -6,6 +6,7 @@
 
 #include "dataplane/defect.h"
 #include "statemachine/execution/checkpointing/tail_review.h"
+#include "statemachine/execution/checkpointing/waiting_commands.h"
 #include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {
@@ -55,7 +56,8 @@ void for_each_copied_log(ExecutionContext& context, const Cut& cut, void (Answer
   const std::size_t count = cut.closes_gaps ? units.count() : cut.images.size();
   for (std::uint32_t i = 0; i < count; ++i) {
     const std::uint32_t unit = cut.closes_gaps ? i : cut.images[i];
-    if (!units.is_whole_service(unit)) (context.state.answers.log_of(units.name(unit)).*visit)();
+    if (units.is_whole_service(unit) || cut.pieces[unit].is_unloaded) continue;
+    (context.state.answers.log_of(units.name(unit)).*visit)();
   }
 }
 
@@ -63,11 +65,12 @@ void for_each_copied_log(ExecutionContext& context, const Cut& cut, void (Answer
 
 void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
   const UnitTable& units = context.storage.units;
-  if (units.is_whole_service(unit)) return;
   TailPiece& piece = cut.pieces[unit];
+  if (units.is_whole_service(unit) || piece.is_unloaded) return;
   if (unit != kSystemUnit) {
     const ClassId id = units.name(unit);
-    if (piece.bytes != 0 || !cut.is_recorded) {
+    const bool lacks_summary = std::exchange(context.storage.last_seals[unit].lacks_summary, false);
+    if (piece.bytes != 0 || !cut.is_recorded || lacks_summary) {
       piece.summary = units.storage(service_of(id))->summarize(key_class_of(id), nullptr);
     }
     review_sealed_tail(context, cut, unit);
@@ -108,8 +111,19 @@ void CheckpointCutter::open(Instance after, bool is_recorded) {
   context_.open_cut = is_recorded ? open_.get() : nullptr;
 }
 
-bool CheckpointCutter::cut_at(Instance instance) {
+bool CheckpointCutter::complete_while_loading(WaitingCommands* waiting) {
+  return waiting != nullptr && link_.root.allows_cuts && open_ != nullptr && open_->is_recorded &&
+         context_.state.versions.active().level() >= kCutInLoadLevel &&
+         waiting->complete_cut(*open_);
+}
+
+bool CheckpointCutter::cut_at(Instance instance, WaitingCommands* waiting) {
   if (context_.state.is_saving()) return false;
+  const bool is_loading = sequencer_.is_loading();
+  if (is_loading && !complete_while_loading(waiting)) {
+    sealing_.emplace_back();
+    return true;
+  }
   if (open_ == nullptr) open(instance, false);
   if (!std::exchange(is_ending_, true)) choose_images();
   if (!to_copy_.empty() && !sequencer_.drain()) return false;
@@ -120,17 +134,24 @@ bool CheckpointCutter::cut_at(Instance instance) {
   open_->loads = link_.loads_begun.load(std::memory_order_relaxed);
   for_each_copied_log(context_, *open_, &AnswerLog::hold);
   context_.state.begin_save(open_->directory);
-  sealing_.push_back({std::move(open_), context_.ring.end()});
+  Cut& cut = *open_;
+  sealing_.push_back({std::move(open_), context_.ring.end() + (is_loading ? 0 : 1)});
   context_.open_cut = nullptr;
   if (link_.records.load(std::memory_order_relaxed)) open(instance, true);
-  sequencer_.publish_cut(*sealing_.back().cut);
+  if (is_loading) {
+    for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) seal_unit(context_, cut, unit);
+  } else {
+    sequencer_.publish_cut(cut);
+  }
   return true;
 }
 
 void CheckpointCutter::choose_images() {
   open_->closes_gaps = link_.closes_gaps.exchange(false, std::memory_order_relaxed);
   for (std::uint32_t unit = 0; unit < link_.units.count(); ++unit) {
-    if (!link_.images[unit].is_wanted() || !link_.images[unit].accept()) continue;
+    const bool can_be_copied = !open_->pieces[unit].is_unloaded &&
+                               !(link_.units.is_whole_service(unit) && sequencer_.is_loading());
+    if (!can_be_copied || !link_.images[unit].is_wanted() || !link_.images[unit].accept()) continue;
     open_->images.push_back(unit);
     if (link_.units.is_whole_service(unit)) to_copy_.push_back(unit);
   }
@@ -139,8 +160,9 @@ void CheckpointCutter::choose_images() {
 }
 
 void CheckpointCutter::hand_over(std::unique_ptr<Cut> cut) {
-  for_each_copied_log(context_, *cut, &AnswerLog::release);
-  for (std::uint32_t unit = 0; cut->closes_gaps && unit < cut->pieces.size(); ++unit) {
+  if (cut != nullptr) for_each_copied_log(context_, *cut, &AnswerLog::release);
+  for (std::uint32_t unit = 0; cut != nullptr && cut->closes_gaps && unit < cut->pieces.size();
+       ++unit) {
     if (cut->pieces[unit].has_owed_image) cut->images.push_back(unit);
   }
   CHECK(link_.sealed_cuts.push(std::move(cut)));
@@ -198,7 +220,7 @@ bool CheckpointCutter::poll() {
   bool has_worked = context_.state.is_saving();
   if (has_worked) context_.state.continue_save(context_.options.state_bytes_per_turn);
   while (sealing_.size() > (context_.state.is_saving() ? 1U : 0U)) {
-    bool is_sealed = context_.ring.retired() > sealing_.front().position;
+    bool is_sealed = context_.ring.retired() >= sealing_.front().end;
     if (DEFECT(kCutBeforeAllSealed)) is_sealed = true;
     if (!is_sealed) break;
     hand_over(std::move(sealing_.front().cut));

@@ -24,18 +24,20 @@ class CheckpointCutter {
 
   /// Begins the first cut of a state as of `instance`, while the workers are idle.
   void restart(consensus::Instance instance, bool is_recorded);
-  /// Ends the open cut at `instance`. Returns false if it has to be called again.
-  bool cut_at(consensus::Instance instance);
+  /// Ends the open cut at `instance`, or declines that if a load does not allow it. `waiting` is
+  /// null unless a state is being loaded. Returns false if it has to be called again.
+  bool cut_at(consensus::Instance instance, WaitingCommands* waiting);
   /// Hands over the cuts that all workers have passed. Returns true if it did anything.
   bool poll();
 
  private:
   struct Sealing {
-    std::unique_ptr<Cut> cut;
-    std::uint64_t position = 0;  // of its descriptor
+    std::unique_ptr<Cut> cut;  // null if it was declined
+    std::uint64_t end = 0;     // It is sealed when the ring is retired up to here.
   };
 
   void open(consensus::Instance after, bool is_recorded);
+  bool complete_while_loading(WaitingCommands* waiting);
   void choose_images();
   void hand_over(std::unique_ptr<Cut> cut);
   bool copy_whole_services();

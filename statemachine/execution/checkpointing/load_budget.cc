@@ -7,8 +7,7 @@ namespace annulus::statemachine {
 std::uint64_t weight_at_root(const StorageLink& link, std::uint8_t service) {
   std::uint64_t weight = 0;
   for (std::uint32_t unit = 0; unit < link.units.count(); ++unit) {
-    const std::optional<ClassSummary>& summary = link.root.units[unit].summary;
-    if (summary && service_of(link.units.name(unit)) == service) weight += summary->weight;
+    if (service_of(link.units.name(unit)) == service) weight += link.root.units[unit].weight();
   }
   return weight;
 }
@@ -23,8 +22,7 @@ LoadBudget::LoadBudget(const ExecutionContext& context)
     rooms_[id] = room - std::min(room, weight_at_root(link, service));
   }
   for (std::uint32_t unit = 0; unit < weights_.size(); ++unit) {
-    const std::optional<ClassSummary>& summary = link.root.units[unit].summary;
-    weights_[unit] = weight_in_memory(unit) + (summary ? summary->weight : 0);
+    weights_[unit] = weight_in_memory(unit) + link.root.units[unit].weight();
   }
   renew([](std::uint32_t) { return false; });
 }

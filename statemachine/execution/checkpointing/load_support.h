@@ -7,6 +7,8 @@
 #include <span>
 #include <vector>
 
+#include "statemachine/storage/unit_table.h"
+
 namespace annulus::statemachine {
 
 /// What a command may use of a state that is being loaded, and what it has turned out to lack.
@@ -31,6 +33,10 @@ class LoadSupport {
   /// Appends the classes that most clients need before their first answer, whatever their keys are.
   virtual void list_first_classes(std::vector<std::uint32_t>& classes) const = 0;
 
+  /// These surround the replay of a class's tail, after which the class is going to have `weight`.
+  virtual void begin_replay(std::uint32_t key_class, std::uint64_t weight) = 0;
+  virtual void end_replay(std::uint32_t owner, std::uint32_t key_class) = 0;
+
   /// Whether the command finds out by itself which classes and how much memory it needs, where its
   /// route has to name all of them or an unbounded growth. It is pure.
   virtual bool can_run_on_partial_state(std::span<const std::byte> body) const = 0;
@@ -50,5 +56,10 @@ class LoadSupport {
  protected:
   ~LoadSupport() = default;
 };
+
+/// Returns null if the service has none.
+inline LoadSupport* load_support_of(const UnitTable& units, std::uint8_t service) {
+  return units.storage(service) != nullptr ? units.storage(service)->load_support() : nullptr;
+}
 
 }  // namespace annulus::statemachine

@@ -36,8 +36,9 @@ bool PartialExecution::execute(const SharedCommand& command,
   const bool is_done = outcome && !state_.has_stopped;
   if (is_done) {
     for (std::size_t i = 0; i < changes_.count(); ++i) caller.tails().add_held(changes_, i);
-    executor_.answer(command.index, *command.header, command.home, *outcome);
+    executor_.answer(command, *outcome);
     inverses_.release();
+    executor_.counters()[WorkerCounter::kRunOnPartialState].add();
   } else {
     inverses_.apply();
     if (outputs != nullptr) outputs->rewind(before);

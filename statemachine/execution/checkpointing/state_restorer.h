@@ -30,6 +30,8 @@ class StateRestorer {
   bool meet_need(Division& division);
   /// Whether there is no state to execute on, so that deliveries other than kLoadRoot are dropped.
   bool drops_deliveries() const { return drops_deliveries_; }
+  /// Returns null unless a state is being loaded.
+  WaitingCommands* waiting() { return waiting_ ? &*waiting_ : nullptr; }
   /// Returns how much it did.
   std::uint32_t poll() { return waiting_ ? advance() : 0; }
 

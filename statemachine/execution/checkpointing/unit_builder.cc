@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/execution/checkpointing/load_support.h"
 #include "statemachine/execution/worker/costly_calls.h"
 
 namespace annulus::statemachine {
@@ -87,6 +88,9 @@ LoadResult UnitBuilder::take(const LoadStep& step) {
   }
   const auto found = unfinished_.find(step.unit);
   if (found == unfinished_.end()) return {};
+  const ClassId id = context_.storage.units.name(step.unit);
+  LoadSupport* const support =
+      step.unit == kSystemUnit ? nullptr : load_support_of(context_.storage.units, service_of(id));
   Status status;
   if (step.kind == Kind::kImage || step.kind == Kind::kTail) {
     status = read_records(step, found->second);
@@ -94,8 +98,12 @@ LoadResult UnitBuilder::take(const LoadStep& step) {
     status = kMalformedRecord;
   } else if (step.kind == Kind::kImageEnd) {
     status = end_image(step.unit, std::exchange(found->second, {}));
+    if (support != nullptr) {
+      support->begin_replay(key_class_of(id), context_.storage.root.units[step.unit].weight());
+    }
     if (status && context_.storage.root.uses_dependency_log) progress_.add({step.unit, false});
   } else {
+    if (support != nullptr) support->end_replay(worker_, key_class_of(id));
     if (!matches_root(context_.storage, step.unit)) return {LoadResult::Outcome::kMismatch};
     unfinished_.erase(found);
     progress_.add({step.unit, true});

@@ -24,8 +24,8 @@ bool is_urgent(const CommandHeader& header, const Descriptor& batch) {
   return is_read(header) || batch.entries.size() <= kSmallBatchCommands;
 }
 
-const LoadSupport* load_support_of(const UnitTable& units, std::uint8_t service) {
-  return units.storage(service) != nullptr ? units.storage(service)->load_support() : nullptr;
+std::uint64_t ordered_bytes(const Descriptor& batch) {
+  return batch.is_ordered ? batch.commands_end - batch.first_offset : 0;
 }
 
 void mark_first_units(StorageLink& link) {
@@ -58,6 +58,7 @@ WaitingCommands::WaitingCommands(ExecutionContext& context, Executor& executor,
             context.storage.loads_begun.load(std::memory_order_relaxed) + context.state.merges)
            << 40U;
   mark_first_units(context.storage);
+  context.storage.waiting_bytes.store(0, std::memory_order_relaxed);
 }
 
 bool WaitingCommands::is_ready() {
@@ -89,6 +90,7 @@ void WaitingCommands::take(Descriptor& descriptor) {
   Descriptor& own = batch.descriptor;
   own.take_content(descriptor);
   own.position = kPositionBit | ++taken_;
+  context_.storage.waiting_bytes.fetch_add(ordered_bytes(own), std::memory_order_relaxed);
   executor_.select(own, ServiceCaller::Mode::kLoading);
   executor_.send_prepared_answers();
   const bool is_old =
@@ -357,6 +359,51 @@ bool WaitingCommands::settle() {
   return runnable_.empty();
 }
 
+bool WaitingCommands::complete_cut(Cut& cut) {
+  CHECK(!open_);
+  bool is_possible = true;
+  for (std::uint32_t unit = 0; unit < units_.size(); ++unit) {
+    if (prepare_for_cut(unit)) continue;
+    request(unit);
+    is_possible = false;
+  }
+  executor_.send();
+  if (!is_possible) return false;
+  for (std::uint32_t number = 0; number < units_.size(); ++number) {
+    Unit& unit = units_[number];
+    cut.pieces[number].is_unloaded = !unit.is_loaded;
+    for (; unit.recorded < unit.fifo.size(); ++unit.recorded) {
+      const Waiter& waiter = unit.fifo[unit.recorded];
+      executor_.select(waiter.batch->descriptor, ServiceCaller::Mode::kLoading);
+      unexecuted_.record(cut, number, waiter.batch->descriptor, waiter.task);
+    }
+  }
+  for (Batch& batch : batches_) batch.descriptor.cut = nullptr;
+  return true;
+}
+
+/// A cut has the answers of all its commands, but that of a tick needs every class. So a tick that
+/// waits is answered as one whose reply was dropped.
+bool WaitingCommands::prepare_for_cut(std::uint32_t number) {
+  Unit& unit = units_[number];
+  const bool has_no_image = !unit.is_loaded || table_.is_whole_service(number);
+  if (has_no_image && context_.storage.images[number].is_wanted()) return false;
+  if (unit.is_loaded) return unit.is_free();
+  for (; unit.recordable < unit.fifo.size(); ++unit.recordable) {
+    const Waiter& waiter = unit.fifo[unit.recordable];
+    if (waiter.is_delivery || !unexecuted_.can_record(number, waiter.task)) return false;
+    const SharedCommand* const command = waiter.task.shared;
+    if (command == nullptr || !command->is_tick || waiter.joint->is_answered) continue;
+    const std::uint32_t home = table_.unit_of(command->home);
+    if (!units_[home].is_free()) request(home);
+    if (!waiter.joint->is_divided || !units_[home].is_free() || !executor_.is_ready()) return false;
+    executor_.select(waiter.batch->descriptor, ServiceCaller::Mode::kLoading);
+    executor_.answer(*command, {CommandStatus::kReplyDropped, {}});
+    waiter.joint->is_answered = true;
+  }
+  return true;
+}
+
 /// A command's home may have executed its own part, but it gets the answer only after all parts.
 std::vector<bool> WaitingCommands::current_units() const {
   std::vector<bool> is_current(units_.size());
@@ -468,8 +515,9 @@ void WaitingCommands::merge_parts(const Waiter& waiter) {
   for (const Part& part : joint.parts) {
     answers.push_back({part.classes, part.status, std::as_bytes(std::span{part.bytes})});
   }
-  executor_.answer(command.index, *command.header, command.home,
-                   executor_.caller().merge(command.service, command.command, answers));
+  if (!joint.is_answered) {
+    executor_.answer(command, executor_.caller().merge(command.service, command.command, answers));
+  }
   joint.parts = {};
   end_wait(*waiter.batch);
 }
@@ -482,6 +530,8 @@ void WaitingCommands::execute(Batch& batch, const Task& task) {
 }
 
 void WaitingCommands::end_batch(Batch& batch) {
+  context_.storage.waiting_bytes.fetch_sub(ordered_bytes(batch.descriptor),
+                                           std::memory_order_relaxed);
   batches_.erase(batch.place);
   is_budget_outdated_ = true;
 }

@@ -15,6 +15,7 @@
 
 #include "statemachine/execution/checkpointing/load_budget.h"
 #include "statemachine/execution/checkpointing/partial_execution.h"
+#include "statemachine/execution/checkpointing/unexecuted_writes.h"
 #include "statemachine/execution/checkpointing/unit_builder.h"
 #include "statemachine/execution/outputs/output_delivery.h"
 #include "statemachine/execution/worker/executor.h"
@@ -38,6 +39,9 @@ class WaitingCommands {
   std::uint32_t poll();
   /// Polls, and returns true if no command can run until a further unit is loaded.
   bool settle();
+  /// Completes the records of the open cut with the writes that wait, and marks the units that are
+  /// not loaded. Returns false if some units have to be loaded first, and requests those.
+  bool complete_cut(Cut& cut);
   /// By unit: whether it has the effects and the cached answers of all commands taken so far.
   std::vector<bool> current_units() const;
 
@@ -68,6 +72,7 @@ class WaitingCommands {
   struct Joint {
     std::uint64_t number = 0;  // in the order
     bool is_divided = false;
+    bool is_answered = false;
     std::uint32_t units_left = 0;
     std::vector<std::uint32_t> units;  // of a meeting
     std::vector<Part> parts;
@@ -81,9 +86,11 @@ class WaitingCommands {
   struct Unit {
     std::vector<Waiter> fifo;
     std::size_t first = 0;
-    std::size_t examined = 0;   // for running early
-    std::size_t requested = 0;  // The meetings before this have had their units requested.
-    std::size_t repeated = 0;   // Those before this have had them requested for a read, too.
+    std::size_t examined = 0;    // for running early
+    std::size_t requested = 0;   // The meetings before this have had their units requested.
+    std::size_t repeated = 0;    // Those before this have had them requested for a read, too.
+    std::size_t recordable = 0;  // Those before this keep no cut from being made.
+    std::size_t recorded = 0;    // Those before this are in a cut.
     bool is_loaded = false;
     bool has_image = false;
     bool is_requested = false;
@@ -103,6 +110,7 @@ class WaitingCommands {
   bool find_units(const SharedCommand& command);
   void request(std::uint32_t unit, bool repeats = false);
   bool pass_delivery(std::uint32_t unit, Batch& batch);
+  bool prepare_for_cut(std::uint32_t unit);
   void run(std::uint32_t unit, std::uint32_t& budget);
   bool run_early(std::uint32_t unit, std::uint32_t& budget);
   void execute_part(const Waiter& waiter, std::uint32_t first_unit, std::uint32_t last_unit);
@@ -116,6 +124,7 @@ class WaitingCommands {
   Executor& executor_;
   OutputDelivery outputs_{context_, executor_};
   PartialExecution partial_{context_, executor_};
+  UnexecutedWrites unexecuted_{context_, executor_};
   LoadBudget budget_{context_};
   bool is_budget_outdated_ = false;
   LoadProgress& progress_;

@@ -57,8 +57,7 @@ CommandPlacer::Reach CommandPlacer::reach_of(const AtomicCommand& command) {
 }
 
 bool CommandPlacer::runs_on_partial_state(const AtomicCommand& part, Reach& reach) const {
-  ClassStorage* const storage = context_.storage.units.storage(part.service);
-  const LoadSupport* const support = storage != nullptr ? storage->load_support() : nullptr;
+  const LoadSupport* const support = load_support_of(context_.storage.units, part.service);
   if (support == nullptr || context_.executing[part.service] != context_.services[part.service] ||
       (reach.partial_service != 0 && reach.partial_service != part.service) ||
       !support->can_run_on_partial_state(part.body)) {
@@ -114,12 +113,20 @@ void CommandPlacer::place_repeat(Descriptor& descriptor, std::uint32_t index,
   set_entry(descriptor, index, reach.home, Verdict::kRepeat);
 }
 
+bool CommandPlacer::is_tick(const SharedCommand& command) const {
+  if (command.service == kSystemService || is_read(*command.header)) return false;
+  if (is_tick_flag(command.header->flags)) return true;
+  const LoadSupport* const support = load_support_of(context_.storage.units, command.service);
+  return support != nullptr && support->is_tick(command.command.body);
+}
+
 void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, Reach& reach) {
   set_entry(descriptor, shared.index, kSequencerClass, Verdict::kExecute);
   shared.home = reach.home;
   shared.first = reach.first;
   shared.last = reach.last;
   shared.partial_service = reach.partial_service;
+  shared.is_tick = context_.state.versions.active().level() >= kCutInLoadLevel && is_tick(shared);
   descriptor.has_partial_writes |= reach.partial_service != 0 && !is_read(*shared.header);
   shared.collector = context_.ownership.owner_of(reach.home);
   for (std::size_t i = 0; i < reach.parts.size(); ++i) {

@@ -73,6 +73,7 @@ class CommandPlacer {
   void skip_declared(Descriptor& descriptor) const;
   Reach reach_of(const AtomicCommand& command);
   bool runs_on_partial_state(const AtomicCommand& part, Reach& reach) const;
+  bool is_tick(const SharedCommand& command) const;
   void share(Descriptor& descriptor, SharedCommand shared, Reach& reach);
   bool guess(std::size_t part, SharedCommand& shared, Reach& reach);
   void count_guess(Descriptor& descriptor, SharedCommand& shared);

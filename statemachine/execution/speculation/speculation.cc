@@ -130,7 +130,7 @@ void Speculation::commit(Descriptor& descriptor, const Batch& batch, const HeldC
   if (shared == nullptr) {
     executor_.answer(task.index, *task.header, task.key_class, outcome);
   } else if (shared->concerns_only(worker_)) {
-    executor_.answer(shared->index, *shared->header, shared->home, outcome);
+    executor_.answer(*shared, outcome);
   } else {
     collector_.add_part(descriptor, *shared, 0, {}, outcome);
   }

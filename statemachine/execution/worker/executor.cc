@@ -110,7 +110,9 @@ void Executor::execute_whole(const Task& task, std::uint8_t service, const Comma
   const bool has_escaped = task.shared != nullptr && task.shared->guess == Guess::kExecuted;
   const bool may_overdraw = (descriptor_->is_uncharged || has_escaped) && overdrafts_.are_allowed();
   if (may_overdraw) overdrafts_.begin();
-  answer(task.index_in_batch(), header, home, caller_.execute(service, command, is_read(header)));
+  const Outcome outcome = caller_.execute(service, command, is_read(header));
+  task.shared != nullptr ? answer(*task.shared, outcome)
+                         : answer(task.index, header, home, outcome);
   if (may_overdraw) overdrafts_.repay({service, command.body});
 }
 
@@ -220,7 +222,8 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
 
 /// Replaying a write gives its answer again, so the tail needs only one of the two.
 [[gnu::always_inline]] inline void Executor::cache(ClassId home, const Command& write,
-                                                   bool is_unrecorded, const Outcome& outcome) {
+                                                   bool is_unrecorded, const Outcome& outcome,
+                                                   bool is_of_tick) {
   const CommandHeader& header = *write.header;
   home = home_of(home);
   CachedAnswer answer{.session = header.session,
@@ -228,9 +231,10 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
                       .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),
                       .status = outcome.status,
                       .partitions = descriptor_->recipient.partitions,
+                      .is_of_tick = is_of_tick,
                       .zero = 0};
   if (DEFECT(kOldAnswerDivided)) answer.partitions = 0;
-  if (is_owner_ && outcome.bytes.size() <= RecentAnswers::kReplyBytesMax) {
+  if (is_owner_ && !is_of_tick && outcome.bytes.size() <= RecentAnswers::kReplyBytesMax) {
     recent_.add(home, answer, outcome.bytes.data());
   } else if (!context_.state.answers.keep(home, answer, outcome.bytes.data())) {
     counters_[WorkerCounter::kAnswersDropped].add();
@@ -288,6 +292,12 @@ void Executor::answer(std::uint32_t index, const CommandHeader& header, ClassId 
                       Outcome outcome) {
   if (!is_read(header)) cache(home, {&header, {}}, false, outcome);
   if (replying_) writer().add(index, outcome.status, outcome.bytes);
+}
+
+void Executor::answer(const SharedCommand& command, Outcome outcome) {
+  const CommandHeader& header = *command.header;
+  if (!is_read(header)) cache(command.home, {&header, {}}, false, outcome, command.is_tick);
+  if (replying_) writer().add(command.index, outcome.status, outcome.bytes);
 }
 
 void Executor::commit(std::uint32_t index, const Command& command, ClassId home, Outcome outcome) {

@@ -73,6 +73,7 @@ class alignas(64) Executor {
   ServiceCaller& caller() { return caller_; }
   /// Caches the outcome of a write in `home`, and replies.
   void answer(std::uint32_t index, const CommandHeader& header, ClassId home, Outcome outcome);
+  void answer(const SharedCommand& command, Outcome outcome);
   /// Does what answer() does for a command of one class that was executed before its decision, and
   /// records that command.
   void commit(std::uint32_t index, const Command& command, ClassId home, Outcome outcome);
@@ -90,7 +91,8 @@ class alignas(64) Executor {
   std::uint32_t drop_invalid(std::uint32_t count);
   void answer_queued(const Replies& replies);
   void answer_one_by_one(const Replies& replies);
-  void cache(ClassId home, const Command& write, bool is_unrecorded, const Outcome& outcome);
+  void cache(ClassId home, const Command& write, bool is_unrecorded, const Outcome& outcome,
+             bool is_of_tick = false);
   ReplyWriter& writer();
 
   struct Place {

@@ -60,7 +60,7 @@ void PartCollector::execute_part(Descriptor& descriptor, SharedCommand& command,
                                   {classes, outcome.status, outcome.bytes})) {
     note_last_needed_part(command, number);
     if (number == 0 && command.collector == worker_) {
-      executor_.answer(command.index, *command.header, command.home, std::exchange(outcome, {}));
+      executor_.answer(command, std::exchange(outcome, {}));
       command.is_answered = true;
     }
   }
@@ -99,7 +99,7 @@ Outcome PartCollector::merge(const SharedCommand& command, std::span<const Part>
 void PartCollector::answer(Descriptor& descriptor, const SharedCommand& command) {
   const std::span parts = std::span{descriptor.parts}.subspan(command.first_part, command.parts);
   if (!command.is_answered) {
-    executor_.answer(command.index, *command.header, command.home, merge(command, parts));
+    executor_.answer(command, merge(command, parts));
   }
   for (Part& part : parts) {
     if (part.bytes.size() <= kUncountedPartBytes) continue;

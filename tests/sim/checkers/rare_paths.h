@@ -103,6 +103,8 @@ constexpr RarePath kRarePaths[] = {
     {"key class loaded from a replica's own disk", "loader.bytes_from_disk"},
     {"key class loaded first, for a command that waits", "loader.units_requested"},
     {"state of another replica installed", "state_receiver.installed"},
+    {"write stored by a cut before its class was loaded", "worker.stored_while_waiting"},
+    {"script executed on a partial state", "worker.run_on_partial_state"},
     {"key class loaded again, from elsewhere", "loader.units_retried"},
     {"damage found by a replica's scrubber", "checkpoint_file.damage_found"},
     {"piece of a state pulled again", "state_receiver.chunks_pulled_again"},

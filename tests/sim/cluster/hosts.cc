@@ -370,6 +370,10 @@ std::optional<recovery::OpenedFile> Hosts::open_checkpoints(std::uint32_t learne
     machine.platter =
         std::make_shared<Platter>(kBlocks, plan_.disk, Rng(Rng(rng_).next() ^ learner));
   }
+  // A slow load meets scripts and ticks, and needs cuts.
+  machine.platter->quality = plan_.disk;
+  if (plan_.has_redis && machine.incarnation % 2 == 0)
+    machine.platter->quality.latency_max += 3 * kMillisecond;
   auto disk = std::make_unique<SimDisk>(machine.platter, world_, world_.failure(), [] {});
   machine.disk = disk.get();
   // Only reads for peers and for the scrubber go wrong, as the replica may load the only copy.

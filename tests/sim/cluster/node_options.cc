@@ -119,6 +119,8 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
   options.transfer.epoch = epoch;
   options.transfer.probe_after = kMillisecond;
   options.transfer.log_bytes = kValueLogBytes;
+  // With so little room, a load needs cuts.
+  if (epoch % 2 == 0) options.transfer.waiting_bytes = 8U << 10U;
   options.transfer.far_behind_bytes = 4 * engine.cut_bytes;
   return options;
 }

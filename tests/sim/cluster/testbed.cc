@@ -192,6 +192,7 @@ void Testbed::adjust_acceptor(consensus::AcceptorNodeOptions& options) const {
   consensus::Versions& versions = options.coordinator.founding_versions = {};
   if (options_.starts_empty) versions = consensus::Versions::at_level(founding_level_);
   if (options_.has_feeds) versions = consensus::Versions::at_level(consensus::kGroupFeedLevel);
+  if (options_.level != 0) versions = consensus::Versions::at_level(options_.level);
 }
 
 void Testbed::adjust_replica(std::uint32_t host, tools::ReplicaNodeOptions& options) {

@@ -9,9 +9,22 @@
 #include <string>
 
 #include "statemachine/client.h"
+#include "tests/sim/workloads/names.h"
 #include "tests/sim/workloads/workload.h"
 
 namespace annulus::sim {
+
+/// A key of the key-value store in this class. A hash tag would move it to another one.
+inline std::string key_of_class(std::uint64_t key_class, std::uint64_t number = 0) {
+  std::uint64_t hash = key_class << 56U | number << 32U;
+  while (name_with_hash(hash).find('{') != std::string::npos) ++hash;
+  return name_with_hash(hash);
+}
+
+inline Draw put_command(const std::string& key, const std::string& value) {
+  return to_draw(statemachine::kv::KvRequest{
+      .op = statemachine::kv::KvOp::kPut, .key = as_bytes(key), .value = as_bytes(value)});
+}
 
 class ScriptedClient final : public dataplane::Stage, public statemachine::CompletionSink {
  public:
@@ -37,13 +50,14 @@ class ScriptedClient final : public dataplane::Stage, public statemachine::Compl
   const char* name() const override { return "script"; }
   void on_completions(std::span<const statemachine::Completion> completions, Nanos) override {
     for (const statemachine::Completion& completion : completions) {
-      EXPECT_EQ(completion.status, CommandStatus::kOk);
+      EXPECT_EQ(completion.status, expected_status);
       last_reply = as_string(completion.reply);
     }
   }
   bool is_idle() const { return unsent.empty() && client_.outstanding() == 0; }
 
   std::uint8_t read_flags = statemachine::kReadOnly;
+  CommandStatus expected_status = CommandStatus::kOk;
   std::deque<Draw> unsent;
   std::string last_reply;
 

@@ -1,0 +1,197 @@
+// While all replicas load from slow disks, clients keep writing to the classes that are loaded. The
+// replicas make cuts during the load, so neither the logs nor their memory run out.
+#include <gtest/gtest.h>
+
+#include <array>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "services/kv_service/kv_service.h"
+#include "tests/sim/cluster/testbed.h"
+#include "tests/sim/workloads/scripted_client.h"
+
+namespace annulus::sim {
+namespace {
+
+using statemachine::kv::KvOp;
+using statemachine::kv::KvRequest;
+
+class SlowLoadTest : public testing::Test {
+ protected:
+  static constexpr std::uint32_t kLogBlocks = 2'048;
+  static constexpr std::uint64_t kLogBytes = std::uint64_t{kLogBlocks} * 4'096;
+  static constexpr std::uint32_t kClasses = statemachine::kv::kKeyClasses;
+  static constexpr std::uint32_t kBusyClasses = 4;
+  static constexpr std::uint32_t kValueBytes = 16'000;
+  static constexpr std::uint32_t kWriter = 0;
+  static constexpr std::uint32_t kOther = 1;
+
+  /// Leaves a checkpoint of all classes, and after it an append to each, which only the logs have.
+  void start(std::uint64_t waiting_bytes) {
+    TestbedOptions options{
+        .clients = 2, .log_blocks = kLogBlocks, .level = statemachine::kCutInLoadLevel};
+    options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 1U << 20U;
+    options.recovery.store.tell = [](const std::string& text) { ADD_FAILURE() << text; };
+    options.recovery.transfer.waiting_bytes = waiting_bytes;
+    bed_.emplace(options);
+    for (const std::uint32_t index : {kWriter, kOther}) {
+      bed_->replace_client(index, [&](const auto& client, const auto& ring, auto& transport) {
+        auto made = std::make_unique<ScriptedClient>(client, ring, transport);
+        clients_[index] = made.get();
+        return made;
+      });
+    }
+    for (std::uint32_t i = 0; i < kClasses; ++i) execute({put_command(key_of_class(i), "stored")});
+    write_to_busy_classes(kLogBytes / 8);
+    bed_->run_for(2 * kSecond);
+    execute({tick(1'000)});
+    for (std::uint32_t i = 0; i < kClasses; ++i) execute({append(i, ", logged")});
+  }
+
+  static Draw tick(std::int64_t time) {
+    return to_draw(KvRequest{.op = KvOp::kTime, .first = time});
+  }
+  static Draw append(std::uint32_t key_class, const std::string& text) {
+    const std::string key = key_of_class(key_class);
+    return to_draw(KvRequest{.op = KvOp::kAppend, .key = as_bytes(key), .value = as_bytes(text)});
+  }
+  void send(std::uint32_t client, const std::vector<Draw>& commands) {
+    clients_[client]->unsent.assign(commands.begin(), commands.end());
+    bed_->wake(Testbed::kFirstClient + client);
+  }
+  std::string execute(const std::vector<Draw>& commands) {
+    send(kWriter, commands);
+    EXPECT_TRUE(bed_->run_until([&] { return clients_[kWriter]->is_idle(); }, 60 * kSecond));
+    return clients_[kWriter]->last_reply;
+  }
+  std::string read(const std::string& key) {
+    return execute({to_draw(KvRequest{.op = KvOp::kRead, .key = as_bytes(key)})});
+  }
+  void write_to_busy_classes(std::uint64_t bytes) {
+    for (std::uint64_t written = 0; written < bytes && !HasFailure(); written += kValueBytes) {
+      ++writes_;
+      last_key_ = key_of_class(writes_ % kBusyClasses, 1 + writes_ % 64);
+      last_value_ = std::to_string(writes_) + std::string(kValueBytes, 'v');
+      execute({put_command(last_key_, last_value_)});
+    }
+  }
+
+  void restart(std::uint32_t replica, Nanos latency) {
+    bed_->stop_node(replica);
+    bed_->platter(replica)->quality = {.latency_min = latency, .latency_max = latency};
+    bed_->start_node(replica);
+  }
+  void restart_all_slowly() {
+    for (const std::uint32_t replica : bed_->replicas()) restart(replica, 100 * kMillisecond);
+  }
+  void expect_cuts_during_load() {
+    for (const std::uint32_t replica : bed_->replicas()) {
+      EXPECT_GT(bed_->counter(replica, "loader", "classes_missing"), 10U);
+      EXPECT_GT(bed_->counter(replica, "worker", "stored_while_waiting"), kClasses / 2);
+    }
+  }
+  /// The replicas must have come to the same state by themselves, and have every write once.
+  void expect_complete_state() {
+    for (const std::uint32_t replica : bed_->replicas()) bed_->platter(replica)->quality = {};
+    for (const std::uint32_t replica : bed_->replicas()) {
+      EXPECT_TRUE(bed_->run_until([&] { return bed_->holds_state(replica); }, 60 * kSecond));
+      EXPECT_EQ(bed_->counter(replica, "loader", "units_retried"), 0U);
+    }
+    for (std::uint32_t i = 0; i < kClasses; ++i) EXPECT_EQ(read(key_of_class(i)), "stored, logged");
+    EXPECT_EQ(read(last_key_), last_value_);
+    bed_->run_for(10 * kMillisecond);
+    EXPECT_EQ(bed_->state_hash(Testbed::kFirstReplica), bed_->state_hash(Testbed::kLastReplica));
+    EXPECT_EQ(bed_->failure(), "");
+  }
+  std::uint32_t classes_without_hash() {
+    std::uint32_t count = 0;
+    const recovery::Catalog root = bed_->stored_root(Testbed::kFirstReplica);
+    for (std::uint32_t unit = 1; unit < root.units.size(); ++unit) {
+      count += root.units[unit].is_stored && !root.units[unit].summary() ? 1 : 0;
+    }
+    return count;
+  }
+  std::uint64_t stored_weight() {
+    std::uint64_t weight = 0;
+    for (const auto& unit : bed_->stored_root(Testbed::kFirstReplica).to_load(false).units) {
+      weight += unit.summary ? 0 : unit.weight();
+    }
+    return weight;
+  }
+
+  std::optional<Testbed> bed_;
+  std::array<ScriptedClient*, 2> clients_{};
+  std::uint64_t writes_ = 0;
+  std::string last_key_;
+  std::string last_value_;
+};
+
+TEST_F(SlowLoadTest, ClientsWriteTwiceTheLog) {
+  start(128U << 20U);
+  restart_all_slowly();
+  write_to_busy_classes(2 * kLogBytes);
+  expect_cuts_during_load();
+  EXPECT_NE(classes_without_hash(), 0U);
+  EXPECT_NE(stored_weight(), 0U);
+  expect_complete_state();
+  write_to_busy_classes(kLogBytes / 2);
+  EXPECT_EQ(classes_without_hash(), 0U);
+}
+
+TEST_F(SlowLoadTest, ClientsWriteManyTimesTheRoomForWaitingCommands) {
+  start(1U << 20U);
+  restart_all_slowly();
+  write_to_busy_classes(kLogBytes / 2);
+  expect_cuts_during_load();
+  expect_complete_state();
+}
+
+TEST_F(SlowLoadTest, ACheckpointFromDuringTheLoadHasTheWritesThatWaited) {
+  start(128U << 20U);
+  restart_all_slowly();
+  write_to_busy_classes(kLogBytes);
+  expect_cuts_during_load();
+  for (const std::uint32_t replica : bed_->replicas()) restart(replica, kMillisecond);
+  expect_complete_state();
+  write_to_busy_classes(kLogBytes / 2);
+  EXPECT_EQ(classes_without_hash(), 0U);
+}
+
+TEST_F(SlowLoadTest, ATickThatWaitsLosesOnlyItsAnswer) {
+  start(128U << 20U);
+  restart_all_slowly();
+  clients_[kOther]->expected_status = CommandStatus::kReplyDropped;
+  send(kOther, {tick(5'000)});
+  write_to_busy_classes(kLogBytes);
+  EXPECT_TRUE(clients_[kOther]->is_idle());
+  expect_cuts_during_load();
+  restart(Testbed::kFirstReplica, kMillisecond);
+  expect_complete_state();
+}
+
+TEST_F(SlowLoadTest, ReplicasAgreeIfOnlyOneHasDroppedTheAnswerOfATick) {
+  start(256U << 10U);
+  restart(Testbed::kLastReplica, 100 * kMillisecond);
+  send(kOther, {tick(5'000)});
+  write_to_busy_classes(kLogBytes / 8);
+  bed_->run_for(kSecond);
+  EXPECT_NE(bed_->counter(Testbed::kLastReplica, "worker", "stored_while_waiting"), 0U);
+  expect_complete_state();
+}
+
+TEST_F(SlowLoadTest, ACutHasTheClassesOfAWaitingRenameLoadedFirst) {
+  start(128U << 20U);
+  const std::string source = key_of_class(kClasses - 1, 1);
+  const std::string target = key_of_class(kClasses - 2, 1);
+  execute({put_command(source, "moved"), to_draw(KvOp::kMove, {source, target})});
+  restart_all_slowly();
+  write_to_busy_classes(kLogBytes);
+  expect_cuts_during_load();
+  for (const std::uint32_t replica : bed_->replicas()) restart(replica, kMillisecond);
+  expect_complete_state();
+  EXPECT_EQ(read(target), "moved");
+}
+
+}  // namespace
+}  // namespace annulus::sim
