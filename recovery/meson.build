@@ -11,6 +11,7 @@ recovery_sources = files(
   'backup/manifest.cc',
   'backup/restored_store.cc',
   'directory.cc',
+  'disk_budget.cc',
   'file_calls.cc',
   'held_file.cc',
   'import/class_importer.cc',
@@ -71,6 +72,7 @@ test_programs += {'recovery': {
     ),
     'recovery': files(
       'directory_test.cc',
+      'disk_budget_test.cc',
       'import/old_sessions_test.cc',
       'log/acceptor_log_test.cc',
       'log/log_crash_test.cc',

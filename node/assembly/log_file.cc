@@ -53,6 +53,7 @@ recovery::AcceptorLogOptions options(const ClusterConfig& cluster) {
   options.undecided_max = cluster.limits.window;
   options.values_lent = values_lent(cluster);
   options.do_cores_yield = dataplane::CoreLoop::do_all_yield;
+  options.budget = &recovery::DiskBudget::of_process();
   return options;
 }
 
@@ -311,6 +312,7 @@ Result<std::unique_ptr<AcceptorLog>> open_machine_log(const NodeSetup& setup,
   }
   recovery::AcceptorLogOptions log = options(setup.cluster);
   log.do_cores_yield = nullptr;  // No thread of the kernel serves this disk.
+  log.budget = nullptr;
   if (machine.tell_of_log != nullptr) log.tell = machine.tell_of_log;
   return AcceptorLog::open(std::move(machine.disk), identity, log);
 }

@@ -246,6 +246,7 @@ ReplicaNodeOptions options_for_replica(const NodeSetup& setup, const NodeMachine
   options.learner.identity.epoch = options.engine.epoch = epoch;
   recovery::RecoveryOptions& storage = options.recovery;
   storage.store.paced_bytes_per_ms_least = kCheckpointBytesPerMsLeast;
+  if (!setup.node.directory.empty()) storage.store.budget = &recovery::DiskBudget::of_process();
   storage.mode = setup.process.recovery;
   storage.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
   storage.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());

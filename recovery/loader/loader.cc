@@ -156,10 +156,16 @@ Nanos Loader::poll(Nanos now, bool is_behind) {
   Nanos deadline = expects_request ? request_expected_until_ : kNever;
   for (auto job = jobs_.begin(); job != jobs_.end() && urgency_of(*job) >= highest; ++job) {
     hand_out(job, budget);
-    start_reads(*job);
-    if (!job->waits_for_peer()) deadline = now;
+    start_reads(*job, now);
+    deadline = std::min(deadline, deadline_of(*job, now));
   }
   return deadline;
+}
+
+Nanos Loader::deadline_of(const Job& job, Nanos now) const {
+  if (!job.waits_for_read()) return now;
+  if (!job.reads.empty() && !job.oldest_read().source->is_own) return kNever;
+  return urgency_of(job) == Urgency::kNobody ? now + kBackgroundPollEvery : now;
 }
 
 /// A read or a small batch repeats the request for its unit, which then goes first.
@@ -259,13 +265,23 @@ bool Loader::begin_keeping(const Job& job) {
   return fetched == job.plan.begin() && keeper_->begin(job.unit, base.units[job.unit].record);
 }
 
-void Loader::start_reads(Job& job) {
+/// In the other modes, commands wait for the background reads too.
+void Loader::start_reads(Job& job, Nanos now) {
+  const bool is_background = urgency_of(job) == Urgency::kNobody;
+  const bool may_yield = is_background && mode_.commands_wait == RecoveryMode::Wait::kForNothing;
   std::uint64_t bytes = job.bytes_queued;
   for (const std::shared_ptr<Io>& read : job.reads) bytes += read->bytes;
   while (!job.has_failed && job.started < job.plan.size() && job.reads.size() < kReadsPerJob &&
          bytes < kBytesPerJob) {
-    const PlannedRead& next = job.plan[job.started++];
-    next.source->reader->start(job.reads.emplace_back(std::make_shared<Io>(next.extent)));
+    const PlannedRead& next = job.plan[job.started];
+    if (may_yield && next.source->is_own && options_.budget != nullptr) {
+      if (now < options_.budget->ready_at()) return;
+      options_.budget->spend(next.extent.bytes, now);
+    }
+    ++job.started;
+    job.reads.push_back(std::make_shared<Io>(next.extent));
+    job.reads.back()->is_background = is_background;
+    next.source->reader->start(job.reads.back());
     bytes += next.extent.bytes;
   }
 }

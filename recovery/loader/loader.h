@@ -119,9 +119,10 @@ class Loader {
 
     /// What the first of `reads` is for.
     const PlannedRead& oldest_read() const { return plan[started - reads.size()]; }
-    bool waits_for_peer() const {
-      return results_awaited == 0 && !has_failed && !reads.empty() &&
-             reads.front()->state == Io::State::kPending && !oldest_read().source->is_own;
+    /// Whether it can hand out nothing until a read has begun or ended.
+    bool waits_for_read() const {
+      return results_awaited == 0 && !has_failed &&
+             (reads.empty() ? started < plan.size() : reads.front()->state == Io::State::kPending);
     }
   };
   struct Handed {
@@ -136,7 +137,8 @@ class Loader {
   void start_jobs(std::deque<std::uint32_t>& units);
   void start_job(std::uint32_t unit);
   bool begin_keeping(const Job& job);
-  void start_reads(Job& job);
+  void start_reads(Job& job, Nanos now);
+  Nanos deadline_of(const Job& job, Nanos now) const;
   void hand_out(std::list<Job>::iterator job, std::uint64_t& budget);
   void on_bad_read(Job& job, const PlannedRead& read, const Io& io, const std::string& what);
   void on_result(const Handed& handed, const statemachine::LoadResult& result);

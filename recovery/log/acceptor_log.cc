@@ -422,6 +422,7 @@ void AcceptorLog::group_done(std::uint32_t index, Nanos now) {
     }
   }
   flush_time_ = now - group.begun;
+  flush_watch_.on_flush(flush_time_, now);
   // Clients answer a reply with their next write, which should not find the superblock in its way.
   rests_at_ = std::max(group.begun + kCoverAtRest, now + std::min(flush_time_, kRestAfterFlushMax));
   write_ns_.record(static_cast<std::uint64_t>(flush_time_));

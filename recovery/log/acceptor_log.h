@@ -19,6 +19,7 @@
 
 #include "consensus/acceptor/log.h"
 #include "dataplane/counters.h"
+#include "recovery/disk_budget.h"
 #include "recovery/log/log_extent.h"
 #include "recovery/log/log_reader.h"
 #include "recovery/log/log_scan.h"
@@ -39,6 +40,7 @@ struct AcceptorLogOptions {
   std::uint32_t values_lent = 0;
   /// Says whether kernel threads get their cores at once, which Transfer::writes_through needs.
   bool (*do_cores_yield)() = nullptr;
+  DiskBudget* budget = nullptr;  // It is told of slow flushes, unless it is null.
 };
 
 /// This is one class because writes, trims and superblocks all move the same positions in the ring.
@@ -156,6 +158,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   std::uint64_t last_number_ = 0;
   Nanos rests_at_ = 0;    // The log is at rest from then on, unless it gets more to write.
   Nanos flush_time_ = 0;  // of the last completed write
+  DiskBudget::FlushWatch flush_watch_{options_.budget};
 
   // What is kept: from this block on, and as the superblocks on disk say, before which nothing may
   // be written over.

@@ -155,6 +155,10 @@ Nanos Store::next_write_at() const {
   return is_urgent ? 0 : pace_.next_write_at();
 }
 
+Nanos Store::next_image_at() const {
+  return std::max(next_write_at(), budget_ != nullptr ? budget_->ready_at() : 0);
+}
+
 /// Writes one pack of the oldest cut.
 void Store::write_pieces() {
   TakenCut& taken = cuts_.front();
@@ -178,6 +182,7 @@ void Store::write_pieces() {
 }
 
 bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
+  polled_at_ = now;
   disk_.poll();
   if (const std::optional<std::string> failure = writer_.poll()) fail(*failure, now);
   if (now >= retry_at_) {
@@ -199,13 +204,17 @@ bool Store::poll(Nanos now, const std::optional<consensus::OrderMark>& mark) {
   if (mark && !written_.empty() && !roots_.is_writing() && !writer_.has_failed())
     commit(*mark, now);
   if (!cuts_.empty()) pace_.on_cut(cuts_.back().written.order_bytes, now);
-  const bool may_write = now >= next_write_at();
+  const bool may_write_images = now >= next_image_at();
   const std::uint64_t written_before = writer_.bytes_written();
-  if (may_write && writer_.writes_under_way() < kImageWritesMax) {
+  if (now >= next_write_at() && !cuts_.empty() && writer_.writes_under_way() < kWritesMax) {
+    write_pieces();
+  }
+  const std::uint64_t written_with_pieces = writer_.bytes_written();
+  if (may_write_images && writer_.writes_under_way() < kImageWritesMax) {
     fetched_.write_pack(!cuts_.empty() || !written_.empty());
   }
-  if (may_write && !cuts_.empty() && writer_.writes_under_way() < kWritesMax) write_pieces();
-  images_.poll(now, may_write && writer_.writes_under_way() < kImageWritesMax);
+  images_.poll(now, may_write_images && writer_.writes_under_way() < kImageWritesMax);
+  if (budget_ != nullptr) budget_->spend(writer_.bytes_written() - written_with_pieces, now);
   pace_.on_written(writer_.bytes_written() - written_before, now);
   counters_.file[StoreCounter::kBytesWritten].set(writer_.bytes_written());
   return is_committed;
@@ -307,13 +316,14 @@ void Store::fail(const std::string& why, Nanos now) {
 }
 
 Nanos Store::deadline(Nanos now) const {
-  const bool is_busy = disk_.is_busy() || roots_.is_writing() || writer_.writes_under_way() != 0 ||
-                       writer_.has_failed();
+  const bool is_busy = !disk_.has_only_background_transfers() || roots_.is_writing() ||
+                       writer_.writes_under_way() != 0 || writer_.has_failed();
   if (is_busy) return now;
-  if (!cuts_.empty() || images_.is_writing() || fetched_.has_full_pack()) {
-    return std::max(now, next_write_at());
-  }
-  return std::min(retry_at_, written_.empty() ? kNever : now + kMillisecond);
+  Nanos next = std::min(retry_at_, written_.empty() ? kNever : now + kMillisecond);
+  if (disk_.is_busy()) next = std::min(next, polled_at_ + kBackgroundPollEvery);
+  if (!cuts_.empty()) next = std::min(next, next_write_at());
+  if (images_.is_writing() || fetched_.has_full_pack()) next = std::min(next, next_image_at());
+  return std::max(now, next);
 }
 
 }  // namespace annulus::recovery

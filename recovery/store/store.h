@@ -62,6 +62,8 @@ class Store {
   void demand_root(consensus::Instance instance = {}) {
     demanded_ = std::max(instance, demanded_.value_or(instance));
   }
+  /// While this is set, images and fetched units are written within StoreOptions::budget.
+  void set_recovering(bool is_recovering) { budget_ = is_recovering ? options_.budget : nullptr; }
   /// Keeps the next roots from going beyond `instance`, at which a cut is to follow, so that one is
   /// exactly as of it. Returns false if that is asked for another instance already. A unit whose
   /// image needs a later cut ends the attempt.
@@ -118,6 +120,7 @@ class Store {
   };
 
   Nanos next_write_at() const;
+  Nanos next_image_at() const;
   void write_pieces();
   void recycle(std::unique_ptr<statemachine::Cut> cut);
   void commit(const consensus::OrderMark& mark, Nanos now);
@@ -135,6 +138,7 @@ class Store {
   ImageWriter images_{link_, catalog_, writer_, space_, options_, counters_};
   FetchedUnits fetched_{link_.units, writer_, space_, options_};
   WritePace pace_{options_.paced_bytes_per_ms_least};
+  DiskBudget* budget_ = nullptr;
   std::uint64_t loads_;
   std::uint64_t last_cut_;
   std::deque<TakenCut> cuts_;
@@ -143,6 +147,7 @@ class Store {
   std::optional<consensus::Instance> demanded_;
   std::optional<consensus::Instance> root_stop_;
   bool has_told_failure_ = false;
+  Nanos polled_at_ = 0;
   Nanos root_begun_at_ = 0;
   Nanos retry_at_ = kNever;  // while it has failed
 };

@@ -80,6 +80,7 @@ void StoreDisk::poll() {
     const Io& io = *(running_[token] = std::move(waiting_.front()));
     waiting_.pop_front();
     ++running_count_;
+    background_count_ += io.is_background ? 1 : 0;
     disk_->start({io.is_write, token, io.offset / kBlockBytes * kBlockBytes, io.memory.get(),
                   static_cast<std::uint32_t>(io.block_bytes())});
   }
@@ -87,6 +88,7 @@ void StoreDisk::poll() {
   for (const TransferDone& each : std::span{done}.first(disk_->done(done))) {
     const std::shared_ptr<Io> io = std::move(running_[each.token]);
     --running_count_;
+    background_count_ -= io->is_background ? 1 : 0;
     const bool is_whole = each.result == static_cast<std::int64_t>(io->block_bytes());
     io->state = is_whole ? Io::State::kDone : Io::State::kFailed;
     io->error = each.result < 0 ? static_cast<int>(-each.result) : 0;

@@ -8,6 +8,7 @@
 #include <memory>
 #include <span>
 
+#include "dataplane/clock.h"
 #include "recovery/disk.h"
 #include "recovery/store/store_format.h"
 
@@ -41,6 +42,7 @@ struct Io {
   std::uint64_t bytes;
   std::shared_ptr<std::byte> memory;
   bool is_write = false;
+  bool is_background = false;  // Nobody waits for it, so the core need not spin until it is done.
   State state = State::kPending;
   int error = 0;  // an errno, or 0 if only a part was transferred
 };
@@ -53,6 +55,9 @@ class ExtentSource {
  protected:
   ~ExtentSource() = default;
 };
+
+/// Background transfers are looked after at this interval.
+constexpr Nanos kBackgroundPollEvery = 100 * kMicrosecond;
 
 class StoreDisk final : public ExtentSource {
  public:
@@ -67,6 +72,9 @@ class StoreDisk final : public ExtentSource {
   /// Begins transfers, and notes those that are done.
   void poll();
   bool is_busy() const { return running_count_ != 0 || !waiting_.empty(); }
+  bool has_only_background_transfers() const {
+    return running_count_ == background_count_ && waiting_.empty();
+  }
   std::uint64_t transfers_begun() const { return transfers_begun_; }
 
  private:
@@ -74,6 +82,7 @@ class StoreDisk final : public ExtentSource {
   std::uint64_t transfers_begun_ = 0;
   std::array<std::shared_ptr<Io>, Disk::kTransfersMax> running_;  // by token
   std::uint32_t running_count_ = 0;
+  std::uint32_t background_count_ = 0;  // of those
   std::deque<std::shared_ptr<Io>> waiting_;
 };
 

@@ -27,6 +27,8 @@ struct StoreOptions {
   /// Unless somebody waits for a root, writes are spread out, but never below this rate. With 0,
   /// each cut is written at once.
   std::uint64_t paced_bytes_per_ms_least = 0;
+  /// Limits the background reads of a load, and the writes of a state that came from elsewhere.
+  DiskBudget* budget = nullptr;
   /// A file is shortened when it is longer than twice what is in use, and this much more.
   std::uint64_t spare_file_bytes = 16U << 20U;
   /// Whether each cut also gets a dependency log, for the recovery modes of the papers.
