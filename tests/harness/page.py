@@ -22,3 +22,21 @@ class Page:
 
     def file(self, heading):
         return re.search(r"^```toml\n(.*?)^```$", self.sections[heading], re.M | re.S)[1]
+
+
+class LocalPage(Page):
+    """The manual assumes systemd and /etc/annulus/cluster.toml. This page gives its commands to
+    tests that start the servers themselves, from cluster.toml in the current directory."""
+
+    START = r"^systemctl (?:start|enable --now) annulus@(\w+)$"
+    READS_CONFIG = r"annulus (node|doctor|cluster|config|restore|backup(?= --)) "
+
+    def commands(self, heading):
+        return [self.local(command.strip()) for command in super().commands(heading)]
+
+    @classmethod
+    def local(cls, command):
+        command = re.sub(cls.START, r"annulus node --name \1 --auto", command)
+        if "--config" in command or not re.match(cls.READS_CONFIG, command):
+            return command
+        return re.sub(r"(?= --)|$", " --config cluster.toml", command, count=1)

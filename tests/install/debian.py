@@ -18,7 +18,7 @@ from pathlib import Path
 
 from apps import applications
 from harness.fresh_machine import MEMORY, FreshMachine, isolate
-from harness.page import Page
+from harness.page import LocalPage, Page
 
 SERVES = ("ready\n", ": waits ", ", and waits for ")
 
@@ -162,12 +162,12 @@ def main():
     follow(machine, requirements.commands("Limits"))
     machine.run("systemctl stop 'annulus@*'")
 
-    init, *others = running.commands("On several machines")
+    init, *others = LocalPage(source, "docs/operating/running.md").commands("On several machines")
     machine.run(f"{init} --log-mb 16 --dir .")
     several = several.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 16\n")  # It is in memory.
     follow(machine, others, several)
     machine.run("annulus cluster wait --config cluster.toml")
-    follow(machine, Page(source, "docs/operating/monitoring.md").commands("Cluster status"))
+    follow(machine, LocalPage(source, "docs/operating/monitoring.md").commands("Cluster status"))
     password = (machine.home / "redis-password").read_bytes().strip()
     ask(b"SET k v\r\n", b"+OK\r\n", "10.0.0.1", password)
     machine.stop()  # and once through a driver of DPDK that the package recommends

@@ -14,10 +14,10 @@ import sys
 from harness import ROOT
 from harness.full_servers import SERVERS, FullServers
 from harness.nodes import perform
-from harness.page import Page
+from harness.page import LocalPage
 from harness.redis_clients import expect
 
-COMMAND, = Page(ROOT, "docs/operating/starting.md").commands("Starting a server")
+COMMAND, = LocalPage(ROOT, "docs/operating/starting.md").commands("Starting a server")
 FOUNDS = "is a founder of the cluster"
 JOINS = "joins as a new member"
 

@@ -13,12 +13,11 @@ from pathlib import Path
 from harness import ROOT
 from harness.nodes import perform
 from harness.page import Page
-from move import FOUNDERS, PAGE as PARTITIONS_PAGE, Growing, is_filled
+from move import FOUNDERS, MERGE, SPLIT, Growing, is_filled
 
 PAGE = Page(ROOT, "docs/operating/growing.md")
 BACKUP, REPARTITION = (command.replace("/var/backups/", "")
                        for command in PAGE.commands("Adding partitions"))
-SPLIT, MERGE = re.findall(r"^ {4}(annulus cluster move .*)$", PARTITIONS_PAGE.read_text(), re.M)
 TAGS = [f"{{user{number}}}" for number in range(12)]
 LIBRARY = ("#!lua name=shop\n"
            "redis.register_function('size', function(keys) return redis.call('LLEN', keys[1]) end)")

@@ -15,7 +15,7 @@ from pathlib import Path
 from harness.nodes import perform
 from harness.state_file import flip, middle_segment
 from harness.waiting import eventually
-from move import JOINERS, PAGE, Growing, is_filled
+from move import JOINERS, MERGE, Growing, is_filled
 
 
 def has_grown(cluster):
@@ -85,8 +85,7 @@ def shrinks(cluster):
     if not cluster.disk:
         cluster.under_load(lambda: cluster.move("3 --to replica3,replica4"))
     assert cluster.groups() == {"0-1": ["replica1", "replica2"], "2-3": ["replica3", "replica4"]}
-    typed = re.findall(r"^ {4}(annulus cluster move .*)$", PAGE.read_text(), re.M)[1]
-    cluster.under_load(lambda: cluster.type(typed))
+    cluster.under_load(lambda: cluster.type(MERGE))
     assert cluster.groups() == {"0-3": ["replica1", "replica2"]}
     for name in JOINERS:
         cluster.running.pop(name).wait(timeout=60)

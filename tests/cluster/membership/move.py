@@ -6,7 +6,6 @@ usage: move.py ANNULUS memory|disk
 """
 
 import json
-import re
 import shutil
 import sys
 import threading
@@ -17,10 +16,11 @@ import redis
 
 from harness import ROOT
 from harness.nodes import ConfiguredNodes, perform
+from harness.page import LocalPage
 from harness.process import run
 from harness.redis_clients import UNSURE
 
-PAGE = ROOT / "docs/operating/growing.md"
+SPLIT, MERGE = LocalPage(ROOT, "docs/operating/growing.md").commands("Moving partitions")
 FOUNDERS = ["acceptor1", "acceptor2", "acceptor3", "replica1", "replica2", "proxy1"]
 JOINERS = {"replica3": [2, 3], "replica4": [2, 3], "replica5": [3]}
 KEYS = [f"key{i}" for i in range(2_000)]
@@ -136,9 +136,8 @@ def grows(cluster):
     """Twice, and each increment meanwhile counts once."""
     for name in JOINERS:
         cluster.start(name)
-    typed = re.search(r"^ {4}(annulus cluster move .*)$", PAGE.read_text(), re.M)[1]
-    cluster.under_load(lambda: cluster.type(typed))
-    assert "done" in cluster.type(typed), "typed again"
+    cluster.under_load(lambda: cluster.type(SPLIT))
+    assert "done" in cluster.type(SPLIT), "typed again"
     assert "replica1 holds partitions 0-1" in cluster.type(
         "annulus cluster replace replica1 replica5 --config cluster.toml", 1)
     cluster.under_load(lambda: cluster.move("3 --to replica5"))

@@ -94,7 +94,7 @@ def a_server_with_too_little_memory_is_not_admitted(cluster):
 def tag_rules_are_changed_as_in_the_manual(cluster):
     """Its commands leave one rule."""
     for line in PAGE.commands("Tag rules"):
-        cluster.command(*shlex.split(line.removesuffix(" --config cluster.toml"))[2:])
+        cluster.command(*shlex.split(line)[2:])
     assert re.fullmatch(r"broker: .*database 1\n", cluster.command("tags", "list"))
     cluster.command("tags", "remove", "broker")
 

@@ -27,11 +27,11 @@ import redis
 from harness import ROOT
 from harness.config import Config, Literal
 from harness.nodes import Nodes, perform
-from harness.page import Page
+from harness.page import LocalPage
 from harness.redis_clients import UNSURE
 from harness.waiting import eventually
 
-PAGE = Page(ROOT, "docs/operating/backup.md")
+PAGE = LocalPage(ROOT, "docs/operating/backup.md")
 OLD_ID = "4711"
 FIXED = {f"fixed{i}": f"value{i}".encode().ljust(4_000, b".") for i in range(1_500)}
 SPREAD = [f"spread{i}" for i in range(16)]  # are written together, in all partitions

@@ -16,13 +16,13 @@ import time
 from harness import ROOT
 from harness.config import ACCEPTORS, Config
 from harness.nodes import Nodes, perform
-from harness.page import Page
+from harness.page import LocalPage
 from harness.redis_clients import expect
 from harness.servers import Connection
 from harness.telemetry import metrics_page
 from harness.waiting import eventually
 
-RECORD = Page(ROOT, "docs/operating/backup.md").commands("Backing up continuously")[-1]
+RECORD = LocalPage(ROOT, "docs/operating/backup.md").commands("Backing up continuously")[-1]
 HEAD = struct.Struct("<9xBQQ36xI")  # kind, instance, time and length
 LOG_MB = 8
 LARGE = 40_000

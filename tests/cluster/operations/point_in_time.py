@@ -20,13 +20,13 @@ from harness import ROOT
 from harness.continuous_backup import ContinuousBackup, findings
 from harness.grouped_servers import GroupedServers, hosts
 from harness.nodes import perform
-from harness.page import Page
+from harness.page import LocalPage
 from harness.ports import free_port
 from harness.process import Process, run
 from harness.redis_clients import expect, require_clients
 from harness.waiting import eventually
 
-PAGE = Page(ROOT, "docs/operating/point-in-time.md")
+PAGE = LocalPage(ROOT, "docs/operating/point-in-time.md")
 FIND_FLUSHES, FIND_KEY = PAGE.commands("Finding the command")
 EXTRACT, = PAGE.commands("Extracting the moment")
 RESTORE, = PAGE.commands("Going back with the whole cluster")

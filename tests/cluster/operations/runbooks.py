@@ -16,14 +16,14 @@ from pathlib import Path
 
 from harness import ROOT
 from harness.nodes import Nodes, perform
-from harness.page import Page
+from harness.page import LocalPage, Page
 from harness.ports import free_port
 from harness.process import Process, stop
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.waiting import eventually
 
-PAGE = Page(ROOT, "docs/operating/runbooks.md")
-BACKUP_PAGE = Page(ROOT, "docs/operating/backup.md")
+PAGE = LocalPage(ROOT, "docs/operating/runbooks.md")
+BACKUP_PAGE = LocalPage(ROOT, "docs/operating/backup.md")
 DATA = "/var/lib/annulus"
 BACKUP = "/var/backups/annulus"
 TLS = 'tls_cert_file = "proxy.crt"\ntls_key_file = "proxy.key"\ntls_client_ca_file = "ca.crt"\n'
@@ -116,7 +116,7 @@ class Servers(Nodes):
 
 def first_start(cluster):
     """Three servers form a cluster."""
-    commands = Page(ROOT, "docs/operating/running.md").commands("On several machines")
+    commands = LocalPage(ROOT, "docs/operating/running.md").commands("On several machines")
     init, doctor, start, status = commands
     cluster.type(f"{init} --dir . --data-dir added --log-mb 16 --port {free_port()} "
                  f"--redis-port {cluster.redis_port} --sentinel-port {cluster.sentinel_port} "

@@ -22,7 +22,7 @@ from harness import ROOT
 from harness.config import table
 from harness.example_file import EXAMPLE, on_loopback
 from harness.nodes import perform
-from harness.page import Page
+from harness.page import LocalPage
 from harness.ports import free_port
 from harness.process import Process, kill
 from harness.redis_clients import RedisClients, expect, require_clients
@@ -31,7 +31,8 @@ from harness.telemetry import states_agree
 from harness.waiting import eventually
 from runbooks import DATA, Servers
 
-WAIT, START, UPGRADE = Page(ROOT, "docs/operating/upgrading.md").commands("Rolling upgrade")
+PAGE = LocalPage(ROOT, "docs/operating/upgrading.md")
+WAIT, START, UPGRADE = PAGE.commands("Rolling upgrade")
 REPLICAS = ["replica1", "replica2", "replica3"]
 OLD, NEW = 6, 7  # kNewestLevel and kTestLevel; see consensus/test_level.h
 
