@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""SERVICE.CALL, SERVICE.READ and SERVICE.EVENTS, as docs/redis/services.md has them.
+"""SERVICE.CALL, SERVICE.READ and SERVICE.EVENTS, as in docs/embedding/redis-clients.md.
 
 usage: service_commands.py VERSIONED_EXCHANGE EXCHANGE_CLIENT
 """
