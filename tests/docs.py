@@ -53,7 +53,7 @@ FOREIGN_OPTIONS = {"--base", "--functions", "--single", "--cycles", "--undefined
                    "--broker", "--strict", "--case", "--profiles", "--after", "--cross-file"}
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
-    ("README.md", "Over DPDK, without a NIC"): "by tests/cluster/network/readme_dpdk.py",
+    ("docs/operating/running.md", "Over DPDK, without a NIC"): "by laptop_dpdk.py",
     ("docs/redis/applications.md", "Job queues"): "settings, used by tests/apps/libraries.py",
     ("docs/embedding/deploying.md", "Starting the servers"): "imitated by tests/install/units.py",
     ("docs/embedding/deploying.md", "Growing"): "by own_program.py, with another service",

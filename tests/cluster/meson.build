@@ -97,7 +97,7 @@ foreach name, command : {
   'dev_idle_memif': [files('processes/dev_idle.py'), annulus, '--processes', '--transport',
                      'memif'],
   'dpdk_client': [files('network/dpdk_client.py'), fragile],
-  'readme_dpdk': [files('network/readme_dpdk.py'), annulus],
+  'laptop_dpdk': [files('network/laptop_dpdk.py'), annulus],
   'local_reads': [files('clients/local_reads.py'), annulus],
   'reference_memif': [files('processes/reference_cluster.py'), annulus, 'memif'],
   'salvage_memif': [files('storage/salvage.py'), annulus, '--processes', '--transport', 'memif',

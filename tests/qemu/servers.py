@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Three servers on DPDK's drivers for e1000e, virtio and vmxnet3, in one QEMU guest. They are
 installed from the Debian package, set up by `init` and started by systemd, by the commands of
-docs/operating/machines.md. While clients write through all three, each server is killed, and each
+docs/operating/dpdk.md. While clients write through all three, each server is killed, and each
 loses its link; then they move to uio, AF_PACKET and AF_XDP. No acknowledged write may be lost.
 
 usage: servers.py BUILD_DIRECTORY | PACKAGE.deb
@@ -269,7 +269,7 @@ def main():
     if missing:
         skip(f"this machine has no {', '.join(missing)}")
     isolate()
-    page = Page(ROOT, "docs/operating/machines.md")
+    page = Page(ROOT, "docs/operating/dpdk.md")
     guest = Guest(install(Path(sys.argv[1]).resolve(), page), PORTS.values())
     say("the guest has booted")
     try:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from harness import ROOT
 from harness.nodes import Nodes, perform
+from harness.page import Page
 from harness.ports import free_port
 from harness.redis_clients import RedisClients, expect, require_clients
 
@@ -124,8 +125,7 @@ def check(annulus, file):
 
 def processors_are_named(annulus, directory):
     """As for a server that has more of them than this machine: all are its first here."""
-    cores = re.search(r"^```toml\n(\[cores\]\n.*?)^```$",
-                      (DOCS / "operating/sizing.md").read_text(), re.M | re.S)[1]
+    cores = Page(ROOT, "docs/operating/dpdk.md").file("Isolating CPUs")
     file = directory / "cores.toml"
     file.write_text((DOCS / "examples/servers-dpdk.toml").read_text() +
                     re.sub(r'"[\d,-]+"', '"0"', cores))

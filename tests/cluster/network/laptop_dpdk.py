@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""Types the README's commands that run three servers over DPDK with loss and overload, and checks
-what the README says of them. Only the program's path, the port and the directory differ.
+"""Types the manual's commands that run three servers over DPDK with loss and overload, and checks
+what the manual says of them. Only the program's path, the port and the directory differ.
 
 Every write must be executed, and the loss must not make the cluster collapse. The rate of writes
 depends on what else the machine does, so the test limits their cost instead: the bytes that the hub
 receives, and the processor time. Servers poll while they wait, so a stall costs processor time too,
 unless other programs take the cores meanwhile.
 
-usage: readme_dpdk.py ANNULUS
+usage: laptop_dpdk.py ANNULUS
 """
 
 import re
@@ -35,8 +35,9 @@ SLOWDOWN_MAX = 3  # of processor time per write, against the same load without l
 STARVED_WAIT_PER_RUN = 15
 
 
-def readme_commands(annulus, directory):
-    section = (ROOT / "README.md").read_text().split("\n## Over DPDK")[1].split("\n## ")[0]
+def manual_commands(annulus, directory):
+    page = (ROOT / "docs/operating/running.md").read_text()
+    section = page.split("\n## Over DPDK")[1].split("\n## ")[0]
     changes = {"6379": str(free_port()), "build/annulus": annulus,
                "/tmp/annulus-dpdk": str(directory)}
     pattern = "|".join(map(re.escape, changes))
@@ -117,7 +118,7 @@ def main():
     with workspace() as directory:
         if user:
             shutil.chown(directory, user["user"], user["group"])
-        start, lose, load = readme_commands(annulus, directory)
+        start, lose, load = manual_commands(annulus, directory)
         dev = Process(start, **user).wait_until_ready()
         pids = dict(map(str.split, (directory / "pids").read_text().splitlines()))
         check_setup(directory, pids)
