@@ -97,10 +97,11 @@ def check_manual(machine, source):
         assert installed.read_bytes() == page.read_bytes(), page
 
 
-def serve_from_example(machine):
+def serve_from_long_form(machine, source):
     """Each node is a service, without disks, and the password comes from the environment."""
+    shutil.copy(Path(source, "tests/harness/one_machine.toml"), machine.home)
     machine.run("""mkdir -p /etc/annulus
-        cp /usr/share/doc/annulus/examples/cluster.toml /etc/annulus/
+        cp one_machine.toml /etc/annulus/cluster.toml
         echo ANNULUS_PASSWORD=of-the-application >/etc/default/annulus
         systemctl set-environment ANNULUS_ARGUMENTS=--bootstrap
         systemctl start annulus@acceptor1 annulus@acceptor2 annulus@acceptor3
@@ -154,7 +155,7 @@ def main():
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
     check_manual(machine, source)
     serve_from_init(machine, Page(source, "README.md"), running)
-    serve_from_example(machine)
+    serve_from_long_form(machine, source)
     told = machine.run("systemd-analyze verify --man=no annulus@acceptor1.service "
                        "annulus-dpdk@server1.service")
     assert not told, told

@@ -164,7 +164,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="annulus-") as directory:
         keys_are_the_programs(annulus, Path(directory))
         processors_are_named(annulus, Path(directory))
-    laptop = Example(annulus, (DOCS / "examples/cluster.toml").read_text())
+    laptop = Example(annulus, (ROOT / "tests/harness/one_machine.toml").read_text())
     return perform(laptop, Example.clients_are_served)
 
 

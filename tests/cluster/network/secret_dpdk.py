@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/examples/servers-dpdk.toml on a network of namespaces. On its bridge, the test records what
+"""Runs secret_dpdk.toml on a network of namespaces. On its bridge, the test records what
 is sent to one server, and sends that server forged, altered and replayed packets.
 
 usage: secret_dpdk.py ANNULUS plain|encrypted     (under netns.sh --kernel 4 4 1500)
@@ -49,7 +49,8 @@ def namespace(name):
 class Network(SecretCluster):
     def __init__(self, annulus, mode):
         self.encrypted, self.recorded, self.victim = mode == "encrypted", [], None
-        text = (ROOT / "docs/examples/servers-dpdk.toml").read_text().replace("10.0.0.", "10.77.0.")
+        text = (ROOT / "tests/cluster/network/secret_dpdk.toml").read_text()
+        text = text.replace("10.0.0.", "10.77.0.")
         for k in (1, 2, 3):
             text = text.replace(f"10.1.0.{k}:", "0.0.0.0:")
         text = text.replace("0000:01:00.0", DEVICES["af_packet", 1500])
