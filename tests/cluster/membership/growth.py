@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A cluster with the default of one partition gets four, as docs/operating/growing.md says. Its
+"""A cluster with the default of one partition gets four, as docs/releases.md says. Its
 partitions then move apart and together again, and after each move it is restored from a backup.
 
 usage: growth.py ANNULUS memory|disk
@@ -15,7 +15,7 @@ from harness.nodes import perform
 from harness.page import Page
 from move import FOUNDERS, MERGE, SPLIT, Growing, is_filled
 
-PAGE = Page(ROOT, "docs/operating/growing.md")
+PAGE = Page(ROOT, "docs/releases.md")
 BACKUP, REPARTITION = (command.replace("/var/backups/", "")
                        for command in PAGE.commands("Adding partitions"))
 TAGS = [f"{{user{number}}}" for number in range(12)]
