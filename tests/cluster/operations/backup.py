@@ -32,6 +32,7 @@ from harness.redis_clients import UNSURE
 from harness.waiting import eventually
 
 PAGE = LocalPage(ROOT, "docs/operating/backup.md")
+DETAILS = LocalPage(ROOT, "docs/internals/backups.md")
 OLD_ID = "4711"
 FIXED = {f"fixed{i}": f"value{i}".encode().ljust(4_000, b".") for i in range(1_500)}
 SPREAD = [f"spread{i}" for i in range(16)]  # are written together, in all partitions
@@ -103,7 +104,7 @@ class Site(Nodes):
         self.redis.connection_pool.disconnect()
 
     def restore_command(self):
-        return f"{RESTORE} --name server1" if self.disk else PAGE.commands("In memory")[0]
+        return f"{RESTORE} --name server1" if self.disk else DETAILS.commands("In memory")[0]
 
     def restore(self):
         if not self.disk:

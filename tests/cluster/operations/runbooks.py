@@ -24,6 +24,7 @@ from harness.waiting import eventually
 
 PAGE = LocalPage(ROOT, "docs/operating/runbooks.md")
 BACKUP_PAGE = LocalPage(ROOT, "docs/operating/backup.md")
+BACKUP_DETAILS = LocalPage(ROOT, "docs/internals/backups.md")
 DATA = "/var/lib/annulus"
 BACKUP = "/var/backups/annulus"
 TLS = 'tls_cert_file = "proxy.crt"\ntls_key_file = "proxy.key"\ntls_client_ca_file = "ca.crt"\n'
@@ -185,7 +186,7 @@ def backup_and_restore(cluster):
     """A backup of the running cluster brings its state back, under a new id."""
     backup, = BACKUP_PAGE.commands("Taking a backup")
     verify, = BACKUP_PAGE.commands("Verifying")
-    restore, start, check = BACKUP_PAGE.commands("On disk")
+    restore, start, check = BACKUP_DETAILS.commands("On disk")
     cluster.type(backup)
     cluster.type(verify)
     cluster.serves(1)
@@ -203,7 +204,7 @@ def backup_and_restore(cluster):
 
 def stopped_directories(cluster):
     """The archives bring back the state that the servers were stopped with."""
-    pack, *unpack = BACKUP_PAGE.commands("Copying stopped directories")
+    pack, *unpack = BACKUP_DETAILS.commands("Copying stopped directories")
     cluster.shut_down(1, 2, 3)
     cluster.type(pack, 1, 2, 3)
     for number in (1, 2, 3):
