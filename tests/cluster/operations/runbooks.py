@@ -221,7 +221,7 @@ def stopped_directories(cluster):
 
 def upgrade(cluster):
     """The data survives a full stop. released_log.py covers the files of earlier releases."""
-    upgrading = Page(ROOT, "docs/releases.md")
+    upgrading = Page(ROOT, "docs/internals/older-releases.md")
     check_file, start, check = upgrading.commands("Upgrading from 0.1")
     cluster.shut_down(1, 2, 3)
     cluster.type(check_file, 1, 2, 3)
