@@ -62,7 +62,7 @@ ELSEWHERE = {
     ("docs/redis/applications.md", "Messaging and rate limits"): "settings, used by libraries.py",
     ("docs/redis/applications.md", "Sessions and caches"): "settings, used by applications.py",
     ("docs/operating/backup.md", "Copying it to another site"): "not run: it needs a second site",
-    ("docs/operating/backup.md", "In a container"): "not run: it needs Docker",
+    ("docs/operating/containers.md", "Backups in a container"): "not run: it needs Docker",
     ("docs/operating/containers.md", "Three servers with Compose"): "imitated by container.py",
     ("docs/operating/install.md", "Installing"): "what is tested was built so",
     ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
