@@ -293,6 +293,7 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
          queued_[worker].size() < StorageLink::kLoadStepsMax) {
     LoadStep step{.kind = job->steps.front(), .unit = is_log ? 0 : job->unit};
     std::shared_ptr<Io> io;
+    const PlannedRead* planned = nullptr;
     if (is_log && job->steps.size() == 1) {
       step.bytes = std::as_bytes(std::span{unlogged_});
     } else if (is_log || step.kind == Kind::kImage || step.kind == Kind::kTail) {
@@ -302,7 +303,10 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
       if (is_kept && !keeper_->has_room()) return;
       io = std::move(job->reads.front());
       job->reads.pop_front();
-      const auto content = io->content(read.extent);
+      planned = &read;
+      // The workers can verify in parallel, but the keeper must get only verified bytes.
+      const bool verifies_later = !is_log && !is_kept && io->state == Io::State::kDone;
+      const auto content = verifies_later ? io->unverified_content() : io->content(read.extent);
       if (!content && !is_log) return on_bad_read(*job, read, *io, content.error().message);
       for (std::uint32_t unit = 0; !content && unit < units_.size(); ++unit) {
         unlogged_.push_back({raw(link_.units.name(unit)), 0});
@@ -313,8 +317,9 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
               consensus::Instance{read.extent.after.get()},
               read.after,
               read.through};
+      if (verifies_later) step.checksum = {hash_seed_of(read.extent), read.extent.hash};
       if (is_kept) keeper_->add(step, read.extent);
-      budget -= std::min<std::uint64_t>(budget, io->bytes);
+      if (!verifies_later) budget -= std::min<std::uint64_t>(budget, io->bytes);
       job->bytes_queued += io->bytes;
       counters_[read.source->is_own ? LoaderCounter::kBytesFromDisk
                                     : LoaderCounter::kBytesFromPeers]
@@ -322,7 +327,7 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
     }
     job->steps.pop_front();
     ++job->results_awaited;
-    queued_[worker].push_back({job, std::move(io), step.kind});
+    queued_[worker].push_back({job, std::move(io), step.kind, planned});
     CHECK(link_.load_rings[worker].steps.push(std::move(step)));
   }
 }
@@ -348,6 +353,11 @@ void Loader::on_result(const Handed& handed, const LoadResult& result) {
     return;
   }
   job.has_failed = job.is_rejected = true;
+  if (result.outcome == LoadResult::Outcome::kDamaged) {
+    const Status intact = verify(handed.planned->extent, handed.read->data());
+    return on_bad_read(job, *handed.planned, *handed.read,
+                       intact ? kBitsFlipped : intact.error().message);
+  }
   // The replica's own store is preferred, and it is the only one that can be of another history.
   Source& suspect = *job.base;
   const std::string what = suspect.name + ": " + UnitTable::describe(link_.units.name(job.unit));

@@ -129,6 +129,7 @@ class Loader {
     std::list<Job>::iterator job;
     std::shared_ptr<Io> read;
     statemachine::LoadStep::Kind kind{};
+    const PlannedRead* planned = nullptr;  // of `read`
   };
 
   void queue_dependencies(Source& origin);

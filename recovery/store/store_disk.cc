@@ -61,7 +61,7 @@ Result<std::span<const std::byte>> Io::content(const Extent& extent) const {
   Status intact = verify(extent, data());
   if (DEFECT(kHalfImageInstalled)) intact = {};
   if (!intact) return intact.error();
-  return std::span<const std::byte>(data().subspan(sizeof extent.hash));
+  return unverified_content();
 }
 
 void StoreDisk::start(std::shared_ptr<Io> io) {

@@ -37,6 +37,10 @@ struct Io {
   std::span<std::byte> data() const { return {memory.get() + offset % kBlockBytes, bytes}; }
   /// The bytes of the extent that was read, or what has become of them.
   Result<std::span<const std::byte>> content(const Extent& extent) const;
+  /// The read must be done.
+  Result<std::span<const std::byte>> unverified_content() const {
+    return std::span<const std::byte>(data().subspan(sizeof(Extent::hash)));
+  }
 
   std::uint64_t offset;
   std::uint64_t bytes;

@@ -27,10 +27,14 @@ Result<HeadState> read_head(Disk& disk, std::uint32_t copy, std::span<std::byte>
   return HeadState::kValid;
 }
 
-std::uint64_t hash_of(const Extent& extent, std::span<const std::byte> bytes) {
+std::uint64_t hash_seed_of(const Extent& extent) {
   const std::uint64_t name =
       std::uint64_t{extent.unit.get()} << 8U | static_cast<std::uint8_t>(extent.kind);
-  return dataplane::hash_bytes(bytes, extent.cut * 0x9e3779b97f4a7c15ULL ^ name);
+  return extent.cut * 0x9e3779b97f4a7c15ULL ^ name;
+}
+
+std::uint64_t hash_of(const Extent& extent, std::span<const std::byte> bytes) {
+  return dataplane::hash_bytes(bytes, hash_seed_of(extent));
 }
 
 Status verify(const Extent& extent, std::span<const std::byte> stored) {

@@ -117,6 +117,8 @@ Result<HeadState> read_head(Disk& disk, std::uint32_t copy, std::span<std::byte>
 std::uint64_t checksum_of(std::span<const std::byte> block);
 
 std::uint64_t hash_of(const Extent& extent, std::span<const std::byte> bytes);
+/// The seed with which hash_of() calls hash_bytes().
+std::uint64_t hash_seed_of(const Extent& extent);
 /// `stored` is what was read from the extent's offset to its end. Fails with what has become of it.
 Status verify(const Extent& extent, std::span<const std::byte> stored);
 constexpr const char* kUnreadable = "the disk fails to read it, or the file was cut short";

@@ -62,12 +62,19 @@ struct LoadStep {
   consensus::Instance piece_after{};
   consensus::Instance after{};
   consensus::Instance through{};
+  /// If it is set, the worker compares it with hash_bytes() of `bytes` before it uses them.
+  struct Checksum {
+    std::uint64_t seed = 0;
+    std::uint64_t hash = 0;
+  };
+  std::optional<Checksum> checksum = {};
 };
 
 /// Each step has one. After a failure, the unit's steps are ignored until its next kBegin.
 struct LoadResult {
   enum class Outcome : std::uint8_t {
     kDone,
+    kDamaged,   // The bytes do not have their checksum.
     kRefused,   // The service does not accept the bytes, or has no room for them.
     kMismatch,  // The class does not come to the summary that the root has.
   };

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "dataplane/hash.h"
 #include "statemachine/execution/checkpointing/load_support.h"
 #include "statemachine/execution/worker/costly_calls.h"
 
@@ -35,6 +36,13 @@ LoadStep first_slice(const ExecutionContext& context, LoadStep step) {
   return step;
 }
 
+/// A step that takes several turns is verified in the first.
+bool verify_once(LoadStep& step) {
+  const auto checksum = std::exchange(step.checksum, std::nullopt);
+  if (DEFECT(kHalfImageInstalled)) return true;
+  return !checksum || dataplane::hash_bytes(step.bytes, checksum->seed) == checksum->hash;
+}
+
 }  // namespace
 
 std::uint32_t UnitBuilder::take_steps() {
@@ -52,7 +60,8 @@ std::uint32_t UnitBuilder::take_steps() {
       return steps + 1;
     }
     const LoadStep slice = first_slice(context_, *step);
-    LoadResult result = take(slice);
+    LoadResult result =
+        verify_once(*step) ? take(slice) : LoadResult{LoadResult::Outcome::kDamaged};
     latch.store(false, std::memory_order_release);
     if (result.outcome != LoadResult::Outcome::kDone) unfinished_.erase(step->unit);
     bytes += slice.bytes.size() + 1;
