@@ -35,7 +35,11 @@ std::string emulated_config_text(const EmulationOptions& options) {
     secret_file = "cluster.key"
   )";
   text += "mtu = " + std::to_string(options.mtu) + "\n";
-  if (options.has_disks) text += "durability = \"disk\"\n[server_defaults]\nlog_mb = 256\n";
+  if (options.has_disks) {
+    const bool is_trimmed = options.state_disk != EmulationOptions::StateDisk::kNone;
+    text += "durability = \"disk\"\n[server_defaults]\n";
+    text += is_trimmed ? "log_mb = 256\n" : "log_mb = 4096\n";
+  }
   if (options.load.kind == EmulatedLoad::Kind::kExchange) {
     text.append("[[services]]\nmemory_mb = 2048\nname = \"").append(ExchangeLoad::kService) +=
         "\"\n";
@@ -74,12 +78,8 @@ Status EmulatedCluster::start(const std::string& directory) {
   }
   const std::uint32_t memory_mib = dpdk_memory_mib();
   for (std::uint32_t i = 0; i < kEmulatedServers; ++i) {
-    EmulatedDrive& drive = drives_.emplace_back(
-        EmulatedDrive{emulated_cores_, SerialChannel(options_.disk_mb_per_second * 1e6),
-                      static_cast<Nanos>(options_.disk_latency_us * kMicrosecond)});
     EmulatedServer& server = servers_[i];
-    Status started =
-        server.start(network_, options_.has_disks ? &drive : nullptr, memory_mib, registry_);
+    Status started = server.start(network_, add_drives(server.name()), memory_mib, registry_);
     if (!started) return started;
     linked_machines_.push_back(server.name());
     for (const auto& stages : server.stages_by_core()) place(server.name(), i, stages);
@@ -92,6 +92,16 @@ Status EmulatedCluster::start(const std::string& directory) {
   if (options_.placement == Placement::kOwnCores) return {};
   for (const Core& core : cores_) runner_->add_core(0, core.stages);
   return {};
+}
+
+EmulatedServer::Drives EmulatedCluster::add_drives(const std::string& server) {
+  using enum EmulationOptions::StateDisk;
+  if (!options_.has_disks) return {};
+  const EmulatedDrive drive{emulated_cores_, SerialChannel(options_.disk_mb_per_second * 1e6),
+                            static_cast<Nanos>(options_.disk_latency_us * kMicrosecond)};
+  EmulatedDrive* const log = &drives_.emplace_back(server + "'s disk", drive).second;
+  if (options_.state_disk != kOwn) return {log, options_.state_disk == kShared ? log : nullptr};
+  return {log, &drives_.emplace_back(server + "'s state disk", drive).second};
 }
 
 /// The nodes get no files, no Sentinel, no password, and no socket of DPDK that a real server on
@@ -223,9 +233,8 @@ std::vector<EmulatedCluster::Resource> EmulatedCluster::resources() const {
     all.push_back({Resource::Kind::kLink, "the link from " + linked_machines_[i], use.sending});
     all.push_back({Resource::Kind::kLink, "the link to " + linked_machines_[i], use.receiving});
   }
-  for (std::size_t i = 0; i < drives_.size(); ++i) {
-    all.push_back(
-        {Resource::Kind::kDisk, servers_[i].name() + "'s disk", drives_[i].channel.busy()});
+  for (const auto& [name, drive] : drives_) {
+    all.push_back({Resource::Kind::kDisk, name, drive.channel.busy()});
   }
   return all;
 }

@@ -40,6 +40,10 @@ class EmulatedCluster {
   std::uint64_t packets_dropped() const { return network_.packets_dropped(); }
   /// Their order is the same in every call.
   std::vector<Resource> resources() const;
+  /// Restarts the replica of the last server, whose counters then go to `registry`.
+  Status restart_replica(dataplane::Registry& registry) {
+    return servers_.back().restart_replica(emulated_cores_, registry);
+  }
   /// Runs the cluster, which has no load, until the replicas have answered with their hashes.
   Status expect_equal_replicas();
 
@@ -54,6 +58,7 @@ class EmulatedCluster {
   std::uint32_t dpdk_memory_mib() const;
   std::unique_ptr<CheckedLoad> make_native_load(std::uint32_t number,
                                                 std::unique_ptr<dataplane::Transport> transport);
+  EmulatedServer::Drives add_drives(const std::string& server);
   Status start_redis_clients();
   Status start_native_clients();
   void place(const std::string& machine_name, std::uint32_t machine,
@@ -66,8 +71,8 @@ class EmulatedCluster {
   ThreadTimer timer_;
   EmulatedCores emulated_cores_{timer_};
   EmulatedNetwork network_;
-  std::vector<std::string> linked_machines_;  // by link
-  std::deque<EmulatedDrive> drives_;          // by server
+  std::vector<std::string> linked_machines_;                  // by link
+  std::deque<std::pair<std::string, EmulatedDrive>> drives_;  // with their names
   std::deque<EmulatedServer> servers_;
   std::vector<std::unique_ptr<CheckedLoad>> loads_;
   std::vector<Core> cores_;

@@ -30,6 +30,10 @@ void EmulatedCores::add_core(std::uint32_t machine, std::vector<dataplane::Stage
   due_.push_back(now_);
 }
 
+void EmulatedCores::replace_stage(const dataplane::Stage* old, dataplane::Stage* fresh) {
+  for (Core& core : cores_) std::ranges::replace(core.stages, old, fresh);
+}
+
 void EmulatedCores::run_for(Nanos duration) {
   const Nanos until = now_ + duration;
   find_earliest();

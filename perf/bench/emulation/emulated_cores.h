@@ -38,6 +38,8 @@ class EmulatedCores final : public CoreRunner {
   explicit EmulatedCores(TurnTimer& timer) : timer_(timer) {}
 
   void add_core(std::uint32_t machine, std::vector<dataplane::Stage*> stages) override;
+  /// The core of `old` polls `fresh` instead from now on.
+  void replace_stage(const dataplane::Stage* old, dataplane::Stage* fresh);
   void run_for(Nanos duration) override;
   Nanos now() override { return now_; }
   /// A turn in which one stage works counts whole, because the core has to poll the others too.

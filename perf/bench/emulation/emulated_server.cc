@@ -39,8 +39,10 @@ std::uint32_t EmulatedServer::roles() const {
   return static_cast<std::uint32_t>(with_threads_.nodes.size()) + tools::kServerToolEndpoints;
 }
 
-Status EmulatedServer::start(EmulatedNetwork& network, EmulatedDrive* drive,
+Status EmulatedServer::start(EmulatedNetwork& network, const Drives& drives,
                              std::uint32_t dpdk_memory_mib, dataplane::Registry& registry) {
+  drives_ = drives;
+  state_file_ = std::make_shared<dataplane::Mapping>(kStateFileBytesMax);
   if (Status opened = open_port(network, dpdk_memory_mib); !opened) return opened;
   std::vector<tools::Cores::Entry> running;
   for (const auto& [node, stage] : transport_stages_.opened) running.push_back({node, stage.get()});
@@ -48,8 +50,21 @@ Status EmulatedServer::start(EmulatedNetwork& network, EmulatedDrive* drive,
   if (!cores) return cores.error();
   cores_ = std::move(cores).value();
   for (std::size_t i = 0; i < server_.nodes.size(); ++i) {
-    if (Status started = start_node(i, drive, registry); !started) return started;
+    if (Status started = start_node(i, registry); !started) return started;
+    cores_->attach(*nodes_.back());
   }
+  return {};
+}
+
+/// The old replica gets no more turns, but stays, because its disk may still have events.
+Status EmulatedServer::restart_replica(EmulatedCores& cores, dataplane::Registry& registry) {
+  const auto replica =
+      std::ranges::find_if(nodes_, [](const auto& node) { return node->worker() != nullptr; });
+  const std::vector<dataplane::Stage*> old = (*replica)->stages();
+  if (Status started = start_node(replica - nodes_.begin(), registry); !started) return started;
+  const std::vector<dataplane::Stage*> fresh = nodes_.back()->stages();
+  CHECK(fresh.size() == old.size());
+  for (std::size_t i = 0; i < old.size(); ++i) cores.replace_stage(old[i], fresh[i]);
   return {};
 }
 
@@ -70,8 +85,7 @@ Status EmulatedServer::open_port(EmulatedNetwork& network, std::uint32_t dpdk_me
   return network.connect(port(), std::move(udp_ports));
 }
 
-Status EmulatedServer::start_node(std::size_t index, EmulatedDrive* drive,
-                                  dataplane::Registry& registry) {
+Status EmulatedServer::start_node(std::size_t index, dataplane::Registry& registry) {
   const tools::NodeConfig& node = server_.nodes[index];
   const bool is_proxy = node.kind == tools::NodeKind::kProxy;
   std::vector<dataplane::Transport*> thread_transports;
@@ -79,12 +93,11 @@ Status EmulatedServer::start_node(std::size_t index, EmulatedDrive* drive,
     thread_transports.push_back(transports_[i].get());
   }
   tools::NodeMachine machine;
-  if (drive != nullptr && !is_proxy) {
-    const std::size_t bytes = node.kind == tools::NodeKind::kAcceptor
-                                  ? std::size_t{node.log_mb} << 20U
-                                  : kStateFileBytesMax;
-    machine.disk =
-        std::make_unique<EmulatedDisk>(*drive, std::make_shared<dataplane::Mapping>(bytes));
+  if (node.kind == tools::NodeKind::kAcceptor && drives_.log != nullptr) {
+    machine.disk = std::make_unique<EmulatedDisk>(
+        *drives_.log, std::make_shared<dataplane::Mapping>(std::size_t{node.log_mb} << 20U));
+  } else if (node.kind == tools::NodeKind::kReplica && drives_.state != nullptr) {
+    machine.disk = std::make_unique<EmulatedDisk>(*drives_.state, state_file_);
   }
   const tools::LocalChannels::Ends ends = channels_.ends_of(node);
   auto made =
@@ -103,7 +116,6 @@ Status EmulatedServer::start_node(std::size_t index, EmulatedDrive* drive,
   if (!made) return made.error();
   tools::Node& started = *nodes_.emplace_back(std::move(made).value());
   started.add_counters(registry);
-  cores_->attach(started);
   if (started.worker() != nullptr) engine_ = started.worker();
   return {};
 }

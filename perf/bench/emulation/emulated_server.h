@@ -22,10 +22,17 @@ class EmulatedServer {
   dataplane::DpdkConfig port() const;
   std::uint32_t roles() const;
 
-  /// Opens the port and makes the nodes. `drive` is null in a cluster without disks. DPDK reserves
-  /// `dpdk_memory_mib` if this is the first port of the process.
-  Status start(EmulatedNetwork& network, EmulatedDrive* drive, std::uint32_t dpdk_memory_mib,
+  /// A node whose drive is null has no disk.
+  struct Drives {
+    EmulatedDrive* log = nullptr;
+    EmulatedDrive* state = nullptr;
+  };
+  /// Opens the port and makes the nodes. DPDK reserves `dpdk_memory_mib` if this is the first port
+  /// of the process.
+  Status start(EmulatedNetwork& network, const Drives& drives, std::uint32_t dpdk_memory_mib,
                dataplane::Registry& registry);
+  /// Gives the cores of its replica to a new one, which starts from the same disk.
+  Status restart_replica(EmulatedCores& cores, dataplane::Registry& registry);
 
   const std::string& name() const { return server_.name; }
   std::vector<std::vector<dataplane::Stage*>> stages_by_core() const {
@@ -35,7 +42,7 @@ class EmulatedServer {
 
  private:
   Status open_port(EmulatedNetwork& network, std::uint32_t dpdk_memory_mib);
-  Status start_node(std::size_t index, EmulatedDrive* drive, dataplane::Registry& registry);
+  Status start_node(std::size_t index, dataplane::Registry& registry);
 
   tools::Config config_;  // with this server's layout
   const tools::Server server_;
@@ -47,8 +54,10 @@ class EmulatedServer {
   tools::Transports tools_;  // They keep the port open for `channels_`.
   tools::LocalChannels channels_;
   tools::Transports transports_;  // by node of `with_threads_`
-  std::vector<std::unique_ptr<tools::Node>> nodes_;
-  std::unique_ptr<tools::Cores> cores_;  // They are planned, and never started.
+  Drives drives_;
+  std::shared_ptr<dataplane::Mapping> state_file_;
+  std::vector<std::unique_ptr<tools::Node>> nodes_;  // as in `server_`, and then restarted ones
+  std::unique_ptr<tools::Cores> cores_;              // They are planned, and never started.
   statemachine::Engine* engine_ = nullptr;
 };
 

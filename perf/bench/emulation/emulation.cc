@@ -117,6 +117,26 @@ void print_counter_growth(const Totals& before, const Totals& after) {
   std::fflush(stdout);
 }
 
+/// The replicas make a cut once the order has rested for a second, so the restart replays nothing.
+Status measure_restart(EmulatedCluster& cluster, EmulatedFigures& figures) {
+  CoreRunner& runner = cluster.runner();
+  runner.run_for(3 * kSecond / 2);
+  dataplane::Registry registry;
+  if (Status restarted = cluster.restart_replica(registry); !restarted) return restarted;
+  Nanos begun_at = kNever;
+  for (const Nanos until = runner.now() + 20 * kSecond; runner.now() < until;) {
+    runner.run_for(kMillisecond / 2);
+    const CounterValues counters(registry);
+    figures.loaded_bytes = counters.sum("loader", "bytes_from_disk");
+    // The loader pauses after the first few classes, for which clients may be waiting.
+    const std::uint64_t bytes_to_load = counters.sum("loader", "bytes_to_load");
+    if (begun_at == kNever || figures.loaded_bytes < bytes_to_load / 50) begun_at = runner.now();
+    figures.load_time = runner.now() - begun_at;
+    if (counters.sum("worker", "states_installed") != 0) return cluster.expect_equal_replicas();
+  }
+  return Error{"the replica has loaded no checkpoint within 20 s; raise --keys"};
+}
+
 Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
                      EmulatedFigures& figures) {
   if (Status opened = settle(cluster); !opened) return opened;
@@ -141,7 +161,7 @@ Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
   find_limit(first, last, options.load.outstanding == 1, figures);
   find_role_costs(cluster, first, last, figures);
   if (options.prints_counters) print_counter_growth(first, last);
-  return {};
+  return options.restarts_replica ? measure_restart(cluster, figures) : Status();
 }
 
 }  // namespace

@@ -40,6 +40,9 @@ struct EmulationOptions {
   /// The last two put all stages on two cores, to compare the emulation with a real run.
   enum class Placement : std::uint8_t { kOwnCores, kTwoEmulatedCores, kTwoRealCores };
 
+  /// Where the replicas keep their checkpoints. Without any, the logs are never trimmed.
+  enum class StateDisk : std::uint8_t { kShared, kOwn, kNone };
+
   static constexpr std::uint32_t kServers = 3;
   static constexpr std::uint32_t kCoresMax = 64;
   /// DPDK has 32 ports, and each machine takes one. Further clients share the machines.
@@ -57,12 +60,14 @@ struct EmulationOptions {
   double gigabits_per_second = 100;
   double round_trip_us = 20;
   bool has_disks = true;
+  StateDisk state_disk = StateDisk::kShared;
   double disk_latency_us = 30;
   double disk_mb_per_second = 4'000;
   double warmup_seconds = 0.1;
   double round_seconds = 0.1;
   std::uint32_t rounds = 3;
   bool prints_counters = false;
+  bool restarts_replica = false;  // after the last round
 
   std::uint32_t clients_used() const {
     return load.outstanding == 1 ? 1 : clients != 0 ? clients : load.clients;
@@ -89,6 +94,9 @@ struct EmulatedFigures {
   double disk_share = 0;
   std::uint64_t packets_dropped = 0;
   std::array<Role, 9> roles{};
+  // These describe the load of a restarted replica, without the pause after its first classes.
+  std::uint64_t loaded_bytes = 0;
+  Nanos load_time = 0;
 };
 
 /// Runs the point in a child process. Fails if a reply was wrong or the replicas differ.

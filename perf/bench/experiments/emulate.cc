@@ -27,6 +27,7 @@ struct EmulateChoices {
   std::vector<std::string> loads = {"updates-288"};
   std::vector<std::uint32_t> cores = {4, 16, 32};
   std::string durability = "disk";
+  std::string state_disk = "shared";
   bool compares_with_real = false;
   std::uint32_t pairs = 5;
 };
@@ -70,6 +71,10 @@ Result emulated_result(const EmulationOptions& options, const EmulatedFigures& f
   result.extra["busiest_link_share"] = figures.link_share;
   result.extra["busiest_disk_share"] = figures.disk_share;
   result.extra["packets_dropped"] = static_cast<double>(figures.packets_dropped);
+  if (options.restarts_replica) {
+    result.extra["loaded_bytes"] = static_cast<double>(figures.loaded_bytes);
+    result.extra["load_ms"] = static_cast<double>(figures.load_time) / kMillisecond;
+  }
   for (const EmulatedFigures::Role& role : figures.roles) {
     if (role.threads != 0) result.cpu_ns_per_command[role.name.data()] = role.ns_per_command;
   }
@@ -92,17 +97,30 @@ void print_point(const EmulationOptions& options, const EmulatedFigures& figures
     std::printf("  %-10s %7u %13s %6.0f %%\n", role.name.data(), role.threads,
                 grouped_text(role.ns_per_command).c_str(), 100 * role.busiest_share);
   }
+  if (options.restarts_replica) {
+    std::printf("  A restarted replica has loaded %.0f MB in %.0f ms.\n",
+                static_cast<double>(figures.loaded_bytes) / 1e6,
+                static_cast<double>(figures.load_time) / kMillisecond);
+  }
   std::fflush(stdout);
 }
 
 Status emulate_points(const EmulateChoices& choices, Report& report) {
   EmulationOptions options = choices.point;
   options.has_disks = choices.durability == "disk";
+  using enum EmulationOptions::StateDisk;
+  options.state_disk = choices.state_disk == "shared" ? kShared
+                       : choices.state_disk == "own"  ? kOwn
+                                                      : kNone;
+  if (options.restarts_replica && (!options.has_disks || options.state_disk == kNone)) {
+    return Error{
+        "--restart needs checkpoints; leave out --durability memory and --state-disk none"};
+  }
   std::printf("EMULATED: 3 servers with a secret and fanout, %g Gbit/s, MTU %u, round trip %g us, ",
               options.gigabits_per_second, options.mtu, options.round_trip_us);
   if (options.has_disks) {
-    std::printf("disks of %g MB/s and %g us.\n", options.disk_mb_per_second,
-                options.disk_latency_us);
+    std::printf("disks of %g MB/s and %g us, state disk: %s.\n", options.disk_mb_per_second,
+                options.disk_latency_us, choices.state_disk.c_str());
   } else {
     std::printf("in memory.\n");
   }
@@ -143,7 +161,7 @@ Status compare_with_real(const EmulateChoices& choices, Report& report) {
   }
   EmulationOptions options = choices.point;
   options.cores = options.clients = 1;
-  options.has_disks = false;
+  options.has_disks = options.restarts_replica = false;
   options.gigabits_per_second = 1e6;
   options.round_trip_us = 0;
   std::printf("Three servers in memory and one client, all on two cores; commands/s\n");
@@ -186,7 +204,7 @@ void add_emulate_options(CLI::App& app, EmulateChoices& choices) {
   app.add_option("--clients", point.clients,
                  "Clients, each with a core of its own; 0 suits the load")
       ->check(CLI::Range(0U, EmulationOptions::kClientsMax));
-  app.add_option("--keys", point.keys, "Number of keys")->check(CLI::Range(2, 300'000));
+  app.add_option("--keys", point.keys, "Number of keys")->check(CLI::Range(2, 600'000));
   app.add_option("--gbits", point.gigabits_per_second, "Rate of each link in Gbit/s")
       ->check(CLI::Range(0.1, 10'000.0));
   app.add_option("--round-trip-us", point.round_trip_us, "Round trip between two machines")
@@ -194,6 +212,10 @@ void add_emulate_options(CLI::App& app, EmulateChoices& choices) {
   app.add_option("--mtu", point.mtu, "MTU in bytes")->check(CLI::Range(1'280, 9'000));
   app.add_option("--durability", choices.durability, "Where the acceptors keep their votes")
       ->check(CLI::IsMember({"memory", "disk"}));
+  app.add_option("--state-disk", choices.state_disk,
+                 "Whether checkpoints share the log's disk, have their own, or are not written")
+      ->check(CLI::IsMember({"shared", "own", "none"}));
+  app.add_flag("--restart", point.restarts_replica, "Then restart a replica, and time its load");
   app.add_option("--disk-mb-per-second", point.disk_mb_per_second, "Rate of each server's disk")
       ->check(CLI::Range(10.0, 1'000'000.0));
   app.add_option("--disk-latency-us", point.disk_latency_us, "Time until a write is durable")
