@@ -52,13 +52,13 @@ TEST(SegmentStore, HasTheMemoryOfItsNextSegmentsTouchedByAnotherThread) {
     unsigned char flags = 0;
     return mincore(base + offset, 4'096, &flags) == 0 && (flags & 1U) != 0;
   };
-  while (std::size_t{store.count()} * kSegmentBytes < 20 * kMiB) ASSERT_TRUE(store.create(0));
-  for (int waits = 0; waits < 30'000 && !is_resident(28 * kMiB - 4'096); ++waits) {
+  while (std::size_t{store.count()} * kSegmentBytes < 40 * kMiB) ASSERT_TRUE(store.create(0));
+  for (int waits = 0; waits < 30'000 && !is_resident(56 * kMiB - 4'096); ++waits) {
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
-  EXPECT_TRUE(is_resident(20 * kMiB));
-  EXPECT_TRUE(is_resident(28 * kMiB - 4'096));
-  EXPECT_FALSE(is_resident(28 * kMiB));
+  EXPECT_TRUE(is_resident(40 * kMiB));
+  EXPECT_TRUE(is_resident(56 * kMiB - 4'096));
+  EXPECT_FALSE(is_resident(56 * kMiB));
 }
 
 TEST(SegmentStore, SegmentsThatAreUsedAgainAreZero) {
