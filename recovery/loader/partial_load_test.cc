@@ -123,6 +123,49 @@ TEST_P(ScriptLoadTest, RandomScriptsHaveTheResultsOfTheirOrder) {
   }
 }
 
+class CutInLoadTest : public PartialLoadTest {
+ protected:
+  CutInLoadTest() {
+    restart_from_root();
+    replica_->storage().root.allows_cuts = true;
+  }
+  /// Loads only until the engine has made a cut behind the last value, and stores that.
+  void write_root_during_load() {
+    statemachine::StorageLink& link = replica_->storage();
+    ASSERT_TRUE(
+        replica_->deliveries.push({consensus::DeliveryKind::kCut, consensus::Instance{instance_}}));
+    std::unique_ptr<statemachine::Cut> cut;
+    for (int i = 0; i < 2'000 && !link.sealed_cuts.pop(cut); ++i) replica_->load_step();
+    ASSERT_NE(cut, nullptr);
+    replica_->store->take(std::move(cut), 0);
+    ASSERT_TRUE(replica_->write_root(instance_));
+    EXPECT_GT(replica_->loader.units_left(), kv::kKeyClasses / 2);
+  }
+  TestCommand append(const std::string& key) {
+    return write(statemachine::kv_body(kv::KvOp::kAppend, key, "+"));
+  }
+
+  const std::string source_ = key_in_class(250);
+  const std::string target_ = key_in_class(251);
+};
+INSTANTIATE_TEST_SUITE_P(All, CutInLoadTest,
+                         testing::Values(StoreSetup{.has_default_sizes = true},
+                                         StoreSetup{.workers = 3, .has_default_sizes = true}),
+                         testing::PrintToStringParamName());
+
+// The script holds the cut back until the very turn in which the classes of the copy meet.
+TEST_P(CutInLoadTest, WritesThatHaveJustRunAreNotStoredAgain) {
+  const auto script = [this](const std::string& key) {
+    return write(redis_body({"eval", "return redis.call('strlen', KEYS[1])", "1", key}));
+  };
+  expect_early_answer(script(key_in_class(0)), "1");
+  decide({tick(1), append(source_), append(target_),
+          write(statemachine::kv_items(kv::KvOp::kCopy, {source_, target_}))});
+  decide({script(target_)});
+  write_root_during_load();
+  expect_same_state_after_restart();
+}
+
 class TickPassingTest : public PartialLoadTest {};
 INSTANTIATE_TEST_SUITE_P(
     All, TickPassingTest,

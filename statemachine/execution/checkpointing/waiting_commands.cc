@@ -372,6 +372,8 @@ bool WaitingCommands::complete_cut(Cut& cut) {
   for (std::uint32_t number = 0; number < units_.size(); ++number) {
     Unit& unit = units_[number];
     cut.pieces[number].is_unloaded = !unit.is_loaded;
+    // After a meeting, a loaded unit keeps its executed commands in its FIFO until its next turn.
+    if (unit.is_loaded) continue;
     for (; unit.recorded < unit.fifo.size(); ++unit.recorded) {
       const Waiter& waiter = unit.fifo[unit.recorded];
       executor_.select(waiter.batch->descriptor, ServiceCaller::Mode::kLoading);
