@@ -8,6 +8,9 @@
 #include <vector>
 
 #include "services/kv_service/kv_service.h"
+#include "services/redis/body.h"
+#include "services/redis/notifications/events.h"
+#include "services/redis/pubsub/pubsub_protocol.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/workloads/scripted_client.h"
 
@@ -16,6 +19,7 @@ namespace {
 
 using statemachine::kv::KvOp;
 using statemachine::kv::KvRequest;
+namespace redis = statemachine::kv::redis;
 
 class SlowLoadTest : public testing::Test {
  protected:
@@ -52,6 +56,12 @@ class SlowLoadTest : public testing::Test {
   static Draw tick(std::int64_t time) {
     return to_draw(KvRequest{.op = KvOp::kTime, .first = time});
   }
+  static Draw redis_command(const std::vector<std::string_view>& words,
+                            const redis::BodyHead& head = {}) {
+    Draw draw{kKvService, false, std::string(redis::body_bytes(words), '\0')};
+    redis::encode(head, words, std::as_writable_bytes(std::span{draw.body}));
+    return draw;
+  }
   static Draw append(std::uint32_t key_class, const std::string& text) {
     const std::string key = key_of_class(key_class);
     return to_draw(KvRequest{.op = KvOp::kAppend, .key = as_bytes(key), .value = as_bytes(text)});
@@ -71,7 +81,7 @@ class SlowLoadTest : public testing::Test {
   void write_to_busy_classes(std::uint64_t bytes) {
     for (std::uint64_t written = 0; written < bytes && !HasFailure(); written += kValueBytes) {
       ++writes_;
-      last_key_ = key_of_class(writes_ % kBusyClasses, 1 + writes_ % 64);
+      last_key_ = key_of_class(first_busy_class_ + writes_ % kBusyClasses, 1 + writes_ % 64);
       last_value_ = std::to_string(writes_) + std::string(kValueBytes, 'v');
       execute({put_command(last_key_, last_value_)});
     }
@@ -122,6 +132,7 @@ class SlowLoadTest : public testing::Test {
 
   std::optional<Testbed> bed_;
   std::array<ScriptedClient*, 2> clients_{};
+  std::uint32_t first_busy_class_ = 0;
   std::uint64_t writes_ = 0;
   std::string last_key_;
   std::string last_value_;
@@ -191,6 +202,27 @@ TEST_F(SlowLoadTest, ACutHasTheClassesOfAWaitingRenameLoadedFirst) {
   for (const std::uint32_t replica : bed_->replicas()) restart(replica, kMillisecond);
   expect_complete_state();
   EXPECT_EQ(read(target), "moved");
+}
+
+TEST_F(SlowLoadTest, ACutWaitsForAWriteWhoseEventHasASubscriber) {
+  first_busy_class_ = 1;  // Writes to the class of the hub would have the event's class loaded too.
+  start(128U << 20U);
+  const redis::HubRequest member{0, redis::HubAction::kJoin, 100'000, 1, 0};
+  const redis::HubSubscription pattern{redis::ChannelKind::kPattern, 1};
+  const std::string subscription = std::string(wire_text(pattern)) + "*";
+  execute({redis_command({redis::kHubUpdateCommand, wire_text(member), subscription})});
+  redis::BodyHead head;
+  set_events(head, redis::kKeyspaceChannels | redis::kSetEvents | redis::kAsOutputs);
+  execute({redis_command({"sadd", key_of_class(kClasses - 1, 1), "member"}, head)});
+  restart_all_slowly();
+  write_to_busy_classes(kLogBytes);
+  expect_cuts_during_load();
+  for (const std::uint32_t replica : bed_->replicas()) restart(replica, kMillisecond);
+  expect_complete_state();
+  const std::string messages =
+      execute({redis_command({redis::kHubReadCommand, wire_text(member)})});
+  EXPECT_NE(messages.find("sadd"), std::string::npos) << messages;
+  EXPECT_EQ(messages.find("sadd"), messages.rfind("sadd"));
 }
 
 }  // namespace

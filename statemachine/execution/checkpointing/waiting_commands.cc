@@ -362,11 +362,7 @@ bool WaitingCommands::settle() {
 bool WaitingCommands::complete_cut(Cut& cut) {
   CHECK(!open_);
   bool is_possible = true;
-  for (std::uint32_t unit = 0; unit < units_.size(); ++unit) {
-    if (prepare_for_cut(unit)) continue;
-    request(unit);
-    is_possible = false;
-  }
+  for (std::uint32_t unit = 0; unit < units_.size(); ++unit) is_possible &= prepare_for_cut(unit);
   executor_.send();
   if (!is_possible) return false;
   for (std::uint32_t number = 0; number < units_.size(); ++number) {
@@ -385,20 +381,26 @@ bool WaitingCommands::complete_cut(Cut& cut) {
 }
 
 /// A cut has the answers of all its commands, but that of a tick needs every class. So a tick that
-/// waits is answered as one whose reply was dropped.
+/// waits is answered as one whose reply was dropped. That needs only its home, and requesting its
+/// other units would put the whole load ahead of what the cut waits for.
 bool WaitingCommands::prepare_for_cut(std::uint32_t number) {
+  const auto wait_for = [this](std::uint32_t needed) {
+    request(needed);
+    return false;
+  };
   Unit& unit = units_[number];
   const bool has_no_image = !unit.is_loaded || table_.is_whole_service(number);
-  if (has_no_image && context_.storage.images[number].is_wanted()) return false;
-  if (unit.is_loaded) return unit.is_free();
+  if (has_no_image && context_.storage.images[number].is_wanted()) return wait_for(number);
+  if (unit.is_loaded) return unit.is_free() || wait_for(number);
   for (; unit.recordable < unit.fifo.size(); ++unit.recordable) {
     const Waiter& waiter = unit.fifo[unit.recordable];
-    if (waiter.is_delivery || !unexecuted_.can_record(number, waiter.task)) return false;
+    if (waiter.is_delivery || !unexecuted_.can_record(number, waiter.task)) return wait_for(number);
     const SharedCommand* const command = waiter.task.shared;
     if (command == nullptr || !command->is_tick || waiter.joint->is_answered) continue;
     const std::uint32_t home = table_.unit_of(command->home);
-    if (!units_[home].is_free()) request(home);
-    if (!waiter.joint->is_divided || !units_[home].is_free() || !executor_.is_ready()) return false;
+    if (!waiter.joint->is_divided) return wait_for(number);
+    if (!units_[home].is_free()) return wait_for(home);
+    if (!executor_.is_ready()) return false;
     executor_.select(waiter.batch->descriptor, ServiceCaller::Mode::kLoading);
     executor_.answer(*command, {CommandStatus::kReplyDropped, {}});
     waiter.joint->is_answered = true;
