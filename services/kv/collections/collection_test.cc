@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/collections/tree_move.h"
 #include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_rebuild.h"
@@ -359,6 +360,22 @@ TEST_P(TreeAuditTest, FindsDamageInALeafThatIsErasedBeforeItsTurn) {
   keys_.open(GetParam()).erase(kItems - 1'000, 1'000);
   keys_.collection.commit();
   EXPECT_FALSE(passes());
+}
+
+TEST_P(TreeAuditTest, MayMeetItsTreeAgainUnderAnotherKey) {
+  ASSERT_FALSE(step());
+  keys_.open(GetParam()).erase(800, kItems - 800);
+  keys_.collection.commit();
+  std::string later;
+  std::uint64_t hash = 0;
+  for (int i = 0; class_of(hash) != class_of(keys_.hash) || hash <= keys_.hash; ++i) {
+    later = std::to_string(i);
+    hash = keys_.table.place_hash(as_bytes(later));
+  }
+  move_tree(keys_.table, keys_.owner, as_bytes(kCollectionKey), keys_.hash, as_bytes(later));
+  keys_.remove();
+  std::int64_t budget = 100'000'000;
+  EXPECT_EQ(keys_.table.audit(class_of(hash), budget), keys_.content_hash());
 }
 
 TEST_P(TreeAuditTest, OutlastsTheRemovalOfItsTree) {

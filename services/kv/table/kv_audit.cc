@@ -100,9 +100,15 @@ std::optional<ContentHash> KvAudit::step(KvTable& table, std::uint32_t key_class
     large_tree_.cancel();
     has_damaged_tree_ = false;
   }
-  TreeCheck trees(table.trees()[key_class].heap());
-  if (large_tree_.is_running()) has_damaged_tree_ |= !large_tree_.step(trees, budget);
+  const PageHeap& heap = table.trees()[key_class].heap();
+  if (large_tree_.is_running()) {
+    // The tree may have been renamed to a key that this step has yet to reach. Its pages must not
+    // look shared then, so it has a check of its own.
+    TreeCheck chains(heap);
+    has_damaged_tree_ |= !large_tree_.step(chains, budget);
+  }
   if (large_tree_.is_running()) return std::nullopt;
+  TreeCheck trees(heap);
   // Segments may have merged since the last step, so the first one can begin below the position.
   const std::uint64_t from = progress_.next_position;
   const std::span<const Place> places = table.directory().places(key_class);
