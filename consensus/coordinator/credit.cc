@@ -112,9 +112,12 @@ bool Credit::is_current(std::uint32_t learner, Instance next, Nanos now) const {
 
 /// A move or a merge needs every replica of its groups, so none of them is optional meanwhile.
 void Credit::choose_optional(Instance next, Nanos now) {
-  if (!acceptor_.keeps_all()) return;
   const auto& learners = configuration_.learners;
-  for (std::uint32_t i = 0; i < learners.size(); ++i) current_[i] = is_current(i, next, now);
+  for (std::uint32_t i = 0; i < learners.size(); ++i) {
+    current_[i] = is_current(i, next, now);
+    replicas_[i].is_returning &= !current_[i];
+  }
+  if (!acceptor_.keeps_all()) return;
   for (std::uint32_t i = 0; i < learners.size(); ++i) {
     std::uint32_t others = 0;
     std::uint32_t ahead = 0;
@@ -128,7 +131,6 @@ void Credit::choose_optional(Instance next, Nanos now) {
       ahead += is_ahead || !current_[i] ? 1 : 0;
     }
     Replica& replica = replicas_[i];
-    replica.is_returning &= !current_[i];
     const std::uint32_t needed = replica.is_returning ? 1 : 2;
     may_lag_[i] = others >= needed && !is_moving;
     replica.is_optional = may_lag_[i] && ahead >= needed;

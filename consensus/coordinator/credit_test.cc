@@ -45,6 +45,15 @@ TEST_F(CreditTest, DoesNotStandStillWhileItHasNothingToDeliver) {
   EXPECT_EQ(count(CoordinatorCounter::kLearnersLeft), 1u);
 }
 
+TEST_F(CreditTest, AWaitForOneThatHasRecoveredIsNoWaitForARecovery) {
+  be_usual();
+  report(1, at(next()), true, kAgain);
+  for (int i = 0; i < 20; ++i) feed(1);
+  pass(3 * kMillisecond);
+  EXPECT_EQ(count(CoordinatorCounter::kLearnersLeft), 1u);
+  EXPECT_EQ(count(CoordinatorCounter::kRecoveryAwaited), 0u);
+}
+
 // As much as there is to do: it would stay a log behind for ever.
 TEST_F(CreditTest, ComesNearOnceItMovesAtTheCostOfATenth) {
   fall_behind();
