@@ -165,6 +165,11 @@ TEST_F(RecoveringReplicaTest, OneCurrentReplicaIsEnoughUntilTheOtherHasCaughtUp)
   EXPECT_EQ(waits(), 0U);
 }
 
+TEST_F(RecoveringReplicaTest, ARestartCountsAsARecoveryBeforeTheReplicaSaysSo) {
+  coordinator_->on_credit(1, kLearnerEpoch + 1, at(next()), now_);
+  EXPECT_EQ(order(kMany, {0, 2}), kMany);
+}
+
 TEST_F(RecoveringReplicaTest, TheOrderWaitsIfBothRecover) {
   tell_recovering(0);
   tell_recovering(1);

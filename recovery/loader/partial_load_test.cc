@@ -166,6 +166,15 @@ TEST_P(CutInLoadTest, WritesThatHaveJustRunAreNotStoredAgain) {
   expect_same_state_after_restart();
 }
 
+TEST_P(CutInLoadTest, AWaitingWriteThatWasSentTwiceIsStoredOnce) {
+  const TestCommand command = append(source_);
+  decide({command});
+  decide({command});
+  write_root_during_load();
+  EXPECT_EQ(replica_->count(WorkerCounter::kStoredWhileWaiting), 1U);
+  expect_same_state_after_restart();
+}
+
 class TickPassingTest : public PartialLoadTest {};
 INSTANTIATE_TEST_SUITE_P(
     All, TickPassingTest,

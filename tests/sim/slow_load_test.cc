@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "recovery/disk_budget.h"
 #include "services/kv_service/kv_service.h"
 #include "services/redis/body.h"
 #include "services/redis/notifications/events.h"
@@ -32,11 +33,12 @@ class SlowLoadTest : public testing::Test {
   static constexpr std::uint32_t kOther = 1;
 
   /// Leaves a checkpoint of all classes, and after it an append to each, which only the logs have.
-  void start(std::uint64_t waiting_bytes) {
+  void start(std::uint64_t waiting_bytes, recovery::DiskBudget* budget = nullptr) {
     TestbedOptions options{
         .clients = 2, .log_blocks = kLogBlocks, .level = statemachine::kCutInLoadLevel};
     options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 1U << 20U;
     options.recovery.store.tell = [](const std::string& text) { ADD_FAILURE() << text; };
+    options.recovery.store.budget = budget;
     options.recovery.transfer.waiting_bytes = waiting_bytes;
     bed_.emplace(options);
     for (const std::uint32_t index : {kWriter, kOther}) {
@@ -62,8 +64,8 @@ class SlowLoadTest : public testing::Test {
     redis::encode(head, words, std::as_writable_bytes(std::span{draw.body}));
     return draw;
   }
-  static Draw append(std::uint32_t key_class, const std::string& text) {
-    const std::string key = key_of_class(key_class);
+  static Draw append(std::uint32_t key_class, const std::string& text, std::uint64_t number = 0) {
+    const std::string key = key_of_class(key_class, number);
     return to_draw(KvRequest{.op = KvOp::kAppend, .key = as_bytes(key), .value = as_bytes(text)});
   }
   void send(std::uint32_t client, const std::vector<Draw>& commands) {
@@ -130,6 +132,12 @@ class SlowLoadTest : public testing::Test {
     return weight;
   }
 
+  /// Lets no background transfer begin for so long.
+  void use_up_budget(Nanos duration) {
+    budget_.spend(recovery::DiskBudget::kBytesPerMsMax * (duration / kMillisecond), bed_->now());
+  }
+
+  recovery::DiskBudget budget_;
   std::optional<Testbed> bed_;
   std::array<ScriptedClient*, 2> clients_{};
   std::uint32_t first_busy_class_ = 0;
@@ -204,6 +212,27 @@ TEST_F(SlowLoadTest, ACutHasTheClassesOfAWaitingRenameLoadedFirst) {
   EXPECT_EQ(read(target), "moved");
 }
 
+TEST_F(SlowLoadTest, ACutHasTheClassesOfWaitingTransactionsLoadedFirst) {
+  start(128U << 20U);
+  Draw on_two_classes = empty_group();
+  append_part(on_two_classes, append(kClasses - 1, "a", 1));
+  append_part(on_two_classes, append(kClasses - 2, "b", 1));
+  Draw on_one_class = empty_group();
+  append_part(on_one_class, append(kClasses - 3, "c", 1));
+  append_part(on_one_class, append(kClasses - 3, "d", 2));
+  execute({on_two_classes});
+  execute({on_one_class});
+  restart_all_slowly();
+  write_to_busy_classes(kLogBytes);
+  expect_cuts_during_load();
+  for (const std::uint32_t replica : bed_->replicas()) restart(replica, kMillisecond);
+  expect_complete_state();
+  EXPECT_EQ(read(key_of_class(kClasses - 1, 1)), "a");
+  EXPECT_EQ(read(key_of_class(kClasses - 2, 1)), "b");
+  EXPECT_EQ(read(key_of_class(kClasses - 3, 1)), "c");
+  EXPECT_EQ(read(key_of_class(kClasses - 3, 2)), "d");
+}
+
 TEST_F(SlowLoadTest, ACutWaitsForAWriteWhoseEventHasASubscriber) {
   first_busy_class_ = 1;  // Writes to the class of the hub would have the event's class loaded too.
   start(128U << 20U);
@@ -223,6 +252,42 @@ TEST_F(SlowLoadTest, ACutWaitsForAWriteWhoseEventHasASubscriber) {
       execute({redis_command({redis::kHubReadCommand, wire_text(member)})});
   EXPECT_NE(messages.find("sadd"), std::string::npos) << messages;
   EXPECT_EQ(messages.find("sadd"), messages.rfind("sadd"));
+}
+
+TEST_F(SlowLoadTest, TheDiskBudgetHoldsBackTheBackgroundButNoRequestedClass) {
+  start(128U << 20U, &budget_);
+  use_up_budget(3 * kSecond);
+  const Nanos ready_at = budget_.ready_at();
+  for (const std::uint32_t replica : bed_->replicas()) restart(replica, 100 * kMicrosecond);
+  bed_->run_for(kSecond);
+  EXPECT_EQ(read(key_of_class(kClasses - 1)), "stored, logged");
+  EXPECT_LT(bed_->now(), ready_at);
+  for (const std::uint32_t replica : bed_->replicas()) {
+    EXPECT_GT(bed_->counter(replica, "loader", "classes_missing"), kClasses - 10);
+  }
+  EXPECT_EQ(budget_.ready_at(), ready_at);
+  expect_complete_state();
+  EXPECT_GT(budget_.ready_at(), ready_at);
+}
+
+TEST_F(SlowLoadTest, TheDiskBudgetHoldsBackTheWritesOfAFetchedState) {
+  constexpr std::uint32_t kReplica = Testbed::kLastReplica;
+  start(128U << 20U, &budget_);
+  write_to_busy_classes(kLogBytes);  // The logs then no longer have the beginning of the order.
+  use_up_budget(3 * kSecond);
+  const Nanos ready_at = budget_.ready_at();
+  bed_->stop_node(kReplica);
+  bed_->platter(kReplica) = nullptr;
+  bed_->start_node(kReplica);
+  const auto has_checkpoint = [&] {
+    return bed_->counter(kReplica, "checkpoint", "held_instance") != 0;
+  };
+  bed_->run_for(2 * kSecond);
+  EXPECT_EQ(bed_->counter(kReplica, "state_receiver", "installed"), 1U);
+  EXPECT_FALSE(has_checkpoint());
+  EXPECT_TRUE(bed_->run_until(has_checkpoint, 2 * kSecond));
+  EXPECT_GT(budget_.ready_at(), ready_at);
+  expect_complete_state();
 }
 
 }  // namespace

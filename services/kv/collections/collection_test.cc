@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "services/kv/collections/tree_move.h"
+#include "services/kv/collections/tree_pages.h"
 #include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_rebuild.h"
@@ -359,6 +360,17 @@ TEST_P(TreeAuditTest, FindsDamageInALeafThatIsErasedBeforeItsTurn) {
   ASSERT_FALSE(step());
   keys_.open(GetParam()).erase(kItems - 1'000, 1'000);
   keys_.collection.commit();
+  EXPECT_FALSE(passes());
+}
+
+TEST_P(TreeAuditTest, FindsDamageInThePrefixThatABranchHasOfALeaf) {
+  PageHeap& heap = keys_.table.trees()[class_of(keys_.hash)].heap();
+  PageNumber number =
+      keys_.table.find(keys_.table.locate(keys_.hash), as_bytes(kCollectionKey))->tree()->root;
+  while (heap.read(branch_of(heap.read(number)).children[0]).kind == PageKind::kBranch) {
+    number = branch_of(heap.read(number)).children[0];
+  }
+  branch_of(heap.write(number)).prefixes[1][0] ^= 1;
   EXPECT_FALSE(passes());
 }
 

@@ -110,5 +110,47 @@ TEST_F(OneClassTest, ALoadGivesBackTheSegmentsThatLongValuesDidNotNeed) {
   expect_all_keys();
 }
 
+/// The test chooses the position of each key in class 0.
+class ChosenPositionsTest : public testing::Test {
+ protected:
+  static constexpr std::uint32_t kMiddle = 1U << 31U;
+  static constexpr std::uint32_t kKeysPerSegment = 240;
+
+  KvTable::Probe locate(std::uint32_t position, std::uint32_t number) {
+    return table_.locate(std::uint64_t{position} << 24U | number);
+  }
+  void put(std::uint32_t position, std::uint32_t number, std::uint8_t space = 0) {
+    const std::vector<std::byte> value(1'000);
+    const std::string name = std::to_string(number);
+    const StoredKey key(space, name);
+    ASSERT_TRUE(table_.store(owner_, locate(position, number), key.bytes(), value));
+  }
+  bool has(std::uint32_t position, std::uint32_t number) {
+    return table_.find(locate(position, number), as_bytes(std::to_string(number))) != nullptr;
+  }
+
+  KvTable table_{1, std::uint64_t{1} << 28U};
+  KvTable::Owner owner_;
+};
+
+TEST_F(ChosenPositionsTest, KeysMayCrowdOnBothSidesOfABorderBetweenSegments) {
+  constexpr std::uint32_t kKeys = 4 * kKeysPerSegment;
+  for (std::uint32_t i = 0; i < kKeys; ++i) put(kMiddle + i % 2, i);
+  for (std::uint32_t i = 0; i < kKeys; ++i) ASSERT_TRUE(has(kMiddle + i % 2, i));
+}
+
+TEST_F(ChosenPositionsTest, ASplitDoesNotBringBackTheFlushedKeysOfANeighbour) {
+  constexpr std::uint32_t kKeys = kKeysPerSegment / 2 * 3;
+  const auto spread = [](std::uint32_t number) { return number * 0x9e3779b9U; };
+  owner_.feature_level = kLazyFlushLevel;
+  for (std::uint32_t i = 0; i < kKeys; ++i) put(spread(i), i);
+  put(0, kKeys, 1);  // Without a key that stays, the flush would free all segments at once.
+  ASSERT_EQ(table_.directory().places(0).size(), 2U);
+  table_.clear(owner_, {}, mask_of_space(1));
+  for (std::uint32_t i = 1; i < kKeys; ++i) put(spread(i) / 8, kKeys + i);
+  ASSERT_GT(table_.directory().places(0).size(), 2U);
+  for (std::uint32_t i = 0; i < kKeys; ++i) ASSERT_FALSE(has(spread(i), i)) << i;
+}
+
 }  // namespace
 }  // namespace annulus::statemachine::kv
