@@ -279,7 +279,13 @@ class ReplicaHost final : public Node {
     auto file = open_node_checkpoint(setup.cluster, setup.node, options.recovery.store,
                                      host->engine_, recorded, std::move(machine.disk));
     if (!file) return file.error();
-    host->writes_final_images_ = file->has_value();
+    // The operator may have confirmed a wrong limit for the log of release 0.1. That can be
+    // corrected only until a checkpoint has the result of the replay.
+    const auto is_confirmed = [](std::uint64_t bytes) { return bytes != 0 && bytes != UINT64_MAX; };
+    options.recovery.store.cuts_early =
+        !file->has_value() || (*file)->catalog.through != consensus::Instance{} ||
+        std::ranges::none_of(options.engine.limits.upgrade_bytes, is_confirmed);
+    host->writes_final_images_ = file->has_value() && options.recovery.store.cuts_early;
     options.recovery.awaits_final_images = &host->awaits_final_images_;
     auto restored = read_restored_state(setup, host->engine_.storage().units);
     if (!restored) return restored.error();

@@ -132,7 +132,7 @@ bool Checkpointer::is_cut_full() const {
 }
 
 bool Checkpointer::is_cut_wanted() const {
-  if (!has_disk()) return false;
+  if (!has_disk() || !options_.cuts_early) return false;
   const std::uint64_t ordered = order_bytes_ - order_bytes_at_cut_;
   if (link_.wants_cut.load(std::memory_order_relaxed) &&
       turn_.ran_at >= cut_at_ + kWantedCutInterval) {

@@ -17,6 +17,8 @@ struct StoreOptions {
   /// Where the tails have to be written anyway, waiting saves nothing. A cut then follows so many
   /// bytes, or more for a very large state.
   std::uint64_t cut_bytes_least = 16U << 20U;
+  /// Whether cuts are also made only to speed up a restart.
+  bool cuts_early = true;
   /// The size of a write, in whole blocks: two segments of the key-value store with their heads.
   std::uint32_t pack_bytes = 516U << 10U;
   /// Units get new images while a root has so many more extents than its size explains.

@@ -12,6 +12,7 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 from harness import ROOT
@@ -152,6 +153,7 @@ def released_full_store(annulus, directory):
         assert client.pipeline([["DBSIZE"], ["TTL", "old"], ["EXISTS", "new", "key0"],
                                 ["GETRANGE", "lock", 0, 0]]) == [1040, -1, 0, "B"]
         run.said("while it replayed the log of an earlier release")
+        time.sleep(1.5)  # A replica at rest would write a checkpoint by now.
         run.interrupt()
 
 
