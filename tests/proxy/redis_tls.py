@@ -329,7 +329,8 @@ def certificates_are_replaced():
         assert "the TLS files were reloaded" in log.read_text()
         page = server.page()
         assert 'reason="certificate"} 1\n' in page, page
-        documented = re.findall(r"^\| `(\w+)` \|", PAGE.sections["Monitoring TLS"], re.M)
+        metrics = Page(ROOT, "docs/internals/redis-port.md").sections["Metrics of TLS"]
+        documented = re.findall(r"^\| `(\w+)` \|", metrics, re.M)
         alerted = re.findall(r"annulus_tls_\w+", (ROOT / "tools/monitoring/alerts.yml").read_text())
         assert documented and alerted
         for name in documented:
