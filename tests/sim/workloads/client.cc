@@ -185,6 +185,11 @@ dataplane::PollResult SimClient::poll(Nanos now, std::uint32_t budget) {
   return {work + result.work, more ? std::min(result.deadline, submit_at_) : result.deadline};
 }
 
+bool SimClient::is_tick(const Operation& operation) {
+  return operation.service == kKvService && !operation.body.empty() &&
+         static_cast<statemachine::kv::KvOp>(operation.body[0]) == statemachine::kv::KvOp::kTime;
+}
+
 void SimClient::on_completions(std::span<const Completion> completions, Nanos now) {
   for (const Completion& completion : completions) {
     CHECK(completion.tag >= 1 && completion.tag <= history_.operations.size());
@@ -201,7 +206,8 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
         ++history_.unknown;
         continue;  // as far as the checkers go, it never returned
       case CommandStatus::kReplyDropped:
-        ++history_.replies_dropped;
+        // A cut during a load drops the answer of a tick that waits.
+        history_.replies_dropped += is_tick(recorded.operation) ? 0 : 1;
         recorded.operation.reply_known = false;
         break;
       case CommandStatus::kNoSuchSession:

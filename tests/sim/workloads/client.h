@@ -122,6 +122,7 @@ class SimClient final : public dataplane::Stage, public statemachine::Completion
   std::string describe() const;
 
  private:
+  static bool is_tick(const Operation& operation);
   struct Session {
     statemachine::SessionHandle handle{};
     std::uint64_t log = 0;   // index in History::sessions
