@@ -16,7 +16,7 @@ using Kind = LoadStep::Kind;
 /// each background job.
 constexpr std::size_t kReadsPerJob = 16;
 constexpr std::uint64_t kBytesPerJob = 2U << 20U;
-constexpr std::uint64_t kBytesVerifiedPerTurn = 1U << 20U;
+constexpr std::uint64_t kBytesHandedOutPerTurn = 1U << 20U;
 /// A client's next command soon follows its last answer, and its first one the replay of the order.
 constexpr Nanos kNextRequestWithin = 20 * kMillisecond;
 /// Later in a load the loader waits for no request, so a load takes at most this much longer.
@@ -152,7 +152,7 @@ Nanos Loader::poll(Nanos now, bool is_behind) {
   }
   const bool expects_request = now < request_expected_until_;
   if (highest == Urgency::kNobody && !expects_request) start_jobs(background_);
-  std::uint64_t budget = kBytesVerifiedPerTurn;
+  std::uint64_t budget = kBytesHandedOutPerTurn;
   Nanos deadline = expects_request ? request_expected_until_ : kNever;
   for (auto job = jobs_.begin(); job != jobs_.end() && urgency_of(*job) >= highest; ++job) {
     hand_out(job, budget);
@@ -319,7 +319,7 @@ void Loader::hand_out(std::list<Job>::iterator job, std::uint64_t& budget) {
               read.through};
       if (verifies_later) step.checksum = {hash_seed_of(read.extent), read.extent.hash};
       if (is_kept) keeper_->add(step, read.extent);
-      if (!verifies_later) budget -= std::min<std::uint64_t>(budget, io->bytes);
+      budget -= std::min<std::uint64_t>(budget, io->bytes);
       job->bytes_queued += io->bytes;
       counters_[read.source->is_own ? LoaderCounter::kBytesFromDisk
                                     : LoaderCounter::kBytesFromPeers]
