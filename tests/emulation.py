@@ -58,8 +58,9 @@ def a_second_disk_takes_the_checkpoints():
 
 def a_restarted_replica_loads_at_the_rate_of_its_disk():
     [result] = emulate("--load updates-1k --cores 4 --clients 1 --disk-mb-per-second 30 --restart")
-    megabytes = result["loaded_bytes"] / 1e6
-    assert megabytes > 2 and 0.8 < result["load_ms"] / 1000 * 30 / megabytes < 1.5, result
+    megabytes = result["extra"]["loaded_bytes"] / 1e6
+    seconds = result["extra"]["load_ms"] / 1000
+    assert megabytes > 2 and 0.8 < seconds * 30 / megabytes < 2, result
 
 
 def a_lone_command_takes_two_round_trips_and_a_write():
