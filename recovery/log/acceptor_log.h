@@ -40,7 +40,8 @@ struct AcceptorLogOptions {
   std::uint32_t values_lent = 0;
   /// Says whether kernel threads get their cores at once, which Transfer::writes_through needs.
   bool (*do_cores_yield)() = nullptr;
-  DiskBudget* budget = nullptr;  // It is told of slow flushes, unless it is null.
+  /// If this is not null, the log reports its slow flushes to it.
+  DiskBudget* budget = nullptr;
 };
 
 /// This is one class because writes, trims and superblocks all move the same positions in the ring.

@@ -60,7 +60,7 @@ class ExtentSource {
   ~ExtentSource() = default;
 };
 
-/// Background transfers are looked after at this interval.
+/// A core polls for the completion of background transfers at this interval.
 constexpr Nanos kBackgroundPollEvery = 100 * kMicrosecond;
 
 class StoreDisk final : public ExtentSource {
