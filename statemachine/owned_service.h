@@ -100,9 +100,11 @@ class OwnedService : public Service {
   /// Answers such a command as execute() would. `parts`: by class, ascending. Pure.
   virtual void merge(const Command& /*command*/, std::span<const PartAnswer> /*parts*/,
                      Replies& /*replies*/) const {}
-  /// For such a command that only reads: whether no later part can change what merge() answers, as
-  /// when this one has reached a limit. Later parts may then be left out. If this is the first
-  /// part, it is the answer. Pure.
+  /// For such a command that only reads: whether its answer has a limit that one part can reach.
+  /// Its parts are then executed one after the other, until ends_answer(). Pure.
+  virtual bool has_limited_answer(const Command& /*command*/) const { return false; }
+  /// Whether no later part can change what merge() answers. Later parts are then left out. If this
+  /// is the first part, it is the answer. Pure.
   virtual bool ends_answer(const Command& /*command*/, const PartAnswer& /*part*/) const {
     return false;
   }

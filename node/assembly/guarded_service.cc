@@ -230,6 +230,12 @@ class GuardedOwned final : public Guarded<statemachine::OwnedService> {
              Replies& replies) const override {
     guard_.merge(command, parts, replies);
   }
+  bool has_limited_answer(const Command& command) const override {
+    bool is_limited = false;
+    guard_.describe("has_limited_answer()",
+                    [&] { is_limited = service_->owned()->has_limited_answer(command); });
+    return is_limited;
+  }
   bool ends_answer(const Command& command, const statemachine::PartAnswer& part) const override {
     if (part.status == CommandStatus::kFailed) return false;
     bool is_last = false;

@@ -405,10 +405,14 @@ void BtreeService::execute_part(std::uint32_t owner, const Command& command,
   run(owners_[owner], staged, replies);
 }
 
-bool BtreeService::ends_answer(const Command& command, const PartAnswer& part) const {
+/// A range without a limit of its own still ends where its reply is full.
+bool BtreeService::has_limited_answer(const Command& command) const {
   BtreeRequest request;
-  return decode(command.body, request) == CommandStatus::kOk && request.op == BtreeOp::kRange &&
-         RangeReply(part.bytes).more();
+  return decode(command.body, request) == CommandStatus::kOk && request.op == BtreeOp::kRange;
+}
+
+bool BtreeService::ends_answer(const Command& /*command*/, const PartAnswer& part) const {
+  return RangeReply(part.bytes).more();
 }
 
 /// Each part had the room that all have together: where one was cut, so is the whole.

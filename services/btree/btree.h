@@ -40,6 +40,7 @@ class BtreeService final : public OwnedService, public MemoryLimit {
                     Replies& replies) override;
   void merge(const Command& command, std::span<const PartAnswer> parts,
              Replies& replies) const override;
+  bool has_limited_answer(const Command& command) const override;
   bool ends_answer(const Command& command, const PartAnswer& part) const override;
   bool make_inverse(std::uint32_t owner, const Command& command,
                     std::vector<std::byte>& inverse) override;

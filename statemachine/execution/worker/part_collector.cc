@@ -12,14 +12,6 @@ constexpr std::uint64_t kUnmergedBytesMax = 8U << 20U;
 /// Such a short part lies within its std::string, and takes no further memory.
 constexpr std::size_t kUncountedPartBytes = 15;
 
-/// Nothing is published through it: the collector reads it after all parts are done.
-void note_last_needed_part(SharedCommand& command, std::uint32_t number) {
-  const std::atomic_ref last(command.last_needed_part);
-  std::uint32_t seen = last.load(std::memory_order_relaxed);
-  while (number < seen && !last.compare_exchange_weak(seen, number, std::memory_order_relaxed)) {
-  }
-}
-
 }  // namespace
 
 bool PartCollector::may_add_part() const {
@@ -42,29 +34,35 @@ void PartCollector::add_part(Descriptor& descriptor, SharedCommand& command, std
   std::atomic_ref(command.parts_done).fetch_add(1, std::memory_order_release);
 }
 
-/// A worker never waits to learn whether its part is needed. If it is ahead of the earlier owners,
-/// it executes parts that are not needed. That delays it until it is behind them and can skip
-/// those.
-void PartCollector::execute_part(Descriptor& descriptor, SharedCommand& command,
+/// Only later owners wait for earlier ones, so they fall into a pipeline and never form a cycle.
+bool PartCollector::execute_part(Descriptor& descriptor, SharedCommand& command,
                                  const KeyClasses& classes) {
   const std::uint64_t earlier_owners = command.owners & ((std::uint64_t{1} << worker_) - 1);
   const auto number = static_cast<std::uint32_t>(std::popcount(earlier_owners));
-  if (number > std::atomic_ref(command.last_needed_part).load(std::memory_order_relaxed)) {
-    std::atomic_ref(command.parts_done).fetch_add(1, std::memory_order_release);
-    return;
+  const std::atomic_ref parts_done(command.parts_done);
+  const std::atomic_ref last_needed_part(command.last_needed_part);
+  // Pairs with add_part(), which follows the store to last_needed_part.
+  const bool is_next = parts_done.load(std::memory_order_acquire) >= number;
+  if (number > last_needed_part.load(std::memory_order_relaxed)) {
+    parts_done.fetch_add(1, std::memory_order_release);
+    return true;
   }
-  const bool reads = is_read(*command.header);
   ServiceCaller& caller = executor_.caller();
+  const OwnedService& service = caller.owned(command.service);
+  const bool reads = is_read(*command.header);
+  const bool is_limited = reads && service.has_limited_answer(command.command);
+  if (is_limited && !is_next) return false;
   Outcome outcome = caller.execute_part(command.service, command.command, classes, !reads);
-  if (reads && caller.ends_answer(command.service, command.command,
-                                  {classes, outcome.status, outcome.bytes})) {
-    note_last_needed_part(command, number);
+  if (is_limited &&
+      service.ends_answer(command.command, {classes, outcome.status, outcome.bytes})) {
+    last_needed_part.store(number, std::memory_order_relaxed);
     if (number == 0 && command.collector == worker_) {
       executor_.answer(command, std::exchange(outcome, {}));
       command.is_answered = true;
     }
   }
   add_part(descriptor, command, number, classes, outcome);
+  return true;
 }
 
 bool PartCollector::expects(const CommandHeader& write) const {

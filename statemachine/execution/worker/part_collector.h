@@ -31,8 +31,8 @@ class PartCollector {
   void add_part(Descriptor& descriptor, SharedCommand& command, std::uint32_t number,
                 const KeyClasses& classes, Outcome outcome);
   /// Does this worker's share of a divided command, for which it owns `classes`. The descriptor is
-  /// selected in the executor.
-  void execute_part(Descriptor& descriptor, SharedCommand& command, const KeyClasses& classes);
+  /// selected in the executor. Returns false if it has to wait for an earlier part.
+  bool execute_part(Descriptor& descriptor, SharedCommand& command, const KeyClasses& classes);
   static bool is_complete(SharedCommand& command) {
     // Pairs with add_part(), and with the executing owner of a meeting.
     return std::atomic_ref(command.parts_done).load(std::memory_order_acquire) == command.parts;

@@ -72,8 +72,8 @@ class ServiceCaller {
                                  const Attempt& held);
   Outcome execute_part(std::uint8_t service, const Command& command, const KeyClasses& classes,
                        bool records);
-  bool ends_answer(std::uint8_t service, const Command& command, const PartAnswer& part) const {
-    return context_.executing[service]->owned()->ends_answer(command, part);
+  const OwnedService& owned(std::uint8_t service) const {
+    return *context_.executing[service]->owned();
   }
   Outcome merge(std::uint8_t service, const Command& command, std::span<const PartAnswer> parts);
 

@@ -335,7 +335,7 @@ bool Worker::take_part(Descriptor& descriptor, SharedCommand& command) {
     if (command.divided) {
       KeyClasses classes = owned_.classes(command.service);
       classes.last = std::min(classes.last, context_.services[command.service]->key_classes() - 1);
-      collector_.execute_part(descriptor, command, classes);
+      if (!collector_.execute_part(descriptor, command, classes)) return false;
     } else if (!meet(descriptor, command)) {
       return false;
     }

@@ -105,6 +105,26 @@ TEST_P(StalledRangeTest, ARangeThatEndsInItsFirstPartWaitsForNoOtherWorker) {
   EXPECT_EQ(first_.count(WorkerCounter::kExecuted), executed + 1);
 }
 
+TEST_P(StalledRangeTest, LaterOwnersWaitForTheFirstPartAndThenLeaveTheirsOut) {
+  first_.stalled = {1};
+  const std::uint64_t executed = first_.count(WorkerCounter::kExecuted);
+  const std::string body = btree::range_body(key_of_entry(2), btree::kLastKey, 1);
+  const auto value = decide({{session_, 1, to_bytes(body), kBtree, kReadOnly}});
+  EXPECT_FALSE(first_.has_answer(value));
+  release();
+  EXPECT_EQ(btree::entries_of(first_.answer(value)), (btree::Entries{{key_of_entry(2), "value"}}));
+  EXPECT_EQ(first_.count(WorkerCounter::kExecuted), executed + 1);
+}
+
+TEST_P(StalledRangeTest, TheOwnersOfACountDoNotWaitForEachOther) {
+  first_.stalled = {1};
+  const std::string body = btree::body_of({.op = btree::BtreeOp::kCount, .last = btree::kLastKey});
+  const auto value = decide({{session_, 1, to_bytes(body), kBtree, kReadOnly}});
+  EXPECT_EQ(workers_that_go_on(), (std::set<std::uint32_t>{0, 2, 3}));
+  release();
+  EXPECT_EQ(first_.answer(value).bytes, btree::integer(8));
+}
+
 TEST_P(StalledRangeTest, ALongerRangeIsMergedFromItsParts) {
   release();
   for (std::uint32_t limit = 2; limit <= 8; ++limit) expect_entries(decide_range(limit), limit);
