@@ -39,6 +39,9 @@ class TransportStage::Front final : public Transport {
   Status join(const Endpoint& /*group*/) override {
     return Error{"a transport must join its groups before it gets a stage of its own"};
   }
+  void mute_groups(bool muted) override {
+    stage_->wants_muting_.store(muted, std::memory_order_relaxed);
+  }
   std::unique_ptr<Transport> make_sender() override { return stage_->device_->make_sender(); }
   Endpoint endpoint() const override { return device_.endpoint(); }
   std::uint32_t frame_bytes_max() const override { return device_.frame_bytes_max(); }
@@ -61,6 +64,10 @@ PollResult TransportStage::poll(Nanos now, std::uint32_t budget) {
   if (lane_.is_closed()) [[unlikely]] {
     if (device_ != nullptr) close(now);
     return {0, kNever};
+  }
+  if (wants_muting_.load(std::memory_order_relaxed) != is_muted_) [[unlikely]] {
+    is_muted_ = !is_muted_;
+    device_->mute_groups(is_muted_);
   }
   const std::uint32_t work = lane_.send(*device_, now, budget) + receive(now, budget);
   return {work, device_->flush(now)};

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <utility>
@@ -37,6 +38,8 @@ class TransportStage final : public Stage {
   SendLane lane_;
   SpscRing<RxFrame> received_{kReceivedMax};
   std::array<RxFrame, kBurstFrames> arriving_;
+  std::atomic<bool> wants_muting_{false};  // The role writes it, and it guards no other memory.
+  bool is_muted_ = false;
 };
 
 }  // namespace annulus::dataplane

@@ -54,6 +54,20 @@ TEST_F(TransportStageTest, OnlyTheStageTouchesTheDevice) {
   EXPECT_EQ(received_, 100U);
 }
 
+TEST(TransportStage, TheStageMutesTheDeviceForItsRole) {
+  support::DatagramQueue wire;
+  auto owned = std::make_unique<support::QueueDevice>(kStaged, wire, wire);
+  const support::QueueDevice& device = *owned;
+  const auto stage = std::make_shared<TransportStage>(std::move(owned));
+  const std::unique_ptr<Transport> front = TransportStage::make_front(stage);
+  for (const bool muted : {true, false}) {
+    front->mute_groups(muted);
+    EXPECT_NE(device.is_muted, muted);
+    stage->poll(0, 1);
+    EXPECT_EQ(device.is_muted, muted);
+  }
+}
+
 TEST_F(TransportStageTest, TheLastFramesOfAnEndedRoleAreSentAndNoneAreReceived) {
   send(0, 3);
   front_.reset();

@@ -17,13 +17,17 @@ constexpr double kWorkerCost = 26;
 constexpr double kAcceptorCost = 20;
 constexpr double kTransportCost = 7;
 constexpr double kLearnerCost = 7;  // with its storage stage
-/// This one is chosen, not measured: it gives a server of 16 cores a sender for each of two peers.
-constexpr double kSendingCost = 18;
+/// This one is chosen, not measured. It gives a server of 16 cores a sender for each of two peers,
+/// and one of 32 cores enough for the long replies of its workers.
+constexpr double kSendingCost = 23;
 
 /// Each of these still owns several key classes, which the balancing of the load needs.
 constexpr std::uint32_t kAutomaticWorkersMax = 32;
-/// More of them would send faster than one learner can make packets.
-constexpr std::uint32_t kAutomaticSendersMax = 4;
+/// More senders would be faster than a learner that also opens the acknowledgements, so the next
+/// thread for sending becomes the replica's transport stage.
+constexpr std::uint32_t kSendersOfLoneLearner = 4;
+/// More of them would outrun a link of 100 Gbit/s.
+constexpr std::uint32_t kSendingThreadsMax = 7;
 /// The kernel, which does the work of TCP and the disks, keeps one of so many cores.
 constexpr std::uint32_t kCoresPerKernelCore = 8;
 
@@ -121,7 +125,7 @@ ProcessConfig with_automatic_layout(const Config& config, const Server& server,
       {kLearnerCost, replicas, stores ? 2U : 1U},
       {.cost = kSendingCost,
        .nodes = has_port && has_member ? 1U : 0U,
-       .threads_max = kAutomaticSendersMax,
+       .threads_max = kSendingThreadsMax,
        .threads = 0,
        .other_threads = 1},
   }};
@@ -134,6 +138,11 @@ ProcessConfig with_automatic_layout(const Config& config, const Server& server,
   if (sender.threads != 0) {
     process.cores.emplace("sender", "auto");
     process.automatic_senders = sender.threads;
+  }
+  const auto replica = std::ranges::find(server.nodes, NodeKind::kReplica, &NodeConfig::kind);
+  if (replica != server.nodes.end() && sender.threads > kSendersOfLoneLearner) {
+    process.cores.emplace(replica->name + ".transport", "auto");
+    --process.automatic_senders;
   }
   return process;
 }

@@ -21,6 +21,12 @@ inline bool has_stage(const ProcessConfig& process, const std::string& node,
   return process.cores.contains(role) || process.cores.contains(node + "." + role);
 }
 
+/// A replica needs one only for long replies, so it gets one only by its own name.
+inline bool has_transport_stage(const ProcessConfig& process, const NodeConfig& node) {
+  if (node.kind == NodeKind::kAcceptor) return has_stage(process, node.name, "transport");
+  return node.kind == NodeKind::kReplica && process.cores.contains(node.name + ".transport");
+}
+
 /// The CPUs that [cores] names for a stage of the node. It is 0 if it names none, or says "auto".
 inline std::uint32_t named_cpus(const ProcessConfig& process, const std::string& node,
                                 const std::string& role) {

@@ -81,8 +81,8 @@ TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
   for (const Row& row :
        {Row{kDpdk, 1, 1, 1, 0, false, false}, Row{kDpdk, 4, 1, 1, 0, false, false},
         Row{kDpdk, 6, 2, 1, 0, false, false}, Row{kDpdk, 8, 2, 2, 0, true, false},
-        Row{kDpdk, 16, 5, 4, 2, true, false}, Row{kDpdk, 32, 12, 8, 4, true, true},
-        Row{kDpdk, 64, 12, 32, 4, true, true}, Row{kUdp, 1, 1, 1, 0, false, false},
+        Row{kDpdk, 16, 5, 4, 2, true, false}, Row{kDpdk, 32, 11, 7, 5, true, true},
+        Row{kDpdk, 64, 12, 32, 6, true, true}, Row{kUdp, 1, 1, 1, 0, false, false},
         Row{kUdp, 4, 1, 1, 0, false, false}, Row{kUdp, 6, 2, 1, 0, false, false},
         Row{kUdp, 8, 2, 2, 0, true, false}, Row{kUdp, 16, 6, 4, 0, true, true},
         Row{kUdp, 32, 12, 12, 0, true, true}, Row{kUdp, 64, 12, 32, 0, true, true}}) {
@@ -93,6 +93,7 @@ TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
     EXPECT_EQ(sender_stages_of(process_, config_.cluster.nodes.front()), row.senders) << plan_;
     EXPECT_EQ(has("acceptor1.sender2"), row.senders >= 2) << plan_;
     EXPECT_EQ(has("acceptor1.transport"), row.transport) << plan_;
+    EXPECT_EQ(has("replica1.transport"), row.senders > 4) << plan_;
     EXPECT_EQ(has("replica1.storage"), row.storage) << plan_;
   }
 }

@@ -65,9 +65,7 @@ std::vector<std::string> transport_stage_names(const ProcessConfig& process, con
   if (is_first && !node.device.empty() && has_stage(process, node.name, "receiver")) {
     names.emplace_back("receiver");
   }
-  if (node.kind == NodeKind::kAcceptor && has_stage(process, node.name, "transport")) {
-    names.emplace_back("transport");
-  }
+  if (has_transport_stage(process, node)) names.emplace_back("transport");
   for (std::uint32_t i = 0; is_first && i < sender_stages_of(process, node); ++i) {
     names.push_back(dataplane::SenderStage::name_of(i));
   }

@@ -135,7 +135,7 @@ void add_transport_stages(const std::vector<NodeConfig>& nodes, Transports& devi
   }
   for (std::size_t i = 0; i < nodes.size(); ++i) {
     const NodeConfig& node = nodes[i];
-    if (node.kind == NodeKind::kAcceptor && has_stage(stages.process, node.name, "transport")) {
+    if (has_transport_stage(stages.process, node)) {
       const auto stage = std::make_shared<dataplane::TransportStage>(std::move(devices[i]));
       stages.opened.push_back({node.name, stage});
       devices[i] = dataplane::TransportStage::make_front(stage);

@@ -426,7 +426,9 @@ class Loader {
     }
     if (dot == std::string::npos) return "";
     const NodeConfig& node = *cluster.find(key.substr(0, dot));
-    if (role == "transport" && node.kind != NodeKind::kAcceptor) return "only acceptors have it";
+    if (role == "transport" && node.kind == NodeKind::kProxy) {
+      return "only acceptors and replicas have it";
+    }
     if (role == "storage" && node.kind != NodeKind::kReplica) return "only replicas have it";
     const ServerConfig* const server = cluster.server_of(node.name);
     if (!is_of_port || server == nullptr) return "";

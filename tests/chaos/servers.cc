@@ -78,6 +78,9 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
     config_.process.cores[stage] =
         stage == "sender" ? dataplane::to_cpu_list(allowed_cpus(2)) : "auto";
   }
+  if (config_.process.cores.contains("sender")) {
+    config_.process.cores["replica1.transport"] = "auto";
+  }
   config_.process.reads = settings.reads;
   if (settings.always_speculates) config_.process.speculate_writes = "on";
   for (tools::ServiceConfig& service : config_.cluster.services) {

@@ -45,6 +45,9 @@ class QueueDevice final : public dataplane::Transport {
   Status join(const dataplane::Endpoint& /*group*/) override { return {}; }
   dataplane::Endpoint endpoint() const override { return endpoint_; }
   std::uint32_t frame_bytes_max() const override { return 1'472; }
+  void mute_groups(bool muted) override { is_muted = muted; }
+
+  bool is_muted = false;
 
  private:
   const dataplane::Endpoint endpoint_;

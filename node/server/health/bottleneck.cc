@@ -45,7 +45,8 @@ std::string advice_for(const StageLoad& busiest, std::span<const StageLoad> stag
   }
   if (role == "learner") {
     const std::string advice =
-        "If it sends long replies over DPDK, name CPUs for sender in [cores]. ";
+        "If it sends long replies over DPDK, name CPUs for sender in [cores]" +
+        (lacks("transport") ? ", and then one for \"" + busiest.node + ".transport\". " : ". ");
     return advice + (lacks("storage")
                          ? "If it writes checkpoints, name a CPU for storage in [cores]."
                          : "A larger mtu or batch_commands makes each command cheaper.");
