@@ -152,6 +152,7 @@ enum class Defect : std::uint8_t {
   kLateGrantRevivesLease,   // a grant that arrives after the release makes the lease valid again
   kOneGroupAnswersForAll,   // a client takes one group's part of an answer for the whole
   kGroupsAnswerOutOfOrder,  // a stream's read may show an older state than the read before it
+  kForeignReadsDisplaced,   // only the reads of other groups leave their place beside a write
   kTransactionCrossesBorder,  // each group executes its part of a dependent transaction
   kFenceNotStored,            // a checkpoint omits a change of the tag rules that is under way
   kMovedKeysNotStored,        // tails go on across a change of the tag rules
@@ -301,6 +302,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "late-grant-revives-lease",
     "one-group-answers-for-all",
     "groups-answer-out-of-order",
+    "foreign-reads-displaced",
     "transaction-crosses-border",
     "fence-not-stored",
     "moved-keys-not-stored",

@@ -54,6 +54,10 @@ foreach name, arguments : {'large_class': ['--state-mb', '2'], 'stage_costs': ['
   test(name, python, args: [files(name + '.py'), annulus, '--transport', 'udp', arguments],
        suite: 'perf', timeout: 450)
 endforeach
+if dpdk.found()
+  test('group_pipeline', python, suite: 'perf', timeout: 450,
+       args: [files('group_pipeline.py'), annulus, '--groups', '2', '--pipelines', '4'])
+endif
 # An experiment waits 300 s for a silent server, and needs time after that to say which one it was.
 foreach name, arguments : experiments
   test('bench_' + name, annulus, args: ['bench', name] + arguments, depends: annulus_bench,

@@ -187,9 +187,10 @@ enum class ClientCounter : std::uint8_t {
   kStaleReads,           // answered, perhaps stale
   kRepliesFetched,       // that were above kReplyBytesMax
   kFetchesRetried,       // commands that were sent again, because their long reply was lost
-  kReadsPositioned,      // executed next to a write of their stream, without being in its batch
+  kReadsPositioned,      // executed next to a write of their stream
   kReadsRepeated,        // sent again to keep their stream's order, or after a tick
   kPositionsLost,        // reads that ended with kPositionLost
+  kReadsCarried,         // positioned reads that went through the log, in a divided cluster
   kCount,
 };
 

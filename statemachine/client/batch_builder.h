@@ -79,6 +79,7 @@ struct PendingBatch {
   std::uint64_t position = 0;
   std::vector<PositionedRead> positioned{};
   std::uint32_t positioned_bytes = 0;
+  bool carries_reads = false;  // The proposed value has the positioned reads too.
   // The rest is for a client that collects the answers of several groups.
   consensus::PartitionMask partitions =
       consensus::kAllPartitions;       // They are fewer only for reads.
@@ -90,7 +91,6 @@ struct PendingBatch {
   std::uint16_t tag_rules_version = 0;  // by which its commands were located
   /// The cluster has other rules, and no group has executed any of its writes under these.
   bool is_outdated = false;
-  bool carries_positioned_reads = false;  // among its commands
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
 };
@@ -134,7 +134,17 @@ class BatchBuilder {
     const std::uint32_t index = index_bytes(count, std::min(count, options.sessions_max));
     return count <= options.batch_commands && used_ < options.batch_bytes &&
            used_ + bytes + index <= options.value_bytes_max &&
-           count + batch_->positioned.size() <= kCommandsPerBatchMax;
+           count + batch_->positioned.size() <= kCommandsPerBatchMax &&
+           (!batch_->carries_reads || can_carry(1, bytes));
+  }
+  /// Whether one value has room for the batch, its positioned reads, and so many further commands
+  /// of `bytes` in all.
+  bool can_carry(std::uint32_t commands, std::uint32_t bytes) const {
+    const ClientOptions& options = context_.options;
+    const auto reads = static_cast<std::uint32_t>(batch_->positioned.size());
+    const std::uint32_t index = index_bytes(batch_->count() + reads + commands,
+                                            std::min(batch_->count() + 1, options.sessions_max));
+    return used_ + batch_->positioned_bytes + bytes + index <= options.value_bytes_max;
   }
   /// Adds a command, and returns where the caller writes its body.
   std::span<std::byte> append(const CommandHeader& header, const PendingCommand& command) {
@@ -184,11 +194,8 @@ class BatchBuilder {
         .reply_address = client.address,
         .reply_port = client.port,
         .replier = replier};
-    // Replicas check the position of a read only if its batch has no index.
-    if (!batch.carries_positioned_reads) {
-      used_ = context_.indexer.append_index({arena_.at(), options.value_bytes_max}, used_,
-                                            context_.groups.layout_for_index());
-    }
+    used_ = context_.indexer.append_index({arena_.at(), options.value_bytes_max}, used_,
+                                          context_.groups.layout_for_index());
     const std::uint32_t bytes = packer != nullptr ? packer->pack({arena_.at(), used_}) : used_;
     batch.bytes = arena_.commit(bytes);
     context_.count(ClientCounter::kBytesSaved, used_ - bytes);

@@ -71,8 +71,29 @@ void BatchSender::propose_if_due(Nanos now) {
 std::uint16_t BatchSender::choose_replier(const PendingBatch& batch, consensus::PartitionMask group,
                                           Nanos now) {
   if (batch.reordered) return proposer_.next_trusted_replier(now, group);
-  const bool is_local = !batch.positioned.empty() && intersects(positioned_.partitions(), group);
-  return is_local ? positioned_.replier() : proposer_.next_replier(now, group);
+  if (batch.positioned.empty()) return proposer_.next_replier(now, group);
+  if (!batch.carries_reads && !context_.groups.is_divided()) return positioned_.replier();
+  const std::optional<std::uint16_t> local = positioned_.local_replier(group);
+  return local ? *local : proposer_.next_replier(now, group);
+}
+
+/// Returns a bit for each replica that answers beside `replier`. Nobody keeps the answer to a
+/// carried read, and it cannot be made again after a later write. So it must not depend on one
+/// remote replica, or on which replicas a split or a merge has left with its key.
+std::uint16_t BatchSender::further_repliers(const PendingBatch& batch,
+                                            consensus::PartitionMask group, std::uint16_t replier,
+                                            Nanos now) {
+  const GroupView& view = context_.groups;
+  const std::uint16_t all = view.replicas_of(group);
+  if (proposer_.suspects(replier) || intersects(view.down(), group)) return all;
+  if (!batch.carries_reads) return 0;
+  if (view.is_changing() || positioned_.doubts_repliers(now)) return all;
+  if (replier == positioned_.local_replier(group)) return 0;
+  const std::uint32_t later = all & ~((2U << replier) - 1);
+  const std::uint32_t others = later != 0 ? later : all & ~(1U << replier);
+  if (others == 0) return 0;
+  const auto second = static_cast<std::uint16_t>(std::countr_zero(others));
+  return proposer_.suspects(second) ? all : 1U << second;
 }
 
 /// Names a replier in each group, and returns one of them.
@@ -82,8 +103,7 @@ std::uint16_t BatchSender::choose_repliers(PendingBatch& batch, Nanos now) {
   std::uint16_t replier = 0;
   for (const consensus::PartitionMask group : view.groups()) {
     replier = choose_replier(batch, group, now);
-    const bool is_doubtful = proposer_.suspects(replier) || intersects(view.down(), group);
-    batch.repliers |= is_doubtful ? view.replicas_of(group) : 1U << replier;
+    batch.repliers |= 1U << replier | further_repliers(batch, group, replier, now);
   }
   return replier;
 }
@@ -142,13 +162,25 @@ void BatchSender::propose(Nanos now) {
   PendingBatch& batch = *builder_.batch();
   if (batch.unanswered == 0) return builder_.discard();  // All have passed their deadlines.
   context_.reserve_effects(now);
+  // The cluster may have been split since the reads were given their positions.
+  batch.carries_reads =
+      !batch.positioned.empty() &&
+      (batch.carries_reads || (context_.groups.carries_reads() && builder_.can_carry(0, 0)));
   const std::uint16_t replier = choose_repliers(batch, now);
-  const consensus::Value value = builder_.seal(
-      mask_of(batch), asks_all_replicas(replier) ? kAnyReplica : replier, packer_.get());
+  // A merge may have left one group, in which no further repliers are chosen.
+  const bool asks_all =
+      asks_all_replicas(replier) || (batch.carries_reads && !context_.groups.is_divided());
+  consensus::Value value = builder_.seal(mask_of(batch), asks_all ? kAnyReplica : replier,
+                                         batch.carries_reads ? nullptr : packer_.get());
+  dataplane::Slice bytes = batch.bytes;
+  if (batch.carries_reads) {
+    bytes = positioned_.carry(batch, packer_.get(), value);
+  } else if (!batch.positioned.empty()) {
+    positioned_.hand_over(batch, unpacked(batch));
+  }
   context_.count(ClientCounter::kBatches);
   context_.count(ClientCounter::kBatchBytes, value.bytes);
-  if (!batch.positioned.empty()) positioned_.hand_over(batch, unpacked(batch));
-  proposer_.propose(value, batch.bytes, replier, now, context_.effects);
+  proposer_.propose(value, std::move(bytes), replier, now, context_.effects);
   if (context_.groups.is_divided()) await_groups(batch, now);
   // The proposer asks the link about a value by the time at which the link was given it.
   context_.send_effects(now);
@@ -187,25 +219,9 @@ CommandHeader BatchSender::renewed(CommandHeader header, const PendingCommand& c
   return header;
 }
 
-/// The local replica cannot answer a read whose key has left its group, and the later writes of the
-/// stream are already numbered. So the retry itself carries such a read, if it has room.
-void BatchSender::carry_if_displaced(PositionedRead& place, const CommandHeader& write,
-                                     std::size_t& spare_bytes) {
-  if (!positioned_.is_displaced(place.read)) return;
-  const ReadQueues::Read& read = queues_.at(place.read.slot);
-  if (command_bytes(read.bytes) > spare_bytes) return;
-  spare_bytes -= command_bytes(read.bytes);
-  copy_range(read.body(),
-             builder_.append(positioned_.header_of(place, write), read.command).data());
-  builder_.batch()->carries_positioned_reads = true;
-  reads_.on_ordered_submitted(read.command.stream);
-  place.read = {};
-}
-
 void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
   PendingBatch& retry = *builder_.batch();
   dataplane::Slice bytes = unpacked(batch);
-  std::size_t spare_bytes = context_.options.value_bytes_max - bytes.size();
   auto next_read = batch.positioned.begin();
   for (std::uint32_t i = 0; i < batch.count(); ++i) {
     const PendingCommand& pending = batch.commands[i];
@@ -215,10 +231,6 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
     const std::span<PositionedRead> neighbours(first_read, next_read);
     const Command command = pending.command_in(bytes);
     const CommandHeader header = renewed(*command.header, pending);
-    retry.carries_positioned_reads |= pending.read && header.acked_distance >= kAtOrBeforePosition;
-    for (PositionedRead& read : neighbours) {
-      if (!read.is_after) carry_if_displaced(read, header, spare_bytes);
-    }
     const std::uint32_t index = retry.count();
     if (consensus::Reader::reads(batch.sequence)) {
       reads_.on_ended(pending.stream, false);
@@ -229,13 +241,15 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
     }
     copy_range(command.body, builder_.append(header, pending).data());
     // The first execution of a write may be in either batch, so both have the reads next to it.
-    for (PositionedRead& read : neighbours) {
-      if (read.is_after) carry_if_displaced(read, header, spare_bytes);
-      if (read.read) retry.positioned.push_back({read.read, index, read.is_after});
+    for (const PositionedRead& read : neighbours) {
+      if (!queues_.awaits(read.read)) continue;
+      retry.positioned.push_back({read.read, index, read.is_after});
+      retry.positioned_bytes += command_bytes(queues_.at(read.read.slot).bytes);
     }
   }
   bytes.reset();  // The unpacker has only one buffer.
   retry.reordered = true;
+  retry.carries_reads = batch.carries_reads;
   retry.is_outdated &= batch.is_outdated;
   retry.tag_rules_version = batch.tag_rules_version;
   if (!consensus::Reader::reads(batch.sequence)) retry.partitions = batch.partitions;

@@ -99,12 +99,12 @@ class BatchSender {
   bool begin(std::size_t in_flight_max, Nanos now);
   std::uint16_t choose_replier(const PendingBatch& batch, consensus::PartitionMask group,
                                Nanos now);
+  std::uint16_t further_repliers(const PendingBatch& batch, consensus::PartitionMask group,
+                                 std::uint16_t replier, Nanos now);
   std::uint16_t choose_repliers(PendingBatch& batch, Nanos now);
   bool asks_all_replicas(std::uint16_t replier) const;
   consensus::PartitionMask mask_of(const PendingBatch& batch) const;
   CommandHeader renewed(CommandHeader header, const PendingCommand& command);
-  void carry_if_displaced(PositionedRead& place, const CommandHeader& write,
-                          std::size_t& spare_bytes);
 
   ClientContext& context_;
   const std::span<ClientSession> sessions_;

@@ -348,4 +348,5 @@ COUNTER_NAMES(statemachine::ClientCounter, "commands", "completions", "outcome_u
               "reply_streams", "reply_drop_unknown", "reply_drop_malformed", "reply_drop_no_buffer",
               "reply_drop_unwanted", "message_drop_unwanted", "long_commands", "pieces",
               "bytes_saved", "reads_by_index", "reads_reordered", "stale_reads", "replies_fetched",
-              "fetches_retried", "reads_positioned", "reads_repeated", "positions_lost");
+              "fetches_retried", "reads_positioned", "reads_repeated", "positions_lost",
+              "reads_carried");

@@ -28,10 +28,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
     if (!is_positioned_batch(batch.sequence)) sender_.reads().on_ended(command.stream, is_ordered);
     if (status != CommandStatus::kOutcomeUnknown)
       sender_.reads().on_answered(batch, command.stream);
-    // A positioned read lies within its instance, also if the ordered batch has carried it.
-    const bool is_within = reads_.at(command.read.slot).state == ReadQueues::State::kPositioned;
-    const std::uint64_t position = is_within ? batch.position / 2 * 2 : batch.position;
-    return finish_read(command.read, {status, reply, position, stale_as_of}, now);
+    return finish_read(command.read, {status, reply, batch.position, stale_as_of}, now);
   }
   // The command may have been executed before, in an earlier batch, or in this one under another
   // coordinator. So a refusal of the repetition does not show that it was never executed.

@@ -47,6 +47,11 @@ void GroupView::on_configuration() {
   if (!is_divided()) on_heard(all_);
 }
 
+bool GroupView::is_changing() const {
+  return configuration_.merge.is_under_way() ||
+         std::ranges::any_of(configuration_.learners, &consensus::LearnerMember::moves);
+}
+
 std::uint16_t GroupView::replicas_of(PartitionMask partitions) const {
   std::uint32_t replicas = 0;
   for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {

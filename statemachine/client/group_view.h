@@ -49,6 +49,10 @@ class GroupView {
                       std::span<const std::byte> body) const;
   /// Whether the replicas take a stream_mask().
   bool marks_batches() const { return marks_batches_; }
+  /// Whether the reads next to a write go into its batch (positioned_batches.h).
+  bool carries_reads() const { return is_divided() && marks_batches_; }
+  /// Whether a split or a merge is under way.
+  bool is_changing() const;
   /// See BatchIndexer::append_index().
   const PartitionLayout* layout_for_index() const {
     return is_divided() && marks_batches_ ? &options_.map->layout() : nullptr;

@@ -6,6 +6,7 @@
 
 #include "consensus/membership/partitions.h"
 #include "dataplane/copy_range.h"
+#include "dataplane/defect.h"
 #include "statemachine/batch/router.h"
 #include "statemachine/batch/stream_reads.h"
 
@@ -23,6 +24,21 @@ constexpr Nanos kPositionLateAfter = 200 * kMillisecond;
 /// A replica that is current after so long has skipped the batch, or its answer was lost. It may
 /// have been closed too briefly for the client to see that.
 constexpr Nanos kPositionLostAfter = 5 * kSecond;
+/// After a carried read was late, all replicas answer for this long.
+constexpr Nanos kDoubtRepliersFor = 30 * kSecond;
+
+/// The planted defect: a read of another group does not stay beside its write, as own reads do.
+void displace_foreign_reads(PendingBatch& batch, ReadQueues& queues, const GroupView& groups) {
+  const PendingCommand& last = batch.commands.back();
+  if (last.kind != PendingCommand::Kind::kCommand || last.sequence == 0) return;
+  for (PositionedRead& place : batch.positioned) {
+    if (!queues.awaits(place.read)) continue;
+    const ReadQueues::Read& read = queues.at(place.read.slot);
+    if (queues.may_repeat(read) && groups.group_at(read.command.place) != groups.groups().front()) {
+      place.write = batch.count() - 1;
+    }
+  }
+}
 
 }  // namespace
 
@@ -33,15 +49,13 @@ PositionedBatches::PositionedBatches(ClientContext& context, ReadQueues& queues)
     auto* const channel = reads->connect(context.transport.endpoint());
     if (channel != nullptr) replicas_.push_back({reads, channel});
   }
-  if (replicas_.empty()) return;
-  memory_.resize(context.options.value_bytes_max + kReadBytesMax +
-                 index_bytes(kCommandsPerBatchMax, kCommandsPerBatchMax));
 }
 
 const PositionedBatches::Replica* PositionedBatches::choose_replica() {
   const consensus::Configuration& members = context_.configuration;
   const consensus::PartitionMask wanted = context_.required_partitions();
-  has_room_ = false;
+  has_room_ = context_.groups.carries_reads() && copies_.size() < kCopiesMax;
+  current_partitions_ = {};
   for (Replica& replica : replicas_) {
     if (replica.reads->state() != LocalState::kCurrent) continue;
     const auto member = std::ranges::find_if(members.learners, [&](const auto& each) {
@@ -51,25 +65,64 @@ const PositionedBatches::Replica* PositionedBatches::choose_replica() {
     });
     if (member == members.learners.end()) continue;
     replica.index = static_cast<std::uint16_t>(member - members.learners.begin());
-    partitions_ = member->partitions;
+    current_partitions_ = served_by(members, replica.index);
     // A read would lose its position if its key left the replica before the batch is executed.
-    const bool keeps_its_keys = contains(served_by(members, replica.index), partitions_);
-    has_room_ = context_.options.reads == Reads::kIndex && keeps_its_keys && !is_replica_late_ &&
-                copies_.size() < kCopiesMax && replica.channel->positioned.size() < kCopiesMax;
+    const bool has_all_keys =
+        !context_.groups.is_divided() && contains(current_partitions_, member->partitions);
+    has_room_ |= context_.options.reads == Reads::kIndex && has_all_keys && !is_replica_late_ &&
+                 copies_.size() < kCopiesMax && replica.channel->positioned.size() < kCopiesMax;
     return chosen_ = &replica;
   }
   return nullptr;
 }
 
+std::optional<std::uint16_t> PositionedBatches::local_replier(
+    consensus::PartitionMask group) const {
+  if (!intersects(current_partitions_, group)) return {};
+  return chosen_->index;
+}
+
 void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& bytes) {
-  CHECK(chosen_ != nullptr);
+  CHECK(chosen_ != nullptr && !batch.carries_reads);
+  const PendingBatch& copy = make_copy(batch, bytes);
+  copies_.back().replica = chosen_;
+  const consensus::ValueId id{context_.options.node, context_.options.epoch, batch.sequence};
+  chosen_->channel->positioned.push({{.id = id}, copy.bytes});
+}
+
+/// An index keeps replicas from checking the position of each read. They use it only if the writes
+/// of each session are the next ones, and every read has a write of its session beside it.
+dataplane::Slice PositionedBatches::carry(PendingBatch& batch, BatchPacker* packer,
+                                          consensus::Value& value) {
+  if (DEFECT(kForeignReadsDisplaced) && context_.groups.is_divided()) {
+    displace_foreign_reads(batch, queues_, context_.groups);
+  }
+  dataplane::Slice bytes = make_copy(batch, batch.bytes).bytes;
+  CHECK(batch.carries_reads && used_ <= context_.options.value_bytes_max);
+  if (packer != nullptr) {
+    const std::uint32_t packed = packer->pack({memory_.data(), used_});
+    if (packed != used_) bytes = dataplane::copy_to_heap({memory_.data(), packed});
+    context_.count(ClientCounter::kBytesSaved, used_ - packed);
+  }
+  value.bytes = bytes.size();
+  value.content_hash = dataplane::hash_bytes(bytes.bytes());
+  return bytes;
+}
+
+/// It leaves the bytes of the copy in memory_ too.
+PendingBatch& PositionedBatches::make_copy(PendingBatch& batch, const dataplane::Slice& bytes) {
   CHECK(copies_.empty() || copies_.back().batch.sequence < (batch.sequence | kPositionedBit));
+  memory_.resize(context_.options.value_bytes_max + kReadBytesMax +
+                 index_bytes(kCommandsPerBatchMax, kCommandsPerBatchMax));
   const auto order = [](const PositionedRead& read) { return 2 * read.write + read.is_after; };
   if (!std::ranges::is_sorted(batch.positioned, {}, order)) {
     std::ranges::stable_sort(batch.positioned, {}, order);
   }
-  PendingBatch& copy = copies_.emplace_back(Copy{.replica = chosen_}).batch;
+  PendingBatch& copy = copies_.emplace_back().batch;
   copy.sequence = batch.sequence | kPositionedBit;
+  copy.carries_reads = batch.carries_reads;
+  copy.repliers = batch.repliers;
+  copy.tag_rules_version = batch.tag_rules_version;
   copy.commands.reserve(batch.count() + batch.positioned.size());
   used_ = sizeof(BatchHeader);
   auto read = batch.positioned.begin();
@@ -92,10 +145,10 @@ void PositionedBatches::hand_over(PendingBatch& batch, const dataplane::Slice& b
     CHECK(header.version == kIndexedBatchVersion);
   }
   copy.bytes = dataplane::copy_to_heap({memory_.data(), used_});
-  const consensus::ValueId id{context_.options.node, context_.options.epoch, batch.sequence};
-  chosen_->channel->positioned.push({{.id = id}, copy.bytes});
   context_.count(ClientCounter::kCommands, copy.unanswered);
   context_.count(ClientCounter::kReadsPositioned, copy.unanswered);
+  if (copy.carries_reads) context_.count(ClientCounter::kReadsCarried, copy.unanswered);
+  return copy;
 }
 
 inline void PositionedBatches::append(PendingBatch& copy, const CommandHeader& header,
@@ -114,33 +167,27 @@ void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& pl
                                     const CommandHeader& write) {
   if (!queues_.awaits(place.read)) return;
   const ReadQueues::Read& read = queues_.at(place.read.slot);
-  append(copy, header_of(place, write), read.body(), read.command);
-  ++copy.unanswered;
-}
-
-bool PositionedBatches::is_displaced(ReadTicket read) const {
-  return context_.tag_rules_version() != 0 && context_.groups.is_divided() &&
-         queues_.awaits(read) &&
-         !contains(partitions_, context_.groups.group_at(queues_.at(read.slot).command.place));
-}
-
-CommandHeader PositionedBatches::header_of(const PositionedRead& place,
-                                           const CommandHeader& write) const {
-  const ReadQueues::Read& read = queues_.at(place.read.slot);
   DCHECK(read.state == ReadQueues::State::kPositioned && !is_read(write));
   const bool follows_nothing = !place.is_after && write.acked_distance == 0;
-  return {.session = write.session,
-          .sequence = write_name(write).sequence + (place.is_after ? 1 : 0),
-          .bytes = read.bytes,
-          .acked_distance = follows_nothing ? kAtOrBeforePosition : kAtPosition,
-          .service = read.service,
-          .flags = kReadOnly};
+  const CommandHeader header{.session = write.session,
+                             .sequence = write_name(write).sequence + (place.is_after ? 1 : 0),
+                             .bytes = read.bytes,
+                             .acked_distance = follows_nothing ? kAtOrBeforePosition : kAtPosition,
+                             .service = read.service,
+                             .flags = kReadOnly};
+  append(copy, header, read.body(), read.command);
+  ++copy.unanswered;
 }
 
 PendingBatch* PositionedBatches::find(std::uint64_t sequence) {
   const auto found = std::ranges::lower_bound(copies_, sequence, {},
                                               [](const Copy& copy) { return copy.batch.sequence; });
   return found != copies_.end() && found->batch.sequence == sequence ? &found->batch : nullptr;
+}
+
+PendingBatch* PositionedBatches::find_carrier(std::uint64_t sequence) {
+  PendingBatch* const copy = copies_.empty() ? nullptr : find(sequence | kPositionedBit);
+  return copy != nullptr && copy->carries_reads ? copy : nullptr;
 }
 
 Nanos PositionedBatches::poll(const consensus::Proposer& proposer, Nanos now,
@@ -166,19 +213,23 @@ Nanos PositionedBatches::poll(const consensus::Proposer& proposer, Nanos now,
 void PositionedBatches::check_late(Copy& copy, Nanos now, std::vector<ReadTicket>& lost) {
   copy.writes_ended_at = std::min(copy.writes_ended_at, now);
   if (now - copy.writes_ended_at < kPositionLateAfter) return;
-  const LocalState state = copy.replica->reads->state();
+  const bool is_local = copy.replica != nullptr;
+  const LocalState state = is_local ? copy.replica->reads->state() : LocalState::kCurrent;
   const bool is_hopeless =
       state == LocalState::kClosed ||
       (state == LocalState::kCurrent && now - copy.writes_ended_at >= kPositionLostAfter);
-  for (PendingCommand& command : copy.batch.commands) {
+  for (std::uint32_t i = 0; i < copy.batch.count(); ++i) {
+    PendingCommand& command = copy.batch.commands[i];
     if (command.done) continue;
     CHECK(command.read && copy.batch.unanswered != 0);
     if (!queues_.awaits(command.read)) {
       command.done = true;
       --copy.batch.unanswered;
+      if (context_.merger != nullptr) context_.merger->forget({copy.batch.sequence, i});
       continue;
     }
-    is_replica_late_ = true;
+    is_replica_late_ |= is_local;
+    if (!is_local) doubts_until_ = now + kDoubtRepliersFor;
     const ReadQueues::Stream& stream = queues_.stream(command.stream);
     const bool may_ask_again =
         stream.first == command.read.slot && queues_.may_repeat(queues_.at(stream.first));

@@ -24,46 +24,62 @@ void ReadDispatcher::on_read(std::uint32_t index) {
   // A batch whose commands have all expired leaves its sequence to the next one.
   const PendingCommand& write = batch->commands[stream.write_index];
   const bool is_own = write.kind == PendingCommand::Kind::kCommand && write.stream == index;
-  if (is_own && !write.done && sender_.positioned().has_room() &&
-      fits(batch, unsent_size(stream))) {
+  if (is_own && !write.done && has_positions_for(stream) && fits(unsent_size(stream), 0)) {
     position_unsent(stream, true);
   }
 }
 
-/// It stops counting at a size that fits no batch. A read for another group of replicas has that.
+/// It stops counting at a size that fits no batch.
 inline ReadDispatcher::Size ReadDispatcher::unsent_size(const ReadQueues::Stream& stream) {
   Size size;
-  for (std::uint32_t slot = stream.unsent; slot != ReadQueues::kNoRead && fits(nullptr, size);) {
+  for (std::uint32_t slot = stream.unsent; slot != ReadQueues::kNoRead && fits_new_batch(size);) {
     const ReadQueues::Read& read = queues_.at(slot);
-    if (context_.groups.is_divided() &&
-        !contains(sender_.positioned().partitions(), context_.groups.group_at(read.command.place)))
-      return {.commands = kCommandsPerBatchMax};
     size = {size.commands + 1, size.bytes + command_bytes(read.bytes)};
     slot = read.next;
   }
   return size;
 }
 
-/// Whether the reads and one more write fit. Null stands for a new batch.
-inline bool ReadDispatcher::fits(const PendingBatch* batch, const Size& reads) {
-  const std::size_t commands = batch == nullptr ? 0 : batch->count() + batch->positioned.size();
-  const std::uint32_t bytes = batch == nullptr ? 0 : batch->positioned_bytes;
-  return commands + reads.commands < kCommandsPerBatchMax &&
-         bytes + reads.bytes <= PositionedBatches::kReadBytesMax;
+/// A link drops a long backlog of replies, and carried reads could not be asked again.
+inline bool ReadDispatcher::has_positions_for(const ReadQueues::Stream& stream) {
+  return sender_.positioned().has_room() &&
+         (stream.short_replies_owed == 0 || !context_.groups.carries_reads());
+}
+
+/// Carried reads leave a part of the value to their write and the index.
+inline bool ReadDispatcher::fits_new_batch(const Size& reads) const {
+  const std::uint32_t bytes_max = context_.groups.carries_reads()
+                                      ? context_.options.value_bytes_max / 4 * 3
+                                      : PositionedBatches::kReadBytesMax;
+  return reads.commands < kCommandsPerBatchMax && reads.bytes <= bytes_max;
+}
+
+/// Whether the batch that is being filled takes the reads and one more write.
+inline bool ReadDispatcher::fits(const Size& reads, std::uint32_t write_bytes) {
+  const PendingBatch& batch = *sender_.builder().batch();
+  if (batch.count() + batch.positioned.size() + reads.commands >= kCommandsPerBatchMax)
+    return false;
+  if (!batch.carries_reads && !context_.groups.carries_reads()) {
+    return batch.positioned_bytes + reads.bytes <= PositionedBatches::kReadBytesMax;
+  }
+  return fits_new_batch(reads) &&
+         sender_.builder().can_carry(reads.commands + 1, reads.bytes + write_bytes);
 }
 
 /// A position says nothing about the writes of another session.
 bool ReadDispatcher::can_position_reads(const ReadQueues::Stream& stream, SessionHandle session) {
   const bool is_bound = stream.writes != 0 || stream.first != stream.unsent;
   return stream.asked == 0 && (!is_bound || stream.session == raw(session)) &&
-         sender_.positioned().has_room() && fits(nullptr, unsent_size(stream));
+         has_positions_for(stream) && fits_new_batch(unsent_size(stream));
 }
 
+/// A write that fits no value together with the reads has to wait until they are answered.
 bool ReadDispatcher::make_room(std::uint32_t index, std::uint32_t bytes, Nanos now) {
   const ReadQueues::Stream& stream = queues_.stream(index);
-  return (stream.unsent == ReadQueues::kNoRead ||
-          fits(sender_.builder().batch(), unsent_size(stream)) || sender_.flush(now)) &&
-         sender_.make_room(bytes, now);
+  if (stream.unsent == ReadQueues::kNoRead) return sender_.make_room(bytes, now);
+  const Size reads = unsent_size(stream);
+  const bool is_full = sender_.builder().batch() != nullptr && !fits(reads, bytes);
+  return (!is_full || sender_.flush(now)) && sender_.make_room(bytes, now) && fits(reads, bytes);
 }
 
 void ReadDispatcher::on_write(const PendingCommand& write, bool is_long) {
@@ -87,6 +103,7 @@ inline void ReadDispatcher::position_unsent(ReadQueues::Stream& stream, bool is_
     const ReadQueues::Read& read = queues_.at(stream.unsent);
     batch.positioned.push_back({read.command.read, stream.write_index, is_after});
     batch.positioned_bytes += command_bytes(read.bytes);
+    batch.carries_reads |= context_.groups.carries_reads();
     queues_.on_sent(stream, ReadQueues::State::kPositioned);
   }
   DCHECK(batch.positioned_bytes <= PositionedBatches::kReadBytesMax);
@@ -144,7 +161,9 @@ inline BatchBuilder* ReadDispatcher::admit(const ReadQueues::Read& read, Nanos n
   ReadBatches& reads = sender_.reads();
   const std::uint32_t bytes = command_bytes(read.bytes);
   const std::uint32_t stream = read.command.stream;
-  const bool needs_order = queues_.stream(stream).orders_reads && read.flags != kStaleRead;
+  const ReadQueues::Stream& queue = queues_.stream(stream);
+  const bool needs_order =
+      now < queue.orders_reads_until && queue.first != queue.last && read.flags != kStaleRead;
   if (!needs_order && reads.serves(read.flags, read.command.place, now)) [[likely]] {
     // Its answer would probably be older than those of the ordered reads before it.
     if (reads.has_ordered(stream)) return nullptr;

@@ -41,7 +41,9 @@ class ReadDispatcher {
   };
 
   Size unsent_size(const ReadQueues::Stream& stream);
-  static bool fits(const PendingBatch* batch, const Size& reads);
+  bool has_positions_for(const ReadQueues::Stream& stream);
+  bool fits_new_batch(const Size& reads) const;
+  bool fits(const Size& reads, std::uint32_t write_bytes);
   bool can_position_reads(const ReadQueues::Stream& stream, SessionHandle session);
   void position_unsent(ReadQueues::Stream& stream, bool is_after);
   Nanos send_unsent(ReadQueues::Stream& stream, std::uint64_t time, Nanos now);

@@ -13,6 +13,11 @@ namespace {
 constexpr std::size_t kSlotBytesKept = 512;
 /// A read waits at least this long for a tick, and longer each time.
 constexpr Nanos kTickWaitMin = 200 * kMicrosecond;
+/// The first pipeline after this time tries the faster way again, and may be sent twice.
+constexpr Nanos kOrderReadsFor = kSecond;
+/// A full batch of shorter replies fills half of a link's queue at most.
+constexpr std::size_t kLongReplyBytes = 32U << 10U;
+constexpr std::uint32_t kShortRepliesAfterLong = 1'024;
 
 }  // namespace
 
@@ -143,11 +148,16 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   if (answer.status == CommandStatus::kOutcomeUnknown) [[unlikely]] {
     if (is_overtaken) answer.status = kPositionLost;
   } else if (answer.status == kPositionLost || answer.position < stream.position) [[unlikely]] {
-    stream.orders_reads = context_.groups.is_divided();
+    if (context_.groups.is_divided()) stream.orders_reads_until = now + kOrderReadsFor;
     if (!is_overtaken) return rewind(stream, answer.status != kPositionLost, now);
     answer = {.status = kPositionLost};
   } else {
     stream.position = answer.position;
+  }
+  if (answer.reply.size() > kLongReplyBytes) {
+    stream.short_replies_owed = kShortRepliesAfterLong;
+  } else if (stream.short_replies_owed != 0) {
+    --stream.short_replies_owed;
   }
   const PendingCommand& command = read.command;
   // A positioned read has an even position, and reflects only a part of its instance.
@@ -166,7 +176,6 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   stream.last = kNoRead;
   stream.position = 0;
   stream.send_at = 0;
-  stream.orders_reads = false;
 }
 
 /// A read that is sent after another has completed sees at least as much, so no position is kept.

@@ -62,8 +62,10 @@ class ReadQueues {
     Nanos send_at = 0;
     bool is_due = false;
     /// Groups have answered its reads as of different instances. Under load they would do so again,
-    /// so the reads are ordered until the queue is empty.
-    bool orders_reads = false;
+    /// so its pipelined reads are ordered until this time.
+    Nanos orders_reads_until = 0;
+    /// It has had a long reply, and counts as having such until so many short ones have followed.
+    std::uint32_t short_replies_owed = 0;
   };
 
   explicit ReadQueues(ClientContext& context)

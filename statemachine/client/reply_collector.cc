@@ -72,8 +72,10 @@ ReplyCollector::Awaited ReplyCollector::note_frame(const consensus::Received& in
   if (is_own && is_positioned_batch(message.value.sequence)) {
     awaited.positioned = sender_.positioned().find(message.value.sequence);
     if (awaited.positioned == nullptr) return {};
-    sender_.reads().on_reply(*awaited.positioned, in);
+  } else if (is_own && !consensus::Reader::reads(sequence)) {
+    awaited.positioned = sender_.positioned().find_carrier(sequence);
   }
+  if (awaited.positioned != nullptr) sender_.reads().on_reply(*awaited.positioned, in);
   if (is_awaited) sender_.reads().on_reply(*awaited.batch, in);
   return awaited;
 }
@@ -118,11 +120,12 @@ inline ReplyCollector::Share ReplyCollector::share_of(PendingBatch& batch, const
   }
   sender_.locate(batch);
   if (contains(held, command.needs())) return Share::kWhole;
-  // No other group gets a batch of reads, or the reads of a positioned batch.
+  // No other group gets a batch of reads, or the reads that a copy does not carry.
   if (consensus::Reader::reads(batch.sequence)) sender_.reads().on_misrouted(batch);
-  if (batch.is_misrouted || is_positioned_batch(batch.sequence) ||
-      !intersects(held, command.needs()))
-    return Share::kNone;
+  const bool may_merge =
+      !is_positioned_batch(batch.sequence) ||
+      (batch.carries_reads && batch.tag_rules_version == context_.tag_rules_version());
+  if (batch.is_misrouted || !may_merge || !intersects(held, command.needs())) return Share::kNone;
   if (DEFECT(kOneGroupAnswersForAll)) return Share::kWhole;
   return Share::kPart;
 }
@@ -194,6 +197,8 @@ void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply&
     if (owner == nullptr) continue;
     PendingBatch& batch = *owner;
     const auto status = static_cast<CommandStatus>(entry.status);
+    // The value is a repetition. The answer from its first place in the order may be on its way.
+    if (status == kPositionLost && is_positioned_batch(batch.sequence)) continue;
     // Another replica was asked, and has not kept the reply. The batch's replier may only be late.
     // If it is dead, the batch is ordered again, and the answer of any replica counts then.
     const bool is_premature = status == CommandStatus::kReplyDropped && !batch.reordered &&

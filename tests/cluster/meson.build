@@ -28,6 +28,7 @@ foreach name, command : {
   'divergence': [files('faults/divergence.py'), fragile],
   'tag_rule_changes': [files('membership/tag_rule_changes.py'), annulus],
   'tag_rule_latecomer': [files('membership/tag_rule_latecomer.py'), annulus],
+  'carried_reads': [files('clients/carried_reads.py'), annulus],
   'divided_servers': [files('membership/divided_servers.py'), annulus],
   'dev_idle': [files('processes/dev_idle.py'), annulus],
   'dev_idle_disk': [files('processes/dev_idle.py'), annulus, '--durability', 'disk'],

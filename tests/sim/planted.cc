@@ -133,6 +133,7 @@ constexpr Found kRecorded[] = {
     {Defect::kMergeForgetsAnswers, 118},
     {Defect::kOneGroupAnswersForAll, 7},
     {Defect::kGroupsAnswerOutOfOrder, 39},
+    {Defect::kForeignReadsDisplaced, 1},
     {Defect::kTransactionCrossesBorder, 162},
     {Defect::kFenceNotStored, 11},
     {Defect::kMovedKeysNotStored, 11},
@@ -319,6 +320,7 @@ bool may_show_in_groups(Defect defect, const ClusterPlan& plan) {
     case Defect::kTransactionCrossesBorder:
       return plan.has_slices && plan.crowded && plan.merges_at == 0;
     case Defect::kGroupsAnswerOutOfOrder:
+    case Defect::kForeignReadsDisplaced:
       return plan.divided() && plan.has_ordered_streams;
     case Defect::kOldAnswerDivided:
       return plan.moves_at != 0;

@@ -165,7 +165,7 @@ void BatchClassifier::classify_read(const Command& command) {
   if (!descriptor_->replying) return counters_[WorkerCounter::kReadsSkipped].add();
   if (restrictions_.is_refused) return answer({CommandStatus::kOtherPartition, {}});
   const CommandHeader& header = *command.header;
-  // A stream's batch itself has the positioned reads whose keys a tag rule has moved elsewhere.
+  // In a divided cluster, a stream's batch itself carries the positioned reads.
   const bool is_positioned =
       header.acked_distance >= kAtOrBeforePosition &&
       (job_.is_positioned || is_stream_mask(consensus::PartitionMask{batch_header().mask.get()}));
@@ -238,6 +238,8 @@ void BatchClassifier::classify_queried(const Command& command) {
     }
     return repeat(command);
   }
+  // A carried read's answer would seem to be from within the instance that it follows.
+  if (header.acked_distance >= kAtOrBeforePosition) return;
   // A read may be executed later than at its place in the order, since its client has no answer
   // yet. But the parts that several partitions answer must all be as of one instance.
   const consensus::PartitionMask mask{batch_header().mask.get()};

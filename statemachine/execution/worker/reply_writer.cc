@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "consensus/learner/local_replies.h"
+#include "consensus/proposer/reader.h"
 #include "consensus/wire/long_reply_messages.h"
 #include "dataplane/hash.h"
 #include "statemachine/batch/stream_reads.h"
@@ -38,6 +39,14 @@ std::uint32_t entries_within(std::span<const std::byte> entries, std::uint32_t r
     bytes += first_entry_bytes(entries.subspan(bytes));
   }
   return bytes;
+}
+
+/// Such a read cannot be repeated, and its proxy has memory for the reply. Any ordered batch of a
+/// divided cluster may carry some.
+bool may_have_positioned_reads(const Recipient& recipient) {
+  const std::uint64_t sequence = recipient.value.sequence;
+  return is_positioned_batch(sequence) ||
+         (recipient.partitions != 0 && !consensus::Reader::reads(sequence));
 }
 
 /// Returns a reference to `reply` that counts towards `total` for as long as anybody holds it.
@@ -91,8 +100,7 @@ bool ReplyWriter::make_room(std::uint32_t bytes) {
   if (written_ + bytes <= std::min(arena_.room(), kReplyStreamBytesMax)) return true;
   end_stream();
   if (bytes <= arena_.room() || arena_.next_block()) return true;
-  // A positioned read cannot be repeated, and its proxy has memory for the reply.
-  if (is_positioned_batch(recipient_.value.sequence)) {
+  if (may_have_positioned_reads(recipient_)) {
     arena_.next_heap_block();
     return true;
   }
@@ -123,7 +131,7 @@ void ReplyWriter::add(std::uint32_t command, CommandStatus status, std::span<con
 }
 
 bool ReplyWriter::may_offer(std::size_t bytes) const {
-  const std::uint64_t factor = is_positioned_batch(recipient_.value.sequence) ? 4 : 1;
+  const std::uint64_t factor = may_have_positioned_reads(recipient_) ? 4 : 1;
   return offered_bytes_->load(std::memory_order_relaxed) + bytes <= factor * offered_bytes_max_;
 }
 

@@ -124,6 +124,7 @@ constexpr RarePath kRarePaths[] = {
     {"batch that came compressed", "worker.packed"},
     {"read without a place in the order", "worker.reads"},
     {"read next to a write of its stream", "client.reads_positioned"},
+    {"such a read carried to several groups", "client.reads_carried"},
     {"read sent again to keep its order", "client.reads_repeated"},
     {"read that lost its position", "client.positions_lost"},
     {"such a read ordered after all", "client.reads_reordered"},
