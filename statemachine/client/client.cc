@@ -65,6 +65,7 @@ class Client::Impl {
       if (other.epoch <= context.configuration.epoch) return;
       std::swap(context.configuration, other);
       context.groups.on_configuration();
+      sender.positioned().choose_replica();  // A sink may submit before the next poll.
       sender.proposer().on_configuration(other, now);
       sender.reads().reader().on_configuration();
       for (consensus::ClientRole* const role : roles) role->on_configuration(context.configuration);

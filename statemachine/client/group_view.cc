@@ -4,6 +4,7 @@
 #include <bit>
 
 #include "consensus/membership/partitions.h"
+#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
 
@@ -44,6 +45,9 @@ void GroupView::on_configuration() {
     groups_.push_back(PartitionMask{raw(first_partitions(end - first)) << first});
     std::fill(group_of_.begin() + first, group_of_.begin() + end, groups_.back());
   }
+  // Once the last merge has begun, its takers count as the only group. They lack keys for a while.
+  carries_reads_ = (is_divided() || configuration_.merge.is_under_way()) &&
+                   configuration_.versions.level() >= kCarriedReadsLevel;
   if (!is_divided()) on_heard(all_);
 }
 

@@ -50,7 +50,7 @@ class GroupView {
   /// Whether the replicas take a stream_mask().
   bool marks_batches() const { return marks_batches_; }
   /// Whether the reads next to a write go into its batch (positioned_batches.h).
-  bool carries_reads() const { return is_divided() && marks_batches_; }
+  bool carries_reads() const { return carries_reads_; }
   /// Whether a split or a merge is under way.
   bool is_changing() const;
   /// See BatchIndexer::append_index().
@@ -85,6 +85,7 @@ class GroupView {
   PartitionMask starts_ = first_partitions(1);
   std::uint64_t heard_starts_ = 0;
   bool marks_batches_ = false;
+  bool carries_reads_ = false;
   // A bit for each partition that has not been heard since its asked_at_, and for each that is
   // down.
   std::uint64_t asked_ = 0;

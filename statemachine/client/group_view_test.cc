@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "dataplane/local/local_transport.h"
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/client/read_queues.h"
 
 namespace annulus::statemachine {
@@ -76,6 +77,40 @@ TEST_F(GroupViewTest, OnlyAQuestionAboutOneGroupMayBeAnsweredOutOfOrder) {
   EXPECT_FALSE(accepts_older_answer(2));
   EXPECT_FALSE(accepts_older_answer(PartitionMap::kSeveral));
   EXPECT_TRUE(accepts_older_answer(PartitionMap::answered_by(2)));
+}
+
+TEST_F(GroupViewTest, ReadsAreCarriedFromTheirLevelOnUntilTheLastMergeHasEnded) {
+  const auto carries = [this](std::uint16_t level) {
+    context_.configuration.versions = consensus::Versions::at_level(level);
+    context_.groups.on_configuration();
+    return context_.groups.carries_reads();
+  };
+  EXPECT_FALSE(carries(kCarriedReadsLevel - 1));
+  EXPECT_TRUE(carries(kCarriedReadsLevel));
+  context_.configuration.merge = {.number = 1, .givers = kUpper, .takers = kLower};
+  EXPECT_TRUE(carries(kCarriedReadsLevel));
+  EXPECT_FALSE(context_.groups.is_divided());
+  context_.configuration.merge = {.number = 1};
+  context_.configuration.learners = {{consensus::NodeId{1}, {2, 1}, first_partitions(4)}};
+  EXPECT_FALSE(carries(kCarriedReadsLevel));
+}
+
+TEST_F(GroupViewTest, TheCarriedReadsOfAStreamFollowTheSizeOfItsReplies) {
+  ReadQueues queues(context_);
+  ReadQueues::Stream& stream = queues.stream(0);
+  const auto limit_after = [&](std::size_t reply_bytes) {
+    queues.add({.deadline = kSecond}, 1, kReadOnly, 0);
+    queues.on_sent(stream, ReadQueues::State::kAsked);
+    const std::vector<std::byte> reply(reply_bytes);
+    std::vector<Completion> completions;
+    queues.on_answer(queues.at(stream.first).command.read, {CommandStatus::kOk, reply, 1}, 0,
+                     completions);
+    return stream.carried_max;
+  };
+  EXPECT_EQ(limit_after(100), 33U);
+  EXPECT_EQ(limit_after(4'000'000), 8U);
+  EXPECT_EQ(limit_after(100), 9U);
+  EXPECT_EQ(limit_after(40'000'000), 1U);
 }
 
 }  // namespace

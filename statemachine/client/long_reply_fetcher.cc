@@ -35,16 +35,17 @@ void LongReplyFetcher::add(PendingBatch& batch, std::uint32_t index, ReplyMerger
   Fetch& fetch = fetches_.emplace_back();
   // No ordered batch has sequence 0, and that of a batch of reads is never used again.
   const bool is_positioned = is_positioned_batch(batch.sequence);
-  fetch.batch = {
-      .sequence = is_positioned || consensus::Reader::reads(batch.sequence) ? batch.sequence : 0,
-      .unanswered = 1,
-      .stale = batch.stale,
-      .asked_again = batch.asked_again,
-      .from = batch.from,
-      .as_of = batch.as_of,
-      .bytes = dataplane::copy_to_heap(bytes),
-      .commands = {pending},
-      .position = batch.position};
+  fetch.batch = {.sequence = is_positioned                              ? kPositionedBit
+                             : consensus::Reader::reads(batch.sequence) ? batch.sequence
+                                                                        : 0,
+                 .unanswered = 1,
+                 .stale = batch.stale,
+                 .asked_again = batch.asked_again,
+                 .from = batch.from,
+                 .as_of = batch.as_of,
+                 .bytes = dataplane::copy_to_heap(bytes),
+                 .commands = {pending},
+                 .position = batch.position};
   // From now on the fetch watches the deadline, which it extends while it makes progress.
   if (is_positioned && reads_.awaits(pending.read)) {
     reads_.at(pending.read.slot).command.deadline = kNever;

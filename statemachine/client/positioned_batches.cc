@@ -67,8 +67,7 @@ const PositionedBatches::Replica* PositionedBatches::choose_replica() {
     replica.index = static_cast<std::uint16_t>(member - members.learners.begin());
     current_partitions_ = served_by(members, replica.index);
     // A read would lose its position if its key left the replica before the batch is executed.
-    const bool has_all_keys =
-        !context_.groups.is_divided() && contains(current_partitions_, member->partitions);
+    const bool has_all_keys = !context_.groups.is_divided() && !context_.groups.is_changing();
     has_room_ |= context_.options.reads == Reads::kIndex && has_all_keys && !is_replica_late_ &&
                  copies_.size() < kCopiesMax && replica.channel->positioned.size() < kCopiesMax;
     return chosen_ = &replica;
@@ -142,7 +141,7 @@ PendingBatch& PositionedBatches::make_copy(PendingBatch& batch, const dataplane:
   if (header.version == kIndexedBatchVersion) {
     header.version = kBatchVersion;
     used_ = context_.indexer.append_index(memory_, used_, context_.groups.layout_for_index());
-    CHECK(header.version == kIndexedBatchVersion);
+    CHECK(header.version == kIndexedBatchVersion || copy.carries_reads);
   }
   copy.bytes = dataplane::copy_to_heap({memory_.data(), used_});
   context_.count(ClientCounter::kCommands, copy.unanswered);
@@ -166,7 +165,8 @@ inline void PositionedBatches::append(PendingBatch& copy, const CommandHeader& h
 void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& place,
                                     const CommandHeader& write) {
   if (!queues_.awaits(place.read)) return;
-  const ReadQueues::Read& read = queues_.at(place.read.slot);
+  ReadQueues::Read& read = queues_.at(place.read.slot);
+  read.last_copy = copy.sequence;
   DCHECK(read.state == ReadQueues::State::kPositioned && !is_read(write));
   const bool follows_nothing = !place.is_after && write.acked_distance == 0;
   const CommandHeader header{.session = write.session,
@@ -228,6 +228,8 @@ void PositionedBatches::check_late(Copy& copy, Nanos now, std::vector<ReadTicket
       if (context_.merger != nullptr) context_.merger->forget({copy.batch.sequence, i});
       continue;
     }
+    // The retry has the read too, and may still wait for the order.
+    if (queues_.at(command.read.slot).last_copy != copy.batch.sequence) continue;
     is_replica_late_ |= is_local;
     if (!is_local) doubts_until_ = now + kDoubtRepliersFor;
     const ReadQueues::Stream& stream = queues_.stream(command.stream);

@@ -24,9 +24,9 @@ void ReadDispatcher::on_read(std::uint32_t index) {
   // A batch whose commands have all expired leaves its sequence to the next one.
   const PendingCommand& write = batch->commands[stream.write_index];
   const bool is_own = write.kind == PendingCommand::Kind::kCommand && write.stream == index;
-  if (is_own && !write.done && has_positions_for(stream) && fits(unsent_size(stream), 0)) {
-    position_unsent(stream, true);
-  }
+  if (!is_own || write.done) return;
+  const Size reads = unsent_size(stream);
+  if (has_positions_for(stream, reads) && fits(reads, 0)) position_unsent(stream, true);
 }
 
 /// It stops counting at a size that fits no batch.
@@ -40,10 +40,10 @@ inline ReadDispatcher::Size ReadDispatcher::unsent_size(const ReadQueues::Stream
   return size;
 }
 
-/// A link drops a long backlog of replies, and carried reads could not be asked again.
-inline bool ReadDispatcher::has_positions_for(const ReadQueues::Stream& stream) {
+inline bool ReadDispatcher::has_positions_for(const ReadQueues::Stream& stream, const Size& reads) {
   return sender_.positioned().has_room() &&
-         (stream.short_replies_owed == 0 || !context_.groups.carries_reads());
+         (!context_.groups.carries_reads() ||
+          stream.positioned + reads.commands <= stream.carried_max);
 }
 
 /// Carried reads leave a part of the value to their write and the index.
@@ -69,8 +69,9 @@ inline bool ReadDispatcher::fits(const Size& reads, std::uint32_t write_bytes) {
 /// A position says nothing about the writes of another session.
 bool ReadDispatcher::can_position_reads(const ReadQueues::Stream& stream, SessionHandle session) {
   const bool is_bound = stream.writes != 0 || stream.first != stream.unsent;
-  return stream.asked == 0 && (!is_bound || stream.session == raw(session)) &&
-         has_positions_for(stream) && fits_new_batch(unsent_size(stream));
+  if (stream.asked != 0 || (is_bound && stream.session != raw(session))) return false;
+  const Size reads = unsent_size(stream);
+  return has_positions_for(stream, reads) && fits_new_batch(reads);
 }
 
 /// A write that fits no value together with the reads has to wait until they are answered.
@@ -106,7 +107,7 @@ inline void ReadDispatcher::position_unsent(ReadQueues::Stream& stream, bool is_
     batch.carries_reads |= context_.groups.carries_reads();
     queues_.on_sent(stream, ReadQueues::State::kPositioned);
   }
-  DCHECK(batch.positioned_bytes <= PositionedBatches::kReadBytesMax);
+  DCHECK(batch.carries_reads || batch.positioned_bytes <= PositionedBatches::kReadBytesMax);
 }
 
 Nanos ReadDispatcher::poll(Nanos now) {

@@ -41,7 +41,7 @@ class ReadDispatcher {
   };
 
   Size unsent_size(const ReadQueues::Stream& stream);
-  bool has_positions_for(const ReadQueues::Stream& stream);
+  bool has_positions_for(const ReadQueues::Stream& stream, const Size& reads);
   bool fits_new_batch(const Size& reads) const;
   bool fits(const Size& reads, std::uint32_t write_bytes);
   bool can_position_reads(const ReadQueues::Stream& stream, SessionHandle session);

@@ -15,9 +15,6 @@ constexpr std::size_t kSlotBytesKept = 512;
 constexpr Nanos kTickWaitMin = 200 * kMicrosecond;
 /// The first pipeline after this time tries the faster way again, and may be sent twice.
 constexpr Nanos kOrderReadsFor = kSecond;
-/// A full batch of shorter replies fills half of a link's queue at most.
-constexpr std::size_t kLongReplyBytes = 32U << 10U;
-constexpr std::uint32_t kShortRepliesAfterLong = 1'024;
 
 }  // namespace
 
@@ -154,10 +151,10 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   } else {
     stream.position = answer.position;
   }
-  if (answer.reply.size() > kLongReplyBytes) {
-    stream.short_replies_owed = kShortRepliesAfterLong;
-  } else if (stream.short_replies_owed != 0) {
-    --stream.short_replies_owed;
+  // A product is cheaper than a quotient, and most replies are short.
+  if (std::uint64_t{++stream.carried_max} * (answer.reply.size() + 1) > kCarriedReplyBytesMax) {
+    stream.carried_max =
+        std::max<std::uint32_t>(kCarriedReplyBytesMax / (answer.reply.size() + 1), 1);
   }
   const PendingCommand& command = read.command;
   // A positioned read has an even position, and reflects only a part of its instance.
@@ -195,6 +192,7 @@ void ReadQueues::rewind(Stream& stream, bool renews_deadlines, Nanos now) {
 }
 
 inline void ReadQueues::end_attempt(Stream& stream, Read& read, State next) {
+  stream.positioned -= read.state == State::kPositioned ? 1 : 0;
   stream.asked -= std::exchange(read.state, next) == State::kAsked ? 1 : 0;
   read.command.read.attempt += 2;  // It stays odd, since 0 means no read.
   if (!std::exchange(read.has_answer, false)) return;

@@ -15,6 +15,9 @@ class ReadQueues {
  public:
   static constexpr std::uint32_t kNoRead = ~std::uint32_t{0};
 
+  /// This is half of what a link can queue.
+  static constexpr std::uint32_t kCarriedReplyBytesMax = 32U << 20U;
+
   enum class State : std::uint8_t {
     kFree,
     kUnsent,
@@ -39,7 +42,8 @@ class ReadQueues {
     std::uint8_t service = 0;
     std::uint8_t flags = 0;
     Nanos timeout = 0;
-    std::uint64_t time = 0;  // see reader_time()
+    std::uint64_t time = 0;       // see reader_time()
+    std::uint64_t last_copy = 0;  // the latest positioned batch that has it
     std::vector<std::byte> body_memory;
     Answer answer;
     std::vector<std::byte> reply_memory;
@@ -64,8 +68,10 @@ class ReadQueues {
     /// Groups have answered its reads as of different instances. Under load they would do so again,
     /// so its pipelined reads are ordered until this time.
     Nanos orders_reads_until = 0;
-    /// It has had a long reply, and counts as having such until so many short ones have followed.
-    std::uint32_t short_replies_owed = 0;
+    std::uint32_t positioned = 0;  // reads in that state
+    /// A link drops a long backlog of replies, and carried reads could not be asked again. So only
+    /// this many are in flight. It follows the size of the stream's replies.
+    std::uint32_t carried_max = kCarriedReplyBytesMax >> 20U;
   };
 
   explicit ReadQueues(ClientContext& context)
@@ -94,7 +100,7 @@ class ReadQueues {
     DCHECK(state == (stream.writes == 0 ? State::kAsked : State::kPositioned));
     read.state = state;
     stream.unsent = read.next;
-    stream.asked += state == State::kAsked ? 1 : 0;
+    ++(state == State::kAsked ? stream.asked : stream.positioned);
   }
   /// Finds the group of each read again, after the tag rules have changed.
   void place_again();

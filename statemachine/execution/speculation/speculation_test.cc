@@ -180,6 +180,19 @@ TEST_P(SpeculationTest, AReadOfSeveralWorkersIsAnsweredWhileAWriteIsSpeculated) 
   EXPECT_EQ(first_.answer(800), decided);
 }
 
+TEST_P(SpeculationTest, AQueryDoesNotExecuteACarriedReadAgain) {
+  TestCommand carried = read("k");
+  carried.sequence = 3;
+  carried.acked_below = carried.sequence - kAtPosition;
+  const std::vector commands{append(2, "a"), carried};
+  const std::uint64_t value = decide(commands);
+  EXPECT_EQ(first_.answer(value, 1).bytes, "olda");
+  first_.answers.clear();
+  deliver(first_, DeliveryKind::kQuery, commands, value);
+  EXPECT_TRUE(first_.has_answer(value, 0));
+  EXPECT_FALSE(first_.has_answer(value, 1));
+}
+
 TEST_P(SpeculationTest, APositionedReadIsAnsweredOnlyAtTheFirstExecutionOfItsWrite) {
   constexpr std::uint64_t kValue = 700;
   TestCommand before = read("k");

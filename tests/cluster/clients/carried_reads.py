@@ -94,14 +94,17 @@ def a_split_causes_no_error(cluster):
 
 
 def long_replies_arrive(cluster):
-    """The first pipeline carries its reads, and the second one waits for each."""
-    client, value = cluster.connect(), "v" * 100_000
+    """They are more than a link can queue. Some are so long that they have to be fetched."""
+    client, value, huge = cluster.connect(), "v" * 500_000, "h" * 2_000_000
     client.mset({f"long:{key}": value for key in KEYS})
-    for _ in range(2):
-        pipeline = client.pipeline(transaction=False)
-        for key in KEYS * 20:
-            pipeline.get(f"long:{key}").set("other", 1)
-        assert pipeline.execute() == [value, True] * len(KEYS) * 20
+    pipeline = client.pipeline(transaction=False)
+    for key in KEYS * 25:
+        pipeline.get(f"long:{key}").set("other", 1)
+    assert pipeline.execute() == [value, True] * len(KEYS) * 25
+    for key in KEYS[:4]:
+        client.set(f"long:{key}", huge)
+        pipeline.mget(KEYS).get(f"long:{key}").set("other", 1)
+        assert pipeline.execute()[1:] == [huge, True]
 
 
 def a_dead_replier_causes_no_error(cluster):
@@ -116,6 +119,7 @@ def a_merge_causes_no_error(cluster):
     """The keys change their replicas while reads are on their way."""
     with load(cluster):
         cluster.command("merge")
+    assert count(cluster, "positions_lost") == 0
 
 
 if __name__ == "__main__":
