@@ -87,6 +87,7 @@ tools = static_library('tools', server_sources, files(
   'cli/demo/embedded_demo.cc',
   'cli/demo/redis_link.cc',
   'cli/demo/servers_demo.cc',
+  'cli/demo/timed_traffic.cc',
   'cli/dev/dev.cc',
   'cli/dev/dev_backup.cc',
   'cli/dev/dev_directory.cc',

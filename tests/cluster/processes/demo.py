@@ -55,6 +55,7 @@ def summary_fits_one_screen(annulus, directory):
     text = finish(start(annulus, directory, "--seconds", "0.1", stderr=None), directory)
     lines = text.splitlines()
     assert len(lines) < 24 and max(map(len, lines)) <= 80, text
+    assert lines[0].startswith("Three server processes") and "C++ client" in lines[1], text
     for pattern in (r"[1-9][\d,]* commands/s", r"Killed server\d", r"pause was [1-9]\d* ms",
                     "\nVerified\n", r"[1-9][\d,]* writes .* 0 lost, 0 executed twice",
                     "build/annulus dev --port"):
@@ -67,7 +68,7 @@ def json_has_its_keys(annulus, directory):
     expect(report.keys() - {"skipped"}, {"state_hashes_equal", "traffic", "answered_early",
                                          "executed_by_partition", "telemetry", "failover"})
     expect([set(workload) for workload in report["traffic"]],
-           [{"what", "commands", "commands_per_second", "wrong"}] * 7)
+           [{"what", "commands", "commands_per_second", "wrong"}] * 8)
     failover = report["failover"]
     assert report["state_hashes_equal"] and failover["acknowledged"] and failover["pause_ms"]
     expect((failover["lost"], failover["duplicated"]), (0, 0))

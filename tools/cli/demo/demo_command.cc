@@ -23,10 +23,10 @@ Status run_demo(const DemoArguments& arguments) {
   using Format = DemoReport::Format;
   const Format text = arguments.details ? Format::kDetails : Format::kSummary;
   DemoReport report(arguments.json ? Format::kJson : text);
-  const auto embedded = run_embedded_demo(arguments.seconds, signals, report);
-  if (!embedded) return embedded.error();
   const auto failover = run_servers_demo(arguments.seconds, signals, report);
   if (!failover) return failover.error();
+  const auto embedded = run_embedded_demo(arguments.seconds, signals, report);
+  if (!embedded) return embedded.error();
   return report.finish(*embedded, *failover);
 }
 

@@ -1,7 +1,5 @@
 #include "tools/cli/demo/embedded_demo.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <cstdio>
 
@@ -11,7 +9,7 @@
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/pipelined_load.h"
 #include "tools/cli/demo/redis_link.h"
-#include "tools/cli/demo/traffic.h"
+#include "tools/cli/demo/timed_traffic.h"
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/process/reserved_ports.h"
 #include "tools/cli/process/stopwatch.h"
@@ -35,7 +33,7 @@ class EmbeddedDemo {
       : seconds_(seconds), signals_(signals), report_(report) {}
 
   Result<EmbeddedResult> run() {
-    report_.say("A cluster in one process: 3 acceptors and 2 replicas, in memory");
+    report_.say("\nA cluster in one process: 3 acceptors and 2 replicas, in memory");
     if (Status started = start(); !started) return started.error();
     if (Status done = native_workloads(); !done) return done.error();
     if (Status done = redis(); !done) return done.error();
@@ -92,23 +90,9 @@ class EmbeddedDemo {
 
   /// Runs one native client for a while.
   Status native(const char* label, const char* what, Traffic& traffic) {
-    const std::uint64_t wrong_earlier = traffic.wrong();
-    // The clock starts with the first reply, so that opening the sessions is not measured.
-    const std::uint64_t answered_earlier = traffic.answered();
-    traffic.begin();
-    for (const Stopwatch waited; traffic.answered() == answered_earlier;) {
-      if (signals_.wait(1)) return Error{"interrupted"};
-      if (waited.seconds() > 10) return Error{std::string(what) + ": no command was answered"};
-    }
-    const Stopwatch watch;
-    const std::uint64_t answered_before = traffic.answered();
-    if (signals_.wait(static_cast<int>(seconds_ * 1'000))) return Error{"interrupted"};
-    traffic.end();
-    const Stopwatch waited;
-    while (!traffic.idle() && waited.seconds() < 10) usleep(1'000);
-    if (!traffic.idle()) return Error{std::string(what) + ": some commands were not answered"};
-    report_.add(label, {what, traffic.answered() - answered_before, traffic.wrong() - wrong_earlier,
-                        watch.seconds()});
+    auto result = time_traffic(what, traffic, seconds_, signals_);
+    if (!result) return result.error();
+    report_.add(label, std::move(result).value());
     return {};
   }
 

@@ -1,4 +1,4 @@
-// The first part of `annulus demo`: clusters within this process, under the checked load of native
+// The second part of `annulus demo`: clusters within this process, under the checked load of native
 // clients and of a Redis client.
 #pragma once
 

@@ -9,6 +9,7 @@
 #include "node/server/telemetry/telemetry.h"
 #include "recovery/uring_disk.h"
 #include "tools/cli/demo/pipelined_load.h"
+#include "tools/cli/demo/timed_traffic.h"
 #include "tools/cli/dev/local_servers.h"
 #include "tools/cli/process/scratch_directory.h"
 
@@ -94,6 +95,22 @@ Result<FailoverResult> kill_coordinator(LocalServers& servers, double seconds,
   return FailoverResult{victim->name, *before, *pause, *writes, *equal};
 }
 
+Result<WorkloadResult> run_native_client(LocalServers& servers, const std::string& what,
+                                         double seconds, const StopSignals& signals) {
+  constexpr std::uint32_t kNativeKeys = 100'000;
+  KvWorkload workload(service_id(servers.config().services, "kv"), kNativeKeys);
+  Traffic traffic(workload);
+  // A busy machine's disk may stall for seconds.
+  const auto client =
+      servers.make_client(traffic, [](auto& options) { options.deadline = 30 * kSecond; });
+  if (!client) return client.error();
+  traffic.set_client(*client.value());
+  const Status started = servers.run_client(traffic);
+  auto result = started ? time_traffic(what, traffic, seconds, signals) : started.error();
+  servers.stop_client();
+  return result;
+}
+
 }  // namespace
 
 Result<FailoverResult> run_servers_demo(double seconds, const StopSignals& signals,
@@ -110,10 +127,14 @@ Result<FailoverResult> run_servers_demo(double seconds, const StopSignals& signa
   options.log_mb = options.disk ? kReferenceLogMb : 0;
   const std::string layout = std::string(options.memif ? "DPDK" : "UDP") +
                              (options.disk ? ", a secret, logs on disk" : ", no usable disk");
-  report.say("\nThree server processes on this machine: " + layout);
+  report.say("Three server processes on this machine: " + layout);
   const auto started = LocalServers::start(options, signals);
   if (!started) return Error{"the reference cluster: " + started.error().message};
   LocalServers& servers = *started.value();
+
+  auto native = run_native_client(servers, "key-value on 3 servers: " + layout, seconds, signals);
+  if (!native) return native.error();
+  report.add("Key-value reads and writes of 8 bytes, C++ client", std::move(native).value());
 
   PipelinedLoad load;
   const Result<double> took =

@@ -1,4 +1,4 @@
-// The second part of `annulus demo`: the reference cluster under load, whose coordinator is killed
+// The first part of `annulus demo`: the reference cluster under load, whose coordinator is killed
 // and restarted. It uses UDP in a build without DPDK, and memory where logs cannot be written.
 #pragma once
 

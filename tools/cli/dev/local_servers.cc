@@ -59,6 +59,12 @@ Status LocalServers::run_client(dataplane::Stage& stage) {
   return cores_->start();
 }
 
+void LocalServers::stop_client() {
+  cores_.reset();
+  client_.reset();
+  transport_.reset();
+}
+
 Status LocalServers::restart(const Server& server, const StopSignals& signals) {
   while (family_.pid(server.name) != 0) {
     if (family_.reap().empty() && signals.wait(10)) return Error{"interrupted"};

@@ -34,8 +34,10 @@ class LocalServers {
   Result<statemachine::PartitionedClient*> make_client(
       statemachine::CompletionSink& sink,
       const std::function<void(statemachine::ClientOptions&)>& adjust = {});
-  /// Starts a thread that polls `stage`, which polls the client and outlives this object.
+  /// Starts a thread that polls `stage`, which polls the client and outlives that thread.
   Status run_client(dataplane::Stage& stage);
+  /// Ends that thread, the client and its transport. client_registry() is void afterwards.
+  void stop_client();
 
   /// Sends SIGKILL, and does not wait for the process to end.
   void kill(const Server& server) const { family_.signal(server.name, SIGKILL); }
