@@ -11,8 +11,7 @@ experiments = {
   'endurance': ['--minutes', '0.1', '--state-mb', '16', '--log-mb', '128'],
   'reads': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--warmup', '0.1'],
   'speculation': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.05',
-                  '--warmup', '0.01', '--plot', 'speculation.png'],
-  'partitions': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--plot', 'partitions.png'],
+                  '--warmup', '0.01', '--commands', 'ranges,scripts', '--plot', 'speculation.png'],
   'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
   'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
   'takeover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
@@ -71,6 +70,8 @@ endforeach
 if dpdk.found()
   test('bench_emulate', python, args: [files('../tests/emulation.py'), annulus],
        depends: annulus_bench, suite: 'perf', timeout: 450, env: python_env)
+  test('bench_papers', python, args: [files('../tests/papers.py'), annulus],
+       depends: annulus_bench, suite: 'perf', timeout: 900, env: python_env)
 endif
 test('bench_workload_workers', annulus, depends: annulus_bench, suite: 'perf', timeout: 300,
      args: ['bench', 'workload', '--workers', '2', '--speculate-writes', 'on', '--keys', '2000',

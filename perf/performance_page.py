@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures every figure of the two pages of results, and rewrites their tables and chart.
+"""Measures the generated tables of the two pages of results, and rewrites them and the chart.
 
 Only the text between the pages' markers changes, and only after all experiments have succeeded.
 """
@@ -32,10 +32,6 @@ EXPERIMENTS: dict[str, dict[str, object]] = {
     "network": {"mtu": 1_500, "seconds": (2, 0.1), "warmup": (0.3, 0.05)},
     "cluster": {**WORKLOADS, "svg": CHART},
     "cluster-delayed": {**WORKLOADS, "delay-us": 100},
-    "speculation": {"part": "disk", "commands": "ranges,inserts,scripts,declared-scripts",
-                    "seconds": (2, 0.02), "warmup": (0.2, 0.01), "keys": (50_000, 2_000),
-                    "log-mb": (512, 64)},
-    "partitions": {"seconds": (2, 0.1), "warmup": (0.3, 0.1), "keys": (200_000, 2_000)},
     "checkpoint-small": {**CHECKPOINTS, "keys": (20_000, 2_000)},
     "checkpoint-large": CHECKPOINTS,
     "checkpoint-tmpfs": {**CHECKPOINTS, "checkpoint-dir": "/dev/shm"},
@@ -149,50 +145,6 @@ def workloads_table(results: list[Result]) -> str:
          for ours, theirs in zip(results[::2], results[1::2])))
 
 
-def extremes(results: Iterable[Result], name: str) -> str:
-    medians = [result["extra"][name] for result in results]
-    return f"{number(min(medians))} to {number(max(medians))}"
-
-
-def papers_table(results: dict[str, list[Result]]) -> str:
-    speculated = [each for each in results["speculation"]
-                  if each["label"].endswith("speculation on")]
-    divided = [each for each in results["partitions"] if each["config"]["partitions"] == "4"]
-    on_demand = find(results["recovery"], ", ondemand, 70 % load, 0 %")
-    return table(["gain", "in the paper", "here"], [
-        ["Speculation shortens responses by, in percent", "up to 16.2",
-         extremes(speculated, "response_time_cut_percent")],
-        ["Four partitions multiply the throughput by", "nearly 4",
-         extremes(divided, "throughput_to_one_partition")],
-        ["Loading on demand speeds up the first command after a restart by", "7.59",
-         number(1 / on_demand["extra"]["gamma"])]])
-
-
-def speculation_table(results: list[Result]) -> str:
-    rows = [["DSN'11, at best", "", "", "16.2"]]
-    for result in results:
-        commands, _, variant = result["label"].partition(", logs on disk, ")
-        if variant.endswith("speculation on"):
-            rows.append([commands.replace("ranges", "B-tree ranges"),
-                         result["config"]["outstanding"],
-                         f"{result['extra']['speculated_percent']:.0f}",
-                         spread(result, "response_time_cut_percent")])
-    return table(["commands", "outstanding", "speculated, percent", "gain, percent"], rows)
-
-
-def partitions_table(results: list[Result]) -> str:
-    rows = [["DSN'11, at best", "", "750", "below 4", "nearly 4", "", "", ""]]
-    for result in results:
-        partitions = result["config"]["partitions"]
-        rows.append([result["label"].rpartition(", ")[0].replace("ranges", "B-tree ranges"),
-                     partitions, number(result["commands_per_second"] / 1e3),
-                     number(result["latency_us"]["p50"] / 1e3),
-                     *("" if partitions == "1" else spread(result, f"{kind}_to_one_partition")
-                       for kind in ("throughput", "replica", "acceptor", "modelled"))])
-    return table(["commands", "partitions", "1,000 commands/s", "response time, ms",
-                  "measured gain", "replica's term", "acceptor's term", "gain in the model"], rows)
-
-
 def checkpoints_table(results: dict[str, list[Result]]) -> str:
     rows = []
     for name, state in ("small", "small"), ("large", "large"), ("tmpfs", "large, on tmpfs"):
@@ -260,11 +212,8 @@ def write_pages(arguments: argparse.Namespace) -> None:
         "machine": machine_text(results.values(), arguments.brief),
         "network": network_table(results["network"]),
         "workloads": workloads_table(results["cluster"]),
-        "delay": delay_table(results["cluster-delayed"]),
-        "papers": papers_table(results)})
+        "delay": delay_table(results["cluster-delayed"])})
     details = fill(DOCS / DETAILS, {
-        "speculation": speculation_table(results["speculation"]),
-        "partitions": partitions_table(results["partitions"]),
         "checkpoints": checkpoints_table(results),
         "recovery": recovery_table(results["recovery"]),
         "execution": execution_table(results["execution"]),

@@ -100,7 +100,7 @@ void add_bench_command(CLI::App& app, int& status) {
   experiments.push_back(endurance_experiment());
   experiments.push_back(jobs_experiment());
   experiments.push_back(workload_experiment());
-  experiments.insert(experiments.begin(), load_experiment());
+  experiments.insert(experiments.begin(), {load_experiment(), papers_experiment()});
   for (const Experiment& each : experiments) add_experiment(*bench, each, status);
   add_all(*bench, status);
   add_list(*bench, experiments);

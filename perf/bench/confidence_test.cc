@@ -5,6 +5,8 @@
 #include <numeric>
 #include <utility>
 
+#include "perf/bench/report.h"
+
 namespace annulus::bench {
 namespace {
 
@@ -27,6 +29,11 @@ TEST(MedianInterval, HasTheRanksOfTheSignTest) {
 TEST(MedianInterval, IsTheRangeOfTooFewValues) {
   EXPECT_EQ(interval_ranks(1), std::pair(1.0, 1.0));
   EXPECT_EQ(interval_ranks(5), std::pair(1.0, 5.0));
+}
+
+TEST(Spread, TheMedianOfTwoRoundsLiesBetweenThem) {
+  EXPECT_EQ(spread_of({4, 2}).median, 3);
+  EXPECT_EQ(spread_of({9, 4, 2}).median, 4);
 }
 
 }  // namespace

@@ -56,6 +56,7 @@ Experiment backup_experiment();
 Experiment endurance_experiment();
 Experiment compression_experiment();
 Experiment reads_experiment();
+Experiment papers_experiment();
 Experiment partitions_experiment();
 Experiment speculation_experiment();
 /// Runs for as long as `minutes` says, which is an option of it.

@@ -27,6 +27,7 @@ bench_loads = static_library('bench_loads', files(
   'load/mixed_writes.cc',
   'load/open_loop.cc',
   'load/redis_load.cc',
+  'load/speculation_windows.cc',
   'workloads/checked_commands.cc',
   'workloads/workload_client.cc',
 ), kwargs: here + bench_args)
@@ -35,6 +36,7 @@ bench_loads = static_library('bench_loads', files(
 emulation = static_library('emulation', files(
   'emulation/emulated_cores.cc',
   'emulation/emulated_disk.cc',
+  'emulation/emulation_results.cc',
 ), dpdk.found() ? files(
   'emulation/emulated_cluster.cc',
   'emulation/emulated_network.cc',
@@ -68,6 +70,8 @@ bench = static_library('bench', files(
   'experiments/experiments.cc',
   'experiments/network.cc',
   'experiments/network_run.cc',
+  'experiments/papers.cc',
+  'experiments/papers_page.cc',
   'experiments/partitions.cc',
   'experiments/reads.cc',
   'experiments/recovery.cc',
@@ -76,6 +80,7 @@ bench = static_library('bench', files(
   'experiments/server_restarts.cc',
   'experiments/security.cc',
   'experiments/speculation.cc',
+  'experiments/speculation_runs.cc',
   'experiments/ycsb.cc',
   'harness/child.cc',
   'harness/counter_values.cc',
@@ -113,6 +118,7 @@ test_programs += {'bench': {
       'live/load_summary_test.cc',
       'live/server_reports_test.cc',
       'load/key_chooser_test.cc',
+      'load/speculation_windows_test.cc',
       'result_text_test.cc',
       'workloads/checked_commands_test.cc',
     ),

@@ -42,13 +42,14 @@ Status expect_plot(const std::string& path) {
 }
 
 Status plot(const std::string& path, const std::vector<Panel>& panels) {
-  if (path.empty()) return {};
+  if (path.empty() || panels.empty()) return {};
   std::FILE* gnuplot = popen("gnuplot", "w");
   if (gnuplot == nullptr) return Error{"cannot start gnuplot; install gnuplot-nox"};
   std::fprintf(gnuplot,
-               "set terminal pngcairo size 900,%zu\nset output %s\nset grid\nset key outside\n"
+               "set terminal %s size 900,%zu\nset output %s\nset grid\nset key outside\n"
                "set multiplot layout %zu,1\n",
-               360 * panels.size(), gnuplot_string(path).c_str(), panels.size());
+               path.ends_with(".svg") ? "svg background 'white'" : "pngcairo", 360 * panels.size(),
+               gnuplot_string(path).c_str(), panels.size());
   for (const Panel& panel : panels) std::fputs(script_of(panel).c_str(), gnuplot);
   std::fputs("unset multiplot\n", gnuplot);
   if (pclose(gnuplot) != 0) return Error{path + ": gnuplot failed; is gnuplot-nox installed?"};
@@ -68,7 +69,7 @@ Experiment with_plot(Experiment experiment, std::shared_ptr<const std::vector<Pa
   const auto path = std::make_shared<std::string>();
   experiment.add_options = [path, others = experiment.add_options](CLI::App& app) {
     others(app);
-    app.add_option("--plot", *path, "Plot the results to this PNG file");
+    app.add_option("--plot", *path, "Plot the results to this PNG or SVG file");
   };
   experiment.run = [path, panels, run = experiment.run](Report& report) {
     Status done = expect_plot(*path);

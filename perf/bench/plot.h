@@ -25,7 +25,8 @@ struct Panel {
 
 /// Before anything is measured: whether plot() will have what it needs.
 Status expect_plot(const std::string& path);
-/// One panel below the other, as a png. Nothing if `path` is empty.
+/// One panel below the other, as a PNG, or as an SVG if `path` ends so. It draws nothing if either
+/// argument is empty.
 Status plot(const std::string& path, const std::vector<Panel>& panels);
 
 /// Adds a point to the curve of that name, in the panel with the title of `where`; both begin with

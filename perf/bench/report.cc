@@ -7,6 +7,7 @@
 #include <cstdio>
 #include <fstream>
 #include <nlohmann/json.hpp>
+#include <numeric>
 #include <thread>
 
 #include "dataplane/clock.h"
@@ -64,7 +65,8 @@ LatencyFigures latency_figures(const dataplane::Histogram::Snapshot& snapshot) {
 
 Spread spread_of(std::vector<double> values) {
   std::sort(values.begin(), values.end());
-  return {values.front(), values[values.size() / 2], values.back()};
+  const double median = std::midpoint(values[(values.size() - 1) / 2], values[values.size() / 2]);
+  return {values.front(), median, values.back()};
 }
 
 Spread spread_of_ratios(std::vector<double> values, const std::vector<double>& base) {
@@ -121,12 +123,18 @@ Status Report::add(const Result& result) {
   return record(result);
 }
 
+Status Report::append(const nlohmann::json& result) {
+  if (path_.empty()) return {};
+  std::ofstream file(path_, std::ios::app);
+  file << result.dump() << '\n';
+  file.flush();
+  if (!file) return Error{"cannot write '" + path_ + "': check the directory and its space"};
+  return {};
+}
+
 Status Report::record(const Result& result) {
   if (!path_.empty()) {
-    std::ofstream file(path_, std::ios::app);
-    file << to_json(result).dump() << '\n';
-    file.flush();
-    if (!file) return Error{"cannot write '" + path_ + "': check the directory and its space"};
+    if (Status written = append(to_json(result)); !written) return written;
   }
   if (result.hashes_compared && !result.state_hashes_equal) {
     return Error{"the replicas differ: these figures are void, and this is a bug"};

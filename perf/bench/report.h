@@ -49,7 +49,7 @@ struct Spread {
   double median = 0;
   double most = 0;
 };
-/// Of at least one value.
+/// There must be at least one value. The median of an even number is the mean of the middle two.
 Spread spread_of(std::vector<double> values);
 /// The spread of what `figure`, a function or a member, takes from each round.
 template <typename Round, typename Figure>
@@ -78,6 +78,8 @@ class Report {
   Status add(const Result& result);
   /// Like add(), but prints nothing: for an experiment that prints a table of its own.
   Status record(const Result& result);
+  /// Writes a result that another process has recorded.
+  Status append(const nlohmann::json& result);
 
  private:
   std::string path_;

@@ -41,8 +41,6 @@ constexpr FigureName kFigureNames[] = {
     {"rate_per_second", kPerSecond, "offered load"},
     {"bytes_per_second", kBytesPerSecond, "data rate"},
     {"entries_scanned_per_second", kPerSecond, "entries scanned"},
-    {"modelled_per_second", kPerSecond, "throughput with a core for each stage, modelled"},
-    {"modelled_to_*", kTimes, "modelled throughput, relative to *"},
     {"ratio", kTimes, "relative to Redis"},
     {"redis_requests_per_second", kPerSecond, "throughput of Redis"},
     {"p50_us", kMicros, "median latency"},

@@ -15,6 +15,8 @@ class CheckedLoad {
   virtual bool settled() const = 0;
   virtual const dataplane::Counters<LoadCounter>& counters() const = 0;
   virtual const dataplane::Histogram& latency() const = 0;
+  /// It is null unless the commands come from a Load.
+  virtual Load* generator() { return nullptr; }
 };
 
 }  // namespace annulus::bench

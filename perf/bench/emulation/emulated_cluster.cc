@@ -16,7 +16,26 @@ namespace annulus::bench {
 namespace {
 
 using Placement = EmulationOptions::Placement;
-constexpr std::uint32_t kEmulatedServers = EmulationOptions::kServers;
+
+/// The groups divide the B-tree's keys as LoadOptions::scan_parts expects.
+std::string btree_borders_text(std::uint32_t groups) {
+  std::string borders;
+  for (std::uint32_t i = 1; i < groups; ++i) {
+    borders.append(i == 1 ? "" : ", ").append(std::to_string(i * (kBtreeKeysEnd / groups)));
+  }
+  return groups == 1 ? "" : "partitions_begin = [" + borders + "]\n";
+}
+
+std::string emulated_server_text(const EmulationOptions& options, std::uint32_t index) {
+  const std::string number = std::to_string(index + 1);
+  std::string text = "[[servers]]\nname = \"server" + number + "\"\nhost = \"10.77.0." + number +
+                     "\"\ndevice = \"" + dataplane::SoftwareCard::device(index) + "\"\n";
+  if (index >= EmulationOptions::kAcceptors) text += "acceptor = false\n";
+  if (options.groups > 1) {
+    text += "partitions = [" + std::to_string(index / options.replicas) + "]\n";
+  }
+  return text;
+}
 
 /// A lease would lapse, because it is measured in real time. So reads go by index.
 std::string emulated_config_text(const EmulationOptions& options) {
@@ -25,8 +44,11 @@ std::string emulated_config_text(const EmulationOptions& options) {
     name = "kv"
     [[services]]
     name = "btree"
-    [process]
-    proxy_threads = "auto"
+  )" + btree_borders_text(options.groups);
+  text += "[process]\nproxy_threads = \"auto\"\n";
+  if (options.orders_reads) text += "reads = \"ordered\"\n";
+  if (!options.speculates) text += "speculation = false\n";
+  text += R"(
     [cluster]
     id = 1
     transport = "dpdk"
@@ -35,6 +57,7 @@ std::string emulated_config_text(const EmulationOptions& options) {
     secret_file = "cluster.key"
   )";
   text += "mtu = " + std::to_string(options.mtu) + "\n";
+  if (options.groups > 1) text += "partitions = " + std::to_string(options.groups) + "\n";
   if (options.has_disks) {
     const bool is_trimmed = options.state_disk != EmulationOptions::StateDisk::kNone;
     text += "durability = \"disk\"\n[server_defaults]\n";
@@ -44,12 +67,7 @@ std::string emulated_config_text(const EmulationOptions& options) {
     text.append("[[services]]\nmemory_mb = 2048\nname = \"").append(ExchangeLoad::kService) +=
         "\"\n";
   }
-  for (std::uint32_t i = 0; i < kEmulatedServers; ++i) {
-    const std::string number = std::to_string(i + 1);
-    text.append("[[servers]]\nname = \"server").append(number);
-    text.append("\"\nhost = \"10.77.0.").append(number);
-    text.append("\"\ndevice = \"").append(dataplane::SoftwareCard::device(i)).append("\"\n");
-  }
+  for (std::uint32_t i = 0; i < options.servers(); ++i) text += emulated_server_text(options, i);
   return text;
 }
 
@@ -77,7 +95,7 @@ Status EmulatedCluster::start(const std::string& directory) {
     servers_.emplace_back(config_, server, options_);
   }
   const std::uint32_t memory_mib = dpdk_memory_mib();
-  for (std::uint32_t i = 0; i < kEmulatedServers; ++i) {
+  for (std::uint32_t i = 0; i < options_.servers(); ++i) {
     EmulatedServer& server = servers_[i];
     Status started = server.start(network_, add_drives(server.name()), memory_mib, registry_);
     if (!started) return started;
@@ -132,14 +150,15 @@ Status EmulatedCluster::read_config(const std::string& directory) {
 /// Clients share machines only if DPDK has too few ports.
 std::vector<tools::Server> EmulatedCluster::client_machines() const {
   const std::uint32_t clients = options_.clients_used();
-  const std::uint32_t of_each = (clients - 1) / EmulationOptions::kClientMachinesMax + 1;
+  const std::uint32_t of_each =
+      (clients - 1) / (EmulationOptions::kMachinesMax - options_.servers()) + 1;
   std::vector<tools::Server> machines;
   for (std::uint32_t number = 0; number < clients; ++number) {
     const std::uint32_t machine = number / of_each;
     tools::NodeConfig node{.kind = tools::NodeKind::kProxy,
                            .name = emulated_client_name(number),
                            .address = config_.cluster.nodes.back().address,
-                           .device = dataplane::SoftwareCard::device(kEmulatedServers + machine)};
+                           .device = dataplane::SoftwareCard::device(options_.servers() + machine)};
     node.address.address += machine + 1;
     node.address.port += number % of_each;
     if (machine == machines.size()) machines.push_back({node.name, {}});
@@ -176,7 +195,7 @@ std::unique_ptr<CheckedLoad> EmulatedCluster::make_native_load(
 /// A Redis client counts as a core of its server's machine, because they share the kernel's queues.
 Status EmulatedCluster::start_redis_clients() {
   for (std::uint32_t number = 0; number < options_.clients_used(); ++number) {
-    const std::uint32_t machine = number % kEmulatedServers;
+    const std::uint32_t machine = number % options_.servers();
     auto load = std::make_unique<PipelineLoad>(options_, number + 1);
     Status connected = load->connect(static_cast<std::uint16_t>(redis_ports_.first() + machine));
     if (!connected) return connected;
@@ -216,11 +235,27 @@ void EmulatedCluster::place(const std::string& machine_name, std::uint32_t machi
     name.append(stage == stages.front() ? " " : "+").append(stage->name());
   }
   if (options_.placement == Placement::kOwnCores) {
-    cores_.push_back({name, stages});
+    cores_.push_back({name, stages, machine});
     return runner_->add_core(machine, stages);
   }
-  Core& shared = cores_[machine == 0 || machine >= kEmulatedServers ? 0 : 1];
+  Core& shared = cores_[machine == 0 || machine >= options_.servers() ? 0 : 1];
   shared.stages.insert(shared.stages.end(), stages.begin(), stages.end());
+}
+
+void EmulatedCluster::time_replies_exactly() {
+  if (options_.placement != Placement::kOwnCores) return;
+  const auto runs = [this](std::uint32_t core, std::string_view role) {
+    return std::ranges::any_of(cores_[core].stages, [role](const dataplane::Stage* stage) {
+      return dataplane::role_of(stage->name()) == role;
+    });
+  };
+  for (std::uint32_t learner = 0; learner < cores_.size(); ++learner) {
+    for (std::uint32_t worker = 0; runs(learner, "learner") && worker < cores_.size(); ++worker) {
+      if (cores_[worker].machine == cores_[learner].machine && runs(worker, "worker")) {
+        emulated_cores_.let_follow(learner, worker);
+      }
+    }
+  }
 }
 
 std::vector<EmulatedCluster::Resource> EmulatedCluster::resources() const {
@@ -239,19 +274,29 @@ std::vector<EmulatedCluster::Resource> EmulatedCluster::resources() const {
   return all;
 }
 
-/// Proxies and replicas order commands of their own, so an answer may be for a later instance.
 Status EmulatedCluster::expect_equal_replicas() {
+  for (std::size_t first = 0; first < servers_.size(); first += options_.replicas) {
+    if (Status equal = expect_equal_group(first); !equal) return equal;
+  }
+  return {};
+}
+
+/// Proxies and replicas order commands of their own, so an answer may be for a later instance.
+Status EmulatedCluster::expect_equal_group(std::size_t first_server) {
+  std::vector<statemachine::Engine*> engines;
+  for (std::size_t i = 0; i < options_.replicas; ++i) {
+    engines.push_back(&servers_[first_server + i].engine());
+  }
   const Nanos until = runner_->now() + 10 * kSecond;
   while (runner_->now() < until) {
     consensus::Instance furthest{};
-    for (EmulatedServer& each : servers_) furthest = std::max(furthest, each.engine().executed());
+    for (const auto* const each : engines) furthest = std::max(furthest, each->executed());
     std::vector<std::uint64_t> tickets;
-    for (EmulatedServer& each : servers_) {
-      tickets.push_back(each.engine().ask_state_hashes(furthest));
-    }
-    std::vector<statemachine::StateHashes> hashes(servers_.size());
-    for (std::size_t i = 0; i < servers_.size(); ++i) {
-      while (!servers_[i].engine().state_hashes(tickets[i], hashes[i]) && runner_->now() < until) {
+    tickets.reserve(engines.size());
+    for (auto* const each : engines) tickets.push_back(each->ask_state_hashes(furthest));
+    std::vector<statemachine::StateHashes> hashes(engines.size());
+    for (std::size_t i = 0; i < engines.size(); ++i) {
+      while (!engines[i]->state_hashes(tickets[i], hashes[i]) && runner_->now() < until) {
         runner_->run_for(kMillisecond);
       }
     }

@@ -44,6 +44,9 @@ class EmulatedCluster {
   Status restart_replica(dataplane::Registry& registry) {
     return servers_.back().restart_replica(emulated_cores_, registry);
   }
+  /// From now on, a learner sends a reply only when its worker's turn has ended. It suits a load
+  /// with one batch at a time; see EmulatedCores::let_follow().
+  void time_replies_exactly();
   /// Runs the cluster, which has no load, until the replicas have answered with their hashes.
   Status expect_equal_replicas();
 
@@ -51,8 +54,10 @@ class EmulatedCluster {
   struct Core {
     std::string name;
     std::vector<dataplane::Stage*> stages;
+    std::uint32_t machine = 0;
   };
 
+  Status expect_equal_group(std::size_t first_server);
   Status read_config(const std::string& directory);
   std::vector<tools::Server> client_machines() const;
   std::uint32_t dpdk_memory_mib() const;
@@ -65,7 +70,7 @@ class EmulatedCluster {
              const std::vector<dataplane::Stage*>& stages);
 
   const EmulationOptions options_;
-  const tools::ReservedPorts redis_ports_{EmulationOptions::kServers};
+  const tools::ReservedPorts redis_ports_{EmulationOptions::kServersMax};
   tools::Config config_;
   dataplane::Registry registry_;
   ThreadTimer timer_;

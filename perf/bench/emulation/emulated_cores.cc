@@ -81,8 +81,12 @@ void EmulatedCores::run_turn(std::uint32_t index) {
     stage->stage_counters()[StageCounter::kUsefulTurns].add();
     stage->stage_counters()[StageCounter::kUsefulCycles].add(taken);
   }
+  Nanos began_at = now_;
+  for (const std::uint32_t producer : core.producers) {
+    if (has_worked) began_at = std::max(began_at, cores_[producer].work_ends_at);
+  }
   core.free_at =
-      now_ + std::max<Nanos>(std::llround(static_cast<double>(cycles) / cycles_per_nano_), 1);
+      began_at + std::max<Nanos>(std::llround(static_cast<double>(cycles) / cycles_per_nano_), 1);
   for (const Event& event : posted_) schedule(core.free_at, *event.device, event.kind, event.item);
   posted_.clear();
   core.event_at = std::max(deadline, core.free_at);
@@ -90,7 +94,8 @@ void EmulatedCores::run_turn(std::uint32_t index) {
   due_[index] = std::min(core.event_at, core.free_at + core.pause);
   if (has_worked) {
     core.worked_at = now_;
-    core.busy += core.free_at - now_;
+    core.work_ends_at = core.free_at;
+    core.busy += core.free_at - began_at;
   }
   if (has_worked || has_input_) wake_after_work(core.machine, core.free_at);
 }

@@ -40,6 +40,12 @@ class EmulatedCores final : public CoreRunner {
   void add_core(std::uint32_t machine, std::vector<dataplane::Stage*> stages) override;
   /// The core of `old` polls `fresh` instead from now on.
   void replace_stage(const dataplane::Stage* old, dataplane::Stage* fresh);
+  /// A turn runs whole at its beginning, so other cores see its output in their rings too early.
+  /// After this call, the work of one core begins only when that of the other has ended. That is
+  /// right for a lone command, and would take away their overlap under load.
+  void let_follow(std::uint32_t consumer, std::uint32_t producer) {
+    cores_[consumer].producers.push_back(producer);
+  }
   void run_for(Nanos duration) override;
   Nanos now() override { return now_; }
   /// A turn in which one stage works counts whole, because the core has to poll the others too.
@@ -73,6 +79,8 @@ class EmulatedCores final : public CoreRunner {
     Nanos pause = 0;
     Nanos worked_at = 0;
     Nanos busy = 0;
+    Nanos work_ends_at = 0;
+    std::vector<std::uint32_t> producers = {};
   };
   struct Event {
     Nanos at = 0;

@@ -137,6 +137,22 @@ TEST_F(EmulatedCoresTest, ACoreWakesAtTheEarliestDeadlineOfItsStages) {
   EXPECT_EQ(std::ranges::count(turns, kDeadline), 1);
 }
 
+TEST_F(EmulatedCoresTest, AFollowerWorksOnlyAfterItsProducer) {
+  add_one_turn(0, 10 * kMicrosecond, [](Nanos) { return 100 * kMicrosecond; });
+  Nanos next_turn = 0;
+  const auto follower = [&, has_worked = false](Nanos now) mutable -> Nanos {
+    if (now < 20 * kMicrosecond) return 0;
+    if (!std::exchange(has_worked, true)) return 5 * kMicrosecond;
+    if (next_turn == 0) next_turn = now;
+    return 0;
+  };
+  add_core(0, follower, 20 * kMicrosecond);
+  cores_.let_follow(1, 0);
+  cores_.run_for(kMillisecond);
+  EXPECT_EQ(next_turn, 115 * kMicrosecond);
+  EXPECT_EQ(cores_.busy_time(1), 5 * kMicrosecond);
+}
+
 TEST_F(EmulatedCoresTest, AnInputWakesEveryCoreThatPollsForIt) {
   constexpr Nanos kArrival = 777 * kMicrosecond;
   OneInput input(cores_, kArrival);

@@ -27,7 +27,7 @@ class EmulatedDisk final : public recovery::Disk, private EmulatedCores::Device 
 
   std::uint64_t bytes() const override { return blocks_->size(); }
   const std::string& name() const override { return name_; }
-  Result<std::unique_ptr<recovery::Disk>> again() const override {
+  annulus::Result<std::unique_ptr<recovery::Disk>> again() const override {
     return {std::make_unique<EmulatedDisk>(drive_, blocks_)};
   }
   Status read(std::uint64_t offset, std::span<std::byte> into) override;

@@ -137,11 +137,32 @@ Status measure_restart(EmulatedCluster& cluster, EmulatedFigures& figures) {
   return Error{"the replica has loaded no checkpoint within 20 s; raise --keys"};
 }
 
+Status time_batches(EmulatedCluster& cluster, const EmulationOptions& options,
+                    const TimedBatches& batches, EmulatedFigures& figures) {
+  Load* const load = cluster.loads().front()->generator();
+  CHECK(load != nullptr);
+  cluster.time_replies_exactly();
+  for (std::size_t i = 0; i < batches.size(); ++i) {
+    SpeculationWindows windows;
+    load->set_windows(&windows);
+    load->set_outstanding_max(batches[i]);
+    load->set_phase(Load::Phase::kRunning);
+    cluster.runner().run_for(static_cast<Nanos>(options.timed_seconds * kSecond));
+    load->set_phase(Load::Phase::kIdle);
+    const Status rested = settle(cluster);
+    load->set_windows(nullptr);
+    if (!rested) return rested;
+    figures.timed_batches[i] = windows.cycles();
+  }
+  return {};
+}
+
 Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
                      EmulatedFigures& figures) {
   if (Status opened = settle(cluster); !opened) return opened;
   cluster.loads().front()->set_phase(Load::Phase::kLoading);
   if (Status loaded = settle(cluster); !loaded) return loaded;
+  if (options.load.outstanding == 1) cluster.time_replies_exactly();
   for (const auto& load : cluster.loads()) load->set_phase(Load::Phase::kRunning);
   cluster.runner().run_for(static_cast<Nanos>(options.warmup_seconds * kSecond));
   const Totals first(cluster);
@@ -154,6 +175,11 @@ Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
   }
   for (const auto& load : cluster.loads()) load->set_phase(Load::Phase::kIdle);
   if (Status rested = settle(cluster); !rested) return rested;
+  if (options.timed_batches) {
+    if (Status timed = time_batches(cluster, options, *options.timed_batches, figures); !timed) {
+      return timed;
+    }
+  }
   if (Status equal = cluster.expect_equal_replicas(); !equal) return equal;
   if (last.commands == first.commands) return Error{"no command was answered; raise --seconds"};
   figures.latency = latency_figures(last.latency.since(first.latency));

@@ -1,24 +1,37 @@
-// One point of the emulation: three servers with cores, cards and disks of their own, under one
-// load. docs/internals/emulation.md says what it charges and what it leaves out.
+// One point of the emulation: servers with cores, cards and disks of their own, under one load.
+// docs/internals/emulation.md says what it charges and what it leaves out.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <string_view>
 
 #include "dataplane/clock.h"
+#include "perf/bench/load/speculation_windows.h"
 #include "perf/bench/report.h"
 
 namespace annulus::bench {
 
 struct EmulatedLoad {
-  enum class Kind : std::uint8_t { kUpdates, kRanges, kScripts, kExchange, kRedisSets, kRedisGets };
+  enum class Kind : std::uint8_t {
+    kUpdates,
+    kRanges,
+    kInserts,
+    kScripts,
+    kExchange,
+    kRedisSets,
+    kRedisGets
+  };
 
   std::string_view name;
   Kind kind{};
   std::uint32_t value_bytes = 0;
   std::uint32_t outstanding = 0;  // commands of each client; with 1 there is only one client
   std::uint32_t clients = 9;      // So many keep up with the largest servers.
+  /// If it is set, ranges have an upper bound, and all but this percentage lie within one group.
+  std::optional<std::uint32_t> across_percent = {};
 
   bool uses_redis_port() const { return kind == Kind::kRedisSets || kind == Kind::kRedisGets; }
 };
@@ -29,12 +42,23 @@ inline constexpr std::array kEmulatedLoads{
     EmulatedLoad{"updates-288", EmulatedLoad::Kind::kUpdates, 280, 2'048},
     EmulatedLoad{"updates-1k", EmulatedLoad::Kind::kUpdates, 1'024, 1'024},
     EmulatedLoad{"ranges", EmulatedLoad::Kind::kRanges, 8, 64, 32},
+    EmulatedLoad{"ranges-within", EmulatedLoad::Kind::kRanges, 8, 64, 32, 0},
+    EmulatedLoad{"ranges-across", EmulatedLoad::Kind::kRanges, 8, 64, 32, 20},
+    EmulatedLoad{"inserts", EmulatedLoad::Kind::kInserts, 8, 4'096},
     EmulatedLoad{"scripts", EmulatedLoad::Kind::kScripts, 8, 64},
     EmulatedLoad{"exchange", EmulatedLoad::Kind::kExchange, 0, 2'048, 4},
     EmulatedLoad{"redis-set", EmulatedLoad::Kind::kRedisSets, 100, 1'024},
     EmulatedLoad{"redis-get", EmulatedLoad::Kind::kRedisGets, 100, 1'024, 18},
     EmulatedLoad{"one-at-a-time", EmulatedLoad::Kind::kUpdates, 280, 1},
 };
+
+/// The name must be that of one of kEmulatedLoads.
+inline const EmulatedLoad& emulated_load_named(std::string_view name) {
+  return *std::ranges::find(kEmulatedLoads, name, &EmulatedLoad::name);
+}
+
+/// The commands in a batch, for each of the measurements with SpeculationWindows.
+using TimedBatches = std::array<std::uint32_t, 4>;
 
 struct EmulationOptions {
   /// The last two put all stages on two cores, to compare the emulation with a real run.
@@ -43,17 +67,20 @@ struct EmulationOptions {
   /// Where the replicas keep their checkpoints. Without any, the logs are never trimmed.
   enum class StateDisk : std::uint8_t { kShared, kOwn, kNone };
 
-  static constexpr std::uint32_t kServers = 3;
+  static constexpr std::uint32_t kAcceptors = 3;
+  static constexpr std::uint32_t kServersMax = 12;
   static constexpr std::uint32_t kCoresMax = 64;
-  /// DPDK has 32 ports, and each machine takes one. Further clients share the machines.
-  static constexpr std::uint32_t kClientMachinesMax = 32 - kServers;
-  static constexpr std::uint32_t kClientsMax = 2 * kClientMachinesMax;
+  /// Each machine takes one of DPDK's ports. Clients share machines if there are too few.
+  static constexpr std::uint32_t kMachinesMax = 32;
+  static constexpr std::uint32_t kClientsMax = 2 * (kMachinesMax - kAcceptors);
   static constexpr std::uint32_t kRoundsMax = 25;
 
   EmulatedLoad load;
   Placement placement = Placement::kOwnCores;
-  std::uint32_t cores = 16;   // of each server
-  std::uint32_t workers = 0;  // of each replica; 0 leaves that to the automatic layout
+  std::uint32_t groups = 1;
+  std::uint32_t replicas = kAcceptors;  // of each group; each has a server of its own
+  std::uint32_t cores = 16;             // of each server
+  std::uint32_t workers = 0;            // of each replica; 0 leaves that to the automatic layout
   std::uint32_t clients = 0;  // Each has a core of its own. 0 leaves the number to the load.
   std::uint32_t keys = 100'000;
   std::uint32_t mtu = 1'500;
@@ -66,9 +93,16 @@ struct EmulationOptions {
   double warmup_seconds = 0.1;
   double round_seconds = 0.1;
   std::uint32_t rounds = 3;
+  bool orders_reads = false;
+  bool speculates = true;
+  /// If it is set, the first client alone then sends one batch at a time, for `timed_seconds` with
+  /// each of these sizes.
+  std::optional<TimedBatches> timed_batches;
+  double timed_seconds = 1;
   bool prints_counters = false;
   bool restarts_replica = false;  // after the last round
 
+  std::uint32_t servers() const { return groups * replicas; }
   std::uint32_t clients_used() const {
     return load.outstanding == 1 ? 1 : clients != 0 ? clients : load.clients;
   }
@@ -97,6 +131,7 @@ struct EmulatedFigures {
   // These describe the load of a restarted replica, without the pause after its first classes.
   std::uint64_t loaded_bytes = 0;
   Nanos load_time = 0;
+  std::array<TrialCycles, std::tuple_size_v<TimedBatches>> timed_batches{};
 };
 
 /// Runs the point in a child process. Fails if a reply was wrong or the replicas differ.

@@ -1,7 +1,6 @@
 #include "perf/bench/emulation/native_load.h"
 
 #include <algorithm>
-#include <bit>
 
 #include "node/assembly/node.h"
 
@@ -20,16 +19,21 @@ LoadOptions emulated_load_options(const EmulationOptions& emulation, std::uint64
     options.service = ServiceKind::kBtree;
     options.mix = {.update = 0, .scan = 100};
     options.scans_max = load.outstanding;
+    options.scan_parts = load.across_percent ? emulation.groups : 0;
+    options.scans_across_percent = load.across_percent.value_or(0);
   }
+  if (load.kind == EmulatedLoad::Kind::kInserts) {
+    options.service = ServiceKind::kBtree;
+    options.mix = {.update = 50, .remove = 50};
+  }
+  options.knows_instances = emulation.timed_batches.has_value();
   return options;
 }
 
 statemachine::ClientOptions emulated_client_options(const tools::Config& config,
                                                     const LoadOptions& load) {
   statemachine::ClientOptions options = tools::client_options(config.cluster, config.process);
-  options.sessions_max = load.clients;
-  options.session_window_max = std::bit_ceil(load.window);
-  options.streams = load.clients * load.window;
+  adjust_for_load(load, options);
   return options;
 }
 

@@ -21,6 +21,7 @@ class NativeLoad final : public CheckedLoad {
   bool settled() const override { return load_.settled(); }
   const dataplane::Counters<LoadCounter>& counters() const override { return load_.counters(); }
   const dataplane::Histogram& latency() const override { return load_.latency(); }
+  Load* generator() override { return &load_; }
 
  private:
   const std::unique_ptr<dataplane::Transport> transport_;

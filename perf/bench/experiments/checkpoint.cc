@@ -69,6 +69,7 @@ Result median_round(std::vector<Result> rounds) {
   Result result = rounds[rounds.size() / 2];
   result.config["rounds"] = std::to_string(rounds.size());
   note(result, "per_second", spread_of(rounds, &Result::per_second));
+  result.per_second = result.extra["per_second"];
   note(result, "p99_us", spread_of(rounds, [](const Result& r) { return r.latency.p99_us; }));
   return result;
 }

@@ -73,10 +73,13 @@ annulus::Result<DurableRound> run_round(const DurableOptions& options) {
   return round;
 }
 
-/// Of the rounds' results that one whose rate is the median.
+/// Returns the result of the middle round, with the median of all rates.
 Result median_of(std::vector<DurableRound> rounds, Result DurableRound::*which) {
   std::ranges::sort(rounds, {}, [which](const DurableRound& r) { return (r.*which).per_second; });
-  return rounds[rounds.size() / 2].*which;
+  Result result = rounds[rounds.size() / 2].*which;
+  result.per_second =
+      spread_of(rounds, [which](const DurableRound& r) { return (r.*which).per_second; }).median;
+  return result;
 }
 
 Status report_disk(const std::vector<DurableRound>& rounds, Report& report) {

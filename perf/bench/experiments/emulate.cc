@@ -11,10 +11,9 @@
 #include <cstdio>
 #include <iterator>
 #include <memory>
-#include <sstream>
 
 #include "dataplane/core_map.h"
-#include "perf/bench/emulation/emulation.h"
+#include "perf/bench/emulation/emulation_results.h"
 #include "perf/bench/experiment.h"
 #include "perf/bench/result_text.h"
 #include "statemachine/execution/engine_options.h"
@@ -26,67 +25,20 @@ struct EmulateChoices {
   EmulationOptions point;
   std::vector<std::string> loads = {"updates-288"};
   std::vector<std::uint32_t> cores = {4, 16, 32};
+  std::string reads = "index";
   std::string durability = "disk";
   std::string state_disk = "shared";
   bool compares_with_real = false;
   std::uint32_t pairs = 5;
 };
 
-std::string shortest_text(double number) {
-  std::ostringstream text;
-  text << number;
-  return text.str();
-}
-
-const EmulatedLoad& emulated_load_named(const std::string& name) {
-  return *std::ranges::find(kEmulatedLoads, name, &EmulatedLoad::name);
-}
-
-Spread rate_of(const EmulationOptions& options, const EmulatedFigures& figures) {
-  return spread_of({figures.per_second.begin(), figures.per_second.begin() + options.rounds});
-}
-
-Result emulated_result(const EmulationOptions& options, const EmulatedFigures& figures) {
-  const bool is_real = options.placement == EmulationOptions::Placement::kTwoRealCores;
-  const bool has_own_cores = options.placement == EmulationOptions::Placement::kOwnCores;
-  const std::string cores = has_own_cores ? std::to_string(options.cores) : "2 in all";
-  Result result{.experiment = "emulate",
-                .label = std::string(options.load.name) + (is_real ? ", real" : ", emulated"),
-                .config = {{"cores", cores},
-                           {"clients", std::to_string(options.clients_used())},
-                           {"keys", std::to_string(options.keys)},
-                           {"value_bytes", std::to_string(options.load.value_bytes)},
-                           {"mtu", std::to_string(options.mtu)},
-                           {"gigabits_per_second", shortest_text(options.gigabits_per_second)},
-                           {"round_trip_us", shortest_text(options.round_trip_us)},
-                           {"durability", options.has_disks ? "disk" : "memory"},
-                           {"limit", figures.limit.data()}},
-                .per_second = rate_of(options, figures).median,
-                .unit = is_real ? "commands/s" : "commands/s, emulated",
-                .latency = figures.latency,
-                .hashes_compared = true,
-                .state_hashes_equal = true};
-  note(result, "per_second", rate_of(options, figures));
-  result.extra["busiest_core_share"] = figures.core_share;
-  result.extra["busiest_link_share"] = figures.link_share;
-  result.extra["busiest_disk_share"] = figures.disk_share;
-  result.extra["packets_dropped"] = static_cast<double>(figures.packets_dropped);
-  if (options.restarts_replica) {
-    result.extra["loaded_bytes"] = static_cast<double>(figures.loaded_bytes);
-    result.extra["load_ms"] = static_cast<double>(figures.load_time) / kMillisecond;
-  }
-  for (const EmulatedFigures::Role& role : figures.roles) {
-    if (role.threads != 0) result.cpu_ns_per_command[role.name.data()] = role.ns_per_command;
-  }
-  return result;
-}
-
 void print_point(const EmulationOptions& options, const EmulatedFigures& figures) {
   const Spread rate = rate_of(options, figures);
-  std::printf("\n%s on %u cores: %s commands/s (%s to %s), median %.0f us, p99 %.0f us\n",
-              std::string(options.load.name).c_str(), options.cores,
-              grouped_text(rate.median).c_str(), grouped_text(rate.least).c_str(),
-              grouped_text(rate.most).c_str(), figures.latency.p50_us, figures.latency.p99_us);
+  std::printf(
+      "\n%s on %u servers of %u cores: %s commands/s (%s to %s), median %.0f us, p99 %.0f us\n",
+      std::string(options.load.name).c_str(), options.servers(), options.cores,
+      grouped_text(rate.median).c_str(), grouped_text(rate.least).c_str(),
+      grouped_text(rate.most).c_str(), figures.latency.p50_us, figures.latency.p99_us);
   std::printf("  The limit is %s. Busiest core %.0f %%, link %.0f %%, disk %.0f %%; %s drops.\n",
               figures.limit.data(), 100 * figures.core_share, 100 * figures.link_share,
               100 * figures.disk_share,
@@ -116,14 +68,12 @@ Status emulate_points(const EmulateChoices& choices, Report& report) {
     return Error{
         "--restart needs checkpoints; leave out --durability memory and --state-disk none"};
   }
-  std::printf("EMULATED: 3 servers with a secret and fanout, %g Gbit/s, MTU %u, round trip %g us, ",
-              options.gigabits_per_second, options.mtu, options.round_trip_us);
-  if (options.has_disks) {
-    std::printf("disks of %g MB/s and %g us, state disk: %s.\n", options.disk_mb_per_second,
-                options.disk_latency_us, choices.state_disk.c_str());
-  } else {
-    std::printf("in memory.\n");
+  options.orders_reads = choices.reads == "ordered";
+  if (options.servers() > EmulationOptions::kServersMax) {
+    return Error{"--groups times --replicas may be at most " +
+                 std::to_string(EmulationOptions::kServersMax)};
   }
+  print_conditions(options);
   for (const std::string& load : choices.loads) {
     options.load = emulated_load_named(load);
     for (const std::uint32_t cores : choices.cores) {
@@ -160,7 +110,8 @@ Status compare_with_real(const EmulateChoices& choices, Report& report) {
     return Error{"--compare-with-real needs two CPUs, and this process may use only one"};
   }
   EmulationOptions options = choices.point;
-  options.cores = options.clients = 1;
+  options.cores = options.clients = options.groups = 1;
+  options.replicas = EmulationOptions::kAcceptors;
   options.has_disks = options.restarts_replica = false;
   options.gigabits_per_second = 1e6;
   options.round_trip_us = 0;
@@ -199,6 +150,12 @@ void add_emulate_options(CLI::App& app, EmulateChoices& choices) {
   app.add_option("--cores", choices.cores, "The cores of each server, separated by commas")
       ->delimiter(',')
       ->check(CLI::Range(1U, EmulationOptions::kCoresMax));
+  app.add_option("--groups", point.groups, "Groups of replicas, which divide the keys")
+      ->check(CLI::Range(1U, EmulationOptions::kServersMax / EmulationOptions::kAcceptors));
+  app.add_option("--replicas", point.replicas, "Replicas of each group, each on its own server")
+      ->check(CLI::Range(EmulationOptions::kAcceptors, EmulationOptions::kServersMax));
+  app.add_option("--reads", choices.reads, "Whether reads go by index, or are ordered like writes")
+      ->check(CLI::IsMember({"index", "ordered"}));
   app.add_option("--workers", point.workers, "Workers of each replica; 0 is the automatic layout")
       ->check(CLI::Range(0U, statemachine::kWorkersMax));
   app.add_option("--clients", point.clients,
@@ -238,8 +195,7 @@ void add_emulate_options(CLI::App& app, EmulateChoices& choices) {
 Experiment emulate_experiment() {
   const auto choices = std::make_shared<EmulateChoices>();
   return {"emulate",
-          "Emulate three DPDK servers with cores, links and disks of their own, and name their "
-          "limit",
+          "Emulate DPDK servers with cores, links and disks of their own, and name their limit",
           "1 min", [choices](CLI::App& app) { add_emulate_options(app, *choices); },
           [choices](Report& report) {
             return choices->compares_with_real ? compare_with_real(*choices, report)

@@ -233,9 +233,7 @@ annulus::Result<std::unique_ptr<Rig>> Rig::create(const WorkloadOptions& options
 }
 
 void Rig::adjust_client(statemachine::ClientOptions& client) const {
-  client.sessions_max = options_.load.clients;
-  client.session_window_max = std::bit_ceil(options_.load.window);
-  client.streams = options_.load.clients * options_.load.window;
+  adjust_for_load(options_.load, client);
   client.reads =
       options_.reads == "index" ? statemachine::Reads::kIndex : statemachine::Reads::kOrdered;
   client.batch_commands = options_.batch;
@@ -389,14 +387,6 @@ Result Rig::result_of(const Mix& mix, const Reading& counted) const {
   for (const auto& [role, cycles] : counted.cycles) {
     result.cpu_ns_per_command[role] =
         static_cast<double>(cycles) / dataplane::TscClock::cycles_per_nano() / commands;
-  }
-  for (const auto& [node, counts] : counted.nodes) {
-    for (const std::string kind : {"acceptor", "replica"}) {
-      if (!node.starts_with(kind)) continue;
-      double& busiest = result.extra["busiest_" + kind + "_ns_per_command"];
-      busiest = std::max(busiest, static_cast<double>(counts.cycles) /
-                                      dataplane::TscClock::cycles_per_nano() / commands);
-    }
   }
   result.extra["machine_stalls"] = static_cast<double>(counted.stalls.count);
   result.extra["machine_stall_max_us"] = static_cast<double>(counted.stalls.at(1.0)) / 1e3;

@@ -114,6 +114,8 @@ class Rig {
   /// Like measure(), at another rate (0: closed loop) and with at most that many commands
   /// outstanding.
   annulus::Result<Reading> count(double rate, std::uint32_t outstanding_max);
+  /// See Load::set_windows().
+  void set_windows(SpeculationWindows* windows) { load_.set_windows(windows); }
   /// For experiments that do something meanwhile: the load runs until rest().
   Status run(double rate, Timeline* timeline);
   Status rest();

@@ -53,6 +53,15 @@ std::uint64_t btree_record(std::uint64_t key) {
   return static_cast<std::uint32_t>((key >> 24) * 244'002'641u);
 }
 
+/// A client names the instances of its answers only if it has an ordered stream, which stays
+/// unused.
+void adjust_for_load(const LoadOptions& load, statemachine::ClientOptions& client) {
+  client.sessions_max = load.clients;
+  client.session_window_max = std::bit_ceil(load.window);
+  client.ordered_streams = load.knows_instances ? 1 : 0;
+  client.streams = load.clients * load.window + client.ordered_streams;
+}
+
 Load::Load(const LoadOptions& options)
     : options_(options),
       chooser_(options.distribution, options.keys, options.seed,
@@ -141,7 +150,8 @@ dataplane::PollResult Load::poll(Nanos now, std::uint32_t budget) {
                           [&](SessionHandle s) { return client_->session_ready(s); });
   } else if (phase == Phase::kRunning && options_.rate > 0) {
     issue_due(now, budget);
-  } else if (phase == Phase::kRunning || (phase == Phase::kLoading && load_next_ < options_.keys)) {
+  } else if (phase == Phase::kRunning ? windows_ == nullptr || free_.size() == in_flight_.size()
+                                      : phase == Phase::kLoading && load_next_ < options_.keys) {
     // An item of work is a batch, here as in the stages that take it further.
     for (std::uint32_t i = 0; i < budget * kCommandsPerItem && issue(now, now); ++i) {
     }
@@ -168,11 +178,36 @@ void Load::issue_due(Nanos now, std::uint32_t budget) {
   }
 }
 
+/// The keys that a scan of the usual length covers.
+std::uint64_t Load::scan_span() const {
+  return kBtreeKeysEnd / options_.keys * options_.scan_entries_max;
+}
+
+/// With very few keys no record may suit, and the last one drawn has to do.
+std::uint64_t Load::draw_scan_start() {
+  constexpr std::uint32_t kDrawsMax = 1'000;
+  const std::uint64_t part_keys = kBtreeKeysEnd / options_.scan_parts;
+  const bool crosses =
+      options_.scan_parts > 1 && chooser_.random().below(100) < options_.scans_across_percent;
+  std::uint64_t record = 0;
+  for (std::uint32_t draws = 0; draws < kDrawsMax; ++draws) {
+    record = chooser_.next();
+    const std::uint64_t key = btree_key(record);
+    const std::uint64_t left = part_keys - key % part_keys;
+    const bool has_next_part = key / part_keys + 1 < options_.scan_parts;
+    if (crosses ? has_next_part && left < scan_span() : left > 2 * scan_span()) break;
+  }
+  return record;
+}
+
 Load::InFlight Load::draw_command() {
   InFlight command;
   command.op = draw();
   const bool inserts = command.op == Op::kInsert;
-  command.record = inserts ? chooser_.inserted() : chooser_.next();
+  const bool is_bounded_scan = command.op == Op::kScan && options_.scan_parts != 0;
+  command.record = inserts           ? chooser_.inserted()
+                   : is_bounded_scan ? draw_scan_start()
+                                     : chooser_.next();
   command.from = btree_key(command.record);
   command.entries = options_.scan_entries_max;
   if (command.op == Op::kScan && options_.scan_length_uniform) {
@@ -249,12 +284,11 @@ bool Load::submit(const InFlight& command, Nanos now) {
   using namespace statemachine::btree;
   BtreeRequest request{.op = BtreeOp::kInsert, .key = btree_key(command.record)};
   if (command.op == Op::kScan) {
-    request = {.op = BtreeOp::kRange,
-               .key = command.from,
-               .last = options_.scans_near
-                           ? command.from + 2 * kBtreeKeysEnd / options_.keys * command.entries
-                           : ~std::uint64_t{0},
-               .limit = command.entries};
+    request = {
+        .op = BtreeOp::kRange,
+        .key = command.from,
+        .last = options_.scan_parts != 0 ? command.from + 2 * scan_span() : ~std::uint64_t{0},
+        .limit = command.entries};
   } else if (reads(command)) {
     request.op = BtreeOp::kRead;
   } else if (command.op == Op::kRemove) {
@@ -282,7 +316,7 @@ bool Load::submit_request(const Request& request, const InFlight& command, Nanos
   std::span<std::byte> body;
   if (client_->submit(place_of(request), sessions_[command.session], options_.service_id, flags,
                       body_bytes(request), place, now, body, 0,
-                      place) != SubmitOutcome::kAccepted) {
+                      place + (options_.knows_instances ? 1 : 0)) != SubmitOutcome::kAccepted) {
     return false;
   }
   encode(request, body);
@@ -382,6 +416,7 @@ void Load::on_completions(std::span<const Completion> completions, Nanos now) {
       if (!submit(command, now)) deferred_.push_back(command);
       continue;
     }
+    if (windows_ != nullptr) windows_->record(completion.as_of, now - command.intended);
     finish(command, now);
   }
 }

@@ -17,6 +17,7 @@
 #include "dataplane/stage.h"
 #include "perf/bench/load/content.h"
 #include "perf/bench/load/key_chooser.h"
+#include "perf/bench/load/speculation_windows.h"
 #include "statemachine/partitioned_client.h"
 
 namespace annulus::bench {
@@ -45,12 +46,15 @@ struct LoadOptions {
   std::uint32_t field_bytes = 0;   // updates write one such part of the value (kv); 0: all of it
   std::uint32_t scan_entries_max = 1'000;
   bool scan_length_uniform = false;  // YCSB: 1..max; else always max
-  bool scans_near = false;  // they end soon behind as many entries as they want: at a key of theirs
-  std::uint32_t scans_max = 64;  // outstanding in all: their replies are long
-  std::uint32_t clients = 64;    // sessions
-  std::uint32_t window = 64;     // commands outstanding in each
-  bool stale_reads = false;      // what only reads may be stale
-  double rate = 0;               // commands a second, open loop; 0: closed loop
+  /// If it is not 0, the keys are divided into so many equal parts, as groups of replicas divide
+  /// them. Scans then have an upper bound, and stay within one part.
+  std::uint32_t scan_parts = 0;
+  std::uint32_t scans_across_percent = 0;  // These cross the border between two parts instead.
+  std::uint32_t scans_max = 64;            // outstanding in all: their replies are long
+  std::uint32_t clients = 64;              // sessions
+  std::uint32_t window = 64;               // commands outstanding in each
+  bool stale_reads = false;                // what only reads may be stale
+  double rate = 0;                         // commands a second, open loop; 0: closed loop
   std::uint64_t seed = 1;
   /// If it is set, an update calls this Redis command, such as EVAL, with a script of 20 HINCRBYs.
   const char* script_command = nullptr;
@@ -62,7 +66,11 @@ struct LoadOptions {
   std::int64_t ttl_ms = 0;
   /// Reads detect lost writes; see Load::next_generation(). Values need at least 12 bytes.
   bool has_generations = false;
+  bool knows_instances = false;  // Load::set_windows() needs it.
 };
+
+/// Gives a client the sessions and streams that the load needs.
+void adjust_for_load(const LoadOptions& load, statemachine::ClientOptions& client);
 
 /// The B-tree's key of a record, a bijection of the low 32 bits: distinct, and spread over the key
 /// space in random insert order; and the record of a key.
@@ -154,6 +162,9 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   void set_outstanding_max(std::uint32_t commands) { outstanding_max_ = commands; }
   /// Only while settled in kIdle; it outlives the load.
   void set_timeline(Timeline* timeline) { timeline_ = timeline; }
+  /// Unless this is null, the outstanding commands are sent as one batch, and the next ones only
+  /// when all are answered. Only while settled in kIdle.
+  void set_windows(SpeculationWindows* windows) { windows_ = windows; }
   /// Stalls counted by the cores that serve the commands: those that completed while one was
   /// counted are also recorded apart. Only while settled in kIdle; the counters outlive the load.
   void watch_stalls(std::vector<const dataplane::Counter*> counters) {
@@ -199,6 +210,8 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   bool submit_request(const Request& request, const InFlight& command, Nanos now);
   Op draw();
   InFlight draw_command();
+  std::uint64_t scan_span() const;
+  std::uint64_t draw_scan_start();
   void fill_key(std::uint64_t record, std::byte* key) const;
   void fill_value(std::uint64_t record, std::byte* value) const;
   bool reads(const InFlight& command) const {
@@ -247,6 +260,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   std::vector<const dataplane::Counter*> stall_counters_;
   std::uint64_t stalls_seen_ = 0;
   Timeline* timeline_ = nullptr;
+  SpeculationWindows* windows_ = nullptr;
 };
 
 }  // namespace annulus::bench

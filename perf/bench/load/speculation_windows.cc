@@ -1,0 +1,47 @@
+#include "perf/bench/load/speculation_windows.h"
+
+#include <algorithm>
+#include <map>
+#include <numeric>
+
+#include "statemachine/execution/speculation/speculation_trial.h"
+
+namespace annulus::bench {
+namespace {
+
+using statemachine::SpeculationTrial;
+
+Nanos median_time(std::vector<Nanos> times) {
+  std::ranges::sort(times);
+  return std::midpoint(times[(times.size() - 1) / 2], times[times.size() / 2]);
+}
+
+}  // namespace
+
+void SpeculationWindows::record(consensus::Instance instance, Nanos response_time) {
+  if (batches_.empty() || batches_.back().instance != raw(instance)) {
+    batches_.push_back({raw(instance)});
+  }
+  batches_.back().response_time = std::max(batches_.back().response_time, response_time);
+}
+
+TrialCycles SpeculationWindows::cycles() const {
+  std::map<std::uint64_t, std::array<std::vector<Nanos>, 2>> times;  // by cycle and window
+  for (const auto& [instance, response_time] : batches_) {
+    const std::uint64_t window =
+        instance % SpeculationTrial::kCycleInstances / SpeculationTrial::kWindowInstances;
+    if (window >= 2) continue;
+    times[instance / SpeculationTrial::kCycleInstances][window].push_back(response_time);
+  }
+  TrialCycles found;
+  for (const auto& [cycle, windows] : times) {
+    const std::size_t fewest = std::min(windows[0].size(), windows[1].size());
+    if (2 * fewest < SpeculationTrial::kWindowInstances || found.count == found.cycles.size()) {
+      continue;
+    }
+    found.cycles[found.count++] = {median_time(windows[0]), median_time(windows[1])};
+  }
+  return found;
+}
+
+}  // namespace annulus::bench
