@@ -19,9 +19,6 @@ using consensus::MessageType;
 /// Values that are copied out of the buffer before the engine has executed them: few, so that the
 /// copies lie in the cache and touch little memory.
 constexpr std::uint32_t kReplayedAhead = 256;
-/// The roles of a healthy replica have little to do, but they would take a tenth of each turn of
-/// the learner. So they are polled at this interval, unless they have a deadline or get a message.
-constexpr Nanos kRestMax = 100 * kMicrosecond;
 
 const RecoveryMode& mode_named(const std::string& name) {
   const auto* const found = std::ranges::find(kRecoveryModes, name, &RecoveryMode::name);
@@ -61,7 +58,6 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
 
   bool on_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) override {
     if (recoverer_.fallback()) return false;
-    rests_until_ = 0;
     const StoreLock lock(storage_.mutex());
     if (in.type == MessageType::kHold) {
       checkpointer_.on_hold(consensus::message<consensus::Hold>(in.frame));
@@ -92,9 +88,37 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   }
 
   Nanos tick(Nanos now, consensus::Effects& effects, bool heard) override {
-    if (now < rests_until_) return rests_until_;
-    const Nanos deadline = advance(now, effects, heard);
-    if (!standing().is_recovering) rests_until_ = std::min(deadline, now + kRestMax);
+    const StoreLock lock = try_store();
+    if (!lock) return now;
+    if (recoverer_.fallback()) return hand_over(now);
+    Nanos deadline = recoverer_.tick(now, effects, heard);
+    checkpointer_.follow_load(recoverer_.allows_cuts(), recoverer_.needs_cut());
+    if (checkpointer_.store() == nullptr) server_.forget();
+    for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
+                            setting_.deliveries.size() < kReplayedAhead &&
+                            buffer_.next(delivery);) {
+      deliver(std::move(delivery), lock);
+    }
+    if (!buffer_.is_bypassed() && recoverer_.is_whole()) deadline = now;
+    deadline = std::min(deadline, server_.tick(now, effects));
+    checkpointer_.prepare_store_turn(recoverer_.is_whole() && !setting_.learner.behind_log());
+    if (!options_.has_storage_stage) {
+      checkpointer_.run_store(now);
+    } else if (checkpointer_.is_store_turn_due(now)) {
+      storage_.grant_turn();
+    }
+    deadline = std::min(deadline, checkpointer_.tick(now, effects));
+    count_recovered_bytes();
+    if (can_cut()) store_merge();
+    if (buffer_.is_bypassed()) position_ = setting_.learner.delivered_below() - 1;
+    if ((buffer_.is_bypassed() && can_cut()) || checkpointer_.cuts_while_loading()) {
+      if (checkpointer_.cut_if_due(position_)) deadline = now;
+    }
+    if (std::atomic<bool>* const awaits = options_.awaits_final_images;
+        awaits != nullptr && awaits->load(std::memory_order_relaxed)) {
+      if (write_final_images(now)) awaits->store(false, std::memory_order_relaxed);
+      deadline = std::min(deadline, now + kMillisecond);
+    }
     return deadline;
   }
 
@@ -135,40 +159,6 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   using StoreLock = std::unique_lock<std::mutex>;
 
   StoreLock try_store() { return {storage_.mutex(), std::try_to_lock}; }
-  Nanos advance(Nanos now, consensus::Effects& effects, bool heard) {
-    const StoreLock lock = try_store();
-    if (!lock) return now;
-    if (recoverer_.fallback()) return hand_over(now);
-    Nanos deadline = recoverer_.tick(now, effects, heard);
-    checkpointer_.follow_load(recoverer_.allows_cuts(), recoverer_.needs_cut());
-    if (checkpointer_.store() == nullptr) server_.forget();
-    for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
-                            setting_.deliveries.size() < kReplayedAhead &&
-                            buffer_.next(delivery);) {
-      deliver(std::move(delivery), lock);
-    }
-    if (!buffer_.is_bypassed() && recoverer_.is_whole()) deadline = now;
-    deadline = std::min(deadline, server_.tick(now, effects));
-    checkpointer_.prepare_store_turn(recoverer_.is_whole() && !setting_.learner.behind_log());
-    if (!options_.has_storage_stage) {
-      checkpointer_.run_store(now);
-    } else if (checkpointer_.is_store_turn_due(now)) {
-      storage_.grant_turn();
-    }
-    deadline = std::min(deadline, checkpointer_.tick(now, effects));
-    count_recovered_bytes();
-    if (can_cut()) store_merge();
-    if (buffer_.is_bypassed()) position_ = setting_.learner.delivered_below() - 1;
-    if ((buffer_.is_bypassed() && can_cut()) || checkpointer_.cuts_while_loading()) {
-      if (checkpointer_.cut_if_due(position_)) deadline = now;
-    }
-    if (std::atomic<bool>* const awaits = options_.awaits_final_images;
-        awaits != nullptr && awaits->load(std::memory_order_relaxed)) {
-      if (write_final_images(now)) awaits->store(false, std::memory_order_relaxed);
-      deadline = std::min(deadline, now + kMillisecond);
-    }
-    return deadline;
-  }
   /// The successor opens the same file, so all transfers have to end first.
   Nanos hand_over(Nanos now) {
     StoreDisk& disk = checkpointer_.store()->disk();
@@ -260,7 +250,6 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   OrderBuffer& buffer_;
   std::optional<FinalImages> final_images_;
   consensus::Instance position_{};  // All up to here is with the engine.
-  Nanos rests_until_ = 0;
   bool has_handed_over_ = false;
   std::uint64_t written_ = 0;  // bytes of the state file, as of the last turn
   std::uint64_t written_while_owing_ = 0;
