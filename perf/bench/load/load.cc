@@ -178,27 +178,31 @@ void Load::issue_due(Nanos now, std::uint32_t budget) {
   }
 }
 
+namespace {
+
 /// The keys that a scan of the usual length covers.
-std::uint64_t Load::scan_span() const {
-  return kBtreeKeysEnd / options_.keys * options_.scan_entries_max;
+std::uint64_t scan_span(const LoadOptions& options) {
+  return kBtreeKeysEnd / options.keys * options.scan_entries_max;
 }
 
 /// With very few keys no record may suit, and the last one drawn has to do.
-std::uint64_t Load::draw_scan_start() {
+std::uint64_t draw_scan_start(const LoadOptions& options, KeyChooser& chooser) {
   constexpr std::uint32_t kDrawsMax = 1'000;
-  const std::uint64_t part_keys = kBtreeKeysEnd / options_.scan_parts;
+  const std::uint64_t part_keys = kBtreeKeysEnd / options.scan_parts;
   const bool crosses =
-      options_.scan_parts > 1 && chooser_.random().below(100) < options_.scans_across_percent;
+      options.scan_parts > 1 && chooser.random().below(100) < options.scans_across_percent;
   std::uint64_t record = 0;
   for (std::uint32_t draws = 0; draws < kDrawsMax; ++draws) {
-    record = chooser_.next();
+    record = chooser.next();
     const std::uint64_t key = btree_key(record);
     const std::uint64_t left = part_keys - key % part_keys;
-    const bool has_next_part = key / part_keys + 1 < options_.scan_parts;
-    if (crosses ? has_next_part && left < scan_span() : left > 2 * scan_span()) break;
+    const bool has_next_part = key / part_keys + 1 < options.scan_parts;
+    if (crosses ? has_next_part && left < scan_span(options) : left > 2 * scan_span(options)) break;
   }
   return record;
 }
+
+}  // namespace
 
 Load::InFlight Load::draw_command() {
   InFlight command;
@@ -206,7 +210,7 @@ Load::InFlight Load::draw_command() {
   const bool inserts = command.op == Op::kInsert;
   const bool is_bounded_scan = command.op == Op::kScan && options_.scan_parts != 0;
   command.record = inserts           ? chooser_.inserted()
-                   : is_bounded_scan ? draw_scan_start()
+                   : is_bounded_scan ? draw_scan_start(options_, chooser_)
                                      : chooser_.next();
   command.from = btree_key(command.record);
   command.entries = options_.scan_entries_max;
@@ -284,11 +288,11 @@ bool Load::submit(const InFlight& command, Nanos now) {
   using namespace statemachine::btree;
   BtreeRequest request{.op = BtreeOp::kInsert, .key = btree_key(command.record)};
   if (command.op == Op::kScan) {
-    request = {
-        .op = BtreeOp::kRange,
-        .key = command.from,
-        .last = options_.scan_parts != 0 ? command.from + 2 * scan_span() : ~std::uint64_t{0},
-        .limit = command.entries};
+    request = {.op = BtreeOp::kRange,
+               .key = command.from,
+               .last = options_.scan_parts != 0 ? command.from + 2 * scan_span(options_)
+                                                : ~std::uint64_t{0},
+               .limit = command.entries};
   } else if (reads(command)) {
     request.op = BtreeOp::kRead;
   } else if (command.op == Op::kRemove) {

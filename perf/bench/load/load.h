@@ -210,8 +210,6 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   bool submit_request(const Request& request, const InFlight& command, Nanos now);
   Op draw();
   InFlight draw_command();
-  std::uint64_t scan_span() const;
-  std::uint64_t draw_scan_start();
   void fill_key(std::uint64_t record, std::byte* key) const;
   void fill_value(std::uint64_t record, std::byte* value) const;
   bool reads(const InFlight& command) const {

@@ -31,7 +31,8 @@ def mix_reads_and_writes(client, prefix, value):
     for key in keys:
         pipeline.set(key, "old").get(key).set(key, value).get(key)
     pipeline.mget(keys).mset(dict.fromkeys(keys, "last"))
-    assert pipeline.execute() == [True, "old", True, value] * len(keys) + [[value] * len(keys), True]
+    expected = [True, "old", True, value] * len(keys) + [[value] * len(keys), True]
+    assert pipeline.execute() == expected
 
 
 def raise_counters(client, _prefix, _value):
