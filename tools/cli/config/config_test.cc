@@ -183,7 +183,7 @@ TEST(ConfigMistakes, WrongKeyNamesTheNearest) {
                "c.toml:30: ", "did you mean 'worker'?");
   for (const auto& [key, why] : {std::pair{"receiver", "needs transport = \"dpdk\""},
                                  {"sender", "needs transport = \"dpdk\""},
-                                 {"\"r1.transport\"", "only acceptors"},
+                                 {"\"p1.transport\"", "only acceptors and replicas"},
                                  {"\"a1.storage\"", "only replicas"}}) {
     expect_error(std::string(kThree) + "[cores]\n" + key + " = \"0\"\n", "c.toml:30: ", why);
   }
