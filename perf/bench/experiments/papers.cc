@@ -305,8 +305,7 @@ Status run_papers(const PapersOptions& options, Report& report) {
 
 Experiment papers_experiment() {
   const auto options = std::make_shared<PapersOptions>();
-  return {"papers", "Repeat what the two papers report, and write a page with their plots",
-          "12 min",
+  return {"papers", "Repeat what the two papers report, and write a page with their plots", "7 min",
           [options](CLI::App& app) {
             std::vector<std::string> names;
             names.reserve(kPaperParts.size());
