@@ -28,7 +28,6 @@ foreach name, command : {
   'divergence': [files('faults/divergence.py'), fragile],
   'tag_rule_changes': [files('membership/tag_rule_changes.py'), annulus],
   'tag_rule_latecomer': [files('membership/tag_rule_latecomer.py'), annulus],
-  'carried_reads': [files('clients/carried_reads.py'), annulus],
   'divided_servers': [files('membership/divided_servers.py'), annulus],
   'dev_idle': [files('processes/dev_idle.py'), annulus],
   'dev_idle_disk': [files('processes/dev_idle.py'), annulus, '--durability', 'disk'],
@@ -131,6 +130,7 @@ test('combined_keys_move', find_program('/usr/bin/python3', 'python3'),
      args: [files('membership/combined_keys.py'), annulus], suite: 'cluster', timeout: 600,
      env: python_env)
 foreach name, command : {
+  'carried_reads': [files('clients/carried_reads.py'), annulus],
   'own_program': [files('operations/own_program.py'), seats],
   'restore_folder': [files('operations/restore_folder.py'), annulus],
 }
