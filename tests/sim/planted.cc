@@ -133,7 +133,7 @@ constexpr Found kRecorded[] = {
     {Defect::kMergeForgetsAnswers, 118},
     {Defect::kOneGroupAnswersForAll, 7},
     {Defect::kGroupsAnswerOutOfOrder, 39},
-    {Defect::kForeignReadsDisplaced, 202},
+    {Defect::kForeignReadsDisplaced, 259},
     {Defect::kTransactionCrossesBorder, 162},
     {Defect::kFenceNotStored, 11},
     {Defect::kMovedKeysNotStored, 11},
