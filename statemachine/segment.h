@@ -101,8 +101,11 @@ class SegmentCopier {
 class SegmentStore {
  public:
   /// Reserves address space for `count_max` segments of `segment_bytes` (a multiple of 4096);
-  /// memory is touched as segments are used.
-  SegmentStore(std::uint8_t service, std::uint32_t segment_bytes, std::uint32_t count_max);
+  /// memory is touched as segments are used. `gap_bytes`, also a multiple of 4096, lie unused
+  /// behind each. Segments at a distance of a power of two would compete for a few sets of every
+  /// cache.
+  SegmentStore(std::uint8_t service, std::uint32_t segment_bytes, std::uint32_t count_max,
+               std::uint32_t gap_bytes = 0);
   SegmentStore(const SegmentStore&) = delete;
   SegmentStore& operator=(const SegmentStore&) = delete;
   ~SegmentStore();
@@ -148,10 +151,10 @@ class SegmentStore {
   }
 
   std::byte* at(SegmentId id) {
-    return base_ + std::size_t{static_cast<std::uint32_t>(id)} * segment_bytes_;
+    return base_ + std::size_t{static_cast<std::uint32_t>(id)} * stride_;
   }
   const std::byte* at(SegmentId id) const {
-    return base_ + std::size_t{static_cast<std::uint32_t>(id)} * segment_bytes_;
+    return base_ + std::size_t{static_cast<std::uint32_t>(id)} * stride_;
   }
   SegmentHeader& header(SegmentId id) { return *reinterpret_cast<SegmentHeader*>(at(id)); }
   const SegmentHeader& header(SegmentId id) const {
@@ -177,6 +180,7 @@ class SegmentStore {
 
   std::uint8_t service_;
   std::uint32_t segment_bytes_;
+  std::uint32_t stride_;  // from one segment to the next
   std::size_t mapped_bytes_;
   std::byte* mapped_;
   std::byte* base_;

@@ -110,16 +110,17 @@ inline bool KvExecutor::needs_events(const Staged& staged) const {
   native::execute(context_, staged.command, staged.probe, header, replies);
 }
 
-/// Starts to load the key's entry, and what the engine has not loaded of the command.
-inline void KvExecutor::load_ahead(const Staged& staged, Bytes body, bool is_probe_current) const {
+/// Starts to load the rest of the key's entry, and what the engine has not loaded of the command.
+inline void KvExecutor::load_ahead(const Staged& staged, Bytes body) {
   constexpr std::size_t kLoadedByEngine = 64;
   constexpr std::size_t kLoadedBytesMax = 1'088;
   for (std::size_t at = kLoadedByEngine; at < std::min(body.size(), kLoadedBytesMax); at += 64) {
     dataplane::prefetch_to_read(&body[at]);
   }
-  if (!staged.single_key) return;
-  KvIndex::prefetch_entry(is_probe_current ? staged.probe : table_.locate(staged.probe.hash),
-                          entry_bytes(staged.command.key.size(), staged.command.value.size(), 0));
+  if (staged.likely_entry == nullptr) return;
+  KvIndex::prefetch_bucket(staged.probe);  // It may have left the first cache again.
+  KvIndex::prefetch_tail(staged.likely_entry,
+                         entry_bytes(staged.command.key.size(), staged.command.value.size(), 0));
 }
 
 [[gnu::noinline]] void KvExecutor::prepare_recording(std::span<const Staged> all) {
@@ -152,7 +153,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   owner_.group = replies.group();
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
-    // Loop by loop over all commands, so that each loop's cache misses overlap.
+    // Loop by loop over all commands, so that each loop's misses of caches and TLB overlap.
     for (std::size_t i = 0; i < size; ++i) stage(commands[begin + i].body, whole, staged_[i]);
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];
@@ -160,8 +161,11 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
       staged.probe = table_.index().locate(staged.probe.hash);
       KvIndex::prefetch_bucket(staged.probe);
     }
+    for (Staged& staged : std::span(staged_).first(size)) {
+      staged.likely_entry = staged.single_key ? KvIndex::prefetch_head(staged.probe) : nullptr;
+    }
     for (std::size_t i = 0; i < std::min(size, kLoadedAhead); ++i) {
-      load_ahead(staged_[i], commands[begin + i].body, true);
+      load_ahead(staged_[i], commands[begin + i].body);
     }
     const bool records_uses =
         table_.index().uses().is_on() && !context_.uses.is_replaying(commands[begin].header);
@@ -169,7 +173,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
     const std::uint64_t version = owner_.version;
     for (std::size_t i = 0; i < size; ++i) {
       if (const std::size_t ahead = i + kLoadedAhead; ahead < size) {
-        load_ahead(staged_[ahead], commands[begin + ahead].body, version == owner_.version);
+        load_ahead(staged_[ahead], commands[begin + ahead].body);
       }
       Staged& staged = staged_[i];
       // Segments have split or merged since: what was found for the rest may have moved.

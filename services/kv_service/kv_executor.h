@@ -64,8 +64,8 @@ class alignas(64) KvExecutor {
  private:
   /// How many commands are looked up together, so that their cache misses overlap.
   static constexpr std::uint32_t kStaged = 64;
-  /// An entry is loaded while so many earlier commands are executed. Loading all at once would
-  /// stall the core, which waits for only about ten cache lines at a time.
+  /// The rest of an entry is loaded while so many earlier commands are executed. Loading all at
+  /// once would stall the core, which waits for only about ten cache lines at a time.
   static constexpr std::size_t kLoadedAhead = 4;
   struct Staged {
     KvCommand command;
@@ -73,13 +73,14 @@ class alignas(64) KvExecutor {
     bool single_key = false;             // the command is valid and has one key, so `probe` is used
     redis::ParsedBody* redis = nullptr;  // If it is set, `command` has only the key.
     KvTable::Probe probe;
+    const std::byte* likely_entry = nullptr;  // It may be stale, and serves only to prefetch.
   };
 
   void stage(Bytes body, bool holds_all_classes, Staged& staged);
   void stage_redis(Bytes body, Staged& staged);
   void execute_staged(Staged& staged, const CommandHeader* header, Replies& replies,
                       std::int64_t weight_max);
-  void load_ahead(const Staged& staged, Bytes body, bool is_probe_current) const;
+  static void load_ahead(const Staged& staged, Bytes body);
   void prepare_recording(std::span<const Staged> all);
   void execute_and_record(Staged& staged, const Command& command, Replies& replies,
                           std::int64_t weight_max);

@@ -39,24 +39,25 @@ dataplane::ReleasableBlocks& releasable_in(std::byte* mapping) {
 }  // namespace
 
 SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
-                           std::uint32_t count_max)
+                           std::uint32_t count_max, std::uint32_t gap_bytes)
     : service_(service),
       segment_bytes_(segment_bytes),
+      stride_(segment_bytes + gap_bytes),
       live_(count_max),
       classes_(count_max),
       class_tags_(count_max),
       protected_(count_max),
       copiers_(count_max),
       below_(count_max) {
-  CHECK(segment_bytes % 4096 == 0 && segment_bytes > 0 && count_max > 0);
+  CHECK(segment_bytes % 4096 == 0 && gap_bytes % 4096 == 0 && segment_bytes > 0 && count_max > 0);
   // One huge page more than needed, so that the first segment can start on a huge page. At
   // least one small page remains in front of it.
-  mapped_bytes_ = std::size_t{segment_bytes} * count_max + kHugePageBytes;
+  mapped_bytes_ = std::size_t{stride_} * count_max + kHugePageBytes;
   mapped_ = dataplane::map_memory(mapped_bytes_);
   const auto address = reinterpret_cast<std::uintptr_t>(mapped_);
   base_ = mapped_ + ((address + kHugePageBytes) / kHugePageBytes * kHugePageBytes - address);
   dataplane::prefer_huge_pages({base_, mapped_bytes_ - kHugePageBytes});
-  new (mapped_) dataplane::ReleasableBlocks(base_, segment_bytes, count_max);
+  new (mapped_) dataplane::ReleasableBlocks(base_, stride_, count_max);
 }
 
 SegmentStore::~SegmentStore() {
@@ -93,8 +94,8 @@ std::optional<SegmentId> SegmentStore::take() {
       if (next == live_.size()) return std::nullopt;
     } while (!next_.compare_exchange_weak(next, next + 1, std::memory_order_relaxed));
     id = next;
-    const std::size_t from = std::size_t{next} * segment_bytes_;
-    touch_ahead({base_, live_.size() * segment_bytes_}, from, from + segment_bytes_);
+    const std::size_t from = std::size_t{next} * stride_;
+    touch_ahead({base_, std::size_t{live_.size()} * stride_}, from, from + stride_);
   }
   live_[*id] = 1;
   count_.fetch_add(1, std::memory_order_relaxed);

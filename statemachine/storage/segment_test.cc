@@ -26,6 +26,13 @@ TEST(SegmentStore, GivesEveryIdOnceUntilItIsFull) {
   EXPECT_EQ(store.create(7), std::nullopt);
 }
 
+TEST(SegmentStore, LeavesTheGapBehindEachSegment) {
+  SegmentStore store(1, 8'192, 1'024, 4'096);
+  while (const auto id = store.create(0)) store.at(*id)[8'191] = std::byte{1};
+  EXPECT_EQ(store.at(SegmentId{1'023}) - store.at(SegmentId{0}), 1'023 * 12'288);
+  EXPECT_EQ(store.segment_bytes(), 8'192U);
+}
+
 TEST(SegmentStore, ClearsOnlyWhatALongCommandHasUsed) {
   constexpr std::uint32_t kSegmentBytes = 1 << 20;
   constexpr std::uint32_t kUsedBytes = 100'000;

@@ -106,10 +106,7 @@ class alignas(64) PageHeap {
   bool adopt(std::span<const SegmentId> segments);
 
  private:
-  SegmentId segment_of(const Page* page) const {
-    const auto offset = reinterpret_cast<const std::byte*>(page) - store_.at(SegmentId{0});
-    return SegmentId{static_cast<std::uint32_t>(offset / kSegmentBytes)};
-  }
+  SegmentId segment_of(const Page* page) const { return store_.id_at(page); }
   std::uint32_t& live_bytes_of(SegmentId id) { return live_bytes_[static_cast<std::uint32_t>(id)]; }
   Page& place(std::uint32_t bytes);
   void release(Page& page);

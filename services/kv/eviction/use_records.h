@@ -102,8 +102,7 @@ class UseRecords {
 
  private:
   std::vector<Use>& of_segment(const KvSegment& segment) {
-    const auto offset = segment.base() - segments_.get(SegmentId{0}).base();
-    return records_[static_cast<std::size_t>(offset) / kSegmentBytes];
+    return records_[static_cast<std::uint32_t>(segments_.id_at(&segment))];
   }
 
   const KvSegmentStore& segments_;

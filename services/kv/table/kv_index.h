@@ -83,14 +83,20 @@ class KvIndex {
       dataplane::prefetch_to_write(&probe.segment->buckets()[probe.home]);
   }
   static void prefetch_entry(const Probe& probe, std::uint32_t entry_bytes) {
-    if (probe.segment == nullptr) return;
+    if (const std::byte* const entry = prefetch_head(probe)) prefetch_tail(entry, entry_bytes);
+  }
+  /// Returns where the key's entry probably is, or null. Only prefetch_tail() may use that.
+  static const std::byte* prefetch_head(const Probe& probe) {
+    if (probe.segment == nullptr) return nullptr;
     const KvBucket& bucket = probe.segment->buckets()[probe.home];
     const std::uint32_t mask = bucket.match(tag_of(probe.hash));
-    if (mask == 0) return;
-    const auto* entry = reinterpret_cast<const std::byte*>(
-        probe.segment->entry(bucket.offset[std::countr_zero(mask)]));
-    const auto* const end = entry + entry_bytes;
+    if (mask == 0) return nullptr;
+    const KvEntry* const entry = probe.segment->entry(bucket.offset[std::countr_zero(mask)]);
     dataplane::prefetch_to_write(entry);
+    return reinterpret_cast<const std::byte*>(entry);
+  }
+  static void prefetch_tail(const std::byte* entry, std::uint32_t entry_bytes) {
+    const std::byte* const end = entry + entry_bytes;
     entry -= reinterpret_cast<std::uintptr_t>(entry) % 64;
     while ((entry += 64) < end) dataplane::prefetch_to_write(entry);
   }

@@ -26,7 +26,7 @@ std::uint32_t segments_max(std::uint64_t limit) {
 }  // namespace
 
 KvSegmentStore::KvSegmentStore(std::uint8_t service, std::uint64_t reserved_bytes)
-    : SegmentStore(service, kSegmentBytes, segments_max(reserved_bytes)),
+    : SegmentStore(service, kSegmentBytes, segments_max(reserved_bytes), kGapBytes),
       first_(at(SegmentId{0})),
       reserved_bytes_(reserved_bytes),
       checked_(count_max()) {}

@@ -27,6 +27,10 @@ class KvSegmentStore : public SegmentStore {
     bool has_field_times = false;
   };
 
+  /// The buckets lie at the start of a segment, and so do all entries of a small store. The gap
+  /// spreads them over the sets of the caches and of the TLB.
+  static constexpr std::uint32_t kGapBytes = 4'096;
+
   /// Reserves enough segments for entries that weigh `reserved_bytes`.
   KvSegmentStore(std::uint8_t service, std::uint64_t reserved_bytes);
 
@@ -36,13 +40,15 @@ class KvSegmentStore : public SegmentStore {
   SegmentId allocate(std::uint32_t key_class);
   /// Only `common` and `kind` have a meaning unless the segment holds entries.
   KvSegment& get(SegmentId id) const {
-    return *reinterpret_cast<KvSegment*>(first_ + static_cast<std::size_t>(id) * kSegmentBytes);
+    return *reinterpret_cast<KvSegment*>(first_ + static_cast<std::size_t>(id) * kStride);
+  }
+  /// The segment in which `address` lies.
+  SegmentId id_at(const void* address) const {
+    const auto offset = static_cast<std::size_t>(static_cast<const std::byte*>(address) - first_);
+    return SegmentId{static_cast<std::uint32_t>(offset / kStride)};
   }
   /// Must precede every change of the existing segment that begins at `segment`.
-  void before_write(const void* segment) {
-    const auto offset = static_cast<std::size_t>(static_cast<const std::byte*>(segment) - first_);
-    before_change(SegmentId{static_cast<std::uint32_t>(offset / kSegmentBytes)});
-  }
+  void before_write(const void* segment) { before_change(id_at(segment)); }
 
   /// Checks a segment that was installed, and sets its summary.
   Status check(SegmentId id, const KvPlacement& placement);
@@ -52,6 +58,8 @@ class KvSegmentStore : public SegmentStore {
   static Error too_little_memory();
 
  private:
+  static constexpr std::size_t kStride = kSegmentBytes + kGapBytes;
+
   std::byte* const first_;
   const std::uint64_t reserved_bytes_;
   // It is never resized, because several threads check segments at a time.
