@@ -146,8 +146,10 @@ class BatchBuilder {
                                             std::min(batch_->count() + 1, options.sessions_max));
     return used_ + batch_->positioned_bytes + bytes + index <= options.value_bytes_max;
   }
-  /// Adds a command, and returns where the caller writes its body.
-  std::span<std::byte> append(const CommandHeader& header, const PendingCommand& command) {
+  /// Adds a command, and returns where the caller writes its body. It is inlined so that the caller
+  /// builds `header` in place: a copy would wait for the stores of its fields.
+  [[gnu::always_inline]] std::span<std::byte> append(const CommandHeader& header,
+                                                     const PendingCommand& command) {
     const std::uint32_t bytes = header.bytes;
     std::byte* const body = arena_.at() + used_ + sizeof header;
     // The next commands are likely to be as long as this one.

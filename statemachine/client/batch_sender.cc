@@ -59,6 +59,12 @@ bool BatchSender::begin(std::size_t in_flight_max, Nanos now) {
   return true;
 }
 
+bool BatchSender::begin_next(consensus::PartitionMask partitions, Nanos now) {
+  if (!flush(now) || !begin(batches_.size() / 2, now)) return false;
+  builder_.batch()->partitions = partitions;
+  return true;
+}
+
 bool BatchSender::flush(Nanos now) {
   if (builder_.batch() != nullptr && may_propose()) propose(now);
   return builder_.batch() == nullptr;

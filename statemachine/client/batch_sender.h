@@ -40,14 +40,13 @@ class BatchSender {
 
   /// Makes room in builder() for a command of `bytes`, including its header. Only a read may go to
   /// fewer `partitions` than all.
-  bool make_room(std::uint32_t bytes, Nanos now,
-                 consensus::PartitionMask partitions = consensus::kAllPartitions) {
+  [[gnu::always_inline]] bool make_room(
+      std::uint32_t bytes, Nanos now,
+      consensus::PartitionMask partitions = consensus::kAllPartitions) {
     const PendingBatch* const filling = builder_.batch();
-    if (filling != nullptr && filling->partitions == partitions && builder_.has_room_for(bytes))
-      return true;
-    if (!flush(now) || !begin(batches_.size() / 2, now)) return false;
-    builder_.batch()->partitions = partitions;
-    return true;
+    return (filling != nullptr && filling->partitions == partitions &&
+            builder_.has_room_for(bytes)) ||
+           begin_next(partitions, now);
   }
   /// Adds a command of kSystemService whose body is `head` and then `rest`, if there is room.
   template <typename Head>
@@ -96,6 +95,7 @@ class BatchSender {
   bool may_propose() const {
     return proposer_.can_propose() && !reads_.is_awaited() && proposer_.link_has_room();
   }
+  bool begin_next(consensus::PartitionMask partitions, Nanos now);
   bool begin(std::size_t in_flight_max, Nanos now);
   std::uint16_t choose_replier(const PendingBatch& batch, consensus::PartitionMask group,
                                Nanos now);
