@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <span>
 
 namespace annulus::chaos {
 namespace {
@@ -12,7 +13,10 @@ struct ConnectionStyle {
   std::uint64_t burst_max;
   std::size_t outstanding_max;
 };
-constexpr ConnectionStyle kStyles[] = {{0, 2, 64}, {50, 1, 1}, {30, 3, 64}, {60, 8, 64}};
+constexpr std::size_t kPipelinedMax = 64;
+/// The last two also take the races.
+constexpr ConnectionStyle kStyles[] = {
+    {0, 2, kPipelinedMax}, {50, 1, 1}, {30, 3, kPipelinedMax}, {60, 8, kPipelinedMax}};
 
 }  // namespace
 
@@ -66,6 +70,7 @@ std::uint64_t Load::send_burst() {
     native_->submit(workload_.draw_native(random_.below(2) == 0));
     return 1;
   }
+  if (random_.below(16) == 0) return send_race();
   const std::uint64_t index = random_.below(connections_.size());
   Connection& connection = connections_[index];
   const ConnectionStyle& style = kStyles[index % std::size(kStyles)];
@@ -76,6 +81,21 @@ std::uint64_t Load::send_burst() {
     connection.submit(workload_.draw(random_.below(100) < style.write_percent));
   }
   return count;
+}
+
+/// Independent bursts seldom share a batch, so they would not test the order within one.
+std::uint64_t Load::send_race() {
+  const std::uint64_t server = random_.below(kServers);
+  const auto pair = std::span(connections_).subspan((server + 1) * std::size(kStyles) - 2, 2);
+  const auto has_room = [](const Connection& each) {
+    return each.is_open() && each.outstanding() < kPipelinedMax;
+  };
+  if (is_silent_[server] || !std::ranges::all_of(pair, has_room)) return 1;
+  Workload::Race race = workload_.draw_race();
+  const std::uint64_t reader = random_.below(2);
+  for (Transaction& each : race.reader) pair[reader].submit(std::move(each));
+  for (Transaction& each : race.writer) pair[1 - reader].submit(std::move(each));
+  return race.reader.size() + race.writer.size();
 }
 
 void Load::finish() {

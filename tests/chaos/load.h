@@ -43,6 +43,7 @@ class Load {
 
   /// Returns the number of transactions that it counts for.
   std::uint64_t send_burst();
+  std::uint64_t send_race();
   void send_final_reads();
   bool is_idle() const;
 

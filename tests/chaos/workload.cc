@@ -103,6 +103,16 @@ Transaction Workload::draw_native(bool writes) {
   return drawn;
 }
 
+Workload::Race Workload::draw_race() {
+  const auto write = [this] { return draw_native(true); };
+  const auto read_of = [](const Transaction& written) {
+    return Transaction{.accesses = {{written.accesses[0].key}}, .is_in_order = true};
+  };
+  Race race{.writer = {write(), write()}};
+  race.reader = {write(), read_of(race.writer[1]), read_of(race.writer[0])};
+  return race;
+}
+
 std::vector<Transaction> Workload::final_reads() const {
   std::vector<Transaction> reads;
   for (const Key& key : keys_) reads.push_back({.accesses = {{key}}});

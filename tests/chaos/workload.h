@@ -19,6 +19,13 @@ class Workload {
   Transaction draw(bool writes);
   /// Draws one command that the native client has, too.
   Transaction draw_native(bool writes);
+  /// One connection writes two keys. Another reads them in the opposite order, behind a write of
+  /// its own, so it must not see the second write without the first.
+  struct Race {
+    std::vector<Transaction> writer;
+    std::vector<Transaction> reader;
+  };
+  Race draw_race();
   /// Together, these read every key that was drawn.
   std::vector<Transaction> final_reads() const;
 
