@@ -50,6 +50,12 @@ def a_slow_disk_is_the_limit():
     assert 0.4 < result["commands_per_second"] * UPDATE_BYTES / 30e6 < 1.1, result
 
 
+def too_few_clients_leave_a_window_as_the_limit():
+    [result] = emulate("--load updates-64 --cores 4 --clients 1 --round-trip-us 10000 "
+                       "--warmup 0.5 --seconds 0.5")
+    assert result["config"]["limit"] == "a window", result
+
+
 def a_second_disk_takes_the_checkpoints():
     [result] = emulate("--load updates-1k --cores 4 --clients 1 --disk-mb-per-second 30 "
                        "--seconds 1 --state-disk own")
@@ -78,7 +84,7 @@ def real_threads_run_the_same_cluster():
 if __name__ == "__main__":
     for check in (every_load_is_answered, clients_share_machines_when_dpdk_has_too_few_ports,
                   a_slow_link_is_the_limit, a_slow_disk_is_the_limit,
-                  a_second_disk_takes_the_checkpoints,
+                  too_few_clients_leave_a_window_as_the_limit, a_second_disk_takes_the_checkpoints,
                   a_restarted_replica_loads_at_the_rate_of_its_disk,
                   a_lone_command_takes_two_round_trips_and_a_write,
                   real_threads_run_the_same_cluster):

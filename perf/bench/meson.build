@@ -37,6 +37,7 @@ emulation = static_library('emulation', files(
   'emulation/emulated_cores.cc',
   'emulation/emulated_disk.cc',
   'emulation/emulation_results.cc',
+  'emulation/limit_finder.cc',
 ), dpdk.found() ? files(
   'emulation/emulated_cluster.cc',
   'emulation/emulated_network.cc',
@@ -111,6 +112,7 @@ test_programs += {'bench': {
     'bench': files(
       'confidence_test.cc',
       'emulation/emulated_cores_test.cc',
+      'emulation/limit_finder_test.cc',
       'harness/child_test.cc',
       'harness/redis_benchmark_test.cc',
       'harness/udp_loss_test.cc',

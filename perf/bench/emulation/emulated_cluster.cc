@@ -258,7 +258,7 @@ void EmulatedCluster::time_replies_exactly() {
   }
 }
 
-std::vector<EmulatedCluster::Resource> EmulatedCluster::resources() const {
+std::vector<Resource> EmulatedCluster::resources() const {
   std::vector<Resource> all;
   for (std::uint32_t i = 0; i < cores_.size(); ++i) {
     all.push_back({Resource::Kind::kCore, cores_[i].name + " core", runner_->busy_time(i)});

@@ -11,19 +11,13 @@
 #include "dataplane/page_toucher.h"
 #include "perf/bench/emulation/checked_load.h"
 #include "perf/bench/emulation/emulated_server.h"
+#include "perf/bench/emulation/limit_finder.h"
 #include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {
 
 class EmulatedCluster {
  public:
-  /// A core, a link or a disk, with the time for which it has worked so far.
-  struct Resource {
-    enum class Kind : std::uint8_t { kCore, kLink, kDisk };
-    Kind kind{};
-    std::string name;
-    Nanos busy = 0;
-  };
   struct PlacedStage {
     std::string machine;
     const dataplane::Stage* stage = nullptr;

@@ -14,16 +14,10 @@
 namespace annulus::bench {
 namespace {
 
-using Resource = EmulatedCluster::Resource;
-
-/// A core, a link or a disk that works for this share of the time is a limit.
-constexpr double kLimitingShare = 0.9;
-
 /// What the cluster and its clients have counted until some moment.
 struct Totals {
   explicit Totals(EmulatedCluster& cluster)
       : time(cluster.runner().now()),
-        resources(cluster.resources()),
         packets_dropped(cluster.packets_dropped()),
         counters(cluster.registry()) {
     for (const auto& load : cluster.loads()) {
@@ -34,7 +28,6 @@ struct Totals {
   }
 
   Nanos time;
-  std::vector<Resource> resources;
   std::uint64_t packets_dropped;
   CounterValues counters;
   std::uint64_t commands = 0;
@@ -71,21 +64,25 @@ Status settle(EmulatedCluster& cluster) {
   return {};
 }
 
-void find_limit(const Totals& before, const Totals& after, bool is_lone, EmulatedFigures& figures) {
-  double highest = kLimitingShare;
-  figures.limit = figure_name(is_lone ? "the round trip" : "a window");
-  for (std::size_t i = 0; i < after.resources.size(); ++i) {
-    const Resource& resource = after.resources[i];
-    const double share = static_cast<double>(resource.busy - before.resources[i].busy) /
-                         static_cast<double>(after.time - before.time);
-    double& of_kind = resource.kind == Resource::Kind::kCore   ? figures.core_share
-                      : resource.kind == Resource::Kind::kLink ? figures.link_share
-                                                               : figures.disk_share;
-    of_kind = std::max(of_kind, share);
-    if (share <= highest) continue;
-    highest = share;
-    figures.limit = figure_name(resource.name);
+/// Real threads are not interrupted for the slices.
+void run_round(EmulatedCluster& cluster, const EmulationOptions& options, LimitFinder& limits) {
+  CoreRunner& runner = cluster.runner();
+  const auto length = static_cast<Nanos>(options.round_seconds * kSecond);
+  const bool is_real = options.placement == EmulationOptions::Placement::kTwoRealCores;
+  const Nanos slice = is_real ? length : LimitFinder::kSlice;
+  for (Nanos left = length; left > 0; left -= slice) {
+    const Nanos begun_at = runner.now();
+    runner.run_for(std::min(left, slice));
+    limits.add_slice(runner.now() - begun_at, cluster.resources());
   }
+}
+
+void note_limit(const LimitFinder& limits, bool is_lone, EmulatedFigures& figures) {
+  const std::string limit = limits.limit();
+  figures.limit = figure_name(!limit.empty() ? limit : is_lone ? "the round trip" : "a window");
+  figures.core_share = limits.busiest_share(Resource::Kind::kCore);
+  figures.link_share = limits.busiest_share(Resource::Kind::kLink);
+  figures.disk_share = limits.busiest_share(Resource::Kind::kDisk);
 }
 
 void find_role_costs(const EmulatedCluster& cluster, const Totals& before, const Totals& after,
@@ -167,8 +164,9 @@ Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
   cluster.runner().run_for(static_cast<Nanos>(options.warmup_seconds * kSecond));
   const Totals first(cluster);
   Totals last = first;
+  LimitFinder limits(cluster.resources());
   for (std::uint32_t round = 0; round < options.rounds; ++round) {
-    cluster.runner().run_for(static_cast<Nanos>(options.round_seconds * kSecond));
+    run_round(cluster, options, limits);
     const Totals before = std::exchange(last, Totals(cluster));
     figures.per_second.at(round) = 1e9 * static_cast<double>(last.commands - before.commands) /
                                    static_cast<double>(last.time - before.time);
@@ -184,7 +182,7 @@ Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
   if (last.commands == first.commands) return Error{"no command was answered; raise --seconds"};
   figures.latency = latency_figures(last.latency.since(first.latency));
   figures.packets_dropped = last.packets_dropped - first.packets_dropped;
-  find_limit(first, last, options.load.outstanding == 1, figures);
+  note_limit(limits, options.load.outstanding == 1, figures);
   find_role_costs(cluster, first, last, figures);
   if (options.prints_counters) print_counter_growth(first, last);
   return options.restarts_replica ? measure_restart(cluster, figures) : Status();

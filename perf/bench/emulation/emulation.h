@@ -110,7 +110,7 @@ struct EmulationOptions {
 
 /// It is trivially copyable, because a child process returns it.
 struct EmulatedFigures {
-  using Name = std::array<char, 64>;
+  using Name = std::array<char, 96>;
   /// The stages of one role, on the machine where their time for a command is highest.
   struct Role {
     Name name{};  // It is empty in unused entries.
