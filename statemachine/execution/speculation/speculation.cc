@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/copy_range.h"
 #include "dataplane/defect.h"
 
 namespace annulus::statemachine {
@@ -47,8 +46,8 @@ bool Speculation::execute(const Descriptor& descriptor, const Task& task) {
       descriptor.state.load(std::memory_order_relaxed) != Descriptor::State::kDecided;
   executor_.counters()[WorkerCounter::kEarly].add(is_undecided ? 1 : 0);
   batch.commands.push_back({task, begin, outcome->status, is_undecided});
-  batch.answer_bytes.resize(begin.answer_bytes + outcome->bytes.size());
-  copy_range(outcome->bytes, batch.answer_bytes.data() + begin.answer_bytes);
+  batch.answer_bytes.insert(batch.answer_bytes.end(), outcome->bytes.data(),
+                            outcome->bytes.data() + outcome->bytes.size());
   held_bytes_ += batch.held_bytes() - bytes_before;
   if (DEFECT(kReplyBeforeDecision)) {
     CommandHeader as_read = header;
