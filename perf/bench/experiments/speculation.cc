@@ -200,7 +200,7 @@ Status compare_speculation(const SpeculationOptions& options, const std::string&
 Status run_speculation_parts(const SpeculationOptions& options, Report& report) {
   std::printf(
       "batch          its commands; the client waits for all replies before it sends the next\n"
-      "without, with  the median response time of a batch in us, by whether it was speculated\n"
+      "without, with  the usual response time of a batch in us, by whether it was speculated\n"
       "time saved     the median of all cycles, with its 95 %% confidence interval if there are "
       "%zu\n"
       "control        the same windows in runs that speculate in neither\n"

@@ -11,9 +11,12 @@ namespace {
 
 using statemachine::SpeculationTrial;
 
-Nanos median_time(std::vector<Nanos> times) {
+/// Replicas take turns at answering, and differ by a network hop. A median would jump between their
+/// times, so this is the mean without the fastest and the slowest eighth.
+Nanos trimmed_mean(std::vector<Nanos> times) {
   std::ranges::sort(times);
-  return std::midpoint(times[(times.size() - 1) / 2], times[times.size() / 2]);
+  const auto kept = std::span(times).subspan(times.size() / 8, times.size() - times.size() / 8 * 2);
+  return std::reduce(kept.begin(), kept.end()) / std::ssize(kept);
 }
 
 }  // namespace
@@ -39,7 +42,7 @@ TrialCycles SpeculationWindows::cycles() const {
     if (2 * fewest < SpeculationTrial::kWindowInstances || found.count == found.cycles.size()) {
       continue;
     }
-    found.cycles[found.count++] = {median_time(windows[0]), median_time(windows[1])};
+    found.cycles[found.count++] = {trimmed_mean(windows[0]), trimmed_mean(windows[1])};
   }
   return found;
 }

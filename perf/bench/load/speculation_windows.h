@@ -16,7 +16,7 @@ namespace annulus::bench {
 
 /// It is trivially copyable, because a child process returns it.
 struct TrialCycles {
-  /// The median response times of the batches in the two windows.
+  /// The trimmed means of the response times of the batches in the two windows.
   struct Cycle {
     Nanos first = 0;
     Nanos second = 0;

@@ -20,6 +20,15 @@ TEST(SpeculationWindows, ABatchTakesAsLongAsItsLastCommand) {
   EXPECT_EQ(found.cycles[0].second, 100);
 }
 
+TEST(SpeculationWindows, OneMoreBatchOfTheSlowerReplicaChangesLittle) {
+  SpeculationWindows windows;
+  for (std::uint64_t instance = 128; instance < 160; ++instance) {
+    windows.record(Instance{instance}, instance % 16 < (instance < 144 ? 7 : 9) ? 400 : 460);
+  }
+  EXPECT_EQ(windows.cycles().cycles[0].first, 435);
+  EXPECT_EQ(windows.cycles().cycles[0].second, 425);
+}
+
 TEST(SpeculationWindows, AStallDoesNotCountAndAPartialCycleIsLeftOut) {
   SpeculationWindows windows;
   for (std::uint64_t instance = 10; instance < 160; ++instance) {
