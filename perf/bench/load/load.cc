@@ -144,6 +144,7 @@ Load::Op Load::draw() {
 
 dataplane::PollResult Load::poll(Nanos now, std::uint32_t budget) {
   const Phase phase = phase_.load(std::memory_order_acquire);
+  const std::size_t free_before = free_.size();
   while (!deferred_.empty() && submit(deferred_.back(), now)) deferred_.pop_back();
   if (!opened_) {
     opened_ = std::all_of(sessions_.begin(), sessions_.end(),
@@ -156,6 +157,8 @@ dataplane::PollResult Load::poll(Nanos now, std::uint32_t budget) {
     for (std::uint32_t i = 0; i < budget * kCommandsPerItem && issue(now, now); ++i) {
     }
   }
+  // Building and sending commands is the larger half of a client's work, even if no reply comes.
+  const std::uint32_t submitted = free_.size() != free_before ? 1 : 0;
   // Sends what was submitted above, in this turn.
   const dataplane::PollResult polled = client_->poll(now, budget);
   const bool loaded = phase != Phase::kLoading || load_next_ == options_.keys;
@@ -163,7 +166,7 @@ dataplane::PollResult Load::poll(Nanos now, std::uint32_t budget) {
   settled_.store(done ? phase : Phase::kNone, std::memory_order_release);
   Nanos deadline = polled.deadline;
   if (phase == Phase::kRunning && options_.rate > 0) deadline = std::min(deadline, schedule_);
-  return {polled.work, deadline};
+  return {polled.work + submitted, deadline};
 }
 
 void Load::issue_due(Nanos now, std::uint32_t budget) {
@@ -204,8 +207,7 @@ std::uint64_t draw_scan_start(const LoadOptions& options, KeyChooser& chooser) {
 
 }  // namespace
 
-Load::InFlight Load::draw_command() {
-  InFlight command;
+void Load::draw_command(InFlight& command) {
   command.op = draw();
   const bool inserts = command.op == Op::kInsert;
   const bool is_bounded_scan = command.op == Op::kScan && options_.scan_parts != 0;
@@ -218,25 +220,23 @@ Load::InFlight Load::draw_command() {
     command.entries =
         1 + static_cast<std::uint32_t>(chooser_.random().below(options_.scan_entries_max));
   }
-  return command;
 }
 
 bool Load::issue(Nanos intended, Nanos now) {
   if (token_head_ == token_tail_) return false;
   if (in_flight_.size() - free_.size() >= outstanding_max_) return false;
-  InFlight command;
   const bool loading = phase_.load(std::memory_order_relaxed) == Phase::kLoading;
+  InFlight loaded{.record = load_next_, .op = sweep_op_};
   if (loading) {
     if (load_next_ == options_.keys) return false;
-    command.op = sweep_op_;
-    command.record = load_next_;
   } else {
     // What was drawn stays drawn until there is room for it, or the mix would depend on the room.
-    if (!drawn_) drawn_ = draw_command();
+    if (!drawn_) draw_command(drawn_.emplace(InFlight{}));
     if (drawn_->op == Op::kInsert && !chooser_.can_insert()) return false;
     if (drawn_->op == Op::kScan && scans_ == options_.scans_max) return false;
-    command = *drawn_;
   }
+  // A copy of the command would wait for the stores of its fields.
+  InFlight& command = loading ? loaded : *drawn_;
   command.intended = intended;
   if (!written_.empty()) command.generation_min = written_[command.record].generation;
   command.session = tokens_[token_head_ & (tokens_.size() - 1)];
@@ -247,9 +247,9 @@ bool Load::issue(Nanos intended, Nanos now) {
     ++load_next_;
     return true;
   }
-  drawn_.reset();
   if (command.op == Op::kInsert) chooser_.insert();
   if (command.op == Op::kScan) ++scans_;
+  drawn_.reset();
   return true;
 }
 
@@ -261,7 +261,10 @@ bool Load::submit(const InFlight& command, Nanos now) {
   }
   if (options_.service == ServiceKind::kKv) {
     using namespace statemachine::kv;
-    KvRequest request{.op = KvOp::kPut, .key = key_};
+    KvRequest& request = kv_request_;
+    request.op = KvOp::kPut;
+    request.key = key_;
+    request.value = {};
     fill_key(command.record, key_.data());
     if (reads(command)) {
       request.op = KvOp::kRead;

@@ -18,6 +18,7 @@
 #include "perf/bench/load/content.h"
 #include "perf/bench/load/key_chooser.h"
 #include "perf/bench/load/speculation_windows.h"
+#include "services/kv/kv_codec.h"
 #include "statemachine/partitioned_client.h"
 
 namespace annulus::bench {
@@ -209,7 +210,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   template <typename Request>
   bool submit_request(const Request& request, const InFlight& command, Nanos now);
   Op draw();
-  InFlight draw_command();
+  void draw_command(InFlight& command);
   void fill_key(std::uint64_t record, std::byte* key) const;
   void fill_value(std::uint64_t record, std::byte* value) const;
   bool reads(const InFlight& command) const {
@@ -247,6 +248,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   std::uint32_t scans_ = 0;  // outstanding
   Nanos schedule_ = 0;       // open loop: when the next command is to start
   bool opened_ = false;
+  statemachine::kv::KvRequest kv_request_;  // Clearing a new one would cost 7 ns a command.
   std::vector<std::byte> key_;
   std::vector<std::byte> placed_;  // a body, to see where it belongs
   std::vector<std::byte> value_;
