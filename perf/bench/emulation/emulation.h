@@ -32,6 +32,8 @@ struct EmulatedLoad {
   std::uint32_t clients = 9;      // So many keep up with the largest servers.
   /// If it is set, ranges have an upper bound, and all but this percentage lie within one group.
   std::optional<std::uint32_t> across_percent = {};
+  /// Each client asks only one group, so its batches do not shrink as the groups become more.
+  bool has_clients_by_group = false;
 
   bool uses_redis_port() const { return kind == Kind::kRedisSets || kind == Kind::kRedisGets; }
 };
@@ -42,7 +44,8 @@ inline constexpr std::array kEmulatedLoads{
     EmulatedLoad{"updates-288", EmulatedLoad::Kind::kUpdates, 280, 2'048},
     EmulatedLoad{"updates-1k", EmulatedLoad::Kind::kUpdates, 1'024, 1'024},
     EmulatedLoad{"ranges", EmulatedLoad::Kind::kRanges, 8, 64, 32},
-    EmulatedLoad{"ranges-within", EmulatedLoad::Kind::kRanges, 8, 64, 32, 0},
+    EmulatedLoad{"ranges-within", EmulatedLoad::Kind::kRanges, 8, 64, 32, 0, true},
+    EmulatedLoad{"ranges-anywhere", EmulatedLoad::Kind::kRanges, 8, 64, 32, 0},
     EmulatedLoad{"ranges-across", EmulatedLoad::Kind::kRanges, 8, 64, 32, 20},
     EmulatedLoad{"inserts", EmulatedLoad::Kind::kInserts, 8, 4'096},
     EmulatedLoad{"scripts", EmulatedLoad::Kind::kScripts, 8, 64},

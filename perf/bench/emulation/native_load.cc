@@ -7,6 +7,7 @@
 namespace annulus::bench {
 namespace {
 
+/// The clients have consecutive seeds.
 LoadOptions emulated_load_options(const EmulationOptions& emulation, std::uint64_t seed) {
   const EmulatedLoad& load = emulation.load;
   LoadOptions options{.value_bytes = load.value_bytes, .keys = emulation.keys, .seed = seed};
@@ -21,6 +22,7 @@ LoadOptions emulated_load_options(const EmulationOptions& emulation, std::uint64
     options.scans_max = load.outstanding;
     options.scan_parts = load.across_percent ? emulation.groups : 0;
     options.scans_across_percent = load.across_percent.value_or(0);
+    if (load.has_clients_by_group) options.scanned_part = seed % emulation.groups;
   }
   if (load.kind == EmulatedLoad::Kind::kInserts) {
     options.service = ServiceKind::kBtree;

@@ -22,6 +22,7 @@ struct GroupedLoad {
 };
 constexpr std::array kGroupedLoads{
     GroupedLoad{"ranges-within", "ranges of 1,000 within a group", 8},
+    GroupedLoad{"ranges-anywhere", "ranges of 1,000, each client asking all groups", 8},
     GroupedLoad{"ranges-across", "ranges of 1,000, a fifth across groups", 8},
     GroupedLoad{"inserts", "B-tree inserts and deletes", 2},
     GroupedLoad{"scripts", "scripts of 20 commands", 4},

@@ -198,6 +198,7 @@ std::uint64_t draw_scan_start(const LoadOptions& options, KeyChooser& chooser) {
   for (std::uint32_t draws = 0; draws < kDrawsMax; ++draws) {
     record = chooser.next();
     const std::uint64_t key = btree_key(record);
+    if (options.scanned_part && key / part_keys != *options.scanned_part) continue;
     const std::uint64_t left = part_keys - key % part_keys;
     const bool has_next_part = key / part_keys + 1 < options.scan_parts;
     if (crosses ? has_next_part && left < scan_span(options) : left > 2 * scan_span(options)) break;

@@ -50,12 +50,13 @@ struct LoadOptions {
   /// If it is not 0, the keys are divided into so many equal parts, as groups of replicas divide
   /// them. Scans then have an upper bound, and stay within one part.
   std::uint32_t scan_parts = 0;
-  std::uint32_t scans_across_percent = 0;  // These cross the border between two parts instead.
-  std::uint32_t scans_max = 64;            // outstanding in all: their replies are long
-  std::uint32_t clients = 64;              // sessions
-  std::uint32_t window = 64;               // commands outstanding in each
-  bool stale_reads = false;                // what only reads may be stale
-  double rate = 0;                         // commands a second, open loop; 0: closed loop
+  std::uint32_t scans_across_percent = 0;     // These cross the border between two parts instead.
+  std::optional<std::uint32_t> scanned_part;  // If it is set, all scans are in this part.
+  std::uint32_t scans_max = 64;               // outstanding in all: their replies are long
+  std::uint32_t clients = 64;                 // sessions
+  std::uint32_t window = 64;                  // commands outstanding in each
+  bool stale_reads = false;                   // what only reads may be stale
+  double rate = 0;                            // commands a second, open loop; 0: closed loop
   std::uint64_t seed = 1;
   /// If it is set, an update calls this Redis command, such as EVAL, with a script of 20 HINCRBYs.
   const char* script_command = nullptr;
