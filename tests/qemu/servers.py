@@ -169,7 +169,8 @@ def expect_queues(servers):
         def of_port(kind, stage):
             return [each for snapshot in snapshots for each in snapshot[kind]
                     if each["stage"] == stage and each["node"].split(".")[0] == f"acceptor{k}"]
-        frames = [gauge["value"] for gauge in of_port("gauges", "receive_queue")]
+        frames = [gauge["value"] for gauge in of_port("gauges", "receive_queue")
+                  if gauge["name"] == "frames"]
         handed = sum(each["values"]["rx_handed_over"] for each in of_port("groups", "shared_port"))
         say(f"{card}: its queues gave {frames} frames, and {handed} were handed to another node")
         assert len(frames) == min(QUEUES[card], 3) and min(frames) > 0, frames
