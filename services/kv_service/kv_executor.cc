@@ -118,7 +118,7 @@ inline void KvExecutor::load_ahead(const Staged& staged, Bytes body) {
     dataplane::prefetch_to_read(&body[at]);
   }
   if (staged.likely_entry == nullptr) return;
-  KvIndex::prefetch_bucket(staged.probe);  // It may have left the first cache again.
+  KvIndex::prefetch_bucket(staged.probe);  // The bucket may have left the L1 cache by now.
   KvIndex::prefetch_tail(staged.likely_entry,
                          entry_bytes(staged.command.key.size(), staged.command.value.size(), 0));
 }
@@ -153,7 +153,7 @@ void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
   owner_.group = replies.group();
   for (std::size_t begin = 0; begin < commands.size(); begin += kStaged) {
     const std::size_t size = std::min<std::size_t>(commands.size() - begin, kStaged);
-    // Loop by loop over all commands, so that each loop's misses of caches and TLB overlap.
+    // Each step is a loop over all commands, so that their cache and TLB misses overlap.
     for (std::size_t i = 0; i < size; ++i) stage(commands[begin + i].body, whole, staged_[i]);
     for (std::size_t i = 0; i < size; ++i) {
       Staged& staged = staged_[i];

@@ -32,7 +32,7 @@ struct EmulatedLoad {
   std::uint32_t clients = 9;      // So many keep up with the largest servers.
   /// If it is set, ranges have an upper bound, and all but this percentage lie within one group.
   std::optional<std::uint32_t> across_percent = {};
-  /// Each client asks only one group, so its batches do not shrink as the groups become more.
+  /// Each client asks only one group, so its batches keep their size when groups are added.
   bool has_clients_by_group = false;
 
   bool uses_redis_port() const { return kind == Kind::kRedisSets || kind == Kind::kRedisGets; }

@@ -23,7 +23,7 @@ void LimitFinder::add_slice(Nanos length, std::span<const Resource> resources) {
     use.resource.busy = resources[i].busy;
     use.backlog = due - worked;
     use.worked += worked;
-    // Of two full resources, the one that has worked for longer is the likelier cause.
+    // A tie goes to the resource with more total busy time, which is probably the bottleneck.
     if (worked < most || (worked == most && use.worked <= busiest->worked)) continue;
     most = worked;
     busiest = &use;

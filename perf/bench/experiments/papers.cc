@@ -162,7 +162,8 @@ Status divide_into_groups(const PaperRuns& runs, PaperSection& section) {
       runs.run_with_plot("partitions --load ranges-within,inserts,scripts --groups 2,4");
   if (!records) return records.error();
   constexpr std::array<std::array<const char*, 3>, 3> kRows{{
-      {"Four groups relative to one, ranges", "near 4, at best", "within a group, 4 groups"},
+      {"Four groups relative to one, ranges, each client asking one group", "near 4, at best",
+       "within a group, 4 groups"},
       {"Four groups relative to one, inserts and deletes", "near 4, at best", "deletes, 4 groups"},
       {"Four groups relative to one, scripts", "not tried", "commands, 4 groups"},
   }};
