@@ -7,9 +7,12 @@
 #include <cstdint>
 #include <cstdlib>
 #include <memory>
+#include <mutex>
 #include <optional>
+#include <set>
 #include <span>
 #include <type_traits>
+#include <unordered_map>
 #include <vector>
 
 #include "dataplane/result.h"
@@ -176,7 +179,8 @@ class SegmentStore {
  private:
   std::optional<SegmentId> take();
   std::optional<std::uint32_t> take_freed();
-  void set_class(SegmentId id, std::uint32_t key_class);
+  void add_to_class(SegmentId id, std::uint32_t key_class);
+  void remove_from_class(SegmentId id);
 
   std::uint8_t service_;
   std::uint32_t segment_bytes_;
@@ -186,9 +190,10 @@ class SegmentStore {
   std::byte* base_;
   SegmentTable<std::uint8_t> live_;
   SegmentTable<std::uint32_t> classes_;
-  // By id: the class plus one, or 0 for a free id. Only the owner of a class writes its number, so
-  // segments_of() needs no ordering.
-  SegmentTable<std::atomic<std::uint32_t>> class_tags_;
+  // The live segments of each class. One turn of a worker may list those of all classes, so it must
+  // not search the store. Segments come and go rarely enough for one lock.
+  std::unordered_map<std::uint32_t, std::set<SegmentId>> members_;
+  mutable std::mutex members_mutex_;
   SegmentTable<std::atomic<bool>> protected_;
   SegmentTable<SegmentCopier*> copiers_;  // of those that are protected
   // Ids that were given back: a stack, linked by `below_`. Its top is (number of changes << 32 |

@@ -45,7 +45,6 @@ SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
       stride_(segment_bytes + gap_bytes),
       live_(count_max),
       classes_(count_max),
-      class_tags_(count_max),
       protected_(count_max),
       copiers_(count_max),
       below_(count_max) {
@@ -110,7 +109,7 @@ std::optional<SegmentId> SegmentStore::create(std::uint32_t key_class) {
   fresh.version = kSegmentVersion;
   fresh.service = service_;
   fresh.key_class = key_class;
-  set_class(*id, key_class);
+  add_to_class(*id, key_class);
   fresh.used_bytes = static_cast<std::uint32_t>(sizeof(SegmentHeader));
   return id;
 }
@@ -118,29 +117,26 @@ std::optional<SegmentId> SegmentStore::create(std::uint32_t key_class) {
 void SegmentStore::reassign(SegmentId id, std::uint32_t key_class) {
   before_change(id);
   header(id).key_class = key_class;
-  set_class(id, key_class);
+  remove_from_class(id);
+  add_to_class(id, key_class);
 }
 
-void SegmentStore::set_class(SegmentId id, std::uint32_t key_class) {
+void SegmentStore::add_to_class(SegmentId id, std::uint32_t key_class) {
   classes_[static_cast<std::uint32_t>(id)] = key_class;
-  class_tags_[static_cast<std::uint32_t>(id)].store(key_class + 1, std::memory_order_relaxed);
+  const std::scoped_lock lock(members_mutex_);
+  members_[key_class].insert(id);
+}
+
+void SegmentStore::remove_from_class(SegmentId id) {
+  const std::scoped_lock lock(members_mutex_);
+  CHECK(members_[key_class(id)].erase(id) == 1);
 }
 
 std::vector<SegmentId> SegmentStore::segments_of(std::uint32_t key_class) const {
-  // One turn of a worker calls this for every class if a cut gives all of them an image.
-  constexpr std::size_t kSegmentsExpected = 8;
-  std::vector<SegmentId> ids;
-  ids.reserve(kSegmentsExpected);
-  const std::atomic<std::uint32_t>* const tags = &class_tags_[0];
-  const std::uint32_t end = id_end();
-  const std::uint32_t tag = key_class + 1;
-#pragma GCC unroll 8
-  for (std::size_t id = 0; id < end; ++id) {
-    if (tags[id].load(std::memory_order_relaxed) == tag) [[unlikely]] {
-      ids.push_back(static_cast<SegmentId>(id));
-    }
-  }
-  return ids;
+  const std::scoped_lock lock(members_mutex_);
+  const auto found = members_.find(key_class);
+  if (found == members_.end()) return {};
+  return {found->second.begin(), found->second.end()};
 }
 
 void SegmentStore::before_class_emptied(std::uint32_t key_class) {
@@ -153,7 +149,7 @@ void SegmentStore::destroy(SegmentId id) {
   CHECK(live(id));
   before_change(id);
   const auto index = static_cast<std::uint32_t>(id);
-  class_tags_[index].store(0, std::memory_order_relaxed);
+  remove_from_class(id);
   live_[index] = 0;
   count_.fetch_sub(1, std::memory_order_relaxed);
   releasable_in(mapped_).mark_free(index);
@@ -191,7 +187,7 @@ std::optional<SegmentId> SegmentStore::install(std::span<const std::byte> bytes)
   const std::optional<SegmentId> id = take();
   if (!id) return id;
   std::memcpy(at(*id), bytes.data(), bytes.size());
-  set_class(*id, header(*id).key_class);
+  add_to_class(*id, header(*id).key_class);
   return id;
 }
 
