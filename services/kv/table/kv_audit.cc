@@ -24,11 +24,15 @@ std::int64_t audit_cost(const KvEntry& entry) {
 /// of which therefore ends a step. It takes at least one position.
 std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::int64_t& budget) {
   constexpr std::int64_t kSkipCost = 50;
+  // A step goes through the whole segment twice, however few of its entries it hashes.
+  constexpr std::int64_t kScanCost = 40;
   const std::uint64_t begin = std::max<std::uint64_t>(from, segment.first_position);
   std::uint64_t width = std::uint64_t{segment.last_position} + 1 - begin;
   std::uint64_t first_costly = UINT64_MAX;
   std::int64_t cost = 0;
+  std::int64_t scanned = 0;
   segment.for_each([&](const KvEntry& entry, std::uint16_t) {
+    ++scanned;
     if (entry.position < begin) return;
     const std::int64_t its = segment.is_flushed(entry) ? kSkipCost : audit_cost(entry);
     if (its < kCostlyEntry) {
@@ -38,7 +42,7 @@ std::uint64_t take_positions(const KvSegment& segment, std::uint64_t from, std::
     }
   });
   const std::int64_t paid = std::min(cost, std::max<std::int64_t>(budget, 0));
-  budget -= paid;
+  budget -= paid + scanned * kScanCost;
   if (paid != cost) {
     const double share = static_cast<double>(paid) / static_cast<double>(cost);
     width =
