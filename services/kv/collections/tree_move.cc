@@ -24,7 +24,7 @@ class TreeOutline {
       }
       first_leaf = i + 1;
       const Branch& branch = branch_of(page);
-      for (std::uint32_t slot = 0; slot < branch.size; ++slot) add(i, page, &branch.children[slot]);
+      add(i, page, &branch.children[0], branch.size);
     }
     add_chains(first_leaf, head.weight - weight_in_leaves);
   }
@@ -33,24 +33,29 @@ class TreeOutline {
   std::vector<PageNumber>& pages() { return pages_; }
   /// Makes the pages refer to each other by the numbers that pages() has now.
   void relink(PageHeap& heap) const {
-    for (std::size_t i = 1; i < pages_.size(); ++i) {
-      const Reference& reference = references_[i - 1];
-      auto* const page = reinterpret_cast<char*>(&heap.write(pages_[reference.page]));
-      std::memcpy(page + reference.offset, &pages_[i], sizeof(PageNumber));
+    const PageNumber* next = pages_.data() + 1;
+    for (const References& each : references_) {
+      auto* const page = reinterpret_cast<char*>(&heap.write(pages_[each.page]));
+      std::memcpy(page + each.offset, next, each.count * sizeof(PageNumber));
+      next += each.count;
     }
   }
 
  private:
-  struct Reference {
+  /// Page numbers that lie side by side in one page.
+  struct References {
     std::uint32_t page;  // an index into `pages_`
     std::uint32_t offset;
+    std::uint32_t count;
   };
 
-  /// `field` lies in `page`, which has this index.
-  void add(std::uint32_t index, const Page& page, const void* field) {
-    const auto offset = static_cast<const char*>(field) - reinterpret_cast<const char*>(&page);
-    references_.push_back({index, static_cast<std::uint32_t>(offset)});
-    std::memcpy(&pages_.emplace_back(), field, sizeof(PageNumber));
+  /// `count` numbers begin at `first`. They lie in `page`, which has this index.
+  void add(std::uint32_t index, const Page& page, const void* first, std::uint32_t count = 1) {
+    const auto offset = static_cast<const char*>(first) - reinterpret_cast<const char*>(&page);
+    references_.push_back({index, static_cast<std::uint32_t>(offset), count});
+    const std::size_t known = pages_.size();
+    pages_.resize(known + count);
+    std::memcpy(pages_.data() + known, first, count * sizeof(PageNumber));
   }
 
   /// `weight` is what the leaves do not hold, so no item is read if there is no long one.
@@ -73,7 +78,7 @@ class TreeOutline {
 
   const PageHeap& heap_;
   std::vector<PageNumber> pages_;
-  std::vector<Reference> references_;  // to all pages but the root
+  std::vector<References> references_;  // to all pages but the root
 };
 
 }  // namespace
