@@ -122,7 +122,10 @@ void CombinationSampler::sample() {
   if (const std::uint32_t weight = weight_of(signature); weight != 0) {
     std::vector<std::string> patterns;
     for (const Tag& key : keys_) {
-      if (key.space != kInternalSpace) patterns.push_back(pattern_of_key(text_of(key)));
+      if (key.space == kInternalSpace) continue;
+      // The keys of a long command mostly have one pattern, and the record sorts what it is given.
+      std::string pattern = pattern_of_key(text_of(key));
+      if (patterns.empty() || patterns.back() != pattern) patterns.push_back(std::move(pattern));
     }
     shared_.add(std::move(patterns), databases_, upper_case_name(command_), weight);
   }
