@@ -210,6 +210,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
       {do_own_work(now), first_worker.deadline, checks_.deadline(), sequencer_.deadline()});
   const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr ||
                        is_held_up() || !publisher_.finished_queries().empty();
+  if (work == 0 && !is_busy) sequencer_.on_idle();
   return {work, is_busy ? now : std::max(deadline, now)};
 }
 

@@ -37,6 +37,8 @@ class Sequencer {
   /// When speculate() has to be called even if nothing arrives.
   Nanos deadline() const { return proposed_.deadline(); }
   const std::atomic<bool>& wants_proposed() const { return proposed_.wanted(); }
+  /// Call it for every turn in which the replica had nothing to do.
+  void on_idle() { proposed_.on_idle(); }
   /// Whether anything decided is still to be published or executed.
   bool is_busy() const;
 

@@ -15,6 +15,9 @@ constexpr std::uint32_t kValuesWithoutReadsMax = 64;
 /// With more commands than this in flight, they mostly wait for the workers and not for the order.
 /// Speculation would then only cost throughput, since it executes one command at a time.
 constexpr std::uint32_t kUndecidedCommandsMax = 256;
+/// Speculation uses idle time. A replica that has had none for so many values would only pay for
+/// it.
+constexpr std::uint32_t kValuesWithoutIdleMax = 16;
 
 std::uint32_t commands_in(const consensus::Delivery& delivery) {
   if (delivery.bytes.size() < sizeof(BatchHeader)) return 0;
@@ -75,6 +78,7 @@ void ProposedValues::on_decided(consensus::Instance instance, bool only_reads) {
     values_.pop_front();
   }
   values_since_reads_ = only_reads ? 0 : std::min(values_since_reads_ + 1, kValuesWithoutReadsMax);
+  values_since_idle_ = std::min(values_since_idle_ + 1, kValuesWithoutIdleMax);
   if (paused_for_values_ != 0) --paused_for_values_;
   update_wanted();
 }
@@ -88,7 +92,8 @@ void ProposedValues::update_wanted() {
   const bool expects_work =
       speculate_ == Speculate::kEverything ||
       (speculate_ == Speculate::kReads && values_since_reads_ < kValuesWithoutReadsMax);
-  const bool wanted = expects_work && paused_for_values_ == 0;
+  const bool wanted =
+      expects_work && paused_for_values_ == 0 && values_since_idle_ < kValuesWithoutIdleMax;
   if (wanted != wanted_.load(std::memory_order_relaxed)) {
     wanted_.store(wanted, std::memory_order_relaxed);
   }

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <cstdint>
 #include <deque>
+#include <utility>
 
 #include "consensus/learner/delivery.h"
 #include "statemachine/execution/engine_options.h"
@@ -40,6 +41,10 @@ class ProposedValues {
   void on_cancelled();
   /// Call it for every decided value, after the two above.
   void on_decided(consensus::Instance instance, bool only_reads);
+  /// Call it for every turn in which the replica had nothing to do.
+  void on_idle() {
+    if (std::exchange(values_since_idle_, 0) != 0) update_wanted();
+  }
 
   /// When the oldest has waited so long that it is probably never decided.
   Nanos deadline() const { return values_.empty() ? kNever : moved_at_ + kWaitMax; }
@@ -61,6 +66,7 @@ class ProposedValues {
   int credit_;                           // rises with confirmations, and falls with cancellations
   std::uint32_t paused_for_values_ = 0;  // after the credit was used up
   std::uint32_t values_since_reads_;
+  std::uint32_t values_since_idle_ = 0;
   alignas(64) std::atomic<bool> wanted_{false};  // Another core reads it all the time.
 };
 

@@ -285,6 +285,21 @@ TEST_P(SpeculationTest, ItPausesWhileManyCommandsAreUndecided) {
   EXPECT_EQ(early(), 200u);
 }
 
+TEST_P(SpeculationTest, ItPausesWhileTheReplicaIsNeverIdle) {
+  const auto decide_without_rest = [this](int values) {
+    for (int i = 0; i < values; ++i) {
+      ++sequence_;
+      first_.push(batch({read("k")}, sequence_), value_id(sequence_), ++instance_);
+      first_.turn();
+    }
+    return first_.engine().wants_proposed().load();
+  };
+  EXPECT_TRUE(decide_without_rest(8));
+  EXPECT_FALSE(decide_without_rest(16));
+  first_.poll();
+  EXPECT_TRUE(first_.engine().wants_proposed().load());
+}
+
 // Otherwise a replica that speculates would take the second batch by its index, and others not.
 TEST_P(SpeculationTest, RunWhoseNumbersWrapAroundIsNotSpeculated) {
   constexpr std::uint64_t kLast = ~std::uint64_t{0};
