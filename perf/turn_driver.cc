@@ -43,13 +43,14 @@ struct Arguments {
   std::string command;  // "insert", "flushdb", "swapdb" or "rename"
 };
 
+/// The store reserves a multiple of its limit, which must fit into valgrind's address space.
 tools::ClusterConfig cluster_config(const Arguments& arguments) {
   return tools::local_cluster_config({.acceptors = 1,
                                       .replicas = 1,
                                       .durability = tools::Durability::kDisk,
                                       .directory = arguments.directory,
                                       .log_mb = arguments.log_mb,
-                                      .service_names = {{.name = "kv", .memory_mb = 8'192}}});
+                                      .service_names = {{.name = "kv", .memory_mb = 4'096}}});
 }
 
 class GrowingCluster final : public statemachine::CompletionSink {
