@@ -28,7 +28,7 @@ def speculation_hides_the_execution_of_scripts(directory):
 def every_load_runs_on_several_groups(directory):
     _, results = bench(directory, "partitions --groups 2 --keys 10000 --seconds 0.01 --warmup 0.01")
     divided = [each for each in results.values() if each["config"]["groups"] == "2"]
-    assert len(divided) == 5 and all(each["commands_per_second"] > 0 for each in divided), results
+    assert len(divided) == 6 and all(each["commands_per_second"] > 0 for each in divided), results
 
 
 def the_page_has_the_table_and_the_plot(directory):
