@@ -89,7 +89,8 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
     service.maxmemory_policy = settings.eviction_policy;
   }
   config_.cluster.partitions = settings.partitions;
-  if (!options_.program.empty()) settings.hash_tags = false;  // That release may not know the key.
+  // That release may not know the key, unless it has groups, whose clients need the tags.
+  if (!options_.program.empty() && settings.groups == 1) settings.hash_tags = false;
   config_.cluster.hash_tags = settings.hash_tags;
   const auto first_bit = [&](std::uint32_t group) {
     return std::uint64_t{1} << (group * settings.partitions / groups);
