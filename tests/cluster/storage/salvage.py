@@ -6,6 +6,7 @@ usage: salvage.py ANNULUS [OPTION_OF_DEV...]
 """
 
 import sys
+import time
 
 from checkpoints import inspect, pipeline, start
 from harness.ports import free_port
@@ -26,6 +27,7 @@ def overwrite(port):
             assert pipeline(port, sets, 5 * len(KEYS)) == b"+OK\r\n" * len(KEYS)
             client.send(encode(b"INCR", b"turns"))
             client.reply()
+            time.sleep(0.01)  # A log that fills in an instant makes all replicas write at once.
 
 
 def instance_of(path):
