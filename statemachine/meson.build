@@ -131,6 +131,7 @@ test_programs += {'statemachine': {
     'clients': files(
       'batch/batch_test.cc',
       'client/blocking_client_test.cc',
+      'client/carried_reads_test.cc',
       'client/client_fetches_test.cc',
       'client/client_long_test.cc',
       'client/client_reads_test.cc',
