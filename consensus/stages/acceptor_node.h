@@ -108,6 +108,7 @@ class AcceptorNode final : public dataplane::Stage {
   const Acceptor& acceptor() const { return acceptor_; }
   const HistoryCheck& history_check() const { return history_.check(); }
   std::uint32_t epoch() const { return configuration_.epoch; }
+  const PortIdentity& identity() const { return port_.identity(); }
   FoundingId founding() const { return founding_.own(); }
   const Coordinator& coordinator() const { return coordinator_; }
   void add_counters(dataplane::Registry& registry, const std::string& node);

@@ -3,18 +3,17 @@
 #include <cstdio>
 #include <utility>
 
-#include "dataplane/random_epoch.h"
-
 namespace annulus::tools {
 namespace {
 
 constexpr int kBurstsPerCheck = 8;
 
-consensus::FoundingCheckNodeOptions founding_check_options(NodeContext& context) {
+consensus::FoundingCheckNodeOptions founding_check_options(NodeContext& context,
+                                                           std::uint64_t epoch) {
   const ClusterConfig& cluster = context.config.cluster;
   consensus::FoundingCheckNodeOptions options{.identity = {.cluster = cluster.id,
                                                            .node = context.node.id,
-                                                           .epoch = dataplane::random_epoch(),
+                                                           .epoch = epoch,
                                                            .handshake = &context.handshake},
                                               .value_bytes_max = cluster.limits.value_bytes,
                                               .has_log = cluster.durability == Durability::kDisk,
@@ -28,9 +27,10 @@ consensus::FoundingCheckNodeOptions founding_check_options(NodeContext& context)
 
 }  // namespace
 
-BootstrapStart::BootstrapStart(NodeContext& context)
+BootstrapStart::BootstrapStart(NodeContext& context, std::uint64_t epoch)
     : context_(context),
-      stage_(founding_check_options(context), context.ring, *context.transport, clock_.now()) {}
+      stage_(founding_check_options(context, epoch), context.ring, *context.transport,
+             clock_.now()) {}
 
 consensus::FoundingCheck::Verdict BootstrapStart::poll() {
   const Nanos now = clock_.now();

@@ -9,8 +9,9 @@ namespace annulus::tools {
 
 class BootstrapStart {
  public:
-  /// Nothing else may use the context's transport while this exists.
-  explicit BootstrapStart(NodeContext& context);
+  /// Nothing else may use the context's transport while this exists. `epoch` is that of the
+  /// acceptor's frames. With another one, a greeting that arrives late would look like a restart.
+  BootstrapStart(NodeContext& context, std::uint64_t epoch);
 
   /// Never waits. Call it every few milliseconds.
   consensus::FoundingCheck::Verdict poll();

@@ -218,7 +218,7 @@ void NodeRunner::finish_start() {
   print_start(*context_);
   readiness_.emplace(name_, kind_, context_->peers, *status_);
   if (!context_->needs_founding_check) return serve();
-  founding_ = std::make_unique<BootstrapStart>(*context_);
+  founding_ = std::make_unique<BootstrapStart>(*context_, node_->acceptor()->identity().epoch);
   phase_ = Phase::kFounding;
 }
 

@@ -3,6 +3,7 @@
 import struct
 
 MAGIC = 0x554e4e41
+GREETING = 24
 GREETING_ANSWER = 25
 
 

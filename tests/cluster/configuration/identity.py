@@ -14,7 +14,7 @@ import time
 
 from harness.config import CLUSTER_ID, table
 from harness.nodes import ConfiguredNodes, perform
-from harness.wire import GREETING_ANSWER, MAGIC, frame_of_version
+from harness.wire import GREETING, GREETING_ANSWER, MAGIC, frame_of_version
 
 
 def other_settings(nodes):
@@ -109,9 +109,27 @@ def power_cut(nodes):
         assert "took part" not in told, told
 
 
+def one_epoch_for_a_start(nodes):
+    """A greeting from before an acceptor served may arrive late. With another epoch it would look
+    like a restart, and the acceptor would stop as one that has lost its votes."""
+    nodes.stop()
+    epochs = {}  # by whether the acceptor serves
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as absent:
+        absent.bind(("127.0.0.1", nodes.ports["acceptor3"]))
+        absent.settimeout(20)
+        nodes.bootstrap("acceptor1", "acceptor2")
+        while len(epochs) < 2:
+            frame, (_, port) = absent.recvfrom(65_536)
+            magic, _, kind = struct.unpack_from("<IBB", frame)
+            if (magic, kind, port) == (MAGIC, GREETING, nodes.ports["acceptor1"]):
+                epoch, serves = struct.unpack_from("<40xQ16xB", frame)
+                epochs[serves] = epoch
+    assert epochs[0] == epochs[1], epochs
+
+
 def main():
     return perform(ConfiguredNodes(sys.argv[1]), other_settings, bootstrap_again, other_release,
-                   other_results, other_cluster, power_cut)
+                   other_results, other_cluster, power_cut, one_epoch_for_a_start)
 
 
 if __name__ == "__main__":
