@@ -17,7 +17,8 @@ from checkpoints import inspect, kill_and_read, read_all, start, write_all
 from harness.config import REPLICAS
 from harness.ports import free_port
 from harness.process import workspace
-from harness.state_file import BLOCK, extents_by_unit, flip, middle_segment, newest_head
+from harness.state_file import (BLOCK, HEADS, extents_by_unit, flip, middle_segment, newest_head,
+                                number)
 from harness.waiting import eventually
 from replica_gone import Cluster
 
@@ -156,6 +157,8 @@ def lone_replica_goes_back(annulus, port):
         # Cuts follow 64 and 128 MiB. Between them the log is a fifth full, and is trimmed.
         for written in range(5):
             write_all(port, written)
+        eventually("the second checkpoint is written", lambda: all(
+            number(path, head + 40) != 0 for head in HEADS))
         dev.kill_all()
         log = subprocess.run([annulus, "inspect", "log", f"{directory}/acceptor1", "--json"],
                              capture_output=True, timeout=60, check=True)
