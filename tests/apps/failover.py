@@ -194,6 +194,11 @@ class Applications:
             self.wait("every accepted job has run",
                       lambda: all(each.process.poll() == 0 and not not_run(each.name)
                                   for each in self.producers))
+        except AssertionError as error:
+            # The servers' logs follow what is printed here, so only the error is sure to be seen.
+            states = {each.name: (each.process.poll(), sorted(not_run(each.name)))
+                      for each in self.producers}
+            raise AssertionError(f"{error}; exit status and jobs not run: {states}") from error
         finally:
             for name in WORKLOADS:
                 done = self.numbers(name, "done")
