@@ -27,11 +27,23 @@ const char* to_string(NetworkEvent event) {
   return kNames[static_cast<std::size_t>(event)];
 }
 
+namespace {
+
+/// An acceptor's log writes a long value from its buffer or from a copy, depending on its place in
+/// a page. That place must not be left to the allocator, or a seed would not repeat its run.
+std::align_val_t alignment_for(std::size_t bytes) {
+  constexpr std::size_t kPageBytes = 4'096;
+  return std::align_val_t{bytes >= kPageBytes ? kPageBytes : alignof(Buffer)};
+}
+
+}  // namespace
+
 // A control block, and behind it the bytes.
 Slice FramePool::allocate(std::size_t bytes) {
   if (held_ == count_) return {};
   ++held_;
-  auto* place = static_cast<std::byte*>(::operator new(sizeof(Buffer) + bytes));
+  auto* place =
+      static_cast<std::byte*>(::operator new(sizeof(Buffer) + bytes, alignment_for(bytes)));
   auto* buffer = new (place) Buffer;
   buffer->references.store(1, std::memory_order_relaxed);
   buffer->capacity = static_cast<std::uint32_t>(bytes);
@@ -43,8 +55,9 @@ Slice FramePool::allocate(std::size_t bytes) {
 
 void FramePool::release(Buffer* buffer) {
   --static_cast<FramePool*>(buffer->owner)->held_;
+  const std::align_val_t alignment = alignment_for(buffer->capacity);
   buffer->~Buffer();
-  ::operator delete(buffer);
+  ::operator delete(buffer, alignment);
 }
 
 SimTransport::SimTransport(SimNetwork& network, std::uint32_t index, const Endpoint& endpoint,

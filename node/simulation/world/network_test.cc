@@ -191,5 +191,17 @@ TEST_F(NetworkTest, ADeadEndSendsTheRestOfItsTurnAndHearsNothing) {
   EXPECT_EQ(receive(1), std::vector<int>{2});
 }
 
+TEST(FramePool, LongFramesAllBeginAtOnePlaceInAPage) {
+  FramePool pool(32);
+  std::vector<dataplane::Slice> frames;
+  const auto place_in_page = [](const dataplane::Slice& frame) {
+    return reinterpret_cast<std::uintptr_t>(frame.data()) % 4'096;
+  };
+  while (frames.size() < pool.count()) {
+    frames.push_back(pool.allocate(4'096 + 1'000 * frames.size()));
+    EXPECT_EQ(place_in_page(frames.back()), place_in_page(frames.front()));
+  }
+}
+
 }  // namespace
 }  // namespace annulus::sim
