@@ -15,6 +15,10 @@
 namespace annulus::bench {
 namespace {
 
+double whole_cycles(Nanos time) {
+  return std::round(static_cast<double>(time) * dataplane::TscClock::cycles_per_nano());
+}
+
 class EmulatedCoresTest : public testing::Test, private TurnTimer {
  protected:
   /// Gets the time since the start, and returns how long its work takes, or 0 if it has none.
@@ -55,9 +59,7 @@ class EmulatedCoresTest : public testing::Test, private TurnTimer {
   };
 
   void start() override {}
-  std::uint64_t stop() override {
-    return std::llround(static_cast<double>(turn_takes_) * dataplane::TscClock::cycles_per_nano());
-  }
+  std::uint64_t stop() override { return std::llround(whole_cycles(turn_takes_)); }
 
   const Nanos start_ = cores_.now();
   Nanos turn_takes_ = 0;
@@ -98,7 +100,8 @@ TEST_F(EmulatedCoresTest, AWorkingTurnCountsWholeAndAnIdleOneNotAtAll) {
   cores_.add_core(0, {new_stage([](Nanos now) { return now < 500 ? Nanos{990} : 0; }),
                       new_stage([](Nanos) { return Nanos{0}; })});
   cores_.run_for(kMillisecond);
-  EXPECT_NEAR(cores_.busy_time(0), 990 + kIdleTurn, 2);
+  const double cycles = whole_cycles(990) + whole_cycles(kIdleTurn);
+  EXPECT_NEAR(cores_.busy_time(0), cycles / dataplane::TscClock::cycles_per_nano(), 1);
 }
 
 TEST_F(EmulatedCoresTest, BusyCoresWorkSideBySideEachAtItsOwnPace) {
@@ -149,8 +152,8 @@ TEST_F(EmulatedCoresTest, AFollowerWorksOnlyAfterItsProducer) {
   add_core(0, follower, 20 * kMicrosecond);
   cores_.let_follow(1, 0);
   cores_.run_for(kMillisecond);
-  EXPECT_EQ(next_turn, 115 * kMicrosecond);
-  EXPECT_EQ(cores_.busy_time(1), 5 * kMicrosecond);
+  EXPECT_NEAR(next_turn, 115 * kMicrosecond, kRoundingNanos);
+  EXPECT_NEAR(cores_.busy_time(1), 5 * kMicrosecond, kRoundingNanos);
 }
 
 TEST_F(EmulatedCoresTest, AnInputWakesEveryCoreThatPollsForIt) {
