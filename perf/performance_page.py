@@ -25,7 +25,7 @@ ROUNDS = 3
 # A pair has the value for --brief second.
 WORKLOADS: dict[str, object] = {"part": "workloads", "seconds": (2, 0.05), "warmup": (0.3, 0),
                                 "keys": (100_000, 2_000), "log-mb": (256, 64)}
-CHECKPOINTS: dict[str, object] = {"part": "cost", "keys": (120_000, 4_000), "seconds": (3, 1),
+CHECKPOINTS: dict[str, object] = {"part": "cost", "keys": (120_000, 4_000), "seconds": (2, 1),
                                   "warmup": (0.5, 0), "log-mb": (6_144, 1_024)}
 # The options of each run of `annulus bench`. Its name begins with that of the experiment.
 EXPERIMENTS: dict[str, dict[str, object]] = {
