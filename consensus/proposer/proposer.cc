@@ -6,6 +6,7 @@
 
 #include "consensus/membership/partitions.h"
 #include "consensus/wire/fragments.h"
+#include "consensus/wire/long_reply_messages.h"
 #include "dataplane/counter_names.h"
 
 namespace annulus::consensus {
@@ -26,9 +27,7 @@ constexpr std::uint32_t kUnheardUntilSilent = 8;
 constexpr std::uint32_t kCheapQueryBytes = 1'200;
 /// A longer value is given the time to cross two links of 100 Mbit/s before it is asked for.
 constexpr Nanos kTransferPerByte = 200;
-/// From this feature level on, replicas say when they have dealt with a query.
-constexpr std::uint16_t kQueryDoneLevel = 2;
-/// How long that is waited for at first. The wait grows by as much each time.
+/// How long a QueryDone is waited for at first. The wait grows by as much each time.
 constexpr Nanos kQueryDoneWithin = 500 * kMillisecond;
 
 dataplane::LinkState state_of_link(const dataplane::Transport* transport, const Endpoint& peer) {

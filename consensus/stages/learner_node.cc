@@ -360,11 +360,16 @@ std::uint32_t LearnerNode::deliver_directly(std::uint32_t room) {
 void LearnerNode::on_query(const Received& in, Nanos now) {
   const bool reads = in.type != MessageType::kQuery;
   if (!reads) counters_[NodeCounter::kQueriesReceived].add();
+  const auto& m = message<Query>(in.frame);
   if (!standing().takes_queries || (reads && !current())) {
     counters_[NodeCounter::kDropQueryWithoutState].add();
+    // The client would take silence for a slow read, and not ask again for a long time.
+    if (!reads && m.fragment.index == 0 && configuration_.versions.level() >= kQueryDoneLevel) {
+      if (effects_.room() == 0) port_.send(now, effects_);
+      effects_.send_now(in.from, MessageType::kQueryDone, QueryDone{m.value.id});
+    }
     return;
   }
-  const auto& m = message<Query>(in.frame);
   const Value value = from_wire(m.value);
   PendingQueries::Entry& query = queries_.find_or_start(value);
   const AssemblyOutcome outcome = query.assembly.add(value, from_wire(m.fragment), in.frame.payload,

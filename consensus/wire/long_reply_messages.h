@@ -50,5 +50,7 @@ static_assert(sizeof(ReplyChunk) <= kFragmentMessageBytesMax);
 struct QueryDone {
   WireValueId value;
 };
+/// Below this feature level nobody sends a QueryDone.
+constexpr std::uint16_t kQueryDoneLevel = 2;
 
 }  // namespace annulus::consensus

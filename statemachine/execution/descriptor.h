@@ -197,6 +197,7 @@ struct alignas(64) Descriptor {
     own_entries.swap(other.own_entries);
     long_bodies.swap(other.long_bodies);
     is_ordered = other.is_ordered;
+    ends_query = other.ends_query;
     other.clear();
   }
 

@@ -199,7 +199,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
     work += retired;
     add_up_counters();
   }
-  for (std::vector<Recipient>& queries = publisher_.finished_queries();
+  for (std::vector<Recipient>& queries = context_.finished_queries;
        !queries.empty() && executors_[0]->confirm_query(queries.back()); ++work) {
     queries.pop_back();
   }
@@ -209,7 +209,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   const Nanos deadline = std::min(
       {do_own_work(now), first_worker.deadline, checks_.deadline(), sequencer_.deadline()});
   const bool is_busy = sequencer_.is_busy() || rings_.deliveries.front() != nullptr ||
-                       is_held_up() || !publisher_.finished_queries().empty();
+                       is_held_up() || !context_.finished_queries.empty();
   if (work == 0 && !is_busy) sequencer_.on_idle();
   return {work, is_busy ? now : std::max(deadline, now)};
 }

@@ -94,6 +94,8 @@ struct ExecutionContext {
   // The core of the sequencer and the first worker writes these.
   alignas(64) GuessHistory guess_history;
   WaitCauses wait_causes{services, options.workers};
+  /// The clients whose queries have been dealt with, and that have not been told so yet.
+  std::vector<Recipient> finished_queries;
 };
 
 }  // namespace annulus::statemachine

@@ -36,6 +36,7 @@ class SlowLoadTest : public testing::Test {
   void start(std::uint64_t waiting_bytes, recovery::DiskBudget* budget = nullptr) {
     TestbedOptions options{
         .clients = 2, .log_blocks = kLogBlocks, .level = statemachine::kCutInLoadLevel};
+    options.recovery.mode = mode_;
     options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 1U << 20U;
     options.recovery.store.tell = [](const std::string& text) { ADD_FAILURE() << text; };
     options.recovery.store.budget = budget;
@@ -137,6 +138,7 @@ class SlowLoadTest : public testing::Test {
     budget_.spend(recovery::DiskBudget::kBytesPerMsMax * (duration / kMillisecond), bed_->now());
   }
 
+  std::string mode_ = recovery::RecoveryOptions{}.mode;
   recovery::DiskBudget budget_;
   std::optional<Testbed> bed_;
   std::array<ScriptedClient*, 2> clients_{};
@@ -175,6 +177,20 @@ TEST_F(SlowLoadTest, ACheckpointFromDuringTheLoadHasTheWritesThatWaited) {
   expect_complete_state();
   write_to_busy_classes(kLogBytes / 2);
   EXPECT_EQ(classes_without_hash(), 0U);
+}
+
+// A replica that stays silent counts as busy with the query for half a second, and then for longer.
+TEST_F(SlowLoadTest, AClientKeepsAskingReplicasThatTakeNoCommandsYet) {
+  mode_ = "classic";
+  start(128U << 20U);
+  restart_all_slowly();
+  bed_->run_for(kSecond);
+  send(kOther, {put_command("k", "v")});
+  bed_->run_for(450 * kMillisecond);
+  ASSERT_FALSE(clients_[kOther]->is_idle());
+  for (const std::uint32_t replica : bed_->replicas()) {
+    EXPECT_GT(bed_->counter(replica, "node", "drop_query_without_state"), 1U);
+  }
 }
 
 TEST_F(SlowLoadTest, ATickThatWaitsLosesOnlyItsAnswer) {

@@ -156,6 +156,7 @@ class Replica {
   bool take_replies() {
     const bool any = replies.front() != nullptr;
     for (const consensus::ReplyFrame* frame; (frame = replies.front()) != nullptr; replies.pop()) {
+      if (frame->kind == consensus::ReplyFrame::Kind::kQueryDone) ++confirmed_queries;
       if (frame->kind != consensus::ReplyFrame::Kind::kStream) continue;
       const consensus::Reply& message = frame->message;
       const StreamName name{message.value.sequence, message.stamp.stream_key()};
@@ -240,6 +241,7 @@ class Replica {
 
   consensus::PartitionMask pushed_mask = consensus::kAllPartitions;
 
+  std::uint32_t confirmed_queries = 0;
   AnswerMap answers;
   std::map<std::uint64_t, std::set<std::uint64_t>> names;  // of the reply streams, by value
   consensus::PartitionMask answered_for{};                 // by the last answer

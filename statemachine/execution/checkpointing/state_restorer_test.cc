@@ -30,6 +30,31 @@ TEST_F(EarlierRootDeathTest, AnEngineNeverGoesBack) {
   EXPECT_DEATH(second_.begin_load(empty_root(second_), Instance{}), "sequenced");
 }
 
+class QueryDuringLoadTest : public EachSetupFixture {
+ protected:
+  QueryDuringLoadTest() : EachSetupFixture({.is_upgraded = true}) {}
+};
+INSTANTIATE_FOR_EACH_SETUP(QueryDuringLoadTest);
+
+// Without the confirmation, the client would not ask this replica again for half a second.
+TEST_P(QueryDuringLoadTest, ItIsConfirmedOnceItsReadHasBeenExecuted) {
+  const auto value = decide({put(1, "k", "v"), read("k")});
+  first_.ask_for_copy(instance_);
+  first_.poll();
+  const StateCopy copy = first_.take_copy().value();
+  second_.answers.clear();
+  ASSERT_TRUE(second_.begin_load(copy.root, copy.through));
+  second_.push(batch({put(1, "k", "v"), read("k")}, value), value_id(value), 0,
+               DeliveryKind::kQuery);
+  ASSERT_TRUE(copy.load(second_.storage(), [&] {
+    second_.turn();
+    EXPECT_TRUE(second_.confirmed_queries == 0 || second_.has_answer(value, 1));
+  }));
+  second_.poll();
+  EXPECT_EQ(second_.answer(value, 1).bytes, "v");
+  EXPECT_EQ(second_.confirmed_queries, 1U);
+}
+
 /// The second replica has loaded a root without the class of `lost_`, and follows the order.
 class KeptUnitsTest : public EachSetupFixture {
  protected:

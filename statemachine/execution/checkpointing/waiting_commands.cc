@@ -536,6 +536,7 @@ void WaitingCommands::execute(Batch& batch, const Task& task) {
 void WaitingCommands::end_batch(Batch& batch) {
   context_.storage.waiting_bytes.fetch_sub(ordered_bytes(batch.descriptor),
                                            std::memory_order_relaxed);
+  if (batch.descriptor.ends_query) context_.finished_queries.push_back(batch.descriptor.recipient);
   batches_.erase(batch.place);
   is_budget_outdated_ = true;
 }

@@ -171,7 +171,7 @@ std::uint32_t Publisher::retire(Nanos now) {
     if (descriptor.ends_value || descriptor.seals != nullptr) {
       set_executed(descriptor.recipient.instance);
     }
-    if (descriptor.ends_query) finished_queries_.push_back(descriptor.recipient);
+    if (descriptor.ends_query) context_.finished_queries.push_back(descriptor.recipient);
     ring_.retire_oldest();
   }
   return finished;

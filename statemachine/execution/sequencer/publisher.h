@@ -48,8 +48,6 @@ class Publisher {
 
   /// Retires the finished descriptors, and returns their number.
   std::uint32_t retire(Nanos now);
-  /// The clients of the queries that were retired. The caller removes those that it has told.
-  std::vector<Recipient>& finished_queries() { return finished_queries_; }
   /// Whether the workers have finished all that was published. Call it only in order to wait for
   /// that, since it counts the waits.
   bool await_idle();
@@ -96,7 +94,6 @@ class Publisher {
   OutputDelivery& outputs_;
   WorkerCounters& counters_;
   MemoryBudget budget_;
-  std::vector<Recipient> finished_queries_;
   bool is_waiting_ = false;       // for idle workers, before or after an exclusive descriptor
   bool has_unpublished_ = false;  // the ring's next descriptor is filled
   bool is_counted_wait_ = false;
