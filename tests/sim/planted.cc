@@ -25,6 +25,10 @@ constexpr auto kDefects = static_cast<std::size_t>(Defect::kCount);
 /// Seeds tried when a recorded one finds nothing any more.
 constexpr std::uint64_t kSearchedAgain = 100;
 
+/// It shows only after a second restart from a checkpoint that was cut during a load, which random
+/// faults hardly ever bring about. slow_load_test.cc plants it in that scenario.
+constexpr Defect kFoundByScenario = Defect::kWaitingWriteNotInTail;
+
 /// A seed that finds a defect; kept up to date from what `--replay-planted` prints.
 struct Found {
   Defect defect;
@@ -50,14 +54,14 @@ constexpr Found kRecorded[] = {
     {Defect::kChecksumIgnored, 3},
     {Defect::kHoleTakesCommand, 6},
     {Defect::kPhase1TakesLowest, 12},
-    {Defect::kPhase1ForgetsOwn, 15},
+    {Defect::kPhase1ForgetsOwn, 23},
     {Defect::kFragmentOfAnyValue, 20},
     {Defect::kPulledTakenAsDecided, 6},
     {Defect::kCommandOvertakes, 10},
     {Defect::kStaleExecuted, 3},
     {Defect::kExpiryIgnoresActivity, 4},
     {Defect::kReadAnsweredUnordered, 1},
-    {Defect::kReplyPartsMixed, 3},
+    {Defect::kReplyPartsMixed, 6},
     {Defect::kRefusalBelieved, 5},
     {Defect::kAmnesiacVotes, 1},
     {Defect::kProposesPastChange, 1},
@@ -89,7 +93,7 @@ constexpr Found kRecorded[] = {
     {Defect::kOwnerMovedEarly, 1},
     {Defect::kRunLeftOut, 1},
     {Defect::kGraphEdgeForgotten, 10},
-    {Defect::kRendezvousNotAwaited, 11},
+    {Defect::kRendezvousNotAwaited, 8},
     {Defect::kRoomNotGivenBack, 1},
     {Defect::kMergedSegmentLeft, 10},
     {Defect::kPackedRefusedIfBusy, 6},
@@ -97,11 +101,11 @@ constexpr Found kRecorded[] = {
     {Defect::kIndexOfMinority, 30},
     {Defect::kIndexBeforeRead, 6},
     {Defect::kIndexIgnoresBallots, 30},
-    {Defect::kIndexIgnoresRecovery, 15},
+    {Defect::kIndexIgnoresRecovery, 34},
     {Defect::kIndexWithoutQuorum, 30},
     {Defect::kReadBeforeIndex, 6},
     {Defect::kStaleForgetsSeen, 14},
-    {Defect::kMergeOfTwoInstances, 7},
+    {Defect::kMergeOfTwoInstances, 146},
     {Defect::kRangeHeldTwice, 7},
     {Defect::kRangeHeldByNobody, 7},
     {Defect::kOldAnswerDivided, 128},
@@ -139,13 +143,12 @@ constexpr Found kRecorded[] = {
     {Defect::kMovedKeysNotStored, 11},
     {Defect::kGiverGoesOn, 35},
     {Defect::kMergedClassNotStored, 35},
-    {Defect::kAnswerNotInTail, 71},
-    {Defect::kAnswersNotInImage, 151},
+    {Defect::kAnswerNotInTail, 14},
+    {Defect::kAnswersNotInImage, 40},
     {Defect::kWaitingCommandOvertaken, 28},
-    {Defect::kWaitingWriteNotInTail, 1},
     {Defect::kUpgradeUnasked, 12},
     {Defect::kTailAtLatestLevel, 139},
-    {Defect::kHeadBeforeData, 3},
+    {Defect::kHeadBeforeData, 8},
     {Defect::kSpaceReusedEarly, 104},
     {Defect::kMovedElementStays, 13},
     {Defect::kErasureNotJournaled, 40},
@@ -447,9 +450,11 @@ bool find_planted(const char* only, std::uint64_t seeds_max) {
   std::uint32_t wanted = 0;
   std::uint32_t found = 0;
   for (std::size_t i = 1; i < kDefects; ++i) {
-    if (only != nullptr && std::strcmp(only, kDefectNames[i]) != 0) continue;
-    ++wanted;
     const auto defect = static_cast<Defect>(i);
+    if (only == nullptr ? defect == kFoundByScenario : std::strcmp(only, kDefectNames[i]) != 0) {
+      continue;
+    }
+    ++wanted;
     CleanRuns clean;
     std::string how;
     const std::uint64_t seed = search(defect, seeds_max, clean, how);
@@ -473,6 +478,7 @@ bool replay_planted(std::uint64_t part, std::uint64_t parts) {
   }
   // A defect without a recorded seed is one that nobody has shown to be found.
   for (std::size_t i = 1; i < kDefects; ++i) {
+    if (static_cast<Defect>(i) == kFoundByScenario) continue;
     const bool recorded =
         std::any_of(std::begin(kRecorded), std::end(kRecorded),
                     [&](const Found& one) { return static_cast<std::size_t>(one.defect) == i; });

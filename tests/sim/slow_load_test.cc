@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "dataplane/defect.h"
 #include "recovery/disk_budget.h"
 #include "services/kv_service/kv_service.h"
 #include "services/redis/body.h"
@@ -31,6 +32,8 @@ class SlowLoadTest : public testing::Test {
   static constexpr std::uint32_t kValueBytes = 16'000;
   static constexpr std::uint32_t kWriter = 0;
   static constexpr std::uint32_t kOther = 1;
+
+  ~SlowLoadTest() override { planted_defect = Defect::kNone; }
 
   /// Leaves a checkpoint of all classes, and after it an append to each, which only the logs have.
   void start(std::uint64_t waiting_bytes, recovery::DiskBudget* budget = nullptr) {
@@ -177,6 +180,19 @@ TEST_F(SlowLoadTest, ACheckpointFromDuringTheLoadHasTheWritesThatWaited) {
   expect_complete_state();
   write_to_busy_classes(kLogBytes / 2);
   EXPECT_EQ(classes_without_hash(), 0U);
+}
+
+TEST_F(SlowLoadTest, FindsACutThatLeavesOutTheWritesThatWait) {
+  start(128U << 20U);
+  planted_defect = Defect::kWaitingWriteNotInTail;
+  restart_all_slowly();
+  write_to_busy_classes(kLogBytes);
+  for (const std::uint32_t replica : bed_->replicas()) restart(replica, kMillisecond);
+  std::uint32_t lost_appends = 0;
+  for (std::uint32_t i = 0; i < kClasses; ++i) {
+    lost_appends += read(key_of_class(i)) == "stored" ? 1 : 0;
+  }
+  EXPECT_GT(lost_appends, kClasses / 2);
 }
 
 // A replica that stays silent counts as busy with the query for half a second, and then for longer.
