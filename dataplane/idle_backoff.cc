@@ -19,8 +19,8 @@ namespace {
 constexpr Nanos kRequestInterval = 2 * kMillisecond;
 constexpr Nanos kExecutionInterval = 10 * kMillisecond;
 
-std::uint64_t useful_turns_of(const Stage& stage) {
-  return stage.stage_counters()[StageCounter::kUsefulTurns].get();
+std::uint64_t turns_for_users(const Stage& stage) {
+  return stage.stage_counters()[StageCounter::kUsefulTurns].get() - stage.upkeep_turns();
 }
 
 /// Counts in a mapped file. The first store after each writeback of its page can wait for the file
@@ -91,16 +91,16 @@ IdleBackoff::IdleBackoff(SharedActivity& activity, const std::vector<Stage*>& st
   for (const Stage* stage : stages) {
     const std::string role = role_of(stage->name());
     if (role == "proxy")
-      sources_.push_back({stage, &activity.own.requests, useful_turns_of(*stage)});
+      sources_.push_back({stage, &activity.own.requests, turns_for_users(*stage)});
     if (role == "worker")
-      sources_.push_back({stage, &activity.own.executions, useful_turns_of(*stage)});
+      sources_.push_back({stage, &activity.own.executions, turns_for_users(*stage)});
   }
 }
 
 void IdleBackoff::note_work(Nanos now) {
   for (Source& source : sources_) {
-    const std::uint64_t turns = useful_turns_of(*source.stage);
-    if (std::exchange(source.useful_turns, turns) == turns || now < source.quiet_until) continue;
+    const std::uint64_t turns = turns_for_users(*source.stage);
+    if (std::exchange(source.turns, turns) == turns || now < source.quiet_until) continue;
     const bool is_request = source.count == &activity_.own.requests;
     if (is_request && now + kAlertFor < awake_until_) continue;  // No core would sleep anyway.
     source.quiet_until = now + (is_request ? kRequestInterval : kExecutionInterval);

@@ -16,7 +16,7 @@ namespace annulus::dataplane {
 
 /// Readers only look for a change, so the atomics publish nothing.
 struct ActivityCounts {
-  /// A proxy has had work, which may be a command on its way.
+  /// A proxy has served a connection, so a command may be on its way.
   std::atomic<std::uint64_t> requests{0};
   /// A replica has executed something.
   std::atomic<std::uint64_t> executions{0};
@@ -40,7 +40,7 @@ class IdleBackoff {
  public:
   /// How long cores poll as usual after an execution.
   static constexpr Nanos kAwakeFor = 100 * kMillisecond;
-  /// How long sleeps are short after a proxy has had work.
+  /// How long sleeps are short after a proxy has served a connection.
   static constexpr Nanos kAlertFor = 10 * kMillisecond;
   static constexpr Nanos kAlertSleep = 200 * kMicrosecond;
   /// This is about what the first command after a pause waits.
@@ -58,7 +58,7 @@ class IdleBackoff {
   struct Source {
     const Stage* stage;
     std::atomic<std::uint64_t>* count;
-    std::uint64_t useful_turns;
+    std::uint64_t turns;  // for users
     Nanos quiet_until = 0;
   };
 

@@ -14,9 +14,12 @@ class NamedStage final : public Stage {
   explicit NamedStage(const char* name) : name_(name) {}
   PollResult poll(Nanos, std::uint32_t) override { return {}; }
   const char* name() const override { return name_; }
+  std::uint64_t upkeep_turns() const override { return upkeep_turns_; }
+  void count_upkeep() { ++upkeep_turns_; }
 
  private:
   const char* name_;
+  std::uint64_t upkeep_turns_ = 0;
 };
 
 /// A core with one stage.
@@ -57,6 +60,16 @@ TEST(IdleBackoff, WorkOfAProxyShortensSleepsForAWhile) {
   proxy.work(kSecond);
   EXPECT_EQ(acceptor.backoff.sleep_time(kSecond), IdleBackoff::kAlertSleep);
   EXPECT_EQ(acceptor.backoff.sleep_time(kSecond + IdleBackoff::kAlertFor), IdleBackoff::kIdleSleep);
+}
+
+TEST(IdleBackoff, HeartbeatsOfAProxyShortenNoSleep) {
+  SharedActivity activity;
+  Core proxy(activity, "proxy");
+  proxy.stage.count_upkeep();
+  proxy.work(kSecond);
+  EXPECT_EQ(proxy.backoff.sleep_time(kSecond), IdleBackoff::kIdleSleep);
+  proxy.work(kSecond);
+  EXPECT_EQ(proxy.backoff.sleep_time(kSecond), IdleBackoff::kAlertSleep);
 }
 
 TEST(IdleBackoff, ActivityIsSharedThroughADirectory) {

@@ -46,6 +46,10 @@ class Stage {
   /// A descriptor that polls readable when input may wait, or -1 (see Transport).
   virtual int wait_descriptor() const { return -1; }
 
+  /// How many of its useful turns have served no user, such as those that only read a heartbeat.
+  /// They wake no dozing core.
+  virtual std::uint64_t upkeep_turns() const { return 0; }
+
   Counters<StageCounter>& stage_counters() { return stage_counters_; }
   const Counters<StageCounter>& stage_counters() const { return stage_counters_; }
 

@@ -42,6 +42,7 @@ class GatedStage final : public dataplane::Stage {
   }
   const char* name() const override { return stage_.name(); }
   int wait_descriptor() const override { return stage_.wait_descriptor(); }
+  std::uint64_t upkeep_turns() const override { return stage_.upkeep_turns(); }
 
  private:
   static constexpr Nanos kLookAgain = kMillisecond;

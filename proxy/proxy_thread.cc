@@ -101,8 +101,8 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   jobs_.poll<TurnPhase::kBeforeCommands>(now);
   retry_waiting(waiting_, now);
   retry_waiting(waiting_long_, now);
-  std::uint32_t work = events.count + serve_publishers(now);
-  work += serve_ready(now);
+  std::uint32_t served = serve_publishers(now);
+  served += serve_ready(now);
   jobs_.poll<TurnPhase::kAfterCommands>(now);
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
@@ -111,13 +111,15 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   jobs_.poll<TurnPhase::kAfterAnswers>(now);
   if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
   connections_.close_idle(now);
-  work += client.work + connections_.dirty().size();
+  served += connections_.dirty().size();
   // A connection that becomes dirty in this loop, or has more to send, waits for the next turn.
   for (std::uint32_t count = connections_.dirty().size(); count > 0; --count) {
     Connection& connection = connections_.dirty().pop();
     if (connection.open()) flush(connection, now);
   }
   memory_.poll(now);
+  const std::uint32_t work = events.count + served + client.work;
+  if (work != 0 && served == 0) ++upkeep_turns_;
   return {work, next_deadline(now, client.deadline)};
 }
 

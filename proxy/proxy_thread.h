@@ -46,6 +46,7 @@ class ProxyThread final : public dataplane::Stage,
   /// The threads are called "proxy", "proxy2" and so on.
   const char* name() const override { return name_.c_str(); }
   int wait_descriptor() const override { return connections_.wait_descriptor(); }
+  std::uint64_t upkeep_turns() const override { return upkeep_turns_; }
   const statemachine::PartitionedClient& client() const { return client_; }
   PeerBeacons& peer_beacons() { return beacons_; }
   void touch_memory() { client_.touch_memory(); }
@@ -137,6 +138,7 @@ class ProxyThread final : public dataplane::Stage,
   // their own queue, so that the others need not wait for them.
   WaitQueue waiting_{state_.options.connections_max()};
   WaitQueue waiting_long_{state_.options.connections_max()};
+  std::uint64_t upkeep_turns_ = 0;
   Nanos maintained_at_ = 0;
   Nanos memory_trimmed_at_ = 0;
   std::vector<Connection*> retained_inputs_;  // Their large input buffers are trimmed later.

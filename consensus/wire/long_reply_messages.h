@@ -47,6 +47,7 @@ static_assert(sizeof(ReplyChunk) <= kFragmentMessageBytesMax);
 
 /// The replica has dealt with a Query, and has sent what it had to say. A read may take long, and
 /// every query executes it again, so a client waits for this before it repeats the query.
+/// A replica that takes no commands yet sends it at once.
 struct QueryDone {
   WireValueId value;
 };

@@ -17,7 +17,7 @@ from harness.process import cpu_seconds, workspace
 from harness.telemetry import snapshots
 
 CPU_SHARE_MAX = 0.2  # of one core, for all processes together
-TURNS_PER_SECOND_MAX = 1_500  # of each core
+TURNS_PER_SECOND_MAX = 750  # of each core; sleeps of 5 ms make 200, and heartbeats some more
 FIRST_REPLY_SECONDS_MAX = 0.1
 
 
