@@ -156,6 +156,21 @@ class LastingWorkload:
                     halfway()
                 pair.receive(commands)
 
+    def run_through_outages(self, kill, start):
+        """All replicas are killed and started twice: with a pipeline in flight, and with one that
+        is sent while they are down. Only reads of the first one may be lost."""
+        with ServerPair(self.ports) as pair:
+            in_flight = self.pipeline()
+            pair.send(in_flight)
+            kill()
+            start()
+            pair.receive_but_lost_reads(in_flight)
+            waiting = self.pipeline()
+            kill()
+            pair.send(waiting)
+            start()
+            pair.receive(waiting)
+
     @contextmanager
     def waiting_clients(self):
         """They wait on both servers while the block runs. Another connection then serves them."""

@@ -110,7 +110,10 @@ def all_but_the_proxy_are_killed(cluster):
     cluster.take_checkpoints()
     names = [name for name in cluster.running if name != "proxy1"]
     with cluster.workload.waiting_clients():
-        cluster.workload.run_round(ROUND // 3, lambda: cluster.restart(*names))
+        cluster.workload.run_round(ROUND // 6)
+        cluster.workload.run_through_outages(lambda: cluster.kill(*names),
+                                             lambda: cluster.restart(*names))
+        cluster.workload.run_round(ROUND // 6)
     cluster.compare()
     cluster.check_loaded(*REPLICAS)
 

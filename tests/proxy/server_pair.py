@@ -10,6 +10,7 @@ from redis_families import first_difference, receive, send
 DATABASES = 16
 # The families' absolute expiry times are later than this, and their relative ones are earlier.
 ABSOLUTE_TIMES_MS = 3_900_000_000_000
+LOST_READ = b"ERR this read was not answered in time"
 
 
 class ServerPair:
@@ -33,6 +34,22 @@ class ServerPair:
         difference = first_difference(commands, wanted, got)
         assert difference is None, difference
         return wanted
+
+    def receive_but_lost_reads(self, commands):
+        """For a pipeline that was in flight when all replicas of a group died. None of them keeps
+        the answers of its reads, so these may fail. Every other reply must be right."""
+        wanted, got = (receive(connection, commands) for connection in self.connections)
+        answered = [(command, expected, reply)
+                    for command, expected, reply in zip(commands, wanted, got)
+                    if not self.is_lost_read(command, reply)]
+        print(f"{len(commands) - len(answered)} reads were lost")
+        difference = first_difference(*zip(*answered))
+        assert difference is None, difference
+
+    def is_lost_read(self, command, reply):
+        kind, text = reply
+        return (kind == "-" and text.startswith(LOST_READ) and
+                b"+write\r\n" not in self.connections[0].call("COMMAND", "INFO", command.words[0]))
 
     def run(self, commands):
         self.send(commands)
