@@ -163,10 +163,6 @@ class BufferPool {
   /// of the data path. A page's first touch costs that 2 us, and 10 to 20 on a virtual machine.
   /// `bytes` are divided among the buffers: the beginning of each, a page at least.
   void touch(std::uint32_t count, std::uint64_t bytes);
-  /// The bytes of the next buffer that was never handed out, or null. Owning core only.
-  std::byte* next_fresh() const {
-    return fresh_ == count_ ? nullptr : memory_ + data_at_ + fresh_ * stride_;
-  }
   std::uint32_t capacity() const { return capacity_; }
   std::uint32_t count() const { return count_; }
   std::uint64_t bytes() const { return std::uint64_t{count_} * stride_; }

@@ -143,7 +143,6 @@ test_programs += {'statemachine': {
       'client/reply_merger_test.cc',
     ),
     'engine': files(
-      'batch/block_arena_test.cc',
       'batch/packed_batch_test.cc',
       'execution/checkpointing/state_restorer_test.cc',
       'execution/engine_test.cc',

@@ -3,10 +3,9 @@
 #pragma once
 
 #include <cstdint>
-#include <vector>
 
+#include <vector>
 #include "dataplane/buffer.h"
-#include "dataplane/page_toucher.h"
 
 namespace annulus::statemachine {
 
@@ -29,7 +28,6 @@ class BlockArena {
   bool next_block() {
     dataplane::Slice fresh = pool_.allocate();
     if (!fresh) return false;
-    if (block_) touch_ahead(fresh);
     block_ = std::move(fresh);
     used_ = 0;
     return true;
@@ -56,15 +54,6 @@ class BlockArena {
   }
 
  private:
-  /// An arena that has outgrown a block may go on growing, at a page fault for every 4 KiB. So
-  /// another thread touches the block after `taken`, if that has never been used.
-  void touch_ahead(const dataplane::Slice& taken) const {
-    std::byte* const next = pool_.next_fresh();
-    if (next == taken.data() + taken.size() && taken.size() >= dataplane::PageToucher::kBytes) {
-      dataplane::PageToucher::request(next);
-    }
-  }
-
   dataplane::BufferPool pool_;
   dataplane::Slice block_;
   std::uint32_t used_ = 0;

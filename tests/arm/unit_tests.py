@@ -35,10 +35,6 @@ SKIPPED = {
         "UringDiskTest.WritesSucceedWhenTheKernelGetsNoThreadForThem":
             "it is about the kernel's io_uring, which qemu-user lacks",
     },
-    "engine": {
-        "BlockArena.HasItsNextBlockTouchedOnceItOutgrowsTheFirst":
-            "qemu-user ignores MADV_POPULATE_WRITE",
-    },
     "slow_command_watch": {
         "SlowCommandWatchTest.NamesTheCommandThatAnyServiceHasReachedWithinACall":
             "qemu-user lacks process_vm_readv()",
