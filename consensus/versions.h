@@ -14,7 +14,7 @@
 // (services/redis/), with their data types, and longer values and replies. Level 3
 // changes what scripts pay for, and several limits. Level 4 lets reads use the coordinator's index.
 // Level 5 gives each founding an identity, and adds read leases and planned handovers.
-// Level 6 is that of release 0.7. docs/releases.md lists the changes.
+// Level 6 is that of release 0.7, and level 7 that of 0.8. docs/releases.md lists the changes.
 #pragma once
 
 #include <algorithm>
@@ -29,7 +29,7 @@
 namespace annulus::consensus {
 
 constexpr std::uint16_t kOldestLevel = 1;
-constexpr std::uint16_t kNewestLevel = 6;
+constexpr std::uint16_t kNewestLevel = 7;
 /// The newest level that this program offers, which in a release is kNewestLevel.
 std::uint16_t offered_level();
 

@@ -61,6 +61,16 @@ std::vector<std::string> control_groups(const std::string& membership, const std
   return directories;
 }
 
+/// Reads a line such as "MemAvailable:  1024 kB".
+std::uint64_t bytes_in(const std::string& file, const std::string& label) {
+  std::ifstream words(file);
+  std::uint64_t kibibytes = 0;
+  for (std::string word; words >> word;) {
+    if (word == label && words >> kibibytes) break;
+  }
+  return kibibytes << 10U;
+}
+
 }  // namespace
 
 double cpu_quota(const std::string& membership, const std::string& groups) {
@@ -87,6 +97,13 @@ std::uint64_t memory_limit_bytes(const std::string& membership, const std::strin
     }
   }
   return least == kUnlimited ? 0 : least;
+}
+
+std::uint64_t memory_free_bytes(const std::string& proc, const std::string& groups) {
+  const std::uint64_t available = bytes_in(proc + "/meminfo", "MemAvailable:");
+  const std::uint64_t limit = memory_limit_bytes(proc + "/self/cgroup", groups);
+  if (limit == 0) return available;
+  return std::min(available, limit - std::min(limit, bytes_in(proc + "/self/status", "VmRSS:")));
 }
 
 }  // namespace annulus::dataplane

@@ -17,6 +17,11 @@ double cpu_quota(const std::string& membership = "/proc/self/cgroup",
 std::uint64_t memory_limit_bytes(const std::string& membership = "/proc/self/cgroup",
                                  const std::string& groups = "/sys/fs/cgroup");
 
+/// Returns how much more memory this process can use, by that limit and by what its machine has
+/// available. `proc` is where the kernel shows `meminfo` and `self`.
+std::uint64_t memory_free_bytes(const std::string& proc = "/proc",
+                                const std::string& groups = "/sys/fs/cgroup");
+
 /// What the kernel reports of the group that has the least CPU quota. All is 0 without one.
 struct CpuThrottling {
   double quota = 0;

@@ -31,6 +31,9 @@ class CpuQuota : public testing::Test {
     write("membership", membership);
     return memory_limit_bytes(directory_ + "/membership", directory_ + "/groups");
   }
+  std::uint64_t memory_free() {
+    return memory_free_bytes(directory_ + "/proc", directory_ + "/groups");
+  }
   CpuThrottling throttling(const std::string& membership) {
     write("membership", membership);
     return cpu_throttling(directory_ + "/membership", directory_ + "/groups");
@@ -91,6 +94,17 @@ TEST_F(CpuQuota, TheThrottlingThresholdIsAMemoryLimitToo) {
   write("groups/a/c/memory.max", "1048576");
   EXPECT_EQ(memory("0::/a/b"), 2'097'152U);
   EXPECT_EQ(memory("0::/a/c"), 1'048'576U);
+}
+
+TEST_F(CpuQuota, FreeMemoryIsTheLeastOfTheMachineAndTheGroup) {
+  write("proc/meminfo", "MemTotal: 9000 kB\nMemAvailable: 4096 kB");
+  write("proc/self/status", "Name: annulus\nVmRSS: 1024 kB");
+  write("proc/self/cgroup", "0::/a");
+  EXPECT_EQ(memory_free(), 4U << 20U);
+  write("groups/a/memory.max", "3145728");
+  EXPECT_EQ(memory_free(), 2U << 20U);
+  write("groups/a/memory.max", "4096");
+  EXPECT_EQ(memory_free(), 0U);
 }
 
 TEST_F(CpuQuota, WithoutGroupsThereIsNone) {

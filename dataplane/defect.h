@@ -89,6 +89,8 @@ enum class Defect : std::uint8_t {
   kOrderHashIgnored,        // a node may hold another order than the acceptors
   kOrderHashNotLogged,      // an acceptor forgets the running hash of the order when it restarts
   kAnchorIgnored,           // acceptors work together before they have compared their last values
+  kDisputedReplicaAnswers,  // a replica goes on although it differs from its only peer
+  kCopiedLogVotes,          // an acceptor votes at once with a copy of its log
   kOutvotedReplicaAnswers,  // a replica goes on although the others agree on another state
   kCorruptReplicaAnswers,   // a replica goes on although its state does not match its own hash
   kLocalLimitUsed,          // a replica refuses writes by its own memory limit
@@ -129,6 +131,8 @@ enum class Defect : std::uint8_t {
   kIndexIgnoresRecovery,    // a new coordinator's read index leaves out what Phase 1 recovered
   kIndexWithoutQuorum,      // a coordinator's read index counts without the answers of a quorum
   kLostReadRepeated,        // a read that lost its position is sent again after a later write
+  kSessionReadsReordered,   // a client with the default options keeps no order of its reads
+  kReadPassesTimeout,       // a read does not wait for the fence of a write that has timed out
   kReadSeesSpeculation,     // a read is served from a class that an undecided write has changed
   kFallbackMixesRoots,      // a recovery uses a class of another root without its missing commands
   kEscapeNotRolledBack,     // what followed a command that left its guessed classes stays executed
@@ -145,6 +149,7 @@ enum class Defect : std::uint8_t {
   kMajorityFounds,          // a cluster is created when only a majority of its founders is empty
   kWipedFounderVotes,       // a founder that lost its disk is taken for a late one
   kFoundingIgnored,         // a node takes the frames of another founding of its cluster
+  kOldFoundingValid,        // a client's sessions and positions count in a later founding too
   kReplacedUnasked,         // an empty acceptor's replacement is proposed while no majority runs
   kLeaseCountedFromGrant,   // a holder counts its lease from when the grant arrives
   kRestartForgetsLease,     // an acceptor that starts promises at once
@@ -239,6 +244,8 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "order-hash-ignored",
     "order-hash-not-logged",
     "anchor-ignored",
+    "disputed-replica-answers",
+    "copied-log-votes",
     "outvoted-replica-answers",
     "corrupt-replica-answers",
     "local-limit-used",
@@ -279,6 +286,8 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "index-ignores-recovery",
     "index-without-quorum",
     "lost-read-repeated",
+    "session-reads-reordered",
+    "read-passes-timeout",
     "read-sees-speculation",
     "fallback-mixes-roots",
     "escape-not-rolled-back",
@@ -295,6 +304,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "majority-founds",
     "wiped-founder-votes",
     "founding-ignored",
+    "old-founding-valid",
     "replaced-unasked",
     "lease-counted-from-grant",
     "restart-forgets-lease",

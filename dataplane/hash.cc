@@ -3,7 +3,7 @@
 #include <array>
 #include <utility>
 
-#include "dataplane/hash_wide.h"
+#include "dataplane/simd/hash_wide.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>

@@ -41,13 +41,14 @@ dataplane_sources = files(
   'link/shortcut.cc',
   'local/local_transport.cc',
   'mapping.cc',
-  'memory_releaser.cc',
+  'background/memory_releaser.cc',
   'offload/send_lane.cc',
   'offload/sender_stage.cc',
   'offload/spreading_transport.cc',
   'offload/transport_stage.cc',
-  'page_toucher.cc',
+  'background/page_toucher.cc',
   'pages.cc',
+  'quoting.cc',
   'result.cc',
   'stage.cc',
   'transport.cc',
@@ -56,7 +57,7 @@ dataplane_sources = files(
 )
 dataplane_apart = [
   # Nothing that other files share may be compiled for this file's wider instruction set.
-  static_library('hash_wide', 'hash_wide.cc', cpp_args: library_args, kwargs: here),
+  static_library('hash_wide', 'simd/hash_wide.cc', cpp_args: library_args, kwargs: here),
   # This file catches the exceptions of std::thread.
   static_library('threads', 'threads.cc', kwargs: with_exceptions),
 ]
@@ -101,10 +102,11 @@ test_programs += {'dataplane': {
       'hosts/host_id_test.cc',
       'hosts/host_transport_test.cc',
       'local/local_transport_test.cc',
-      'memory_releaser_test.cc',
+      'background/memory_releaser_test.cc',
       'offload/spreading_transport_test.cc',
       'offload/transport_stage_test.cc',
       'pages_test.cc',
+      'quoting_test.cc',
       'result_test.cc',
       'spsc_ring_test.cc',
       'transport_test.cc',

@@ -101,7 +101,8 @@ class Cluster {
   };
   ClientPlace next_client();
   /// Serves Redis clients on `listen`, if they know the password in `password_file`. Needs
-  /// `service_names`. With a certificate in `tls`, the port accepts only TLS.
+  /// `service_names`. With a certificate in `tls`, the port accepts only TLS. An address that is
+  /// not loopback needs a password, client certificates or `process.trusted_network`.
   Status add_proxy(const dataplane::Endpoint& listen, const std::string& password_file = "",
                    const TlsOptions& tls = {});
   /// A stage to be polled on the cluster's cores. It outlives the threads: stop() before it goes.

@@ -135,6 +135,7 @@ struct ServerConfig {
   std::string name;
   std::vector<std::string> nodes;  // by name
   std::string host = {};           // It is empty if the server's table lists its nodes.
+  std::string directory = {};      // It is empty in that case, too.
 };
 
 /// The same in every process of a cluster; its fingerprint travels in Phase 1.
@@ -154,7 +155,7 @@ struct ClusterConfig {
   /// The file with the secret that authenticates all packets; "" if there is none. This and
   /// `encrypt` may differ between processes.
   std::string secret_file = {};
-  bool encrypt = false;
+  bool encrypt = true;  // It has no effect without a secret.
   /// The master name by which clients ask the Sentinel ports for a proxy.
   std::string sentinel_name = "annulus";
   bool sentinel_spread = false;        // Each Sentinel port prefers its own proxy.
@@ -205,8 +206,7 @@ struct ProcessConfig {
   bool speculation = true;
   bool compress = false;  // batches, where that pays, by proxies and clients
   /// How proxies and clients have commands executed that only read: "ordered", or "index", which is
-  /// statemachine::Reads::kIndex. With "lease", the replicas of a server also use its acceptor's
-  /// lease.
+  /// statemachine::Reads::kIndex. "lease" is the same as "index", unless uses_lease() is true.
   std::string reads = "index";
   /// Replicas verify their state in the background and compare its hash with each other.
   bool verify_state = true;
@@ -224,6 +224,13 @@ struct ProcessConfig {
   bool automatic_proxy_threads = false;
   /// The sender stages of a server for which `cores` says "auto". No file sets this.
   std::uint32_t automatic_senders = 1;
+  /// The operator vouches that this machine is never halted together with its clocks.
+  bool clocks_never_stop = false;
+  /// Servers may run without a secret, and proxies without a password, on any address.
+  bool trusted_network = false;
+
+  /// Whether the replicas of a server read by its acceptor's lease.
+  bool uses_lease() const { return reads == "lease" && clocks_never_stop; }
 };
 
 /// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.
@@ -234,7 +241,8 @@ struct Config {
   std::string path;
   ClusterConfig cluster;
   ProcessConfig process;
-  std::vector<std::string> warnings;  // allowed, but hardly meant
+  std::vector<std::string> warnings;    // allowed, but hardly meant
+  bool has_default_durability = false;  // The file does not name its `durability`.
 };
 
 /// Which services a file may name: those that this program has, or, for whoever only talks to the

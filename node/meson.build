@@ -1,9 +1,9 @@
 # These files are on the path of a command.
 service_calls = static_library('service_calls', files(
-  'assembly/call_guard.cc',
-  'assembly/guarded_service.cc',
+  'assembly/guards/call_guard.cc',
+  'assembly/guards/guarded_service.cc',
   'assembly/routing.cc',
-  'assembly/running_call.cc',
+  'assembly/guards/running_call.cc',
   'entities/shared_endpoint.cc',
   'link_order.cc',
 ), link_with: proxy, kwargs: here)
@@ -13,6 +13,8 @@ optimized_first = declare_dependency(link_whole: optimized_units)
 
 # A cluster in one process: what embedders link.
 embed = static_library('embed', files(
+  'assembly/build_record.cc',
+  'assembly/dispute_mark.cc',
   'assembly/divergence_advice.cc',
   'assembly/log_file.cc',
   'assembly/member_addresses.cc',
@@ -25,10 +27,11 @@ embed = static_library('embed', files(
   'assembly/restored_groups.cc',
   'assembly/role_options.cc',
   'assembly/services.cc',
-  'assembly/slow_command_watch.cc',
+  'assembly/guards/slow_command_watch.cc',
   'assembly/version_support.cc',
   'assembly/wait_gauges.cc',
   'config/config.cc',
+  'config/exposure.cc',
   'config/partitions.cc',
   'config/program_name.cc',
   'embedding/cluster.cc',
@@ -36,6 +39,7 @@ embed = static_library('embed', files(
   'embedding/cluster_layout.cc',
   'embedding/cluster_progress.cc',
   'embedding/cluster_upgrade.cc',
+  'entities/entity_tick_reader.cc',
   'entities/service_gauges.cc',
 ), link_with: [service_calls, proxy_administration], kwargs: cold)
 
@@ -98,7 +102,7 @@ test_programs += {'node': {
   'sources': files('../tools/cli/demo/traffic.cc'),
   'link_with': [remote, service_simulation],
   'tests': {
-    'call_guard': files('assembly/call_guard_test.cc'),
+    'call_guard': files('assembly/guards/call_guard_test.cc'),
     'embedded': files(
       'embedding/cluster_test.cc',
       'embedding/cluster_upgrade_test.cc',
@@ -109,17 +113,18 @@ test_programs += {'node': {
     'embedded_timers': files('entities/embedded_timers_test.cc'),
     'node': files(
       'assembly/automatic_layout_test.cc',
-      'assembly/guarded_service_test.cc',
+      'assembly/guards/guarded_service_test.cc',
       'assembly/member_addresses_test.cc',
       'assembly/server_test.cc',
       'config/config_advice_test.cc',
       'config/config_edits_test.cc',
+      'config/exposure_test.cc',
       'config/secret_file_test.cc',
       'config/short_servers_test.cc',
       'embedding/remote_cluster_test.cc',
     ),
     'sessions': files('embedding/sessions_test.cc'),
     'simulation': files('simulation/simulation_test.cc'),
-    'slow_command_watch': files('assembly/slow_command_watch_test.cc'),
+    'slow_command_watch': files('assembly/guards/slow_command_watch_test.cc'),
   },
 }}

@@ -117,7 +117,8 @@ def annulus_servers(annulus: str, directory: Path) -> Servers:
     text = re.sub(r"(?m)^password_file.*\n", "", text)
     text = text.replace("[[acceptors]]\n", "[[acceptors]]\nlog_mb = 64\n")
     file = directory / "cluster.toml"
-    file.write_text(f'{text}[process]\nruntime = "{directory}"\nidle = "sleep"\n')
+    file.write_text(f'{text}[process]\nruntime = "{directory}"\nidle = "sleep"\n'
+                    'trusted_network = true\n')
     subprocess.run([annulus, "keygen", directory / "cluster.key"], check=True, capture_output=True)
     return Servers(lambda k, is_first: [[annulus, "node", "--config", str(file), "--name",
                                          f"server{k}", *["--bootstrap"] * is_first]])

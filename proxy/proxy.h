@@ -27,10 +27,14 @@ class Proxy {
   /// Lets INFO describe the workers of this process. Call it before the threads run.
   void set_registry(const dataplane::Registry& registry) { shared_.registry = &registry; }
 
-  // Any thread may call these four.
+  // Any thread may call these five.
   Health health() const { return proxy_health(shared_); }
   /// Returns whether its own Sentinel sends the clients to it.
   bool is_master() const { return shared_.is_master.load(std::memory_order_relaxed); }
+  /// Returns whether its cluster has been founded anew. Only a new proxy serves that one.
+  bool has_outlived_cluster() const {
+    return shared_.has_outlived_cluster.load(std::memory_order_relaxed);
+  }
   /// Makes the proxy unready. It finishes the commands in flight, and closes its connections.
   void begin_stop();
   /// Returns whether it has done so, or has found that the cluster will not let it.

@@ -84,6 +84,25 @@ TEST_F(ProxyTest, AClusterThatStopsLeavesTheOutcomeUnknown) {
   EXPECT_TRUE(late == ":2\r\n" || late == ":3\r\n") << late;
 }
 
+TEST_F(ProxyTest, AReadSettlesTheWriteOfItsConnectionThatHasTimedOut) {
+  options_.deadline = 5 * kMillisecond;
+  start();
+  Socket socket(proxy_->port());
+  expect_answer(socket, encode({"INCR", "n"}), ":1\r\n");
+  alive_ = false;
+  socket.received.clear();
+  socket.queue(encode({"INCR", "n"}));
+  ASSERT_TRUE(run_until({&socket}, [&] { return socket.received.ends_with("\r\n"); }));
+  EXPECT_EQ(socket.received.substr(0, 20), "-ERR outcome unknown");
+
+  alive_ = true;
+  const std::string seen = ask(socket, encode({"GET", "n"}), 7);
+  ASSERT_TRUE(seen == "$1\r\n1\r\n" || seen == "$1\r\n2\r\n") << seen;
+  const Nanos later = now_ + 100 * kMillisecond;
+  run_until({}, [&] { return now_ >= later; });
+  expect_answer(socket, encode({"GET", "n"}), seen);
+}
+
 TEST_F(ProxyTest, RefusesClientsOverTheLimitAsRedisDoes) {
   options_.clients_max = 2;
   start();

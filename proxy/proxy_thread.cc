@@ -36,6 +36,7 @@ statemachine::ClientOptions with_sessions(statemachine::ClientOptions client,
       std::max({client.session_window_max, options.session_window, HubClient::kSessions.window});
   client.ordered_streams = options.stream(OwnStream::kChanges) + 1;
   client.streams = options.stream(OwnStream::kCount);
+  client.reorders_reads = true;  // Neither the connections nor the jobs wait for each other.
   return client;
 }
 
@@ -60,6 +61,7 @@ ProxyThread::ProxyThread(ThreadState& state, Listener* listener, const ThreadCli
   state.connections = &connections_;
   state.blocked = &blocked_;
   state.subscribers = &subscribers_;
+  state.settings_sync = &settings_;
   if (has_founding_partitions(client_)) state.partitions = client_.map()->partitions();
 }
 
@@ -309,6 +311,7 @@ bool ProxyThread::move_if_due(Connection& connection) {
   ConnectionTable& target =
       state_.is_first() ? connections_.least_loaded() : *state_.shared.threads.front()->connections;
   if (&target == &connections_) return false;
+  connection.is_unrestricted = false;  // AccessControl must look at it on the other thread.
   connections_.move(connection, target);
   return true;
 }
@@ -323,6 +326,7 @@ void ProxyThread::destroy(Connection& connection) {
   tracking_.forget(connection);
   replies_.forget(connection);
   monitors_.forget(connection);
+  client_.client().forget_unsettled_writes(connection.index);
   connection.discard_transaction(memory_.chunks());
   trim_input(connection, kClosedInputKeptMax);
   connections_.release(connection);
@@ -331,6 +335,7 @@ void ProxyThread::destroy(Connection& connection) {
 void ProxyThread::on_completions(std::span<const Completion> completions, Nanos now) {
   for (const Completion& completion : completions) {
     if (BackgroundJob::is_job_tag(completion.tag)) {
+      if (completion.status == statemachine::kGrantRevoked) settings_.request_reading();
       jobs_.on_answer(completion, now);
       continue;
     }
@@ -343,6 +348,7 @@ void ProxyThread::on_completions(std::span<const Completion> completions, Nanos 
           submitter_.repeater().repeat(*connection, completion.tag, now)) {
         continue;
       }
+      if (status == statemachine::kGrantRevoked) settings_.on_revoked(connection);
       state_.counters[ProxyCounter::kErrorReplies].add();
     }
     if (status != CommandStatus::kOutcomeUnknown) sessions_.set_cluster_silent(false);
@@ -355,6 +361,9 @@ void ProxyThread::complete(const Completion& completion, Nanos now) {
   replies_.complete(completion, now, [&](Connection& connection, Slot& slot, RespWriter& writer) {
     if (status == CommandStatus::kOk || status == CommandStatus::kNotFound) {
       connection.has_moved = false;
+    }
+    if (status == CommandStatus::kOutcomeUnknown || connection.has_unsettled_write) [[unlikely]] {
+      connection.has_unsettled_write = client_.client().has_unsettled_write(connection.index);
     }
     memory_.note_reply(connection, slot.reply_units, completion.reply.size());
     dispatcher_.render(connection, slot, completion, now, writer);

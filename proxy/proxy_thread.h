@@ -85,6 +85,12 @@ class ProxyThread final : public dataplane::Stage,
   void on_clock_behind(consensus::PartitionMask /*partitions*/, std::uint64_t time) override {
     clock_.on_clock_behind(time);
   }
+  /// Users, subscriptions, watches and clients' caches are all of the old cluster, so the proxy's
+  /// owner replaces the whole proxy.
+  bool follows_new_cluster() override {
+    state_.shared.has_outlived_cluster.store(true, std::memory_order_relaxed);
+    return false;
+  }
 
   ThreadState& state_;
   Listener* const listener_;

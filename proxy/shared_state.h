@@ -20,6 +20,7 @@
 #include "proxy/sentinel/reported_role.h"
 #include "proxy/sentinel/sentinel_options.h"
 #include "proxy/settings/cluster_settings.h"
+#include "proxy/settings/settings_readings.h"
 #include "proxy/shared_budget.h"
 #include "proxy/tls/tls_context.h"
 
@@ -125,6 +126,9 @@ struct SharedState {
   /// Whether its own Sentinel names this proxy. Sentinel::poll() stores it, and Proxy::is_master()
   /// loads it. It publishes nothing.
   std::atomic<bool> is_master{false};
+  /// Whether the cluster has been founded anew. A ProxyThread stores it, and
+  /// Proxy::has_outlived_cluster() loads it. It publishes nothing.
+  std::atomic<bool> has_outlived_cluster{false};
   /// Whether a client has ever sent a blocking write. BlockedCommands stores it, and HealthMonitor
   /// loads it. It publishes nothing.
   std::atomic<bool> serves_job_queues{false};
@@ -145,6 +149,7 @@ struct SharedState {
 
   /// SettingsSync stores and loads it on any thread. It publishes nothing.
   std::atomic<Nanos> settings_read_at{0};
+  SettingsReadings settings_readings{};
   AclLog acl_log{};
   StoreHistory store_history{};
 

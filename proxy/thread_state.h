@@ -23,6 +23,7 @@ class ClientPause;
 class ConnectionTable;
 class Monitors;
 class Sentinel;
+class SettingsSync;
 class Subscribers;
 class Tracking;
 
@@ -60,6 +61,7 @@ struct ThreadState {
   Monitors* monitors = nullptr;
   BlockedCommands* blocked = nullptr;
   Subscribers* subscribers = nullptr;
+  SettingsSync* settings_sync = nullptr;
   Sentinel* sentinel = nullptr;       // Only the first thread can have one.
   bool closes_sentinel_port = false;  // The Sentinel sets it, and the Listener follows.
   /// The proxy is stopping, and no longer waits for the Sentinels to name its successor.
@@ -69,7 +71,8 @@ struct ThreadState {
   redis::EventMask events = 0;      // that writes publish; it changes only under a ThreadPause
   std::uint16_t feature_level = 0;  // as of the last reading of the settings
   statemachine::kv::EvictionRule eviction;  // of the settings; it changes like `events`
-  bool refuses_commands = false;            // that must be ordered
+  Grant common_grant = 0;         // of the settings; it is 0 while the replicas take no grants
+  bool refuses_commands = false;  // that must be ordered
   /// The monitors of the whole proxy, and one more during CLIENT PAUSE. Monitors and ClientPause
   /// change it, and the Dispatcher loads it for each command. It publishes nothing.
   std::atomic<std::uint32_t> observers{0};

@@ -83,7 +83,13 @@ TEST_F(ThreadsTest, ThreadIsWokenForANewClientAndForAKilledOne) {
   EXPECT_FALSE(is_woken(1));
   admin_->queue("CLIENT KILL ID 4\r\n");
   admin_->send_some();
-  thread(0).poll(now_, 64);
+  // The command waits for a reading of the settings, so all but the other threads take turns.
+  for (int turns = 0; turns < 100; ++turns) {
+    now_ += 10 * kMicrosecond;
+    thread(0).poll(now_, 64);
+    for (auto& acceptor : ring_.acceptors) acceptor->poll(now_, 64);
+    for (auto& replica : replicas_) replica->poll(now_);
+  }
   EXPECT_TRUE(is_woken(1));
   EXPECT_FALSE(is_woken(2));
 }

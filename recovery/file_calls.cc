@@ -1,10 +1,16 @@
 #include "recovery/file_calls.h"
 
+#include <fcntl.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
+
+#include <array>
+
+#include "dataplane/hash.h"
 
 namespace annulus::recovery {
 
@@ -35,6 +41,24 @@ bool fsync_retrying(int file) {
 
 bool fdatasync_retrying(int file) {
   return retry_transient([file] { return fdatasync(file); }) == 0;
+}
+
+/// A new file often gets the inode of a deleted one, so its time of birth or its generation counts
+/// too. The device does not, because its number may change at a reboot.
+std::uint64_t file_identity(const std::string& path) {
+  const int file = open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (file < 0) return 0;
+  std::array<std::uint64_t, 3> parts{};
+  if (struct stat about{}; fstat(file, &about) == 0) parts[0] = about.st_ino;
+  if (struct statx about{}; statx(file, "", AT_EMPTY_PATH, STATX_BTIME, &about) == 0 &&
+                            (about.stx_mask & STATX_BTIME) != 0) {
+    parts[1] = static_cast<std::uint64_t>(about.stx_btime.tv_sec);
+    parts[2] = about.stx_btime.tv_nsec;
+  } else if (std::uint64_t generation = 0; ioctl(file, FS_IOC_GETVERSION, &generation) == 0) {
+    parts[1] = generation;
+  }
+  close(file);
+  return dataplane::hash_bytes(std::as_bytes(std::span(parts))) | 1U;
 }
 
 bool is_copy_on_write(int file) {

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <span>
+#include <string>
 
 namespace annulus::recovery {
 
@@ -22,6 +23,10 @@ bool write_fully(int file, std::span<const std::byte> bytes, std::uint64_t offse
 /// only once, so a second sync would pass them off as durable.
 bool fsync_retrying(int file);
 bool fdatasync_retrying(int file);
+
+/// A number that a file keeps when it is renamed and when its machine restarts, and that a copy of
+/// it does not have. It is 0 if the file cannot be opened.
+std::uint64_t file_identity(const std::string& path);
 
 /// Whether the file is on btrfs and takes new space whenever it is overwritten.
 bool is_copy_on_write(int file);

@@ -14,6 +14,7 @@
 
 #include "recovery/directory.h"
 #include "recovery/file_calls.h"
+#include "recovery/private_files.h"
 
 namespace annulus::recovery {
 namespace {
@@ -88,10 +89,10 @@ Status HeldFile::set_other_file_aside() const {
 
 Result<HeldFile> HeldFile::copy_to_path() const {
   const std::string directory = std::filesystem::path(path_).parent_path();
-  if (Status made = make_directory(directory); !made) return made.error();
+  if (Status made = make_private_directory(directory); !made) return made.error();
   if (Status aside = set_other_file_aside(); !aside) return aside.error();
   const std::string partial = path_ + ".copy";
-  Descriptor copy(::open(partial.c_str(), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  Descriptor copy(open_private_file(partial, O_RDWR | O_CREAT | O_TRUNC));
   if (copy.get() < 0) return file_error(partial, "cannot be created", errno);
   int error = copy_durably(file_.get(), copy.get());
   if (error == 0 && std::rename(partial.c_str(), path_.c_str()) != 0) error = errno;

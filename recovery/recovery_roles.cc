@@ -20,6 +20,10 @@ using consensus::MessageType;
 /// copies lie in the cache and touch little memory.
 constexpr std::uint32_t kReplayedAhead = 256;
 
+/// A reader of the checkpoint delays images, and a peer that wants them waits no longer than this.
+constexpr Nanos kImagesForPeerTakeMax = 20 * kSecond;
+constexpr std::uint32_t kImageRepeatsMax = 3;
+
 const RecoveryMode& mode_named(const std::string& name) {
   const auto* const found = std::ranges::find(kRecoveryModes, name, &RecoveryMode::name);
   CHECK(found != std::end(kRecoveryModes));
@@ -28,6 +32,11 @@ const RecoveryMode& mode_named(const std::string& name) {
 
 RecoveryOptions completed(RecoveryOptions options, bool has_disk) {
   options.transfer.asks_all_peers = has_disk;
+  // These modes do not verify what a tail leads to, and another build may execute it differently.
+  if (options.guard.is_strict && !options.guard.old_below &&
+      mode_named(options.mode).uses_dependency_log) {
+    options.mode = kRecoveryModes[0].name;
+  }
   options.store.writes_dependencies = mode_named(options.mode).uses_dependency_log;
   return options;
 }
@@ -41,8 +50,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
         link_(link),
         options_(completed(options, file.has_value())),
         checkpointer_(setting, link, std::move(file), options_.store),
-        recoverer_(setting, link, checkpointer_, mode_named(options.mode), options_.store,
-                   options_.transfer, options.start_from, std::move(restored)),
+        recoverer_(setting, link, checkpointer_, mode_named(options_.mode), options_.store,
+                   options_.transfer, guard_, options.start_from, std::move(restored)),
         server_(checkpointer_, options_.transfer),
         buffer_(recoverer_.buffer()) {}
 
@@ -74,7 +83,9 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
       if (learners[*sender].partitions != learners[setting_.self].partitions)
         checkpointer_.scrub(now);
       // The peer asks again.
-      if (recoverer_.may_offer_root()) server_.on_ask(in, can_cut(), now, effects);
+      if (!recoverer_.may_offer_root()) return true;
+      defers_for_images(in, now) ? server_.tell_to_wait(in, effects)
+                                 : server_.on_ask(in, can_promise_root(), now, effects);
     } else if (in.type == MessageType::kStatePull) {
       server_.on_pull(in, now, effects);
     } else if (in.type == MessageType::kStateManifest) {
@@ -92,6 +103,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     if (!lock) return now;
     if (recoverer_.fallback()) return hand_over(now);
     Nanos deadline = recoverer_.tick(now, effects, heard);
+    if (guard_.is_active()) follow_guard(lock, now);
     checkpointer_.follow_load(recoverer_.allows_cuts(), recoverer_.needs_cut());
     if (checkpointer_.store() == nullptr) server_.forget();
     for (Delivery delivery; !buffer_.is_bypassed() && engine_has_room(lock) &&
@@ -99,7 +111,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
                             buffer_.next(delivery);) {
       deliver(std::move(delivery), lock);
     }
-    if (!buffer_.is_bypassed() && recoverer_.is_whole()) deadline = now;
+    if (!buffer_.is_bypassed() && recoverer_.is_whole() && !guard_.is_withholding()) deadline = now;
     deadline = std::min(deadline, server_.tick(now, effects));
     checkpointer_.prepare_store_turn(recoverer_.is_whole() && !setting_.learner.behind_log());
     if (!options_.has_storage_stage) {
@@ -110,16 +122,11 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     deadline = std::min(deadline, checkpointer_.tick(now, effects));
     count_recovered_bytes();
     if (can_cut()) store_merge();
-    if (buffer_.is_bypassed()) position_ = setting_.learner.delivered_below() - 1;
+    if (is_current()) position_ = setting_.learner.delivered_below() - 1;
     if ((buffer_.is_bypassed() && can_cut()) || checkpointer_.cuts_while_loading()) {
       if (checkpointer_.cut_if_due(position_)) deadline = now;
     }
-    if (std::atomic<bool>* const awaits = options_.awaits_final_images;
-        awaits != nullptr && awaits->load(std::memory_order_relaxed)) {
-      if (write_final_images(now)) awaits->store(false, std::memory_order_relaxed);
-      deadline = std::min(deadline, now + kMillisecond);
-    }
-    return deadline;
+    return std::min(deadline, follow_images(now));
   }
 
   dataplane::Stage* storage_stage() override {
@@ -128,10 +135,10 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
 
   Standing standing() const override {
     const bool lacks = recoverer_.lacks_state() || is_importing() || checkpointer_.owes_root();
-    return {.is_current = buffer_.is_bypassed(),
-            .takes_queries = recoverer_.takes_commands(),
+    return {.is_current = is_current(),
+            .takes_queries = recoverer_.takes_commands() && !guard_.is_withholding(),
             .lacks_state = lacks,
-            .is_recovering = lacks || !recoverer_.is_whole() || !buffer_.is_bypassed(),
+            .is_recovering = lacks || !recoverer_.is_whole() || !is_current(),
             .merges = merges_};
   }
 
@@ -148,6 +155,8 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     registry.add(node, "state_absent_ns", recoverer_.absent_ns());
     registry.add(node, "loader", recoverer_.loader().counters());
     if (!checkpointer_.has_disk()) return;
+    registry.add({node, "checkpoint", "other_build",
+                  [this] { return std::uint64_t{is_stuck_.load(std::memory_order_relaxed)}; }});
     registry.add(node, "checkpoint", checkpointer_.counters().checkpoint);
     registry.add({node, "checkpoint", "upgrades_stored",
                   [this] { return checkpointer_.upgrades_stored(); }});
@@ -172,7 +181,7 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   bool on_backup_message(const consensus::Received& in, Nanos now, consensus::Effects& effects) {
     if (in.type == MessageType::kStatePull) server_.on_pull(in, now, effects);
     if (in.type == MessageType::kStateAsk && setting_.check.may_copy_state()) {
-      server_.on_ask(in, can_cut(), now, effects);
+      server_.on_ask(in, can_promise_root(), now, effects);
     }
     return in.type == MessageType::kStatePull || in.type == MessageType::kStateAsk;
   }
@@ -215,6 +224,55 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     final_images_.reset();
     return true;
   }
+  /// Returns true if the peer has to wait for images that this replica is going to write.
+  bool defers_for_images(const consensus::Received& in, Nanos now) {
+    using consensus::StateAsk;
+    const std::uint64_t from = consensus::message<StateAsk>(in.frame).from;
+    if ((from & StateAsk::kWantsImages) == 0 || !checkpointer_.has_disk()) return false;
+    const consensus::Instance least{from & ~StateAsk::kWantsImages};
+    if (least <= imaged_through_ || standing().is_recovering) return false;
+    if (least <= position_ && images_for_peer_until_ == 0) {
+      images_for_peer_until_ = now + kImagesForPeerTakeMax;
+    }
+    return true;
+  }
+  Nanos follow_images(Nanos now) {
+    std::atomic<bool>* const awaits = options_.awaits_final_images;
+    const bool is_stopping = awaits != nullptr && awaits->load(std::memory_order_relaxed);
+    if (!is_stopping && images_for_peer_until_ == 0) return kNever;
+    if (!final_images_) {
+      imaging_through_ = position_;
+      are_images_outdated_ = false;
+    }
+    if (write_final_images(now) || (!is_stopping && now >= images_for_peer_until_)) {
+      final_images_.reset();
+      imaged_through_ = imaging_through_;
+      images_for_peer_until_ = 0;
+      // Without a peer, the next build could not get past a command that was executed meanwhile.
+      const bool repeats = is_stopping && are_images_outdated_ &&
+                           recoverer_.sources().peers().empty() &&
+                           ++image_repeats_ <= kImageRepeatsMax;
+      if (is_stopping && !repeats) awaits->store(false, std::memory_order_relaxed);
+    }
+    return now + kMillisecond;
+  }
+  void follow_guard(const StoreLock& lock, Nanos now) {
+    const consensus::Instance decided_below = setting_.learner.decided_below();
+    if (const auto end = setting_.check.order_end()) {
+      guard_.on_order_end(*end);
+    } else if (setting_.check.confirmed() && decided_below > consensus::kFirstInstance) {
+      guard_.on_order_end(decided_below);  // The acceptors have no logs, so nothing is checked.
+    }
+    if (buffer_.is_holding()) guard_.drop_withheld();
+    if (guard_.is_withholding() && setting_.deliveries.room() > 0) {
+      RootSources& sources = recoverer_.sources();
+      auto freed = guard_.poll(sources.is_root_promised(now), sources.peers().empty(), now);
+      if (freed) deliver(std::move(*freed), lock);
+    }
+    is_stuck_.store(guard_.is_stuck(), std::memory_order_relaxed);
+  }
+  bool is_current() const { return buffer_.is_bypassed() && !guard_.is_withholding(); }
+  bool can_promise_root() const { return can_cut() && !guard_.is_withholding(); }
   bool can_cut() const { return recoverer_.is_whole() && !is_importing(); }
   /// A cut that is due goes first, since under load the ring has no room at the end of a turn.
   bool engine_has_room(const StoreLock& lock) {
@@ -227,10 +285,19 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
     }
     const bool keeps_up = lock ? checkpointer_.keeps_up() : !checkpointer_.is_cut_overdue();
     return setting_.deliveries.room() > 0 && recoverer_.has_room() && keeps_up &&
-           !checkpointer_.awaits_exact_cut();
+           !guard_.is_withholding() && !checkpointer_.awaits_exact_cut();
   }
   /// The lock is held at least for the marker of a backup.
   void deliver(Delivery&& delivery, const StoreLock& lock) {
+    // A salvage holds the order, and keeps only what has the hashes of a later root.
+    if (guard_.is_active() && !buffer_.is_holding() &&
+        !guard_.admits(delivery, setting_.learner.decided_below())) [[unlikely]] {
+      return;
+    }
+    if (final_images_ && !options_.store.own_services.empty() && !delivery.value.noop())
+        [[unlikely]] {
+      are_images_outdated_ |= guard_.executes(delivery.bytes.bytes(), options_.store.own_services);
+    }
     position_ = delivery.instance;
     checkpointer_.on_delivered(delivery.bytes.size());
     if (delivery.value.mask == kBackupMask && can_cut()) [[unlikely]] {
@@ -245,10 +312,17 @@ class RecoveryRoles final : public consensus::ReplicaRecovery {
   const RecoveryOptions options_;
   Checkpointer checkpointer_;
   StorageStage storage_{checkpointer_};
+  ReplayGuard guard_{options_.guard};
+  std::atomic<bool> is_stuck_{false};  // for the registry; it publishes nothing
   Recoverer recoverer_;
   StateServer server_;
   OrderBuffer& buffer_;
   std::optional<FinalImages> final_images_;
+  consensus::Instance imaging_through_{};  // by final_images_
+  consensus::Instance imaged_through_{};
+  bool are_images_outdated_ = false;
+  std::uint32_t image_repeats_ = 0;
+  Nanos images_for_peer_until_ = 0;
   consensus::Instance position_{};  // All up to here is with the engine.
   bool has_handed_over_ = false;
   std::uint64_t written_ = 0;  // bytes of the state file, as of the last turn

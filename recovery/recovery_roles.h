@@ -8,6 +8,7 @@
 #include <string>
 
 #include "consensus/learner/replica_recovery.h"
+#include "recovery/loader/replay_guard.h"
 #include "recovery/loader/restored_state.h"
 #include "recovery/loader/start_from.h"
 #include "recovery/store/store.h"
@@ -21,6 +22,7 @@ struct RecoveryOptions {
   TransferOptions transfer = {};
   /// Otherwise the learner writes the checkpoints during its own turns.
   bool has_storage_stage = false;
+  ReplayGuard::Options guard = {};
   StartFrom start_from = StartFrom::kBestRoot;
   /// A replica with a disk calls this at most once, in a turn of its learner. Its host then has to
   /// replace it by a new one, with new services and this value as `start_from`.

@@ -1,8 +1,10 @@
 #include "recovery/uring_disk.h"
 
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -43,8 +45,16 @@ Error failed(const std::string& path, const std::string& what, int error,
   return Error{path + ": " + what + ": " + std::strerror(error) + "; " + remedy};
 }
 
+bool lies_on_fuse(int file) {
+  struct statfs about {};
+  return retry_transient([&] { return fstatfs(file, &about); }) == 0 &&
+         about.f_type == FUSE_SUPER_MAGIC;
+}
+
 Result<std::unique_ptr<IoQueue>> open_io_queue(int file, const std::string& path,
                                                std::span<std::byte> memory) {
+  // When io_uring continues a partial write to FUSE, it can store wrong bytes and report success.
+  if (lies_on_fuse(file)) return open_thread_queue(file, path);
   Result<std::unique_ptr<IoQueue>> ring = open_uring_queue(file, path, memory);
   if (ring) return ring;
   static std::once_flag warned;

@@ -56,7 +56,8 @@ struct CommandHeader {
   u64le session;   // 0: none (reads; engine commands that are idempotent by themselves)
   u64le sequence;  // A write's number in its session, from 1. It does not identify a read, which
                    // has the number of the next write, or without a session its client's time.
-                   // A kOpenSession has its proposer's number for the request.
+                   // A kOpenSession has its proposer's number for the request. The top 16 bits
+                   // are the grant of a proxy's command, and no part of the number.
   u32le bytes;     // of the body, without padding
   u16le acked_distance;  // sequence - acked_below: every sequence below acked_below was answered
                          // (T9) Of a read: which one it is before that write, and kNoWriteAwaited
@@ -149,6 +150,7 @@ enum class SystemCommand : std::uint8_t {
                 // partitions; see division.h
   kLimit = 9,   // LimitCommand: changes the memory limit of a service; see replicated_limits.h
   kTagRules = 10,  // TagRuleCommand: reads or changes the tag rules; see tagged_service.h
+  kSettings = 11,  // SettingsPage: revokes grants and chooses outputs; see enforced_settings.h
 };
 
 enum class LimitAction : std::uint8_t {

@@ -13,7 +13,8 @@
 
 namespace annulus::statemachine {
 
-/// One thread at a time; the calling thread does the client's work while it waits.
+/// One thread at a time; the calling thread does the client's work while it waits. In the child of
+/// a fork(), every call() of an inherited client ends with an error.
 class BlockingClient {
  public:
   struct Reply {
@@ -30,8 +31,9 @@ class BlockingClient {
 
   /// Executes one command. Opens a session first when there is none, and after one has expired. The
   /// error says that no session could be had before the deadline; the command was not sent then.
-  /// CommandStatus::kOutcomeUnknown: sent, but not answered in time; it may still be executed.
-  /// A command that gets CommandStatus::kTryAgain is repeated until the deadline.
+  /// CommandStatus::kOutcomeUnknown: sent, but not answered in time; it may still be executed, but
+  /// not after a later call() has been answered, unless that asks for a stale read. A command that
+  /// gets CommandStatus::kTryAgain is repeated until the deadline.
   Result<Reply> call(std::uint8_t service, std::uint8_t flags, std::span<const std::byte> body,
                      Nanos deadline = 0);
   /// For services whose commands are text.

@@ -2,12 +2,11 @@
 // own, for a poll loop; BlockingClient (blocking_client.h) wraps it for code that would rather
 // wait.
 //
-// One core owns a client. Guaranteed: commands of one session are executed in the order in which
-// they were submitted, and a command that changes state is executed at most once. (Those of
-// different sessions only change places when a coordinator is lost.) A command that fits no value
-// is sent in pieces first: only its own session waits for it. A read that is repeated, because its
-// replica did not answer, may see later commands, unless it is in one of the
-// ClientOptions::ordered_streams.
+// One core owns a client. Guaranteed: commands of one session take effect in the order in which
+// they were submitted, reads too, and a command that changes state is executed at most once. A
+// write that has timed out takes effect before the client's later reads, or never. A command that
+// fits no value is sent in pieces first: only its own session waits for it. In the child of a
+// fork(), an inherited client sends nothing, and its sessions are expired.
 //
 // Reads may do without a place in the order (ClientOptions::reads). They see all that was answered
 // before they were submitted, to whomever, as others do. Or they may be stale (kStaleRead): then
@@ -52,8 +51,8 @@ constexpr std::uint8_t kStaleRead = kReadOnly | 0x80;
 /// Flags of a read that must follow what the client has submitted before it in other streams.
 constexpr std::uint8_t kOrderedRead = kReadOnly | 0x40;
 
-/// The status of a read in an ordered stream that was not answered before a later write of that
-/// stream was executed. The state that it had to see is gone.
+/// The status of a read in ClientOptions::ordered_streams that was not answered before a later
+/// write of its stream was executed. The state that it had to see is gone.
 constexpr CommandStatus kPositionLost{102};
 
 struct ClientOptions {
@@ -90,17 +89,22 @@ struct ClientOptions {
   // choice is kCompressFrom.
   std::uint32_t compress_from = 0;
   Reads reads = Reads::kOrdered;
-  // Of commands. Reads by index are ordered as submitted only among those of one stream.
+  // A program may divide a session's commands among streams, so that they wait less for each
+  // other. A read then keeps its order only with the commands of its own stream.
   std::uint32_t streams = 1;
   // The client asks these for the key class of each command, and saves the replicas that work.
   // Clusters set it for their clients. Results are the same without it.
   std::shared_ptr<const RoutingServices> routing = {};
-  // In the streams below this number, commands take effect in the order of their submission
-  // whichever replicas answer, and reads complete in that order. The outstanding writes of a stream
-  // must be in one session. A write gets kWindowFull while Client::holds_back_write() is true.
+  // The streams below this number keep their order from one session to the next, as the
+  // connections of a proxy do. The outstanding writes of such a stream must be in one session. A
+  // write gets kWindowFull while Client::holds_back_write() is true.
   std::uint32_t ordered_streams = 0;
   // The replicas of the client's process. A server sets them for its proxies.
   std::vector<consensus::LocalReads*> local_replicas = {};
+  // For commands that do not depend on each other. Outside the ordered_streams, a read may then see
+  // later commands, go back in time, or overtake a write that has timed out. Within them, it waits
+  // only for the timeouts of its own stream.
+  bool reorders_reads = false;
 };
 /// Smaller batches fit a frame anyway.
 constexpr std::uint32_t kCompressFrom = 1'024;
@@ -153,6 +157,10 @@ class CompletionSink {
   /// A read is repeated until the clock of these partitions has reached `time`. The sink has to
   /// order a tick, but not from within this call.
   virtual void on_clock_behind(consensus::PartitionMask /*partitions*/, std::uint64_t /*time*/) {}
+  /// The cluster has been replaced by one that was founded anew, and has none of its data. If this
+  /// returns true, the client's sessions expire, and it goes on with the new cluster. Otherwise the
+  /// client ignores that cluster, and asks again when it hears more from it.
+  virtual bool follows_new_cluster() { return true; }
 };
 
 enum class SubmitOutcome : std::uint8_t {
@@ -223,11 +231,12 @@ class Client final : public dataplane::Stage {
                        std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
 
   /// Works like submit(), for a command whose place_of() is known. In a divided cluster, a read
-  /// needs that to do without the order. A wrong place costs time, and changes no result.
+  /// needs that to do without the order. A wrong place costs time, and changes no result. Only
+  /// proxies have a `grant`. The pending commands of an ordered stream must have the same one.
   SubmitOutcome submit_at(std::uint32_t place, SessionHandle session, std::uint8_t service,
                           std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                           Nanos now, std::span<std::byte>& body, Nanos deadline = 0,
-                          std::uint32_t stream = 0);
+                          std::uint32_t stream = 0, std::uint16_t grant = 0);
   /// Returns the first partition of the group of replicas that executes the command, or
   /// PartitionMap::kSeveral or kNowhere. It is always 0 unless has_places().
   std::uint32_t place_of(std::uint8_t service, std::span<const std::byte> body) const;
@@ -242,6 +251,10 @@ class Client final : public dataplane::Stage {
 
   /// Whether a write in this ordered stream has to wait for the completion of earlier reads.
   bool holds_back_write(SessionHandle session, std::uint32_t stream) const;
+  /// Whether a write of this ordered stream has timed out, and may still take effect.
+  bool has_unsettled_write(std::uint32_t stream) const;
+  /// Lets the next user of this ordered stream read without waiting for such writes.
+  void forget_unsettled_writes(std::uint32_t stream);
   /// The cluster's feature level, as far as the client has heard of it.
   std::uint16_t feature_level() const;
 
@@ -268,7 +281,8 @@ class Client final : public dataplane::Stage {
   /// How many acceptors the cluster has; 0 until one of its nodes has told.
   std::uint32_t acceptors() const;
   /// Why nodes do not take what this client sends, if one has said so: it is of a release with
-  /// another wire version, or of another cluster. Empty otherwise. Sessions then keep opening.
+  /// another wire version, or of another cluster. Sessions then keep opening. It also explains
+  /// that the client was inherited through fork(), and is empty otherwise.
   const std::string& refusal();
 
   const dataplane::Counters<ClientCounter>& counters() const;

@@ -189,16 +189,17 @@ class EntityService::Context {
   /// own version. `annulus cluster upgrade` raises it once all replicas have the new program.
   std::uint16_t version() const;
 
-  /// The cluster's clock. It advances in ticks, never during a command, and never goes back. Until
-  /// a new cluster has had its first tick, a command that asks gets CommandStatus::kTryAgain.
+  /// The cluster's clock. It advances in ticks, and never during a command. Only an operator's
+  /// repair of a wrong clock steps it back. Until a new cluster has had its first tick, a command
+  /// that asks gets CommandStatus::kTryAgain.
   Time now() const;
   /// Has on_timer() called with `id` once now() has reached `when`, and at the next tick at the
   /// earliest. It replaces the entity's timer with that id, if there is one.
   ///
   /// A timer takes effect exactly once, also across crashes. An entity's due timers run by time and
-  /// then by id, and before its next write. While very many are due, its writes get
-  /// CommandStatus::kTryAgain. Reads run no timers, so a read may see what is about to expire.
-  /// Timers that do not fit into a full service wait for room, and writes go ahead of them.
+  /// then by id, and before its next write. Reads run no timers, so a read may see what is about
+  /// to expire. Writes go ahead only of timers that do not fit into a full service, or that would
+  /// add more than 1 MiB at once.
   void set_timer(std::uint64_t id, Time when);
   /// Returns false if the entity has no such timer.
   bool cancel_timer(std::uint64_t id);

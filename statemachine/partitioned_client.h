@@ -38,10 +38,11 @@ class PartitionedClient final : public dataplane::Stage {
   /// outcome is kBusy while is_down().
   SubmitOutcome submit(std::uint32_t place, SessionHandle session, std::uint8_t service,
                        std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
-                       std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0) {
+                       std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0,
+                       std::uint16_t grant = 0) {
     if (is_down(place) && flags != kStaleRead) return SubmitOutcome::kBusy;
     return client_.submit_at(place, session, service, flags, body_bytes, tag, now, body, deadline,
-                             stream);
+                             stream, grant);
   }
   bool is_down(std::uint32_t place) const { return has_places_ && client_.is_down(place); }
   bool holds_back_write(std::uint32_t /*place*/, SessionHandle session, std::uint32_t stream) {

@@ -97,6 +97,16 @@ class SegmentCopier {
   ~SegmentCopier() = default;
 };
 
+/// Keeps the content of frozen segments for a reader, independently of any SegmentCopier.
+class SegmentPreserver {
+ public:
+  /// The segment's owner calls this before it changes the segment. It must end the freeze.
+  virtual void preserve(SegmentId id) = 0;
+
+ protected:
+  ~SegmentPreserver() = default;
+};
+
 /// The segments of one service: equal, page-aligned blocks in one reserved address range.
 ///
 /// Several cores may create, install and destroy at a time, and use the segments that are theirs.
@@ -133,8 +143,9 @@ class SegmentStore {
   /// that is under way can copy it first. destroy() calls it itself, and a segment that was created
   /// for the same command does not need it.
   void before_change(SegmentId id) {
-    if (is_protected(id)) [[unlikely]] {
-      copiers_[static_cast<std::uint32_t>(id)]->copy_now(id);
+    // Pairs with unprotect().
+    if (guards_[static_cast<std::uint32_t>(id)].load(std::memory_order_acquire) != 0) [[unlikely]] {
+      copy_before_change(id);
     }
   }
   /// Call this before destroying all segments of a class, to spare the work of copying them first.
@@ -143,15 +154,20 @@ class SegmentStore {
   /// For the engine: the segment's owner has it copied before its next change.
   void protect(SegmentId id, SegmentCopier& copier) {
     copiers_[static_cast<std::uint32_t>(id)] = &copier;
-    protected_[static_cast<std::uint32_t>(id)].store(true, std::memory_order_relaxed);
+    guards_[static_cast<std::uint32_t>(id)].fetch_or(kProtected, std::memory_order_relaxed);
   }
   void unprotect(SegmentId id) {
     // Pairs with is_protected(): the copy is complete before the owner changes the segment.
-    protected_[static_cast<std::uint32_t>(id)].store(false, std::memory_order_release);
+    guards_[static_cast<std::uint32_t>(id)].fetch_and(kFrozen, std::memory_order_release);
   }
   bool is_protected(SegmentId id) const {
-    return protected_[static_cast<std::uint32_t>(id)].load(std::memory_order_acquire);
+    return (guards_[static_cast<std::uint32_t>(id)].load(std::memory_order_acquire) & kProtected) !=
+           0;
   }
+  /// For built-in services: the preserver is called before the next change of a frozen segment.
+  /// Only a core that has the segment to itself may freeze it or end its freeze.
+  void set_preserver(SegmentPreserver* preserver) { preserver_ = preserver; }
+  void set_frozen(SegmentId id, bool is_frozen);
 
   std::byte* at(SegmentId id) {
     return base_ + std::size_t{static_cast<std::uint32_t>(id)} * stride_;
@@ -177,6 +193,10 @@ class SegmentStore {
   std::span<const std::byte> bytes(SegmentId id) const { return {at(id), header(id).used_bytes}; }
 
  private:
+  static constexpr std::uint8_t kProtected = 1;
+  static constexpr std::uint8_t kFrozen = 2;
+
+  void copy_before_change(SegmentId id);
   std::optional<SegmentId> take();
   std::optional<std::uint32_t> take_freed();
   void add_to_class(SegmentId id, std::uint32_t key_class);
@@ -194,8 +214,9 @@ class SegmentStore {
   // not search the store. Segments come and go rarely enough for one lock.
   std::unordered_map<std::uint32_t, std::set<SegmentId>> members_;
   mutable std::mutex members_mutex_;
-  SegmentTable<std::atomic<bool>> protected_;
-  SegmentTable<SegmentCopier*> copiers_;  // of those that are protected
+  SegmentTable<std::atomic<std::uint8_t>> guards_;  // kProtected and kFrozen
+  SegmentTable<SegmentCopier*> copiers_;            // of those that are protected
+  SegmentPreserver* preserver_ = nullptr;
   // Ids that were given back: a stack, linked by `below_`. Its top is (number of changes << 32 |
   // id + 1), so that a top that went and came again is not taken for the one seen before.
   std::atomic<std::uint64_t> freed_{0};

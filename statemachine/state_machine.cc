@@ -10,6 +10,7 @@
 
 #include "dataplane/copy_range.h"
 #include "dataplane/hash.h"
+#include "dataplane/quoting.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -211,7 +212,7 @@ class MachineService final : public Service {
     if (!reader.status()) {
       return Error{
           "load() of service '" + name_ +
-          "' does not take the state: " + reader.status().error().message +
+          "' does not take the state: " + log_text(reader.status().error().message) +
           ". It must read exactly what save() wrote, in this or an older version of the program"};
     }
     release_segments();

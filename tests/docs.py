@@ -50,7 +50,8 @@ FOREIGN_OPTIONS = {"--base", "--functions", "--single", "--cycles", "--undefined
                    "--resume", "--status-dev", "--system", "--user-group", "--reference", "--rdb",
                    "--cflags", "--libs", "--define-variable", "--singledb", "--ignore-encoding",
                    "--ignore-digest", "--without-heartbeat", "--without-gossip", "--without-mingle",
-                   "--broker", "--strict", "--case", "--profiles", "--after", "--cross-file"}
+                   "--broker", "--strict", "--case", "--profiles", "--after", "--cross-file",
+                   "--volumes"}
 # By page and heading: code blocks that the former leave out, and what becomes of them instead.
 ELSEWHERE = {
     ("docs/operating/running.md", "Over DPDK, without a NIC"): "by laptop_dpdk.py",
@@ -67,6 +68,8 @@ ELSEWHERE = {
     ("docs/operating/install.md", "Installing"): "what is tested was built so",
     ("docs/operating/install.md", "What is installed"): "by install.py, into its own directory",
     ("docs/operating/growing.md", "Moving partitions"): "by tests/cluster/membership/move.py",
+    ("docs/operating/troubleshooting.md", "Restored logs and diverged replicas"):
+        "by tests/cluster/faults/edited_services.py",
     ("docs/operating/performance.md", "Repeating the run"): "by tests/performance_page.py",
     ("docs/internals/building.md", "Rebuilding after an edit"): "not run: it is one more build",
     ("docs/internals/testing.md", "Testing"): "runs this test",

@@ -102,6 +102,7 @@ foreach name, seed : {'dead_replier': '100212830', 'power_cut_after_skip': '2059
                       'sessions_with_equal_writes': '3790802347'}
   test('sim_' + name, annulus_sim, args: ['--mix', '--seed', seed], suite: 'sim', timeout: 300)
 endforeach
+test('sim_dispute_at_rest', annulus_sim, args: ['--seed', '151'], suite: 'sim', timeout: 300)
 test('sim_exchange', exchange_test, args: ['1', '4'], suite: 'sim', timeout: 300)
 test('sim_ledger', ledger_test, args: ['1', '2'], suite: 'sim', timeout: 300)
 test('sim_new_field', new_field, suite: 'sim', timeout: 300)
@@ -156,6 +157,10 @@ test('redis_restarts', python, args: [files('proxy/redis_restarts.py'), annulus]
 foreach name : ['redis_notifications', 'redis_permissions', 'redis_sentinel', 'redis_users']
   test(name, python, args: [files('proxy' / name + '.py'), annulus], suite: 'cluster', timeout: 300,
        env: python_env)
+endforeach
+foreach proxy_threads : ['1', '3']
+  test('redis_stalled_settings_' + proxy_threads, python, suite: 'cluster', timeout: 300,
+       args: [files('proxy/redis_stalled_settings.py'), annulus, proxy_threads], env: python_env)
 endforeach
 test('redis_tracking', python, args: [files('proxy/redis_tracking.py'), annulus], suite: 'cluster',
      is_parallel: false, timeout: 300, env: python_env)

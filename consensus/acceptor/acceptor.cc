@@ -751,11 +751,14 @@ void Acceptor::on_configuration(const Configuration& before, std::uint32_t self,
 
 HistoryAnswer Acceptor::history_answer(const Received& in) const {
   const OrderMark mark = window_.history().mark();
-  return {.asked_below = message<HistoryAsk>(in.frame).below,
+  const Instance asked{message<HistoryAsk>(in.frame).below.get()};
+  // A value counts as chosen before it is durable, and a CopyCheck must not rely on it until then.
+  const bool is_writing = asked <= chosen_below() && writes_.writes_accept_below(asked);
+  return {.asked_below = raw(asked),
           .below = raw(mark.below),
           .hash = raw(mark.hash),
           .accepted_below = raw(accepted_below()),
-          .complete = takes_part_with(in) && knows_all_accepts()};
+          .complete = takes_part_with(in) && knows_all_accepts() && !is_writing};
 }
 
 bool Acceptor::contradicted_by(const Received& in) const {

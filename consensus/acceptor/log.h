@@ -73,6 +73,8 @@ struct RecoveredAcceptor {
   std::vector<Instance> missing;  // below chosen_below: chosen, but not readable here
   Instance trimmed_below = kFirstInstance;  // given up: decided, and needed by nobody from here
   OrderMark mark;  // the last that was stored; it may lie beyond chosen_below
+  /// The log was last written in another file, so it may be older than the acceptor's last vote.
+  bool is_copy = false;
 };
 
 struct LogProgress {
@@ -94,6 +96,9 @@ class AcceptorLog {
 
   /// Valid until the first append.
   virtual const RecoveredAcceptor& recovered() const = 0;
+
+  /// A copy counts as the original from now on, also at later starts.
+  virtual void adopt_copy() {}
 
   /// Takes what is to be kept, in the order of the numbers; takes over the references.
   virtual void append(std::span<Keep> keeps) = 0;

@@ -42,6 +42,14 @@ class WriteTracker {
     const Accept& oldest = queue_[head_ & (queue_.size() - 1)];
     return is_durable(oldest.number) ? &oldest : nullptr;
   }
+  /// Whether an accept of an instance before `below` is still being written.
+  bool writes_accept_below(Instance below) const {
+    for (std::uint64_t i = head_; i != tail_; ++i) {
+      const Accept& accept = queue_[i & (queue_.size() - 1)];
+      if (accept.instance < below && !is_durable(accept.number)) return true;
+    }
+    return false;
+  }
   void pop_accept() { ++head_; }
   void drop_accepts() { head_ = tail_; }
 

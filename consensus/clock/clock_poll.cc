@@ -24,6 +24,10 @@ void ClockPoll::on_configuration(const Configuration& members) {
 bool ClockPoll::on_frame(const Received& in) {
   if (in.type != MessageType::kClockAnswer) return false;
   const auto& answer = message<ClockAnswer>(in.frame);
+  if (answer.asked_at_us == ClockAnswer::kWantsTick) {
+    is_tick_requested_ = true;
+    return true;
+  }
   const auto asked_at_us = static_cast<std::int64_t>(answer.asked_at_us.get());
   const auto calendar_us = static_cast<std::int64_t>(answer.calendar_us.get());
   const std::int64_t now_us = host_.steady_us();
@@ -42,7 +46,7 @@ bool ClockPoll::on_frame(const Received& in) {
 }
 
 void ClockPoll::report_tick(Nanos now) {
-  if (feature_level_ < kAwaitTicksLevel) return;
+  if (feature_level_ != kAwaitTicksLevel) return;
   // Clients may be waiting, or would be before the next round.
   if (current_until_ < now + 2 * kInterval) round_at_ = now;
   current_until_ = now + kTickLifetime;
@@ -64,7 +68,8 @@ Nanos ClockPoll::poll(Nanos now, Effects& effects) {
       ask.current_for_ms = static_cast<std::uint16_t>((current_until_ - now) / kMillisecond);
     }
     if (cluster_base_ && is_valid(witness)) {
-      ask.skew_ms = static_cast<std::uint64_t>(-witness.reading.distance_to(*cluster_base_));
+      ask.skew_ms =
+          static_cast<std::uint64_t>(-witness.reading.distance_to(*cluster_base_ + lead_ms_));
       ask.has_skew = 1;
     }
     effects.send_now(witness.member.endpoint, MessageType::kClockAsk, ask);
@@ -72,11 +77,12 @@ Nanos ClockPoll::poll(Nanos now, Effects& effects) {
   return due();
 }
 
-MajorityTime ClockPoll::time() const {
+MajorityTime ClockPoll::time_since(std::int64_t asked_at_us) const {
   std::array<ClockRange, kAcceptorsMax> readings{};
   std::size_t valid = 0;
   for (const Witness& witness : witnesses()) {
-    if (is_valid(witness)) readings[valid++] = witness.reading;
+    if (!is_valid(witness) || witness.asked_at_us < asked_at_us) continue;
+    readings[valid++] = witness.reading;
   }
   return majority_time(std::span(readings).first(valid), count_ / 2 + 1);
 }

@@ -7,6 +7,7 @@
 #include <array>
 #include <cstdint>
 #include <optional>
+#include <utility>
 
 #include "consensus/clock/host_clock.h"
 #include "consensus/clock/majority_time.h"
@@ -21,7 +22,9 @@ class ClockPoll final : public ClientRole {
   static constexpr Nanos kHurriedInterval = 20 * kMillisecond;
   /// A reading no longer counts once this many rounds have begun after it.
   static constexpr std::uint64_t kRoundsValid = 4;
-  /// The clocks of entity services count as current for this long after a tick.
+  /// Readings that are older than this are left out of recent_time().
+  static constexpr Nanos kRecentAgeMax = kSecond;
+  /// A coordinator of release 0.7 takes the clocks of entity services for current for this long.
   static constexpr Nanos kTickLifetime = kSecond;
 
   /// `host` must outlive it.
@@ -34,10 +37,18 @@ class ClockPoll final : public ClientRole {
   void set_hurried(bool is_hurried) { is_hurried_ = is_hurried; }
   /// Sets the base of the cluster's calendar time, against which skew is measured.
   void set_cluster_base(std::int64_t base) { cluster_base_ = base; }
+  /// Sets how far the owner's service is ahead of that time. It counts as skew.
+  void set_lead(std::int64_t lead_ms) { lead_ms_ = lead_ms; }
   /// Has the acceptors told that the clocks of entity services have just ticked.
   void report_tick(Nanos now);
+  /// Returns true if a coordinator has asked for a tick since the last call.
+  bool take_tick_request() { return std::exchange(is_tick_requested_, false); }
 
-  MajorityTime time() const;
+  MajorityTime time() const { return time_since(0); }
+  /// Unlike time(), it uses no reading from before a pause of this process.
+  MajorityTime recent_time() const {
+    return time_since(host_.steady_us() - kRecentAgeMax / kMicrosecond);
+  }
   /// It rises whenever time() may have changed.
   std::uint64_t version() const { return version_; }
   bool has_acceptors() const { return count_ != 0; }
@@ -53,6 +64,7 @@ class ClockPoll final : public ClientRole {
   };
 
   std::span<const Witness> witnesses() const { return std::span(witnesses_).first(count_); }
+  MajorityTime time_since(std::int64_t asked_at_us) const;
   bool is_valid(const Witness& witness) const { return round_ < witness.expires_in_round; }
 
   const HostClock& host_;
@@ -60,6 +72,8 @@ class ClockPoll final : public ClientRole {
   std::size_t count_ = 0;
   std::uint16_t feature_level_ = kOldestLevel;
   std::optional<std::int64_t> cluster_base_;
+  std::int64_t lead_ms_ = 0;
+  bool is_tick_requested_ = false;
   bool is_hurried_ = false;
   Nanos current_until_ = 0;
   Nanos round_at_ = 0;

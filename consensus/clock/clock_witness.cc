@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <utility>
 
 #include "consensus/clock/majority_time.h"
 #include "consensus/wire/clock_messages.h"
@@ -12,31 +11,18 @@ namespace annulus::consensus {
 bool ClockWitness::on_frame(const Received& in, Nanos now, Effects& effects) {
   if (in.type != MessageType::kClockAsk) return false;
   const auto& ask = message<ClockAsk>(in.frame);
-  const std::int64_t told_ms =
-      std::clamp(static_cast<std::int64_t>(ask.skew_ms.get()), -kClockReadingEnd, kClockReadingEnd);
+  const std::int64_t told_ms = ask.clamped_skew_ms();
   const bool is_alarm = std::abs(told_ms) > kClockToleranceMs;
   if (ask.has_skew != 0 && (is_alarm || now >= alarm_until_)) {
     skew_ms_ = told_ms;
     skew_expires_at_ = now + kSkewLifetime;
     if (is_alarm) alarm_until_ = now + kAlarmLifetime;
   }
-  if (ask.current_for_ms != 0) {
-    current_until_ = std::max(current_until_, now + ask.current_for_ms.get() * kMillisecond);
-    awaited_for_ = 0;
-  }
   const auto calendar_us = std::clamp<std::int64_t>(host_.calendar_us(), 0, kClockReadingEnd - 1);
   effects.send_now(in.from, MessageType::kClockAnswer,
                    ClockAnswer{in.frame.header->sender_epoch, ask.asked_at_us,
                                static_cast<std::uint64_t>(calendar_us)});
   return true;
-}
-
-bool ClockWitness::awaits_tick(bool can_order, Nanos now) {
-  if (now < current_until_) return false;
-  // A longer gap means that no client was waiting, or that this process was paused.
-  const Nanos waited = std::min(now - std::exchange(awaited_at_, now), kSecond);
-  if (can_order) awaited_for_ += waited;
-  return awaited_for_ < kTickPatience;
 }
 
 void ClockWitness::set_figures(OrderFigures& figures, Nanos now) const {

@@ -152,6 +152,14 @@ bool ClusterClock::is_wrong() const {
          std::abs(majority_.range.distance_to(calendar_base())) > kClockToleranceMs;
 }
 
+ClusterClock::Support ClusterClock::recent_support() const {
+  if (clock_is_held) return Support::kVouched;
+  const MajorityTime recent = poll_.has_acceptors() ? poll_.recent_time() : majority_;
+  if (recent.agreement == Agreement::kTooFewReadings) return Support::kUnknown;
+  const bool is_near = std::abs(recent.range.distance_to(calendar_base())) <= kClockToleranceMs;
+  return recent.agrees() && is_near ? Support::kVouched : Support::kDisputed;
+}
+
 std::optional<ClockOffset> ClusterClock::wanted_offset() const {
   if (needs_mark_) return offset_;
   if (!is_known_ || !offset_.is_provisional || !majority_.agrees()) return std::nullopt;

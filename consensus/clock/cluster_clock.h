@@ -66,6 +66,13 @@ class ClusterClock {
   std::int64_t skew_ms() const;
   /// Returns true if a majority agrees on a time that is far from the cluster's calendar time.
   bool is_wrong() const;
+  enum class Support : std::uint8_t {
+    kUnknown,   // No majority was read.
+    kDisputed,  // No majority agrees on a time near the cluster's calendar time.
+    kVouched,
+  };
+  /// Says what the acceptors' clocks have shown within the last second.
+  Support recent_support() const;
 
   /// Returns true while the service has yet to be told that its clock is provisional. No time to
   /// live may be granted until then, because the next client to start could move the clock forward.

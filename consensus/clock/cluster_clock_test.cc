@@ -260,21 +260,23 @@ TEST_F(ClusterClockTest, WitnessKeepsItsSkewWhileClientsStartAndForgetsItLater) 
   EXPECT_EQ(witness.skew_ms(now()), 0);
 }
 
-TEST_F(ClusterClockTest, ClientsWaitForAReportedTickButNotForEver) {
-  ClockWitness witness(*this);
-  for (const std::uint16_t level : {kProvisionalTimeLevel, kAwaitTicksLevel}) {
+TEST_F(ClusterClockTest, TicksAreReportedOnlyWhereTheCoordinatorMayBeOfTheLastRelease) {
+  for (const std::uint16_t level : {kProvisionalTimeLevel, kNewestLevel, kAwaitTicksLevel}) {
     set_level(level);
     clock_.poll().report_tick(now());
-    step();
-    witness.on_frame(frames_.frame(support::proposer_id(0), MessageType::kClockAsk, asks_[0]),
-                     now(), effects_);
-    EXPECT_EQ(witness.awaits_tick(true, now()), level < kAwaitTicksLevel);
+    run(300);
+    EXPECT_EQ(asks_[0].current_for_ms != 0, level == kAwaitTicksLevel);
   }
-  Nanos later = now();
-  for (int i = 0; i < 100; ++i) EXPECT_TRUE(witness.awaits_tick(false, later += kSecond));
-  for (Nanos waited = kSecond; waited < 2 * ClockWitness::kTickPatience; waited += kSecond) {
-    EXPECT_EQ(witness.awaits_tick(true, later + waited), waited < ClockWitness::kTickPatience);
-  }
+}
+
+TEST_F(ClusterClockTest, OnlyRecentReadingsVouchForTheTime) {
+  start(kNoon);
+  EXPECT_EQ(clock_.recent_support(), ClusterClock::Support::kVouched);
+  elapsed_ += 2'000;
+  EXPECT_EQ(clock_.recent_support(), ClusterClock::Support::kUnknown);
+  errors_ = {-kHour, -kHour, -kHour};
+  run(30);
+  EXPECT_EQ(clock_.recent_support(), ClusterClock::Support::kDisputed);
 }
 
 }  // namespace

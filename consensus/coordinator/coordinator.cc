@@ -78,6 +78,7 @@ void Coordinator::end_term() {
   crowded_since_ = 0;
   quorum_time_ = 0;
   streams_.clear();
+  ticks_.clear();
   changes_.clear();
   for (Slot& place : slots_) place.bytes.reset();
   promises_.reset();
@@ -286,7 +287,9 @@ void Coordinator::flush(Nanos now, Effects& effects) {
   }
   if (state_ == State::kActive) {
     repeat_proposals(now, effects);
+    if (ticks_.on_decided(decided_below_)) streams_.resume_deferred();
     propose_all(now, effects);
+    ticks_.request_ticks(now, effects);
     if (state_ == State::kActive) tell_decisions(now, effects);
   }
   // An acknowledgement tells the ballot, which must not be one that all may forget, nor that of a
@@ -295,6 +298,15 @@ void Coordinator::flush(Nanos now, Effects& effects) {
     streams_.flush(ballot_, now, effects);
   if (state_ == State::kIdle && coordinator_of(highest_seen_) != coordinator_of(ballot_))
     streams_.redirect(highest_seen_, effects);
+}
+
+const SubmitStreams::Ready* Coordinator::next_admitted() {
+  for (;; streams_.defer()) {
+    const SubmitStreams::Ready* const ready = streams_.front();
+    if (ready == nullptr || ticks_.admits({ready->bytes.bytes(), ready->from, ready->arrived_us})) {
+      return ready;
+    }
+  }
 }
 
 void Coordinator::propose_all(Nanos now, Effects& effects) {
@@ -307,7 +319,7 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
     bool recovering = next_ < promises_.below();
     if (DEFECT(kHoleTakesCommand))
       recovering = recovering && promises_.at(next_).ballot != kNoBallot;
-    const SubmitStreams::Ready* ready = recovering ? nullptr : streams_.front();
+    const SubmitStreams::Ready* ready = recovering ? nullptr : next_admitted();
     if (!recovering && ready == nullptr && !changes_.is_waiting()) break;
     // The founding waits for the first value, because empty logs let a first start be repeated.
     if (!recovering) changes_.add_founding_values(ballot_, next_);
@@ -343,8 +355,15 @@ void Coordinator::propose_all(Nanos now, Effects& effects) {
       }
       if (!propose(ready->value, ready->bytes, ready->received, now, effects)) break;
       pace_.spend(ready->value.bytes);
+      ticks_.on_proposed({ready->bytes.bytes(), ready->from, ready->arrived_us},
+                         Instance{raw(next_) - 1});
       streams_.pop();
     }
+  }
+  // A lone acceptor without a log decides a tick as it proposes it.
+  if (ticks_.on_decided(decided_below_)) {
+    streams_.resume_deferred();
+    schedule(now);
   }
   if (effects.room() < Effects::kPerStepMax) schedule(now);
   if (blocked && !blocked_) schedule(now);  // whoever has long stood still need not be waited for

@@ -29,6 +29,7 @@
 
 #include "consensus/acceptor/acceptor.h"
 #include "consensus/acceptor/route.h"
+#include "consensus/clock/tick_gate.h"
 #include "consensus/coordinator/credit.h"
 #include "consensus/coordinator/log_pace.h"
 #include "consensus/coordinator/member_changes.h"
@@ -51,6 +52,7 @@ struct CoordinatorOptions {
   Versions founding_versions = {};
   /// A random number, which becomes the identity of a cluster that needs one. 0 proposes none.
   std::uint64_t founding_random = 0;
+  TickGate::Options ticks = {};
 };
 
 enum class CoordinatorCounter : std::uint8_t {
@@ -118,7 +120,8 @@ class Coordinator {
   void resign();
 
   /// A Submit or a SubmitProbe.
-  void on_submit(const Received& in, Nanos now) { streams_.take(in, now); }
+  void on_submit(const Received& in, Nanos now) { streams_.take(in, now, ticks_.arrival_us()); }
+  TickGate& tick_gate() { return ticks_; }
   /// The state of the link to acceptors and learners; call it before tick() and flush().
   void on_link(const dataplane::LinkState& link) { link_ = link; }
   /// Takes RollCall::present(); call it before tick().
@@ -205,6 +208,7 @@ class Coordinator {
   void finish_phase1(Nanos now, Effects& effects);
   void tell_own_acceptor(Nanos now, Effects& effects);
   void collect(Nanos now, Effects& effects);
+  const SubmitStreams::Ready* next_admitted();
   void propose_all(Nanos now, Effects& effects);
   /// False, with nothing proposed, if the node's own acceptor does not accept.
   bool propose(const Value& value, const Slice& bytes, Nanos received, Nanos now, Effects& effects);
@@ -238,6 +242,7 @@ class Coordinator {
   Acceptor& acceptor_;
   dataplane::BufferPool& pool_;
   SubmitStreams streams_;
+  TickGate ticks_{configuration_, options_.ticks};
   LogPace pace_;
 
   State state_ = State::kIdle;

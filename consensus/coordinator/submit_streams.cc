@@ -114,7 +114,7 @@ void SubmitStreams::on_probe(const Received& in, Nanos now) {
   want_ack(*stream);
 }
 
-void SubmitStreams::on_submit(const Received& in, Nanos now) {
+void SubmitStreams::on_submit(const Received& in, Nanos now, std::int64_t arrived_us) {
   const auto& m = message<Submit>(in.frame);
   const Value value = from_wire(m.value);
   Stream* stream = hear_from(value.id, m.oldest, in.from, now);
@@ -133,6 +133,7 @@ void SubmitStreams::on_submit(const Received& in, Nanos now) {
   Pending& place = pending(*stream, sequence);
   if (!place.assembly.started()) {
     place.received = now;
+    place.arrived_us = arrived_us;
     if (m.fragment.count > 1) counters_[SubmitCounter::kFragmentsWaited].add();
     if (sequence != stream->next) counters_[SubmitCounter::kGapsWaited].add();
   }
@@ -204,18 +205,32 @@ const SubmitStreams::Ready* SubmitStreams::front() {
   if (ready_count_ == 0) return nullptr;
   Stream& stream = streams_[ready_[ready_head_]];
   Pending& place = pending(stream, stream.next);
-  front_ = {place.assembly.value(), place.assembly.bytes(), place.received};
+  front_ = {place.assembly.value(), place.assembly.bytes(), place.received, place.arrived_us,
+            stream.endpoint};
   return &front_;
 }
 
-void SubmitStreams::pop() {
+SubmitStreams::Stream& SubmitStreams::dequeue() {
   Stream& stream = streams_[ready_[ready_head_]];
   ready_head_ = (ready_head_ + 1) & static_cast<std::uint32_t>(ready_.size() - 1);
   --ready_count_;
   stream.queued = false;
+  front_.bytes.reset();
+  return stream;
+}
+
+void SubmitStreams::defer() { skip_to_oldest(dequeue()); }
+
+void SubmitStreams::resume_deferred() {
+  for (Stream& stream : streams_) {
+    if (stream.used) enqueue_if_ready(stream);
+  }
+}
+
+void SubmitStreams::pop() {
+  Stream& stream = dequeue();
   pending(stream, stream.next).assembly.reset();
   ++stream.next;
-  front_.bytes.reset();
   counters_[SubmitCounter::kValues].add();
   // Credit must reach the proposer before it has used up its last: a quarter window ahead.
   if (stream.next - stream.acked >= options_.window / 4) want_ack(stream);

@@ -37,12 +37,13 @@ class SubmitStreams {
  public:
   SubmitStreams(const SubmitOptions& options, dataplane::BufferPool& assembly_pool);
 
-  void on_submit(const Received& in, Nanos now);
+  /// `arrived_us` comes back in Ready.
+  void on_submit(const Received& in, Nanos now, std::int64_t arrived_us = 0);
   /// The next flush() answers the probe.
   void on_probe(const Received& in, Nanos now);
   /// Either of the two, by the type of the message.
-  void take(const Received& in, Nanos now) {
-    in.type == MessageType::kSubmitProbe ? on_probe(in, now) : on_submit(in, now);
+  void take(const Received& in, Nanos now, std::int64_t arrived_us = 0) {
+    in.type == MessageType::kSubmitProbe ? on_probe(in, now) : on_submit(in, now, arrived_us);
   }
 
   /// The next value to order: proposers take turns. Null when none is complete. Valid until pop().
@@ -50,9 +51,15 @@ class SubmitStreams {
     Value value;
     Slice bytes;
     Nanos received = 0;  // when its first frame came
+    std::int64_t arrived_us = 0;
+    Endpoint from;
   };
   const Ready* front();
   void pop();
+  /// Leaves the front value in its stream, and lets the other proposers pass it.
+  void defer();
+  /// Offers the deferred values again.
+  void resume_deferred();
 
   /// Acknowledgements: what arrived, and credit. Once per burst.
   void flush(Ballot ballot, Nanos now, Effects& effects);
@@ -69,6 +76,7 @@ class SubmitStreams {
   struct Pending {
     Assembly assembly;
     Nanos received = 0;
+    std::int64_t arrived_us = 0;
   };
   struct Stream {
     bool used = false;
@@ -98,6 +106,7 @@ class SubmitStreams {
   Stream* find(const ValueId& id);
   Stream* open(const ValueId& id, std::uint64_t oldest, const Endpoint& from, Nanos now);
   Stream* hear_from(const ValueId& id, std::uint64_t oldest, const Endpoint& from, Nanos now);
+  Stream& dequeue();
   void skip_to_oldest(Stream& stream);
   void enqueue_if_ready(Stream& stream);
   std::uint64_t received_below(const Stream& stream) const;

@@ -30,6 +30,7 @@ struct ProposerOptions {
   bool divided = false;  // no learner holds all `partitions`: each answers for those it holds
 };
 
+/// This is one class because sending, probing and querying all act on the same window of values.
 class Proposer {
  public:
   /// The proposer only reads the state of its links from `transport`. Null means no links.
@@ -69,6 +70,9 @@ class Proposer {
 
   /// What its configuration refers to has changed from `before`.
   void on_configuration(const Configuration& before, Nanos now);
+
+  /// The ballots of a cluster that was founded anew start again.
+  void forget_ballots() { ballot_ = highest_ = kNoBallot; }
 
   /// A frame of a reply to the value has arrived, perhaps after the value was done. The replica is
   /// alive, and the value was ordered, as were those before it, unless a new coordinator lost them.

@@ -89,6 +89,7 @@ AcceptorNode::AcceptorNode(const AcceptorNodeOptions& options, const Configurati
       leadership_(configuration_, acceptor_, coordinator_,
                   log != nullptr ? log->recovered().promised : kNoBallot, *options.clock,
                   options_.feeds),
+      history_(configuration_, acceptor_, log),
       backup_witness_(acceptor_, log, options.acceptor.fingerprint),
       log_(log),
       waits_(wait_set_of(transport, log)) {
@@ -239,7 +240,7 @@ void AcceptorNode::drain(Nanos now) {
 }
 
 void AcceptorNode::publish_index() {
-  const bool takes_part = member() && !failed() && history_.check().confirmed();
+  const bool takes_part = member() && !failed() && history_.confirmed();
   index_reporter_.publish(takes_part ? port_.identity().node : kNoNode,
                           leadership_.lease_ends_us());
 }
@@ -270,7 +271,7 @@ bool AcceptorNode::poll_log(Nanos now) {
     return false;
   }
   acceptor_.on_durable(progress_, now, effects_);
-  if (member() && history_.check().confirmed()) {
+  if (member() && history_.confirmed()) {
     acceptor_.retention().request_checkpoints(progress_.full, now, effects_);
   }
   reserve(Effects::kPerStepMax, now);
@@ -314,15 +315,15 @@ bool AcceptorNode::check_founding() {
 /// Returns whether the acceptor may take part. One that is refused stops for good.
 bool AcceptorNode::check_history(Nanos now) {
   if (log_ == nullptr) return true;
-  reserve(kAcceptorsMax, now);
+  reserve(HistoryWitness::kFramesPerTickMax * kAcceptorsMax, now);
   history_.tick(port_.identity().node, now, effects_);
   if (const auto other = history_.check().take_conflict(); other && options_.report) {
     options_.report("the acceptor at " + dataplane::to_string(*other) +
                     " holds other commands for the same instances, and is ignored");
   }
-  if (history_.check().confirmed()) return true;
+  if (history_.confirmed()) return true;
   drain(now);
-  settled_.store(acceptor_.settled(), std::memory_order_relaxed);
+  settled_.store(acceptor_.settled() && !copy_check().waits(), std::memory_order_relaxed);
   if (now >= figures_at_) refresh_figures(now);
   if (history_.check().refusal() == HistoryCheck::Refusal::kNone) return false;
   if (options_.report)
@@ -412,7 +413,7 @@ void AcceptorNode::handle(const Received& in, Nanos now) {
     requests_.joins().forget_lost(in.from);
     judge_majority(now);
   }
-  if (!history_.check().confirmed()) return;
+  if (!history_.confirmed()) return;
   if (!concerns_votes(in) || may_vote(in, now)) take(in, now);
 }
 
@@ -522,16 +523,8 @@ void AcceptorNode::on_pull(const Received& in, Nanos now) {
   coordinator_.on_pull(in, now);
 }
 
-/// Such a value is dropped. Its proposer's probes are answered, so it sends the value again.
-bool AcceptorNode::must_await_tick(const Received& in, Nanos now) {
-  return in.type == MessageType::kSubmit && configuration_.versions.level() >= kAwaitTicksLevel &&
-         clock_witness_.awaits_tick(coordinator_.active(), now) &&
-         std::ranges::count(configuration_.learners, in.from, &LearnerMember::endpoint) == 0;
-}
-
 void AcceptorNode::on_submit(const Received& in, Nanos now) {
   if (!coordinator_.idle()) {
-    if (options_.awaits_ticks && must_await_tick(in, now)) return;
     coordinator_.on_submit(in, now);
     if (in.type != MessageType::kSubmitProbe) return;
     const auto& probe = message<SubmitProbe>(in.frame);
@@ -587,7 +580,7 @@ void AcceptorNode::on_learner_report(const Received& in, Nanos now) {
 void AcceptorNode::on_configuration_news(const Received& in, Nanos now) {
   const Configuration heard = addresses_.apply(decode(in.frame.message, configuration_));
   if (heard.epoch <= configuration_.epoch || !expect_level_of(heard)) return;
-  const bool takes_part = member() && acceptor_.settled();
+  const bool takes_part = member() && acceptor_.settled() && !copy_check().waits();
   if (!takes_part || acceptor_.chosen_below() >= heard.from) return adopt(heard, now);
   // An older one than was heard of before may be that of those who are left.
   newer_ = heard;

@@ -44,8 +44,6 @@ struct AcceptorNodeOptions {
   std::vector<GroupFeed*> feeds = {};
   /// It must outlive the node.
   const HostClock* clock = &system_host_clock();
-  /// The replicas drive the clocks of entity services, and after a pause their ticks come first.
-  bool awaits_ticks = false;
 };
 
 /// A node's place among the members.
@@ -107,6 +105,7 @@ class AcceptorNode final : public dataplane::Stage {
 
   const Acceptor& acceptor() const { return acceptor_; }
   const HistoryCheck& history_check() const { return history_.check(); }
+  const CopyCheck& copy_check() const { return history_.copy_check(); }
   std::uint32_t epoch() const { return configuration_.epoch; }
   const PortIdentity& identity() const { return port_.identity(); }
   FoundingId founding() const { return founding_.own(); }
@@ -154,7 +153,6 @@ class AcceptorNode final : public dataplane::Stage {
   void on_phase1a(const Received& in, Nanos now);
   void on_trimmed(const Trimmed& trimmed, Nanos now);
   void on_pull(const Received& in, Nanos now);
-  bool must_await_tick(const Received& in, Nanos now);
   void on_submit(const Received& in, Nanos now);
   void on_learner_report(const Received& in, Nanos now);
 
@@ -171,7 +169,7 @@ class AcceptorNode final : public dataplane::Stage {
   Coordinator coordinator_;
   IndexReporter index_reporter_{configuration_, acceptor_, coordinator_, options_.feeds};
   Leadership leadership_;
-  HistoryWitness history_{configuration_, acceptor_};
+  HistoryWitness history_;
   ClockWitness clock_witness_{*options_.clock};
   BackupWitness backup_witness_;
   Effects effects_;
@@ -196,8 +194,9 @@ class AcceptorNode final : public dataplane::Stage {
   OrderFigures figures_;
   dataplane::Counters<NodeCounter> counters_;
   ChangeRequests requests_{configuration_, port_, coordinator_, counters_};
-  SideRoles<IndexReporter, Leadership, HistoryWitness, ClockWitness, BackupWitness, ChangeRequests>
-      side_roles_{index_reporter_, leadership_,     history_,
+  SideRoles<IndexReporter, Leadership, HistoryWitness, TickGate, ClockWitness, BackupWitness,
+            ChangeRequests>
+      side_roles_{index_reporter_, leadership_,     history_, coordinator_.tick_gate(),
                   clock_witness_,  backup_witness_, requests_};
 };
 

@@ -118,7 +118,7 @@ dataplane::PollResult LearnerNode::poll(Nanos now, std::uint32_t budget) {
     expect_support(*lacked);
   }
   const bool has_stopped = removed() || refused() || diverged();
-  allow_local_replies(!has_stopped && history_check_.confirmed());
+  allow_local_replies(!has_stopped && may_answer());
   if (has_stopped) return port_.finish_turn(now, {poll_stopped(now), kNever});
   // Replies have a budget of their own. They can leave only as acknowledgements are read.
   const std::uint32_t replies = send_replies(now, budget);
@@ -242,6 +242,9 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       if (Instance{message<StateHash>(in.frame).from.get()} <
           std::max(learner_.decided_below(), learner_.delivered_below()))
         comparison_.on_peer(in);
+      break;
+    case MessageType::kSurvivor:
+      comparison_.on_survivor(NodeId{message<Survivor>(in.frame).replica.get()});
       break;
     case MessageType::kConfiguration:
       adopt(in);
@@ -405,7 +408,7 @@ dataplane::PollResult LearnerNode::take_local_reads(Nanos now) {
   LocalReads* const local = options_.local_reads;
   if (local == nullptr) return {0, kNever};
   const ReplicaRecovery::Standing own = standing();
-  const bool is_open = own.takes_queries && history_check_.confirmed();
+  const bool is_open = own.takes_queries && may_answer();
   const bool is_behind = own.is_recovering || learner_.behind_log() ||
                          caught_up_below_ == Instance{} ||
                          learner_.decided_below() > learner_.delivered_below() + kLocalLagMax;
@@ -458,7 +461,7 @@ void LearnerNode::allow_local_replies(bool is_allowed) {
 
 std::uint32_t LearnerNode::send_replies(Nanos now, std::uint32_t budget) {
   std::uint32_t sent = 0;
-  if (!history_check_.confirmed()) {
+  if (!may_answer()) {
     // Replies wait, but the worker must not: the check may need the replica to catch up first.
     sent = rings_.replies.drop_older_half();
     counters_[NodeCounter::kDropUnconfirmedReply].add(sent);
@@ -581,6 +584,8 @@ Nanos LearnerNode::run_checks(Nanos now) {
   if (!history_check_.confirmed() || rings_.state == nullptr) return history_check_.deadline();
   for (StateSample sample; rings_.state->samples().pop(sample);) comparison_.on_own(sample);
   comparison_.tick(now, effects_);
+  disputed_.store(comparison_.is_disputed() || comparison_.outvoted_at(),
+                  std::memory_order_relaxed);
   const auto mismatch = comparison_.take_mismatch();
   if (mismatch && options_.report) {
     options_.report("its state at instance " + std::to_string(raw(mismatch->instance)) +
@@ -588,12 +593,14 @@ Nanos LearnerNode::run_checks(Nanos now) {
                     options_.divergence_advice);
   }
   if (const std::optional<Instance> instance = comparison_.outvoted_at()) {
-    stop(Stop::kDiverged, "a majority of the replicas agree on another state at instance " +
-                              std::to_string(raw(*instance)) +
-                              ". Either its memory is faulty, or a service is not deterministic");
+    stop(Stop::kDiverged,
+         "a majority of the replicas agree on another state, or the operator has chosen another, "
+         "at instance " +
+             std::to_string(raw(*instance)) +
+             ". Either its memory is faulty, or a service is not deterministic");
   }
   // Replies may have waited for the confirmation.
-  if (rings_.replies.front() != nullptr) return now;
+  if (may_answer() && rings_.replies.front() != nullptr) return now;
   return std::min(history_check_.deadline(), comparison_.deadline());
 }
 

@@ -51,6 +51,8 @@ struct LearnerNodeOptions {
   const HostClock* lease_clock = nullptr;
   /// Sentences that follow the report of a state that differs from another replica's.
   std::string divergence_advice = {};
+  /// The replica was disputed() when it last ran.
+  bool was_disputed = false;
 };
 
 /// This is one class because one turn connects all roles of a replica to one port and its rings.
@@ -93,6 +95,8 @@ class LearnerNode final : public dataplane::Stage {
   bool refused() const { return stop_.load(std::memory_order_relaxed) == Stop::kRefused; }
   /// Its state was found to be wrong, and it has stopped. Any thread.
   bool diverged() const { return stop_.load(std::memory_order_relaxed) == Stop::kDiverged; }
+  /// Its state differs from a peer's, and no majority has sided with it. Any thread.
+  bool disputed() const { return disputed_.load(std::memory_order_relaxed); }
   const HistoryCheck& history_check() const { return history_check_; }
   void add_counters(dataplane::Registry& registry, const std::string& node);
   static std::string memory_plan(const LearnerNodeOptions& options);
@@ -110,6 +114,7 @@ class LearnerNode final : public dataplane::Stage {
   void on_reply_pull(const Received& in, Nanos now);
   void take_notice(ReplyFrame& notice, Nanos now);
   Nanos serve_reads(Nanos now);
+  bool may_answer() const { return history_check_.confirmed() && !comparison_.is_disputed(); }
   void allow_local_replies(bool is_allowed);
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);
   void send_hints(Nanos now);
@@ -136,6 +141,7 @@ class LearnerNode final : public dataplane::Stage {
   const std::uint32_t self_;
   std::atomic<bool> removed_{false};     // only ever becomes true: nothing is published through it
   std::atomic<Stop> stop_{Stop::kNone};  // is set once: nothing is published through it
+  std::atomic<bool> disputed_{options_.was_disputed};  // Nothing is published through it.
   dataplane::BufferPool pool_;
   FoundingFilter founding_{configuration_};
   Port port_;
@@ -144,7 +150,7 @@ class LearnerNode final : public dataplane::Stage {
   Backlog backlog_;
   Learner learner_;
   HistoryCheck history_check_{configuration_, learner_.history(), HistoryCheck::Role::kReplica};
-  StateComparison comparison_{configuration_, self_};
+  StateComparison comparison_{configuration_, self_, options_.was_disputed};
   SubmitStreams direct_;
   Instance direct_next_ = kFirstInstance;
   PendingQueries queries_;

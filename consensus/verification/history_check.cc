@@ -31,7 +31,7 @@ void HistoryCheck::follow_configuration() {
   if (epoch_ == configuration_.epoch) return;
   epoch_ = configuration_.epoch;
   for (std::uint32_t i = 0; i < kAcceptorsMax; ++i) forget(i);
-  reached_ = reported_ = {};
+  reached_ = reported_ = answered_ = {};
 }
 
 void HistoryCheck::forget(std::uint32_t acceptor) {
@@ -97,6 +97,11 @@ void HistoryCheck::on_answer(const Received& in, Nanos now, AnchorVerdict own) {
 void HistoryCheck::note_progress(std::uint32_t acceptor, const HistoryAnswer& answer,
                                  bool same_members) {
   const Instance accepted_below{answer.accepted_below.get()};
+  if (!order_end_ && !contains(answered_, acceptor)) {
+    put(answered_, acceptor, true);
+    accepted_below_ = std::max(accepted_below_, accepted_below);
+    if (majority(answered_)) order_end_ = accepted_below_;
+  }
   if (accepted_below >= stored_below_) put(reached_, acceptor, true);
   // Answers to different questions do not add up: the acceptors may have been behind in turn.
   if (Instance{answer.asked_below.get()} != asked_below_) return;

@@ -83,6 +83,9 @@ class HistoryCheck {
   /// Says for the operator why the node was refused.
   std::string describe_refusal() const;
 
+  /// Nothing from this instance on was decided when the node started. A majority must have
+  /// answered.
+  std::optional<Instance> order_end() const { return order_end_; }
   const OrderHistory& history() const { return history_; }
   dataplane::Counters<HistoryCounter>& counters() { return counters_; }
 
@@ -119,6 +122,9 @@ class HistoryCheck {
   AcceptorSet misfit_{};         // or it does not.
   AcceptorSet contradicting_{};  // see on_other_value()
   AcceptorSet reported_{};       // by take_conflict()
+  AcceptorSet answered_{};       // Their first answers are in accepted_below_.
+  Instance accepted_below_{};
+  std::optional<Instance> order_end_;
   bool other_members_ = false;
   Instance stored_below_{};
   Instance asked_below_{};

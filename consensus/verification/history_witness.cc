@@ -10,7 +10,25 @@ namespace {
 /// A busy log refuses reads.
 constexpr Nanos kReadAnchorAgain = 100 * kMillisecond;
 
+bool has_copied_log(const AcceptorLog* log) {
+  if (DEFECT(kCopiedLogVotes)) return false;
+  return log != nullptr && log->recovered().is_copy;
+}
+
 }  // namespace
+
+HistoryWitness::HistoryWitness(const Configuration& members, Acceptor& acceptor, AcceptorLog* log)
+    : members_(members),
+      acceptor_(acceptor),
+      log_(log),
+      check_(members, acceptor.history(), HistoryCheck::Role::kAcceptor),
+      copy_check_(members, has_copied_log(log)) {}
+
+void HistoryWitness::tick_copy_check(NodeId self, Nanos now, Effects& effects) {
+  const CopyCheck::Length own{acceptor_.accepted_below(), check_.history().mark().below};
+  copy_check_.tick(self, own, now, effects);
+  if (!copy_check_.waits()) log_->adopt_copy();
+}
 
 bool HistoryWitness::admits(const Received& in, bool is_member, Nanos now, Effects& effects) {
   DCHECK(acceptor_.keeps_all());
@@ -23,6 +41,7 @@ bool HistoryWitness::admits(const Received& in, bool is_member, Nanos now, Effec
       (from_acceptor && in.frame.header->config_epoch != members_.epoch)) {
     check_.on_other_members();
   }
+  if (copy_check_.waits()) copy_check_.on_answer(in, now);
   if (answers) {
     const Anchor& anchor = message<HistoryAnswer>(in.frame).anchor;
     check_.on_answer(in, now, look_up(anchor, now, effects));
@@ -37,7 +56,8 @@ bool HistoryWitness::admits(const Received& in, bool is_member, Nanos now, Effec
 void HistoryWitness::on_ask(const Received& in, Nanos now, Effects& effects) {
   HistoryAnswer answer = acceptor_.history_answer(in);
   const Anchor& anchor = message<HistoryAsk>(in.frame).anchor;
-  answer.starting = check_.confirmed() ? 0 : 1;
+  answer.starting = confirmed() ? 0 : 1;
+  if (copy_check_.waits()) answer.complete = 0;
   answer.verdict = static_cast<std::uint8_t>(
       check_.hash_differs(in) ? AnchorVerdict::kDiffers : look_up(anchor, now, effects));
   answer.anchor = own_anchor();

@@ -1,7 +1,8 @@
-// An acceptor's part in the comparison of histories. It runs the node's HistoryCheck, and answers
-// those of other nodes. Acceptors also look up each other's last decided value, the *anchor*.
-// Running hashes can be compared only once both have got equally far, and by then the one that was
-// behind would have taken the other's values. An anchor shows a fork before that.
+// An acceptor's part in the comparison of histories. It runs the node's HistoryCheck and its
+// CopyCheck, and answers those of other nodes. Acceptors also look up each other's last decided
+// value, the *anchor*. Running hashes can be compared only once both have got equally far, and by
+// then the one that was behind would have taken the other's values. An anchor shows a fork before
+// that.
 #pragma once
 
 #include <array>
@@ -9,6 +10,7 @@
 
 #include "consensus/acceptor/acceptor.h"
 #include "consensus/side_role.h"
+#include "consensus/verification/copy_check.h"
 #include "consensus/verification/history_check.h"
 #include "consensus/wire/founding_messages.h"
 
@@ -16,15 +18,17 @@ namespace annulus::consensus {
 
 class HistoryWitness final : public SideRole {
  public:
-  /// Both arguments outlive it.
-  HistoryWitness(const Configuration& members, Acceptor& acceptor)
-      : members_(members),
-        acceptor_(acceptor),
-        check_(members, acceptor.history(), HistoryCheck::Role::kAcceptor) {}
+  static constexpr std::uint32_t kFramesPerTickMax = 3;
+
+  /// The arguments outlive it. `log` may be null.
+  HistoryWitness(const Configuration& members, Acceptor& acceptor, AcceptorLog* log);
 
   void set_founders(const Founders& founders) { founders_ = founders; }
   HistoryCheck& check() { return check_; }
   const HistoryCheck& check() const { return check_; }
+  const CopyCheck& copy_check() const { return copy_check_; }
+  /// Whether both checks allow the acceptor to take part.
+  bool confirmed() const { return check_.confirmed() && !copy_check_.waits(); }
 
   /// A node with a log calls it first for every frame, even before its history is confirmed. It
   /// returns false if the sender has another history.
@@ -33,11 +37,12 @@ class HistoryWitness final : public SideRole {
   bool on_frame(const Received& in, Nanos /*now*/, Effects& /*effects*/) override {
     return in.type == MessageType::kHistoryAsk || in.type == MessageType::kHistoryAnswer;
   }
-  /// Call it in every turn, with room for a frame to each acceptor.
+  /// Call it in every turn, with room for kFramesPerTickMax frames to each acceptor.
   void tick(NodeId self, Nanos now, Effects& effects) {
     check_.tick(self, now >= deadline() ? own_anchor() : Anchor{}, now, effects);
+    if (copy_check_.waits()) tick_copy_check(self, now, effects);
   }
-  Nanos deadline() const override { return check_.deadline(); }
+  Nanos deadline() const override { return std::min(check_.deadline(), copy_check_.deadline()); }
   void on_read(const LogValue& value);
 
  private:
@@ -49,6 +54,7 @@ class HistoryWitness final : public SideRole {
     std::uint64_t content_hash = 0;
   };
 
+  void tick_copy_check(NodeId self, Nanos now, Effects& effects);
   void on_ask(const Received& in, Nanos now, Effects& effects);
   Anchor own_anchor() const;
   /// It may start a read of the log, and then has a verdict when it is asked again.
@@ -56,7 +62,9 @@ class HistoryWitness final : public SideRole {
 
   const Configuration& members_;
   const Acceptor& acceptor_;
+  AcceptorLog* const log_;
   HistoryCheck check_;
+  CopyCheck copy_check_;
   std::optional<Founders> founders_;
   std::array<Read, kAcceptorsMax> reads_{};
   std::uint32_t next_read_ = 0;

@@ -9,13 +9,22 @@
 
 namespace annulus::consensus {
 
+/// The newest counts, because a faulty service can change its state without a further instance.
 const StateSample* StateComparison::Replica::find(const StateSample& other) const {
-  for (std::uint64_t i = 0; i < std::min<std::uint64_t>(count, kSamplesKept); ++i) {
-    const StateSample& each = samples[i];
+  for (std::uint64_t age = 1; age <= std::min<std::uint64_t>(count, kSamplesKept); ++age) {
+    const StateSample& each = samples[(count - age) % kSamplesKept];
     const bool overlaps = each.from <= other.through && other.from <= each.through;
     if (overlaps && each.partitions == other.partitions) return &each;
   }
   return nullptr;
+}
+
+StateComparison::StateComparison(const Configuration& configuration, std::uint32_t self,
+                                 bool was_disputed)
+    : configuration_(configuration), self_(self), inherits_dispute_(was_disputed) {
+  // The members that a replica starts with may be outdated, so even a lone one waits for a sample.
+  is_disputed_ = was_disputed;
+  counters_[ComparisonCounter::kDisputed].set(is_disputed_);
 }
 
 bool StateComparison::is_peer(std::uint32_t learner) const {
@@ -25,6 +34,9 @@ bool StateComparison::is_peer(std::uint32_t learner) const {
 }
 
 void StateComparison::on_own(const StateSample& sample) {
+  // A majority's agreement with a hash says nothing about another one of the same instance.
+  const StateSample* const earlier = replicas_[self_].find(sample);
+  if (earlier != nullptr && earlier->hash != sample.hash) confirmed_through_ = {};
   replicas_[self_].add(sample);
   send_at_ = 0;
   for (std::uint32_t peer = 0; peer < kLearnersMax; ++peer) {
@@ -50,31 +62,83 @@ void StateComparison::on_peer(const Received& in) {
 
 void StateComparison::compare(const StateSample& own, std::uint32_t peer,
                               const StateSample& theirs) {
-  if (own.hash == theirs.hash) return counters_[ComparisonCounter::kMatches].add();
+  if (own.hash == theirs.hash) return on_match(own, peer);
   counters_[ComparisonCounter::kMismatches].add();
   const Instance instance = std::max(own.from, theirs.from);
-  if (!std::exchange(replicas_[peer].differs, true)) replicas_[peer].differs_at = instance;
+  Replica& replica = replicas_[peer];
+  if (!std::exchange(replica.differs, true)) replica.differs_at = instance;
+  if (instance <= confirmed_through_) overrule(peer);
+  if (!replica.is_overruled && !disputed_since_[peer]) disputed_since_[peer] = instance;
+  const bool is_outvoted = 2 * votes_for(own, theirs.hash) > group_size();
+  if (is_outvoted) outvoted_at_ = instance;
+  if (DEFECT(kOutvotedReplicaAnswers)) outvoted_at_.reset();
   count_differing();
-  std::uint32_t replicas = 1;
-  std::uint32_t votes = 0;
-  for (std::uint32_t other = 0; other < kLearnersMax; ++other) {
-    if (!is_peer(other)) continue;
-    ++replicas;
-    const StateSample* const sample = replicas_[other].find(own);
-    votes += sample != nullptr && sample->hash == theirs.hash ? 1 : 0;
+}
+
+void StateComparison::on_match(const StateSample& own, std::uint32_t peer) {
+  counters_[ComparisonCounter::kMatches].add();
+  const auto is_covered = [&](std::uint32_t other) {
+    return disputed_since_[other] && *disputed_since_[other] <= own.through;
+  };
+  if (is_covered(peer)) disputed_since_[peer].reset();
+  if (2 * (1 + votes_for(own, own.hash)) > group_size()) {
+    confirmed_through_ = std::max(confirmed_through_, own.through);
+    inherits_dispute_ = false;
+    for (std::uint32_t other = 0; other < kLearnersMax; ++other) {
+      if (is_covered(other)) overrule(other);
+    }
   }
-  if (2 * votes <= replicas) return;
-  if (DEFECT(kOutvotedReplicaAnswers)) return;
-  outvoted_at_ = instance;
-  counters_[ComparisonCounter::kOutvoted].set(1);
+  count_differing();
+}
+
+void StateComparison::on_survivor(NodeId survivor) {
+  const std::optional<std::uint32_t> index = configuration_.learner_index(survivor);
+  if (!is_disputed_ || !index || (*index != self_ && !is_peer(*index))) return;
+  if (disputed_since_[*index]) {
+    outvoted_at_ = disputed_since_[*index];
+  } else if (*index == self_ || !inherits_dispute_) {
+    inherits_dispute_ = false;
+    for (std::uint32_t peer = 0; peer < kLearnersMax; ++peer) {
+      if (peer != *index) overrule(peer);
+    }
+  }
+  count_differing();
+}
+
+void StateComparison::overrule(std::uint32_t peer) {
+  disputed_since_[peer].reset();
+  replicas_[peer].is_overruled = true;
+}
+
+std::uint32_t StateComparison::group_size() const {
+  std::uint32_t size = 1;
+  for (std::uint32_t peer = 0; peer < kLearnersMax; ++peer) size += is_peer(peer) ? 1 : 0;
+  return size;
+}
+
+/// Returns how many peers had this hash for the state of which `own` is a sample.
+std::uint32_t StateComparison::votes_for(const StateSample& own, std::uint64_t hash) const {
+  std::uint32_t votes = 0;
+  for (std::uint32_t peer = 0; peer < kLearnersMax; ++peer) {
+    const StateSample* const sample = is_peer(peer) ? replicas_[peer].find(own) : nullptr;
+    votes += sample != nullptr && sample->hash == hash ? 1 : 0;
+  }
+  return votes;
 }
 
 void StateComparison::count_differing() {
   std::uint64_t differing = 0;
+  inherits_dispute_ &= group_size() > 1;
+  is_disputed_ = inherits_dispute_;
   for (std::uint32_t peer = 0; peer < kLearnersMax; ++peer) {
+    if (!is_peer(peer)) disputed_since_[peer].reset();
+    is_disputed_ |= disputed_since_[peer].has_value();
     differing += is_peer(peer) && replicas_[peer].differs ? 1 : 0;
   }
+  if (DEFECT(kDisputedReplicaAnswers)) is_disputed_ = false;
   counters_[ComparisonCounter::kDiffering].set(differing);
+  counters_[ComparisonCounter::kOutvoted].set(outvoted_at_.has_value());
+  counters_[ComparisonCounter::kDisputed].set(is_disputed_ && !outvoted_at_);
 }
 
 std::optional<StateComparison::Mismatch> StateComparison::take_mismatch() {
@@ -101,4 +165,5 @@ void StateComparison::tick(Nanos now, Effects& effects) {
 
 }  // namespace annulus::consensus
 
-COUNTER_NAMES(consensus::ComparisonCounter, "matches", "mismatches", "differing", "outvoted");
+COUNTER_NAMES(consensus::ComparisonCounter, "matches", "mismatches", "differing", "outvoted",
+              "disputed");

@@ -20,6 +20,7 @@ enum class ComparisonCounter : std::uint8_t {
   kMismatches,  // and those that were not
   kDiffering,   // peers that had a mismatch since they or this replica started
   kOutvoted,    // 1: a majority of the replicas agreed on another hash, and this one has stopped
+  kDisputed,    // 1: it differs from a peer, no majority has sided with it, and it does not answer
   kCount,
 };
 
@@ -36,17 +37,22 @@ class StateComparison {
   };
 
   /// `self` is the replica's index among the learners.
-  StateComparison(const Configuration& configuration, std::uint32_t self)
-      : configuration_(configuration), self_(self) {}
+  /// `was_disputed` says that is_disputed() was true, or the replica outvoted, before its restart.
+  StateComparison(const Configuration& configuration, std::uint32_t self,
+                  bool was_disputed = false);
 
   void on_own(const StateSample& sample);
   void on_peer(const Received& in);
+  /// The operator has chosen the replica whose state counts. Only a disputed replica obeys.
+  void on_survivor(NodeId survivor);
   /// Once a turn, with room for a frame to each learner.
   void tick(Nanos now, Effects& effects);
   Nanos deadline() const { return send_at_; }
 
-  /// The instance at which more than half of the replicas of these partitions had the same hash,
-  /// and this one had another.
+  /// The replica differs from a peer, and nothing has shown yet which of the two is right.
+  bool is_disputed() const { return is_disputed_; }
+  /// The instance at which more than half of the replicas of these partitions had the same hash, or
+  /// the survivor had one, and this replica had another.
   std::optional<Instance> outvoted_at() const { return outvoted_at_; }
   /// Returns each peer once that is newly found to differ.
   std::optional<Mismatch> take_mismatch();
@@ -60,6 +66,7 @@ class StateComparison {
     Instance differs_at{};
     bool differs = false;
     bool reported = false;
+    bool is_overruled = false;  // A majority or the operator has sided against this start of it.
 
     const StateSample& latest() const { return samples[(count - 1) % kSamplesKept]; }
     void add(const StateSample& sample) { samples[count++ % kSamplesKept] = sample; }
@@ -69,11 +76,20 @@ class StateComparison {
 
   bool is_peer(std::uint32_t learner) const;
   void compare(const StateSample& own, std::uint32_t peer, const StateSample& theirs);
+  void on_match(const StateSample& own, std::uint32_t peer);
+  std::uint32_t group_size() const;
+  std::uint32_t votes_for(const StateSample& own, std::uint64_t hash) const;
+  void overrule(std::uint32_t peer);
   void count_differing();
 
   const Configuration& configuration_;
   const std::uint32_t self_;
   std::array<Replica, kLearnersMax> replicas_{};
+  /// Since when each peer has differed without a decision. A restart of the peer decides nothing.
+  std::array<std::optional<Instance>, kLearnersMax> disputed_since_{};
+  Instance confirmed_through_{};  // A majority had this replica's hash at this instance.
+  bool inherits_dispute_;
+  bool is_disputed_ = false;
   std::optional<Instance> outvoted_at_;
   Nanos send_at_ = kNever;
   dataplane::Counters<ComparisonCounter> counters_;

@@ -72,6 +72,57 @@ TEST_F(StateComparisonTest, HalfOfTheReplicasOutvoteNobody) {
   peer(1, 16, 2);
   peer(2, 16, 2);
   EXPECT_FALSE(comparison_.outvoted_at());
+  EXPECT_TRUE(comparison_.is_disputed());
+}
+
+TEST_F(StateComparisonTest, ADifferenceIsDisputedUntilAMajoritySidesWithThisReplica) {
+  own(8, 8, 7);
+  own(16, 16, 1);
+  peer(1, 16, 2);
+  EXPECT_TRUE(comparison_.is_disputed());
+  peer(2, 8, 7);
+  EXPECT_TRUE(comparison_.is_disputed());
+  peer(2, 16, 1);
+  EXPECT_FALSE(comparison_.is_disputed());
+  own(32, 32, 3);
+  peer(1, 32, 4);
+  EXPECT_FALSE(comparison_.is_disputed());
+}
+
+TEST_F(StateComparisonTest, APeerThatDiffersFromAConfirmedStateStartsNoDispute) {
+  own(16, 16, 1);
+  peer(2, 16, 1);
+  peer(1, 16, 2);
+  EXPECT_FALSE(comparison_.is_disputed());
+}
+
+TEST_F(StateComparisonTest, TheSurvivorAnswersAgain) {
+  own(16, 16, 1);
+  peer(1, 16, 2);
+  peer(2, 16, 3);
+  comparison_.on_survivor(support::learner_id(0));
+  own(32, 32, 4);
+  peer(1, 32, 5);
+  EXPECT_FALSE(comparison_.is_disputed() || comparison_.outvoted_at());
+}
+
+TEST_F(StateComparisonTest, OnlyADisputedReplicaGivesWayToTheSurvivor) {
+  own(16, 16, 1);
+  comparison_.on_survivor(support::learner_id(1));
+  peer(1, 16, 2);
+  comparison_.on_survivor(support::proposer_id(0));
+  EXPECT_TRUE(comparison_.is_disputed() && !comparison_.outvoted_at());
+  comparison_.on_survivor(support::learner_id(1));
+  EXPECT_EQ(comparison_.outvoted_at(), Instance{16});
+}
+
+TEST_F(StateComparisonTest, ADisputeOutlastsARestart) {
+  StateComparison restarted(configuration_, 0, true);
+  restarted.on_own({Instance{16}, Instance{16}, kAllPartitions, 1});
+  EXPECT_TRUE(restarted.is_disputed());
+  restarted.on_peer(frames_.frame(support::learner_id(1), MessageType::kStateHash,
+                                  StateHash{16ULL, 16ULL, raw(kAllPartitions), 1ULL}));
+  EXPECT_FALSE(restarted.is_disputed());
 }
 
 }  // namespace

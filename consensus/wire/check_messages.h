@@ -46,4 +46,9 @@ struct StateHash {
   u64le hash;
 };
 
+/// The operator's choice among replicas that differ. An earlier release counts it as dropped.
+struct Survivor {
+  u32le replica;  // its node id
+};
+
 }  // namespace annulus::consensus

@@ -2,6 +2,7 @@
 // need no feature level: an acceptor of an earlier release only counts the question as dropped.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 
@@ -12,21 +13,29 @@ namespace annulus::consensus {
 /// Clock readings are microseconds below this bound, so that their differences cannot overflow.
 constexpr std::int64_t kClockReadingEnd = std::int64_t{1} << 61;
 
-/// From this feature level on, a coordinator can make clients wait for ticks (clock_witness.h).
+/// From this feature level on, a coordinator can make clients wait for ticks (tick_gate.h).
 constexpr std::uint16_t kAwaitTicksLevel = 6;
 
 struct ClockAsk {
   u64le asked_at_us;  // on the sender's steady clock
   u64le skew_ms;      // signed: how far the receiver's last reading was ahead of the cluster's time
   std::uint8_t has_skew;  // 0 if the sender lacks that reading or that time
-  /// The sender has seen the clocks of entity services tick, so they count as current for this
-  /// long. It is 0 below kAwaitTicksLevel.
+  /// The sender has seen the clocks of entity services tick, so a coordinator of release 0.7 takes
+  /// them for current for this long. It is 0 except at kAwaitTicksLevel.
   u16le current_for_ms;
   std::array<std::uint8_t, 5> reserved;
+
+  std::int64_t clamped_skew_ms() const {
+    return std::clamp(static_cast<std::int64_t>(skew_ms.get()), -kClockReadingEnd,
+                      kClockReadingEnd);
+  }
 };
 static_assert(sizeof(ClockAsk) == 24);
 
 struct ClockAnswer {
+  /// With this as `asked_at_us`, the message answers nothing, and asks a driver for a tick.
+  static constexpr std::uint64_t kWantsTick = kClockReadingEnd - 1;
+
   u64le epoch;        // of the client that has asked
   u64le asked_at_us;  // as in the question
   u64le calendar_us;  // since 1970

@@ -241,6 +241,14 @@ bool valid_founding_answer(const Frame& frame) {
 }
 
 /// The messages that have no part in ordering: reads, checks, state transfer and long replies.
+bool valid_history_answer(const Frame& frame) {
+  if (!bare<HistoryAnswer>(frame) && !valid_founding_answer(frame)) return false;
+  const auto& m = message<HistoryAnswer>(frame);
+  return m.below != 0 && m.complete <= 1 && m.starting <= 1 &&
+         m.verdict <= static_cast<std::uint8_t>(AnchorVerdict::kDiffers) &&
+         m.reserved == decltype(m.reserved){};
+}
+
 bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
   switch (static_cast<MessageType>(frame.header->type)) {
     case MessageType::kStaleRead:
@@ -255,17 +263,14 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
       return valid_index_answer(frame);
     case MessageType::kHistoryAsk:
       return bare<HistoryAsk>(frame) && message<HistoryAsk>(frame).below != 0;
-    case MessageType::kHistoryAnswer: {
-      if (!bare<HistoryAnswer>(frame) && !valid_founding_answer(frame)) return false;
-      const auto& m = message<HistoryAnswer>(frame);
-      return m.below != 0 && m.complete <= 1 && m.starting <= 1 &&
-             m.verdict <= static_cast<std::uint8_t>(AnchorVerdict::kDiffers) &&
-             m.reserved == decltype(m.reserved){};
-    }
+    case MessageType::kHistoryAnswer:
+      return valid_history_answer(frame);
     case MessageType::kSupportAsk:
       return bare<SupportAsk>(frame);
     case MessageType::kSupportAnswer:
       return bare<SupportAnswer>(frame);
+    case MessageType::kSurvivor:
+      return bare<Survivor>(frame);
     case MessageType::kStateHash:
       return bare<StateHash>(frame) &&
              message<StateHash>(frame).from <= message<StateHash>(frame).through;

@@ -104,11 +104,12 @@ enum class MessageType : std::uint8_t {
   kSuccessorAnswer = 52,  // and back
   kBackupAsk = 53,        // continuous backup -> acceptors: what is decided? (backup_messages.h)
   kBackupAnswer = 54,     // and back
+  kSurvivor = 55,         // tool -> replicas: this one's state counts (check_messages.h)
   // No member of the cluster takes the types from here on up to 198.
   kBeacon = 128,             // client -> clients: bytes that only a ClientRole understands
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 54;
+constexpr std::uint8_t kMessageTypeLast = 55;
 
 constexpr std::uint32_t kAcceptorsMax = 15;
 constexpr std::uint32_t kRingMax = 8;  // f+1 of 2f+1
@@ -412,7 +413,12 @@ struct IndexAnswer {
 
 /// One replica reads the store of another: see recovery/transfer. It asks for a root as of `from`
 /// or later.
+/// From this feature level on, StateAsk::from may have kWantsImages.
+constexpr std::uint16_t kAskForImagesLevel = 7;
 struct StateAsk {
+  /// The asker must not execute the tails of a program's own services, so it wants images of them.
+  static constexpr std::uint64_t kWantsImages = std::uint64_t{1} << 63U;
+
   u64le from;
 };
 enum class StateOffer : std::uint8_t {

@@ -131,6 +131,7 @@ class MessagesTest : public testing::Test {
     add(frames_.list(acceptor_id(0), MessageType::kBackupAnswer,
                      BackupAnswer{7ull, 8ull, 1ull, 9ull, 1},
                      std::vector{DecisionTime{9ull, 5ull}}));
+    add(MessageType::kSurvivor, Survivor{101U});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

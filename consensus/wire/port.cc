@@ -56,6 +56,7 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kHistoryAsk:
     case MessageType::kHistoryAnswer:
     case MessageType::kStateHash:
+    case MessageType::kSurvivor:
     case MessageType::kSupportAsk:
     case MessageType::kSupportAnswer:
     case MessageType::kListen:

@@ -32,7 +32,7 @@ bool seals_known_packet() {
   PacketKey key;
   key.set({});
   std::array<std::byte, 16> text{};
-  return to_hex(key.encrypt({}, {}, text)) == "d0d1c8a799996bf0265b98b5d48ab919";
+  return to_hex(key.encrypt({}, {}, text, text.data())) == "d0d1c8a799996bf0265b98b5d48ab919";
 }
 
 }  // namespace

@@ -71,8 +71,9 @@ class PacketKey {
 
   /// The tag of `first` followed by `second`, which stay readable (GMAC).
   Tag authenticate(const Nonce& nonce, ByteSpan first, ByteSpan second) const;
-  /// Encrypts `text` in place, and returns the tag of `header` and the result.
-  Tag encrypt(const Nonce& nonce, ByteSpan header, std::span<std::byte> text) const;
+  /// Encrypts `text` into `out`, which may be the same memory, and returns the tag of `header` and
+  /// the result.
+  Tag encrypt(const Nonce& nonce, ByteSpan header, ByteSpan text, std::byte* out) const;
   /// Decrypts `text` into `out`. Returns whether `tag` is the right one; if not, `out` is forged.
   [[nodiscard]] bool decrypt(const Nonce& nonce, ByteSpan header, ByteSpan text, const Tag& tag,
                              std::byte* out) const;

@@ -61,7 +61,7 @@ TEST(Cipher, GcmGivesTheVectorsOfItsSpecification) {
   key.set({});
   EXPECT_EQ(to_hex(key.authenticate({}, {}, {})), "530f8afbc74536b9a963b4f1c4cb738b");
   std::array<std::byte, 16> text{};
-  const Tag tag = key.encrypt({}, {}, text);
+  const Tag tag = key.encrypt({}, {}, text, text.data());
   EXPECT_EQ(to_hex(text), "cea7403d4d606b6e074ec5d3baf39d18");
   EXPECT_EQ(to_hex(tag), "d0d1c8a799996bf0265b98b5d48ab919");
   std::array<std::byte, 16> decrypted{std::byte{1}};
@@ -75,7 +75,7 @@ TEST(Cipher, AnAlteredPacketIsRefusedAndTheKeyStaysUsable) {
   key.set({std::byte{7}});
   const std::vector<std::byte> header = counting(9, 21);
   std::vector<std::byte> text = counting(3, 1'001);
-  const Tag tag = key.encrypt({}, header, text);
+  const Tag tag = key.encrypt({}, header, text, text.data());
   Tag wrong = tag;
   wrong.back() ^= std::byte{1};
   std::vector<std::byte> out(text.size());
@@ -84,7 +84,7 @@ TEST(Cipher, AnAlteredPacketIsRefusedAndTheKeyStaysUsable) {
   EXPECT_FALSE(key.decrypt({std::byte{1}}, header, text, tag, out.data()));
   EXPECT_TRUE(key.decrypt({}, header, text, tag, out.data()));
   EXPECT_EQ(out, counting(3, 1'001));
-  EXPECT_EQ(key.encrypt({}, header, out), tag);
+  EXPECT_EQ(key.encrypt({}, header, out, out.data()), tag);
 }
 
 TEST(Cipher, ATagDoesNotDependOnWhereTheBytesAreSplit) {

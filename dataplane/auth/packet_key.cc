@@ -54,7 +54,7 @@ void PacketKey::set(const Digest& key) {
 
 Tag PacketKey::authenticate(const Nonce& nonce, ByteSpan first, ByteSpan second) const {
   // One call is a fifth faster than the four below, and gives the same tag.
-  if (second.empty()) return encrypt(nonce, first, {});
+  if (second.empty()) return encrypt(nonce, first, {}, nullptr);
   IMB_MGR* const gcm = gcm_functions();
   const gcm_key_data* const key = key_data(tables_);
   gcm_context_data context;
@@ -66,12 +66,12 @@ Tag PacketKey::authenticate(const Nonce& nonce, ByteSpan first, ByteSpan second)
   return tag;
 }
 
-Tag PacketKey::encrypt(const Nonce& nonce, ByteSpan header, std::span<std::byte> text) const {
+Tag PacketKey::encrypt(const Nonce& nonce, ByteSpan header, ByteSpan text, std::byte* out) const {
   gcm_context_data context;
   Tag tag{};
-  IMB_AES256_GCM_ENC(gcm_functions(), key_data(tables_), &context, octets(text.data()),
-                     octets(text.data()), text.size(), octets(nonce.data()), octets(header.data()),
-                     header.size(), octets(tag.data()), tag.size());
+  IMB_AES256_GCM_ENC(gcm_functions(), key_data(tables_), &context, octets(out), octets(text.data()),
+                     text.size(), octets(nonce.data()), octets(header.data()), header.size(),
+                     octets(tag.data()), tag.size());
   return tag;
 }
 
@@ -154,10 +154,10 @@ Tag PacketKey::authenticate(const Nonce& nonce, ByteSpan first, ByteSpan second)
   return end_with_tag(context_.get());
 }
 
-Tag PacketKey::encrypt(const Nonce& nonce, ByteSpan header, std::span<std::byte> text) const {
+Tag PacketKey::encrypt(const Nonce& nonce, ByteSpan header, ByteSpan text, std::byte* out) const {
   begin_packet(context_.get(), nonce, Direction::kEncrypt);
   add_to_packet(context_.get(), header, nullptr);
-  add_to_packet(context_.get(), text, text.data());
+  add_to_packet(context_.get(), text, out);
   return end_with_tag(context_.get());
 }
 

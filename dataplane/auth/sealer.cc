@@ -69,13 +69,19 @@ void Sealer::seal(const PacketKey& key, std::uint8_t type, std::uint64_t number,
               .salt = name_.salt};
   const Nonce nonce = envelope.nonce();
   const std::span<std::byte> body = head.subspan(sizeof envelope);
-  const auto behind_head = std::copy(datagram.head.begin(), datagram.head.end(), body.begin());
   const ByteSpan payload = datagram.payload.bytes();
   if (type == kEncryptedType) {
-    std::copy(payload.begin(), payload.end(), behind_head);
+    // One call on a copy is faster than a call for each of the two parts, except for jumbo frames.
+    ByteSpan text = datagram.head;
+    if (!payload.empty()) {
+      std::copy(payload.begin(), payload.end(), std::copy(text.begin(), text.end(), body.begin()));
+      text = body;
+    }
+    const ByteSpan header = head.first(sizeof envelope).subspan(kTaggedFrom);
+    envelope.tag = key.encrypt(nonce, header, text, body.data());
     datagram.payload.reset();
-    envelope.tag = key.encrypt(nonce, head.first(sizeof envelope).subspan(kTaggedFrom), body);
   } else {
+    std::copy(datagram.head.begin(), datagram.head.end(), body.begin());
     envelope.tag = key.authenticate(nonce, head.subspan(kTaggedFrom), payload);
   }
   burst_[count_++] = {datagram.to, head, std::move(datagram.payload), datagram.priority};

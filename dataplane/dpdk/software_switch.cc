@@ -375,7 +375,11 @@ Result<std::unique_ptr<SoftwareSwitch>> open_software_switch(const SwitchConfig&
                  std::to_string(kDpdkMtuMax)};
   }
   std::error_code failure;
-  std::filesystem::create_directories(config.directory, failure);
+  // Whoever can connect to a socket in there sees the packets, whatever the umask is.
+  if (std::filesystem::create_directories(config.directory, failure)) {
+    std::filesystem::permissions(config.directory, std::filesystem::perms::others_all,
+                                 std::filesystem::perm_options::remove, failure);
+  }
   if (failure) {
     return Error{"directory '" + config.directory + "': " + failure.message() +
                  "; choose one that this user may write to"};

@@ -16,12 +16,14 @@
 #include "dataplane/core_loop.h"
 #include "dataplane/hash.h"
 #include "dataplane/local/local_transport.h"
+#include "dataplane/quoting.h"
 #include "dataplane/random_epoch.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/config/program_name.h"
 #include "recovery/directory.h"
 #include "recovery/file_calls.h"
 #include "recovery/log/log_scan.h"
+#include "recovery/private_files.h"
 #include "recovery/uring_disk.h"
 #include "recovery/watched_disk.h"
 
@@ -29,7 +31,7 @@ namespace annulus::tools {
 namespace {
 
 using recovery::AcceptorLog;
-using recovery::make_directory;
+using recovery::make_private_directory;
 using recovery::sync_directory;
 using recovery::UringDisk;
 
@@ -185,30 +187,35 @@ Result<std::unique_ptr<AcceptorLog>> open_log(const ClusterConfig& cluster,
         path +
         ": does not exist. If this acceptor ever ran, its promises and votes are lost: check that "
         "its disk is mounted, or else start it with --join so that it is admitted as a new member. "
-        "Never put back an old copy of the log, which can lose acknowledged writes. A new cluster "
-        "is created with --auto or --bootstrap on all its acceptors"};
+        "A new cluster is created with --auto or --bootstrap on all its acceptors"};
   }
+  if (Status made = make_private_directory(node.directory); !made) return made.error();
+  recovery::close_to_others(path);
   if (!exists) {
     const auto random = static_cast<std::uint32_t>(dataplane::random_epoch());
     const std::uint64_t incarnation =
         start == LogStart::kJoin ? consensus::make_incarnation(node.id, random) : 0;
-    if (Status made = make_directory(node.directory); !made) return made.error();
     Status created = create(path, log_bytes(node), identity, incarnation);
     if (!created) return created.error();
   }
   if (Status forgotten = forget_expected(node); !forgotten) return forgotten.error();
+  const auto file_identity = std::make_shared<std::atomic<std::uint64_t>>();
+  const auto open_file = [path, bytes = log_bytes(node), file_identity] {
+    auto file = UringDisk::open(path, bytes);
+    if (file) file_identity->store(recovery::file_identity(path), std::memory_order_relaxed);
+    return file;
+  };
   auto disk =
-      recovery::open_watched({.open = settings.restore_with([path, bytes = log_bytes(node)] {
-                                return UringDisk::open(path, bytes);
-                              }),
-                              .copy_if_renamed = false});
+      recovery::open_watched({.open = settings.restore_with(open_file), .copy_if_renamed = false});
   if (!disk) return disk.error();
-  auto log = AcceptorLog::open(std::move(disk).value(), identity, options(cluster));
+  recovery::AcceptorLogOptions log_options = options(cluster);
+  log_options.file_identity = file_identity;
+  auto log = AcceptorLog::open(std::move(disk).value(), identity, log_options);
   if (!log) return log.error();
   warn_if_copy_on_write(path);
   if (!(*log)->findings().empty()) {
     std::fprintf(stderr, "warning: %s: %sexamine it with: %s inspect log %s\n", path.c_str(),
-                 (*log)->findings().c_str(), program_name().c_str(), path.c_str());
+                 (*log)->findings().c_str(), program_name().c_str(), shell_path(path).c_str());
   }
   return log;
 }
@@ -220,7 +227,7 @@ std::string log_path(const NodeConfig& node) { return node.directory + "/accepto
 Status expect_logs(const ClusterConfig& cluster) {
   for (const NodeConfig& node : cluster.nodes) {
     if (node.kind != NodeKind::kAcceptor) continue;
-    if (Status made = make_directory(node.directory); !made) return made;
+    if (Status made = make_private_directory(node.directory); !made) return made;
     const std::string path = expected_path(node);
     const int file = open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
     if (file < 0) {
@@ -288,19 +295,23 @@ Result<std::unique_ptr<AcceptorLog>> open_node_log(const NodeSetup& setup,
   if (!log || !setup.join || !taken_out(setup, (*log)->recovered())) return log;
   // Nobody is a member twice: it comes again as somebody new.
   log.value().reset();
-  const std::string path = log_path(setup.node);
+  const Status moved = set_log_aside(setup.node, "was removed from the cluster");
+  if (!moved) return moved.error();
+  return open_log(setup.cluster, initial_members, setup.node, LogStart::kJoin, settings);
+}
+
+Status set_log_aside(const NodeConfig& node, const std::string& reason) {
+  const std::string path = log_path(node);
   const std::string aside = path + ".removed";
   std::error_code failure;
   std::filesystem::rename(path, aside, failure);
   if (failure) {
-    return Error{path + ": belongs to a member that was removed, and cannot be renamed (" +
-                 failure.message() + "); move it away, and start the acceptor with --join again"};
+    return Error{path + ": cannot be renamed (" + failure.message() + "), and its acceptor " +
+                 reason + "; move it away, and start the acceptor with --join"};
   }
-  std::printf(
-      "%s: was removed from the cluster and joins as a new member; its old log is now %s, which "
-      "you may delete\n",
-      setup.node.name.c_str(), aside.c_str());
-  return open_log(setup.cluster, initial_members, setup.node, LogStart::kJoin, settings);
+  std::printf("%s: %s and joins as a new member; its old log is now %s, which you may delete\n",
+              node.name.c_str(), reason.c_str(), aside.c_str());
+  return {};
 }
 
 Result<std::unique_ptr<AcceptorLog>> open_machine_log(const NodeSetup& setup,
@@ -313,6 +324,7 @@ Result<std::unique_ptr<AcceptorLog>> open_machine_log(const NodeSetup& setup,
   recovery::AcceptorLogOptions log = options(setup.cluster);
   log.do_cores_yield = nullptr;  // No thread of the kernel serves this disk.
   log.budget = nullptr;
+  log.file_identity = std::make_shared<std::atomic<std::uint64_t>>(machine.disk_identity);
   if (machine.tell_of_log != nullptr) log.tell = machine.tell_of_log;
   return AcceptorLog::open(std::move(machine.disk), identity, log);
 }

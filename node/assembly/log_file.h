@@ -43,6 +43,8 @@ std::uint64_t initial_members_hash(const consensus::Configuration& initial_membe
 /// that of a removed member aside.
 Result<std::unique_ptr<recovery::AcceptorLog>> open_node_log(const NodeSetup& setup,
                                                              const RecordedSettings& settings);
+/// Renames the log of an acceptor that is to join as a new member, and says so with the `reason`.
+Status set_log_aside(const NodeConfig& node, const std::string& reason);
 /// Opens the log on NodeMachine::disk, which it takes.
 Result<std::unique_ptr<recovery::AcceptorLog>> open_machine_log(const NodeSetup& setup,
                                                                 NodeMachine& machine);

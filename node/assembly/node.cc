@@ -14,7 +14,10 @@
 #include "dataplane/random_epoch.h"
 #include "dataplane/spsc_ring.h"
 #include "node/assembly/automatic_layout.h"
+#include "node/assembly/build_record.h"
+#include "node/assembly/dispute_mark.h"
 #include "node/assembly/divergence_advice.h"
+#include "node/assembly/guards/slow_command_watch.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/member_addresses.h"
 #include "node/assembly/node_checkpoint.h"
@@ -23,11 +26,11 @@
 #include "node/assembly/restore.h"
 #include "node/assembly/role_options.h"
 #include "node/assembly/routing.h"
-#include "node/assembly/slow_command_watch.h"
 #include "node/assembly/version_support.h"
 #include "node/assembly/wait_gauges.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
+#include "node/entities/entity_tick_reader.h"
 #include "node/entities/service_gauges.h"
 #include "node/entities/shared_endpoint.h"
 #include "proxy/proxy.h"
@@ -148,10 +151,16 @@ class AcceptorHost final : public Node {
     options.report = report_on_stderr(setup.node.name);
     if (!setup.bootstrap && log_ == nullptr) options.incarnation = options.identity.epoch;
     options.coordinate = setup.bootstrap && setup.ring.acceptor_index(setup.node.id) == 0;
-    options.awaits_ticks = std::ranges::any_of(setup.cluster.services, [](const auto& service) {
+    std::vector<std::uint8_t> entity_services;
+    for (const ServiceConfig& service : setup.cluster.services) {
       const ServiceMaker* const maker = find_service(service.name);
-      return maker != nullptr && maker->has_entities;
-    });
+      if (maker == nullptr || !maker->has_entities) continue;
+      entity_services.push_back(service_id(setup.cluster.services, service.name));
+    }
+    if (!entity_services.empty()) {
+      options.coordinator.ticks = {std::make_shared<EntityTickReader>(std::move(entity_services)),
+                                   machine.clock};
+    }
     if (machine.adjust_acceptor) machine.adjust_acceptor(options);
     return options;
   }
@@ -202,7 +211,7 @@ LearnerNodeOptions options_for_learner(const NodeSetup& setup, const Services& s
     if (service != nullptr) names.emplace_back(service->name());
   }
   options.divergence_advice = divergence_advice(names);
-  if (setup.process.reads == "lease") options.lease_clock = &clock;
+  if (setup.process.uses_lease()) options.lease_clock = &clock;
   options.report = report_on_stderr(setup.node.name);
   return options;
 }
@@ -276,6 +285,14 @@ class ReplicaHost final : public Node {
     if (!options.recovery.on_fallback) {
       options.recovery.on_fallback = std::bind_front(&ReplicaHost::on_fallback, host.get());
     }
+    // A simulated machine has an epoch, and replays its logs in order to test that.
+    if (machine.epoch == 0) {
+      auto guard = check_build(setup.cluster, setup.node, options.recovery.store.own_services,
+                               support_of(setup).newest);
+      if (!guard) return guard.error();
+      options.recovery.guard = std::move(guard).value();
+    }
+    options.learner.was_disputed = setup.process.verify_state && host->dispute_mark_.is_set();
     auto file = open_node_checkpoint(setup.cluster, setup.node, options.recovery.store,
                                      host->engine_, recorded, std::move(machine.disk));
     if (!file) return file.error();
@@ -298,6 +315,7 @@ class ReplicaHost final : public Node {
 
   ReplicaHost(const NodeSetup& setup, Services services, const ReplicaNodeOptions& options)
       : Node(setup.node.name),
+        dispute_mark_(setup.cluster, setup.node),
         services_(std::move(services)),
         deliveries_(options.deliveries_max),
         replies_(options.replies_max, setup.workers, setup.local_replies),
@@ -317,6 +335,7 @@ class ReplicaHost final : public Node {
     return start == recovery::StartFrom::kBestRoot ? std::nullopt : std::optional(start);
   }
   void begin_stop() override {
+    if (timer_driver_ != nullptr) timer_driver_->stop_timers();
     awaits_final_images_.store(writes_final_images_, std::memory_order_relaxed);
   }
   bool is_drained() const override {
@@ -351,7 +370,8 @@ class ReplicaHost final : public Node {
     const auto waits =
         engine_.other_workers().empty() ? nullptr : std::make_shared<WaitGauges>(name(), registry);
     const auto counts = std::make_shared<ServiceGauges>(name(), registry);
-    return slow_commands_->start([this, waits, counts, ids = entity_services()] {
+    return slow_commands_->start([this, waits, counts, ids = entity_service_ids(services_)] {
+      dispute_mark_.set(learner_->disputed());
       if (waits != nullptr) waits->update(engine_.counters(), engine_.wait_causes().snapshot());
       for (const std::uint8_t id : ids) {
         counts->update(services_[id]->name(), *services_[id]->owned()->entity_counters());
@@ -369,19 +389,10 @@ class ReplicaHost final : public Node {
                      : "the oldest checkpoint that the logs continue from");
     fallback_.store(start, std::memory_order_relaxed);
   }
-  std::vector<std::uint8_t> entity_services() const {
-    std::vector<std::uint8_t> ids;
-    for (std::size_t id = 1; id < services_.size(); ++id) {
-      auto* const owned = services_[id] == nullptr ? nullptr : services_[id]->owned();
-      if (owned == nullptr || owned->entity_counters() == nullptr) continue;
-      ids.push_back(static_cast<std::uint8_t>(id));
-    }
-    return ids;
-  }
   void drive_timers(const NodeSetup& setup, const ServiceFactory& factory,
                     const consensus::HostClock& clock) {
     const statemachine::entity::TimerDriver::Options options{
-        entity_services(), setup.ring.learner_index(setup.node.id).value_or(0)};
+        entity_service_ids(services_), setup.ring.learner_index(setup.node.id).value_or(0)};
     if (options.services.empty()) return;
     statemachine::ClientOptions client = client_options(setup.cluster, consensus::kNoNode);
     if (client.map == nullptr) client.map = make_partition_map(setup.cluster, factory);
@@ -409,6 +420,7 @@ class ReplicaHost final : public Node {
   std::atomic<bool> awaits_final_images_{false};  // see RecoveryOptions
   bool writes_final_images_ = false;
   bool is_closed_ = false;
+  DisputeMark dispute_mark_;  // The thread of slow_commands_ writes it.
   Services services_;
   // Both are null without entity services.
   std::unique_ptr<SharedEndpoint> endpoint_;
@@ -435,6 +447,7 @@ class ProxyHost final : public Node {
   void begin_stop() override { proxy_->begin_stop(); }
   bool is_drained() const override { return proxy_->is_drained(); }
   bool is_master() const override { return proxy_->is_master(); }
+  bool has_outlived_cluster() const override { return proxy_->has_outlived_cluster(); }
   void add_counters(dataplane::Registry& registry) override {
     proxy_->set_registry(registry);
     registry.add(name(), "proxy", proxy_->counters());

@@ -14,11 +14,11 @@
 #include "consensus/ring.h"
 #include "consensus/stages/acceptor_node.h"
 #include "consensus/stages/learner_node.h"
+#include "dataplane/background/memory_releaser.h"
+#include "dataplane/background/page_toucher.h"
 #include "dataplane/core_loop.h"
 #include "dataplane/core_map.h"
 #include "dataplane/counters.h"
-#include "dataplane/memory_releaser.h"
-#include "dataplane/page_toucher.h"
 #include "dataplane/stage.h"
 #include "dataplane/transport.h"
 #include "node/assembly/client_options.h"
@@ -78,6 +78,8 @@ struct NodeMachine {
   const consensus::HostClock* clock = &consensus::system_host_clock();  // It outlives the node.
   /// Holds the log or the checkpoints of a node without a directory. A bootstrap formats the log.
   std::unique_ptr<recovery::Disk> disk = {};
+  /// Stands for the file_identity() of the log on `disk`, or is 0.
+  std::uint64_t disk_identity = 0;
   /// Receives the warnings of the log on `disk`. If it is null, they go to stderr.
   void (*tell_of_log)(const std::string& text) = nullptr;
   /// Names this start, and grows with each. If it is 0, the real time or a random number does.
@@ -104,6 +106,9 @@ class Node {
   /// Any thread. If this is set, the replica needs an earlier state than it has had. Its owner must
   /// replace it by a new node that starts from there.
   virtual std::optional<recovery::StartFrom> fallback() const { return {}; }
+  /// Any thread. Whether it is a proxy whose cluster has been founded anew. Its owner must replace
+  /// it by a new node.
+  virtual bool has_outlived_cluster() const { return false; }
   /// Lets a successor open a replica's files while this one still exists. It must not be polled any
   /// more, and counts as failed.
   virtual void close_files() {}

@@ -6,6 +6,7 @@
 #include "node/assembly/recorded_settings.h"
 #include "node/config/partitions.h"
 #include "recovery/directory.h"
+#include "recovery/private_files.h"
 #include "recovery/uring_disk.h"
 #include "recovery/watched_disk.h"
 
@@ -57,7 +58,8 @@ Result<std::optional<recovery::OpenedFile>> open_node_checkpoint(
     std::unique_ptr<recovery::Disk> disk) {
   const bool has_directory = cluster.durability == Durability::kDisk && !node.directory.empty();
   if (has_directory) {
-    if (Status made = recovery::make_directory(node.directory); !made) return made.error();
+    if (Status made = recovery::make_private_directory(node.directory); !made) return made.error();
+    recovery::close_to_others(checkpoint_path(node));
     const auto health = std::make_shared<recovery::StorageHealth>();
     const auto open_state = [path = checkpoint_path(node)] {
       return open_growing_checkpoint(path);

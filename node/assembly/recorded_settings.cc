@@ -17,6 +17,7 @@
 #include "node/services.h"
 #include "recovery/directory.h"
 #include "recovery/file_calls.h"
+#include "recovery/private_files.h"
 
 namespace annulus::tools {
 namespace {
@@ -112,9 +113,11 @@ Error changed_setting(const std::string& path, const std::string& recorded,
 
 }  // namespace
 
-Status write_durably(const std::string& path, const std::string& text) {
+Status write_durably(const std::string& path, const std::string& text, Readers readers) {
   const std::string draft = path + ".new";
-  const int file = open(draft.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+  constexpr int kFlags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC;
+  const int file = readers == Readers::kOwner ? recovery::open_private_file(draft, kFlags)
+                                              : open(draft.c_str(), kFlags, 0644);
   const bool written = file >= 0 &&
                        recovery::write_fully(file, std::as_bytes(std::span(text)), 0) &&
                        fsync(file) == 0 && std::rename(draft.c_str(), path.c_str()) == 0;

@@ -61,7 +61,11 @@ bool has_recorded_hash_tags(const std::string& directory);
 /// Changes the cluster id in the directory's settings, if it has any, and keeps the other settings.
 Status record_cluster_id(const std::string& directory, std::uint64_t id);
 
+/// Who may read a file. One with users' data is only for its owner.
+enum class Readers : std::uint8_t { kAsUmaskAllows, kOwner };
+
 /// Replaces a small file atomically. The caller syncs the directory.
-Status write_durably(const std::string& path, const std::string& text);
+Status write_durably(const std::string& path, const std::string& text,
+                     Readers readers = Readers::kAsUmaskAllows);
 
 }  // namespace annulus::tools

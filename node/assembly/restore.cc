@@ -13,6 +13,7 @@
 #include "node/config/partitions.h"
 #include "recovery/backup/restored_store.h"
 #include "recovery/directory.h"
+#include "recovery/private_files.h"
 #include "recovery/uring_disk.h"
 #include "statemachine/execution/combination_observer.h"
 #include "statemachine/storage/engine_state.h"
@@ -126,7 +127,7 @@ Status write_draft(const ClusterConfig& cluster, const NodeConfig& node, const B
                    const recovery::BackupProgress& progress) {
   const auto first = first_configuration(cluster, backup);
   if (!first) return first.error();
-  if (Status made = recovery::make_directory(node.directory); !made) return made;
+  if (Status made = recovery::make_private_directory(node.directory); !made) return made;
   const std::string path = data_path_of(node) + kRestoreSuffix;
   std::error_code ignored;
   std::filesystem::remove(path, ignored);

@@ -4,7 +4,7 @@
 #include <string_view>
 #include <utility>
 
-#include "node/assembly/guarded_service.h"
+#include "node/assembly/guards/guarded_service.h"
 
 namespace annulus::tools {
 namespace {

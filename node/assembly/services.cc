@@ -4,7 +4,7 @@
 #include <cctype>
 #include <chrono>
 
-#include "node/assembly/guarded_service.h"
+#include "node/assembly/guards/guarded_service.h"
 #include "node/assembly/version_support.h"
 #include "node/config.h"
 #include "services/btree/btree.h"

@@ -208,6 +208,8 @@ class Writer {
          << process.speculate_writes << "\"\nbatch_commands = " << process.batch_commands
          << "\nverify_state = " << process.verify_state << "\ncompress = " << process.compress
          << "\nreads = \"" << process.reads << "\"\n";
+    if (process.clocks_never_stop) out_ << "clocks_never_stop = true\n";
+    if (process.trusted_network) out_ << "trusted_network = true\n";
     if (process.automatic_proxy_threads) {
       out_ << "proxy_threads = \"auto\"\n";
     } else if (process.proxy_threads != 1) {

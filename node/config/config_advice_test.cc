@@ -26,6 +26,24 @@ std::vector<std::string> warnings_about_proxies(const std::vector<std::string>& 
   return parse_config(text, "c.toml").value().warnings;
 }
 
+TEST(ConfigAdvice, ALeaseNeedsClocksThatNeverStop) {
+  const auto with = [](const std::string& keys) {
+    const std::string text =
+        "[cluster]\nid = 1\nmode = \"client-server\"\n"
+        "[[replicas]]\nid = 9\naddress = \"127.0.0.1:4000\"\n[process]\n";
+    return parse_config(text + keys, "c.toml").value();
+  };
+  const Config alone = with("reads = 'lease'\n");
+  EXPECT_FALSE(alone.process.uses_lease());
+  ASSERT_EQ(alone.warnings.size(), 1U);
+  EXPECT_NE(alone.warnings[0].find("clocks_never_stop = true"), std::string::npos);
+  EXPECT_EQ(to_toml(alone).find("clocks_never_stop"), std::string::npos);
+  const Config both = with("reads = 'lease'\nclocks_never_stop = true\n");
+  EXPECT_TRUE(both.warnings.empty());
+  EXPECT_TRUE(parse_config(to_toml(both), "c.toml")->process.uses_lease());
+  EXPECT_FALSE(with("clocks_never_stop = true\n").process.uses_lease());
+}
+
 TEST(ConfigAdvice, AProxyThatIsLessProtectedThanAnotherIsAWarning) {
   const std::string password = "password_file = \"p\"\n";
   const std::string all = password + kTls + "tls_client_ca_file = \"ca.crt\"\n";

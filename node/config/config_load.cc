@@ -15,7 +15,7 @@
 #include "consensus/wire/messages.h"
 #include "dataplane/core_map.h"
 #include "dataplane/hosts/host_id.h"
-#include "node/assembly/running_call.h"
+#include "node/assembly/guards/running_call.h"
 #include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
 #include "node/config/initial_members.h"
@@ -104,6 +104,7 @@ class Loader {
     choose(reader, "dissemination", 3, out.dissemination);
     reader.number("mtu", dataplane::kMtuMin, dataplane::kMtuMax, out.mtu);
     choose(reader, "durability", 2, out.durability);
+    config_.has_default_durability = !reader.has("durability");
     reader.number("partitions", 1, statemachine::kPartitionsMax, out.partitions);
     if (out.partitions > 1 && out.mode == Mode::kClientServer) {
       reader.note("partitions",
@@ -162,7 +163,7 @@ class Loader {
     } else if (reader.has("secret_file")) {
       reader.note("secret_file",
                   "'secret_file' in [cluster] names no file; name one, or remove it");
-    } else if (out.encrypt) {
+    } else if (reader.has("encrypt") && out.encrypt) {
       reader.note("encrypt", "'encrypt' in [cluster] needs a 'secret_file'; create one with `" +
                                  program_name() + " keygen FILE`");
     }
@@ -498,6 +499,7 @@ class Loader {
       reader.choice("reads", kWaysToRead, reads);
     }
     out.reads = kWaysToRead[reads];
+    reader.boolean("clocks_never_stop", out.clocks_never_stop);
     std::size_t idle = 0;
     reader.choice("idle", kIdlePolicies, idle);
     out.idle = kIdlePolicies[idle];
@@ -508,6 +510,7 @@ class Loader {
                   "each other through a directory; set 'runtime' in [process]");
     }
     reader.endpoint("metrics", out.metrics);
+    reader.boolean("trusted_network", out.trusted_network);
     reader.finish();
   }
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "dataplane/cpu_quota.h"
-#include "dataplane/hosts/host_id.h"
+#include "node/config/exposure.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
 
@@ -41,15 +41,6 @@ std::string diskless_warning(const ClusterConfig& cluster) {
   return "durability is \"disk\", but there is no 'directory' for " + comma_list(diskless) +
          ", so " + effect + "; give each its own, such as directory = \"/var/lib/annulus/" +
          diskless.front() + "\"";
-}
-
-/// Whether other machines can send to some node.
-bool is_on_network(const ClusterConfig& cluster) {
-  return cluster.transport != TransportKind::kLocal &&
-         std::ranges::any_of(cluster.nodes, [](const NodeConfig& node) {
-           return !dataplane::is_loopback(node.address.address) &&
-                  !node.device.starts_with("net_memif");
-         });
 }
 
 /// A way to protect a proxy's Redis port.
@@ -125,10 +116,12 @@ std::vector<std::string> config_warnings(const ClusterConfig& cluster, const Pro
   if (std::string warning = diskless_warning(cluster); !warning.empty()) {
     warnings.push_back(std::move(warning));
   }
-  if (cluster.secret_file.empty() && is_on_network(cluster)) {
+  const auto is_reached = [&](const NodeConfig& node) { return is_on_network(cluster, node); };
+  if (cluster.secret_file.empty() && !process.trusted_network &&
+      std::ranges::any_of(cluster.nodes, is_reached)) {
     warnings.push_back(
-        "there is no 'secret_file' in [cluster], so whoever can send packets to the nodes can read "
-        "and change all data; create one with `" +
+        "there is no 'secret_file' in [cluster], so servers will refuse to start on their network "
+        "addresses; create one with `" +
         program_name() + " keygen FILE`");
   }
   warn_of_weaker_proxies(cluster, warnings);
@@ -146,6 +139,12 @@ std::vector<std::string> config_warnings(const ClusterConfig& cluster, const Pro
         "with reads = \"ordered\" in [process], every read goes to all servers and into their "
         "logs, "
         "and takes as long as a write; delete that line, and reads stay linearizable");
+  }
+  if (process.reads == "lease" && !process.uses_lease()) {
+    warnings.emplace_back(
+        "reads = \"lease\" in [process] has no effect, so reads go by index, which relies on no "
+        "clock; delete that line, or add clocks_never_stop = true if this machine is never paused, "
+        "migrated live or resumed from a snapshot");
   }
   if (has_joiners(cluster) && !unnamed.empty()) {
     warnings.push_back("the names " + comma_list(unnamed) +

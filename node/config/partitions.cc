@@ -5,7 +5,7 @@
 
 #include "consensus/membership/partitions.h"
 #include "dataplane/hash.h"
-#include "node/assembly/guarded_service.h"
+#include "node/assembly/guards/guarded_service.h"
 
 namespace annulus::tools {
 namespace {

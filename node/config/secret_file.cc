@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "dataplane/periodic_thread.h"
+#include "dataplane/quoting.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/config/program_name.h"
 
@@ -78,7 +79,7 @@ std::string resolve_secret_path(const std::string& config_path, const std::strin
 
 Result<Keyring> read_secret_file(const std::string& path) {
   const std::string get_one = "copy it from a machine of the cluster, or for a new cluster run `" +
-                              program_name() + " keygen " + path + "`";
+                              program_name() + " keygen " + shell_path(path) + "`";
   // A FIFO at this path must not block the caller.
   const dataplane::Descriptor file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
   struct stat about {};
@@ -100,7 +101,7 @@ Result<Keyring> read_secret_file(const std::string& path) {
   }
   if ((about.st_mode & (S_IRWXO | S_IWGRP)) != 0) {
     return Error{path + ": other users can read or change the cluster's secret; run `chmod " +
-                 "g-w,o-rwx " + path + "`"};
+                 "g-w,o-rwx " + shell_path(path) + "`"};
   }
   return keyring;
 }

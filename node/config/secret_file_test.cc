@@ -86,6 +86,14 @@ TEST(SecretConfig, TheFileIsRelativeToTheConfigurationAndNoSharedSetting) {
   EXPECT_EQ(fingerprint(with.cluster), fingerprint(config_with_secret("", "10.0.0.1")->cluster));
 }
 
+TEST(SecretConfig, EncryptsUnlessTheFileTurnsThatOff) {
+  EXPECT_TRUE(config_with_secret("secret_file = 'k'", "10.0.0.1")->cluster.encrypt);
+  const Config off = config_with_secret("secret_file = 'k'\nencrypt = false", "10.0.0.1").value();
+  EXPECT_FALSE(parse_config(to_toml(off), "other.toml")->cluster.encrypt);
+  // RemoteOptions may add a secret to a file that names none.
+  EXPECT_TRUE(config_with_secret("", "10.0.0.1")->cluster.encrypt);
+}
+
 TEST(SecretConfig, IsAdvisedOffLoopbackAndNeededForEncryption) {
   EXPECT_EQ(config_with_secret("", "10.0.0.1")->warnings.size(), 1U);
   EXPECT_TRUE(config_with_secret("", "127.0.0.2")->warnings.empty());

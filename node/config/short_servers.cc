@@ -115,7 +115,9 @@ void ShortServers::read(TomlReader& root) {
 void ShortServers::set_hosts(std::vector<ServerConfig>& servers) const {
   for (ServerConfig& server : servers) {
     const auto found = std::ranges::find(expanded_, server.name, &Settings::name);
-    if (found != expanded_.end()) server.host = found->host;
+    if (found == expanded_.end()) continue;
+    server.host = found->host;
+    server.directory = resolve_secret_path(mistakes_.path(), found->directory);
   }
 }
 

@@ -16,11 +16,13 @@
 #include "node/assembly/node.h"
 #include "node/assembly/routing.h"
 #include "node/assembly/version_support.h"
+#include "node/config/exposure.h"
 #include "node/config/partitions.h"
 #include "node/embedding/cluster_cores.h"
 #include "node/embedding/cluster_layout.h"
 #include "node/embedding/cluster_progress.h"
 #include "node/embedding/cluster_upgrade.h"
+#include "node/entities/entity_tick_reader.h"
 #include "recovery/uring_disk.h"
 
 namespace annulus::tools {
@@ -63,7 +65,7 @@ struct Cluster::Impl {
   dataplane::LocalSwitch network;
   const ServiceFactory services;
   std::vector<ServiceVersions> service_versions;  // as the first replica's services say
-  bool has_entities = false;
+  std::vector<std::uint8_t> entity_services;
   std::shared_ptr<const statemachine::RoutingServices> routing;
   std::map<std::uint32_t, consensus::LocalReads> local_reads;  // by the index of a replica
   std::vector<std::unique_ptr<Node>> nodes;
@@ -129,7 +131,8 @@ Result<std::unique_ptr<Node>> Cluster::Impl::make(std::uint32_t index,
                     .start_from = start,
                     .local_reads = own},
                    factory, {.adjust_acceptor = [this](auto& acceptor) {
-                     acceptor.awaits_ticks = has_entities;
+                     acceptor.coordinator.ticks.reader =
+                         std::make_shared<EntityTickReader>(entity_services);
                    }});
 }
 
@@ -147,10 +150,7 @@ Status Cluster::Impl::make_nodes() {
     services_by_node[i] = services();
     if (routing == nullptr) routing = routing_like(services_by_node[i], config);
     if (service_versions.empty()) service_versions = versions_of(services_by_node[i]);
-    has_entities = std::ranges::any_of(services_by_node[i], [](const auto& service) {
-      return service != nullptr && service->owned() != nullptr &&
-             service->owned()->entity_counters() != nullptr;
-    });
+    entity_services = entity_service_ids(services_by_node[i]);
   }
   if (Status valid = check_versions(service_versions); !valid) return valid;
   std::vector<std::optional<Result<std::unique_ptr<Node>>>> made(count);
@@ -295,6 +295,12 @@ Status Cluster::add_proxy(const dataplane::Endpoint& listen, const std::string& 
   node.listen = listen;
   node.password_file = password_file;
   node.tls = tls;
+  if (unprotected_port(node).port != 0 && !impl_->process.trusted_network) {
+    return Error{"a proxy at " + to_string(listen) +
+                 " without a password would let whoever reaches it run any command; give "
+                 "add_proxy() a password file or a TlsOptions::client_ca_file, or set "
+                 "ClusterOptions::process.trusted_network if only trusted machines can reach it"};
+  }
   dataplane::LocalTransport& transport = next_client().transport;
   NodeSetup setup{.cluster = config(), .ring = ring(), .node = node, .transport = transport};
   setup.process.reads = impl_->process.reads;

@@ -70,5 +70,21 @@ TEST(HostProgram, KeepsItsSignalHandlersAndStreams) {
   cluster.stop();
 }
 
+TEST(HostProgram, OpensNoPortWithoutAPasswordUnlessTheNetworkIsTrusted) {
+  unsetenv("ANNULUS_PASSWORD");
+  for (const bool is_trusted : {false, true}) {
+    ClusterOptions options;
+    options.service_names = {{"kv", 64}};
+    options.services = service_factory(options.service_names);
+    options.process.trusted_network = is_trusted;
+    // No machine has 192.0.2.1, so a proxy that is allowed fails only when it listens.
+    const Status added = Cluster::create(options).value()->add_proxy({0xc000'0201, 6'379});
+    ASSERT_FALSE(added);
+    EXPECT_NE(added.error().message.find(is_trusted ? "cannot listen" : "trusted_network"),
+              std::string::npos)
+        << added.error().message;
+  }
+}
+
 }  // namespace
 }  // namespace annulus::tools

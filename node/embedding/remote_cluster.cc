@@ -2,15 +2,17 @@
 
 #include <algorithm>
 #include <exception>
+#include <optional>
 
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/client_options.h"
+#include "node/assembly/guards/running_call.h"
 #include "node/assembly/host_lookup.h"
-#include "node/assembly/running_call.h"
 #include "node/assembly/transports.h"
 #include "node/config/secret_file.h"
 #include "node/services.h"
+#include "statemachine/client/fork_guard.h"
 
 namespace annulus::tools {
 namespace {
@@ -58,6 +60,7 @@ struct RemoteCluster::Impl {
   dataplane::TscClock clock;
   std::vector<std::unique_ptr<dataplane::Transport>> transports;  // outlive the clients
   std::size_t transports_used = 0;  // of those that were opened together, at options.address
+  std::optional<statemachine::ForkGuard> fork_guard;  // of those transports
   std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients;
   std::vector<std::unique_ptr<statemachine::Client>> clients;
   statemachine::BlockingClient* caller = nullptr;  // the client behind call()
@@ -165,6 +168,11 @@ Result<dataplane::Transport*> RemoteCluster::Impl::open_transport() {
 
 /// A DPDK port's queues are fixed when it starts, so the first client opens the transports of all.
 Result<dataplane::Transport*> RemoteCluster::Impl::next_at_address() {
+  if (fork_guard && fork_guard->is_in_child()) {
+    return Error{"the ports at " + options.address +
+                 " belong to the process that called fork(); open a RemoteCluster with another "
+                 "RemoteOptions::address in the child"};
+  }
   if (transports_used == options.clients_max) {
     return Error{"all " + std::to_string(options.clients_max) + " clients at " + options.address +
                  " are in use; raise RemoteOptions::clients_max"};
@@ -184,6 +192,7 @@ Result<dataplane::Transport*> RemoteCluster::Impl::next_at_address() {
     auto opened = open_transports(config.cluster, server);
     if (!opened) return opened.error();
     transports = std::move(opened).value();
+    fork_guard.emplace();
   }
   return transports[transports_used++].get();
 }

@@ -9,6 +9,7 @@
 #include "node/config/initial_members.h"
 #include "node/server/folder_backup.h"
 #include "node/server/founding_files.h"
+#include "node/server/founding_mark.h"
 #include "node/server/status_reporter.h"
 
 namespace annulus::tools {
@@ -27,7 +28,7 @@ std::string reason_not_to_create(const NodeContext& context) {
     return "the cluster's id is that of a restored backup, and there is no copy of that in " +
            folder_backup_path(context.config);
   }
-  if (check_initial_members(cluster)) return "";
+  if (check_initial_members(cluster)) return founding_mark_objection(context.config, context.node);
   return "the configuration cannot begin one, as `config check` explains";
 }
 
@@ -39,9 +40,8 @@ std::string server_name_at(const ClusterConfig& cluster, const dataplane::Endpoi
 }
 
 std::string describe_founding_wait(const NodeContext& context, const consensus::FoundingNode& stage,
-                                   Nanos now) {
+                                   std::string reason, Nanos now) {
   const ClusterConfig& cluster = context.config.cluster;
-  std::string reason = reason_not_to_create(context);
   if (const auto holder = stage.node_with_data(now); holder && reason.empty()) {
     reason = server_name_at(cluster, *holder) + " has data";
   }
@@ -64,7 +64,8 @@ std::string describe_founding_wait(const NodeContext& context, const consensus::
          "and are empty";
 }
 
-consensus::FoundingNodeOptions founding_options(NodeContext& context, std::uint64_t token) {
+consensus::FoundingNodeOptions founding_options(NodeContext& context, std::uint64_t token,
+                                                bool may_create) {
   const ClusterConfig& cluster = context.config.cluster;
   consensus::FoundingNodeOptions options{
       .identity = {.cluster = cluster.id,
@@ -73,7 +74,7 @@ consensus::FoundingNodeOptions founding_options(NodeContext& context, std::uint6
       .founding = {.self = context.node.id,
                    .token = token,
                    .settings = consensus::fingerprint(context.ring, fingerprint(cluster)),
-                   .may_create = reason_not_to_create(context).empty()},
+                   .may_create = may_create},
       .acceptors = {},
       .first = context.flags.restored + 1};
   for (const NodeConfig& node : cluster.nodes) {
@@ -95,9 +96,10 @@ Result<bool> choose_bootstrap_or_join(NodeContext& context) {
   const NodeConfig& node = context.node;
   const Result<std::uint64_t> token = ensure_token(node);
   if (!token) return token.error();
+  const std::string reason = reason_not_to_create(context);
   dataplane::TscClock clock;
-  consensus::FoundingNode stage(founding_options(context, *token), context.ring, *context.transport,
-                                clock.now());
+  consensus::FoundingNode stage(founding_options(context, *token, reason.empty()), context.ring,
+                                *context.transport, clock.now());
   const consensus::Founding& founding = stage.founding();
   std::string reported = "has an empty disk, and asks whether the cluster exists";
   context.handshake.publish(candidate_status(node, reported));
@@ -107,7 +109,7 @@ Result<bool> choose_bootstrap_or_join(NodeContext& context) {
     if (now >= report_at) {
       report_at = now + kWaitReportEvery;
       context.waited_for_admission.store(true, std::memory_order_relaxed);
-      const std::string wait = describe_founding_wait(context, stage, now);
+      const std::string wait = describe_founding_wait(context, stage, reason, now);
       context.handshake.publish(candidate_status(node, wait));
       if (std::exchange(reported, wait) != wait) print_founding_step(node, wait);
     }

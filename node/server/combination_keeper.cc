@@ -9,6 +9,7 @@
 #include "dataplane/threads.h"
 #include "node/assembly/recorded_settings.h"
 #include "recovery/backup/backup_file.h"
+#include "recovery/private_files.h"
 
 namespace annulus::tools {
 namespace {
@@ -55,6 +56,7 @@ CombinationKeeper::CombinationKeeper(const NodeConfig& replica, const ServiceRec
   for (const auto& each : records_) each.second->set_time(now_s_);
   std::error_code failure;
   if (!std::filesystem::exists(path_, failure)) return;
+  recovery::close_to_others(path_);
   const auto saved = recovery::read_whole_file(path_, kCombinationFileBytesMax);
   if (saved && load({reinterpret_cast<const char*>(saved->data()), saved->size()})) return;
   std::fprintf(stderr,
@@ -111,7 +113,7 @@ void CombinationKeeper::begin_save() {
   const auto outcome = std::make_shared<std::promise<Status>>();
   saving_ = outcome->get_future();
   const auto save = [outcome, path = path_, text = encode()] {
-    outcome->set_value(write_durably(path, text));
+    outcome->set_value(write_durably(path, text, Readers::kOwner));
   };
   std::thread thread;
   const Status started =

@@ -7,6 +7,7 @@
 #include "dataplane/random_epoch.h"
 #include "node/assembly/recorded_settings.h"
 #include "recovery/directory.h"
+#include "recovery/private_files.h"
 
 namespace annulus::tools {
 namespace {
@@ -15,7 +16,7 @@ constexpr const char* kTokenFile = "/token";
 constexpr const char* kFoundersFile = "/founders";
 
 Status write_founding_file(const NodeConfig& acceptor, const char* file, const std::string& text) {
-  if (Status made = recovery::make_directory(acceptor.directory); !made) return made;
+  if (Status made = recovery::make_private_directory(acceptor.directory); !made) return made;
   if (Status written = write_durably(acceptor.directory + file, text); !written) return written;
   return recovery::sync_directory(acceptor.directory);
 }

@@ -5,6 +5,7 @@
 #include <system_error>
 
 #include "dataplane/dpdk/dpdk.h"
+#include "dataplane/quoting.h"
 #include "dataplane/threads.h"
 #include "node/assembly/member_addresses.h"
 #include "node/config/initial_members.h"
@@ -76,7 +77,7 @@ void tell_way_back(const Config& config, const NodeConfig& node) {
   std::printf("%s: to add it again, %s%s%s, and then: %s cluster add %s --config %s\n",
               node.name.c_str(), replica && !node.joins ? "set joins = true in its table, " : "",
               start.c_str(), disk && !replica ? " with --join" : "", program_name().c_str(),
-              node.name.c_str(), config.path.c_str());
+              node.name.c_str(), shell_path(config.path).c_str());
   std::fflush(stdout);
 }
 
@@ -272,6 +273,7 @@ void NodeRunner::watch() {
   if (node_->standing() == consensus::Standing::kRemoved) return on_removed();
   status_->renew();
   readiness_->look();
+  if (kind_ == NodeKind::kAcceptor) note_founding(*context_, *node_->acceptor());
   if (combination_keeper_) combination_keeper_->step();
   // A removal that happens just now is reported in the next step.
   if (const auto standing = node_->standing(); standing != consensus::Standing::kRemoved) {
@@ -285,8 +287,19 @@ void NodeRunner::watch() {
                       "cluster, and the other acceptors will admit it again"});
   } else if (node_->failed()) {
     end(Error{name_ + " has stopped; the error above says why"});
+  } else if (kind_ == NodeKind::kAcceptor &&
+             node_->acceptor()->copy_check().verdict() == consensus::CopyCheck::Verdict::kJoin) {
+    close_node();
+    if (Status prepared = prepare_to_replace_copy(*context_); !prepared) return end(prepared);
+    begin_start();
   } else if (const std::optional<recovery::StartFrom> start = node_->fallback()) {
     context_->start_from = *start;
+    close_node();
+    begin_start();
+  } else if (node_->has_outlived_cluster()) {
+    std::printf(
+        "%s: its cluster has been founded anew, so it closes its connections and starts again\n",
+        name_.c_str());
     close_node();
     begin_start();
   }

@@ -14,6 +14,7 @@
 #include "node/assembly/version_support.h"
 #include "node/server/automatic_start.h"
 #include "node/server/founding_files.h"
+#include "node/server/founding_mark.h"
 #include "node/server/node_members.h"
 #include "node/server/process/exit_status.h"
 #include "node/server/status_reporter.h"
@@ -42,7 +43,7 @@ Result<bool> prepare_for_log(NodeContext& context) {
   if (lacks_log(node) || (context.flags.bootstrap && log_is_unused(node))) {
     if (Status erased = erase_founders(node); !erased) return erased.error();
   }
-  if (!context.flags.automatic || node.joins || !lacks_log(node)) return true;
+  if (!context.flags.automatic || context.flags.join || node.joins || !lacks_log(node)) return true;
   return choose_bootstrap_or_join(context);
 }
 
@@ -221,11 +222,22 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
   if (has_log) {
     // With its token, an acceptor that loses only its log would pass for a late founder.
     if (Status erased = erase_token(context.node); !erased) return erased.error();
+    if (Status erased = erase_founding_permit(context.node); !erased) return erased.error();
     founders = read_founders(context.node, cluster.id);
     if (founders) (*made)->acceptor()->set_founders(*founders);
   }
   context.needs_founding_check = !has_never_run && !founders && is_empty_founder(context, **made);
   return made;
+}
+
+void note_founding(NodeContext& context, const consensus::AcceptorNode& acceptor) {
+  if (context.is_marked || context.config.cluster.durability != Durability::kDisk) return;
+  // The first value of a new cluster sets its feature level, which begins the second epoch.
+  const bool exists = context.founding != consensus::kNoFounding ||
+                      consensus::decode(acceptor.board().read(), context.ring).epoch > 1;
+  if (!exists) return;
+  context.is_marked = true;
+  mark_as_founded(context.config, context.node);
 }
 
 Status prepare_to_join(NodeContext& context) {
@@ -262,6 +274,13 @@ void prepare_to_rejoin(NodeContext& context) {
   context.initial_members_unknown = false;
   std::printf("%s: was replaced while its server ran without this disk, so it joins again\n",
               context.node.name.c_str());
+}
+
+Status prepare_to_replace_copy(NodeContext& context) {
+  context.flags = {.join = true, .automatic = context.flags.automatic};
+  context.ring = ring_configuration(context.config.cluster);
+  context.initial_members_unknown = false;
+  return set_log_aside(context.node, "has a copied log that a silent member cannot vouch for,");
 }
 
 void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told) {

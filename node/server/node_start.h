@@ -52,6 +52,7 @@ struct NodeContext {
   bool initial_members_unknown = false;  // see NodeSetup
   /// Set by start_node() if the node must not be polled before it has passed a FoundingCheck.
   bool needs_founding_check = false;
+  bool is_marked = false;  // by note_founding()
   consensus::VersionHandshake handshake;
   Peers peers;
   /// Set by any thread to make start_node() give up waiting. Publishes nothing.
@@ -64,6 +65,9 @@ struct NodeContext {
 /// if the start was cancelled.
 Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services);
 
+/// Calls mark_as_founded() once, as soon as the running acceptor knows that its cluster exists.
+void note_founding(NodeContext& context, const consensus::AcceptorNode& acceptor);
+
 /// Makes the next start_node() ask for admission, and deletes the acceptor's empty log. Call it
 /// after a FoundingCheck has said so, once the node has been destroyed.
 Status prepare_to_join(NodeContext& context);
@@ -73,6 +77,10 @@ Status prepare_to_join(NodeContext& context);
 bool will_rejoin(const NodeContext& context, const consensus::AcceptorNode& removed);
 /// Makes the next start_node() set that acceptor's log aside and ask for admission.
 void prepare_to_rejoin(NodeContext& context);
+
+/// Sets a copied log aside, and makes the next start_node() ask for admission. Call it after the
+/// acceptor's CopyCheck has said so, once the node has been destroyed.
+Status prepare_to_replace_copy(NodeContext& context);
 
 /// Prints the node's place among the members, unless that is what was `told` last.
 void tell_standing(const std::string& name, consensus::Standing now, consensus::Standing& told);

@@ -11,6 +11,7 @@
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/transports.h"
 #include "node/config/config_warnings.h"
+#include "node/config/exposure.h"
 #include "node/server/folder_backup.h"
 #include "node/server/group_watch.h"
 #include "node/server/health/status_page.h"
@@ -43,7 +44,7 @@ Status await_own_names(const ClusterConfig& cluster, const Server& server) {
 }
 
 MetricsAddress metrics_address(const Config& config, const Server& server) {
-  MetricsAddress address{config.process.metrics};
+  MetricsAddress address{metrics_endpoint(config, server.nodes)};
   const NodeConfig& first = server.nodes.front();
   for (const Server& other : servers_of(config.cluster)) {
     if (other.has(first.name)) break;
@@ -314,6 +315,9 @@ void ServerProcess::stop() {
 int run_server(const Config& config, const Server& server, StartFlags flags) {
   ignore_hangup();
   start_process_log();
+  const std::vector<std::string> faults = exposure_faults(config, server.nodes);
+  for (const std::string& fault : faults) print_error(fault);
+  if (!faults.empty()) return 1;
   const std::string memory = memory_limit_warning(
       config.cluster, std::ranges::count(server.nodes, NodeKind::kReplica, &NodeConfig::kind));
   if (!memory.empty()) std::fprintf(stderr, "warning: %s\n", memory.c_str());

@@ -10,8 +10,8 @@
 #include "consensus/membership/membership.h"
 #include "dataplane/cpu_quota.h"
 #include "dataplane/link/link_counters.h"
+#include "node/assembly/guards/slow_command_watch.h"
 #include "node/assembly/node_checkpoint.h"
-#include "node/assembly/slow_command_watch.h"
 #include "node/assembly/version_support.h"
 #include "node/config/partitions.h"
 #include "node/server/health/node_faults.h"
@@ -242,6 +242,9 @@ void StatusReporter::describe_replica(Clock::time_point now, NodeStatus& told) {
     if (!stage.starts_with(kServiceStage) || name != "limit_bytes") continue;
     told.stores[stage.substr(kServiceStage.size())] = {figure(stage.c_str(), "used_bytes"), limit};
   }
+  if (config_.cluster.durability != Durability::kDisk || node_.directory.empty()) {
+    told.memory_free_bytes = dataplane::memory_free_bytes();
+  }
   if (checkpoint_ == 0) return;
   told.checkpoint = {checkpoint_, figure("checkpoint_file", "room_used"), checkpoint_age()};
 }
@@ -432,6 +435,10 @@ std::string StatusReporter::acceptor_misses() const {
     return "cannot be admitted: too many acceptors have lost their votes";
   }
   if (disk_hangs()) return "waits for its disk";
+  if (runs_.acceptor()->copy_check().waits()) {
+    return "has a copied log, which may lack votes, and waits for the other acceptors: start them "
+           "all, or see \"Losing a majority\" in the manual";
+  }
   if (!runs_.acceptor()->settled()) return "waits to learn what was decided before it joined";
   if (log_stays_full()) return "waits for free space in its log";
   return figure("order", "coordinator") == 0 ? "waits for an acceptor that coordinates" : "";

@@ -5,6 +5,7 @@
 #include <thread>
 #include <utility>
 
+#include "dataplane/quoting.h"
 #include "services/entity/entity_counters.h"
 
 namespace annulus::tools {
@@ -76,7 +77,7 @@ std::string RunChecker::check_write(const RecordedCall& write) {
   try {
     fault = options_.invariant(reference_);
   } catch (const std::exception& thrown) {
-    fault = std::string("it throws: ") + thrown.what();
+    fault = std::string("it throws: ") + log_text(thrown.what());
   }
   if (fault.empty()) return "";
   return reference_.describe(write.body, false) + " breaks the invariant of service '" +

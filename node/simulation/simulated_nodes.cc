@@ -135,7 +135,7 @@ void SimulatedNodes::start(std::uint32_t host, recovery::StartFrom from) {
 }
 
 void SimulatedNodes::adjust_acceptor(consensus::AcceptorNodeOptions& options) {
-  options.awaits_ticks = false;
+  options.coordinator.ticks.reader = nullptr;
   options.coordinator.submit = {32, 32};
   options.coordinator.replica_gone = 4 * kMillisecond;
   options.coordinator.founding_random = world_.fork_rng().next() | 1U;

@@ -79,6 +79,8 @@ void SimulatedRun::start_clients() {
                                       .buffer_bytes = 16U << 20U,
                                       .retransmit_after = 2 * kMillisecond,
                                       .deadline = 3'600 * kSecond};
+  // RunHistory finds each call by its sequence, so no read may take one.
+  options.reorders_reads = true;
   for (std::uint32_t client = 0; client < kClients; ++client) {
     options.epoch = rng_.next() | 1U;
     // One client leaves the routing to the replicas, as a program without the service's code does.

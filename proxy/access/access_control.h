@@ -2,7 +2,8 @@
 // commands skip this: see Connection::is_unrestricted.
 //
 // Before it refuses a command or a login, it has the users read again. So what one proxy has
-// granted holds on all of them at once.
+// granted holds on all of them at once. What has been taken away, the replicas refuse by the grant
+// that it gives the connection.
 #pragma once
 
 #include "proxy/cluster/submitter.h"
@@ -21,6 +22,9 @@ class AccessControl {
              Nanos now, std::string& error);
 
  private:
+  bool waits_for_reading(Connection& connection, bool is_needed, bool is_precaution, Nanos now);
+  bool takes_grant(Connection& connection);
+
   ThreadState& state_;
   Submitter& submitter_;
   SettingsSync& sync_;

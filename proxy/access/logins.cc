@@ -6,6 +6,7 @@
 #include "proxy/administration/client_commands.h"
 #include "proxy/administration/thread_pause.h"
 #include "proxy/pubsub/subscribers.h"
+#include "proxy/settings/grants.h"
 
 namespace annulus::proxy {
 namespace {
@@ -56,6 +57,7 @@ std::string_view log_in(ThreadState& state, Connection& connection, const Creden
   const ClusterSettings& settings = *state.shared.cluster_settings;
   if (are_valid(settings, credentials)) {
     connection.set_user(settings.find_user(credentials.user));
+    connection.login_ticket = connection.attempt_ticket;
     return {};
   }
   if (!settings.is_known && credentials.user != kDefaultUser) {
@@ -99,26 +101,52 @@ void change_own_password(ThreadState& state, const std::string& password, Nanos 
   state.shared.cluster_settings = std::move(settings);
 }
 
-void review_logins(ThreadState& thread, const ClusterSettings& before,
-                   const ClusterSettings& after) {
+Grant grant_for(const ThreadState& thread, const Connection& connection) {
+  const SharedState& shared = thread.shared;
+  const User& user = *connection.user;
+  if (thread.common_grant == 0 ||
+      (shared.cluster_settings->overrides_default_user && user.name == kDefaultUser)) {
+    return 0;
+  }
+  return shared.settings_readings.is_confirmed(connection.login_ticket) ? user.grant
+                                                                        : user.login_grant;
+}
+
+void review_login(ThreadState& thread, Connection& connection) {
+  const SharedState& shared = thread.shared;
+  const User& old = *connection.user;
+  const std::shared_ptr<const User> user = shared.cluster_settings->find_user(old.name);
+  const bool is_gone = user == nullptr || user->id != old.id ||
+                       (!shared.settings_readings.is_confirmed(connection.login_ticket) &&
+                        user->login_grant != old.login_grant && narrows_login(old, *user));
+  const bool is_narrowed =
+      !is_gone && !user->is_unrestricted && user->encoded_permissions != old.encoded_permissions;
+  if (is_gone || (is_narrowed && !may_go_on(thread, connection, *user))) {
+    return thread.connections->close_after_replies(connection, ProxyCounter::kCloseKilled);
+  }
+  // The queued commands are encoded, and cannot be checked again.
+  if (is_narrowed && connection.transaction.count() != 0) {
+    connection.transaction.fail(Transaction::Failure::kPermissionsChanged);
+  }
+  connection.set_user(user);
+  if (connection.waiter != 0) connection.grant = grant_for(thread, connection);
+}
+
+void review_logins(ThreadState& thread, bool were_users_known) {
+  const ClusterSettings& settings = *thread.shared.cluster_settings;
   // Until the users are known, clients log in with the proxy's own password.
   const bool were_wrongly_admitted =
-      !before.is_known && !are_valid(after, {kDefaultUser, thread.shared.password});
+      !were_users_known && !are_valid(settings, {kDefaultUser, thread.shared.password});
   for (Connection& connection : thread.connections->all()) {
     if (!connection.open() || connection.is_sentinel || connection.user == nullptr) continue;
-    const std::shared_ptr<const User> user = after.find_user(connection.user->name);
-    const bool is_gone = user == nullptr || user->id != connection.user->id;
-    const bool is_narrowed = !is_gone && !user->is_unrestricted &&
-                             user->encoded_permissions != connection.user->encoded_permissions;
-    if (is_gone || (is_narrowed && !may_go_on(thread, connection, *user))) {
-      thread.connections->close_after_replies(connection, ProxyCounter::kCloseKilled);
+    if (!were_wrongly_admitted) {
+      review_login(thread, connection);
       continue;
     }
-    // The queued commands are encoded, and cannot be checked again.
-    if ((is_narrowed || were_wrongly_admitted) && connection.transaction.count() != 0) {
+    if (connection.transaction.count() != 0) {
       connection.transaction.fail(Transaction::Failure::kPermissionsChanged);
     }
-    connection.set_user(were_wrongly_admitted ? nullptr : user);
+    connection.set_user(nullptr);
   }
 }
 

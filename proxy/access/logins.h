@@ -27,10 +27,14 @@ std::string_view log_in(ThreadState& state, Connection& connection, const Creden
 void log_refusal(ThreadState& state, const Connection& connection, const acl::Refusal& refusal,
                  bool is_in_script, Nanos now);
 
+/// Returns the grant for the commands of a connection that is logged in.
+Grant grant_for(const ThreadState& thread, const Connection& connection);
+
+/// Applies the present settings to a connection that is logged in, as review_logins() does.
+void review_login(ThreadState& thread, Connection& connection);
 /// Applies new settings to the connections of a paused thread. It closes those whose user is gone,
-/// or may no longer do what they are waiting for.
-void review_logins(ThreadState& thread, const ClusterSettings& before,
-                   const ClusterSettings& after);
+/// that may no longer do what they are waiting for, or whose login may have come too late.
+void review_logins(ThreadState& thread, bool were_users_known);
 
 /// Warns if the default user does not take the proxy's own password, which its operator may expect.
 void warn_of_unused_password(const ClusterSettings& settings, const std::string& password);

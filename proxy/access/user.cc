@@ -10,8 +10,11 @@
 namespace annulus::proxy {
 
 User User::with_all_rights(std::string_view password) {
-  User user{
-      .name = std::string(kDefaultUser), .is_enabled = true, .needs_no_password = password.empty()};
+  User user{.name = std::string(kDefaultUser),
+            .grant = kOwnGrant,
+            .login_grant = kOwnLoginGrant,
+            .is_enabled = true,
+            .needs_no_password = password.empty()};
   if (!password.empty()) user.password_hashes.push_back(hash_password(password));
   user.set_permissions(acl::Permissions::decode("+@all ~* &*"));
   return user;

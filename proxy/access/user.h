@@ -15,6 +15,12 @@ namespace acl = statemachine::kv::redis::acl;
 
 constexpr std::string_view kDefaultUser = "default";
 
+/// A number that the replicas can revoke; see proxy/settings/grants.h. They never refuse 0.
+using Grant = std::uint16_t;
+/// The default user has these two until ACL SETUSER stores it.
+constexpr Grant kOwnGrant = 1;
+constexpr Grant kOwnLoginGrant = 2;
+
 struct User {
   /// Returns a default user who may do everything. It needs `password`, unless that is empty.
   static User with_all_rights(std::string_view password);
@@ -26,6 +32,10 @@ struct User {
 
   std::string name;
   std::uint64_t id = 0;  // It tells the user from a deleted one of the same name.
+  Grant grant = 0;       // It is replaced when the user loses rights.
+  /// It is also replaced when the user loses a way to log in. A connection uses it until the proxy
+  /// has made sure that the login was checked against current settings.
+  Grant login_grant = 0;
   bool is_enabled = false;
   bool needs_no_password = false;
   std::vector<std::string> password_hashes{};

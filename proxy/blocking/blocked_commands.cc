@@ -13,6 +13,7 @@
 #include "services/redis/body.h"
 #include "services/redis/call.h"
 #include "services/redis/streams/stream_reads.h"
+#include "statemachine/batch/enforced_settings.h"
 
 namespace annulus::proxy {
 namespace {
@@ -277,7 +278,8 @@ void BlockedCommands::send_queued(Nanos now) {
       on_closing(*waiter.connection);
       continue;
     }
-    if (sessions_.is_down(waiter.place)) {
+    // A revoked waiter is closed or gets a new grant as soon as the proxy has read the settings.
+    if (sessions_.is_down(waiter.place) || waiter.revoked_grant == waiter.connection->grant) {
       queued_.push_back(waiter.ticket);
       continue;
     }
@@ -285,12 +287,13 @@ void BlockedCommands::send_queued(Nanos now) {
       head_of(waiter.body).time = static_cast<std::uint64_t>(clock_.time().now_ms());
     }
     if (waiter.flags != statemachine::kReadOnly) set_events(head_of(waiter.body), state_.events);
-    const statemachine::SubmitOutcome outcome =
-        sessions_.submit({waiter.place, waiter.flags, waiter.connection->index,
-                          tag_for(waiter.ticket), waiter.body, waiter.service},
-                         now);
+    const statemachine::SubmitOutcome outcome = sessions_.submit(
+        {waiter.place, waiter.flags, waiter.connection->index, tag_for(waiter.ticket), waiter.body,
+         waiter.service, waiter.connection->grant},
+        now);
     if (outcome == statemachine::SubmitOutcome::kBusy) return;
     waiter.state = State::kInFlight;
+    waiter.sent_grant = waiter.connection->grant;
     set_timer(waiter, kNever);
     if (outcome == statemachine::SubmitOutcome::kTooLarge) {
       on_answer({.tag = waiter.ticket, .status = statemachine::CommandStatus::kTooLarge}, now);
@@ -314,7 +317,9 @@ void BlockedCommands::on_answer(const statemachine::Completion& completion, Nano
     forget(client);
     return undelivered_.on_answer(completion);
   }
-  if (completion.status == CommandStatus::kNoSuchSession) {  // It was not executed.
+  const bool is_revoked = completion.status == statemachine::kGrantRevoked;
+  if (is_revoked) waiter.revoked_grant = waiter.sent_grant;
+  if (is_revoked || completion.status == CommandStatus::kNoSuchSession) {  // It was not executed.
     return now >= waiter.ends_at ? end_unserved(waiter) : queue(waiter);
   }
   if (waiter.events != nullptr) return on_events(waiter, completion, now);

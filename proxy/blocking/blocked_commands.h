@@ -10,6 +10,7 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <span>
 #include <string>
@@ -105,6 +106,8 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
     std::uint8_t service = 0;
     std::uint8_t flags = 0;
     bool muted = false;
+    Grant sent_grant = 0;  // with its last attempt
+    std::optional<Grant> revoked_grant;
     bool removes_elements = false;
     State state = State::kDeferred;
     Ending ending = Ending::kTimeout;

@@ -120,14 +120,17 @@ bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {
 
 bool ClockSync::mark_entity_clocks(Nanos now) {
   if (state_.feature_level < statemachine::kTimerFlagsLevel) return true;
-  // This time is in the past, so the tick does nothing else.
-  const std::string tick = statemachine::entity::tick_request(1);
+  const bool repairs = state_.feature_level >= statemachine::kClockRepairLevel && time_.is_known();
+  // A time in the past leaves it at the mark, under which the drivers make up a lag.
+  const std::int64_t time_ms = repairs ? time_.now_ms() - time_.corrected_offset().ms : 1;
+  const std::string tick = statemachine::entity::tick_request(static_cast<std::uint64_t>(time_ms));
+  const std::uint8_t flags = repairs ? statemachine::kRepairTick : statemachine::kProvisionalTick;
   const auto mark = [&](std::uint8_t service, statemachine::SessionHandle session) {
     std::span<std::byte> body;
-    const auto outcome = client_.submit(
-        statemachine::PartitionMap::kAnyGroup, session, service, statemachine::kProvisionalTick,
-        static_cast<std::uint32_t>(tick.size()), tag_for(kEntityMarkId), now, body,
-        state_.options.deadline, state_.options.stream(OwnStream::kWrites));
+    const auto outcome =
+        client_.submit(statemachine::PartitionMap::kAnyGroup, session, service, flags,
+                       static_cast<std::uint32_t>(tick.size()), tag_for(kEntityMarkId), now, body,
+                       state_.options.deadline, state_.options.stream(OwnStream::kWrites));
     if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
     std::ranges::copy(std::as_bytes(std::span(tick)), body.begin());
     return true;

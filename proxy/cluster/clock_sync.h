@@ -49,7 +49,7 @@ class ClockSync final : public BackgroundJob {
   bool precedes_read(std::uint32_t place, bool counts_keys, Nanos now);
   /// A read waits until the clock has reached `time_ms`.
   void on_clock_behind(std::uint64_t time_ms);
-  /// Marks the clocks of all entity services as provisional, so that their drivers correct them.
+  /// Sets the clocks of all entity services right, and marks them so that their drivers follow.
   /// Returns false if it has to be called again.
   bool mark_entity_clocks(Nanos now);
 

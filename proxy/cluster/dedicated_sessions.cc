@@ -31,7 +31,7 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
     const SubmitOutcome outcome =
         client_.submit(command.place, *session, service, command.flags,
                        static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
-                       kNoDeadline, command.stream);
+                       kNoDeadline, command.stream, command.grant);
     if (outcome == SubmitOutcome::kAccepted) copy_range(command.body, body.begin());
     if (outcome != SubmitOutcome::kWindowFull && outcome != SubmitOutcome::kSessionNotReady) {
       return outcome;

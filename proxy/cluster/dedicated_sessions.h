@@ -26,6 +26,7 @@ class DedicatedSessions {
     std::uint64_t tag = 0;
     std::span<const std::byte> body;
     std::uint8_t service = 0;  // 0 stands for the constructor's.
+    std::uint16_t grant = 0;
   };
 
   DedicatedSessions(statemachine::PartitionedClient& client, std::uint8_t service,

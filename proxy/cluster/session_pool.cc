@@ -30,15 +30,14 @@ void SessionPool::refill(Group& group, Nanos now) {
   }
 }
 
-bool SessionPool::submit_own(std::uint32_t place, std::uint8_t flags,
+bool SessionPool::submit_own(std::uint32_t place, std::uint8_t service, std::uint8_t flags,
                              std::span<const std::byte> body, std::uint64_t tag, Nanos now) {
   const ProxyOptions& options = state_.options;
   for (const statemachine::SessionHandle session : ordinary_.handles) {
     std::span<std::byte> to;
-    const auto outcome =
-        client_.submit(place, session, options.services.kv, flags,
-                       static_cast<std::uint32_t>(body.size()), tag, now, to, options.deadline,
-                       options.stream(flags == 0 ? OwnStream::kWrites : OwnStream::kReads));
+    const auto outcome = client_.submit(
+        place, session, service, flags, static_cast<std::uint32_t>(body.size()), tag, now, to,
+        options.deadline, options.stream(flags == 0 ? OwnStream::kWrites : OwnStream::kReads));
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
     copy_range(body, to.begin());
     return true;

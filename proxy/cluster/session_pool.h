@@ -43,7 +43,11 @@ class SessionPool {
   /// Sends a command of the proxy's own to the key-value store. Returns false if no session takes
   /// it now.
   bool submit_own(std::uint32_t place, std::uint8_t flags, std::span<const std::byte> body,
-                  std::uint64_t tag, Nanos now);
+                  std::uint64_t tag, Nanos now) {
+    return submit_own(place, state_.options.services.kv, flags, body, tag, now);
+  }
+  bool submit_own(std::uint32_t place, std::uint8_t service, std::uint8_t flags,
+                  std::span<const std::byte> body, std::uint64_t tag, Nanos now);
 
   /// The cluster has not taken a command in time, and has answered none since.
   bool is_cluster_silent() const { return is_cluster_silent_; }

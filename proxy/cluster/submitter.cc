@@ -127,7 +127,7 @@ inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, s
     if (!has_session) connection.session = group.current();
     const SubmitOutcome outcome =
         client_.submit(place, connection.session, service, flags, bytes, slot, now, body,
-                       state_.options.deadline, connection.index);
+                       state_.options.deadline, connection.index, connection.grant);
     if (outcome == SubmitOutcome::kAccepted) return Outcome::kSent;
     if (outcome == SubmitOutcome::kTooLarge) return Outcome::kTooLarge;
     if (outcome == SubmitOutcome::kBusy) break;

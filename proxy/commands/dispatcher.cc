@@ -142,7 +142,8 @@ bool Dispatcher::check_and_execute(Connection& connection, Nanos now) {
     reject(connection, *command, arity_error(command->name));
     return true;
   }
-  if (!connection.is_unrestricted || command->has(redis::kAboutUsers)) [[unlikely]] {
+  if (!connection.is_unrestricted || (command->traits & (redis::kAboutUsers | redis::kAdmin)) != 0)
+      [[unlikely]] {
     const Gate gate = check_access(connection, *command, now);
     if (gate != Gate::kOpen) return gate == Gate::kRefused;
   }

@@ -52,16 +52,15 @@ void LocalCommands::ping(redis::Arguments arguments, const Connection& connectio
 
 /// Returns whether the default user of the connection's port has a password.
 bool LocalCommands::has_password(const Connection& connection) const {
-  if (connection.is_sentinel && state_.options.sentinel) {
-    return !state_.shared.sentinel_password.empty();
-  }
+  if (connection.is_sentinel && !state_.shared.sentinel_password.empty()) return true;
   return !state_.shared.cluster_settings->find_user(kDefaultUser)->needs_no_password;
 }
 
-/// Returns the error for the client, or nothing. The Sentinel port has one user of its own.
+/// Returns the error for the client, or nothing. With a password of its own, the Sentinel port
+/// has one user. Otherwise it has those of the Redis port.
 std::string_view LocalCommands::authenticate(Connection& connection, const Credentials& credentials,
                                              Nanos now) {
-  if (!connection.is_sentinel || !state_.options.sentinel) {
+  if (!connection.is_sentinel || state_.shared.sentinel_password.empty()) {
     return log_in(state_, connection, credentials, now);
   }
   auto user = std::make_shared<const User>(User::with_all_rights(state_.shared.sentinel_password));
@@ -200,9 +199,10 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
   }
   const std::string_view error = credentials ? authenticate(connection, *credentials, now) : "";
   if (!error.empty()) return writer.error(error);
-  const bool is_off = !connection.is_sentinel &&
-                      !state_.shared.cluster_settings->find_user(kDefaultUser)->is_enabled;
-  if (connection.user == nullptr && (is_off || has_password(connection))) {
+  const bool needs_login =
+      connection.is_sentinel ? !state_.shared.sentinel_password.empty()
+                             : !state_.shared.cluster_settings->find_user(kDefaultUser)->is_open();
+  if (connection.user == nullptr && needs_login) {
     return writer.error(
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
         "<proto> AUTH <user> <pass> option can be used to authenticate the client and select the "

@@ -14,6 +14,7 @@
 #include <optional>
 #include <string_view>
 
+#include "dataplane/quoting.h"
 #include "dataplane/udp/udp_socket.h"
 
 namespace annulus::proxy {
@@ -112,7 +113,7 @@ Result<std::string> password_of_file_quietly(const std::string& path) {
   }
   if ((what.st_mode & S_IRWXO) != 0) {
     return Error{path + ": holds a password, but every user of this machine can access it; run: " +
-                 "chmod o= '" + path + "'"};
+                 "chmod o= " + shell_path(path)};
   }
   std::array<char, kSavedBytesMax + 1> bytes;
   const ssize_t got = read(file.get(), bytes.data(), bytes.size());

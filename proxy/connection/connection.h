@@ -16,6 +16,7 @@
 #include "proxy/commands/command_table.h"
 #include "proxy/connection/input_buffer.h"
 #include "proxy/counters.h"
+#include "proxy/settings/settings_readings.h"
 #include "proxy/tls/tls_stream.h"
 #include "proxy/transactions/watched_keys.h"
 #include "statemachine/client.h"
@@ -50,11 +51,12 @@ struct Connection {
   bool muted() const { return reply_off || reply_skip; }
   bool subscribes() const { return (subscriptions[0] | subscriptions[1] | subscriptions[2]) != 0; }
   /// Returns whether another thread could take it over once its replies are sent. Subscriptions,
-  /// transactions, tracking and what stale reads have seen are tied to this thread.
+  /// transactions, tracking, writes that have timed out, and what stale reads have seen are tied to
+  /// this thread.
   bool can_move() const {
     return !subscribes() && !transaction.open() && watched.empty() && !stale_reads &&
            !input.is_long() && !write_blocked && !hung_up && !ended && tracker == nullptr &&
-           !is_redirect_target && !is_monitor && !is_held;
+           !is_redirect_target && !is_monitor && !is_held && !has_unsettled_write;
   }
 
   // These two return the number of bytes. If the socket has failed, they set `close_reason` and
@@ -90,23 +92,26 @@ struct Connection {
   bool refuse_next = false;      // The cluster did not take the waiting command in time.
   bool wants_long = false;       // The waiting command is sent in pieces.
   bool settling = false;         // It takes no command until the pending ones are answered.
-  bool keep_unread = false;      // CLIENT NO-EVICT: it is not closed to free reply memory.
-  bool no_touch = false;         // CLIENT NO-TOUCH: its reads do not count for eviction.
-  bool parked = false;           // It takes no command until ConnectionTable::resume().
-  bool blocked = false;          // Its blocking command has found nothing.
-  bool is_held = false;          // Its next command waits for the end of CLIENT PAUSE.
-  bool is_monitor = false;       // It has sent MONITOR.
-  bool is_sentinel = false;      // It came to the Sentinel port.
+  bool has_unsettled_write = false;  // It has timed out, and may still take effect.
+  bool keep_unread = false;          // CLIENT NO-EVICT: it is not closed to free reply memory.
+  bool no_touch = false;             // CLIENT NO-TOUCH: its reads do not count for eviction.
+  bool parked = false;               // It takes no command until ConnectionTable::resume().
+  bool blocked = false;              // Its blocking command has found nothing.
+  bool is_held = false;              // Its next command waits for the end of CLIENT PAUSE.
+  bool is_monitor = false;           // It has sent MONITOR.
+  bool is_sentinel = false;          // It came to the Sentinel port.
   /// Its user may do everything, so AccessControl need not look at its commands. Only that class
   /// sets it.
   bool is_unrestricted = false;
-  bool has_read_settings = false;   // for the command that waits; see SettingsSync::read_for()
+  bool has_read_settings = false;  // for the command that waits; see SettingsSync::read_for()
+  bool was_revoked = false;  // The replicas have refused its grant, so the settings have changed.
   bool has_checked_border = false;  // since it last received; see Submitter::check_border()
   bool resp3 = false;
   bool is_redirect_target = false;       // It gets the invalidations of another connection.
   bool stale_reads = false;              // READONLY
   bool has_moved = false;                // This thread's client does not know yet what it has seen.
   std::uint16_t flushes_until_move = 0;  // 0 if it stays; see ProxyThread::move_if_due()
+  Grant grant = 0;                       // of all its pending commands
   std::uint8_t database = 0;
   std::uint8_t queued_database = 0;  // after the SELECTs that the open transaction has queued
   ProxyCounter close_reason = ProxyCounter::kCloseByClient;
@@ -138,6 +143,8 @@ struct Connection {
   std::array<std::uint32_t, 3> subscriptions{};  // by ChannelKind
   std::shared_ptr<const User> user;              // null until it has logged in
   std::shared_ptr<Tracker> tracker;              // null unless CLIENT TRACKING is on
+  SettingsReadings::Ticket login_ticket{};       // as of the command by which it has logged in
+  SettingsReadings::Ticket attempt_ticket{};     // as of its last attempt to do so
   Transaction transaction;
   WatchedKeys watched;
 

@@ -1,8 +1,10 @@
 #include "proxy/debugging/monitors.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "proxy/debugging/monitor_line.h"
+#include "proxy/settings/settings_sync.h"
 
 namespace annulus::proxy {
 namespace {
@@ -16,8 +18,10 @@ bool Monitors::add(Connection& connection) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return false;
   if (std::exchange(connection.is_monitor, true)) return true;  // Redis does not answer either.
-  deliver();  // Earlier commands are not for this monitor.
-  receivers_.push_back(&connection);
+  {
+    const std::lock_guard lock(inbox_mutex_);
+    receivers_.push_back({&connection, held_.size() + inbox_.size()});
+  }
   has_receivers_ = true;
   for (ThreadState* thread : state_.shared.threads) ++thread->observers;
   replies_.answer_ok(connection);
@@ -26,10 +30,13 @@ bool Monitors::add(Connection& connection) {
 
 void Monitors::forget(Connection& connection) {
   if (!std::exchange(connection.is_monitor, false)) return;
-  std::erase(receivers_, &connection);
+  std::erase_if(receivers_, [&](const Receiver& each) { return each.connection == &connection; });
   has_receivers_ = !receivers_.empty();
   for (ThreadState* thread : state_.shared.threads) --thread->observers;
-  if (receivers_.empty()) deliver();  // This frees the inbox.
+  if (!receivers_.empty()) return;
+  const std::lock_guard lock(inbox_mutex_);
+  std::string().swap(inbox_);
+  std::string().swap(held_);
 }
 
 void Monitors::show(const Connection& client, const CommandInfo& command,
@@ -51,17 +58,28 @@ bool Monitors::post(std::string_view line) {
 }
 
 void Monitors::deliver() {
-  std::string lines;
+  SettingsSync& settings = *state_.settings_sync;
+  if (!held_.empty() && settings.is_confirmed(held_ticket_)) send_held();
+  if (!held_.empty()) return;
   {
     const std::lock_guard lock(inbox_mutex_);
-    lines.swap(inbox_);
+    held_.swap(inbox_);
   }
-  if (lines.empty()) return;
-  for (Connection* const receiver : receivers_) {
+  if (held_.empty()) return;
+  held_ticket_ = state_.shared.settings_readings.take_ticket();
+  settings.is_confirmed(held_ticket_) ? send_held() : settings.request_reading();
+}
+
+void Monitors::send_held() {
+  const std::string held = std::exchange(held_, {});
+  for (auto& [receiver, skipped_bytes] : receivers_) {
+    const std::size_t skipped = std::min(skipped_bytes, held.size());
+    skipped_bytes -= skipped;
+    const std::string_view lines = std::string_view(held).substr(skipped);
     if (receiver->closing) continue;
-    if (lines.size() > kInboxBytesMax || memory_.is_too_slow(*receiver, lines.size())) {
+    if (held.size() > kInboxBytesMax || memory_.is_too_slow(*receiver, lines.size())) {
       connections_.abort(*receiver, ProxyCounter::kCloseSlowMonitor);
-    } else {
+    } else if (!lines.empty()) {
       replies_.send(*receiver, lines);
     }
   }

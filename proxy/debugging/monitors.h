@@ -1,6 +1,7 @@
 // The connections of one thread that have sent MONITOR. Every thread of the proxy puts the lines of
 // its commands into this thread's inbox. No command ever waits for a monitor: one that falls behind
-// is closed, so a monitor that is still connected has missed nothing.
+// is closed, so a monitor that is still connected has missed nothing. Lines are held until a
+// reading of the settings has shown that the monitors' users still had their rights.
 #pragma once
 
 #include <atomic>
@@ -33,15 +34,23 @@ class Monitors final : public BackgroundJob {
   }
 
  private:
+  struct Receiver {
+    Connection* connection = nullptr;
+    std::size_t skipped_bytes = 0;  // The next lines are from before its MONITOR.
+  };
+
   /// Returns whether the inbox was empty. Any thread may call it.
   bool post(std::string_view line);
   void deliver();
+  void send_held();
 
   ThreadState& state_;
   ConnectionTable& connections_;
   ReplyMemory& memory_;
   ReplyQueue& replies_;
-  std::vector<Connection*> receivers_;
+  std::vector<Receiver> receivers_;
+  std::string held_;
+  SettingsReadings::Ticket held_ticket_{};
 
   /// add() and forget() store it, and show() loads it on any thread. It publishes nothing.
   std::atomic<bool> has_receivers_{false};

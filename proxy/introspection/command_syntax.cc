@@ -59,6 +59,8 @@ constexpr auto kSyntaxes = std::to_array<TextOfNames>({
     {"restore restore-asking",
      "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ count]"},
     {"dump.piece", "key position"},
+    {"dump.next", "token [chunk]"},
+    {"dump.end", "token"},
     {"restore.piece", "key payload"},
     {"import.fence", "(key value)..."},
     {"sort",

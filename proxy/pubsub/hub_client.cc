@@ -7,6 +7,7 @@
 
 #include "dataplane/random_epoch.h"
 #include "services/kv/kv_topics.h"
+#include "statemachine/batch/enforced_settings.h"
 
 namespace annulus::proxy {
 namespace {
@@ -147,7 +148,7 @@ void HubClient::on_hint(std::uint64_t topic, Nanos /*now*/) {
   for (Hub& hub : hubs_) hub.may_have_news |= topic == hub.topic || topic == consensus::kEveryTopic;
 }
 
-void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
+void HubClient::follow_hubs(bool is_needed, bool may_read, std::uint16_t grant, Nanos now) {
   if (!hubs_.empty() && client_.has_places()) {
     const std::span<Hub> added = join_new_hubs(now);
     for (Hub& hub : added) hub.lacks_subscriptions = true;
@@ -165,11 +166,13 @@ void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
     if (hub.is_answered() && (renews || now >= hub.report_at)) {
       update(hub, HubAction::kUnsubscribe, 0, {});
     }
+    hub.is_revoked &= hub.grant == grant;
     if (!may_read || !hub.wants_reading()) continue;
     hub.may_have_news = false;
     hub.is_reading = true;
+    hub.grant = grant;
     unsent_.push_back(
-        {{hub.place, statemachine::kReadOnly, stream_, tag_of(hub, kReadingSerial), {}},
+        {{hub.place, statemachine::kReadOnly, stream_, tag_of(hub, kReadingSerial), {}, 0, grant},
          body_of(hubs::kHubReadCommand, hub, HubAction::kDeliver, {})});
   }
   send_unsent(now);
@@ -177,7 +180,8 @@ void HubClient::follow_hubs(bool is_needed, bool may_read, Nanos now) {
 
 Nanos HubClient::deadline(Nanos now) const {
   if (std::ranges::any_of(hubs_, &Hub::wants_reading)) return now;
-  Nanos deadline = unsent_.empty() ? renew_at_ : now + kMillisecond;
+  const bool is_waiting = !unsent_.empty() || std::ranges::any_of(hubs_, &Hub::is_revoked);
+  Nanos deadline = !is_waiting ? renew_at_ : now + kMillisecond;
   for (const Hub& hub : hubs_) {
     if (hub.is_answered()) deadline = std::min(deadline, hub.report_at);
   }
@@ -219,6 +223,9 @@ bool HubClient::take_update(Hub& hub, std::uint32_t serial,
 
 bool HubClient::take_reading(Hub& hub, const statemachine::Completion& completion, Nanos now) {
   hub.is_reading = false;
+  hub.is_revoked = completion.status == statemachine::kGrantRevoked;
+  hub.may_have_news |= hub.is_revoked;
+  if (hub.is_revoked) return true;
   std::string_view rest = hub_reply_content(completion, '$').value_or("");
   hubs::HubReading reading{};
   if (!take_wire(rest, reading)) return false;

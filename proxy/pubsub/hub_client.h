@@ -64,8 +64,9 @@ class HubClient final : public BackgroundJob {
   void on_hint(std::uint64_t topic, Nanos now) override;
   void on_answer(const statemachine::Completion& completion, Nanos now) override;
   /// Subscribers calls it in every turn. It leaves the hubs some time after `is_needed` has become
-  /// false. Without `may_read` it leaves new messages in the hubs.
-  void follow_hubs(bool is_needed, bool may_read, Nanos now);
+  /// false. Without `may_read` it leaves new messages in the hubs. It reads them only while the
+  /// replicas accept `grant`.
+  void follow_hubs(bool is_needed, bool may_read, std::uint16_t grant, Nanos now);
   Nanos deadline(Nanos now) const override;
 
  private:
@@ -87,14 +88,16 @@ class HubClient final : public BackgroundJob {
     std::uint32_t serial_next = 0;
     bool may_have_news = false;
     bool is_reading = false;
-    bool waits_for_others = false;       // See read_earlier_hubs_first().
-    bool lacks_subscriptions = false;    // It belongs to a new group, and has yet to confirm them.
+    bool is_revoked = false;           // The replicas have refused the last reading for its grant.
+    std::uint16_t grant = 0;           // of the last reading
+    bool waits_for_others = false;     // See read_earlier_hubs_first().
+    bool lacks_subscriptions = false;  // It belongs to a new group, and has yet to confirm them.
     std::uint64_t unreported_bytes = 0;  // of readings since the hub last heard of the cursor
     Nanos report_at = kNever;
     Nanos heard_at = 0;
 
     bool is_answered() const { return updates.empty() || updates.back().log_next; }
-    bool wants_reading() const { return may_have_news && !is_reading && cursor; }
+    bool wants_reading() const { return may_have_news && !is_reading && !is_revoked && cursor; }
   };
   struct Unsent {
     DedicatedSessions::Command command;

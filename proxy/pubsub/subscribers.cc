@@ -24,6 +24,7 @@ Subscribers::Subscribers(const ThreadState& state, statemachine::PartitionedClie
                          consensus::ClusterClock& time, ConnectionTable& connections,
                          const ReplyMemory& memory, ReplyQueue& replies)
     : budget_(state.shared.subscription_budget),
+      common_grant_(state.common_grant),
       connections_(connections),
       memory_(memory),
       replies_(replies),
@@ -177,7 +178,7 @@ void Subscribers::poll(Nanos now) {
   std::erase_if(sending_, [](const auto& entry) {
     return !is_sending(*entry.first) || entry.first->bytes_sent >= entry.second;
   });
-  hub_client_.follow_hubs(!clients_.empty(), sending_.empty(), now);
+  hub_client_.follow_hubs(!clients_.empty(), sending_.empty(), common_grant_, now);
 }
 
 /// Calls `visit` with the subscribers of each name that matches, and with the name of a pattern.

@@ -81,6 +81,7 @@ class Subscribers final : public BackgroundJob, private HubClient::Sink {
   std::vector<HubClient::Count> subscriptions() const override;
 
   SharedBudget& budget_;  // of subscriptions
+  const Grant& common_grant_;
   ConnectionTable& connections_;
   const ReplyMemory& memory_;
   ReplyQueue& replies_;

@@ -3,6 +3,7 @@
 #include <string>
 
 #include "proxy/services/service_reply.h"
+#include "statemachine/batch/enforced_settings.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/client.h"
 
@@ -72,6 +73,10 @@ std::string_view error_text(CommandStatus status) {
   if (status == statemachine::kPositionLost) {
     return "ERR this read was not answered in time, and later commands of the connection may have "
            "changed what it was to see; read again if the present state will do";
+  }
+  if (status == statemachine::kGrantRevoked) {
+    return "NOPERM not executed: the user was deleted or has lost rights since the proxy checked "
+           "this command; send it again if the user may still run it";
   }
   switch (status) {
     case CommandStatus::kTooLarge:

@@ -48,6 +48,24 @@ const CommandInfo* find_shared_command(redis::Arguments arguments) {
   return is_shared ? command : nullptr;
 }
 
+/// Moving the master disturbs all clients, so it takes a user of the Redis port who may pause them.
+/// The user is looked up again, because a change of the users leaves this port's connections open.
+std::string_view failover_refusal(const ClusterSettings& settings, const Connection& connection) {
+  if (!settings.is_known) {
+    return "LOADING the proxy has not read the users from the cluster yet; ask another Sentinel";
+  }
+  const std::shared_ptr<const User> user = settings.find_user(connection.user_name());
+  const bool is_logged_in =
+      user != nullptr &&
+      (connection.user != nullptr ? user->id == connection.user->id : user->is_open());
+  if (!is_logged_in) {
+    return "NOAUTH SENTINEL FAILOVER needs the password of the Redis port; send AUTH first";
+  }
+  constexpr std::array<std::string_view, 3> kPause = {"client", "pause", "0"};
+  if (!user->permissions.check(*find_command(kPause), kPause)) return {};
+  return "NOPERM SENTINEL FAILOVER needs a user who may run 'client|pause'";
+}
+
 }  // namespace
 
 Sentinel::Sentinel(const SentinelOptions& options, PeerBeacons& beacons, ThreadState& state,
@@ -71,6 +89,14 @@ void Sentinel::execute(Connection& connection, redis::Arguments arguments, Nanos
   const bool needs_login = command == nullptr || !command->has(redis::kNoAuth);
   if (needs_login && !options_.password.empty() && connection.user == nullptr) {
     return replies_.answer_error(connection, kAuthenticationRequired);
+  }
+  if (command != nullptr) connection.last_command = command;
+  const bool is_failover =
+      command == nullptr && arguments.size() > 1 && equals_ignoring_case(arguments[1], "FAILOVER");
+  // A password of the port's own has been checked above.
+  if (is_failover && options_.password.empty()) {
+    const std::string_view error = failover_refusal(*state_.shared.cluster_settings, connection);
+    if (!error.empty()) return replies_.answer_error(connection, error);
   }
   replies_.answer(connection,
                   [&](RespWriter& writer) { answer(connection, command, arguments, now, writer); });

@@ -51,6 +51,19 @@ TEST_F(SentinelTest, HasItsOwnPasswordAndNoDataCommands) {
   EXPECT_TRUE(call(data, {"AUTH", "sentinel"}).starts_with("-WRONGPASS"));
 }
 
+TEST_F(SentinelTest, AFailoverNeedsThePasswordButQuestionsDoNot) {
+  start_ready();
+  Socket socket(proxy_->sentinel_port());
+  const std::vector<std::string> failover = {"sentinel", "Failover", "annulus"};
+  EXPECT_NE(call(socket, {"HELLO", "2"}).find("sentinel"), std::string::npos);
+  EXPECT_TRUE(call(socket, {"SENTINEL", "MASTERS"}).starts_with("*1"));
+  EXPECT_TRUE(call(socket, failover).starts_with("-NOAUTH"));
+  EXPECT_TRUE(call(socket, {"AUTH", "default", "wrong"}).starts_with("-WRONGPASS"));
+  EXPECT_TRUE(call(socket, failover).starts_with("-NOAUTH"));
+  EXPECT_EQ(call(socket, {"AUTH", "redis"}), "+OK\r\n");
+  EXPECT_TRUE(call(socket, failover).starts_with("-NOGOODSLAVE"));
+}
+
 TEST_F(SentinelTest, AnswersBadInputAsRedisDoes) {
   start_ready();
   Socket socket(proxy_->sentinel_port());

@@ -27,9 +27,10 @@ bool CallRepeater::repeat(Connection& connection, std::uint64_t tag, Nanos now) 
   const KeptCall& call = calls_[connection.index];
   if (now >= call.repeat_until) return false;
   std::span<std::byte> body;
-  const auto outcome = client_.submit(
-      client_.client().place_of(call.service, call.body), connection.session, call.service, 0,
-      static_cast<std::uint32_t>(call.body.size()), tag, now, body, deadline_, connection.index);
+  const auto outcome =
+      client_.submit(client_.client().place_of(call.service, call.body), connection.session,
+                     call.service, 0, static_cast<std::uint32_t>(call.body.size()), tag, now, body,
+                     deadline_, connection.index, connection.grant);
   if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
   copy_range(call.body, body.begin());
   connection.settling = true;

@@ -9,10 +9,19 @@ namespace {
 namespace kv = statemachine::kv;
 using acl::take_field;
 
+/// Leaves `number` as it is if the field is missing.
+template <typename Number>
+void take_number(std::string_view& fields, char separator, Number& number) {
+  const std::string_view digits = take_field(fields, separator);
+  std::from_chars(digits.data(), digits.data() + digits.size(), number);
+}
+
 User decode_user(std::string_view fields) {
   User user{.name = std::string(take_field(fields, '\t'))};
-  const std::string_view id = take_field(fields, '\t');
-  std::from_chars(id.data(), id.data() + id.size(), user.id);
+  std::string_view numbers = take_field(fields, '\t');
+  take_number(numbers, ' ', user.id);
+  take_number(numbers, ' ', user.grant);
+  take_number(numbers, ' ', user.login_grant);
   user.is_enabled = take_field(fields, '\t') == "on";
   std::string_view passwords = take_field(fields, '\t');
   user.needs_no_password = passwords == "nopass";
@@ -37,22 +46,34 @@ void ClusterSettings::set_policy(kv::EvictionPolicy policy) {
   eviction = eviction.changed_to(policy, (events & kv::redis::kEvictedEvents) != 0);
 }
 
+kv::redis::EventMask ClusterSettings::effective_events() const {
+  const kv::redis::EventMask impossible = eviction.evicts() ? 0 : kv::redis::kEvictedEvents;
+  return kv::redis::effective_events(events & ~impossible);
+}
+
 void ClusterSettings::decode(std::string_view text) {
   events = 0;
   users.clear();
   eviction = {};
   configured_policy = {};
+  grants_given = common_grant = kFirstCommonGrant;
   while (!text.empty()) {
     std::string_view fields = take_field(text, '\n');
     const std::string_view kind = take_field(fields, '\t');
     if (kind == "events") events = statemachine::kv::redis::parse_events(fields).value_or(0);
     if (kind == "evict") {
-      const std::string_view bits = take_field(fields, '\t');
-      std::from_chars(bits.data(), bits.data() + bits.size(), eviction.bits);
+      take_number(fields, '\t', eviction.bits);
       configured_policy = parse_policy(fields).value_or(kv::EvictionPolicy::kNone);
     }
+    if (kind == "grants") {
+      take_number(fields, '\t', grants_given);
+      take_number(fields, '\t', common_grant);
+    }
     if (kind != "user") continue;
-    const auto user = std::make_shared<const User>(decode_user(fields));
+    const auto user = std::make_shared<User>(decode_user(fields));
+    // Release 0.7 stores no grants. All proxies give the users of such a text the same ones.
+    if (user->grant == 0) user->grant = grant_number(grants_given++);
+    if (user->login_grant == 0) user->login_grant = grant_number(grants_given++);
     users[user->name] = user;
   }
 }
@@ -64,8 +85,12 @@ std::string ClusterSettings::encode() const {
     text.append("evict\t").append(std::to_string(eviction.bits)).append("\t");
     text.append(name_of(configured_policy)).append("\n");
   }
+  if (grants_given != kFirstCommonGrant) {
+    text += "grants\t" + std::to_string(grants_given) + "\t" + std::to_string(common_grant) + "\n";
+  }
   for (const auto& [name, user] : users) {
     text.append("user\t").append(name).append("\t").append(std::to_string(user->id));
+    text += " " + std::to_string(user->grant) + " " + std::to_string(user->login_grant);
     text.append(user->is_enabled ? "\ton\t" : "\toff\t");
     if (user->needs_no_password) text += "nopass";
     for (const std::string& hash : user->password_hashes) text.append(hash).append(" ");

@@ -24,10 +24,15 @@ constexpr Nanos kReadInterval = kSecond;
 constexpr Nanos kOutdatedAfter = 2 * kReadInterval;
 /// A failover gives many hints for every topic.
 constexpr Nanos kReadDelayAfterLostHints = 20 * kMillisecond;
-/// A change is answered this late, so that its hint has reached the other proxies by then. They
-/// listen only once there are settings, so the first change waits for their next reading.
+/// A change is enforced and answered this late, so that its hint has reached the other proxies by
+/// then, and few commands are refused that their user may still send. The proxies listen only once
+/// there are settings, so the first change waits for their next reading.
 constexpr Nanos kHintTime = 10 * kMillisecond;
+constexpr Nanos kNarrowingTime = 100 * kMillisecond;
 constexpr Nanos kFirstChangeTime = kReadInterval + 200 * kMillisecond;
+
+constexpr std::uint64_t kReadingId = 0;
+constexpr std::uint64_t kChangeId = 1;
 
 constexpr std::string_view kLevelNeeded =
     "ERR users and keyspace notifications need feature level 3 and a key-value store: run "
@@ -39,9 +44,11 @@ std::uint64_t settings_topic() {
 
 void set_events_of(ThreadState& thread, std::uint16_t feature_level) {
   thread.feature_level = feature_level;
-  thread.eviction = thread.shared.cluster_settings->eviction;
-  const redis::EventMask impossible = thread.eviction.evicts() ? 0 : redis::kEvictedEvents;
-  thread.events = redis::effective_events(thread.shared.cluster_settings->events & ~impossible);
+  const ClusterSettings& settings = *thread.shared.cluster_settings;
+  thread.common_grant =
+      feature_level >= statemachine::kEnforcedSettingsLevel ? settings.common_grant : 0;
+  thread.eviction = settings.eviction;
+  thread.events = settings.effective_events();
   if (thread.events != 0 && feature_level >= kv::kOutputsLevel) {
     thread.events |= redis::kAsOutputs;
   } else if (thread.partitions > 1) {
@@ -69,12 +76,32 @@ bool SettingsSync::read_for(Connection& connection, Nanos now) {
   return true;
 }
 
+bool SettingsSync::confirm_for(Connection& connection, Nanos now) {
+  if (state_.options.services.kv == 0 || !state_.shared.cluster_settings->is_known) return false;
+  request_reading();
+  if (state_.shared.settings_readings.is_silent()) return false;
+  connection.parked = true;
+  readers_.push_back({.connection = &connection,
+                      .connection_id = connection.id,
+                      .ends_at = now + kReadInterval,
+                      .is_precaution = true});
+  return true;
+}
+
+void SettingsSync::on_revoked(Connection* connection) {
+  request_reading();
+  if (connection == nullptr) return;
+  connection->was_revoked = true;
+  connection->is_unrestricted = false;  // AccessControl takes the flag.
+}
+
 void SettingsSync::change_for(Connection& connection, Edit edit, Nanos now) {
   connection.parked = true;
   changes_.push_back({.connection = &connection,
                       .connection_id = connection.id,
                       .ends_at = now + state_.options.deadline,
                       .is_muted = connection.muted(),
+                      .grant = connection.grant,
                       .edit = std::move(edit)});
 }
 
@@ -85,20 +112,33 @@ void SettingsSync::on_hint(std::uint64_t topic, Nanos now) {
 }
 
 void SettingsSync::advance(Nanos now) {
-  while (!readers_.empty() && (now >= readers_.front().ends_at || !can_ask())) {
+  while (!readers_.empty()) {
+    const Waiter& reader = readers_.front();
+    if (now < reader.ends_at && (can_ask() || reader.is_precaution)) break;
     // Other clients need not wait as long for a cluster that does not answer.
     if (can_ask()) state_.shared.settings_read_at.store(now, std::memory_order_relaxed);
+    if (now >= reader.ends_at) state_.shared.settings_readings.on_silence();
     resume_reader();
   }
-  if (step_ == Step::kSpreading && now >= spread_at_) {
-    step_ = Step::kIdle;
-    finish_change();
+  if (now >= announce_at_) {
+    announce_at_ = kNever;
+    changes_.push_back({.ends_at = now + state_.options.deadline, .is_covered = true});
   }
+  if (!changes_.empty()) advance_change(now);
+  const bool change_waits = !changes_.empty() && !changes_.front().is_covered;
+  if (!is_reading_ &&
+      (is_reading_requested_ || !readers_.empty() || change_waits || is_reading_due(now))) {
+    read(now);
+  }
+}
+
+void SettingsSync::advance_change(Nanos now) {
+  if (step_ == Step::kSpreading && now >= spread_at_) return begin_announcing(now);
+  if (step_ == Step::kAnnouncing) return announce(now);
   if (step_ != Step::kIdle) return;
-  if (!changes_.empty() && state_.options.services.kv == 0) return finish_change(kLevelNeeded);
-  if (!changes_.empty() && now >= changes_.front().ends_at) return finish_change(kNotExecuted);
-  if (readers_.empty() && !changes_.empty() && changes_.front().is_covered) return write(now);
-  if (!readers_.empty() || !changes_.empty() || is_reading_due(now)) read(now);
+  if (state_.options.services.kv == 0) return finish_change(kLevelNeeded);
+  if (now >= changes_.front().ends_at) return finish_change(kNotExecuted);
+  if (changes_.front().is_covered) write(now);
 }
 
 bool SettingsSync::reads_periodically() const {
@@ -115,40 +155,100 @@ bool SettingsSync::is_reading_due(Nanos now) const {
 bool SettingsSync::ensure_current(Nanos now) {
   const Nanos age = now - state_.shared.settings_read_at.load(std::memory_order_relaxed);
   if (age <= kReadInterval || reads_periodically()) return true;
-  if (step_ == Step::kIdle && can_ask()) read(now);
+  if (!is_reading_ && can_ask()) read(now);
   return false;
 }
 
 void SettingsSync::read(Nanos now) {
-  const u64le version = version_sent_ = state_.shared.cluster_settings->version;
+  reading_number_ = state_.shared.settings_readings.begin();
+  const u64le version = version_known_ = state_.shared.cluster_settings->version;
   if (!submit(std::array{redis::kReadSettingsCommand, redis::wire_text(version)},
               statemachine::kReadOnly, now)) {
     return;
   }
-  step_ = Step::kReading;
-  is_hinted_ = false;
+  is_reading_ = true;
+  is_hinted_ = is_reading_requested_ = false;
   if (state_.is_first()) read_at_ = now + kReadInterval;
-  for (Waiter& reader : readers_) reader.is_covered = true;
-  for (Waiter& change : changes_) change.is_covered = true;
+  for (Waiter& reader : readers_) reader.is_sent_for = true;
+  for (Waiter& change : changes_) change.is_sent_for = true;
 }
 
+/// A change that alters nothing is announced too, since it may repeat one that is not enforced yet.
 void SettingsSync::write(Nanos now) {
+  Waiter& change = changes_.front();
   const ClusterSettings& present = *state_.shared.cluster_settings;
+  if (!change.edit) return begin_announcing(now);
+  if (change.grant != 0 && !has_grant(present, change.grant)) {
+    return finish_change(error_text(statemachine::kGrantRevoked));
+  }
   ClusterSettings edited = present;
-  Outcome outcome = changes_.front().edit(edited);
-  changes_.front().reply = std::move(outcome.reply);
+  Outcome outcome = change.edit(edited);
+  if (!outcome.error.empty()) return finish_change(outcome.error);
+  change.reply = std::move(outcome.reply);
+  has_narrowed_ = renew_grants(present, edited);
   text_sent_ = edited.encode();
-  if (!outcome.error.empty() || text_sent_ == present.encode()) return finish_change(outcome.error);
+  if (text_sent_ == present.encode()) return begin_announcing(now);
   if (feature_level_ < redis::kSettingsLevel) return finish_change(kLevelNeeded);
   if (text_sent_.size() > redis::kSettingsBytesMax) {
     return finish_change("ERR the users may take " + std::to_string(redis::kSettingsBytesMax) +
                          " bytes together; delete some, or give them fewer rules");
   }
-  const u64le version = version_sent_ = present.version;
+  // The replicas take over the choice of events first. Otherwise some writes would have the new
+  // events and others not, while the proxies hear of the change one after the other.
+  if (edited.events != present.events && feature_level_ >= statemachine::kEnforcedSettingsLevel &&
+      !std::exchange(change.has_handed_over, true)) {
+    queue_pages(pages_of(present, state_.options.services.kv));
+    step_ = Step::kAnnouncing;
+    return announce(now);
+  }
+  const u64le version = version_edited_ = present.version;
   if (submit(std::array<std::string_view, 3>{redis::kWriteSettingsCommand,
                                              redis::wire_text(version), text_sent_},
              0, now)) {
     step_ = Step::kWriting;
+  }
+}
+
+/// Only a client's change sets the rule of eviction here, because that command waits for a replica
+/// that is loading. The Evictor sets it otherwise.
+void SettingsSync::begin_announcing(Nanos now) {
+  const ClusterSettings& settings = *state_.shared.cluster_settings;
+  const std::uint8_t service = state_.options.services.kv;
+  if (changes_.front().connection != nullptr && settings.eviction.bits != 0) {
+    const kv::KvRequest request{.op = kv::KvOp::kSetEviction, .first = settings.eviction.bits};
+    announcements_.push_back({service, std::vector<std::byte>(kv::body_bytes(request))});
+    kv::encode(request, announcements_.back().body);
+  }
+  if (feature_level_ >= statemachine::kEnforcedSettingsLevel) {
+    if (needs_enforcing(settings)) queue_pages(pages_of(settings, service));
+    version_announced_ = settings.version;
+    announce_at_ = kNever;
+  }
+  changes_.front().ends_at = now + state_.options.deadline;
+  changes_.front().is_made = true;
+  step_ = Step::kAnnouncing;
+  announce(now);
+}
+
+void SettingsSync::queue_pages(const std::vector<statemachine::SettingsPage>& pages) {
+  for (const statemachine::SettingsPage& page : pages) {
+    const auto bytes = std::as_bytes(std::span{&page, 1});
+    announcements_.push_back({statemachine::kSystemService, {bytes.begin(), bytes.end()}});
+  }
+}
+
+/// All groups execute a command at the same place in the order, so one answer is enough.
+void SettingsSync::announce(Nanos now) {
+  if (announcements_.empty()) {
+    step_ = Step::kIdle;
+    return changes_.front().is_made ? finish_change() : void();
+  }
+  if (now >= changes_.front().ends_at)
+    return finish_change(error_text(CommandStatus::kOutcomeUnknown));
+  const auto& [service, body] = announcements_.front();
+  if (sessions_.submit_own(statemachine::PartitionMap::kAnyGroup, service, 0, body,
+                           tag_for(kChangeId), now)) {
+    step_ = Step::kAnnounced;
   }
 }
 
@@ -158,29 +258,33 @@ bool SettingsSync::submit(redis::Arguments arguments, std::uint8_t flags, Nanos 
                 body);
   const std::uint8_t service = state_.options.services.kv;
   const std::uint32_t place = client_.client().place_of(service, body);
-  return sessions_.submit_own(place, flags, body, tag_for(), now);
+  return sessions_.submit_own(place, flags, body, tag_for(flags == 0 ? kChangeId : kReadingId),
+                              now);
 }
 
 void SettingsSync::on_answer(const statemachine::Completion& completion, Nanos now) {
-  const bool was_reading = std::exchange(step_, Step::kIdle) == Step::kReading;
-  was_reading ? take_reading(completion, now) : take_writing(completion, now);
+  if (id_of(completion) == kReadingId) return take_reading(completion, now);
+  step_ == Step::kWriting ? take_writing(completion, now) : take_announcement(completion.status);
 }
 
 /// Replicas of earlier releases do not know the command, and neither does feature level 1.
 void SettingsSync::take_reading(const statemachine::Completion& completion, Nanos now) {
+  is_reading_ = false;
   std::string_view text = kv::as_text(completion.reply);
   redis::SettingsHead head{};
-  if (completion.status != CommandStatus::kMalformed &&
-      (completion.status != CommandStatus::kOk || !redis::take_wire(text, head))) {
-    for (Waiter& change : changes_) change.is_covered = false;
+  if (completion.status == CommandStatus::kMalformed ||
+      (completion.status == CommandStatus::kOk && redis::take_wire(text, head))) {
+    feature_level_ = head.feature_level;
+    install(version_known_, head.version, text, now);
+    state_.shared.settings_read_at.store(now, std::memory_order_relaxed);
+    state_.shared.settings_readings.finish(reading_number_);
+    for (Waiter& change : changes_) change.is_covered |= change.is_sent_for;
+  } else {
+    state_.shared.settings_readings.on_silence();
+    is_reading_requested_ |= completion.status == CommandStatus::kOutcomeUnknown;
     if (state_.is_first()) read_at_ = now + kReadDelayAfterLostHints;
-    while (!readers_.empty() && readers_.front().is_covered) resume_reader();
-    return;
   }
-  feature_level_ = head.feature_level;
-  install(head.version, text, now);
-  state_.shared.settings_read_at.store(now, std::memory_order_relaxed);
-  while (!readers_.empty() && readers_.front().is_covered) resume_reader();
+  while (!readers_.empty() && readers_.front().is_sent_for) resume_reader();
 }
 
 void SettingsSync::take_writing(const statemachine::Completion& completion, Nanos now) {
@@ -188,48 +292,70 @@ void SettingsSync::take_writing(const statemachine::Completion& completion, Nano
   std::string_view reply = kv::as_text(completion.reply);
   redis::SettingsHead head{};
   if (!redis::take_wire(reply, head)) {
-    changes_.front().is_covered = false;
+    step_ = Step::kIdle;
+    changes_.front().is_covered = changes_.front().is_sent_for = false;
     return;
   }
-  install(head.version, text_sent_, now);
+  feature_level_ = head.feature_level;
+  install(version_edited_, head.version, text_sent_, now);
   if (changes_.front().connection == nullptr) return finish_change();
   step_ = Step::kSpreading;
-  spread_at_ = now + (version_sent_ == 0 ? kFirstChangeTime : kHintTime);
+  spread_at_ = now + (version_edited_ == 0 ? kFirstChangeTime
+                      : has_narrowed_      ? kNarrowingTime
+                                           : kHintTime);
 }
 
-void SettingsSync::install(std::uint64_t version, std::string_view text, Nanos now) {
+/// An announcement may be repeated, so one whose outcome is unknown is sent again.
+void SettingsSync::take_announcement(CommandStatus status) {
+  step_ = Step::kAnnouncing;
+  if (status == CommandStatus::kOk) return announcements_.pop_front();
+  if (status != CommandStatus::kOutcomeUnknown && status != CommandStatus::kNoSuchSession) {
+    finish_change(error_text(status));
+  }
+}
+
+void SettingsSync::install(std::uint64_t version_sent, std::uint64_t version, std::string_view text,
+                           Nanos now) {
   SharedState& shared = state_.shared;
   // Another thread may have got a later answer meanwhile. Otherwise a lower version means that the
   // cluster was restored.
   const auto is_news = [&] {
     const ClusterSettings& present = *shared.cluster_settings;
-    return !present.is_known || (version != version_sent_ && version > present.version) ||
-           (version < version_sent_ && present.version == version_sent_);
+    return !present.is_known || (version != version_sent && version > present.version) ||
+           (version < version_sent && present.version == version_sent);
   };
-  if (is_news()) {
+  if (is_news() || feature_level_ > state_.feature_level) {
     const ThreadPause pause(state_, now);
-    if (!is_news()) return;
-    const std::shared_ptr<const ClusterSettings> before = shared.cluster_settings;
-    auto after = std::make_shared<ClusterSettings>(*before);
-    after->is_known = true;
-    after->version = version;
-    after->decode(text);
-    shared.cluster_settings = after;
-    if (!before->is_known) warn_of_unused_password(*after, shared.password);
+    const bool was_known = shared.cluster_settings->is_known;
+    if (is_news()) {
+      auto after = std::make_shared<ClusterSettings>(*shared.cluster_settings);
+      after->is_known = true;
+      after->version = version;
+      after->decode(text);
+      shared.cluster_settings = after;
+      if (!was_known) warn_of_unused_password(*after, shared.password);
+    }
+    const std::uint16_t level = std::max(feature_level_, state_.feature_level);
     for (ThreadState* thread : pause.threads()) {
-      set_events_of(*thread, feature_level_);
-      review_logins(*thread, *before, *after);
+      set_events_of(*thread, level);
+      review_logins(*thread, was_known);
       thread->connections->wake();
     }
-  }
-  if (feature_level_ > state_.feature_level) {
-    const ThreadPause pause(state_, now);
-    for (ThreadState* thread : pause.threads()) set_events_of(*thread, feature_level_);
   }
   if (state_.is_first() && version != 0 && !std::exchange(is_listening_, true)) {
     client_.listen(settings_topic());
   }
+  if (state_.is_first()) plan_announcement(now);
   if (!has_applied_policy_) apply_configured_policy(now);
+}
+
+/// The delay leaves the other proxies as much time as the one that has made the change does.
+void SettingsSync::plan_announcement(Nanos now) {
+  if (feature_level_ < statemachine::kEnforcedSettingsLevel ||
+      state_.shared.cluster_settings->version == version_announced_) {
+    return;
+  }
+  announce_at_ = std::min(announce_at_, now + kFirstChangeTime);
 }
 
 /// If the change fails, the next reading tries again.
@@ -264,6 +390,9 @@ void SettingsSync::resume_reader() {
 
 void SettingsSync::finish_change(std::string_view error) {
   Waiter& change = changes_.front();
+  if (step_ == Step::kAnnouncing && !announcements_.empty()) version_announced_ = 0;
+  step_ = Step::kIdle;
+  announcements_.clear();
   if (!error.empty()) {
     change.reply.clear();
     StringWriter(change.reply, false).error(error);

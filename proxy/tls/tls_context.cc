@@ -14,6 +14,7 @@
 #include <ctime>
 #include <vector>
 
+#include "dataplane/quoting.h"
 #include "dataplane/udp/udp_socket.h"
 
 namespace annulus::proxy {
@@ -43,8 +44,9 @@ Result<std::string> read_pem(const std::string& path, const std::string& what, P
     return Error{path + ": is not a regular file of at most 1 MiB; name a PEM file with " + what};
   }
   if (access == PemAccess::kPrivate && (about.st_mode & S_IRWXO) != 0) {
-    return Error{path + ": holds " + what +
-                 ", but every user of this machine can access it; run: chmod o= '" + path + "'"};
+    return Error{
+        path + ": holds " + what +
+        ", but every user of this machine can access it; run: chmod o= " + shell_path(path)};
   }
   std::string text(static_cast<std::size_t>(about.st_size), '\0');
   const ssize_t got = read(file.get(), text.data(), text.size());

@@ -118,7 +118,8 @@ bool ChangeFeed::submit(const kv::KvRequest& request, std::size_t index, Nanos n
     const auto outcome = client_.submit(
         partitions_[index].place, session, options.services.kv, reads ? statemachine::kReadOnly : 0,
         kv::body_bytes(request), tag_for((reads ? 0 : kLeaseIdBit) | index), now, body,
-        options.deadline, options.stream(reads ? OwnStream::kChanges : OwnStream::kWrites));
+        options.deadline, options.stream(reads ? OwnStream::kChanges : OwnStream::kWrites),
+        reads ? thread_.common_grant : 0);
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
     kv::encode(request, body);
     submitted_at_ = now;

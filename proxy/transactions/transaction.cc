@@ -8,6 +8,7 @@
 
 #include "proxy/debugging/hit_counts.h"
 #include "proxy/resp/reply.h"
+#include "statemachine/batch/enforced_settings.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
 
@@ -237,7 +238,8 @@ void render_transaction(std::span<const char> flat, CommandStatus status,
   const auto abort = [&writer](std::string_view error) {
     writer.error("EXECABORT Transaction discarded because of: " + std::string(error));
   };
-  if (status == CommandStatus::kNoSpace || status == CommandStatus::kTooLarge) {
+  if (status == CommandStatus::kNoSpace || status == CommandStatus::kTooLarge ||
+      status == statemachine::kGrantRevoked) {
     return abort(error_text(status));
   }
   if (statemachine::is_border_refusal(status, reply.size())) {

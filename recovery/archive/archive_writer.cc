@@ -10,6 +10,7 @@
 #include "recovery/backup/backup.h"
 #include "recovery/directory.h"
 #include "recovery/file_calls.h"
+#include "recovery/private_files.h"
 
 namespace annulus::recovery {
 
@@ -21,8 +22,9 @@ Result<ArchiveWriter> ArchiveWriter::open(const std::string& directory) {
     return Error{directory + ": holds '" + each->path().filename().string() +
                  "', and no continuous backup; choose a new or empty directory"};
   }
-  for (const char* const folder : {kFullFolder, kLogFolder}) {
-    if (Status made = make_directory(directory + folder); !made) return made.error();
+  for (const char* const folder : {"", kFullFolder, kLogFolder}) {
+    if (Status made = make_private_directory(directory + folder); !made) return made.error();
+    close_to_others(directory + folder);  // Its subdirectories are all the backup's own.
   }
   dataplane::Descriptor lock = open_backup_directory(directory + kLogFolder);
   if (lock.get() >= 0 && flock(lock.get(), LOCK_EX | LOCK_NB) == 0) {
@@ -60,7 +62,7 @@ Status ArchiveWriter::resume() {
   }
   if (!last_) return unlink(path().c_str()) == 0 ? resume() : fail();
   durable_bytes_ = written_bytes_ = content->size() - rest.size();
-  file_ = dataplane::Descriptor(::open(path().c_str(), O_WRONLY | O_CLOEXEC));
+  file_ = dataplane::Descriptor(open_private_file(path(), O_WRONLY));
   if (file_.get() < 0 || ftruncate(file_.get(), static_cast<off_t>(written_bytes_)) != 0) {
     return fail();
   }

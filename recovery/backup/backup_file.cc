@@ -11,6 +11,7 @@
 #include "dataplane/hash.h"
 #include "recovery/backup/group_root.h"
 #include "recovery/file_calls.h"
+#include "recovery/private_files.h"
 
 namespace annulus::recovery {
 namespace {
@@ -104,7 +105,7 @@ Result<std::vector<std::byte>> read_backup_extent(const std::string& directory,
 }
 
 Result<FileAppender> FileAppender::create(const std::string& path) {
-  dataplane::Descriptor file(open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644));
+  dataplane::Descriptor file(open_private_file(path, O_WRONLY | O_CREAT | O_TRUNC));
   if (file.get() < 0) return cannot_write(path);
   return FileAppender(path, std::move(file));
 }

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "recovery/directory.h"
+#include "recovery/private_files.h"
 
 namespace annulus::recovery {
 namespace {
@@ -55,8 +56,11 @@ Status expect_only_backup_files(const std::string& directory) {
 }  // namespace
 
 Result<std::unique_ptr<BackupWriter>> BackupWriter::open(const std::string& directory) {
-  if (Status made = make_directory(directory); !made) return made.error();
-  if (Status fits = expect_only_backup_files(directory); !fits) return fits.error();
+  // A directory with other files is refused, and must keep its permissions.
+  if (access(directory.c_str(), F_OK) == 0) {
+    if (Status fits = expect_only_backup_files(directory); !fits) return fits.error();
+  }
+  if (Status made = make_private_directory(directory); !made) return made.error();
   dataplane::Descriptor lock = open_backup_directory(directory);
   if (lock.get() < 0 || flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno == EWOULDBLOCK) {
@@ -68,8 +72,7 @@ Result<std::unique_ptr<BackupWriter>> BackupWriter::open(const std::string& dire
                  "; choose a directory that this user can read and write"};
   }
   const std::string begun_path = directory + "/" + kBegunName;
-  const dataplane::Descriptor begun(
-      ::open(begun_path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0644));
+  const dataplane::Descriptor begun(open_private_file(begun_path, O_WRONLY | O_CREAT));
   if (begun.get() < 0) {
     return Error{begun_path + ": cannot be written: " + std::generic_category().message(errno) +
                  "; choose a directory that this user can write to"};

@@ -37,6 +37,7 @@ std::string body_of(const Manifest& manifest) {
   add("format", to_string(kBackupFormat));
   add("release", manifest.release);
   add("cluster", "0x" + padded(manifest.cluster, 16, 1));
+  if (is_named(manifest.founding)) add("founding", "0x" + padded(raw(manifest.founding), 16, 1));
   add("instance", to_string(raw(manifest.instance)));
   add("time", manifest.time);
   add("quorum", manifest.had_quorum ? "yes" : "no");
@@ -71,6 +72,7 @@ std::uint64_t number_in(std::string_view text, int base) {
 void take_line(std::string_view key, std::string_view value, Manifest& manifest) {
   if (key == "release") manifest.release = value;
   if (key == "cluster") manifest.cluster = number_in(value, 16);
+  if (key == "founding") manifest.founding = consensus::FoundingId{number_in(value, 16)};
   if (key == "instance") manifest.instance = consensus::Instance{number_in(value, 10)};
   if (key == "time") manifest.time = value;
   if (key == "quorum") manifest.had_quorum = value == "yes";

@@ -77,13 +77,14 @@ bool has_unit(Source* source, std::uint32_t unit) {
 Recoverer::Recoverer(const consensus::ReplicaRecovery::Setting& setting,
                      statemachine::StorageLink& link, Checkpointer& checkpointer,
                      const RecoveryMode& mode, const StoreOptions& store_options,
-                     const TransferOptions& options, StartFrom start,
+                     const TransferOptions& options, ReplayGuard& guard, StartFrom start,
                      std::unique_ptr<RestoredState> restored)
     : setting_(setting),
       link_(link),
       checkpointer_(checkpointer),
       mode_(mode),
       options_(options),
+      guard_(guard),
       start_(start),
       buffer_(setting, options),
       sources_(setting, link.units, checkpointer.store(), options, counters_, std::move(restored)),
@@ -207,6 +208,12 @@ Nanos Recoverer::watch_log(Nanos now) {
 std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
   if (state_ == State::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
   if (lacks_state()) return Peer::Wish{std::max(load_.through, consensus::kFirstInstance)};
+  if (guard_.is_withholding()) {
+    return Peer::Wish{
+        .from = guard_.needed_root(),
+        .least = guard_.needed_root(),
+        .wants_images = setting_.configuration.versions.level() >= consensus::kAskForImagesLevel};
+  }
   if (now > probe_.until) return {};
   return Peer::Wish{.least = setting_.learner.delivered_below(),
                     .order_bytes_least = checkpointer_.order_bytes() + probe_.lead_bytes};
@@ -215,7 +222,7 @@ std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
 /// A peer's root is worth taking if it saves more replay than what has to be loaded again. Only the
 /// peer knows the size of the backlog, so an upper bound decides whether it is asked.
 void Recoverer::plan_probe(Nanos now) {
-  if (!checkpointer_.has_disk() || start_ != StartFrom::kBestRoot) return;
+  if (!checkpointer_.has_disk() || start_ != StartFrom::kBestRoot || guard_.is_strict()) return;
   if (probe_.until < 0) probe_ = {now + kProbeFor, now, options_.far_behind_bytes};
   if (now <= probe_.until) {
     // A large root takes longer to read.
@@ -287,6 +294,7 @@ void Recoverer::choose(Load load, Nanos now) {
   CHECK(load.through + 1 >= buffer_.passed_below());
   loader_.stop();
   merger_.abandon();
+  guard_.drop_withheld();
   if (load.through != load_.through) stall_ = {};
   load_ = load;
   if (load_.is_fetched()) counters_[ReceiverCounter::kFetched].add();
@@ -479,8 +487,9 @@ void Recoverer::advance(Nanos now) {
   const bool is_probing =
       is_one_of(state_, State::kWhole, State::kLoading) && !lacks_state() && wish(now).has_value();
   if (is_probing) {
-    Source* const far_ahead = sources_.peer_root(setting_.learner.delivered_below());
-    if (far_ahead != nullptr) change_root(*far_ahead, mode_, now);
+    Source* const ahead = sources_.peer_root(
+        guard_.is_withholding() ? guard_.needed_root() : setting_.learner.delivered_below());
+    if (ahead != nullptr) change_root(*ahead, mode_, now);
   }
   if (state_ == State::kSurveying) survey(now);
   if (state_ == State::kAsking) ask(now);

@@ -4,7 +4,8 @@
 //
 // Rules:
 // - A replica begins with its own root. It changes to a peer's if the acceptors no longer have what
-//   follows, if the peer is far ahead, or if some unit can be had only as of a later instance.
+//   follows, if the peer is far ahead, if the ReplayGuard withholds a value, or if some unit can be
+//   had only as of a later instance.
 // - First it learns, then it asks for a root that reaches what it has learned.
 // - The engine never goes back: a root contains every value and every root that it was given
 //   before. If only an earlier root can help, the replica ends, and its host constructs a new one.
@@ -22,6 +23,7 @@
 #include <string>
 
 #include "recovery/loader/group_merger.h"
+#include "recovery/loader/replay_guard.h"
 #include "recovery/loader/root_sources.h"
 #include "recovery/loader/start_from.h"
 #include "recovery/store/checkpointer.h"
@@ -46,7 +48,7 @@ class Recoverer {
   /// The references outlive it.
   Recoverer(const consensus::ReplicaRecovery::Setting& setting, statemachine::StorageLink& link,
             Checkpointer& checkpointer, const RecoveryMode& mode, const StoreOptions& store_options,
-            const TransferOptions& options, StartFrom start,
+            const TransferOptions& options, ReplayGuard& guard, StartFrom start,
             std::unique_ptr<RestoredState> restored);
 
   OrderBuffer& buffer() { return buffer_; }
@@ -56,6 +58,7 @@ class Recoverer {
     return (merger_.givers().is_peer(index) ? merger_.givers() : sources_.peers()).all()[index];
   }
   Loader& loader() { return loader_; }
+  RootSources& sources() { return sources_; }
 
   /// The engine has the state of one instance, and all of it.
   bool is_whole() const { return state_ == State::kWhole && !merger_.is_active(); }
@@ -141,6 +144,7 @@ class Recoverer {
   Checkpointer& checkpointer_;
   const RecoveryMode& mode_;
   const TransferOptions& options_;
+  ReplayGuard& guard_;
   const StartFrom start_;
   OrderBuffer buffer_;
   dataplane::Counters<ReceiverCounter> counters_;

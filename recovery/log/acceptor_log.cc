@@ -11,6 +11,7 @@
 #include "dataplane/counter_names.h"
 #include "dataplane/defect.h"
 #include "dataplane/mapping.h"
+#include "dataplane/quoting.h"
 
 namespace annulus::recovery {
 namespace {
@@ -119,6 +120,9 @@ AcceptorLog::AcceptorLog(std::unique_ptr<Disk> disk, const LogIdentity& identity
                                               group_memory(options.depth) + reads_bytes(options))) {
   CHECK(std::has_single_bit(options.keeps_max) && options.depth <= kDepthMax);
   ring_.set_shape(scan->shape);
+  stored_file_identity_ = scan->file_identity;
+  is_copy_ = stored_file_identity_ != 0 && stored_file_identity_ != file_identity_to_store();
+  recovered_.is_copy = is_copy_;
   const std::uint32_t undecided_once = kept_undecided_max(superblock_);
   superblock_.undecided_max = static_cast<std::uint16_t>(std::max(
       undecided_once != 0 ? undecided_once : consensus::kUndecidedMax, options.undecided_max));
@@ -188,6 +192,12 @@ Status AcceptorLog::take_shape() {
   return {};
 }
 
+/// A copy keeps the identity of its original, so that it is still a copy after a restart.
+std::uint64_t AcceptorLog::file_identity_to_store() const {
+  if (is_copy_ || options_.file_identity == nullptr) return stored_file_identity_;
+  return options_.file_identity->load(std::memory_order_relaxed);
+}
+
 /// Into memory: what the next superblock says.
 void AcceptorLog::seal_superblock() {
   superblock_.revision = superblock_.revision + 1;
@@ -212,6 +222,8 @@ void AcceptorLog::seal_superblock() {
   std::memcpy(memory_ + sizeof superblock_, &begin, sizeof begin);
   std::copy(configuration_.begin(), configuration_.end(),
             memory_ + sizeof superblock_ + sizeof begin);
+  stored_file_identity_ = file_identity_to_store();
+  *reinterpret_cast<u64le*>(memory_ + kFileIdentityAt) = stored_file_identity_;
   store_mark(mark_, {memory_, kBlockBytes});
   seal_superblock_copy(0);
 }
@@ -228,7 +240,7 @@ void AcceptorLog::continue_scan() {
   const std::size_t known = findings_.size();
   note_damage(rest->damage(), reader_.lost_count());
   options_.tell("warning: " + disk_->name() + ": " + findings_.substr(known) +
-                "examine it with: annulus inspect log " + disk_->name());
+                "examine it with: annulus inspect log " + shell_path(disk_->name()));
 }
 
 void AcceptorLog::note_damage(const std::vector<DamagedBlocks>& damage, std::uint64_t missing) {
@@ -378,7 +390,8 @@ void AcceptorLog::start_superblock(Nanos now) {
   const std::uint64_t part = ring_.shape().blocks / kTrimShare;
   const bool frees_space =
       trimmed != 0 && (trimmed >= part || end_block() - next_block_ < 2 * part);
-  if (!promised && !covers && !frees_space && skip_revision_ == 0) return;
+  const bool has_new_file = stored_file_identity_ != file_identity_to_store();
+  if (!promised && !covers && !frees_space && !has_new_file && skip_revision_ == 0) return;
   superblock_number_ = promise_number_;
   superblock_covers_ = durable_block_;
   seal_superblock();

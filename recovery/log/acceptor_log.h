@@ -13,6 +13,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <memory>
 #include <string>
 #include <vector>
@@ -42,6 +43,9 @@ struct AcceptorLogOptions {
   bool (*do_cores_yield)() = nullptr;
   /// If this is not null, the log reports its slow flushes to it.
   DiskBudget* budget = nullptr;
+  /// The file_identity() of the disk, or null if it has none. The thread that writes a deleted file
+  /// again changes it, which publishes nothing.
+  std::shared_ptr<const std::atomic<std::uint64_t>> file_identity = {};
 };
 
 /// This is one class because writes, trims and superblocks all move the same positions in the ring.
@@ -68,6 +72,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
   const std::string& failure() const { return failure_; }
   static std::string memory_plan(const AcceptorLogOptions& options, std::uint64_t disk_bytes);
 
+  void adopt_copy() override { is_copy_ = false; }
   void append(std::span<consensus::Keep> keeps) override;
   void note(const consensus::OrderMark& mark) override { mark_ = mark; }
   void submit(Nanos now) override;
@@ -102,6 +107,7 @@ class AcceptorLog final : public consensus::AcceptorLog {
               const AcceptorLogOptions& options, std::unique_ptr<LogScan> scan);
   Status begin_epoch(std::uint64_t copy_first);
   Status take_shape();
+  std::uint64_t file_identity_to_store() const;
   void seal_superblock();
   void seal_superblock_copy(std::uint64_t copy);
   bool start_group(Nanos now);
@@ -177,6 +183,8 @@ class AcceptorLog final : public consensus::AcceptorLog {
   Nanos superblock_copy_begun_ = 0;
   consensus::OrderMark mark_ = recovered_.mark;
   std::vector<std::byte> configuration_;
+  std::uint64_t stored_file_identity_ = 0;
+  bool is_copy_ = false;
   std::uint64_t promise_number_ = 0;          // of the last promise
   std::uint64_t promise_durable_ = 0;         // promises numbered up to here are durable
   std::uint64_t promise_waits_ = 0;           // the first that is not

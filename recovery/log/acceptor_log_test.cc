@@ -60,6 +60,30 @@ TEST_P(LogFormatsTest, WhatWasKeptIsReadBackInTheNextEpoch) {
   EXPECT_EQ(read(5), 0u);
 }
 
+TEST_P(LogFormatsTest, LogInAnotherFileIsACopyUntilItIsAdopted) {
+  const auto file = std::make_shared<std::atomic<std::uint64_t>>();
+  const auto is_copy_in = [&](std::uint64_t identity) {
+    log_.reset();
+    *file = identity;
+    log_ = AcceptorLog::open(std::make_unique<support::MemoryDisk>(platter_), kIdentity,
+                             {.file_identity = file})
+               .value();
+    return log_->recovered().is_copy;
+  };
+  format(256);
+  EXPECT_FALSE(is_copy_in(11));
+  EXPECT_FALSE(is_copy_in(11));
+  EXPECT_TRUE(is_copy_in(12));
+  rest();
+  EXPECT_TRUE(is_copy_in(12));
+  log_->adopt_copy();
+  rest();
+  EXPECT_FALSE(is_copy_in(12));
+  *file = 13;  // The file was deleted while in use, and has been written again.
+  rest();
+  EXPECT_FALSE(is_copy_in(13));
+}
+
 TEST_P(LogFormatsTest, OrderMarkIsAsDurableAsTheAcceptsAndPromisesAfterIt) {
   format(256);
   ASSERT_EQ(open(), "");

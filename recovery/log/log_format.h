@@ -98,7 +98,11 @@ struct StoredMark {
   u64le hash;
 };
 constexpr std::size_t kMarkAt = kBlockBytes - sizeof(StoredMark);
-static_assert(sizeof(Superblock) + sizeof(LogBegin) + consensus::kConfigurationBytesMax <= kMarkAt);
+/// Before the mark lies the file_identity() of the file in which the acceptor has last voted. It is
+/// 0 in a log that a tool has made, and releases up to 0.7 ignore it and write 0.
+constexpr std::size_t kFileIdentityAt = kMarkAt - sizeof(u64le);
+static_assert(sizeof(Superblock) + sizeof(LogBegin) + consensus::kConfigurationBytesMax <=
+              kFileIdentityAt);
 void store_mark(const consensus::OrderMark& mark, std::span<std::byte> superblock);
 consensus::OrderMark stored_mark(std::span<const std::byte> superblock);
 /// The one that is further on in the order, or else has the older origin.

@@ -124,6 +124,7 @@ class Scanner {
       scan_.superblock = read;
       scan_.begin = log_begin(block);
       scan_.mark = stored_mark(block);
+      scan_.file_identity = *reinterpret_cast<const u64le*>(&block[kFileIdentityAt]);
       found = true;
       const std::size_t kept =
           std::min<std::size_t>(read.configuration_bytes, consensus::kConfigurationBytesMax);

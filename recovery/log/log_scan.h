@@ -31,8 +31,9 @@ namespace annulus::recovery {
 struct LogScan : WalkFindings {
   explicit LogScan(std::uint64_t blocks_in_file) : index(blocks_in_file), reach(blocks_in_file) {}
   std::array<BlockState, 2> superblocks{};
-  Superblock superblock{};  // the newest that is valid
-  LogBegin begin{};         // and its end
+  Superblock superblock{};          // the newest that is valid
+  LogBegin begin{};                 // and its end
+  std::uint64_t file_identity = 0;  // see kFileIdentityAt
   RingShape shape;
   std::uint64_t read_from = 0;  // the first block that was read; begin.block if all were
   std::uint64_t tail = 0;       // where the next record goes

@@ -192,7 +192,8 @@ Nanos Peer::ask(const consensus::Endpoint& at, Nanos now, consensus::Effects& ef
     counters_[ReceiverCounter::kPeersChanged].add();
   }
   counters_[ReceiverCounter::kAsked].add();
-  effects.send_now(at, MessageType::kStateAsk, consensus::StateAsk{raw(wish_->from)});
+  const std::uint64_t flag = wish_->wants_images ? consensus::StateAsk::kWantsImages : 0;
+  effects.send_now(at, MessageType::kStateAsk, consensus::StateAsk{raw(wish_->from) | flag});
   source_.name = "the replica at " + dataplane::to_string(at);
   return ask_at_ = now + kAskAgain;
 }

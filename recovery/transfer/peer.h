@@ -32,6 +32,7 @@ class Peer final : public ExtentSource {
     consensus::Instance from{};   // The peer makes a root that is at least as new, if it can.
     consensus::Instance least{};  // An older one is of no use.
     std::uint64_t order_bytes_least = 0;
+    bool wants_images = false;  // see StateAsk::kWantsImages
   };
 
   /// The references outlive it.

@@ -45,7 +45,8 @@ bool StateServer::admits(const Reader& reader) const {
 void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
                          consensus::Effects& effects) {
   counters_[SourceCounter::kAsked].add();
-  const consensus::Instance from{consensus::message<consensus::StateAsk>(in.frame).from.get()};
+  const consensus::Instance from{consensus::message<consensus::StateAsk>(in.frame).from.get() &
+                                 ~consensus::StateAsk::kWantsImages};
   const Reader reader = reader_of(in);
   if (is_backup(reader) && raw(from) == 0) {
     leases_.erase(reader);
@@ -62,10 +63,8 @@ void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
   Lease& lease = leases_[reader];
   lease.used_at = now;
   if (makes_root) {
-    counters_[SourceCounter::kToldToWait].add();
     checkpointer_.want_root(from);
-    effects.send_now(in.from, MessageType::kStateManifest, manifest_of(StateOffer::kWait));
-    return;
+    return tell_to_wait(in, effects);
   }
   // The peer may still take an earlier offer, so a lease that is in force keeps its root.
   if (lease.id == 0) {
@@ -87,6 +86,11 @@ void StateServer::on_ask(const consensus::Received& in, bool can_cut, Nanos now,
   static_assert(sizeof manifest.index == sizeof(Extent));
   std::memcpy(manifest.index.data(), &root.index, sizeof(Extent));
   effects.send_now(in.from, MessageType::kStateManifest, manifest);
+}
+
+void StateServer::tell_to_wait(const consensus::Received& ask, consensus::Effects& effects) {
+  counters_[SourceCounter::kToldToWait].add();
+  effects.send_now(ask.from, MessageType::kStateManifest, manifest_of(StateOffer::kWait));
 }
 
 void StateServer::on_pull(const consensus::Received& in, Nanos now, consensus::Effects& effects) {

@@ -27,6 +27,7 @@ class StateServer {
 
   /// Unless the replica `can_cut`, it offers only the root that it has.
   void on_ask(const consensus::Received& in, bool can_cut, Nanos now, consensus::Effects& effects);
+  void tell_to_wait(const consensus::Received& ask, consensus::Effects& effects);
   void on_pull(const consensus::Received& in, Nanos now, consensus::Effects& effects);
   /// The marker of a backup (backup_marker.h) has just gone to an engine that can cut.
   void on_marker(const consensus::ValueId& marker, consensus::Instance instance);

@@ -67,8 +67,10 @@ void EntityService::Context::set_timer(std::uint64_t id, Time when) {
   const Time due = std::max(when, now() + std::chrono::milliseconds(1));
   entity::TimerQueue& timers = open_.timers();
   const std::uint64_t before = timers.weight();
-  timers.set(
-      {static_cast<std::uint64_t>(due.time_since_epoch().count()) - open_.correction_ms(), id});
+  const std::uint64_t ordered_ms =
+      static_cast<std::uint64_t>(due.time_since_epoch().count()) - open_.correction_ms();
+  // After a step back, the latest of all times would reach the bit that marks postponed timers.
+  timers.set({std::min(ordered_ms, entity::EntityRecord::kPostponedBit - 1), id});
   open_.invocation().note_growth(before, timers.weight());
 }
 

@@ -24,6 +24,7 @@ class EntityEngine final : public kv::KvStore {
       : KvStore(id, memory_bytes),
         shared_{std::move(name), id, std::move(service), table(), held()} {
     table().place_by_tag(/*is_partitioned=*/true);
+    table().segments().allow_excess(kv::kKeyClasses * TimerDebt::kBytesMax);
     EntityEngine::set_owners(1);
   }
 
@@ -116,7 +117,9 @@ bool EntityEngine::has_room_for(std::span<const AtomicCommand> group,
   for (const AtomicCommand& part : group) {
     if (part.service == shared_.id) growth += describe(part.body).route().growth;
   }
-  return growth == 0 || std::cmp_less_equal(used_bytes() + growth, table().limit());
+  const std::uint64_t needed = used_bytes() + growth;
+  return growth == 0 || std::cmp_less_equal(needed, table().limit()) ||
+         std::cmp_less_equal(needed, table().limit() + executors_[0]->timer_debt());
 }
 
 void EntityEngine::execute(std::span<const Command> commands, Replies& replies) {

@@ -10,6 +10,7 @@
 #include <set>
 #include <sstream>
 
+#include "services/entity/entity_command.h"
 #include "services/entity/entity_counters.h"
 #include "services/entity/entity_protocol.h"
 #include "services/kv/combinations/shared_combinations.h"
@@ -625,6 +626,35 @@ TEST_F(EntityTest, ACorrectionOfTheTimeBringsNoTimerCloser) {
   EXPECT_FALSE(tick(104'700).due_classes.empty());
 }
 
+TEST_F(EntityTest, ARepairStepsTheTimeBackAndKeepsTheRemainingTimeOfTimers) {
+  tick(900'000);
+  run("a: timer 50");
+  EXPECT_EQ(tick(895'000, kRepairTick).clock_ms, 900'000U);
+  const TimerStatus repaired = tick(100'000, kRepairTick);
+  EXPECT_EQ(repaired.clock_ms, 100'000U);
+  EXPECT_EQ(repaired.earliest_ms, 100'050U);
+  run("a: timer 60");
+  service_->custom = [](Context& c) { c.set_timer(1, EntityService::Time::max()); };
+  run("b: custom 0");
+  EXPECT_TRUE(tick(100'049, kConfirmingTick).due_classes.empty());
+  tick(100'060);
+  run_timers();
+  EXPECT_EQ(events(), (Texts{"50", "60"}));
+  EXPECT_TRUE(tick(50'000).due_classes.empty());
+  EXPECT_EQ(tick(50'000).clock_ms, 100'060U) << "Only a repair steps the time back.";
+}
+
+TEST_F(EntityTest, ADriverThatMissedTheRepairCannotUndoIt) {
+  tick(900'000);
+  run("a: timer 50");
+  tick(100'000, kRepairTick);
+  tick(100'001, kConfirmingTick);
+  const TimerStatus refused = tick(900'100, kPlainTick | kUnvouchedBit);
+  EXPECT_EQ(refused.clock_ms, 100'001U);
+  EXPECT_TRUE(refused.due_classes.empty());
+  EXPECT_EQ(tick(100'020, kPlainTick | kUnvouchedBit).clock_ms, 100'020U);
+}
+
 TEST_F(EntityTest, OnlyTheTimerInSkipIsDropped) {
   std::ostringstream name;
   name << RunningTimer::kSkipMark << std::hex << RunningTimer{"a", 5, 1'005}.hash();
@@ -693,6 +723,7 @@ TEST_F(EntityTest, ATickNeedsItsFlagOnlyFromLevel6On) {
 }
 
 TEST_F(EntityTest, TimersAndTheCallShareTheGrowthOfTheirCommand) {
+  level_ = 6;
   for (int i = 1; i <= 15; ++i) run("a: timer " + std::to_string(11'000 + i));
   tick(2'000);
   EXPECT_EQ(run("a: timer 17001 timer 17002 timer 17003 timer 17004").status, kOk);
@@ -733,7 +764,55 @@ TEST_F(EntityTest, ATimerForNowWaitsForTheNextTick) {
   }
 }
 
-TEST_F(EntityTest, WritesWaitForABacklogOfTimers) {
+TEST_F(EntityTest, AWriteRunsAWholeBacklogOfTimers) {
+  for (std::uint32_t i = 0; i < 500; ++i) run("a: timer " + std::to_string(100 + i));
+  tick(2'000);
+  EXPECT_EQ(run("a: emit 1").status, kOk);
+  EXPECT_EQ(events().size(), 501U);
+  EXPECT_EQ(events().back(), "e");
+}
+
+TEST_F(EntityTest, WhatTimersAddBeyondTheAllowanceCountsOnlyOnceItIsRepaid) {
+  for (int i = 0; i < 50; ++i) run("a: timer " + std::to_string(17'000 + i));
+  tick(2'000);
+  // A replica that relies on the allowances executes these two writes without a check.
+  MemoryLimit& memory = *engine_->memory_limit();
+  memory.set_limit(memory.used_bytes() + 2 * (kGrowthAllowance + 100));
+  EXPECT_EQ(run("a: put 7000").status, kOk);
+  EXPECT_EQ(counter("timers"), 50U);
+  EXPECT_EQ(run("b: put 7000").status, kOk);
+
+  EXPECT_EQ(tick(2'100).due_classes, std::vector{class_of_entity("a")});
+  int requests = 1;
+  while (run_timers().bytes == kMoreTimersDue) ASSERT_LT(++requests, 100);
+  EXPECT_GE(requests, 50 * 7'000 / static_cast<int>(kGrowthAllowance));
+  EXPECT_TRUE(tick(2'200).due_classes.empty());
+  expect_error("b: put 1", kNoSpace, "memory_mb");
+  EXPECT_TRUE(engine_->on_segments_installed().ok());
+}
+
+TEST_F(EntityTest, AWriteThatBorrowsForItsTimersCanBeUndone) {
+  for (int i = 0; i < 10; ++i) run("a: timer " + std::to_string(17'000 + i));
+  tick(2'000);
+  const auto before = std::pair(hashes(*engine_), engine_->room());
+  engine_->apply_inverse(0, speculate("b a: put 1"));
+  EXPECT_TRUE(before == std::pair(hashes(*engine_), engine_->room()));
+}
+
+TEST_F(EntityTest, AWriteGoesAheadOfTheTimersThatExceedItsCredit) {
+  for (int i = 0; i < 400; ++i) run("a: timer " + std::to_string(17'000 + i));
+  tick(2'000);
+  EXPECT_EQ(run("a: id 0").bytes, "1");
+  EXPECT_EQ(run("a: id 0").bytes, "2");
+  EXPECT_GT(counter("timers"), 140U);
+  EXPECT_LT(counter("timers"), 160U);
+  tick(3'000);
+  for (int i = 0; i < 1'000 && run_timers().bytes == kMoreTimersDue;) ++i;
+  EXPECT_EQ(counter("timers"), 400U);
+}
+
+TEST_F(EntityTest, WritesWaitForABacklogOfTimersAtLevel6) {
+  level_ = 6;
   for (std::uint32_t i = 0; i < 3 * kTimersPerCommand; ++i)
     run("a: timer " + std::to_string(100 + i));
   tick(2'000);

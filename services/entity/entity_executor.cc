@@ -103,9 +103,8 @@ EntityExecutor::Reply EntityExecutor::timer_status(const KeyClasses& part) {
     const std::uint64_t mark =
         shared_.table.clocks()[c].is_provisional ? TimerStatusPart::kProvisionalBit : 0;
     status.clock_ms = std::max(status.clock_ms.get(), store_.now_ms(c) | mark);
-    if (time_ms == 0) continue;
-    status.add_timer(time_ms + store_.correction_ms(c));
-    if (time_ms <= store_.ordered_ms(c)) {
+    if (time_ms != 0) status.add_timer(time_ms + store_.correction_ms(c));
+    if ((time_ms != 0 && time_ms <= store_.ordered_ms(c)) || debt_.of(c) != 0) {
       status.due[c / 8] |= static_cast<std::uint8_t>(1U << (c % 8));
     }
   }
@@ -215,14 +214,25 @@ EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const 
   may_be_undone_ = memory != nullptr || undo_.records() != nullptr;
   timers_run_ = 0;
   accepted_growth_ = 0;
-  accepted_growth_max_ = kTimerGrowthBytes + EntityService::kGrowthBytesMax +
-                         std::max(command.call_growth_max(), EntityService::kGrowthBytesMax);
+  timers_max_ = kTimersPerCommand;
+  const std::int64_t allowance =
+      kTimerGrowthBytes + EntityService::kGrowthBytesMax +
+      std::max(command.call_growth_max(), EntityService::kGrowthBytesMax);
+  accepted_growth_max_ = allowance;
   owner_.journal = route.first_class != route.last_class ? &journal_ : nullptr;
   command_savepoint_.begin();
 
   const OpenEntities entities = open(command.entities());
-  const bool are_timers_done =
-      entities.empty() ? run_class_timers(route.first_class) : run_entity_timers(entities);
+  const bool has_credit = owner_.feature_level >= kTimerDebtLevel;
+  bool are_timers_done = true;
+  if (entities.empty()) {
+    are_timers_done = run_class_timers(route.first_class);
+    if (debt_.repay(route.first_class, allowance - accepted_growth_)) are_timers_done = false;
+  } else if (has_credit) {
+    run_timers_on_credit(entities, command);
+  } else {
+    are_timers_done = run_entity_timers(entities);
+  }
   const std::int64_t timer_growth = owner_.weight - weight_before;
   const auto call = [&](OpenEntity& entity) {
     return shared_.service->execute(entity.context(), command.body());
@@ -233,10 +243,14 @@ EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const 
     return {CommandStatus::kTryAgain, kTimersComeFirst};
   }();
 
-  const std::int64_t growth = owner_.weight - weight_before;
-  CHECK(growth <= std::int64_t{route.growth});
+  const std::int64_t call_growth = owner_.weight - weight_before - timer_growth;
+  const std::int64_t borrowed =
+      accepted_growth_ > allowance ? debt_.add(route.first_class, accepted_growth_ - allowance) : 0;
+  CHECK(owner_.weight - weight_before - borrowed <= std::int64_t{route.growth});
+  // Other replicas do not check a command whose allowance fits beside the debts.
   if (memory != nullptr &&
-      exceeds_limit(*memory, timer_growth, growth - timer_growth, invocation_.map_growth < 0)) {
+      exceeds_limit(*memory, timer_growth, call_growth, invocation_.map_growth < 0) &&
+      (!has_credit || memory->used - (timer_debt() - borrowed) + route.growth > memory->limit)) {
     command_savepoint_.roll_back();
     invocation_.counts.clear();
     ++owner_.refusals;
@@ -268,6 +282,23 @@ bool EntityExecutor::run_class_timers(std::uint32_t key_class) {
   }
 }
 
+/// The later commands of the write's session may be running already, so it cannot be handed back.
+/// It goes ahead of the timers for which even the credit does not suffice.
+void EntityExecutor::run_timers_on_credit(OpenEntities entities, const EntityCommand& command) {
+  const auto has_due_timer = [](const auto& entity) { return entity->has_due_timer(); };
+  if (std::ranges::none_of(entities, has_due_timer)) return;
+  const std::int64_t credit = debt_.credit(command.route().first_class);
+  timers_max_ = UINT32_MAX;
+  accepted_growth_max_ += credit - command.call_growth_max();
+  if (!run_entity_timers(entities) && credit != 0) {
+    // Each further write would otherwise have the same credit until the next tick.
+    for (const auto& entity : entities) {
+      if (entity->has_due_timer()) entity->postpone_timers(class_timers_);
+    }
+  }
+  accepted_growth_max_ += command.call_growth_max();
+}
+
 /// Returns false if timers of the entities are still due.
 bool EntityExecutor::run_entity_timers(OpenEntities entities) {
   for (const auto& entity : entities) {
@@ -280,7 +311,7 @@ bool EntityExecutor::run_entity_timers(OpenEntities entities) {
 
 /// Returns false if the command may not run another timer.
 bool EntityExecutor::run_first_timer(OpenEntities only) {
-  if (timers_run_ == kTimersPerCommand) return false;
+  if (timers_run_ == timers_max_) return false;
   if (accepted_growth_ >= kTimerGrowthBytes && owner_.feature_level < kSharedAllowanceLevel) {
     return false;
   }

@@ -13,6 +13,7 @@
 #include "services/entity/entity_combinations.h"
 #include "services/entity/entity_command.h"
 #include "services/entity/open_entity.h"
+#include "services/entity/timer_debt.h"
 #include "services/kv/kv_journal.h"
 #include "services/kv/undo/savepoint.h"
 
@@ -50,6 +51,9 @@ class alignas(64) EntityExecutor {
   void apply_inverse(std::span<const std::byte> inverse);
   void release_inverse(std::span<const std::byte> inverse);
 
+  /// The weight that does not count toward the memory limit yet. The other workers must be idle.
+  std::int64_t timer_debt() { return debt_.total(shared_.held); }
+
   kv::KvTable::Owner& owner() { return owner_; }
   /// The changes of the last command, if that was a call which spans key classes.
   const kv::KvJournal& journal() const { return journal_; }
@@ -67,6 +71,7 @@ class alignas(64) EntityExecutor {
   Reply write(const EntityCommand& command, const MemoryUse* memory);
   OpenEntities open(std::span<const std::string> names);
   bool run_class_timers(std::uint32_t key_class);
+  void run_timers_on_credit(OpenEntities entities, const EntityCommand& command);
   bool run_entity_timers(OpenEntities entities);
   bool run_first_timer(OpenEntities only);
   void report_failed_timer(const OpenEntity& entity, std::uint64_t id, const Reply& reply);
@@ -87,6 +92,7 @@ class alignas(64) EntityExecutor {
   kv::KvJournal journal_;
   EntityStore store_{shared_.table, owner_};
   ClassTimers class_timers_{store_};
+  TimerDebt debt_{store_};
   Invocation invocation_{shared_.counters};
   std::vector<std::unique_ptr<OpenEntity>> entities_;
   std::uint64_t failed_timers_ = 0;
@@ -97,6 +103,7 @@ class alignas(64) EntityExecutor {
   bool has_changed_offset_ = false;
   bool may_be_undone_ = false;  // as a whole, for lack of memory or with its inverse
   std::uint32_t timers_run_ = 0;
+  std::uint32_t timers_max_ = 0;
   std::int64_t accepted_growth_ = 0;
   std::int64_t accepted_growth_max_ = 0;
 };

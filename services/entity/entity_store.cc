@@ -1,8 +1,10 @@
 #include "services/entity/entity_store.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <cstring>
 
+#include "consensus/clock/majority_time.h"
 #include "dataplane/copy_range.h"
 #include "services/kv/kv_key_space.h"
 #include "statemachine/batch/timer_flags.h"
@@ -48,15 +50,28 @@ bool EntityStore::tick(std::uint32_t key_class, std::uint64_t time_ms, std::uint
   // Ordinary ticks are closer together than this.
   constexpr std::uint64_t kProvisionalStepMsMax = 200;
   const kv::KvClassClock& clock = table_.clocks()[key_class];
-  const std::uint64_t step = time_ms - std::min(time_ms, now_ms(key_class));
+  const auto set_offset = [&](std::int64_t offset, bool is_provisional) {
+    if (offset == clock.offset && is_provisional == clock.is_provisional) return false;
+    table_.clocks().set_offset(offset, is_provisional, {key_class, key_class});
+    return true;
+  };
+  const std::uint64_t before_ms = now_ms(key_class);
+  if (flags == kRepairTick) {
+    // The drivers remove a smaller error by themselves, and without a step back.
+    const auto lead_ms = static_cast<std::int64_t>(before_ms - time_ms);
+    const bool is_wrong = before_ms != 0 && std::abs(lead_ms) > consensus::kClockToleranceMs;
+    return set_offset(clock.offset + (is_wrong ? lead_ms : 0), true);
+  }
+  const std::uint64_t step = time_ms - std::min(time_ms, before_ms);
+  // If that time has really passed, the mark lets a driver make it up once a majority agrees.
+  if (is_unvouched_tick(flags) && before_ms != 0 && step > kUnvouchedStepMsMax) {
+    return set_offset(clock.offset, true);
+  }
   const std::uint64_t passed = clock.is_provisional ? std::min(step, kProvisionalStepMsMax) : step;
   table_.advance(clock.now + passed, {key_class, key_class});
-  const bool is_provisional =
-      flags == kProvisionalTick || (clock.is_provisional && flags != kConfirmingTick);
-  if (passed == step && is_provisional == clock.is_provisional) return false;
-  table_.clocks().set_offset(clock.offset - static_cast<std::int64_t>(step - passed),
-                             is_provisional, {key_class, key_class});
-  return true;
+  const bool marks = (flags & ~kUnvouchedBit) == kProvisionalTick;
+  return set_offset(clock.offset - static_cast<std::int64_t>(step - passed),
+                    marks || (clock.is_provisional && flags != kConfirmingTick));
 }
 
 /// To a collection, the type only says whether its items are in a sequence or sorted by key.
@@ -79,21 +94,6 @@ void EntityStore::for_each_map(
       visit({key.substr(2, name_bytes), key_class}, key.substr(2 + name_bytes));
     });
   }
-}
-
-EntityRecord EntityStore::load_record(const Key& key) {
-  const kv::KvEntry* const entry = table_.find(table_.locate(key.hash), key.bytes());
-  if (entry == nullptr) return {};
-  CHECK(entry->tail_bytes == sizeof(EntityRecord));
-  return *reinterpret_cast<const EntityRecord*>(entry->tail());
-}
-
-void EntityStore::store_record(const Key& key, const EntityRecord& record) {
-  if (const EntityRecord empty; std::memcmp(&record, &empty, sizeof record) == 0) {
-    table_.remove(owner_, table_.locate(key.hash), key.bytes());
-    return;
-  }
-  CHECK(table_.store(owner_, table_.locate(key.hash), key.bytes(), kv::object_bytes(record)));
 }
 
 }  // namespace annulus::statemachine::entity

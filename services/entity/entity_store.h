@@ -5,6 +5,7 @@
 
 #include <array>
 #include <cstdint>
+#include <cstring>
 #include <functional>
 #include <string_view>
 
@@ -21,6 +22,7 @@ enum class Part : std::uint8_t {
   kTimersById = 5,
   kClassTimers = 6,  // see ClassTimers; the entity's name is empty
   kCatalog = 7,      // see MapCatalog
+  kTimerDebt = 8,    // see TimerDebt; the entity's name is empty
 };
 
 struct EntityName {
@@ -28,7 +30,7 @@ struct EntityName {
   std::uint32_t key_class = 0;
 };
 
-/// What an entity has besides its collections. It is absent from the table while it is all zero.
+/// What an entity has besides its collections.
 struct EntityRecord {
   /// With this bit, `first_timer_ms` says when the entity's postponed timers are tried again.
   static constexpr std::uint64_t kPostponedBit = std::uint64_t{1} << 63U;
@@ -58,7 +60,8 @@ class EntityStore {
 
   /// Timers count on the ordered clock, which a correction of the time does not move.
   std::uint64_t ordered_ms(std::uint32_t key_class) const { return table_.clocks()[key_class].now; }
-  /// Returns the sum of all corrections, by which calendar time is ahead of the ordered clock.
+  /// Returns the sum of all corrections, by which calendar time is ahead of the ordered clock. It
+  /// wraps around if it is negative, so it must only be added or subtracted.
   std::uint64_t correction_ms(std::uint32_t key_class) const {
     return static_cast<std::uint64_t>(-table_.clocks()[key_class].offset);
   }
@@ -72,8 +75,22 @@ class EntityStore {
             std::string_view map_name = {});
   void make_key(Key& key, const EntityName& entity, Part part,
                 std::string_view map_name = {}) const;
-  EntityRecord load_record(const Key& key);
-  void store_record(const Key& key, const EntityRecord& record);
+  /// A record of integers is absent from the table while it is all zero.
+  template <typename Record>
+  Record load(const Key& key) {
+    const kv::KvEntry* const entry = table_.find(table_.locate(key.hash), key.bytes());
+    if (entry == nullptr) return {};
+    CHECK(entry->tail_bytes == sizeof(Record));
+    return *reinterpret_cast<const Record*>(entry->tail());
+  }
+  template <typename Record>
+  void save(const Key& key, const Record& record) {
+    if (const Record empty; std::memcmp(&record, &empty, sizeof record) == 0) {
+      table_.remove(owner_, table_.locate(key.hash), key.bytes());
+      return;
+    }
+    CHECK(table_.store(owner_, table_.locate(key.hash), key.bytes(), kv::object_bytes(record)));
+  }
 
   std::uint16_t feature_level() const { return owner_.feature_level; }
   const ContentHash& hash_of_class(std::uint32_t key_class) const {

@@ -39,8 +39,7 @@ void OpenEntity::commit() {
     if (!are_timers_postponed() || !is_due(first_ms)) record_.first_timer_ms = first_ms;
     timers_.commit();
   }
-  if (std::memcmp(&record_, &accepted_, sizeof record_) != 0)
-    store_.store_record(record_key_, record_);
+  if (std::memcmp(&record_, &accepted_, sizeof record_) != 0) store_.save(record_key_, record_);
   close();
 }
 

@@ -44,7 +44,7 @@ class OpenEntity {
   void open(const EntityName& name) {
     name_ = name;
     store_.make_key(record_key_, name, Part::kRecord);
-    record_ = accepted_ = store_.load_record(record_key_);
+    record_ = accepted_ = store_.load<EntityRecord>(record_key_);
   }
   /// Writes all changes to the table, and closes the collections. Then call accept(), or have the
   /// undo log take the changes back and call reject().
@@ -53,7 +53,7 @@ class OpenEntity {
   std::int64_t commit_overhead_max() const;
   void accept(ClassTimers& class_timers);
   void reject() { record_ = accepted_; }
-  /// Lets writes go ahead of the due timers, for which a full service has no room.
+  /// Lets writes go ahead of the due timers, for which there is no room.
   void postpone_timers(ClassTimers& class_timers);
   void resume_timers(ClassTimers& class_timers);
   /// Closes the collections after a read.

@@ -3,8 +3,11 @@
 #include <algorithm>
 #include <bit>
 #include <cstdio>
+#include <cstdlib>
 #include <utility>
 
+#include "consensus/clock/held_clock.h"
+#include "consensus/wire/clock_messages.h"
 #include "statemachine/batch/timer_flags.h"
 #include "statemachine/partition_map.h"
 
@@ -20,6 +23,17 @@ constexpr Nanos kRarerWhileTicking = 5;
 constexpr std::size_t kTimerRequestsMax = 8;
 /// The ticks of one deadline fit, so an unanswered request holds up no others.
 constexpr std::uint32_t kDriverWindow = 1'024;
+/// An unanswered request keeps later ones out of the proposer's window, and commands wait for them.
+constexpr Nanos kRequestDeadline = kSecond;
+constexpr Nanos kSupportLookInterval = 5 * kMillisecond;
+
+using Support = consensus::ClusterClock::Support;
+
+/// A tick must not wait for a read, which a loading replica may answer only much later.
+ClientOptions with_independent_commands(ClientOptions options) {
+  options.reorders_reads = true;
+  return options;
+}
 
 }  // namespace
 
@@ -29,7 +43,7 @@ TimerDriver::TimerDriver(const Options& options, const ClientOptions& client,
     : patience_(kWatchInterval + options.rank * kPatiencePerRank),
       is_unreplicated_(client.client_server),
       clock_(host),
-      client_(client, configuration, transport, *this) {
+      client_(with_independent_commands(client), configuration, transport, *this) {
   if (!client.client_server) client_.attach(clock_.poll());
   for (const std::uint8_t id : options.services) services_.push_back({.id = id});
 }
@@ -40,9 +54,13 @@ dataplane::PollResult TimerDriver::poll(Nanos now, std::uint32_t budget) {
   const bool saw_tick = saw_tick_at_ != saw_tick_before;
   if (!prepare(now)) return {turn.work, std::min(turn.deadline, now + kTickInterval)};
   const std::uint32_t outstanding = client_.outstanding();
+  const bool is_tick_wanted = clock_.poll().take_tick_request();
   for (std::size_t index = 0; index < services_.size(); ++index) {
+    Driven& service = services_[index];
+    if (is_tick_wanted) {
+      service.tick_at = std::min(service.tick_at, service.ticked_at + kTickIntervalMin);
+    }
     send_due(static_cast<std::uint8_t>(index), now);
-    const Driven& service = services_[index];
     turn.deadline =
         std::min({turn.deadline, service.tick_at, service.stands_by ? service.ask_at : kNever});
   }
@@ -55,13 +73,12 @@ dataplane::PollResult TimerDriver::poll(Nanos now, std::uint32_t budget) {
 bool TimerDriver::prepare(Nanos now) {
   // No tick moves a clock back, so the first one need not wait for a reading of that clock.
   if (!clock_.is_known()) clock_.learn(0, {}, now);
-  // The update tells the acceptors how far off they are, so a lead must be accepted before it.
-  correct_time();
+  correct_time(now);
   clock_.update(now);
 
   const SessionState state = session_ ? client_.session_state(*session_) : SessionState::kClosed;
   if (state == SessionState::kReady) return clock_.is_known();
-  // No tick can come until a client has closed its session, so clients must not wait for one.
+  // A coordinator of release 0.7 would also hold back the request that closes a session.
   if (state == SessionState::kRefused) clock_.poll().report_tick(now);
   if (state == SessionState::kOpening || now < open_at_) return false;
   open_at_ = now + kWatchInterval;
@@ -71,37 +88,71 @@ bool TimerDriver::prepare(Nanos now) {
   return false;
 }
 
-/// The time never goes back, so a lead over the acceptors is accepted and kept in the offset. For
-/// the same reason, a large lag is made up only if the clocks are provisional.
-void TimerDriver::correct_time() {
+/// The services do not jump with the acceptors' clocks, because those may all have been set
+/// wrongly. The acceptors raise an alarm for the difference, if a repair can remove it.
+void TimerDriver::correct_time(Nanos now) {
+  if (!clock_.is_known()) return;
   std::optional<consensus::ClockOffset> offset = clock_.wanted_offset();
-  if (!offset) {
-    if (!clock_.is_wrong()) return;
-    offset = clock_.corrected_offset();
-    const bool lags = offset->ms < -consensus::kClockToleranceMs;
-    if (lags && !std::ranges::all_of(services_, &Driven::is_provisional)) return;
+  if (!offset && clock_.is_wrong()) offset = clock_.corrected_offset();
+  if (offset) {
+    for (Driven& service : services_) service.lead_ms += offset->ms - clock_.offset().ms;
+    clock_.on_offset_stored(*offset);
   }
-  if (offset->ms < 0) clock_.learn_time(clock_.now_ms() - offset->ms);
-  if (offset->ms <= consensus::kClockToleranceMs) {
-    offset->ms = 0;
-  } else if (clock_.offset().ms == 0) {
-    std::fprintf(
-        stderr,
-        "warning: now() of the entity services is %lld s ahead of the acceptors' clocks. "
-        "It never goes back, so it keeps that lead; see \"Time and timers\" in the manual\n",
-        static_cast<long long>(offset->ms / 1'000));
+  std::int64_t error_ms = 0;
+  for (Driven& service : services_) {
+    if (service.lead_ms != 0) settle_lead(service, now);
+    if (std::abs(service.lead_ms) > std::abs(error_ms)) error_ms = service.lead_ms;
   }
-  clock_.on_offset_stored(*offset);
+  const bool is_lasting = error_ms > 0 && !has_level(kClockRepairLevel);
+  clock_.poll().set_lead(is_lasting ? 0 : error_ms);
+  if (!is_lasting || consensus::is_clock_held() || std::exchange(has_warned_, true)) return;
+  std::fprintf(
+      stderr,
+      "warning: now() of the entity services is %lld s ahead of the acceptors' clocks. Run "
+      "`annulus cluster upgrade`, and then CONFIG SET cluster-time now\n",
+      static_cast<long long>(error_ms / 1'000));
 }
 
-bool TimerDriver::sends_flags() const {
-  return is_unreplicated_ || client_.feature_level() >= kTimerFlagsLevel;
+/// A small lead goes into the driver's clock, which loses it by slowing down. A large lag is made
+/// up only while the service's clock is provisional, because it would otherwise fire timers early.
+void TimerDriver::settle_lead(Driven& service, Nanos now) {
+  const bool is_small = std::abs(service.lead_ms) <= consensus::kClockToleranceMs;
+  if (service.lead_ms > 0) {
+    if (is_small) clock_.learn_time(clock_.now_ms() + std::exchange(service.lead_ms, 0));
+  } else if (is_small || (service.is_provisional && now >= service.keeps_lag_until)) {
+    if (clock_.recent_support() == Support::kVouched) service.lead_ms = 0;
+  }
+}
+
+std::uint64_t TimerDriver::time_ms(const Driven& service) {
+  return static_cast<std::uint64_t>(
+      std::clamp<std::int64_t>(calendar_ms() + service.lead_ms, 1, consensus::kOrderedTimeMax));
+}
+
+/// After an outage, the service would refuse the jump of a tick that no majority vouches for. The
+/// driver therefore waits for readings, and a little longer if the first ones disagree.
+bool TimerDriver::can_tick(Nanos now) {
+  if (!has_level(kClockRepairLevel)) return true;
+  const Support support = clock_.recent_support();
+  if (support == Support::kUnknown) unsupported_at_ = now;
+  return support == Support::kVouched ||
+         now - unsupported_at_ >= consensus::ClusterClock::kStartPatience;
+}
+
+bool TimerDriver::has_level(std::uint16_t level) const {
+  return is_unreplicated_ || client_.feature_level() >= level;
 }
 
 std::uint8_t TimerDriver::tick_flags(const Driven& service) {
-  if (!sends_flags()) return 0;
-  if (clock_.offset().is_provisional) return kProvisionalTick;
-  if (!service.is_provisional || clock_.is_wrong()) return kPlainTick;
+  if (!has_level(kTimerFlagsLevel)) return 0;
+  const std::uint8_t flags = clock_.offset().is_provisional ? kProvisionalTick : kPlainTick;
+  if (has_level(kClockRepairLevel) &&
+      (service.lead_ms != 0 || clock_.recent_support() != Support::kVouched)) {
+    return flags | kUnvouchedBit;
+  }
+  if (flags != kPlainTick || !service.is_provisional || service.lead_ms < 0 || clock_.is_wrong()) {
+    return flags;
+  }
   const bool is_certain =
       is_unreplicated_ || clock_.poll().time().agreement == consensus::Agreement::kPrecise;
   return is_certain ? kConfirmingTick : kPlainTick;
@@ -116,21 +167,34 @@ void TimerDriver::send_due(std::uint8_t index, Nanos now) {
     submit_to_groups({.service = index, .kind = RequestKind::kTimerStatus, .flags = kReadOnly},
                      timer_status_request(), now);
   }
-  if (now >= service.tick_at) {
-    if (service.tick_ms == 0) service.ask_at = now + patience_;
-    service.stands_by = false;
-    service.tick_at = now + patience_ + kWatchInterval;
-    service.ticked_at = now;
-    service.earlier_tick_ms = std::exchange(service.tick_ms, time_ms());
-    submit_to_groups({.service = index, .kind = RequestKind::kTick, .flags = tick_flags(service)},
-                     tick_request(service.tick_ms), now);
-    // A replica that is loading answers no tick, but this read shows that the tick was ordered.
-    if (sends_flags() && now - saw_tick_at_ > kWatchInterval) {
-      submit({.service = index, .kind = RequestKind::kReadEvents, .flags = kOrderedRead},
-             read_events_request("", kNewEvents, 0), now);
-    }
+  if (now >= service.tick_at) tick(index, now);
+  if (runs_timers_.load(std::memory_order_relaxed)) run_timers(index, now);
+}
+
+void TimerDriver::tick(std::uint8_t index, Nanos now) {
+  Driven& service = services_[index];
+  if (!can_tick(now)) {
+    service.tick_at = now + kSupportLookInterval;
+    return;
   }
-  run_timers(index, now);
+  if (service.tick_ms == 0) service.ask_at = now + patience_;
+  service.stands_by = false;
+  service.tick_at = now + patience_ + kWatchInterval;
+  service.ticked_at = now;
+  service.earlier_tick_ms = std::exchange(service.tick_ms, time_ms(service));
+  Request request{index, RequestKind::kTick, ++service.tick_number, 0, tick_flags(service)};
+  const std::string body = tick_request(service.tick_ms);
+  // Commands wait for the tick, so it is also sent if no group has answered lately.
+  if (!submit_to_groups(request, body, now)) {
+    request.partition = PartitionMap::kAnyGroup;
+    submit(request, body, now);
+  }
+  // A replica that is loading answers no tick, but this read shows that the tick was ordered.
+  if (client_.feature_level() == consensus::kAwaitTicksLevel &&
+      now - saw_tick_at_ > kWatchInterval) {
+    submit({.service = index, .kind = RequestKind::kReadEvents, .flags = kOrderedRead},
+           read_events_request("", kNewEvents, 0), now);
+  }
 }
 
 void TimerDriver::run_timers(std::uint8_t index, Nanos now) {
@@ -150,11 +214,13 @@ void TimerDriver::run_timers(std::uint8_t index, Nanos now) {
 }
 
 /// Each group answers by itself, so that one that is down stops no timers of the others.
-void TimerDriver::submit_to_groups(Request request, std::string_view body, Nanos now) {
+bool TimerDriver::submit_to_groups(Request request, std::string_view body, Nanos now) {
+  bool has_sent = false;
   for (std::uint64_t left = raw(client_.group_starts()); left != 0; left &= left - 1) {
     request.partition = static_cast<std::uint16_t>(std::countr_zero(left));
-    submit(request, body, now);
+    has_sent |= submit(request, body, now);
   }
+  return has_sent;
 }
 
 bool TimerDriver::submit(const Request& request, std::string_view body, Nanos now) {
@@ -163,13 +229,15 @@ bool TimerDriver::submit(const Request& request, std::string_view body, Nanos no
   const std::uint8_t id = services_[request.service].id;
   const bool has_one_class =
       request.kind == RequestKind::kRunTimers || request.kind == RequestKind::kReadEvents;
-  const std::uint32_t place =
-      has_one_class ? client_.place_of(id, bytes) : PartitionMap::answered_by(request.partition);
+  std::uint32_t place = PartitionMap::answered_by(request.partition);
+  if (has_one_class) place = client_.place_of(id, bytes);
+  if (request.partition == PartitionMap::kAnyGroup) place = PartitionMap::kAnyGroup;
   if (client_.is_down(place)) return false;
   std::span<std::byte> room;
-  const SubmitOutcome outcome = client_.submit_at(
-      place, *session_, id, static_cast<std::uint8_t>(request.flags),
-      static_cast<std::uint32_t>(bytes.size()), std::bit_cast<std::uint64_t>(request), now, room);
+  const SubmitOutcome outcome =
+      client_.submit_at(place, *session_, id, static_cast<std::uint8_t>(request.flags),
+                        static_cast<std::uint32_t>(bytes.size()),
+                        std::bit_cast<std::uint64_t>(request), now, room, kRequestDeadline);
   if (outcome == SubmitOutcome::kAccepted) std::ranges::copy(bytes, room.begin());
   return outcome == SubmitOutcome::kAccepted;
 }
@@ -189,7 +257,7 @@ void TimerDriver::on_completions(std::span<const Completion> completions, Nanos 
     if (request.kind != RequestKind::kTimerStatus) saw_tick_at_ = now;
     if (request.kind == RequestKind::kReadEvents) continue;
     if (const auto status = decode_timer_status(reply)) {
-      request.kind == RequestKind::kTick ? on_ticked(service, *status)
+      request.kind == RequestKind::kTick ? on_ticked(service, request, *status, now)
                                          : on_status(service, *status, now);
       learn(service, *status);
     }
@@ -200,7 +268,7 @@ void TimerDriver::on_timers_run(const Request& request, CommandStatus status,
                                 std::string_view reply, Nanos now) {
   Driven& service = services_[request.service];
   const bool has_more = status == CommandStatus::kOk && reply == kMoreTimersDue;
-  const bool is_refused = status == CommandStatus::kNoSpace && sends_flags();
+  const bool is_refused = status == CommandStatus::kNoSpace && has_level(kTimerFlagsLevel);
   service.running.reset(request.key_class);
   service.refused[request.key_class] = is_refused;
   service.due[request.key_class] = has_more || is_refused;
@@ -214,12 +282,23 @@ void TimerDriver::on_timers_run(const Request& request, CommandStatus status,
 void TimerDriver::learn(Driven& service, const TimerStatus& status) {
   // A clock that was set ahead keeps running from there, because timers would otherwise stop.
   const auto clock_ms = std::min<std::uint64_t>(status.clock_ms, consensus::kOrderedTimeMax);
-  clock_.learn_time(static_cast<std::int64_t>(clock_ms));
+  const std::int64_t lead_ms = static_cast<std::int64_t>(clock_ms) - calendar_ms();
+  service.lead_ms = std::max(service.lead_ms, lead_ms - 1);
   service.is_provisional = status.is_provisional;
   for (const std::uint32_t key_class : status.due_classes) service.due[key_class] = true;
 }
 
-void TimerDriver::on_ticked(Driven& service, const TimerStatus& status) {
+void TimerDriver::on_ticked(Driven& service, const Request& tick, const TimerStatus& status,
+                            Nanos now) {
+  // The service has refused the tick's time, as it does after a repair. The driver continues from
+  // the service's time, and its readings from before the repair must not undo that.
+  if (tick.key_class == service.tick_number &&
+      status.clock_ms + kUnvouchedStepMsMax < service.tick_ms) {
+    service.lead_ms -= static_cast<std::int64_t>(service.tick_ms - status.clock_ms);
+    service.keeps_lag_until = now + consensus::ClockPoll::kRecentAgeMax;
+    service.tick_ms = service.earlier_tick_ms = service.seen_ms = status.clock_ms;
+    service.tick_at = now;
+  }
   if (service.stands_by) return;
   std::uint64_t wait_ms = kTickInterval / kMillisecond;
   if (status.earliest_ms != 0) {
@@ -235,7 +314,7 @@ void TimerDriver::on_status(Driven& service, const TimerStatus& status, Nanos no
   const bool is_own =
       status.clock_ms == service.tick_ms || status.clock_ms <= service.earlier_tick_ms;
   if (is_own || status.clock_ms <= service.seen_ms) return;
-  if (time_ms() < status.clock_ms + kWatchInterval / kMillisecond) saw_tick_at_ = now;
+  if (time_ms(service) < status.clock_ms + kWatchInterval / kMillisecond) saw_tick_at_ = now;
   service.seen_ms = status.clock_ms;
   service.stands_by = true;
   service.ask_at = now + patience_;

@@ -4,6 +4,7 @@
 // only cost time. One core owns it.
 #pragma once
 
+#include <atomic>
 #include <bitset>
 #include <cstdint>
 #include <optional>
@@ -11,6 +12,7 @@
 #include <vector>
 
 #include "consensus/clock/cluster_clock.h"
+#include "consensus/clock/tick_gate.h"
 #include "services/entity/entity_protocol.h"
 #include "statemachine/client.h"
 
@@ -18,8 +20,9 @@ namespace annulus::statemachine::entity {
 
 class TimerDriver final : public dataplane::Stage, private CompletionSink {
  public:
-  /// Each tick is stored for every key class, so the shorter interval is only for due timers.
-  static constexpr Nanos kTickInterval = 100 * kMillisecond;
+  /// Each tick is stored for every key class, so the shorter interval is only for due timers. The
+  /// longer one leaves time to decide a tick before commands have to wait for it.
+  static constexpr Nanos kTickInterval = consensus::TickGate::kTickAgeMax * 3 / 4;
   static constexpr Nanos kTickIntervalMin = 25 * kMillisecond;
 
   struct Options {
@@ -33,6 +36,8 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
               const consensus::HostClock& host);
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
+  /// From now on it only ticks, so that no timer runs after the last checkpoint. Any thread.
+  void stop_timers() { runs_timers_.store(false, std::memory_order_relaxed); }
   const char* name() const override { return "timer_driver"; }
   int wait_descriptor() const override { return client_.wait_descriptor(); }
 
@@ -48,6 +53,11 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
     std::uint64_t tick_ms = 0;
     std::uint64_t earlier_tick_ms = 0;
     std::uint64_t seen_ms = 0;  // in the latest tick of another driver
+    /// The service's now() is this far ahead of the driver's calendar time. It is 0 unless one of
+    /// the two has been wrong by more than the tolerance.
+    std::int64_t lead_ms = 0;
+    Nanos keeps_lag_until = 0;
+    std::uint16_t tick_number = 0;
     bool stands_by = false;
     bool is_provisional = false;
     std::uint16_t last_class = 0;  // The due classes take turns.
@@ -59,34 +69,41 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
   struct Request {
     std::uint8_t service = 0;  // the index in services_
     RequestKind kind{};
-    std::uint16_t key_class = 0;
+    std::uint16_t key_class = 0;  // or the number of a tick
     std::uint16_t partition = 0;
     std::uint16_t flags = 0;
   };
 
   bool prepare(Nanos now);
-  void correct_time();
-  std::uint64_t time_ms() { return static_cast<std::uint64_t>(clock_.now_ms()); }
-  bool sends_flags() const;
+  void correct_time(Nanos now);
+  void settle_lead(Driven& service, Nanos now);
+  std::int64_t calendar_ms() { return clock_.now_ms() - clock_.offset().ms; }
+  std::uint64_t time_ms(const Driven& service);
+  bool can_tick(Nanos now);
+  bool has_level(std::uint16_t level) const;
   std::uint8_t tick_flags(const Driven& service);
   void send_due(std::uint8_t index, Nanos now);
+  void tick(std::uint8_t index, Nanos now);
   void run_timers(std::uint8_t index, Nanos now);
-  void submit_to_groups(Request request, std::string_view body, Nanos now);
+  bool submit_to_groups(Request request, std::string_view body, Nanos now);
   bool submit(const Request& request, std::string_view body, Nanos now);
   void on_completions(std::span<const Completion> completions, Nanos now) override;
   void on_timers_run(const Request& request, CommandStatus status, std::string_view reply,
                      Nanos now);
   void learn(Driven& service, const TimerStatus& status);
-  static void on_ticked(Driven& service, const TimerStatus& status);
+  static void on_ticked(Driven& service, const Request& tick, const TimerStatus& status, Nanos now);
   void on_status(Driven& service, const TimerStatus& status, Nanos now);
 
   const Nanos patience_;
   const bool is_unreplicated_;
-  /// Its time is that of EntityService::Context::now(), and its offset is never negative.
+  /// Its calendar time follows the acceptors' clocks, also when they jump.
   consensus::ClusterClock clock_;
   Client client_;
   std::optional<SessionHandle> session_;
+  std::atomic<bool> runs_timers_{true};  // Nothing is published through it.
+  bool has_warned_ = false;
   Nanos open_at_ = 0;
+  Nanos unsupported_at_ = -kSecond;  // when it last had no recent readings of a majority
   Nanos saw_tick_at_ = -kSecond;
   std::vector<Driven> services_;
 };

@@ -71,10 +71,32 @@ inline KvScope scope_of(const KvCommand& command) {
           std::to_integer<std::uint8_t>(command.expected[1])};
 }
 
+/// From this feature level on, a scan starts again if keys have changed their classes meanwhile.
+constexpr std::uint16_t kVersionedCursorLevel = 7;
+
+/// The cursor of a scan is a position (kv_scan.h) below the KvPlacement::version() for which that
+/// holds. It has at most 53 bits, so that clients can keep it in a double.
+struct ScanCursor {
+  static constexpr unsigned kPositionBits = 40;
+  static constexpr unsigned kBits = kPositionBits + 13;
+  /// Position 0 is the beginning under every version, but the cursor 0 would end the scan.
+  static constexpr std::uint64_t kRestart = std::uint64_t{1} << kPositionBits;
+
+  /// A larger number is a position behind all keys.
+  static ScanCursor of(std::uint64_t number) {
+    if (number >> kBits != 0) return {number, 0};
+    return {number % kRestart, number >> kPositionBits};
+  }
+  std::uint64_t number() const { return version << kPositionBits | position; }
+
+  std::uint64_t position = 0;
+  std::uint64_t version = 0;
+};
+
 /// The key class at which a scan begins.
 inline std::uint32_t class_of_scan(const KvCommand& scan) {
-  return static_cast<std::uint32_t>(
-      std::min<std::uint64_t>(static_cast<std::uint64_t>(scan.first) >> 32, kKeyClasses - 1));
+  const std::uint64_t position = ScanCursor::of(static_cast<std::uint64_t>(scan.first)).position;
+  return static_cast<std::uint32_t>(std::min<std::uint64_t>(position >> 32, kKeyClasses - 1));
 }
 
 /// A scan that does not end where one of several replicas has no more keys.

@@ -1,11 +1,55 @@
 // How tag rules match, and what their keys keep when they move.
 #include "services/kv/tag_rules.h"
 
+#include <set>
+
 #include "services/kv/kv_bodies.h"
 #include "services/redis/redis_harness.h"
 
 namespace annulus::statemachine::kv {
 namespace {
+
+/// Returns how many of 900 keys a SCAN finds, if `change` happens when it has seen most of them.
+template <typename Change>
+std::size_t scan_across(redis::RedisHarness& store, const Change& change) {
+  for (int i = 0; i < 900; ++i) store.run({"SET", "job:{" + std::to_string(i) + "}:", "v"});
+  std::set<std::string> seen;
+  bool has_changed = false;
+  std::string cursor = "0";
+  do {
+    std::string reply = store("SCAN " + cursor + " COUNT 50");
+    std::ranges::replace_if(
+        reply, [](char c) { return c == '[' || c == ']'; }, ' ');
+    std::istringstream words(reply);
+    words >> cursor;
+    EXPECT_LT(std::stoull(cursor), std::uint64_t{1} << 53U);
+    for (std::string key; words >> key;) seen.insert(key);
+    if (seen.size() > 600 && !std::exchange(has_changed, true)) change();
+  } while (cursor != "0");
+  return seen.size();
+}
+
+TEST(ScanCursors, AScanStartsAgainWhenARuleIsAddedOrRemoved) {
+  redis::RedisHarness store;
+  store.use_hash_tags();
+  const std::vector<std::byte> rules = TagRules::make({{"jobs", {"*"}}})->encode();
+  EXPECT_EQ(scan_across(store, [&] { EXPECT_TRUE(store.use_tag_rules({4'095, rules})); }), 900U);
+  EXPECT_EQ(scan_across(store, [&] { EXPECT_TRUE(store.use_tag_rules({4'096, {}})); }), 900U);
+}
+
+TEST(ScanCursors, AScanStartsAgainWhenASplitPlacesTheKeysByTag) {
+  redis::RedisHarness store;
+  EXPECT_EQ(scan_across(store, [&] { store.hold({}); }), 900U);
+}
+
+TEST(ScanCursors, TheyHaveNoVersionWhileReplicasOfAnEarlierReleaseMayRun) {
+  redis::RedisHarness store;
+  store.use_hash_tags();
+  store.set_feature_level(kVersionedCursorLevel - 1);
+  const std::vector<std::byte> rules = TagRules::make({{"jobs", {"*"}}})->encode();
+  EXPECT_LT(scan_across(store, [&] { EXPECT_TRUE(store.use_tag_rules({1, rules})); }), 900U);
+  EXPECT_LT(std::stoull(store("SCAN 0").substr(1)), ScanCursor::kRestart);
+}
 
 TEST(TagRules, AKeyBelongsToTheFirstRuleThatMatchesItsTag) {
   const TagRules rules =

@@ -19,10 +19,10 @@ namespace annulus::statemachine::kv {
 class alignas(64) KvExecutor {
  public:
   KvExecutor(KvTable& table, redis::lua::ScriptCopies& scripts, CombinationSampler& combinations,
-             MachineClock clock)
+             redis::Snapshots& snapshots, MachineClock clock)
       : table_(table),
         context_(table, owner_, clock),
-        redis_(context_, undo_, scripts, combinations) {}
+        redis_(context_, undo_, scripts, combinations, snapshots) {}
 
   /// In order. What would let weight() grow beyond `weight_max`, or beyond its headroom for
   /// commands that may use it, is answered kNoSpace.

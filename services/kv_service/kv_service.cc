@@ -164,7 +164,7 @@ bool KvService::make_inverse(std::uint32_t owner, const Command& command,
 void KvService::set_owners(std::uint32_t owners) {
   resize_executors(executors_, owners, [this](std::uint32_t i) {
     return std::make_unique<KvExecutor>(table(), script_copies_, combinations_.sampler_of(i),
-                                        options_.clock);
+                                        snapshots_, options_.clock);
   });
   for (const auto& executor : executors_) executor->hold(held());
 }

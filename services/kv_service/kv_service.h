@@ -15,6 +15,7 @@
 #include "services/lua/script_copies.h"
 #include "services/redis/combinations/kv_combinations.h"
 #include "services/redis/pubsub/hub_receiver.h"
+#include "services/redis/snapshots/snapshots.h"
 #include "statemachine/on_demand.h"
 
 namespace annulus::statemachine::kv {
@@ -127,6 +128,8 @@ class KvService final : public KvStore, public OnDemandState {
   std::vector<std::unique_ptr<KvExecutor>> executors_;
   KvLoadSupport load_support_{table(), held(), executors_};
   KvTagPlacer tag_placer_{table(), held(), owners()};
+  /// It is destroyed first, because its threads use the rules that `tag_placer_` keeps.
+  redis::Snapshots snapshots_{table().segments()};
 };
 
 }  // namespace annulus::statemachine::kv

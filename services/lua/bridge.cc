@@ -55,9 +55,9 @@ bool Bridge::roll_back() {
 
 const CommandInfo* Bridge::find() const {
   const CommandInfo* const command = find_command(arguments_);
-  // Scripts cannot call these two, and must get the same error as in earlier releases.
+  // Scripts cannot call these, and must get the same error as in earlier releases.
   if (command == nullptr || command->id == CommandId::kService ||
-      command->name == kStoreTextCommand) {
+      command->name == kStoreTextCommand || is_snapshot_command(*command)) {
     return nullptr;
   }
   if (has_level_4_) return command;

@@ -16,6 +16,7 @@ namespace {
 
 /// A pattern that few keys match does not let one command look at all of them.
 constexpr std::uint64_t kLookedAtMax = 4'096;
+static_assert(kScanEnd == std::uint64_t{1} << ScanCursor::kPositionBits);
 
 /// Listing reads whole segments and skips expired entries. Both depend on the replica's segments,
 /// so this counts a bound for each class instead.
@@ -44,7 +45,7 @@ std::uint64_t weigh_random_cursor(const KvTable& table, SpaceMask spaces, std::u
 /// Writes a KeysReply.
 class KeysWriter {
  public:
-  explicit KeysWriter(std::span<std::byte> room) : room_(room) {}
+  KeysWriter(std::span<std::byte> room, std::uint64_t version) : room_(room), version_(version) {}
   bool add(Bytes key) {
     const u16le bytes = static_cast<std::uint16_t>(key.size());
     if (used_ + sizeof(bytes) + key.size() > room_.size()) return false;
@@ -56,14 +57,16 @@ class KeysWriter {
   std::size_t used() const { return used_; }
   void cut(std::size_t used) { used_ = used; }
   bool empty() const { return used_ == sizeof(u64le); }
+  /// `next` is a position, or 0 at the end.
   std::uint32_t finish(std::uint64_t next) {
-    const u64le wire = next;
+    const u64le wire = next == 0 ? 0 : ScanCursor{next, version_}.number();
     std::memcpy(room_.data(), &wire, sizeof(wire));
     return static_cast<std::uint32_t>(used_);
   }
 
  private:
   std::span<std::byte> room_;
+  std::uint64_t version_;
   std::size_t used_ = sizeof(u64le);
 };
 
@@ -113,6 +116,25 @@ SpaceMask spaces_in_scope(const Operation& op) {
   return op.at_level(is_every ? kAllDatabases : mask_of_space(database));
 }
 
+/// Returns where a scan continues, and the version of its next cursor. If keys may have moved to
+/// earlier classes, it answers with a cursor for the beginning, which another group may hold.
+std::optional<ScanCursor> resume_scan(const Operation& op) {
+  const auto number = static_cast<std::uint64_t>(op.command.first);
+  if (of_all_keys(op.command)) return ScanCursor{number, 0};
+  const bool is_versioned = op.replies.feature_level() >= kVersionedCursorLevel;
+  const ScanCursor cursor = is_versioned ? ScanCursor::of(number) : ScanCursor{number, 0};
+  const std::uint64_t version = is_versioned ? op.table.placement().version() : 0;
+  if (op.context.held.last < std::min<std::uint64_t>(cursor.position >> 32, kKeyClasses - 1)) {
+    op.done(CommandStatus::kOtherPartition);
+    return std::nullopt;
+  }
+  if (cursor.version == version || cursor.position == 0 || cursor.position >= kScanEnd) {
+    return ScanCursor{cursor.position, version};
+  }
+  answer_with(op.replies, u64le(ScanCursor::kRestart));
+  return std::nullopt;
+}
+
 }  // namespace
 
 void count(const Operation& op) {
@@ -149,9 +171,8 @@ void clear(const Operation& op) {
 void scan(const Operation& op) {
   if (!accepts_scope(op)) return;
   const SpaceMask spaces = spaces_in_scope(op);
-  if (!of_all_keys(op.command) && op.context.held.last < class_of_scan(op.command)) {
-    return op.done(CommandStatus::kOtherPartition);
-  }
+  const std::optional<ScanCursor> from = resume_scan(op);
+  if (!from) return;
   const std::uint64_t start = std::uint64_t{op.context.held.first} << 32;
   const std::uint64_t end = (std::uint64_t{std::min(op.context.held.last, kKeyClasses - 1)} + 1)
                             << 32;
@@ -159,13 +180,13 @@ void scan(const Operation& op) {
   const std::uint64_t wanted =
       op.command.last < 1 ? 1 : static_cast<std::uint64_t>(op.command.last);
   const ScanFilter filter = scan_filter_of(op, spaces);
-  KeysWriter keys(op.replies.reserve(op.replies.reply_bytes_max()));
+  KeysWriter keys(op.replies.reserve(op.replies.reply_bytes_max()), from->version);
   bool around = op.has(kAround);
   // A random key must be found among any number of keys of other databases.
   const bool must_find_one = around && !filter.has_pattern;
   std::uint64_t looked_at = 0;
   std::uint64_t returned = 0;
-  auto at = std::max(static_cast<std::uint64_t>(op.command.first), start);
+  auto at = std::max(from->position, start);
   if (around && at >= end) at = start;
   if (must_find_one && wanted == 1 && op.table.placement().by_tag &&
       !op.table.placement().is_partitioned) {
@@ -261,7 +282,8 @@ void merge_keys(const Merge& merge) {
     KeysReply reply(part.bytes);
     for (Bytes key; reply.next(key);) ++returned;
     next = reply.next();
-    const bool more = !around && next != 0 && next != (std::uint64_t{part.classes.last} + 1) << 32;
+    const std::uint64_t part_end = (std::uint64_t{part.classes.last} + 1) << 32;
+    const bool more = !around && next != 0 && ScanCursor::of(next).position != part_end;
     if (command.last != kAllKeys && (more || returned >= std::max<std::int64_t>(command.last, 1)))
       break;
   }

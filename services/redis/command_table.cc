@@ -19,6 +19,7 @@ constexpr std::array kFamilies = {
     key_commands,
     database_commands,
     dump_commands,
+    snapshot_commands,
     restore_commands,
     bit_commands,
     object_commands,

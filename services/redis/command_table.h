@@ -17,4 +17,9 @@ const CommandInfo* find_subcommand(const CommandInfo& container, std::string_vie
 /// The command or subcommand that the arguments name, or null. It does not check the arity.
 const CommandInfo* find_command(Arguments arguments);
 
+/// Whether it is DUMP.BEGIN, DUMP.NEXT or DUMP.END.
+inline bool is_snapshot_command(const CommandInfo& command) {
+  return command.has(kNotInMulti) && command.name.starts_with("dump.");
+}
+
 }  // namespace annulus::statemachine::kv::redis

@@ -24,10 +24,12 @@
 
 namespace annulus::statemachine::kv::redis {
 
+class Snapshots;
+
 class Executor {
  public:
   Executor(native::Context& context, UndoLog& undo, lua::ScriptCopies& script_copies,
-           CombinationSampler& combinations)
+           CombinationSampler& combinations, Snapshots& snapshots)
       : table_(context.table),
         owner_(context.owner),
         uses_(context.uses),
@@ -35,7 +37,8 @@ class Executor {
         native_(context),
         savepoint_(owner_, undo),
         script_copies_(script_copies),
-        combinations_(combinations) {}
+        combinations_(combinations),
+        snapshots_(snapshots) {}
 
   /// `probe` is null, or locates the key of a command that has_one_key() in a held class. `held`
   /// are the classes of this replica. The owner's weight stays within `weight_max`, or within its
@@ -62,6 +65,7 @@ class Executor {
   }
   UseRecorder& uses() { return uses_; }
   CombinationSampler& combinations() { return combinations_; }
+  Snapshots& snapshots() { return snapshots_; }
   Savepoint& savepoint() { return savepoint_; }
 
   /// See ParsedBody::permissions().
@@ -110,6 +114,7 @@ class Executor {
   Savepoint savepoint_;
   lua::ScriptCopies& script_copies_;
   CombinationSampler& combinations_;
+  Snapshots& snapshots_;
   lua::ScriptCopies own_copies_{table_.directory()};
   ScriptGuess guess_;
   lua::LazyInterpreter interpreter_;

@@ -12,6 +12,7 @@ std::span<const CommandInfo> expiry_commands();
 std::span<const CommandInfo> key_commands();
 std::span<const CommandInfo> database_commands();
 std::span<const CommandInfo> dump_commands();
+std::span<const CommandInfo> snapshot_commands();
 std::span<const CommandInfo> restore_commands();
 std::span<const CommandInfo> bit_commands();
 std::span<const CommandInfo> object_commands();

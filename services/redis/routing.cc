@@ -4,6 +4,7 @@
 
 #include "services/lua/script_usage.h"
 #include "services/native/kv_answers.h"
+#include "services/redis/command_table.h"
 #include "services/redis/script_guess.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -35,6 +36,12 @@ std::vector<std::byte> scripts_of_all_groups(std::span<const PartAnswer> parts) 
     std::ranges::transform(all, part.bytes, all.begin(), std::ranges::min);
   }
   return all;
+}
+
+std::string array_of_replies(std::span<const PartAnswer> parts) {
+  std::string array = "*" + std::to_string(parts.size()) + "\r\n";
+  for (const PartAnswer& part : parts) array += as_text(part.bytes);
+  return array;
 }
 
 }  // namespace
@@ -109,6 +116,9 @@ void merge(Bytes body, std::span<const PartAnswer> parts, Replies& replies) {
       parts, [](const PartAnswer& part) { return as_text(part.bytes).starts_with('-'); });
   if (error == parts.end() && parsed.valid() && parsed.command().name == "script|exists") {
     return answer(replies, CommandStatus::kOk, scripts_of_all_groups(parts));
+  }
+  if (error == parts.end() && parsed.valid() && is_snapshot_command(parsed.command())) {
+    return answer(replies, CommandStatus::kOk, as_bytes(array_of_replies(parts)));
   }
   answer(replies, CommandStatus::kOk, error == parts.end() ? parts[0].bytes : error->bytes);
 }

@@ -28,6 +28,7 @@ class BatchIndexer {
   /// With a `layout`, undeclared commands name their partitions.
   std::uint32_t append_index(std::span<std::byte> memory, std::uint32_t bytes,
                              const PartitionLayout* layout = nullptr);
+  Router& router() { return router_; }
 
  private:
   static constexpr std::uint32_t kRoutedTogether = 64;

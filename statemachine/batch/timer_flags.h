@@ -18,10 +18,24 @@ constexpr std::uint8_t kConfirmingTick = 0x18;
 /// A request to run timers postpones those of the first due entity instead.
 constexpr std::uint8_t kPostponeTimers = 0x20;
 
-constexpr bool is_tick_flag(std::uint8_t flags) {
-  return flags == kPlainTick || flags == kProvisionalTick || flags == kConfirmingTick;
+/// From this feature level on, a repair can step the time back, and the flags below exist.
+constexpr std::uint16_t kClockRepairLevel = 7;
+/// With this bit, a plain or provisional tick says that no majority of clocks has just confirmed
+/// its time. Its driver may have missed a repair, so it cannot move the clock far.
+constexpr std::uint8_t kUnvouchedBit = 0x20;
+constexpr std::uint64_t kUnvouchedStepMsMax = 5'000;
+/// The operator's repair. It sets a wrong time right without moving a timer, and marks the clock.
+constexpr std::uint8_t kRepairTick = 0x38;
+
+constexpr bool is_unvouched_tick(std::uint8_t flags) {
+  return flags == (kPlainTick | kUnvouchedBit) || flags == (kProvisionalTick | kUnvouchedBit);
 }
-constexpr bool is_timer_flag(std::uint8_t flags) {
+constexpr bool is_tick_flag(std::uint8_t flags) {
+  return flags == kPlainTick || flags == kProvisionalTick || flags == kConfirmingTick ||
+         flags == kRepairTick || is_unvouched_tick(flags);
+}
+constexpr bool is_timer_flag(std::uint8_t flags, std::uint16_t level) {
+  if (flags == kRepairTick || is_unvouched_tick(flags)) return level >= kClockRepairLevel;
   return is_tick_flag(flags) || flags == kPostponeTimers;
 }
 

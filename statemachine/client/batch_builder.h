@@ -33,7 +33,7 @@ struct PositionedRead {
 
 struct PendingCommand {
   /// The user submits kCommand. The client sends the other kinds by itself.
-  enum class Kind : std::uint8_t { kCommand, kOpen, kClose, kKeepAlive, kPiece };
+  enum class Kind : std::uint8_t { kCommand, kOpen, kClose, kKeepAlive, kPiece, kFence };
 
   std::uint64_t tag = 0;
   std::uint64_t sequence = 0;  // A write has a sequence in its session, and a read has 0.
@@ -43,11 +43,13 @@ struct PendingCommand {
   std::uint32_t stream = 0;
   Kind kind = Kind::kCommand;
   bool done = false;
-  bool is_extended = false;                     // The deadline is extended at most once.
-  std::uint32_t offset = 0;                     // in the uncompressed batch
-  ReadTicket read{};                            // It is set for a read of an ordered stream.
+  bool is_extended = false;        // The deadline is extended at most once.
+  bool is_sequenced_read = false;  // It only reads, but has a sequence and travels as a write.
+  std::uint32_t offset = 0;        // in the uncompressed batch
+  ReadTicket read{};               // It is set for a read in the ReadQueues.
   std::uint8_t place = PartitionMap::kSeveral;  // as its sender has given it
   std::uint16_t needed_partitions = 0;          // It is 0 until BatchSender::locate() has run.
+  std::uint16_t grant = 0;
 
   consensus::PartitionMask needs() const { return consensus::PartitionMask{needed_partitions}; }
   /// Whether the first group that answers speaks for all. They all have the same sessions.
@@ -159,6 +161,8 @@ class BatchBuilder {
       dataplane::prefetch_range({arena_.at() + ahead, next});
     }
     std::memcpy(body - sizeof header, &header, sizeof header);
+    reinterpret_cast<CommandHeader*>(body - sizeof header)->sequence =
+        with_grant(header.sequence, command.grant);
     if (bytes != 0) std::memset(body + padded(bytes) - 8, 0, 8);
     std::vector<PendingCommand>& commands = batch_->commands;
     if (const std::size_t later = commands.size() + kPrefetchedCommands;

@@ -8,8 +8,6 @@ namespace {
 
 /// How often the batches without an answer are checked.
 constexpr Nanos kCheckUnanswered = 2 * kMillisecond;
-/// How long a client that was paused listens before it gives up what became due meanwhile.
-constexpr Nanos kExtensionAfterPause = kSecond;
 
 }  // namespace
 

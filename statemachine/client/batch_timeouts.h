@@ -8,6 +8,9 @@ namespace annulus::statemachine {
 
 class BatchTimeouts {
  public:
+  /// How long a client that was paused listens before it gives up what became due meanwhile.
+  static constexpr Nanos kExtensionAfterPause = kSecond;
+
   BatchTimeouts(ClientContext& context, BatchSender& sender, CompletionQueue& completions,
                 ReplyCollector& replies)
       : context_(context), sender_(sender), completions_(completions), replies_(replies) {}

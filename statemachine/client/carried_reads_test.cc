@@ -123,9 +123,10 @@ class CarriedReadsTest : public testing::Test, public CompletionSink {
   ClientContext context_{options(), two_groups(), switch_.transport(0), *this,
                          std::make_unique<ReplyMerger>(*map_)};
   ClientSessions sessions_{context_};
-  ReadQueues queues_{context_};
+  ReadQueues queues_{context_, {}};
   BatchSender sender_{context_, sessions_.all(), queues_};
-  CompletionQueue completions_{context_, sessions_, sender_, queues_};
+  WriteFences fences_{context_, sessions_};
+  CompletionQueue completions_{context_, sessions_, sender_, queues_, fences_};
   ReadDispatcher dispatcher_{context_, queues_, sender_, completions_};
   const SessionHandle session_ = *sessions_.open(64, 64);
   Nanos now_ = kSecond;

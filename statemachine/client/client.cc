@@ -9,17 +9,24 @@
 #include "consensus/latency.h"
 #include "consensus/membership/membership.h"
 #include "consensus/proposer/client_role.h"
+#include "consensus/proposer/founding_watch.h"
 #include "consensus/proposer/hint_listener.h"
 #include "consensus/proposer/order_watch.h"
 #include "dataplane/counter_names.h"
+#include "dataplane/defect.h"
 #include "dataplane/random_epoch.h"
 #include "statemachine/client/batch_timeouts.h"
-#include "statemachine/client/read_dispatcher.h"
+#include "statemachine/client/command_sequencer.h"
+#include "statemachine/client/fork_guard.h"
 
 namespace annulus::statemachine {
 namespace {
 
+constexpr const char* kInheritedClient =
+    "this client belongs to the process that called fork(); make a new client in the child";
+
 ClientOptions with_epoch(ClientOptions options) {
+  if (DEFECT(kSessionReadsReordered)) options.reorders_reads = true;
   if (options.epoch == 0) options.epoch = dataplane::random_epoch();
   return options;
 }
@@ -39,12 +46,42 @@ class Client::Impl {
     std::uint32_t work = 0;
     while (work < budget && !drained) {
       const std::span<consensus::Received> burst = context.port.receive(now);
-      for (const consensus::Received& in : burst) on_frame(in, now);
+      for (const consensus::Received& in : burst) {
+        if (is_of_own_cluster(in, now)) on_frame(in, now);
+      }
       work += static_cast<std::uint32_t>(burst.size());
       consensus::Port::release(burst);
       drained = burst.size() < consensus::Port::kBurst;
     }
     return work;
+  }
+
+  bool is_of_own_cluster(const consensus::Received& in, Nanos now) {
+    using Verdict = consensus::FoundingWatch::Verdict;
+    const Verdict verdict = founding.judge(in, now);
+    if (verdict == Verdict::kAccept) [[likely]] {
+      return true;
+    }
+    // A client without any reply has only heard a stray server first, and its sink has lost
+    // nothing.
+    const bool has_replies = context.counters[ClientCounter::kReplyStreams].get() != 0;
+    if (verdict == Verdict::kReplaced && (!has_replies || context.sink.follows_new_cluster())) {
+      follow_new_cluster();
+      return true;
+    }
+    context.port.counters()[consensus::PortCounter::kDropOtherFounding].add();
+    return false;
+  }
+
+  /// Drops what the client has learned from the cluster before. At epoch 0, it asks for the
+  /// members.
+  void follow_new_cluster() {
+    founding.follow_replacement();
+    context.configuration.epoch = 0;
+    sender.proposer().forget_ballots();
+    sender.reads().forget_positions();
+    queues.forget_positions();
+    for (ClientSession& session : sessions.all()) session.mark_expired();
   }
 
   void on_frame(const consensus::Received& in, Nanos now) {
@@ -63,6 +100,11 @@ class Client::Impl {
     } else if (in.type == MessageType::kConfiguration) {
       consensus::Configuration other = consensus::decode(in.frame.message, context.configuration);
       if (other.epoch <= context.configuration.epoch) return;
+      // Batches in flight name replicas by their places, of which a new cluster may have fewer.
+      for (std::size_t i = other.learners.size(); i < context.configuration.learners.size(); ++i) {
+        other.learners.push_back(
+            {consensus::kNoNode, context.configuration.learners[i].endpoint, {}});
+      }
       std::swap(context.configuration, other);
       context.groups.on_configuration();
       sender.positioned().choose_replica();  // A sink may submit before the next poll.
@@ -97,19 +139,6 @@ class Client::Impl {
     return due;
   }
 
-  /// Other groups do not execute a read that asks one group about itself.
-  consensus::PartitionMask partitions_for(std::uint32_t place, std::uint8_t flags) const {
-    const bool is_for_one = place >= PartitionMap::answered_by(0) && (flags & kReadOnly) != 0 &&
-                            context.groups.is_divided();
-    return is_for_one ? context.groups.group_at(place) : consensus::kAllPartitions;
-  }
-
-  SubmitOutcome refuse(SubmitOutcome outcome) {
-    context.count(outcome == SubmitOutcome::kBusy ? ClientCounter::kSubmitBusy
-                                                  : ClientCounter::kSubmitWindowFull);
-    return outcome;
-  }
-
   consensus::HintListener& hint_listener() {
     if (listener == nullptr) {
       listener = std::make_unique<consensus::HintListener>(
@@ -120,18 +149,23 @@ class Client::Impl {
 
   ClientContext context;
   ClientSessions sessions{context};
-  ReadQueues queues{context};
+  ReadQueues queues{context, sessions.all()};
   BatchSender sender{context, sessions.all(), queues};
-  CompletionQueue completions{context, sessions, sender, queues};
+  WriteFences fences{context, sessions};
+  CompletionQueue completions{context, sessions, sender, queues, fences};
   ReadDispatcher dispatcher{context, queues, sender, completions};
   LongCommandSender long_commands{context, sessions, sender, completions};
+  CommandSequencer sequencer{context,     sessions,   queues,       sender,
+                             completions, dispatcher, long_commands};
   LongReplyFetcher fetcher{context, sender, completions, queues};
   ReplyCollector replies{context, sender, completions, long_commands, fetcher};
   BatchTimeouts timeouts{context, sender, completions, replies};
   std::unique_ptr<consensus::HintListener> listener{};  // It is null until the first listen().
   std::optional<consensus::OrderWatch> order_watch{};
   std::vector<consensus::ClientRole*> roles{};
+  consensus::FoundingWatch founding{context.options.epoch};
   consensus::ConfigurationNews news{};
+  ForkGuard fork_guard{};
   std::string refusal{};
   Nanos wake_by = kNever;   // as poll() returned last
   bool was_paused = false;  // A poll() came long after that, and deadlines are yet to be checked.
@@ -153,67 +187,34 @@ SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::ui
 SubmitOutcome Client::submit_at(std::uint32_t place, SessionHandle handle, std::uint8_t service,
                                 std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                                 Nanos now, std::span<std::byte>& body, Nanos deadline,
-                                std::uint32_t stream) {
+                                std::uint32_t stream, std::uint16_t grant) {
   Impl& self = *impl_;
-  if (self.sessions.state(handle) != SessionState::kReady) return SubmitOutcome::kSessionNotReady;
+  if (self.sessions.state(handle) != SessionState::kReady || self.fork_guard.is_in_child()) {
+    return SubmitOutcome::kSessionNotReady;
+  }
   if (body_bytes > kBodyBytesMax) return SubmitOutcome::kTooLarge;
-  ClientSession& session = self.sessions[raw(handle)];
-  ReadBatches& reads = self.sender.reads();
-  const bool is_long = body_bytes > whole_body_bytes_max(self.context.options.value_bytes_max);
   const Nanos due = now + (deadline != 0 ? deadline : self.context.options.deadline);
-  PendingCommand command{tag, 0, now, due, raw(handle), stream};
-  command.place = static_cast<std::uint8_t>(place);
-  const bool keeps_order = self.queues.is_ordered(stream);
-  if (keeps_order && !is_long && (flags & kReadOnly) != 0) {
-    if (self.queues.is_full()) return self.refuse(SubmitOutcome::kBusy);
-    self.completions.on_submitted();
-    body = self.queues.add(command, service, flags, body_bytes);
-    self.dispatcher.on_read(stream);
-    return SubmitOutcome::kAccepted;
-  }
-  const bool is_stale = !is_long && (flags & kStaleRead) == kStaleRead;
-  const bool is_ordered = is_long || !reads.serves(flags, place, now) || reads.has_ordered(stream);
-  // A read that may be stale has no number in its session, so it need not wait for the window.
-  if ((!is_stale && session.window_full()) || (session.sends_pieces && (!is_stale || is_ordered)) ||
-      (keeps_order && self.dispatcher.holds_back_write(stream, handle, is_long))) {
-    return self.refuse(SubmitOutcome::kWindowFull);
-  }
-  const std::uint32_t bytes = command_bytes(body_bytes);
-  const bool has_room = is_long       ? self.long_commands.has_room_for(body_bytes)
-                        : keeps_order ? self.dispatcher.make_room(stream, bytes, now)
-                        : is_ordered
-                            ? self.sender.make_room(bytes, now, self.partitions_for(place, flags))
-                            : reads.admit(bytes, command, is_stale, now);
-  if (!has_room) return self.refuse(SubmitOutcome::kBusy);
-
-  CommandHeader header{.bytes = body_bytes, .service = service, .flags = flags};
-  if (is_stale || flags == kOrderedRead) header.flags = kReadOnly;
-  if (is_stale) {
-    ++session.outstanding;
-  } else if (!is_long && (flags & kReadOnly) != 0) {
-    header.session = session.id;
-    header.sequence = session.next;
-    header.acked_distance = session.take_read() | (is_ordered ? 0 : kNoWriteAwaited);
-  } else {
-    header.session = session.id;
-    header.sequence = command.sequence = self.sessions.take_sequence(session, now);
-    header.acked_distance = session.acked_distance(command.sequence);
-  }
-  self.completions.on_submitted();
-  if (is_ordered) reads.on_ordered_submitted(stream);
-  if (is_long) {
-    body = self.long_commands.add(command, service, body_bytes);
-  } else {
-    if (is_ordered && !keeps_order) reads.await_reads_of(stream);
-    body = (is_ordered ? self.sender.builder() : reads.builder()).append(header, command);
-  }
-  if (keeps_order) self.dispatcher.on_write(command, is_long);
-  return SubmitOutcome::kAccepted;
+  Submission submission{
+      {tag, 0, now, due, raw(handle), self.context.stream_for(raw(handle), stream)},
+      service,
+      flags,
+      body_bytes};
+  submission.command.place = static_cast<std::uint8_t>(place);
+  submission.command.grant = grant;
+  return self.sequencer.submit(submission, now, body);
 }
 
 bool Client::holds_back_write(SessionHandle session, std::uint32_t stream) const {
-  return impl_->queues.is_ordered(stream) &&
+  return stream < impl_->context.options.ordered_streams &&
          impl_->dispatcher.holds_back_write(stream, session, false);
+}
+
+bool Client::has_unsettled_write(std::uint32_t stream) const {
+  return stream < impl_->context.options.ordered_streams && impl_->queues.awaits_fence(stream);
+}
+
+void Client::forget_unsettled_writes(std::uint32_t stream) {
+  if (stream < impl_->context.options.ordered_streams) impl_->queues.stream(stream).fence = 0;
 }
 
 std::uint32_t Client::place_of(std::uint8_t service, std::span<const std::byte> body) const {
@@ -240,6 +241,7 @@ std::uint16_t Client::feature_level() const {
 dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
   Impl& self = *impl_;
   ClientContext& context = self.context;
+  if (self.fork_guard.is_in_child()) return {0, kNever};  // The frames are the parent's.
   bool drained = false;
   self.was_paused |= consensus::stood_still(self.wake_by, now);
   const std::uint32_t work = self.receive(now, budget, drained);
@@ -247,7 +249,9 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
   if (drained) {
     // An answer that is already here must stop a timer, not follow it.
     due = self.sender.proposer().poll(now, context.effects);
-    self.timeouts.expire_commands(std::exchange(self.was_paused, false), now);
+    const bool was_paused = std::exchange(self.was_paused, false);
+    self.timeouts.expire_commands(was_paused, now);
+    self.sequencer.expire(was_paused ? BatchTimeouts::kExtensionAfterPause : 0, now);
     if (context.next_tag_rules && self.fetcher.empty()) self.sender.switch_tag_rules(now);
     self.timeouts.retry_unanswered(now);
     self.sessions.send_keep_alives(self.sender, now);
@@ -259,6 +263,8 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
     due = std::min(due, self.listener->poll(now, context.effects));
   }
   if (!self.fetcher.empty()) due = std::min(due, self.fetcher.poll(now));
+  self.fences.poll(self.sender, now);
+  due = std::min(due, self.sequencer.poll(now));
   if (!self.long_commands.empty()) due = std::min(due, self.long_commands.poll(now));
   due = std::min(due, self.dispatcher.poll(now));
   due = std::min(due, self.sender.poll_reads(drained, now));
@@ -276,6 +282,7 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
 }
 
 const std::string& Client::refusal() {
+  if (impl_->fork_guard.is_in_child()) return impl_->refusal = kInheritedClient;
   for (consensus::Heard heard; impl_->context.handshake.next(heard);) {
     if (heard.discord == consensus::Discord::kNone) continue;
     std::string remedy = secret_remedy(heard.discord);
@@ -299,10 +306,13 @@ void Client::touch_memory() {
 }
 
 Result<SessionHandle> Client::open_session(std::uint32_t window, std::uint32_t reply_bytes) {
+  if (impl_->fork_guard.is_in_child()) return Error{kInheritedClient};
   return impl_->sessions.open(window, reply_bytes);
 }
 SessionState Client::session_state(SessionHandle session) const {
-  return impl_->sessions.state(session);
+  const SessionState state = impl_->sessions.state(session);
+  const bool is_inherited = state != SessionState::kClosed && impl_->fork_guard.is_in_child();
+  return is_inherited ? SessionState::kExpired : state;
 }
 void Client::close_session(SessionHandle session, Nanos) { impl_->sessions.close(session); }
 void Client::listen(std::uint64_t topic) { impl_->hint_listener().listen(topic); }
@@ -316,7 +326,9 @@ void Client::attach(consensus::ClientRole& role) {
   role.on_configuration(impl_->context.configuration);
 }
 int Client::wait_descriptor() const { return impl_->context.transport.wait_descriptor(); }
-std::uint32_t Client::outstanding() const { return impl_->completions.outstanding(); }
+std::uint32_t Client::outstanding() const {
+  return impl_->fork_guard.is_in_child() ? 0 : impl_->completions.outstanding();
+}
 std::uint32_t Client::acceptors() const {
   const consensus::Configuration& configuration = impl_->context.configuration;
   return configuration.epoch == 0 ? 0 : static_cast<std::uint32_t>(configuration.acceptors.size());

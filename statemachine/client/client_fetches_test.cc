@@ -83,11 +83,12 @@ TEST_P(ClientFetchTest, WriteIsExecutedOnceThroughLossDuplicationAndReordering) 
   expect_replicas_equal();
 }
 
-TEST_P(ClientFetchTest, OtherCommandsDoNotWaitForIt) {
+TEST_P(ClientFetchTest, OtherSessionsDoNotWaitForIt) {
   start();
   const std::string value = put_long("k");
   const std::uint64_t tag = read("k");
   await_offer();
+  session_ = *client_->open_session(1);
   for (std::uint32_t i = 0; i < 3 * options_.batches_in_flight; ++i) end_of(increment("n"));
   EXPECT_FALSE(ended_.contains(tag));
   has_room_ = true;

@@ -213,6 +213,7 @@ TEST_P(ClientReadsTest, StaleOnesEndByTheirDeadlineWhereNobodyAnswers) {
 /// It answers the first question, though its client asked others meanwhile, for all that its stream
 /// had seen by then.
 TEST_P(ClientReadsTest, StaleOneAnsweredLateDoesNotPassForTheLatestState) {
+  options_.reorders_reads = true;
   start_ordering();
   end_of(put("k", "v"));
   end_of(put("long", std::string(20'000, 'x')));

@@ -26,16 +26,20 @@ struct ClientSession {
   std::uint16_t reply_bytes = 0;
   std::uint32_t window = 0;
   std::uint32_t outstanding = 0;
-  std::uint64_t id = 0;  // in the cluster, once ready
+  std::uint32_t held = 0;       // These commands are in HeldCommands, and are not yet outstanding.
+  std::uint64_t id = 0;         // in the cluster, once ready
+  std::uint64_t opened_id = 0;  // It keeps the id after the request to close the session.
   std::uint64_t opener_sequence = 0;
   std::uint64_t next = 1;         // sequence of the next write
+  std::uint64_t write_last = 0;   // the last sequence that no read has taken
   std::uint32_t reads = 0;        // since the last write
   std::uint64_t acked_below = 1;  // Every write below it was answered or given up.
   Nanos last_write = 0;
   std::uint64_t* answered = nullptr;  // a bit for each sequence, modulo the window
 
-  bool window_full() const {
-    return settling || next - acked_below >= window || outstanding >= window;
+  /// Whether the session takes no command behind `further` others.
+  bool window_full(std::uint32_t further = 0) const {
+    return settling || next - acked_below + further >= window || outstanding + further >= window;
   }
   void mark_expired() {
     if (state == SessionState::kReady) state = SessionState::kExpired;

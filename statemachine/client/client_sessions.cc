@@ -73,7 +73,7 @@ void ClientSessions::close(SessionHandle handle) {
 void ClientSessions::release_if_done(std::uint32_t index) {
   ClientSession& session = sessions_[index];
   if (!session.closing || session.state != SessionState::kClosed || session.requested ||
-      session.outstanding != 0 || session.id != 0) {
+      session.outstanding != 0 || session.held != 0 || session.id != 0) {
     return;
   }
   session.closing = false;
@@ -102,8 +102,8 @@ void ClientSessions::send_requests(BatchSender& sender, Nanos now) {
 bool ClientSessions::send_request(std::uint32_t index, BatchSender& sender, Nanos now) {
   using Kind = PendingCommand::Kind;
   ClientSession& session = sessions_[index];
-  // The session is queued again when its request is answered, or its long command is sent.
-  if (session.requested || session.sends_pieces) return true;
+  // The session is queued again when its request is answered, or its last command is sent.
+  if (session.requested || session.sends_pieces || session.held != 0) return true;
   if (session.state == SessionState::kOpening) {
     const OpenSession body{raw(SystemCommand::kOpenSession), 1, session.reply_bytes,
                            session.window};
@@ -163,6 +163,7 @@ void ClientSessions::on_request_ended(const PendingCommand& request, CommandStat
   if (request.kind == PendingCommand::Kind::kClose) return release_if_done(request.session);
   if (status == CommandStatus::kOk && reply.size() == sizeof(session.id)) {
     std::memcpy(&session.id, reply.data(), sizeof session.id);
+    session.opened_id = session.id;
     session.state = session.closing ? SessionState::kClosed : SessionState::kReady;
     if (session.closing) enqueue(request.session);
   } else if (status == CommandStatus::kOutcomeUnknown) {

@@ -54,7 +54,7 @@ TEST_P(ClientTest, ClusterThatDoesNotAnswerPushesBack) {
   SubmitOutcome outcome{};
   int accepted = 0;
   for (; accepted < 100; ++accepted) {
-    outcome = try_submit({.op = kv::KvOp::kCount}, 1'000u + static_cast<unsigned>(accepted));
+    outcome = try_submit({.op = kv::KvOp::kClear}, 1'000u + static_cast<unsigned>(accepted));
     if (outcome != SubmitOutcome::kAccepted) break;
   }
   EXPECT_EQ(outcome, SubmitOutcome::kBusy);

@@ -20,6 +20,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   --batch.unanswered;
   if (context_.merger != nullptr) context_.merger->forget({batch.sequence, index});
   if (command.kind == PendingCommand::Kind::kPiece) return;
+  if (command.kind == PendingCommand::Kind::kFence) return fences_.on_fence_ended(command, status);
   ClientSession& session = sessions_[command.session];
   const bool is_ordered = !consensus::Reader::reads(batch.sequence);
   const bool stale = batch.stale && batch.from != consensus::kLatest;
@@ -44,6 +45,12 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   if (command.kind != PendingCommand::Kind::kCommand) {
     return sessions_.on_request_ended(command, status, reply);
   }
+  const bool is_write = command.sequence != 0 && !command.is_sequenced_read;
+  const bool needs_fence = is_write && status == CommandStatus::kOutcomeUnknown;
+  if (needs_fence) fences_.on_given_up(command);
+  if (command.is_sequenced_read && status == CommandStatus::kReplyDropped) {
+    status = CommandStatus::kOutcomeUnknown;
+  }
   if (command.sequence == 0) {
     session.on_read_answered();
   } else if (status == CommandStatus::kOutcomeUnknown) {
@@ -59,10 +66,10 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
     context_.count(ClientCounter::kCompletions);
     latency_.record(static_cast<std::uint64_t>(now - command.submitted));
   }
-  if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream);
+  if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream, needs_fence);
   push({command.tag, SessionHandle{command.session}, status, reply, now - command.submitted,
         stale_as_of, consensus::Instance{batch.position / 2},
-        command.sequence == 0 ? 0 : write_id_of(session.id, command.sequence)});
+        is_write ? write_id_of(session.opened_id, command.sequence) : 0});
 }
 
 void CompletionQueue::finish_read(ReadTicket read, const ReadQueues::Answer& answer, Nanos now) {
@@ -82,6 +89,7 @@ void CompletionQueue::expire_reads(Nanos extension, Nanos now) {
 inline void CompletionQueue::count_reads_from(std::size_t first) {
   for (const Completion& read : std::span(completions_).subspan(first)) {
     --outstanding_;
+    if (sessions_[raw(read.session)].closing) sessions_.release_if_done(raw(read.session));
     if (read.status == CommandStatus::kOutcomeUnknown) {
       context_.count(ClientCounter::kOutcomeUnknown);
     } else if (read.status == kPositionLost) {
@@ -96,8 +104,13 @@ inline void CompletionQueue::count_reads_from(std::size_t first) {
 void CompletionQueue::fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now) {
   sessions_[command.session].give_up(command.sequence);
   sender_.reads().on_ended(command.stream, true);
-  if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream);
-  context_.count(ClientCounter::kCompletions);
+  if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream, false);
+  fail_held(command, status, now);
+}
+
+void CompletionQueue::fail_held(const PendingCommand& command, CommandStatus status, Nanos now) {
+  context_.count(status == CommandStatus::kOutcomeUnknown ? ClientCounter::kOutcomeUnknown
+                                                          : ClientCounter::kCompletions);
   push({command.tag, SessionHandle{command.session}, status, {}, now - command.submitted});
 }
 

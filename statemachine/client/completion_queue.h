@@ -6,15 +6,15 @@
 #include <span>
 #include <vector>
 
-#include "statemachine/client/client_sessions.h"
+#include "statemachine/client/write_fences.h"
 
 namespace annulus::statemachine {
 
 class CompletionQueue {
  public:
   CompletionQueue(ClientContext& context, ClientSessions& sessions, BatchSender& sender,
-                  ReadQueues& reads)
-      : context_(context), sessions_(sessions), sender_(sender), reads_(reads) {
+                  ReadQueues& reads, WriteFences& fences)
+      : context_(context), sessions_(sessions), sender_(sender), reads_(reads), fences_(fences) {
     completions_.reserve(kCommandsPerBatchMax);
   }
 
@@ -31,6 +31,8 @@ class CompletionQueue {
   void expire_reads(Nanos extension, Nanos now);
   /// Ends a write that was never in a batch.
   void fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now);
+  /// Ends a command that has no sequence, and is in no stream's queue.
+  void fail_held(const PendingCommand& command, CommandStatus status, Nanos now);
   /// Calls the sink, which may submit commands.
   void hand_over(Nanos now);
 
@@ -42,6 +44,7 @@ class CompletionQueue {
   ClientSessions& sessions_;
   BatchSender& sender_;
   ReadQueues& reads_;
+  WriteFences& fences_;
   std::vector<Completion> completions_;
   std::uint32_t outstanding_ = 0;
   dataplane::Histogram latency_;

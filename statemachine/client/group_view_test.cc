@@ -34,7 +34,7 @@ class GroupViewTest : public testing::Test, public CompletionSink {
   }
   /// Whether a read of that place completes with an older answer than the read before it.
   bool accepts_older_answer(std::uint32_t place) {
-    ReadQueues queues(context_);
+    ReadQueues queues(context_, {});
     ReadQueues::Stream& stream = queues.stream(0);
     for (const std::uint32_t each : {0U, place}) {
       PendingCommand command{.deadline = kSecond};
@@ -96,7 +96,7 @@ TEST_F(GroupViewTest, ReadsAreCarriedFromTheirLevelOnUntilTheLastMergeHasEnded) 
 }
 
 TEST_F(GroupViewTest, TheCarriedReadsOfAStreamFollowTheSizeOfItsReplies) {
-  ReadQueues queues(context_);
+  ReadQueues queues(context_, {});
   ReadQueues::Stream& stream = queues.stream(0);
   const auto limit_after = [&](std::size_t reply_bytes) {
     queues.add({.deadline = kSecond}, 1, kReadOnly, 0);

@@ -178,7 +178,7 @@ void LongReplyFetcher::complete(Fetch& fetch, Nanos now) {
   // A pipeline of long replies may take any time, as long as it makes progress.
   for (Fetch& other : fetches_) {
     PendingCommand& later = other.batch.commands[0];
-    if (later.stream != pending.stream) continue;
+    if (context_.name_of(later.stream) != context_.name_of(pending.stream)) continue;
     later.deadline = std::max(later.deadline, now + context_.options.deadline);
   }
   reads_.extend_deadlines(pending.stream, now + context_.options.deadline);

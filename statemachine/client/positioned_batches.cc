@@ -169,8 +169,10 @@ void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& pl
   read.last_copy = copy.sequence;
   DCHECK(read.state == ReadQueues::State::kPositioned && !is_read(write));
   const bool follows_nothing = !place.is_after && write.acked_distance == 0;
+  // With the grant of its write, the read cannot make one replica treat the batch differently.
+  const std::uint64_t next_write = write_name(write).sequence + (place.is_after ? 1 : 0);
   const CommandHeader header{.session = write.session,
-                             .sequence = write_name(write).sequence + (place.is_after ? 1 : 0),
+                             .sequence = with_grant(next_write, grant_of(write)),
                              .bytes = read.bytes,
                              .acked_distance = follows_nothing ? kAtOrBeforePosition : kAtPosition,
                              .service = read.service,

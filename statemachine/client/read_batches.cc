@@ -31,7 +31,7 @@ ReadBatches::ReadBatches(ClientContext& context)
                .patience = context.options.retransmit_after},
               context.configuration, &context.transport),
       batches_(is_enabled() ? Reader::kWindow : 0),
-      streams_(std::max({context.options.streams, context.options.ordered_streams, 1u})) {
+      streams_(context.stream_count()) {
   for (PendingBatch& batch : batches_) batch.commands.reserve(context.options.batch_commands);
   admitted_ = &destination_of(consensus::kAllPartitions);
 }
@@ -122,7 +122,7 @@ Instance ReadBatches::seen_by(const PendingBatch& batch) {
   Instance seen = consensus::kFirstInstance;
   if (DEFECT(kStaleForgetsSeen)) return seen;
   for (const PendingCommand& read : batch.commands) {
-    seen = std::max(seen, stream_at(read.stream).seen);
+    seen = std::max(seen, seen_in(read.stream));
   }
   return seen;
 }
@@ -140,7 +140,7 @@ void ReadBatches::on_reply(PendingBatch& batch, const consensus::Received& in) {
 /// the instance from it. A read that was asked again teaches nothing, since writes may overtake it.
 void ReadBatches::on_answered(const PendingBatch& batch, std::uint32_t stream) {
   if (batch.stale) context_.count(ClientCounter::kStaleReads);
-  Instance& seen = stream_at(stream).seen;
+  Instance& seen = seen_in(stream);
   if (batch.as_of == Instance{}) {
     seen = consensus::kLatest;
   } else if (batch.from == consensus::kLatest && seen == consensus::kLatest && !batch.asked_again) {

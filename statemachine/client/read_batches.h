@@ -1,7 +1,7 @@
 // A client's batches of reads that are not ordered, each of which goes to one replica.
-// ReadDispatcher keeps the order of ordered streams. In any other stream, a read goes this way only
-// while the stream has no ordered command in flight, and an ordered batch waits for the earlier
-// reads of its commands' streams.
+// ReadDispatcher keeps their order. In a stream with ClientOptions::reorders_reads, a read goes
+// this way only while the stream has no ordered command in flight, and an ordered batch waits for
+// the earlier reads of its commands' streams.
 #pragma once
 
 #include <array>
@@ -52,6 +52,11 @@ class ReadBatches {
   /// Notes what the stream has seen in the answer to a command of any batch.
   void on_answered(const PendingBatch& batch, std::uint32_t stream);
 
+  /// The instances of a cluster that was founded anew start again.
+  void forget_positions() {
+    for (Stream& each : streams_) each.seen = {};
+  }
+
   /// Makes the next ordered batch wait for the stream's reads.
   void await_reads_of(std::uint32_t stream);
   void stop_awaiting(std::uint64_t set) { awaited_ &= ~set; }
@@ -84,6 +89,10 @@ class ReadBatches {
     return stream < streams_.size() ? stream : 0;
   }
   Stream& stream_at(std::uint32_t stream) { return streams_[index_of(stream)]; }
+  /// The sessions share what stream 0 has seen.
+  consensus::Instance& seen_in(std::uint32_t stream) {
+    return streams_[context_.name_of(stream)].seen;
+  }
   Destination& destination_of(consensus::PartitionMask group);
   void send(Destination& destination, Nanos now);
   bool ask_stale_again(Nanos now);

@@ -15,7 +15,7 @@ constexpr Nanos kDispatchAgain = kMillisecond;
 
 void ReadDispatcher::on_read(std::uint32_t index) {
   ReadQueues::Stream& stream = queues_.stream(index);
-  if (stream.writes == 0 || stream.unsent != stream.last) return;
+  if (stream.writes == 0 || stream.unsent != stream.last || queues_.is_in_session(index)) return;
   const PendingBatch* const batch = sender_.builder().batch();
   if (batch == nullptr || batch->sequence != stream.write_batch ||
       stream.write_index >= batch->count()) {
@@ -141,7 +141,7 @@ Nanos ReadDispatcher::send_unsent(ReadQueues::Stream& stream, std::uint64_t time
   for (; stream.unsent != ReadQueues::kNoRead; queues_.on_sent(stream, ReadQueues::State::kAsked)) {
     ReadQueues::Read& read = queues_.at(stream.unsent);
     if (read.has_answer) continue;  // It has passed its deadline.
-    BatchBuilder* const builder = admit(read, now);
+    BatchBuilder* const builder = queues_.awaits_fence(read) ? nullptr : admit(read, now);
     if (builder == nullptr) return now + kDispatchAgain;
     // Several groups could disagree on whether a tick is needed.
     if (read.time == 0 && read.flags != kStaleRead &&

@@ -1,6 +1,6 @@
-// Decides how each read of an ordered stream travels. A read next to a write gets a position in
-// that write's batch. Any other read goes to a replica once its stream's writes have ended, and
-// the stream takes no write until the read has completed.
+// Decides how each queued read travels. In ClientOptions::ordered_streams, a read next to a write
+// gets a position in that write's batch. Any other read goes to a replica once its stream's writes
+// have ended and are fenced, and no write of the stream is sent until the read has completed.
 #pragma once
 
 #include <cstdint>
@@ -21,10 +21,13 @@ class ReadDispatcher {
   /// A read has been added to the stream's queue.
   void on_read(std::uint32_t stream);
 
-  /// Whether a write could overtake one of the stream's reads, and so has to wait.
-  bool holds_back_write(std::uint32_t stream, SessionHandle session, bool is_long) {
-    return queues_.stream(stream).first != ReadQueues::kNoRead &&
-           (is_long || !can_position_reads(queues_.stream(stream), session));
+  /// Whether a write could overtake one of the stream's reads, or a write of another session that
+  /// has timed out, and so has to wait.
+  bool holds_back_write(std::uint32_t index, SessionHandle session, bool is_long) {
+    const ReadQueues::Stream& stream = queues_.stream(index);
+    if (queues_.is_in_session(index)) return stream.first != ReadQueues::kNoRead;
+    if (queues_.awaits_fence(index) && stream.session != raw(session)) return true;
+    return stream.first != ReadQueues::kNoRead && (is_long || !can_position_reads(stream, session));
   }
   /// Makes room in the sender's batch for a write of `bytes` and for the reads before it.
   bool make_room(std::uint32_t stream, std::uint32_t bytes, Nanos now);

@@ -37,6 +37,7 @@ std::span<std::byte> ReadQueues::add(const PendingCommand& command, std::uint8_t
   read.flags = flags;
   read.timeout = command.deadline - command.submitted;
   read.time = 0;
+  read.fence = context_.options.reorders_reads ? 0 : context_.writes_given_up;
   if (read.body_memory.size() < bytes) read.body_memory.resize(bytes);
   memory_bytes_ += sizeof(Read) + bytes;
   next_deadline_ = std::min(next_deadline_, command.deadline);
@@ -51,6 +52,12 @@ std::span<std::byte> ReadQueues::add(const PendingCommand& command, std::uint8_t
 bool ReadQueues::may_repeat(const Read& read) const {
   if (DEFECT(kLostReadRepeated)) return true;
   return read.writes_before == streams_[read.command.stream].writes_submitted;
+}
+
+bool ReadQueues::awaits_fence(const Read& read) const {
+  if (DEFECT(kReadPassesTimeout)) return false;
+  return (read.fence > context_.writes_fenced || awaits_fence(read.command.stream)) &&
+         read.flags != kStaleRead;
 }
 
 /// It visits every read, so only expire() calls it, which does that anyway.
@@ -102,7 +109,8 @@ void ReadQueues::place_again() {
   }
 }
 
-void ReadQueues::on_write_ended(std::uint32_t stream) {
+void ReadQueues::on_write_ended(std::uint32_t stream, bool needs_fence) {
+  if (needs_fence) streams_[stream].fence = context_.writes_given_up;
   CHECK(streams_[stream].writes-- != 0);
   mark_due(stream);
 }
@@ -136,9 +144,15 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   const bool is_independent =
       read.command.place >= PartitionMap::answered_by(0) || DEFECT(kGroupsAnswerOutOfOrder);
   if (is_independent && context_.groups.is_divided()) stream.position = 0;
-  if (answer.status == kClockBehind) [[unlikely]] {
+  // An entity service answers kTryAgain until its first tick. The later commands must wait for
+  // that.
+  const bool needs_tick =
+      answer.status == kClockBehind || (answer.status == CommandStatus::kTryAgain && !is_overtaken);
+  if (needs_tick) [[unlikely]] {
     CHECK(!is_overtaken);
-    context_.sink.on_clock_behind(context_.options.partitions, read.time);
+    if (answer.status == kClockBehind) {
+      context_.sink.on_clock_behind(context_.options.partitions, read.time);
+    }
     stream.send_at = now + std::max(kTickWaitMin, (now - read.command.submitted) / 2);
     return rewind(stream, false, now);
   }
@@ -162,6 +176,7 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   completions.push_back({command.tag, SessionHandle{command.session}, answer.status, answer.reply,
                          now - command.submitted, answer.stale_as_of, as_of});
 
+  if (is_in_session(command.stream)) sessions_[command.session].on_read_answered();
   end_attempt(stream, read, State::kFree);
   memory_bytes_ -= sizeof(Read) + read.bytes;
   if (read.bytes > kSlotBytesKept) read.body_memory = std::vector<std::byte>();

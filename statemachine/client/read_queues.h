@@ -1,4 +1,4 @@
-// The reads of a client's ordered streams, from their submission until they complete. A stream's
+// The reads of a client's streams, from their submission until they complete. A stream's
 // reads complete in order. Every answer names its position in the log, and one that is older than
 // the answer before it is discarded. So the order holds whichever replicas answer.
 #pragma once
@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "statemachine/client/batch_builder.h"
+#include "statemachine/client/client_session.h"
 
 namespace annulus::statemachine {
 
@@ -43,6 +44,7 @@ class ReadQueues {
     std::uint8_t flags = 0;
     Nanos timeout = 0;
     std::uint64_t time = 0;       // see reader_time()
+    std::uint64_t fence = 0;      // as Stream::fence
     std::uint64_t last_copy = 0;  // the latest positioned batch that has it
     std::vector<std::byte> body_memory;
     Answer answer;
@@ -58,6 +60,7 @@ class ReadQueues {
     std::uint32_t asked = 0;         // reads in that state
     std::uint32_t writes = 0;        // without an outcome
     std::uint32_t writes_submitted = 0;
+    std::uint64_t fence = 0;  // Its reads wait until ClientContext::writes_fenced has reached this.
     // These three describe its last write.
     std::uint32_t session = 0;
     std::uint32_t write_index = 0;
@@ -74,10 +77,27 @@ class ReadQueues {
     std::uint32_t carried_max = kCarriedReplyBytesMax >> 20U;
   };
 
-  explicit ReadQueues(ClientContext& context)
-      : context_(context), streams_(context.options.ordered_streams) {}
+  ReadQueues(ClientContext& context, std::span<ClientSession> sessions)
+      : context_(context),
+        sessions_(sessions),
+        streams_(context.options.reorders_reads ? context.options.ordered_streams
+                                                : context.stream_count()) {}
 
-  bool is_ordered(std::uint32_t stream) const { return stream < context_.options.ordered_streams; }
+  /// Whether the stream's reads are queued here.
+  bool is_ordered(std::uint32_t stream) const {
+    return stream < context_.options.ordered_streams || !context_.options.reorders_reads;
+  }
+  /// Whether the stream is ordered, but is none of ClientOptions::ordered_streams. Its reads then
+  /// count in their session's window and get no positions, and the client holds its writes.
+  bool is_in_session(std::uint32_t stream) const {
+    return stream >= context_.options.ordered_streams && !context_.options.reorders_reads;
+  }
+  /// Whether a write of the stream has timed out, and may still take effect.
+  bool awaits_fence(std::uint32_t stream) const {
+    return streams_[stream].fence > context_.writes_fenced;
+  }
+  /// Whether the read could overtake a write that has timed out.
+  bool awaits_fence(const Read& read) const;
   Stream& stream(std::uint32_t index) { return streams_[index]; }
   Read& at(std::uint32_t slot) { return reads_[slot]; }
   /// Whether the read still waits for the answer to this attempt.
@@ -102,9 +122,13 @@ class ReadQueues {
     stream.unsent = read.next;
     ++(state == State::kAsked ? stream.asked : stream.positioned);
   }
+  /// The instances of a cluster that was founded anew start again.
+  void forget_positions() {
+    for (Stream& each : streams_) each.position = 0;
+  }
   /// Finds the group of each read again, after the tag rules have changed.
   void place_again();
-  void on_write_ended(std::uint32_t stream);
+  void on_write_ended(std::uint32_t stream, bool needs_fence);
   /// The streams that may have reads to send. Whoever removes one clears its `is_due`.
   std::vector<std::uint32_t>& due() { return due_; }
 
@@ -131,6 +155,7 @@ class ReadQueues {
   void end_attempt(Stream& stream, Read& read, State next);
 
   ClientContext& context_;
+  const std::span<ClientSession> sessions_;
   std::vector<Stream> streams_;
   std::vector<Read> reads_;
   std::uint32_t free_ = kNoRead;

@@ -33,7 +33,7 @@ class ReadQueuesTest : public testing::Test, public CompletionSink {
   const std::vector<dataplane::Endpoint> endpoints_{{1, 1}};
   dataplane::LocalSwitch switch_{endpoints_, {}};
   ClientContext context_{{.ordered_streams = 1}, {}, switch_.transport(0), *this, nullptr};
-  ReadQueues queues_{context_};
+  ReadQueues queues_{context_, {}};
   std::vector<Completion> completions_;
   const ReadTicket first_ = ask();
   const ReadTicket second_ = ask();
@@ -51,6 +51,13 @@ TEST_F(ReadQueuesTest, AHeldAnswerTakesNoMemoryOnceItIsDiscardedAsTooOld) {
   EXPECT_EQ(completions_.size(), 1U);
   EXPECT_EQ(queues_.stream(0).unsent, second_.slot);
   EXPECT_FALSE(queues_.is_full());
+}
+
+TEST_F(ReadQueuesTest, AReadThatIsHandedBackIsSentAgainWithThoseBehindIt) {
+  queues_.on_answer(first_, {.status = CommandStatus::kTryAgain, .reply = {}}, 0, completions_);
+  EXPECT_TRUE(completions_.empty());
+  EXPECT_EQ(queues_.stream(0).unsent, first_.slot);
+  EXPECT_GT(queues_.stream(0).send_at, 0);
 }
 
 }  // namespace

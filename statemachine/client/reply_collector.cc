@@ -175,8 +175,10 @@ void ReplyCollector::take_stream(const Awaited& awaited, const consensus::Reply&
                                  std::span<const std::byte> stream, Nanos now) {
   context_.count(ClientCounter::kReplyStreams);
   const bool merges = message.partitions() != 0;
-  const auto as_of = merges || context_.options.ordered_streams != 0 ? executed_for(message, stream)
-                                                                     : consensus::Instance{};
+  // The instance may cost a hash of the stream. Queued reads never share a batch with writes.
+  const bool needs_instance = merges || context_.options.ordered_streams != 0 ||
+                              (awaited.batch != nullptr && awaited.batch->commands[0].read);
+  const auto as_of = needs_instance ? executed_for(message, stream) : consensus::Instance{};
   awaited.set_position(as_of);
   const std::uint32_t count = awaited.count();
   for (std::size_t next = 0; stream.size() - next >= sizeof(ReplyEntry);) {

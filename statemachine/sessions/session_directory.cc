@@ -13,10 +13,6 @@ std::uint64_t floor_reported_by(const CommandHeader& command) {
   return sequence - std::min<std::uint64_t>(command.acked_distance, sequence);
 }
 
-SessionOpener opener_of(const SessionRecord& record) {
-  return {consensus::NodeId{record.opener_node.get()}, record.opener_epoch, record.opener_sequence};
-}
-
 SessionMemory::Kind reservation_of(const SessionRecord& record) {
   return SessionMemory::kind_of(session_slot(record.id), record.window, record.reply_bytes);
 }
@@ -133,13 +129,15 @@ void SessionDirectory::drop_stale_pieces() {
 
 /// The lowest free slot follows from which sessions are open, so all replicas choose the same.
 CommandStatus SessionDirectory::open(const SessionOpener& opener, const OpenSession& request,
-                                     consensus::Instance instance, std::uint64_t& id) {
+                                     consensus::Instance instance, std::uint64_t& id,
+                                     std::uint16_t level) {
   id = opened_by(opener);
   if (id != 0) return CommandStatus::kOk;
   if (!memory_.is_possible(request.window, request.reply_bytes)) return CommandStatus::kRefused;
   const std::uint64_t slot = free_slots_.empty() ? records_.size() : *free_slots_.begin();
   if (slot == options_.sessions_max) return CommandStatus::kSessionsFull;
-  const SessionRecord record{.id = (ever_opened_ + 1) << kSessionSlotBits | slot,
+  if (DEFECT(kOldFoundingValid)) level = consensus::kOldestLevel;
+  const SessionRecord record{.id = make_session_id(ever_opened_ + 1, slot, opener, level),
                              .opener_epoch = opener.epoch,
                              .opener_sequence = opener.sequence,
                              .opener_node = raw(opener.node),

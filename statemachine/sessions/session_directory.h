@@ -7,14 +7,15 @@
 #include <map>
 #include <set>
 #include <span>
-#include <tuple>
 #include <vector>
 
 #include "consensus/types.h"
+#include "consensus/versions.h"
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/segment.h"
 #include "statemachine/sessions/long_commands.h"
 #include "statemachine/sessions/session_floors.h"
+#include "statemachine/sessions/session_id.h"
 #include "statemachine/sessions/session_memory.h"
 
 namespace annulus::statemachine {
@@ -36,14 +37,9 @@ struct SessionRecord {
 };
 static_assert(sizeof(SessionRecord) == 64);
 
-struct SessionOpener {
-  consensus::NodeId node{};
-  std::uint64_t epoch = 0;
-  std::uint64_t sequence = 0;
-  bool operator<(const SessionOpener& other) const {
-    return std::tie(node, epoch, sequence) < std::tie(other.node, other.epoch, other.sequence);
-  }
-};
+inline SessionOpener opener_of(const SessionRecord& record) {
+  return {consensus::NodeId{record.opener_node.get()}, record.opener_epoch, record.opener_sequence};
+}
 
 enum class Admission : std::uint8_t {
   kExecute,        // it is new
@@ -85,7 +81,8 @@ class SessionDirectory {
 
   /// Returns kOk and sets `id`, or kRefused for an impossible size, or kSessionsFull.
   CommandStatus open(const SessionOpener& opener, const OpenSession& request,
-                     consensus::Instance instance, std::uint64_t& id);
+                     consensus::Instance instance, std::uint64_t& id,
+                     std::uint16_t level = consensus::kOldestLevel);
   /// The session that the request opened, or 0.
   std::uint64_t opened_by(const SessionOpener& opener) const;
   bool close(std::uint64_t session);

@@ -176,6 +176,29 @@ TEST_F(SessionDirectoryTest, RepeatedOpenFindsTheSessionItOpened) {
   EXPECT_NE(first, again);
 }
 
+TEST_F(SessionDirectoryTest, TheFirstSessionOfAnotherFoundingIsUnknown) {
+  SessionDirectory earlier(kOptions);
+  const SessionOpener old_client{NodeId{1}, 5, 1};
+  const SessionOpener new_client{NodeId{1}, 6, 1};
+  const OpenSession request = session_request(8, 16);
+  std::uint64_t old_id = 0;
+  std::uint64_t new_id = 0;
+  earlier.open(old_client, request, Instance{1}, old_id, kUniqueSessionsLevel);
+  sessions_.open(new_client, request, Instance{1}, new_id, kUniqueSessionsLevel);
+  EXPECT_EQ(admit(old_id, 1), Admission::kNoSuchSession);
+  EXPECT_EQ(admit(new_id, 1), Admission::kExecute);
+}
+
+TEST_F(SessionDirectoryTest, AnIdOfEveryLevelTellsItsOrdinal) {
+  const SessionOpener opener{NodeId{1}, 5, 1};
+  EXPECT_EQ(make_session_id(3, 2, opener, kUniqueSessionsLevel - 1), 3U << kSessionSlotBits | 2U);
+  for (const std::uint16_t level : {consensus::kOldestLevel, kUniqueSessionsLevel}) {
+    const std::uint64_t id = make_session_id(1'000'000, 7, opener, level);
+    EXPECT_EQ(session_ordinal(id, opener), 1'000'000U);
+    EXPECT_EQ(session_slot(id), 7U);
+  }
+}
+
 TEST_F(SessionDirectoryTest, ImpossibleWindowsAreRefused) {
   std::uint64_t id = 0;
   for (const std::uint32_t window : {0U, 3U, 8'192U, 0x8000'0000U}) {

@@ -1,4 +1,5 @@
 #include "statemachine/copy_check.h"
+#include "dataplane/quoting.h"
 
 #include <optional>
 #include <vector>
@@ -7,17 +8,7 @@ namespace annulus::statemachine {
 
 std::string quote_bytes(const std::string& bytes) {
   constexpr std::size_t kShownMax = 200;
-  constexpr const char* kDigits = "0123456789abcdef";
-  std::string text = "'";
-  for (const char each : bytes.substr(0, kShownMax)) {
-    const auto byte = static_cast<unsigned char>(each);
-    if (byte >= ' ' && byte <= '~') {
-      text += each;
-    } else {
-      text += {'\\', 'x', kDigits[byte / 16], kDigits[byte % 16]};
-    }
-  }
-  return text + (bytes.size() > kShownMax ? "'..." : "'");
+  return "'" + log_text(bytes.substr(0, kShownMax)) + (bytes.size() > kShownMax ? "'..." : "'");
 }
 
 std::string explain_nondeterminism(const std::string& service, const std::string& difference) {

@@ -17,13 +17,14 @@ constexpr std::size_t kSavedBytesPerStep = 256U << 10U;
 /// The stream begins with this. With kHasUpgrades, a u32le count and so many
 /// VersionHistory::Upgrade follow; otherwise all versions are 1. With kHasTagRules, a u32le size
 /// and an encoded TagRuleSet follow. With kHasFence, a SavedFence and the bytes that it counts
-/// follow. Then come the lists that it counts, in the same order, and the cached answers fill the
-/// rest, each after its ClassId.
+/// follow. With kHasSettings, a u32le count and so many SettingsPages follow. Then come the lists
+/// that it counts, in the same order, and the cached answers fill the rest, each after its ClassId.
 struct SavedRoot {
   static constexpr std::uint8_t kIsGiven = 1;
   static constexpr std::uint8_t kHasUpgrades = 2;
   static constexpr std::uint8_t kHasTagRules = 4;
   static constexpr std::uint8_t kHasFence = 8;
+  static constexpr std::uint8_t kHasSettings = 16;
 
   u64le partitions;
   u64le held_since;
@@ -130,6 +131,20 @@ bool parse_fence(StreamParser& in, const SavedRoot& root, TagRuleFence& fence) {
          fence.carried.size() == saved->carried_bytes;
 }
 
+void put_settings(std::vector<std::byte>& stream, std::span<const SettingsPage> pages) {
+  put_bytes(stream, wire_bytes(u32le{static_cast<std::uint32_t>(pages.size())}));
+  put_bytes(stream, std::as_bytes(pages));
+}
+
+bool parse_settings(StreamParser& in, const SavedRoot& root, EnforcedSettings& settings) {
+  if ((root.flags & SavedRoot::kHasSettings) == 0) return true;
+  const auto* const count = in.peek<u32le>();
+  if (count == nullptr) return false;
+  in.take(sizeof *count);
+  return in.take_each<SettingsPage>(
+      *count, [&settings](const SettingsPage& page) { return settings.restore(page); });
+}
+
 bool parse_sessions(StreamParser& in, const SavedRoot& root, SessionDirectory& sessions) {
   const auto slab = [&](const SavedSlab& saved) {
     return sessions.memory().restore_segments({saved.group, saved.bytes}, saved.segments);
@@ -187,6 +202,7 @@ void EngineState::clear() {
   versions = {};
   tag_rules = {};
   fence = {};
+  settings = {};
 }
 
 std::uint64_t EngineState::hash(bool recompute) {
@@ -205,6 +221,7 @@ std::uint64_t EngineState::hash(bool recompute) {
     sum.add(dataplane::hash_bytes(fence.rules, dataplane::hash_bytes(wire_bytes(fence.head))));
     sum.add(dataplane::hash_bytes(fence.carried));
   }
+  if (settings.is_in_use()) sum.add(dataplane::hash_bytes(std::as_bytes(settings.pages())));
   const SegmentStore& pieces = sessions.piece_segments();
   if (!recompute) sum += sessions.long_commands().hash();
   for (std::uint32_t i = 0; recompute && i < pieces.id_end(); ++i) {
@@ -229,6 +246,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
   const auto flags = static_cast<std::uint8_t>(
       (is_given ? SavedRoot::kIsGiven : 0) |
       (tag_rules.version == 0 ? 0 : SavedRoot::kHasTagRules) |
+      (settings.is_in_use() ? SavedRoot::kHasSettings : 0) |
       (has_fence ? SavedRoot::kHasFence : 0) | (upgrades.empty() ? 0 : SavedRoot::kHasUpgrades));
   stream.clear();
   put_bytes(stream, wire_bytes(SavedRoot{.partitions = raw(held.partitions),
@@ -251,6 +269,7 @@ void EngineState::begin_save(std::vector<std::byte>& stream) {
     put_bytes(stream, encoded);
   }
   if (has_fence) put_fence(stream, fence);
+  if (settings.is_in_use()) put_settings(stream, settings.pages());
   put_bytes(stream, std::as_bytes(std::span{limits}));
   for (const auto& [kind, slab] : slabs) {
     put_bytes(stream, wire_bytes(SavedSlab{kind.group, kind.bytes, slab.segments}));
@@ -329,8 +348,9 @@ bool EngineState::parse(std::span<const std::byte> stream) {
     return true;
   };
   return parse_upgrades(in, *root, versions) && parse_tag_rules(in, *root, tag_rules) &&
-         parse_fence(in, *root, fence) && in.take_each<LimitEntry>(root->limits, limit) &&
-         parse_sessions(in, *root, sessions) && parse_answers(in, answers);
+         parse_fence(in, *root, fence) && parse_settings(in, *root, settings) &&
+         in.take_each<LimitEntry>(root->limits, limit) && parse_sessions(in, *root, sessions) &&
+         parse_answers(in, answers);
 }
 
 consensus::Versions EngineState::versions_in(std::span<const std::byte> saved) {

@@ -1,6 +1,6 @@
 // The replicated state that belongs to no service: sessions, cached answers, the memory limits, the
-// versions, the tag rules, and the partitions that the replica holds. Only saving is possible while
-// workers execute.
+// versions, the tag rules, the enforced settings, and the partitions that the replica holds. Only
+// saving is possible while workers execute.
 #pragma once
 
 #include <cstdint>
@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "consensus/membership/partitions.h"
+#include "statemachine/batch/enforced_settings.h"
 #include "statemachine/batch/tagged_service.h"
 #include "statemachine/service.h"
 #include "statemachine/sessions/answer_cache.h"
@@ -69,6 +70,7 @@ class EngineState {
   VersionHistory versions;
   TagRuleSet tag_rules;
   TagRuleFence fence;
+  EnforcedSettings settings;
 
  private:
   bool parse(std::span<const std::byte> stream);

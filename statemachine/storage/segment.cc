@@ -7,9 +7,9 @@
 #include <new>
 #include <string>
 
+#include "dataplane/background/memory_releaser.h"
+#include "dataplane/background/page_toucher.h"
 #include "dataplane/mapping.h"
-#include "dataplane/memory_releaser.h"
-#include "dataplane/page_toucher.h"
 #include "dataplane/pages.h"
 #include "statemachine/batch.h"
 
@@ -45,7 +45,7 @@ SegmentStore::SegmentStore(std::uint8_t service, std::uint32_t segment_bytes,
       stride_(segment_bytes + gap_bytes),
       live_(count_max),
       classes_(count_max),
-      protected_(count_max),
+      guards_(count_max),
       copiers_(count_max),
       below_(count_max) {
   CHECK(segment_bytes % 4096 == 0 && gap_bytes % 4096 == 0 && segment_bytes > 0 && count_max > 0);
@@ -137,6 +137,21 @@ std::vector<SegmentId> SegmentStore::segments_of(std::uint32_t key_class) const 
   const auto found = members_.find(key_class);
   if (found == members_.end()) return {};
   return {found->second.begin(), found->second.end()};
+}
+
+void SegmentStore::set_frozen(SegmentId id, bool is_frozen) {
+  // A copier may change the other bit at any time. This one publishes nothing.
+  std::atomic<std::uint8_t>& guards = guards_[static_cast<std::uint32_t>(id)];
+  is_frozen ? guards.fetch_or(kFrozen, std::memory_order_relaxed)
+            : guards.fetch_and(kProtected, std::memory_order_relaxed);
+}
+
+void SegmentStore::copy_before_change(SegmentId id) {
+  const auto index = static_cast<std::uint32_t>(id);
+  if (is_protected(id)) copiers_[index]->copy_now(id);
+  if ((guards_[index].load(std::memory_order_relaxed) & kFrozen) != 0 && preserver_ != nullptr) {
+    preserver_->preserve(id);
+  }
 }
 
 void SegmentStore::before_class_emptied(std::uint32_t key_class) {

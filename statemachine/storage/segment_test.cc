@@ -8,7 +8,7 @@
 #include <thread>
 #include <vector>
 
-#include "dataplane/page_toucher.h"
+#include "dataplane/background/page_toucher.h"
 #include "statemachine/batch.h"
 
 namespace annulus::statemachine {

@@ -45,6 +45,10 @@ int run(Arguments arguments) {
         "tests/cluster/netns.sh --kernel 6 6 1500");
     return 1;
   }
+  if (options.disables_revocations && options.transport != "udp") {
+    tools::print_error("--disable-revocations needs --transport udp");
+    return 1;
+  }
   if (options.program.empty() && options.transport == "veth") {
     // This path cannot be resolved once the run has left the mount namespace of `ip netns exec`.
     options.program = std::filesystem::read_symlink("/proc/self/exe");
@@ -92,6 +96,13 @@ int run(Arguments arguments) {
   std::error_code failure;
   if (!keep) std::filesystem::remove_all(options.directory, failure);
   return report && !report.value().failed() && written ? 0 : 1;
+}
+
+void add_planted_defects(CLI::App& chaos, RunOptions& options) {
+  chaos.add_option("--drop-invalidations", options.drop_period,
+                   "Test the check of caches: drop one in so many invalidations");
+  chaos.add_flag("--disable-revocations", options.disables_revocations,
+                 "Test the check of users: the replicas never refuse one who has lost its rights");
 }
 
 }  // namespace
@@ -155,8 +166,7 @@ void add_chaos_command(CLI::App& app, int& status) {
       ->check(CLI::ExistingFile);
   chaos->add_option("--namespaces", arguments->run.namespaces,
                     "With veth: the prefix of the network namespaces' names");
-  chaos->add_option("--drop-invalidations", arguments->run.drop_period,
-                    "Test the check of caches: drop one in so many invalidations");
+  add_planted_defects(*chaos, arguments->run);
   chaos->add_option("--json", arguments->json, "Also write the report to this file");
   chaos->add_flag("--keep", arguments->keep,
                   "Keep the directory (logs, faults, history) even if the run passes");

@@ -24,6 +24,10 @@ void Driver::sleep(Nanos duration) {
     if (load_ == nullptr) continue;
     load_->poll();
     for (const TimerClient& client : load_->timer_clients()) expect(client.status());
+    for (LeavingUser& user : load_->leaving_users()) {
+      user.poll(load_->is_silent(user.server()));
+      expect(user.status());
+    }
     if (load_->is_silent()) idle_until_ = run_time();
   }
 }

@@ -42,15 +42,12 @@ struct FaultyFile::Operations {
     if (const int error = self().transient_error(Call::kRead)) return error;
     return outcome(pread(file(), into, bytes, offset));
   }
-  /// The kernel can store wrong bytes when it continues a partial write to FUSE. So no write is
-  /// short, and only the first part of a long one gets a transient error.
+  /// A flaky file also takes only a part of some writes, and fails in the middle of long ones.
   static int write(const char*, const char* from, std::size_t bytes, off_t offset,
                    fuse_file_info*) {
     if (const int error = self().space_error()) return error;
-    if (!self().write_continues_) {
-      if (const int error = self().transient_error(Call::kWrite)) return error;
-    }
-    self().write_continues_ = bytes == kWriteBytesMax;
+    if (const int error = self().transient_error(Call::kWrite)) return error;
+    bytes = self().accepted_bytes(bytes);
     const ssize_t written = pwrite(file(), from, bytes, offset);
     return std::cmp_equal(written, bytes) ? static_cast<int>(written) : -EIO;
   }
@@ -119,6 +116,13 @@ std::uint64_t FaultyFile::heal() {
   sync_delay_ = 0;
   is_full_ = is_flaky_ = false;
   return disturbed_calls_.exchange(0);
+}
+
+std::size_t FaultyFile::accepted_bytes(std::size_t bytes) {
+  constexpr std::size_t kBlockBytes = 4'096;
+  const std::lock_guard lock(mutex_);
+  if (!is_flaky_ || bytes < 2 * kBlockBytes || random_() % 2 == 0) return bytes;
+  return bytes / 2 / kBlockBytes * kBlockBytes;
 }
 
 int FaultyFile::transient_error(Call call) {

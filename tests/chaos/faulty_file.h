@@ -47,6 +47,7 @@ class FaultyFile {
   FaultyFile() = default;
   /// These return 0 or a negative errno value.
   int transient_error(Call call);
+  std::size_t accepted_bytes(std::size_t bytes);
   int space_error();
 
   std::string path_;  // empty until it is mounted
@@ -57,7 +58,6 @@ class FaultyFile {
   std::atomic<Nanos> sync_delay_ = 0;
   std::atomic<bool> is_full_ = false;
   std::atomic<bool> is_flaky_ = false;
-  std::atomic<bool> write_continues_ = false;
   std::atomic<std::uint64_t> disturbed_calls_ = 0;
   std::mutex mutex_;  // guards the members below
   std::mt19937 random_{1};

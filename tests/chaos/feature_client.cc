@@ -58,25 +58,12 @@ void FeatureClient::send_round() {
   write_probe();
   for (int i = 0; i < 3; ++i) read_probe();
   add_to_stream();
-  count_in_sequence();
-  if (is_merging_) return delete_cache_entries();
-  // A rare burst is larger than the memory that eviction keeps free, so it meets the limit.
-  for (int left = random_.below(300) == 0 ? 80 : 1; left > 0; --left) write_cache_entry();
-}
-
-/// The proxies hear of notify-keyspace-events one after the other. A script through a late one
-/// would count without events, which subscribers could not tell from a loss.
-void FeatureClient::count_in_sequence() {
-  if (!proxy_publishes_) {
-    return commands_.send({"CONFIG", "GET", "notify-keyspace-events"},
-                          [this](const Reply& reply, const Interval& /*read*/) {
-                            proxy_publishes_ |=
-                                reply.elements.size() == 2 && !reply.elements[1].text.empty();
-                          });
-  }
   // With partitions, a script reaches only the keys of its own.
   const std::string tag = settings_.partitions > 1 || settings_.groups > 1 ? "{sequence}" : "";
   commands_.send({"EVAL", kSequenceScript, "1", "count" + tag, std::string(kSequencePrefix), tag});
+  if (is_merging_) return delete_cache_entries();
+  // A rare burst is larger than the memory that eviction keeps free, so it meets the limit.
+  for (int left = random_.below(300) == 0 ? 80 : 1; left > 0; --left) write_cache_entry();
 }
 
 /// The gap before the offset fills the store without being sent.

@@ -25,8 +25,6 @@ class FeatureClient {
   void poll(bool is_silent);
   /// Two full groups cannot merge, so the cache entries are deleted meanwhile.
   void set_merging(bool is_merging) { is_merging_ = is_merging; }
-  /// Whether its proxy has been seen to have notifications on.
-  bool proxy_publishes() const { return proxy_publishes_; }
 
  private:
   void on_message(const Reply& reply, const Interval& interval);
@@ -36,7 +34,6 @@ class FeatureClient {
   void write_probe();
   void read_probe();
   void add_to_stream();
-  void count_in_sequence();
 
   const std::uint32_t server_;
   const Settings& settings_;
@@ -45,7 +42,6 @@ class FeatureClient {
   Pipeline commands_;
   Nanos send_at_ = 0;
   bool is_merging_ = false;
-  bool proxy_publishes_ = false;
   Pipeline subscriber_;
   SequenceCursor cursor_;
 };

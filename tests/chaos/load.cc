@@ -67,8 +67,11 @@ void Load::poll() {
 
 std::uint64_t Load::send_burst() {
   if (random_.below(4) == 0 && !is_silent_[kNativeClient]) {
-    native_->submit(workload_.draw_native(random_.below(2) == 0));
-    return 1;
+    const std::uint64_t count = 1 + random_.below(4);
+    for (std::uint64_t i = 0; i < count; ++i) {
+      native_->submit(workload_.draw_native(random_.below(2) == 0));
+    }
+    return count;
   }
   if (random_.below(16) == 0) return send_race();
   const std::uint64_t index = random_.below(connections_.size());

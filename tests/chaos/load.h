@@ -7,6 +7,7 @@
 #include "tests/chaos/entities/timer_client.h"
 #include "tests/chaos/feature_client.h"
 #include "tests/chaos/native_client.h"
+#include "tests/chaos/users/leaving_user.h"
 #include "tests/chaos/workload.h"
 
 namespace annulus::chaos {
@@ -23,9 +24,13 @@ class Load {
   std::deque<FeatureClient>& feature_clients() { return feature_clients_; }
   /// With the journal there is one for each server.
   std::deque<TimerClient>& timer_clients() { return timer_clients_; }
+  /// With Settings::users there is one for each server, until the faults end. The caller polls
+  /// them.
+  std::deque<LeavingUser>& leaving_users() { return leaving_users_; }
   const Workload& workload() const { return workload_; }
   /// A silent client sends no new transactions.
   void set_silent(std::uint32_t client, bool is_silent) { is_silent_[client] = is_silent; }
+  bool is_silent(std::uint32_t client) const { return is_silent_[client]; }
   bool is_silent() const { return std::ranges::count(is_silent_, false) == 0; }
   /// A throttled load has a tenth of its rate.
   void set_throttled(bool is_throttled) { is_throttled_ = is_throttled; }
@@ -56,6 +61,7 @@ class Load {
   std::vector<CachingClient> caches_;
   std::deque<FeatureClient> feature_clients_;
   std::deque<TimerClient> timer_clients_;
+  std::deque<LeavingUser> leaving_users_;
   Phase phase_ = Phase::kRunning;
   std::array<bool, kNativeClient + 1> is_silent_{};
   bool is_throttled_ = false;

@@ -38,18 +38,18 @@ chaos = static_library('chaos', files(
   'report.cc',
   'run.cc',
   'servers.cc',
+  'users/leaving_user.cc',
 ), link_with: [chaos_checks, faulty_file, tools], dependencies: [cli11, json],
    cpp_args: dpdk.found() ? [] : ['-DANNULUS_WITHOUT_DPDK'], kwargs: cold)
 
 test_programs += {'chaos': {
-  'link_with': chaos,
+  'link_with': chaos_checks,
   'tests': {
     'chaos': files(
       'backup/moments_test.cc',
       'codec_test.cc',
       'entities/timer_checks_test.cc',
       'feature_checks_test.cc',
-      'feature_client_test.cc',
       'plan_test.cc',
       'verify_test.cc',
     ),

@@ -61,10 +61,12 @@ void NativeClient::submit(Transaction transaction) {
   const statemachine::kv::KvRequest request{.op = access.is_write ? write : KvOp::kRead,
                                             .key = std::as_bytes(std::span(key)),
                                             .value = std::as_bytes(std::span(value))};
+  // Some writes time out while they are on their way, and the later reads must not overtake them.
+  const Nanos deadline = access.is_write && recorded.id % 16 == 0 ? 100 * kMicrosecond : 0;
   std::span<std::byte> body;
   const auto outcome = client_.submit(
       *session_, kKvService, access.is_write ? 0 : statemachine::kReadOnly,
-      static_cast<std::uint32_t>(body_bytes(request)), recorded.id, clock_.now(), body);
+      static_cast<std::uint32_t>(body_bytes(request)), recorded.id, clock_.now(), body, deadline);
   if (outcome != statemachine::SubmitOutcome::kAccepted) return history_.pop_back();
   encode(request, body);
 }

@@ -17,6 +17,7 @@ struct RunOptions {
   double rate = 400;
   std::uint32_t timeout_seconds = 60;
   std::uint32_t drop_period = 0;
+  bool disables_revocations = false;
   bool everything = false;
   std::vector<std::string> faults;
   std::string program;

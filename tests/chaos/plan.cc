@@ -27,6 +27,7 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   settings.caching = (seed & 2U) != 0;
   // The ticks of an entity service never let the cluster be idle, so half of the seeds have none.
   settings.entities = (seed & 4U) != 0;
+  settings.users = random.below(2) == 0;
   return settings;
 }
 
@@ -36,7 +37,7 @@ void add_everything(std::uint64_t seed, double transactions, Settings& settings)
   // The transactions' keys have no TTL, so they stay. Each adds about half of this many bytes.
   constexpr double kBytesPerTransaction = 40;
   settings.workers = std::max(settings.workers, 2U);
-  settings.notifications = settings.always_speculates = settings.entities = true;
+  settings.notifications = settings.always_speculates = settings.entities = settings.users = true;
   settings.reads = "lease";
   settings.eviction_policy = kPolicies[bench::Random(~seed).below(std::size(kPolicies))];
   settings.memory_mb = 16 + static_cast<std::uint32_t>(transactions * kBytesPerTransaction / 1e6);
@@ -50,6 +51,7 @@ std::string describe(const Settings& settings) {
   for (const std::string& stage : settings.stages) text += ", " + stage + " stage";
   if (settings.hash_tags) text += ", hash tags";
   if (settings.entities) text += ", entities";
+  if (settings.users) text += ", users";
   if (settings.backup) text += ", backup";
   if (settings.memory_mb != 0) {
     text += ", " + settings.eviction_policy + " at " + std::to_string(settings.memory_mb) + " MiB";

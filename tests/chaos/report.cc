@@ -130,6 +130,9 @@ void print_report(const RunOptions& options, const RunReport& report) {
     std::printf("%9" PRIu64 " times a cached value was confirmed\n",
                 report.cached_values_confirmed);
   }
+  if (report.settings.users) {
+    std::printf("%9" PRIu64 " times a user's loss of rights held at once\n", report.users_refused);
+  }
   if (report.settings.entities) {
     std::printf("%9" PRIu64 " timers fired once, and not early\n", report.timers_fired);
   }
@@ -172,6 +175,7 @@ Status write_report(const RunOptions& options, const RunReport& report, const st
               {"elections_won", report.elections},
               {"connections_lost", report.connections_lost},
               {"notifications", report.notifications},
+              {"users_refused", report.users_refused},
               {"cached_values_confirmed", report.cached_values_confirmed},
               {"timers_fired", report.timers_fired},
               {"moments_restored", report.moments_restored},

@@ -25,6 +25,7 @@ struct RunReport {
   std::uint64_t connections_lost = 0;
   std::uint64_t notifications = 0;
   std::uint64_t cached_values_confirmed = 0;
+  std::uint64_t users_refused = 0;
   std::uint64_t timers_fired = 0;
   std::uint32_t moments_restored = 0;
   std::uint32_t moments_refused = 0;  // because nobody had witnessed them

@@ -115,6 +115,7 @@ class Run {
   void inject_faults();
   bool inject(const Fault& fault);
   void check_features();
+  void check_users();
   void check_caches();
   void check_timers();
   void compare_replicas();
@@ -188,6 +189,10 @@ Status Run::start() {
   if (report_.interrupted) return Error{"interrupted before the cluster served"};
   if (driver_.is_over()) return Error{report_.failures.front()};
 
+  if (options_.disables_revocations) {
+    Status disabled = disable_revocations(servers_.config().path, report_.settings.notifications);
+    if (!disabled) return disabled;
+  }
   tools::Config config = servers_.config();
   tools::NodeConfig client = tools::extra_client(config.cluster, options_.directory);
   if (options_.transport == "veth") {
@@ -213,6 +218,9 @@ Status Run::start() {
   }
   for (std::uint32_t server = 0; server < kServers && report_.settings.entities; ++server) {
     load_->timer_clients().emplace_back(network_, server, options_.seed, timers_, features_);
+  }
+  for (std::uint32_t server = 0; server < kServers && report_.settings.users; ++server) {
+    load_->leaving_users().emplace_back(network_, server, options_.seed);
   }
   return {};
 }
@@ -284,6 +292,15 @@ void Run::check_features() {
   }
   for (const char* what : kRequiredCases) report_.rare_paths.emplace_back(what, count_of(what));
   report_.rare_paths.emplace_back(kJudgedWithWrongClock, count_of(kJudgedWithWrongClock));
+}
+
+void Run::check_users() {
+  for (const LeavingUser& user : load_->leaving_users()) {
+    driver_.await("a user to lose its rights",
+                  [&] { return user.refusals() != 0 ? Status{} : Error{"none has"}; });
+    report_.users_refused += user.refusals();
+  }
+  load_->leaving_users().clear();
 }
 
 /// The cluster is quiet. The clients then leave, because their proxies would keep ordering ticks.
@@ -395,11 +412,6 @@ Status Run::execute() {
     driver_.await("notifications to begin", [&] { return set_notifications("KEA"); });
     driver_.await("a notification",
                   [&] { return load_->notifications() != 0 ? Status{} : Error{"none came"}; });
-    driver_.await("all proxies to publish events", [&] {
-      return std::ranges::all_of(load_->feature_clients(), &FeatureClient::proxy_publishes)
-                 ? Status{}
-                 : Error{"CONFIG GET notify-keyspace-events is empty"};
-    });
   }
   if (report_.settings.backup) start_backup();
   inject_faults();
@@ -408,6 +420,7 @@ Status Run::execute() {
     return growth_.check_finished();
   });
   if (options_.everything) check_features();
+  check_users();
   driver_.sleep(100 * kMillisecond);  // Whatever the faults were, these moments are witnessed.
   periods_.recorded.end = run_time();
   load_->finish();
@@ -439,6 +452,8 @@ Result<RunReport> run_chaos(const RunOptions& options, const tools::StopSignals&
     add_everything(options.seed, options.minutes * 60 * options.rate, report.settings);
   }
   report.settings.caching |= options.drop_period != 0;
+  report.settings.users &= options.program.empty();  // Another release may not enforce them.
+  report.settings.users |= options.disables_revocations;
   report.settings.entities &= options.program.empty();  // Only this program has the journal.
   if (report.settings.entities) offer_journal();
   if (Status ran = Run(options, signals, report).execute(); !ran) return ran.error();

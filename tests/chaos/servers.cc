@@ -10,6 +10,7 @@
 #include <iterator>
 #include <nlohmann/json.hpp>
 #include <sstream>
+#include <thread>
 #include <utility>
 
 #include "dataplane/core_map.h"
@@ -66,6 +67,19 @@ Status Servers::prepare(Settings& settings) {
   return {};
 }
 
+/// Older releases refuse `clocks_never_stop`, and use leases without it.
+bool Servers::knows_clock_key() const {
+  if (options_.program.empty()) return true;
+  const std::string path = options_.directory + "/probe.toml";
+  std::ofstream(path) << "[process]\nclocks_never_stop = true\n";
+  tools::ProcessFamily probe(options_.directory, SIGKILL);
+  probe.start("probe", {"config", "check", path}, {}, options_.program);
+  while (probe.reap().empty()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  std::stringstream mistakes;
+  mistakes << std::ifstream(probe.log_path("probe")).rdbuf();
+  return mistakes.str().find("clocks_never_stop") == std::string::npos;
+}
+
 void Servers::apply(Settings& settings, std::uint32_t groups) {
   const std::vector<std::uint32_t> cpus = allowed_cpus(settings.workers);
   settings.workers = static_cast<std::uint32_t>(cpus.size());
@@ -82,6 +96,7 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
     config_.process.cores["replica1.transport"] = "auto";
   }
   config_.process.reads = settings.reads;
+  config_.process.clocks_never_stop = settings.reads == "lease" && knows_clock_key();
   if (settings.always_speculates) config_.process.speculate_writes = "on";
   for (tools::ServiceConfig& service : config_.cluster.services) {
     if (service.name != "kv" || settings.memory_mb == 0) continue;

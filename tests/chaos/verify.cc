@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <bit>
+#include <set>
+#include <utility>
 
 #include "tests/chaos/precedence_graph.h"
 
@@ -54,6 +56,7 @@ class Verifier {
     }
     add_real_time();
     add_connections();
+    add_timeouts();
     // Adding one kind of edge at a time tells which promise is broken.
     constexpr Reasons kStrict = kRealTime | kData;
     constexpr Reasons kAfterWrites = kStrict | kWriteThenWrite | kWriteThenRead;
@@ -99,6 +102,7 @@ class Verifier {
       }
       Version& version = uses.versions[access->seen.empty() ? 0 : access->seen.back()];
       version.witnesses.push_back(reader);
+      seen_.insert(access->seen.begin(), access->seen.end());
       if (version.writer != nullptr) graph_.add(version.writer->id, reader->id, kData);
     }
     return true;
@@ -176,6 +180,24 @@ class Verifier {
     }
   }
 
+  /// A write that was answered with a timeout, and has taken effect, precedes what its connection
+  /// has sent after it. The first of those that is complete stands for the rest.
+  void add_timeouts() {
+    std::map<std::uint32_t, std::vector<const Transaction*>> timed_out;
+    for (const Transaction& each : history_) {
+      if (!each.is_in_order) continue;
+      std::vector<const Transaction*>& writes = timed_out[each.connection];
+      if (each.is_complete()) {
+        for (const Transaction* write : std::exchange(writes, {})) {
+          graph_.add(write->id, each.id, connection_reason(*write, each));
+        }
+      } else if (each.outcome == Outcome::kUnknown && !each.error.empty() &&
+                 seen_.contains(each.id)) {
+        writes.push_back(&each);
+      }
+    }
+  }
+
   void find_cycle(Anomaly anomaly, Reasons known, Reasons added) {
     constexpr std::size_t kCandidates = 32;
     const auto edges = graph_.edges_on_cycles(known, added);
@@ -197,6 +219,7 @@ class Verifier {
 
   const History& history_;
   PrecedenceGraph graph_;
+  std::set<TransactionId> seen_;  // the writes that some read has returned
   Verdict verdict_;
 };
 

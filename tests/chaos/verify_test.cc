@@ -173,6 +173,18 @@ TEST_F(ChaosVerify, FindsAReadThatMissesItsOwnWrite) {
   EXPECT_EQ(found(), Anomalies{kReadBeforeEarlierWrite});
 }
 
+TEST_F(ChaosVerify, FindsAReadThatOvertakesItsOwnWriteAfterATimeout) {
+  Transaction& write = send(1, {put(kA)});
+  write.outcome = Outcome::kUnknown;
+  write.error = "outcome unknown";
+  await_replies();
+  send(1, {get(kA)});
+  EXPECT_EQ(found(), Anomalies{}) << "the write may never happen";
+  await_replies();
+  send(2, {get(kA, {1})});
+  EXPECT_EQ(found(), Anomalies{kReadBeforeEarlierWrite});
+}
+
 TEST_F(ChaosVerify, FindsPipelinedReadsThatGoBack) {
   send(1, {put(kA, 1), put(kB, 1)});
   send(2, {get(kA, {1})});

@@ -98,9 +98,7 @@ Transaction Workload::draw(bool writes) {
 }
 
 Transaction Workload::draw_native(bool writes) {
-  Transaction drawn = draw_keys(Form::kCommand, kStrings & ~type_bit(KeyType::kLarge), 1, writes);
-  drawn.is_in_order = writes;  // Only the order of a session's writes is checked.
-  return drawn;
+  return draw_keys(Form::kCommand, kStrings & ~type_bit(KeyType::kLarge), 1, writes);
 }
 
 Workload::Race Workload::draw_race() {

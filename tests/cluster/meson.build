@@ -42,6 +42,7 @@ foreach name, command : {
   'handover': [files('operations/handover.py'), annulus],
   'hash_tags': [files('configuration/hash_tags.py'), annulus],
   'health': [files('monitoring/health.py'), annulus],
+  'devices': [files('storage/devices.py'), annulus],
   'history': [files('storage/history.py'), annulus],
   'hung_disks': [files('storage/hung_disks.py'), annulus, faulty_file_server],
   'identity': [files('configuration/identity.py'), annulus],
@@ -58,8 +59,10 @@ foreach name, command : {
   'monitoring': [files('monitoring/monitoring.py'), annulus],
   'named_settings': [files('configuration/named_settings.py'), annulus],
   'password_files': [files('configuration/password_files.py'), annulus],
+  'private_files': [files('operations/private_files.py'), annulus],
   'process_log': [files('monitoring/process_log.py'), annulus, dpdk.found() ? 'hub' : []],
   'raised_limit': [files('configuration/raised_limit.py'), annulus],
+  'outlived_cluster': [files('clients/outlived_cluster.py'), annulus],
   'own_namespace': [files('processes/own_namespace.py'), annulus],
   'publishers': [files('clients/publishers.py'), annulus],
   'publishers_partitions': [files('clients/publishers.py'), annulus, 'partitions'],
@@ -158,6 +161,9 @@ foreach durability : ['memory', 'disk']
 endforeach
 versioned_exchange = executable('versioned_exchange', 'clients/versioned_exchange.cc',
                                 dependencies: annulus_dep)
+test('edited_services', find_program('/usr/bin/python3', 'python3'),
+     args: [files('faults/edited_services.py'), versioned_exchange],
+     suite: 'cluster', timeout: 900, env: python_env)
 test('entity_timers', find_program('/usr/bin/python3', 'python3'),
      args: [files('faults/entity_timers.py'), versioned_exchange],
      suite: 'cluster', timeout: 900, env: python_env)
@@ -218,6 +224,7 @@ foreach name, arguments : {
                        'clock-at-start,clock-step,kill,backup-down,backup-clock'],
   'chaos_planted': ['planted', 'udp', 'disk', '4', '5'],
   'chaos_stale': ['stale', 'udp', 'memory', '2', '3'],
+  'chaos_revoked': ['revoked', 'udp', 'memory', '2579351973', '60'],
   'chaos_outage': ['outage', 'memif', 'memory', '1', '60'],
   'chaos_unprivileged': ['unprivileged', 'udp', 'disk', '5', '5'],
   'chaos_interrupted': ['interrupted', 'memif', 'disk', '5', '60'],

@@ -24,6 +24,7 @@ def is_created_by_old_release(cluster):
 def old_program_is_refused(cluster):
     """The earlier release stops too, if it returns to a cluster that was born with an identity."""
     cluster.unmount(1, 2, 3)
+    cluster.forget_founding()
     cluster.boot(1, 2, 3)
     cluster.write(1, "SET", "order", "lost")
     cluster.wait_until_healthy()

@@ -28,6 +28,7 @@ RELEASES = {
     "c91cf31": ["samples.py", "samples_types.py", "samples_users.py"],
     "1d09a289": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
     "d0db9d99": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
+    "b63ff49f": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
 }
 FIRST_RELEASE, *_, LAST_RELEASE = RELEASES
 KEPT = ROOT / "build-releases"

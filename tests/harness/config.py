@@ -65,10 +65,20 @@ class Config:
     def add_server(self, name, nodes, device=None):
         self.servers.append({"name": name, "nodes": list(nodes), "device": device})
 
+    def is_on_network(self):
+        """Whether a node has an address that is neither loopback nor that of a memif port."""
+        devices = {node: each["device"] for each in self.servers for node in each["nodes"]}
+        return any(not str(keys["address"]).startswith("127.") and
+                   not (keys.get("device") or devices.get(name) or "").startswith("net_memif")
+                   for name, keys in self.nodes.items())
+
     def text(self, more="", cluster=None, process=None):
         """`more` is appended. `cluster` and `process` have keys that differ in this file."""
-        return "".join([table("[cluster]", **self.cluster | (cluster or {})),
-                        table("[process]", **self.process | (process or {})),
+        cluster, process = self.cluster | (cluster or {}), self.process | (process or {})
+        if self.is_on_network():
+            cluster["durability"] = cluster.get("durability") or "memory"
+            process.setdefault("trusted_network", True)
+        return "".join([table("[cluster]", **cluster), table("[process]", **process),
                         *(table("[[services]]", **keys) for keys in self.services),
                         *(table("[[servers]]", **keys) for keys in self.servers),
                         *(node_table(name, **keys) for name, keys in self.nodes.items()), more])

@@ -50,6 +50,10 @@ class VolumeServers(FullServers):
             shutil.rmtree(self.disk(number), ignore_errors=True)
             self.volume(number).rename(self.disk(number))
 
+    def forget_founding(self):
+        """The operator deletes the mark, so that empty servers may create the cluster again."""
+        (self.directory / "founded").unlink(missing_ok=True)
+
     def contents(self, number):
         return {path: hashlib.sha256(path.read_bytes()).hexdigest()
                 for path in self.disk(number).rglob("*") if path.is_file()}
@@ -79,6 +83,7 @@ class VolumeServers(FullServers):
 def other_founding_is_refused(cluster):
     """The volumes return one by one to a cluster that was created without them."""
     cluster.unmount(1, 2, 3)
+    cluster.forget_founding()
     cluster.boot(1, 2, 3)
     cluster.write(1, "SET", "order", "lost")
     cluster.wait_until_healthy()

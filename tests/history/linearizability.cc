@@ -207,6 +207,7 @@ class Witness {
   void bound_by_streams() {
     struct Stream {
       std::size_t from = 0;
+      std::size_t answered_from = 0;  // It leaves out the writes of unknown outcome.
       std::uint64_t last_read = 0;
       std::vector<Unplaced*> reads;  // since its last write
     };
@@ -220,7 +221,7 @@ class Witness {
       if (operation.stream == 0) continue;
       Stream& stream = streams[operation.stream];
       if (read != nullptr) {
-        read->stream_from = stream.from;
+        read->stream_from = operation.may_be_stale ? stream.answered_from : stream.from;
         read->follows = std::exchange(stream.last_read, operation.id);
         stream.reads.push_back(read);
       } else if (places.contains(operation.id) &&
@@ -228,7 +229,8 @@ class Witness {
         const std::size_t place = places[operation.id];
         for (Unplaced* earlier : stream.reads) earlier->to = std::min(earlier->to, place);
         stream.reads.clear();
-        if (operation.returned != kNever) stream.from = place + 1;
+        stream.from = std::max(stream.from, place + 1);
+        if (operation.returned != kNever) stream.answered_from = place + 1;
       }
     }
   }

@@ -29,6 +29,8 @@ struct Operation {
   bool reply_known = true;  // and not when its client learned only that it was executed
   /// Unless this is 0, the operations that share it take effect in the order of the history.
   std::uint64_t stream = 0;
+  /// A read that asks to be stale need not follow the writes of its stream that have timed out.
+  bool may_be_stale = false;
 };
 
 enum class Verdict : std::uint8_t { kLinearizable, kNotLinearizable, kGaveUp };

@@ -109,6 +109,7 @@ class Compose:
     def up(self):
         expect(self.launch("init", 1).wait(60), 0)
         for k in NAMES.keys() - self.servers.keys():
+            expect(self.launch(f"prepare{k}", k).wait(60), 0)
             self.servers[k] = self.launch(NAMES[k], k)
         for server in self.servers.values():
             server.wait_until_ready().said("disk I/O uses threads")

@@ -336,7 +336,7 @@ class HoldingRelay:
 def import_and_export_while_unready(cluster):
     """An export and an import repeat the commands that a proxy refuses."""
     with cluster.client() as annulus, Client(annulus) as impatient:
-        for command, sent, done in (("export", b"DUMP.PIECE", "Exported"),
+        for command, sent, done in (("export", b"DUMP.NEXT", "Exported"),
                                     ("import", b"RESTORE", "Imported")):
             relay = HoldingRelay(annulus.port, sent)
             process = Process([ANNULUS, command, "all.rdb", "--port", relay.port])
@@ -454,6 +454,40 @@ def backlog_of_short_commands(cluster):
         assert annulus("GET", "n") == b"300000"
         assert info(redis, "stats")["sync_full"] == "1"
         kill(follower)
+        annulus("FLUSHALL")
+
+
+def source_that_loses_its_data(cluster):
+    """The cluster keeps the last copy if the source comes back empty, or with an older file."""
+    port = free_port()
+    command = ["redis-server", "--port", port, "--dbfilename", "crashing.rdb", *REDIS_OPTIONS]
+
+    def start_source():
+        process = Process(command, Path("crashing.log"))
+        process.said("Ready to accept connections")
+        return process, PatientClient(SimpleNamespace(port=port))
+
+    with cluster.client() as annulus:
+        for saves, complaint in ((False, "this one has restarted"), (True, "lacks the latest")):
+            server, redis = start_source()
+            with redis:
+                follow = follow_command(redis, annulus.port)
+                follower = Process([*follow, "--replace"], Path("follower.log"))
+                catch_up(redis, annulus)
+                eventually("the source has ended the follower's snapshot",
+                           lambda: b"rdb_bgsave_in_progress:0" in redis("INFO", "persistence"))
+                redis.run_all([["SAVE"]] * saves + [["SET", "order", "paid"]])
+                catch_up(redis, annulus)
+            kill(server)
+            server, redis = start_source()
+            with redis:
+                assert follower.wait(60) == 1
+                expect(follower.output(), complaint, "--skip-comparison")
+                expect(run(*follow, code=1), complaint)
+            kill(server)
+            assert annulus("GET", "order") == b"paid"
+        expect(run(*follow, "--cut-over", "--skip-comparison"))
+        assert annulus("GET", "order") == b"paid"
         annulus("FLUSHALL")
 
 
@@ -655,8 +689,9 @@ def main():
     cluster = Cluster()
     os.chdir(cluster.directory)
     return perform(cluster, move_under_load, import_and_export_while_unready, unknown_outcomes,
-                   backlog_of_short_commands, refused_commands, mistakes_around_the_cut_over,
-                   wrong_input, partitions, tls_and_a_second_snapshot)
+                   backlog_of_short_commands, source_that_loses_its_data, refused_commands,
+                   mistakes_around_the_cut_over, wrong_input, partitions,
+                   tls_and_a_second_snapshot)
 
 
 if __name__ == "__main__":

@@ -181,7 +181,7 @@ def round_trip(redis, annulus):
     assert [annulus("FCALL", name, 0) for name in ("library_code", "second")] == [b"7", b"8"]
     expect_same(wanted, everything(annulus))
     export, load = (typed(line, "{port}", annulus.port) for line in PAGE.commands("Moving out"))
-    expect(run(*export), f"Exported {keys} keys and 2 function libraries", "not a snapshot")
+    expect(run(*export), f"Exported {keys} keys and 2 function libraries")
     with Server(load + REDIS_OPTIONS) as server, Client(server) as loaded:
         assert loaded("DEBUG", "DIGEST") == digest
         assert [loaded("FCALL", name, 0) for name in ("library_code", "second")] == [b"7", b"8"]
@@ -281,6 +281,17 @@ def failed_exports(annulus):
            "cannot write it", "out.rdb was not written")
     expect(run(*export, Relay(annulus.port, 1 << 20).port, code=1), "closed the connection")
     assert Path("out.rdb").read_bytes() == before and not Path("out.rdb.partial").exists()
+
+
+def exports_by_users(annulus):
+    export = [ANNULUS, "export", "user.rdb", "--port", annulus.port, "--user", "saver"]
+    login = {"env": {**os.environ, "ANNULUS_PASSWORD": "secret"}}
+    annulus.run_all([["ACL", "SETUSER", "saver", "on", ">secret", "~annulus:*", "+info", "+dump",
+                      "+scan", "+function|list"]])
+    expect(run(*export, code=1, **login), "may not read all keys", "%R~*")
+    annulus.run_all([["ACL", "SETUSER", "saver", "%R~*"]])
+    expect(run(*export, **login), f"Exported {annulus.key_count()} key")
+    annulus.run_all([["ACL", "DELUSER", "saver"]])
 
 
 def state(client):
@@ -447,6 +458,7 @@ def main():
             single_keys(redis, annulus)
             refused_imports(redis, annulus)
             failed_exports(annulus)
+            exports_by_users(annulus)
             failed_imports(redis, annulus)
             libraries_at_the_memory_limit(redis, annulus)
             piped_snapshot_with_unsupported_keys(redis, annulus)

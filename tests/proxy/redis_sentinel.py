@@ -88,6 +88,25 @@ def full_master(cluster):
         assert ask(cluster.redis_ports[cluster.master(other_than=old)], "ECHO", "x") == "x"
 
 
+def failover_needs_rights(cluster):
+    """SENTINEL FAILOVER goes by the present users of the Redis port, and questions need none."""
+    # An unknown name is refused only after the user has been checked, and moves no master.
+    failover, admitted = ("SENTINEL", "FAILOVER", "other"), "ERR No such master"
+    with Client(cluster.redis_ports[0]) as data, Client(cluster.sentinel_ports[0]) as sentinel:
+        sentinel.fails(admitted, *failover)
+        data.ok("ACL", "SETUSER", "default", ">secret")
+        sentinel.fails("NOAUTH", *failover)
+        assert sentinel("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "annulus")[0] == "127.0.0.1"
+        data.ok("ACL", "SETUSER", "ada", "on", ">p", "+@all", "-@admin")
+        sentinel.ok("AUTH", "ada", "p")
+        sentinel.fails("NOPERM", *failover)
+        data.ok("ACL", "SETUSER", "ada", "+@admin")
+        sentinel.fails(admitted, *failover)
+        assert data("ACL", "DELUSER", "ada") == 1
+        sentinel.fails("NOAUTH", *failover)
+        data.ok("ACL", "SETUSER", "default", "nopass")
+
+
 def cut_off(cluster):
     """A Sentinel that is cut off refuses connections until it is back."""
     with Client(cluster.sentinel_ports[0]) as connected:
@@ -130,4 +149,5 @@ def spread(cluster):
 if __name__ == "__main__":
     if len(sys.argv) != 2:
         sys.exit(__doc__)
-    sys.exit(perform(Sentinels(sys.argv[1]), failures, full_master, cut_off, replica_role, spread))
+    sys.exit(perform(Sentinels(sys.argv[1]), failures, full_master, failover_needs_rights,
+                     cut_off, replica_role, spread))

@@ -258,7 +258,7 @@ def mistakes_are_explained():
             (pair("binary.crt", "proxy.key"), "binary.crt: has no certificate in PEM"),
             (pair("cut.crt", "proxy.key"), "certificate 2 is damaged or incomplete"),
             (pair("proxy.crt", "cut.key"), "cut.key: has no complete private key"),
-            (pair("proxy.crt", "open.key"), "chmod o= 'open.key'"),
+            (pair("proxy.crt", "open.key"), "chmod o= open.key"),
             (pair("proxy.crt", "locked.key"), "protected by a passphrase"),
             (pair("proxy.crt", "other.key"), "other.key: the TLS key does not match"),
             (pair("proxy.crt", "shop.key"), "shop.key: the TLS key does not match")):

@@ -49,6 +49,7 @@ simulation = static_library('annulus_sim', history_sources, files(
   'faults/intruder.cc',
   'faults/lease_scenario.cc',
   'faults/liveness_scenario.cc',
+  'faults/old_copy.cc',
   'light.cc',
   'planted.cc',
   'run.cc',

@@ -115,6 +115,8 @@ constexpr Found kRecorded[] = {
     {Defect::kOrderHashIgnored, 83},
     {Defect::kOrderHashNotLogged, 3},
     {Defect::kAnchorIgnored, 3},
+    {Defect::kDisputedReplicaAnswers, 63},
+    {Defect::kCopiedLogVotes, 14},
     {Defect::kOutvotedReplicaAnswers, 23},
     {Defect::kCorruptReplicaAnswers, 7},
     {Defect::kFallbackMixesRoots, 22},
@@ -166,6 +168,7 @@ constexpr Found kRecorded[] = {
     {Defect::kMajorityFounds, 1},
     {Defect::kWipedFounderVotes, 27},
     {Defect::kFoundingIgnored, 1},
+    {Defect::kOldFoundingValid, 1},
     {Defect::kReplacedUnasked, 6},
     {Defect::kOneServerTellsTime, 1},
     {Defect::kLagTakenForDowntime, 30},
@@ -173,6 +176,8 @@ constexpr Found kRecorded[] = {
     {Defect::kDeafCoordinatorStays, 7},
     {Defect::kTimeoutsIgnoreDisks, 11},
     {Defect::kLostReadRepeated, 5},
+    {Defect::kSessionReadsReordered, 1},
+    {Defect::kReadPassesTimeout, 19},
     {Defect::kReadSeesSpeculation, 24},
     {Defect::kLeaseCountedFromGrant, 5},
     {Defect::kRestartForgetsLease, 2},
@@ -188,7 +193,8 @@ RunOptions run_for(Defect defect, std::uint64_t seed) {
                       defect == Defect::kDeafCoordinatorStays ||
                       defect == Defect::kTimeoutsIgnoreDisks,
           .founding = defect == Defect::kMajorityFounds || defect == Defect::kWipedFounderVotes ||
-                      defect == Defect::kFoundingIgnored || defect == Defect::kReplacedUnasked,
+                      defect == Defect::kFoundingIgnored || defect == Defect::kOldFoundingValid ||
+                      defect == Defect::kReplacedUnasked,
           .clocks = defect == Defect::kOneServerTellsTime || defect == Defect::kLagTakenForDowntime,
           .leases =
               defect >= Defect::kLeaseCountedFromGrant && defect <= Defect::kLateGrantRevivesLease,
@@ -340,6 +346,10 @@ bool may_show(Defect defect, std::uint64_t seed) {
   switch (defect) {
     case Defect::kSkipUndecidedMask:
       return plan.partitioned();
+    case Defect::kSessionReadsReordered:
+      return plan.has_default_clients && !plan.has_ordered_streams;
+    case Defect::kReadPassesTimeout:
+      return plan.has_default_clients || plan.has_ordered_streams;
     case Defect::kReplyBeforeDecision:
     case Defect::kInverseMissed:
     case Defect::kInversesMisordered:
@@ -389,8 +399,11 @@ bool may_show(Defect defect, std::uint64_t seed) {
     case Defect::kOrderHashIgnored:
     case Defect::kOrderHashNotLogged:
       return incident_of(seed) == Incident::kRestore;
+    case Defect::kCopiedLogVotes:
+      return incident_of(seed) == Incident::kOldCopy;
     case Defect::kFallbackMixesRoots:
       return incident_of(seed) == Incident::kDamage;
+    case Defect::kDisputedReplicaAnswers:
     case Defect::kOutvotedReplicaAnswers:
     case Defect::kCorruptReplicaAnswers:
       return incident_of(seed) == Incident::kDivergence;

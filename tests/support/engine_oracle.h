@@ -71,7 +71,7 @@ class EngineOracle {
   void open_sessions() {
     std::vector<Step> steps;
     for (std::uint64_t i = 0; i < kSessions; ++i) {
-      sessions_[i].id = (i + 1) << kSessionSlotBits | i;
+      sessions_[i].id = make_session_id(i + 1, i, {.epoch = kEpoch, .sequence = i + 1}, level());
       const Bytes body = open_body(i == 0 ? 2'048 : 64, 8, i + 1 < kSessions);
       steps.push_back(
           {{0, i + 1, body, kSystemService},

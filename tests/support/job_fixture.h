@@ -68,6 +68,7 @@ class JobTest : public testing::Test, private statemachine::CompletionSink {
     statemachine::ClientOptions options{.cluster = LocalRing::kCluster};
     options.session_window_max = state_.options.session_window;
     options.streams = state_.options.stream(OwnStream::kCount);
+    options.reorders_reads = true;
     return options;
   }
 

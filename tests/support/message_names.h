@@ -63,7 +63,8 @@ inline const char* to_string(MessageType type) {
                                            "successor_ask",
                                            "successor_answer",
                                            "backup_ask",
-                                           "backup_answer"};
+                                           "backup_answer",
+                                           "survivor"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

@@ -85,6 +85,7 @@ int main(int argc, char** argv, std::vector<ServiceMaker> services,
   tools::add_backup_command(app, status, release);
   tools::add_restore_command(app, status);
   tools::add_migrate_commands(app, status);
+  tools::add_reset_command(app, status);
   tools::add_keygen_command(app, status);
   tools::add_inspect_command(app, status);
   tools::add_dev_command(app, status);

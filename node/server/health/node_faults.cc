@@ -38,13 +38,21 @@ constexpr NodeFault kNodeFaults[] = {
     {"history", "refused",
      "the node has stopped, because it holds another history than the logs of a majority of the "
      "acceptors; its log says what to do"},
+    {"checkpoint", "other_build",
+     "the replica executes nothing, because another build of the program has executed commands of "
+     "your services that are in no checkpoint; start the previous build, or see the replica's log "
+     "for how to confirm this one"},
+    {"comparison", "disputed",
+     "the replica has stopped answering, because its state differs from another one's and no "
+     "majority has sided with it; start the replicas that are down, or choose the state to keep "
+     "with "
+     "`cluster keep REPLICA`"},
     {"comparison", "differing",
-     "the state of this replica differs from that of another one (its log names it); if all "
-     "replicas differ, a service may not be deterministic. Choose the state to keep, stop each "
-     "replica with another one, move its directory away and start it again"},
+     "the state of this replica differs from that of another one (its log names it); reset the one "
+     "that has stopped for good, or that you do not keep"},
     {"comparison", "outvoted",
      "the replica has stopped answering, because a majority of the replicas agree on another "
-     "state; stop it, move its directory away and start it again"},
+     "state, or another was chosen; stop it, move its directory away and start it again"},
     {"audit", "corrupt",
      "the replica has stopped answering, because its state does not match its own hash; check its "
      "memory and its services, then stop it, move its directory away and start it again"},

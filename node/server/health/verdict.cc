@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <optional>
 
-#include "node/assembly/slow_command_watch.h"
+#include "node/assembly/guards/slow_command_watch.h"
 #include "node/config/program_name.h"
 #include "node/server/health/bottleneck.h"
 #include "node/server/health/node_faults.h"

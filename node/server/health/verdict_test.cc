@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "node/assembly/slow_command_watch.h"
+#include "node/assembly/guards/slow_command_watch.h"
 #include "node/server/health/network_load.h"
 #include "statemachine/execution/wait_gauge_names.h"
 

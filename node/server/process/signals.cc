@@ -14,7 +14,7 @@
 #include <string_view>
 
 #include "dataplane/result.h"
-#include "node/assembly/running_call.h"
+#include "node/assembly/guards/running_call.h"
 #include "node/server/process/process_log.h"
 
 namespace annulus::tools {

@@ -220,6 +220,7 @@ void map_json(JsonPlace at, NodeStatus& status) {
   at.key_if_set("partitions", status.partitions);
   at.key_if_set("stores", status.stores);
   at.key_if_set("checkpoint", status.checkpoint);
+  at.key_if_set("memory_free_bytes", status.memory_free_bytes);
   at.key_if_set("executed_per_second", status.executed_per_second);
   at.key_if_set("server", status.server);
   at.key_if_set("memory_bytes", status.memory_bytes);

@@ -7,7 +7,7 @@
 
 #include "dataplane/clock.h"
 #include "dataplane/cpu_quota.h"
-#include "node/assembly/slow_command_watch.h"
+#include "node/assembly/guards/slow_command_watch.h"
 #include "node/entities/service_gauges.h"
 #include "node/server/telemetry/heap_statistics.h"
 #include "node/server/telemetry/telemetry.h"

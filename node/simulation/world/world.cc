@@ -137,6 +137,14 @@ void World::begin_fault(const Fault& fault) {
   }
 }
 
+void World::halt(std::uint32_t node, Nanos duration) {
+  for (Scheduled& stage : stages_) {
+    if (stage.node == node) stage.stalled_until = std::max(stage.stalled_until, now_) + duration;
+  }
+  clock_ahead_[node] -= duration;
+  wake(node);
+}
+
 void World::plan(const Fault& fault) {
   if (healed_) return;
   const auto place =

@@ -47,6 +47,8 @@ class World {
   void crash(std::uint32_t node, std::uint32_t frames_left);
   /// Gives the node's stages a turn, because something was changed from outside.
   void wake(std::uint32_t node);
+  /// Pauses the node's stages from now on, and their time does not pass meanwhile.
+  void halt(std::uint32_t node, Nanos duration);
   /// A crashed node's stages are gone for good; others may take its place.
   void bury(std::uint32_t node);
   /// Runs `action` after the present turn. So a stage can have its own node replaced.

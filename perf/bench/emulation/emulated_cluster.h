@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "dataplane/memory_releaser.h"
-#include "dataplane/page_toucher.h"
+#include "dataplane/background/memory_releaser.h"
+#include "dataplane/background/page_toucher.h"
 #include "perf/bench/emulation/checked_load.h"
 #include "perf/bench/emulation/emulated_server.h"
 #include "perf/bench/emulation/limit_finder.h"

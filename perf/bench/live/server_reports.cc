@@ -10,6 +10,7 @@
 #include "dataplane/hosts/resolver.h"
 #include "dataplane/hosts/socket_address.h"
 #include "node/assembly/server.h"
+#include "node/config/exposure.h"
 #include "node/server/health/status_page.h"
 #include "node/server/process/sockets.h"
 #include "node/server/status/status_json.h"
@@ -116,8 +117,10 @@ std::vector<dataplane::Endpoint> metrics_ports_of(const tools::Config& config) {
       host = dataplane::is_wildcard(proxy.listen.address) && announced ? *announced
                                                                        : proxy.listen.address;
     }
-    if (dataplane::is_loopback(host) && !dataplane::is_wildcard(configured.address)) {
-      host = configured.address;
+    const std::uint32_t bound = tools::metrics_endpoint(config, server->nodes).address;
+    const bool is_shared_file = dataplane::is_wildcard(configured.address);
+    if (!dataplane::is_wildcard(bound) && (is_shared_file || dataplane::is_loopback(host))) {
+      host = bound;
     }
     // The processes of one machine have consecutive ports.
     const auto earlier = std::count_if(servers.begin(), server, [&](const tools::Server& other) {

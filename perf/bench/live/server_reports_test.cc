@@ -41,9 +41,9 @@ std::string ports_for(tools::TransportKind transport, const std::vector<std::uin
   return text;
 }
 
-TEST(MetricsPorts, AreConsecutiveOnOneMachineAndAtTheKernelsAddress) {
+TEST(MetricsPorts, AreConsecutiveOnOneMachineAndAtTheRedisPortsAddress) {
   EXPECT_EQ(ports_for(tools::TransportKind::kUdp, {0x0a000001, 0x0a000002, 0x0a000001}),
-            "10.0.0.1:9464 10.0.0.2:9464 10.0.0.1:9465 ");
+            "10.1.0.1:9464 10.1.0.2:9464 10.1.0.1:9465 ");
   EXPECT_EQ(ports_for(tools::TransportKind::kDpdk, {0x0a000001, 0x0a000002}),
             "10.1.0.1:9464 10.1.0.2:9464 ");
 }

@@ -60,6 +60,8 @@ void adjust_for_load(const LoadOptions& load, statemachine::ClientOptions& clien
   client.session_window_max = std::bit_ceil(load.window);
   client.ordered_streams = load.knows_instances ? 1 : 0;
   client.streams = load.clients * load.window + client.ordered_streams;
+  // Each command in flight stands for a user, and has its own stream.
+  client.reorders_reads = true;
 }
 
 Load::Load(const LoadOptions& options)

@@ -19,6 +19,11 @@ struct KvPlacement {
   /// It is null without rules. The storage stage may ask for a footprint while they change, so
   /// KvTagPlacer's store pairs with the load in hash_of().
   std::atomic<const TagRules*> rules{nullptr};
+  std::uint16_t rules_version = 0;
+
+  /// These 13 bits change whenever keys may change their classes: with the rules, and at the first
+  /// split, which places the keys by their tags if they were not.
+  std::uint64_t version() const { return rules_version % 4'096U * 2 + (is_partitioned ? 1U : 0U); }
 
   std::uint64_t hash_of(Bytes key) const {
     if (const TagRules* const present = rules.load(std::memory_order_acquire)) [[unlikely]] {

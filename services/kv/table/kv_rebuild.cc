@@ -187,7 +187,9 @@ Status adopt_class(KvTable& table, std::uint32_t key_class, std::span<const Segm
     return Error{"a collection of key class " + std::to_string(key_class) +
                  " is damaged: its pages are missing or do not match its hash"};
   }
-  if (weight > with_headroom(segments.reserved())) return KvSegmentStore::too_little_memory();
+  if (weight > with_headroom(segments.reserved()) + segments.allowed_excess()) {
+    return KvSegmentStore::too_little_memory();
+  }
   if (!link_pieces(table, of_long_values, of_pieces)) {
     return Error{
         "key-value segments do not fit together: a long value lacks a piece, or there is "

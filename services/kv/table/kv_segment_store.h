@@ -35,6 +35,9 @@ class KvSegmentStore : public SegmentStore {
   KvSegmentStore(std::uint8_t service, std::uint64_t reserved_bytes);
 
   std::int64_t reserved() const { return static_cast<std::int64_t>(reserved_bytes_); }
+  /// A state may be loaded that weighs this much more than the reservation and its headroom.
+  void allow_excess(std::int64_t bytes) { excess_bytes_ = bytes; }
+  std::int64_t allowed_excess() const { return excess_bytes_; }
   /// The memory limit bounds the segments, so the store is full only if stored writes are replayed
   /// with less memory than they had. That ends the process with advice.
   SegmentId allocate(std::uint32_t key_class);
@@ -62,6 +65,7 @@ class KvSegmentStore : public SegmentStore {
 
   std::byte* const first_;
   const std::uint64_t reserved_bytes_;
+  std::int64_t excess_bytes_ = 0;
   // It is never resized, because several threads check segments at a time.
   SegmentTable<std::optional<Summary>> checked_;  // Zero bytes are an empty optional.
 };

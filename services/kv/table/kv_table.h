@@ -50,7 +50,10 @@ class KvTable {
     placement_.is_partitioned = is_partitioned;
   }
   /// The caller keeps the rules alive, and moves the keys. Null stands for no rules.
-  void place_by_rules(const TagRules* rules) { placement_.rules.store(rules); }
+  void place_by_rules(const TagRules* rules, std::uint16_t version) {
+    placement_.rules.store(rules);
+    placement_.rules_version = version;
+  }
   const KvPlacement& placement() const { return placement_; }
 
   /// What a worker keeps for itself beside its classes.

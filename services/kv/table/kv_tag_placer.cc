@@ -127,7 +127,7 @@ bool KvTagPlacer::Move::commit(Bytes carried) {
   owner.feature_level = consensus::kGrowthLevel;
   // Flushed entries must not stay in the wrong class either.
   free_all_flushed(table_, owner, ~ClassSet());
-  table_.place_by_rules(rules_.rules().empty() ? nullptr : &placer_.retain(rules_));
+  table_.place_by_rules(rules_.rules().empty() ? nullptr : &placer_.retain(rules_), version_);
   // As in a rollback, no change is logged, and an expired entry keeps its tree and is not counted.
   owner.is_undoing = true;
   for (const auto& [hash, key] : staying_) {

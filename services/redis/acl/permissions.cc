@@ -6,6 +6,7 @@
 #include "services/kv/kv_glob.h"
 #include "services/kv/kv_key_space.h"
 #include "services/redis/command_id.h"
+#include "services/redis/command_table.h"
 
 namespace annulus::statemachine::kv::redis::acl {
 namespace {
@@ -22,6 +23,7 @@ struct RankedRefusal {
 /// Our own variants of a command of Redis follow the rules for that command.
 std::string_view name_in_redis(const CommandInfo& command) {
   if (command.name.starts_with("eval_keys")) return command.has(kWrites) ? "eval" : "eval_ro";
+  if (is_snapshot_command(command)) return "dump";
   return command.name.substr(
       0, command.name.ends_with(".piece") ? command.name.find('.') : command.name.size());
 }
@@ -59,6 +61,13 @@ bool allows_service(const Selector& selector, const CommandInfo& command, Argume
          });
 }
 
+/// A snapshot shows the names and values of all keys, and the code of all functions.
+bool allows_snapshot(const Selector& selector) {
+  return selector.covers_all_keys(kReadRight) &&
+         allows_command(selector, *find_command("scan"), {}) &&
+         allows_command(selector, *find_subcommand(*find_command("function"), "list"), {});
+}
+
 bool allows_key(const Selector& selector, std::string_view name, KeyRights rights) {
   return std::ranges::any_of(selector.keys, [&](const Selector::KeyPattern& key) {
     return (key.rights & rights) == rights && matches_glob(key.pattern, name);
@@ -88,6 +97,7 @@ Refusal sort_refusal(Arguments arguments) {
 std::optional<RankedRefusal> check_selector(const Selector& selector, const CommandInfo& command,
                                             Arguments arguments) {
   if (!allows_command(selector, command, arguments) ||
+      (is_snapshot_command(command) && !allows_snapshot(selector)) ||
       (command.id == CommandId::kService && !allows_service(selector, command, arguments))) {
     return RankedRefusal{{Reason::kCommand, command.name}};
   }

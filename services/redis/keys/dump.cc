@@ -1,4 +1,6 @@
-// DUMP, and DUMP.PIECE, with which `annulus export` reads a key of any size in several replies.
+// DUMP, and DUMP.PIECE, which reads a key of any size in several replies.
+#include "services/redis/keys/dump.h"
+
 #include <algorithm>
 #include <array>
 #include <charconv>
@@ -16,8 +18,6 @@
 namespace annulus::statemachine::kv::redis {
 namespace {
 
-/// As in SCAN, this cursor stands for both the beginning and the end.
-constexpr std::string_view kOuterCursor = "0";
 constexpr std::size_t kDumpPieceBytes = 256U << 10U;
 /// No reply is this long.
 constexpr std::size_t kDumpBytesMax = 65U << 20U;
@@ -207,13 +207,12 @@ void dump_piece(Call& call) {
   Keyspace& keys = call.keys();
   const std::optional<KvType> type = keys.type_of(call[1]);
   if (!type) return call.reply().null_array();
-  KeyDumper dumper(*type, kDumpPieceBytes);
-  if (!dumper.write(keys, call[1], call[2])) return call.error("ERR invalid cursor");
-  const auto expiry = static_cast<std::int64_t>(keys.expiry_of(call[1]));
+  const std::optional<KeyPiece> piece = dump_key_piece(keys, call[1], *type, call[2]);
+  if (!piece) return call.error("ERR invalid cursor");
   call.reply().array(3);
-  call.reply().bulk(dumper.next_cursor());
-  call.reply().integer(expiry == kNoExpiry ? -1 : expiry - keys.clock_offset());
-  call.reply().bulk(dumper.finish_payload());
+  call.reply().bulk(piece->next_cursor);
+  call.reply().integer(piece->expiry_ms);
+  call.reply().bulk(piece->payload);
 }
 
 // clang-format off
@@ -226,6 +225,15 @@ constexpr auto kDumpCommands = std::to_array<CommandInfo>({
 // clang-format on
 
 }  // namespace
+
+std::optional<KeyPiece> dump_key_piece(Keyspace& keys, std::string_view key, KvType type,
+                                       std::string_view cursor) {
+  KeyDumper dumper(type, kDumpPieceBytes);
+  if (!dumper.write(keys, key, cursor)) return std::nullopt;
+  const auto expiry = static_cast<std::int64_t>(keys.expiry_of(key));
+  return KeyPiece{dumper.next_cursor(), expiry == kNoExpiry ? -1 : expiry - keys.clock_offset(),
+                  dumper.finish_payload()};
+}
 
 std::span<const CommandInfo> dump_commands() { return kDumpCommands; }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstring>
 
 #include "services/redis/body.h"
 
@@ -38,6 +39,26 @@ constexpr auto kEventLetters = std::to_array<EventLetter>({
     {'E', kKeyeventChannels},
 });
 
+/// The proxies' own commands, such as those for the hub, are left as they are.
+void correct_redis_head(Bytes body, EventMask events, BodyHead& head) {
+  const bool has_events = (head.flags & kNotifies) != 0;
+  if (has_events ? events_of(head) == events : events == 0) return;
+  const ParsedBody parsed(body);
+  if (!parsed.valid() || (parsed.command().has(kInternal) && parsed.command().keys.first == 0))
+    return;
+  if (has_events || carries_events(parsed.command(), events)) set_events(head, events);
+}
+
+void correct_native_head(const KvHead& head, EventMask events, std::span<std::byte> start) {
+  const auto op = static_cast<KvOp>(head.op);
+  const bool evicts = op == KvOp::kEvict && (head.value_bytes != 0 || (head.wide & 1U) != 0);
+  const bool changes_keys =
+      (has_key(op) || has_items(op)) && !read_only(op) && op != KvOp::kWatchKeys;
+  start[offsetof(KvHead, wide)] &= ~std::byte{kEventBits};
+  if (changes_keys || evicts) set_native_events(start, events);
+  if (op == KvOp::kTime && (events & kEventsOfTicks) != 0) set_tick_events(start, events);
+}
+
 }  // namespace
 
 std::optional<EventMask> parse_events(std::string_view letters) {
@@ -70,6 +91,22 @@ void set_events(BodyHead& head, EventMask events) {
   head.flags =
       (head.flags & ~(kEventFlags | kHasOutputs)) | (events >> kHeadFlagShift & kEventFlags);
   if ((events & kAsOutputs) != 0) head.flags |= kHasOutputs;
+}
+
+std::array<std::byte, 4> start_with_events(Bytes body, EventMask events) {
+  std::array<std::byte, 4> start{};
+  static_assert(offsetof(KvHead, wide) < sizeof start &&
+                offsetof(BodyHead, event_classes) < sizeof start);
+  std::memcpy(start.data(), body.data(), sizeof start);
+  if (events != 0) events |= kAsOutputs;
+  if (is_redis_body(body) && body.size() >= sizeof(BodyHead)) {
+    BodyHead head = *reinterpret_cast<const BodyHead*>(body.data());
+    correct_redis_head(body, events, head);
+    std::memcpy(start.data(), &head, sizeof start);
+  } else if (!is_redis_body(body) && body.size() >= sizeof(KvHead)) {
+    correct_native_head(*reinterpret_cast<const KvHead*>(body.data()), events, start);
+  }
+  return start;
 }
 
 EventMask events_of(const BodyHead& head) {

@@ -1,7 +1,9 @@
 // The setting notify-keyspace-events. A proxy puts it into the head of each write while it is on,
-// so a replica needs no state to know whether a command publishes events.
+// and the engine corrects the heads of all other writes (statemachine/batch/enforced_settings.h).
+// So the service needs no state to know whether a command publishes events.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -94,6 +96,10 @@ inline EventMask events_of_tick(const KvCommand& tick) {
   return (events & kStringEvents) != 0 ? static_cast<EventMask>(events | kHashEvents) : events;
 }
 
+/// Returns the first bytes of a write as they must be for it to publish these effective events, as
+/// outputs. `body` has at least so many bytes.
+std::array<std::byte, 4> start_with_events(Bytes body, EventMask events);
+
 /// The classes of events that a native write may raise, apart from kExpiredEvents.
 constexpr EventMask possible_events(KvOp op) {
   switch (op) {
@@ -103,6 +109,8 @@ constexpr EventMask possible_events(KvOp op) {
     case KvOp::kAppend:
     case KvOp::kWriteRange:
     case KvOp::kWriteBit:
+    case KvOp::kCompareAndSet:
+    case KvOp::kAddDecimal:
       return kStringEvents | kNewKeyEvents;
     case KvOp::kPutTimed:
       return kStringEvents | kNewKeyEvents | kGenericEvents;

@@ -9,6 +9,7 @@
 #include "services/redis/keys/key_transfer.h"
 #include "services/redis/pubsub/pubsub_hub.h"
 #include "services/redis/routing.h"
+#include "statemachine/batch/enforced_settings.h"
 #include "statemachine/execution/outputs/output_writer.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -201,7 +202,27 @@ void KeyEvents::add_native(const KvCommand& command) {
     case KvOp::kWriteBit:
       return old_hash_ != hash_of_first_key() ? add_first(kStringEvents, "setbit") : void();
     default:
-      return;
+      // A Redis command that uses one of the other operations as a step names its own events.
+      if (call_ == nullptr && owner_.feature_level >= kEnforcedSettingsLevel)
+        add_untranslated(command);
+  }
+}
+
+/// No Redis command is sent as one of these operations.
+void KeyEvents::add_untranslated(const KvCommand& command) {
+  const KvOp op = command.op;
+  const auto add_event = [this](EventFlag kind, std::string_view name, std::size_t key,
+                                EventStyle style) {
+    events_.push_back({kind, name, {keys_[key].name}, style});
+  };
+  if (op == KvOp::kCompareAndSet) add_event(kStringEvents, "set", 0, EventStyle::kResult);
+  if (op == KvOp::kAddDecimal) add_event(kStringEvents, "incrbyfloat", 0, EventStyle::kResult);
+  if (op == KvOp::kCompareAndExpire) add_event(kGenericEvents, "expire", 0, EventStyle::kResult);
+  if (keys_.size() != 2 || keys_[0].name == keys_[1].name) return;
+  if (op == KvOp::kCopy) add_event(kGenericEvents, "copy_to", 1, EventStyle::kArrival);
+  if (op == KvOp::kMove) {
+    add_event(kGenericEvents, "rename_from", 0, EventStyle::kDeparture);
+    add_event(kGenericEvents, "rename_to", 1, EventStyle::kArrival);
   }
 }
 

@@ -61,6 +61,7 @@ class KeyEvents {
   enum class Presence : std::uint8_t { kAbsent, kExpired, kFieldsExpired, kLive };
 
   bool writes_to_hub() const { return (wanted_ & kAsOutputs) == 0; }
+  void add_untranslated(const KvCommand& command);
   KeyName name_of_key(const Key& key) const;
   void observe(const NamedKey& key);
   Presence presence_of(const KeyName& key) const;

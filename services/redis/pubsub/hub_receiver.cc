@@ -4,6 +4,7 @@
 #include <array>
 
 #include "services/redis/body.h"
+#include "services/redis/notifications/events.h"
 #include "services/redis/pubsub/pubsub_hub.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -25,6 +26,10 @@ bool HubReceiver::wants_outputs() const {
   const KvEntry* const hub =
       table_.find(table_.locate(table_.place_hash(key.bytes())), key.bytes());
   return hub != nullptr && hub->type() == KvType::kHash;
+}
+
+OutputReceiver::BodyStart HubReceiver::start_for(Bytes body, std::uint32_t wanted) const {
+  return start_with_events(body, effective_events(static_cast<EventMask>(wanted)));
 }
 
 void HubReceiver::make_delivery(Bytes outputs, std::vector<std::byte>& body) const {

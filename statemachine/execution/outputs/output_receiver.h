@@ -4,6 +4,7 @@
 // of its commands. A delivery is an ordinary write, so a replay of the commands needs no outputs.
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <span>
@@ -18,6 +19,11 @@ class OutputReceiver {
   virtual std::uint64_t reserve_bytes() const = 0;
   /// Returns false if a delivery would change nothing. It reads only the receiving class.
   virtual bool wants_outputs() const = 0;
+
+  /// The first bytes of a write say which outputs it has. This returns them as they must be for a
+  /// write to have the `wanted` ones. `body` is at least as long, and may be malformed. It is pure.
+  using BodyStart = std::array<std::byte, 4>;
+  virtual BodyStart start_for(std::span<const std::byte> body, std::uint32_t wanted) const = 0;
 
   // These two replace `body` with a write that touches only the receiving class.
   /// `outputs` are concatenated.

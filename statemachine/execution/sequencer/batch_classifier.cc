@@ -39,10 +39,12 @@ bool is_at_position(const SessionDirectory& sessions, const CommandHeader& read)
 }  // namespace
 
 BatchClassifier::BatchClassifier(ExecutionContext& context, CommandPlacer& placer,
-                                 SystemCommands& system, WorkerCounters& counters)
+                                 SettingsEnforcer& enforcer, SystemCommands& system,
+                                 WorkerCounters& counters)
     : context_(context),
       state_(context.state),
       placer_(placer),
+      enforcer_(enforcer),
       system_(system),
       counters_(counters),
       commands_(kCommandsPerBatchMax) {}
@@ -176,6 +178,7 @@ void BatchClassifier::classify_read(const Command& command) {
   if (!(is_positioned ? is_at_position : sees_own_writes)(state_.sessions, header)) {
     return counters_[WorkerCounter::kTooEarly].add();
   }
+  if (enforcer_.refuses(header)) return answer({kGrantRevoked, {}});
   if (!placer_.place(*descriptor_, next_, command)) {
     refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
   }
@@ -214,6 +217,7 @@ std::optional<AtomicCommand> BatchClassifier::gather(const Command& command) {
   const std::span<std::byte> body{memory.get(), head.total.get()};
   const WriteName write = write_name(*command.header);
   if (!state_.sessions.long_commands().gather(write.session, write.sequence, body)) return {};
+  enforcer_.review_long(head.service, body);
   descriptor_->long_bodies.push_back(std::move(memory));
   return AtomicCommand{head.service, body};
 }
@@ -226,9 +230,10 @@ void BatchClassifier::classify_queried(const Command& command) {
     if (const auto opened = system_.opened_session(command, batch_header())) answer(*opened);
     return;
   }
-  const bool is_about_tag_rules =
-      header.service == kSystemService && system_.tag_rules().accepts(command);
-  if (!placer_.is_placeable(command) && !is_long_command(command) && !is_about_tag_rules) return;
+  const bool is_system_write =
+      header.service == kSystemService &&
+      (system_.tag_rules().accepts(command) || system_.settings_page(command) != nullptr);
+  if (!placer_.is_placeable(command) && !is_long_command(command) && !is_system_write) return;
   if (!is_read(header)) {
     const WriteName write = write_name(header);
     if (!state_.sessions.was_executed(write.session, write.sequence)) return;
@@ -257,9 +262,11 @@ void BatchClassifier::classify_queried(const Command& command) {
 bool BatchClassifier::admit(const Command& command) {
   switch (state_.sessions.admit(*command.header, job_.activity)) {
     case Admission::kExecute:
-      if (restrictions_.is_refused)
-        answer_and_cache(*command.header, {CommandStatus::kOtherPartition, {}});
-      return !restrictions_.is_refused;
+      if (!restrictions_.is_refused && !enforcer_.refuses(*command.header)) return true;
+      answer_and_cache(
+          *command.header,
+          {restrictions_.is_refused ? CommandStatus::kOtherPartition : kGrantRevoked, {}});
+      break;
     case Admission::kRepeat:
       counters_[WorkerCounter::kRepeated].add();
       repeat(command);

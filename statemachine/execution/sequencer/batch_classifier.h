@@ -10,6 +10,7 @@
 
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/execution/sequencer/command_placer.h"
+#include "statemachine/execution/sequencer/settings_enforcer.h"
 #include "statemachine/execution/sequencer/system_commands.h"
 #include "statemachine/import/importer.h"
 
@@ -30,8 +31,8 @@ class BatchClassifier {
     bool is_positioned = false;      // The batch has positioned reads.
   };
 
-  BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SystemCommands& system,
-                  WorkerCounters& counters);
+  BatchClassifier(ExecutionContext& context, CommandPlacer& placer, SettingsEnforcer& enforcer,
+                  SystemCommands& system, WorkerCounters& counters);
 
   /// Whether a batch with this mask must come here, however good its index is.
   bool is_needed_for(consensus::PartitionMask mask) const {
@@ -94,6 +95,7 @@ class BatchClassifier {
   const ExecutionContext& context_;
   EngineState& state_;
   CommandPlacer& placer_;
+  SettingsEnforcer& enforcer_;
   SystemCommands& system_;
   WorkerCounters& counters_;
   Job job_;

@@ -28,7 +28,8 @@ void add_growth(Descriptor& descriptor, const Growth& growth, const AtomicComman
 bool CommandPlacer::is_placeable(const Command& command) const {
   const CommandHeader& header = *command.header;
   if (!has_valid_flags(header)) [[unlikely]] {
-    if (!is_timer_flag(header.flags) || !router_.knows(header.service)) return false;
+    const std::uint16_t level = context_.state.versions.active().level();
+    if (!is_timer_flag(header.flags, level) || !router_.knows(header.service)) return false;
     const OwnedService* const service = router_.owned(header.service);
     return service != nullptr && service->entity_counters() != nullptr;
   }

@@ -52,7 +52,7 @@ Sequencer::Sequencer(ExecutionContext& context, Publisher& publisher, SystemComm
       speculate_(speculate),
       unpacker_(context.ring.capacity() + 1),
       placer_(context, counters),
-      classifier_(context, placer_, system, counters),
+      classifier_(context, placer_, enforcer_, system, counters),
       // Half of the ring stays free, since a decision is only taken while there is room.
       proposed_(speculate, trial, std::min(kUndecidedBatchesMax, context.ring.capacity() / 2)),
       recent_(context.options.recent_values) {}
@@ -143,6 +143,7 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   if (DEFECT(kReplicaSkipsWrite) && is_backlogged) is_open = false;
   if (!is_open) return publish_empty();
   prepare_replies();
+  enforce_settings();
   BatchIndex index;
   if (!find_usable_index(index) || !sessions_.accepts(index.runs)) return classify_ordered(nullptr);
   proposed_.on_decided(sequenced_, !has_writes(index.runs));
@@ -187,6 +188,7 @@ void Sequencer::take_unordered(Delivery&& delivery) {
     return;
   }
   counters_[WorkerCounter::kReads].add(value_.header->count);
+  enforce_settings();
   BatchIndex index;
   if (!find_usable_index(index) || !index.runs.empty()) {
     cancel_speculation();
@@ -258,6 +260,10 @@ bool Sequencer::publish_proposed(const Delivery& delivery) {
                       sessions_.accepts(index.runs);
   if (is_published) {
     prepare_replies();
+    enforce_settings();
+    is_published = !value_.has_revoked;
+  }
+  if (is_published) {
     CHECK(find_index(value_.delivery.bytes.bytes(), index));
     Descriptor& descriptor = describe_indexed(index);
     descriptor.recipient.instance = delivery.instance;
@@ -312,9 +318,16 @@ void Sequencer::prepare_replies() {
   value_.replying = value_.is_positioned = true;
 }
 
+inline void Sequencer::enforce_settings() {
+  if (!context_.state.settings.is_in_use()) return;
+  dataplane::Slice& bytes = value_.delivery.bytes;
+  value_.has_revoked = enforcer_.review_batch(bytes) == SettingsEnforcer::Finding::kHasRevoked;
+  value_.header = reinterpret_cast<const BatchHeader*>(bytes.data());
+}
+
 /// Returns false if the open value has to go to the classifier.
 inline bool Sequencer::find_usable_index(BatchIndex& index) const {
-  return !classifier_.is_needed_for(value_.delivery.value.mask) &&
+  return !value_.has_revoked && !classifier_.is_needed_for(value_.delivery.value.mask) &&
          find_index(value_.delivery.bytes.bytes(), index);
 }
 

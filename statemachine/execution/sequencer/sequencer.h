@@ -1,7 +1,7 @@
 // Turns what the learner delivers into descriptors for the workers. For a batch with an index whose
 // writes are all new, it looks only at the sessions' runs, so its work does not grow with the
-// number of commands. Any other batch goes to the BatchClassifier. It runs on the first worker's
-// core.
+// number of commands, unless there are settings to enforce. Any other batch goes to the
+// BatchClassifier. It runs on the first worker's core.
 #pragma once
 
 #include <cstdint>
@@ -11,6 +11,7 @@
 #include "statemachine/execution/sequencer/batch_classifier.h"
 #include "statemachine/execution/sequencer/publisher.h"
 #include "statemachine/execution/sequencer/recent_values.h"
+#include "statemachine/execution/sequencer/settings_enforcer.h"
 #include "statemachine/execution/speculation/proposed_values.h"
 
 namespace annulus::statemachine {
@@ -66,6 +67,7 @@ class Sequencer {
     bool replying = true;
     bool is_ordered = false;
     bool is_positioned = false;  // Its bytes are the client's positioned batch.
+    bool has_revoked = false;    // The grant of one of its commands is revoked.
     std::uint32_t commands = 0;  // without positioned reads
   };
 
@@ -77,6 +79,7 @@ class Sequencer {
   bool open(consensus::Delivery&& delivery, bool is_backlogged = false);
   bool open_ordered(consensus::Delivery&& delivery, bool is_backlogged);
   void prepare_replies();
+  void enforce_settings();
   bool find_usable_index(BatchIndex& index) const;
   void classify_ordered(Importer* importer);
   bool begin_classifying(const BatchClassifier::Job& job);
@@ -94,6 +97,7 @@ class Sequencer {
   const Speculate speculate_;
   BatchUnpacker unpacker_;
   CommandPlacer placer_;
+  SettingsEnforcer enforcer_{context_};
   BatchClassifier classifier_;
   ProposedValues proposed_;
   RecentValues recent_;

@@ -26,9 +26,16 @@ bool SystemCommands::can_pass(const Command& barrier) const {
   return division_ == nullptr || !division_->is_due(barrier) || division_->can_execute(barrier);
 }
 
+const SettingsPage* SystemCommands::settings_page(const Command& command) const {
+  const bool is_known = command.header->service == kSystemService && command.header->flags == 0 &&
+                        context_.state.versions.active().level() >= kEnforcedSettingsLevel;
+  return is_known ? SettingsPage::parse(command.body) : nullptr;
+}
+
 bool SystemCommands::needs_admission(const Command& command) const {
   const LimitCommand* const limit = limits_.parse(command);
   if (limit != nullptr) return limit->action == LimitAction::kRequest;
+  if (settings_page(command) != nullptr) return true;
   const auto* const step = exact_body<KeyMoveStep>(command);
   const bool is_of_replica = command.header->session == 0 && step != nullptr &&
                              step->head.action == TagRuleAction::kCancel;
@@ -68,6 +75,12 @@ std::optional<Outcome> SystemCommands::execute(const Command& command, const Bat
       return outcome;
     case SystemCommand::kTagRules:
       return tag_rules_.accepts(command) ? tag_rules_.execute(command) : outcome;
+    case SystemCommand::kSettings:
+      if (const SettingsPage* const page = settings_page(command)) {
+        context_.state.settings.take(*page);
+        outcome.status = CommandStatus::kOk;
+      }
+      return outcome;
     default:
       return outcome;
   }
@@ -82,7 +95,8 @@ std::optional<Outcome> SystemCommands::open_session(const Command& command,
   if (request != nullptr && request->ordered <= 1 && command.header->session == 0) {
     const std::uint32_t before = sessions_.count();
     std::uint64_t id = 0;
-    status = sessions_.open(opener_of_request(command, batch), *request, instance, id);
+    status = sessions_.open(opener_of_request(command, batch), *request, instance, id,
+                            context_.state.versions.active().level());
     counters_[WorkerCounter::kSessionsOpened].add(sessions_.count() - before);
     if (status != CommandStatus::kOk) counters_[WorkerCounter::kSessionsRefused].add();
   }

@@ -1,5 +1,5 @@
 // Executes the engine's own commands: those of sessions, pieces of long commands, memory limits,
-// partitions and tag rules. The sequencer's core owns it.
+// partitions, tag rules and settings. The sequencer's core owns it.
 #pragma once
 
 #include <cstdint>
@@ -46,6 +46,8 @@ class SystemCommands {
                                  consensus::Instance instance, consensus::Instance activity);
   /// The answer to a request for a session, if that was executed and may be told.
   std::optional<Outcome> opened_session(const Command& command, const BatchHeader& batch);
+  /// Returns null unless the command is a valid page, at a feature level that has those.
+  const SettingsPage* settings_page(const Command& command) const;
   TagRuleCommands& tag_rules() { return tag_rules_; }
 
  private:

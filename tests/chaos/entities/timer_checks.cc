@@ -38,7 +38,7 @@ Status TimerChecks::on_now(std::int64_t now_ms, std::int64_t earlier_ms, std::in
 
 Status TimerChecks::on_acknowledged(std::uint64_t timer, std::int64_t lag_ms) {
   acknowledged_.push_back(timer);
-  if (lag_ms <= FeatureChecks::kBehindMax / kMillisecond) return {};
+  if (lag_ms <= kLagMsMax) return {};
   return timer_anomaly("timer-early", timer,
                        "counts from a now() that is " + std::to_string(lag_ms) + " ms old");
 }

@@ -9,6 +9,8 @@
 #include <string_view>
 #include <vector>
 
+#include "consensus/clock/majority_time.h"
+#include "consensus/clock/tick_gate.h"
 #include "dataplane/result.h"
 #include "tests/chaos/history.h"
 
@@ -29,6 +31,10 @@ struct TimerEvent {
 
 class TimerChecks {
  public:
+  /// One tick, and the precision to which the servers agree on the time.
+  static constexpr std::int64_t kLagMsMax =
+      consensus::TickGate::kTickAgeMax / kMillisecond + consensus::kClockPrecisionMs;
+
   std::uint64_t new_timer() { return ++timer_last_; }
   /// The latest now() that any client has seen.
   std::int64_t latest_ms() const { return latest_ms_; }

@@ -34,7 +34,7 @@ std::string judge_timers(const std::vector<TimerEvent>& events) {
 TEST(TimerChecks, ATimerIsSetOnceAndFiresOnceAtItsTime) {
   EXPECT_EQ(judge_timers({kTimerSet, kTimerFired}), "");
   EXPECT_EQ(judge_timers({kTimerSet, {2, 7, 199}}), "timer-early");
-  EXPECT_EQ(timer_anomaly_of(TimerChecks().on_acknowledged(7, 4'000)), "timer-early");
+  EXPECT_EQ(timer_anomaly_of(TimerChecks().on_acknowledged(7, 200)), "timer-early");
   EXPECT_EQ(judge_timers({kTimerSet, kTimerFired, {3, 7, 300}}), "timer-repeated");
   EXPECT_EQ(judge_timers({kTimerSet, kTimerFired, {3, 7, 300, 400}}), "executed-twice");
 }

@@ -18,6 +18,14 @@ class VersionedExchange final : public Exchange {
   Reply execute(Context& symbol, std::string_view command) const override {
     const std::string_view verb = command.substr(0, command.find(' '));
     if (verb == "time") return std::to_string(symbol.now().time_since_epoch().count());
+    if (verb == "add") {
+      // The variable stands for an edit, or for something that differs between machines.
+      const char* const step = std::getenv("STEP");  // NOLINT(concurrency-mt-unsafe)
+      auto sums = symbol.map<int, std::int64_t>("sums");
+      const std::int64_t sum = sums.find(0).value_or(0) + std::stoll(step == nullptr ? "1" : step);
+      sums.put(0, sum);
+      return std::to_string(sum);
+    }
     if (verb == "shorten") {
       symbol.keep_events(2);
     } else if (verb == "crash" || verb == "loop") {

@@ -42,6 +42,13 @@ def choices_are_safe(annulus, folder):
     expect(files.items() & contents(folder / "second").items(), set())
 
 
+def a_shell_reads_the_printed_paths(annulus, folder):
+    for name in ("R&D", "ada's cluster", "prod$HOME", "cluster(2)"):
+        told = run(annulus, "init", *["127.0.0.1"] * 3, "--dir", folder / name)
+        word = re.search(r"node --config (.*) --name server1", told)[1]
+        expect(run("sh", "-c", f"printf %s {word}"), str(folder / name / "cluster.toml"))
+
+
 def memory_limit_is_written_and_printed(annulus, folder):
     def limit(name, *words):
         told = run(annulus, "init", *words, "--dir", folder / name)
@@ -110,8 +117,8 @@ def bad_input_writes_nothing(annulus, folder):
 
 
 if __name__ == "__main__":
-    for case in (choices_are_safe, memory_limit_is_written_and_printed,
-                 package_file_is_the_default, devices_and_names, nothing_is_overwritten,
-                 bad_input_writes_nothing):
+    for case in (choices_are_safe, a_shell_reads_the_printed_paths,
+                 memory_limit_is_written_and_printed, package_file_is_the_default,
+                 devices_and_names, nothing_is_overwritten, bad_input_writes_nothing):
         with workspace() as directory:
             case(sys.argv[1], directory)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """`annulus chaos` in short: it ends well, finds what is planted, and leaves nothing behind.
 
-usage: chaos.py ANNULUS run|interrupted|killed|planted|stale|outage|unprivileged
+usage: chaos.py ANNULUS run|interrupted|killed|planted|stale|revoked|outage|unprivileged
                 TRANSPORT DURABILITY SEED SECONDS [FURTHER OPTIONS]
        chaos.py ANNULUS veth veth DURABILITY SEED SECONDS     (under netns.sh --kernel 6 6 1500)
 """
@@ -57,6 +57,7 @@ def run(words, parent):
     assert told["replicas_equal"] >= 3, told
     assert "caching" not in told["settings"] or told["cached_values_confirmed"] > 20, told
     assert "entities" not in told["settings"] or told["timers_fired"] > 20, told
+    assert "users" not in told["settings"] or told["users_refused"] >= 3, told
     assert "backup" not in told["settings"] or told["moments_restored"] >= 1, told
     os.remove(report)
     assert not os.listdir(parent), os.listdir(parent)
@@ -111,6 +112,13 @@ def stale(words, parent):
     assert chaos.returncode == 1 and "has a stale value" in chaos.output(), chaos.output()
 
 
+def revoked(words, parent):
+    """The replicas do not refuse the users who have lost their rights."""
+    chaos, _ = start([*words, "--faults", "pause", "--disable-revocations"], parent)
+    chaos.wait(timeout=200)
+    assert chaos.returncode == 1 and "had lost its rights" in chaos.output(), chaos.output()
+
+
 def outage(words, parent):
     """A server freezes for good, which no reply in the history shows."""
     chaos, _ = start([*words, "--faults", "delay", "--timeout", "15"], parent)
@@ -138,7 +146,8 @@ def main():
     with tempfile.TemporaryDirectory(prefix="annulus-") as parent:
         try:
             {"run": run, "interrupted": interrupted, "killed": killed, "planted": planted,
-             "stale": stale, "outage": outage, "unprivileged": unprivileged}[how](words, parent)
+             "stale": stale, "revoked": revoked, "outage": outage,
+             "unprivileged": unprivileged}[how](words, parent)
         except BaseException:
             for kept in Path(parent).glob("annulus-chaos-*"):
                 show_logs(kept)

@@ -13,8 +13,8 @@ from harness.config import ACCEPTORS, Config, table
 from harness.nodes import ConfiguredNodes, perform
 from harness.waiting import eventually
 
-# Commands of tests/support/fragile_service.h. The last two affect only a faulty replica.
-COUNT, MISCOUNT, ROT = 0, 3, 4
+# Commands of tests/support/fragile_service.h. MISCOUNT and ROT affect only a faulty replica.
+COUNT, MISCOUNT, ROT, READ = 0, 3, 4, 5
 
 
 class FragileNodes(ConfiguredNodes):
@@ -41,6 +41,11 @@ class FragileNodes(ConfiguredNodes):
             return result.returncode != 0 and text in result.stdout
         eventually(f"--check fails with '{text}'", fails)
 
+    def answers(self):
+        sent = subprocess.run([self.annulus, "send", str(self.path("acceptor1")), str(READ)],
+                              capture_output=True, text=True, timeout=60, check=False)
+        return sent.stdout.startswith("ok")
+
     def answers_nothing_alone(self, name):
         """Once the others are gone, a command gets no answer rather than a wrong one."""
         others = [other for other in self.replicas if other != name]
@@ -64,15 +69,22 @@ def outvoted_replica_stops(cluster):
     eventually("the cluster is healthy again", cluster.healthy)
 
 
-def two_replicas_report_a_tie(cluster):
-    """Of two replicas neither is outvoted, and both report the difference."""
+def two_replicas_both_stop(cluster):
+    """Of two replicas neither is outvoted, so both stop until the operator keeps one."""
     cluster.create(2)
     cluster.send(MISCOUNT)
     for name in cluster.replicas:
-        assert "has stopped" not in cluster.said(name, "differs from that of the replica")
+        cluster.said(name, "differs from that of the replica", "has stopped answering")
         cluster.said(name, "service 'fragile' is not deterministic")
     cluster.check_fails("differs from that of another one")
     cluster.check_fails("service 'fragile' is not deterministic")
+    assert not cluster.answers()
+    kept = cluster.cluster_command("keep", "replica2")
+    assert kept.returncode == 0, kept
+    cluster.said("replica1", "the operator has chosen another")
+    cluster.restart("replica1")
+    eventually("the cluster is healthy again", cluster.healthy)
+    assert cluster.send(READ) == "ok 2\n"
 
 
 def corrupt_replica_stops(cluster):
@@ -86,5 +98,5 @@ def corrupt_replica_stops(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(FragileNodes(sys.argv[1]), outvoted_replica_stops, two_replicas_report_a_tie,
+    sys.exit(perform(FragileNodes(sys.argv[1]), outvoted_replica_stops, two_replicas_both_stop,
                      corrupt_replica_stops))

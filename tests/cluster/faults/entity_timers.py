@@ -61,17 +61,29 @@ def the_time_is_current_after_a_pause(cluster):
     sent_at = time.time()
     connection.send_command("SERVICE.CALL", "exchange", "time T")
     cluster.running["server1"].send_signal(signal.SIGCONT)
-    assert int(connection.read_response()) / 1000 > sent_at - 1.5
+    assert int(connection.read_response()) / 1000 > sent_at - 0.11
 
 
-def a_lead_is_kept(cluster):
-    """It raises no lasting alarm, and timers go on."""
+def a_lead_is_repaired(cluster):
+    """Until then it raises an alarm, and timers go on. The order for A keeps its remaining time."""
     before = now(cluster)
     set_clock(cluster, -2 * HOUR)
-    cluster.said("server1", "keeps that lead")
+    eventually("the alarm", lambda: has_alarm(cluster))
     call(cluster, "buy B 1 5 200")
     eventually("the order expires", lambda: call(cluster, "quote B") == "0 0 0")
-    assert now(cluster) > before
+    time.sleep(1)
+    assert now(cluster) > before and has_alarm(cluster)
+    cluster.connect().config_set("cluster-time", "now")
+    assert abs(now(cluster) - (time.time() - 2 * HOUR)) < 5
+    eventually("no alarm", lambda: not has_alarm(cluster))
+    call(cluster, "buy B 1 5 200")
+    eventually("the order expires", lambda: call(cluster, "quote B") == "0 0 0")
+    restart(cluster, -2 * HOUR)
+    assert abs(now(cluster) - (time.time() - 2 * HOUR)) < 5
+    assert call(cluster, "quote A") == "5 0 1"
+    set_clock(cluster, 0)
+    eventually("the alarm", lambda: has_alarm(cluster))
+    cluster.connect().config_set("cluster-time", "now")
     eventually("no alarm", lambda: not has_alarm(cluster))
 
 
@@ -108,5 +120,5 @@ if __name__ == "__main__":
         sys.exit(SKIPPED)
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     perform(GroupedServers(sys.argv[1]), a_lag_is_repaired, the_time_is_current_after_a_pause,
-            a_lead_is_kept, writes_wait_for_many_timers, faulty_timers_are_skipped,
+            a_lead_is_repaired, writes_wait_for_many_timers, faulty_timers_are_skipped,
             the_memory_is_in_the_metrics)

@@ -50,7 +50,7 @@ def empty_server_starts_first(cluster):
     """It waits for the others, also after a restart that finds its new log."""
     lose_the_third_disk(cluster, "second")
     told = cluster.run("node", "--config", cluster.file, "--name", "acceptor3", code=1)
-    assert "--join" in told and "Never put back an old copy" in told, told
+    assert "--join" in told and "check that its disk is mounted" in told, told
     cluster.start("server3", "--bootstrap")
     cluster.said("server3", "acceptor3: waits for a majority")
     cluster.restart("server3")

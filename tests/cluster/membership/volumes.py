@@ -11,11 +11,25 @@ import time
 from harness.nodes import perform
 from harness.redis_clients import expect
 from harness.volumes import VolumeServers, other_founding_is_refused
+from harness.waiting import eventually
 
 
 def is_created(cluster):
     """Three servers create a cluster."""
     cluster.create()
+
+
+def cluster_is_founded_once(cluster):
+    """All servers start without their volumes, and wait for them."""
+    eventually("the cluster is marked", (cluster.directory / "founded").exists)
+    cluster.unmount(1, 2, 3)
+    cluster.boot(1, 2, 3)
+    for number in (1, 2, 3):
+        cluster.said(f"server{number}", "It creates no cluster", "has run before")
+    assert not list(cluster.directory.glob("disk*/*/acceptor.log"))
+    cluster.mount(1, 2, 3)
+    cluster.boot(1, 2, 3)
+    cluster.has_its_data()
 
 
 def exchanged_volumes_are_not_empty(cluster):
@@ -91,7 +105,7 @@ def late_volume_joins_again(cluster):
 
 
 if __name__ == "__main__":
-    sys.exit(perform(VolumeServers(sys.argv[1]), is_created, other_founding_is_refused,
-                     exchanged_volumes_are_not_empty, renamed_directories_prevent_founding,
-                     empty_start_costs_no_majority, lost_majority_returns,
-                     late_volume_joins_again))
+    sys.exit(perform(VolumeServers(sys.argv[1]), is_created, cluster_is_founded_once,
+                     other_founding_is_refused, exchanged_volumes_are_not_empty,
+                     renamed_directories_prevent_founding, empty_start_costs_no_majority,
+                     lost_majority_returns, late_volume_joins_again))

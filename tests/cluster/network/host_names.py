@@ -41,6 +41,7 @@ class NamedServers(Nodes):
                 f'{network}\nsecret_file = "key"\n'
                 '[[services]]\nname = "kv"\nmemory_mb = 64\n'
                 f'[process]\nidle = "sleep"\nmetrics = "[::1]:9464"\nruntime = "{self.directory}"\n'
+                'trusted_network = true\n'
                 + self.tables(1) + self.tables(2) + self.tables(3))
         self.file.write_text(text)
         self.path("server4").write_text(text + self.tables(4))

@@ -20,11 +20,12 @@ SERVERS = ["server1", "server2", "server3"]
 
 
 class SecretCluster(Nodes):
-    """`text` is the configuration. The machine "admin" runs no node."""
+    """`text` is the configuration, and `process` has further lines of that table. The machine
+    "admin" runs no node."""
 
-    def __init__(self, annulus, text):
+    def __init__(self, annulus, text, process=""):
         super().__init__(annulus)
-        self.text = f'{text}\n[process]\nruntime = "{self.directory}"\nidle = "sleep"\n'
+        self.text = f'{text}\n[process]\nruntime = "{self.directory}"\nidle = "sleep"\n{process}'
         self.nodes = {name: re.findall(r'"(\w+)"', nodes) for name, nodes in
                       re.findall(r'name = "(server\d)"\nnodes = (.*)', text)}
         for machine in ["admin", *SERVERS]:

@@ -58,7 +58,7 @@ class Network(SecretCluster):
                             f'"cluster.key"\nencrypt = {str(self.encrypted).lower()}')
         text = text.replace('password_file = "/etc/annulus/redis-password"',
                             "command_deadline_ms = 60000\nwait_while_unready = true")
-        super().__init__(annulus, text)
+        super().__init__(annulus, text, "trusted_network = true\n")
         self.clients = RedisClients(6379, self.on("server1"))
 
     def on(self, machine):

@@ -114,7 +114,11 @@ def server_without_the_secret_stays_out(cluster):
 
 
 def encryption_is_turned_on(cluster):
-    """A rolling restart does it."""
+    """A rolling restart turns it off, and another with the default turns it on."""
+    for server in ("server2", "server1", "server3"):
+        cluster.restart_with(server, re.sub(SECRET_LINE, r"\g<0>encrypt = false\n", cluster.text))
+        cluster.said(server, "\nready\n", seconds=100)
+        cluster.is_healthy()
     for server in ("server2", "server1", "server3"):
         cluster.restart_with(server, re.sub(SECRET_LINE, PAGE.file("Setting up"), cluster.text))
         cluster.said(server, "\nready\n", seconds=100)

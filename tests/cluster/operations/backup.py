@@ -7,6 +7,7 @@ stand.
 usage: backup.py ANNULUS udp|memif memory|disk
 """
 
+import ctypes
 import itertools
 import json
 import os
@@ -357,6 +358,14 @@ def failover_keeps_the_quorum(run):
     assert "without a quorum" not in site.type(f"{BACKUP} --without-quorum")
 
 
+def without_founding(manifest):
+    """Returns the manifest that a cluster below feature level 7 would have."""
+    body = re.sub(r"^(founding|checksum) = .*\n", "", manifest, flags=re.M)
+    xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+    xxh3.argtypes, xxh3.restype = [ctypes.c_char_p, ctypes.c_size_t], ctypes.c_uint64
+    return f"{body}checksum = {xxh3(body.encode(), len(body)):016x}\n"
+
+
 def cluster_created_anew_keeps_the_backup(run):
     """It has the same id, and has passed the instance of the backup."""
     site = run.small
@@ -365,6 +374,10 @@ def cluster_created_anew_keeps_the_backup(run):
     site.start_all(BOOTSTRAP)
     for step in range(int(re.search(r"instance = (\d+)", manifest)[1])):
         site.ask("SET", "key", step)
+    assert "another founding" in site.type(BACKUP, 1)
+    assert (site.backup / "manifest").read_text() == manifest
+    manifest = without_founding(manifest)
+    (site.backup / "manifest").write_text(manifest)
     assert "other sessions" in site.type(BACKUP, 1)
     assert (site.backup / "manifest").read_text() == manifest
     site.stop()

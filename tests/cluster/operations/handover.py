@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """On the cluster of `annulus init`, the coordinator follows the master or the named server, hands
-over before it stops, and serves the reads of its server by a lease. No write fails meanwhile.
+over before it stops, and serves the reads of its server by a lease if the file says that the clocks
+never stop. No write fails meanwhile.
 
 usage: handover.py ANNULUS
 """
@@ -28,7 +29,8 @@ class Servers(Nodes):
                  "--data-dir", "data", "--log-mb", 32, "--memory-mb", 64, "--port", free_port(),
                  "--redis-port", self.port, "--sentinel-port", self.sentinel_port,
                  "--metrics-port", free_port())
-        self.edit("[process]\n", f'[process]\nidle = "sleep"\nruntime = "{self.directory}"\n')
+        self.edit("[process]\n", f'[process]\nidle = "sleep"\nruntime = "{self.directory}"\n'
+                  'reads = "lease"\nclocks_never_stop = true\n')
         for number in NUMBERS:
             self.start(f"server{number}", "--auto")
         self.wait_until_healthy()
@@ -45,6 +47,7 @@ class Servers(Nodes):
 
     def ask_sentinel(self, *words):
         with Connection(self.sentinel_port) as sentinel:
+            sentinel.call("AUTH", (self.directory / "redis-password").read_text().strip())
             return sentinel.call("SENTINEL", *words, "annulus").decode()
 
     def master(self):
@@ -153,17 +156,28 @@ def named_server_outranks_the_master(servers):
     assert f'preferred_coordinator = "server{named}"' in servers.run("config", "show", servers.file)
 
 
-def index_uses_no_lease(servers):
-    """With `reads = "index"`, even the coordinator's server relies on no clock."""
+def restart_uses_no_lease(servers):
     named = int(re.search(r'preferred_coordinator = "server(\d)"', servers.file.read_text())[1])
-    servers.edit('reads = "lease"', 'reads = "index"')
     servers.terminate(named)
     servers.start_again(named)
     eventually("the named server coordinates", lambda: servers.coordinator() == named)
     expect(leased_reads(servers, named), 0)
+    return servers.log(f"server{named}").read_text()
+
+
+def index_uses_no_lease(servers):
+    """With `reads = "index"`, even the coordinator's server relies on no clock."""
+    servers.edit('reads = "lease"', 'reads = "index"')
+    assert "clocks_never_stop" not in restart_uses_no_lease(servers)
+
+
+def lease_needs_the_second_key(servers):
+    """`reads = "lease"` alone, as earlier releases wrote it, reads by index and says so once."""
+    servers.edit('reads = "index"\nclocks_never_stop = true', 'reads = "lease"')
+    expect(restart_uses_no_lease(servers).count("clocks_never_stop"), 1)
 
 
 if __name__ == "__main__":
     sys.exit(perform(Servers(sys.argv[1]), follows_the_master, reads_use_the_lease,
                      hands_over_before_it_stops, named_server_outranks_the_master,
-                     index_uses_no_lease))
+                     index_uses_no_lease, lease_needs_the_second_key))

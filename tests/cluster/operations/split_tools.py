@@ -6,6 +6,7 @@ usage: split_tools.py ANNULUS
 
 import re
 import sys
+import threading
 
 from harness.nodes import Nodes, perform
 from harness.ports import free_port
@@ -103,6 +104,54 @@ def export_import_and_load_reach_both_groups(cluster):
     cluster.expect_all_keys()
 
 
+def strings(array):
+    return [line for line in array.split() if line[0] not in "*$"]
+
+
+def export_is_one_instant_of_both_groups(cluster):
+    """A client keeps turning a long queue, and writes one number to keys of both groups at once."""
+    client, done = cluster.client(), threading.Event()
+    jobs = [f"{i:0100}" for i in range(8_000)]
+    counters = [f"counter{i}" for i in range(20)]
+    client("RPUSH", "queue", *jobs)
+
+    def work():
+        worker, turns = cluster.client(), 0
+        while not done.is_set():
+            turns += 1
+            worker.pipeline([("LMOVE", "queue", "queue", "LEFT", "RIGHT"),
+                             ("MSET", *(word for key in counters for word in (key, turns)))])
+
+    thread = threading.Thread(target=work)
+    thread.start()
+    try:
+        eventually("the client writes", lambda: client("EXISTS", counters[0]) == 1)
+        cluster.run("export", cluster.directory / "busy.rdb", "--port", cluster.port)
+    finally:
+        done.set()
+        thread.join()
+    cluster.run("import", cluster.directory / "busy.rdb", "--port", cluster.port, "--replace")
+    turns, = set(strings(client("MGET", *counters)))
+    # The instant may lie between the two commands of a turn.
+    firsts = (int(turns) % len(jobs), (int(turns) + 1) % len(jobs))
+    assert strings(client("LRANGE", "queue", 0, -1)) in [jobs[i:] + jobs[:i] for i in firsts]
+    client("DEL", "queue", *counters)
+    cluster.expect_all_keys()
+
+
+def scan_finds_the_keys_that_a_rule_moves(cluster):
+    """They move to the first group while the scan is in the second."""
+    client, seen, cursor, is_moved = cluster.client(), set(), 0, False
+    while cursor != "0":
+        cursor, *keys = strings(client("SCAN", cursor, "COUNT", 20))
+        seen.update(keys)
+        if not is_moved and len(seen) > 0.7 * len(VALUES):
+            cluster.tool("cluster", "tags", "add", "nines", "key9*")
+            is_moved = True
+    expect(seen, set(VALUES))
+    cluster.tool("cluster", "tags", "remove", "nines", "--force")
+
+
 def status_and_top_show_the_groups(cluster):
     """The proxy refuses one command, and a replica another."""
     client = cluster.client()
@@ -182,7 +231,9 @@ def both_backups_are_restored_in_memory(cluster):
 
 if __name__ == "__main__":
     sys.exit(perform(Servers(sys.argv[1]), follower_outlasts_a_split,
-                     export_import_and_load_reach_both_groups, status_and_top_show_the_groups,
+                     export_import_and_load_reach_both_groups,
+                     export_is_one_instant_of_both_groups,
+                     scan_finds_the_keys_that_a_rule_moves, status_and_top_show_the_groups,
                      backup_needs_every_group, recovery_keeps_both_groups,
                      groups_that_do_not_fit_one_stay_apart, two_groups_are_restored_onto_one,
                      both_backups_are_restored_in_memory))

@@ -45,7 +45,7 @@ def write_values(client):
 
 
 def transient_errors_are_repeated(cluster):
-    """Every write succeeds, and is read back from the log after a crash."""
+    """Every write succeeds, even if it is cut short, and is read back after a crash."""
     with cluster.connect("--bootstrap"):
         cluster.kill("server1")
     wait_for_files(cluster.directory, NODES)
@@ -53,6 +53,8 @@ def transient_errors_are_repeated(cluster):
         log.make_flaky()
         with cluster.connect() as client:
             write_values(client)
+            threads = Path(f"/proc/{cluster.running['server1'].pid}/task").glob("*/comm")
+            assert "disk-io\n" in {each.read_text() for each in threads}, "FUSE needs the threads"
         cluster.kill("server1")
         shutil.rmtree(cluster.directory / "replica1")
         with cluster.connect() as client:

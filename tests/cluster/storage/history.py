@@ -37,8 +37,23 @@ class DurableNodes(ConfiguredNodes):
     def save(self, backup):
         for name in WITHOUT_PROXY:
             shutil.copytree(self.directory / name, self.directory / backup / name)
+        for name in ACCEPTORS:
+            if not self.first_file(name).exists():
+                self.first_file(name).hardlink_to(self.directory / name / "acceptor.log")
+
+    def first_file(self, acceptor):
+        return self.directory / f"{acceptor}.first"
 
     def restore(self, backup, *names):
+        """Logs go back in their own files, as with a snapshot of the device, which hides that."""
+        self.copy_back(backup, *names)
+        for name in set(names) & set(ACCEPTORS):
+            log = self.directory / name / "acceptor.log"
+            shutil.copyfile(log, self.first_file(name))
+            log.unlink()
+            log.hardlink_to(self.first_file(name))
+
+    def copy_back(self, backup, *names):
         for name in names:
             shutil.rmtree(self.directory / name, ignore_errors=True)
             shutil.copytree(self.directory / backup / name, self.directory / name)
@@ -68,6 +83,7 @@ def take_backups(cluster):
     """The files of the cluster are copied before and after its logs are first trimmed."""
     cluster.bootstrap(*WITH_PROXY)
     cluster.said("proxy1", "ready\n")
+    cluster.wait_until_healthy()  # An acceptor that starts late would be saved with an empty log.
     cluster.ask("SET which old")
     cluster.stop()
     cluster.save("old")
@@ -158,10 +174,40 @@ def newer_acceptor_completes_no_majority(cluster):
     cluster.stop()
 
 
+def old_copy_completes_no_majority(cluster):
+    """A copy waits for the only log with the newest writes, also after a restart."""
+    cluster.restore("old", *WITHOUT_PROXY)
+    cluster.restore("untrimmed", "acceptor1")
+    cluster.copy_back("old", "acceptor2")
+    for _ in range(2):
+        cluster.bring_up("acceptor2", "acceptor3")
+        cluster.said("acceptor2", "has a copied log")
+    cluster.bring_up("acceptor1", *REPLICAS, "proxy1")
+    cluster.serves_only("untrimmed")
+    cluster.settle()
+    cluster.kill("acceptor1")
+    cluster.bring_up("acceptor2")
+    eventually("the cluster serves", lambda: cluster.ask("INCR other")[0].isdigit())
+    cluster.serves_only("untrimmed")
+    cluster.stop()
+
+
+def newest_of_all_copies_decides(cluster):
+    """All directories are copied, and only one log is current."""
+    cluster.copy_back("old", *WITHOUT_PROXY)
+    cluster.copy_back("untrimmed", "acceptor3")
+    cluster.bring_up("acceptor1", "acceptor2")
+    cluster.said("acceptor1", "has a copied log")
+    cluster.bring_up("acceptor3", *REPLICAS, "proxy1")
+    cluster.serves_only("untrimmed")
+    cluster.settle()
+    cluster.stop()
+
+
 def one_acceptor_goes_back(cluster):
     """A single acceptor from an old copy catches up, and nobody is refused."""
     cluster.restore("new", *WITHOUT_PROXY)
-    cluster.restore("old", "acceptor1")
+    cluster.copy_back("old", "acceptor1")
     cluster.bring_up("acceptor2", "acceptor3", *REPLICAS, "proxy1")
     cluster.bring_up("acceptor1")
     cluster.settle()
@@ -171,8 +217,24 @@ def one_acceptor_goes_back(cluster):
     assert all(process.poll() is None for process in cluster.running.values())
 
 
+def copy_joins_beside_a_silent_member(cluster):
+    """Of five acceptors one is down, so a copy joins as a new member."""
+    cluster.bootstrap()
+    cluster.wait_until_healthy()
+    cluster.kill("acceptor4", "acceptor5")
+    log = cluster.directory / "acceptor4/acceptor.log"
+    shutil.copyfile(log, cluster.directory / "copy").rename(log)
+    cluster.start("acceptor4")
+    cluster.said("acceptor4", "joins as a new member", "is a member of the cluster")
+    cluster.start("acceptor5")
+    cluster.wait_until_healthy()
+
+
 if __name__ == "__main__":
-    sys.exit(perform(DurableNodes(sys.argv[1]), take_backups, replica_ahead_of_the_logs,
-                     logs_have_passed_the_replica, refused_files_stay_whole,
-                     acceptor_newer_than_the_others, newer_acceptor_completes_no_majority,
-                     one_acceptor_goes_back))
+    perform(DurableNodes(sys.argv[1]), take_backups, replica_ahead_of_the_logs,
+            logs_have_passed_the_replica, refused_files_stay_whole, acceptor_newer_than_the_others,
+            newer_acceptor_completes_no_majority, old_copy_completes_no_majority,
+            newest_of_all_copies_decides, one_acceptor_goes_back)
+    perform(ConfiguredNodes(sys.argv[1], (*WITHOUT_PROXY, "acceptor4", "acceptor5"), log_mb=16,
+                            durability="disk", process={"idle": "sleep"}),
+            copy_joins_beside_a_silent_member)

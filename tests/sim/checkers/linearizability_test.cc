@@ -117,6 +117,16 @@ TEST_F(Histories, AReadStaysBetweenTheWritesOfItsStream) {
   }
 }
 
+TEST_F(Histories, AWriteThatTimedOutPrecedesTheLaterReadsOfItsStreamOrNeverHappens) {
+  add(0, kNever, put("x", "a"));
+  add(10, 20, read("x"), kAbsent);
+  for (Operation& operation : history_) operation.stream = 1;
+  EXPECT_EQ(witness({}), "");
+  EXPECT_NE(witness({{1, 30}}), "");
+  history_[1].may_be_stale = true;
+  EXPECT_EQ(witness({{1, 30}}), "");
+}
+
 TEST_F(Histories, OverlappingCommandsMayTakeEitherOrder) {
   add(0, 10, put("x", "a"));
   add(0, 10, put("x", "b"));

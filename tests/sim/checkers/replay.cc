@@ -9,6 +9,7 @@
 #include "statemachine/batch.h"
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/batch/write_id.h"
 #include "tests/history/body_reader.h"
 
 namespace annulus::sim {
@@ -281,9 +282,22 @@ void Replay::find_log(const Command& command) {
 
 /// Its id, if it is what was sent under this name; else 0.
 std::uint64_t Replay::operation_of(std::uint64_t log, const Command& command) const {
-  const std::uint64_t id =
-      history_.sessions[log].find(command.sequence, command.acked_distance, command.read_only());
+  const SessionLog& sent = history_.sessions[log];
+  std::uint64_t id = 0;
+  if (!sent.has_write_ids) {
+    id = sent.find(command.sequence, command.acked_distance, command.read_only());
+  } else if (!command.read_only()) {
+    const auto found =
+        sent.by_write_id.find(statemachine::write_id_of(command.session, command.sequence));
+    id = found != sent.by_write_id.end() ? found->second : 0;
+  }
   return id != 0 && operations_[id - 1].body == command.body ? id : 0;
+}
+
+/// Such a read is judged like those that no ordered batch carries.
+bool Replay::is_unlisted_read(std::uint64_t log, const Command& command) const {
+  return history_.sessions[log].has_write_ids && operation_of(log, command) == 0 &&
+         changes_nothing(command.service, as_bytes(command.body));
 }
 
 /// The write that names a session's writer may be lost, and only one that does not be ordered: then
@@ -293,13 +307,16 @@ void Replay::match_unnamed_sessions(const std::vector<DeliveryChecker::Chosen>& 
   std::set<std::uint64_t> named;
   for (const auto& [id, session] : sessions_) named.insert(session.log);
   const auto matches = [&](std::uint64_t log, std::uint32_t client, const Command& command) {
-    return history_.sessions[log].client == client && operation_of(log, command) != 0;
+    return history_.sessions[log].client == client &&
+           (operation_of(log, command) != 0 || is_unlisted_read(log, command));
   };
   for (const DeliveryChecker::Chosen& value : order) {
     const auto client = client_of_epoch_.find(value.value.id.epoch);
     if (!value.known || client == client_of_epoch_.end()) continue;
     for (const Command& command : commands_of(value)) {
-      if (command.system() || sessions_[command.session].log != kUnknownLog) continue;
+      // A queued read has no session.
+      if (command.system() || command.session == 0) continue;
+      if (sessions_[command.session].log != kUnknownLog) continue;
       const auto [logs, fresh] = candidates.try_emplace(command.session);
       for (std::uint64_t log = 0; fresh && log < history_.sessions.size(); ++log) {
         if (!named.contains(log)) logs->second.insert(log);
@@ -338,7 +355,9 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
   Session& session = sessions_[command.session];
   if (session.log == kUnknownLog) return;
   const std::uint64_t id = operation_of(session.log, command);
-  if (history_.sessions[session.log].client != client || id == 0) {
+  const bool is_unlisted = is_unlisted_read(session.log, command);
+  if (is_unlisted && command.read_only()) return;
+  if (history_.sessions[session.log].client != client || (id == 0 && !is_unlisted)) {
     return failure_.set("integrity: not what was sent: client " + std::to_string(client) +
                         ", session " + std::to_string(command.session) + ", sequence " +
                         std::to_string(command.sequence) + " at instance " +
@@ -368,6 +387,9 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
   } else if (command.sequence > session.next) {
     session.executed.erase(command.sequence);
     ++too_early_;
+  } else if (is_unlisted) {
+    if (writes_keep_alive_) session.last_activity = instance;
+    go_on(session, command.sequence + 1, instance, delivered);
   } else {
     if (operations_[id - 1].outcome.status == CommandStatus::kNoSuchSession) {
       failure_.set("T9: executed at instance " + std::to_string(instance) +

@@ -80,6 +80,7 @@ class Replay {
   void run_command(std::uint32_t client, std::uint64_t instance, const Command& command,
                    Nanos delivered);
   std::uint64_t operation_of(std::uint64_t log, const Command& command) const;
+  bool is_unlisted_read(std::uint64_t log, const Command& command) const;
   void match_unnamed_sessions(const std::vector<DeliveryChecker::Chosen>& order);
   void give_up_unnamed_sessions();
   void find_log(const Command& command);

@@ -66,7 +66,9 @@ std::string ClusterPlan::describe() const {
          (has_redis ? ", Redis commands" : "") + (has_long_replies ? " with long replies" : "") +
          (redis_fills_store() ? " in a full store" : "") + (has_events() ? " with events" : "") +
          (has_everything ? ", eviction at " + std::to_string(limits.kv >> 10U) + " KiB" : "") +
-         (has_ordered_streams ? ", ordered streams" : "") +
+         (has_ordered_streams   ? ", ordered streams"
+          : has_default_clients ? ", default clients"
+                                : "") +
          (compress_from != 0 ? ", compressed batches" : "") +
          (reads == statemachine::Reads::kIndex ? ", reads by index" : "") +
          (stale_ppm != 0 ? ", stale reads" : "") + (audit_period != 0 ? ", audits" : "") +
@@ -345,6 +347,7 @@ ClusterPlan draw_plan(Rng& rng) {
   Rng streams(Rng(rng).next() ^ 0x57e4a);
   plan.has_ordered_streams = streams.chance(300'000);
   if (plan.has_ordered_streams && streams.chance(850'000)) plan.reads = statemachine::Reads::kIndex;
+  plan.has_default_clients = streams.chance(400'000);
   if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
   if (Rng(Rng(rng).next() ^ 0xa0d17).chance(333'333)) plan.audit_period = 2 * kMillisecond;
   const bool trimmed = !plan.durable || plan.checkpoints;

@@ -116,6 +116,9 @@ struct ClusterPlan {
   bool strands_replicas = false;
   /// Clients keep the order of their streams like proxies, and most have a local replica.
   bool has_ordered_streams = false;
+  /// The clients name no streams, as programs do by default. If neither this nor the field above is
+  /// set, they have ClientOptions::reorders_reads, as the background jobs of a proxy do.
+  bool has_default_clients = false;
   bool has_redis = false;         // Most commands are Redis's; see redis_workload.h.
   bool has_long_replies = false;  // Clients fetch them. Only with `has_redis`.
   /// All features are in use at once; see everything_workload.h. Every replica has all keys.

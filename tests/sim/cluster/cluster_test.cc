@@ -3,6 +3,8 @@
 
 #include <gtest/gtest.h>
 
+#include "tests/sim/faults/lease_scenario.h"
+
 namespace annulus::sim {
 namespace {
 
@@ -134,6 +136,20 @@ TEST_F(ClusterTest, CoordinatorThatStaysForAFullLogGivesWayToAMajorityThatDoesNo
   EXPECT_GT(count("coordinator.decided"), decided + 100);
   cut({});
   finish();
+}
+
+/// Leases fail the check that the same runs pass without them, so the halts do test something.
+TEST(HaltedClocks, MakeAReadStaleOnlyIfTheFileVouchesForTheClocks) {
+  tools::ProcessConfig unvouched;
+  unvouched.reads = "lease";
+  tools::ProcessConfig vouched = unvouched;
+  vouched.clocks_never_stop = true;
+  int stale = 0;
+  for (std::uint64_t seed = 1; seed <= 4; ++seed) {
+    EXPECT_EQ(run_halts({.seed = seed}, unvouched).failure, "") << seed;
+    stale += run_halts({.seed = seed}, vouched).failure.starts_with("stale read") ? 1 : 0;
+  }
+  EXPECT_GE(stale, 2);
 }
 
 }  // namespace

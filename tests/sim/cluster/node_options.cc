@@ -177,6 +177,7 @@ SimClientOptions client_options(const ClusterPlan& plan, std::uint32_t index, co
   options.client.reads = plan.reads;
   options.client.streams = 64;
   if (plan.has_ordered_streams) options.client.ordered_streams = options.client.streams;
+  options.client.reorders_reads = plan.has_ordered_streams || !plan.has_default_clients;
   options.client.session_window_max = 32;
   options.client.buffer_bytes = 16u << 20;
   options.client.retransmit_after = pick(rng, {2, 20}) * kMillisecond;

@@ -44,9 +44,10 @@ struct ProbedServers::Server {
   std::optional<consensus::LearnerNode> learner;
 };
 
-ProbedServers::ProbedServers(std::uint32_t count, Nanos round_trip, Rng rng)
+ProbedServers::ProbedServers(std::uint32_t count, Nanos round_trip, bool uses_leases, Rng rng)
     : rng_(rng),
       round_trip_(round_trip),
+      uses_leases_(uses_leases),
       world_(rng_.next(), kProbedFrameBytes, World::Cores::kOwn) {
   ledger_.payload = payload_pool_.allocate();
   std::memset(ledger_.payload.mutable_data(), 1, ledger_.payload.size());
@@ -139,11 +140,12 @@ void ProbedServers::start_replica(std::uint32_t index) {
   const std::uint32_t node = count() + index;
   const std::uint32_t probe_node = 2 * count() + index;
   server.transports.push_back(world_.network().transport_of(node, false, kProbedBuffers));
-  const consensus::LearnerNodeOptions options{.identity = {kProbedCluster, 0, probed_id(node), 1},
-                                              .value_bytes_max = kProbedValueBytesMax,
-                                              .feed = &server.feed,
-                                              .local_reads = &server.probe.local_reads(),
-                                              .lease_clock = &server.clock};
+  const consensus::LearnerNodeOptions options{
+      .identity = {kProbedCluster, 0, probed_id(node), 1},
+      .value_bytes_max = kProbedValueBytesMax,
+      .feed = &server.feed,
+      .local_reads = &server.probe.local_reads(),
+      .lease_clock = uses_leases_ ? &server.clock : nullptr};
   server.learner.emplace(options, configuration_, *server.transports.back(),
                          consensus::LearnerNode::Rings{server.probe.deliveries(), server.replies,
                                                        server.probe.proposals()});
@@ -163,6 +165,15 @@ void ProbedServers::pause(std::uint32_t server, Nanos duration, bool is_whole) {
   world_.plan(fault);
   fault.a += count();
   if (is_whole) world_.plan(fault);
+}
+
+/// The clocks go back by the whole halt at once, because nothing reads them before it ends.
+void ProbedServers::halt(std::uint32_t server, Nanos duration) {
+  world_.halt(server, duration);
+  world_.halt(count() + server, duration);
+  const std::int64_t duration_us = duration / kMicrosecond;
+  SimHostClock& clock = servers_[server]->clock;
+  clock.origin_us -= duration_us + duration_us * clock.drift_ppm / 1'000'000;
 }
 
 template <typename Change>

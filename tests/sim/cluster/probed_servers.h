@@ -1,6 +1,6 @@
 // Simulated servers that order and read, but execute nothing. Each has an acceptor with a log, a
-// replica's network stage that uses its lease, an OrderProbe in the place of workers and clients,
-// and a steady clock with its own pace. faults/lease_scenario.cc disturbs them.
+// replica's network stage that may use its lease, an OrderProbe in the place of workers and
+// clients, and a steady clock with its own pace. faults/lease_scenario.cc disturbs them.
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,7 @@ class ProbedServers {
   /// The most by which a clock runs fast or slow, which is all that the lease's margin allows.
   static constexpr std::int64_t kDriftPpmMax = 110'000;
 
-  ProbedServers(std::uint32_t count, Nanos round_trip, Rng rng);
+  ProbedServers(std::uint32_t count, Nanos round_trip, bool uses_leases, Rng rng);
   ~ProbedServers();
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(servers_.size()); }
@@ -36,6 +36,8 @@ class ProbedServers {
   void start_acceptor(std::uint32_t server);
   /// Stops the turns of the acceptor, and with `is_whole` those of the replica too.
   void pause(std::uint32_t server, Nanos duration, bool is_whole);
+  /// Pauses both nodes together with their clocks, as a hypervisor does.
+  void halt(std::uint32_t server, Nanos duration);
   /// These two change all links from one server to another, until heal_links().
   void cut(std::uint32_t from, std::uint32_t to);
   void delay(std::uint32_t from, std::uint32_t to, Nanos latency);
@@ -50,6 +52,7 @@ class ProbedServers {
 
   Rng rng_;
   const Nanos round_trip_;
+  const bool uses_leases_;
   dataplane::BufferPool payload_pool_{1, 64};
   World world_;
   OrderLedger ledger_{world_.failure()};

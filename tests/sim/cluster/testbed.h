@@ -125,6 +125,8 @@ class Testbed {
   /// An acceptor's log, or a replica's checkpoints. If it is null, the node starts with an empty
   /// one.
   std::shared_ptr<Platter>& platter(std::uint32_t host) { return platters_[host]; }
+  /// Makes a stopped acceptor find its log in another file than before.
+  void move_to_new_file(std::uint32_t host) { ++files_replaced_[host]; }
   consensus::AcceptorNode& acceptor(std::uint32_t host) const;
   const consensus::LearnerNode& learner(std::uint32_t host) const;
   statemachine::Service& service(std::uint32_t host);
@@ -169,6 +171,7 @@ class Testbed {
   std::map<std::uint32_t, std::unique_ptr<Replica>> replicas_;
   std::map<std::uint32_t, std::uint32_t> fallbacks_;                 // by host
   std::map<std::uint32_t, consensus::FoundingId> server_foundings_;  // by host
+  std::map<std::uint32_t, std::uint64_t> files_replaced_;            // by host
   std::uint16_t founding_level_ = consensus::kNewestLevel;
   std::vector<std::unique_ptr<Client>> clients_;
 };

@@ -17,6 +17,8 @@ namespace {
 
 constexpr std::uint32_t kServers = 3;
 constexpr std::uint32_t kKeysPerWriter = 4;
+/// This client outlives the cluster in which it has opened its sessions.
+constexpr std::uint32_t kLastingClient = 1;
 constexpr Nanos kHealedWithin = 5 * kSecond;
 /// The logs are small, so that a cluster soon trims what another founding could compare.
 constexpr std::uint32_t kFoundingLogBlocks = 512;
@@ -181,7 +183,7 @@ class FoundingScenario {
       : rng_(options.seed),
         variant_(~options.seed),
         luck_(options.seed ^ (options.schedule + 1) << 32U),
-        bed_({.clients = 1,
+        bed_({.clients = 2,
               .dissemination = pick(
                   rng_, {consensus::Dissemination::kMulticast, consensus::Dissemination::kFanout}),
               .replicas = kServers,
@@ -324,6 +326,10 @@ class FoundingScenario {
 
   /// The servers create a second cluster, and get their volumes back by a rolling restart.
   void unmount_all(const Order& order) {
+    bed_.restart_client(kLastingClient);
+    const std::uint32_t old_clients = clients_started_ + 1;
+    const bool has_old_sessions =
+        run_until([this] { return bed_.client(kLastingClient).ready(); }, kHealedWithin);
     std::array<Volume, kServers> volumes{unmount(0), unmount(1), unmount(2)};
     has_two_clusters_ = true;
     bed_.set_founding_level(consensus::kNewestLevel);
@@ -331,6 +337,7 @@ class FoundingScenario {
     const auto values = static_cast<std::uint32_t>(pick(rng_, {1, 200}));
     execute({.value_bytes = 8'192, .keys = 8, .commands = values, .outstanding_max = 1},
             2 * kHealedWithin);
+    if (has_old_sessions) check_old_sessions(old_clients);
     start_all();
     for (const std::uint32_t server : order) {
       mount(server, std::move(volumes[server]));
@@ -341,6 +348,25 @@ class FoundingScenario {
     }
     for (const std::uint32_t server : order) servers_.crash(server);
     has_two_clusters_ = false;
+  }
+
+  /// The second cluster gets as many clients as the first had, and must not mistake one for
+  /// another.
+  void check_old_sessions(std::uint32_t old_clients) {
+    for (std::uint32_t i = 0; i < old_clients; ++i) execute({.commands = 0}, kHealedWithin);
+    LoadClient& client = bed_.client(kLastingClient);
+    if (!client.ready()) return;  // A keep-alive has met the second cluster.
+    bed_.start(
+        kLastingClient,
+        {.value_bytes = 16, .keys = LoadClient::kSessions, .commands = LoadClient::kSessions});
+    run_until([&] { return client.done(); }, 2 * kHealedWithin);
+    ++report_.counters["a client outlives its cluster"];
+    if (client.answered() != 0) fail("T27: a session of an earlier founding is valid");
+    const statemachine::SessionHandle session = client.client().open_session(1).value();
+    bed_.wake(Testbed::kFirstClient + kLastingClient);
+    if (!run_until([&] { return client.client().session_ready(session); }, kHealedWithin)) {
+      fail("liveness: a client of an earlier founding opens no session");
+    }
   }
 
   Volume unmount(std::uint32_t server) {
@@ -369,6 +395,7 @@ class FoundingScenario {
   /// Returns how many commands of a new client got the right reply.
   std::uint64_t execute(const Load& load, Nanos limit) {
     bed_.restart_client(0);
+    ++clients_started_;
     const LoadClient& client = bed_.client(0);
     if (!run_until([&] { return client.ready(); }, limit)) return 0;
     bed_.start(0, load);
@@ -414,6 +441,7 @@ class FoundingScenario {
   const Nanos quiet_period_;  // Safety must not depend on it, so it is usually 0.
   RunReport report_;
   FoundingServers servers_{bed_, luck_, report_, quiet_period_};
+  std::uint32_t clients_started_ = 0;
   bool has_two_clusters_ = false;
   std::string unrefused_;  // It is reported last, because lost data says more.
   std::vector<Load> acknowledged_;

@@ -8,6 +8,7 @@
 #include "services/kv/kv_codec.h"
 #include "tests/sim/cluster/testbed.h"
 #include "tests/sim/faults/damaged_roots.h"
+#include "tests/sim/faults/old_copy.h"
 
 namespace annulus::sim {
 namespace {
@@ -220,6 +221,22 @@ void flip_bit(statemachine::SegmentStore& store, std::span<const std::byte> valu
   CHECK(false);
 }
 
+/// A replica may answer beside one that differs only if both have had its hash at that instance.
+std::string check_dispute(Testbed& bed, std::uint32_t victim) {
+  if (!bed.learner(victim).disputed()) return "a replica that differs is not in dispute";
+  std::map<std::uint32_t, std::uint64_t> replies;
+  for (const std::uint32_t host : bed.replicas()) {
+    if (bed.learner(host).disputed()) replies[host] = bed.counter(host, "node", "replies_sent");
+  }
+  write_keys(bed, 1);
+  for (const auto& [host, before] : replies) {
+    if (bed.counter(host, "node", "replies_sent") != before) {
+      return "replicas that differ still answer";
+    }
+  }
+  return bed.failure();
+}
+
 std::string run_divergence(Rng rng, std::uint64_t world_seed) {
   Testbed bed({.clients = 1,
                .replicas = pick(rng, {2U, 3U, 3U}),
@@ -236,11 +253,13 @@ std::string run_divergence(Rng rng, std::uint64_t world_seed) {
   } else {
     execute_stray_write(bed.service(victim));
   }
-  // It must be found under load as well as at rest.
-  if (rng.coin() && !write_keys(bed, 500)) return "a client got no reply or a wrong one";
-  bed.run_for(100 * kMillisecond);
-  // Two replicas that each match their own hash cannot outvote each other.
+  // Two replicas that each match their own hash cannot outvote each other, so both stop answering.
   const bool must_stop = flipped || replicas.size() > 2;
+  // It must be found under load as well as at rest.
+  if (rng.coin() && !write_keys(bed, 500) && must_stop) {
+    return "a client got no reply or a wrong one";
+  }
+  bed.run_for(100 * kMillisecond);
   for (const std::uint32_t host : replicas) {
     if (bed.learner(host).diverged() != (host == victim && must_stop)) {
       return host == victim ? "a replica with a wrong state goes on, or stops without a majority"
@@ -250,9 +269,10 @@ std::string run_divergence(Rng rng, std::uint64_t world_seed) {
       return "a replica does not report the difference";
     }
   }
+  if (!must_stop) return check_dispute(bed, victim);
   const std::uint64_t replies = bed.counter(victim, "node", "replies_sent");
   if (!write_keys(bed, 100)) return "the other replicas do not serve";
-  if (must_stop && bed.counter(victim, "node", "replies_sent") != replies) {
+  if (bed.counter(victim, "node", "replies_sent") != replies) {
     return "a replica that has stopped still answers";
   }
   return bed.failure();
@@ -293,6 +313,7 @@ std::string run_incident(std::uint64_t seed, std::uint64_t schedule) {
     return wrong.empty() ? "" : name + wrong;
   };
   if (incident == Incident::kDamage) return named("damage: ", run_damage(rng, world_seed));
+  if (incident == Incident::kOldCopy) return named("old copy: ", run_old_copy(rng, world_seed));
   if (incident == Incident::kDivergence)
     return named("divergence: ", run_divergence(rng, world_seed));
   return named("restore: ", RestoreIncident(rng, world_seed).run());

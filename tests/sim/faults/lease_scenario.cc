@@ -11,22 +11,30 @@ namespace {
 
 class LeaseScenario {
  public:
-  explicit LeaseScenario(const RunOptions& options)
-      : rng_(options.seed),
+  LeaseScenario(const RunOptions& options, bool uses_leases, bool halts)
+      : uses_leases_(uses_leases),
+        halts_(halts),
+        rng_(options.seed),
         count_(pick(rng_, {3U, 3U, 5U})),
         round_trip_(pick(rng_, {50, 500, 4'000}) * kMicrosecond),
-        servers_(count_, round_trip_, Rng(options.seed ^ (options.schedule + 1) << 32U)),
+        servers_(count_, round_trip_, uses_leases,
+                 Rng(options.seed ^ (options.schedule + 1) << 32U)),
         world_(servers_.world()),
         report_{.seed = options.seed,
                 .plan = std::to_string(count_) + " servers with a round trip of " +
-                        std::to_string(round_trip_ / kMicrosecond) + " us"} {
+                        std::to_string(round_trip_ / kMicrosecond) + " us" +
+                        (halts ? ", whose clocks stop" : "")} {
     if (options.tell) world_.trace().tell();
   }
 
   RunReport run() {
     for (int episode = 0; episode < kEpisodes && settle(); ++episode) {
       const std::uint64_t kind = rng_.below(10);
-      kind < 5 ? depose() : kind < 8 ? hand_over() : change_members();
+      if (halts_ && rng_.coin()) {
+        halt();
+      } else {
+        kind < 5 ? depose() : kind < 8 ? hand_over() : change_members();
+      }
       run_for(rng_.between(50, 150) * kMillisecond);
     }
     settle();
@@ -44,7 +52,7 @@ class LeaseScenario {
   using Preference = consensus::Preference;
   static constexpr int kEpisodes = 12;
 
-  /// Ends all faults. The servers must then write and read again, and the coordinator's by a lease.
+  /// Ends all faults. The servers must then write and read again, by a lease if they use any.
   bool settle() {
     servers_.heal_links();
     for (std::uint32_t i = 0; i < count_; ++i) {
@@ -56,7 +64,8 @@ class LeaseScenario {
       const consensus::Instance delivered = servers_.ledger().delivered_last;
       const std::uint64_t leased = servers_.counter("read_index", "leased");
       run_for(rng_.between(50, 70) * kMillisecond);
-      bool is_well = find_holder() && servers_.counter("read_index", "leased") > leased + 20;
+      bool is_well = find_holder() &&
+                     (!uses_leases_ || servers_.counter("read_index", "leased") > leased + 20);
       for (std::uint32_t i = 0; i < count_; ++i) {
         is_well &= servers_.probe(i).read_last() > delivered;
         is_well &= servers_.acceptor(i)->standing() != consensus::Standing::kJoining;
@@ -103,6 +112,17 @@ class LeaseScenario {
       servers_.acceptor(candidate)->start_election();
       world_.wake(candidate);
     }
+  }
+
+  /// The others go on without a machine that notices nothing, and has a read when it resumes.
+  void halt() {
+    const std::uint32_t halted = rng_.chance(800'000) ? holder_ : any_other();
+    note(halted == holder_ ? "the holder is halted" : "another server is halted");
+    const Nanos duration = rng_.between(50, 600) * kMillisecond;
+    servers_.halt(halted, duration);
+    servers_.probe(halted).rest_until(world_.now() + duration - 1'000);
+    if (halted == holder_ && rng_.chance(800'000)) isolate_holder();
+    run_for(duration);
   }
 
   /// The holder is to stop, or another server is preferred. Grants may be on their way meanwhile.
@@ -186,6 +206,8 @@ class LeaseScenario {
     world_.trace().note(world_.now(), event + " (server " + std::to_string(holder_) + " holds)");
   }
 
+  const bool uses_leases_;
+  const bool halts_;
   Rng rng_;  // draws the faults
   const std::uint32_t count_;
   const Nanos round_trip_;
@@ -198,6 +220,17 @@ class LeaseScenario {
 
 }  // namespace
 
-RunReport run_leases(const RunOptions& options) { return LeaseScenario(options).run(); }
+RunReport run_leases(const RunOptions& options) {
+  if (options.seed % 3 != 0) {
+    return LeaseScenario(options, /*uses_leases=*/true, /*halts=*/false).run();
+  }
+  tools::ProcessConfig process;
+  if (options.seed % 2 == 0) process.reads = "lease";
+  return run_halts(options, process);
+}
+
+RunReport run_halts(const RunOptions& options, const tools::ProcessConfig& process) {
+  return LeaseScenario(options, process.uses_lease(), /*halts=*/true).run();
+}
 
 }  // namespace annulus::sim

@@ -60,7 +60,8 @@ void SimClient::open_sessions() {
     session.left = options_.kind == ClientKind::kChurning
                        ? static_cast<std::uint32_t>(rng_.between(20, options_.session_commands_max))
                        : ~std::uint32_t{0};
-    history_.sessions.push_back({options_.index, {}});
+    history_.sessions.push_back(
+        {.client = options_.index, .has_write_ids = !options_.client.reorders_reads});
   }
 }
 
@@ -124,12 +125,14 @@ bool SimClient::submit_one(Nanos now) {
   std::uint8_t flags = next_.read_only ? statemachine::kReadOnly : 0;
   if (stale) flags = statemachine::kStaleRead;
   const bool impatient = options_.kind == ClientKind::kImpatient && rng_.chance(300'000);
-  const bool keeps_order = options_.client.ordered_streams != 0;
+  const bool has_positions = options_.client.ordered_streams != 0;
+  const bool is_default = !options_.client.reorders_reads;
   // The answer to a positioned read crosses the lossy network here, and is not repeated.
-  const Nanos usual = keeps_order && next_.read_only ? 300 * kMillisecond : 0;
+  const Nanos usual = has_positions && next_.read_only ? 300 * kMillisecond : 0;
   const Nanos deadline = impatient ? rng_.between(20, 3'000) * kMicrosecond : usual;
-  const auto stream = static_cast<std::uint32_t>(keeps_order ? 2 * next_session_ + id / 8 % 2
-                                                             : id % options_.client.streams);
+  const auto stream = static_cast<std::uint32_t>(has_positions ? 2 * next_session_ + id / 8 % 2
+                                                 : is_default  ? 0
+                                                               : id % options_.client.streams);
   std::span<std::byte> body;
   const std::uint32_t place = client_.place_of(next_.service, as_bytes(next_.body));
   const SubmitOutcome outcome = client_.submit_at(place, session.handle, next_.service, flags,
@@ -146,7 +149,10 @@ bool SimClient::submit_one(Nanos now) {
   recorded.read_only = next_.read_only;
   recorded.log = session.log;
   recorded.stream = stream;
-  if (keeps_order) recorded.operation.stream = 1 + session.log * options_.client.streams + stream;
+  if (has_positions || is_default) {
+    recorded.operation.stream = 1 + session.log * options_.client.streams + stream;
+  }
+  recorded.operation.may_be_stale = stale;
   history_.writers[next_writer_ - 1] = id;
   history_.operations.push_back(std::move(recorded));
   if (!stale) {
@@ -200,6 +206,11 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
     trace_.mix(TraceEvent::kCompletion, static_cast<std::uint64_t>(now), completion.tag,
                static_cast<std::uint64_t>(completion.status));
     const bool is_lost = completion.status == statemachine::kPositionLost;
+    CHECK(!is_lost || options_.client.ordered_streams != 0);
+    if (SessionLog& log = history_.sessions[recorded.log];
+        log.has_write_ids && completion.write_id != 0) {
+      log.by_write_id[completion.write_id] = completion.tag;
+    }
     switch (is_lost ? CommandStatus::kOutcomeUnknown : completion.status) {
       case CommandStatus::kOutcomeUnknown:
       case CommandStatus::kNotSent:

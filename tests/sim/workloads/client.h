@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -43,7 +44,11 @@ struct Recorded {
 /// Numbers are ids of operations.
 struct SessionLog {
   std::uint32_t client = 0;
-  std::vector<std::uint64_t> writes;  // in the order they were submitted: from sequence 1 on
+  /// A default client gives sequences to some reads, and none to a write that times out while it is
+  /// held. Its writes are therefore found by Completion::write_id, and its reads not at all.
+  bool has_write_ids = false;
+  std::map<std::uint64_t, std::uint64_t> by_write_id{};
+  std::vector<std::uint64_t> writes{};  // in the order they were submitted: from sequence 1 on
   std::vector<std::vector<std::uint64_t>> reads{{}};  // before each write, and after the last
 
   void add(std::uint64_t id, bool read_only) {

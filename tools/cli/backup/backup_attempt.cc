@@ -103,7 +103,10 @@ void BackupAttempt::receive(const consensus::Received& in, Nanos now) {
     }
   }
   for (SourceLink& source : sources_) {
-    if (source.source().address == in.from) source.on_frame(in, now);
+    if (source.source().address != in.from) continue;
+    const consensus::FoundingId stamp{in.frame.header->sequence.get()};
+    if (is_named(stamp)) founding_ = stamp;
+    source.on_frame(in, now);
   }
 }
 

@@ -28,6 +28,8 @@ class BackupAttempt {
   /// Gets a root of each source, in the order of the plan, all as of instance().
   Result<std::vector<recovery::GroupRoot>> take_roots(Nanos patience);
   consensus::Instance instance() const { return instance_; }
+  /// The identity that the sources have sent with their roots, if they have one.
+  consensus::FoundingId founding() const { return founding_; }
   /// Copies the extents that the writer lacks, and returns their bytes. A rate of 0 is no limit.
   Result<std::uint64_t> copy(const std::vector<recovery::GroupRoot>& roots,
                              recovery::BackupWriter& writer, std::uint64_t bytes_per_second);
@@ -62,6 +64,7 @@ class BackupAttempt {
   std::map<dataplane::Endpoint, std::string> refusals_;  // why sources ignore this backup
   std::uint64_t markers_sent_ = 0;
   consensus::Instance instance_{};
+  consensus::FoundingId founding_ = consensus::kNoFounding;
   bool is_hopeless_ = false;
   const BackupSource* culprit_ = nullptr;
   bool may_culprit_have_ended_ = false;

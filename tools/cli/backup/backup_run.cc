@@ -85,7 +85,7 @@ class BackupRun {
   Status expect_no_replica_ended(ClusterAnswers& answers);
   Status attempt(ClusterAnswers answers);
   Status copy_from(const BackupPlan& plan, BackupAttempt& attempt);
-  Status expect_successor(consensus::Instance instance, const recovery::GroupRoot& root) const;
+  Status expect_successor(const BackupAttempt& attempt, const recovery::GroupRoot& root) const;
   void renew_deadline() { deadline_ = clock_.now() + arguments_.seconds * kSecond; }
 
   const BackupArguments& arguments_;
@@ -126,10 +126,16 @@ Status BackupRun::use_earlier_backup() {
   return {};
 }
 
-Status BackupRun::expect_successor(consensus::Instance instance,
+Status BackupRun::expect_successor(const BackupAttempt& attempt,
                                    const recovery::GroupRoot& root) const {
   const std::optional<Manifest>& earlier = writer_.manifest();
   if (!earlier) return {};
+  if (consensus::are_different(earlier->founding, attempt.founding())) {
+    return Error{arguments_.directory +
+                 ": holds a backup of another founding, so the cluster was created anew with the "
+                 "same id. That backup is kept; restore it, or choose another directory"};
+  }
+  const consensus::Instance instance = attempt.instance();
   if (earlier->instance <= instance) {
     const auto before = read_group_root(arguments_.directory, *earlier, earlier->groups.front());
     if (!before || may_descend_from(config_.cluster, root, *before)) return {};
@@ -148,7 +154,7 @@ Status BackupRun::expect_successor(consensus::Instance instance,
 Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
   auto roots = attempt.take_roots(std::max(deadline_ - clock_.now(), kSecond));
   if (!roots) return roots.error();
-  if (Status newer = expect_successor(attempt.instance(), roots->front()); !newer) {
+  if (Status newer = expect_successor(attempt, roots->front()); !newer) {
     is_hopeless_ = true;
     return newer;
   }
@@ -157,6 +163,8 @@ Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
       arguments_.clock_base_us ? *arguments_.clock_base_us + host.steady_us() : host.calendar_us();
   manifest_ = {.release = arguments_.release,
                .cluster = config_.cluster.id,
+               .founding = plan.level >= recovery::kManifestFoundingLevel ? attempt.founding()
+                                                                          : consensus::kNoFounding,
                .instance = attempt.instance(),
                .time = utc_seconds_text(time_us_),
                .had_quorum = !plan.acceptors.empty(),

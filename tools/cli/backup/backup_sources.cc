@@ -10,6 +10,17 @@ namespace {
 
 using consensus::PartitionMask;
 
+/// A replica that runs out of memory ends with its whole server, and may have the only copy.
+std::string memory_shortage(const NodeStatus& replica) {
+  std::uint64_t state_bytes = 0;
+  for (const auto& [service, size] : replica.stores) state_bytes += size.used_bytes;
+  if (replica.memory_free_bytes.value_or(state_bytes) >= state_bytes) return "";
+  return replica.name + " has no disk, and only " +
+         std::to_string(*replica.memory_free_bytes >> 20U) +
+         " MiB of free memory for a copy of its " + std::to_string(state_bytes >> 20U) +
+         " MiB; free memory on its machine, or raise the limit of its cgroup";
+}
+
 /// The replicas that have their whole state.
 std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
                                          const ClusterAnswers& answers) {
@@ -28,8 +39,9 @@ std::vector<BackupSource> whole_replicas(const ClusterConfig& cluster,
     const bool has_disk = cluster.durability == Durability::kDisk &&
                           (listed == cluster.nodes.end() ? node.told.checkpoint.has_value()
                                                          : !listed->directory.empty());
-    replicas.push_back(
-        {node.told.name, *address, partitions, consensus::Instance{*node.told.position}, has_disk});
+    replicas.push_back({node.told.name, *address, partitions,
+                        consensus::Instance{*node.told.position}, has_disk,
+                        has_disk ? "" : memory_shortage(node.told)});
   }
   return replicas;
 }
@@ -127,10 +139,16 @@ Result<BackupPlan> plan_backup(const ClusterConfig& cluster, const ClusterAnswer
   // The last replicas of a file are the least likely to share a server with the coordinator.
   std::ranges::reverse(replicas);
   std::ranges::stable_sort(replicas, {}, rank_of);
+  std::stable_partition(replicas.begin(), replicas.end(),
+                        [](const auto& each) { return each.shortage.empty(); });
   auto sources = without_quorum ? furthest_at_one_instance(cluster, std::move(replicas))
                                 : one_of_each_group(cluster, replicas);
   if (!sources) return sources.error();
+  for (const BackupSource& source : *sources) {
+    if (!source.shortage.empty()) return Error{source.shortage};
+  }
   BackupPlan plan{std::move(sources).value(), {}};
+  if (answers.members) plan.level = answers.members->versions.level();
   for (const NodeAnswer& node : answers.nodes) {
     const auto address = dataplane::parse_endpoint(node.address);
     if (!without_quorum && address && node.kind == NodeKind::kAcceptor) {

@@ -15,6 +15,7 @@ struct BackupSource {
   consensus::PartitionMask partitions{};
   consensus::Instance position{};  // It has executed at least so much.
   bool has_disk = false;           // Otherwise it builds the checkpoint in memory.
+  std::string shortage = {};       // It says why the checkpoint would not fit there, or is empty.
 };
 
 struct BackupPlan {
@@ -22,6 +23,7 @@ struct BackupPlan {
   std::vector<BackupSource> sources;
   /// They are to order the marker. There are none for a backup without a quorum.
   std::vector<dataplane::Endpoint> acceptors;
+  std::uint16_t level = 0;  // It is 0 if no acceptor has told the cluster's feature level.
 };
 
 /// By address: the replica with the lowest number is preferred, and the default is 0.

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "dataplane/quoting.h"
 #include "node/assembly/restore.h"
 #include "node/assembly/restored_groups.h"
 #include "node/assembly/server.h"
@@ -95,9 +96,9 @@ Status restore(const RestoreArguments& arguments) {
     return Error{config->path +
                  ": a cluster with durability memory has no directories to prepare. Start each of "
                  "its servers from the backup instead: " +
-                 program_name() + " node --config " + config->path + " --name " +
+                 program_name() + " node --config " + shell_path(config->path) + " --name " +
                  (arguments.name.empty() ? "NAME" : arguments.name) + " --restore " +
-                 arguments.directory};
+                 shell_path(arguments.directory)};
   }
   if (const Status initial_members = check_initial_members(config->cluster); !initial_members) {
     return Error{config->path + ": " + initial_members.error().message};

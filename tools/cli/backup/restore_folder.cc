@@ -7,6 +7,7 @@
 #include <sstream>
 
 #include "dataplane/hosts/host_id.h"
+#include "dataplane/quoting.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/restore.h"
 #include "node/assembly/restored_groups.h"
@@ -159,10 +160,6 @@ Status fill_folder(const Config& old, const RestoredFile& file, const recovery::
   return status ? recovery::sync_directory(folder) : status;
 }
 
-std::string shell_word(const std::string& path) {
-  return path.find(' ') == std::string::npos ? path : "'" + path + "'";
-}
-
 /// The kernel does not have the address of a DPDK port, so the Redis port's is tried instead.
 std::string login_host(const ClusterConfig& cluster, const ServerConfig& server) {
   const NodeConfig& node = *cluster.find(server.nodes.back());
@@ -187,14 +184,15 @@ void print_restore_steps(const Config& config, const std::string& folder, bool h
                      : "Stop the old servers, and start each with this folder:\n");
   for (const ServerConfig& server : servers) {
     if (!uses_units) {
-      out << "  " << program_name() << " node --config " << shell_word(config.path) << " --name "
-          << server.name << (on_disk ? " --auto" : " --restore " + shell_word(copy)) << " &\n";
+      out << "  " << program_name() << " node --config " << shell_path(config.path) << " --name "
+          << server.name << (on_disk ? " --auto" : " --restore " + shell_path(copy.string()))
+          << " &\n";
       continue;
     }
     const std::string login = "root@" + login_host(cluster, server);
     const std::string unit =
         (cluster.transport == TransportKind::kDpdk ? "annulus-dpdk@" : "annulus@") + server.name;
-    out << "  rsync -rp " << shell_word(folder) << "/ " << login << ":/etc/annulus && ssh " << login
+    out << "  rsync -rp " << shell_path(folder) << "/ " << login << ":/etc/annulus && ssh " << login
         << " '" << (has_new_hosts ? "systemctl enable " + unit + "; " : "") << "systemctl restart "
         << unit << "'\n";
   }

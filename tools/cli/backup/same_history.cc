@@ -20,7 +20,7 @@ bool may_descend_from(const ClusterConfig& cluster, const recovery::GroupRoot& l
   const std::uint64_t opened_then = then.sessions.ever_opened();
   const auto fits = [&](const statemachine::SessionRecord& session) {
     const std::uint64_t id = session.id.get();
-    if (id == 0 || id >> statemachine::kSessionSlotBits > opened_then) return true;
+    if (id == 0 || session_ordinal(id, opener_of(session)) > opened_then) return true;
     const statemachine::SessionRecord* const before = then.sessions.find(id);
     return before != nullptr && before->opener_epoch.get() == session.opener_epoch.get();
   };

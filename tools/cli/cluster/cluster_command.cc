@@ -13,6 +13,7 @@
 #include "node/server/survey/cluster_answers.h"
 #include "node/server/telemetry/telemetry.h"
 #include "tools/cli/cluster/cluster_report_text.h"
+#include "tools/cli/cluster/keep_command.h"
 #include "tools/cli/cluster/member_changes.h"
 #include "tools/cli/cluster/server_change.h"
 #include "tools/cli/cluster/server_groups.h"
@@ -372,6 +373,7 @@ void add_cluster_command(CLI::App& app, int& status) {
   add_move_command(*cluster, status);
   add_upgrade_command(*cluster, status);
   add_recover_command(*cluster, status);
+  add_keep_command(*cluster, status);
   add_tags_command(*cluster, status);
 }
 

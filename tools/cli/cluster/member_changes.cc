@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "consensus/membership/pending_changes.h"
+#include "dataplane/quoting.h"
 #include "node/config/config_edits.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
@@ -170,7 +171,7 @@ std::string not_done_text(const Config& config, const consensus::Change& change)
               ? ", and its request has expired. It takes effect only if the acceptors are already "
                 "voting on it"
               : " yet; the new node must be running, so that it can ask to be admitted") +
-         ". Ask again: " + program_name() + " cluster status --config " + config.path +
+         ". Ask again: " + program_name() + " cluster status --config " + shell_path(config.path) +
          " --operation " + number;
 }
 

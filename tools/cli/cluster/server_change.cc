@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "dataplane/quoting.h"
 #include "node/config/config_edits.h"
 #include "node/config/program_name.h"
 #include "node/server/survey/cluster_answers.h"
@@ -82,7 +83,7 @@ bool await_joining_nodes(const Config& config, const std::string& server,
                "--auto\n",
                server.c_str(), config.path.c_str(),
                config.cluster.transport == TransportKind::kDpdk ? "-dpdk" : "", server.c_str(),
-               program_name().c_str(), config.path.c_str(), server.c_str());
+               program_name().c_str(), shell_path(config.path).c_str(), server.c_str());
   while (patience.wait()) {
     if (all_answer()) return true;
   }

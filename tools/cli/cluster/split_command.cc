@@ -2,6 +2,7 @@
 #include <CLI/CLI.hpp>
 #include <cstdio>
 
+#include "dataplane/quoting.h"
 #include "node/config/partitions.h"
 #include "node/config/program_name.h"
 #include "node/server/survey/cluster_answers.h"
@@ -141,7 +142,8 @@ void print_how_to_start(const Config& config, const std::vector<std::string>& se
   for (const std::string& name : servers) {
     const std::string& host = config.cluster.find_server(name)->host;
     std::printf("  %s node --config %s --name %s --auto%s\n", program_name().c_str(),
-                config.path.c_str(), name.c_str(), host.empty() ? "" : ("   # on " + host).c_str());
+                shell_path(config.path).c_str(), name.c_str(),
+                host.empty() ? "" : ("   # on " + host).c_str());
   }
   std::printf(
       "With the package's unit, that is: systemctl enable --now annulus%s@NAME\n"

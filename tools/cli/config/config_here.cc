@@ -13,6 +13,7 @@
 #include "node/assembly/recorded_settings.h"
 #include "node/assembly/server.h"
 #include "node/config/config_warnings.h"
+#include "node/config/exposure.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
 #include "node/server/telemetry/telemetry.h"
@@ -134,11 +135,14 @@ std::vector<std::string> faults_here(const Config& config, const std::string& na
       all.push_back(config.path + ": 'secret_file': " + keyring.error().message);
     }
   }
+  std::vector<NodeConfig> nodes;
   for (const NodeConfig* node : nodes_here(config, name)) {
     for (const std::string& fault : faults_of(config, *node)) {
       all.push_back(config.path + ": " + node->name + ": " + fault);
     }
+    nodes.push_back(*node);
   }
+  std::ranges::move(exposure_faults(config, nodes), std::back_inserter(all));
   return all;
 }
 

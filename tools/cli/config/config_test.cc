@@ -512,8 +512,10 @@ TEST(ConfigHere, NodesOfOtherMachinesAreNotMeantUnlessNamed) {
   EXPECT_TRUE(faults_of(text).empty());
   EXPECT_TRUE(faults_of(text, "a1").empty());
   const auto found = faults_of(text, "a2");
-  ASSERT_EQ(found.size(), 1u);
+  ASSERT_EQ(found.size(), 3u);
   EXPECT_NE(found[0].find("192.0.2.1 is not an address of this machine"), std::string::npos);
+  EXPECT_NE(found[1].find("a2 at 192.0.2.1:4102 has no secret"), std::string::npos);
+  EXPECT_NE(found[2].find("must name its durability"), std::string::npos);
 }
 
 TEST(NearestName, SwapsCountOnce) {

@@ -50,8 +50,11 @@ std::uint32_t Traffic::submit(Nanos now, std::uint32_t budget) {
     std::span<std::byte> body;
     const SubmitOutcome outcome = client_->submit(place, sessions_[session_], next.service,
                                                   next.flags, next.body_bytes, next.tag, now, body);
+    // A read is sure to see only the earlier writes of its own session.
+    has_reads_ |= (next.flags & statemachine::kReadOnly) != 0;
     if (outcome == SubmitOutcome::kBusy) break;
     if (outcome != SubmitOutcome::kAccepted) {
+      if (has_reads_) break;
       session_ = (session_ + 1) % kSessions;
       ++refused;
       continue;

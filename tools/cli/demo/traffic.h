@@ -62,6 +62,7 @@ class Traffic final : public dataplane::Stage, public statemachine::CompletionSi
   statemachine::PartitionedClient* client_ = nullptr;
   std::vector<statemachine::SessionHandle> sessions_;
   std::uint32_t session_ = 0;  // the one to try first
+  bool has_reads_ = false;     // From then on it stays in one session.
   std::atomic<bool> wanted_{false};
   std::atomic<bool> idle_{true};  // written by the stage (release), read by idle()
   dataplane::Counter answered_;

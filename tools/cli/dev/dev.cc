@@ -11,6 +11,7 @@
 #include <fstream>
 #include <map>
 #include "dataplane/core_map.h"
+#include "dataplane/quoting.h"
 #include "dataplane/threads.h"
 #include "node/cluster.h"
 #include "node/config/program_name.h"
@@ -231,8 +232,8 @@ class Warnings {
 std::string restart_command(const ProcessCluster& cluster, const std::string& process) {
   std::string command = program_name();
   if (process != "hub")
-    return command + " node --config " + cluster.config().path + " --name " + process;
-  for (const std::string& word : cluster.hub_arguments()) command += " " + word;
+    return command + " node --config " + shell_path(cluster.config().path) + " --name " + process;
+  for (const std::string& word : cluster.hub_arguments()) command += " " + shell_word(word);
   return command;
 }
 
@@ -391,7 +392,7 @@ void add_process_options(CLI::App& dev, DevArguments& arguments) {
                                     "the loopback's MTU over udp")
                          ->check(CLI::Range(dataplane::kMtuMin, dataplane::kMtuMax));
   CLI::Option* secret = dev.add_flag("--secret", arguments.secret,
-                                     "Authenticate all packets between processes with "
+                                     "Encrypt and authenticate all packets between processes with "
                                      "DIR/cluster.key, which is created if needed");
   if (!offers_redis()) return;
   add_redis_options(dev, arguments, processes);

@@ -18,6 +18,7 @@
 #include "node/server/server_process.h"
 #include "node/services.h"
 #include "recovery/directory.h"
+#include "recovery/private_files.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/dev/dev.h"
@@ -157,7 +158,6 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   if (options.servers) group_into_servers(cluster);
   if (options.memif) connect_to_hub(cluster, directory);
   config.process.runtime = directory;
-  config.process.reads = "lease";
   return config;
 }
 
@@ -237,6 +237,10 @@ Status watch_start(ProcessFamily& family, const ClusterConfig& cluster) {
 Status ProcessCluster::make_directory() {
   const std::string& wanted = options_.directory;
   std::error_code failure;
+  // An existing directory may be the user's own, such as the current one, and stays as it is.
+  if (!std::filesystem::exists(wanted, failure)) (void)recovery::make_private_directory(wanted);
+  // Whoever can connect to the hub's sockets sees the packets.
+  if (options_.memif) (void)recovery::make_private_directory(wanted + "/hub");
   std::filesystem::create_directories(wanted + (options_.memif ? "/hub" : ""), failure);
   if (failure) {
     return Error{wanted + ": cannot be created (" + failure.message() +

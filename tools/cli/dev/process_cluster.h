@@ -48,7 +48,7 @@ struct ProcessClusterOptions {
   TlsOptions tls = {};  // of the Redis port; without a certificate: as it was
   /// A new cluster uses the secret in DIR/cluster.key, which is created if it is missing.
   bool secret = false;
-  bool encrypt = false;
+  bool encrypt = true;
   /// For each partition; 0: as it was, or kDevReplicas. With kDevServers of them, every server
   /// also has a proxy.
   std::uint32_t replicas = 0;

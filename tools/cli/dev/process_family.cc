@@ -179,7 +179,7 @@ void ProcessFamily::exec(const char* program, char** arguments, char** environme
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);
   close_range(STDERR_FILENO + 1, ~0u, 0);  // DPDK's descriptors would outlive the port they are of
-  const int output = open(log, O_CREAT | O_WRONLY | O_APPEND, 0644);
+  const int output = open(log, O_CREAT | O_WRONLY | O_APPEND, 0600);
   dup2(output, STDOUT_FILENO);
   dup2(output, STDERR_FILENO);
   close(output);

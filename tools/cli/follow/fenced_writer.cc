@@ -227,8 +227,9 @@ Status FencedWriter::write(CommandBatch& batch, Bookmark::Phase phase,
 
 Error FencedWriter::abandon(const Error& reason) {
   CommandBatch nothing;
-  nothing.end_step();
-  const Status written = write(nothing, Bookmark::Phase::kDiverged);
+  const StreamPosition position = bookmark_ ? bookmark_->position : StreamPosition{};
+  nothing.end_step(position.offset);
+  const Status written = write(nothing, Bookmark::Phase::kDiverged, position.replication_id);
   return Error{reason.message + ".\nThe cluster no longer equals the source. " +
                (written ? "Remove the cause, and run this command again to load a new snapshot."
                         : "Delete the key " + std::string(kBookmarkKey) +

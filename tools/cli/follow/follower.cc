@@ -74,13 +74,14 @@ class Follower {
       Result<SourceConnection> next = follow_one_stream(std::move(connection));
       if (!next) return next.error();
       connection = std::move(*next);
+      may_replace_ = false;
     }
   }
 
  private:
   /// A wrong URL or user must not stop a follower that is running, so those checks come first.
   Result<SourceConnection> attach() {
-    if (Status right = expect_right_source(); !right) return right.error();
+    if (Status right = expect_right_source(std::nullopt); !right) return right.error();
     const Status usable = belongs_to_follower(writer_.bookmark()) ? take_over() : expect_unused();
     if (!usable) return usable.error();
     const bool resumes = has_begun_ && writer_.bookmark()->phase == Bookmark::Phase::kFollowing;
@@ -92,20 +93,26 @@ class Follower {
     return connection;
   }
 
-  Status expect_right_source() const {
+  /// The cluster may have the last copy of what a source has lost, and a snapshot would delete it.
+  Status expect_right_source(const std::optional<StreamPosition>& snapshot) const {
     Result<RedisPort> port = log_in_as_replica(options_.source);
     if (!port) return port.error();
     if (Status whole = expect_only_shard(*port); !whole) return whole;
     const std::optional<Bookmark>& bookmark = writer_.bookmark();
-    if (options_.replaces || !bookmark || bookmark->phase != Bookmark::Phase::kFollowing) return {};
-    for (const char* const field : {"master_replid", "master_replid2"}) {
-      const Result<std::string> id = port->info_text("replication", field);
-      if (!id) return id.error();
-      if (*id == bookmark->position.replication_id) return {};
-    }
-    return Error{port->address() +
-                 ": the cluster has followed another server, or this one has restarted; check the "
-                 "URL, or add --replace to delete the cluster's keys and start again"};
+    const bool has_copied =
+        belongs_to_follower(bookmark) && bookmark->position.replication_id != StreamPosition::kNoId;
+    if (may_replace_ || !has_copied) return {};
+    return expect_same_history(*port, bookmark->position, snapshot);
+  }
+
+  /// It asks the source only if the snapshot does not simply continue what the cluster has.
+  Status expect_right_snapshot(const StreamPosition& start) const {
+    const std::optional<Bookmark>& bookmark = writer_.bookmark();
+    if (may_replace_ || !bookmark) return {};
+    const StreamPosition& copied = bookmark->position;
+    const bool continues =
+        start.replication_id == copied.replication_id && start.offset >= copied.offset;
+    return continues ? Status() : expect_right_source(start);
   }
 
   Status take_over() {
@@ -180,6 +187,7 @@ class Follower {
     SnapshotLoader loader(snapshot, writer_.has_field_expiry());
     Status usable = loader.check();
     if (usable && !has_begun_) usable = take_over();
+    if (usable) usable = expect_right_snapshot(start);
     if (!usable) return usable;
     return loader.load(writer_, start, [&receiver] { return !receiver.needs_snapshot(); });
   }
@@ -214,6 +222,8 @@ class Follower {
   FencedWriter& writer_;
   /// Whether this process has been the owner of the bookmark.
   bool has_begun_ = false;
+  /// The operator has given --replace for the source as it was at the start.
+  bool may_replace_ = options_.replaces;
 };
 
 }  // namespace

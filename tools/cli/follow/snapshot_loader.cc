@@ -54,7 +54,9 @@ Status SnapshotLoader::load(FencedWriter& writer, const StreamPosition& start,
     batch.add({"FUNCTION", "LOAD", code});
     batch.end_step();
   }
-  const auto write = [&] { return writer.write(batch, Bookmark::Phase::kLoading); };
+  const auto write = [&] {
+    return writer.write(batch, Bookmark::Phase::kLoading, start.replication_id);
+  };
   Status loaded = write();
   if (!loaded) return loaded;
   loaded = pieces_.read(

@@ -42,6 +42,29 @@ Status expect_only_shard(RedisPort& source) {
                "import the RDB file of each primary with --merge instead"};
 }
 
+Status expect_same_history(RedisPort& source, const StreamPosition& copied,
+                           const std::optional<StreamPosition>& snapshot) {
+  const Result<std::string> id = source.info_text("replication", "master_replid");
+  if (!id) return id.error();
+  const Result<std::string> former_id = source.info_text("replication", "master_replid2");
+  if (!former_id) return former_id.error();
+  // The former history ends before this byte, which Redis counts from 1.
+  const Result<std::uint64_t> former_end = source.info_number("replication", "second_repl_offset");
+  if (!former_end) return former_end.error();
+  const StreamPosition offered = snapshot.value_or(StreamPosition{*id, UINT64_MAX});
+  const bool is_same = offered.replication_id == copied.replication_id;
+  const bool is_successor = offered.replication_id == *id && *former_id == copied.replication_id;
+  if (is_same ? offered.offset >= copied.offset : is_successor && *former_end > copied.offset) {
+    return {};
+  }
+  return Error{source.address() +
+               (is_same || is_successor
+                    ? ": the source lacks the latest writes that the cluster has copied from it"
+                    : ": the cluster has followed another server, or this one has restarted") +
+               ". The cluster keeps its keys. Check the URL, or finish the move with --cut-over "
+               "--skip-comparison, or add --replace to delete the cluster's keys and start again"};
+}
+
 Status expect_primary(RedisPort& source) {
   const Result<std::string> failover = source.info_text("replication", "master_failover_state");
   const Result<std::string> host =

@@ -3,13 +3,19 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
+#include "tools/cli/follow/bookmark.h"
 #include "tools/cli/follow/write_watch.h"
 
 namespace annulus::tools {
 
 Status expect_only_shard(RedisPort& source);
 Status expect_primary(RedisPort& source);
+/// Fails unless the source has had every write up to `copied`, which the cluster has. If it has
+/// sent a snapshot, that must have had them too.
+Status expect_same_history(RedisPort& source, const StreamPosition& copied,
+                           const std::optional<StreamPosition>& snapshot);
 
 /// Waits until a majority of the source's Sentinels, if it has any, name it as their primary in new
 /// announcements. A failover needs a majority too. `sentinels_seen` is the follower's count, which

@@ -4,6 +4,7 @@
 #include <sstream>
 #include <thread>
 
+#include "dataplane/quoting.h"
 #include "services/redis/numbers.h"
 #include "tools/cli/demo/redis_link.h"
 
@@ -16,7 +17,7 @@ constexpr std::string_view kUnsizedPrefix = "$EOF:";
 constexpr std::size_t kSnapshotMarkBytes = 40;
 
 Error replication_refused(const std::string& address, const std::string& error) {
-  return Error{address + ": the source accepts no replica (" + error +
+  return Error{address + ": the source accepts no replica (" + log_text(error) +
                "); it must be a Redis or Valkey server, and its user needs the commands PSYNC, "
                "REPLCONF, PING, INFO and TIME"};
 }

@@ -8,6 +8,7 @@
 #include <map>
 #include <sstream>
 
+#include "dataplane/quoting.h"
 #include "proxy/access/user_rules.h"
 #include "proxy/commands/password.h"
 #include "services/redis/settings/settings_protocol.h"
@@ -44,7 +45,7 @@ Result<UserList> parse_users(const std::vector<std::string>& lines, const std::s
         proxy::apply_rules(listed.user, RedisPort::Words(listed.rules.begin(), listed.rules.end()));
     if (!error.empty()) {
       if (error.ends_with('.')) error.pop_back();
-      return Error{place + error + "; correct or remove that rule"};
+      return Error{place + log_text(error) + "; correct or remove that rule"};
     }
     if (!users.emplace(name, std::move(listed)).second) {
       return Error{place + "an earlier line has the same user; remove one of them"};

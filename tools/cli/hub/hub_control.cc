@@ -10,6 +10,7 @@
 #include <functional>
 #include <sstream>
 #include <vector>
+#include "dataplane/quoting.h"
 #include "node/config/program_name.h"
 #include "node/server/process/sockets.h"
 
@@ -214,8 +215,8 @@ Result<std::string> tell_hub(const std::string& directory, const std::string& co
   if (!connect_to(hub, *address)) {
     const std::string why = std::strerror(errno);
     return Error{"directory '" + directory + "': no hub answers there (" + why +
-                 "); start one with '" + program_name() + " hub --dir " + directory +
-                 " --ports N'"};
+                 "); start one with `" + program_name() + " hub --dir " + shell_path(directory) +
+                 " --ports N`"};
   }
   const std::string reply = send_all(hub.get(), command + "\n") ? receive_all(hub.get()) : "";
   constexpr std::string_view kOk = "ok\n";

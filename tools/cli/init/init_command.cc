@@ -13,6 +13,7 @@
 #include <sstream>
 
 #include "dataplane/cpu_quota.h"
+#include "dataplane/quoting.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/restore.h"
 #include "node/config/config_edits.h"
@@ -150,20 +151,18 @@ std::string initial_settings(const InitArguments& given, const NewServer& first,
               : "transport = \"dpdk\"\n";
   text +=
       "dissemination = \"fanout\"   # This needs no multicast.\n"
-      "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n"
-      "# encrypt = true           # Packets are authenticated in any case.\n";
+      "durability = \"disk\"\nhash_tags = true\nsecret_file = \"cluster.key\"\n";
 
   text += service_tables(memory);
   std::string metrics = given.bind.value_or(is_loopback_host(first.host) ? "127.0.0.1" : "0.0.0.0");
   if (metrics == "::") metrics = "[::]";
+  text += "\n[process]\nproxy_threads = \"auto\"\nmetrics = " +
+          toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
+          "   # It is read-only, has no password, and opens beside the Redis "
+          "port.\n\n[server_defaults]\npassword_file = "
+          "\"redis-password\"\n";
   text +=
-      "\n[process]\nproxy_threads = \"auto\"\n"
-      "reads = \"lease\"   # Write \"index\" if a machine's clock can stand still.\nmetrics = " +
-      toml_string(metrics + ":" + std::to_string(given.metrics_port)) +
-      "   # This port is read-only, and has no password.\n\n[server_defaults]\npassword_file = "
-      "\"redis-password\"\n";
-  text +=
-      "# Without the next line, whoever reaches a Sentinel can make clients switch servers.\n"
+      "# With the next line, the Sentinel port needs the password for questions too.\n"
       "# sentinel_password_file = \"redis-password\"\n";
   if (given.data_directory) text += "directory = " + toml_string(*given.data_directory) + "\n";
   if (given.state_directory) {
@@ -220,8 +219,7 @@ Status create_new_files(const std::string& folder, const std::vector<NewFile>& f
 void print_next_commands(const InitArguments& given, const std::vector<NewServer>& servers) {
   const std::string& program = program_name();
   const bool is_local = is_loopback_host(servers.front().host);
-  const std::string written =
-      given.folder.find(' ') == std::string::npos ? given.folder : "'" + given.folder + "'";
+  const std::string written = shell_path(given.folder);
   const std::string folder = is_local ? written : "/etc/annulus";
   const std::string config = is_local ? " --config " + folder + "/cluster.toml" : "";
   const auto machine = [&given](const NewServer& server) {

@@ -4,6 +4,7 @@
 #include <memory>
 #include <utility>
 
+#include "dataplane/quoting.h"
 #include "node/config/program_name.h"
 #include "node/config/secret_file.h"
 #include "tools/cli/commands.h"
@@ -69,7 +70,7 @@ Status rotate_secret(const std::string& file, const std::string& step) {
               describe(*keyring).c_str());
   if (keyring->spare) {
     std::printf(", wait until all have reloaded it, and then run: %s keygen --rotate %s %s\n",
-                program_name().c_str(), next_step(*keyring).c_str(), file.c_str());
+                program_name().c_str(), next_step(*keyring).c_str(), shell_path(file).c_str());
   } else {
     std::printf(", which completes the rotation.\n");
   }

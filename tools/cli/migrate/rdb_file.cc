@@ -11,6 +11,8 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "recovery/private_files.h"
+
 namespace annulus::tools {
 
 Result<RdbFile> RdbFile::open(const std::string& path) {
@@ -32,7 +34,7 @@ Result<RdbFile> RdbFile::create_draft(const std::string& path) {
     return Error{"'" + path + "' is not a regular file; name one that may be created or replaced"};
   }
   const std::string draft = path + ".partial";
-  RdbFile file(draft, ::open(draft.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
+  RdbFile file(draft, recovery::open_private_file(draft, O_RDWR | O_CREAT | O_NOFOLLOW));
   if (file.descriptor_ < 0) return file.failure("create it");
   // Another command may have published this very file just before it released the lock.
   struct stat opened {};

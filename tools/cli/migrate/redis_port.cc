@@ -7,6 +7,7 @@
 #include <thread>
 #include <utility>
 
+#include "dataplane/quoting.h"
 #include "proxy/commands/password.h"
 #include "services/kv/kv_key_space.h"
 #include "services/redis/resp_reader.h"
@@ -158,7 +159,7 @@ Result<FlatReply> RedisPort::read_reply(bool reads_elements) {
     --items_left;
     const char type = item->type;
     if (type == '-') {
-      reply.error = item->text;
+      reply.error = log_text(item->text);  // It may quote a key, and is usually printed.
     } else if (type == '*' && reads_elements) {
       items_left += item->elements;
     } else if (type == '+' || type == ':' || type == '$' || type == '*') {

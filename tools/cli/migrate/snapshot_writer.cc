@@ -1,8 +1,7 @@
 #include "tools/cli/migrate/snapshot_writer.h"
 
-#include <algorithm>
 #include <cstdlib>
-#include <numeric>
+#include <tuple>
 
 #include "tools/cli/migrate/piece_joiner.h"
 
@@ -20,10 +19,6 @@ std::string snapshot_header(rdb::Dialect dialect, std::uint16_t version) {
 
 }  // namespace
 
-Status expect_no_stop(const StopSignals& signals) {
-  return signals.wait(0) ? Error{"the command was interrupted"} : Status();
-}
-
 SnapshotWriter::SnapshotWriter(RedisPort& port, RdbFile& file, const StopSignals& signals,
                                rdb::Dialect dialect)
     : port_(port),
@@ -35,6 +30,7 @@ SnapshotWriter::SnapshotWriter(RedisPort& port, RdbFile& file, const StopSignals
 void SnapshotWriter::add_library(std::string_view code) {
   buffer_ += static_cast<char>(rdb::Opcode::kFunction);
   rdb::append_string(buffer_, code);
+  ++written_libraries_;
 }
 
 Status SnapshotWriter::add_property(std::string_view name, std::string_view value) {
@@ -44,43 +40,68 @@ Status SnapshotWriter::add_property(std::string_view name, std::string_view valu
   return buffer_.size() < kSnapshotBufferBytes ? Status() : write_buffer();
 }
 
-Status SnapshotWriter::add_all_keys() {
-  const auto counts = port_.key_counts();
-  if (!counts) return counts.error();
-  const Result<std::uint64_t> stored_bytes = port_.info_number("memory", "used_memory_dataset");
-  if (!stored_bytes) return stored_bytes.error();
-  const std::uint64_t keys = std::accumulate(counts->begin(), counts->end(), std::uint64_t{0});
-  const std::uint64_t bytes_per_key = *stored_bytes / std::max<std::uint64_t>(keys, 1) + 1;
-  ProgressBar progress("saving", *stored_bytes);
-  has_selected_ = false;
-  for (std::size_t database = 0; database < counts->size(); ++database) {
-    if ((*counts)[database] == 0) continue;
-    if (Status selected = select(database); !selected) return selected;
-    std::string cursor = "0";
-    do {
-      const Result<FlatReply> found =
-          port_.call({"SCAN", cursor, "COUNT", std::to_string(kNamesMax)});
-      if (!found) return found.error();
-      if (found->values.empty()) return Error{port_.address() + ": SCAN has returned no cursor"};
-      cursor = found->values[0];
-      const auto names = std::span(found->values).subspan(1);
-      if (Status written = add_keys(database, names); !written) return written;
-      progress.add(names.size() * bytes_per_key);
-    } while (cursor != "0");
+Status SnapshotWriter::add_snapshot(Content content) {
+  constexpr int kAttempts = 5;
+  if (Status written = write_buffer(); !written) return written;
+  const std::uint64_t begin = file_.size();
+  const auto before = std::tuple(written_keys_, written_libraries_, has_field_times_);
+  for (int attempt = 1;; ++attempt) {
+    SnapshotReader reader(port_, signals_);
+    Status copied = copy_snapshot(reader, content);
+    if (copied || !reader.is_lost() || attempt == kAttempts) return copied;
+    say(copied.error().message + ". Beginning again.");
+    buffer_.clear();
+    has_selected_ = false;
+    std::tie(written_keys_, written_libraries_, has_field_times_) = before;
+    if (Status undone = file_.truncate(begin); !undone) return undone;
   }
-  return {};
 }
 
-Status SnapshotWriter::select(std::uint64_t database) {
-  if (std::exchange(has_selected_, true) && key_.database == database) return {};
+Status SnapshotWriter::copy_snapshot(SnapshotReader& reader, Content content) {
+  const Result<std::uint64_t> stored_bytes = port_.info_number("memory", "used_memory_dataset");
+  if (!stored_bytes) return stored_bytes.error();
+  if (Status begun = reader.begin(); !begun) return begun;
+  ProgressBar progress("saving", *stored_bytes);
+  const auto take = [&](SnapshotPiece& piece) {
+    progress.add(piece.name.size() + piece.payload.size());
+    return check_piece({piece.is_last, piece.expiry_ms, std::move(piece.payload)});
+  };
+  const auto next_piece = [&](const DumpedPiece& /*previous*/) -> Result<DumpedPiece> {
+    Result<std::optional<SnapshotPiece>> piece = reader.next();
+    if (!piece) return piece.error();
+    return *piece && (*piece)->name == key_.name ? take(**piece) : DumpedPiece{};
+  };
+  for (;;) {
+    Result<std::optional<SnapshotPiece>> first = reader.next();
+    if (!first) return first.error();
+    if (!*first) return {};
+    SnapshotPiece& piece = **first;
+    if (!piece.database) {
+      if (content == Content::kKeysAndLibraries) add_library(piece.payload);
+      continue;
+    }
+    select(*piece.database);
+    key_.name = piece.name;
+    const Result<bool> is_complete = write_key(take(piece), next_piece);
+    if (!is_complete) return is_complete.error();
+    if (!*is_complete) return Error{key_.description() + ": its pieces do not fit together"};
+    if (buffer_.size() < kSnapshotBufferBytes) continue;
+    if (Status written = write_buffer(); !written) return written;
+  }
+}
+
+void SnapshotWriter::select(std::uint64_t database) {
+  if (std::exchange(has_selected_, true) && key_.database == database) return;
   key_.database = database;
   buffer_ += static_cast<char>(rdb::Opcode::kDatabase);
   rdb::append_length(buffer_, database);
-  return port_.select(database);
 }
 
 Status SnapshotWriter::add_keys(std::uint64_t database, std::span<const std::string> names) {
-  if (Status selected = select(database); !selected) return selected;
+  select(database);
+  if (std::exchange(port_database_, database) != database) {
+    if (Status selected = port_.select(database); !selected) return selected;
+  }
   for (const std::string& name : names) port_.queue({"DUMP.PIECE", name, "0"});
   if (Status sent = send(); !sent) return sent;
   std::vector<std::string> large_keys;
@@ -89,7 +110,7 @@ Status SnapshotWriter::add_keys(std::uint64_t database, std::span<const std::str
     const Result<DumpedPiece> piece = receive_piece();
     if (!piece) return piece.error();
     if (piece->payload.empty()) continue;
-    if (!piece->is_last()) {
+    if (!piece->is_last) {
       large_keys.push_back(name);
       continue;
     }
@@ -110,7 +131,9 @@ Status SnapshotWriter::write_large_key() {
   if (Status written = write_buffer(); !written) return written;
   const std::uint64_t begin = file_.size();
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
-    const Result<bool> is_complete = write_pieces();
+    const Result<bool> is_complete = write_key(fetch_piece("0"), [this](const DumpedPiece& last) {
+      return fetch_piece(last.next_cursor);
+    });
     if (!is_complete) return is_complete.error();
     if (*is_complete) return {};
     if (Status undone = file_.truncate(begin); !undone) return undone;
@@ -118,11 +141,11 @@ Status SnapshotWriter::write_large_key() {
   return Error{key_.description() + " is replaced faster than it can be read; stop its writers"};
 }
 
-Result<bool> SnapshotWriter::write_pieces() {
-  Result<DumpedPiece> piece = fetch_piece("0");
+/// Returns false if a later piece does not continue the first.
+Result<bool> SnapshotWriter::write_key(Result<DumpedPiece> piece, const NextPiece& next_piece) {
   if (!piece) return piece.error();
   if (piece->payload.empty()) return true;
-  if (piece->is_last()) {
+  if (piece->is_last) {
     if (Status written = write_small_key(*piece); !written) return written.error();
     return true;
   }
@@ -139,11 +162,11 @@ Result<bool> SnapshotWriter::write_pieces() {
     if (Status read = rdb::Payload(piece->payload).read(joiner); !read) {
       return Error{key_.description() + ": " + read.error().message};
     }
-    if (piece->is_last()) joiner.finish();
+    if (piece->is_last) joiner.finish();
     buffer_ += writer.take_body();
     if (Status written = write_buffer(); !written) return written.error();
-    if (piece->is_last()) break;
-    piece = fetch_piece(piece->next_cursor);
+    if (piece->is_last) break;
+    piece = next_piece(*piece);
     if (!piece) return piece.error();
     if (piece->payload.empty() || rdb::Payload(piece->payload).type() != type) return false;
     if (rdb::Payload(piece->payload).has_field_times() && !writer.has_field_times()) return false;
@@ -175,11 +198,17 @@ Result<SnapshotWriter::DumpedPiece> SnapshotWriter::receive_piece() {
   }
   std::vector<std::string>& values = reply->values;
   if (values.empty()) return DumpedPiece{};
-  if (values.size() != 3 || values[2].size() <= rdb::kPayloadFooterBytes ||
-      !rdb::Payload(values[2]).has_valid_footer()) {
+  if (values.size() != 3) return check_piece({});
+  return check_piece({values[0] == "0", std::strtoll(values[1].c_str(), nullptr, 10),
+                      std::move(values[2]), values[0]});
+}
+
+Result<SnapshotWriter::DumpedPiece> SnapshotWriter::check_piece(DumpedPiece piece) const {
+  if (piece.payload.size() <= rdb::kPayloadFooterBytes ||
+      !rdb::Payload(piece.payload).has_valid_footer()) {
     return Error{key_.description() + ": its value was damaged on the way"};
   }
-  return DumpedPiece{values[0], std::strtoll(values[1].c_str(), nullptr, 10), std::move(values[2])};
+  return piece;
 }
 
 void SnapshotWriter::begin_key(const DumpedPiece& piece, rdb::Encoding encoding) {

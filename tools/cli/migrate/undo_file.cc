@@ -116,7 +116,8 @@ Result<UndoFile> UndoFile::create(const std::string& path, RedisPort& port, Save
   SnapshotWriter writer(port, *draft, signals, rdb::Dialect::kValkey);
   Status written = writer.add_property(kUndoMark, kUndoVersion);
   if (written) written = save_libraries(port, libraries, writer);
-  if (written && saved == SavedKeys::kAll) written = writer.add_all_keys();
+  if (written && saved == SavedKeys::kAll)
+    written = writer.add_snapshot(SnapshotWriter::Content::kKeys);
   if (written)
     written = save_imported_names(source, saved == SavedKeys::kOverwritten, writer, signals);
   if (written) written = writer.finish();

@@ -2,9 +2,11 @@
 #include <CLI/CLI.hpp>
 
 #include "consensus/clock/held_clock.h"
+#include "dataplane/quoting.h"
 #include "node/assembly/restore.h"
 #include "node/config/initial_members.h"
 #include "node/config/program_name.h"
+#include "node/server/paired_directories.h"
 #include "node/server/server_process.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
@@ -22,8 +24,8 @@ Status expect_only_proxies(const Config& config, const Server& server) {
   for (const NodeConfig& node : server.nodes) {
     if (node.kind == NodeKind::kProxy) continue;
     return Error{config.path + ": '" + node.name + "' is " + with_article(node.kind) +
-                 "; start it with: " + program_name() + " node --config " + config.path +
-                 " --name " + server.name};
+                 "; start it with: " + program_name() + " node --config " +
+                 shell_path(config.path) + " --name " + server.name};
   }
   return {};
 }
@@ -64,6 +66,10 @@ int run_command(Arguments arguments, bool proxy_only) {
     if (const Status initial_members = check_initial_members(config->cluster); !initial_members) {
       return exit_status(Error{config->path + ": " + initial_members.error().message});
     }
+  }
+  const bool expects_new_log = arguments.flags.bootstrap || arguments.flags.join;
+  if (const Status paired = pair_directories(*config, *server, expects_new_log); !paired) {
+    return exit_status(paired.error());
   }
   return run_server(*config, *server, arguments.flags);
 }

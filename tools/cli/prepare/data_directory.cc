@@ -15,6 +15,8 @@
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/log_file.h"
 #include "node/assembly/node_checkpoint.h"
+#include "node/server/founding_mark.h"
+#include "node/server/paired_directories.h"
 #include "recovery/directory.h"
 
 namespace annulus::tools {
@@ -134,10 +136,13 @@ Status open_up_parents(const ClusterConfig& cluster, const DataPath& directory,
 
 bool has_file_of_node(const NodeConfig& node, const std::vector<std::string>& names) {
   const std::string known[] = {DataPath(log_path(node)).filename(),
-                               DataPath(checkpoint_path(node)).filename(), "settings", "token"};
-  return std::ranges::any_of(known, [&](const std::string& name) {
-    return std::ranges::count(names, name) + std::ranges::count(names, name + ".new") != 0;
-  });
+                               DataPath(checkpoint_path(node)).filename(), "settings", "token",
+                               kFoundingPermitFile};
+  const auto is_of_pair = [](const std::string& name) { return name.starts_with(kPairFilePrefix); };
+  return std::ranges::any_of(names, is_of_pair) ||
+         std::ranges::any_of(known, [&](const std::string& name) {
+           return std::ranges::count(names, name) + std::ranges::count(names, name + ".new") != 0;
+         });
 }
 
 Status hand_over(const NodeConfig& node, const DataPath& directory, const ServiceUser& owner) {

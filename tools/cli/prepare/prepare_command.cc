@@ -6,6 +6,8 @@
 #include <string>
 
 #include "node/assembly/server.h"
+#include "node/server/founding_mark.h"
+#include "node/server/paired_directories.h"
 #include "tools/cli/command_line.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/prepare/data_directory.h"
@@ -33,6 +35,14 @@ Status prepare_server(const PrepareArguments& arguments) {
   for (const NodeConfig& node : server->nodes) {
     if (node.directory.empty()) continue;
     if (Status ready = prepare_data_directory(config->cluster, node, owner); !ready) return ready;
+    if (config->cluster.durability != Durability::kDisk) continue;
+    if (node.kind == NodeKind::kAcceptor) {
+      if (Status marked = mark_before_start(*config, node); !marked) return marked;
+    } else if (const auto place = default_place(config->cluster, node);
+               place && place->directory != node.directory) {
+      if (Status ready = prepare_data_directory(config->cluster, *place, owner); !ready)
+        return ready;
+    }
   }
   return {};
 }
@@ -42,8 +52,8 @@ Status prepare_server(const PrepareArguments& arguments) {
 void add_prepare_command(CLI::App& app, int& status) {
   CLI::App* const command = app.add_subcommand(
       "prepare",
-      "Create a server's data directories, and give them to the user that runs it. The systemd "
-      "units do this at every start");
+      "Create a server's data directories, give them to the user that runs it, and mark the "
+      "cluster as one to be created only once. The systemd units do this at every start");
   const auto arguments = std::make_shared<PrepareArguments>();
   add_config_option(*command, arguments->file);
   command->add_option("--name,--server", arguments->name, "The server or its nodes")->required();

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "statemachine/batch/command_sequence.h"
 #include "tools/cli/replay/replayed_groups.h"
 
 namespace annulus::tools {
@@ -25,7 +26,8 @@ class CommandFinder : public ReplayedGroups::Observer {
   }
   /// A client may send a write several times, and only the execution makes this true.
   static bool was_executed(ReplayedGroups::Group& group, const statemachine::CommandHeader& write) {
-    return group.replica.engine().state().sessions.was_executed(write.session, write.sequence);
+    const std::uint64_t sequence = statemachine::without_grant(write);
+    return group.replica.engine().state().sessions.was_executed(write.session, sequence);
   }
 
  private:

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "node/assembly/guarded_service.h"
+#include "node/assembly/guards/guarded_service.h"
 #include "node/assembly/recorded_settings.h"
 #include "node/config/partitions.h"
 

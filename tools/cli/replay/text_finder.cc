@@ -8,7 +8,7 @@ namespace annulus::tools {
 std::string TextFinder::excerpt_of(const statemachine::Command& command) {
   using namespace statemachine;
   constexpr std::size_t kContextBytes = 32;
-  const std::pair write{command.header->session.get(), command.header->sequence.get()};
+  const std::pair write{command.header->session.get(), without_grant(*command.header)};
   if (system_body<LongHead>(command, SystemCommand::kLong) != nullptr) {
     return pieces_.contains(write) ? pieces_.at(write) : "";
   }
@@ -41,7 +41,7 @@ void TextFinder::end() {
   for (const auto& [index, excerpt] : std::exchange(candidates_, {})) {
     const statemachine::CommandHeader& header = *commands_[index].header;
     if (!was_executed(*group_, header) || header.service > cluster_.services.size()) continue;
-    pieces_.erase({header.session, header.sequence});
+    pieces_.erase({header.session, without_grant(header)});
     const bool is_plain = header.service != statemachine::kSystemService;
     found(index, is_plain ? cluster_.services[header.service - 1].name + ": " + excerpt : excerpt);
   }

@@ -1,0 +1,135 @@
+// The rules by which an acceptor with a copied log comes to vote again (protocol.md T30).
+#include "consensus/verification/copy_check.h"
+
+#include <gtest/gtest.h>
+
+#include "consensus/wire/index_report.h"
+#include "tests/support/frames.h"
+
+namespace annulus::consensus {
+namespace {
+
+/// Acceptor 1 has a copy that ends before instance 10.
+class CopyCheckTest : public testing::Test {
+ protected:
+  using enum CopyCheck::Verdict;
+
+  void start(std::uint32_t acceptors) {
+    members_ = support::configuration(acceptors);
+    check_.emplace(members_, true);
+    pass(0);
+  }
+  CopyCheck::Verdict pass(Nanos time = CopyCheck::kAskEvery) {
+    now_ += time;
+    check_->tick(support::acceptor_id(1), {Instance{10}, Instance{10}}, now_, effects_);
+    for (Outgoing* const out : support::sent(effects_, MessageType::kIndexAsk)) {
+      index_ask_ = support::message_of<IndexAsk>(*out);
+    }
+    for (Outgoing* const out : support::sent(effects_, MessageType::kHistoryAsk)) {
+      asked_below_ = support::message_of<HistoryAsk>(*out).below;
+    }
+    effects_.clear();
+    return check_->verdict();
+  }
+  template <typename Message>
+  void answer(std::uint32_t acceptor, MessageType type, const Message& body) {
+    check_->on_answer(frames_.frame(support::acceptor_id(acceptor), type, body), now_);
+  }
+  void has_copy(std::uint32_t acceptor, std::uint64_t below) {
+    answer(acceptor, MessageType::kHistoryAnswer,
+           HistoryAnswer{asked_below_, below, 0ULL, below, 0, 1});
+  }
+  void has_original(std::uint32_t acceptor, std::uint64_t below, std::uint8_t complete = 1) {
+    answer(acceptor, MessageType::kHistoryAnswer,
+           HistoryAnswer{asked_below_, below, 0ULL, below, complete, 0});
+  }
+  void has_promised(std::uint32_t acceptor, std::uint64_t ballot, Instance index = kNoIndex) {
+    Decided decided;
+    if (index != kNoIndex)
+      decided = {.ballot = Ballot{ballot}, .from = kFirstInstance, .below = index};
+    answer(
+        acceptor, MessageType::kIndexAnswer,
+        LongIndexAnswer{
+            {index_ask_.epoch, index_ask_.question, 20ULL}, ballot, raw(index), to_wire(decided)});
+  }
+  /// Acceptor 0 coordinates at ballot 7, and has accepted everything before instance 20.
+  void elect() {
+    has_promised(0, 7, Instance{20});
+    pass();
+    has_original(0, 20);
+  }
+
+  support::Frames frames_;
+  Configuration members_;
+  std::optional<CopyCheck> check_;
+  Effects effects_;
+  IndexAsk index_ask_{};
+  std::uint64_t asked_below_ = 0;
+  Nanos now_ = 10 * kSecond;
+};
+
+TEST_F(CopyCheckTest, CopyCompletesNoMajorityWhileAMemberIsSilent) {
+  start(3);
+  for (int i = 0; i < 100; ++i) {
+    has_original(2, 5);
+    ASSERT_EQ(pass(CopyCheck::kForgetAfter / 2), kWaits);
+  }
+}
+
+TEST_F(CopyCheckTest, CopyVotesOnceAMajorityHasStoredWhatItMayHaveForgotten) {
+  start(3);
+  elect();
+  has_promised(2, 7);
+  has_original(2, 19);
+  EXPECT_EQ(pass(), kWaits);
+  has_original(2, 20, /*complete=*/0);
+  EXPECT_EQ(pass(), kWaits);
+  has_original(2, 20);
+  EXPECT_EQ(pass(), kVotes);
+}
+
+TEST_F(CopyCheckTest, MajorityMustFollowOneCoordinator) {
+  start(3);
+  elect();
+  has_original(2, 20);
+  has_promised(2, 6);
+  EXPECT_EQ(pass(), kWaits);
+  has_promised(2, 8);
+  EXPECT_EQ(pass(), kWaits);
+}
+
+TEST_F(CopyCheckTest, OnlyTheLongestCopiesCompleteAMajority) {
+  start(3);
+  has_copy(0, 12);
+  has_copy(2, 11);
+  EXPECT_EQ(pass(), kWaits);
+  has_copy(0, 10);  // The first of equal copies is preferred.
+  EXPECT_EQ(pass(), kWaits);
+  has_original(0, 3);
+  EXPECT_EQ(pass(), kWaits);
+  has_copy(2, 10);
+  EXPECT_EQ(pass(), kVotes);
+}
+
+TEST_F(CopyCheckTest, OnlyAcceptorVotesAtOnce) {
+  members_ = support::configuration(1);
+  CopyCheck check(members_, true);
+  check.tick(support::acceptor_id(0), {}, now_, effects_);
+  EXPECT_EQ(check.verdict(), kVotes);
+}
+
+TEST_F(CopyCheckTest, CopyJoinsAMajorityThatWorksBesideASilentMember) {
+  start(5);
+  elect();
+  for (const Nanos end = now_ + CopyCheck::kJoinAfter; now_ <= end; pass()) {
+    ASSERT_EQ(check_->verdict(), kWaits);
+    for (const std::uint32_t acceptor : {0U, 2U, 3U}) {
+      has_promised(acceptor, 7);
+      has_original(acceptor, 20);
+    }
+  }
+  EXPECT_EQ(check_->verdict(), kJoin);
+}
+
+}  // namespace
+}  // namespace annulus::consensus

@@ -1,0 +1,217 @@
+#include "statemachine/client/command_sequencer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "dataplane/copy_range.h"
+
+namespace annulus::statemachine {
+namespace {
+
+/// Replies usually release held commands much sooner than this.
+constexpr Nanos kReleaseAgain = kMillisecond;
+
+bool asks_for_stale(const Submission& submission) {
+  return (submission.flags & kStaleRead) == kStaleRead;
+}
+
+}  // namespace
+
+[[gnu::always_inline]] inline bool CommandSequencer::must_wait(const Submission& submission) {
+  if (!queues_.is_in_session(submission.command.stream)) return false;
+  // The body of a read decides how it is sent, and the user has yet to write that.
+  if (is_short_read(submission)) return follows_write(submission);
+  return queues_.stream(submission.command.stream).first != ReadQueues::kNoRead;
+}
+
+/// Other groups do not execute a read that asks one group about itself.
+inline consensus::PartitionMask CommandSequencer::partitions_for(
+    const Submission& submission) const {
+  const std::uint32_t place = submission.command.place;
+  const bool is_for_one = place >= PartitionMap::answered_by(0) &&
+                          (submission.flags & kReadOnly) != 0 && context_.groups.is_divided();
+  return is_for_one ? context_.groups.group_at(place) : consensus::kAllPartitions;
+}
+
+[[gnu::always_inline]] inline SubmitOutcome CommandSequencer::start(const Submission& submission,
+                                                                    Nanos now,
+                                                                    std::span<std::byte>& body) {
+  PendingCommand command = submission.command;
+  const std::uint32_t stream = command.stream;
+  const std::uint8_t flags = submission.flags;
+  const bool keeps_order = queues_.is_ordered(stream);
+  if (keeps_order && is_short_read(submission)) return queue_read(submission, body);
+  ClientSession& session = sessions_[command.session];
+  ReadBatches& reads = sender_.reads();
+  const bool has_pieces = is_long(submission);
+  const bool is_stale = !has_pieces && asks_for_stale(submission);
+  const bool is_ordered =
+      has_pieces || !reads.serves(flags, command.place, now) || reads.has_ordered(stream);
+  // A read that may be stale has no number in its session, so it need not wait for the window.
+  if ((!is_stale && session.window_full()) || (session.sends_pieces && (!is_stale || is_ordered)) ||
+      (keeps_order &&
+       dispatcher_.holds_back_write(stream, SessionHandle{command.session}, has_pieces))) {
+    return SubmitOutcome::kWindowFull;
+  }
+  const std::uint32_t bytes = command_bytes(submission.bytes);
+  const bool has_room = has_pieces    ? long_commands_.has_room_for(submission.bytes)
+                        : keeps_order ? dispatcher_.make_room(stream, bytes, now)
+                        : is_ordered  ? sender_.make_room(bytes, now, partitions_for(submission))
+                                      : reads.admit(bytes, command, is_stale, now);
+  if (!has_room) return SubmitOutcome::kBusy;
+
+  CommandHeader header{.bytes = submission.bytes, .service = submission.service, .flags = flags};
+  if (is_stale || flags == kOrderedRead) header.flags = kReadOnly;
+  if (is_stale) {
+    ++session.outstanding;
+  } else if (is_short_read(submission)) {
+    header.session = session.id;
+    header.sequence = session.next;
+    header.acked_distance = session.take_read() | (is_ordered ? 0 : kNoWriteAwaited);
+  } else {
+    header.session = session.id;
+    header.sequence = command.sequence = sessions_.take_sequence(session, now);
+    header.acked_distance = session.acked_distance(command.sequence);
+    if (!command.is_sequenced_read) session.write_last = command.sequence;
+  }
+  if (is_ordered) reads.on_ordered_submitted(stream);
+  if (has_pieces) {
+    body = long_commands_.add(command, submission.service, submission.bytes);
+  } else {
+    if (is_ordered && !keeps_order) reads.await_reads_of(stream);
+    body = (is_ordered ? sender_.builder() : reads.builder()).append(header, command);
+  }
+  if (keeps_order) dispatcher_.on_write(command, has_pieces);
+  return SubmitOutcome::kAccepted;
+}
+
+SubmitOutcome CommandSequencer::submit(const Submission& submission, Nanos now,
+                                       std::span<std::byte>& body) {
+  const ClientSession& session = sessions_[submission.command.session];
+  if (session.held != 0) release(submission.command.session, now);
+  const SubmitOutcome outcome = session.held != 0 || must_wait(submission)
+                                    ? hold(submission, body)
+                                    : start(submission, now, body);
+  if (outcome == SubmitOutcome::kAccepted) {
+    completions_.on_submitted();
+  } else {
+    context_.count(outcome == SubmitOutcome::kBusy ? ClientCounter::kSubmitBusy
+                                                   : ClientCounter::kSubmitWindowFull);
+  }
+  return outcome;
+}
+
+inline SubmitOutcome CommandSequencer::queue_read(const Submission& read,
+                                                  std::span<std::byte>& body) {
+  const bool is_in_session = queues_.is_in_session(read.command.stream);
+  ClientSession& session = sessions_[read.command.session];
+  if (is_in_session && !asks_for_stale(read) && (session.window_full() || session.sends_pieces)) {
+    return SubmitOutcome::kWindowFull;
+  }
+  if (queues_.is_full()) return SubmitOutcome::kBusy;
+  if (is_in_session) ++session.outstanding;
+  body = queues_.add(read.command, read.service, read.flags, read.bytes);
+  dispatcher_.on_read(read.command.stream);
+  return SubmitOutcome::kAccepted;
+}
+
+/// Whether the read may get a sequence. That saves two round trips if another write follows, but
+/// every replica executes it. So reads leave the log again once the writes are answered.
+bool CommandSequencer::follows_write(const Submission& read) {
+  const ReadQueues::Stream& stream = queues_.stream(read.command.stream);
+  const ClientSession& session = sessions_[read.command.session];
+  return stream.writes != 0 && stream.first == ReadQueues::kNoRead &&
+         stream.session == read.command.session && session.acked_below <= session.write_last &&
+         read.command.place <= PartitionMap::kSeveral &&
+         context_.indexer.router().knows(read.service) &&
+         context_.writes_fenced == context_.writes_given_up;
+}
+
+/// Replicas refuse a command that has kReadOnly and writes, so it must keep that flag.
+bool CommandSequencer::only_reads(const HeldCommands::Held& read) {
+  return context_.indexer.router().only_reads({read.submission.service, read.body()});
+}
+
+/// The held commands count as they will when they are sent.
+bool CommandSequencer::has_window_for(const Submission& submission) {
+  const std::uint32_t index = submission.command.session;
+  const ClientSession& session = sessions_[index];
+  // A long command may end with kNotSent, and nothing must run behind it then.
+  if (session.held != 0 && is_long(held_.last_of(index).submission)) return false;
+  if (asks_for_stale(submission) && !is_long(submission)) return true;
+  return !session.window_full(session.held) && !session.sends_pieces;
+}
+
+SubmitOutcome CommandSequencer::hold(const Submission& submission, std::span<std::byte>& body) {
+  if (!queues_.is_in_session(submission.command.stream) || !has_window_for(submission)) {
+    return SubmitOutcome::kWindowFull;
+  }
+  if (held_.is_full()) return SubmitOutcome::kBusy;
+  ++sessions_[submission.command.session].held;
+  next_deadline_ = std::min(next_deadline_, submission.command.deadline);
+  body = held_.add(submission);
+  return SubmitOutcome::kAccepted;
+}
+
+Nanos CommandSequencer::release_all(Nanos now) {
+  held_.for_each_session([&](std::uint32_t index) {
+    const ClientSession& session = sessions_[index];
+    if (session.state != SessionState::kExpired && session.id != 0) return release(index, now);
+    held_.take_first(index, [&](const HeldCommands::Held& held) {
+      end_held(held.submission.command, CommandStatus::kNoSuchSession, now);
+      return true;
+    });
+  });
+  completions_.hand_over(now);
+  return held_.empty() ? kNever : std::min(next_deadline_, now + kReleaseAgain);
+}
+
+void CommandSequencer::release(std::uint32_t session, Nanos now) {
+  held_.take_first(session, [&](const HeldCommands::Held& held) {
+    Submission submission = held.submission;
+    if (must_wait(submission)) {
+      if (!is_short_read(submission)) return false;
+      submission.command.is_sequenced_read = only_reads(held);
+      if (submission.command.is_sequenced_read) submission.flags = 0;
+    }
+    std::span<std::byte> body;
+    if (start(submission, now, body) != SubmitOutcome::kAccepted) return false;
+    copy_range(held.body(), body.data());
+    on_released(session);
+    return true;
+  });
+}
+
+void CommandSequencer::expire(Nanos extension, Nanos now) {
+  if (now < next_deadline_) return;
+  next_deadline_ = kNever;
+  held_.for_each_session([&](std::uint32_t session) {
+    held_.take_any(session, [&](HeldCommands::Held& held) {
+      PendingCommand& command = held.submission.command;
+      if (extension != 0 && command.deadline <= now && !std::exchange(command.is_extended, true)) {
+        command.deadline = now + extension;
+      }
+      if (command.deadline > now) {
+        next_deadline_ = std::min(next_deadline_, command.deadline);
+        return false;
+      }
+      end_held(command, CommandStatus::kOutcomeUnknown, now);
+      return true;
+    });
+  });
+  completions_.hand_over(now);
+}
+
+void CommandSequencer::end_held(const PendingCommand& command, CommandStatus status, Nanos now) {
+  on_released(command.session);
+  completions_.fail_held(command, status, now);
+}
+
+/// The request that closes a session waits for its held commands.
+void CommandSequencer::on_released(std::uint32_t index) {
+  ClientSession& session = sessions_[index];
+  CHECK(session.held != 0);
+  if (--session.held == 0 && session.closing) sessions_.enqueue(index);
+}
+
+}  // namespace annulus::statemachine
