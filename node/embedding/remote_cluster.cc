@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "dataplane/hosts/resolver.h"
+#include "dataplane/quoting.h"
 #include "dataplane/udp/udp_socket.h"
 #include "node/assembly/client_options.h"
 #include "node/assembly/guards/running_call.h"
@@ -124,7 +125,8 @@ Result<statemachine::BlockingClient::Reply> RemoteCluster::call(const std::strin
     is_read = impl_->reads_only(*id, command);
   } catch (...) {
     return Error{"service '" + service + "' cannot tell whether the command only reads (" +
-                 describe_exception(std::current_exception()) + "), so the command was not sent"};
+                 log_text(describe_exception(std::current_exception())) +
+                 "), so the command was not sent"};
   }
   if (is_read) {
     auto reply =

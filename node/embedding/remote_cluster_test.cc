@@ -2,6 +2,11 @@
 
 #include <gtest/gtest.h>
 
+#include <filesystem>
+#include <fstream>
+#include <stdexcept>
+
+#include "node/services.h"
 #include "services/kv/kv_codec.h"
 #include "services/kv_service/kv_service.h"
 
@@ -24,6 +29,27 @@ TEST(RemoteCluster, OnlyWhatIsKnownToReadIsSentAsARead) {
   EXPECT_TRUE(only_reads(service, body_of(kv::KvOp::kRead)));
   EXPECT_FALSE(only_reads(service, body_of(kv::KvOp::kIncrement)));
   EXPECT_FALSE(only_reads(service, {})) << "the service says nothing of it";
+}
+
+TEST(RemoteCluster, TheTextOfAnExceptionIsEscaped) {
+  std::string directory = std::filesystem::temp_directory_path() / "annulus-XXXXXX";
+  ASSERT_NE(mkdtemp(directory.data()), nullptr);
+  std::ofstream(directory + "/cluster.toml")
+      << "[cluster]\nid = 1\ndissemination = 'fanout'\n[[services]]\nname = 'kv'\n"
+         "[[services]]\nname = 'throwing'\n[[servers]]\nname = 'server1'\nhost = '127.0.0.1'\n";
+  const auto cluster = RemoteCluster::open(directory + "/cluster.toml");
+  std::filesystem::remove_all(directory);
+  ASSERT_TRUE(cluster) << cluster.error().message;
+  const auto make = [](const ServiceSetup&) -> std::unique_ptr<statemachine::Service> {
+    throw std::runtime_error("one\n\x1b[2Jtwo");
+  };
+  const std::vector<ServiceMaker> offered = offered_services();
+  ASSERT_TRUE(offer_services({{"throwing", make}}));
+  const auto reply = (*cluster)->call("throwing", "x");
+  ASSERT_TRUE(offer_services(offered));
+  ASSERT_FALSE(reply);
+  EXPECT_NE(reply.error().message.find(R"(one\x0a\x1b[2Jtwo)"), std::string::npos)
+      << reply.error().message;
 }
 
 }  // namespace
