@@ -7,6 +7,7 @@
 #include <cstring>
 #include <filesystem>
 #include <map>
+#include <utility>
 
 #include "dataplane/random_epoch.h"
 #include "recovery/backup/backup.h"
@@ -32,6 +33,18 @@ Result<std::vector<std::string>> sorted_names(const std::string& folder) {
     return Error{folder + ": cannot be read: " + failure.message()};
   }
   std::ranges::sort(names);
+  return names;
+}
+
+/// A listing can lack both names of a file that the recorder finishes meanwhile, so it is repeated
+/// until two are equal.
+Result<std::vector<std::string>> sorted_log_names(const std::string& folder) {
+  constexpr int kListingsMax = 5;
+  auto names = sorted_names(folder);
+  for (int i = 1; names && i < kListingsMax; ++i) {
+    const auto earlier = std::exchange(names, sorted_names(folder));
+    if (names && *names == *earlier) break;
+  }
   return names;
 }
 
@@ -101,7 +114,7 @@ Result<std::vector<ArchiveListing>> ArchiveListing::read_all(const std::string& 
   const std::string full_folder = directory + kFullFolder + "/";
   const auto full_names = sorted_names(full_folder);
   if (!full_names) return full_names.error();
-  const auto log_names = sorted_names(directory + kLogFolder);
+  const auto log_names = sorted_log_names(directory + kLogFolder);
   if (!log_names) return log_names.error();
   ArchiveListing listing;
   for (const std::string& name : *log_names) {

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cerrno>
 #include <charconv>
 #include <ctime>
 
@@ -79,6 +80,29 @@ bool is_torn_end(std::span<const std::byte> bytes) {
   return true;
 }
 
+/// A running recorder changes its newest file under a reader. It renames the file once that is
+/// finished. After a restart it cuts off a torn end, or removes the file if that has no record, and
+/// may then create it again. `name` becomes that of the file which was read.
+Result<std::vector<std::byte>> read_log_file(const std::string& folder, LogFileName& name,
+                                             bool is_newest) {
+  constexpr int kAttempts = 3;
+  const auto path = [&folder](const LogFileName& each) { return folder + "/" + each.text(); };
+  LogFileName finished = name;
+  finished.is_open = false;
+  for (int attempt = 1;; ++attempt) {
+    auto bytes = read_whole_file(path(name), 2 * kArchiveFileBytes);
+    if (bytes || !name.is_open) return bytes;
+    const bool is_gone = access(path(name).c_str(), F_OK) != 0 && errno == ENOENT;
+    if (!is_gone) {
+      if (attempt == kAttempts) return bytes;
+    } else if (is_newest && access(path(finished).c_str(), F_OK) != 0 && errno == ENOENT) {
+      return std::vector<std::byte>();
+    } else {
+      name = finished;
+    }
+  }
+}
+
 }  // namespace
 
 std::string utc_text(std::int64_t time_us) {
@@ -143,11 +167,7 @@ Error LogCursor::damaged(const char* what) const {
 }
 
 Status LogCursor::load(LogFileName name) {
-  auto bytes = read_whole_file(folder_ + "/" + name.text(), 2 * kArchiveFileBytes);
-  if (!bytes && name.is_open && access((folder_ + "/" + name.text()).c_str(), F_OK) != 0) {
-    name.is_open = false;  // The recorder has finished it since it was listed.
-    return load(name);
-  }
+  auto bytes = read_log_file(folder_, name, file_next_ == files_.size());
   if (!bytes) return bytes.error();
   if (!file_) last_.instance = name.first - 1;
   last_.kind = ArchiveRecord::Kind::kTime;

@@ -4,6 +4,7 @@
 
 #include <filesystem>
 #include <fstream>
+#include <thread>
 
 #include "dataplane/hash.h"
 #include "recovery/archive/archive_writer.h"
@@ -145,6 +146,39 @@ TEST_F(ArchiveTest, TheWriterResumesAfterACrashAnywhereInAFile) {
 TEST_F(ArchiveTest, AStaleOpenFileInACopyIsIgnored) {
   replace("/log/0000000002-5.open", {});
   EXPECT_EQ(read_from(2), "10");
+}
+
+TEST_F(ArchiveTest, AReaderEndsBeforeAnEmptyFileThatARestartRemoves) {
+  ASSERT_TRUE(writer_->finish_file());
+  replace("/log/0000000004-11.open", {});
+  const Archive archive = Archive::open(directory_)->back();
+  restart();
+  ASSERT_FALSE(fs::exists(directory_ + "/log/0000000004-11.open"));
+  for (const std::uint64_t first : {10, 11}) {
+    LogCursor cursor = archive.read_from(Instance{first});
+    ASSERT_TRUE(first == 11 || cursor.next().value() != nullptr);
+    const auto end = cursor.next();
+    ASSERT_TRUE(end) << end.error().message;
+    EXPECT_EQ(*end, nullptr);
+  }
+}
+
+/// The folder is so large that the kernel lists it in several parts.
+TEST_F(ArchiveTest, AListingHasAFileThatIsFinishedMeanwhile) {
+  const auto path = [this](std::uint64_t number, bool is_open) {
+    return directory_ + "/log/" + LogFileName{number, Instance{11}, false, is_open}.text();
+  };
+  std::uint64_t number = 4;
+  for (; number < 1'500; ++number)
+    fs::create_hard_link(directory_ + kOpenFile, path(number, false));
+  for (int round = 0; round < 40; ++round, ++number) {
+    fs::create_hard_link(directory_ + kOpenFile, path(number, true));
+    const std::jthread recorder([&] {
+      std::this_thread::sleep_for(std::chrono::microseconds(50 * round));
+      fs::rename(path(number, true), path(number, false));
+    });
+    ASSERT_EQ(listing().logs.size(), number);
+  }
 }
 
 TEST_F(ArchiveTest, AGapNeedsANewFullBackup) {
