@@ -11,6 +11,7 @@ static_assert(sizeof(BackupAnswerTail) <=
 
 /// Marks that are close in time become one that spans both, so a time is never too early.
 void BackupWitness::add_mark(Instance below, Nanos now) {
+  awaits_turn_ = true;
   if (are_close(marks_.back().at, now)) {
     marks_.back().below = below;
     marks_.back().at = now;
@@ -78,7 +79,10 @@ void BackupWitness::on_ask(const Received& in, BackupAnswer answer, Nanos now, E
   const bool is_admitted = admit(in, now);
   if (!is_admitted && !has_tail) return;
   const Instance chosen_below{answer.chosen_below.get()};
-  if (marks_.empty()) marks_.push_back({chosen_below, kUnwitnessed, now});
+  if (marks_.empty()) {
+    marks_.push_back({chosen_below, kUnwitnessed, now});
+    awaits_turn_ = true;
+  }
   note(chosen_below, now);
   if (const auto kept = first_mark_after(ask.needed_from); is_admitted && kept != marks_.begin()) {
     forgotten_below_ = std::prev(kept)->below;

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <utility>
 #include <vector>
 
 #include "consensus/acceptor/acceptor.h"
@@ -27,6 +28,13 @@ class BackupWitness final : public SideRole {
 
   bool on_frame(const Received& in, Nanos now, Effects& effects) override;
   void set_figures(OrderFigures& figures, Nanos now) const override;
+  /// Call it at the start of every turn. The `now` of a turn may be earlier than the decisions that
+  /// arrive in it, for example if the thread loses its CPU. So they get the time of the next turn.
+  void begin_turn(Nanos now) {
+    if (std::exchange(awaits_turn_, false)) marks_.back().at = now;
+  }
+  /// Whether the next turn should follow at once, so that a time is not needlessly late.
+  bool awaits_turn() const { return awaits_turn_; }
   /// Call it in every turn. It remembers nothing until a backup has asked.
   void note(Instance chosen_below, Nanos now) {
     if (!marks_.empty() && chosen_below > marks_.back().below) add_mark(chosen_below, now);
@@ -63,6 +71,7 @@ class BackupWitness final : public SideRole {
   AcceptorLog* const log_;
   const std::uint64_t fingerprint_;
   std::vector<Mark> marks_;  // ascending
+  bool awaits_turn_ = false;
   Nanos resolution_ = kResolution;
   Instance forgotten_below_{};
   Instance pending_below_{};  // The instances before it were accepted by `pending_since_`.

@@ -61,6 +61,17 @@ TEST_F(BackupWitnessTest, TimesAreRememberedDuringAnOutage) {
   EXPECT_EQ(time_of(70), 70 * kSecond);
 }
 
+TEST_F(BackupWitnessTest, ADecisionIsNotDatedBeforeAPauseWithinItsTurn) {
+  time_of(1);
+  witness_.begin_turn(now_ = kSecond);
+  witness_.note(++chosen_below_, now_);
+  EXPECT_TRUE(witness_.awaits_turn());
+  witness_.begin_turn(now_ += 30 * kMillisecond);
+  EXPECT_FALSE(witness_.awaits_turn());
+  witness_.begin_turn(now_ += kSecond);
+  EXPECT_EQ(time_of(1), kSecond + 30 * kMillisecond);
+}
+
 TEST_F(BackupWitnessTest, ALongOutageMakesTimesCoarserButNeverEarly) {
   constexpr Nanos kStep = 36 * kMillisecond;
   constexpr std::int64_t kInAnHour = 100'000;

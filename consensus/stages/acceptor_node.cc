@@ -145,6 +145,7 @@ int AcceptorNode::wait_descriptor() const {
 
 dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
+  backup_witness_.begin_turn(now);
   port_.feed(feeds_replicas() ? options_.feeds : std::span<GroupFeed* const>());
   if (failed() || !check_founding() || (log_ != nullptr && !poll_log(now))) {
     publish_index();
@@ -258,6 +259,7 @@ Nanos AcceptorNode::submit_log(Nanos now) {
   log_->trim(acceptor_.trimmed_below());
   backup_witness_.note(acceptor_.chosen_below(), now);
   log_->submit(now);
+  if (backup_witness_.awaits_turn()) return now;
   if (!progress_.busy && !acceptor_.awaits_log()) return kNever;
   return waits_ != nullptr ? now + kLogLookEvery : now;
 }
