@@ -10,9 +10,10 @@ namespace {
 using statemachine::SettingsPage;
 using GrantSet = std::bitset<kGrantNumbers + 1>;
 
-/// Only so many of the latest numbers can be revoked. The others are valid, because a proxy uses a
-/// new number before the replicas have heard of it.
-constexpr std::uint64_t kRevocableGrants = kGrantNumbers / 2;
+/// So many of the next numbers are valid, because a proxy uses a new number before the replicas
+/// have heard of it. Only the others can be revoked.
+constexpr std::uint64_t kUpcomingGrants = 4'096;
+constexpr std::uint64_t kRevocableGrants = kGrantNumbers - kUpcomingGrants;
 
 GrantSet grants_in(const ClusterSettings& settings) {
   GrantSet grants;
@@ -20,6 +21,15 @@ GrantSet grants_in(const ClusterSettings& settings) {
   for (const auto& [name, user] : settings.users) grants.set(user->grant).set(user->login_grant);
   if (!settings.users.contains(kDefaultUser)) grants.set(kOwnGrant).set(kOwnLoginGrant);
   return grants;
+}
+
+/// The numbers go round, so that of an old user may be among the upcoming ones, or soon will be.
+/// Such a number could not be revoked, or not for long, unless the count moves past it.
+void skip_revoked_grants(const GrantSet& revoked, std::uint64_t& given) {
+  const std::uint64_t end = given + kGrantNumbers;
+  for (std::uint64_t count = given; count < std::min(given + 2 * kUpcomingGrants, end); ++count) {
+    if (revoked.test(grant_number(count))) given = count + 1;
+  }
 }
 
 template <typename Items, typename Equal = std::equal_to<>>
@@ -91,6 +101,7 @@ bool renew_grants(const ClusterSettings& before, ClusterSettings& after) {
   // Revoking a grant for the events keeps needs_enforcing() true once they are off.
   if ((used & ~grants_in(after)).any() || after.events != before.events) {
     after.common_grant = take_grant();
+    skip_revoked_grants(used & ~grants_in(after), after.grants_given);
   }
   return has_narrowed;
 }

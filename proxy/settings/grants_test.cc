@@ -75,6 +75,18 @@ TEST_F(GrantsTest, WhatTakesALoginLeavesTheOpenConnections) {
   EXPECT_FALSE(replicas_.is_revoked(kOwnGrant));
 }
 
+TEST_F(GrantsTest, AFirstPasswordRevokesTheLoginsWithoutOne) {
+  const User before = set_user("ada", {"on", "nopass"});
+  set_user("ada", {">first"});
+  EXPECT_TRUE(replicas_.is_revoked(before.login_grant));
+}
+
+TEST_F(GrantsTest, APatternThatLosesARightRevokesTheGrant) {
+  const User before = new_user("ada");
+  set_user("ada", {"resetkeys", "%R~k:*"});
+  EXPECT_TRUE(replicas_.is_revoked(before.grant));
+}
+
 TEST_F(GrantsTest, TheUsersOfATextWithoutGrantsCanBeRevoked) {
   settings_.decode("user\tada\t7\ton\tnopass\t+@all ~*\nuser\tbob\t8\ton\tnopass\t+@all ~*\n");
   const User ada = *settings_.find_user("ada");
@@ -106,6 +118,18 @@ TEST_F(GrantsTest, NumbersThatComeAgainAreValidBeforeTheyAreAnnounced) {
     change([](ClusterSettings& edited) { edited.users.erase("ada"); });
     EXPECT_TRUE(replicas_.is_revoked(user.grant));
     EXPECT_FALSE(replicas_.is_revoked(lasting.grant));
+  }
+}
+
+TEST_F(GrantsTest, AnOldUserIsRevokedHoweverManyNumbersWereGivenSince) {
+  for (const std::uint64_t later : {33'000, 58'000, 61'400, 63'000, 65'530, 100'000}) {
+    const User old = new_user("bob");
+    change([later](ClusterSettings& edited) { edited.grants_given += later; });
+    change([](ClusterSettings& edited) { edited.users.erase("bob"); });
+    EXPECT_TRUE(replicas_.is_revoked(old.grant)) << later;
+    change([](ClusterSettings& edited) { edited.grants_given += 4'000; });
+    EXPECT_TRUE(replicas_.is_revoked(old.grant)) << later;
+    EXPECT_TRUE(replicas_.is_revoked(old.login_grant)) << later;
   }
 }
 
