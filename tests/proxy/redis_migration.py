@@ -294,6 +294,16 @@ def exports_by_users(annulus):
     annulus.run_all([["ACL", "DELUSER", "saver"]])
 
 
+def exports_of_several_groups():
+    """The proxy reads from the replica in its process, but another may take the snapshot."""
+    with (Server([ANNULUS, "dev", "--port", "{port}", "--partitions", "2"]) as server,
+          Client(server) as annulus):
+        annulus.run_all([["SET", i, i] for i in range(20)])
+        for _ in range(8):
+            told = run(ANNULUS, "export", "groups.rdb", "--port", annulus.port)
+            assert "Exported 20 keys" in told and "Beginning again" not in told, told
+
+
 def state(client):
     return everything(client), client("FUNCTION", "LIST", "WITHCODE")
 
@@ -463,6 +473,7 @@ def main():
             libraries_at_the_memory_limit(redis, annulus)
             piped_snapshot_with_unsupported_keys(redis, annulus)
             over_tls(annulus)
+        exports_of_several_groups()
     return 0
 
 

@@ -1,5 +1,6 @@
 #include "tools/cli/migrate/snapshot_reader.h"
 
+#include <algorithm>
 #include <cstdlib>
 #include <thread>
 #include <utility>
@@ -52,15 +53,18 @@ Status expect_no_stop(const StopSignals& signals) {
 }
 
 Status SnapshotReader::begin() {
+  const auto reaches = [this](const std::string& token) { return reaches_holder(token); };
   bool has_said_busy = false;
   for (auto deadline = Clock::now() + kSnapshotBeginWait;;) {
     if (Status going = expect_no_stop(signals_); !going) return going;
     Result<FlatReply> reply = port_.ask({"DUMP.BEGIN"});
     if (!reply) return reply.error();
     if (reply->error.empty()) {
-      if (adopt_tokens(*reply)) return {};
+      const bool is_consistent = adopt_tokens(*reply);
+      if (is_consistent && std::ranges::all_of(tokens_, reaches)) return {};
       release_all();
-      reply->error = "TRYAGAIN the groups have taken it at different instants";
+      reply->error = is_consistent ? "TRYAGAIN the proxy does not read from the replica that has it"
+                                   : "TRYAGAIN the groups have taken it at different instants";
     }
     if (reply->error == snapshot_protocol::kTooManySnapshotsError) {
       if (!std::exchange(has_said_busy, true)) say("Waiting for another export to end.");
@@ -84,6 +88,16 @@ bool SnapshotReader::adopt_tokens(const FlatReply& begun) {
     tokens_.push_back(begun.values[at + 3]);
   }
   return is_consistent && class_next == statemachine::kv::kKeyClasses;
+}
+
+/// Any replica of a group may take the snapshot, but a proxy that has one in its own process sends
+/// all reads to that one. A broken connection is left for the next request to report.
+bool SnapshotReader::reaches_holder(const std::string& token) {
+  for (int i = 0; i < kQuickSnapshotRequests; ++i) {
+    const Result<FlatReply> reply = port_.ask({"DUMP.NEXT", token});
+    if (!reply || !may_succeed_when_repeated(*reply)) return true;
+  }
+  return false;
 }
 
 Result<std::optional<SnapshotPiece>> SnapshotReader::next() {

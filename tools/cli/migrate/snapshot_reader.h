@@ -43,6 +43,7 @@ class SnapshotReader {
   using Clock = std::chrono::steady_clock;
 
   bool adopt_tokens(const FlatReply& begun);
+  bool reaches_holder(const std::string& token);
   Status fetch_chunk();
   Result<FlatReply> ask_holder(const RedisPort::Words& words);
   Status renew_waiting_groups();
