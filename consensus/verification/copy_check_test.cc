@@ -98,6 +98,33 @@ TEST_F(CopyCheckTest, MajorityMustFollowOneCoordinator) {
   EXPECT_EQ(pass(), kWaits);
 }
 
+TEST_F(CopyCheckTest, MajorityMustStoreAgainWhatANewCoordinatorHasAccepted) {
+  start(3);
+  elect();
+  has_original(2, 20);
+  has_promised(2, 8, Instance{20});
+  has_promised(0, 8);
+  EXPECT_EQ(pass(), kWaits);
+  has_original(0, 20);
+  has_original(2, 20);
+  EXPECT_EQ(pass(), kVotes);
+}
+
+TEST_F(CopyCheckTest, CopyWaitsWhileAMemberOutsideTheMajorityMayHaveAHigherBallot) {
+  start(5);
+  elect();
+  for (const std::uint32_t acceptor : {2U, 3U}) {
+    has_promised(acceptor, 7);
+    has_original(acceptor, 20);
+  }
+  has_original(4, 20);
+  EXPECT_EQ(pass(), kWaits);
+  has_promised(4, 8);
+  EXPECT_EQ(pass(), kWaits);
+  has_copy(4, 5);
+  EXPECT_EQ(pass(), kVotes);
+}
+
 TEST_F(CopyCheckTest, OnlyTheLongestCopiesCompleteAMajority) {
   start(3);
   has_copy(0, 12);

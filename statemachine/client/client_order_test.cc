@@ -198,6 +198,41 @@ TEST_P(ClientOrderTest, AFenceSparesAnEarlierWriteThatStillHasTime) {
   EXPECT_EQ(end_of(read("early")).reply, "1");
 }
 
+TEST_P(ClientOrderTest, AWriteThatTimesOutBehindAFenceGetsAnotherFence) {
+  start();
+  acceptors_alive_ = 0;
+  const kv::KvRequest remove{.op = kv::KvOp::kRemove, .key = bytes("k")};
+  submit(remove, kMillisecond);
+  ASSERT_EQ(end_of(submit(remove, 3 * kMillisecond)).status, CommandStatus::kOutcomeUnknown);
+  const std::uint64_t batches = count(ClientCounter::kBatches);
+  acceptors_alive_ = 3;
+  EXPECT_EQ(end_of(read("k")).status, CommandStatus::kNotFound);
+  EXPECT_EQ(count(ClientCounter::kBatches), batches + 1);
+}
+
+TEST_P(ClientOrderTest, AFenceThatTimesOutSettlesNothing) {
+  options_.ordered_streams = 1;
+  options_.deadline = 10 * kMillisecond;
+  start();
+  time_out_a_write();
+  wait(3 * options_.deadline);
+  EXPECT_TRUE(client_->has_unsettled_write(0));
+  acceptors_alive_ = 3;
+  EXPECT_TRUE(run_until([&] { return !client_->has_unsettled_write(0); }, kSecond));
+}
+
+TEST_P(ClientOrderTest, AReadBehindAWriteWaitsForTheFenceOfAnotherSession) {
+  start();
+  const SessionHandle other = open_another();
+  time_out_a_write();
+  session_ = other;
+  put("other", "1");
+  read("k");
+  acceptors_alive_ = 3;
+  ASSERT_TRUE(all_ended());
+  EXPECT_EQ(count(ClientCounter::kReadsByIndex), 1U) << "It must not go with the write.";
+}
+
 TEST_P(ClientOrderTest, AnInheritedClientRefusesInTheChildOfAFork) {
   start();
   const std::uint64_t write = put("k", "1");

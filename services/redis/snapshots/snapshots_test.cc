@@ -123,6 +123,12 @@ TEST_F(SnapshotTest, LaterWritesAndExpiryDoNotShow) {
   EXPECT_TRUE(read_snapshot(twin_token) == first);
 }
 
+TEST_F(SnapshotTest, ItLacksAKeyThatIsDueByTheSendersTime) {
+  redis_("SET timed v PX 5000");
+  redis_.head().time = redis_.head().time + 10'000;
+  EXPECT_EQ(read_snapshot(begin()), DumpedStore{});
+}
+
 TEST_F(SnapshotTest, ItOutlastsNewTagRulesAndASplit) {
   redis_.use_hash_tags();
   const auto rules = [](const char* pattern) {
@@ -187,6 +193,18 @@ TEST(SnapshotLease, AQueueThatNobodyReadsCloses) {
   while (chunks.push({1, ":1\r\n"})) {
   }
   EXPECT_FALSE(chunks.is_open());
+}
+
+TEST(SnapshotLease, AReadRenewsIt) {
+  constexpr std::chrono::milliseconds kLease{20};
+  ChunkQueue chunks(kLease);
+  std::this_thread::sleep_for(kLease);
+  const auto read_at = ChunkQueue::Clock::now();
+  std::array<char, 16> memory{};
+  Output reply(memory, false);
+  chunks.read(std::nullopt, reply);
+  chunks.finish({});
+  EXPECT_GE(ChunkQueue::Clock::now() - read_at, kLease);
 }
 
 TEST(SnapshotRights, AUserMustBeAllowedToReadEverything) {
