@@ -1,20 +1,14 @@
 # Experiments of `annulus bench`, tiny: that each ends with a result, never how good it is.
 experiments = {
-  'ordering': ['--seconds', '0.3', '--warmup', '0.1'],
   'execution': ['--keys', '10000', '--rounds', '1', '--commands', '2000',
                 '--plot', 'execution.png'],
   'latency': ['--keys', '1000', '--seconds', '0.3', '--warmup', '0.1'],
-  'durable': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
   'compress': ['--rounds', '1', '--keys', '2000', '--log-mb', '128', '--seconds', '0.1', '--warmup', '0.1'],
   'checkpoint': ['--rounds', '1', '--keys', '2000', '--log-mb', '1024', '--seconds', '0.1',
                  '--sizes-mb', '4', '--sizes-log-mb', '128'],
-  'endurance': ['--minutes', '0.1', '--state-mb', '16', '--log-mb', '128'],
-  'reads': ['--rounds', '1', '--keys', '2000', '--seconds', '0.1', '--warmup', '0.1'],
   'speculation': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.05',
                   '--warmup', '0.01', '--commands', 'ranges,scripts', '--plot', 'speculation.png'],
-  'catchup': ['--keys', '20000', '--rounds', '1', '--warmup', '0.3', '--load', '0.2', '--pauses', '3'],
-  'failover': ['--keys', '2000', '--faults', '1', '--warmup', '0.3'],
-  'takeover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
+  'failover': ['--faults', '1'] + (dpdk.found() ? [] : ['--transport', 'udp']),
   'upgrade': ['--rounds', '1', '--transport', 'udp'],
   'backup': ['--rounds', '1', '--keys', '2000', '--seconds', '0.3', '--log-mb', '64',
              '--transport', 'udp'],
@@ -22,12 +16,9 @@ experiments = {
               '--plot', 'network.png'],
   'security': ['--rounds', '1', '--seconds', '0.2', '--warmup', '0.05'],
   'updates': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
-  'btree': ['--keys', '20000', '--seconds', '0.3', '--warmup', '0.1'],
-  'ycsb': ['--keys', '2000', '--seconds', '0.2', '--warmup', '0.1'],
 }
 if find_program('redis-server', required: get_option('tests')).found()
-  experiments += {'redis': ['--rounds', '1', '--run-seconds', '0.02'],
-                  'cluster': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.1',
+  experiments += {'cluster': ['--rounds', '1', '--keys', '2000', '--log-mb', '64', '--seconds', '0.1',
                               '--warmup', '0.02', '--plot', 'cluster.png'],
                   'types': ['--rounds', '1', '--pipelines', '1000', '--keys', '100'],
                   'elements': ['--elements', '2000'],
@@ -79,6 +70,9 @@ test('bench_workload_workers', annulus, depends: annulus_bench, suite: 'perf', t
 
 # Microbenchmarks; each runs briefly as a test, against rot.
 google_benchmark = dependency('benchmark', required: get_option('tests'))
+# The stores are compared with Abseil's containers.
+absl = [dependency('absl_flat_hash_map', required: get_option('tests')),
+        dependency('absl_btree', required: get_option('tests'))]
 foreach name, parts : {
   'btree': [files('micro/btree_bench.cc'), [services],
             ['--benchmark_filter=keys:100000(/|$)']],

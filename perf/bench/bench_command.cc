@@ -35,14 +35,12 @@ void add_experiment(CLI::App& bench, const Experiment& experiment, int& status) 
 
 /// Those of `annulus bench all`, in its order.
 std::vector<Experiment> every_experiment() {
-  return {ordering_experiment(), execution_experiment(),  latency_experiment(),
-          updates_experiment(),  btree_experiment(),      redis_experiment(),
-          elements_experiment(), ycsb_experiment(),       durable_experiment(),
-          failover_experiment(), takeover_experiment(),   catchup_experiment(),
-          recovery_experiment(), checkpoint_experiment(), compression_experiment(),
-          reads_experiment(),    partitions_experiment(), speculation_experiment(),
-          network_experiment(),  upgrade_experiment(),    backup_experiment(),
-          security_experiment(), cluster_experiment(),    types_experiment()};
+  return {execution_experiment(),   latency_experiment(),     updates_experiment(),
+          elements_experiment(),    failover_experiment(),    recovery_experiment(),
+          checkpoint_experiment(),  compression_experiment(), partitions_experiment(),
+          speculation_experiment(), network_experiment(),     upgrade_experiment(),
+          backup_experiment(),      security_experiment(),    cluster_experiment(),
+          types_experiment()};
 }
 
 void add_all(CLI::App& bench, int& status) {
@@ -97,7 +95,6 @@ void add_bench_command(CLI::App& app, int& status) {
   std::vector<Experiment> experiments = every_experiment();
   experiments.push_back(memory_experiment(std::make_shared<std::uint32_t>(kMemoryMinutes)));
   experiments.push_back(emulate_experiment());
-  experiments.push_back(endurance_experiment());
   experiments.push_back(jobs_experiment());
   experiments.push_back(workload_experiment());
   experiments.insert(experiments.begin(), {load_experiment(), papers_experiment()});

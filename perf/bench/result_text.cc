@@ -11,10 +11,8 @@ namespace {
 
 enum class FigureUnit : std::uint8_t {
   kCount,
-  kYesOrNo,
   kTimes,
   kPercent,
-  kShare,  // of 1, and shown as a percentage
   kNanos,
   kMicros,
   kMillis,
@@ -38,49 +36,26 @@ constexpr FigureName kFigureNames[] = {
     {"per_second", kPerSecond, "throughput over all rounds"},
     {"commands_per_second", kPerSecond, "throughput over all rounds"},
     {"offered_per_second", kPerSecond, "offered load"},
-    {"rate_per_second", kPerSecond, "offered load"},
-    {"bytes_per_second", kBytesPerSecond, "data rate"},
     {"entries_scanned_per_second", kPerSecond, "entries scanned"},
     {"ratio", kTimes, "relative to Redis"},
-    {"redis_requests_per_second", kPerSecond, "throughput of Redis"},
-    {"p50_us", kMicros, "median latency"},
     {"p99_us", kMicros, "p99 latency"},
-    {"redis_p50_us", kMicros, "median latency of Redis"},
-    {"redis_p99_us", kMicros, "p99 latency of Redis"},
     {"bytes_per_element", kBytes, "memory per element"},
     {"redis_bytes_per_element", kBytes, "memory per element in Redis"},
     {"times_kernel_udp", kTimes, "throughput, relative to kernel UDP"},
     {"ratio_to_*", kTimes, "relative to *"},
     {"ratio_of_*", kTimes, "*, relative to no compression"},
     {"throughput_to_*", kTimes, "throughput, relative to *"},
-    {"p50_to_*", kTimes, "median latency, relative to *"},
-    {"cpu_time_to_*", kTimes, "CPU time, relative to *"},
     {"throughput_ratio", kTimes, "throughput, relative to the baseline"},
     {"p99_ratio", kTimes, "p99 latency, relative to the baseline"},
-    {"median_p99_ratio", kTimes, "p99 of the median fault, relative to the baseline"},
     {"cost_percent", kPercent, "throughput lost"},
     {"backup_megabytes_per_second", kMegabytesPerSecond, "speed of the backup"},
     // Faults and restarts
     {"faults", kCount, "faults"},
-    {"count", kCount, "periods measured"},
     {"rounds", kCount, "rounds"},
-    {"pauses", kCount, "pauses"},
-    {"gap_p50_us", kMicros, "gap in the replies, median"},
-    {"gap_p99_us", kMicros, "gap in the replies, p99"},
-    {"gap_max_us", kMicros, "gap in the replies, longest"},
     {"gap_p50_ms", kMillis, "gap in the replies, median"},
     {"gap_p99_ms", kMillis, "gap in the replies, p99"},
     {"gap_max_ms", kMillis, "gap in the replies, longest"},
     {"longest_gap_ms", kMillis, "gap in the replies, longest"},
-    {"median_p99_us", kMicros, "p99 latency of the median period"},
-    {"calm_count", kCount, "periods without a stall of the machine"},
-    {"calm_gap_p50_us", kMicros, "  their gap in the replies, median"},
-    {"calm_gap_p99_us", kMicros, "  their gap in the replies, p99"},
-    {"calm_gap_max_us", kMicros, "  their gap in the replies, longest"},
-    {"calm_p99_us", kMicros, "  their p99 latency"},
-    {"calm_p99_ratio", kTimes, "    relative to the baseline"},
-    {"calm_median_p99_us", kMicros, "  p99 latency of their median period"},
-    {"calm_median_p99_ratio", kTimes, "    relative to the baseline"},
     {"restart_gap_p50_ms", kMillis, "gap at a restart, median"},
     {"restart_gap_max_ms", kMillis, "gap at a restart, longest"},
     {"raise_gap_p50_ms", kMillis, "gap when the feature level rises, median"},
@@ -88,23 +63,12 @@ constexpr FigureName kFigureNames[] = {
     {"healthy_gap_p50_ms", kMillis, "gap without a fault, median"},
     {"healthy_gap_max_ms", kMillis, "gap without a fault, longest"},
     {"healthy_p99_us", kMicros, "p99 latency without a fault"},
-    {"healthy_per_second", kPerSecond, "throughput without a fault"},
-    {"without_per_second", kPerSecond, "throughput without the replica"},
-    {"during_per_second", kPerSecond, "throughput while it catches up"},
-    {"kept", kShare, "share of the throughput that is kept"},
-    {"caught_up_ms", kMillis, "time to catch up"},
-    {"came_back_ms", kMillis, "time to come back"},
-    {"fetched_state", kCount, "pauses after which it fetched the state"},
-    {"fetched_bytes", kBytes, "state fetched"},
-    {"longest_*_turn_us", kMicros, "longest turn of the *"},
     {"port_ms", kMillis, "time until the port opens"},
     {"first_ms", kMillis, "time until the first command"},
     {"first_answer_ms", kMillis, "time until the first reply"},
     {"first_answer_ratio", kTimes, "  relative to Redis"},
     {"gamma", kTimes, "  relative to classic recovery"},
     {"first_after_port_ms", kMillis, "time from the open port to the first reply"},
-    {"first_answer_after_port_ms", kMillis, "time from the open port to the first reply"},
-    {"all_read_after_port_ms", kMillis, "time from the open port until all keys are read"},
     {"loaded_ms", kMillis, "time until everything is loaded"},
     {"loaded_to_classic", kTimes, "  relative to classic recovery"},
     {"full_speed_ms", kMillis, "time until full speed"},
@@ -113,25 +77,12 @@ constexpr FigureName kFigureNames[] = {
     {"paper_first_ms", kMillis, "in the paper: time until the first command"},
     {"paper_loaded_ms", kMillis, "in the paper: time until everything is loaded"},
     {"errors", kCount, "error replies"},
-    {"keys_verified", kCount, "keys verified"},
     // Disks
-    {"sync_p50_us", kMicros, "time of one sync, median"},
-    {"sync_p99_us", kMicros, "time of one sync, p99"},
-    {"majority_p50_us", kMicros, "time until a majority of the logs has synced"},
-    {"logs_bytes_per_second", kBytesPerSecond, "data rate when written as logs"},
     {"log_bytes_per_second", kBytesPerSecond, "written to the logs"},
-    {"share_of_disk", kShare, "  of the disk's data rate"},
-    {"share_of_logs_alone", kShare, "  of its data rate when written as logs"},
     {"log_batches_a_group", kCount, "batches per write to the log"},
-    {"added_p50_us", kMicros, "median latency that the disk adds"},
-    {"added_in_syncs", kTimes, "  relative to one sync"},
-    {"added_in_majorities", kTimes, "  relative to the sync of a majority"},
     {"seconds", kSeconds, "duration"},
     {"measured_s", kSeconds, "duration"},
-    {"seconds_with_back_pressure", kSeconds, "time in which full logs held writes back"},
     {"back_pressure_s", kSeconds, "time in which full logs held writes back"},
-    {"commands_in_slowest_second", kPerSecond, "throughput in the slowest second"},
-    {"laps_of_the_log", kTimes, "data written, relative to the log's size"},
     {"checkpoints_of_a_replica", kCount, "checkpoints of one replica"},
     {"payload_bytes", kBytes, "keys and values sent"},
     {"bytes_written_per_payload_byte", kTimes, "written by a replica, relative to that"},
@@ -147,13 +98,8 @@ constexpr FigureName kFigureNames[] = {
     {"ns_at_*_percent", kNanos, "CPU time per command, * % conflicts"},
     {"busiest_worker_ns", kNanos, "CPU time per command, busiest worker"},
     {"cycles", kCount, "CPU cycles per command"},
-    {"*_ns_per_batch", kNanos, "CPU time per batch, *"},
     {"upkeep_percent", kPercent, "CPU share of elections, heartbeats and repair"},
     {"wire_bytes_per_command", kBytes, "network traffic per command"},
-    {"same_order", kYesOrNo, "all learners saw the same order"},
-    {"as_proposed", kYesOrNo, "values arrived as they were proposed"},
-    {"ordered_again", kCount, "values that were ordered twice"},
-    {"round", kCount, "highest ballot round"},
     // The machine
     {"machine_stalls", kCount, "stalls of the machine"},
     {"machine_stall_p50_ms", kMillis, "stall of the machine, median"},
@@ -210,13 +156,10 @@ std::string figure_text(double number, FigureUnit unit) {
   constexpr std::array kSizeUnits = {"B", "kB", "MB", "GB"};
   if (!std::isfinite(number)) return "not measured";
   switch (unit) {
-    case kYesOrNo:
-      return number != 0 ? "yes" : "no";
     case kTimes:
       return significant_text(number) + " times";
     case kPercent:
-    case kShare:
-      return significant_text(unit == kShare ? 100 * number : number) + " %";
+      return significant_text(number) + " %";
     case kNanos:
       return scaled_text(number, kTimeUnits);
     case kMicros:
@@ -285,9 +228,7 @@ std::string grouped_text(double number) {
 
 std::string result_text(const Result& result) {
   std::string text = result.experiment + ": " + result.label + "\n";
-  if (result.unit == "B/s") {
-    text += figure_row("throughput", figure_text(result.per_second, kBytesPerSecond));
-  } else if (result.unit.find("/s") != std::string::npos) {
+  if (result.unit.find("/s") != std::string::npos) {
     text += figure_row("throughput", grouped_text(result.per_second) + " " + result.unit);
   }
   if (result.has_latency) {

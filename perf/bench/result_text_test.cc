@@ -19,16 +19,15 @@ std::string rows_of(const std::map<std::string, double>& extra) {
 TEST(ResultText, AFigureHasWordsAUnitAndItsRangeInOneRow) {
   EXPECT_EQ(rows_of({{"first_ms", 28'400}, {"first_ms_least", 27'000}, {"first_ms_most", 31'250}}),
             "time until the first command = 28.4 s (27 s to 31.2 s)\n");
-  EXPECT_EQ(rows_of({{"kept", 0.93}, {"kept_least", 0.5}}),
-            "share of the throughput that is kept = 93 % (lowest 50 %)\n");
+  EXPECT_EQ(rows_of({{"cost_percent", 93}, {"cost_percent_least", 50}}),
+            "throughput lost = 93 % (lowest 50 %)\n");
 }
 
 TEST(ResultText, UnitsSuitTheValues) {
-  EXPECT_EQ(rows_of({{"gap_max_us", 0.25}}), "gap in the replies, longest = 250 ns\n");
+  EXPECT_EQ(rows_of({{"p99_us", 0.25}}), "p99 latency = 250 ns\n");
   EXPECT_EQ(rows_of({{"log_bytes_per_second", 1.5e9}}), "written to the logs = 1.50 GB/s\n");
   EXPECT_EQ(rows_of({{"backup_megabytes_per_second", 40}}), "speed of the backup = 40 MB/s\n");
   EXPECT_EQ(rows_of({{"cost_percent", -2.5}}), "throughput lost = -2.50 %\n");
-  EXPECT_EQ(rows_of({{"same_order", 1}}), "all learners saw the same order = yes\n");
 }
 
 TEST(ResultText, AFigureWithoutAnEntryIsWordedFromItsName) {

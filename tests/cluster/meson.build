@@ -47,6 +47,7 @@ foreach name, command : {
   'hung_disks': [files('storage/hung_disks.py'), annulus, faulty_file_server],
   'identity': [files('configuration/identity.py'), annulus],
   'init': [files('configuration/init.py'), annulus],
+  'killed_under_load': [files('storage/killed_under_load.py'), annulus],
   'kv_client': [files('clients/kv_client.py'), annulus, kv_client],
   'lost_disk': [files('membership/lost_disk.py'), annulus],
   'lost_files': [files('storage/lost_files.py'), annulus],

@@ -66,7 +66,7 @@ Status measure_backup(const BackupOptions& options, BackupRound& round) {
   const auto made = Rig::create(options.workload);
   if (!made) return made.error();
   Rig& rig = *made.value();
-  if (Status running = rig.run(0, nullptr); !running) return running;
+  if (Status running = rig.run(0); !running) return running;
   const auto wait = [&options] {
     std::this_thread::sleep_for(std::chrono::duration<double>(options.workload.seconds));
     return true;

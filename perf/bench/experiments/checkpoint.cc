@@ -152,7 +152,7 @@ Status run_steady(const CheckpointOptions& options, std::uint32_t state_mb, Repo
   const auto written_before = written();
   if (!written_before) return written_before.error();
   const Reading before = rig.reading();
-  if (Status runs = rig.run(one.load.rate, nullptr); !runs) return runs;
+  if (Status runs = rig.run(one.load.rate); !runs) return runs;
   const auto held_s = await_updates(rig, options.turnover * static_cast<double>(one.load.keys));
   if (!held_s) return held_s.error();
   if (Status rests = rig.rest(); !rests) return rests;

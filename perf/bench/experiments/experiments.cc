@@ -8,7 +8,6 @@
 
 #include "perf/bench/experiment.h"
 #include "perf/bench/experiments/workload.h"
-#include "perf/bench/experiments/ycsb.h"
 #include "statemachine/execution/engine_options.h"
 
 namespace annulus::bench {
@@ -249,34 +248,6 @@ Experiment latency_experiment() {
               result.targets.push_back(
                   {"p99 at most 15 us outside stalls", hops, result.latency.p99_us <= 15});
             });
-          }};
-}
-
-Experiment ycsb_experiment() {
-  struct Options {
-    std::string letters = "ABCDEF";
-    WorkloadOptions workload;
-  };
-  const auto options = std::make_shared<Options>();
-  return {"ycsb", "YCSB core workloads A to F: 1 M records of 1,000 B", "75 s",
-          [options](CLI::App& app) {
-            app.add_option("--workloads", options->letters,
-                           "The workloads to run, as letters from A to F");
-            add_cluster_options(app, options->workload);
-            add_traffic_options(app, options->workload.load);
-          },
-          [options](Report& report) -> Status {
-            for (const char letter : options->letters) {
-              const auto workload = ycsb_workload(letter, options->workload);
-              if (!workload) {
-                return Error{std::string("--workloads ") + letter +
-                             ": no such workload; letters are A to F"};
-              }
-              auto result = run_workload(*workload);
-              if (!result) return result.error();
-              if (Status added = report.add(result.value()); !added) return added;
-            }
-            return {};
           }};
 }
 

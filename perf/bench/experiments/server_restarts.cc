@@ -26,8 +26,8 @@ class ServerRestarts final : public RestartSeries {
     // The tail grows from run to run, so each run adds only a part of the old batches to it.
     if (Status written = write_tail(options_.old_batches / 20 + 1); !written)
       return written.error();
-    const auto before = server_.standing();
-    if (!before) return before.error();
+    const auto decided = server_.decided_instance();
+    if (!decided) return decided.error();
     if (Status written = server_.write_last_key(); !written) return written.error();
     const auto port_s = server_.start(command(mode), load_);
     if (!port_s) return port_s.error();
@@ -37,7 +37,7 @@ class ServerRestarts final : public RestartSeries {
     const Status done = under_load(load, restart, [&]() -> Status {
       if (Status read = server_.read_last_key(); !read) return read;
       restart.figures["first_ms"] = server_.since_start().seconds() * 1e3;
-      return await_loaded([&] { return server_.metrics(); }, replicas, before->decided,
+      return await_loaded([&] { return server_.metrics(); }, replicas, *decided,
                           server_.since_start(), restart);
     });
     if (!done) return Error{done.error().message + "; the cluster reports:\n" + server_.account()};

@@ -129,7 +129,6 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
   cluster.log_mb = options.log_mb;
   cluster.mtu = mtu_of(options);
   cluster.process = process_config(options);
-  cluster.gated = options.gated;
   cluster.checkpoints = options.checkpoints;
   const std::uint32_t memory = service_memory_mb(options.load);
   const bool kv = options.load.service == ServiceKind::kKv;
@@ -152,13 +151,10 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
   share("% update", mix.update);
   share("% insert", mix.insert);
   share("% scan", mix.scan);
-  share("% read-modify-write", mix.read_modify_write);
   share("% remove", mix.remove);
-  constexpr const char* kDistributions[] = {"uniform", "zipfian", "latest"};
   return {
       {"service", options.load.service == ServiceKind::kKv ? "kv" : "btree"},
       {"mix", shares},
-      {"distribution", kDistributions[static_cast<int>(options.load.distribution)]},
       {"key_bytes", std::to_string(options.load.key_bytes)},
       {"value_bytes", std::to_string(options.load.value_bytes)},
       {"keys", std::to_string(options.load.keys)},
@@ -174,7 +170,7 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
       {"compress", options.compress ? "true" : "false"},
       {"speculation", options.speculation ? "true" : "false"},
       {"speculate_writes", options.speculate_writes},
-      {"reads", options.load.stale_reads ? "stale" : options.reads},
+      {"reads", options.reads},
       {"acceptors", std::to_string(options.acceptors)},
       {"replicas", std::to_string(options.replicas)},
       {"partitions", std::to_string(options.partitions)},
@@ -196,19 +192,6 @@ Reading Reading::since(const Reading& earlier) const {
     for (const auto count : kNodeCounts) counted.nodes[node].*count -= before.*count;
   }
   return counted;
-}
-
-void Reading::add(const Reading& other) {
-  time += other.time;
-  cpu_time += other.cpu_time;
-  for (const auto count : kReadingCounts) this->*count += other.*count;
-  for (const auto& [role, more] : other.cycles) cycles[role] += more;
-  latency.merge(other.latency);
-  stalled_latency.merge(other.stalled_latency);
-  stalls.merge(other.stalls);
-  for (const auto& [node, more] : other.nodes) {
-    for (const auto count : kNodeCounts) nodes[node].*count += more.*count;
-  }
 }
 
 Rig::Rig(const WorkloadOptions& options) : options_(options), load_(options.load) {}
@@ -362,8 +345,7 @@ Status Rig::come_to_rest(double seconds) const {
   const std::uint64_t failed = load_.counters()[LoadCounter::kFailed].get();
   if (wrong + failed == 0) return {};
   return Error{std::to_string(wrong) + " replies were wrong and " + std::to_string(failed) +
-               " commands failed, with " + (options_.load.stale_reads ? "stale" : options_.reads) +
-               " reads: the run is void"};
+               " commands failed, with " + options_.reads + " reads: the run is void"};
 }
 
 Result Rig::result_of(const Mix& mix, const Reading& counted) const {
@@ -414,19 +396,11 @@ Result Rig::result_of(const Mix& mix, const Reading& counted) const {
 }
 
 Status Rig::load() {
-  if (Status opened = come_to_rest(30); !opened) return opened.error();
-  const auto before = fetch_reading();
-  if (!before) return before.error();
+  if (Status opened = come_to_rest(30); !opened) return opened;
   load_.set_phase(Load::Phase::kLoading);
-  if (Status loaded = come_to_rest(600); !loaded) return loaded.error();
-  const auto after = fetch_reading();
-  if (!after) return after.error();
+  if (Status loaded = come_to_rest(600); !loaded) return loaded;
   load_.set_phase(Load::Phase::kIdle);
-  inserts_ = result_of({.update = 0, .insert = 100}, after->since(before.value()));
-  if (!options_.load.stale_reads || !cluster_) return {};
-  // A stale read may miss a key until every replica has executed its insert, which this waits for.
-  const auto hashes = cluster_->state_hashes(60 * kSecond);
-  return hashes ? Status{} : hashes.error();
+  return {};
 }
 
 annulus::Result<Reading> Rig::run_and_count() {
@@ -456,10 +430,9 @@ annulus::Result<Reading> Rig::count(double rate, std::uint32_t outstanding_max) 
   return run_and_count();
 }
 
-Status Rig::run(double rate, Timeline* timeline) {
+Status Rig::run(double rate) {
   if (Status idle = come_to_rest(30); !idle) return idle;
   load_.set_rate(rate);
-  load_.set_timeline(timeline);
   load_.set_phase(Load::Phase::kRunning);
   return {};
 }

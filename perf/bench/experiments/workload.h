@@ -54,7 +54,6 @@ struct WorkloadOptions {
   /// Latency figures leave out commands during which a core stood still (CoreLoop::stalls); those
   /// of all commands are beside them.
   bool separate_stalls = false;
-  bool gated = false;       // nodes can be made to fail
   bool checkpoints = true;  // see ClusterOptions; only with the transport "local"
   bool secret = false;      // with server processes only
   bool encrypt = false;
@@ -73,7 +72,7 @@ struct NodeCounts {
   std::uint64_t proposals = 0;  // as the coordinator
 };
 
-/// What cluster and load had counted at some moment; or in some time, or in several.
+/// What cluster and load had counted at some moment, or within some time.
 struct Reading {
   Nanos time = 0;
   Nanos cpu_time = 0;  // of all processes
@@ -94,7 +93,6 @@ struct Reading {
   std::map<std::string, NodeCounts> nodes;  // by name
 
   Reading since(const Reading& earlier) const;
-  void add(const Reading& other);
 };
 
 /// A cluster and the load on it. Call create(), then measurements with nothing outstanding between
@@ -107,8 +105,6 @@ class Rig {
   Rig& operator=(const Rig&) = delete;
   ~Rig();
 
-  /// The figures of the initial inserts.
-  const Result& inserts() const { return inserts_; }
   /// The mix for warm-up and measurement; then comes to rest.
   annulus::Result<Result> measure(const Mix& mix);
   /// Like measure(), at another rate (0: closed loop) and with at most that many commands
@@ -117,7 +113,7 @@ class Rig {
   /// See Load::set_windows().
   void set_windows(SpeculationWindows* windows) { load_.set_windows(windows); }
   /// For experiments that do something meanwhile: the load runs until rest().
-  Status run(double rate, Timeline* timeline);
+  Status run(double rate);
   Status rest();
   std::uint64_t commands_done() const { return load_.counters()[LoadCounter::kCommands].get(); }
   /// These two need the transport "local".
@@ -151,7 +147,6 @@ class Rig {
   Result result_of(const Mix& mix, const Reading& counted) const;
 
   const WorkloadOptions options_;
-  Result inserts_;
   std::optional<tools::ScratchDirectory> scratch_;
   std::optional<tools::ScratchDirectory> checkpoint_scratch_;
   Load load_;  // the cluster polls it and goes first

@@ -129,20 +129,10 @@ annulus::Result<CounterValues> DurableServer::metrics() const {
   return values;
 }
 
-annulus::Result<ClusterStanding> DurableServer::standing() const {
+annulus::Result<std::uint64_t> DurableServer::decided_instance() const {
   const auto values = metrics();
   if (!values) return values.error();
-  const auto decided = values->most("order", "decided_instance");
-  if (!decided) return decided.error();
-  if (const auto found = values->most("checkpoint", "done"); !found) return found.error();
-  for (const char* name : {"log_paced", "refused", "replicas_retired"}) {
-    if (const auto found = values->most("coordinator", name); !found) return found.error();
-  }
-  return ClusterStanding{
-      .decided = *decided,
-      .checkpoints = values->sum("checkpoint", "done"),
-      .held_back = values->sum("coordinator", "log_paced") + values->sum("coordinator", "refused"),
-      .replicas_retired = values->sum("coordinator", "replicas_retired")};
+  return values->most("order", "decided_instance");
 }
 
 }  // namespace annulus::bench

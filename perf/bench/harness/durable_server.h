@@ -31,15 +31,6 @@ struct DurableCluster {
   Result result(const std::string& label) const;
 };
 
-/// What the counters of a cluster say.
-struct ClusterStanding {
-  std::uint64_t decided = 0;  // instances
-  // Of all nodes together.
-  std::uint64_t checkpoints = 0;
-  std::uint64_t held_back = 0;  // times that commands found no room in the logs, or were paced
-  std::uint64_t replicas_retired = 0;
-};
-
 /// The telemetry snapshot of `process`, as soon as it serves one at `path`.
 annulus::Result<std::string> await_telemetry(const std::string& path, Child& process);
 
@@ -56,7 +47,7 @@ class DurableServer {
   Status read_last_key() const;
   /// These two are of a cluster.
   annulus::Result<CounterValues> metrics() const;
-  annulus::Result<ClusterStanding> standing() const;
+  annulus::Result<std::uint64_t> decided_instance() const;
   /// For an error: what the cluster has said, and its counters that are not 0.
   std::string account() const;
   /// The reply to a command, on a connection of its own. After an error it is sent again.

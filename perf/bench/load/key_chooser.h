@@ -1,5 +1,5 @@
-// Which record a generated command is about: uniform, Zipfian or latest-first, as YCSB specifies
-// them (Cooper et al., SoCC 2010). Seeded; the same seed gives the same sequence.
+// Chooses the record of a generated command, uniformly or by a Zipf distribution. The same seed
+// gives the same sequence.
 #pragma once
 
 #include <cmath>
@@ -40,18 +40,12 @@ class Zipfian {
  public:
   static constexpr double kTheta = 0.99;
   explicit Zipfian(std::uint64_t n);
-  /// With the sum of 1/rank^theta over n ranks known already.
-  Zipfian(std::uint64_t n, double zeta);
-  std::uint64_t next(Random& random);
-  /// Extends the range to n records at little cost.
-  void grow(std::uint64_t n);
+  std::uint64_t next(Random& random) const;
 
  private:
-  void derive();
   std::uint64_t n_;
-  double zeta_;
+  double zeta_ = 0;
   double zeta2_;
-  double alpha_;
   double eta_;
 };
 
@@ -73,17 +67,14 @@ inline std::string numbered_key(std::string_view prefix, std::uint64_t number) {
 /// What a pass over all keys does with each.
 enum class Sweep : std::uint8_t { kWrite, kRead, kRemove };
 
-enum class Distribution : std::uint8_t { kUniform, kZipfian, kLatest };
-
-/// Chooses among records that are known to exist: a new one counts once its insert is acknowledged,
-/// and all before it are.
+/// Chooses uniformly among records that are known to exist: a new one counts once its insert is
+/// acknowledged, and all before it are.
 class KeyChooser {
  public:
   /// `inserts_max`: how far inserts may run ahead of the oldest unacknowledged one.
-  KeyChooser(Distribution distribution, std::uint64_t records, std::uint64_t seed,
-             std::uint32_t inserts_max);
+  KeyChooser(std::uint64_t records, std::uint64_t seed, std::uint32_t inserts_max);
   /// An existing record.
-  std::uint64_t next();
+  std::uint64_t next() { return random_.below(records_); }
   bool can_insert() const { return inserted_ - records_ < acknowledged_.size(); }
   /// A new record: the next number. Requires can_insert().
   std::uint64_t insert() { return inserted_++; }
@@ -94,13 +85,10 @@ class KeyChooser {
   Random& random() { return random_; }
 
  private:
-  Distribution distribution_;
-  std::uint64_t records_;   // all below exist
-  std::uint64_t inserted_;  // numbers given out
-  std::uint64_t range_;     // of the scrambled distribution: records now, and those expected
+  std::uint64_t records_;           // all below exist
+  std::uint64_t inserted_;          // numbers given out
   std::vector<bool> acknowledged_;  // those from records_ on, a ring
   Random random_;
-  Zipfian zipfian_;
 };
 
 }  // namespace annulus::bench

@@ -66,8 +66,7 @@ void adjust_for_load(const LoadOptions& load, statemachine::ClientOptions& clien
 
 Load::Load(const LoadOptions& options)
     : options_(options),
-      chooser_(options.distribution, options.keys, options.seed,
-               4 * options.clients * options.window),
+      chooser_(options.keys, options.seed, 4 * options.clients * options.window),
       tokens_(std::bit_ceil(std::uint64_t{options.clients} * options.window)),
       in_flight_(std::uint64_t{options.clients} * options.window),
       key_(options.key_bytes),
@@ -111,7 +110,7 @@ void Load::fill_key(std::uint64_t record, std::byte* key) const {
   if (!options_.key_prefix.empty()) {
     return set_key_number(record, {reinterpret_cast<char*>(key), options_.key_bytes});
   }
-  // Records are scattered over the key space as YCSB's hashed insert order does.
+  // Records are scattered over the key space, so that inserts do not come in the order of keys.
   const std::uint64_t scattered = Random::mix(record);
   std::memset(key, 0x6b, options_.key_bytes);
   std::memcpy(key, &scattered, std::min<std::size_t>(options_.key_bytes, sizeof scattered));
@@ -139,9 +138,7 @@ Load::Op Load::draw() {
   share -= mix.update;
   if (share < mix.insert) return Op::kInsert;
   share -= mix.insert;
-  if (share < mix.scan) return Op::kScan;
-  share -= mix.scan;
-  return share < mix.read_modify_write ? Op::kReadModifyWrite : Op::kRemove;
+  return share < mix.scan ? Op::kScan : Op::kRemove;
 }
 
 dataplane::PollResult Load::poll(Nanos now, std::uint32_t budget) {
@@ -219,10 +216,6 @@ void Load::draw_command(InFlight& command) {
                                      : chooser_.next();
   command.from = btree_key(command.record);
   command.entries = options_.scan_entries_max;
-  if (command.op == Op::kScan && options_.scan_length_uniform) {
-    command.entries =
-        1 + static_cast<std::uint32_t>(chooser_.random().below(options_.scan_entries_max));
-  }
 }
 
 bool Load::issue(Nanos intended, Nanos now) {
@@ -276,14 +269,7 @@ bool Load::submit(const InFlight& command, Nanos now) {
     } else {
       fill_value(command.record, value_.data());
       request.value = value_;
-      if (writes_field(command)) {
-        const std::uint64_t fields = options_.value_bytes / options_.field_bytes;
-        request.op = KvOp::kWriteRange;
-        request.first =
-            static_cast<std::int64_t>(chooser_.random().below(fields) * options_.field_bytes);
-        request.value =
-            request.value.subspan(static_cast<std::size_t>(request.first), options_.field_bytes);
-      } else if (options_.ttl_ms != 0) {
+      if (options_.ttl_ms != 0) {
         request.op = KvOp::kPutTimed;
         request.first = store_time_base_ms_ + now / kMillisecond;
         request.last = options_.ttl_ms;
@@ -321,8 +307,8 @@ std::uint32_t Load::place_of(const Request& request) {
 template <typename Request>
 bool Load::submit_request(const Request& request, const InFlight& command, Nanos now) {
   const std::uint32_t place = free_.back();
-  std::uint8_t flags = reads(command) || command.op == Op::kScan ? statemachine::kReadOnly : 0;
-  if (flags != 0 && options_.stale_reads) flags = statemachine::kStaleRead;
+  const std::uint8_t flags =
+      reads(command) || command.op == Op::kScan ? statemachine::kReadOnly : 0;
   std::span<std::byte> body;
   if (client_->submit(place_of(request), sessions_[command.session], options_.service_id, flags,
                       body_bytes(request), place, now, body, 0,
@@ -387,8 +373,7 @@ Load::Verdict Load::judge(InFlight& command, const Completion& completion) {
   if (command.op == Op::kScan) return judge_scan(command, completion);
   if (reads(command)) {
     if (!right_value(command.record, completion.reply)) return Verdict::kWrong;
-    if (!right_generation(command, completion.reply)) return Verdict::kWrong;
-    return command.op == Op::kReadModifyWrite ? Verdict::kGoesOn : Verdict::kRight;
+    return right_generation(command, completion.reply) ? Verdict::kRight : Verdict::kWrong;
   }
   if (removes) return Verdict::kRight;
   bool right = false;
@@ -397,8 +382,6 @@ Load::Verdict Load::judge(InFlight& command, const Completion& completion) {
     right = statemachine::btree::decode_integer(completion.reply) == is_new;
   } else if (calls_script(command)) {
     right = statemachine::kv::as_text(completion.reply) == ":1\r\n";
-  } else if (writes_field(command)) {
-    right = statemachine::kv::decode_integer(completion.reply) == options_.value_bytes;
   } else {
     right = completion.reply.empty();
   }
@@ -434,7 +417,6 @@ void Load::on_completions(std::span<const Completion> completions, Nanos now) {
 void Load::finish(const InFlight& command, Nanos now) {
   const auto took = static_cast<std::uint64_t>(std::max<Nanos>(now - command.intended, 0));
   latency_.record(took);
-  if (timeline_ != nullptr) timeline_->record(now, static_cast<Nanos>(took));
   if (!stall_counters_.empty()) {
     std::uint64_t stalls = 0;
     for (const dataplane::Counter* counter : stall_counters_) stalls += counter->get();

@@ -5,7 +5,6 @@
 #pragma once
 
 #include <atomic>
-#include <bit>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -32,21 +31,17 @@ struct Mix {
   std::uint32_t update = 100;
   std::uint32_t insert = 0;
   std::uint32_t scan = 0;
-  std::uint32_t read_modify_write = 0;
   std::uint32_t remove = 0;
 };
 
 struct LoadOptions {
   ServiceKind service = ServiceKind::kKv;
   Mix mix;
-  Distribution distribution = Distribution::kUniform;
   std::uint32_t key_bytes = 8;
   std::uint32_t value_bytes = 8;
   Content content;                 // of the values; null: one byte, over and over
   std::uint64_t keys = 1'000'000;  // at least 2
-  std::uint32_t field_bytes = 0;   // updates write one such part of the value (kv); 0: all of it
   std::uint32_t scan_entries_max = 1'000;
-  bool scan_length_uniform = false;  // YCSB: 1..max; else always max
   /// If it is not 0, the keys are divided into so many equal parts, as groups of replicas divide
   /// them. Scans then have an upper bound, and stay within one part.
   std::uint32_t scan_parts = 0;
@@ -55,7 +50,6 @@ struct LoadOptions {
   std::uint32_t scans_max = 64;               // outstanding in all: their replies are long
   std::uint32_t clients = 64;                 // sessions
   std::uint32_t window = 64;                  // commands outstanding in each
-  bool stale_reads = false;                   // what only reads may be stale
   double rate = 0;                            // commands a second, open loop; 0: closed loop
   std::uint64_t seed = 1;
   /// If it is set, an update calls this Redis command, such as EVAL, with a script of 20 HINCRBYs.
@@ -89,29 +83,6 @@ enum class LoadCounter : std::uint8_t {
   kScannedEntries,
   kOverdue,  // open loop: commands that started late because the client was out of room
   kCount,
-};
-
-/// When commands completed and how long they took: the last of them. One thread records; another
-/// may copy what was recorded less than a lap ago.
-class Timeline {
- public:
-  struct Sample {
-    Nanos completed = 0;
-    Nanos took = 0;
-  };
-  explicit Timeline(std::uint32_t samples) : samples_(std::bit_ceil(samples)) {}
-
-  void record(Nanos completed, Nanos took) {
-    const std::uint64_t at = count_.load(std::memory_order_relaxed);
-    samples_[at & (samples_.size() - 1)] = {completed, took};
-    count_.store(at + 1, std::memory_order_release);
-  }
-  std::uint64_t count() const { return count_.load(std::memory_order_acquire); }
-  const Sample& at(std::uint64_t index) const { return samples_[index & (samples_.size() - 1)]; }
-
- private:
-  std::vector<Sample> samples_;
-  std::atomic<std::uint64_t> count_{0};  // published by record()
 };
 
 class Load final : public dataplane::Stage, private statemachine::CompletionSink {
@@ -162,8 +133,6 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   static constexpr std::uint32_t kNoLimit = ~std::uint32_t{0};
   /// Keeps fewer commands outstanding than the sessions allow. Only while settled in kIdle.
   void set_outstanding_max(std::uint32_t commands) { outstanding_max_ = commands; }
-  /// Only while settled in kIdle; it outlives the load.
-  void set_timeline(Timeline* timeline) { timeline_ = timeline; }
   /// Unless this is null, the outstanding commands are sent as one batch, and the next ones only
   /// when all are answered. Only while settled in kIdle.
   void set_windows(SpeculationWindows* windows) { windows_ = windows; }
@@ -182,7 +151,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   const dataplane::Histogram& stalled_latency() const { return stalled_latency_; }
 
  private:
-  enum class Op : std::uint8_t { kRead, kUpdate, kInsert, kScan, kReadModifyWrite, kRemove };
+  enum class Op : std::uint8_t { kRead, kUpdate, kInsert, kScan, kRemove };
   struct InFlight {
     Nanos intended = 0;
     std::uint64_t record = 0;
@@ -191,8 +160,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
     std::uint32_t session = 0;         // index into sessions_
     std::uint32_t generation_min = 0;  // reads: what was acknowledged before they were submitted
     Op op{};
-    // The write of a read-modify-write, or the rest of a scan longer than a reply.
-    bool second = false;
+    bool second = false;  // It asks for the rest of a scan that is longer than a reply.
   };
 
   void on_completions(std::span<const statemachine::Completion> completions, Nanos now) override;
@@ -214,14 +182,9 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   void draw_command(InFlight& command);
   void fill_key(std::uint64_t record, std::byte* key) const;
   void fill_value(std::uint64_t record, std::byte* value) const;
-  bool reads(const InFlight& command) const {
-    return command.op == Op::kRead || (command.op == Op::kReadModifyWrite && !command.second);
-  }
+  static bool reads(const InFlight& command) { return command.op == Op::kRead; }
   bool calls_script(const InFlight& command) const {
     return options_.script_command != nullptr && command.op == Op::kUpdate;
-  }
-  bool writes_field(const InFlight& command) const {
-    return options_.field_bytes != 0 && command.op != Op::kInsert;
   }
 
   LoadOptions options_;
@@ -260,7 +223,6 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   dataplane::Histogram stalled_latency_;
   std::vector<const dataplane::Counter*> stall_counters_;
   std::uint64_t stalls_seen_ = 0;
-  Timeline* timeline_ = nullptr;
   SpeculationWindows* windows_ = nullptr;
 };
 

@@ -73,7 +73,7 @@ def results_are_writable_before_the_run(annulus, directory):
             env=environment)
     refused(annulus, ["bench", "failover", "--json", nowhere], "with --json")
     if shutil.which("gnuplot"):
-        refused(annulus, ["bench", "failover", "--plot", nowhere], "with --plot")
+        refused(annulus, ["bench", "recovery", "--plot", nowhere], "with --plot")
     refused(annulus, ["chaos", "--transport", "veth"], "--namespaces", env=environment)
     left = [name for name in os.listdir(directory) if name.startswith("annulus-chaos")]
     assert not left, left
