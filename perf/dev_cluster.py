@@ -1,16 +1,15 @@
-"""Runs `annulus dev` with three servers on disk, and loads it with redis-benchmark."""
+"""Runs `annulus dev` with three servers on disk."""
 
 import json
 import shutil
 import subprocess
 import sys
-import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from local_servers import HOST, free_ports, running, wait_for
+from local_servers import free_ports, running, wait_for
 
 SERVERS = 3
 SKIPPED = 77
@@ -36,19 +35,6 @@ class DevCluster:
     def wait_until_loaded(self) -> None:
         for port in range(self.port, self.port + SERVERS):
             wait_for(port, "KEYS no-such-key", [])
-
-    def load(self, commands: int, keys: int, pipeline: int, *words: str) -> tuple[float, float]:
-        """Spreads the commands over all ports. Returns their rate, and the longest wait in ms."""
-        began = time.monotonic()
-        clients = [subprocess.Popen(
-            ["redis-benchmark", "-h", HOST, "-p", str(self.port + i), "-c", "16", "--csv", "-n",
-             str(commands // SERVERS), "-r", str(keys), "-P", str(pipeline), *words],
-            stdout=subprocess.PIPE, text=True) for i in range(SERVERS)]
-        outputs = [client.communicate()[0] for client in clients]
-        if any(client.returncode for client in clients):
-            raise OSError(f"redis-benchmark has failed: {outputs}")
-        return (commands / (time.monotonic() - began),
-                max(float(output.rsplit(",", 1)[1].strip('"\n')) for output in outputs))
 
     def counters(self, name: str) -> Counter[tuple[str, str]]:
         """Returns the counters of that name, by node and group."""

@@ -40,10 +40,6 @@ test('eviction_comparison', python, suite: 'perf', timeout: 450,
             '--sets', '50000', '--rounds', '1', '--transport', dpdk.found() ? 'memif' : 'udp'])
 test('script_speedup', python, suite: 'perf', timeout: 450,
      args: [files('script_speedup.py'), annulus, '--rounds', '1', '--scale', '0.05'])
-foreach name, arguments : {'large_class': ['--state-mb', '2'], 'stage_costs': ['--scale', '0.05']}
-  test(name, python, args: [files(name + '.py'), annulus, '--transport', 'udp', arguments],
-       suite: 'perf', timeout: 450)
-endforeach
 if dpdk.found()
   test('group_pipeline', python, suite: 'perf', timeout: 450,
        args: [files('group_pipeline.py'), annulus, '--groups', '2', '--pipelines', '4'])
@@ -100,9 +96,6 @@ test('instructions', python, depends: instruction_driver, suite: 'perf', timeout
      args: [files('instructions.py'), '--build', meson.project_build_root(), '--smoke'])
 if compiler.has_header('valgrind/callgrind.h')
   subdir('script_prices')
-  executable('group_driver', 'group_driver.cc', 'instruction_driver/checked_load.cc',
-             'instruction_driver/counted_cluster.cc', link_with: embed,
-             dependencies: optimized_first, kwargs: here)
   exchange_driver = executable('exchange_driver', files(
       'exchange_bench/cluster_measurements.cc',
       'exchange_bench/main.cc',

@@ -13,7 +13,6 @@ class Link:
     """A connection that raises OSError for an error reply too."""
 
     def __init__(self, host: str, port: int, timeout_s: float) -> None:
-        self.host = host
         self.file = socket.create_connection((host, port), timeout_s).makefile("rwb")
 
     def call(self, command: str) -> list[str]:

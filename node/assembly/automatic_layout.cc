@@ -11,7 +11,7 @@
 namespace annulus::tools {
 namespace {
 
-// Each stage's share of a server's busy time, in percent, as perf/stage_costs.py prints it.
+// Each stage's share of a server's busy time, in percent, for GET, SET, ZADD and a script.
 constexpr double kProxyCost = 40;
 constexpr double kWorkerCost = 26;
 constexpr double kAcceptorCost = 20;
