@@ -12,15 +12,15 @@ bench_loads = static_library('bench_loads', files(
   'harness/reply_tally.cc',
   'live/native_target.cc',
   'live/redis_target.cc',
+  'load/checked_commands.cc',
   'load/content.cc',
+  'load/disruption.cc',
   'load/key_chooser.cc',
   'load/load.cc',
   'load/mixed_writes.cc',
-  'load/open_loop.cc',
+  'load/noticed.cc',
   'load/redis_load.cc',
   'load/speculation_windows.cc',
-  'workloads/checked_commands.cc',
-  'workloads/workload_client.cc',
 ), kwargs: here + bench_args)
 
 # The emulation's servers run on DPDK's ports.
@@ -105,10 +105,10 @@ test_programs += {'bench': {
       'live/load_plan_test.cc',
       'live/load_summary_test.cc',
       'live/server_reports_test.cc',
+      'load/checked_commands_test.cc',
       'load/key_chooser_test.cc',
       'load/speculation_windows_test.cc',
       'result_text_test.cc',
-      'workloads/checked_commands_test.cc',
     ),
   },
 }}

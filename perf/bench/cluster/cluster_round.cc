@@ -18,11 +18,7 @@ ServerWork work_per_command(ServerWork work, const ServerWork& before, double co
 }
 
 ReadBack read_back_with(RedisLoad& client) {
-  return [&client](std::uint16_t port) {
-    if (Status connected = client.connect({port}); !connected) return connected;
-    const auto read = client.read_all();
-    return read ? Status{} : read.error();
-  };
+  return [&client](std::uint16_t port) { return client.read_all_at(port); };
 }
 
 }  // namespace
@@ -33,11 +29,11 @@ annulus::Result<RoundFigures> ClusterRound::measure() const {
     const ClusterLoad& load = kClusterLoads[i];
     auto client = fill_and_warm_up(load);
     if (!client) return client.error();
-    const auto peak = measure_load(*client, load, 0);
+    const auto peak = measure_load(*client, 0);
     if (!peak) return peak.error();
     figures.peaks[i] = *peak;
     for (std::size_t point = 0; i == kCurveLoad && point < kCurveShares.size(); ++point) {
-      const auto offered = measure_load(*client, load, kCurveShares[point] * peak->per_second);
+      const auto offered = measure_load(*client, kCurveShares[point] * peak->per_second);
       if (!offered) return offered.error();
       figures.curve[point] = *offered;
     }
@@ -61,7 +57,7 @@ annulus::Result<CopiedBytes> ClusterRound::count_copies(const CopyCounting& coun
     auto client = fill_and_warm_up(kClusterLoads[i]);
     if (!client) return client.error();
     if (Status before = add_copies(-1, copied[i]); !before) return before.error();
-    const auto noticed = run(*client, kClusterLoads[i], 0, options_.seconds);
+    const auto noticed = client->run({.seconds = options_.seconds, .signals = &signals_});
     if (!noticed) return noticed.error();
     if (Status after = add_copies(1, copied[i]); !after) return after.error();
     copied[i] /= static_cast<double>(noticed->commands);
@@ -72,40 +68,25 @@ annulus::Result<CopiedBytes> ClusterRound::count_copies(const CopyCounting& coun
 }
 
 annulus::Result<RedisLoad> ClusterRound::fill_and_warm_up(const ClusterLoad& load) const {
-  RedisLoad client({.keys = options_.keys,
-                    .value_bytes = load.value_bytes,
-                    .connections = load.connections,
-                    .awaited_replicas = options_.awaited_replicas});
+  const ClientWorkload workload{.connections = load.connections,
+                                .pipeline = load.pipeline,
+                                .read_percent = load.writes ? 0U : 100U,
+                                .value_bytes = load.value_bytes};
+  RedisLoad client(CheckedCommands(workload, options_.keys, "", {.prefix = ""}),
+                   {.retries_errors = true, .awaited_replicas = options_.awaited_replicas});
   if (Status connected = client.connect(system_.ports()); !connected) return connected.error();
   if (const auto filled = client.write_all(); !filled) return filled.error();
-  if (const auto warmed = run(client, load, 0, options_.warmup); !warmed) return warmed.error();
+  const auto warmed = client.run({.seconds = options_.warmup, .signals = &signals_});
+  if (!warmed) return warmed.error();
   return client;
 }
 
-annulus::Result<Noticed> ClusterRound::run(RedisLoad& client, const ClusterLoad& load, double rate,
-                                           double seconds) const {
-  constexpr double kSignalCheckSeconds = 0.1;
-  double check_at = 0;
-  bool interrupted = false;
-  const auto until = [&](const Noticed& so_far) {
-    if (so_far.seconds >= check_at) {
-      check_at = so_far.seconds + kSignalCheckSeconds;
-      interrupted = signals_.wait(0);
-    }
-    return interrupted || so_far.seconds >= seconds;
-  };
-  const RedisLoad::Traffic traffic{.rate = rate, .until = until, .batch = load.pipeline};
-  auto noticed = load.writes ? client.write(traffic) : client.read(traffic);
-  if (interrupted) return Error{"interrupted"};
-  return noticed;
-}
-
-annulus::Result<LoadFigures> ClusterRound::measure_load(RedisLoad& client, const ClusterLoad& load,
-                                                        double rate) const {
+annulus::Result<LoadFigures> ClusterRound::measure_load(RedisLoad& client, double rate) const {
   const auto before = read_work();
   if (!before) return before.error();
   const Nanos client_before = cpu_time_of(0);
-  const auto noticed = run(client, load, rate, options_.seconds);
+  const auto noticed =
+      client.run({.rate = rate, .seconds = options_.seconds, .signals = &signals_});
   if (!noticed) return noticed.error();
   const auto client_ns = static_cast<double>(cpu_time_of(0) - client_before);
   const auto after = read_work();

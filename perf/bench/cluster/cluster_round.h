@@ -40,7 +40,7 @@ struct RoundOptions {
   std::uint32_t keys = 100'000;
   double seconds = 2;
   double warmup = 0.5;
-  std::uint32_t awaited_replicas = 0;  // See RedisLoad::Shape.
+  std::uint32_t awaited_replicas = 0;  // See RedisLoadOptions.
 };
 
 struct LoadFigures {
@@ -73,10 +73,7 @@ class ClusterRound {
 
  private:
   annulus::Result<RedisLoad> fill_and_warm_up(const ClusterLoad& load) const;
-  annulus::Result<Noticed> run(RedisLoad& client, const ClusterLoad& load, double rate,
-                               double seconds) const;
-  annulus::Result<LoadFigures> measure_load(RedisLoad& client, const ClusterLoad& load,
-                                            double rate) const;
+  annulus::Result<LoadFigures> measure_load(RedisLoad& client, double rate) const;
   annulus::Result<std::vector<ServerWork>> read_work() const;
 
   const MeasuredSystem& system_;

@@ -196,7 +196,7 @@ std::unique_ptr<CheckedLoad> EmulatedCluster::make_native_load(
 Status EmulatedCluster::start_redis_clients() {
   for (std::uint32_t number = 0; number < options_.clients_used(); ++number) {
     const std::uint32_t machine = number % options_.servers();
-    auto load = std::make_unique<PipelineLoad>(options_, number + 1);
+    auto load = std::make_unique<PipelineLoad>(options_, number);
     Status connected = load->connect(static_cast<std::uint16_t>(redis_ports_.first() + machine));
     if (!connected) return connected;
     loads_.push_back(std::move(load));

@@ -157,7 +157,9 @@ Status time_batches(EmulatedCluster& cluster, const EmulationOptions& options,
 Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
                      EmulatedFigures& figures) {
   if (Status opened = settle(cluster); !opened) return opened;
-  cluster.loads().front()->set_phase(Load::Phase::kLoading);
+  // Native clients share their keys, and each Redis client has its own.
+  const std::size_t loaders = options.load.uses_redis_port() ? cluster.loads().size() : 1;
+  for (std::size_t i = 0; i < loaders; ++i) cluster.loads()[i]->set_phase(Load::Phase::kLoading);
   if (Status loaded = settle(cluster); !loaded) return loaded;
   if (options.load.outstanding == 1) cluster.time_replies_exactly();
   for (const auto& load : cluster.loads()) load->set_phase(Load::Phase::kRunning);

@@ -1,26 +1,21 @@
-// Pipelines of SETs or GETs over real TCP connections to a Redis port. Unlike RedisLoad it is a
-// stage, which never blocks and never reads a clock, so it can run on an emulated core.
+// Runs a RedisLoad of SETs or GETs as a stage, which never blocks and has the time of its emulated
+// core. The connections are real ones over TCP.
 #pragma once
 
-#include <poll.h>
-
-#include <array>
 #include <atomic>
-#include <string>
-#include <vector>
 
 #include "perf/bench/emulation/checked_load.h"
 #include "perf/bench/emulation/emulation.h"
-#include "tools/cli/demo/redis_link.h"
+#include "perf/bench/load/redis_load.h"
 
 namespace annulus::bench {
 
 class PipelineLoad final : public CheckedLoad, private dataplane::Stage {
  public:
-  PipelineLoad(const EmulationOptions& options, std::uint64_t seed)
-      : load_(options.load), keys_(options.keys), random_(seed) {}
+  /// The clients are numbered from 0, and each has its own share of the keys.
+  PipelineLoad(const EmulationOptions& options, std::uint32_t number);
   /// Opens its connections to a port of 127.0.0.1.
-  Status connect(std::uint16_t port);
+  Status connect(std::uint16_t port) { return load_.connect({port}, std::string()); }
 
   dataplane::Stage& stage() override { return *this; }
   void set_phase(Load::Phase phase) override { phase_.store(phase); }
@@ -29,31 +24,12 @@ class PipelineLoad final : public CheckedLoad, private dataplane::Stage {
   const dataplane::Histogram& latency() const override { return latency_; }
 
  private:
-  static constexpr std::uint32_t kPipelineCommands = 64;
-
-  struct Connection {
-    tools::RedisLink link;
-    std::string request = {};
-    std::string expected = {};  // It is empty while no pipeline is outstanding.
-    std::size_t received_bytes = 0;
-    std::uint32_t commands = 0;
-    Nanos sent_at = 0;
-  };
-
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "client"; }
-  void send_pipeline(Connection& connection, bool is_loading, Nanos now);
-  void add_command(Connection& connection, std::uint64_t key, bool writes);
-  void receive(Connection& connection, Nanos now);
 
-  const EmulatedLoad load_;
-  const std::uint32_t keys_;
-  Random random_;
-  std::vector<Connection> connections_;
-  std::vector<pollfd> waits_;  // by connection
-  std::uint32_t keys_loaded_ = 0;
-  std::string value_;
-  std::array<char, 65'536> input_{};
+  Nanos now_ = 0;
+  RedisLoad load_;
+  Load::Phase begun_ = Load::Phase::kIdle;  // the phase that `load_` is in
   std::atomic<Load::Phase> phase_{Load::Phase::kIdle};
   std::atomic<Load::Phase> settled_{Load::Phase::kNone};  // the phase that poll() has finished
   dataplane::Counters<LoadCounter> counters_;

@@ -15,7 +15,7 @@
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/child.h"
 #include "perf/bench/harness/counter_values.h"
-#include "perf/bench/load/open_loop.h"
+#include "perf/bench/load/disruption.h"
 #include "tools/cli/process/reserved_ports.h"
 
 namespace annulus::bench {

@@ -40,7 +40,7 @@ struct PowerCuts {
 
 Status cut_power(const RecoveryOptions& options, PowerCuts& cuts) {
   DurableServer server;
-  RedisLoad load(options.cluster.state_mb, options.cluster.value_bytes);
+  RedisLoad load = options.cluster.make_load();
   if (const auto port = server.start(cuts.command, load); !port) return port.error();
   double before = 0;
   for (std::uint32_t i = 0; i < options.writes; ++i) {
@@ -61,7 +61,7 @@ Status cut_power(const RecoveryOptions& options, PowerCuts& cuts) {
     if (full) cuts.full_speed_ms.push_back(cuts.first_ms.back() + from * 1e3);
     return full || from > kFullSpeedAwaited;
   };
-  if (const auto written = load.write({.until = over}); !written) return written.error();
+  if (const auto written = load.run({.until = over}); !written) return written.error();
   if (const auto right = load.read_all(); !right) return right.error();
   return {};
 }

@@ -105,7 +105,7 @@ class ReplicaRestarts final : public RestartSeries {
       if (node.directory.empty() || node.name == kSource) continue;
       if (Status copied = replace_directory(copy_of(node), node.directory); !copied) return copied;
     }
-    written_ = load_.acknowledged();
+    written_ = load_.commands().versions();
     return {};
   }
   void end_all() {
@@ -116,7 +116,7 @@ class ReplicaRestarts final : public RestartSeries {
   /// Starts all that the replica needs, from the copies.
   Status start_others() {
     end_all();
-    load_.go_back_to(written_);
+    load_.commands().go_back_to(written_);
     for (const tools::NodeConfig& node : members()) {
       if (node.directory.empty() || node.name == kSource) continue;
       if (Status copied = replace_directory(node.directory, copy_of(node)); !copied) return copied;
@@ -143,9 +143,11 @@ class ReplicaRestarts final : public RestartSeries {
 
   annulus::Result<Restart> restart(const std::string& mode, const RestartCase& load) override {
     if (Status started = start_others(); !started) return started.error();
+    const std::uint32_t keys = load_.commands().keys();
+    const auto upper_key = static_cast<std::uint32_t>(keys - 1 - random_.below(keys / 2));
     const Stopwatch since_start;
     if (Status started = start_node(kRestarted, mode); !started) return started.error();
-    const auto first = load_.read({.lower_percent = 0, .batches = 1, .batch = 1});
+    const auto first = load_.read_one(upper_key);
     if (!first) return first.error();
     Restart restart;
     restart.figures["first_ms"] = since_start.seconds() * 1e3;
@@ -176,7 +178,8 @@ class ReplicaRestarts final : public RestartSeries {
   const tools::ReservedPorts port_;
   std::optional<tools::ProcessCluster> processes_;
   std::map<std::string, std::unique_ptr<Child>> nodes_;
-  RedisLoad::Versions written_;  // as of the copies
+  CheckedCommands::Versions written_;  // as of the copies
+  Random random_{1};
 };
 
 }  // namespace

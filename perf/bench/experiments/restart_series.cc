@@ -23,12 +23,10 @@ constexpr PaperRestart kPaperRestarts[] = {
 }  // namespace
 
 RestartSeries::RestartSeries(DurableCluster cluster, RestartOptions options)
-    : cluster_(std::move(cluster)),
-      options_(std::move(options)),
-      load_(cluster_.state_mb, cluster_.value_bytes) {}
+    : cluster_(std::move(cluster)), options_(std::move(options)), load_(cluster_.make_load()) {}
 
 Status RestartSeries::write_tail(std::uint32_t batches) {
-  const auto written = load_.write({.lower_percent = 100, .batches = batches});
+  const auto written = load_.run({.lower_percent = 100, .pipelines = batches});
   if (!written) return written.error();
   return mixed_.write(port());
 }
@@ -41,8 +39,7 @@ Status RestartSeries::under_load(const RestartCase& load, Restart& restart,
     return watched.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
   };
   const double rate = peak_ * load.load_percent / 100;
-  auto noticed =
-      load_.write({.lower_percent = load.dependent_percent, .rate = rate, .until = over});
+  auto noticed = load_.run({.rate = rate, .lower_percent = load.dependent_percent, .until = over});
   if (Status done = watched.get(); !done) return done;
   if (!noticed) return noticed.error();
   restart.figures["offered_per_second"] = rate;
@@ -99,7 +96,7 @@ Status RestartSeries::alternate(const std::vector<std::string>& modes,
   const auto swept = std::exchange(built_, true) ? load_.read_all() : load_.write_all();
   if (!swept) return swept.error();
   if (Status prepared = on_state_built(); !prepared) return prepared;
-  const auto peak = load_.write({.lower_percent = 100, .batches = options_.old_batches});
+  const auto peak = load_.run({.lower_percent = 100, .pipelines = options_.old_batches});
   if (!peak) return peak.error();
   if (Status prepared = on_old_batches_written(); !prepared) return prepared;
   // All modes get the same load, so only the first series sets it.
@@ -107,10 +104,10 @@ Status RestartSeries::alternate(const std::vector<std::string>& modes,
   for (std::size_t i = 0; i < cases.size(); ++i) {
     for (std::uint32_t round = 0; round < options_.rounds; ++round) {
       for (const std::string& mode : modes) {
-        const std::uint64_t version = load_.version();
+        const CheckedCommands::Versions before = load_.commands().versions();
         auto measured = restart(mode, cases[i]);
         if (!measured) return Error{"recovery = " + mode + ": " + measured.error().message};
-        if (const auto right = load_.read_since(version); !right) return right.error();
+        if (const auto right = load_.read_since(before); !right) return right.error();
         if (Status right = mixed_.verify(port()); !right) return right;
         rounds[i][mode].push_back(std::move(measured).value());
       }

@@ -8,7 +8,7 @@
 
 #include "perf/bench/experiment.h"
 #include "perf/bench/harness/child.h"
-#include "perf/bench/load/open_loop.h"
+#include "perf/bench/load/disruption.h"
 #include "tools/cli/dev/dev_directory.h"
 #include "tools/cli/dev/process_cluster.h"
 #include "tools/cli/process/reserved_ports.h"

@@ -18,6 +18,15 @@ std::vector<std::string> DurableCluster::command() const {
   return words;
 }
 
+RedisLoad DurableCluster::make_load() const {
+  const ClientWorkload workload{
+      .connections = kConnections, .pipeline = kPipeline, .value_bytes = value_bytes};
+  const std::uint64_t keys = ((std::uint64_t{state_mb} << 20) - 1) / value_bytes + 1;
+  // Each connection needs a key in either half.
+  const auto count = static_cast<std::uint32_t>(std::max<std::uint64_t>(keys, 2ULL * kConnections));
+  return RedisLoad(CheckedCommands(workload, count, "", {.prefix = ""}), {.retries_errors = true});
+}
+
 std::string DurableCluster::label() const {
   return std::to_string(state_mb) + " MB, " + std::to_string(replicas) +
          (replicas == 1 ? " replica" : " replicas");
@@ -34,8 +43,8 @@ Result DurableCluster::result(const std::string& label) const {
                      {"log_mb", std::to_string(log_mb)},
                      {"key_bytes", "8"},
                      {"value_bytes", std::to_string(value_bytes)},
-                     {"connections", std::to_string(RedisLoad::kConnections)},
-                     {"batch", std::to_string(RedisLoad::kBatch)}}};
+                     {"connections", std::to_string(kConnections)},
+                     {"batch", std::to_string(kPipeline)}}};
 }
 
 annulus::Result<double> DurableServer::start(std::vector<std::string> command, RedisLoad& load) {

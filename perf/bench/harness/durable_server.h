@@ -16,6 +16,9 @@ namespace annulus::bench {
 
 /// Three acceptors, replicas and a proxy in one process.
 struct DurableCluster {
+  static constexpr std::uint32_t kConnections = 64;
+  static constexpr std::uint32_t kPipeline = 50;
+
   std::uint32_t state_mb = 512;
   std::uint32_t value_bytes = 1'024;
   std::uint32_t log_mb = 1'024;
@@ -25,6 +28,8 @@ struct DurableCluster {
   /// The memory limit of each service.
   std::uint32_t memory_mb() const;
   std::vector<std::string> command() const;
+  /// Returns a load of writes whose keys have `state_mb` of values. It repeats refused commands.
+  RedisLoad make_load() const;
   /// "512 MB, 2 replicas"
   std::string label() const;
   /// One that says what it was measured on.

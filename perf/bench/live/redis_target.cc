@@ -12,7 +12,7 @@
 #include "dataplane/core_map.h"
 #include "dataplane/threads.h"
 #include "node/assembly/host_lookup.h"
-#include "perf/bench/workloads/checked_commands.h"
+#include "perf/bench/load/checked_commands.h"
 #include "services/redis/resp_reader.h"
 
 namespace annulus::bench {

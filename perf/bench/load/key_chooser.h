@@ -51,6 +51,7 @@ class Zipfian {
 
 /// A numbered key is a prefix and this many decimal digits.
 constexpr std::size_t kKeyDigits = 8;
+constexpr std::uint32_t kNumberedKeysMax = 100'000'000;
 /// Replaces the last kKeyDigits characters of `key`.
 inline void set_key_number(std::uint64_t number, std::span<char> key) {
   for (std::size_t i = 1; i <= kKeyDigits; ++i, number /= 10) {

@@ -1,252 +1,285 @@
 #include "perf/bench/load/redis_load.h"
 
+#include <poll.h>
+#include <sys/epoll.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 
 #include <algorithm>
+#include <array>
+#include <cctype>
 #include <cstdlib>
+#include <thread>
 #include <utility>
+
+#include "services/redis/resp_reader.h"
 
 namespace annulus::bench {
 namespace {
 
-std::string key_name(std::uint32_t key) {
-  std::string name(8, '0');
-  for (std::size_t i = name.size(); key != 0; key /= 16) name[--i] = "0123456789abcdef"[key % 16];
-  return name;
+/// This is more than the key and the framing of one command.
+constexpr std::uint32_t kCommandOverheadBytes = 100;
+/// A pass over the keys has about this much in flight. A connection does not read while it sends,
+/// so a pipeline must fit into the server's buffers.
+constexpr std::uint32_t kPassBytes = 400'000;
+constexpr double kLoadWaitSeconds = 0.001;
+constexpr double kSignalCheckSeconds = 0.1;
+
+Error wrong_reply(const SentCommand& command, std::string_view reply) {
+  std::string text(reply.substr(0, 100));
+  for (char& byte : text) byte = std::isprint(static_cast<unsigned char>(byte)) ? byte : '.';
+  return Error{std::string(command.is_write ? "a write" : "a read") + " of key " +
+               std::to_string(command.key) + " got the wrong reply '" + text +
+               "', so these figures are void"};
 }
 
-constexpr double kWaitSecondsMax = 0.001;
+/// The length of the first reply, or 0 if it is incomplete. No workload receives arrays.
+std::size_t first_reply_bytes(std::string_view input) {
+  std::string_view rest = input;
+  statemachine::kv::redis::take_resp_item(rest);
+  return input.size() - rest.size();
+}
 
 }  // namespace
 
-// --- Figures
+RedisLoad::RedisLoad(CheckedCommands commands, RedisLoadOptions options)
+    : commands_(std::move(commands)), options_(std::move(options)) {}
 
-double Noticed::per_second(double from, double to) const {
-  double count = 0;
-  auto each = std::ranges::upper_bound(answers, from, {}, &Answers::at);
-  for (; each != answers.end() && each->at <= to; ++each) count += each->count;
-  return count / (to - from);
-}
-
-double Noticed::longest_gap() const {
-  double gap = 0;
-  double last = 0;
-  for (const Answers& each : answers) gap = std::max(gap, each.at - std::exchange(last, each.at));
-  return std::max(gap, seconds - last);
-}
-
-LatencyFigures Noticed::latency() const {
-  std::vector<Answers> sorted = answers;
-  std::ranges::sort(sorted, {}, &Answers::took);
-  const auto us = [&](double share) {
-    double left = share * static_cast<double>(commands);
-    for (const Answers& each : sorted) {
-      left -= each.count;
-      if (left <= 0) return each.took * 1e6;
-    }
-    return 0.0;
-  };
-  return {us(0.5), us(0.99), us(0.999), us(1)};
-}
-
-Curve Noticed::curve(const std::string& name, double step, double later) const {
-  Curve curve{name, {}};
-  for (int i = 1; i * step <= seconds; ++i) {
-    curve.points.emplace_back(later + i * step, per_second((i - 1) * step, i * step));
+Status RedisLoad::connect(const std::vector<std::uint16_t>& ports,
+                          const annulus::Result<std::string>& password) {
+  if (commands_.keys() > kNumberedKeysMax) {
+    return Error{"the load has more than " + std::to_string(kNumberedKeysMax) +
+                 " keys; choose a smaller state or larger values"};
   }
-  return curve;
-}
-
-// --- Runs
-
-RedisLoad::RedisLoad(const Shape& shape)
-    : shape_(shape),
-      keys_each_(2 * ((shape.keys - 1) / (2 * shape.connections) + 1)),
-      acknowledged_(std::size_t{keys_each_} * shape.connections) {}
-
-RedisLoad::RedisLoad(std::uint32_t state_mb, std::uint32_t value_bytes)
-    : RedisLoad(Shape{.keys = static_cast<std::uint32_t>(
-                          ((std::uint64_t{state_mb} << 20) - 1) / value_bytes + 1),
-                      .value_bytes = value_bytes}) {}
-
-Status RedisLoad::connect(const std::vector<std::uint16_t>& ports) {
-  for (const Connection& each : connections_) {
-    for (std::size_t i = each.answered; i < each.batch.size(); ++i) {
-      doubtful_.insert(each.batch[i].version);
-    }
-  }
-  connections_.clear();
-  waits_.clear();
-  while (connections_.size() < shape_.connections) {
-    const std::uint16_t port = ports[connections_.size() % ports.size()];
-    auto link = tools::RedisLink::connect({dataplane::kLoopback, port});
+  const ClientWorkload& workload = commands_.workload();
+  const std::uint32_t count = workload.connections + workload.background_writers;
+  const std::size_t input_bytes =
+      std::size_t{workload.pipeline} * (workload.value_bytes + kCommandOverheadBytes);
+  disconnect();
+  epoll_ = dataplane::Descriptor(epoll_create1(EPOLL_CLOEXEC));
+  for (std::uint32_t i = 0; i < count; ++i) {
+    auto link =
+        tools::RedisLink::connect({dataplane::kLoopback, ports[i % ports.size()]}, password);
     if (!link) return link.error();
     link->set_patience(kPatienceSeconds);
-    waits_.push_back({link->descriptor(), POLLIN, 0});
-    connections_.push_back({.link = std::move(link).value()});
+    epoll_event event{.events = EPOLLIN, .data = {.u32 = i}};
+    CHECK(epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, link->descriptor(), &event) == 0);
+    connections_.push_back({std::move(link).value(), std::vector<char>(input_bytes)});
   }
+  ready_.clear();
+  for (std::uint32_t i = 0; i < count * options_.pipelines_max; ++i) ready_.push_back(i % count);
   return {};
 }
 
-annulus::Result<Noticed> RedisLoad::write_all() { return sweep(true); }
-annulus::Result<Noticed> RedisLoad::read_all() { return sweep(false); }
-
-annulus::Result<Noticed> RedisLoad::read_since(std::uint64_t version) {
-  return sweep(false, version + 1);
+annulus::Result<Noticed> RedisLoad::run(const RedisTraffic& traffic) {
+  // A pipeline that is sent late counts as a slow one, and the default slack of timers is 50 us.
+  if (traffic.rate != 0) prctl(PR_SET_TIMERSLACK, 1);
+  begin(traffic);
+  return finish();
 }
 
-annulus::Result<Noticed> RedisLoad::sweep(bool writes, std::uint64_t version_from) {
-  std::vector<std::uint32_t> next(shape_.connections);
-  return run({}, [&](std::uint32_t connection, std::vector<Sent>& batch) {
-    for (std::uint32_t& i = next[connection]; i < keys_each_ && batch.size() < kBatch; ++i) {
-      const std::uint32_t key = i * shape_.connections + connection;
-      if (acknowledged_[key] >= version_from) batch.push_back({key, writes ? ++version_last_ : 0});
-    }
-  });
+annulus::Result<Noticed> RedisLoad::write_all() {
+  begin_writing_all();
+  return finish();
 }
 
-annulus::Result<Noticed> RedisLoad::read_one() {
-  return run({.batches = 1}, [](std::uint32_t connection, std::vector<Sent>& batch) {
-    batch.push_back({.key = connection});
-  });
+annulus::Result<Noticed> RedisLoad::read_all() {
+  begin_pass({.key_end = commands_.keys()});
+  return finish();
 }
 
-annulus::Result<Noticed> RedisLoad::run_random(const Traffic& traffic, bool writes) {
-  const std::uint32_t half = keys_each_ / 2;
-  return run(traffic, [&](std::uint32_t connection, std::vector<Sent>& batch) {
-    while (batch.size() < traffic.batch) {
-      const std::uint32_t from = random_() % 100 < traffic.lower_percent ? 0 : half;
-      const auto i = from + static_cast<std::uint32_t>(random_() % half);
-      batch.push_back({i * shape_.connections + connection, writes ? ++version_last_ : 0});
-    }
-  });
+annulus::Result<Noticed> RedisLoad::read_one(std::uint32_t key) {
+  begin_pass({.key_next = key, .key_end = key + 1});
+  return finish();
 }
 
-annulus::Result<Noticed> RedisLoad::run(const Traffic& plan, const Source& source) {
-  // A batch that is sent late counts as a slow one, and the default slack of timers is 50 us.
-  if (plan.rate != 0) prctl(PR_SET_TIMERSLACK, 1);
-  const Stopwatch watch;
-  const std::uint32_t count = shape_.connections;
-  Noticed noticed;
-  std::uint64_t batches = 0;
-  for (bool ends = false;;) {
-    double early_by = 0;
-    for (std::uint64_t i = batches, end = i + count; i < end && !ends && early_by <= 0; ++i) {
-      Connection& each = connections_[i % count];
-      if (!each.batch.empty()) continue;
-      const double now = watch.seconds();
-      each.due = plan.rate == 0 ? now : static_cast<double>(batches * plan.batch) / plan.rate;
-      early_by = each.due - now;
-      if (early_by <= 0) source(i % count, each.batch);
-      if (each.batch.empty()) continue;
-      if (Status sent = send(each); !sent) return sent.error();
-      ends = ++batches == plan.batches;
-    }
-    const auto rests = [](const Connection& each) { return each.batch.empty(); };
-    if (early_by <= 0 && std::ranges::all_of(connections_, rests)) return noticed;
-    const double wait = early_by > 0 ? std::min(early_by, kWaitSecondsMax) : kWaitSecondsMax;
-    if (Status received = receive(watch, wait, noticed); !received) return received.error();
-    ends = ends || (plan.until && noticed.commands != 0 && plan.until(noticed));
-    if (ends && plan.cut) return noticed;
+annulus::Result<Noticed> RedisLoad::read_since(const CheckedCommands::Versions& earlier) {
+  begin_pass({.key_end = commands_.keys(), .skips_unchanged = &earlier});
+  return finish();
+}
+
+Status RedisLoad::read_all_at(std::uint16_t port) {
+  if (Status connected = connect({port}); !connected) return connected;
+  const auto read = read_all();
+  disconnect();
+  return read ? Status{} : read.error();
+}
+
+void RedisLoad::begin(const RedisTraffic& traffic) {
+  CHECK(is_done() && !connections_.empty());
+  traffic_ = traffic;
+  pass_.reset();
+  noticed_ = {};
+  began_ = options_.clock();
+  progress_at_ = 0;
+  sent_ = 0;
+  is_sending_ = true;
+}
+
+void RedisLoad::begin_writing_all() { begin_pass({.writes = true, .key_end = commands_.keys()}); }
+
+void RedisLoad::begin_pass(const KeyPass& pass) {
+  begin({});
+  pass_ = pass;
+}
+
+annulus::Result<Noticed> RedisLoad::finish() {
+  for (double check_at = 0; !is_done();) {
+    if (const auto polled = poll(kLoadWaitSeconds); !polled) return polled.error();
+    if (traffic_.signals == nullptr || noticed_.seconds < check_at) continue;
+    if (traffic_.signals->wait(0)) return Error{"interrupted"};
+    check_at = noticed_.seconds + kSignalCheckSeconds;
   }
+  return std::move(noticed_);
 }
 
-// --- The wire
-
-void RedisLoad::append_value(const Sent& sent, std::string& to) const {
-  to.append("$").append(std::to_string(shape_.value_bytes)).append("\r\n");
-  const std::size_t end = to.size() + shape_.value_bytes;
-  to.append(std::to_string(sent.version)).append(".").append(key_name(sent.key));
-  to.resize(end, 'v');
-}
-
-Status RedisLoad::send(Connection& connection) {
-  request_.clear();
-  for (const Sent& each : connection.batch) {
-    request_ += each.version == 0 ? "*2\r\n$3\r\nGET\r\n$8\r\n" : "*3\r\n$3\r\nSET\r\n$8\r\n";
-    request_.append(key_name(each.key)).append("\r\n");
-    if (each.version == 0) continue;
-    append_value(each, request_);
-    request_ += "\r\n";
+annulus::Result<std::uint32_t> RedisLoad::poll(double wait_seconds) {
+  transfers_ = 0;
+  if (Status sent = send_due(); !sent) return sent.error();
+  if (is_done()) return transfers_;
+  if (is_sending_ && !ready_.empty()) wait_seconds = std::min(wait_seconds, next_due() - now());
+  // epoll_wait() counts in milliseconds, which is too coarse for the schedule of an open loop.
+  const int wait_ms = static_cast<int>(std::max(wait_seconds, 0.0) * 1e3);
+  if (wait_ms == 0 && wait_seconds > 0) {
+    pollfd wait{epoll_.get(), POLLIN, 0};
+    const timespec timeout{0, static_cast<long>(wait_seconds * 1e9)};
+    ppoll(&wait, 1, &timeout, nullptr);
   }
-  connection.awaits_replicas = shape_.awaited_replicas != 0 && connection.batch[0].version != 0;
-  if (connection.awaits_replicas) {
-    tools::append_command({"WAIT", std::to_string(shape_.awaited_replicas), "0"}, request_);
+  std::array<epoll_event, 64> events;
+  const int count = epoll_wait(epoll_.get(), events.data(), events.size(), wait_ms);
+  for (int i = 0; i < count; ++i) {
+    if (Status received = receive(events[i].data.u32); !received) return received.error();
+    if (Status sent = send_due(); !sent) return sent.error();
   }
-  return connection.link.send(request_);
-}
-
-Status RedisLoad::receive(const Stopwatch& watch, double wait_seconds, Noticed& noticed) {
-  const timespec timeout{0, static_cast<long>(wait_seconds * 1e9)};
-  ppoll(waits_.data(), waits_.size(), &timeout, nullptr);
-  noticed.seconds = watch.seconds();
-  for (std::size_t i = 0; i < waits_.size(); ++i) {
-    if (waits_[i].revents == 0) continue;
-    if (Status received = receive(connections_[i], noticed); !received) return received;
+  noticed_.seconds = now();
+  if (is_sending_ && noticed_.commands != 0) {
+    is_sending_ =
+        noticed_.seconds < traffic_.seconds && !(traffic_.until && traffic_.until(noticed_));
   }
-  const double last = noticed.answers.empty() ? 0 : noticed.answers.back().at;
-  if (noticed.seconds < last + kPatienceSeconds) return {};
+  if (noticed_.seconds < progress_at_ + kPatienceSeconds) return transfers_;
   return Error{"no answer within " + std::to_string(kPatienceSeconds) +
                " s; the last error was: " + error_last_};
 }
 
-Status RedisLoad::receive(Connection& connection, Noticed& noticed) {
-  const auto replies = connection.link.receive();
-  if (!replies) return replies.error();
-  for (const std::string& reply : *replies) {
-    if (Status right = on_reply(connection, reply, noticed); !right) return right;
-  }
-  if (connection.awaits_replicas) return {};
-  const std::uint32_t count = std::exchange(connection.uncounted, 0);
-  noticed.commands += count;
-  const double now = noticed.seconds;
-  if (count != 0) noticed.answers.push_back({now, now - connection.due, count});
-  if (connection.answered < connection.batch.size()) return {};
-  connection.answered = 0;
-  connection.batch = std::exchange(connection.failed, {});
-  if (connection.batch.empty()) return {};
-  poll(nullptr, 0, 1);  // a server that refuses at once is not to be kept busy with that
-  return send(connection);
+double RedisLoad::next_due() const {
+  if (traffic_.rate == 0) return now();
+  return static_cast<double>(sent_ * commands_.workload().pipeline) / traffic_.rate;
 }
 
-Status RedisLoad::on_reply(Connection& connection, const std::string& reply, Noticed& noticed) {
-  if (connection.answered == connection.batch.size()) {
-    if (!std::exchange(connection.awaits_replicas, false))
-      return Error{"nobody asked for " + reply};
-    const bool confirmed = reply.starts_with(':') &&
-                           std::strtoul(reply.c_str() + 1, nullptr, 10) >= shape_.awaited_replicas;
-    return confirmed ? Status{} : Error{"WAIT was answered " + reply.substr(0, 100)};
+void RedisLoad::append_commands(std::uint32_t number, Pipeline& pipeline) {
+  const ClientWorkload& workload = commands_.workload();
+  std::vector<SentCommand>& sent = pipeline.commands;
+  if (!pass_) {
+    sent.resize(workload.pipeline);
+    for (auto& each : sent) each = commands_.append_next(number, request_, traffic_.lower_percent);
+    return;
   }
-  const Sent& sent = connection.batch[connection.answered++];
-  if (reply.starts_with('-')) {
-    ++noticed.errors;
-    error_last_ = reply;
-    doubtful_.insert(sent.version);
-    connection.failed.push_back({sent.key, sent.version == 0 ? 0 : ++version_last_});
-    return {};
+  const std::uint32_t length =
+      std::max(workload.pipeline,
+               kPassBytes / workload.connections / (workload.value_bytes + kCommandOverheadBytes));
+  const CheckedCommands::Versions* const earlier = pass_->skips_unchanged;
+  for (std::uint32_t& key = pass_->key_next; key < pass_->key_end && sent.size() < length; ++key) {
+    if (earlier != nullptr && (*earlier)[key].sent == commands_.versions()[key].sent) continue;
+    sent.push_back(pass_->writes ? commands_.append_write(key, request_)
+                                 : commands_.append_read(key, request_));
   }
-  ++connection.uncounted;
-  if (sent.version == 0) return check(sent.key, reply);
-  if (reply != "+OK") return Error{"a write was answered " + reply.substr(0, 100)};
-  acknowledged_[sent.key] = sent.version;
+}
+
+Status RedisLoad::send_due() {
+  while (is_sending_ && !ready_.empty()) {
+    Pipeline pipeline{.due = next_due()};
+    if (traffic_.rate != 0 && pipeline.due > now()) break;
+    const std::uint32_t number = ready_.front();
+    append_commands(number, pipeline);
+    is_sending_ = !pipeline.commands.empty() && ++sent_ != traffic_.pipelines;
+    if (pipeline.commands.empty()) break;
+    ready_.pop_front();
+    ++outstanding_;
+    if (Status sent = send(number, std::move(pipeline)); !sent) return sent;
+  }
   return {};
 }
 
-bool RedisLoad::is_value(const std::string& reply, const Sent& sent) {
-  expected_.clear();
-  append_value(sent, expected_);
-  return reply == expected_;
+/// `request_` holds the commands of the pipeline.
+Status RedisLoad::send(std::uint32_t number, Pipeline pipeline) {
+  pipeline.awaits_replicas = options_.awaited_replicas != 0 && pipeline.commands[0].is_write;
+  if (pipeline.awaits_replicas) {
+    tools::append_command({"WAIT", std::to_string(options_.awaited_replicas), "0"}, request_);
+  }
+  Connection& connection = connections_[number];
+  connection.pipelines.push_back(std::move(pipeline));
+  ++transfers_;
+  Status sent = connection.link.send(request_);
+  request_.clear();
+  return sent;
 }
 
-/// A write without an answer may take effect at any time, or never.
-Status RedisLoad::check(std::uint32_t key, const std::string& reply) {
-  if (is_value(reply, {key, acknowledged_[key]})) return {};
-  const std::size_t value_at = reply.find('\n') + 1;
-  const std::uint64_t version = std::strtoull(reply.c_str() + value_at, nullptr, 10);
-  if (doubtful_.contains(version) && is_value(reply, {key, version})) return {};
-  return Error{"write " + std::to_string(acknowledged_[key]) + " to key " + key_name(key) +
-               " was acknowledged and is lost, which is a bug: the key holds " +
-               reply.substr(value_at, 32)};
+Status RedisLoad::receive(std::uint32_t number) {
+  Connection& connection = connections_[number];
+  std::vector<char>& input = connection.input;
+  if (connection.received_bytes == input.size()) input.resize(2 * input.size());
+  const ssize_t received = recv(connection.link.descriptor(), &input[connection.received_bytes],
+                                input.size() - connection.received_bytes, 0);
+  if (received <= 0) return Error{"a server closed a connection of the load"};
+  ++transfers_;
+  connection.received_bytes += static_cast<std::size_t>(received);
+  std::string_view rest(input.data() + connection.checked_bytes,
+                        input.data() + connection.received_bytes);
+  for (std::size_t bytes = 0; (bytes = first_reply_bytes(rest)) != 0; rest.remove_prefix(bytes)) {
+    if (connection.pipelines.empty()) {
+      return Error{"a server sent more replies than it had received commands"};
+    }
+    Pipeline& pipeline = connection.pipelines.front();
+    if (Status right = check_reply(pipeline, rest.substr(0, bytes)); !right) return right;
+    if (pipeline.answered < pipeline.commands.size() || pipeline.awaits_replicas) continue;
+    if (Status completed = complete(number, pipeline); !completed) return completed;
+    connection.pipelines.pop_front();
+  }
+  if (rest.empty()) connection.received_bytes = 0;
+  connection.checked_bytes = connection.received_bytes - rest.size();
+  return {};
+}
+
+Status RedisLoad::check_reply(Pipeline& pipeline, std::string_view reply) {
+  if (pipeline.answered == pipeline.commands.size()) {
+    pipeline.awaits_replicas = false;
+    const bool confirmed =
+        reply.starts_with(':') && std::strtoul(&reply[1], nullptr, 10) >= options_.awaited_replicas;
+    return confirmed ? Status{} : Error{"WAIT was answered " + std::string(reply.substr(0, 100))};
+  }
+  const SentCommand& command = pipeline.commands[pipeline.answered++];
+  if (!options_.retries_errors || !reply.starts_with('-')) {
+    return commands_.accept(command, reply) ? Status{} : wrong_reply(command, reply);
+  }
+  ++noticed_.errors;
+  error_last_ = reply.substr(0, reply.size() - 2);
+  commands_.on_failure(command);
+  pipeline.failed.push_back(command);
+  return {};
+}
+
+Status RedisLoad::complete(std::uint32_t number, const Pipeline& pipeline) {
+  const auto count = static_cast<std::uint32_t>(pipeline.commands.size() - pipeline.failed.size());
+  if (count != 0) progress_at_ = now();
+  if (!pass_ && number >= commands_.workload().connections) {
+    noticed_.background_writes += count;
+  } else if (count != 0) {
+    noticed_.commands += count;
+    noticed_.answers.push_back({progress_at_, progress_at_ - pipeline.due, count});
+  }
+  if (pipeline.failed.empty()) {
+    ready_.push_back(number);
+    --outstanding_;
+    return {};
+  }
+  // A server that refuses at once must not be kept busy with refusing.
+  std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  Pipeline retry{.due = pipeline.due};
+  for (const SentCommand& failed : pipeline.failed) {
+    retry.commands.push_back(failed.is_write ? commands_.append_write(failed.key, request_)
+                                             : commands_.append_read(failed.key, request_));
+  }
+  return send(number, std::move(retry));
 }
 
 }  // namespace annulus::bench

@@ -1,20 +1,21 @@
-// Load on a Redis port that knows what each key has to hold, also after its server was killed: many
-// connections, each with keys of its own and one batch under way. What is answered by an
-// error is sent again.
+// The load generator for Redis ports of 127.0.0.1. In a closed loop, a connection sends a pipeline
+// when its previous one has been answered. In an open loop, pipelines are due at a steady rate, and
+// latency counts from that time. It shares its cores with the servers, so it checks the replies in
+// place, and its cost does not grow with the number of idle connections.
 #pragma once
 
-#include <poll.h>
-
-#include <chrono>
 #include <cstdint>
+#include <deque>
 #include <functional>
-#include <random>
-#include <set>
+#include <limits>
+#include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
-#include "perf/bench/plot.h"
-#include "perf/bench/report.h"
+#include "node/server/process/signals.h"
+#include "perf/bench/load/checked_commands.h"
+#include "perf/bench/load/noticed.h"
 #include "tools/cli/demo/redis_link.h"
 #include "tools/cli/process/stopwatch.h"
 
@@ -22,110 +23,112 @@ namespace annulus::bench {
 
 using tools::Stopwatch;
 
-/// What clients noticed of one run. Times are seconds since it began.
-struct Noticed {
-  struct Answers {
-    double at = 0;
-    double took = 0;  // since they were due
-    std::uint32_t count = 0;
-  };
-  std::vector<Answers> answers;
-  std::uint64_t commands = 0;
-  std::uint64_t errors = 0;
-  double seconds = 0;
-
-  double per_second() const { return static_cast<double>(commands) / seconds; }
-  double per_second(double from, double to) const;
-  double longest_gap() const;
-  LatencyFigures latency() const;
-  /// Commands a second in each whole `step`, with times that are `later`.
-  Curve curve(const std::string& name, double step, double later = 0) const;
+struct RedisLoadOptions {
+  std::uint32_t pipelines_max = 1;  // that one connection may have outstanding
+  bool retries_errors = false;      // Otherwise an error reply fails the run.
+  /// If this is not 0, a pipeline of writes counts only when a WAIT behind it has confirmed it for
+  /// that many replicas of a Redis server.
+  std::uint32_t awaited_replicas = 0;
+  /// It returns seconds, and replaces the real clock.
+  std::function<double()> clock = [watch = Stopwatch()] { return watch.seconds(); };
 };
 
+/// What one run sends, and when it ends. `seconds` and `until` apply only after the first reply.
+struct RedisTraffic {
+  double rate = 0;                   // commands a second; 0 means a closed loop
+  std::uint32_t lower_percent = 50;  // the share of commands on the lower half of the keys
+  std::uint64_t pipelines = std::numeric_limits<std::uint64_t>::max();
+  double seconds = std::numeric_limits<double>::infinity();
+  std::function<bool(const Noticed&)> until = {};
+  const tools::StopSignals* signals = nullptr;  // A signal fails the run.
+};
+
+/// A run fails at the first wrong reply. After that, the load cannot be used any more.
 class RedisLoad {
  public:
-  static constexpr std::uint32_t kConnections = 64;  // unless the shape names another number
-  static constexpr std::uint32_t kBatch = 50;        // unless the traffic names another number
-  static constexpr int kPatienceSeconds = 300;       // without an answer
+  static constexpr int kPatienceSeconds = 300;  // without a reply
 
-  struct Shape {
-    std::uint32_t keys = 0;  // of 8 bytes; this is rounded up to divide among the connections
-    std::uint32_t value_bytes = 0;
-    std::uint32_t connections = kConnections;
-    /// If this is not 0, a batch of writes counts only when a WAIT behind it has confirmed it for
-    /// that many replicas of a Redis server.
-    std::uint32_t awaited_replicas = 0;
-  };
-  explicit RedisLoad(const Shape& shape);
-  /// Has as many keys as have at least `state_mb` of values.
-  RedisLoad(std::uint32_t state_mb, std::uint32_t value_bytes);
+  explicit RedisLoad(CheckedCommands commands, RedisLoadOptions options = {});
 
-  /// Also to a server that was started again: what was under way may have been executed or not.
-  /// The connections take the ports in turn.
-  Status connect(const std::vector<std::uint16_t>& ports);
+  /// Replaces all connections, which take the ports in turn. The servers may have restarted.
+  Status connect(const std::vector<std::uint16_t>& ports,
+                 const annulus::Result<std::string>& password = proxy::password_of_environment());
+  void disconnect() { connections_.clear(); }
+  CheckedCommands& commands() { return commands_; }
+  const CheckedCommands& commands() const { return commands_; }
 
-  /// Each of these returns once all is answered; reading fails where an answered write is lost.
+  /// These return when all their commands have been answered.
+  annulus::Result<Noticed> run(const RedisTraffic& traffic);
   annulus::Result<Noticed> write_all();
   annulus::Result<Noticed> read_all();
-  annulus::Result<Noticed> read_one();
-  /// Reads the keys that were written since version() returned `version`.
-  annulus::Result<Noticed> read_since(std::uint64_t version);
-  std::uint64_t version() const { return version_last_; }
-  /// For a server that is put back to a copy of its files.
-  using Versions = std::vector<std::uint64_t>;
-  const Versions& acknowledged() const { return acknowledged_; }
-  void go_back_to(const Versions& acknowledged) { acknowledged_ = acknowledged; }
+  annulus::Result<Noticed> read_one(std::uint32_t key);
+  /// Reads the keys that were written since commands().versions() returned `earlier`.
+  annulus::Result<Noticed> read_since(const CheckedCommands::Versions& earlier);
+  /// Reads all keys through one port, and leaves the load disconnected.
+  Status read_all_at(std::uint16_t port);
 
-  struct Traffic {
-    std::uint32_t lower_percent = 50;  // to the lower half of the keys; all are drawn at random
-    double rate = 0;                   // commands a second; 0: as many as there can be
-    std::uint64_t batches = ~std::uint64_t{0};
-    std::function<bool(const Noticed&)> until;  // ends it earlier, after the first answer
-    bool cut = false;                           // and then nothing is waited for
-    std::uint32_t batch = kBatch;               // commands
-  };
-  annulus::Result<Noticed> write(const Traffic& traffic) { return run_random(traffic, true); }
-  annulus::Result<Noticed> read(const Traffic& traffic) { return run_random(traffic, false); }
+  /// A caller that must not block begins a run while is_done(), and then calls poll().
+  void begin(const RedisTraffic& traffic);
+  void begin_writing_all();
+  void stop_sending() { is_sending_ = false; }
+  bool is_done() const { return !is_sending_ && outstanding_ == 0; }
+  /// Sends what is due, and waits for replies for at most that long. Returns how many sends and
+  /// receives it made.
+  annulus::Result<std::uint32_t> poll(double wait_seconds);
+  /// Returns the pipelines that were answered since the last call, and forgets them.
+  std::vector<Noticed::Answers> take_answers() { return std::exchange(noticed_.answers, {}); }
 
  private:
-  struct Sent {
-    std::uint32_t key = 0;
-    std::uint64_t version = 0;  // that it writes; 0: it reads
+  struct Pipeline {
+    double due = 0;
+    std::vector<SentCommand> commands = {};
+    std::vector<SentCommand> failed = {};
+    std::size_t answered = 0;
+    bool awaits_replicas = false;
   };
   struct Connection {
     tools::RedisLink link;
-    std::vector<Sent> batch;   // empty: none is under way
-    std::vector<Sent> failed;  // of it
-    std::size_t answered = 0;
-    std::uint32_t uncounted = 0;  // correct replies that `Noticed` does not have yet
-    bool awaits_replicas = false;
-    double due = 0;
+    std::vector<char> input;
+    std::size_t received_bytes = 0;
+    std::size_t checked_bytes = 0;
+    std::deque<Pipeline> pipelines = {};
   };
-  /// Makes the next batch of a connection, or leaves it empty.
-  using Source = std::function<void(std::uint32_t connection, std::vector<Sent>& batch)>;
+  /// A run that sends one command for each key of a range.
+  struct KeyPass {
+    bool writes = false;
+    std::uint32_t key_next = 0;
+    std::uint32_t key_end = 0;
+    const CheckedCommands::Versions* skips_unchanged = nullptr;
+  };
 
-  annulus::Result<Noticed> sweep(bool writes, std::uint64_t version_from = 0);
-  annulus::Result<Noticed> run_random(const Traffic& traffic, bool writes);
-  annulus::Result<Noticed> run(const Traffic& plan, const Source& source);
-  Status send(Connection& connection);
-  Status receive(const Stopwatch& watch, double wait_seconds, Noticed& noticed);
-  Status receive(Connection& connection, Noticed& noticed);
-  Status on_reply(Connection& connection, const std::string& reply, Noticed& noticed);
-  Status check(std::uint32_t key, const std::string& reply);
-  bool is_value(const std::string& reply, const Sent& sent);
-  void append_value(const Sent& sent, std::string& to) const;
+  void begin_pass(const KeyPass& pass);
+  annulus::Result<Noticed> finish();
+  double now() const { return options_.clock() - began_; }
+  double next_due() const;
+  void append_commands(std::uint32_t number, Pipeline& pipeline);
+  Status send_due();
+  Status send(std::uint32_t number, Pipeline pipeline);
+  Status receive(std::uint32_t number);
+  Status check_reply(Pipeline& pipeline, std::string_view reply);
+  Status complete(std::uint32_t number, const Pipeline& pipeline);
 
-  const Shape shape_;
-  const std::uint32_t keys_each_;            // of a connection; even
-  std::vector<std::uint64_t> acknowledged_;  // by key: the version
-  std::set<std::uint64_t> doubtful_;         // versions that were sent, and not acknowledged
-  std::uint64_t version_last_ = 0;
+  CheckedCommands commands_;
+  RedisLoadOptions options_;
+  dataplane::Descriptor epoll_;
   std::vector<Connection> connections_;
-  std::vector<pollfd> waits_;  // one for each connection
+  /// A connection's number is here once for each further pipeline that it may send.
+  std::deque<std::uint32_t> ready_;
+  RedisTraffic traffic_;
+  std::optional<KeyPass> pass_;
+  Noticed noticed_;
+  double began_ = 0;
+  double progress_at_ = 0;  // the time of the last correct reply
+  bool is_sending_ = false;
+  std::uint64_t sent_ = 0;         // pipelines of this run, without repeated ones
+  std::uint64_t outstanding_ = 0;  // pipelines
+  std::uint32_t transfers_ = 0;    // sends and receives of this poll
   std::string request_;
-  std::string expected_;
   std::string error_last_ = "none";
-  std::mt19937_64 random_{1};
 };
 
 }  // namespace annulus::bench

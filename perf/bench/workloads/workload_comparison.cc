@@ -5,9 +5,10 @@
 #include <fstream>
 #include <thread>
 
+#include "perf/bench/load/redis_load.h"
 #include "perf/bench/result_text.h"
 #include "perf/bench/workloads/ratio_chart.h"
-#include "perf/bench/workloads/workload_client.h"
+#include "perf/bench/workloads/workload_table.h"
 
 namespace annulus::bench {
 namespace {
@@ -15,22 +16,60 @@ namespace {
 /// The rounds of one workload on one system.
 struct WorkloadSeries {
   const Contender& contender;
-  WorkloadClient client;
+  RedisLoad client;
   std::vector<double> rates;
   std::vector<LatencyFigures> latencies;
   std::vector<double> background_rates;
   std::vector<double> written_bytes;  // by all servers, for each command or background write
 };
 
+annulus::Result<std::string> call_server(std::uint16_t port,
+                                         const std::vector<std::string>& command) {
+  auto link = tools::RedisLink::connect({dataplane::kLoopback, port});
+  if (!link) return link.error();
+  link->set_patience(RedisLoad::kPatienceSeconds);
+  const auto replies = link->call({command});
+  if (!replies) return replies.error();
+  if (replies->front().starts_with('-')) return Error{command[0] + " failed: " + replies->front()};
+  return replies->front();
+}
+
+Status set_keyspace_events(std::uint16_t port, const std::string& events) {
+  const auto set = call_server(port, {"CONFIG", "SET", "notify-keyspace-events", events});
+  return set ? Status{} : set.error();
+}
+
+/// Deletes all data of the servers, and sets the workload up. The load is connected.
+annulus::Result<RedisLoad> prepare_workload(const ClientWorkload& workload, std::uint32_t keys,
+                                            const std::vector<std::uint16_t>& ports) {
+  if (const auto flushed = call_server(ports.front(), {"FLUSHALL", "SYNC"}); !flushed)
+    return flushed.error();
+  if (Status set = set_keyspace_events(ports.front(), workload.keyspace_events); !set)
+    return set.error();
+  const std::string script = script_of(workload.family);
+  std::string sha;
+  if (!script.empty()) {
+    const auto loaded = call_server(ports.front(), {"SCRIPT", "LOAD", script});
+    if (!loaded) return loaded.error();
+    sha = loaded->substr(loaded->find('\n') + 1);
+  }
+  RedisLoad load(CheckedCommands(workload, keys, sha));
+  if (Status connected = load.connect(ports); !connected) return connected.error();
+  // Creating its keys is a part of a script's work.
+  if (!script.empty()) return load;
+  if (const auto filled = load.write_all(); !filled) return filled.error();
+  return load;
+}
+
 /// The first write to a block of a log costs more than later ones, which are the steady state.
 Status write_logs_once(const MeasuredSystem& cluster, std::uint32_t log_mb,
                        const tools::StopSignals& signals) {
   constexpr std::uint32_t kStateMb = 4;
-  auto client = WorkloadClient::prepare({.value_bytes = 8'192}, kStateMb * 128, cluster.ports());
+  auto client = prepare_workload({.value_bytes = 8'192}, kStateMb * 128, cluster.ports());
   if (!client) return client.error();
   for (std::uint32_t written_mb = kStateMb; written_mb < log_mb; written_mb += kStateMb) {
     if (signals.wait(0)) return Error{"interrupted"};
-    if (Status written = client->write_all(); !written) return written;
+    if (const auto written = client->write_all(); !written) return written.error();
   }
   return {};
 }
@@ -48,20 +87,24 @@ annulus::Result<double> bytes_written_by_servers(const MeasuredSystem& system) {
 Status take_turn(WorkloadSeries& series, const RoundOptions& options,
                  const tools::StopSignals& signals) {
   const MeasuredSystem& system = series.contender.system;
-  if (const auto warmed = series.client.run(options.warmup, signals); !warmed)
-    return warmed.error();
+  RedisLoad& client = series.client;
+  if (Status connected = client.connect(system.ports()); !connected) return connected;
+  // Even the shortest warm-up waits until the servers have accepted all connections.
+  const auto warmed = client.run({.seconds = options.warmup, .signals = &signals});
+  if (!warmed) return warmed.error();
   const auto before = bytes_written_by_servers(system);
   if (!before) return before.error();
-  const auto run = series.client.run(options.seconds, signals);
+  const auto run = client.run({.seconds = options.seconds, .signals = &signals});
   if (!run) return run.error();
+  client.disconnect();
   if (Status settled = system.settle(); !settled) return settled;
   const auto after = bytes_written_by_servers(system);
   if (!after) return after.error();
-  series.rates.push_back(run->per_second);
-  series.latencies.push_back(run->latency);
+  series.rates.push_back(run->per_second());
+  series.latencies.push_back(run->latency());
   const auto commands = static_cast<double>(run->commands);
   const auto background = static_cast<double>(run->background_writes);
-  series.background_rates.push_back(run->per_second * background / commands);
+  series.background_rates.push_back(run->per_second() * background / commands);
   series.written_bytes.push_back((*after - *before) / (background != 0 ? background : commands));
   return {};
 }
@@ -74,8 +117,10 @@ annulus::Result<std::vector<WorkloadSeries>> measure_workload(const WorkloadComp
   };
   std::vector<WorkloadSeries> both;
   for (const Contender& each : comparison.contenders) {
-    auto client = WorkloadClient::prepare(workload, comparison.round.keys, each.system.ports());
+    auto client = prepare_workload(workload, comparison.round.keys, each.system.ports());
     if (!client) return failure(each, client.error());
+    // The connections of both systems together could exceed the limit on open files.
+    client->disconnect();
     if (Status settled = each.system.settle(); !settled) return failure(each, settled.error());
     both.push_back({each, std::move(client).value()});
   }
@@ -86,10 +131,11 @@ annulus::Result<std::vector<WorkloadSeries>> measure_workload(const WorkloadComp
     }
   }
   for (WorkloadSeries& series : both) {
-    if (Status idle = series.client.disable_events(); !idle)
+    // With expiry events a cluster is never idle, so its replicas cannot be compared.
+    if (Status idle = set_keyspace_events(series.contender.system.ports().front(), ""); !idle)
       return failure(series.contender, idle.error());
     const Status verified = series.contender.system.verify(
-        [&](std::uint16_t port) { return series.client.read_all(port); });
+        [&](std::uint16_t port) { return series.client.read_all_at(port); });
     if (!verified) return failure(series.contender, verified.error());
   }
   return both;
@@ -100,7 +146,7 @@ Result workload_result(const ClientWorkload& workload, const WorkloadSeries& ser
                 .label = series.contender.name + ": " + workload.label,
                 .config = series.contender.config,
                 .per_second = spread_of(series.rates).median};
-  result.config["keys"] = std::to_string(series.client.keys());
+  result.config["keys"] = std::to_string(series.client.commands().keys());
   result.config.insert({{"workload", workload.name},
                         {"connections", std::to_string(workload.connections)},
                         {"pipeline", std::to_string(workload.pipeline)},

@@ -2,26 +2,10 @@
 #pragma once
 
 #include <array>
-#include <cstdint>
+
+#include "perf/bench/load/checked_commands.h"
 
 namespace annulus::bench {
-
-enum class CommandFamily : std::uint8_t { kStrings, kRateLimiter, kJobQueue, kSortedSet };
-
-struct ClientWorkload {
-  const char* name;  // for --workload
-  const char* label;
-  CommandFamily family = CommandFamily::kStrings;
-  std::uint32_t connections = 50;
-  std::uint32_t pipeline = 1;
-  std::uint32_t read_percent = 0;
-  std::uint32_t value_bytes = 100;
-  std::uint32_t keys_max = UINT32_MAX;  // It limits --keys.
-  /// Further connections that only write. Their commands are counted apart.
-  std::uint32_t background_writers = 0;
-  bool has_hot_keys = false;
-  const char* keyspace_events = "";
-};
 
 // clang-format off
 inline constexpr auto kClientWorkloads = std::to_array<ClientWorkload>({

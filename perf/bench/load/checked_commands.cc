@@ -1,4 +1,4 @@
-#include "perf/bench/workloads/checked_commands.h"
+#include "perf/bench/load/checked_commands.h"
 
 #include <algorithm>
 #include <charconv>
@@ -59,7 +59,7 @@ CheckedCommands::CheckedCommands(const ClientWorkload& workload, std::uint32_t k
       first_writer_(workload.background_writers != 0 ? workload.connections : 0),
       versions_(std::max(std::min(keys, workload.keys_max), writers_)),
       value_head_("$" + std::to_string(workload.value_bytes) + "\r\n"),
-      hot_keys_(versions_.size()) {
+      hot_keys_(workload.has_hot_keys ? versions_.size() : 1) {
   CHECK(workload.value_bytes >= sizeof(ValueStamp));
   CHECK(workload.background_writers == 0 || workload.read_percent == 100);
   // Random bytes gain nothing from compression.
@@ -82,9 +82,24 @@ std::string CheckedCommands::name_of_key(std::uint32_t key) const {
   return numbered_key(key_options_.prefix, key_options_.first_number + key);
 }
 
-SentCommand CheckedCommands::append_next(std::uint32_t connection, std::string& request) {
-  const auto key = static_cast<std::uint32_t>(workload_.has_hot_keys ? hot_keys_.next(random_)
-                                                                     : random_.below(keys()));
+void CheckedCommands::go_back_to(const Versions& earlier) {
+  for (std::uint32_t key = 0; key < keys(); ++key) {
+    versions_[key].acknowledged = earlier[key].acknowledged;
+  }
+}
+
+std::uint32_t CheckedCommands::draw_key(std::uint32_t lower_percent) {
+  if (workload_.has_hot_keys) return static_cast<std::uint32_t>(hot_keys_.next(random_));
+  if (lower_percent == 50) return static_cast<std::uint32_t>(random_.below(keys()));
+  // Each half has whole runs of one key for each writer, so a writer's own key is in the same half.
+  const std::uint32_t half = keys() / 2 / writers_ * writers_;
+  const std::uint32_t first = random_.below(100) < lower_percent ? 0 : half;
+  return first + static_cast<std::uint32_t>(random_.below(half));
+}
+
+SentCommand CheckedCommands::append_next(std::uint32_t connection, std::string& request,
+                                         std::uint32_t lower_percent) {
+  const std::uint32_t key = draw_key(lower_percent);
   if (!script_sha_.empty()) return append_write(key, request);
   const std::uint32_t writer = first_writer_ + key % writers_;
   if (connection >= workload_.connections || random_.below(100) >= workload_.read_percent) {
@@ -126,7 +141,8 @@ SentCommand CheckedCommands::append_read(std::uint32_t key, std::string& request
 
 bool CheckedCommands::accept(const SentCommand& command, std::string_view reply) {
   if (!command.is_write) return is_correct_read(command, reply);
-  ++versions_[command.key].acknowledged;
+  std::uint32_t& acknowledged = versions_[command.key].acknowledged;
+  acknowledged = script_sha_.empty() ? command.version_min : acknowledged + 1;
   if (workload_.family == CommandFamily::kStrings) return reply == "+OK\r\n";
   if (workload_.family == CommandFamily::kSortedSet)
     return reply == (command.version_min == 1 ? ":1\r\n" : ":0\r\n");
@@ -134,12 +150,17 @@ bool CheckedCommands::accept(const SentCommand& command, std::string_view reply)
 }
 
 void CheckedCommands::on_failure(const SentCommand& command) {
-  versions_[command.key].is_doubtful |= command.is_write;
+  if (command.is_write) failed_writes_.emplace(command.key, command.version_min);
 }
 
 bool CheckedCommands::is_possible(const SentCommand& command, std::uint32_t version) const {
-  return version != 0 && (version >= command.version_min || versions_[command.key].is_doubtful) &&
-         version <= std::min(command.version_max, versions_[command.key].sent);
+  if (version == 0 || version > std::min(command.version_max, versions_[command.key].sent)) {
+    return false;
+  }
+  // A read that follows failed writes on their connection may find what preceded them.
+  std::uint32_t least = command.version_min;
+  while (least > version && failed_writes_.contains({command.key, least})) --least;
+  return version >= least || failed_writes_.contains({command.key, version});
 }
 
 bool CheckedCommands::is_correct_read(const SentCommand& command, std::string_view reply) const {

@@ -1,16 +1,35 @@
-// Generates the commands of a workload for WorkloadClient, and checks their replies. Each write
+// Generates the commands of a Redis workload, and checks their replies. Each write
 // raises the version of its key by one. A reply must show a version that is no older than what was
 // acknowledged before its command was sent, and no newer than what has been sent since.
 #pragma once
 
+#include <cstdint>
+#include <set>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "perf/bench/load/key_chooser.h"
-#include "perf/bench/workloads/workload_table.h"
 
 namespace annulus::bench {
+
+enum class CommandFamily : std::uint8_t { kStrings, kRateLimiter, kJobQueue, kSortedSet };
+
+struct ClientWorkload {
+  const char* name = "";  // for --workload
+  const char* label = "";
+  CommandFamily family = CommandFamily::kStrings;
+  std::uint32_t connections = 50;
+  std::uint32_t pipeline = 1;
+  std::uint32_t read_percent = 0;
+  std::uint32_t value_bytes = 100;
+  std::uint32_t keys_max = UINT32_MAX;  // It limits --keys.
+  /// Further connections that only write. Their commands are counted apart.
+  std::uint32_t background_writers = 0;
+  bool has_hot_keys = false;
+  const char* keyspace_events = "";
+};
 
 /// The Lua script that a family calls, or an empty string.
 std::string script_of(CommandFamily family);
@@ -31,30 +50,37 @@ struct KeyOptions {
 
 class CheckedCommands {
  public:
+  struct KeyVersions {
+    std::uint32_t sent = 0;
+    std::uint32_t acknowledged = 0;
+  };
+  using Versions = std::vector<KeyVersions>;  // by key
+
   /// The keys must not exist. `script_sha` is what SCRIPT LOAD returned for the family's script.
   CheckedCommands(const ClientWorkload& workload, std::uint32_t keys, std::string script_sha,
                   KeyOptions key_options = {});
 
   std::uint32_t keys() const { return static_cast<std::uint32_t>(versions_.size()); }
+  const ClientWorkload& workload() const { return workload_; }
+  const Versions& versions() const { return versions_; }
+  /// Call this when a server is put back to a copy of its files, with the versions of that time.
+  void go_back_to(const Versions& earlier);
 
   /// These append one command to `request`. Background writers have the last connection numbers.
-  SentCommand append_next(std::uint32_t connection, std::string& request);
+  /// `lower_percent` is the probability of a key in the lower half.
+  SentCommand append_next(std::uint32_t connection, std::string& request,
+                          std::uint32_t lower_percent = 50);
   SentCommand append_write(std::uint32_t key, std::string& request);
   SentCommand append_read(std::uint32_t key, std::string& request);
 
   /// Returns whether `reply`, one whole reply in wire form, is correct.
   bool accept(const SentCommand& command, std::string_view reply);
-  /// Call this in place of accept() for a command that may or may not have been executed. If it is
-  /// a write, reads of its key may return any version that has been sent from then on.
+  /// Call this in place of accept() for a command that may or may not have been executed. Such a
+  /// write may take effect at any later time, or never.
   void on_failure(const SentCommand& command);
 
  private:
-  struct Versions {
-    std::uint32_t sent = 0;
-    std::uint32_t acknowledged = 0;
-    bool is_doubtful = false;
-  };
-
+  std::uint32_t draw_key(std::uint32_t lower_percent);
   std::string name_of_key(std::uint32_t key) const;
   bool is_possible(const SentCommand& command, std::uint32_t version) const;
   bool is_correct_read(const SentCommand& command, std::string_view reply) const;
@@ -70,7 +96,8 @@ class CheckedCommands {
   /// on the server, and any connection calls them with any key.
   const std::uint32_t writers_;
   const std::uint32_t first_writer_;
-  std::vector<Versions> versions_;  // by key
+  Versions versions_;
+  std::set<std::pair<std::uint32_t, std::uint32_t>> failed_writes_;  // keys and versions
   /// In wire form, a value is this head, its key and version in binary, and this tail.
   const std::string value_head_;
   std::string value_tail_;

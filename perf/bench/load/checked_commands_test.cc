@@ -1,4 +1,4 @@
-#include "perf/bench/workloads/checked_commands.h"
+#include "perf/bench/load/checked_commands.h"
 
 #include <gtest/gtest.h>
 
@@ -52,19 +52,32 @@ TEST(CheckedCommands, KeysHaveTheirPrefixAndTimeToLive) {
   EXPECT_EQ(request, "*2\r\n$3\r\nGET\r\n$17\r\nown:keys:00000507\r\n");
 }
 
-TEST(CheckedCommands, OnlyAFailedWriteLetsItsKeyHaveAnOlderValue) {
-  CheckedCommands commands({}, 100, "");
-  const std::string older = set_key(commands, 7, true);
-  const std::string newer = set_key(commands, 7, true);
+TEST(CheckedCommands, AFailedWriteTakesEffectAtAnyTimeOrNever) {
+  CheckedCommands commands({.connections = 1, .read_percent = 100}, 1, "");
+  const std::string stale = set_key(commands, 0, true);
+  const std::string before = set_key(commands, 0, true);
   std::string request;
-  const SentCommand read = commands.append_read(7, request);
-  commands.on_failure(read);
-  commands.on_failure(commands.append_write(8, request));
-  EXPECT_FALSE(commands.accept(read, older));
-  commands.on_failure(commands.append_write(7, request));
-  EXPECT_TRUE(commands.accept(read, older));
-  EXPECT_TRUE(commands.accept(read, newer));
-  EXPECT_FALSE(commands.accept(read, "$-1\r\n"));
+  commands.on_failure(commands.append_write(0, request));
+  const std::string failed = request.substr(request.find("$100"));
+  const SentCommand next_read = commands.append_next(0, request);
+  EXPECT_TRUE(commands.accept(next_read, failed));
+  EXPECT_TRUE(commands.accept(next_read, before));
+  EXPECT_FALSE(commands.accept(next_read, stale));
+  const std::string after = set_key(commands, 0, true);
+  const SentCommand later_read = commands.append_read(0, request);
+  EXPECT_TRUE(commands.accept(later_read, after));
+  EXPECT_TRUE(commands.accept(later_read, failed));
+  EXPECT_FALSE(commands.accept(later_read, before));
+  EXPECT_FALSE(commands.accept(later_read, "$-1\r\n"));
+}
+
+TEST(CheckedCommands, WritesKeepToTheirHalfOfTheKeys) {
+  CheckedCommands commands({.connections = 10}, 105, "");
+  std::string request;
+  for (std::uint32_t i = 0; i < 1'000; ++i) {
+    EXPECT_LT(commands.append_next(i % 10, request, 100).key, 50U);
+    EXPECT_GE(commands.append_next(i % 10, request, 0).key, 50U);
+  }
 }
 
 TEST(CheckedCommands, AScriptIsNeitherLostNorRepeated) {
