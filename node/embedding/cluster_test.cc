@@ -154,7 +154,7 @@ TEST_P(EmbeddedClusterExecution, FourWorkersOfEachReplicaComeToOneState) {
   KvWorkload workload(1, 50'000);
   Traffic traffic(workload);
   // A command without an answer in time would count as wrong: machines that test have other work.
-  traffic.set_client(cluster.make_partitioned_client(
+  traffic.set_client(cluster.make_client(
       traffic, [](statemachine::ClientOptions& its) { its.deadline = 60 * kSecond; }));
   cluster.add_stage("client", traffic);
   ASSERT_TRUE(cluster.start().ok());

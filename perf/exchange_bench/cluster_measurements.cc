@@ -89,7 +89,7 @@ class PolledExchange {
   OrderLoad load_;
   tools::Traffic traffic_{load_};
   // The nodes refer to the client's batches, so they are destroyed before it.
-  std::unique_ptr<statemachine::PartitionedClient> client_;
+  std::unique_ptr<statemachine::Client> client_;
   std::vector<std::unique_ptr<tools::Node>> nodes_;
   dataplane::Registry registry_;
   std::vector<dataplane::Stage*> stages_;
@@ -116,7 +116,7 @@ Status PolledExchange::start() {
   }
   statemachine::ClientOptions options = tools::client_options(config_, consensus::kNoNode);
   options.batch_wait = 0;
-  client_ = std::make_unique<statemachine::PartitionedClient>(
+  client_ = std::make_unique<statemachine::Client>(
       options, ring_, network_.transport(network_.size() - 1), traffic_);
   traffic_.set_client(*client_);
   return {};
@@ -151,7 +151,7 @@ Status fill_books(const ExchangeRun& run) {
   tools::Traffic traffic(load);
   const auto cluster = tools::Cluster::create(embedded_options(run));
   if (!cluster) return cluster.error();
-  traffic.set_client((*cluster)->make_partitioned_client(traffic));
+  traffic.set_client((*cluster)->make_client(traffic));
   (*cluster)->add_stage("client", traffic);
   if (Status started = (*cluster)->start(); !started) return started;
   const auto sent = send(traffic, run.resting);

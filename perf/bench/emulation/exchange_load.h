@@ -42,7 +42,7 @@ class ExchangeLoad final : public CheckedLoad, private tools::Workload {
   dataplane::Counters<LoadCounter> counters_;
   dataplane::Histogram latency_;
   tools::Traffic traffic_{*this};
-  statemachine::PartitionedClient client_;
+  statemachine::Client client_;
 };
 
 }  // namespace annulus::bench

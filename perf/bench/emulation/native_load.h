@@ -27,7 +27,7 @@ class NativeLoad final : public CheckedLoad {
   const std::unique_ptr<dataplane::Transport> transport_;
   const LoadOptions options_;
   Load load_;
-  statemachine::PartitionedClient client_;
+  statemachine::Client client_;
 };
 
 }  // namespace annulus::bench

@@ -252,8 +252,8 @@ Status Rig::start_embedded() {
   auto made = tools::Cluster::create(wanted);
   if (!made) return made.error();
   cluster_ = std::move(made).value();
-  statemachine::PartitionedClient& client =
-      cluster_->make_partitioned_client(load_.sink(), [this](auto& its) { adjust_client(its); });
+  statemachine::Client& client =
+      cluster_->make_client(load_.sink(), [this](auto& its) { adjust_client(its); });
   client.touch_memory();
   load_.attach(client);
   cluster_->add_stage("load", load_);

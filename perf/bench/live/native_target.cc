@@ -61,7 +61,7 @@ class NativeTarget final : public LoadTarget {
   Load load_;
   /// It is used once, but the transport may still refer to its buffers afterwards.
   std::unique_ptr<statemachine::BlockingClient> status_client_;
-  std::unique_ptr<statemachine::PartitionedClient> client_;
+  std::unique_ptr<statemachine::Client> client_;
   Nanos now_ = 0;  // when the last turn began
   Nanos busy_ = 0;
 };
@@ -93,8 +93,7 @@ Status NativeTarget::connect(statemachine::ClientOptions options, std::uint8_t s
   options.sessions_max = kNativeSessions;
   options.session_window_max = std::bit_ceil(facts_.outstanding_max / kNativeSessions + 1);
   options.streams = facts_.outstanding_max + kNativeSessions;
-  client_ =
-      std::make_unique<statemachine::PartitionedClient>(options, ring_, *transport_, load_.sink());
+  client_ = std::make_unique<statemachine::Client>(options, ring_, *transport_, load_.sink());
   load_.attach(*client_);
   load_.set_outstanding_max(facts_.outstanding_max);
   return run_phase(Load::Phase::kIdle, true, [this] { return load_.settled(); });

@@ -90,7 +90,7 @@ Load::Load(const LoadOptions& options)
   }
 }
 
-void Load::attach(statemachine::PartitionedClient& client) {
+void Load::attach(statemachine::Client& client) {
   client_ = &client;
   for (std::uint32_t i = 0; i < options_.clients; ++i) {
     auto session = client_->open_session(std::bit_ceil(options_.window));
@@ -301,7 +301,7 @@ std::uint32_t Load::place_of(const Request& request) {
   if (!client_->has_places()) return 0;
   placed_.resize(body_bytes(request));
   encode(request, placed_);
-  return client_->client().place_of(options_.service_id, placed_);
+  return client_->place_of(options_.service_id, placed_);
 }
 
 template <typename Request>
@@ -309,10 +309,12 @@ bool Load::submit_request(const Request& request, const InFlight& command, Nanos
   const std::uint32_t place = free_.back();
   const std::uint8_t flags =
       reads(command) || command.op == Op::kScan ? statemachine::kReadOnly : 0;
+  const std::uint32_t group = place_of(request);
+  if (client_->has_places() && client_->is_down(group)) return false;
   std::span<std::byte> body;
-  if (client_->submit(place_of(request), sessions_[command.session], options_.service_id, flags,
-                      body_bytes(request), place, now, body, 0,
-                      place + (options_.knows_instances ? 1 : 0)) != SubmitOutcome::kAccepted) {
+  if (client_->submit_at(group, sessions_[command.session], options_.service_id, flags,
+                         body_bytes(request), place, now, body, 0,
+                         place + (options_.knows_instances ? 1 : 0)) != SubmitOutcome::kAccepted) {
     return false;
   }
   encode(request, body);

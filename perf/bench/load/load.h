@@ -18,7 +18,7 @@
 #include "perf/bench/load/key_chooser.h"
 #include "perf/bench/load/speculation_windows.h"
 #include "services/kv/kv_codec.h"
-#include "statemachine/partitioned_client.h"
+#include "statemachine/client.h"
 
 namespace annulus::bench {
 
@@ -89,7 +89,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
  public:
   explicit Load(const LoadOptions& options);
   /// Where the load goes: a client whose completions come here, and which has no other sessions.
-  void attach(statemachine::PartitionedClient& client);
+  void attach(statemachine::Client& client);
   CompletionSink& sink() { return *this; }
 
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
@@ -188,7 +188,7 @@ class Load final : public dataplane::Stage, private statemachine::CompletionSink
   }
 
   LoadOptions options_;
-  statemachine::PartitionedClient* client_ = nullptr;
+  statemachine::Client* client_ = nullptr;
   KeyChooser chooser_;
   std::vector<statemachine::SessionHandle> sessions_;
   std::vector<std::uint32_t> tokens_;  // sessions with room, a ring: one entry a free place

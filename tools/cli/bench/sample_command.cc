@@ -102,7 +102,7 @@ Status measure(const SampleArguments& arguments, const ServiceMaker& maker) {
   auto made = Cluster::create(options);
   if (!made) return made.error();
   Cluster& cluster = *made.value();
-  statemachine::PartitionedClient& client = cluster.make_partitioned_client(traffic);
+  statemachine::Client& client = cluster.make_client(traffic);
   traffic.set_client(client);
   cluster.add_stage("client", traffic);
   if (Status started = cluster.start(); !started) return started;
@@ -124,7 +124,7 @@ Status measure(const SampleArguments& arguments, const ServiceMaker& maker) {
   }
   if (Status same = compare(cluster); !same) return same;
   print(arguments,
-        {static_cast<double>(traffic.answered()) / seconds, client.client().latency().snapshot()});
+        {static_cast<double>(traffic.answered()) / seconds, client.latency().snapshot()});
   return {};
 }
 

@@ -61,7 +61,7 @@ class EmbeddedDemo {
     cluster_ = std::move(made).value();
     const auto add_client = [&](const char* name, Workload& workload) {
       auto traffic = std::make_unique<Traffic>(workload);
-      traffic->set_client(cluster_->make_partitioned_client(*traffic));
+      traffic->set_client(cluster_->make_client(*traffic));
       cluster_->add_stage(name, *traffic);
       return traffic;
     };
@@ -108,7 +108,7 @@ class EmbeddedDemo {
     const std::unique_ptr<Cluster> cluster = std::move(made).value();
     KvWorkload workload(1, kKeys);
     auto traffic = std::make_unique<Traffic>(workload);
-    traffic->set_client(cluster->make_partitioned_client(*traffic));
+    traffic->set_client(cluster->make_client(*traffic));
     cluster->add_stage("kv-client", *traffic);
     if (Status started = cluster->start(); !started) return started;
     Status done = native("Key-value reads and writes on 2 partitions, C++ client",

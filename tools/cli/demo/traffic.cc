@@ -45,11 +45,11 @@ std::uint32_t Traffic::submit(Nanos now, std::uint32_t budget) {
   std::uint32_t refused = 0;
   while (submitted < budget && refused < kSessions) {
     const Workload::Next next = workload_.next();
-    const statemachine::PartitionMap* const map = client_->map();
-    const std::uint32_t place = map == nullptr ? 0 : workload_.place(*map);
+    const std::uint32_t place = client_->has_places() ? workload_.place(*client_) : 0;
+    if (client_->has_places() && client_->is_down(place)) break;
     std::span<std::byte> body;
-    const SubmitOutcome outcome = client_->submit(place, sessions_[session_], next.service,
-                                                  next.flags, next.body_bytes, next.tag, now, body);
+    const SubmitOutcome outcome = client_->submit_at(
+        place, sessions_[session_], next.service, next.flags, next.body_bytes, next.tag, now, body);
     // A read is sure to see only the earlier writes of its own session.
     has_reads_ |= (next.flags & statemachine::kReadOnly) != 0;
     if (outcome == SubmitOutcome::kBusy) break;
@@ -102,12 +102,12 @@ Workload::Next KvWorkload::next() {
           kv::body_bytes(request), tag};
 }
 
-std::uint32_t KvWorkload::place(const statemachine::PartitionMap& map) {
+std::uint32_t KvWorkload::place(const statemachine::Client& client) {
   const u64le key = turn_ / 2 % versions_.size();
   const kv::KvRequest request{.op = kv::KvOp::kRead, .key = bytes_of(key)};
   placed_.resize(kv::body_bytes(request));
   kv::encode(request, placed_);
-  return map.place(service_, placed_);
+  return client.place_of(service_, placed_);
 }
 
 void KvWorkload::encode(std::span<std::byte> body) {

@@ -8,7 +8,8 @@
 #include <vector>
 
 #include "dataplane/stage.h"
-#include "statemachine/partitioned_client.h"
+#include "statemachine/client.h"
+#include "statemachine/partition_map.h"
 
 namespace annulus::tools {
 
@@ -25,7 +26,7 @@ class Workload {
   /// The next command. The same again until encode() was called for it.
   virtual Next next() = 0;
   /// Where that one belongs. All partitions, if it is not known, for none of them is wrong there.
-  virtual std::uint32_t place(const statemachine::PartitionMap&) {
+  virtual std::uint32_t place(const statemachine::Client&) {
     return statemachine::PartitionMap::kSeveral;
   }
   virtual void encode(std::span<std::byte> body) = 0;
@@ -40,7 +41,7 @@ class Traffic final : public dataplane::Stage, public statemachine::CompletionSi
 
   explicit Traffic(Workload& workload) : workload_(workload) {}
   /// Before the first poll.
-  void set_client(statemachine::PartitionedClient& client) { client_ = &client; }
+  void set_client(statemachine::Client& client) { client_ = &client; }
 
   // Any thread:
   void begin() { wanted_.store(true, std::memory_order_relaxed); }
@@ -59,7 +60,7 @@ class Traffic final : public dataplane::Stage, public statemachine::CompletionSi
   std::uint32_t submit(Nanos now, std::uint32_t budget);
 
   Workload& workload_;
-  statemachine::PartitionedClient* client_ = nullptr;
+  statemachine::Client* client_ = nullptr;
   std::vector<statemachine::SessionHandle> sessions_;
   std::uint32_t session_ = 0;  // the one to try first
   bool has_reads_ = false;     // From then on it stays in one session.
@@ -75,7 +76,7 @@ class KvWorkload final : public Workload {
  public:
   KvWorkload(std::uint8_t service, std::uint32_t keys) : service_(service), versions_(keys) {}
   Next next() override;
-  std::uint32_t place(const statemachine::PartitionMap& map) override;
+  std::uint32_t place(const statemachine::Client& client) override;
   void encode(std::span<std::byte> body) override;
   bool check(const statemachine::Completion& completion) override;
 

@@ -35,7 +35,7 @@ Result<std::unique_ptr<LocalServers>> LocalServers::start(ProcessClusterOptions 
   return servers;
 }
 
-Result<statemachine::PartitionedClient*> LocalServers::make_client(
+Result<statemachine::Client*> LocalServers::make_client(
     statemachine::CompletionSink& sink,
     const std::function<void(statemachine::ClientOptions&)>& adjust) {
   auto opened = open_transport(config(), client_node_);
@@ -44,7 +44,7 @@ Result<statemachine::PartitionedClient*> LocalServers::make_client(
   transport_->register_counters(registry_, kClient);
   statemachine::ClientOptions options = client_options(config(), consensus::kNoNode);
   if (adjust) adjust(options);
-  client_ = std::make_unique<statemachine::PartitionedClient>(options, ring_, *transport_, sink);
+  client_ = std::make_unique<statemachine::Client>(options, ring_, *transport_, sink);
   return client_.get();
 }
 

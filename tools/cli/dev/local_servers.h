@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "node/assembly/node.h"
-#include "statemachine/partitioned_client.h"
+#include "statemachine/client.h"
 #include "tools/cli/dev/process_cluster.h"
 #include "tools/cli/process/reserved_ports.h"
 
@@ -31,7 +31,7 @@ class LocalServers {
   LocalServers& operator=(const LocalServers&) = delete;
 
   /// The client lives as long as this object. `adjust` may change its options.
-  Result<statemachine::PartitionedClient*> make_client(
+  Result<statemachine::Client*> make_client(
       statemachine::CompletionSink& sink,
       const std::function<void(statemachine::ClientOptions&)>& adjust = {});
   /// Starts a thread that polls `stage`, which polls the client and outlives that thread.
@@ -67,7 +67,7 @@ class LocalServers {
   ProcessFamily family_;
   dataplane::Registry registry_;
   std::unique_ptr<dataplane::Transport> transport_;
-  std::unique_ptr<statemachine::PartitionedClient> client_;
+  std::unique_ptr<statemachine::Client> client_;
   std::unique_ptr<Cores> cores_;  // Last, so that the thread ends before what it polls.
 };
 
