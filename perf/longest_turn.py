@@ -44,7 +44,7 @@ def read_turns(lines: Iterable[str], names: dict[str, str]) -> Iterator[Turn]:
             number, name = line.split("=", 1)[1].split(" ", 1)
             names[number] = name.strip().replace("annulus::", "").replace("statemachine::", "")
         elif line.startswith("desc: Trigger: Client Request:"):
-            keys = int(line.split()[-1])
+            keys = int(line.split()[4])
         elif line.startswith("totals:"):
             if keys is not None:
                 yield Turn(int(line.split()[1]), keys, dump)

@@ -100,12 +100,17 @@ if compiler.has_header('valgrind/callgrind.h')
       'exchange_bench/cluster_measurements.cc',
       'exchange_bench/main.cc',
       'exchange_bench/plain_comparison.cc',
+      'instruction_driver/counted_cluster.cc',
     ), link_with: tools, dependencies: [optimized_first, jemalloc], kwargs: here)
   test('exchange_bench', python, suite: 'perf', timeout: 900,
        args: [files('exchange.py'), '--driver', exchange_driver, '--transport', 'udp',
               '--scale', '0.005'])
-  turn_driver = executable('turn_driver', 'turn_driver.cc', link_with: embed,
-             dependencies: optimized_first, kwargs: here)
+  turn_driver = executable('turn_driver', files(
+      'instruction_driver/checked_load.cc',
+      'instruction_driver/counted_cluster.cc',
+      'instruction_driver/workload.cc',
+      'turn_driver.cc',
+    ), link_with: embed, dependencies: optimized_first, kwargs: here)
   # Every key class splits its first segment within these keys.
   test('longest_turn', python, suite: 'perf', timeout: 600,
        args: [files('longest_turn.py'), '--driver', turn_driver, '--keys', '2000000'])

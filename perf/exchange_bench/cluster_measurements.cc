@@ -1,14 +1,12 @@
 // The measurements of the exchange that need a cluster.
-#include <valgrind/callgrind.h>
-
 #include <chrono>
 #include <cstdio>
 #include <thread>
 
-#include "dataplane/core_loop.h"
 #include "node/embedding/cluster_layout.h"
 #include "node/server/process/signals.h"
 #include "perf/exchange_bench/order_load.h"
+#include "perf/instruction_driver/counted_cluster.h"
 #include "tools/cli/dev/dev.h"
 #include "tools/cli/dev/local_servers.h"
 
@@ -62,89 +60,41 @@ tools::ClusterOptions embedded_options(const ExchangeRun& run) {
   return options;
 }
 
-/// One thread polls all stages in simulated time.
-class PolledExchange {
+/// The client's stage of a CountedCluster.
+class CountedOrders final : public dataplane::Stage {
  public:
-  explicit PolledExchange(const ExchangeRun& run)
-      : options_(embedded_options(run)), load_(run.resting) {}
-  ~PolledExchange() { network_.clear(); }
+  CountedOrders(CountedCluster& cluster, std::uint64_t resting)
+      : cluster_(cluster),
+        load_(resting),
+        client_(cluster.make_client(statemachine::ClientOptions{}.batch_commands, traffic_)) {
+    traffic_.set_client(client_);
+  }
 
-  Status start();
-  Status run_orders(std::uint64_t count, bool is_counted) {
-    const auto sent = send(traffic_, count, [&] { run_round(is_counted); });
+  Status run(std::uint64_t count) {
+    const auto sent = send(traffic_, count, [this] {
+      const std::uint64_t before = answered();
+      cluster_.run_round(*this);
+      cluster_.advance_time(static_cast<Nanos>(answered() - before) * kMicrosecond);
+    });
     return sent ? Status() : sent.error();
   }
   /// Replicas speculate only while few commands are in flight.
   void make_load_light() { is_light_ = true; }
-  const dataplane::Registry& registry() const { return registry_; }
   std::uint64_t answered() const { return traffic_.answered(); }
 
- private:
-  void run_round(bool is_counted);
+  dataplane::PollResult poll(Nanos now, std::uint32_t budget) override {
+    if (!is_light_) return traffic_.poll(now, tools::Traffic::kSessionWindow);
+    return client_.outstanding() == 0 ? traffic_.poll(now, 2) : client_.poll(now, budget);
+  }
+  const char* name() const override { return "client"; }
 
-  const tools::ClusterOptions options_;
-  const tools::ClusterConfig config_ = tools::local_cluster_config(options_);
-  const consensus::Configuration ring_ = tools::ring_configuration(config_);
-  dataplane::LocalSwitch network_{tools::local_endpoints(config_, 1), {}};
+ private:
+  CountedCluster& cluster_;
   OrderLoad load_;
   tools::Traffic traffic_{load_};
-  // The nodes refer to the client's batches, so they are destroyed before it.
-  std::unique_ptr<statemachine::Client> client_;
-  std::vector<std::unique_ptr<tools::Node>> nodes_;
-  dataplane::Registry registry_;
-  std::vector<dataplane::Stage*> stages_;
-  Nanos idle_time_ = kSecond;
+  statemachine::Client& client_;
   bool is_light_ = false;
 };
-
-Status PolledExchange::start() {
-  for (std::uint32_t index = 0; index < config_.nodes.size(); ++index) {
-    dataplane::Transport& transport = network_.transport(index);
-    if (Status joined = transport.join(config_.group); !joined) return joined;
-    auto node = tools::make_node({.cluster = config_,
-                                  .ring = ring_,
-                                  .node = config_.nodes[index],
-                                  .transport = transport,
-                                  .bootstrap = true,
-                                  .workers = options_.workers,
-                                  .process = options_.process},
-                                 options_.services);
-    if (!node) return node.error();
-    nodes_.push_back(std::move(node).value());
-    nodes_.back()->add_counters(registry_);
-    for (dataplane::Stage* stage : nodes_.back()->stages()) stages_.push_back(stage);
-  }
-  statemachine::ClientOptions options = tools::client_options(config_, consensus::kNoNode);
-  options.batch_wait = 0;
-  client_ = std::make_unique<statemachine::Client>(
-      options, ring_, network_.transport(network_.size() - 1), traffic_);
-  traffic_.set_client(*client_);
-  return {};
-}
-
-void PolledExchange::run_round(bool is_counted) {
-  constexpr std::uint32_t kBudget = dataplane::LoopOptions{}.budget;
-  const Nanos now = idle_time_ + static_cast<Nanos>(answered()) * kMicrosecond;
-  const bool sends = !is_light_ || client_->outstanding() == 0;
-  const std::uint32_t burst = is_light_ ? 2 : tools::Traffic::kSessionWindow;
-  bool has_worked = (sends ? traffic_.poll(now, burst) : client_->poll(now, kBudget)).work != 0;
-  for (dataplane::Stage* stage : stages_) {
-    if (!is_counted || !std::string_view(stage->name()).starts_with("worker")) {
-      has_worked |= stage->poll(now, kBudget).work != 0;
-      continue;
-    }
-    CALLGRIND_TOGGLE_COLLECT;
-    const bool is_busy = stage->poll(now, kBudget).work != 0;
-    CALLGRIND_TOGGLE_COLLECT;
-    const std::string trigger = std::string(stage->name()) + (is_busy ? " work" : " idle");
-    CALLGRIND_DUMP_STATS_AT(trigger.c_str());
-    has_worked |= is_busy;
-  }
-  if (has_worked) return;
-  // The disk works in real time. Simulated time passes more slowly, so no timeout comes early.
-  sleep_briefly();
-  idle_time_ += 100 * kMicrosecond;
-}
 
 Status fill_books(const ExchangeRun& run) {
   OrderLoad load(run.resting);
@@ -161,21 +111,28 @@ Status fill_books(const ExchangeRun& run) {
 }  // namespace
 
 Status count_turns(const ExchangeRun& run) {
-  PolledExchange cluster(run);
-  Status status = cluster.start();
-  if (status) status = cluster.run_orders(run.resting, false);
+  const tools::ClusterOptions options = embedded_options(run);
+  auto created = CountedCluster::create(
+      {.config = tools::local_cluster_config(options),
+       .order = CountedCluster::Order::kInterleaved,
+       .workers = options.workers,
+       .adjust_node = [&](tools::NodeSetup& node) { node.process = options.process; }});
+  if (!created) return created.error();
+  CountedCluster& cluster = **created;
+  CountedOrders orders(cluster, run.resting);
+  Status status = orders.run(run.resting);
   if (!status) return status;
   const auto read_counters = [&] {
-    return std::array{cluster.answered(), sum_of(cluster.registry(), "", "images_written"),
+    return std::array{orders.answered(), sum_of(cluster.registry(), "", "images_written"),
                       sum_of(cluster.registry(), "worker", "answered_early")};
   };
   const auto before = read_counters();
-  CALLGRIND_START_INSTRUMENTATION;
-  status = cluster.run_orders(run.measured, true);
-  CALLGRIND_STOP_INSTRUMENTATION;
+  cluster.start_counting();
+  status = orders.run(run.measured);
+  cluster.stop_counting();
   const auto counted = read_counters();
-  cluster.make_load_light();
-  if (status) status = cluster.run_orders(2'000, false);
+  orders.make_load_light();
+  if (status) status = orders.run(2'000);
   const auto light = read_counters();
   std::printf("orders %lu\nimages %lu\nlight %lu\nspeculated %lu\nbytes %lu\n",
               counted[0] - before[0], counted[1] - before[1], light[0] - counted[0],

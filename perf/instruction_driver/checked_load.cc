@@ -8,8 +8,6 @@ namespace {
 
 constexpr std::uint32_t kSessions = 8;
 constexpr std::uint32_t kSessionWindow = 1'024;
-/// In simulated time.
-constexpr Nanos kTimeout = kSecond;
 
 }  // namespace
 
@@ -19,7 +17,7 @@ CheckedLoad::CheckedLoad(CountedCluster& cluster, std::uint32_t batch_commands)
       wave_commands_(kWaveBatches * batch_commands) {}
 
 Status CheckedLoad::open_sessions() {
-  const Nanos deadline = cluster_.now() + kTimeout;
+  const Nanos deadline = cluster_.now() + cluster_.patience();
   while (sessions_.size() < kSessions) {
     const auto session = client_.open_session(kSessionWindow);
     if (!session) return session.error();
@@ -36,7 +34,7 @@ Status CheckedLoad::run(std::span<const PlannedCommand> commands) {
   commands_ = commands;
   submitted_ = 0;
   answered_ = 0;
-  const Nanos deadline = cluster_.now() + kTimeout;
+  const Nanos deadline = cluster_.now() + cluster_.patience();
   while (status_ && answered_ < commands.size()) {
     if (cluster_.now() > deadline) {
       return Error{"the cluster answered only " + std::to_string(answered_) + " of " +

@@ -38,7 +38,8 @@ bool parse_arguments(std::span<char*> words, Arguments& arguments) {
 }
 
 Status run_driver(const Arguments& arguments) {
-  auto created = CountedCluster::create(arguments.workers);
+  auto created = CountedCluster::create(
+      {.config = CountedCluster::memory_config(), .workers = arguments.workers});
   if (!created) return created.error();
   CountedCluster& cluster = **created;
   CheckedLoad load(cluster, arguments.batch_commands);

@@ -2,7 +2,6 @@
 
 #include <span>
 
-#include "services/kv/kv_codec.h"
 #include "statemachine/batch.h"
 
 namespace annulus::perf {
@@ -22,20 +21,6 @@ kv::Bytes bytes_of(const Value& value) {
 
 void append(std::vector<std::byte>& to, kv::Bytes bytes) {
   for (const std::byte byte : bytes) to.push_back(byte);
-}
-
-PlannedCommand plan_request(std::uint8_t service, const kv::KvRequest& request) {
-  PlannedCommand command{.service = service};
-  if (kv::read_only(request.op)) command.flags = statemachine::kReadOnly;
-  command.body.resize(kv::body_bytes(request));
-  kv::encode(request, command.body);
-  return command;
-}
-
-PlannedCommand plan_read(std::uint8_t service, const kv::KvRequest& request, std::uint64_t reply) {
-  PlannedCommand command = plan_request(service, request);
-  append(*command.reply, bytes_of(reply));
-  return command;
 }
 
 /// What a proxy sends for MULTI, one write with an empty reply, and EXEC.
@@ -58,6 +43,20 @@ PlannedCommand in_transaction(const PlannedCommand& write) {
 }
 
 }  // namespace
+
+PlannedCommand plan_request(std::uint8_t service, const kv::KvRequest& request) {
+  PlannedCommand command{.service = service};
+  if (kv::read_only(request.op)) command.flags = statemachine::kReadOnly;
+  command.body.resize(kv::body_bytes(request));
+  kv::encode(request, command.body);
+  return command;
+}
+
+PlannedCommand plan_read(std::uint8_t service, const kv::KvRequest& request, std::uint64_t reply) {
+  PlannedCommand command = plan_request(service, request);
+  append(*command.reply, bytes_of(reply));
+  return command;
+}
 
 Workload::Workload(std::uint8_t service, std::uint64_t keys, bool mixed)
     : service_(service), mixed_(mixed), values_(keys) {}

@@ -8,6 +8,8 @@
 #include <random>
 #include <vector>
 
+#include "services/kv/kv_codec.h"
+
 namespace annulus::perf {
 
 struct PlannedCommand {
@@ -17,6 +19,12 @@ struct PlannedCommand {
   /// The reply that is expected with status kOk. It is unset if only the status is predictable.
   std::optional<std::vector<std::byte>> reply = std::vector<std::byte>();
 };
+
+/// Plans a request to the key-value store that has an empty reply.
+PlannedCommand plan_request(std::uint8_t service, const statemachine::kv::KvRequest& request);
+/// Plans a request whose reply is this number.
+PlannedCommand plan_read(std::uint8_t service, const statemachine::kv::KvRequest& request,
+                         std::uint64_t reply);
 
 /// Keys and values have 8 bytes. The commands must be executed in the order in which they were
 /// planned.
