@@ -52,6 +52,7 @@ consensus_sources = files(
   'ring.cc',
   'stages/acceptor_node.cc',
   'stages/change_requests.cc',
+  'stages/level_raise.cc',
   'stages/founding_check_node.cc',
   'stages/founding_node.cc',
   'stages/learner_node.cc',
@@ -76,6 +77,7 @@ consensus = static_library('consensus', consensus_sources, link_with: dataplane,
 public_headers += {'consensus': files(
   'client_counters.h',
   'ring.h',
+  'rules.h',
   'types.h',
   'versions.h',
 )}

@@ -10,6 +10,13 @@ std::uint16_t offered_level() { return simulated_newest_level; }
 std::uint16_t offered_level() { return kNewestLevel; }
 #endif
 
+std::string old_level_advice(const Versions& versions) {
+  return "is at feature level " + std::to_string(versions.level()) +
+         ", and this release serves only from level " + std::to_string(kOldestServedLevel) +
+         " on. Either run release 0.7 on all servers and raise the level with its `cluster "
+         "upgrade`, or make a full stop and start this release on all servers";
+}
+
 WireVersions to_wire(const Versions& versions) {
   WireVersions wire{};
   std::ranges::copy(versions.of, wire.begin());

@@ -5,16 +5,11 @@
 // - A node sends and stores a new form only while Configuration::versions says that its level is
 //   active. It accepts every form that it knows at any time, because others may hear of an upgrade
 //   sooner than it does.
-// - Execution goes by Replies::feature_level(), which is the level at the command's instance. That
-//   holds for the correction of a wrong result, too.
+// - Execution goes by Replies::rules(), which are those of the level at the command's instance.
+// That
+//   holds for the correction of a wrong result, too. rules.h has the rules of every level.
 // - A node that meets a level which it does not know stops. So that it can, the encoding of a
 //   configuration and the start of a root stay as they are, and later levels only append to them.
-//
-// Level 1 is what release 0.2 does. Level 2 adds the Redis commands that replicas execute
-// (services/redis/), with their data types, and longer values and replies. Level 3
-// changes what scripts pay for, and several limits. Level 4 lets reads use the coordinator's index.
-// Level 5 gives each founding an identity, and adds read leases and planned handovers.
-// Level 6 is that of release 0.7, and level 7 that of 0.8. docs/releases.md lists the changes.
 #pragma once
 
 #include <algorithm>
@@ -24,12 +19,11 @@
 #include <optional>
 #include <string>
 
+#include "consensus/rules.h"
 #include "dataplane/wire_int.h"
 
 namespace annulus::consensus {
 
-constexpr std::uint16_t kOldestLevel = 1;
-constexpr std::uint16_t kNewestLevel = 7;
 /// The newest level that this program offers, which in a release is kNewestLevel.
 std::uint16_t offered_level();
 
@@ -47,6 +41,7 @@ struct Versions {
     return versions;
   }
   std::uint16_t level() const { return of[0]; }
+  Rules rules() const { return {level()}; }
   std::uint16_t of_service(std::uint8_t id) const { return id < of.size() ? of[id] : 1; }
   /// Whether none of these is lower than the other's.
   bool covers(const Versions& other) const {
@@ -74,5 +69,9 @@ struct VersionSupport {
   /// Returns nothing if all of `versions` are.
   std::optional<std::string> refusal(const Versions& versions) const;
 };
+
+/// Completes the sentence "The cluster ..." for a level that is not served, with the ways to leave
+/// it.
+std::string old_level_advice(const Versions& versions);
 
 }  // namespace annulus::consensus

@@ -36,7 +36,6 @@
 #include "node/services.h"
 #include "statemachine/blocking_client.h"
 #include "statemachine/client.h"
-#include "statemachine/partitioned_client.h"
 #include "statemachine/state_hash.h"
 
 namespace annulus::tools {
@@ -84,11 +83,6 @@ class Cluster {
   /// polled by itself. `sink` is called by whoever polls.
   /// `adjust` may change what the cluster's configuration proposes.
   statemachine::Client& make_client(
-      statemachine::CompletionSink& sink,
-      const std::function<void(statemachine::ClientOptions&)>& adjust = {});
-  /// The same, for who says of each command where it belongs if the state is divided: then it costs
-  /// the others nothing.
-  statemachine::PartitionedClient& make_partitioned_client(
       statemachine::CompletionSink& sink,
       const std::function<void(statemachine::ClientOptions&)>& adjust = {});
   /// A client for one calling thread at a time.

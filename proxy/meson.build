@@ -32,7 +32,6 @@ proxy = static_library('proxy', files(
   'blocking/undelivered_elements.cc',
   'cluster/border_error.cc',
   'cluster/clock_sync.cc',
-  'cluster/cluster_level.cc',
   'cluster/dedicated_sessions.cc',
   'cluster/garbage_collector.cc',
   'cluster/partition_budget.cc',
@@ -100,7 +99,6 @@ test_programs += {'proxy': {
   'tests': {
     'proxy': files(
       'cluster/clock_sync_test.cc',
-      'cluster/cluster_level_test.cc',
       'commands/commands_test.cc',
       'commands/password_test.cc',
       'connection/input_buffer_test.cc',

@@ -78,7 +78,7 @@ Status ProxyThread::open() {
   if (listener_ == nullptr) return {};
   listener_->attach();
   if (state_.options.sentinel) {
-    client_.client().attach(beacons_);
+    client_.attach(beacons_);
     sentinel_ = std::make_unique<Sentinel>(*state_.options.sentinel, beacons_, state_, connections_,
                                            replies_);
     state_.sentinel = sentinel_.get();
@@ -109,7 +109,7 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   const dataplane::PollResult client = client_.poll(now, budget);
   state_.acceptors = client_.acceptors();
   state_.group_starts =
-      client_.has_places() ? static_cast<std::uint32_t>(client_.client().group_starts()) : 1;
+      client_.has_places() ? static_cast<std::uint32_t>(client_.group_starts()) : 1;
   jobs_.poll<TurnPhase::kAfterAnswers>(now);
   if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
   connections_.close_idle(now);
@@ -326,7 +326,7 @@ void ProxyThread::destroy(Connection& connection) {
   tracking_.forget(connection);
   replies_.forget(connection);
   monitors_.forget(connection);
-  client_.client().forget_unsettled_writes(connection.index);
+  client_.forget_unsettled_writes(connection.index);
   connection.discard_transaction(memory_.chunks());
   trim_input(connection, kClosedInputKeptMax);
   connections_.release(connection);
@@ -363,7 +363,7 @@ void ProxyThread::complete(const Completion& completion, Nanos now) {
       connection.has_moved = false;
     }
     if (status == CommandStatus::kOutcomeUnknown || connection.has_unsettled_write) [[unlikely]] {
-      connection.has_unsettled_write = client_.client().has_unsettled_write(connection.index);
+      connection.has_unsettled_write = client_.has_unsettled_write(connection.index);
     }
     memory_.note_reply(connection, slot.reply_units, completion.reply.size());
     dispatcher_.render(connection, slot, completion, now, writer);

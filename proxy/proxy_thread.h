@@ -47,7 +47,7 @@ class ProxyThread final : public dataplane::Stage,
   const char* name() const override { return name_.c_str(); }
   int wait_descriptor() const override { return connections_.wait_descriptor(); }
   std::uint64_t upkeep_turns() const override { return upkeep_turns_; }
-  const statemachine::PartitionedClient& client() const { return client_; }
+  const statemachine::Client& client() const { return client_; }
   PeerBeacons& peer_beacons() { return beacons_; }
   void touch_memory() { client_.touch_memory(); }
 
@@ -95,7 +95,7 @@ class ProxyThread final : public dataplane::Stage,
   ThreadState& state_;
   Listener* const listener_;
   const std::string name_;
-  statemachine::PartitionedClient client_;
+  statemachine::Client client_;
   const int transport_descriptor_ = client_.wait_descriptor();
   SessionPool sessions_{state_, client_};
   ClockSync clock_{state_, client_, sessions_, *this};
@@ -110,7 +110,7 @@ class ProxyThread final : public dataplane::Stage,
   ChangeFeed changes_{state_, client_, sessions_, clock_.time()};
   Tracking tracking_{state_, changes_, connections_, memory_, replies_, *this};
   SettingsSync settings_{state_, client_, sessions_, connections_, replies_};
-  ExpirySweeper sweeper_{state_, sessions_, clock_, settings_};
+  ExpirySweeper sweeper_{state_, clock_, settings_};
   ScriptSpreader scripts_{state_, client_, sessions_, connections_};
   Submitter submitter_;
   Dispatcher dispatcher_{state_,     connections_, memory_,      replies_,  clock_,
@@ -121,8 +121,8 @@ class ProxyThread final : public dataplane::Stage,
   std::unique_ptr<Sentinel> sentinel_;
   /// The jobs of each TurnPhase are polled in this order.
   JobList<BlockedCommands, Subscribers, HubClient, PublishThrottle, Evictor, ClientPause, Monitors,
-          ClockSync, ClusterLevel, ScriptSpreader, SettingsSync, ExpirySweeper, GarbageCollector,
-          ChangeFeed, Tracking, HealthMonitor>
+          ClockSync, ScriptSpreader, SettingsSync, ExpirySweeper, GarbageCollector, ChangeFeed,
+          Tracking, HealthMonitor>
       jobs_{blocked_,
             subscribers_,
             subscribers_.hub_client(),
@@ -131,7 +131,6 @@ class ProxyThread final : public dataplane::Stage,
             client_pause_,
             monitors_,
             clock_,
-            submitter_.level(),
             scripts_,
             settings_,
             sweeper_,

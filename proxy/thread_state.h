@@ -68,8 +68,8 @@ struct ThreadState {
   bool is_draining = false;
   bool tracks_keys = false;  // Its clients wait to hear of changed and expired keys.
 
-  redis::EventMask events = 0;      // that writes publish; it changes only under a ThreadPause
-  std::uint16_t feature_level = 0;  // as of the last reading of the settings
+  redis::EventMask events = 0;  // that writes publish; it changes only under a ThreadPause
+  consensus::Rules rules{consensus::kOldestServedLevel};  // as of the last reading of the settings
   statemachine::kv::EvictionRule eviction;  // of the settings; it changes like `events`
   Grant common_grant = 0;         // of the settings; it is 0 while the replicas take no grants
   bool refuses_commands = false;  // that must be ordered

@@ -31,7 +31,7 @@ class ThreadsTest : public WaitingTest {
   }
   ProxyThread& thread(std::size_t index) { return *proxy_->threads()[index]; }
   std::uint64_t commands_sent_by(std::size_t index) {
-    const statemachine::Client& client = *thread(index).client().lanes()[0];
+    const statemachine::Client& client = thread(index).client();
     return client.counters()[statemachine::ClientCounter::kCommands].get();
   }
   /// Returns whether the thread would wake up, if it slept.

@@ -6,10 +6,13 @@
 #include <cstdint>
 #include <span>
 
+#include "consensus/rules.h"
 #include "consensus/types.h"
 #include "dataplane/wire_int.h"
 
 namespace annulus::statemachine {
+
+using consensus::Rules;
 
 constexpr std::uint16_t kBatchVersion = 1;
 constexpr std::uint16_t kAnyReplica = 0xffff;
@@ -20,13 +23,11 @@ constexpr std::uint32_t kAtomicPartsMax = 131'072;  // fewer where their replies
 /// Of one command's body. What fits no value travels in pieces; see SystemCommand::kPiece.
 constexpr std::uint32_t kBodyBytesMax = 32u << 20;
 constexpr std::uint32_t kBodyBytesMaxAtLevel1 = 16u << 20;
-/// At feature level 1, a command with a longer reply gets the status kTooLarge. The limit fits a
-/// value of 1 MiB and its headers, also inside an atomic command.
+/// The client fetches a longer reply. The limit fits a value of 1 MiB and its headers, also inside
+/// an atomic command.
 constexpr std::uint32_t kReplyBytesMax = (1u << 20) + 4'096;
-/// The limit on a reply from kLargeLevel on. The client fetches one that exceeds kReplyBytesMax.
+/// A command with a longer reply gets the status kTooLarge.
 constexpr std::uint32_t kLongReplyBytesMax = (64u << 20) + 4'096;
-/// The feature level that raises the limits on bodies, replies and values.
-constexpr std::uint16_t kLargeLevel = 2;
 
 /// First bytes of every value. Repeats the value's id and mask, so that the content hash covers
 /// them.

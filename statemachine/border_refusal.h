@@ -10,9 +10,6 @@
 
 namespace annulus::statemachine {
 
-/// Below this feature level, a script gets an ordinary error at a border, and its writes stay.
-constexpr std::uint16_t kBorderRollbackLevel = 5;
-
 constexpr bool is_border_refusal(CommandStatus status, std::size_t reply_bytes) {
   return status == CommandStatus::kOtherPartition && reply_bytes != 0;
 }

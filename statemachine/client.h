@@ -231,8 +231,9 @@ class Client final : public dataplane::Stage {
                        std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
 
   /// Works like submit(), for a command whose place_of() is known. In a divided cluster, a read
-  /// needs that to do without the order. A wrong place costs time, and changes no result. Only
-  /// proxies have a `grant`. The pending commands of an ordered stream must have the same one.
+  /// needs that to do without the order. A wrong place costs time, and changes no result. The
+  /// outcome is kBusy while is_down(), because the command would hold up those for other groups.
+  /// Only proxies have a `grant`. The pending commands of an ordered stream must have the same one.
   SubmitOutcome submit_at(std::uint32_t place, SessionHandle session, std::uint8_t service,
                           std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                           Nanos now, std::span<std::byte>& body, Nanos deadline = 0,
@@ -241,6 +242,8 @@ class Client final : public dataplane::Stage {
   /// PartitionMap::kSeveral or kNowhere. It is always 0 unless has_places().
   std::uint32_t place_of(std::uint8_t service, std::span<const std::byte> body) const;
   bool has_places() const;
+  /// It is null while a cluster that was founded with one partition has one group.
+  const PartitionMap* map() const;
   /// The first partition of each group. Groups that are being split or merged count as they will
   /// be.
   consensus::PartitionMask group_starts() const;
@@ -258,7 +261,7 @@ class Client final : public dataplane::Stage {
   /// The cluster's feature level, as far as the client has heard of it.
   std::uint16_t feature_level() const;
 
-  /// Asks for a hint whenever a service raises `topic` (see HintSink), from feature level 2 on.
+  /// Asks for a hint whenever a service raises `topic` (see HintSink).
   /// Listen first, then look at the state, and look again upon each hint. Hints may be spurious, be
   /// about other topics, or get lost, so look now and then without one. Each listen() needs its own
   /// unlisten().
@@ -281,8 +284,9 @@ class Client final : public dataplane::Stage {
   /// How many acceptors the cluster has; 0 until one of its nodes has told.
   std::uint32_t acceptors() const;
   /// Why nodes do not take what this client sends, if one has said so: it is of a release with
-  /// another wire version, or of another cluster. Sessions then keep opening. It also explains
-  /// that the client was inherited through fork(), and is empty otherwise.
+  /// another wire version, or of another cluster. Or the cluster's feature level is too low for
+  /// this client. Sessions then keep opening. It also explains that the client was inherited
+  /// through fork(), and is empty otherwise.
   const std::string& refusal();
 
   const dataplane::Counters<ClientCounter>& counters() const;

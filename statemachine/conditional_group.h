@@ -15,13 +15,11 @@ inline void make_conditional(AtomicHead& head) { head.zero[0] = 1; }
 inline bool has_local_conditions(const AtomicHead& head) { return head.zero[2] == 1; }
 inline void make_conditions_local(AtomicHead& head) { head.zero[2] = 1; }
 
-constexpr std::uint16_t kWholeReplyLevel = 3;
-
 /// A group with this mark is answered kNoSpace, and nothing of it is executed, unless there is
 /// memory for all of it. Without the mark, as in the logs of earlier releases, each part is refused
 /// or executed by itself.
 ///
-/// From kWholeReplyLevel on, such a group that writes is also answered kTooLarge, and leaves no
+/// From level 3 on, such a group that writes is also answered kTooLarge, and leaves no
 /// change, if one of its parts is or if their replies do not fit into one. That needs an inverse
 /// for each earlier write, from a service that is stored by class.
 inline bool all_or_nothing(const AtomicHead& head) { return head.zero[1] == 1; }

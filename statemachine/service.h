@@ -157,9 +157,10 @@ class Replies {
   /// every replay. `annulus cluster upgrade` raises it once all replicas have the new code.
   std::uint16_t version() const { return version_; }
   /// The feature level of the cluster at the commands' place in the order.
-  std::uint16_t feature_level() const { return feature_level_; }
+  std::uint16_t feature_level() const { return rules_.level; }
+  Rules rules() const { return rules_; }
   void set_versions(std::uint16_t feature_level, std::uint16_t version) {
-    feature_level_ = feature_level;
+    rules_ = {feature_level};
     version_ = version;
   }
 
@@ -205,7 +206,7 @@ class Replies {
   std::uint32_t head_bytes_;
   std::size_t used_ = 0;
   std::uint32_t count_ = 0;
-  std::uint16_t feature_level_ = 1;
+  Rules rules_{consensus::kOldestLevel};
   std::uint16_t version_ = 1;
   HintSink* hints_ = nullptr;
   OutputWriter* outputs_ = nullptr;

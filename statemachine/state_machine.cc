@@ -17,7 +17,6 @@ namespace {
 
 constexpr std::uint32_t kSegmentBytes = 1u << 20;
 constexpr std::uint32_t kKeyClass = 0;  // the only one: commands are not told apart
-constexpr std::uint16_t kZeroPaddingLevel = 6;
 
 /// One stretch of what save() wrote. Segments are installed in any order.
 struct Stretch {
@@ -138,7 +137,7 @@ class MachineService final : public Service {
     for (const Command& command : commands) {
       if (!machine_->reads_only(text(command.body))) {
         hash_.reset();
-        keeps_padding_ = replies.feature_level() < kZeroPaddingLevel;
+        keeps_padding_ = !replies.rules().zeroes_padding();
       }
       const StateMachine::Reply reply =
           machine_->execute_at_version(replies.version(), text(command.body));

@@ -61,18 +61,18 @@ OFFERED = {
     "dataplane": "hash",
     "statemachine": "btree/btree_codec conditional_group kv/kv_codec on_demand owned_harness "
                     "service",
-    "tools": "cluster config gate remote_cluster services",
+    "tools": "cluster",
 }
 # The headers that the offered ones may include, because they define the types in their signatures
 # or members. Every other header belongs to the engine. Adding one here commits us to keeping it.
 SUPPORTING = {
-    "consensus": "client_counters ring types versions",
+    "consensus": "client_counters ring rules types versions",
     "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
                  "transport wire_int",
     "node": "cluster config entity_harness gate remote_cluster services simulation",
     "services": "btree/btree_codec entity/event_subscriber kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "
-                    "partition_layout partition_map partitioned_client segment service_harness "
+                    "partition_layout partition_map segment service_harness "
                     "entity_encoding entity_map entity_service quoted_arguments state_hash "
                     "state_machine state_stream storage_check",
 }

@@ -142,14 +142,8 @@ tools = static_library('tools', server_sources, files(
 ), link_with: [commit_name, data_tools, remote],
    dependencies: [cli11, json, microhttpd, ncurses], cpp_args: release, kwargs: cold)
 
-# Names under which programs know the headers of node/.
-public_headers += {'tools': files(
-  'cluster.h',
-  'config.h',
-  'gate.h',
-  'remote_cluster.h',
-  'services.h',
-)}
+# The manual shows this name for node/cluster.h.
+public_headers += {'tools': files('cluster.h')}
 
 test_programs += {'tools': {
   'link_with': tools,

@@ -17,7 +17,7 @@ void ClockPoll::on_configuration(const Configuration& members) {
   }
   witnesses_ = next;
   count_ = members.acceptors.size();
-  feature_level_ = members.versions.level();
+  reports_ticks_ = !members.versions.rules().coordinator_sees_ticks();
   ++version_;
 }
 
@@ -46,7 +46,7 @@ bool ClockPoll::on_frame(const Received& in) {
 }
 
 void ClockPoll::report_tick(Nanos now) {
-  if (feature_level_ != kAwaitTicksLevel) return;
+  if (!reports_ticks_) return;
   // Clients may be waiting, or would be before the next round.
   if (current_until_ < now + 2 * kInterval) round_at_ = now;
   current_until_ = now + kTickLifetime;

@@ -52,8 +52,6 @@ class ClockPoll final : public ClientRole {
   /// It rises whenever time() may have changed.
   std::uint64_t version() const { return version_; }
   bool has_acceptors() const { return count_ != 0; }
-  /// The cluster's feature level, as far as the client has heard of it.
-  std::uint16_t feature_level() const { return feature_level_; }
 
  private:
   struct Witness {
@@ -70,7 +68,7 @@ class ClockPoll final : public ClientRole {
   const HostClock& host_;
   std::array<Witness, kAcceptorsMax> witnesses_{};
   std::size_t count_ = 0;
-  std::uint16_t feature_level_ = kOldestLevel;
+  bool reports_ticks_ = false;
   std::optional<std::int64_t> cluster_base_;
   std::int64_t lead_ms_ = 0;
   bool is_tick_requested_ = false;

@@ -55,12 +55,7 @@ void ClusterClock::refresh(Nanos now) {
     return;
   }
   majority_ = poll_.time();
-  // A client that has yet to start must not wait for a stopped acceptor while old ones could serve.
-  has_heard_majority_ &= is_known_;
-  has_heard_majority_ |= majority_.agreement != Agreement::kTooFewReadings;
-  const bool has_waited = first_read_at_ != kNever && now - first_read_at_ >= kStartPatience;
-  const bool acceptors_are_old = !has_heard_majority_ && !can_be_provisional() && has_waited;
-  bool lacks_witnesses = acceptors_are_old || !poll_.has_acceptors();
+  bool lacks_witnesses = !poll_.has_acceptors();
   if (DEFECT(kOneServerTellsTime)) lacks_witnesses = true;
   if (lacks_witnesses) {
     const ClockRange own{own_base(), own_base()};

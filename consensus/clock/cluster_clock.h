@@ -12,8 +12,6 @@
 
 namespace annulus::consensus {
 
-/// From this feature level on, an ordered clock can be provisional.
-constexpr std::uint16_t kProvisionalTimeLevel = 5;
 constexpr std::int64_t kOrderedTimeMax = (std::int64_t{1} << 56) - 1;
 
 /// How an ordered clock relates to calendar time. It is replicated state.
@@ -94,7 +92,7 @@ class ClusterClock {
   std::int64_t own_base() const;
   std::int64_t vouched_base() const;
   std::int64_t calendar_base() const { return base_ - offset_.ms; }
-  bool can_be_provisional() const { return poll_.feature_level() >= kProvisionalTimeLevel; }
+  bool can_be_provisional() const { return poll_.has_acceptors(); }
 
   static constexpr std::int64_t kNoBase = INT64_MIN / 4;
 
@@ -103,7 +101,6 @@ class ClusterClock {
   std::uint64_t poll_version_ = 0;
   Nanos refresh_at_ = 0;
   MajorityTime majority_{};
-  bool has_heard_majority_ = false;
   std::optional<ClockRange> replica_reading_;
 
   Nanos first_read_at_ = kNever;

@@ -191,7 +191,7 @@ TEST_F(ClusterClockTest, OldAnswersAndThoseOfStrangersAreIgnored) {
 }
 
 TEST_F(ClusterClockTest, BesideOldAcceptorsTheEarlierOfTheOwnAndAReplicasClockCounts) {
-  set_level(kProvisionalTimeLevel - 1);
+  set_level(first_level_with(&Rules::has_provisional_time) - 1);
   errors_ = {kDown, kDown, own_error_ = kHour};
   clock_.learn_replica_time(true_ms(), 0);
   start(kNoon - 60'000, {}, 1'100);
@@ -200,7 +200,7 @@ TEST_F(ClusterClockTest, BesideOldAcceptorsTheEarlierOfTheOwnAndAReplicasClockCo
 }
 
 TEST_F(ClusterClockTest, StartsBesideAnOldAcceptorThoughANewOneHasStoppedSinceItAnswered) {
-  set_level(kProvisionalTimeLevel - 1);
+  set_level(first_level_with(&Rules::has_provisional_time) - 1);
   errors_ = {0, 0, kDown};
   run(100);
   errors_[1] = kDown;
@@ -210,7 +210,7 @@ TEST_F(ClusterClockTest, StartsBesideAnOldAcceptorThoughANewOneHasStoppedSinceIt
 }
 
 TEST_F(ClusterClockTest, ClientThatHasStartedByAMajorityNeverFollowsItsOwnClock) {
-  set_level(kProvisionalTimeLevel - 1);
+  set_level(first_level_with(&Rules::has_provisional_time) - 1);
   start(kNoon);
   errors_ = {kDown, kDown, own_error_ = 8'000};
   run(3'000);
@@ -261,7 +261,8 @@ TEST_F(ClusterClockTest, WitnessKeepsItsSkewWhileClientsStartAndForgetsItLater) 
 }
 
 TEST_F(ClusterClockTest, TicksAreReportedOnlyWhereTheCoordinatorMayBeOfTheLastRelease) {
-  for (const std::uint16_t level : {kProvisionalTimeLevel, kNewestLevel, kAwaitTicksLevel}) {
+  for (const std::uint16_t level :
+       {first_level_with(&Rules::has_provisional_time), kNewestLevel, kAwaitTicksLevel}) {
     set_level(level);
     clock_.poll().report_tick(now());
     run(300);

@@ -36,7 +36,7 @@ bool TickGate::on_frame(const Received& in, Nanos /*now*/, Effects& /*effects*/)
 
 /// Only a value that would otherwise have to wait is parsed.
 bool TickGate::admits_late(const Candidate& value) {
-  if (configuration_.versions.level() < kAwaitTicksLevel || driver_at(value.from)) return true;
+  if (driver_at(value.from)) return true;
   for (std::size_t i = 0; i < clocks_.size(); ++i) {
     const Clock& clock = clocks_[i];
     if (value.arrived_us <= clock.current_until_us) continue;

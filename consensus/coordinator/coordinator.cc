@@ -303,10 +303,25 @@ void Coordinator::flush(Nanos now, Effects& effects) {
 const SubmitStreams::Ready* Coordinator::next_admitted() {
   for (;; streams_.defer()) {
     const SubmitStreams::Ready* const ready = streams_.front();
-    if (ready == nullptr || ticks_.admits({ready->bytes.bytes(), ready->from, ready->arrived_us})) {
-      return ready;
-    }
+    if (ready == nullptr) return nullptr;
+    if (!has_least_versions_ && !takes_value_of(ready->value.id.proposer)) continue;
+    if (ticks_.admits({ready->bytes.bytes(), ready->from, ready->arrived_us})) return ready;
   }
+}
+
+/// Below the least versions, a value only starts the founding of a new cluster, which goes ahead of
+/// it. Those of replicas are ordered, because a merge needs them, and it holds up the upgrade.
+bool Coordinator::takes_value_of(NodeId proposer) const {
+  return next_ == kFirstInstance || configuration_.learner_index(proposer).has_value();
+}
+
+void Coordinator::raise_to_least_versions(Nanos now) {
+  if (!takes_changes()) return;
+  change({.operation = raw(ballot_),
+          .verb = ChangeVerb::kUpgrade,
+          .kind = JoinKind::kAcceptor,
+          .versions = options_.least_versions},
+         now);
 }
 
 void Coordinator::propose_all(Nanos now, Effects& effects) {
@@ -773,6 +788,8 @@ void Coordinator::on_configuration(const Configuration& before, std::uint32_t se
   }
   relays_.reset(configuration_.from);
   changes_.clear();
+  has_least_versions_ = configuration_.versions.covers(options_.least_versions);
+  streams_.resume_deferred();
   if (state_ == State::kIdle) return;
   // Somebody else decided it, or it is this node that goes: others are to elect one.
   const bool member = self < configuration_.acceptors.size();

@@ -50,6 +50,8 @@ struct CoordinatorOptions {
   Nanos replica_gone = kSecond;         // one that is silent for so long holds up no log
   /// What a new cluster runs. If that is more than the first versions, its first value says so.
   Versions founding_versions = {};
+  /// A cluster orders no client's value before it has these. See raise_to_least_versions().
+  Versions least_versions = {};
   /// A random number, which becomes the identity of a cluster that needs one. 0 proposes none.
   std::uint64_t founding_random = 0;
   TickGate::Options ticks = {};
@@ -122,6 +124,9 @@ class Coordinator {
   /// A Submit or a SubmitProbe.
   void on_submit(const Received& in, Nanos now) { streams_.take(in, now, ticks_.arrival_us()); }
   TickGate& tick_gate() { return ticks_; }
+  bool has_least_versions() const { return has_least_versions_; }
+  /// Proposes that upgrade if it can. Call it until has_least_versions().
+  void raise_to_least_versions(Nanos now);
   /// The state of the link to acceptors and learners; call it before tick() and flush().
   void on_link(const dataplane::LinkState& link) { link_ = link; }
   /// Takes RollCall::present(); call it before tick().
@@ -229,6 +234,7 @@ class Coordinator {
   void pull_votes(Effects& effects);
   Credit::Front front() const { return {next_, decided_below_, next_ < promises_.below()}; }
   Instance credit_below() const { return credit_.below(front(), changes_.leaving()); }
+  bool takes_value_of(NodeId proposer) const;
   bool takes_changes() const { return active() && !changes_members(); }
   void await_learners(Nanos now);
   bool leaves_room(const Value& value);
@@ -305,6 +311,7 @@ class Coordinator {
                   .awaited = counters_[CoordinatorCounter::kLearnersAwaited],
                   .gone = counters_[CoordinatorCounter::kLearnersGone],
                   .recovery_awaited = counters_[CoordinatorCounter::kRecoveryAwaited]}};
+  bool has_least_versions_ = configuration_.versions.covers(options_.least_versions);
   MemberChanges changes_{
       configuration_,
       acceptor_,

@@ -10,9 +10,7 @@ namespace annulus::consensus {
 /// The promise and the accepts need not be durable. If they are lost, they have only made the
 /// replica more cautious.
 IndexReport IndexReporter::report(NodeId self) const {
-  IndexReport made{self, configuration_.epoch, acceptor_.accepted_below()};
-  if (configuration_.versions.level() < kCoordinatorIndexLevel) return made;
-  made.promised = acceptor_.promised();
+  IndexReport made{self, configuration_.epoch, acceptor_.accepted_below(), acceptor_.promised()};
   if (coordinator_.active() && coordinator_.ballot() == made.promised) {
     // Nobody else counts the votes of this ballot, so nobody has seen more of it (T26).
     made.index = std::max(coordinator_.decided_below(), coordinator_.recovered_below());
@@ -30,13 +28,9 @@ bool IndexReporter::on_frame(const Received& in, Nanos /*now*/, Effects& effects
   acceptor_.counters()[AcceptorCounter::kIndexAnswers].add();
   const auto& ask = message<IndexAsk>(in.frame);
   const IndexReport own = report(kNoNode);  // The frame's header names the sender.
-  const IndexAnswer head{ask.epoch, ask.question, raw(own.accepted_below)};
-  if (own.promised == kUnreportedBallot) {
-    effects.send_now(in.from, MessageType::kIndexAnswer, head).is_datagram = true;
-    return true;
-  }
   const Decided decided = own.index == kNoIndex ? Decided{} : coordinator_.decided();
-  const LongIndexAnswer answer{head, raw(own.promised), raw(own.index), to_wire(decided)};
+  const IndexAnswer answer{ask.epoch,         ask.question,   raw(own.accepted_below),
+                           raw(own.promised), raw(own.index), to_wire(decided)};
   effects.send_now(in.from, MessageType::kIndexAnswer, answer).is_datagram = true;
   return true;
 }

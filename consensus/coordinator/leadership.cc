@@ -21,8 +21,8 @@ Leadership::Leadership(const Configuration& members, const Acceptor& acceptor,
       election_(members, self_, promised),
       lease_grant_(clock),
       lease_(members, clock, lease_grant_, feeds) {
-  if (acceptor.keeps_all() && members.versions.level() >= kLeaseLevel)
-    lease_grant_.assume_granted();
+  // A node that starts at the initial members has granted no lease.
+  if (acceptor.keeps_all() && members.epoch > 1) lease_grant_.assume_granted();
 }
 
 void Leadership::on_log(const LogProgress& progress, bool is_full, bool is_adopting, Nanos now) {
@@ -67,8 +67,8 @@ void Leadership::elect(Nanos now, Effects& effects) {
 }
 
 Handover::State Leadership::handover_state() const {
-  const bool may_hand_over = coordinator_.active() && members_.versions.level() >= kHandoverLevel;
-  return {may_hand_over ? coordinator_.ballot() : kNoBallot, acceptor_.chosen_below(), flush_time_};
+  return {coordinator_.active() ? coordinator_.ballot() : kNoBallot, acceptor_.chosen_below(),
+          flush_time_};
 }
 
 void Leadership::keep_role(Nanos now, Effects& effects) {
@@ -84,7 +84,7 @@ void Leadership::keep_lease(Nanos now, Effects& effects) {
   const bool has_recovered = coordinator_.decided_below() >= coordinator_.recovered_below();
   const bool may_hold = coordinator_.active() && has_recovered && !coordinator_.changes_members() &&
                         !handover_.is_giving_up() && !wants_term_ &&
-                        members_.versions.level() >= kLeaseLevel;
+                        members_.versions.rules().is_served();
   lease_.tick(may_hold ? coordinator_.ballot() : kNoBallot, self_, now, effects);
   coordinator_.set_busy_silence(lease_.is_renewing(now) ? kLeasedSilence : kBusySilence);
 }

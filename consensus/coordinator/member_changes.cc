@@ -120,7 +120,7 @@ void MemberChanges::add_founding_values(Ballot ballot, Instance next) {
 }
 
 bool MemberChanges::lacks_founding_id(const Configuration& members) const {
-  return !is_named(members.founding) && members.versions.level() >= kFoundingIdLevel &&
+  return !is_named(members.founding) && members.versions.rules().has_founding_id() &&
          options_.founding_random != 0;
 }
 

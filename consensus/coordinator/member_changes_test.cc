@@ -47,7 +47,7 @@ TEST_F(MemberChangesTest, ARequestWaitsOnlyWhileItIsRepeated) {
 }
 
 TEST_F(MemberChangesTest, AMissingIdentityWaitsUntilAllEarlierInstancesAreDecided) {
-  members_.versions.of[0] = kFoundingIdLevel;
+  members_.versions.of[0] = first_level_with(&Rules::has_founding_id);
   const Instance next{5};
   changes_.add_founding_values(support::ballot(1), next);
   EXPECT_FALSE(changes_.encode_next({next, next - 1}, pool_));

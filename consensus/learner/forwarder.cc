@@ -37,7 +37,7 @@ std::optional<std::uint32_t> forwarding_parent(const Configuration& configuratio
                                                NodeId coordinator, std::uint32_t learner) {
   const auto leader = configuration.acceptor_index(coordinator);
   if (!leader || configuration.dissemination != Dissemination::kFanout ||
-      configuration.versions.level() < kGrowthLevel || !has_several_groups(configuration)) {
+      !has_several_groups(configuration)) {
     return {};
   }
   const std::vector<LearnerMember>& learners = configuration.learners;

@@ -15,7 +15,7 @@ using namespace support;
 Configuration groups_of_three(std::uint32_t groups) {
   Configuration made = configuration(3, 3 * groups);
   made.dissemination = Dissemination::kFanout;
-  made.versions = Versions::at_level(kGrowthLevel);
+  made.versions = Versions::at_level(first_level_with(&Rules::can_grow));
   for (std::uint32_t i = 0; i < made.learners.size(); ++i) {
     made.learners[i].partitions = PartitionMask{1U << i / 3};
     if (i < 3) made.learners[i].endpoint = {made.acceptors[i].endpoint.address, 4'001};
@@ -42,7 +42,7 @@ TEST(ForwardingTree, SparesTheCoordinatorsHostAndGivesNobodyMoreThanTwoChildren)
 TEST(ForwardingTree, NeedsFanoutSeveralGroupsAndTheLevel) {
   std::vector<Configuration> cases(4, groups_of_three(2));
   cases[0].dissemination = Dissemination::kMulticast;
-  cases[1].versions = Versions::at_level(kGrowthLevel - 1);
+  cases[1].versions = Versions::at_level(first_level_with(&Rules::can_grow) - 1);
   for (LearnerMember& each : cases[2].learners) each.partitions = kAllPartitions;
   cases[3].acceptors.resize(1);
   for (const Configuration& members : cases) EXPECT_EQ(parents_in(members), std::vector(6, -1));

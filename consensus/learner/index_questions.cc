@@ -24,8 +24,7 @@ void IndexQuestions::ask(Ballot ballot, const IndexBoard* local, Effects& effect
 AcceptorSet IndexQuestions::choose(Ballot ballot) const {
   const auto coordinator = configuration_.acceptor_index(coordinator_of(ballot));
   const auto confirms = [&](std::uint32_t acceptor) {
-    const Ballot promised = answers_[acceptor].report.promised;
-    return promised <= ballot || promised == kUnreportedBallot;
+    return answers_[acceptor].report.promised <= ballot;
   };
   const auto responders = std::span(responders_).first(responder_count_);
   AcceptorSet quorum{};
@@ -51,15 +50,11 @@ void IndexQuestions::on_configuration() {
 }
 
 bool IndexQuestions::on_answer(const Received& in) {
-  const auto& head = message<IndexAnswer>(in.frame);
-  if (head.epoch != epoch_ || head.question > last_) return false;
-  IndexReport report{in.sender(), in.frame.header->config_epoch,
-                     Instance{head.accepted_below.get()}};
-  if (const LongIndexAnswer* const answer = long_index_answer(in.frame)) {
-    report.promised = Ballot{answer->promised.get()};
-    report.index = Instance{answer->index.get()};
-  }
-  return record(head.question, report);
+  const auto& m = message<IndexAnswer>(in.frame);
+  if (m.epoch != epoch_ || m.question > last_) return false;
+  return record(m.question,
+                {in.sender(), in.frame.header->config_epoch, Instance{m.accepted_below.get()},
+                 Ballot{m.promised.get()}, Instance{m.index.get()}});
 }
 
 bool IndexQuestions::record(std::uint64_t question, const IndexReport& report) {

@@ -92,7 +92,7 @@ void finish_merge(Configuration& next) {
 
 PartitionMask left_after_move(const Configuration& current, PartitionMask group,
                               const Change& change) {
-  const bool is_first_split = group == kAllPartitions && current.versions.level() >= kGrowthLevel;
+  const bool is_first_split = group == kAllPartitions && current.versions.rules().can_grow();
   return PartitionMask{raw(is_first_split ? kAllSlices : group) & ~raw(change.partitions)};
 }
 
@@ -159,9 +159,9 @@ bool has_valid_size(std::span<const std::byte> bytes, const WireConfiguration& m
   const std::size_t size = versions_offset(m) + (has_versions ? sizeof(WireVersions) : 0) +
                            (has_founding ? sizeof(u64le) : 0);
   if (bytes.size() < size || !versions_at(bytes, m).covers({})) return false;
-  const std::uint16_t level = versions_at(bytes, m).level();
-  if (has_founding && (level < kFoundingIdLevel || !is_named(founding_at(bytes, m)))) return false;
-  return level > kNewestLevel ||
+  const Rules rules = versions_at(bytes, m).rules();
+  if (has_founding && (!rules.has_founding_id() || !is_named(founding_at(bytes, m)))) return false;
+  return rules.level > kNewestLevel ||
          (bytes.size() == size && m.trailers < 2 * WireConfiguration::kHasFounding);
 }
 

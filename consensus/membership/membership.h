@@ -48,9 +48,6 @@
 
 namespace annulus::consensus {
 
-/// From this feature level on, a configuration has a FoundingId.
-constexpr std::uint16_t kFoundingIdLevel = 5;
-
 struct WireConfiguration {
   u32le epoch;
   std::uint8_t acceptors;

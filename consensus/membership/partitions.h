@@ -37,9 +37,6 @@ namespace annulus::consensus {
 /// ahead of its replica, and has to know that other partitions may concern it after such a value.
 constexpr PartitionMask kMergeMask{raw(kAllPartitions) >> 1U};
 
-/// From this feature level on, a cluster that was founded with one partition can be split, and a
-/// command may use all the partitions of one group.
-constexpr std::uint16_t kGrowthLevel = 5;
 /// Such a cluster has this many fixed partitions once it is split. They are called slices. Its
 /// replicas have kAllPartitions until then.
 constexpr std::uint32_t kSlices = kPartitionsMax;

@@ -31,7 +31,6 @@ void HintListener::unlisten(std::uint64_t topic) {
 
 Nanos HintListener::poll(Nanos now, Effects& effects) {
   if (added_.empty() && now < renew_at_) return renew_at_;
-  if (!client_server_ && configuration_.versions.level() < kHintLevel) return kNever;
   if (now >= renew_at_) renew_at_ = drop_unused_buckets() ? now + kListenInterval : kNever;
   message_.added = {};
   for (std::uint32_t i = 0; i < Listen::kAddedMax && !added_.empty(); ++i) {

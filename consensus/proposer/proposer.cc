@@ -371,11 +371,8 @@ Nanos Proposer::query_if_late(Outstanding& value, Nanos now, Effects& effects) {
     value.awaited =
         options_.client_server ? 0 : repliers_.for_query(value.replier, turn++, value.missing);
   } while ((value.busy >> value.awaited & 1U) != 0);
-  // Without replication there are no upgrades, and the newest level is always active.
-  if (options_.client_server || configuration_.versions.level() >= kQueryDoneLevel) {
-    value.busy |= 1U << value.awaited;
-    value.busy_until = now + kQueryDoneWithin * (value.busy_timeouts + 1);
-  }
+  value.busy |= 1U << value.awaited;
+  value.busy_until = now + kQueryDoneWithin * (value.busy_timeouts + 1);
   value.asked_at = now;
   value.arriving = false;
   send_fragments(configuration_.learners[value.awaited].endpoint, MessageType::kQuery, Query{},

@@ -181,6 +181,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
   }
   reserve(Effects::kPerStepMax, now);
   requests_.forward(acceptor_.promised(), now, effects_);
+  raise_old_level(now);
   reserve(2 * Effects::kPerStepMax, now);
   const bool heard = backlog_.heard(drained);
   bool is_lagging = !drained;
@@ -212,8 +213,7 @@ dataplane::PollResult AcceptorNode::poll(Nanos now, std::uint32_t budget) {
 
 /// The coordinator repairs only what a member misses. In a ring, each replica is a hop of its own.
 bool AcceptorNode::feeds_replicas() const {
-  return member() && !failed() && configuration_.versions.level() >= kGroupFeedLevel &&
-         configuration_.dissemination != Dissemination::kRing;
+  return member() && !failed() && configuration_.dissemination != Dissemination::kRing;
 }
 
 /// An acceptor with a lasting backlog would delay its replicas. A coordinator that nobody answers
@@ -611,6 +611,20 @@ bool AcceptorNode::expect_level_of(const Configuration& members) {
     options_.report("has stopped, because the cluster " + *support.refusal(versions));
   }
   return false;
+}
+
+void AcceptorNode::raise_old_level(Nanos now) {
+  const bool is_due = !coordinator_.has_least_versions() && !adopting_ && !newer_ &&
+                      (configuration_.epoch > 1 || acceptor_.chosen_below() > kFirstInstance) &&
+                      acceptor_.chosen_configuration() == nullptr;
+  if (is_due) reserve(Effects::kPerStepMax, now);
+  level_raise_.poll(is_due, now, effects_);
+  if (!is_due || !level_raise_.older_member()) return;
+  if (!failed_.exchange(true, std::memory_order_relaxed) && options_.report) {
+    options_.report("has stopped, because " + dataplane::to_string(*level_raise_.older_member()) +
+                    " runs an older release. The cluster " +
+                    old_level_advice(configuration_.versions));
+  }
 }
 
 /// With a log, the configuration is on disk before this node acts under it: else it could come back

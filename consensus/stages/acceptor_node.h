@@ -17,6 +17,7 @@
 #include "consensus/membership/address_book.h"
 #include "consensus/membership/membership.h"
 #include "consensus/stages/change_requests.h"
+#include "consensus/stages/level_raise.h"
 #include "consensus/stages/node_reporting.h"
 #include "consensus/verification/history_witness.h"
 #include "consensus/wire/founding_filter.h"
@@ -141,6 +142,7 @@ class AcceptorNode final : public dataplane::Stage {
   bool may_vote(const Received& in, Nanos now);
   bool passes_over(const Received& in, Nanos now);
   bool expect_level_of(const Configuration& members);
+  void raise_old_level(Nanos now);
   void adopt(const Configuration& next, Nanos now);
   void adopt_chosen(Nanos now);
   void keep_adopted(Nanos now);
@@ -194,10 +196,11 @@ class AcceptorNode final : public dataplane::Stage {
   OrderFigures figures_;
   dataplane::Counters<NodeCounter> counters_;
   ChangeRequests requests_{configuration_, port_, coordinator_, counters_};
+  LevelRaise level_raise_{configuration_, port_.identity(), coordinator_};
   SideRoles<IndexReporter, Leadership, HistoryWitness, TickGate, ClockWitness, BackupWitness,
-            ChangeRequests>
-      side_roles_{index_reporter_, leadership_,     history_, coordinator_.tick_gate(),
-                  clock_witness_,  backup_witness_, requests_};
+            LevelRaise, ChangeRequests>
+      side_roles_{index_reporter_, leadership_,     history_,     coordinator_.tick_gate(),
+                  clock_witness_,  backup_witness_, level_raise_, requests_};
 };
 
 }  // namespace annulus::consensus

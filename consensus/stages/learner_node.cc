@@ -193,8 +193,7 @@ Nanos LearnerNode::follow_parent(Nanos now) {
 void LearnerNode::note_backlog(bool is_recovering) {
   is_behind_ = is_recovering || learner_.catch_up().is_far_behind();
   if (LocalReplies* const local = rings_.replies.local()) local->set_behind(is_behind_);
-  const bool may_leave = options_.durable && configuration_.versions.level() >= kGroupFeedLevel &&
-                         configuration_.dissemination != Dissemination::kRing;
+  const bool may_leave = options_.durable && configuration_.dissemination != Dissemination::kRing;
   const bool is_muted =
       is_fed() || forwarder_.is_supplied() || (may_leave && learner_.can_pull_backlog());
   if (is_muted == learner_.is_muted()) return;
@@ -274,7 +273,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
       break;
     case MessageType::kIndexAnswer:
       reads_.on_answer(in);
-      if (const auto* m = long_index_answer(in.frame)) learner_.on_decided(from_wire(m->decided));
+      learner_.on_decided(from_wire(message<IndexAnswer>(in.frame).decided));
       break;
     default:
       if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
@@ -364,10 +363,10 @@ void LearnerNode::on_query(const Received& in, Nanos now) {
   const bool reads = in.type != MessageType::kQuery;
   if (!reads) counters_[NodeCounter::kQueriesReceived].add();
   const auto& m = message<Query>(in.frame);
-  if (!standing().takes_queries || (reads && !current())) {
+  if (!standing().takes_queries || (reads && !(current() && is_served()))) {
     counters_[NodeCounter::kDropQueryWithoutState].add();
     // The client would take silence for a slow read, and not ask again for a long time.
-    if (!reads && m.fragment.index == 0 && configuration_.versions.level() >= kQueryDoneLevel) {
+    if (!reads && m.fragment.index == 0) {
       if (effects_.room() == 0) port_.send(now, effects_);
       effects_.send_now(in.from, MessageType::kQueryDone, QueryDone{m.value.id});
     }
@@ -437,7 +436,8 @@ Nanos LearnerNode::serve_reads(Nanos now) {
               now, effects_);
   if (!current()) return reads_.deadline();
   if (learner_.decided_below() > kFirstInstance &&
-      learner_.delivered_below() >= learner_.decided_below()) {
+      learner_.delivered_below() >= learner_.decided_below() && is_served() &&
+      learner_.delivered_below() >= configuration_.from) {
     caught_up_below_ = std::max(caught_up_below_, learner_.delivered_below());
   }
   Delivery delivery;

@@ -114,6 +114,8 @@ class LearnerNode final : public dataplane::Stage {
   void on_reply_pull(const Received& in, Nanos now);
   void take_notice(ReplyFrame& notice, Nanos now);
   Nanos serve_reads(Nanos now);
+  /// Below that feature level, a read would be executed under outdated rules.
+  bool is_served() const { return configuration_.versions.rules().is_served(); }
   bool may_answer() const { return history_check_.confirmed() && !comparison_.is_disputed(); }
   void allow_local_replies(bool is_allowed);
   std::uint32_t send_replies(Nanos now, std::uint32_t budget);

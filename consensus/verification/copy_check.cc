@@ -35,20 +35,13 @@ void CopyCheck::on_history(Peer& peer, const HistoryAnswer& answer, Nanos now) {
                        peer.length.chosen_below >= target_.below;
 }
 
-/// At the first feature levels no answer names a ballot, so each counts as the coordinator's.
 void CopyCheck::on_index(Peer& peer, const Received& in) {
   const auto& answer = message<IndexAnswer>(in.frame);
   if (answer.question != question_) return;
-  const LongIndexAnswer* const longer = long_index_answer(in.frame);
-  const Ballot promised = longer != nullptr ? Ballot{longer->promised.get()} : kUnreportedBallot;
-  const bool is_new_coordinator = longer != nullptr
-                                      ? longer->index != raw(kNoIndex) && promised > target_.ballot
-                                      : peer.promised == kNoBallot;
+  const Ballot promised{answer.promised.get()};
   peer.promised = std::max(peer.promised, promised);
-  if (!is_new_coordinator) return;
-  const Instance accepted_below{answer.accepted_below.get()};
-  target_ = {promised,
-             longer != nullptr ? accepted_below : std::max(accepted_below, target_.below)};
+  if (answer.index == raw(kNoIndex) || promised <= target_.ballot) return;
+  target_ = {promised, Instance{answer.accepted_below.get()}};
   for (Peer& each : peers_) each.holds_target = false;
 }
 

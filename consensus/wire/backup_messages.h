@@ -1,6 +1,5 @@
-// The messages by which a continuous backup finds out what it can pull from the acceptors. They
-// need no feature level: an acceptor of an earlier release only counts the question as dropped.
-// From kBackupTailLevel on, a question ends in a tail, and so does the answer to such a question.
+// The messages by which a continuous backup finds out what it can pull from the acceptors. A
+// question ends in a tail, and so does the answer to such a question.
 #pragma once
 
 #include <array>
@@ -14,7 +13,6 @@ namespace annulus::consensus {
 constexpr std::uint64_t kBackupAgeEnd = std::uint64_t{1} << 50U;
 constexpr std::uint32_t kDecisionTimesMax = 56;
 constexpr std::uint32_t kDecisionTimesWithTailMax = 44;
-constexpr std::uint16_t kBackupTailLevel = 6;
 
 struct BackupAsk {
   u64le asked_at;     // on the sender's steady clock

@@ -1,5 +1,4 @@
-// The messages by which a client reads the calendar clocks of the acceptors (clock_poll.h). They
-// need no feature level: an acceptor of an earlier release only counts the question as dropped.
+// The messages by which a client reads the calendar clocks of the acceptors (clock_poll.h).
 #pragma once
 
 #include <algorithm>
@@ -13,15 +12,12 @@ namespace annulus::consensus {
 /// Clock readings are microseconds below this bound, so that their differences cannot overflow.
 constexpr std::int64_t kClockReadingEnd = std::int64_t{1} << 61;
 
-/// From this feature level on, a coordinator can make clients wait for ticks (tick_gate.h).
-constexpr std::uint16_t kAwaitTicksLevel = 6;
-
 struct ClockAsk {
   u64le asked_at_us;  // on the sender's steady clock
   u64le skew_ms;      // signed: how far the receiver's last reading was ahead of the cluster's time
   std::uint8_t has_skew;  // 0 if the sender lacks that reading or that time
   /// The sender has seen the clocks of entity services tick, so a coordinator of release 0.7 takes
-  /// them for current for this long. It is 0 except at kAwaitTicksLevel.
+  /// them for current for this long. It is 0 once the coordinator sees the ticks itself.
   u16le current_for_ms;
   std::array<std::uint8_t, 5> reserved;
 

@@ -105,12 +105,12 @@ TEST_F(FoundingFilterTest, ForeignAcceptorThatWasReplacedNoLongerCounts) {
 TEST_F(FoundingFilterTest, ConfigurationHasAnIdentityOnlyFromItsLevelOn) {
   std::array<std::byte, kConfigurationBytesMax> buffer{};
   members_.founding = kRaised;
-  members_.versions = Versions::at_level(kFoundingIdLevel);
+  members_.versions = Versions::at_level(first_level_with(&Rules::has_founding_id));
   const auto bytes = std::span(buffer).first(encode(members_, buffer));
   EXPECT_EQ(founding_in(bytes), kRaised);
   EXPECT_EQ(decode(bytes, {}).founding, kRaised);
   EXPECT_FALSE(valid_configuration(bytes.first(bytes.size() - 1)));
-  members_.versions = Versions::at_level(kFoundingIdLevel - 1);
+  members_.versions = Versions::at_level(first_level_with(&Rules::has_founding_id) - 1);
   EXPECT_FALSE(valid_configuration(std::span(buffer).first(encode(members_, buffer))));
 }
 

@@ -16,9 +16,6 @@
 
 namespace annulus::consensus {
 
-/// From this feature level on, the coordinator understands that a replica is fed.
-constexpr std::uint16_t kGroupFeedLevel = 3;
-
 enum class FeedCounter : std::uint8_t {
   kFrames,
   kRingFull,  // The replica is slow, and will pull what it has missed.

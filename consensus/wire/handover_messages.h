@@ -9,9 +9,6 @@
 
 namespace annulus::consensus {
 
-/// From this feature level on, acceptors understand these messages.
-constexpr std::uint16_t kHandoverLevel = 5;
-
 /// How much an acceptor's server wants it to coordinate. A higher value wins.
 enum class Preference : std::uint8_t {
   kDeclines = 0,  // It is stopping. In an answer, it may also be behind, slow or unable.

@@ -11,9 +11,6 @@
 
 namespace annulus::consensus {
 
-/// Below this feature level nobody sends these messages.
-constexpr std::uint16_t kHintLevel = 2;
-
 constexpr Nanos kListenInterval = 500 * kMillisecond;
 /// A replica forgets a listener that has been silent for this long.
 constexpr Nanos kListenLease = 6 * kListenInterval;

@@ -11,10 +11,6 @@
 
 namespace annulus::consensus {
 
-/// From this feature level on, acceptors report their ballots and coordinators their index.
-constexpr std::uint16_t kCoordinatorIndexLevel = 4;
-/// Stands for the promise below that level. It confirms no coordinator.
-constexpr Ballot kUnreportedBallot{~std::uint64_t{0}};
 /// It is above every instance, so a read with this index is not executed.
 constexpr Instance kNoIndex{~std::uint64_t{0}};
 
@@ -22,7 +18,7 @@ struct IndexReport {
   NodeId acceptor = kNoNode;
   std::uint32_t config_epoch = 0;
   Instance accepted_below{};
-  Ballot promised = kUnreportedBallot;
+  Ballot promised = kNoBallot;
   /// It is set if the acceptor coordinates at `promised`, and has finished Phase 1.
   Instance index = kNoIndex;
   /// Until this time on the machine's steady clock, `index` is valid without a quorum's answers. It
@@ -32,20 +28,15 @@ struct IndexReport {
   bool operator==(const IndexReport&) const = default;
 };
 
-/// The form of MessageType::kIndexAnswer from kCoordinatorIndexLevel on.
-struct LongIndexAnswer {
-  IndexAnswer head;
+struct IndexAnswer {
+  u64le epoch;  // both as asked
+  u64le question;
+  u64le accepted_below;
   u64le promised;
   u64le index;
   WireDecided decided;  // the coordinator's decisions; empty without an index
 };
-static_assert(sizeof(LongIndexAnswer) == 64);
-
-/// Returns null if the valid kIndexAnswer has the short form.
-inline const LongIndexAnswer* long_index_answer(const dataplane::Frame& frame) {
-  const bool is_long = frame.message.size() == sizeof(LongIndexAnswer);
-  return is_long ? &message<LongIndexAnswer>(frame) : nullptr;
-}
+static_assert(sizeof(IndexAnswer) == 64);
 
 /// A seqlock with an acceptor's latest report. The acceptor publishes before it sends anything, so
 /// no other node has seen a later state of it, and reading the board is as good as asking.

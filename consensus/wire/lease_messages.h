@@ -9,12 +9,10 @@
 
 namespace annulus::consensus {
 
-/// From this feature level on, every acceptor honours leases.
-constexpr std::uint16_t kLeaseLevel = 5;
 /// This takes the place of kBusySilence while the coordinator renews a lease. No election can begin
 /// before the lease ends, so closer heartbeats would not shorten an outage.
 constexpr Nanos kLeasedSilence = 8 * kMillisecond;
-/// How long a grant binds an acceptor, by that acceptor's steady clock. It is part of the level.
+/// How long a grant binds an acceptor, by that acceptor's steady clock. All releases agree on it.
 constexpr std::int64_t kLeaseUs = 40'000;
 /// How long the holder relies on a grant, by its own clock and from when it asked. The difference
 /// allows each of the two clocks to run 11 % fast or slow.

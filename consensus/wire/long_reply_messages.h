@@ -1,5 +1,5 @@
-// The messages by which a client fetches a reply that fits no reply stream, from feature level 2
-// on. The replica answers the command with a ReplyOffer and keeps the reply (offered_replies.h).
+// The messages by which a client fetches a reply that fits no reply stream.
+// The replica answers the command with a ReplyOffer and keeps the reply (offered_replies.h).
 // The client pulls it at its own pace (reply_fetch.h), so it fills no queue and delays nobody.
 #pragma once
 
@@ -51,7 +51,5 @@ static_assert(sizeof(ReplyChunk) <= kFragmentMessageBytesMax);
 struct QueryDone {
   WireValueId value;
 };
-/// Below this feature level nobody sends a QueryDone.
-constexpr std::uint16_t kQueryDoneLevel = 2;
 
 }  // namespace annulus::consensus

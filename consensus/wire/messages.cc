@@ -170,10 +170,9 @@ bool valid_hints(const Frame& frame) {
 }
 
 bool valid_index_answer(const Frame& frame) {
-  if (bare<IndexAnswer>(frame)) return message<IndexAnswer>(frame).accepted_below != 0;
-  if (!bare<LongIndexAnswer>(frame)) return false;
-  const auto& m = message<LongIndexAnswer>(frame);
-  if (m.head.accepted_below == 0 || m.promised == raw(kUnreportedBallot)) return false;
+  if (!bare<IndexAnswer>(frame)) return false;
+  const auto& m = message<IndexAnswer>(frame);
+  if (m.accepted_below == 0) return false;
   if (m.index == raw(kNoIndex)) return from_wire(m.decided) == Decided{};
   return m.promised != 0 && m.decided.ballot == m.promised && valid_decided(m.decided) &&
          m.decided.below <= m.index;

@@ -405,16 +405,7 @@ struct IndexAsk {
   u64le epoch;  // of the replica's start
   u64le question;
 };
-struct IndexAnswer {
-  u64le epoch;  // both as asked
-  u64le question;
-  u64le accepted_below;
-};
 
-/// One replica reads the store of another: see recovery/transfer. It asks for a root as of `from`
-/// or later.
-/// From this feature level on, StateAsk::from may have kWantsImages.
-constexpr std::uint16_t kAskForImagesLevel = 7;
 struct StateAsk {
   /// The asker must not execute the tails of a program's own services, so it wants images of them.
   static constexpr std::uint64_t kWantsImages = std::uint64_t{1} << 63U;

@@ -1,7 +1,6 @@
 // A text that a tool fetches from a node in greetings, one page at a time. The question is "?ID
 // PAGE", and the answer is the line "?ID EDITION PAGE PAGES" followed by that page. A new id makes
-// the node write a new edition. Earlier releases would take a question for differing settings, so
-// only nodes that support kPagedReportLevel may be asked.
+// the node write a new edition.
 #pragma once
 
 #include <cstdint>
@@ -11,8 +10,6 @@
 #include <string_view>
 
 namespace annulus::consensus {
-
-constexpr std::uint16_t kPagedReportLevel = 5;
 
 /// The node's side.
 class PagedReport {

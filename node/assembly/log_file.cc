@@ -134,6 +134,12 @@ const recovery::Superblock& superblock_in(const std::vector<std::byte>& block) {
   return *reinterpret_cast<const recovery::Superblock*>(block.data());
 }
 
+std::span<const std::byte> members_in(const std::vector<std::byte>& block) {
+  const recovery::Superblock& superblock = superblock_in(block);
+  const auto rest = std::span(block).subspan(recovery::configuration_at(superblock));
+  return rest.first(std::min<std::size_t>(rest.size(), superblock.configuration_bytes));
+}
+
 /// Returns the whole block, or nothing if no copy can be read.
 std::vector<std::byte> newest_superblock(const NodeConfig& node) {
   if (node.directory.empty()) return {};
@@ -264,13 +270,21 @@ consensus::FoundingId logged_founding(const ClusterConfig& cluster, const NodeCo
     return consensus::kNoFounding;
   }
   const recovery::Superblock& superblock = superblock_in(block);
-  const auto rest = std::span(block).subspan(recovery::configuration_at(superblock));
-  const auto members =
-      rest.first(std::min<std::size_t>(rest.size(), superblock.configuration_bytes));
+  const std::span<const std::byte> members = members_in(block);
   if (const auto founding = consensus::founding_in(members); is_named(founding)) return founding;
   const bool has_data =
       !members.empty() || superblock.chosen_below > raw(consensus::kFirstInstance);
   return has_data ? consensus::kUnnamedFounding : consensus::kNoFounding;
+}
+
+std::optional<consensus::Configuration> logged_members(const ClusterConfig& cluster,
+                                                       const NodeConfig& node) {
+  const std::vector<std::byte> block = newest_superblock(node);
+  if (block.empty() || superblock_in(block).header.cluster != cluster.id ||
+      !consensus::valid_configuration(members_in(block))) {
+    return std::nullopt;
+  }
+  return consensus::decode(members_in(block), {});
 }
 
 std::uint64_t initial_members_hash(const consensus::Configuration& initial_members) {

@@ -36,6 +36,11 @@ std::optional<recovery::Superblock> read_superblock(const NodeConfig& node);
 /// unreadable or of another cluster.
 consensus::FoundingId logged_founding(const ClusterConfig& cluster, const NodeConfig& node);
 
+/// The members under which the acceptor has acted last. Returns nothing if those are the initial
+/// ones, and in the cases in which logged_founding() finds no log.
+std::optional<consensus::Configuration> logged_members(const ClusterConfig& cluster,
+                                                       const NodeConfig& node);
+
 /// How a log identifies the acceptors that the cluster was created with.
 std::uint64_t initial_members_hash(const consensus::Configuration& initial_members);
 

@@ -147,6 +147,8 @@ class AcceptorHost final : public Node {
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
     options.coordinator.founding_versions = options.identity.support.newest;
+    options.coordinator.least_versions =
+        consensus::Versions::at_level(consensus::kOldestServedLevel);
     options.coordinator.founding_random = unique();
     options.report = report_on_stderr(setup.node.name);
     if (!setup.bootstrap && log_ == nullptr) options.incarnation = options.identity.epoch;
@@ -505,11 +507,6 @@ void add_client_counters(dataplane::Registry& registry, const std::string& node,
   registry.add(node, "proposer", client.proposer_counters());
   registry.add(node, "port", client.port_counters());
   registry.add(node, "client_ns", client.latency());
-}
-
-void add_client_counters(dataplane::Registry& registry, const std::string& node,
-                         const statemachine::PartitionedClient& client) {
-  add_client_counters(registry, node, client.client());
 }
 
 statemachine::ClientOptions client_options(const ClusterConfig& cluster, consensus::NodeId node,

@@ -26,8 +26,8 @@
 #include "node/services.h"
 #include "recovery/disk.h"
 #include "recovery/loader/start_from.h"
+#include "statemachine/client.h"
 #include "statemachine/execution/engine.h"
-#include "statemachine/partitioned_client.h"
 
 namespace annulus::tools {
 
@@ -148,8 +148,6 @@ Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFac
 /// Registers what a client counts.
 void add_client_counters(dataplane::Registry& registry, const std::string& node,
                          const statemachine::Client& client);
-void add_client_counters(dataplane::Registry& registry, const std::string& node,
-                         const statemachine::PartitionedClient& client);
 
 /// Memory of a node by pools and tables, each with its reason. `threads` are the workers of a
 /// replica, or the threads of a proxy.

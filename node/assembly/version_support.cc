@@ -33,9 +33,8 @@ std::vector<ServiceVersions> versions_of(const Services& services) {
 }
 
 std::string feature_levels_text() {
-  const std::string oldest = std::to_string(consensus::kOldestLevel);
-  if (consensus::offered_level() == consensus::kOldestLevel) return "feature level " + oldest;
-  return "feature levels " + oldest + " to " + std::to_string(consensus::offered_level());
+  return "feature levels " + std::to_string(consensus::kOldestServedLevel) + " to " +
+         std::to_string(consensus::offered_level());
 }
 
 Status check_versions(const std::string& service, const ServiceVersions& versions) {

@@ -47,11 +47,6 @@ struct Cluster::Impl {
   void supervise(const std::shared_future<void>& stop);
   void drain_replicas();
   ClientPlace next_client();
-  /// Makes a Client or a PartitionedClient, which `owner` keeps, and registers its counters.
-  template <typename Polled>
-  Polled& make_polled_client(std::vector<std::unique_ptr<Polled>>& owner,
-                             statemachine::CompletionSink& sink,
-                             const std::function<void(statemachine::ClientOptions&)>& adjust);
 
   ClusterConfig config;
   const ProcessConfig process;
@@ -72,7 +67,6 @@ struct Cluster::Impl {
   // Replaced replicas stay, because others may still refer to the frames that they sent.
   std::vector<std::unique_ptr<Node>> retired_nodes;
   std::vector<std::unique_ptr<statemachine::Client>> stage_clients;
-  std::vector<std::unique_ptr<statemachine::PartitionedClient>> partitioned_clients;
   std::vector<std::unique_ptr<statemachine::BlockingClient>> blocking_clients;
   ClusterCores cores;
   /// While the cores run, this thread replaces the replicas that fall back.
@@ -239,19 +233,6 @@ Cluster::ClientPlace Cluster::Impl::next_client() {
   return place;
 }
 
-template <typename Polled>
-Polled& Cluster::Impl::make_polled_client(
-    std::vector<std::unique_ptr<Polled>>& owner, statemachine::CompletionSink& sink,
-    const std::function<void(statemachine::ClientOptions&)>& adjust) {
-  ClientPlace place = next_client();
-  if (adjust) adjust(place.options);
-  owner.push_back(std::make_unique<Polled>(place.options, ring, place.transport, sink));
-  const std::string name = "client" + std::to_string(clients);
-  registry.add(name, "transport", place.transport.counters());
-  add_client_counters(registry, name, *owner.back());
-  return *owner.back();
-}
-
 Cluster::Cluster(const ClusterOptions& options) : impl_(std::make_unique<Impl>(options)) {}
 
 Result<std::unique_ptr<Cluster>> Cluster::create(const ClusterOptions& options) {
@@ -273,13 +254,14 @@ Cluster::ClientPlace Cluster::next_client() { return impl_->next_client(); }
 statemachine::Client& Cluster::make_client(
     statemachine::CompletionSink& sink,
     const std::function<void(statemachine::ClientOptions&)>& adjust) {
-  return impl_->make_polled_client(impl_->stage_clients, sink, adjust);
-}
-
-statemachine::PartitionedClient& Cluster::make_partitioned_client(
-    statemachine::CompletionSink& sink,
-    const std::function<void(statemachine::ClientOptions&)>& adjust) {
-  return impl_->make_polled_client(impl_->partitioned_clients, sink, adjust);
+  ClientPlace place = next_client();
+  if (adjust) adjust(place.options);
+  statemachine::Client& client = *impl_->stage_clients.emplace_back(
+      std::make_unique<statemachine::Client>(place.options, impl_->ring, place.transport, sink));
+  const std::string name = "client" + std::to_string(impl_->clients);
+  impl_->registry.add(name, "transport", place.transport.counters());
+  add_client_counters(impl_->registry, name, client);
+  return client;
 }
 
 statemachine::BlockingClient& Cluster::make_blocking_client() {

@@ -29,6 +29,7 @@ server_sources = [page_files] + files(
   'node_peers.cc',
   'node_runner.cc',
   'node_start.cc',
+  'old_level_check.cc',
   'paired_directories.cc',
   'predecessor.cc',
   'process/log_channel.cc',

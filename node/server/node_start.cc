@@ -16,6 +16,7 @@
 #include "node/server/founding_files.h"
 #include "node/server/founding_mark.h"
 #include "node/server/node_members.h"
+#include "node/server/old_level_check.h"
 #include "node/server/process/exit_status.h"
 #include "node/server/status_reporter.h"
 #include "node/server/stored_data.h"
@@ -207,6 +208,9 @@ Result<std::unique_ptr<Node>> start_node(NodeContext& context, Services services
     if (!*is_prepared) return std::unique_ptr<Node>();
   }
   choose_members(context);
+  const Result<bool> may_open = expect_no_older_node(context);
+  if (!may_open) return may_open.error();
+  if (!*may_open) return std::unique_ptr<Node>();
   if (context.node.kind == NodeKind::kReplica && context.node.joins) {
     const Result<bool> is_admitted = find_place(context);
     if (!is_admitted) return is_admitted.error();

@@ -58,7 +58,9 @@ std::string fitting(NodeStatus told) {
 }
 
 NodeStatus basic_status(const NodeConfig& node, const std::string& waits) {
-  return {node.name, node.kind, dataplane::to_string(node.address), release(), waits};
+  NodeStatus told{node.name, node.kind, dataplane::to_string(node.address), release(), waits};
+  told.supports = version_support({});
+  return told;
 }
 
 /// The name in the configuration file, or else the address.

@@ -129,8 +129,7 @@ void show_log(ThreadState& state, redis::Arguments options, Nanos now, RespWrite
   if (!options.empty() && !parse_integer(options[0], count)) {
     return writer.error(redis::kNotInteger);
   }
-  log.write(static_cast<std::size_t>(std::max<std::int64_t>(count, 0)),
-            state.feature_level >= redis::kRedis72Level, now, writer);
+  log.write(static_cast<std::size_t>(std::max<std::int64_t>(count, 0)), now, writer);
 }
 
 void dry_run(const User* user, redis::Arguments options, RespWriter& writer) {

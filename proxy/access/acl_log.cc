@@ -37,13 +37,13 @@ void AclLog::add(Entry entry, std::size_t entries_max) {
   entries_.resize(std::min(entries_.size(), entries_max));
 }
 
-void AclLog::write(std::size_t entries_max, bool with_ids, Nanos now, RespWriter& writer) const {
+void AclLog::write(std::size_t entries_max, Nanos now, RespWriter& writer) const {
   const std::lock_guard lock(mutex_);
   const std::size_t count = std::min(entries_.size(), entries_max);
   writer.array(count);
   for (std::size_t i = 0; i < count; ++i) {
     const Entry& entry = entries_[i];
-    writer.map(with_ids ? 10 : 7);
+    writer.map(10);
     writer.bulk("count");
     writer.count(entry.count);
     for (const std::string_view text : std::initializer_list<std::string_view>{
@@ -56,7 +56,6 @@ void AclLog::write(std::size_t entries_max, bool with_ids, Nanos now, RespWriter
     writer.resp3() ? writer.raw("," + std::string(age.view()) + "\r\n") : writer.bulk(age.view());
     writer.bulk("client-info");
     writer.bulk(entry.client);
-    if (!with_ids) continue;
     writer.bulk("entry-id");
     writer.integer(entry.id);
     writer.bulk("timestamp-created");

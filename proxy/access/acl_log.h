@@ -31,8 +31,8 @@ class AclLog {
 
   /// It takes the place of a recent entry for the same refusal, and adds that one's count.
   void add(Entry entry, std::size_t entries_max);
-  /// Writes the newest entries first. Ids and calendar times are new in Redis 7.2.
-  void write(std::size_t entries_max, bool with_ids, Nanos now, RespWriter& writer) const;
+  /// Writes the newest entries first.
+  void write(std::size_t entries_max, Nanos now, RespWriter& writer) const;
   void clear();
   /// Counts the refusals for one reason, including those whose entries are gone.
   std::uint64_t total(std::string_view reason) const;

@@ -71,34 +71,19 @@ Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arg
   return shared.settings.plan(arguments, fixed_parameters(shared, {}));
 }
 
-SettingsSync::Edit events_edit(const ThreadState& state, std::string_view letters) {
-  const redis::EventMask events = redis::parse_events(letters).value_or(0);
-  return [events, &state](ClusterSettings& settings) {
+SettingsSync::Edit events_edit(std::string_view letters) {
+  return [events = redis::parse_events(letters).value_or(0)](ClusterSettings& settings) {
     settings.events = events;
     settings.set_policy(settings.eviction.policy());
-    SettingsSync::Outcome outcome;
-    // At level 3 a write with events runs in one partition, so a DEL across them would fail.
-    if (events != 0 && state.partitions > 1 &&
-        state.feature_level < statemachine::kv::kOutputsLevel) {
-      outcome.error =
-          "ERR keyspace notifications with partitions need feature level 4: run `annulus cluster "
-          "upgrade` once all nodes have this release";
-    }
-    return outcome;
+    return SettingsSync::Outcome();
   };
 }
 
-SettingsSync::Edit policy_edit(const ThreadState& state, std::string_view name) {
+SettingsSync::Edit policy_edit(std::string_view name) {
   const auto policy = parse_policy(name).value_or(statemachine::kv::EvictionPolicy::kNone);
-  return [policy, &state](ClusterSettings& settings) {
+  return [policy](ClusterSettings& settings) {
     settings.set_policy(policy);
-    SettingsSync::Outcome outcome;
-    if (state.feature_level < statemachine::kv::kEvictionLevel) {
-      outcome.error =
-          "ERR eviction needs feature level 4: run `annulus cluster upgrade` once all nodes have "
-          "this release";
-    }
-    return outcome;
+    return SettingsSync::Outcome();
   };
 }
 

@@ -12,8 +12,8 @@ void config_get(const SharedState& shared, redis::Arguments arguments, const Sto
                 RespWriter& writer);
 Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arguments);
 /// Returns the change of notify-keyspace-events to `letters`, which plan_config_set() has accepted.
-SettingsSync::Edit events_edit(const ThreadState& state, std::string_view letters);
+SettingsSync::Edit events_edit(std::string_view letters);
 /// `name` is a valid maxmemory-policy.
-SettingsSync::Edit policy_edit(const ThreadState& state, std::string_view name);
+SettingsSync::Edit policy_edit(std::string_view name);
 
 }  // namespace annulus::proxy

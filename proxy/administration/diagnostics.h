@@ -6,8 +6,7 @@
 
 namespace annulus::proxy {
 
-void execute_diagnostic_command(const ThreadState& state, std::string_view name,
-                                redis::Arguments arguments, const StoreFacts& store,
-                                RespWriter& writer);
+void execute_diagnostic_command(std::string_view name, redis::Arguments arguments,
+                                const StoreFacts& store, RespWriter& writer);
 
 }  // namespace annulus::proxy

@@ -95,7 +95,7 @@ void describe_memory(const ThreadState& state, const StoreFacts& store, Text& te
 void describe_server(const ThreadState& state, Nanos now, Text& text) {
   const Nanos uptime = now - state.started_at;
   text.section("Server");
-  text.field("redis_version", reported_redis_version(state));
+  text.field("redis_version", redis::kRedisVersion.text);
   text.field("redis_mode", "standalone");
   text.field("annulus_version", ANNULUS_RELEASE);
   text.field("annulus_mode", state.shared.is_replicated ? "replicated" : "client-server");
@@ -317,14 +317,9 @@ void describe_workers(const dataplane::Registry& registry, Text& text) {
   }
 }
 
-/// `expiring` is used only if the cluster has not counted by database.
-void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& text) {
-  if (!store.keys && !store.databases) return;
-  auto counts = store.databases.value_or(statemachine::kv::KvDatabaseCounts{});
-  if (store.keys) {
-    counts.keys[0] = *store.keys;
-    counts.expiring[0] = std::min(expiring, *store.keys);
-  }
+void describe_keyspace(const StoreFacts& store, Text& text) {
+  if (!store.databases) return;
+  const statemachine::kv::KvDatabaseCounts& counts = *store.databases;
   text.section("Keyspace");
   for (std::size_t i = 0; i < counts.keys.size(); ++i) {
     if (counts.keys[i] == 0) continue;
@@ -335,11 +330,6 @@ void describe_keyspace(const StoreFacts& store, std::uint64_t expiring, Text& te
 }
 
 }  // namespace
-
-std::string_view reported_redis_version(const ThreadState& state) {
-  const bool is_known = state.shared.cluster_settings->is_known;
-  return redis::version_at(is_known ? state.feature_level : redis::kRedis74Level).text;
-}
 
 bool reports_keys(const CommandInfo& command, redis::Arguments arguments) {
   if (command.name == "memory|stats") return true;
@@ -394,7 +384,7 @@ void write_info(ThreadState& state, redis::Arguments arguments, const StoreFacts
   if (wanted(arguments, "workers") && state.shared.registry != nullptr) {
     describe_workers(*state.shared.registry, text);
   }
-  if (wanted(arguments, "keyspace")) describe_keyspace(store, state.expiring_keys, text);
+  if (wanted(arguments, "keyspace")) describe_keyspace(store, text);
   writer.verbatim(text.text());
 }
 

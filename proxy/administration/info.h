@@ -11,12 +11,8 @@
 
 namespace annulus::proxy {
 
-/// It follows the cluster's feature level, and is the newest until the proxy knows that.
-std::string_view reported_redis_version(const ThreadState& state);
-
 /// What the cluster has said about the key-value store for one command, if it has answered.
 struct StoreFacts {
-  std::optional<std::uint64_t> keys;  // below redis::kRedisLevel, in place of `databases`
   std::optional<statemachine::kv::KvDatabaseCounts> databases;
   std::optional<statemachine::kv::KvStatus> status;
   std::optional<redis::lua::ScriptUsage> scripts;

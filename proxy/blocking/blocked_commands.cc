@@ -76,9 +76,8 @@ bool ask_for_fewer_entries(std::vector<std::byte>& body) {
 
 }  // namespace
 
-BlockedCommands::BlockedCommands(ThreadState& state, statemachine::PartitionedClient& client,
-                                 ClockSync& clock, ConnectionTable& connections,
-                                 ReplyQueue& replies)
+BlockedCommands::BlockedCommands(ThreadState& state, statemachine::Client& client, ClockSync& clock,
+                                 ConnectionTable& connections, ReplyQueue& replies)
     : state_(state), client_(client), clock_(clock), connections_(connections), replies_(replies) {
   connections.set_close_observer(*this);
 }
@@ -261,7 +260,7 @@ void BlockedCommands::queue(Waiter& waiter) {
   }
   if (waiter.connection->blocked) {
     // A tag rule, a split or a merge may have moved its keys. The replicas refuse separated ones.
-    const std::uint32_t place = client_.client().place_of(waiter.service, waiter.body);
+    const std::uint32_t place = client_.place_of(waiter.service, waiter.body);
     if (place != statemachine::PartitionMap::kNowhere) waiter.place = place;
   }
   waiter.state = State::kQueued;

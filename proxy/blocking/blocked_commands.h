@@ -36,7 +36,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
 
   /// A command fails if its first attempt cannot be sent within ProxyOptions::deadline. While it
   /// waits, it takes all but a small part of its memory from SharedState::long_input_budget.
-  BlockedCommands(ThreadState& state, statemachine::PartitionedClient& client, ClockSync& clock,
+  BlockedCommands(ThreadState& state, statemachine::Client& client, ClockSync& clock,
                   ConnectionTable& connections, ReplyQueue& replies);
 
   static bool may_block(const CommandInfo& command, redis::Arguments arguments) {
@@ -142,7 +142,7 @@ class BlockedCommands final : public BackgroundJob, private ConnectionTable::Clo
   void remove(Waiter& waiter);
 
   ThreadState& state_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   ClockSync& clock_;
   ConnectionTable& connections_;
   ReplyQueue& replies_;

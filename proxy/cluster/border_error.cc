@@ -46,25 +46,19 @@ std::string name_separated_keys(std::span<const statemachine::AtomicCommand> com
 
 }  // namespace
 
-std::string border_error(const statemachine::PartitionedClient& client, std::uint8_t store,
+std::string border_error(const statemachine::Client& client, std::uint8_t store,
                          std::uint8_t service, std::span<const std::byte> body) {
   // Client libraries look for the words of Redis.
   const std::string error(kCrossSlot.substr(0, kCrossSlot.find(':') + 2));
   std::vector<statemachine::AtomicCommand> commands = commands_in(service, body);
   std::erase_if(commands, [store](const auto& each) { return each.service != store; });
-  std::string keys = name_separated_keys(
-      commands, [&](const auto& read) { return client.client().place_of(store, read); });
+  const std::string keys =
+      name_separated_keys(commands, [&](const auto& read) { return client.place_of(store, read); });
   const bool has_partitions = client.map() != nullptr && !client.map()->layout().has_slices();
   if (!keys.empty()) {
     return error + keys + " are in different groups; give the keys the same {tag}" +
            (has_partitions ? "" : ", or keep them together with `annulus cluster tags add`");
   }
-  // Below kGrowthLevel, a command must stay within one partition.
-  if (has_partitions) {
-    keys = name_separated_keys(commands,
-                               [&](const auto& read) { return client.map()->place(store, read); });
-  }
-  if (!keys.empty()) return error + keys + " are in different partitions; give them the same {tag}";
   if (service != statemachine::kSystemService) return std::string(kCrossSlot);
   return error + "the transaction must stay in one group, but has a command without keys that " +
          "needs another; send that command outside the transaction";

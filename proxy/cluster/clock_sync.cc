@@ -23,19 +23,17 @@ constexpr Nanos kTellInterval = 10 * kMillisecond;
 constexpr Nanos kUnusedInterval = 100 * kMillisecond;
 /// The status says whether any key expires. It is asked for sooner while none is known to.
 constexpr Nanos kAskInterval = kSecond;
-/// From this feature level on, every replica compares the keys of a read with its proxy's time.
-constexpr std::uint16_t kReaderTimeLevel = 4;
 
 enum OwnCommand : std::uint8_t { kTimeId, kKeeperId, kEntityMarkId };
 
 }  // namespace
 
-ClockSync::ClockSync(ThreadState& state, statemachine::PartitionedClient& client,
-                     SessionPool& sessions, StatusSink& sink)
+ClockSync::ClockSync(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
+                     StatusSink& sink)
     : state_(state), client_(client), sessions_(sessions), sink_(sink) {
   state.clock = &time_;
   if (state.shared.is_replicated && state.options.services.kv != 0) {
-    client.client().attach(time_.poll());
+    client.attach(time_.poll());
   }
 }
 
@@ -45,7 +43,7 @@ void ClockSync::tell_time(const statemachine::SessionHandle* session, Nanos now)
 }
 
 bool ClockSync::precedes_read(std::uint32_t place, bool counts_keys, Nanos now) {
-  if (counts_keys || !replicas_check_time_ || place == statemachine::PartitionMap::kSeveral) {
+  if (counts_keys || place == statemachine::PartitionMap::kSeveral) {
     tell_time(nullptr, now);
     return ticks_in_flight_ != 0;
   }
@@ -74,17 +72,10 @@ void ClockSync::send_wanted_ticks(Nanos now) {
 void ClockSync::send_time(const statemachine::SessionHandle* session, Nanos now) {
   SessionPool::Group& group = sessions_.group(false);
   if (!keeper_.is_settled()) return;
-  const statemachine::kv::KvRequest request{
-      .op = KvOp::kTime,
-      // A tick without outputs must leave the keys and their events to the ExpirySweeper.
-      .flags =
-          (state_.events & (redis::kExpiredEvents | redis::kAsOutputs)) == redis::kExpiredEvents
-              ? std::uint8_t{statemachine::kv::kNoSweep}
-              : std::uint8_t{0},
-      .first = time_.now_ms()};
+  const statemachine::kv::KvRequest request{.op = KvOp::kTime, .first = time_.now_ms()};
   for (std::size_t tried = 0; tried < group.handles.size(); ++tried, group.advance()) {
     std::span<std::byte> body;
-    const auto outcome = client_.submit(
+    const auto outcome = client_.submit_at(
         statemachine::PartitionMap::kAnyGroup, session != nullptr ? *session : group.current(),
         state_.options.services.kv, 0, body_bytes(request), tag_for(kTimeId), now, body,
         state_.options.deadline, state_.options.stream(OwnStream::kWrites));
@@ -105,7 +96,7 @@ void ClockSync::send_time(const statemachine::SessionHandle* session, Nanos now)
 void ClockSync::encode_tick(const statemachine::kv::KvRequest& request,
                             std::span<std::byte> body) const {
   encode(request, body);
-  if ((state_.events & redis::kAsOutputs) != 0 && (state_.events & redis::kEventsOfTicks) != 0) {
+  if ((state_.events & redis::kEventsOfTicks) != 0) {
     redis::set_tick_events(body, state_.events);
   }
 }
@@ -119,8 +110,7 @@ bool ClockSync::send_search(std::uint32_t place, std::uint64_t tag, Nanos now) {
 }
 
 bool ClockSync::mark_entity_clocks(Nanos now) {
-  if (state_.feature_level < statemachine::kTimerFlagsLevel) return true;
-  const bool repairs = state_.feature_level >= statemachine::kClockRepairLevel && time_.is_known();
+  const bool repairs = state_.rules.repairs_clock() && time_.is_known();
   // A time in the past leaves it at the mark, under which the drivers make up a lag.
   const std::int64_t time_ms = repairs ? time_.now_ms() - time_.corrected_offset().ms : 1;
   const std::string tick = statemachine::entity::tick_request(static_cast<std::uint64_t>(time_ms));
@@ -128,9 +118,9 @@ bool ClockSync::mark_entity_clocks(Nanos now) {
   const auto mark = [&](std::uint8_t service, statemachine::SessionHandle session) {
     std::span<std::byte> body;
     const auto outcome =
-        client_.submit(statemachine::PartitionMap::kAnyGroup, session, service, flags,
-                       static_cast<std::uint32_t>(tick.size()), tag_for(kEntityMarkId), now, body,
-                       state_.options.deadline, state_.options.stream(OwnStream::kWrites));
+        client_.submit_at(statemachine::PartitionMap::kAnyGroup, session, service, flags,
+                          static_cast<std::uint32_t>(tick.size()), tag_for(kEntityMarkId), now,
+                          body, state_.options.deadline, state_.options.stream(OwnStream::kWrites));
     if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
     std::ranges::copy(std::as_bytes(std::span(tick)), body.begin());
     return true;
@@ -153,14 +143,13 @@ bool ClockSync::submit(const statemachine::kv::KvRequest& request, Nanos now) {
   encode(request, body);
   const std::uint32_t place = request.key.empty()
                                   ? statemachine::PartitionMap::kSeveral
-                                  : client_.client().place_of(state_.options.services.kv, body);
+                                  : client_.place_of(state_.options.services.kv, body);
   return sessions_.submit_own(place, read_only(request.op) ? statemachine::kReadOnly : 0, body,
                               tag_for(kKeeperId), now);
 }
 
 void ClockSync::poll(Nanos now) {
   if (state_.options.services.kv == 0) return;
-  replicas_check_time_ = client_.client().feature_level() >= kReaderTimeLevel;
   send_wanted_ticks(now);
   if (sink_.wants_status()) keeper_.want_status();
   if (const auto request = keeper_.poll(now); request && submit(*request, now)) {

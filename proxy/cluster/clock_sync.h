@@ -25,7 +25,7 @@ class ClockSync final : public BackgroundJob {
     ~StatusSink() = default;
   };
 
-  ClockSync(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
+  ClockSync(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
             StatusSink& sink);
 
   consensus::ClusterClock& time() { return time_; }
@@ -76,14 +76,13 @@ class ClockSync final : public BackgroundJob {
   void ask_status_if_old(Nanos now);
 
   ThreadState& state_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   SessionPool& sessions_;
   StatusSink& sink_;
   consensus::ClusterClock time_;
   statemachine::kv::ClockKeeper keeper_{time_, std::as_bytes(std::span{kProbeKey})};
   Ticks ticks_;
   std::uint32_t ticks_in_flight_ = 0;
-  bool replicas_check_time_ = false;
   Nanos expiry_set_at_ = kLongAgo;
   Nanos skew_published_at_ = kLongAgo;
   bool may_have_expiry_ = true;  // It is false only if the last status has said so.

@@ -29,9 +29,9 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
     is_opening |= state == SessionState::kOpening;
     std::span<std::byte> body;
     const SubmitOutcome outcome =
-        client_.submit(command.place, *session, service, command.flags,
-                       static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
-                       kNoDeadline, command.stream, command.grant);
+        client_.submit_at(command.place, *session, service, command.flags,
+                          static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
+                          kNoDeadline, command.stream, command.grant);
     if (outcome == SubmitOutcome::kAccepted) copy_range(command.body, body.begin());
     if (outcome != SubmitOutcome::kWindowFull && outcome != SubmitOutcome::kSessionNotReady) {
       return outcome;

@@ -8,7 +8,8 @@
 #include <span>
 #include <vector>
 
-#include "statemachine/partitioned_client.h"
+#include "statemachine/client.h"
+#include "statemachine/partition_map.h"
 
 namespace annulus::proxy {
 
@@ -29,20 +30,19 @@ class DedicatedSessions {
     std::uint16_t grant = 0;
   };
 
-  DedicatedSessions(statemachine::PartitionedClient& client, std::uint8_t service,
-                    const Options& options)
+  DedicatedSessions(statemachine::Client& client, std::uint8_t service, const Options& options)
       : client_(client), service_(service), options_(options) {}
 
   /// Returns kAccepted, kTooLarge, or kBusy if it is to be tried again.
   statemachine::SubmitOutcome submit(const Command& command, Nanos now);
 
   std::uint32_t place_of(std::span<const std::byte> body) const {
-    return client_.client().place_of(service_, body);
+    return client_.place_of(service_, body);
   }
   bool is_down(std::uint32_t place) const { return client_.is_down(place); }
 
  private:
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   const std::uint8_t service_;
   const Options options_;
   std::map<std::uint32_t, std::vector<statemachine::SessionHandle>> by_place_;

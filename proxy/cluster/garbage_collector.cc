@@ -34,8 +34,7 @@ void GarbageCollector::send_due(Nanos now) {
   due_at_ = kNever;
   if (!state_.is_first() || state_.options.services.kv == 0) return;
   // A replica may be loading until the store has reported its limit.
-  const bool may_send = state_.feature_level >= statemachine::kv::kFullRemovalsLevel &&
-                        state_.shared.store_limit_bytes != 0 && !state_.refuses_commands;
+  const bool may_send = state_.shared.store_limit_bytes != 0 && !state_.refuses_commands;
   if (!may_have_garbage(now) || !may_send) {
     due_at_ = now + kGarbageQuestionInterval;
     return;
@@ -56,7 +55,7 @@ bool GarbageCollector::send(std::uint32_t place, Nanos now) {
   namespace kv = statemachine::kv;
   // The tick has the time 0, so it does not move the clock.
   constexpr kv::KvRequest kTick{.op = kv::KvOp::kTime, .flags = kv::kNoSweep | kv::kSearch};
-  constexpr kv::KvRequest kQuestion{.op = kv::KvOp::kStatus, .flags = kv::kFullRemovalsFlag};
+  constexpr kv::KvRequest kQuestion{.op = kv::KvOp::kStatus, .flags = kv::kRemovalsFlag};
   const bool is_tick = partitions_[place].has_garbage;
   const kv::KvRequest& request = is_tick ? kTick : kQuestion;
   std::vector<std::byte> body(kv::body_bytes(request));
@@ -73,8 +72,8 @@ void GarbageCollector::on_answer(const statemachine::Completion& completion, Nan
   } else if (partition.has_garbage) {
     partition.has_garbage = false;
     pause = std::min(pause, kPausePerFreeingTick * (now - partition.sent_at));
-  } else if (statemachine::kv::KvRemovals::decode(completion.reply).unfreed_bytes >=
-             kGarbageBytesLeast) {
+  } else if (statemachine::kv::decode_as<statemachine::kv::KvRemovals>(completion.reply)
+                 .unfreed_bytes >= kGarbageBytesLeast) {
     partition.has_garbage = true;
     asks_until_ = now + kGarbageQuestionPeriod;
     pause = 0;

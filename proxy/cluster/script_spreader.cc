@@ -10,8 +10,8 @@
 namespace annulus::proxy {
 
 void ScriptSpreader::spread(Connection& connection, std::string_view script, Nanos now) {
-  if (client_.client().feature_level() < redis::lua::kStoreTextLevel || state_.refuses_commands ||
-      sessions_.is_cluster_silent() || script.size() > redis::lua::kScriptBytesMax) {
+  if (state_.refuses_commands || sessions_.is_cluster_silent() ||
+      script.size() > redis::lua::kScriptBytesMax) {
     return;
   }
   const std::uint64_t hash =

@@ -18,7 +18,7 @@ namespace annulus::proxy {
 
 class ScriptSpreader final : public BackgroundJob {
  public:
-  ScriptSpreader(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
+  ScriptSpreader(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
                  ConnectionTable& connections)
       : state_(state), client_(client), sessions_(sessions), connections_(connections) {}
 
@@ -52,7 +52,7 @@ class ScriptSpreader final : public BackgroundJob {
   Texts::iterator finish(Texts::iterator text);
 
   ThreadState& state_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   SessionPool& sessions_;
   ConnectionTable& connections_;
   // These two go by the hashes of the texts, which are also the ids of the commands.

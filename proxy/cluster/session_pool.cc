@@ -35,7 +35,7 @@ bool SessionPool::submit_own(std::uint32_t place, std::uint8_t service, std::uin
   const ProxyOptions& options = state_.options;
   for (const statemachine::SessionHandle session : ordinary_.handles) {
     std::span<std::byte> to;
-    const auto outcome = client_.submit(
+    const auto outcome = client_.submit_at(
         place, session, service, flags, static_cast<std::uint32_t>(body.size()), tag, now, to,
         options.deadline, options.stream(flags == 0 ? OwnStream::kWrites : OwnStream::kReads));
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;

@@ -8,7 +8,8 @@
 #include <vector>
 
 #include "proxy/thread_state.h"
-#include "statemachine/partitioned_client.h"
+#include "statemachine/client.h"
+#include "statemachine/partition_map.h"
 
 namespace annulus::proxy {
 
@@ -32,8 +33,7 @@ class SessionPool {
     std::uint32_t next = 0;  // the one to try first
   };
 
-  SessionPool(ThreadState& state, statemachine::PartitionedClient& client)
-      : state_(state), client_(client) {}
+  SessionPool(ThreadState& state, statemachine::Client& client) : state_(state), client_(client) {}
 
   void maintain(Nanos now);
   Group& group(bool is_long) { return is_long ? long_ : ordinary_; }
@@ -57,7 +57,7 @@ class SessionPool {
   void refill(Group& group, Nanos now);
 
   ThreadState& state_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   Group ordinary_{state_.options.sessions, state_.options.session_window, 64};
   Group long_{.count = kLongSessions, .window = 8, .reply_bytes = 16'384};
   bool is_cluster_silent_ = false;

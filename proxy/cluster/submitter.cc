@@ -9,9 +9,9 @@
 
 namespace annulus::proxy {
 
-Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client,
-                     SessionPool& sessions, ClockSync& clock, ReplyMemory& memory,
-                     ReplyQueue& replies, PublishThrottle& publishers, SettingsSync& settings,
+Submitter::Submitter(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
+                     ClockSync& clock, ReplyMemory& memory, ReplyQueue& replies,
+                     PublishThrottle& publishers, SettingsSync& settings,
                      std::uint32_t whole_bytes_max)
     : state_(state),
       client_(client),
@@ -21,9 +21,7 @@ Submitter::Submitter(ThreadState& state, statemachine::PartitionedClient& client
       replies_(replies),
       publishers_(publishers),
       settings_(settings),
-      whole_bytes_max_(whole_bytes_max) {
-  builder_.follow_feature_level(state.feature_level);
-}
+      whole_bytes_max_(whole_bytes_max) {}
 
 template <typename Command>
 std::uint32_t Submitter::place_of(const Command& command) {
@@ -31,7 +29,7 @@ std::uint32_t Submitter::place_of(const Command& command) {
   placed_.resize(command.body_bytes());
   command.encode(placed_);
   placed_service_ = command.service();
-  return client_.client().place_of(command.service(), placed_);
+  return client_.place_of(command.service(), placed_);
 }
 template std::uint32_t Submitter::place_of(const Request&);
 
@@ -126,12 +124,12 @@ inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, s
   for (std::size_t left = has_session ? 1 : group.handles.size(); left > 0; --left) {
     if (!has_session) connection.session = group.current();
     const SubmitOutcome outcome =
-        client_.submit(place, connection.session, service, flags, bytes, slot, now, body,
-                       state_.options.deadline, connection.index, connection.grant);
+        client_.submit_at(place, connection.session, service, flags, bytes, slot, now, body,
+                          state_.options.deadline, connection.index, connection.grant);
     if (outcome == SubmitOutcome::kAccepted) return Outcome::kSent;
     if (outcome == SubmitOutcome::kTooLarge) return Outcome::kTooLarge;
     if (outcome == SubmitOutcome::kBusy) break;
-    if (has_session && client_.holds_back_write(place, connection.session, connection.index)) {
+    if (has_session && client_.holds_back_write(connection.session, connection.index)) {
       connection.settling = true;
       return Outcome::kWait;
     }
@@ -179,7 +177,7 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
   if (connection.pending != 0 && replies_.last_slot(connection).shape == ReplyShape::kRemovals) {
     return true;
   }
-  builder_.prepare_removals(state_.feature_level);
+  builder_.prepare_removals();
   const Outcome outcome =
       submit(connection, request(), statemachine::kReadOnly, ReplyShape::kRemovals, now);
   if (outcome != Outcome::kSent) return outcome != Outcome::kWait;
@@ -220,17 +218,13 @@ void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t bo
 }
 
 /// A parked connection has no slots, so its earlier commands have to be answered first.
-Gate Submitter::prepare_to_park(Connection& connection, Nanos now) {
+Gate Submitter::prepare_to_park(Connection& connection) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return Gate::kWait;
   if (state_.refuses_commands) {
     refuse(connection, Outcome::kUnready, 0);
     return Gate::kRefused;
   }
-  const bool uses_store = connection.last_command->id != CommandId::kService;
-  const Gate level =
-      uses_store ? pass_level(connection, redis::LevelUse::kRequires, now) : Gate::kOpen;
-  if (level != Gate::kOpen) return level;
   if (clock_.is_settled()) {
     connection.refuse_next = false;
     state_.counters[ProxyCounter::kCommandsReplicated].add();
@@ -254,23 +248,6 @@ Gate Submitter::wait_or_refuse(Connection& connection) {
   if (connection.last_command->id == CommandId::kExec) {
     connection.discard_transaction(memory_.chunks());
   }
-  return Gate::kRefused;
-}
-
-Gate Submitter::ask_level(Connection& connection, redis::LevelUse use, Nanos now) {
-  // The level comes with the settings, which are known before any replicated command is admitted.
-  if (use == redis::LevelUse::kRequiresLevel4) {
-    if (state_.feature_level >= redis::kRedis72Level) {
-      return pass_level(connection, redis::LevelUse::kRequires, now);
-    }
-    replies_.reject(connection, level_4_error(*connection.last_command));
-    return Gate::kRefused;
-  }
-  if (state_.options.services.kv != 0 && !level_.is_known_below(now)) {
-    return wait_or_refuse(connection);
-  }
-  if (use != redis::LevelUse::kRequires) return Gate::kOpen;
-  replies_.reject(connection, kUpgradeNeeded);
   return Gate::kRefused;
 }
 

@@ -1,5 +1,5 @@
 // Sends the commands of one thread's connections to the cluster, and decides when they must wait:
-// for the clock, the feature level, earlier commands, memory or a session. A connection's pending
+// for the clock, earlier commands, memory or a session. A connection's pending
 // commands all use one session, which keeps their order.
 #pragma once
 
@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "proxy/cluster/clock_sync.h"
-#include "proxy/cluster/cluster_level.h"
 #include "proxy/cluster/partition_budget.h"
 #include "proxy/commands/request_builder.h"
 #include "proxy/connection/reply_memory.h"
@@ -40,7 +39,7 @@ class Submitter {
   };
 
   /// A body of more than `whole_bytes_max` goes to the cluster in pieces.
-  Submitter(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
+  Submitter(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
             ClockSync& clock, ReplyMemory& memory, ReplyQueue& replies, PublishThrottle& publishers,
             SettingsSync& settings, std::uint32_t whole_bytes_max);
 
@@ -66,17 +65,11 @@ class Submitter {
   /// it is the command whose place was found last.
   void refuse(Connection& connection, Outcome outcome, std::uint32_t body_bytes);
 
-  Gate pass_level(Connection& connection, redis::LevelUse use, Nanos now) {
-    const bool passes = use == redis::LevelUse::kNone ||
-                        (level_.is_reached() && use != redis::LevelUse::kRequiresLevel4);
-    return passes ? Gate::kOpen : ask_level(connection, use, now);
-  }
   /// For a command that needs an answer which the cluster has not given yet.
   Gate wait_or_refuse(Connection& connection);
   /// Admits a command that parks its connection, and that another part then sends.
-  Gate prepare_to_park(Connection& connection, Nanos now);
+  Gate prepare_to_park(Connection& connection);
 
-  ClusterLevel& level() { return level_; }
   PartitionBudget& partition_budget() { return budget_; }
   const PartitionBudget& partition_budget() const { return budget_; }
   Evictor& evictor() { return evictor_; }
@@ -95,10 +88,9 @@ class Submitter {
                             std::uint8_t flags, std::uint32_t bytes, Nanos now,
                             std::span<std::byte>& body);
   Outcome wait_or_time_out(Connection& connection, bool is_long);
-  Gate ask_level(Connection& connection, redis::LevelUse use, Nanos now);
 
   ThreadState& state_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   SessionPool& sessions_;
   ClockSync& clock_;
   ReplyMemory& memory_;
@@ -106,7 +98,6 @@ class Submitter {
   PublishThrottle& publishers_;
   SettingsSync& settings_;
   const std::uint32_t whole_bytes_max_;
-  ClusterLevel level_{sessions_, [this] { builder_.on_redis_level(); }};
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
   Evictor evictor_{state_, sessions_, whole_bytes_max_};
   RequestBuilder builder_{state_.options.services, clock_.time(), state_.options.own_services};

@@ -29,16 +29,6 @@ std::string unknown_subcommand_error(std::string_view container, std::string_vie
          " HELP.";
 }
 
-std::string level_4_error(const CommandInfo& command) {
-  std::string error = "ERR syntax error";
-  if (command.has(redis::kSinceLevel4)) {
-    error = command.is_subcommand() ? "ERR unknown subcommand " : "ERR unknown command ";
-    error += in_quotes(command.name.substr(command.name.find('|') + 1));
-  }
-  return error +
-         " below feature level 4: run `annulus cluster upgrade` once all nodes have this release";
-}
-
 std::string arity_error(std::string_view command) {
   return "ERR wrong number of arguments for '" + std::string(command) + "' command";
 }

@@ -16,8 +16,6 @@ bool is_http(std::string_view name);
 
 std::string unknown_command_error(redis::Arguments arguments);
 std::string unknown_subcommand_error(std::string_view container, std::string_view subcommand);
-/// It begins as the error of an earlier release does, on which clients fall back to older commands.
-std::string level_4_error(const CommandInfo& command);
 std::string arity_error(std::string_view command);
 std::string subscriber_mode_error(std::string_view command);
 

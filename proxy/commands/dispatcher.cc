@@ -220,8 +220,6 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
   RequestBuilder& builder = submitter_.builder();
   builder.set_database(connection.database);
   const std::string_view error = builder.prepare(command, arguments);
-  const Gate gate = submitter_.pass_level(connection, builder.level_use(), now);
-  if (gate != Gate::kOpen) return gate == Gate::kRefused;
   if (builder.request().sets_expiry()) clock_.note_expiry(now);
   if (!error.empty()) {
     replies_.answer_error(connection, error);
@@ -250,9 +248,6 @@ bool Dispatcher::execute_replicated(Connection& connection, const CommandInfo& c
 
 bool Dispatcher::execute_local(Connection& connection, const CommandInfo& command, Nanos now) {
   const redis::Arguments arguments = arguments_.all();
-  const Gate gate =
-      submitter_.pass_level(connection, LocalCommands::level_use(command, arguments), now);
-  if (gate != Gate::kOpen) return gate == Gate::kRefused;
   if (command.id == CommandId::kClientReply) {
     choose_replies(connection, arguments[2]);
     return true;
@@ -291,10 +286,10 @@ bool Dispatcher::set_cluster_parameter(Connection& connection, const CommandInfo
                                        std::size_t argument, Nanos now) {
   const redis::Arguments all = arguments_.all();
   if (!connection.transaction.open() && equals_ignoring_case(all[argument], kEventsParameter)) {
-    return change_settings(connection, events_edit(state_, all[argument + 1]), now);
+    return change_settings(connection, events_edit(all[argument + 1]), now);
   }
   if (!connection.transaction.open() && equals_ignoring_case(all[argument], kPolicyParameter)) {
-    return change_settings(connection, policy_edit(state_, all[argument + 1]), now);
+    return change_settings(connection, policy_edit(all[argument + 1]), now);
   }
   const std::array alone{all[0], all[1], all[argument], all[argument + 1]};
   const std::string_view error = connection.transaction.open()
@@ -335,7 +330,7 @@ bool Dispatcher::moves_to_block(Connection& connection) {
 
 /// The request is prepared.
 bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
-  const Gate gate = submitter_.prepare_to_park(connection, now);
+  const Gate gate = submitter_.prepare_to_park(connection);
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
   const std::uint32_t place = submitter_.request_place();
   if (place == statemachine::PartitionMap::kNowhere) {
@@ -350,7 +345,7 @@ bool Dispatcher::start_blocking(Connection& connection, Nanos now) {
 
 bool Dispatcher::change_subscriptions(Connection& connection, const CommandInfo& command,
                                       Nanos now) {
-  const Gate gate = submitter_.prepare_to_park(connection, now);
+  const Gate gate = submitter_.prepare_to_park(connection);
   if (gate != Gate::kOpen) return gate == Gate::kRefused;
   ChannelKind kind = command.name.starts_with('p') ? ChannelKind::kPattern : ChannelKind::kChannel;
   if (command.name == "ssubscribe" || command.name == "sunsubscribe") {
@@ -425,7 +420,7 @@ void Dispatcher::render(Connection& connection, Slot& slot,
   } else if (slot.shape == ReplyShape::kRemovals) {
     if (completion.status != CommandStatus::kOk) return;
     return state_.shared.store_history.note_removals(
-        statemachine::kv::KvRemovals::decode(completion.reply));
+        statemachine::kv::decode_as<statemachine::kv::KvRemovals>(completion.reply));
   }
   if (completion.status == CommandStatus::kOtherPartition) [[unlikely]] {
     state_.counters[ProxyCounter::kRefusedAtBorder].add();

@@ -8,6 +8,7 @@
 #include "proxy/debugging/client_pause.h"
 #include "proxy/tracking/tracker.h"
 #include "services/redis/databases.h"
+#include "services/redis/version.h"
 
 namespace annulus::proxy {
 namespace {
@@ -18,14 +19,6 @@ void select(std::string_view index, Connection& connection, RespWriter& writer) 
 }
 
 }  // namespace
-
-redis::LevelUse LocalCommands::level_use(const CommandInfo& command, redis::Arguments arguments) {
-  if (command.id == CommandId::kClientTracking) return redis::LevelUse::kRequiresLevel4;
-  std::uint8_t database = 0;
-  if (command.id == CommandId::kSelect) redis::parse_database(arguments[1], database);
-  if (database != 0) return redis::LevelUse::kRequires;
-  return reports_keys(command, arguments) ? redis::LevelUse::kDepends : redis::LevelUse::kNone;
-}
 
 void ping_as_subscriber(redis::Arguments arguments, RespWriter& writer) {
   if (arguments.size() > 2) return writer.error(arity_error("ping"));
@@ -159,7 +152,7 @@ void LocalCommands::execute(const CommandInfo& command, redis::Arguments argumen
     case CommandId::kServer:
       return execute_server_command(state_, command, arguments, now, writer);
     case CommandId::kDiagnostic:
-      return execute_diagnostic_command(state_, command.name, arguments, store, writer);
+      return execute_diagnostic_command(command.name, arguments, store, writer);
     case CommandId::kCommand:
     case CommandId::kCommandCount:
     case CommandId::kCommandDocs:
@@ -215,7 +208,7 @@ void LocalCommands::hello(redis::Arguments arguments, Connection& connection, Na
   writer.bulk("server");
   writer.bulk("redis");
   writer.bulk("version");
-  writer.bulk(reported_redis_version(state_));
+  writer.bulk(redis::kRedisVersion.text);
   writer.bulk("proto");
   writer.integer(resp3 ? 3 : 2);
   writer.bulk("id");

@@ -19,8 +19,6 @@ class LocalCommands {
   /// Answers a command whose name and arity were checked, unless the Dispatcher does that itself.
   void execute(const CommandInfo& command, redis::Arguments arguments, Connection& connection,
                Nanos now, RespWriter& writer, const StoreFacts& store = {});
-  /// Returns how the command depends on the cluster's feature level.
-  static redis::LevelUse level_use(const CommandInfo& command, redis::Arguments arguments);
 
  private:
   bool has_password(const Connection& connection) const;

@@ -27,7 +27,6 @@ RequestBuilder::RequestBuilder(ServiceIds services, consensus::ClusterClock& tim
 
 inline void RequestBuilder::begin(const CommandInfo& command, redis::Arguments arguments) {
   unsupported_ = false;
-  level_use_ = redis::LevelUse::kNone;
   request_.begin(command, arguments);
 }
 
@@ -41,8 +40,6 @@ std::string_view RequestBuilder::finish_native(std::string_view error) {
 /// The replicas get the arguments as they are.
 void RequestBuilder::finish_redis(ReplyShape shape) {
   const CommandInfo& command = native().command();
-  level_use_ = command.needs_level_4(native().size()) ? redis::LevelUse::kRequiresLevel4
-                                                      : redis::LevelUse::kRequires;
   redis::BodyHead& head = request_.redis_head();
   head.seed = head.seed + 1;
   head.time = static_cast<std::uint64_t>(time_.now_ms());
@@ -68,8 +65,7 @@ std::string_view RequestBuilder::prepare_watch(redis::Arguments arguments) {
 void RequestBuilder::prepare_key_count() {
   using statemachine::kv::KvScope;
   begin(*find_command("info"), {});
-  const KvScope scope = at_redis_level_ ? KvScope{KvScope::kEvery} : KvScope{};
-  native().finish_scope(KvOp::kCount, {}, scope);
+  native().finish_scope(KvOp::kCount, {}, {KvScope::kEvery});
   request_.finish_native(ReplyShape::kKeyCount);
 }
 
@@ -79,11 +75,9 @@ void RequestBuilder::prepare_status() {
   request_.finish_native(ReplyShape::kStatus);
 }
 
-void RequestBuilder::prepare_removals(std::uint16_t feature_level) {
-  namespace kv = statemachine::kv;
+void RequestBuilder::prepare_removals() {
   prepare_status();
-  native().request.flags =
-      feature_level >= kv::kFullRemovalsLevel ? kv::kFullRemovalsFlag : kv::kRemovalsFlag;
+  native().request.flags = statemachine::kv::kRemovalsFlag;
 }
 
 void RequestBuilder::prepare_script_usage() {
@@ -94,14 +88,12 @@ void RequestBuilder::prepare_script_usage() {
 
 std::string_view RequestBuilder::prepare(const CommandInfo& command, redis::Arguments arguments) {
   begin(command, arguments);
-  if (command.translate != nullptr && (command.execute == nullptr || !at_redis_level_)) [[likely]] {
-    if (command.execute != nullptr) level_use_ = redis::LevelUse::kDepends;
+  if (command.translate != nullptr) [[likely]] {
     const std::string_view error = finish_native(command.translate(native()));
     if (native().request.op == KvOp::kClear && command.name == "flushall")
       request_.add_btree_clear();
     if (redis::carries_events(command, request_.events()) && error.empty()) {
-      // At feature level 3 a native request cannot publish, so the replicas translate it again.
-      (request_.events() & redis::kAsOutputs) != 0 ? request_.add_native_events() : finish_redis();
+      request_.add_native_events();
     }
     return error;
   }

@@ -3,7 +3,6 @@
 // Submitter has one.
 #pragma once
 
-#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <string>
@@ -35,32 +34,23 @@ class RequestBuilder final : private redis::SenderClock {
   void set_lists_reads(bool lists_reads) { lists_reads_ = lists_reads; }
   /// The following writes publish these effective keyspace events.
   void set_events(redis::EventMask events) { request_.set_events(events); }
-  /// From now on, reads say whether they count as uses of their keys. This needs kEvictionLevel.
+  /// From now on, reads say whether they count as uses of their keys.
   void mark_uses(bool is_no_touch) { request_.mark_uses(is_no_touch); }
   /// The following commands are for this database.
   void set_database(std::uint8_t database) {
     request_.redis_head().database = database;
     native().set_database(database);
   }
-  /// The cluster has reached redis::kRedisLevel. Until then commands are prepared for the level
-  /// before it, and the caller must mind level_use().
-  void on_redis_level() {
-    at_redis_level_ = true;
-    native().set_redis_level(true);
-  }
-  /// `level` outlives this.
-  void follow_feature_level(const std::uint16_t& level) { native().follow_feature_level(level); }
 
   /// Prepares a client's command. The arguments begin with its name, and their number fits its
   /// arity. Returns the error for the client, which is valid until the next call, or nothing.
   std::string_view prepare(const CommandInfo& command, redis::Arguments arguments);
-  /// Asks for the number of keys, or at redis::kRedisLevel for the KvDatabaseCounts, for a command
-  /// of the proxy's own.
+  /// Asks for the KvDatabaseCounts, for a command of the proxy's own.
   void prepare_key_count();
   /// Asks for the store's KvStatus, for a command of the proxy's own.
   void prepare_status();
   /// Asks for the store's KvRemovals. It cannot be part of a transaction.
-  void prepare_removals(std::uint16_t feature_level);
+  void prepare_removals();
   /// Asks for the ScriptUsage, for INFO. See script_usage.h for where it may be sent.
   void prepare_script_usage();
   /// Asks for what WATCH has to keep (KvOp::kWatchKeys). As prepare().
@@ -68,9 +58,6 @@ class RequestBuilder final : private redis::SenderClock {
 
   /// Returns what was prepared last. It can be sent only if there was no error.
   const Request& request() const { return request_; }
-  redis::LevelUse level_use() const {
-    return std::max(level_use_, request_.translation().level_use());
-  }
   /// Returns whether prepare() has failed for a command that Redis would have executed.
   bool unsupported() const { return unsupported_ || request_.translation().is_beyond_limits(); }
 
@@ -95,9 +82,7 @@ class RequestBuilder final : private redis::SenderClock {
   consensus::ClusterClock& time_;
   const std::span<const OwnService> own_services_;
   Request request_;
-  redis::LevelUse level_use_{};
   bool unsupported_ = false;
-  bool at_redis_level_ = false;
   bool resp3_ = false;
   bool lists_reads_ = false;
   const User* user_ = nullptr;

@@ -157,8 +157,7 @@ void Evictor::begin_round(std::uint32_t place, Nanos now) {
   partition.surveyed_at = now;
   partition.surveyed_bytes = partition.waiting_bytes;
   partition.commands_seen = 1 + state_.counters[ProxyCounter::kCommandsReplicated].get();
-  partition.has_exchange = state_.feature_level >= kv::kHotKeysLevel;
-  std::uint8_t flags = partition.has_exchange ? kv::kWithExchange : 0;
+  std::uint8_t flags = kv::kWithExchange;
   if (partition.leader != place) {
     flags |= kv::kHeadOnly;
   } else if (state_.events != 0) {
@@ -199,7 +198,7 @@ bool Evictor::take_survey(Partition& partition, std::span<const std::byte> answe
   if (answer.size() < sizeof(kv::SurveyHead)) return false;
   const auto head = kv::decode_as<kv::SurveyHead>(answer.first(sizeof(kv::SurveyHead)));
   answer = answer.subspan(sizeof head);
-  if (partition.has_exchange && !take_exchange(partition, answer)) return false;
+  if (!take_exchange(partition, answer)) return false;
   const std::size_t victim_bytes = head.victims * sizeof(kv::Victim);
   if (answer.size() < victim_bytes) return false;
 

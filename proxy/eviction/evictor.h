@@ -56,7 +56,6 @@ class Evictor final : public BackgroundJob {
     bool has_failed = false;   // in this step
     bool is_outdated = false;  // The rule or the limit has changed during this round.
     bool needs_rule = false;
-    bool has_exchange = false;  // The survey in flight has kWithExchange.
 
     bool is_urgent = false;
     bool is_busy = false;

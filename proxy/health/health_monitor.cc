@@ -26,7 +26,7 @@ bool is_quiet(const Connection& connection) {
 
 }  // namespace
 
-HealthMonitor::HealthMonitor(ThreadState& state, statemachine::PartitionedClient& client,
+HealthMonitor::HealthMonitor(ThreadState& state, statemachine::Client& client,
                              SessionPool& sessions, const ClockSync& clock,
                              ConnectionTable& connections, const BlockedCommands& blocked)
     : state_(state),
@@ -35,7 +35,7 @@ HealthMonitor::HealthMonitor(ThreadState& state, statemachine::PartitionedClient
       clock_(clock),
       connections_(connections),
       blocked_(blocked),
-      watch_(state.shared.is_replicated ? &client.client().order_watch() : nullptr) {}
+      watch_(state.shared.is_replicated ? &client.order_watch() : nullptr) {}
 
 void HealthMonitor::poll(Nanos now) {
   const Health health = judge();

@@ -13,7 +13,7 @@ class HealthMonitor final : public BackgroundJob {
  public:
   static constexpr TurnPhase kPhase = TurnPhase::kAfterAnswers;
 
-  HealthMonitor(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
+  HealthMonitor(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
                 const ClockSync& clock, ConnectionTable& connections,
                 const BlockedCommands& blocked);
 
@@ -31,7 +31,7 @@ class HealthMonitor final : public BackgroundJob {
   void close_stranded(Nanos now);
 
   ThreadState& state_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   SessionPool& sessions_;
   const ClockSync& clock_;
   ConnectionTable& connections_;

@@ -1,7 +1,6 @@
 #include "proxy/notifications/expiry_sweeper.h"
 
 #include <algorithm>
-#include <array>
 
 namespace annulus::proxy {
 namespace {
@@ -38,16 +37,7 @@ void ExpirySweeper::sweep(Nanos now) {
 
 bool ExpirySweeper::send(std::uint32_t place, Nanos now) {
   if (!settings_.ensure_current(now)) return false;  // They say whether a removal raises an event.
-  if (has_searches()) return clock_.send_search(place, tag_for(place), now);
-  clock_.tell_time(nullptr, now);
-  const auto time = static_cast<std::uint64_t>(clock_.time().now_ms());
-  redis::BodyHead head{.seed = static_cast<std::uint32_t>(now), .time = time};
-  redis::set_events(head, state_.events);
-  const std::array arguments{redis::kExpireKeysCommand};
-  std::vector<std::byte> body(redis::body_bytes(arguments));
-  redis::encode(head, arguments, body);
-  return sessions_.submit_own(statemachine::PartitionMap::answered_by(place), 0, body,
-                              tag_for(place), now);
+  return clock_.send_search(place, tag_for(place), now);
 }
 
 void ExpirySweeper::on_answer(const statemachine::Completion& completion, Nanos now) {
@@ -62,7 +52,6 @@ void ExpirySweeper::on_answer(const statemachine::Completion& completion, Nanos 
   if ((kv::decode_integer(completion.reply) & kv::kMoreExpired) != 0) {
     pause = std::min(pause, kPausePerSearch * (now - partition.sent_at));
   }
-  if (kv::as_text(completion.reply) == ":1\r\n") pause = 0;  // kExpireKeysCommand has left some.
   partition.due_at = now + pause;
   due_at_ = std::min(due_at_, partition.due_at);
 }

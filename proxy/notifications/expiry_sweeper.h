@@ -14,9 +14,8 @@ namespace annulus::proxy {
 
 class ExpirySweeper final : public BackgroundJob {
  public:
-  ExpirySweeper(const ThreadState& state, SessionPool& sessions, ClockSync& clock,
-                SettingsSync& settings)
-      : state_(state), sessions_(sessions), clock_(clock), settings_(settings) {}
+  ExpirySweeper(const ThreadState& state, ClockSync& clock, SettingsSync& settings)
+      : state_(state), clock_(clock), settings_(settings) {}
 
   void poll(Nanos now) override {
     if (now >= due_at_ || is_awaited() != was_awaited_) sweep(now);
@@ -32,16 +31,14 @@ class ExpirySweeper final : public BackgroundJob {
 
   bool has_events() const { return (state_.events & redis::kExpiredEvents) != 0; }
   bool is_awaited() const { return has_events() || state_.tracks_keys; }
-  bool has_searches() const { return state_.feature_level >= statemachine::kv::kOutputsLevel; }
   bool is_needed() const {
     if (has_events()) return state_.is_first();
-    return state_.tracks_keys || (has_searches() && clock_.may_have_expiry());
+    return state_.tracks_keys || clock_.may_have_expiry();
   }
   void sweep(Nanos now);
   bool send(std::uint32_t place, Nanos now);
 
   const ThreadState& state_;
-  SessionPool& sessions_;
   ClockSync& clock_;
   SettingsSync& settings_;
   /// Each is swept by itself, so that a group that is down delays no other.

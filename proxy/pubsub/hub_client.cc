@@ -41,8 +41,8 @@ std::uint32_t take_sources(std::string_view& records) {
 
 }  // namespace
 
-HubClient::HubClient(statemachine::PartitionedClient& client, std::uint8_t service,
-                     std::uint32_t stream, consensus::ClusterClock& time, Sink& sink)
+HubClient::HubClient(statemachine::Client& client, std::uint8_t service, std::uint32_t stream,
+                     consensus::ClusterClock& time, Sink& sink)
     : client_(client),
       stream_(stream),
       time_(time),
@@ -62,7 +62,7 @@ std::span<HubClient::Hub> HubClient::join_new_hubs(Nanos now) {
   namespace kv = statemachine::kv;
   const std::uint64_t places = raw(has_founding_partitions(client_)
                                        ? consensus::first_partitions(client_.map()->partitions())
-                                       : client_.client().group_starts());
+                                       : client_.group_starts());
   const std::size_t known = hubs_.size();
   for (std::uint64_t left = places & ~joined_places_; left != 0; left &= left - 1) {
     const HubAddress address = hub_of(client_, std::countr_zero(left));
@@ -213,7 +213,7 @@ bool HubClient::take_update(Hub& hub, std::uint32_t serial,
   }
   update->log_next = log_next;
   // If the split has come first, the new group may have published to nobody.
-  if (hub.lacks_subscriptions && client_.client().has_heard_group_at(hub.place)) return false;
+  if (hub.lacks_subscriptions && client_.has_heard_group_at(hub.place)) return false;
   hub.lacks_subscriptions &= !hub.is_answered();
   if (!hub.cursor) hub.cursor = hub.updates.front().log_next;  // The first update is the join.
   hub.may_have_news |= log_next > hub.cursor.value_or(0);

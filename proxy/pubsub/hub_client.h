@@ -54,7 +54,7 @@ class HubClient final : public BackgroundJob {
   };
 
   /// Its commands belong to the client's stream `stream`.
-  HubClient(statemachine::PartitionedClient& client, std::uint8_t service, std::uint32_t stream,
+  HubClient(statemachine::Client& client, std::uint8_t service, std::uint32_t stream,
             consensus::ClusterClock& time, Sink& sink);
 
   /// Sets how many clients subscribe to some names. Unless `adds`, each count is lower than before.
@@ -121,7 +121,7 @@ class HubClient final : public BackgroundJob {
   bool read_earlier_hubs_first(Hub& hub, std::uint32_t sources);
   void advance(Hub& hub, std::uint64_t cursor);
 
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   const std::uint32_t stream_;
   consensus::ClusterClock& time_;
   Sink& sink_;

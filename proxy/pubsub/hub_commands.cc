@@ -11,11 +11,11 @@ namespace annulus::proxy {
 
 namespace hubs = statemachine::kv::redis;
 
-bool has_founding_partitions(const statemachine::PartitionedClient& client) {
+bool has_founding_partitions(const statemachine::Client& client) {
   return client.map() != nullptr && !client.map()->layout().has_slices();
 }
 
-HubAddress hub_of(const statemachine::PartitionedClient& client, std::uint32_t partition) {
+HubAddress hub_of(const statemachine::Client& client, std::uint32_t partition) {
   const std::uint32_t count =
       client.map() != nullptr ? client.map()->partitions() : consensus::kSlices;
   const auto starts = statemachine::equal_partitions(statemachine::kv::kKeyClasses, count);

@@ -10,7 +10,8 @@
 #include <vector>
 
 #include "services/redis/pubsub/pubsub_protocol.h"
-#include "statemachine/partitioned_client.h"
+#include "statemachine/client.h"
+#include "statemachine/partition_map.h"
 
 namespace annulus::proxy {
 
@@ -20,11 +21,11 @@ struct HubAddress {
 };
 
 /// Whether the cluster was founded with several partitions.
-bool has_founding_partitions(const statemachine::PartitionedClient& client);
+bool has_founding_partitions(const statemachine::Client& client);
 
 /// Returns the hub in the first key class of a partition. Scripts and events use the first hub of
 /// their group of replicas, and clients' PUBLISH commands use that of partition 0.
-HubAddress hub_of(const statemachine::PartitionedClient& client, std::uint32_t partition);
+HubAddress hub_of(const statemachine::Client& client, std::uint32_t partition);
 
 /// Returns the size of a hub's log, which fits well into the headroom above the store's limit.
 std::uint32_t hub_log_bytes_max(std::uint64_t store_limit_bytes);

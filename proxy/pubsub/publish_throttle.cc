@@ -23,8 +23,7 @@ constexpr std::uint64_t kWindowBytesMin = 16'384;
 
 }  // namespace
 
-PublishThrottle::PublishThrottle(const ThreadState& state,
-                                 const statemachine::PartitionedClient& client,
+PublishThrottle::PublishThrottle(const ThreadState& state, const statemachine::Client& client,
                                  consensus::ClusterClock& time, SessionPool& sessions,
                                  std::size_t slots)
     : client_(client),
@@ -118,7 +117,6 @@ void PublishThrottle::on_answer(const statemachine::Completion& completion, Nano
   hub.is_asking = false;
   hub.ask_again_at = now + kQuestionInterval;
   if (completion.status != statemachine::CommandStatus::kOk) return;
-  // Below feature level 3 the hub answers an error, and only the commands in flight are limited.
   redis::HubBacklog backlog{.bytes = 0, .members = 1};
   std::string_view content = hub_reply_content(completion, '$').value_or("");
   take_wire(content, backlog);

@@ -19,7 +19,7 @@ class PublishThrottle final : public BackgroundJob {
  public:
   static constexpr TurnPhase kPhase = TurnPhase::kBeforeCommands;
 
-  PublishThrottle(const ThreadState& state, const statemachine::PartitionedClient& client,
+  PublishThrottle(const ThreadState& state, const statemachine::Client& client,
                   consensus::ClusterClock& time, SessionPool& sessions, std::size_t slots);
 
   void set_store_limit(std::uint64_t bytes);
@@ -71,7 +71,7 @@ class PublishThrottle final : public BackgroundJob {
   void ask(Hub& hub, Nanos now);
   void settle(std::uint32_t slot);
 
-  const statemachine::PartitionedClient& client_;
+  const statemachine::Client& client_;
   consensus::ClusterClock& time_;
   SessionPool& sessions_;
   /// A hub that has not answered for this long delays nobody, so that commands fail in time.

@@ -20,7 +20,7 @@ bool is_sending(const Connection& connection) {
 
 }  // namespace
 
-Subscribers::Subscribers(const ThreadState& state, statemachine::PartitionedClient& client,
+Subscribers::Subscribers(const ThreadState& state, statemachine::Client& client,
                          consensus::ClusterClock& time, ConnectionTable& connections,
                          const ReplyMemory& memory, ReplyQueue& replies)
     : budget_(state.shared.subscription_budget),

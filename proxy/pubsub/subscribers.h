@@ -24,9 +24,8 @@ class Subscribers final : public BackgroundJob, private HubClient::Sink {
  public:
   static constexpr TurnPhase kPhase = TurnPhase::kBeforeCommands;
 
-  Subscribers(const ThreadState& state, statemachine::PartitionedClient& client,
-              consensus::ClusterClock& time, ConnectionTable& connections,
-              const ReplyMemory& memory, ReplyQueue& replies);
+  Subscribers(const ThreadState& state, statemachine::Client& client, consensus::ClusterClock& time,
+              ConnectionTable& connections, const ReplyMemory& memory, ReplyQueue& replies);
 
   // These two need a connection without pending commands, which they may park.
   /// Returns the error for the client, or nothing.

@@ -82,13 +82,9 @@ std::string_view error_text(CommandStatus status) {
     case CommandStatus::kTooLarge:
       static_assert(statemachine::kv::kKeyBytesMax == 1'024 &&
                     statemachine::kv::kValueBytesMax == 16'777'216 &&
-                    statemachine::kLongReplyBytesMax == 67'112'960 &&
-                    statemachine::kv::kValueBytesMaxAtLevel1 == 1'048'576 &&
-                    statemachine::kBodyBytesMaxAtLevel1 == 16'777'216 &&
-                    statemachine::kReplyBytesMax == 1'052'672);
+                    statemachine::kLongReplyBytesMax == 67'112'960);
       return "ERR key, value or reply is too large, so nothing was changed: a key has at most 1024 "
-             "bytes, a value 16777216, a reply 67112960; at feature level 1 a value has 1048576, a "
-             "reply 1052672, and a command or transaction 16777216";
+             "bytes, a value 16777216, a reply 67112960";
     case CommandStatus::kNoSpace:
       return "OOM command not allowed when used memory > 'maxmemory'. Delete keys, or raise the "
              "limit: memory_mb in [[services]], or CONFIG SET maxmemory";

@@ -174,7 +174,7 @@ void SentinelQueries::write_info(RespWriter& writer) const {
   const Entry& master = directory_.shown_master();
   const std::size_t proxies = directory_.all().size();
   writer.verbatim(
-      "# Server\r\nredis_version:" + std::string(redis::version_at(redis::kRedis74Level).text) +
+      "# Server\r\nredis_version:" + std::string(redis::kRedisVersion.text) +
       "\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n"
       "master0:name=" +
       options_.master_name + ",status=" + (directory_.master() != nullptr ? "ok" : "odown") +

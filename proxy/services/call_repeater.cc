@@ -28,9 +28,9 @@ bool CallRepeater::repeat(Connection& connection, std::uint64_t tag, Nanos now) 
   if (now >= call.repeat_until) return false;
   std::span<std::byte> body;
   const auto outcome =
-      client_.submit(client_.client().place_of(call.service, call.body), connection.session,
-                     call.service, 0, static_cast<std::uint32_t>(call.body.size()), tag, now, body,
-                     deadline_, connection.index, connection.grant);
+      client_.submit_at(client_.place_of(call.service, call.body), connection.session, call.service,
+                        0, static_cast<std::uint32_t>(call.body.size()), tag, now, body, deadline_,
+                        connection.index, connection.grant);
   if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
   copy_range(call.body, body.begin());
   connection.settling = true;

@@ -8,13 +8,14 @@
 
 #include "proxy/commands/request.h"
 #include "proxy/connection/connection.h"
-#include "statemachine/partitioned_client.h"
+#include "statemachine/client.h"
+#include "statemachine/partition_map.h"
 
 namespace annulus::proxy {
 
 class CallRepeater {
  public:
-  CallRepeater(statemachine::PartitionedClient& client, Nanos deadline)
+  CallRepeater(statemachine::Client& client, Nanos deadline)
       : client_(client), deadline_(deadline) {}
 
   /// Call it after each request for one of the program's own services was sent or refused.
@@ -29,7 +30,7 @@ class CallRepeater {
     std::vector<std::byte> body;
   };
 
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   const Nanos deadline_;
   std::vector<KeptCall> calls_;  // by the index of the connection
 };

@@ -34,26 +34,21 @@ constexpr Nanos kFirstChangeTime = kReadInterval + 200 * kMillisecond;
 constexpr std::uint64_t kReadingId = 0;
 constexpr std::uint64_t kChangeId = 1;
 
-constexpr std::string_view kLevelNeeded =
-    "ERR users and keyspace notifications need feature level 3 and a key-value store: run "
-    "`annulus cluster upgrade` once all nodes have this release";
+constexpr std::string_view kStoreNeeded =
+    "ERR users and keyspace notifications need a key-value store: add it to the cluster's "
+    "configuration";
 
 std::uint64_t settings_topic() {
   return kv::topic_of(kv::StoredKey(kv::kInternalSpace, redis::settings_key()));
 }
 
-void set_events_of(ThreadState& thread, std::uint16_t feature_level) {
-  thread.feature_level = feature_level;
+void set_events_of(ThreadState& thread, consensus::Rules rules) {
+  thread.rules = rules;
   const ClusterSettings& settings = *thread.shared.cluster_settings;
-  thread.common_grant =
-      feature_level >= statemachine::kEnforcedSettingsLevel ? settings.common_grant : 0;
+  thread.common_grant = rules.enforces_settings() ? settings.common_grant : 0;
   thread.eviction = settings.eviction;
   thread.events = settings.effective_events();
-  if (thread.events != 0 && feature_level >= kv::kOutputsLevel) {
-    thread.events |= redis::kAsOutputs;
-  } else if (thread.partitions > 1) {
-    thread.events = 0;
-  }
+  if (thread.events != 0) thread.events |= redis::kAsOutputs;
 }
 
 }  // namespace
@@ -136,7 +131,7 @@ void SettingsSync::advance_change(Nanos now) {
   if (step_ == Step::kSpreading && now >= spread_at_) return begin_announcing(now);
   if (step_ == Step::kAnnouncing) return announce(now);
   if (step_ != Step::kIdle) return;
-  if (state_.options.services.kv == 0) return finish_change(kLevelNeeded);
+  if (state_.options.services.kv == 0) return finish_change(kStoreNeeded);
   if (now >= changes_.front().ends_at) return finish_change(kNotExecuted);
   if (changes_.front().is_covered) write(now);
 }
@@ -188,14 +183,13 @@ void SettingsSync::write(Nanos now) {
   has_narrowed_ = renew_grants(present, edited);
   text_sent_ = edited.encode();
   if (text_sent_ == present.encode()) return begin_announcing(now);
-  if (feature_level_ < redis::kSettingsLevel) return finish_change(kLevelNeeded);
   if (text_sent_.size() > redis::kSettingsBytesMax) {
     return finish_change("ERR the users may take " + std::to_string(redis::kSettingsBytesMax) +
                          " bytes together; delete some, or give them fewer rules");
   }
   // The replicas take over the choice of events first. Otherwise some writes would have the new
   // events and others not, while the proxies hear of the change one after the other.
-  if (edited.events != present.events && feature_level_ >= statemachine::kEnforcedSettingsLevel &&
+  if (edited.events != present.events && rules_.enforces_settings() &&
       !std::exchange(change.has_handed_over, true)) {
     queue_pages(pages_of(present, state_.options.services.kv));
     step_ = Step::kAnnouncing;
@@ -219,7 +213,7 @@ void SettingsSync::begin_announcing(Nanos now) {
     announcements_.push_back({service, std::vector<std::byte>(kv::body_bytes(request))});
     kv::encode(request, announcements_.back().body);
   }
-  if (feature_level_ >= statemachine::kEnforcedSettingsLevel) {
+  if (rules_.enforces_settings()) {
     if (needs_enforcing(settings)) queue_pages(pages_of(settings, service));
     version_announced_ = settings.version;
     announce_at_ = kNever;
@@ -257,7 +251,7 @@ bool SettingsSync::submit(redis::Arguments arguments, std::uint8_t flags, Nanos 
   redis::encode({.time = static_cast<std::uint64_t>(state_.unix_time_us() / 1'000)}, arguments,
                 body);
   const std::uint8_t service = state_.options.services.kv;
-  const std::uint32_t place = client_.client().place_of(service, body);
+  const std::uint32_t place = client_.place_of(service, body);
   return sessions_.submit_own(place, flags, body, tag_for(flags == 0 ? kChangeId : kReadingId),
                               now);
 }
@@ -267,14 +261,12 @@ void SettingsSync::on_answer(const statemachine::Completion& completion, Nanos n
   step_ == Step::kWriting ? take_writing(completion, now) : take_announcement(completion.status);
 }
 
-/// Replicas of earlier releases do not know the command, and neither does feature level 1.
 void SettingsSync::take_reading(const statemachine::Completion& completion, Nanos now) {
   is_reading_ = false;
   std::string_view text = kv::as_text(completion.reply);
   redis::SettingsHead head{};
-  if (completion.status == CommandStatus::kMalformed ||
-      (completion.status == CommandStatus::kOk && redis::take_wire(text, head))) {
-    feature_level_ = head.feature_level;
+  if (completion.status == CommandStatus::kOk && redis::take_wire(text, head)) {
+    rules_ = {head.feature_level};
     install(version_known_, head.version, text, now);
     state_.shared.settings_read_at.store(now, std::memory_order_relaxed);
     state_.shared.settings_readings.finish(reading_number_);
@@ -296,7 +288,7 @@ void SettingsSync::take_writing(const statemachine::Completion& completion, Nano
     changes_.front().is_covered = changes_.front().is_sent_for = false;
     return;
   }
-  feature_level_ = head.feature_level;
+  rules_ = {head.feature_level};
   install(version_edited_, head.version, text_sent_, now);
   if (changes_.front().connection == nullptr) return finish_change();
   step_ = Step::kSpreading;
@@ -324,7 +316,7 @@ void SettingsSync::install(std::uint64_t version_sent, std::uint64_t version, st
     return !present.is_known || (version != version_sent && version > present.version) ||
            (version < version_sent && present.version == version_sent);
   };
-  if (is_news() || feature_level_ > state_.feature_level) {
+  if (is_news() || rules_.level > state_.rules.level) {
     const ThreadPause pause(state_, now);
     const bool was_known = shared.cluster_settings->is_known;
     if (is_news()) {
@@ -335,9 +327,9 @@ void SettingsSync::install(std::uint64_t version_sent, std::uint64_t version, st
       shared.cluster_settings = after;
       if (!was_known) warn_of_unused_password(*after, shared.password);
     }
-    const std::uint16_t level = std::max(feature_level_, state_.feature_level);
+    const consensus::Rules rules{std::max(rules_.level, state_.rules.level)};
     for (ThreadState* thread : pause.threads()) {
-      set_events_of(*thread, level);
+      set_events_of(*thread, rules);
       review_logins(*thread, was_known);
       thread->connections->wake();
     }
@@ -351,7 +343,7 @@ void SettingsSync::install(std::uint64_t version_sent, std::uint64_t version, st
 
 /// The delay leaves the other proxies as much time as the one that has made the change does.
 void SettingsSync::plan_announcement(Nanos now) {
-  if (feature_level_ < statemachine::kEnforcedSettingsLevel ||
+  if (!rules_.enforces_settings() ||
       state_.shared.cluster_settings->version == version_announced_) {
     return;
   }
@@ -363,14 +355,6 @@ void SettingsSync::apply_configured_policy(Nanos now) {
   const kv::EvictionPolicy policy = state_.options.eviction_policy;
   has_applied_policy_ = policy == state_.shared.cluster_settings->configured_policy;
   if (has_applied_policy_ || !changes_.empty()) return;
-  if (feature_level_ < kv::kEvictionLevel) {
-    if (std::exchange(has_warned_of_level_, true)) return;
-    std::fputs(
-        "warning: maxmemory_policy has no effect below feature level 4: run `annulus cluster "
-        "upgrade` once all nodes have this release\n",
-        stderr);
-    return;
-  }
   const auto edit = [policy](ClusterSettings& settings) {
     if (std::exchange(settings.configured_policy, policy) != policy) settings.set_policy(policy);
     return Outcome{};

@@ -28,7 +28,7 @@ class SettingsSync final : public BackgroundJob {
   /// It is called with a copy of the newest settings, and again if another change came first.
   using Edit = std::function<Outcome(ClusterSettings& settings)>;
 
-  SettingsSync(ThreadState& state, statemachine::PartitionedClient& client, SessionPool& sessions,
+  SettingsSync(ThreadState& state, statemachine::Client& client, SessionPool& sessions,
                ConnectionTable& connections, ReplyQueue& replies)
       : state_(state),
         client_(client),
@@ -112,7 +112,7 @@ class SettingsSync final : public BackgroundJob {
   void finish_change(std::string_view error = {});
 
   ThreadState& state_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   SessionPool& sessions_;
   ConnectionTable& connections_;
   ReplyQueue& replies_;
@@ -131,12 +131,11 @@ class SettingsSync final : public BackgroundJob {
   /// The first thread announces each version too, because the proxy that has made it may have died.
   Nanos announce_at_ = kNever;
   std::uint64_t version_announced_ = 0;
-  std::uint16_t feature_level_ = 0;
+  consensus::Rules rules_{consensus::kOldestServedLevel};
   bool is_listening_ = false;
   bool is_hinted_ = false;
   bool is_reading_requested_ = false;
   bool has_applied_policy_ = !state_.is_first();
-  bool has_warned_of_level_ = false;
 };
 
 }  // namespace annulus::proxy

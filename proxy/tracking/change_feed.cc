@@ -115,7 +115,7 @@ bool ChangeFeed::submit(const kv::KvRequest& request, std::size_t index, Nanos n
   const bool reads = kv::read_only(request.op);
   for (const statemachine::SessionHandle session : sessions_.group(false).handles) {
     std::span<std::byte> body;
-    const auto outcome = client_.submit(
+    const auto outcome = client_.submit_at(
         partitions_[index].place, session, options.services.kv, reads ? statemachine::kReadOnly : 0,
         kv::body_bytes(request), tag_for((reads ? 0 : kLeaseIdBit) | index), now, body,
         options.deadline, options.stream(reads ? OwnStream::kChanges : OwnStream::kWrites),

@@ -35,7 +35,7 @@ class ChangeFeed final : public BackgroundJob {
     std::vector<KeyChange> changes;  // sorted by instance, and valid until the next send()
   };
 
-  ChangeFeed(ThreadState& thread, statemachine::PartitionedClient& client, SessionPool& sessions,
+  ChangeFeed(ThreadState& thread, statemachine::Client& client, SessionPool& sessions,
              consensus::ClusterClock& time)
       : thread_(thread), client_(client), sessions_(sessions), time_(time) {}
 
@@ -87,7 +87,7 @@ class ChangeFeed final : public BackgroundJob {
   bool submit(const statemachine::kv::KvRequest& request, std::size_t index, Nanos now);
 
   ThreadState& thread_;
-  statemachine::PartitionedClient& client_;
+  statemachine::Client& client_;
   SessionPool& sessions_;
   consensus::ClusterClock& time_;
   std::vector<Partition> partitions_;  // one for each group of replicas

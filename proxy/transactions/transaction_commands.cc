@@ -35,11 +35,7 @@ std::string explain_failure(Transaction::Failure failure) {
              : "because of previous errors.";
 }
 
-std::string_view objection_to_fence(const ThreadState& state, const Connection& connection) {
-  if (state.feature_level < statemachine::kv::kFenceLevel) {
-    return "ERR IMPORT.FENCE needs feature level 4: run `annulus cluster upgrade` once all nodes "
-           "have this release";
-  }
+std::string_view objection_to_fence(const Connection& connection) {
   if (connection.transaction.any_replicated() || !connection.watched.empty()) {
     return "ERR IMPORT.FENCE must be the first command of a transaction without WATCH";
   }
@@ -56,11 +52,8 @@ class QueuedCommands final : public LocalExecutor {
   }
   void learn(ReplyShape shape, std::span<const std::byte> reply) override {
     namespace kv = statemachine::kv;
-    if (shape == ReplyShape::kKeyCount && reply.size() == sizeof(kv::KvDatabaseCounts)) {
+    if (shape == ReplyShape::kKeyCount)
       store_.databases = kv::decode_as<kv::KvDatabaseCounts>(reply);
-    } else if (shape == ReplyShape::kKeyCount) {
-      store_.keys = kv::decode_integer(reply);
-    }
     if (shape == ReplyShape::kStatus) store_.status = kv::decode_as<kv::KvStatus>(reply);
     if (shape == ReplyShape::kScriptUsage) {
       store_.scripts = kv::decode_as<redis::lua::ScriptUsage>(reply);
@@ -121,9 +114,6 @@ bool TransactionCommands::watch(Connection& connection, redis::Arguments argumen
   }
   builder_.set_database(connection.database);
   const std::string_view error = builder_.prepare_watch(arguments);
-  const Gate gate = submitter_.pass_level(connection, builder_.level_use(), now);
-  if (gate == Gate::kRefused) connection.watched.fail();
-  if (gate != Gate::kOpen) return gate == Gate::kRefused;
   const auto keys = static_cast<std::uint32_t>(arguments.size() - 1);
   if (!error.empty() || !connection.watched.has_room_for(keys)) {
     replies_.answer_error(
@@ -146,7 +136,7 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
     return true;
   }
   if (command.id == CommandId::kFence) {
-    if (const std::string_view why = objection_to_fence(state_, connection); !why.empty()) {
+    if (const std::string_view why = objection_to_fence(connection); !why.empty()) {
       replies_.reject(connection, why);
       return true;
     }
@@ -155,10 +145,6 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
   const bool replicated = is_replicated(command);
   builder_.set_database(connection.queued_database);
   const std::string_view error = replicated ? builder_.prepare(command, arguments) : "";
-  const redis::LevelUse use =
-      replicated ? builder_.level_use() : LocalCommands::level_use(command, arguments);
-  const Gate gate = submitter_.pass_level(connection, use, now);
-  if (gate != Gate::kOpen) return gate == Gate::kRefused;
   if (command.id == CommandId::kSelect)
     redis::parse_database(arguments[1], connection.queued_database);
   if (!error.empty() && builder_.unsupported()) {

@@ -37,13 +37,10 @@ struct BackupGroup {
   bool operator==(const BackupGroup&) const = default;
 };
 
-/// From this feature level on, a manifest names the founding of its cluster.
-constexpr std::uint16_t kManifestFoundingLevel = 7;
-
 struct Manifest {
   std::string release;  // of the program that wrote it
   std::uint64_t cluster = 0;
-  /// It is kNoFounding below kManifestFoundingLevel, and in a backup that was extracted.
+  /// It is kNoFounding below level 7, and in a backup that was extracted.
   consensus::FoundingId founding = consensus::kNoFounding;
   consensus::Instance instance{};
   std::string time;        // at which the instance was ordered, in UTC

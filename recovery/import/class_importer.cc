@@ -4,6 +4,8 @@
 #include <array>
 #include <utility>
 
+#include "statemachine/execution/sequencer/batch_reading.h"
+
 namespace annulus::recovery {
 
 ClassImporter::ClassImporter(const statemachine::StateParts& state, Positions positions,
@@ -14,18 +16,63 @@ ClassImporter::ClassImporter(const statemachine::StateParts& state, Positions po
       last_sessions_(std::move(last_sessions)),
       reply_(statemachine::kReplyBytesMax) {}
 
-std::uint32_t ClassImporter::execute(consensus::Instance instance,
-                                     const statemachine::AtomicCommand& command,
-                                     statemachine::Router& router) {
-  const auto parts = router.parts_of(command);
-  if (!parts) return 0;
-  std::uint32_t writes = 0;
-  for (const statemachine::AtomicCommand& part : *parts) {
-    if (router.only_reads(part)) continue;
-    execute_part(instance, part, command.service == statemachine::kSystemService);
-    ++writes;
+/// These values are of feature level 1, so they have no grants, tag rules or stream masks.
+bool ClassImporter::replay(const consensus::Delivery& delivery, Job job) {
+  if (delivery.value.membership()) return true;
+  consensus::Delivery value = delivery;
+  if (statemachine::BatchUnpacker::packed(value.bytes.bytes())) {
+    value.bytes = unpacker_.unpack(delivery.bytes.bytes());
   }
-  return writes;
+  const statemachine::BatchHeader* const batch = statemachine::checked_header(value);
+  std::uint32_t count = 0;
+  if (batch == nullptr || !parse_batch(value.bytes.bytes(), commands_, count)) return true;
+  const auto commands = std::span(commands_).first(count);
+  const auto can_pass = [&](const statemachine::Command& command) {
+    return !job.system.is_barrier(command) || job.system.can_pass(command);
+  };
+  if (!std::ranges::all_of(commands, can_pass)) return false;
+  for (const statemachine::Command& command : commands) {
+    replay_command(command, *batch, delivery.instance, job);
+  }
+  state_.engine.sessions.end_batch();
+  return true;
+}
+
+void ClassImporter::replay_command(const statemachine::Command& command,
+                                   const statemachine::BatchHeader& batch,
+                                   consensus::Instance instance, Job& job) {
+  using statemachine::SystemCommand;
+  statemachine::SessionDirectory& sessions = state_.engine.sessions;
+  const statemachine::CommandHeader& header = *command.header;
+  if (header.flags != 0) return;  // It is a read, or malformed.
+  const auto admit = [&] {
+    return sessions.admit(header, job.activity) == statemachine::Admission::kExecute;
+  };
+  if (is_long_command(command)) {
+    const auto gathered =
+        admit() ? gather_long_command(command, job.router, sessions) : std::nullopt;
+    if (gathered) execute(instance, {gathered->service, gathered->body}, job);
+    drop_used_pieces(command, sessions);
+  } else if (header.service != statemachine::kSystemService) {
+    if (job.router.knows(header.service) && admit()) {
+      execute(instance, {header.service, command.body}, job);
+    }
+  } else if (statemachine::system_kind(command.body) == SystemCommand::kAtomic) {
+    if (admit()) execute(instance, {header.service, command.body}, job);
+  } else if (!job.system.needs_admission(command) || admit()) {
+    job.system.execute(command, batch, instance, job.activity);
+  }
+}
+
+void ClassImporter::execute(consensus::Instance instance,
+                            const statemachine::AtomicCommand& command, Job& job) {
+  const auto parts = job.router.parts_of(command);
+  if (!parts) return;
+  for (const statemachine::AtomicCommand& part : *parts) {
+    if (job.router.only_reads(part)) continue;
+    execute_part(instance, part, command.service == statemachine::kSystemService);
+    job.counters[statemachine::WorkerCounter::kAgain].add();
+  }
 }
 
 /// The releases that saved by class abandoned a checkpoint if a command needed both a class that

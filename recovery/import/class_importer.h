@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "recovery/import/old_sessions.h"
+#include "statemachine/batch/packed_batch.h"
 #include "statemachine/import/importer.h"
 #include "statemachine/on_demand.h"
 #include "statemachine/storage/state_parts.h"
@@ -27,11 +28,13 @@ class ClassImporter final : public statemachine::Importer {
                 consensus::Instance through, OldSessions last_sessions);
 
   consensus::Instance through() const override { return through_; }
-  std::uint32_t execute(consensus::Instance instance, const statemachine::AtomicCommand& command,
-                        statemachine::Router& router) override;
+  bool replay(const consensus::Delivery& delivery, Job job) override;
   void finish() override;
 
  private:
+  void replay_command(const statemachine::Command& command, const statemachine::BatchHeader& batch,
+                      consensus::Instance instance, Job& job);
+  void execute(consensus::Instance instance, const statemachine::AtomicCommand& command, Job& job);
   void execute_part(consensus::Instance instance, const statemachine::AtomicCommand& command,
                     bool in_group);
 
@@ -39,6 +42,8 @@ class ClassImporter final : public statemachine::Importer {
   const Positions positions_;
   const consensus::Instance through_;
   const OldSessions last_sessions_;
+  statemachine::BatchUnpacker unpacker_{1};
+  std::vector<statemachine::Command> commands_{statemachine::kCommandsPerBatchMax};
   std::vector<std::uint32_t> classes_;  // of the current command
   std::vector<std::byte> reply_;        // which nobody reads
 };

@@ -150,8 +150,7 @@ std::uint64_t Recoverer::bytes_since_cut() const {
 
 bool Recoverer::allows_cuts() const {
   return state_ == State::kLoading && link_.root.allows_cuts && !lacks_state() &&
-         !checkpointer_.owes_root() &&
-         setting_.configuration.versions.level() >= statemachine::kCutInLoadLevel;
+         !checkpointer_.owes_root() && setting_.configuration.versions.rules().cuts_while_loading();
 }
 
 bool Recoverer::lacks_state() const {
@@ -209,10 +208,9 @@ std::optional<Peer::Wish> Recoverer::wish(Nanos now) const {
   if (state_ == State::kAsking) return Peer::Wish{buffer_.from() - 1, least_root()};
   if (lacks_state()) return Peer::Wish{std::max(load_.through, consensus::kFirstInstance)};
   if (guard_.is_withholding()) {
-    return Peer::Wish{
-        .from = guard_.needed_root(),
-        .least = guard_.needed_root(),
-        .wants_images = setting_.configuration.versions.level() >= consensus::kAskForImagesLevel};
+    return Peer::Wish{.from = guard_.needed_root(),
+                      .least = guard_.needed_root(),
+                      .wants_images = setting_.configuration.versions.rules().asks_for_images()};
   }
   if (now > probe_.until) return {};
   return Peer::Wish{.least = setting_.learner.delivered_below(),

@@ -156,7 +156,6 @@ Status AcceptorLog::begin_epoch(std::uint64_t copy_first) {
       return written;
     }
   }
-  writes_extents_ = superblock_.header.version == kExtentFormat;
   return disk_->attach({memory_, memory_bytes_});
 }
 
@@ -201,10 +200,7 @@ std::uint64_t AcceptorLog::file_identity_to_store() const {
 /// Into memory: what the next superblock says.
 void AcceptorLog::seal_superblock() {
   superblock_.revision = superblock_.revision + 1;
-  if (superblock_.header.version != kExtentFormat) {
-    const bool has_level = consensus::versions_in(configuration_).level() >= kExtentLevel;
-    superblock_.header.version = has_level ? kExtentFormat : kBlockFormat;
-  }
+  superblock_.header.version = kExtentFormat;
   superblock_.covered = superblock_covers_;
   superblock_.chosen_below = raw(chosen_below_);
   superblock_.accepted_below = raw(accepted_below_);
@@ -310,8 +306,8 @@ bool AcceptorLog::start_group(Nanos now) {
   const std::span<std::byte> memory{group_memory(index), bytes};
   Group& group = groups_[index];
   group = {.block = next_block_, .first_number = first_waiting().number, .begun = now};
-  const bool is_built = (writes_extents_ && build_extent(memory, group, group_parts_[index])) ||
-                        build_blocks(memory, group);
+  const bool is_built =
+      build_extent(memory, group, group_parts_[index]) || build_blocks(memory, group);
   if (!is_built) return false;  // until the superblock covers more
   group_records_.record(group.records);
   reach_.note(group.block, group.blocks, accepted_below_);
@@ -417,7 +413,6 @@ void AcceptorLog::superblock_done(Nanos now) {
     return write_superblock(1, now);
   }
   covered_ = superblock_covers_;
-  writes_extents_ = superblock_.header.version == kExtentFormat;
   if (superblock_.revision >= skip_revision_) skip_revision_ = 0;
   if (superblock_begin_ != begin_durable_) counters_[LogCounter::kTrims].add();
   begin_durable_ = superblock_begin_;

@@ -155,7 +155,6 @@ class AcceptorLog final : public consensus::AcceptorLog {
   std::uint64_t waiting_cost_ = 0;
   std::array<Group, kDepthMax> groups_;
   std::array<LogExtentParts, kDepthMax> group_parts_;
-  bool writes_extents_ = false;    // Both superblocks on the disk have kExtentFormat.
   std::uint64_t groups_head_ = 0;  // oldest under way
   std::uint64_t groups_tail_ = 0;
   std::uint64_t next_block_ = 0;

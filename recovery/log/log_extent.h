@@ -26,8 +26,6 @@
 
 namespace annulus::recovery {
 
-/// Logs are written in extents once their configuration has this feature level.
-constexpr std::uint16_t kExtentLevel = 3;
 /// A start searches the log for headers, and relies on finding one among this many blocks. A value
 /// that needs more is written in blocks of format 5.
 constexpr std::uint32_t kExtentBlocksMax = 64;

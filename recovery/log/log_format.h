@@ -1,9 +1,9 @@
 // How an acceptor's log lies on disk: two copies of a superblock, then log blocks. Each block
 // carries who wrote it, where and when under one checksum, so that torn, stale, misdirected and
 // corrupt blocks are told apart. Records (accepts) run through the blocks of one group, which is
-// what was written at once; a group begins with a new block. From feature level 3 on, a group is
-// normally an extent instead (log_extent.h), of which only the first block has such a header. Both
-// kinds of group may occur in one log.
+// what was written at once; a group begins with a new block. Normally a group is an extent
+// (log_extent.h), of which only the first block has such a header. Both kinds of group may occur in
+// one log.
 #pragma once
 
 #include <cstddef>

@@ -86,7 +86,8 @@ class PausesTest : public StoreFixture {
   }
   /// Fills the hash "large" with 8 MB, and ends a cut that takes its image.
   std::uint64_t cut_after_large_hash() {
-    order_upgrade(consensus::Versions::at_level(sm::kv::redis::kRedisLevel));
+    order_upgrade(
+        consensus::Versions::at_level(first_level_with(&consensus::Rules::has_redis_commands)));
     const std::string value(200, 'v');
     for (std::uint32_t field = 0; field < 40'000;) {
       std::vector<TestCommand> batch;

@@ -102,9 +102,9 @@ void Store::take(std::unique_ptr<Cut> cut, std::uint64_t order_bytes) {
               .instances = static_cast<std::uint32_t>(cut->through - cut->after),
               .kind = ExtentKind::kPiece};
   using statemachine::DependencyLog;
-  const bool marks_ticks = options_.writes_dependencies &&
-                           statemachine::EngineState::versions_in(written.directory).level() >=
-                               DependencyLog::kTickMarksLevel;
+  const bool marks_ticks =
+      options_.writes_dependencies &&
+      statemachine::EngineState::versions_in(written.directory).rules().marks_ticks();
   std::vector marks{DependencyLog::first_mark(marks_ticks)};
   std::uint64_t bytes = 0;
   for (std::uint32_t unit = 0; unit < cut->pieces.size(); ++unit) {

@@ -188,8 +188,7 @@ void BtreeService::set_limit(std::uint64_t bytes) {
   owners_[0].part.room += local_limit() - before;
 }
 
-bool BtreeService::has_room_for(std::span<const AtomicCommand> group,
-                                std::uint16_t /*feature_level*/) const {
+bool BtreeService::has_room_for(std::span<const AtomicCommand> group, Rules /*rules*/) const {
   std::uint64_t growth = 0;
   for (const AtomicCommand& part : group) {
     if (part.service != service_) continue;

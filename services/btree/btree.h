@@ -56,8 +56,7 @@ class BtreeService final : public OwnedService, public MemoryLimit {
   std::uint64_t used_bytes() const override;
   std::uint64_t refusals() const override { return refusals_; }
   void set_limit(std::uint64_t bytes) override;
-  bool has_room_for(std::span<const AtomicCommand> group,
-                    std::uint16_t feature_level) const override;
+  bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const override;
 
   SegmentStore& segments() override { return tree_.segments(); }
   Status on_segment_installed(SegmentId id) override;

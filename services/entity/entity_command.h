@@ -15,8 +15,6 @@
 
 namespace annulus::statemachine::entity {
 
-/// From this feature level on, the timers and the call of a command share its allowance.
-constexpr std::uint16_t kSharedAllowanceLevel = 6;
 /// Below that level, a command starts no further timer once its timers have added this much.
 constexpr std::uint32_t kTimerGrowthBytes = 3 * 1'024;
 /// What a write to one entity may add beyond twice its size: the timers before its last one, that

@@ -45,7 +45,7 @@ class EntityEngine final : public kv::KvStore {
   }
   bool list_classes(const Command& command, std::vector<std::uint32_t>& classes) const override;
   std::uint32_t growth_allowance() const override { return kGrowthAllowance; }
-  bool has_room_for(std::span<const AtomicCommand> group, std::uint16_t level) const override;
+  bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const override;
   KeyClasses needs(const Command& command) const override {
     const Route its = describe(command.body).route();
     return {its.first_class, its.last_class};
@@ -111,8 +111,7 @@ bool EntityEngine::list_classes(const Command& command, std::vector<std::uint32_
   return !described.entities().empty();
 }
 
-bool EntityEngine::has_room_for(std::span<const AtomicCommand> group,
-                                std::uint16_t /*level*/) const {
+bool EntityEngine::has_room_for(std::span<const AtomicCommand> group, Rules /*rules*/) const {
   std::uint64_t growth = 0;
   for (const AtomicCommand& part : group) {
     if (part.service == shared_.id) growth += describe(part.body).route().growth;

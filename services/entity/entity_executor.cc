@@ -45,7 +45,7 @@ void EntityExecutor::execute(const Command& command, const MemoryUse* memory,
                              const KeyClasses& part, Replies& replies) {
   replies_ = &replies;
   header_ = command.header;
-  owner_.feature_level = replies.feature_level();
+  owner_.rules = replies.rules();
   invocation_.version = replies.version();
   journal_.clear();
   const Reply reply = dispatch(EntityCommand(*shared_.service, command.body), memory, part);
@@ -75,14 +75,14 @@ EntityExecutor::Reply EntityExecutor::dispatch(const EntityCommand& command,
 }
 
 std::uint8_t EntityExecutor::timer_flags() const {
-  return header_ != nullptr && owner_.feature_level >= kTimerFlagsLevel ? header_->flags : 0;
+  return header_ != nullptr && owner_.rules.has_timer_flags() ? header_->flags : 0;
 }
 
 EntityExecutor::Reply EntityExecutor::tick(std::uint64_t time_ms, const KeyClasses& part) {
   const std::uint8_t flags = timer_flags();
   // Every write of a client has a session. Those of a test harness have none.
   const CommandHeader* const sender = header_ != nullptr ? header_ : replies_->group();
-  if (owner_.feature_level >= kTimerFlagsLevel && sender != nullptr && sender->session != 0 &&
+  if (owner_.rules.has_timer_flags() && sender != nullptr && sender->session != 0 &&
       !is_tick_flag(flags)) {
     return CommandStatus::kMalformed;
   }
@@ -223,7 +223,7 @@ EntityExecutor::Reply EntityExecutor::write(const EntityCommand& command, const 
   command_savepoint_.begin();
 
   const OpenEntities entities = open(command.entities());
-  const bool has_credit = owner_.feature_level >= kTimerDebtLevel;
+  const bool has_credit = owner_.rules.has_timer_debt();
   bool are_timers_done = true;
   if (entities.empty()) {
     are_timers_done = run_class_timers(route.first_class);
@@ -312,7 +312,7 @@ bool EntityExecutor::run_entity_timers(OpenEntities entities) {
 /// Returns false if the command may not run another timer.
 bool EntityExecutor::run_first_timer(OpenEntities only) {
   if (timers_run_ == timers_max_) return false;
-  if (accepted_growth_ >= kTimerGrowthBytes && owner_.feature_level < kSharedAllowanceLevel) {
+  if (accepted_growth_ >= kTimerGrowthBytes && !owner_.rules.shares_timer_allowance()) {
     return false;
   }
   ++timers_run_;

@@ -15,7 +15,7 @@ namespace annulus::statemachine::entity {
 
 /// These bytes are not valid UTF-8, so no text command begins with them.
 constexpr std::string_view kRequestMark{"\xff\x00\xc1\x8e\xb5\xf9\xfe", 7};
-/// One timer request runs at most so many timers, and so does a write below kTimerDebtLevel.
+/// One timer request runs at most so many timers, and so does a write below level 7.
 constexpr std::uint32_t kTimersPerCommand = 32;
 
 enum class RequestKind : std::uint8_t {

@@ -92,7 +92,7 @@ class EntityStore {
     CHECK(table_.store(owner_, table_.locate(key.hash), key.bytes(), kv::object_bytes(record)));
   }
 
-  std::uint16_t feature_level() const { return owner_.feature_level; }
+  Rules rules() const { return owner_.rules; }
   const ContentHash& hash_of_class(std::uint32_t key_class) const {
     return table_.directory().state(key_class).hash;
   }

@@ -1,6 +1,6 @@
 // Lists the maps of one entity with their shapes (statemachine/entity_encoding.h), so that a wrong
 // type is noticed, and a deletion finds all maps. A map is listed from its first entry until it is
-// empty again. One that got its first entry below kMapCatalogLevel is left to UnlistedMaps.
+// empty again. One that got its first entry below level 6 is left to UnlistedMaps.
 #pragma once
 
 #include <optional>
@@ -21,7 +21,7 @@ class MapCatalog {
       : store_(store), entity_(entity), unlisted_(unlisted) {}
   void close() { is_open_ = false; }
 
-  bool is_active() const { return store_.feature_level() >= kMapCatalogLevel; }
+  bool is_active() const { return store_.rules().catalogs_maps(); }
   std::optional<std::string_view> shape_of(std::string_view map_name) {
     return shapes().find(map_name);
   }

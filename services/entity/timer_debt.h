@@ -13,9 +13,6 @@
 
 namespace annulus::statemachine::entity {
 
-/// From this feature level on, a write never gets kTryAgain because of timers.
-constexpr std::uint16_t kTimerDebtLevel = 7;
-
 class TimerDebt {
  public:
   /// A write goes ahead of the timers that would take the debt of their class beyond this.

@@ -103,7 +103,7 @@ void TimerDriver::correct_time(Nanos now) {
     if (service.lead_ms != 0) settle_lead(service, now);
     if (std::abs(service.lead_ms) > std::abs(error_ms)) error_ms = service.lead_ms;
   }
-  const bool is_lasting = error_ms > 0 && !has_level(kClockRepairLevel);
+  const bool is_lasting = error_ms > 0 && !rules().repairs_clock();
   clock_.poll().set_lead(is_lasting ? 0 : error_ms);
   if (!is_lasting || consensus::is_clock_held() || std::exchange(has_warned_, true)) return;
   std::fprintf(
@@ -132,21 +132,20 @@ std::uint64_t TimerDriver::time_ms(const Driven& service) {
 /// After an outage, the service would refuse the jump of a tick that no majority vouches for. The
 /// driver therefore waits for readings, and a little longer if the first ones disagree.
 bool TimerDriver::can_tick(Nanos now) {
-  if (!has_level(kClockRepairLevel)) return true;
+  if (!rules().repairs_clock()) return true;
   const Support support = clock_.recent_support();
   if (support == Support::kUnknown) unsupported_at_ = now;
   return support == Support::kVouched ||
          now - unsupported_at_ >= consensus::ClusterClock::kStartPatience;
 }
 
-bool TimerDriver::has_level(std::uint16_t level) const {
-  return is_unreplicated_ || client_.feature_level() >= level;
+Rules TimerDriver::rules() const {
+  return is_unreplicated_ ? Rules{} : Rules{client_.feature_level()};
 }
 
 std::uint8_t TimerDriver::tick_flags(const Driven& service) {
-  if (!has_level(kTimerFlagsLevel)) return 0;
   const std::uint8_t flags = clock_.offset().is_provisional ? kProvisionalTick : kPlainTick;
-  if (has_level(kClockRepairLevel) &&
+  if (rules().repairs_clock() &&
       (service.lead_ms != 0 || clock_.recent_support() != Support::kVouched)) {
     return flags | kUnvouchedBit;
   }
@@ -190,8 +189,7 @@ void TimerDriver::tick(std::uint8_t index, Nanos now) {
     submit(request, body, now);
   }
   // A replica that is loading answers no tick, but this read shows that the tick was ordered.
-  if (client_.feature_level() == consensus::kAwaitTicksLevel &&
-      now - saw_tick_at_ > kWatchInterval) {
+  if (!rules().coordinator_sees_ticks() && now - saw_tick_at_ > kWatchInterval) {
     submit({.service = index, .kind = RequestKind::kReadEvents, .flags = kOrderedRead},
            read_events_request("", kNewEvents, 0), now);
   }
@@ -268,7 +266,7 @@ void TimerDriver::on_timers_run(const Request& request, CommandStatus status,
                                 std::string_view reply, Nanos now) {
   Driven& service = services_[request.service];
   const bool has_more = status == CommandStatus::kOk && reply == kMoreTimersDue;
-  const bool is_refused = status == CommandStatus::kNoSpace && has_level(kTimerFlagsLevel);
+  const bool is_refused = status == CommandStatus::kNoSpace;
   service.running.reset(request.key_class);
   service.refused[request.key_class] = is_refused;
   service.due[request.key_class] = has_more || is_refused;

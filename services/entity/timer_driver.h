@@ -80,7 +80,7 @@ class TimerDriver final : public dataplane::Stage, private CompletionSink {
   std::int64_t calendar_ms() { return clock_.now_ms() - clock_.offset().ms; }
   std::uint64_t time_ms(const Driven& service);
   bool can_tick(Nanos now);
-  bool has_level(std::uint16_t level) const;
+  Rules rules() const;
   std::uint8_t tick_flags(const Driven& service);
   void send_due(std::uint8_t index, Nanos now);
   void tick(std::uint8_t index, Nanos now);

@@ -11,13 +11,13 @@ void UnlistedMaps::before_write(const EntityStore& store, std::uint32_t key_clas
 
 void UnlistedMaps::after_write(const EntityStore& store, std::uint32_t key_class) {
   OfClass& known = classes_[key_class];
-  if (known.complete_at && store.feature_level() >= kMapCatalogLevel) {
+  if (known.complete_at && store.rules().catalogs_maps()) {
     known.complete_at = store.hash_of_class(key_class);
   }
 }
 
 const UnlistedMaps::Names& UnlistedMaps::names(EntityStore& store, std::uint32_t key_class) {
-  CHECK(store.feature_level() >= kMapCatalogLevel);
+  CHECK(store.rules().catalogs_maps());
   OfClass& known = classes_[key_class];
   if (known.complete_at) return known.names;
   kv::Collection catalog;

@@ -16,9 +16,6 @@
 
 namespace annulus::statemachine::entity {
 
-/// From this feature level on, new maps are listed, padding is zeroed, and entities can be deleted.
-constexpr std::uint16_t kMapCatalogLevel = 6;
-
 class UnlistedMaps {
  public:
   using Names = std::set<std::string, std::less<>>;

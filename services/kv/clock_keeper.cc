@@ -43,8 +43,7 @@ std::optional<KvRequest> ClockKeeper::poll(Nanos now) {
 std::optional<KvRequest> ClockKeeper::next_request(Nanos now) const {
   if (!clock_.is_known()) {
     if (has_reading_ && now - submitted_at_ < kRereadInterval) return std::nullopt;
-    return replicas_read_clock_ ? KvRequest{.op = KvOp::kReadClock, .key = probe_key_}
-                                : KvRequest{.op = KvOp::kStatus};
+    return KvRequest{.op = KvOp::kReadClock, .key = probe_key_};
   }
   // The tick leaves expired keys to those who publish their events.
   const auto tick = [this] {
@@ -81,7 +80,6 @@ std::optional<KvStatus> ClockKeeper::on_answer(CommandStatus status, Bytes reply
   CHECK(outstanding_.has_value());
   const KvRequest request = *std::exchange(outstanding_, std::nullopt);
   if (status != CommandStatus::kOk) {
-    replicas_read_clock_ &= request.op != KvOp::kReadClock || status != CommandStatus::kMalformed;
     if (!clock_.is_known()) has_reading_ = false;
     // An offset may have been stored all the same.
     is_status_wanted_ |= request.op == KvOp::kStatus || request.op == KvOp::kSetOffset;

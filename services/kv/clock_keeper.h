@@ -65,7 +65,6 @@ class ClockKeeper {
   bool is_status_wanted_ = true;
   bool has_reading_ = false;
   bool has_ticked_ = false;
-  bool replicas_read_clock_ = true;  // Those of earlier releases do not know KvOp::kReadClock.
   std::string warning_;
 };
 

@@ -19,8 +19,8 @@ using Bytes = std::span<const std::byte>;
 constexpr std::uint32_t kKeyBytesMax = 1'024;  // at least 1
 constexpr std::uint32_t kValueBytesMax = 16u << 20;
 constexpr std::uint32_t kValueBytesMaxAtLevel1 = 1u << 20;
-constexpr std::uint32_t value_bytes_max_at(std::uint16_t feature_level) {
-  return feature_level >= kLargeLevel ? kValueBytesMax : kValueBytesMaxAtLevel1;
+constexpr std::uint32_t value_bytes_max_at(Rules rules) {
+  return rules.has_large_values() ? kValueBytesMax : kValueBytesMaxAtLevel1;
 }
 /// Of all times, which are ms since 1970.
 constexpr std::int64_t kTimeMax = (std::int64_t{1} << 56) - 1;

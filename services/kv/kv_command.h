@@ -29,19 +29,13 @@ struct KvDatabaseCounts {
   std::array<u64le, kDatabases> expiring;
 };
 
-/// From this feature level on, keyspace events are outputs, and ticks use sweep_backlog().
-constexpr std::uint16_t kOutputsLevel = 4;
-/// The feature level of kByValue.
-constexpr std::uint16_t kFenceLevel = 4;
-/// The feature level of the following two flags, which only the Redis port uses.
-constexpr std::uint16_t kComparisonsLevel = 4;
 /// For kPut and kPutTimed: only if the key has the value in `expected`.
 constexpr auto kIfEqual = KvFlag{32};
 /// For kScan: an empty pattern matches the empty key, instead of all keys.
 constexpr auto kStrictPattern = KvFlag{4};
 /// The bits of KvHead::wide that hold the wanted events; see redis/notifications/events.h.
 constexpr std::uint8_t kEventBits = 0xfc;
-/// From kEvictionLevel on, a read may have this bit in KvHead::wide. A kExist counts as a use of
+/// From level 4 on, a read may have this bit in KvHead::wide. A kExist counts as a use of
 /// its keys only with it, and other reads only without it.
 constexpr std::uint8_t kUseMark = 2;
 inline bool has_use_mark(Bytes valid_body) {
@@ -70,9 +64,6 @@ inline KvScope scope_of(const KvCommand& command) {
   return {std::to_integer<std::uint8_t>(command.expected[0]),
           std::to_integer<std::uint8_t>(command.expected[1])};
 }
-
-/// From this feature level on, a scan starts again if keys have changed their classes meanwhile.
-constexpr std::uint16_t kVersionedCursorLevel = 7;
 
 /// The cursor of a scan is a position (kv_scan.h) below the KvPlacement::version() for which that
 /// holds. It has at most 53 bits, so that clients can keep it in a double.

@@ -7,8 +7,8 @@
 
 #include "services/kv/eviction/victims.h"
 #include "services/kv/kv_journal.h"
-#include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_sweep.h"
+#include "services/replayed/kv_expiry.h"
 
 namespace annulus::statemachine::kv {
 
@@ -16,19 +16,19 @@ namespace {
 
 /// The first byte of an effect. A number is little-endian, without its high zero bytes.
 enum class EffectKind : std::uint8_t {
-  kTick = 1,               // the time, as a number
-  kTickAndWatch = 2,       // the time, as a number
-  kSetOffset = 3,          // the offset, as a number
-  kClear = 4,              // nothing, or the u32 SpaceMask of what is kept
-  kPut = 5,                // u16 length of the key, the key, the value
-  kPutTimed = 6,           // u64 expiry time, then what kPut has
-  kRemove = 7,             // the key
-  kWatch = 8,              // the key
-  kSetCounts = 9,          // u32 shared count, u32 exact count, the key
-  kTickWithoutSweep = 10,  // the time, as a number
-  kTickAndSweep = 11,      // from kOutputsLevel on: the time, as a number above a byte of KvFlags
-  kSetEviction = 16,       // the bits of the rule, as a number
-  kEvict = 17,             // Victims
+  kTick = 1,                   // the time, as a number
+  kTickAndWatch = 2,           // the time, as a number
+  kSetOffset = 3,              // the offset, as a number
+  kClear = 4,                  // nothing, or the u32 SpaceMask of what is kept
+  kPut = 5,                    // u16 length of the key, the key, the value
+  kPutTimed = 6,               // u64 expiry time, then what kPut has
+  kRemove = 7,                 // the key
+  kWatch = 8,                  // the key
+  kSetCounts = 9,              // u32 shared count, u32 exact count, the key
+  kTickWithoutSweep = 10,      // the time, as a number
+  kTickAndSweep = 11,          // from level 4 on: the time, as a number above a byte of KvFlags
+  kSetEviction = 16,           // the bits of the rule, as a number
+  kEvict = 17,                 // Victims
   kSetProvisionalOffset = 18,  // the offset, as a number
 };
 static_assert(EffectKind::kSetCounts == EffectKind{KvJournal::kSetCountsKind});
@@ -39,7 +39,7 @@ class EffectWriter {
   EffectWriter(const KvTable& table, const KeyClasses& classes, EffectSink& sink)
       : table_(table), classes_(classes), sink_(sink) {}
 
-  void record(const KvCommand& command, CommandStatus status, std::uint16_t feature_level);
+  void record(const KvCommand& command, CommandStatus status, Rules rules);
 
  private:
   bool covers(Bytes key) const { return classes_.has(class_of(table_.place_hash(key))); }
@@ -77,8 +77,7 @@ void EffectWriter::add_to_all(EffectKind kind, std::int64_t number) {
   for (std::uint32_t c = classes_.first; c <= classes_.last; ++c) add(c, kind, {digits});
 }
 
-void EffectWriter::record(const KvCommand& command, CommandStatus status,
-                          std::uint16_t feature_level) {
+void EffectWriter::record(const KvCommand& command, CommandStatus status, Rules rules) {
   if (command.op == KvOp::kMove || command.op == KvOp::kCopy) return record_move(command, status);
   if (status != CommandStatus::kOk) return;
   switch (command.op) {
@@ -86,7 +85,7 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status,
       if ((command.flags & kNoSweep) != 0) {
         return add_to_all(EffectKind::kTickWithoutSweep, command.first);
       }
-      if (feature_level >= kOutputsLevel) {
+      if (rules.has_outputs()) {
         return add_to_all(EffectKind::kTickAndSweep, command.first << 8U | command.flags);
       }
       return add_to_all(
@@ -298,8 +297,8 @@ bool EffectApplier::put(EffectKind kind, Bytes fields) {
 }  // namespace
 
 void write_effects(const KvTable& table, const KvCommand& command, CommandStatus status,
-                   std::uint16_t feature_level, const KeyClasses& classes, EffectSink& effects) {
-  EffectWriter(table, classes, effects).record(command, status, feature_level);
+                   Rules rules, const KeyClasses& classes, EffectSink& effects) {
+  EffectWriter(table, classes, effects).record(command, status, rules);
 }
 
 bool only_moves_clock(Bytes effect) {

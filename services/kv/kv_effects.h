@@ -15,7 +15,7 @@ namespace annulus::statemachine::kv {
 /// that ended with kNoSpace. A kMove is the only such write with an effect: it raises a shared
 /// count.
 void write_effects(const KvTable& table, const KvCommand& command, CommandStatus status,
-                   std::uint16_t feature_level, const KeyClasses& classes, EffectSink& effects);
+                   Rules rules, const KeyClasses& classes, EffectSink& effects);
 /// Repeats one of those effects, or a record of a KvJournal. Returns false if it is malformed.
 bool replay_effect(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class, Bytes effect);
 /// Whether the effect only sets the clock and removes what has expired.

@@ -14,7 +14,6 @@
 
 namespace annulus::statemachine::kv {
 
-constexpr std::uint16_t kKeySpaceLevel = 2;  // the feature level from which there are several
 constexpr std::uint8_t kDatabases = 16;
 /// Clients cannot name the keys of this space, and they neither count them nor flush them.
 constexpr std::uint8_t kInternalSpace = kDatabases;

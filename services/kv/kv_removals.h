@@ -10,22 +10,11 @@
 
 namespace annulus::statemachine::kv {
 
-/// With one of these flags, the reply of KvOp::kStatus is a KvRemovals. That differs between
-/// replicas, so the request is malformed unless it is sent by itself and as kReadOnly.
-enum RemovalsFlag : std::uint8_t {
-  kRemovalsFlag = 1,      // The reply ends after `evicted`.
-  kFullRemovalsFlag = 2,  // Proxies send it from kFullRemovalsLevel on.
-};
-constexpr std::uint16_t kFullRemovalsLevel = 5;
+/// With this flag, the reply of KvOp::kStatus is a KvRemovals. That differs between replicas, so
+/// the request is malformed unless it is sent by itself and as kReadOnly.
+constexpr std::uint8_t kRemovalsFlag = 2;
 
 struct KvRemovals {
-  /// The fields that a short reply lacks are 0.
-  static KvRemovals decode(std::span<const std::byte> reply) {
-    KvRemovals removals{};
-    std::ranges::copy(reply.first(std::min(reply.size(), sizeof removals)),
-                      reinterpret_cast<std::byte*>(&removals));
-    return removals;
-  }
   /// Joins the replies of several workers or partitions.
   void operator+=(const KvRemovals& other) {
     *this = {origin + other.origin, expired + other.expired, evicted + other.evicted,

@@ -78,7 +78,7 @@ void KvStore::record_native(std::uint32_t owner, const KvCommand& command, Comma
                             const KeyClasses& classes, EffectSink& effects) const {
   const KeyClasses own{std::max(classes.first, held_.first),
                        std::min({classes.last, held_.last, kKeyClasses - 1})};
-  write_effects(table_, command, status, owners_[owner]->feature_level, own, effects);
+  write_effects(table_, command, status, owners_[owner]->rules, own, effects);
 }
 
 bool KvStore::free_some(std::uint32_t key_class) {

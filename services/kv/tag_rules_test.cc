@@ -45,7 +45,7 @@ TEST(ScanCursors, AScanStartsAgainWhenASplitPlacesTheKeysByTag) {
 TEST(ScanCursors, TheyHaveNoVersionWhileReplicasOfAnEarlierReleaseMayRun) {
   redis::RedisHarness store;
   store.use_hash_tags();
-  store.set_feature_level(kVersionedCursorLevel - 1);
+  store.set_feature_level(first_level_with(&consensus::Rules::versions_cursors) - 1);
   const std::vector<std::byte> rules = TagRules::make({{"jobs", {"*"}}})->encode();
   EXPECT_LT(scan_across(store, [&] { EXPECT_TRUE(store.use_tag_rules({1, rules})); }), 900U);
   EXPECT_LT(std::stoull(store("SCAN 0").substr(1)), ScanCursor::kRestart);

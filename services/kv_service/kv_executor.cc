@@ -33,8 +33,8 @@ inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged
   } else if (redis::is_redis_body(body)) {
     return stage_redis(body, staged);
   } else {
-    staged.status = decode(body, staged.command, value_bytes_max_at(owner_.feature_level));
-    if (owner_.feature_level < kEvictionLevel && staged.status != CommandStatus::kMalformed &&
+    staged.status = decode(body, staged.command, value_bytes_max_at(owner_.rules));
+    if (!owner_.rules.evicts_keys() && staged.status != CommandStatus::kMalformed &&
         has_use_mark(body)) {
       staged.status = CommandStatus::kMalformed;
     }
@@ -57,7 +57,7 @@ inline void KvExecutor::stage(Bytes body, bool holds_all_classes, Staged& staged
 /// Returns false if a native command with kEventBits certainly raises no wanted event.
 inline bool KvExecutor::needs_events(const Staged& staged) const {
   const KvCommand& command = staged.command;
-  if (owner_.feature_level < kOutputsLevel || !staged.single_key ||
+  if (!owner_.rules.has_outputs() || !staged.single_key ||
       (redis::events_of(command) & redis::possible_events(command.op)) != 0) {
     return true;
   }
@@ -68,7 +68,7 @@ inline bool KvExecutor::needs_events(const Staged& staged) const {
 [[gnu::noinline]] void KvExecutor::execute_with_events(const Staged& staged,
                                                        const CommandHeader* header,
                                                        Replies& replies) {
-  if (owner_.feature_level < kOutputsLevel) return replies.done(CommandStatus::kMalformed);
+  if (!owner_.rules.has_outputs()) return replies.done(CommandStatus::kMalformed);
   redis::KeyEvents events(context_, staged.command);
   bool accepts_old_value = (staged.command.flags & kNotExists) == 0;
   if ((staged.command.flags & kIfEqual) != 0 && (staged.command.flags & kReturnOld) != 0) {
@@ -143,7 +143,7 @@ inline void KvExecutor::load_ahead(const Staged& staged, Bytes body) {
 
 void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
                          std::int64_t weight_max) {
-  owner_.feature_level = replies.feature_level();
+  owner_.rules = replies.rules();
   const bool whole = context_.held.has({0, kKeyClasses - 1});
   // A script's commands come here with replies of their own.
   HintSink* const outer_hints = owner_.hints;

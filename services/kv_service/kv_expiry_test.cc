@@ -86,7 +86,7 @@ TEST_F(KvExpiryTest, AnExpiredKeyCountsOnceHoweverItIsRemoved) {
   std::vector<Replies::Entry> entries(1);
   Replies replies(memory, entries, kReplyBytesLeast);
   service_.execute({&command, 1}, replies);
-  EXPECT_EQ(KvRemovals::decode(replies.bytes(entries[0])).expired.get(), 3U);
+  EXPECT_EQ(decode_as<KvRemovals>(replies.bytes(entries[0])).expired.get(), 3U);
   EXPECT_EQ(entries[0].bytes, 24U) << "a proxy of release 0.5 accepts only this size";
 }
 

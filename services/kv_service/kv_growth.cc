@@ -115,8 +115,7 @@ struct RedisNeeds {
   std::vector<std::vector<std::byte>> native_bodies;
 };
 
-RedisNeeds redis_needs_of(std::uint8_t service, std::span<const AtomicCommand> group,
-                          std::uint16_t feature_level) {
+RedisNeeds redis_needs_of(std::uint8_t service, std::span<const AtomicCommand> group, Rules rules) {
   RedisNeeds needs;
   for (const AtomicCommand& part : group) {
     if (part.service != service) continue;
@@ -130,7 +129,7 @@ RedisNeeds redis_needs_of(std::uint8_t service, std::span<const AtomicCommand> g
     const std::uint32_t growth = parsed.growth();
     if (growth == 0 || growth == redis::kUnboundedGrowth) continue;
     needs.growth += growth;
-    needs.uses_headroom &= parsed.command().may_use_headroom(feature_level);
+    needs.uses_headroom &= parsed.command().may_use_headroom(rules);
   }
   return needs;
 }
@@ -138,10 +137,10 @@ RedisNeeds redis_needs_of(std::uint8_t service, std::span<const AtomicCommand> g
 }  // namespace
 
 bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& held,
-                std::uint8_t service, std::span<const AtomicCommand> group,
-                std::uint16_t feature_level, Overdraft* overdraft) {
-  const std::uint32_t value_bytes_max = value_bytes_max_at(feature_level);
-  const RedisNeeds redis = redis_needs_of(service, group, feature_level);
+                std::uint8_t service, std::span<const AtomicCommand> group, Rules rules,
+                Overdraft* overdraft) {
+  const std::uint32_t value_bytes_max = value_bytes_max_at(rules);
+  const RedisNeeds redis = redis_needs_of(service, group, rules);
   const auto for_each_growing = [&](const auto& visit) {
     const auto visit_body = [&](Bytes body) {
       KvCommand command;
@@ -171,8 +170,8 @@ bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& hel
   GrowthBound bound(table, held, value_bytes_max);
   for_each_growing([&](const KvCommand& command, auto) { bound.add(command); });
   const std::int64_t bounded = bound.bytes() + redis.growth;
-  return fits(bounded) || (overdraft != nullptr &&
-                           overdraft->allows(weight + bounded + redis.events, feature_level));
+  return fits(bounded) ||
+         (overdraft != nullptr && overdraft->allows(weight + bounded + redis.events, rules));
 }
 
 }  // namespace annulus::statemachine::kv

@@ -12,7 +12,7 @@ namespace annulus::statemachine::kv {
 /// that of the present state, and keys outside `held` belong to other partitions. `overdraft` may
 /// be null.
 bool group_fits(const KvTable& table, std::int64_t weight, const KeyClasses& held,
-                std::uint8_t service, std::span<const AtomicCommand> group,
-                std::uint16_t feature_level, Overdraft* overdraft);
+                std::uint8_t service, std::span<const AtomicCommand> group, Rules rules,
+                Overdraft* overdraft);
 
 }  // namespace annulus::statemachine::kv

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "services/kv/eviction/victims.h"
-#include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_rebuild.h"
 #include "services/kv_service/kv_description.h"
 #include "services/kv_service/kv_growth.h"
@@ -13,6 +12,7 @@
 #include "services/redis/keys/tag_placement.h"
 #include "services/redis/notifications/events.h"
 #include "services/redis/routing.h"
+#include "services/replayed/kv_expiry.h"
 
 namespace annulus::statemachine::kv {
 
@@ -199,9 +199,8 @@ void KvService::execute(std::span<const Command> commands, Replies& replies) {
   }
 }
 
-bool KvService::has_room_for(std::span<const AtomicCommand> group,
-                             std::uint16_t feature_level) const {
-  return group_fits(table(), total_weight(), held(), options_.service, group, feature_level,
+bool KvService::has_room_for(std::span<const AtomicCommand> group, Rules rules) const {
+  return group_fits(table(), total_weight(), held(), options_.service, group, rules,
                     executors_[0]->owner().overdraft);
 }
 
@@ -212,7 +211,7 @@ void KvService::begin_overdraft() {
 
 bool KvService::make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) {
   executors_[0]->owner().overdraft = nullptr;
-  const std::int64_t owed = overdraft_.debt(total_weight(), executors_[0]->owner().feature_level);
+  const std::int64_t owed = overdraft_.debt(total_weight(), executors_[0]->owner().rules);
   if (owed == 0) return false;
   std::vector<std::uint64_t> written;
   const auto add = [&written](std::uint64_t hash) { written.push_back(hash); };

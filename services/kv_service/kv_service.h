@@ -92,8 +92,7 @@ class KvService final : public KvStore, public OnDemandState {
   /// Null ends the observation.
   void set_observer(CommandObserver* observer) { observer_ = observer; }
 
-  bool has_room_for(std::span<const AtomicCommand> group,
-                    std::uint16_t feature_level) const override;
+  bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const override;
   bool allows_overdraft() const override { return table().clocks().main().eviction.evicts(); }
   void begin_overdraft() override;
   bool make_repayment(std::span<const AtomicCommand> write, std::vector<std::byte>& body) override;

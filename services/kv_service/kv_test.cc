@@ -210,7 +210,8 @@ TEST_F(KvTest, MalformedBodiesAreRefused) {
     std::string bad = body;
     bad[3] = kUseMark;  // Only reads may have it, and only from its feature level on.
     ServiceHarness harness;
-    if (read_only(static_cast<KvOp>(body[0]))) harness.set_feature_level(kEvictionLevel - 1);
+    if (read_only(static_cast<KvOp>(body[0])))
+      harness.set_feature_level(first_level_with(&consensus::Rules::evicts_keys) - 1);
     EXPECT_EQ(harness.run(service_, bad).status, CommandStatus::kMalformed);
   }
   for (const int op : {0, 17, 255}) {

@@ -5,12 +5,12 @@
 
 #include "services/kv/work_meter.h"
 #include "services/lua/internal_commands.h"
-#include "services/lua/level2_command_price.h"
 #include "services/redis/body.h"
 #include "services/redis/command_id.h"
 #include "services/redis/command_table.h"
 #include "services/redis/executor.h"
 #include "services/redis/version.h"
+#include "services/replayed/level2_command_price.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -32,8 +32,8 @@ Bridge::Bridge(Call& script, Arguments keys, const Permissions& permissions, con
     : script_(script),
       permissions_(permissions),
       budgets_(budgets),
-      is_level2_(script.executor().feature_level() < kMeteredLevel),
-      has_level_4_(script.executor().feature_level() >= kRedis72Level),
+      is_level2_(!script.executor().rules().scripts_are_metered()),
+      has_level_4_(script.executor().rules().has_redis_7_2()),
       memory_(memory) {
   constexpr std::size_t kUsualArguments = 8;
   arguments_.reserve(kUsualArguments);
@@ -135,9 +135,9 @@ std::string_view Bridge::refusal(const CommandInfo* command) {
   if (!fits_arity(*command)) {
     return "ERR Wrong number of args calling Redis command from script";
   }
-  const std::uint16_t level = script_.executor().feature_level();
+  const Rules rules = script_.executor().rules();
   if (command->has(kNotInScripts) || !command->runs_on_replicas() ||
-      is_left_to_proxies(*command, level) ||
+      is_left_to_proxies(*command, rules) ||
       (!has_level_4_ && command->has(kInScriptsSinceLevel4))) {
     return "ERR This Redis command is not allowed from script";
   }
@@ -148,7 +148,7 @@ std::string_view Bridge::refusal(const CommandInfo* command) {
   if (command->has(kWrites) && !permissions_.may_write) {
     return "ERR Write commands are not allowed from read-only scripts.";
   }
-  if (level < kRedis74Level && command->name.starts_with("xread") && asks_to_block(arguments_)) {
+  if (!rules.has_redis_7_4() && command->name.starts_with("xread") && asks_to_block(arguments_)) {
     return command->has(kWrites)
                ? "ERR xreadgroup command is not allowed with BLOCK option from scripts"
                : "ERR xread command is not allowed with BLOCK option from scripts";

@@ -8,10 +8,8 @@
 
 namespace annulus::statemachine::kv::redis::lua {
 
-/// From this feature level on, scripts pay for what the work meter counts (work_meter.h).
-constexpr std::uint16_t kMeteredLevel = 3;
 enum class Pricing : std::uint8_t { kLevel2, kMetered };
-/// From kMeteredLevel on, a script that does not finish leaves no change.
+/// From level 3 on, a script that does not finish leaves no change.
 enum class Ending : std::uint8_t {
   kFinished,
   kOutOfInstructions,

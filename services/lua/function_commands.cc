@@ -78,7 +78,7 @@ void function_delete(Call& call) {
 }
 
 void function_flush(Call& call) {
-  if (call.size() > 3 && call.executor().feature_level() >= kRedis72Level) {
+  if (call.size() > 3 && call.executor().rules().has_redis_7_2()) {
     return call.error(lua::function_arity_error(call[1]));
   }
   if (call.size() > 3 || (call.size() == 3 && !call.is(2, "sync") && !call.is(2, "async"))) {

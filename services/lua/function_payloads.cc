@@ -100,7 +100,7 @@ class RestoredLibraries {
 }  // namespace
 
 void dump_functions(Call& call) {
-  if (call.executor().feature_level() < kRedis72Level) return refuse_function_payload(call);
+  if (!call.executor().rules().has_redis_7_2()) return refuse_function_payload(call);
   FunctionStore store(call.keys());
   const std::uint64_t libraries = store.count_libraries();
   std::string payload;

@@ -16,6 +16,5 @@ constexpr std::string_view kOnlyReadsCommand = "script_only_reads";
 
 /// Its argument is the text of a script, which every group stores as EVAL would, but does not run.
 constexpr std::string_view kStoreTextCommand = "script_text";
-constexpr std::uint16_t kStoreTextLevel = 6;
 
 }  // namespace annulus::statemachine::kv::redis::lua

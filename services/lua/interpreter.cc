@@ -131,12 +131,12 @@ std::string length_error(std::string_view subject, std::string_view text) {
 
 }  // namespace
 
-Interpreter::Interpreter(std::uint16_t feature_level)
-    : feature_level_(feature_level),
-      machine_(feature_level < kMeteredLevel ? Pricing::kLevel2 : Pricing::kMetered),
+Interpreter::Interpreter(Rules rules)
+    : rules_(rules),
+      machine_(!rules.scripts_are_metered() ? Pricing::kLevel2 : Pricing::kMetered),
       command_reply_(new char[Bridge::kCommandReplyBytesMax]) {
-  const Ending ending = machine_.run({}, [feature_level](lua_State* state) {
-    open_sandbox(state, feature_level);
+  const Ending ending = machine_.run({}, [rules](lua_State* state) {
+    open_sandbox(state, rules);
     lua_pushcfunction(state, describe_error);
     CHECK(lua_gettop(state) == kHandlerSlot);
   });
@@ -154,7 +154,7 @@ const Script* Interpreter::compile(std::string_view text, Output& reply) {
     reply.error(length_error("script", text));
     return nullptr;
   }
-  Script script{std::string(text), sha1(text), parse_shebang(text, feature_level_), {}};
+  Script script{std::string(text), sha1(text), parse_shebang(text, rules_), {}};
   std::string error = script.shebang.error;
   if (error.empty()) {
     script.image = build_image(text.substr(script.shebang.bytes), "@user_script",
@@ -178,7 +178,7 @@ const Library* Interpreter::compile_library(std::string_view text, Output& reply
     reply.error(length_error("library", text));
     return nullptr;
   }
-  const Shebang shebang = parse_library_shebang(text, feature_level_);
+  const Shebang shebang = parse_library_shebang(text, rules_);
   Library library{std::string(text), shebang.name, {}, {}};
   compile_instructions_ = 0;
   std::string error = shebang.error;
@@ -261,7 +261,7 @@ Image Interpreter::build_image(std::string_view source, const char* chunk_name,
 std::string Interpreter::register_functions(Library& library) {
   constexpr std::size_t kMessageBytesMax = 1'024;
   const char* message = nullptr;
-  library.functions.has_errors_of_redis = feature_level_ >= kRedis72Level;
+  library.functions.has_errors_of_redis = rules_.has_redis_7_2();
   machine_.set_registry(&library.functions);
   machine_.restore(library.image);
   Budgets budgets = kLibraryBudgets;

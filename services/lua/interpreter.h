@@ -32,7 +32,7 @@ struct Library {
   FunctionRegistry functions;
   /// The state after the top-level code has run.
   Image image;
-  /// What compiling it and running its top-level code has cost, from kMeteredLevel on.
+  /// What compiling it and running its top-level code has cost, from level 3 on.
   std::uint64_t instructions = 0;
 };
 
@@ -45,7 +45,7 @@ struct Invocation {
 
 class Interpreter {
  public:
-  explicit Interpreter(std::uint16_t feature_level);
+  explicit Interpreter(Rules rules);
 
   // The result is valid until one of these is called again. If it is null, an error was written.
   const Script* compile(std::string_view text, Output& reply);
@@ -75,7 +75,7 @@ class Interpreter {
   void run_image(const Image& image, std::string_view name, const Invocation& invocation,
                  Call& call, const Prepare& prepare);
 
-  const std::uint16_t feature_level_;
+  const Rules rules_;
   Machine machine_;
   Image sandbox_image_;
   /// By the hash of the text. They are never iterated.

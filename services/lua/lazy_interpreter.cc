@@ -11,10 +11,11 @@ namespace annulus::statemachine::kv::redis::lua {
 LazyInterpreter::LazyInterpreter() = default;
 LazyInterpreter::~LazyInterpreter() = default;
 
-Interpreter& LazyInterpreter::get(std::uint16_t feature_level) {
-  const std::uint16_t level = std::clamp(feature_level, kRedisLevel, kRedis74Level);
-  std::unique_ptr<Interpreter>& interpreter = interpreters_.at(level - kRedisLevel);
-  if (interpreter == nullptr) interpreter = std::make_unique<Interpreter>(level);
+Interpreter& LazyInterpreter::get(Rules rules) {
+  const std::array changes = {rules.scripts_are_metered(), rules.has_redis_7_2(),
+                              rules.has_redis_7_4()};
+  std::unique_ptr<Interpreter>& interpreter = interpreters_.at(std::ranges::count(changes, true));
+  if (interpreter == nullptr) interpreter = std::make_unique<Interpreter>(rules);
   return *interpreter;
 }
 

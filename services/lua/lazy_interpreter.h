@@ -15,10 +15,10 @@ class LazyInterpreter {
   LazyInterpreter();
   ~LazyInterpreter();
 
-  Interpreter& get(std::uint16_t feature_level);
+  Interpreter& get(Rules rules);
 
  private:
-  /// One for each feature level. Their sandboxes differ, so they cannot share compiled scripts.
+  /// One for each sandbox that feature levels have had. They cannot share compiled scripts.
   std::array<std::unique_ptr<Interpreter>, 4> interpreters_;
 };
 

@@ -14,8 +14,8 @@
 #include "services/kv/work_meter.h"
 #include "services/lua/budgets.h"
 #include "services/lua/core/api.h"
-#include "services/lua/core/level2_vm_prices.h"
 #include "services/lua/heap.h"
+#include "services/replayed/level2_vm_prices.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 

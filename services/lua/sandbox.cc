@@ -186,7 +186,7 @@ void hide_string_metatable(lua_State* state, int globals) {
 
 }  // namespace
 
-void open_sandbox(lua_State* state, std::uint16_t feature_level) {
+void open_sandbox(lua_State* state, Rules rules) {
   if (Machine::running().pricing() == Pricing::kMetered) {
     // Every run would copy the garbage that tables leave when they grow, and would rebuild a full
     // table of globals for KEYS and ARGV.
@@ -205,14 +205,14 @@ void open_sandbox(lua_State* state, std::uint16_t feature_level) {
     make_view(state);
     lua_setfield(state, globals, name);
   }
-  push_redis_library(state, feature_level);
+  push_redis_library(state, rules);
   make_view(state);
-  if (feature_level >= kRedis72Level) {
+  if (rules.has_redis_7_2()) {
     lua_pushvalue(state, -1);
     lua_setfield(state, globals, "server");
   }
   lua_setfield(state, globals, "redis");
-  if (feature_level >= kRedis74Level) {
+  if (rules.has_redis_7_4()) {
     lua_createtable(state, 0, 1);
     set_functions(state, {{"clock", os_clock}});
     make_view(state);

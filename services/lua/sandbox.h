@@ -11,7 +11,7 @@
 namespace annulus::statemachine::kv::redis::lua {
 
 /// Sets up a new state, and pushes the table that really holds the global variables.
-void open_sandbox(lua_State* state, std::uint16_t feature_level = kRedis72Level);
+void open_sandbox(lua_State* state, Rules rules = {});
 
 /// Pushes the compiled function and returns true, or else the error's text. It refuses bytecode.
 bool load_source(lua_State* state, std::string_view source, const char* name);

@@ -38,15 +38,14 @@ void run_script(Call& call, const lua::Script& script, lua::Invocation& invocati
 
 /// Reads are not ordered on every replica, so they can neither store a script nor count as its use.
 bool may_evict_scripts(Call& call) {
-  return call.command().has(kWrites) &&
-         call.executor().feature_level() >= lua::ScriptStore::kEvictsTextsLevel;
+  return call.command().has(kWrites) && call.executor().rules().evicts_script_texts();
 }
 
 /// A script that is refused at a border changes nothing, so where that can happen, it is stored or
 /// counted as used only after it has run. A guessed script has neither left to do.
 bool defers_bookkeeping(Call& call) {
-  return call.executor().feature_level() >= kBorderRollbackLevel &&
-         !call.executor().guess().is_active() && !call.keys().classes().all();
+  return call.executor().rules().rolls_back_at_borders() && !call.executor().guess().is_active() &&
+         !call.keys().classes().all();
 }
 
 /// Returns the copy of a stored script, and may count its use. Returns null if there is no such
@@ -137,7 +136,7 @@ void script_load(Call& call) {
 }
 
 void script_text(Call& call) {
-  if (call.executor().feature_level() < lua::kStoreTextLevel) {
+  if (!call.executor().rules().stores_script_texts()) {
     return call.error("ERR storing a script in all groups needs feature level 6");
   }
   const lua::Script* const script = call.executor().interpreter().compile(call[1], call.reply());

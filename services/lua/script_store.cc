@@ -200,8 +200,7 @@ void move_scripts(Keyspace& keys, std::uint32_t from, std::uint32_t to) {
 }  // namespace
 
 bool ScriptStore::may_be_scattered() const {
-  return keys_.table().placement().is_partitioned &&
-         keys_.feature_level() >= consensus::kGrowthLevel;
+  return keys_.table().placement().is_partitioned && keys_.rules().can_grow();
 }
 
 bool ScriptStore::has_scripts_in(const KvTable& table, std::uint32_t key_class) {

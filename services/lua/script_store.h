@@ -16,8 +16,6 @@ namespace annulus::statemachine::kv::redis::lua {
 
 class ScriptStore {
  public:
-  /// From this feature level on, the texts that EVAL stores are evicted.
-  static constexpr std::uint16_t kEvictsTextsLevel = 3;
   static constexpr std::uint64_t kEvictableScriptsMax = 500;
   /// They also take at most this share of the memory limit, unless there is only one.
   static constexpr std::uint64_t kEvictableShareOfLimit = 16;

@@ -20,10 +20,10 @@ std::string_view take_until(std::string_view& text, std::string_view separators)
 }
 
 /// The words may lie in `memory`. There are none if the quotes are not balanced.
-std::vector<std::string_view> shebang_words(std::string_view line, std::uint16_t feature_level,
+std::vector<std::string_view> shebang_words(std::string_view line, Rules rules,
                                             std::string& memory) {
   std::vector<std::string_view> words;
-  if (feature_level >= kRedis72Level) {
+  if (rules.has_redis_7_2()) {
     memory.resize(line.size());
     if (!split_quoted_words(line, memory.data(), words)) words.clear();
     return words;
@@ -49,12 +49,12 @@ bool set_flag(Shebang& shebang, std::string_view flag) {
 
 }  // namespace
 
-Shebang parse_shebang(std::string_view script, std::uint16_t feature_level) {
+Shebang parse_shebang(std::string_view script, Rules rules) {
   if (!script.starts_with("#!")) return {};
   Shebang shebang{.bytes = script.find('\n')};
   if (shebang.bytes == std::string_view::npos) return wrong_shebang("Invalid script shebang");
   std::string memory;
-  const auto words = shebang_words(script.substr(0, shebang.bytes), feature_level, memory);
+  const auto words = shebang_words(script.substr(0, shebang.bytes), rules, memory);
   if (words.empty()) return wrong_shebang("Invalid engine in script shebang");
   if (words[0] != "#!lua") return wrong_shebang("Unexpected engine in script shebang: ", words[0]);
   for (std::string_view option : Arguments(words).subspan(1)) {
@@ -68,13 +68,13 @@ Shebang parse_shebang(std::string_view script, std::uint16_t feature_level) {
   return shebang;
 }
 
-Shebang parse_library_shebang(std::string_view library, std::uint16_t feature_level) {
+Shebang parse_library_shebang(std::string_view library, Rules rules) {
   constexpr std::string_view kNameOption = "name=";
   if (!library.starts_with("#!")) return wrong_shebang("Missing library metadata");
   const std::size_t bytes = library.find('\n');
   if (bytes == std::string_view::npos) return wrong_shebang("Invalid library metadata");
   std::string memory;
-  const auto words = shebang_words(library.substr(0, bytes), feature_level, memory);
+  const auto words = shebang_words(library.substr(0, bytes), rules, memory);
   if (words.empty()) return wrong_shebang("Invalid library metadata");
   const std::string_view engine = words[0].substr(2);
   std::optional<std::string_view> name;

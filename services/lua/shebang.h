@@ -23,10 +23,9 @@ struct Shebang {
   std::string error;
 };
 
-// Words may be quoted from kRedis72Level on.
-Shebang parse_shebang(std::string_view script, std::uint16_t feature_level = kRedis72Level);
-Shebang parse_library_shebang(std::string_view library,
-                              std::uint16_t feature_level = kRedis72Level);
+// Words may be quoted from level 4 on.
+Shebang parse_shebang(std::string_view script, Rules rules = {});
+Shebang parse_library_shebang(std::string_view library, Rules rules = {});
 
 /// Returns the error reply if a library or a function cannot have this name, or else nothing.
 std::string_view name_error(std::string_view name);

@@ -13,7 +13,7 @@ class SplitScriptsTest : public testing::TestWithParam<std::uint32_t> {
  protected:
   SplitScriptsTest() {
     service_.use_hash_tags();
-    harness_.set_feature_level(consensus::kGrowthLevel);
+    harness_.set_feature_level(first_level_with(&consensus::Rules::can_grow));
     while (!kept_.has(class_of(KvTable::hash_of(as_bytes(key_))))) key_ += 'k';
     run({"FUNCTION", "LOAD",
          "#!lua name=l\nredis.register_function('f', function() return 3 end)"});
@@ -63,7 +63,7 @@ TEST_P(SplitScriptsTest, FromLevel6AnyGroupStoresATextOfTheProxyUntilItIsEvicted
   run({store, "return 5"});
   EXPECT_TRUE(evalsha("return 5").starts_with("-NOSCRIPT"));
   EXPECT_TRUE(eval("return redis.pcall('" + store + "')").starts_with("-ERR Unknown"));
-  harness_.set_feature_level(lua::kStoreTextLevel);
+  harness_.set_feature_level(first_level_with(&consensus::Rules::stores_script_texts));
   run({store, "return 1"});
   run({store, "return 5"});
   EXPECT_EQ(evalsha("return 5"), ":5\r\n");
@@ -94,7 +94,7 @@ TEST_P(SplitScriptsTest, ARefusedScriptIsNeitherStoredNorCountedAsUsed) {
   EXPECT_EQ(hashes(), before);
   evalsha(call, "PING");
   EXPECT_NE(hashes(), before);
-  harness_.set_feature_level(consensus::kGrowthLevel - 1);
+  harness_.set_feature_level(first_level_with(&consensus::Rules::can_grow) - 1);
   EXPECT_EQ(eval("return redis.call('DBSIZE')"), ":0\r\n");
 }
 

@@ -12,7 +12,7 @@ constexpr std::uint32_t kChangesReplyBytesMax = 16U << 20U;
 }  // namespace
 
 void log_changes(const Operation& op) {
-  if (op.replies.feature_level() < kChangeLogLevel) return op.done(CommandStatus::kMalformed);
+  if (!op.replies.rules().logs_changes()) return op.done(CommandStatus::kMalformed);
   const auto sent = static_cast<std::uint64_t>(op.command.first);
   const KeyClasses& classes = op.context.classes;
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) {

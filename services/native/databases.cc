@@ -97,9 +97,9 @@ ScanFilter scan_filter_of(const Operation& op, SpaceMask spaces) {
 
 /// Answers if it returns false.
 bool accepts_scope(const Operation& op) {
-  const std::uint16_t level = op.replies.feature_level();
-  if ((op.command.expected.empty() || level >= kKeySpaceLevel) &&
-      (!op.has(kStrictPattern) || level >= kComparisonsLevel)) {
+  const Rules rules = op.replies.rules();
+  if ((op.command.expected.empty() || rules.has_databases()) &&
+      (!op.has(kStrictPattern) || rules.compares_values())) {
     return true;
   }
   op.done(CommandStatus::kMalformed);
@@ -107,9 +107,9 @@ bool accepts_scope(const Operation& op) {
 }
 
 SpaceMask spaces_in_scope(const Operation& op) {
-  static_assert(redis::kClearsEveryDatabase == kUsesHeadroom);
   const KvCommand& command = op.command;
   const std::uint8_t database = scope_of(command).database;
+  // Logs have a FLUSHALL as a kClear with kUsesHeadroom if its proxy knew of only one database.
   const bool is_every =
       database == KvScope::kEvery ||
       (command.op == KvOp::kClear && command.expected.empty() && command.uses_headroom);
@@ -121,7 +121,7 @@ SpaceMask spaces_in_scope(const Operation& op) {
 std::optional<ScanCursor> resume_scan(const Operation& op) {
   const auto number = static_cast<std::uint64_t>(op.command.first);
   if (of_all_keys(op.command)) return ScanCursor{number, 0};
-  const bool is_versioned = op.replies.feature_level() >= kVersionedCursorLevel;
+  const bool is_versioned = op.replies.rules().versions_cursors();
   const ScanCursor cursor = is_versioned ? ScanCursor::of(number) : ScanCursor{number, 0};
   const std::uint64_t version = is_versioned ? op.table.placement().version() : 0;
   if (op.context.held.last < std::min<std::uint64_t>(cursor.position >> 32, kKeyClasses - 1)) {

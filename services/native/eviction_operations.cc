@@ -110,8 +110,7 @@ std::vector<SharedUse> take_unshared(const Operation& op, std::size_t count_max)
 
 void set_eviction(const Operation& op) {
   const EvictionRule rule{static_cast<std::uint32_t>(op.command.first)};
-  if (op.replies.feature_level() < kEvictionLevel || op.command.first != rule.bits ||
-      !rule.is_valid()) {
+  if (!op.replies.rules().evicts_keys() || op.command.first != rule.bits || !rule.is_valid()) {
     return op.done(CommandStatus::kMalformed);
   }
   op.table.clocks().set_eviction(rule, op.context.classes);
@@ -161,8 +160,10 @@ void evict(const Operation& op) {
   const KvCommand& command = op.command;
   const bool begins_exchange = (command.flags & kBeginExchange) != 0;
   const bool has_passed_uses = (command.flags & kHasPassedUses) != 0;
-  const std::uint16_t level = begins_exchange || has_passed_uses ? kHotKeysLevel : kEvictionLevel;
-  if (op.replies.feature_level() < level || command.value.size() % sizeof(Victim) != 0 ||
+  const Rules rules = op.replies.rules();
+  const bool is_known =
+      begins_exchange || has_passed_uses ? rules.tolerates_overdraft() : rules.evicts_keys();
+  if (!is_known || command.value.size() % sizeof(Victim) != 0 ||
       command.expected.size() % (has_passed_uses ? sizeof(PassedUse) : sizeof(SharedUse)) != 0) {
     return op.done(CommandStatus::kMalformed);
   }

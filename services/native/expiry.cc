@@ -5,13 +5,13 @@
 
 #include "consensus/clock/cluster_clock.h"
 #include "services/kv/collections/collection.h"
-#include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/table/kv_sweep.h"
 #include "services/kv/undo/undo_log.h"
 #include "services/native/families.h"
 #include "services/redis/body.h"
 #include "services/redis/notifications/key_events.h"
+#include "services/replayed/kv_expiry.h"
 
 namespace annulus::statemachine::kv::native {
 namespace {
@@ -40,7 +40,7 @@ CommandStatus set_expiry(const Operation& op, Expiry expiry) {
     return CommandStatus::kOk;
   }
   const std::span<std::byte> tail = op.context.scratch(entry.tail_bytes);
-  if (op.owner.undo != nullptr && op.owner.feature_level >= kKeptValuePriceLevel) {
+  if (op.owner.undo != nullptr && op.owner.rules.prices_kept_values()) {
     count_bytes(tail.size());
   }
   std::copy_n(entry.tail(), tail.size(), tail.begin());
@@ -71,16 +71,7 @@ KvStatus clock_status(const Operation& op, const KvClassClock& clock) {
   return status;
 }
 
-bool asks_for_removals(const KvCommand& command) {
-  return (command.flags & (kRemovalsFlag | kFullRemovalsFlag)) != 0;
-}
-
-void answer_removals(const KvCommand& command, const KvRemovals& removals, Replies& replies) {
-  const bool is_full = (command.flags & kFullRemovalsFlag) != 0;
-  const std::uint32_t bytes = is_full ? sizeof removals : offsetof(KvRemovals, expired_fields);
-  std::memcpy(replies.reserve(bytes).data(), &removals, bytes);
-  replies.done(CommandStatus::kOk, bytes);
-}
+bool asks_for_removals(const KvCommand& command) { return (command.flags & kRemovalsFlag) != 0; }
 
 /// Returns true if a tick with kSearch may have left expired keys.
 bool sweep_at_tick(const Operation& op) {
@@ -90,7 +81,7 @@ bool sweep_at_tick(const Operation& op) {
     for (int i = 0; i < kFreeingSteps; ++i) collect_garbage(op.table, op.owner, op.context.classes);
     return false;
   }
-  if (op.has(kNoSweep) || op.replies.feature_level() < kOutputsLevel) {
+  if (op.has(kNoSweep) || !op.replies.rules().has_outputs()) {
     (op.has(kNoSweep) ? collect_garbage : sweep_expired)(op.table, op.owner, op.context.classes);
     return false;
   }
@@ -168,9 +159,8 @@ void read_expiry(const Operation& op) {
 
 /// The clocks of classes that are not held advance too.
 void set_time(const Operation& op) {
-  const std::uint16_t level = op.replies.feature_level();
-  if ((op.has(kNoSweep) && level < redis::kSettingsLevel) ||
-      (op.has(kSearch) && level < kOutputsLevel)) {
+  const Rules rules = op.replies.rules();
+  if ((op.has(kNoSweep) && !rules.has_settings()) || (op.has(kSearch) && !rules.has_outputs())) {
     return op.done(CommandStatus::kMalformed);
   }
   op.table.advance(static_cast<std::uint64_t>(op.command.first),
@@ -180,7 +170,7 @@ void set_time(const Operation& op) {
 }
 
 void set_offset(const Operation& op) {
-  if (op.has(kProvisional) && op.replies.feature_level() < consensus::kProvisionalTimeLevel) {
+  if (op.has(kProvisional) && !op.replies.rules().has_provisional_time()) {
     return op.done(CommandStatus::kMalformed);
   }
   op.table.clocks().set_offset(op.command.first, op.has(kProvisional),
@@ -201,7 +191,7 @@ void report_status(const Operation& op) {
     if (!is_reply_unstored(op)) return op.done(CommandStatus::kMalformed);
     KvRemovals removals = op.table.removals().sum(op.context.classes);
     removals.unfreed_bytes = static_cast<std::uint64_t>(garbage_weight(op.table));
-    return answer_removals(op.command, removals, op.replies);
+    return answer_with(op.replies, removals);
   }
   const KvDirectory& directory = op.table.directory();
   KvStatus status = clock_status(op, reported_clock(op));
@@ -227,8 +217,8 @@ void merge_times(const Merge& merge) {
 void merge_status(const Merge& merge) {
   if (asks_for_removals(merge.command)) {
     KvRemovals sum{};
-    for (const PartAnswer& part : merge.parts) sum += KvRemovals::decode(part.bytes);
-    return answer_removals(merge.command, sum, merge.replies);
+    for (const PartAnswer& part : merge.parts) sum += decode_as<KvRemovals>(part.bytes);
+    return answer_with(merge.replies, sum);
   }
   const bool of_workers = merge.parts[0].bytes.size() == sizeof(KvStatusPart);
   const auto status_of = [of_workers](const PartAnswer& part) {

@@ -58,7 +58,7 @@ KvVersion version_of_key(const Operation& op, Bytes key, const KvTable::Probe& p
 }
 
 void check_values(const Operation& op) {
-  if (op.replies.feature_level() < kFenceLevel) return op.done(CommandStatus::kMalformed);
+  if (!op.replies.rules().compares_values()) return op.done(CommandStatus::kMalformed);
   bool same = true;
   for_each_item(op, [&](Bytes key, Bytes value, const KvTable::Probe& probe) {
     const KvEntry* const entry = op.table.find(probe, key);

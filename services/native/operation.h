@@ -77,7 +77,7 @@ struct Operation {
   bool has_passed(Expiry time) const { return time != kNoExpiry && time <= now(); }
   /// Below feature level 2 there is one key space, and a key that looks marked is like any other.
   SpaceMask at_level(SpaceMask spaces) const {
-    return replies.feature_level() < kKeySpaceLevel ? kAllSpaces : spaces;
+    return !replies.rules().has_databases() ? kAllSpaces : spaces;
   }
 };
 

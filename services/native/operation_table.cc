@@ -74,7 +74,7 @@ constexpr auto kRows = std::to_array<OperationInfo>({
     {KvOp::kSetOffset, kDivides | kNoInverse, kProvisional, set_offset, 0, nullptr,
      take_first_answer},
     {KvOp::kReadClock, kAnyType, 0, read_clock},
-    {KvOp::kStatus, kDivides, kRemovalsFlag | kFullRemovalsFlag, report_status, 0, nullptr,
+    {KvOp::kStatus, kDivides, kRemovalsFlag, report_status, 0, nullptr,
      merge_status},
 
     {KvOp::kExist, kDivides, 0, exist, 0, nullptr, merge_counts},

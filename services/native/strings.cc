@@ -14,7 +14,7 @@ namespace {
 
 /// Writes part of the value. A gap before that part is filled with zeros.
 CommandStatus overwrite(const Operation& op, std::uint64_t offset, Bytes value) {
-  const std::uint32_t bytes_max = value_bytes_max_at(op.owner.feature_level);
+  const std::uint32_t bytes_max = value_bytes_max_at(op.owner.rules);
   if (offset > bytes_max || offset + value.size() > bytes_max) return CommandStatus::kTooLarge;
   const KvValue old = op.value();
   const std::size_t bytes = std::max<std::size_t>(old.size(), offset + value.size());
@@ -63,7 +63,7 @@ bool cut(std::int64_t size, std::int64_t& first, std::int64_t& last) {
 void put(const Operation& op) {
   bool is_refused = op.has(kNotExists) && op.entry != nullptr;
   if (op.has(kIfEqual)) [[unlikely]] {
-    if (op.replies.feature_level() < kComparisonsLevel) return op.done(CommandStatus::kMalformed);
+    if (!op.replies.rules().compares_values()) return op.done(CommandStatus::kMalformed);
     if (op.entry == nullptr) return op.done(CommandStatus::kNotFound);
     if (op.entry->is_collection()) return op.done(CommandStatus::kWrongType);
     is_refused |= op.value() != op.command.expected;

@@ -14,8 +14,6 @@
 
 namespace annulus::statemachine::kv::redis {
 
-/// Below this feature level these bodies are malformed, and nobody may send one that writes.
-constexpr std::uint16_t kRedisLevel = 2;
 /// It stands where other bodies of the service have their KvOp.
 constexpr std::uint8_t kRedisOp = 0x80;
 
@@ -27,22 +25,19 @@ enum BodyFlag : std::uint8_t {
   kListsReads = kMayBlock,
   /// The sender repeats a command that has blocked. See Call::has_waited().
   kHasWaited = 4,
-  // The following ones need kSettingsLevel.
+  // The following ones need level 3.
   /// With either of these two bits, a write publishes keyspace events. Without kHasOutputs it
   /// then writes to the pub/sub hub too, so it is routed and stored as if it had kAnyKey.
   kNotifies = 8 | 16,
   kEventFlags = kNotifies | 32,
   /// The encoded acl::Permissions of a script's user follow its last argument.
   kRestricted = 64,
-  /// Its events and messages are outputs. This needs kNotifies and kOutputsLevel.
+  /// Its events and messages are outputs. This needs kNotifies and level 4.
   kHasOutputs = 128,
 };
 
-/// Users and keyspace notifications begin with this feature level.
-constexpr std::uint16_t kSettingsLevel = 3;
-
 struct BodyHead {
-  /// From kEvictionLevel on, a read that does not count as a use has this for its `event_classes`.
+  /// From level 4 on, a read that does not count as a use has this for its `event_classes`.
   static constexpr std::uint8_t kNoUse = 1;
   bool is_no_use() const { return event_classes == kNoUse && (flags & kNotifies) == 0; }
 

@@ -7,6 +7,8 @@
 #include <string_view>
 #include <vector>
 
+#include "statemachine/batch.h"
+
 namespace annulus::statemachine::kv::redis {
 
 class Call;
@@ -39,7 +41,7 @@ enum Trait : std::uint32_t {
   kAnyKey = 1U << 6U,
   /// Every partition executes it. It also has kAnyKey.
   kAllPartitions = 1U << 7U,
-  /// Consumers need it to work off a backlog. From kConsumerHeadroomLevel on it may use the
+  /// Consumers need it to work off a backlog. From level 3 on it may use the
   /// headroom, although it has kDenyOom as in Redis.
   kForConsumers = 1U << 8U,
   /// It can remove any number of items without returning them, and its inverse has them all.
@@ -74,7 +76,7 @@ enum Trait : std::uint32_t {
   kAboutUsers = 1U << 23U,
   /// It has kAnyKey, but is expected to touch only keys near those that it names (script_guess.h).
   kUsuallyKeepsToKeys = 1U << 24U,
-  /// Below kRedis72Level, neither scripts nor replicas know it, and no proxy sends it.
+  /// Below level 4, neither scripts nor replicas know it, and no proxy sends it.
   kSinceLevel4 = 1U << 25U,
   /// Below that level, it behaves as if it had kNotInScripts.
   kInScriptsSinceLevel4 = 1U << 26U,
@@ -83,10 +85,6 @@ enum Trait : std::uint32_t {
   /// It is not translated, and can give keys or the fields of a hash expiry times.
   kSetsExpiry = 1U << 30U,
 };
-
-/// With this feature level, the commands and options that are newer than Redis 7.0 begin.
-constexpr std::uint16_t kRedis72Level = 4;
-constexpr std::uint16_t kConsumerHeadroomLevel = 3;
 
 /// The growth of a command that cannot tell it from its arguments. It must call Call::reserve().
 constexpr std::uint32_t kUnboundedGrowth = 0xffffffff;
@@ -130,7 +128,7 @@ struct CommandInfo {
   /// For a command that behaves as if it had kAnyKey only with certain arguments. It must ask
   /// Keyspace::may_access() about each key that it does not name.
   bool (*needs_any_key)(Arguments arguments) = nullptr;
-  /// Makes a native request of it. If there is `execute` too, this serves only below kRedisLevel.
+  /// Makes a native request of it. A command has either this or `execute`.
   Translate translate = nullptr;
   /// If it is set, a proxy implements the command itself, and `execute` is for scripts.
   CommandId id{};
@@ -143,8 +141,8 @@ struct CommandInfo {
   }
   bool is_subcommand() const { return name.find('|') != std::string_view::npos; }
   bool has(Trait trait) const { return (traits & trait) != 0; }
-  bool may_use_headroom(std::uint16_t feature_level) const {
-    return !has(kDenyOom) || (has(kForConsumers) && feature_level >= kConsumerHeadroomLevel);
+  bool may_use_headroom(Rules rules) const {
+    return !has(kDenyOom) || (has(kForConsumers) && rules.consumers_use_headroom());
   }
   bool may_touch_any_key(Arguments arguments) const {
     return has(kAnyKey) || (needs_any_key != nullptr && needs_any_key(arguments));

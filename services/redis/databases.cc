@@ -26,26 +26,23 @@ std::string_view translate_dbsize(Translation& t) {
 template <bool kFlushesAll>
 std::string_view translate_flush(Translation& t) {
   if (t.size() > 2 || (t.size() == 2 && !t.is(1, "ASYNC") && !t.is(1, "SYNC"))) return kSyntaxError;
-  const bool has_several = kFlushesAll && t.at_redis_level();
-  if (kFlushesAll && !has_several) t.request.flags = kClearsEveryDatabase;
   return t.finish_scope(KvOp::kClear, NativeShape::kOk,
-                        {has_several ? KvScope::kEvery : t.database()});
+                        {kFlushesAll ? KvScope::kEvery : t.database()});
 }
 
-/// To the store an empty pattern means all keys. Below the level of kStrictPattern, an empty one
+/// To the store an empty pattern means all keys. Without kStrictPattern, an empty one
 /// therefore becomes a set without members.
 void set_pattern(Translation& t, std::string_view pattern) {
-  if (pattern.empty() && !t.at_level_4()) pattern = "[]";
+  if (pattern.empty() && !t.rules().compares_values()) pattern = "[]";
   t.request.flags = pattern.empty() ? kStrictPattern : 0;
   t.request.value = pattern == "*" ? Bytes{} : as_bytes(pattern);
 }
 
 /// Narrows `scope` to a type. Returns false if no key can have that type.
-bool select_type(Translation& t, std::string_view name, KvScope& scope) {
+bool select_type(std::string_view name, KvScope& scope) {
   const auto* const known = std::ranges::find_if(
       kTypeNames, [name](std::string_view type) { return equals_ignoring_case(type, name); });
   if (known == kTypeNames.end()) return false;
-  if (!t.at_redis_level()) return known == kTypeNames.begin();
   scope.type = static_cast<std::uint8_t>(known - kTypeNames.begin());
   return true;
 }
@@ -67,7 +64,7 @@ std::string_view translate_scan(Translation& t) {
     } else if (t.is(i, "MATCH")) {
       set_pattern(t, t[i + 1]);
     } else if (t.is(i, "TYPE")) {
-      may_match = select_type(t, t[i + 1], scope);
+      may_match = select_type(t[i + 1], scope);
     } else {
       return kSyntaxError;
     }
@@ -133,7 +130,7 @@ void swapdb(Call& call) {
   }
   if (!first_error.empty() || !second_error.empty()) return call.error(kNoSuchDatabase);
   Keyspace& keys = call.keys();
-  const bool holds_all = keys.classes().all() && keys.feature_level() >= consensus::kGrowthLevel;
+  const bool holds_all = keys.classes().all() && keys.rules().can_grow();
   if (keys.table().placement().is_partitioned && !holds_all) {
     return call.error("ERR SWAPDB is not allowed in a cluster with partitions");
   }

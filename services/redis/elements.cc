@@ -32,7 +32,7 @@ bool ElementScan::parse_cursor(Call& call) {
 bool ElementScan::parse_options(Call& call) {
   for (std::size_t i = 3; i < call.size(); ++i) {
     const bool is_for_hash = call.is(i, "novalues");
-    if ((is_for_hash || call.is(i, "noscores")) && call.keys().feature_level() >= kRedis72Level) {
+    if ((is_for_hash || call.is(i, "noscores")) && call.keys().rules().has_redis_7_2()) {
       with_values = false;
       if (call.command().name == (is_for_hash ? "hscan" : "zscan")) continue;
       call.error(is_for_hash ? "ERR NOVALUES option can only be used in HSCAN"

@@ -35,16 +35,15 @@ static_assert(sizeof(BodyHead) >= kMarkedPrefixBytes, "a short body has no key t
 void Executor::execute(const ParsedBody& parsed, const KvTable::Probe* probe,
                        const KeyClasses& held, std::int64_t weight_max, Replies& replies) {
   journal_.clear();
-  const std::uint16_t level = replies.feature_level();
-  static_assert(kOutputsLevel == kRedis72Level);
-  if (!parsed.valid() || is_left_to_proxies(parsed.command(), level) ||
-      (level < kOutputsLevel &&
+  const Rules rules = replies.rules();
+  if (!parsed.valid() || is_left_to_proxies(parsed.command(), rules) ||
+      (!rules.has_outputs() &&
        (parsed.has_outputs() || parsed.command().needs_level_4(parsed.arguments().size()))) ||
-      (level < kSettingsLevel && (level < kRedisLevel || parsed.needs_settings_level()))) {
+      (!rules.has_settings() && (!rules.has_redis_commands() || parsed.needs_settings_level()))) {
     return replies.done(CommandStatus::kMalformed);
   }
   const BodyHead& head = parsed.head();
-  if (level < kEvictionLevel && head.is_no_use()) return replies.done(CommandStatus::kMalformed);
+  if (!rules.evicts_keys() && head.is_no_use()) return replies.done(CommandStatus::kMalformed);
   if (probe != nullptr) [[likely]] {
     const std::uint32_t key_class = class_of(probe->hash);
     keys_.begin(ClassSet().set(key_class), key_class, head.database, head.time);
@@ -236,15 +235,15 @@ Call::Outcome Executor::execute_nested(const CommandInfo& command, Arguments arg
 [[gnu::cold]] bool Executor::refuse_at_border(Call& call, std::string_view wanted,
                                               std::string_view remedy) {
   const bool is_script = owns_partition_ && outer_->command().group == "scripting";
-  if (!is_script || feature_level() < kBorderRollbackLevel) return false;
+  if (!is_script || !rules().rolls_back_at_borders()) return false;
   CHECK(!guess_.is_active());  // A guessed script sees fewer classes than its group has.
   call.border_error(explain_border(outer_->arguments(), wanted, remedy));
   return true;
 }
 
 [[gnu::noinline]] void Executor::note_reads(const CommandInfo& command, Arguments arguments) {
-  if (feature_level() < kChangeLogLevel || outer_->command().group != "scripting" ||
-      !command.has(kReads) || command.has(kWrites)) {
+  if (!rules().logs_changes() || outer_->command().group != "scripting" || !command.has(kReads) ||
+      command.has(kWrites)) {
     return;
   }
   ReadKeys& reads = reads_ ? *reads_ : reads_.emplace();
@@ -263,9 +262,8 @@ bool Executor::has_room(const CommandInfo& command, std::uint64_t bytes) {
     return false;
   }
   if (weight_max_ == KvTable::kNoLimit ||
-      may_grow_to(
-          owner_, wanted,
-          command.may_use_headroom(feature_level()) ? with_headroom(weight_max_) : weight_max_)) {
+      may_grow_to(owner_, wanted,
+                  command.may_use_headroom(rules()) ? with_headroom(weight_max_) : weight_max_)) {
     return true;
   }
   ++owner_.refusals;

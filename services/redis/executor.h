@@ -75,12 +75,12 @@ class Executor {
     if (refusal_note_.empty()) refusal_note_ = acl::encode_note(refusal);
   }
 
-  lua::Interpreter& interpreter() { return interpreter_.get(feature_level()); }
+  lua::Interpreter& interpreter() { return interpreter_.get(rules()); }
 
   // These are for Call.
   Keyspace& keys() { return keys_; }
   /// The level at the instance of the command that is being executed.
-  std::uint16_t feature_level() const { return keys_.feature_level(); }
+  Rules rules() const { return keys_.rules(); }
   /// The classes of this replica. Only commands without has_one_key() may ask.
   const KeyClasses& held() const { return held_; }
   bool has_waited() const { return (outer_->head().flags & kHasWaited) != 0; }

@@ -34,7 +34,7 @@ class Keyspace {
   /// Writes the changes of all open collections, and closes them.
   void commit();
 
-  std::uint16_t feature_level() const { return owner_.feature_level; }
+  Rules rules() const { return owner_.rules; }
   std::uint8_t database() const { return database_; }
   void select(std::uint8_t database) { database_ = database; }
   bool is_too_long(const Key& key) const;

@@ -25,13 +25,9 @@ enum class NativeShape : std::uint8_t {
   kPttl,
   kExpireTime,
   kPexpireTime,
-  kType,       // "string" or "none"
   kScan,       // a cursor and keys
   kKeys,       // an array of keys
   kRandomKey,  // the first key, or null
-  kRename,     // +OK, or an error when the key was absent
-  kRenameNx,   // 1, or 0 when the new name was taken, or an error when the key was absent
-  kDecimal,    // a number as a bulk string
 };
 
 template <typename Writer>
@@ -76,16 +72,13 @@ void write_native_success(NativeShape shape, Bytes answer, Writer& writer) {
   switch (shape) {
     case NativeShape::kOk:
     case NativeShape::kOkOrNull:
-    case NativeShape::kRename:
       return writer.ok();
     case NativeShape::kOneOrZero:
-    case NativeShape::kRenameNx:
       return writer.integer(1);
     case NativeShape::kInteger:
     case NativeShape::kIncrement:
       return writer.integer(decode_integer(answer));
     case NativeShape::kBulk:
-    case NativeShape::kDecimal:
       return writer.bulk(as_text(answer));
     case NativeShape::kScan:
     case NativeShape::kKeys:
@@ -102,8 +95,6 @@ void write_native_success(NativeShape shape, Bytes answer, Writer& writer) {
     case NativeShape::kExpireTime:
     case NativeShape::kPexpireTime:
       return writer.integer(expiry_in_reply(shape, answer));
-    case NativeShape::kType:
-      return writer.simple("string");
   }
 }
 
@@ -116,18 +107,11 @@ void write_native_refusal(NativeShape shape, bool is_absent, Bytes answer, Write
       return writer.integer(0);
     case NativeShape::kOldValue:
       return write_native_success(shape, answer, writer);
-    case NativeShape::kType:
-      return writer.simple("none");
     case NativeShape::kTtl:
     case NativeShape::kPttl:
     case NativeShape::kExpireTime:
     case NativeShape::kPexpireTime:
       return writer.integer(-2);
-    case NativeShape::kRename:
-    case NativeShape::kRenameNx:
-      return is_absent ? writer.error(kNoSuchKey) : writer.integer(0);
-    case NativeShape::kDecimal:
-      return writer.error(overflows ? "ERR increment would produce NaN or Infinity" : kNotFloat);
     case NativeShape::kIncrement:
       if (is_absent) return writer.null();
       return writer.error(overflows ? "ERR increment or decrement would overflow" : kNotInteger);

@@ -46,7 +46,7 @@ KvCommand command_of(const KvRequest& request, std::vector<std::byte>& body) {
 /// Whether a SET needs no more room than the key has. Workers renew their locks in that way, which
 /// they must be able to do in a full store.
 bool fits_in_place(Call& call, const KvCommand& command, std::uint32_t weight) {
-  if (call.executor().feature_level() < kConsumerHeadroomLevel ||
+  if (!call.executor().rules().consumers_use_headroom() ||
       (command.op != KvOp::kPut && command.op != KvOp::kPutTimed)) {
     return false;
   }
@@ -75,9 +75,7 @@ class NativeRunner::Workspace {
   Workspace(const Keyspace& keys, std::size_t its_answer_bytes)
       : clock(keys),
         answer_bytes(its_answer_bytes),
-        answer(std::make_unique_for_overwrite<std::byte[]>(its_answer_bytes)) {
-    translation.set_redis_level(true);
-  }
+        answer(std::make_unique_for_overwrite<std::byte[]>(its_answer_bytes)) {}
 
   KeyspaceClock clock;
   Translation translation{clock};
@@ -99,9 +97,9 @@ void NativeRunner::run(Call& call) {
   const std::uint32_t answer_bytes_max = outer_->reply_bytes_max();
   if (workspace_ == nullptr || workspace_->answer_bytes < padded(answer_bytes_max)) {
     workspace_ = std::make_unique<Workspace>(call.keys(), padded(answer_bytes_max));
-    workspace_->translation.follow_feature_level(context_.owner.feature_level);
   }
   Translation& translation = workspace_->translation;
+  translation.set_rules(context_.owner.rules);
   translation.set_database(call.keys().database());
   translation.set_seed(call.random(UINT64_MAX));
   const std::string_view error = translation.translate(call.command(), call.arguments());

@@ -24,7 +24,7 @@ void require_keys(const CommandInfo& command, Arguments arguments, Keyspace& key
 
 /// The prices of a script's commands look at their keys first, up to feature level 2.
 void require_own_classes(const ParsedBody& parsed, Keyspace& keys, LoadBounds& bounds) {
-  if (keys.feature_level() < kSettingsLevel && bounds.stop()) return;
+  if (!keys.rules().has_settings() && bounds.stop()) return;
   const CommandInfo& command = parsed.command();
   bounds.require(keys.home_class());
   require_keys(command, parsed.arguments(), keys, bounds);

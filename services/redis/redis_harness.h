@@ -155,7 +155,6 @@ class RedisHarness final : private SenderClock {
 
   /// Under kOk the answer is RESP.
   Answer run_native(const CommandInfo& command, Arguments arguments) {
-    translation_.set_redis_level(true);
     translation_.set_database(head_.database);
     const std::string error(translation_.translate(command, arguments));
     if (!error.empty()) return {CommandStatus::kOk, "-" + error + "\r\n"};

@@ -27,7 +27,7 @@ void info_in_script(Call& call) {
     if (!asks_for_section(call, section)) return;
     text.append(text.empty() ? "# " : "\r\n# ").append(section).append("\r\n").append(fields);
   };
-  add("Server", "redis_version:" + std::string(version_at(call.executor().feature_level()).text) +
+  add("Server", "redis_version:" + std::string(version_at(call.executor().rules()).text) +
                     "\r\nredis_mode:standalone\r\narch_bits:64\r\nserver_time_usec:" +
                     std::to_string(call.keys().calendar_time()) + "000\r\n");
   // Which class is the home of a guessed script depends on the replica's number of workers.

@@ -19,16 +19,7 @@ std::uint64_t Translation::random() {
   return random_;
 }
 
-bool Translation::at_redis_level() {
-  level_use_ = std::max(level_use_, LevelUse::kDepends);
-  return at_redis_level_;
-}
-
 std::string_view Translation::error(std::string text) { return error_ = std::move(text); }
-
-std::string_view Translation::value_error(std::size_t bytes) {
-  return value_error(bytes, at_redis_level() ? kValueBytesMax : kValueBytesMaxAtLevel1);
-}
 
 std::string_view Translation::value_error(std::size_t bytes, std::size_t bytes_max) {
   is_beyond_limits_ = true;
@@ -69,7 +60,6 @@ std::string_view Translation::read_time(TimeForm form, std::string_view amount, 
 /// `marked_keys_` has the capacity, so the keys before this one stay where they are.
 Bytes Translation::mark(std::string_view name) {
   if (!needs_mark(database_, name)) return as_bytes(name);
-  level_use_ = std::max(level_use_, LevelUse::kRequires);
   const std::size_t begin = marked_keys_.size();
   marked_keys_.append(kSpaceMark).append(1, static_cast<char>(database_)).append(name);
   return as_bytes(std::string_view(marked_keys_).substr(begin));
@@ -116,7 +106,6 @@ std::string_view Translation::finish_scope(KvOp op, NativeShape its_shape, KvSco
   shape = its_shape;
   if (is_too_long(request.value.size())) return value_error(request.value.size());
   if (scope == KvScope{}) return {};
-  level_use_ = LevelUse::kRequires;
   scope_ = scope;
   request.expected = std::as_bytes(std::span{&scope_, 1});
   return {};

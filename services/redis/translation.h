@@ -29,14 +29,6 @@ class SenderClock {
   ~SenderClock() = default;
 };
 
-/// What a request has to do with kRedisLevel.
-enum class LevelUse : std::uint8_t {
-  kNone,
-  kDepends,   // It is another request at that level.
-  kRequires,  // It must not be sent below that level.
-  kRequiresLevel4,
-};
-
 /// How a command says when a key expires.
 struct TimeForm {
   bool seconds;
@@ -51,9 +43,8 @@ class Translation {
 
   // These hold for the following commands.
   void set_database(std::uint8_t database) { database_ = database; }
-  void set_redis_level(bool is_reached) { at_redis_level_ = is_reached; }
-  /// `level` outlives this. Without one, commands are translated for kRedis72Level.
-  void follow_feature_level(const std::uint16_t& level) { feature_level_ = &level; }
+  /// A script of an earlier level is translated as it was then.
+  void set_rules(Rules rules) { rules_ = rules; }
   void set_seed(std::uint64_t seed) { random_ = seed; }
 
   /// The number of arguments fits the command's arity.
@@ -66,12 +57,10 @@ class Translation {
     arguments_ = arguments;
     request = {};
     is_beyond_limits_ = false;
-    level_use_ = LevelUse::kNone;
   }
 
   KvRequest request;
   NativeShape shape{};
-  LevelUse level_use() const { return level_use_; }
   /// Whether the error is due to a limit that Redis does not have.
   bool is_beyond_limits() const { return is_beyond_limits_; }
 
@@ -86,22 +75,13 @@ class Translation {
   std::uint8_t database() const { return database_; }
   std::int64_t now_ms() { return clock_.now_ms(); }
   std::uint64_t random();
-  /// Asking makes the request depend on the level.
-  bool at_redis_level();
-  bool at_level_4() const { return feature_level_ == nullptr || *feature_level_ >= kRedis72Level; }
-  /// A command with kSinceLevel4 calls this.
-  void require_level_4() { level_use_ = LevelUse::kRequiresLevel4; }
+  Rules rules() const { return rules_; }
 
   /// Reads into the request when the key expires. Zero or less is an error unless `allows_past`.
   std::string_view read_time(TimeForm form, std::string_view amount, bool allows_past);
   std::string_view error(std::string text);
-  /// Above the limit of level 1, asking makes the request depend on the level.
-  bool is_too_long(std::uint64_t value_bytes) {
-    return value_bytes > kValueBytesMaxAtLevel1 &&
-           (!at_redis_level() || value_bytes > kValueBytesMax);
-  }
-  std::string_view value_error(std::size_t bytes);
-  std::string_view value_error(std::size_t bytes, std::size_t bytes_max);
+  static bool is_too_long(std::uint64_t value_bytes) { return value_bytes > kValueBytesMax; }
+  std::string_view value_error(std::size_t bytes, std::size_t bytes_max = kValueBytesMax);
 
   /// For an op with one key.
   std::string_view finish(KvOp op, NativeShape its_shape, std::size_t key_index = 1) {
@@ -110,8 +90,7 @@ class Translation {
     const std::string_view name = arguments_[key_index];
     request.key = as_bytes(name);
     const bool is_plain = !needs_mark(database_, name) && name.size() <= kKeyBytesMax &&
-                          request.value.size() <= kValueBytesMaxAtLevel1 &&
-                          request.expected.empty();
+                          request.value.size() <= kValueBytesMax && request.expected.empty();
     return is_plain ? std::string_view() : finish_unusual(name);
   }
   /// For an op whose items are `items`.
@@ -127,11 +106,9 @@ class Translation {
   SenderClock& clock_;
   const CommandInfo* command_ = nullptr;
   Arguments arguments_;
-  const std::uint16_t* feature_level_ = nullptr;
+  Rules rules_;
   std::uint8_t database_ = 0;
-  bool at_redis_level_ = false;
   bool is_beyond_limits_ = false;
-  LevelUse level_use_ = LevelUse::kNone;
   KvScope scope_;
   std::uint64_t random_ = 0;
   std::vector<Bytes> items_;

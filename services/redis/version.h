@@ -1,5 +1,4 @@
-// The release of Redis whose commands the cluster has. Clients choose commands by it, so it rises
-// only with the feature level.
+// The release of Redis whose commands the cluster has. Scripts see that of their feature level.
 #pragma once
 
 #include <cstdint>
@@ -9,22 +8,21 @@
 
 namespace annulus::statemachine::kv::redis {
 
-constexpr std::uint16_t kRedis74Level = 5;
-
 struct RedisVersion {
   std::string_view text;
   int number;  // one byte for each part
 };
 
-constexpr RedisVersion version_at(std::uint16_t feature_level) {
-  if (feature_level >= kRedis74Level) return {"7.4.0", 0x070400};
-  return feature_level >= kRedis72Level ? RedisVersion{"7.2.4", 0x070204}
-                                        : RedisVersion{"7.0.15", 0x07000f};
+constexpr RedisVersion version_at(Rules rules) {
+  if (rules.has_redis_7_4()) return {"7.4.0", 0x070400};
+  return rules.has_redis_7_2() ? RedisVersion{"7.2.4", 0x070204} : RedisVersion{"7.0.15", 0x07000f};
 }
 
-/// Below kRedis74Level only proxies execute WAITAOF, so replicas must refuse it.
-inline bool is_left_to_proxies(const CommandInfo& command, std::uint16_t feature_level) {
-  return feature_level < kRedis74Level && command.name == "waitaof";
+constexpr RedisVersion kRedisVersion = version_at(Rules{});
+
+/// Before Redis 7.4 only proxies executed WAITAOF, so replicas must refuse it.
+inline bool is_left_to_proxies(const CommandInfo& command, Rules rules) {
+  return !rules.has_redis_7_4() && command.name == "waitaof";
 }
 
 }  // namespace annulus::statemachine::kv::redis

@@ -1,4 +1,4 @@
-// What changes when a cluster reaches kRedis72Level and kRedis74Level. Below each, replicas of
+// What changes when a cluster reaches level 4 and level 5. Below each, replicas of
 // earlier releases must give the same results.
 #include "services/redis/version.h"
 
@@ -28,14 +28,14 @@ TEST(Redis74, ScriptsGetNewResultsOnlyWithTheLevel) {
        "with BLOCK option", "[[x [[1-0 [f v]]]]]"},
   };
   ScriptHarness redis;
-  redis->set_feature_level(kRedis74Level - 1);
+  redis->set_feature_level(first_level_with(&consensus::Rules::has_redis_7_4) - 1);
   redis("XADD x 1 f v");
   redis("XGROUP CREATE x g 0");
   for (const LevelCase& each : cases) {
     EXPECT_CONTAINS(redis.eval(std::string("return ") + each.expression), each.before);
   }
   EXPECT_EQ(redis("WAITAOF 0 0 0"), "(malformed)");
-  redis->set_feature_level(kRedis74Level);
+  redis->set_feature_level(first_level_with(&consensus::Rules::has_redis_7_4));
   for (const LevelCase& each : cases) {
     EXPECT_CONTAINS(redis.eval(std::string("return ") + each.expression), each.after);
   }
@@ -65,7 +65,7 @@ TEST(Redis72, ScriptsGetNewResultsOnlyWithTheLevel) {
       {"#redis.call('scan', 0, 'match', '')[2]", ":0", ":1"},
   };
   ScriptHarness redis;
-  redis->set_feature_level(kRedis72Level - 1);
+  redis->set_feature_level(first_level_with(&consensus::Rules::has_redis_7_2) - 1);
   for (const char* line : {"ZADD z -0 m", "HSET h f v", "XADD x 1 f v", "XADD x 2 f v", "SET s old",
                            "XGROUP CREATE x g 0", "XGROUP CREATECONSUMER x g c"}) {
     redis(line);
@@ -77,7 +77,7 @@ TEST(Redis72, ScriptsGetNewResultsOnlyWithTheLevel) {
   for (const char* line : {"MSETEX 1 s v", "ZRANK z m WITHSCORE", "SET s v IFEQ old"}) {
     EXPECT_EQ(redis(line), "(malformed)") << line;
   }
-  redis->set_feature_level(kRedis72Level);
+  redis->set_feature_level(first_level_with(&consensus::Rules::has_redis_7_2));
   for (const LevelCase& each : cases) {
     EXPECT_CONTAINS(redis.eval(std::string("return ") + each.expression), each.after);
   }
@@ -90,10 +90,10 @@ TEST(Redis72, TheFirstLineOfAScriptMayHaveQuotes) {
         {"FUNCTION", "LOAD", "REPLACE", line + "\nredis.register_function('f', function() end)"});
   };
   const std::string script = "#!lua flags='no-writes'\nreturn redis.call('del', 'k')";
-  redis->set_feature_level(kRedis72Level - 1);
+  redis->set_feature_level(first_level_with(&consensus::Rules::has_redis_7_2) - 1);
   EXPECT_CONTAINS(load("#!lua name=\"shop\""), "can only contain");
   EXPECT_CONTAINS(redis.eval(script), "Unexpected flag");
-  redis->set_feature_level(kRedis72Level);
+  redis->set_feature_level(first_level_with(&consensus::Rules::has_redis_7_2));
   EXPECT_EQ(load("#!lua name=\"shop\""), "shop");
   EXPECT_EQ(load("#!'lua' \"name=\\x73hop\""), "shop");
   EXPECT_EQ(load("#!lua name=\"shop"), "-ERR Invalid library metadata");

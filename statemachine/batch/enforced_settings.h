@@ -13,9 +13,6 @@
 
 namespace annulus::statemachine {
 
-/// From this feature level on, commands may have a grant, and replicas take a SettingsPage.
-constexpr std::uint16_t kEnforcedSettingsLevel = 7;
-
 /// The command was not executed, because its grant is revoked.
 constexpr CommandStatus kGrantRevoked{90};
 

@@ -13,10 +13,6 @@ namespace annulus::statemachine {
 constexpr std::uint64_t kPositionedBit = std::uint64_t{1} << 62U;
 constexpr bool is_positioned_batch(std::uint64_t sequence) { return sequence >> 62U == 1; }
 
-/// From this feature level on, the batches of a divided cluster carry positioned reads. Earlier
-/// releases would answer a query for such a read from a later state.
-constexpr std::uint16_t kCarriedReadsLevel = 6;
-
 /// The `acked_distance` of a positioned read. Its position is where the next write of its session
 /// would have its `sequence`.
 constexpr std::uint16_t kAtPosition = 0xffff;

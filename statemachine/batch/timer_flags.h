@@ -4,10 +4,9 @@
 
 #include <cstdint>
 
-namespace annulus::statemachine {
+#include "consensus/rules.h"
 
-/// From this feature level on, the flags are sent and obeyed, and a tick without one is refused.
-constexpr std::uint16_t kTimerFlagsLevel = 6;
+namespace annulus::statemachine {
 
 constexpr std::uint8_t kPlainTick = 0x08;
 /// The tick marks the clock as provisional. While it is, a jump of the time is a correction, which
@@ -18,8 +17,6 @@ constexpr std::uint8_t kConfirmingTick = 0x18;
 /// A request to run timers postpones those of the first due entity instead.
 constexpr std::uint8_t kPostponeTimers = 0x20;
 
-/// From this feature level on, a repair can step the time back, and the flags below exist.
-constexpr std::uint16_t kClockRepairLevel = 7;
 /// With this bit, a plain or provisional tick says that no majority of clocks has just confirmed
 /// its time. Its driver may have missed a repair, so it cannot move the clock far.
 constexpr std::uint8_t kUnvouchedBit = 0x20;
@@ -34,8 +31,8 @@ constexpr bool is_tick_flag(std::uint8_t flags) {
   return flags == kPlainTick || flags == kProvisionalTick || flags == kConfirmingTick ||
          flags == kRepairTick || is_unvouched_tick(flags);
 }
-constexpr bool is_timer_flag(std::uint8_t flags, std::uint16_t level) {
-  if (flags == kRepairTick || is_unvouched_tick(flags)) return level >= kClockRepairLevel;
+constexpr bool is_timer_flag(std::uint8_t flags, consensus::Rules rules) {
+  if (flags == kRepairTick || is_unvouched_tick(flags)) return rules.repairs_clock();
   return is_tick_flag(flags) || flags == kPostponeTimers;
 }
 

@@ -115,7 +115,7 @@ std::uint16_t BatchSender::choose_repliers(PendingBatch& batch, Nanos now) {
 }
 
 bool BatchSender::asks_all_replicas(std::uint16_t replier) const {
-  if (context_.groups.is_divided()) return !context_.groups.marks_batches();
+  if (context_.groups.is_divided()) return false;
   // Without a map, the client cannot tell that an answer comes from a replica of other partitions.
   const auto may_answer = [&options = context_.options](const consensus::LearnerMember& each) {
     return options.map != nullptr || each.id == consensus::kNoNode ||

@@ -107,6 +107,7 @@ class Client::Impl {
       }
       std::swap(context.configuration, other);
       context.groups.on_configuration();
+      sessions.on_configuration();
       sender.positioned().choose_replica();  // A sink may submit before the next poll.
       sender.proposer().on_configuration(other, now);
       sender.reads().reader().on_configuration();
@@ -125,6 +126,25 @@ class Client::Impl {
       // Proxies without a Sentinel get beacons too, and a node asks any sender for newer members.
       context.count(ClientCounter::kMessageDropUnwanted);
     }
+  }
+
+  [[gnu::always_inline]] SubmitOutcome submit(std::uint32_t place, SessionHandle handle,
+                                              std::uint8_t service, std::uint8_t flags,
+                                              std::uint32_t body_bytes, std::uint64_t tag,
+                                              Nanos now, std::span<std::byte>& body, Nanos deadline,
+                                              std::uint32_t stream, std::uint16_t grant) {
+    if (sessions.state(handle) != SessionState::kReady || fork_guard.is_in_child()) {
+      return SubmitOutcome::kSessionNotReady;
+    }
+    if (body_bytes > kBodyBytesMax) return SubmitOutcome::kTooLarge;
+    const Nanos due = now + (deadline != 0 ? deadline : context.options.deadline);
+    Submission submission{{tag, 0, now, due, raw(handle), context.stream_for(raw(handle), stream)},
+                          service,
+                          flags,
+                          body_bytes};
+    submission.command.place = static_cast<std::uint8_t>(place);
+    submission.command.grant = grant;
+    return sequencer.submit(submission, now, body);
   }
 
   /// Returns when to call it again.
@@ -180,28 +200,17 @@ Client::~Client() = default;
 SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::uint8_t flags,
                              std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
                              std::span<std::byte>& body, Nanos deadline, std::uint32_t stream) {
-  return submit_at(PartitionMap::kSeveral, handle, service, flags, body_bytes, tag, now, body,
-                   deadline, stream);
+  return impl_->submit(PartitionMap::kSeveral, handle, service, flags, body_bytes, tag, now, body,
+                       deadline, stream, 0);
 }
 
 SubmitOutcome Client::submit_at(std::uint32_t place, SessionHandle handle, std::uint8_t service,
                                 std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                                 Nanos now, std::span<std::byte>& body, Nanos deadline,
                                 std::uint32_t stream, std::uint16_t grant) {
-  Impl& self = *impl_;
-  if (self.sessions.state(handle) != SessionState::kReady || self.fork_guard.is_in_child()) {
-    return SubmitOutcome::kSessionNotReady;
-  }
-  if (body_bytes > kBodyBytesMax) return SubmitOutcome::kTooLarge;
-  const Nanos due = now + (deadline != 0 ? deadline : self.context.options.deadline);
-  Submission submission{
-      {tag, 0, now, due, raw(handle), self.context.stream_for(raw(handle), stream)},
-      service,
-      flags,
-      body_bytes};
-  submission.command.place = static_cast<std::uint8_t>(place);
-  submission.command.grant = grant;
-  return self.sequencer.submit(submission, now, body);
+  if (is_down(place) && flags != kStaleRead) return SubmitOutcome::kBusy;
+  return impl_->submit(place, handle, service, flags, body_bytes, tag, now, body, deadline, stream,
+                       grant);
 }
 
 bool Client::holds_back_write(SessionHandle session, std::uint32_t stream) const {
@@ -221,7 +230,13 @@ std::uint32_t Client::place_of(std::uint8_t service, std::span<const std::byte> 
   return impl_->context.groups.place_of(service, body);
 }
 
-bool Client::has_places() const { return impl_->context.groups.has_places(); }
+bool Client::has_places() const { return impl_->context.groups.is_divided(); }
+
+const PartitionMap* Client::map() const {
+  const PartitionMap* const map = impl_->context.options.map.get();
+  if (map == nullptr || map->partitions() == 1) return nullptr;
+  return map->layout().has_slices() && !has_places() ? nullptr : map;
+}
 
 consensus::PartitionMask Client::group_starts() const { return impl_->context.groups.starts(); }
 
@@ -231,6 +246,7 @@ bool Client::has_heard_group_at(std::uint32_t partition) const {
 
 bool Client::is_down(std::uint32_t place) const {
   const GroupView& view = impl_->context.groups;
+  if (view.down() == consensus::PartitionMask{}) return false;
   return place != PartitionMap::kAnyGroup && intersects(view.down(), view.group_at(place));
 }
 
@@ -283,6 +299,10 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
 
 const std::string& Client::refusal() {
   if (impl_->fork_guard.is_in_child()) return impl_->refusal = kInheritedClient;
+  if (const consensus::Configuration& members = impl_->context.configuration;
+      members.epoch > 1 && !members.versions.rules().is_served()) {
+    return impl_->refusal = "the cluster " + consensus::old_level_advice(members.versions);
+  }
   for (consensus::Heard heard; impl_->context.handshake.next(heard);) {
     if (heard.discord == consensus::Discord::kNone) continue;
     std::string remedy = secret_remedy(heard.discord);

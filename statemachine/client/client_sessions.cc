@@ -85,6 +85,16 @@ void ClientSessions::enqueue(std::uint32_t index) {
   queue_[(queue_first_ + queued_++) % queue_.size()] = index;
 }
 
+bool ClientSessions::is_served() const {
+  return context_.options.client_server || context_.configuration.versions.rules().is_served();
+}
+
+void ClientSessions::on_configuration() {
+  for (std::uint32_t i = 0; i < sessions_.size(); ++i) {
+    if (sessions_[i].state == SessionState::kOpening) enqueue(i);
+  }
+}
+
 PendingCommand ClientSessions::request(std::uint32_t index, PendingCommand::Kind kind,
                                        Nanos now) const {
   const Nanos deadline = now + context_.options.deadline;
@@ -136,6 +146,7 @@ void ClientSessions::send_keep_alives(BatchSender& sender, Nanos now) {
   const std::uint32_t end = std::min(keep_alive_next_ + kSessionsPerTurn, options.sessions_max);
   for (; keep_alive_next_ < end; ++keep_alive_next_) {
     ClientSession& session = sessions_[keep_alive_next_];
+    if (session.state == SessionState::kOpening) enqueue(keep_alive_next_);
     if (session.state != SessionState::kReady || now - session.last_write < options.keepalive) {
       continue;
     }
@@ -161,6 +172,8 @@ void ClientSessions::on_request_ended(const PendingCommand& request, CommandStat
   }
   session.requested = false;
   if (request.kind == PendingCommand::Kind::kClose) return release_if_done(request.session);
+  // The request is repeated with the next configuration, or in the next round of keep-alives.
+  if (status == CommandStatus::kOk && !is_served()) return;
   if (status == CommandStatus::kOk && reply.size() == sizeof(session.id)) {
     std::memcpy(&session.id, reply.data(), sizeof session.id);
     session.opened_id = session.id;

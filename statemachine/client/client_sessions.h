@@ -34,6 +34,7 @@ class ClientSessions {
 
   /// Has send_requests() check whether the session is to be opened or closed.
   void enqueue(std::uint32_t index);
+  void on_configuration();
   void send_requests(BatchSender& sender, Nanos now);
   void send_keep_alives(BatchSender& sender, Nanos now);
   /// Has one session send a keep-alive soon. Every group answers that, so it finds one that is
@@ -45,6 +46,8 @@ class ClientSessions {
                         std::span<const std::byte> reply);
 
  private:
+  /// No session is ready before the client knows that the cluster understands all of its commands.
+  bool is_served() const;
   PendingCommand request(std::uint32_t index, PendingCommand::Kind kind, Nanos now) const;
   bool send_request(std::uint32_t index, BatchSender& sender, Nanos now);
 

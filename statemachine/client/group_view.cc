@@ -4,7 +4,6 @@
 #include <bit>
 
 #include "consensus/membership/partitions.h"
-#include "statemachine/batch/stream_reads.h"
 
 namespace annulus::statemachine {
 
@@ -24,11 +23,6 @@ GroupView::GroupView(const ClientOptions& options, const consensus::Configuratio
 
 void GroupView::on_configuration() {
   if (all_ == PartitionMask{}) return;
-  // Batches get a stream mask from kGrowthLevel on, and at any level if the cluster has slices.
-  // Such a cluster may have been upgraded and split since the client last heard of it, and would
-  // then refuse a batch without that mask.
-  marks_batches_ = options_.map->layout().has_slices() ||
-                   configuration_.versions.level() >= consensus::kGrowthLevel;
   // A group starts wherever the partitions of some replica begin or end.
   std::uint64_t starts = 1;
   for (std::size_t i = 0; i < configuration_.learners.size(); ++i) {
@@ -45,9 +39,7 @@ void GroupView::on_configuration() {
     groups_.push_back(PartitionMask{raw(first_partitions(end - first)) << first});
     std::fill(group_of_.begin() + first, group_of_.begin() + end, groups_.back());
   }
-  // Once the last merge has begun, its takers count as the only group. They lack keys for a while.
-  carries_reads_ = (is_divided() || configuration_.merge.is_under_way()) &&
-                   configuration_.versions.level() >= kCarriedReadsLevel;
+  carries_reads_ = is_divided() || configuration_.merge.is_under_way();
   if (!is_divided()) on_heard(all_);
 }
 
@@ -67,14 +59,11 @@ std::uint16_t GroupView::replicas_of(PartitionMask partitions) const {
 }
 
 std::uint32_t GroupView::place_of(std::uint8_t service, std::span<const std::byte> body) const {
-  if (!has_places()) return 0;
+  if (!is_divided()) return 0;
   const PartitionNeeds needs = options_.map->layout().needs(service, body);
   const int first = std::countr_zero(raw(needs.partitions));
-  // A command goes to one group if that holds all of its keys. Without stream masks, the keys must
-  // even lie in one partition: the group may be split before the command is ordered, and replicas
-  // below kGrowthLevel would then each execute their part of a transaction.
-  const PartitionMask usable = marks_batches_ ? group_of_[first] : PartitionMask{1U << first};
-  if (contains(usable, needs.partitions)) return std::countr_zero(raw(group_of_[first]));
+  const PartitionMask group = group_of_[first];
+  if (contains(group, needs.partitions)) return std::countr_zero(raw(group));
   return needs.are_dependent ? PartitionMap::kNowhere : PartitionMap::kSeveral;
 }
 

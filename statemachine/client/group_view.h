@@ -41,21 +41,21 @@ class GroupView {
   }
   /// A bit for each replica that holds some of the partitions.
   std::uint16_t replicas_of(PartitionMask partitions) const;
-  /// See Client::has_places() and Client::place_of().
-  bool has_places() const { return is_divided() || (all_ != PartitionMask{} && !marks_batches_); }
+  /// See Client::place_of().
   std::uint32_t place_of(std::uint8_t service, std::span<const std::byte> body) const;
   /// The partitions whose answers a command needs. It is never empty.
   PartitionMask needs(std::uint32_t place, std::uint8_t service,
                       std::span<const std::byte> body) const;
-  /// Whether the replicas take a stream_mask().
-  bool marks_batches() const { return marks_batches_; }
-  /// Whether the reads next to a write go into its batch (positioned_batches.h).
+  /// Whether batches have a stream_mask().
+  bool marks_batches() const { return all_ != PartitionMask{}; }
+  /// Whether the reads next to a write go into its batch (positioned_batches.h). Once the last
+  /// merge has begun, its takers count as the only group, but they lack keys for a while.
   bool carries_reads() const { return carries_reads_; }
   /// Whether a split or a merge is under way.
   bool is_changing() const;
   /// See BatchIndexer::append_index().
   const PartitionLayout* layout_for_index() const {
-    return is_divided() && marks_batches_ ? &options_.map->layout() : nullptr;
+    return is_divided() ? &options_.map->layout() : nullptr;
   }
 
   void on_asked(PartitionMask partitions, Nanos now);
@@ -84,7 +84,6 @@ class GroupView {
   std::array<PartitionMask, kPartitionsMax> group_of_{};
   PartitionMask starts_ = first_partitions(1);
   std::uint64_t heard_starts_ = 0;
-  bool marks_batches_ = false;
   bool carries_reads_ = false;
   // A bit for each partition that has not been heard since its asked_at_, and for each that is
   // down.

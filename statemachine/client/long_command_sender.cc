@@ -131,8 +131,6 @@ void LongCommandSender::on_piece_ended(const PendingCommand& piece, CommandStatu
     auto renamed = commands_.extract(at);
     renamed.key() = ++tag_last_;
     commands_.insert(std::move(renamed));
-  } else if (status == CommandStatus::kMalformed && command.pieces.bytes > kBodyBytesMaxAtLevel1) {
-    fail(at, CommandStatus::kTooLarge, now);
   } else {
     // No replica executes a command that lacks a piece, so its outcome is known.
     fail(at, status == CommandStatus::kOutcomeUnknown ? CommandStatus::kNotSent : status, now);

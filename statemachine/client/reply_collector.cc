@@ -262,11 +262,10 @@ bool ReplyCollector::merge(PendingBatch& batch, const ReplyEntry& entry,
   const auto held = consensus::unpack_run(entry.reserved != 0 ? entry.reserved : partitions);
   if ((command.header->flags & kReadOnly) == 0) as_of = {};
   if (!merger.wants(place, as_of, held)) return false;
-  const bool is_large = context_.configuration.versions.level() >= kLargeLevel;
-  const auto whole = merger.add(
-      place, command.header->service, command.body, as_of,
-      {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
-      is_large ? kLongReplyBytesMax : kReplyBytesMax, batch.commands[entry.command].needs());
+  const auto whole =
+      merger.add(place, command.header->service, command.body, as_of,
+                 {held, static_cast<CommandStatus>(entry.status), {reply.begin(), reply.end()}},
+                 kLongReplyBytesMax, batch.commands[entry.command].needs());
   if (!whole) return true;
   if (whole->status == kOfferedPart) {
     fetcher_.add(batch, entry.command, merger.take_answered(), now);

@@ -87,7 +87,7 @@ struct SharedCommand {
   /// No memory is set aside for those parts.
   std::uint8_t partial_service = 0;
   /// It moves the clocks of all classes, and its sender can do without the answer. This is set only
-  /// from kCutInLoadLevel on.
+  /// from level 6 on.
   bool is_tick = false;
   std::uint32_t first_part = 0;
   std::uint32_t parts = 0;

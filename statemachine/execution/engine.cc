@@ -146,7 +146,6 @@ void Engine::adopt_state(consensus::Instance instance, bool is_recorded) {
   idle_.forget_proposal();
   installed_.store(raw(instance), std::memory_order_release);
   sequencer_.jump_to(instance);
-  importer_.reset();
 }
 
 void Engine::imported(consensus::Instance instance, std::unique_ptr<Importer> importer) {
@@ -155,29 +154,49 @@ void Engine::imported(consensus::Instance instance, std::unique_ptr<Importer> im
   importer_ = std::move(importer);
   if (importer_ == nullptr) return;
   storage().phase.store(StorageLink::Phase::kImporting);
-  finish_import_at(instance);
+  if (instance >= importer_->through()) finish_import();
 }
 
-/// Returns false if the delivery is the first value after the import. Reads, queries and proposed
-/// values are dropped, because the state is not that of any one instance yet. Clients ask again.
-bool Engine::offer_to_importer(consensus::Delivery& delivery) {
-  const bool is_ordered =
-      delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect;
-  if (!is_ordered || !sequencer_.concerns_replica(delivery.value)) return true;
-  finish_import_at(delivery.instance - 1);
-  if (importer_ != nullptr) sequencer_.take_imported(std::move(delivery), *importer_);
-  return importer_ != nullptr;
+/// Reads, queries and proposed values are dropped, because the state is not that of any one
+/// instance yet. Clients ask again.
+dataplane::PollResult Engine::poll_import(Nanos now, std::uint32_t budget) {
+  std::uint32_t work = 0;
+  for (; importer_ != nullptr && work < budget; ++work) {
+    const consensus::Delivery* const next = rings_.deliveries.front();
+    if (next == nullptr) return {work, kNever};
+    CHECK(next->kind != DeliveryKind::kCut);
+    if (next->kind == DeliveryKind::kLoadRoot) {
+      importer_.reset();  // Another replica's state replaces this one.
+      break;
+    }
+    const bool is_ordered =
+        next->kind == DeliveryKind::kDecided || next->kind == DeliveryKind::kDirect;
+    if (is_ordered && next->instance > importer_->through()) {
+      finish_import();
+      break;
+    }
+    if (is_ordered && sequencer_.concerns_replica(next->value)) {
+      const consensus::Instance activity = sequencer_.activity_of(*next);
+      if (!importer_->replay(*next, {system_, context_.make_router(), activity, counters_})) break;
+      sequencer_.jump_to(next->instance);
+      publisher_.set_executed(next->instance);
+      if (next->instance == importer_->through()) finish_import();
+    }
+    rings_.deliveries.pop();
+  }
+  return {work, now};
 }
 
-/// Ends the import if it needs no value after `instance`.
-void Engine::finish_import_at(consensus::Instance instance) {
-  if (instance < importer_->through()) return;
+void Engine::finish_import() {
   std::exchange(importer_, nullptr)->finish();
   publisher_.on_state_changed();
   storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_release);
 }
 
 dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
+  if (importer_ != nullptr) [[unlikely]] {
+    return poll_import(now, budget);
+  }
   checks_.on_turn(now);
   trial_.on_turn(now);
   context_.wait_causes.on_turn(now, publisher_.is_exclusive(), counters_);
@@ -218,7 +237,6 @@ std::uint32_t Engine::take_deliveries(Nanos now, std::uint32_t budget) {
   for (std::uint32_t taken = 0;; ++taken) {
     const bool drops = restorer_.drops_deliveries();
     if (!drops && !sequencer_.resume()) return taken;
-    if (importer_ != nullptr) finish_import_at(sequencer_.sequenced());
     if (taken == budget) return taken;
     if (is_held_up()) [[unlikely]] {
       return taken + (restorer_.meet_need(*division_) ? 1 : 0);
@@ -254,7 +272,6 @@ bool Engine::take(consensus::Delivery& delivery, Nanos now) {
     default:
       break;
   }
-  if (importer_ != nullptr && offer_to_importer(delivery)) return true;
   const bool is_backlogged = (DEFECT(kReplicaSkipsWrite) || DEFECT(kPackedRefusedIfBusy)) &&
                              rings_.deliveries.size() == rings_.deliveries.capacity();
   sequencer_.take(std::move(delivery), is_backlogged, now);
@@ -266,7 +283,7 @@ Nanos Engine::do_own_work(Nanos now) {
   // The services may be asked for their size only while no worker executes them.
   if (context_.ring.empty()) limits_.publish();
   if (context_.state.is_given) return kNever;
-  limits_.propose(idle_.proposal(), importer_ == nullptr, now);
+  limits_.propose(idle_.proposal(), now);
   Nanos deadline = kNever;
   if (division_ != nullptr) {
     deadline = division_->poll(idle_.proposal(), now);

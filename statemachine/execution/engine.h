@@ -22,6 +22,7 @@
 #include "statemachine/execution/speculation/escape_handler.h"
 #include "statemachine/execution/speculation/speculation_trial.h"
 #include "statemachine/execution/worker/executor.h"
+#include "statemachine/import/importer.h"
 #include "statemachine/sessions/idle_sessions.h"
 #include "statemachine/storage/state_parts.h"
 
@@ -90,8 +91,8 @@ class Engine final : public dataplane::Stage {
   std::vector<std::unique_ptr<Executor>> make_executors();
   std::uint32_t take_deliveries(Nanos now, std::uint32_t budget);
   bool take(consensus::Delivery& delivery, Nanos now);
-  bool offer_to_importer(consensus::Delivery& delivery);
-  void finish_import_at(consensus::Instance instance);
+  dataplane::PollResult poll_import(Nanos now, std::uint32_t budget);
+  void finish_import();
   bool is_held_up() const;
   void adopt_state(consensus::Instance instance, bool is_recorded);
   Nanos do_own_work(Nanos now);

@@ -27,7 +27,7 @@ struct EngineOptions {
   // These decide results, and must be the same on all replicas.
   SessionOptions sessions = {};
   std::uint32_t reply_bytes_max = kReplyBytesMax;
-  /// From kLargeLevel on. It is at least reply_bytes_max.
+  /// From level 2 on. It is at least reply_bytes_max.
   std::uint32_t long_reply_bytes_max = kLongReplyBytesMax;
   /// More than one partition needs Engine::Rings::state. `starts` are indexed by service.
   std::uint32_t partitions = 1;

@@ -27,8 +27,7 @@ class MemoryLimit {
   virtual void set_limit(std::uint64_t bytes) = 0;
   /// True if none of this service's commands in `group` would be refused for lack of memory. The
   /// answer may err towards false, but it depends on the replicated state only.
-  virtual bool has_room_for(std::span<const AtomicCommand> group,
-                            std::uint16_t feature_level) const = 0;
+  virtual bool has_room_for(std::span<const AtomicCommand> group, Rules rules) const = 0;
 
   // A service that may drop some of its state, as a cache does, can let a write pass the limit and
   // free the memory right after it. Replicas differ in which commands they enclose in these calls,

@@ -1,25 +1,31 @@
-// Completes a state whose key classes an earlier release saved as of different instances. The
-// engine gives it the writes of those instances instead of publishing them to the workers, and
+// Completes a state whose key classes an earlier release saved as of different instances. It takes
+// the place of the sequencer and the workers for the values of those instances, and the replica
 // answers nothing meanwhile. recovery/import implements it.
 #pragma once
 
-#include "consensus/types.h"
-#include "statemachine/batch/router.h"
+#include "consensus/learner/delivery.h"
+#include "statemachine/execution/sequencer/system_commands.h"
 
 namespace annulus::statemachine {
 
 /// All methods are called on the sequencer's core while the workers are idle.
 class Importer {
  public:
+  struct Job {
+    SystemCommands& system;
+    Router router;
+    consensus::Instance activity;  // as in SessionDirectory
+    WorkerCounters& counters;
+  };
+
   virtual ~Importer() = default;
 
   /// The last instance that any part of the saved state contains.
   virtual consensus::Instance through() const = 0;
-  /// Executes a new write on the classes that do not contain it. Returns how many of its parts
-  /// write.
-  virtual std::uint32_t execute(consensus::Instance instance, const AtomicCommand& command,
-                                Router& router) = 0;
-  /// Called once, after the last execute(). It caches the answers of those writes in
+  /// Executes a decided value on the classes that do not contain it. Returns false, with nothing
+  /// done, if it has to wait at a barrier.
+  virtual bool replay(const consensus::Delivery& delivery, Job job) = 0;
+  /// Called once, after the last replay(). It caches the answers of those writes in
   /// kSequencerClass, and lets the services rebuild what they keep beside their segments.
   virtual void finish() = 0;
 };

@@ -129,15 +129,14 @@ void SessionDirectory::drop_stale_pieces() {
 
 /// The lowest free slot follows from which sessions are open, so all replicas choose the same.
 CommandStatus SessionDirectory::open(const SessionOpener& opener, const OpenSession& request,
-                                     consensus::Instance instance, std::uint64_t& id,
-                                     std::uint16_t level) {
+                                     consensus::Instance instance, std::uint64_t& id, Rules rules) {
   id = opened_by(opener);
   if (id != 0) return CommandStatus::kOk;
   if (!memory_.is_possible(request.window, request.reply_bytes)) return CommandStatus::kRefused;
   const std::uint64_t slot = free_slots_.empty() ? records_.size() : *free_slots_.begin();
   if (slot == options_.sessions_max) return CommandStatus::kSessionsFull;
-  if (DEFECT(kOldFoundingValid)) level = consensus::kOldestLevel;
-  const SessionRecord record{.id = make_session_id(ever_opened_ + 1, slot, opener, level),
+  if (DEFECT(kOldFoundingValid)) rules = {consensus::kOldestLevel};
+  const SessionRecord record{.id = make_session_id(ever_opened_ + 1, slot, opener, rules),
                              .opener_epoch = opener.epoch,
                              .opener_sequence = opener.sequence,
                              .opener_node = raw(opener.node),

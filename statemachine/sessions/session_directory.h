@@ -82,7 +82,7 @@ class SessionDirectory {
   /// Returns kOk and sets `id`, or kRefused for an impossible size, or kSessionsFull.
   CommandStatus open(const SessionOpener& opener, const OpenSession& request,
                      consensus::Instance instance, std::uint64_t& id,
-                     std::uint16_t level = consensus::kOldestLevel);
+                     Rules rules = {consensus::kOldestLevel});
   /// The session that the request opened, or 0.
   std::uint64_t opened_by(const SessionOpener& opener) const;
   bool close(std::uint64_t session);

@@ -14,11 +14,6 @@
 
 namespace annulus::statemachine {
 
-/// From this feature level on, the id depends on the random epoch of the session's client. A mere
-/// count starts again in a cluster that is founded anew, and goes back in one that has lost the end
-/// of its log. A client that has kept running would then get the answers of another's session.
-constexpr std::uint16_t kUniqueSessionsLevel = 7;
-
 struct SessionOpener {
   consensus::NodeId node{};
   std::uint64_t epoch = 0;
@@ -35,10 +30,13 @@ inline std::uint64_t session_offset(const SessionOpener& opener) {
   return kOffsetMin | dataplane::hash_bytes(std::as_bytes(std::span{request})) % kOffsetMin;
 }
 
-/// `ordinal` counts the sessions that the cluster has opened, from 1.
+/// `ordinal` counts the sessions that the cluster has opened, from 1. A mere count starts again in
+/// a cluster that is founded anew, and goes back in one that has lost the end of its log. A client
+/// that has kept running would then get the answers of another's session, so its epoch adds an
+/// offset.
 inline std::uint64_t make_session_id(std::uint64_t ordinal, std::uint64_t slot,
-                                     const SessionOpener& opener, std::uint16_t level) {
-  const std::uint64_t offset = level >= kUniqueSessionsLevel ? session_offset(opener) : 0;
+                                     const SessionOpener& opener, Rules rules) {
+  const std::uint64_t offset = rules.has_unique_sessions() ? session_offset(opener) : 0;
   return (ordinal + offset) << kSessionSlotBits | slot;
 }
 

@@ -20,9 +20,6 @@
 
 namespace annulus::statemachine {
 
-/// From this feature level on, cuts are also made while a state is being loaded.
-constexpr std::uint16_t kCutInLoadLevel = 6;
-
 /// The records of one unit in one cut. Whoever may touch the unit owns it. Several workers execute
 /// a whole service at a time, so they take `lock` for such a unit.
 class alignas(64) TailPiece {

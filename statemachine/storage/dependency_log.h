@@ -26,11 +26,10 @@ class DependencyLog {
     u32le key;        // a hash of the key, or kAllKeys
   };
   static constexpr std::uint32_t kAllKeys = 0;
-  // From kTickMarksLevel on, these two also say that a piece has a tick, or a write that depends on
+  // From level 6 on, these two also say that a piece has a tick, or a write that depends on
   // the clock. Earlier releases would take them for keys alone.
   static constexpr std::uint32_t kTick = 1;
   static constexpr std::uint32_t kTimedWrite = 2;
-  static constexpr std::uint16_t kTickMarksLevel = 6;
 
   /// The marks of each cut begin with this one, so that no cut has an empty log.
   static Mark first_mark(bool marks_ticks) { return {0U, marks_ticks ? kTick : kAllKeys}; }

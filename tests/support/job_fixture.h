@@ -52,8 +52,8 @@ class JobTest : public testing::Test, private statemachine::CompletionSink {
   std::vector<std::unique_ptr<Replica>> replicas_;
   SharedState shared_{.options = {.clients_max = 1, .sessions = 1, .services = {.kv = 1}}};
   ThreadState state_{shared_};
-  statemachine::PartitionedClient client_{client_options(), ring_.configuration,
-                                          ring_.fabric.transport(LocalRing::kProposer), *this};
+  statemachine::Client client_{client_options(), ring_.configuration,
+                               ring_.fabric.transport(LocalRing::kProposer), *this};
   SessionPool sessions_{state_, client_};
   ConnectionTable connections_{state_};
 
@@ -61,7 +61,7 @@ class JobTest : public testing::Test, private statemachine::CompletionSink {
   static consensus::AcceptorNodeOptions acceptor_options() {
     consensus::AcceptorNodeOptions options;
     options.coordinator.founding_versions =
-        consensus::Versions::at_level(statemachine::kv::kEvictionLevel);
+        consensus::Versions::at_level(first_level_with(&consensus::Rules::evicts_keys));
     return options;
   }
   statemachine::ClientOptions client_options() const {

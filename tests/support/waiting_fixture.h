@@ -62,7 +62,7 @@ class WaitingTest : public ProxyTest {
   std::uint64_t commands_sent() const {
     std::uint64_t sum = 0;
     for (const auto& thread : proxy_->threads()) {
-      sum += thread->client().lanes()[0]->counters()[statemachine::ClientCounter::kCommands].get();
+      sum += thread->client().counters()[statemachine::ClientCounter::kCommands].get();
     }
     return sum;
   }

@@ -16,9 +16,6 @@ namespace {
 
 using statemachine::CommandStatus;
 
-/// From this level on, clients are sent CommandStatus::kFailed.
-constexpr std::uint16_t kFailedStatusLevel = 5;
-
 /// Other replicas may have the memory, so this exception must not decide a replicated result.
 bool is_out_of_memory(const std::exception_ptr& thrown) {
   try {
@@ -37,9 +34,9 @@ void answer_failure(const statemachine::Command& command, statemachine::Replies&
   if (!is_sent_as_read(command, replies.group())) text = {};
   const std::span<std::byte> room = replies.reserve(static_cast<std::uint32_t>(text.size()));
   copy_range(std::as_bytes(std::span(text)).first(room.size()), room.begin());
-  replies.done(replies.feature_level() >= kFailedStatusLevel ? CommandStatus::kFailed
-                                                             : CommandStatus::kRefused,
-               static_cast<std::uint32_t>(room.size()));
+  replies.done(
+      replies.rules().reports_failed_commands() ? CommandStatus::kFailed : CommandStatus::kRefused,
+      static_cast<std::uint32_t>(room.size()));
 }
 
 statemachine::Route route_of(const statemachine::OwnedService& service,
@@ -129,7 +126,7 @@ CallGuard::Kind CallGuard::kind_of(const Command& command, const Replies& replie
   }
   const Kind kind = kind_by_footprint(command);
   if (kind == Kind::kRead) return kind;
-  if (kind == Kind::kUndescribed && replies.feature_level() >= kFailedStatusLevel) return kind;
+  if (kind == Kind::kUndescribed && replies.rules().reports_failed_commands()) return kind;
   // A write without a route could not be stored, so it ends the process like any write that throws.
   if (checks_route) {
     RunningCall(name_, command).make([&] { route_of(*service_.owned(), command); });

@@ -47,7 +47,7 @@ void note_answer(Survey& survey, const consensus::Heard& heard, std::uint64_t cl
   if (const auto told = read_status<NodeStatus>(heard.text()); told && !told->name.empty()) {
     node->told = *told;
   } else {
-    node->refusal = "runs but reports no status: it is starting, or is of an older release";
+    node->refusal = "runs but reports no status, because it is starting";
   }
 }
 

@@ -7,7 +7,6 @@
 
 namespace annulus::statemachine::kv {
 
-constexpr std::uint16_t kChangeLogLevel = 4;
 /// After a KvOp::kLogChanges, replicas log changes for this long.
 constexpr std::uint64_t kChangeLeaseMs = 10'000;
 /// Every logged change raises this topic, which no key has (kv_topics.h).

@@ -50,8 +50,7 @@ void Collection::open(KvTable& table, KvTable::Owner& owner, std::string_view ke
   if (entry == nullptr) {
     std::memset(value_.data(), 0, kEmptyPackedBytes);
   } else if (const TreeHead* const head = entry->tree()) {
-    tree_.emplace(table.trees()[class_of(hash)].heap(), *head, type == KvType::kList,
-                  owner.feature_level);
+    tree_.emplace(table.trees()[class_of(hash)].heap(), *head, type == KvType::kList, owner.rules);
   } else {
     make_room(entry->tail_bytes);
     count_work(entry->tail_bytes / 4U);
@@ -128,7 +127,7 @@ RunEditor Collection::edit_packed() {
 
 void Collection::unpack() {
   tree_.emplace(table_->trees()[class_of(hash_)].heap(), TreeHead{}, type_ == KvType::kList,
-                feature_level());
+                rules());
   const RunView run = packed();
   count_work(kChangeWork * run.count());
   for (std::uint32_t i = 0; i < run.count(); ++i) tree_->insert(i, decode_item(run[i]));

@@ -34,7 +34,7 @@ class Collection {
 
   std::string_view stored_key() const { return key_; }
   std::uint64_t key_hash() const { return hash_; }
-  std::uint16_t feature_level() const { return owner_->feature_level; }
+  Rules rules() const { return owner_->rules; }
   KvType type() const { return type_; }
   Expiry expiry() const { return expiry_; }
   void set_expiry(Expiry expiry);

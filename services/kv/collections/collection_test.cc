@@ -11,8 +11,8 @@
 #include "services/kv/collections/tree_move.h"
 #include "services/kv/collections/tree_pages.h"
 #include "services/kv/kv_key_space.h"
-#include "services/kv/table/kv_expiry.h"
 #include "services/kv/table/kv_rebuild.h"
+#include "services/replayed/kv_expiry.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -21,7 +21,7 @@ constexpr std::string_view kCollectionKey = "collection";
 
 /// A table with one key that tests work on.
 struct OneKeyTable {
-  OneKeyTable() { owner.feature_level = kSlidingRunLevel; }
+  OneKeyTable() { owner.rules = {first_level_with(&consensus::Rules::slides_runs)}; }
 
   Collection& open(KvType type) {
     const KvEntry* const entry = table.find(table.locate(hash), as_bytes(kCollectionKey));
@@ -68,7 +68,9 @@ std::string random_text(std::mt19937_64& random) {
 }
 
 /// A replay may change leaves without knowing the level at which they were written.
-std::uint16_t level_of_step(int step) { return step / 700 % 3 == 0 ? 1 : kSlidingRunLevel; }
+std::uint16_t level_of_step(int step) {
+  return step / 700 % 3 == 0 ? 1 : first_level_with(&consensus::Rules::slides_runs);
+}
 
 TEST(Collection, ReadsTheBeginningOfAKeyInEveryRepresentation) {
   for (const std::size_t bytes : {10, 1'500, 40'000}) {
@@ -96,7 +98,7 @@ TEST(Collection, KeepsSortedItemsLikeAMap) {
   auto keys = std::make_unique<OneKeyTable>();
   std::map<std::string, std::string> model;
   for (int step = 0; step < 40'000; ++step) {
-    keys->owner.feature_level = level_of_step(step);
+    keys->owner.rules = {level_of_step(step)};
     Collection& collection = keys->open(KvType::kHash);
     std::string key = random_text(random);
     const auto next = model.lower_bound(key);
@@ -154,7 +156,7 @@ TEST(Collection, KeepsItemsByRankLikeAVector) {
   OneKeyTable keys;
   std::vector<std::string> model;
   for (int step = 0; step < 30'000; ++step) {
-    keys.owner.feature_level = level_of_step(step);
+    keys.owner.rules = {level_of_step(step)};
     Collection& list = keys.open(KvType::kList);
     const std::array<std::size_t, 3> ranks = {0, model.size(), random() % (model.size() + 1)};
     const std::size_t rank = ranks[random() % 3];
@@ -209,7 +211,7 @@ TEST(Collection, PushingAndPoppingAtEitherEndMovesNoOtherItem) {
 
 TEST(Collection, LeavesKeepTheFormatOfEarlierReleasesUntilTheLevelIsRaised) {
   OneKeyTable keys;
-  keys.owner.feature_level = kSlidingRunLevel - 1;
+  keys.owner.rules = {first_level_with(&consensus::Rules::slides_runs) - 1};
   Collection& list = keys.open(KvType::kList);
   for (int i = 0; i < 300; ++i)
     list.insert(i % 3 == 0 ? list.size() / 2 : 0, {{}, std::string(100, 'v')});

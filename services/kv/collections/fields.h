@@ -22,8 +22,7 @@ class Fields {
 
   /// Whether the items of a hash may be in any order. The replay of a sweep has no feature level.
   static bool is_unsorted(const Collection& items) {
-    return items.is_packed() &&
-           (items.feature_level() >= kInsertionOrderLevel || items.has_field_times());
+    return items.is_packed() && (items.rules().keeps_field_order() || items.has_field_times());
   }
 
   bool contains(std::string_view field) { return expiry_of(field).has_value(); }
@@ -54,8 +53,6 @@ class Fields {
   bool has_removed_expired() const { return has_removed_expired_; }
 
  private:
-  static constexpr std::uint16_t kInsertionOrderLevel = 3;
-
   Position search(std::string_view field);
   void store(Position position, std::string_view value);
   void sort();

@@ -24,7 +24,7 @@ struct alignas(16) Page {
   PageKind kind;
   union {
     PageNumber next;           // of a chain
-    std::uint32_t run_offset;  // of a leaf, in its content; see kSlidingRunLevel
+    std::uint32_t run_offset;  // of a leaf, in its content; it is 0 unless Rules::slides_runs()
   };
 
   char* content() { return reinterpret_cast<char*>(this + 1); }

@@ -18,11 +18,8 @@ namespace annulus::statemachine::kv {
 class PageTree {
  public:
   /// With `is_sequence`, the items have no keys, and the hash covers their order.
-  PageTree(PageHeap& heap, const TreeHead& head, bool is_sequence, std::uint16_t feature_level)
-      : heap_(&heap),
-        head_(head),
-        is_sequence_(is_sequence),
-        may_slide_(feature_level >= kSlidingRunLevel) {}
+  PageTree(PageHeap& heap, const TreeHead& head, bool is_sequence, Rules rules)
+      : heap_(&heap), head_(head), is_sequence_(is_sequence), may_slide_(rules.slides_runs()) {}
 
   /// Its root is kNoPage while the tree is empty.
   const TreeHead& head() const { return head_; }

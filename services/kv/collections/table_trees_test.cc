@@ -19,7 +19,9 @@ constexpr std::uint32_t kSegmentsPerStepMax = 5;
 class GarbageTest : public EachSetupFixture {
  protected:
   GarbageTest() : EachSetupFixture({.limit_bytes = kLimitBytes}) {
-    first_.push_upgrade(consensus::Versions::at_level(kv::redis::kRedisLevel), ++instance_);
+    first_.push_upgrade(
+        consensus::Versions::at_level(first_level_with(&consensus::Rules::has_redis_commands)),
+        ++instance_);
   }
 
   /// Returns the reply. Only the first replica executes it.

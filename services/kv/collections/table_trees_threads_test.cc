@@ -13,7 +13,9 @@ namespace {
 class GarbageOnThreadsTest : public EachSetupFixture {
  protected:
   GarbageOnThreadsTest() {
-    first_.push_upgrade(consensus::Versions::at_level(kv::redis::kRedisLevel), ++instance_);
+    first_.push_upgrade(
+        consensus::Versions::at_level(first_level_with(&consensus::Rules::has_redis_commands)),
+        ++instance_);
     for (dataplane::Stage* worker : first_.engine().other_workers()) {
       threads_.emplace_back([worker](const std::stop_token& token) {
         while (!token.stop_requested()) {

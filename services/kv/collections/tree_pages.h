@@ -13,10 +13,6 @@
 
 namespace annulus::statemachine::kv {
 
-/// Below this feature level every run begins at the front of its leaf, where release 0.3 expects
-/// it.
-constexpr std::uint16_t kSlidingRunLevel = 3;
-
 /// A longer item goes into a chain, so that a leaf has room for at least three.
 constexpr std::size_t kLeafItemBytesMax = 1'300;
 static_assert(sizeof(u16le) + 3 * (sizeof(u16le) + kLeafItemBytesMax) <= kNodeBytes);

@@ -17,10 +17,10 @@ namespace annulus::statemachine::kv {
 enum SurveyFlag : std::uint8_t {
   kLeaveRoomForEvents = 1,
   kHeadOnly = 2,      // The sender gets this replica's victims and uses through another partition.
-  kWithExchange = 4,  // An ExchangeHead follows the SurveyHead. It is sent from kHotKeysLevel on.
+  kWithExchange = 4,  // An ExchangeHead follows the SurveyHead.
 };
 
-/// These need kHotKeysLevel; see use_exchange.h.
+/// These need level 5; see use_exchange.h.
 enum EvictFlag : std::uint8_t {
   kBeginExchange = 1,
   kHasPassedUses = 2,

@@ -7,11 +7,6 @@
 
 namespace annulus::statemachine::kv {
 
-constexpr std::uint16_t kEvictionLevel = 4;
-/// From this feature level on, a write leaves a moderate overdraft to the proxies, and replicas
-/// exchange their records of use.
-constexpr std::uint16_t kHotKeysLevel = 5;
-
 /// These numbers are stored.
 enum class EvictionPolicy : std::uint8_t {
   kNone,

@@ -309,7 +309,7 @@ TEST(EvictionLevelTest, NothingOfItExistsBelowItsLevel) {
                                   kv::body_of({.op = KvOp::kEvict}), marked_read}) {
     ServiceHarness harness;
     EXPECT_EQ(harness.run(service, body).status, CommandStatus::kOk);
-    harness.set_feature_level(kv::kEvictionLevel - 1);
+    harness.set_feature_level(first_level_with(&consensus::Rules::evicts_keys) - 1);
     EXPECT_EQ(harness.run(service, body).status, CommandStatus::kMalformed);
   }
 }
@@ -320,7 +320,7 @@ TEST(EvictionLevelTest, AtLevel4NoExchangeExists) {
     const std::string body = kv::body_of({.op = KvOp::kEvict, .flags = flags});
     ServiceHarness harness;
     EXPECT_EQ(harness.run(service, body).status, CommandStatus::kOk);
-    harness.set_feature_level(kv::kHotKeysLevel - 1);
+    harness.set_feature_level(first_level_with(&consensus::Rules::tolerates_overdraft) - 1);
     EXPECT_EQ(harness.run(service, body).status, CommandStatus::kMalformed);
   }
 }

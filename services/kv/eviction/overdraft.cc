@@ -87,7 +87,7 @@ void Overdraft::begin(std::int64_t weight) {
   allowed_ = 0;
 }
 
-bool Overdraft::allows(std::int64_t weight, std::uint16_t feature_level) {
+bool Overdraft::allows(std::int64_t weight, Rules rules) {
   // A write can take the TTL from the keys that were to pay for it. Such debts must not add up.
   const bool is_repayable = covers_all_keys(table_.clocks().main().eviction.policy());
   const std::int64_t base = is_repayable ? free_up_to_ : table_.limit();
@@ -99,8 +99,7 @@ bool Overdraft::allows(std::int64_t weight, std::uint16_t feature_level) {
   const std::int64_t needed = std::max<std::int64_t>(weight - free_up_to_, 1);
   if (needed <= allowed_) return true;
   // The evictable keys must also pay for the excess that earlier writes have left.
-  const std::int64_t older_excess =
-      feature_level >= kHotKeysLevel ? free_up_to_ - table_.limit() : 0;
+  const std::int64_t older_excess = rules.tolerates_overdraft() ? free_up_to_ - table_.limit() : 0;
   const std::int64_t available = evictable_weight() - older_excess;
   // A script asks again for each of its writes, so it gets more than it needs if it can.
   if (needed <= available) allowed_ = 2 * needed <= available ? 2 * needed : needed;
@@ -117,9 +116,8 @@ std::int64_t Overdraft::evictable_weight() const {
 }
 
 /// It is half of what one write may overdraw, so that the other half remains for the next write.
-std::int64_t Overdraft::tolerated_excess(std::uint16_t feature_level) const {
-  if (feature_level < kHotKeysLevel || is_random(table_.clocks().main().eviction.policy()))
-    return 0;
+std::int64_t Overdraft::tolerated_excess(Rules rules) const {
+  if (!rules.tolerates_overdraft() || is_random(table_.clocks().main().eviction.policy())) return 0;
   const std::int64_t limit = table_.limit();
   const std::int64_t headroom = with_headroom(limit) - limit;
   const std::int64_t tolerated = std::min(std::max(headroom, kOverdraftBytesLeast) / 2, limit);
@@ -130,9 +128,9 @@ std::int64_t Overdraft::tolerated_excess(std::uint16_t feature_level) const {
   return std::clamp<std::int64_t>(headroom - 2 * reserve, 0, tolerated);
 }
 
-std::int64_t Overdraft::debt(std::int64_t weight, std::uint16_t feature_level) const {
+std::int64_t Overdraft::debt(std::int64_t weight, Rules rules) const {
   const std::int64_t owed =
-      weight - std::max(free_up_to_, table_.limit() + tolerated_excess(feature_level));
+      weight - std::max(free_up_to_, table_.limit() + tolerated_excess(rules));
   return owed <= 0 || DEFECT(kOverdraftNotRepaid) ? 0 : owed;
 }
 

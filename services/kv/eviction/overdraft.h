@@ -21,9 +21,9 @@ class Overdraft {
   /// A write begins while the state has this weight.
   void begin(std::int64_t weight);
   /// Whether the write may take the state to `weight`. What was allowed once stays allowed.
-  [[gnu::noinline]] bool allows(std::int64_t weight, std::uint16_t feature_level);
+  [[gnu::noinline]] bool allows(std::int64_t weight, Rules rules);
   /// The weight that must be evicted for the write that has left the state at `weight`.
-  std::int64_t debt(std::int64_t weight, std::uint16_t feature_level) const;
+  std::int64_t debt(std::int64_t weight, Rules rules) const;
   /// Chooses keys that weigh `owed`, from the hash `start` on. It takes those with the `spared`
   /// hashes only if no other key may be evicted.
   std::vector<Victim> choose_victims(std::int64_t owed, std::uint64_t start,
@@ -31,7 +31,7 @@ class Overdraft {
 
  private:
   std::int64_t evictable_weight() const;
-  std::int64_t tolerated_excess(std::uint16_t feature_level) const;
+  std::int64_t tolerated_excess(Rules rules) const;
 
   const KvTable& table_;
   const OutputReceiver& hub_;
@@ -43,7 +43,7 @@ class Overdraft {
 /// Whether the owner's weight may grow to `weight`.
 inline bool may_grow_to(const KvTable::Owner& owner, std::int64_t weight, std::int64_t weight_max) {
   return weight <= weight_max ||
-         (owner.overdraft != nullptr && owner.overdraft->allows(weight, owner.feature_level));
+         (owner.overdraft != nullptr && owner.overdraft->allows(weight, owner.rules));
 }
 
 }  // namespace annulus::statemachine::kv

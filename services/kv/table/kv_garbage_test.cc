@@ -15,7 +15,7 @@ using Words = std::vector<std::string>;
 /// Sends each command to a store at level 3 and to one at level 2.
 class LazyFlush : public testing::Test {
  protected:
-  LazyFlush() { eager_.set_feature_level(kLazyFlushLevel - 1); }
+  LazyFlush() { eager_.set_feature_level(first_level_with(&consensus::Rules::flushes_lazily) - 1); }
 
   void run(std::uint8_t database, const Words& words) {
     lazy_.head().database = eager_.head().database = database;
@@ -29,7 +29,7 @@ class LazyFlush : public testing::Test {
     // Levels also differ in which expired keys a tick removes.
     eager_.set_feature_level(consensus::kNewestLevel);
     eager_.set_time(now_);
-    eager_.set_feature_level(kLazyFlushLevel - 1);
+    eager_.set_feature_level(first_level_with(&consensus::Rules::flushes_lazily) - 1);
   }
   /// Checks the segments, and rebuilds everything else from them.
   void reload() {

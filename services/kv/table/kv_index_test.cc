@@ -142,7 +142,7 @@ TEST_F(ChosenPositionsTest, KeysMayCrowdOnBothSidesOfABorderBetweenSegments) {
 TEST_F(ChosenPositionsTest, ASplitDoesNotBringBackTheFlushedKeysOfANeighbour) {
   constexpr std::uint32_t kKeys = kKeysPerSegment / 2 * 3;
   const auto spread = [](std::uint32_t number) { return number * 0x9e3779b9U; };
-  owner_.feature_level = kLazyFlushLevel;
+  owner_.rules = {first_level_with(&consensus::Rules::flushes_lazily)};
   for (std::uint32_t i = 0; i < kKeys; ++i) put(spread(i), i);
   put(0, kKeys, 1);  // Without a key that stays, the flush would free all segments at once.
   ASSERT_EQ(table_.directory().places(0).size(), 2U);

@@ -72,9 +72,8 @@ enum class KvSegmentKind : std::uint32_t {
   kPages = 5,
 };
 
-constexpr std::uint16_t kLazyFlushLevel = 3;
 /// Says which entries of a segment were flushed and are not freed yet (kv_garbage.h). It lies in
-/// the padding of the common header, and is all zeros below kLazyFlushLevel.
+/// the padding of the common header, and is all zeros below level 3.
 struct FlushMarks {
   std::uint16_t is_set;
   /// For each key space, the top of the heap when that space was last flushed.

@@ -1,4 +1,4 @@
-// Removes expired entries at a tick of the clock, from kOutputsLevel on. All replicas must remove
+// Removes expired entries at a tick of the clock, from level 4 on. All replicas must remove
 // the same ones, whatever their segments look like, so only the content of each class decides. The
 // sweep starts at a position that changes with each tick, and takes the expired entries in their
 // order. It goes on while they lie close together, up to a fixed share of the class.

@@ -374,7 +374,7 @@ void KvTable::clear(Owner& owner, const KeyClasses& classes, SpaceMask kept) {
     const SpaceMask used = directory().used_spaces(c);
     if (is_final && (used & kept) == 0) {
       empty_class(owner, c);
-    } else if ((used & ~kept) != 0 && is_final && owner.feature_level >= kLazyFlushLevel) {
+    } else if ((used & ~kept) != 0 && is_final && owner.rules.flushes_lazily()) {
       flush_entries(*this, owner, c, kept);
       audit_.on_flushed(directory().state(c), kept);
     } else if ((used & ~kept) != 0) {

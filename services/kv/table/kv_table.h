@@ -1,7 +1,7 @@
 // All entries of the key-value service. Calls are by key hash, and the callers decide what a
 // command does. The table writes and removes entries, and keeps its parts in step: KvIndex finds
 // entries, KvClocks says which have expired, and KvWatches counts their changes. kv_audit.h,
-// kv_expiry.h, kv_garbage.h, kv_scan.h and kv_rebuild.h work on a whole table.
+// kv_sweep.h, kv_garbage.h, kv_scan.h and kv_rebuild.h work on a whole table.
 //
 // An entry holds only the end of a long value (kv_pieces.h), or the head of a large collection. An
 // expired entry is absent for commands, but counts and weighs until it is overwritten or swept.
@@ -73,10 +73,10 @@ class KvTable {
     KvJournal* journal = nullptr;        // If it is set, store() and remove() record what they do.
     UndoLog* undo = nullptr;             // If it is set, every change records its inverse.
     bool is_undoing = false;             // The undo log accounts for trees, so none is discarded.
-    std::uint16_t feature_level = 1;     // of the commands that are being executed
-    std::int64_t keys = 0;               // It counts single entries that were added or removed.
-    HintSink* hints = nullptr;           // If it is set, it hears of changes; see kv_topics.h.
-    OutputWriter* outputs = nullptr;     // See Replies::outputs().
+    Rules rules{consensus::kOldestLevel};  // of the commands that are being executed
+    std::int64_t keys = 0;                 // It counts single entries that were added or removed.
+    HintSink* hints = nullptr;             // If it is set, it hears of changes; see kv_topics.h.
+    OutputWriter* outputs = nullptr;       // See Replies::outputs().
     // The ChangeLog notes where a change comes from; see Replies::instance().
     std::uint64_t instance = 0;
     const CommandHeader* command = nullptr;
@@ -124,7 +124,7 @@ class KvTable {
   void remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slot& slot,
                    bool keeps_tree = false);
   /// Removes the entries of `classes` that are not in the spaces `kept`. Clocks and watch tables
-  /// stay. It looks at single entries only for an undo log, or below kLazyFlushLevel. Otherwise a
+  /// stay. It looks at single entries only for an undo log, or below level 3. Otherwise a
   /// class that keeps some entries frees the others later.
   void clear(Owner& owner, const KeyClasses& classes, SpaceMask kept = 0);
   /// Removes the entries and watch tables of some classes, while nobody else uses the table.

@@ -124,7 +124,7 @@ bool KvTagPlacer::Move::commit(Bytes carried) {
   const std::optional<std::vector<CarriedKey>> arriving = decode_carried_keys(as_text(carried));
   if (!arriving) return false;
   KvTable::Owner owner;
-  owner.feature_level = consensus::kGrowthLevel;
+  owner.rules = {first_level_with(&Rules::can_grow)};
   // Flushed entries must not stay in the wrong class either.
   free_all_flushed(table_, owner, ~ClassSet());
   table_.place_by_rules(rules_.rules().empty() ? nullptr : &placer_.retain(rules_), version_);

@@ -151,7 +151,7 @@ void UndoLog::save_entry(std::uint64_t hash, const KvEntry& entry, std::uint32_t
   }
   // The store will hash the kept pieces' hashes, one after the other. It is charged here because
   // every write of a script comes this way, and an ordinary one does not.
-  if (pieces_kept != 0 && owner_.feature_level >= kKeptValuePriceLevel) {
+  if (pieces_kept != 0 && owner_.rules.prices_kept_values()) {
     count_work(std::uint64_t{pieces_kept} * 256);
   }
   std::uint32_t same_front = pieces_kept * kPieceBytes;

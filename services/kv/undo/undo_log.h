@@ -17,9 +17,6 @@
 
 namespace annulus::statemachine::kv {
 
-/// From this feature level on, scripts pay in full for the part of a long value that a write keeps.
-constexpr std::uint16_t kKeptValuePriceLevel = 6;
-
 class UndoLog {
  public:
   /// Collects what takes back the changes of one collection, until the collection is committed.

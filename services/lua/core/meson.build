@@ -16,7 +16,7 @@ lua_headers = ['-isystem' + lua_directory / 'src']
 
 # Lua 5.1 expects signed integers to wrap around. Its private headers define macros with common
 # names, so each file that includes them is compiled alone.
-lua_core = static_library('lua_core', 'core.cc', 'level2_vm_prices.cc', kwargs: library + {
+lua_core = static_library('lua_core', 'core.cc', '../../replayed/level2_vm_prices.cc', kwargs: library + {
   'override_options': ['unity=off'],
   'cpp_args': library_args + exact_arithmetic + lua_headers +
               ['-fwrapv', '-fno-strict-aliasing']})

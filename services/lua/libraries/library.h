@@ -19,7 +19,7 @@ void push_bit_library(lua_State* state);
 void push_struct_library(lua_State* state);
 void push_json_library(lua_State* state);
 void push_msgpack_library(lua_State* state);
-void push_redis_library(lua_State* state, std::uint16_t feature_level);
+void push_redis_library(lua_State* state, Rules rules);
 
 /// This bounds the use of the C stack by encoders and decoders.
 constexpr int kNestingMax = 1'000;

@@ -158,7 +158,7 @@ constexpr auto kRedisConstants = std::to_array<std::pair<const char*, int>>({
 
 }  // namespace
 
-void push_redis_library(lua_State* state, std::uint16_t feature_level) {
+void push_redis_library(lua_State* state, Rules rules) {
   lua_createtable(state, 0, 32);
   set_functions(state, {{"acl_check_cmd", redis_acl_check_cmd},
                         {"breakpoint", return_boolean<false>},
@@ -177,7 +177,7 @@ void push_redis_library(lua_State* state, std::uint16_t feature_level) {
     lua_pushinteger(state, value);
     lua_setfield(state, -2, name);
   }
-  const RedisVersion version = version_at(feature_level);
+  const RedisVersion version = version_at(rules);
   lua_pushinteger(state, version.number);
   lua_setfield(state, -2, "REDIS_VERSION_NUM");
   lua_pushlstring(state, version.text.data(), version.text.size());

@@ -20,9 +20,6 @@ StoredKey stored_key_of(const Keyspace& keys, const Key& key) {
 /// tree then moves item by item. That counts more changes of the keys, so it stays the way of
 /// level 2.
 constexpr std::uint64_t kJournaledWeightMax = std::uint64_t{64} << 10U;
-constexpr std::uint16_t kTreeMoveLevel = 3;
-/// From this feature level on, a journal can describe a move within one class.
-constexpr std::uint16_t kRenameRecordLevel = 4;
 
 /// Gives the tree of `from` to the absent key `to`. Returns false if its items have to be moved.
 bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
@@ -36,11 +33,11 @@ bool hand_over_tree(Keyspace& keys, const Key& from, const Key& to) {
   const std::uint32_t to_class = class_of(table.place_hash(target.bytes()));
   const bool keeps_class = class_of(from_hash) == to_class;
   const bool is_free = owner.journal == nullptr && keeps_class;
-  if (!is_free && (keys.feature_level() < kTreeMoveLevel || tree->weight <= kJournaledWeightMax)) {
+  if (!is_free && (!keys.rules().moves_whole_trees() || tree->weight <= kJournaledWeightMax)) {
     return false;
   }
   if (owner.undo != nullptr) owner.undo->before_tree_move(source.bytes(), target.bytes());
-  if (owner.journal != nullptr && keeps_class && owner.feature_level >= kRenameRecordLevel) {
+  if (owner.journal != nullptr && keeps_class && owner.rules.journals_renames()) {
     owner.journal->rename_tree(to_class, source.bytes(), target.bytes());
   } else if (owner.journal != nullptr) {
     owner.journal->remove(class_of(from_hash), source.bytes());

@@ -22,20 +22,9 @@ std::string_view translate_exists(Translation& t) {
   return t.finish_items(KvOp::kExist, NativeShape::kInteger, t.arguments().subspan(1));
 }
 
-std::string_view translate_type(Translation& t) {
-  t.request.first = t.now_ms();
-  return t.finish(KvOp::kExpiry, NativeShape::kType);
-}
-
 void type_command(Call& call) {
   const std::optional<KvType> type = call.keys().type_of(call[1]);
   call.reply().simple(type ? kTypeNames[static_cast<std::size_t>(*type)] : "none");
-}
-
-template <NativeShape kShape, std::uint8_t kFlags>
-std::string_view translate_rename(Translation& t) {
-  t.request.flags = kUsesHeadroom | kFlags;
-  return t.finish_items(KvOp::kMove, kShape, t.arguments().subspan(1));
 }
 
 /// Moves the key in argument 1, which exists.
@@ -104,15 +93,6 @@ struct CopyOptions {
   }
 };
 
-std::string_view translate_copy(Translation& t) {
-  CopyOptions options{.database = 0};
-  if (const std::string_view error = options.parse(t.arguments()); !error.empty()) return error;
-  if (options.database != 0) return kNoSuchDatabase;
-  if (t[1] == t[2]) return kSameObjects;
-  t.request.flags = options.replaces ? 0 : kNotExists;
-  return t.finish_items(KvOp::kCopy, NativeShape::kOneOrZero, t.arguments().subspan(1, 2));
-}
-
 void copy_command(Call& call) {
   Keyspace& keys = call.keys();
   CopyOptions options{.database = keys.database()};
@@ -150,19 +130,15 @@ constexpr auto kKeyCommands = std::to_array<CommandInfo>({
     translated(translate_exists,
      {"touch", -2, kReads | kFast | kHidesContent, kOnlyKeys, nullptr, "3.2.1", "generic",
      "Count how many of the keys exist, as EXISTS does"}),
-    translated(translate_type,
-     {"type", 2, kReads | kFast | kHidesContent, kFirstKey, type_command, "1.0.0", "generic",
-     "Return the type of a key's value, or 'none'"}),
-    translated(translate_rename<NativeShape::kRename, 0>,
-     {"rename", 3, kWrites | kRevealsContent | kStoresInLastKey, kFirstTwoKeys, rename_command,
+    {"type", 2, kReads | kFast | kHidesContent, kFirstKey, type_command, "1.0.0", "generic",
+     "Return the type of a key's value, or 'none'"},
+    {"rename", 3, kWrites | kRevealsContent | kStoresInLastKey, kFirstTwoKeys, rename_command,
      "1.0.0", "generic", "Move a value to another key, replacing what that key held",
-     rename_growth}),
-    translated(translate_rename<NativeShape::kRenameNx, kNotExists>,
-     {"renamenx", 3, kWrites | kFast | kRevealsContent | kStoresInLastKey, kFirstTwoKeys, renamenx,
-     "1.0.0", "generic", "Move a value to another key, unless that key exists", rename_growth}),
-    translated(translate_copy,
-     {"copy", -3, kWrites | kDenyOom | kStoresInLastKey, kFirstTwoKeys, copy_command, "6.2.0",
-     "generic", "Store a key's value under a second key too", unbounded_growth, keys_of_copy}),
+     rename_growth},
+    {"renamenx", 3, kWrites | kFast | kRevealsContent | kStoresInLastKey, kFirstTwoKeys, renamenx,
+     "1.0.0", "generic", "Move a value to another key, unless that key exists", rename_growth},
+    {"copy", -3, kWrites | kDenyOom | kStoresInLastKey, kFirstTwoKeys, copy_command, "6.2.0",
+     "generic", "Store a key's value under a second key too", unbounded_growth, keys_of_copy},
     {"move", 3, kWrites | kFast | kRevealsContent, kFirstKey, move_command, "1.0.0", "generic",
      "Move a key to another database, unless it exists there", database_move_growth, keys_of_move},
 });

@@ -26,8 +26,6 @@ static_assert(rdb::Group::kUnknownCount == Stream::kUnknownCount);
 constexpr std::string_view kTimedRestore = "restore.timed";
 constexpr std::string_view kTimedRestorePiece = "restore.piece.timed";
 constexpr std::string_view kBadPayload = "ERR Bad data format";
-/// From this feature level on, the payloads of Valkey 9 are accepted.
-constexpr std::uint16_t kValkeyPayloadLevel = 3;
 /// Compression lets a payload stand for far more than its size. These bound the work of a command.
 constexpr std::uint64_t kRestoredBytesMax = 256U << 20U;
 constexpr std::uint64_t kRestoredElementsMax = 8U << 20U;
@@ -194,7 +192,7 @@ class ValueStorer final : public rdb::ValueSink {
 /// Replies with an error if it returns nothing.
 std::optional<ValueScale> weigh_payload(Call& call, rdb::Payload& payload) {
   const bool is_known_dialect = payload.dialect() == rdb::Dialect::kRedis ||
-                                call.executor().feature_level() >= kValkeyPayloadLevel;
+                                call.executor().rules().accepts_valkey_payloads();
   if (!is_known_dialect || !payload.has_valid_footer()) {
     call.error("ERR DUMP payload version or checksum are wrong");
     return std::nullopt;
@@ -273,7 +271,7 @@ void restore(Call& call) {
   if (ttl > kTimeMax - std::max<std::int64_t>(origin, 0)) {
     return call.error("ERR invalid expire time in 'restore' command");
   }
-  rdb::Payload payload(call[3], keys.feature_level() >= kRedis72Level);
+  rdb::Payload payload(call[3], keys.rules().has_redis_7_2());
   const std::optional<ValueScale> scale = weigh_payload(call, payload);
   if (!scale || !call.reserve(scale->growth())) return;
   keys.remove(call[1]);
@@ -292,7 +290,7 @@ bool may_be_evicted_between_pieces(Call& call) {
 }
 
 void restore_piece(Call& call) {
-  rdb::Payload payload(call[2], call.keys().feature_level() >= kRedis72Level);
+  rdb::Payload payload(call[2], call.keys().rules().has_redis_7_2());
   const std::optional<ValueScale> scale = weigh_payload(call, payload);
   if (!scale) return;
   std::optional<KvType> type = call.keys().type_of(call[1]);

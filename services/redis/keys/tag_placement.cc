@@ -83,7 +83,7 @@ bool copy_scripts_for_split(KvTable& table, KvTable::Owner& owner, const KeyClas
   if (class_set_of(kept).none()) return false;
   owner.weight_max = KvTable::kNoLimit;
   // The level of the last command that this owner has executed may differ between replicas.
-  owner.feature_level = kRedis72Level;
+  owner.rules = {first_level_with(&Rules::has_redis_7_2)};
   Keyspace keys(table, owner);
   keys.begin(class_set_of(held), held.first, 0, 0);
   if (is_first_split) lua::FunctionStore(keys).fill_other_copies();

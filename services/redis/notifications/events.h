@@ -33,7 +33,7 @@ enum EventFlag : EventMask {
   kNewKeyEvents = 1U << 10U,
   kEvictedEvents = 1U << 11U,  // No head has room for it, so it is part of the EvictionRule.
   kModuleEvents = 1U << 12U,   // There are no modules, so these never occur.
-  /// This is no letter of the setting. Proxies add it from kOutputsLevel on.
+  /// This is no letter of the setting. Proxies add it, and only logs of level 3 lack it.
   kAsOutputs = 1U << 13U,
 };
 
@@ -47,7 +47,7 @@ enum class EventStyle : std::uint8_t {
 };
 
 /// The command removes some expired keys, publishes their events, and answers 1 if there may be
-/// more. Below kOutputsLevel, proxies send it in place of a tick's sweep while these events are on.
+/// more. Logs of level 3 have it in place of a tick's sweep while these events were on.
 constexpr std::string_view kExpireKeysCommand = "expire-keys";
 
 /// Reads Redis's letters, such as "KEA". Returns nothing if one is not supported.

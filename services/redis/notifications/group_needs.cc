@@ -23,7 +23,6 @@ class HeadClock final : public SenderClock {
 std::vector<std::byte> native_body_of(const ParsedBody& parsed) {
   HeadClock clock(parsed.head());
   Translation translation(clock);
-  translation.set_redis_level(true);
   translation.set_database(parsed.head().database);
   if (!translation.translate(parsed.command(), parsed.arguments()).empty()) return {};
   std::vector<std::byte> body(kv::body_bytes(translation.request));

@@ -203,8 +203,7 @@ void KeyEvents::add_native(const KvCommand& command) {
       return old_hash_ != hash_of_first_key() ? add_first(kStringEvents, "setbit") : void();
     default:
       // A Redis command that uses one of the other operations as a step names its own events.
-      if (call_ == nullptr && owner_.feature_level >= kEnforcedSettingsLevel)
-        add_untranslated(command);
+      if (call_ == nullptr && owner_.rules.enforces_settings()) add_untranslated(command);
   }
 }
 
@@ -274,7 +273,7 @@ void KeyEvents::write_to_hub(std::string_view channel, std::string_view payload)
   const CommandInfo uses_headroom{};
   if (call_->executor().has_room(uses_headroom,
                                  channel.size() + payload.size() + 2 * PubsubHub::kItemOverhead)) {
-    PubsubHub(*keys.open(hub, KvType::kHash), keys.now(), keys.feature_level())
+    PubsubHub(*keys.open(hub, KvType::kHash), keys.now(), keys.rules())
         .publish(ChannelKind::kChannel, channel, payload);
   } else {
     // The write must not fail for the sake of its event. Without their hub the proxies disconnect

@@ -18,8 +18,6 @@ namespace {
 
 constexpr std::size_t kMessageBytesMaxAtLevel2 = std::size_t{1} << 20U;
 
-bool has_level_3(Call& call) { return call.executor().feature_level() >= 3; }
-
 Key hub_in(std::uint32_t key_class) {
   return {kInternalSpace, hub_key(static_cast<std::uint8_t>(key_class))};
 }
@@ -33,7 +31,7 @@ std::optional<PubsubHub> open_hub(Call& call, const Key& key) {
     return std::nullopt;
   }
   if (items == nullptr) items = &call.keys().overwrite(key, KvType::kHash);
-  return PubsubHub(*items, call.keys().now(), call.executor().feature_level());
+  return PubsubHub(*items, call.keys().now(), call.executor().rules());
 }
 
 /// Clients' commands use the hub in class 0, except in a script whose replica does not hold that.
@@ -77,11 +75,12 @@ void publish(Call& call) {
     return call.limit_error("ERR channel is too long: " + std::to_string(call[1].size()) +
                             " bytes, at most " + std::to_string(kChannelBytesMax));
   }
-  const std::size_t bytes_max = has_level_3(call) ? kValueBytesMax : kMessageBytesMaxAtLevel2;
+  const std::size_t bytes_max =
+      call.executor().rules().accounts_for_messages() ? kValueBytesMax : kMessageBytesMaxAtLevel2;
   if (call[2].size() > bytes_max) {
     return call.limit_error("ERR message is too large: " + std::to_string(call[2].size()) +
                             " bytes, at most " + std::to_string(bytes_max) +
-                            (has_level_3(call)
+                            (call.executor().rules().accounts_for_messages()
                                  ? "; publish it in several parts"
                                  : "; store it in a key, and publish the key's name"));
   }
@@ -152,7 +151,7 @@ bool take_subscription(std::string_view& text, HubSubscription& subscription) {
 
 void deliver_outputs(Call& call, const HubRequest& request) {
   std::optional<std::uint64_t> growth;
-  if (call.executor().feature_level() >= kOutputsLevel && call.size() == 3) {
+  if (call.executor().rules().has_outputs() && call.size() == 3) {
     growth = PubsubHub::delivery_growth(call[2], request.log_bytes_max);
   }
   if (!growth) return call.error(kMalformedHubRequest);
@@ -209,7 +208,7 @@ void read_hub(Call& call) {
   if (!request) return call.error(kMalformedHubRequest);
   const std::optional<PubsubHub> hub = open_hub(call, hub_in(request->key_class));
   if (!hub) return;
-  if (request->member == kNoHubMember && has_level_3(call)) {
+  if (request->member == kNoHubMember && call.executor().rules().accounts_for_messages()) {
     return call.reply().bulk(wire_text(hub->backlog()));
   }
   std::optional<std::string> reading = hub->read(request->member, request->cursor);

@@ -103,8 +103,8 @@ std::string_view hub_key(std::uint8_t key_class) {
   return kKeys[key_class];
 }
 
-PubsubHub::PubsubHub(Collection& items, std::uint64_t now_ms, std::uint16_t feature_level)
-    : items_(items), now_ms_(now_ms), feature_level_(feature_level) {
+PubsubHub::PubsubHub(Collection& items, std::uint64_t now_ms, Rules rules)
+    : items_(items), now_ms_(now_ms), rules_(rules) {
   if (items_.empty()) return;
   std::string_view stored = items_.at(0).value;
   CHECK(take_wire(stored, head_));
@@ -238,7 +238,7 @@ bool PubsubHub::renew(const HubRequest& request) {
   items_.put(member_key(request.member), wire_text(*member));
   head_.log_bytes_max =
       std::min(request.log_bytes_max.get(),
-               feature_level_ >= kAccountingLevel ? kHubLogBytesMax : kLogBytesMaxAtLevel2);
+               rules_.accounts_for_messages() ? kHubLogBytesMax : kLogBytesMaxAtLevel2);
   trim_log_and_store_head();
   return true;
 }
@@ -265,7 +265,7 @@ void PubsubHub::leave(std::uint64_t member) {
 }
 
 void PubsubHub::add_account() {
-  if (feature_level_ < kAccountingLevel || account_) return;
+  if (!rules_.accounts_for_messages() || account_) return;
   account_ = LogAccount{.recorded_first = head_.log_first};
 }
 

@@ -30,10 +30,7 @@ class PubsubHub {
   /// By how much an item weighs more than the name or the message in it, at most.
   static constexpr std::uint32_t kItemOverhead = 48;
 
-  /// From this feature level on, a hub reports its backlog and the channels of dropped messages.
-  static constexpr std::uint16_t kAccountingLevel = 3;
-
-  PubsubHub(Collection& items, std::uint64_t now_ms, std::uint16_t feature_level);
+  PubsubHub(Collection& items, std::uint64_t now_ms, Rules rules);
 
   /// Returns how many subscriptions match.
   std::uint64_t publish(ChannelKind kind, std::string_view channel, std::string_view payload);
@@ -113,7 +110,7 @@ class PubsubHub {
 
   Collection& items_;
   const std::uint64_t now_ms_;
-  const std::uint16_t feature_level_;
+  const Rules rules_;
   std::uint32_t delivery_bytes_max_ = UINT32_MAX;  // It limits the log during deliver().
   Head head_;
   std::optional<LogAccount> account_;

@@ -43,7 +43,7 @@ enum class HubAction : std::uint8_t {
   kSubscribe = 1,    // It may add subscriptions, and so can be refused for lack of memory.
   kUnsubscribe = 2,  // It only changes subscriptions that exist.
   kLeave = 3,
-  /// From kOutputsLevel on, replicas append the outputs of a batch in this way. One argument has
+  /// From level 4 on, replicas append the outputs of a batch in this way. One argument has
   /// them all, each a HubOutput with its channel and its payload.
   kDeliver = 4,
 };

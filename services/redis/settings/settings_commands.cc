@@ -30,7 +30,7 @@ void find_settings(Arguments /*arguments*/, std::vector<Key>& keys) {
 }
 
 SettingsHead present_head(Keyspace& keys) {
-  SettingsHead head{0, keys.feature_level()};
+  SettingsHead head{0, keys.rules().level};
   if (keys.type_of(stored_settings()) != KvType::kString) return head;
   const KvValue value = keys.string(stored_settings());
   if (value.size() >= sizeof(head.version)) {

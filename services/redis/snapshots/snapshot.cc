@@ -39,7 +39,7 @@ std::vector<std::string_view> stored_keys_of_class(const KvTable& table, std::ui
 Snapshot::Snapshot(FrozenSegments& frozen, Keyspace& keys, ChunkQueue::Clock::duration lease)
     : frozen_(frozen),
       service_(keys.table().segments().service()),
-      feature_level_(keys.feature_level()),
+      level_rules_(keys.rules()),
       is_placed_by_tag_(keys.table().placement().by_tag),
       rules_(keys.table().placement().rules.load()),
       chunks_(lease) {
@@ -90,7 +90,7 @@ Status Snapshot::write_all() {
   if (is_placed_by_tag_) table->place_by_tag();
   table->place_by_rules(rules_, 0);
   KvTable::Owner owner;
-  owner.feature_level = feature_level_;
+  owner.rules = level_rules_;
   Keyspace keys(*table, owner);
   for (FrozenClass& each : classes_) {
     if (Status loaded = load(each, *table, owner); !loaded) return loaded;

@@ -48,7 +48,7 @@ class Snapshot {
   FrozenSegments& frozen_;
   // After start(), only the thread uses the members up to `chunk_`.
   const std::uint8_t service_;
-  const std::uint16_t feature_level_;
+  const Rules level_rules_;
   const bool is_placed_by_tag_;
   const TagRules* const rules_;  // The service keeps every list of rules that it has had.
   std::uint64_t class_bytes_max_ = 0;

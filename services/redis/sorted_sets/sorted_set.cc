@@ -15,7 +15,6 @@ constexpr std::string_view kIndexMark = "\xff";
 constexpr std::size_t kEntryHeadBytes = kIndexMark.size() + kElementHashBytes;
 constexpr std::string_view kMinusZeroValue = "-";
 
-constexpr std::uint16_t kExactIndexLevel = 3;
 constexpr std::uint64_t kUnindexedRanksMax = 128;
 constexpr std::uint64_t kMembersPerBorderStep = 4;
 /// The most bytes of its member that a short locator has.
@@ -43,7 +42,7 @@ bool has_head(std::string_view key, std::string_view entry) {
 }
 
 /// Redis drops the sign in all but large sets. A sign that an earlier level has stored is ignored.
-bool keeps_sign_of_zero(const Collection& items) { return items.feature_level() < kRedis72Level; }
+bool keeps_sign_of_zero(const Collection& items) { return !items.rules().has_redis_7_2(); }
 
 std::string_view value_for(const Collection& items, double score) {
   return score == 0 && std::signbit(score) && keeps_sign_of_zero(items) ? kMinusZeroValue : "";
@@ -87,7 +86,7 @@ std::uint64_t SortedSet::count_members() const { return items_->lower_bound(kInd
 /// Whether every member has an entry, also if one is removed. Level 2 charges scripts for each
 /// access of an item, so it takes none of the shortcuts for such sets.
 bool SortedSet::is_large() const {
-  return items_->size() > 2 * kFullyIndexedSize && items_->feature_level() >= kExactIndexLevel;
+  return items_->size() > 2 * kFullyIndexedSize && items_->rules().has_exact_score_index();
 }
 
 ScoredMember SortedSet::at(std::uint64_t rank) const {
@@ -167,7 +166,7 @@ void SortedSet::insert(std::string_view member, double score) {
   const std::string_view entry = entry_key(rank, rank >= border, room);
   // If the two members have the same hash, the new one may get the entry that the next one had.
   // Level 2 then loses that entry, and its logs must give the same state.
-  const bool is_first = items_->feature_level() < kExactIndexLevel;
+  const bool is_first = !items_->rules().has_exact_score_index();
   if (is_first) replace_entry({}, entry);
   if (affects_next) {
     replace_entry(old_of_next.text(), entry_key(rank + 1, rank + 1 >= border, new_of_next));

@@ -187,7 +187,7 @@ std::uint64_t Stream::entries_added_until(StreamId id) const {
 std::uint64_t Stream::entries_read_with(std::uint64_t index, StreamId id,
                                         std::uint64_t entries_read) const {
   if (entries_read == kUnknownCount || has_deletions_from(id)) return entries_added_until(id);
-  if (items_->feature_level() < kExactLagLevel) return entries_read + 1;
+  if (!items_->rules().has_exact_stream_lag()) return entries_read + 1;
   // Entries that were removed before the group got them count as read.
   return head_.entries_added - (length() - 1 - index);
 }
@@ -199,7 +199,7 @@ std::optional<std::int64_t> Stream::lag(StreamId last_delivered, std::uint64_t e
   }
   if (entries_read == kUnknownCount) return std::nullopt;
   // The group's count may be outdated by a trim, or may have been imported with such an error.
-  return static_cast<std::int64_t>(items_->feature_level() < kExactLagLevel
+  return static_cast<std::int64_t>(!items_->rules().has_exact_stream_lag()
                                        ? head_.entries_added - entries_read
                                        : after(last_delivered).size);
 }

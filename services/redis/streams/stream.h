@@ -104,9 +104,6 @@ class Stream {
   std::uint64_t new_number();
 
  private:
-  /// Below this feature level, an entry that is removed unread stays in a group's lag for ever.
-  static constexpr std::uint16_t kExactLagLevel = 5;
-
   struct Head {
     stream_items::FixedId last_id;
     stream_items::FixedId max_deleted_id;

@@ -116,7 +116,7 @@ bool resolve_source(Call& call, const ReadRequest& request, std::string_view id,
   source.items = call.keys().open(source.key, KvType::kStream);
   if (source.items == nullptr) return fail(kWrongTypeError);
   Stream stream(*source.items);
-  const bool wants_last = id == "+" && call.keys().feature_level() >= kRedis72Level;
+  const bool wants_last = id == "+" && call.keys().rules().has_redis_7_2();
   if (!request.group) {
     if (id == ">") {
       return fail(

@@ -74,7 +74,7 @@ std::string_view translate_get(Translation& t) { return t.finish(KvOp::kRead, Na
 [[gnu::noinline]] std::string_view set_with_options(Translation& t) {
   StringOptions options;
   if (!parse_string_options(t.arguments().subspan(3), true, options)) return kSyntaxError;
-  if (options.has(kIfEqual) && !t.at_level_4()) return kSyntaxError;
+  if (options.has(kIfEqual) && !t.rules().compares_values()) return kSyntaxError;
   t.request.flags = options.flags;
   t.request.expected = as_bytes(options.expected);
   if (options.time != nullptr) {
@@ -116,7 +116,6 @@ std::string_view translate_getdel(Translation& t) {
 }
 
 std::string_view translate_delifeq(Translation& t) {
-  t.require_level_4();
   t.request.expected = as_bytes(t[2]);
   return t.finish(KvOp::kCompareAndRemove, NativeShape::kOneOrZero);
 }
@@ -206,7 +205,6 @@ std::uint32_t msetex_growth(Arguments arguments) {
 bool check_msetex(Call& call, Arguments pairs, const StringOptions& options, Expiry& expiry) {
   KeyspaceClock clock(call.keys());
   Translation t(clock);
-  t.set_redis_level(true);
   t.begin(call.command(), call.arguments());
   std::string_view error;
   if (options.time != nullptr) error = t.read_time(options.time->form, options.amount, false);
@@ -332,9 +330,8 @@ constexpr auto kStringCommands = std::to_array<CommandInfo>({
     translated(translate_incr<true>,
      {"decrby", 3, kStores | kFast | kRevealsContent, kFirstKey, nullptr, "1.0.0", "string",
      "Subtract a number from the integer in a key"}),
-    translated(translate_write<KvOp::kAddDecimal, NativeShape::kDecimal>,
-     {"incrbyfloat", 3, kStores | kFast | kRevealsContent, kFirstKey, incrbyfloat, "2.6.0",
-     "string", "Add a floating-point number to the number in a key", incrbyfloat_growth}),
+    {"incrbyfloat", 3, kStores | kFast | kRevealsContent, kFirstKey, incrbyfloat, "2.6.0",
+     "string", "Add a floating-point number to the number in a key", incrbyfloat_growth},
     translated(translate_write<KvOp::kAppend, NativeShape::kInteger>,
      {"append", 3, kStores | kFast, kFirstKey, nullptr, "2.0.0", "string",
      "Add bytes to the end of a key's value"}),

@@ -113,7 +113,7 @@ void CheckpointCutter::open(Instance after, bool is_recorded) {
 
 bool CheckpointCutter::complete_while_loading(WaitingCommands* waiting) {
   return waiting != nullptr && link_.root.allows_cuts && open_ != nullptr && open_->is_recorded &&
-         context_.state.versions.active().level() >= kCutInLoadLevel &&
+         context_.state.versions.active().rules().cuts_while_loading() &&
          waiting->complete_cut(*open_);
 }
 

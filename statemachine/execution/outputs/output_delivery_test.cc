@@ -56,7 +56,8 @@ Bytes whole_group(const std::vector<Bytes>& bodies) {
   return group;
 }
 
-const consensus::Versions kOutputsVersions = consensus::Versions::at_level(kv::kOutputsLevel);
+const consensus::Versions kOutputsVersions =
+    consensus::Versions::at_level(first_level_with(&Rules::has_outputs));
 
 class OutputsTest : public EngineFixture {
  protected:

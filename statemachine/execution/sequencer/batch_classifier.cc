@@ -5,14 +5,10 @@
 #include "dataplane/defect.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/client.h"
+#include "statemachine/execution/sequencer/batch_reading.h"
 
 namespace annulus::statemachine {
 namespace {
-
-bool is_long_command(const Command& command) {
-  return command.header->service == kSystemService && command.header->flags == 0 &&
-         system_kind(command.body) == SystemCommand::kLong;
-}
 
 bool is_executed_write(const SessionDirectory& sessions, const CommandHeader& header) {
   return !is_read(header) && sessions.was_executed(header.session, write_name(header).sequence);
@@ -144,9 +140,7 @@ void BatchClassifier::classify_ordered(const Command& command) {
     return refuse(CommandStatus::kMalformed, WorkerCounter::kMalformedCommands);
   }
   if (is_read(*command.header)) return classify_read(command);
-  if (!admit(command)) return;
-  if (job_.importer != nullptr) return import({command.header->service, command.body});
-  placer_.place(*descriptor_, next_, command);
+  if (admit(command)) placer_.place(*descriptor_, next_, command);
 }
 
 void BatchClassifier::classify_system(const Command& command) {
@@ -187,39 +181,18 @@ void BatchClassifier::classify_read(const Command& command) {
 void BatchClassifier::classify_long(const Command& command) {
   const CommandHeader& header = *command.header;
   if (admit(command)) {
-    const std::optional<AtomicCommand> gathered = gather(command);
+    auto gathered = gather_long_command(command, placer_.router(), state_.sessions);
     counters_[gathered ? WorkerCounter::kLongCommands : WorkerCounter::kMalformedCommands].add();
-    if (!gathered) {
-      answer_and_cache(header, {CommandStatus::kMalformed, {}});
-    } else if (job_.importer != nullptr) {
-      import(*gathered);
+    if (gathered) {
+      enforcer_.review_long(gathered->service, gathered->body);
+      descriptor_->long_bodies.push_back(std::move(gathered->memory));
+      placer_.place_long(*descriptor_, next_, header, {gathered->service, gathered->body});
     } else {
-      placer_.place_long(*descriptor_, next_, header, *gathered);
+      answer_and_cache(header, {CommandStatus::kMalformed, {}});
     }
   }
   if (DEFECT(kLongCommandLeft)) return;
-  // The pieces of a command that came too early are kept for when it comes again.
-  const WriteName write = write_name(header);
-  if (state_.sessions.has_reached(write.session, write.sequence)) {
-    state_.sessions.long_commands().drop(write.session, write.sequence);
-  }
-}
-
-/// Returns nothing if the command is malformed or a piece is missing.
-std::optional<AtomicCommand> BatchClassifier::gather(const Command& command) {
-  if (command.body.size() != sizeof(LongHead)) return {};
-  const auto& head = *reinterpret_cast<const LongHead*>(command.body.data());
-  if (head.zero != decltype(head.zero){} || head.total == 0 || head.total > kBodyBytesMax ||
-      (head.service != kSystemService && !placer_.router().knows(head.service))) {
-    return {};
-  }
-  auto memory = std::make_unique_for_overwrite<std::byte[]>(head.total);
-  const std::span<std::byte> body{memory.get(), head.total.get()};
-  const WriteName write = write_name(*command.header);
-  if (!state_.sessions.long_commands().gather(write.session, write.sequence, body)) return {};
-  enforcer_.review_long(head.service, body);
-  descriptor_->long_bodies.push_back(std::move(memory));
-  return AtomicCommand{head.service, body};
+  drop_used_pieces(command, state_.sessions);
 }
 
 /// Silence means that the replica knows nothing of the command.
@@ -308,11 +281,6 @@ void BatchClassifier::repeat(const Command& command) {
   placer_.place_repeat(*descriptor_, next_, command);
 }
 
-void BatchClassifier::import(const AtomicCommand& command) {
-  const consensus::Instance instance = descriptor_->recipient.instance;
-  counters_[WorkerCounter::kAgain].add(job_.importer->execute(instance, command, placer_.router()));
-}
-
 void BatchClassifier::answer(Outcome outcome, std::uint8_t partitions) {
   if (!descriptor_->replying) return;
   PreparedAnswer& prepared = descriptor_->prepared.emplace_back();
@@ -323,9 +291,7 @@ void BatchClassifier::answer(Outcome outcome, std::uint8_t partitions) {
   prepared.bytes.assign(reinterpret_cast<const char*>(outcome.bytes.data()), outcome.bytes.size());
 }
 
-/// An importer caches the answers that the earlier release gave.
 void BatchClassifier::answer_and_cache(const CommandHeader& header, Outcome outcome) {
-  if (job_.importer != nullptr) return;
   const CachedAnswer cached{.session = header.session,
                             .sequence = write_name(header).sequence,
                             .bytes = static_cast<std::uint32_t>(outcome.bytes.size()),

@@ -12,7 +12,6 @@
 #include "statemachine/execution/sequencer/command_placer.h"
 #include "statemachine/execution/sequencer/settings_enforcer.h"
 #include "statemachine/execution/sequencer/system_commands.h"
-#include "statemachine/import/importer.h"
 
 namespace annulus::statemachine {
 
@@ -27,7 +26,6 @@ class BatchClassifier {
   struct Job {
     Purpose purpose{};
     consensus::Instance activity{};  // as in SessionDirectory
-    Importer* importer = nullptr;    // executes the writes in place of the workers
     bool is_positioned = false;      // The batch has positioned reads.
   };
 
@@ -83,8 +81,6 @@ class BatchClassifier {
   void classify_queried(const Command& command);
   bool admit(const Command& command);
   void repeat(const Command& command);
-  std::optional<AtomicCommand> gather(const Command& command);
-  void import(const AtomicCommand& command);
   void answer(Outcome outcome, std::uint8_t partitions = 0);
   void answer_and_cache(const CommandHeader& header, Outcome outcome);
   void refuse(CommandStatus status, WorkerCounter counter);

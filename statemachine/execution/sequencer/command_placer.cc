@@ -28,8 +28,8 @@ void add_growth(Descriptor& descriptor, const Growth& growth, const AtomicComman
 bool CommandPlacer::is_placeable(const Command& command) const {
   const CommandHeader& header = *command.header;
   if (!has_valid_flags(header)) [[unlikely]] {
-    const std::uint16_t level = context_.state.versions.active().level();
-    if (!is_timer_flag(header.flags, level) || !router_.knows(header.service)) return false;
+    const Rules rules = context_.state.versions.active().rules();
+    if (!is_timer_flag(header.flags, rules) || !router_.knows(header.service)) return false;
     const OwnedService* const service = router_.owned(header.service);
     return service != nullptr && service->entity_counters() != nullptr;
   }
@@ -127,7 +127,7 @@ void CommandPlacer::share(Descriptor& descriptor, SharedCommand shared, Reach& r
   shared.first = reach.first;
   shared.last = reach.last;
   shared.partial_service = reach.partial_service;
-  shared.is_tick = context_.state.versions.active().level() >= kCutInLoadLevel && is_tick(shared);
+  shared.is_tick = context_.state.versions.active().rules().cuts_while_loading() && is_tick(shared);
   descriptor.has_partial_writes |= reach.partial_service != 0 && !is_read(*shared.header);
   shared.collector = context_.ownership.owner_of(reach.home);
   for (std::size_t i = 0; i < reach.parts.size(); ++i) {

@@ -85,8 +85,7 @@ const DivideState* Division::parse(const Command& command) const {
 bool Division::is_due(const Command& command) const {
   const DivideState* const body = parse(command);
   if (body == nullptr) return false;
-  if (is_unsplit() && context_.state.versions.active().level() < consensus::kGrowthLevel)
-    return false;
+  if (is_unsplit() && !context_.state.versions.active().rules().can_grow()) return false;
   if (body->merge.givers != 0) return body->merge.number == context_.state.merges + 1;
   return body->merge.number == context_.state.merges && (body->borders & between(held_)) != 0;
 }
@@ -193,7 +192,7 @@ Status Division::merge(std::span<const std::byte> givers_directory) {
 
 /// Returns true if a service has changed its state.
 bool Division::prepare_services(PartitionMask side) {
-  if (context_.state.versions.active().level() < consensus::kGrowthLevel) return false;
+  if (!context_.state.versions.active().rules().can_grow()) return false;
   bool has_changed = false;
   for (std::size_t id = 0; id < context_.executing.size(); ++id) {
     Service* const service = context_.executing[id];

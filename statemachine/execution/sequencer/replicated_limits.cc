@@ -186,9 +186,8 @@ std::vector<LimitCommand> ReplicatedLimits::missing_reports() const {
 
 /// A replica reports only after it has executed a proposal of its own, and with it the whole log.
 /// One with too little memory for the data has exited by then, and lowers nobody's limit.
-void ReplicatedLimits::propose(InternalProposal& proposal, bool fully_loaded, Nanos now) {
+void ReplicatedLimits::propose(InternalProposal& proposal, Nanos now) {
   if (reported_ || !options_.reports || proposal.undecided()) return;
-  if (caught_up_ && !fully_loaded) return;
   std::vector<LimitCommand> reports = missing_reports();
   reported_ = reports.empty();
   if (reported_) return;

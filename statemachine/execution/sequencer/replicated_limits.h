@@ -59,9 +59,8 @@ class ReplicatedLimits {
   /// Gives the services the limits of a state that was just installed.
   void apply();
 
-  /// Proposes this replica's report if the state lacks it. `fully_loaded` is false while the
-  /// state is still being imported.
-  void propose(InternalProposal& proposal, bool fully_loaded, Nanos now);
+  /// Proposes this replica's report if the state lacks it.
+  void propose(InternalProposal& proposal, Nanos now);
 
   /// Updates the gauges. No command may be executing.
   void publish();

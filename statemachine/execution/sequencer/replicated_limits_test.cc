@@ -208,8 +208,8 @@ TEST(LimitReports, FollowAProbeAndDropReplicasThatLeft) {
   InternalProposal own(NodeId{1}, 1, proposals);
   std::span<const std::byte> reply;
   // Executes what the replica proposes, and returns how many commands that was.
-  const auto order_proposal = [&](bool fully_loaded) {
-    limits.propose(own, fully_loaded, 0);
+  const auto order_proposal = [&] {
+    limits.propose(own, 0);
     own.poll(0);
     std::uint32_t count = 0;
     consensus::Proposal proposal;
@@ -225,12 +225,11 @@ TEST(LimitReports, FollowAProbeAndDropReplicasThatLeft) {
   limits.execute({.action = LimitAction::kInitialize, .service = kKv, .replica = 3, .bytes = 500},
                  false, reply);
   EXPECT_FALSE(limits.awaited());
-  EXPECT_EQ(order_proposal(false), 1U);
-  EXPECT_EQ(order_proposal(false), 0U);
+  EXPECT_EQ(order_proposal(), 1U);
   EXPECT_EQ(store.room(), 500U);
-  EXPECT_EQ(order_proposal(true), 2U);
+  EXPECT_EQ(order_proposal(), 2U);
   EXPECT_EQ(store.room(), kReserved);
-  EXPECT_EQ(order_proposal(true), 0U);
+  EXPECT_EQ(order_proposal(), 0U);
 }
 
 TEST(BtreeLimit, CountsGroupsAndOnlyShrinksOverALoweredLimit) {

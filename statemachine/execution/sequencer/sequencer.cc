@@ -6,6 +6,7 @@
 #include "dataplane/defect.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
+#include "statemachine/execution/sequencer/batch_reading.h"
 #include "statemachine/execution/speculation/speculation.h"
 
 namespace annulus::statemachine {
@@ -15,16 +16,6 @@ using consensus::DeliveryKind;
 using consensus::Instance;
 
 namespace {
-
-/// Null unless the batch says of itself what was voted on.
-const BatchHeader* checked_header(const Delivery& delivery) {
-  if (delivery.bytes.size() < sizeof(BatchHeader)) return nullptr;
-  const auto* header = reinterpret_cast<const BatchHeader*>(delivery.bytes.data());
-  const consensus::ValueId& id = delivery.value.id;
-  const bool agrees = header->proposer == raw(id.proposer) && header->epoch == id.epoch &&
-                      header->sequence == id.sequence && header->mask == raw(delivery.value.mask);
-  return agrees ? header : nullptr;
-}
 
 bool has_writes(std::span<const SessionRun> runs) {
   return std::ranges::any_of(runs, [](const SessionRun& run) { return run.count != 0; });
@@ -145,23 +136,15 @@ void Sequencer::take_ordered(Delivery&& delivery, bool is_backlogged) {
   prepare_replies();
   enforce_settings();
   BatchIndex index;
-  if (!find_usable_index(index) || !sessions_.accepts(index.runs)) return classify_ordered(nullptr);
+  if (!find_usable_index(index) || !sessions_.accepts(index.runs)) return classify_ordered();
   proposed_.on_decided(sequenced_, !has_writes(index.runs));
   sessions_.admit(index.runs, activity_of(value_.delivery));
   if (value_.is_positioned) context_.options.local_reads->forget(value_.delivery.value.id);
   publish(describe_indexed(index), true);
 }
 
-void Sequencer::take_imported(Delivery&& delivery, Importer& importer) {
-  CHECK(is_between_values() && proposed_.published() == 0);
-  sequenced_ = delivery.instance;
-  recent_.insert(delivery.value.id);
-  open_ordered(std::move(delivery), false) ? classify_ordered(&importer) : publish_empty();
-}
-
-void Sequencer::classify_ordered(Importer* importer) {
+void Sequencer::classify_ordered() {
   const BatchClassifier::Job job{.activity = activity_of(value_.delivery),
-                                 .importer = importer,
                                  .is_positioned = value_.is_positioned};
   if (!begin_classifying(job)) return publish_empty();
   proposed_.on_decided(sequenced_, false);
@@ -395,7 +378,7 @@ void Sequencer::publish(Descriptor& descriptor, bool is_last) {
   descriptor.is_ordered = value_.is_ordered;
   descriptor.ends_value = is_last && value_.is_ordered;
   if (value_.delivery.kind == DeliveryKind::kQuery) {
-    descriptor.ends_query = is_last && context_.state.versions.active().level() >= kLargeLevel;
+    descriptor.ends_query = is_last;
     counters_[has_answers(descriptor) ? WorkerCounter::kQueriesAnswered
                                       : WorkerCounter::kQueriesUnanswered]
         .add();
@@ -428,7 +411,7 @@ bool Sequencer::concerns_replica(const consensus::Value& value) const {
 Instance Sequencer::activity_of(const Delivery& delivery) const {
   const consensus::PartitionMask mask = delivery.value.mask;
   const bool is_whole_stream = is_stream_mask(mask) && contains(mask, consensus::kAllSlices) &&
-                               context_.state.versions.active().level() >= consensus::kGrowthLevel;
+                               context_.state.versions.active().rules().can_grow();
   const bool is_seen_by_all = mask == consensus::kAllPartitions || is_whole_stream;
   if (DEFECT(kActivityOfOnePartition) && is_seen_by_all) return delivery.instance;
   return context_.options.partitions == 1 && is_seen_by_all ? delivery.instance : Instance{};

@@ -27,10 +27,9 @@ class Sequencer {
   /// Takes a delivery that has a value: decided, direct, proposed, a query or reads.
   /// `is_backlogged` says that the learner has no room for more.
   void take(consensus::Delivery&& delivery, bool is_backlogged, Nanos now);
-  /// Takes a decided value that concerns the replica. `importer` executes its writes in place of
-  /// the workers, and must live until resume() is true. Nothing is answered.
-  void take_imported(consensus::Delivery&& delivery, Importer& importer);
   bool concerns_replica(const consensus::Value& value) const;
+  /// The activity that a decided value counts as for its sessions; see SessionDirectory.
+  consensus::Instance activity_of(const consensus::Delivery& delivery) const;
   /// Publishes proposed values. Call it when resume() is true and no delivery waits.
   std::uint32_t speculate(Nanos now);
   /// Has the workers roll back the proposed values.
@@ -81,14 +80,13 @@ class Sequencer {
   void prepare_replies();
   void enforce_settings();
   bool find_usable_index(BatchIndex& index) const;
-  void classify_ordered(Importer* importer);
+  void classify_ordered();
   bool begin_classifying(const BatchClassifier::Job& job);
   void publish_empty();
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
   void publish(Descriptor& descriptor, bool is_last);
   bool replies_to(const consensus::Delivery& delivery);
-  consensus::Instance activity_of(const consensus::Delivery& delivery) const;
 
   ExecutionContext& context_;
   SessionDirectory& sessions_;

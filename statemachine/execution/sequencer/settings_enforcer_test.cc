@@ -18,7 +18,7 @@ class SettingsEnforcerTest : public EachSetupFixture {
  protected:
   SettingsEnforcerTest() : EachSetupFixture({.speculate = Speculate::kEverything}) {}
 
-  void upgrade(std::uint16_t level = kEnforcedSettingsLevel) {
+  void upgrade(std::uint16_t level = first_level_with(&Rules::enforces_settings)) {
     ++instance_;
     for (Replica* replica : {&first_, &second_}) {
       replica->push_upgrade(consensus::Versions::at_level(level), instance_);
@@ -68,7 +68,7 @@ class SettingsEnforcerTest : public EachSetupFixture {
 INSTANTIATE_FOR_EACH_SETUP(SettingsEnforcerTest);
 
 TEST_P(SettingsEnforcerTest, APageNeedsItsLevelAndAValidNumber) {
-  upgrade(kEnforcedSettingsLevel - 1);
+  upgrade(first_level_with(&Rules::enforces_settings) - 1);
   EXPECT_EQ(status_of(page(1)), CommandStatus::kMalformed);
   upgrade();
   TestCommand beyond = page(1);

@@ -48,13 +48,13 @@ INSTANTIATE_FOR_EACH_SETUP(SlicesTest);
 
 TEST_P(SlicesTest, NothingIsSplitBelowItsLevel) {
   decide({put(1, upper_, "kept")});
-  split_at_level(consensus::kGrowthLevel - 1);
+  split_at_level(first_level_with(&Rules::can_grow) - 1);
   EXPECT_EQ(first_.count(WorkerCounter::kPartitionsHeld), 0U);
   EXPECT_EQ(value_of(upper_), "kept");
 }
 
 TEST_P(SlicesTest, EachGroupAnswersOnlyItsOwnCommandsOfASession) {
-  split_at_level(consensus::kGrowthLevel);
+  split_at_level(first_level_with(&Rules::can_grow));
   const std::uint64_t value =
       stream({increment(1, lower_), increment(2, upper_), increment(3, lower_)});
   for (const std::uint32_t command : {0U, 1U, 2U}) {
@@ -68,7 +68,7 @@ TEST_P(SlicesTest, EachGroupAnswersOnlyItsOwnCommandsOfASession) {
 
 TEST_P(SlicesTest, AnUndeclaredCommandRunsInThePartitionsThatItsEntryNames) {
   stream({increment(1, upper_)}, 0x100);  // A client may know of a split before the replicas do.
-  split_at_level(consensus::kGrowthLevel);
+  split_at_level(first_level_with(&Rules::can_grow));
   const std::uint64_t value = stream({increment(2, upper_)}, 0x100);
   EXPECT_FALSE(first_.answers.contains({value, 0}));
   EXPECT_EQ(second_.answer(stream({read(upper_)})).bytes, "2");
@@ -80,20 +80,20 @@ TEST_P(SlicesTest, AnUndeclaredCommandRunsInThePartitionsThatItsEntryNames) {
 
 TEST_P(SlicesTest, AnAnswerFromBeforeTheSplitStandsForAllSlices) {
   const Answer answer = answer_to(increment(1, upper_));
-  split_at_level(consensus::kGrowthLevel);
+  split_at_level(first_level_with(&Rules::can_grow));
   EXPECT_EQ(second_.answer(stream({increment(1, upper_)})), answer);
   EXPECT_EQ(second_.answered_for, consensus::kAllSlices);
 }
 
 TEST_P(SlicesTest, AClientOfAnEarlierReleaseIsRefused) {
-  split_at_level(consensus::kGrowthLevel);
+  split_at_level(first_level_with(&Rules::can_grow));
   EXPECT_EQ(status_of(increment(1, lower_)), CommandStatus::kOtherPartition);
   EXPECT_EQ(status_of(read(lower_)), CommandStatus::kOtherPartition);
   EXPECT_EQ(first_.answer(stream({read(lower_)})).status, CommandStatus::kNotFound);
 }
 
 TEST_P(SlicesTest, ADependentTransactionAcrossTheBorderChangesNothing) {
-  split_at_level(consensus::kGrowthLevel);
+  split_at_level(first_level_with(&Rules::can_grow));
   Bytes body = atomic_body({{kKv, put(0, lower_, "v").body}, {kKv, put(0, upper_, "v").body}});
   make_conditional(*reinterpret_cast<AtomicHead*>(body.data()));
   const std::uint64_t value = stream({{session_, 1, body, kSystemService}});

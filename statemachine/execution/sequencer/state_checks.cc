@@ -14,11 +14,8 @@ StateChecks::StateChecks(ExecutionContext& context, Sequencer& sequencer,
                                             context.executing, *exchange);
 }
 
-/// During a load or an import, the state need not be that of any one instance.
-inline bool StateChecks::is_state_incomplete() const {
-  return sequencer_.is_loading() ||
-         context_.storage.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kImporting;
-}
+/// During a load, the state need not be that of any one instance.
+inline bool StateChecks::is_state_incomplete() const { return sequencer_.is_loading(); }
 
 bool StateChecks::is_request_due() const {
   Instance asked{};

@@ -28,7 +28,7 @@ bool SystemCommands::can_pass(const Command& barrier) const {
 
 const SettingsPage* SystemCommands::settings_page(const Command& command) const {
   const bool is_known = command.header->service == kSystemService && command.header->flags == 0 &&
-                        context_.state.versions.active().level() >= kEnforcedSettingsLevel;
+                        context_.state.versions.active().rules().enforces_settings();
   return is_known ? SettingsPage::parse(command.body) : nullptr;
 }
 
@@ -96,7 +96,7 @@ std::optional<Outcome> SystemCommands::open_session(const Command& command,
     const std::uint32_t before = sessions_.count();
     std::uint64_t id = 0;
     status = sessions_.open(opener_of_request(command, batch), *request, instance, id,
-                            context_.state.versions.active().level());
+                            context_.state.versions.active().rules());
     counters_[WorkerCounter::kSessionsOpened].add(sessions_.count() - before);
     if (status != CommandStatus::kOk) counters_[WorkerCounter::kSessionsRefused].add();
   }
@@ -143,7 +143,7 @@ CommandStatus SystemCommands::keep_piece(const Command& command, consensus::Inst
   if (!has_zero_padding(head)) return CommandStatus::kMalformed;
   // An impossible length is refused only after the session has been looked at, as at level 1.
   if (head.total > kBodyBytesMaxAtLevel1 &&
-      context_.state.versions.active().level() < kLargeLevel) {
+      !context_.state.versions.active().rules().has_large_values()) {
     head.total = 0;
   }
   counters_[WorkerCounter::kPieces].add();

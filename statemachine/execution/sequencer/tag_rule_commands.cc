@@ -17,8 +17,7 @@ TagRuleSet rules_after_fence(const EngineState& state) {
 bool TagRuleCommands::accepts(const Command& command) const {
   return system_kind(command.body) == SystemCommand::kTagRules && command.header->flags == 0 &&
          command.body.size() >= sizeof(TagRuleCommand) && context_.tagged != nullptr &&
-         context_.options.hash_tags &&
-         context_.state.versions.active().level() >= consensus::kGrowthLevel;
+         context_.options.hash_tags && context_.state.versions.active().rules().can_grow();
 }
 
 Outcome TagRuleCommands::execute(const Command& command) {

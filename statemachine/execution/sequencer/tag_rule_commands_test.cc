@@ -16,7 +16,8 @@ class TagRuleCommandsTest : public EachSetupFixture {
   void upgrade() {
     ++instance_;
     for (Replica* replica : {&first_, &second_}) {
-      replica->push_upgrade(consensus::Versions::at_level(consensus::kGrowthLevel), instance_);
+      replica->push_upgrade(consensus::Versions::at_level(first_level_with(&Rules::can_grow)),
+                            instance_);
     }
   }
   TestCommand replace(std::uint64_t sequence, std::uint16_t version) const {

@@ -12,7 +12,7 @@ namespace {
 class BorderTest : public EachSetupFixture {
  protected:
   BorderTest() : EachSetupFixture({.partitions = 2}) {
-    raise_level(kBorderRollbackLevel - 1);
+    raise_level(first_level_with(&Rules::rolls_back_at_borders) - 1);
     first_.exchange.partitions().assign({consensus::PartitionMask{0b01}, 0});
     second_.exchange.partitions().assign({consensus::PartitionMask{0b10}, 0});
     const DivideState body{static_cast<std::uint8_t>(SystemCommand::kDivide), {}, 0b10};
@@ -27,7 +27,7 @@ class BorderTest : public EachSetupFixture {
   }
   /// Names with this tag are in the class of the key.
   static std::string tag_of(const std::string& key) { return "{" + key + "}"; }
-  void raise_level(std::uint16_t level = kBorderRollbackLevel) {
+  void raise_level(std::uint16_t level = first_level_with(&Rules::rolls_back_at_borders)) {
     ++instance_;
     for (Replica* replica : {&first_, &second_}) {
       replica->push_upgrade(consensus::Versions::at_level(level), instance_);

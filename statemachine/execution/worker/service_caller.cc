@@ -31,10 +31,11 @@ bool crosses_border(const ExecutionContext& context, const AtomicHead& head,
 }
 
 /// Groups of replicas see different replies, and would not agree on taking back a transaction that
-/// spans them. Below kGrowthLevel, only a transaction of one key class counts as within one group.
+/// spans them. Until a cluster can grow, only a transaction of one key class counts as within one
+/// group.
 bool is_in_one_group(const ExecutionContext& context, std::span<const AtomicCommand> parts,
-                     std::uint16_t level) {
-  if (context.options.partitions == 1 || level >= consensus::kGrowthLevel) {
+                     Rules rules) {
+  if (context.options.partitions == 1 || rules.can_grow()) {
     return !context.has_other_groups() ||
            contains(context.held_partitions(),
                     context.layout.needs(AtomicHead{}, parts).partitions);
@@ -100,7 +101,7 @@ void ServiceCaller::begin_replies(std::uint8_t service) {
   replies_.clear();
   const consensus::Versions& active = versions();
   const EngineOptions& options = context_.options;
-  replies_.allow_long_replies(long_replies_, active.level() >= kLargeLevel
+  replies_.allow_long_replies(long_replies_, active.rules().has_large_values()
                                                  ? options.long_reply_bytes_max
                                                  : options.reply_bytes_max);
   long_replies_.expect({});
@@ -249,7 +250,7 @@ std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool r
   const auto only_reads = [this](const AtomicCommand& part) { return router_.only_reads(part); };
   if (parts && (!read_only || std::ranges::all_of(*parts, only_reads))) {
     const auto& head = *reinterpret_cast<const AtomicHead*>(group.body.data());
-    if (crosses_border(context_, head, *parts) && versions().level() >= consensus::kGrowthLevel) {
+    if (crosses_border(context_, head, *parts) && versions().rules().can_grow()) {
       if (held == nullptr) outcome = Outcome{CommandStatus::kOtherPartition, {}};
     } else if (mode_ != Mode::kExclusive || !all_or_nothing(head) || read_only ||
                has_room_for(*parts)) {
@@ -282,11 +283,13 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
   // Effects are read from the state, so they are recorded before the next part changes it.
   const bool records = !read_only && tails_.is_recording();
   bool is_condition = conditional(head);
-  const std::uint16_t level = all_or_nothing(head) && !read_only ? versions().level() : 0;
-  const bool needs_whole_reply =
-      held == nullptr && level >= kWholeReplyLevel && is_in_one_group(context_, parts, level);
+  const Rules rules = versions().rules();
+  const bool is_indivisible = all_or_nothing(head) && !read_only;
+  const bool needs_whole_reply = held == nullptr && is_indivisible &&
+                                 rules.undoes_oversized_transactions() &&
+                                 is_in_one_group(context_, parts, rules);
   const bool ends_at_border =
-      level >= kBorderRollbackLevel && may_meet_border(context_, router_, parts);
+      is_indivisible && rules.rolls_back_at_borders() && may_meet_border(context_, router_, parts);
   bool is_undoable = needs_whole_reply || (held == nullptr && ends_at_border);
   for (std::span<const AtomicCommand> rest = parts; !rest.empty(); is_condition = false) {
     const std::uint8_t service = rest[0].service;
@@ -353,7 +356,7 @@ void ServiceCaller::take_back(std::span<const AtomicCommand> parts) {
 bool ServiceCaller::has_room_for(std::span<const AtomicCommand> group) const {
   return std::ranges::all_of(context_.services, [&](Service* service) {
     const MemoryLimit* const limit = service == nullptr ? nullptr : service->memory_limit();
-    return limit == nullptr || limit->has_room_for(group, versions().level());
+    return limit == nullptr || limit->has_room_for(group, versions().rules());
   });
 }
 

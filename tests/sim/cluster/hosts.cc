@@ -239,7 +239,7 @@ void Hosts::add_clients(const LoadPlan& load) {
     options.only_writes = load.only_writes;
     if (load.only_writes) options.kind = ClientKind::kSingle;
     options.has_redis_level = [this] {
-      return machines_.members().versions.level() >= kRedisLevel;
+      return machines_.members().versions.rules().has_redis_commands();
     };
     options.clocks = clocks_.get();
     machine.epoch = options.client.epoch;

@@ -199,7 +199,8 @@ class FoundingScenario {
     // Under --bootstrap, a lost disk and one that was never used would create a second cluster.
     const bool bootstraps = variant_.chance(200'000);
     servers_.set_bootstraps(bootstraps);
-    if (variant_.chance(250'000)) bed_.set_founding_level(consensus::kFoundingIdLevel - 1);
+    if (variant_.chance(250'000))
+      bed_.set_founding_level(first_level_with(&consensus::Rules::has_founding_id) - 1);
     const std::int64_t rounds = rng_.between(2, 8);
     const std::int64_t disk_lost_in = rng_.between(1, rounds);
     for (std::int64_t round = 0; round < rounds; ++round) {

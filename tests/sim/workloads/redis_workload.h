@@ -14,7 +14,7 @@
 
 namespace annulus::sim {
 
-using statemachine::kv::redis::kRedisLevel;
+using first_level_with(&consensus::Rules::has_redis_commands);
 
 Draw encode_redis(const statemachine::kv::redis::BodyHead& head, const Words& words);
 /// Appends a command to the arguments of kCommandsScript.

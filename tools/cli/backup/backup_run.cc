@@ -163,8 +163,8 @@ Status BackupRun::copy_from(const BackupPlan& plan, BackupAttempt& attempt) {
       arguments_.clock_base_us ? *arguments_.clock_base_us + host.steady_us() : host.calendar_us();
   manifest_ = {.release = arguments_.release,
                .cluster = config_.cluster.id,
-               .founding = plan.level >= recovery::kManifestFoundingLevel ? attempt.founding()
-                                                                          : consensus::kNoFounding,
+               .founding = plan.rules.names_founding_in_manifest() ? attempt.founding()
+                                                                   : consensus::kNoFounding,
                .instance = attempt.instance(),
                .time = utc_seconds_text(time_us_),
                .had_quorum = !plan.acceptors.empty(),

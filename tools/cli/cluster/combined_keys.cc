@@ -29,8 +29,7 @@ Result<ReportsByAddress> fetch_records(const Config& config, const ClusterAnswer
     const std::string& address = member.address;
     const auto node = std::ranges::find(answers.nodes, address, &NodeAnswer::address);
     const auto endpoint = dataplane::parse_endpoint(address);
-    if (endpoint && node != answers.nodes.end() && node->told.supports &&
-        node->told.supports->newest.level() >= consensus::kPagedReportLevel) {
+    if (endpoint && node != answers.nodes.end() && node->told.supports) {
       asked.push_back(*endpoint);
     }
   }
@@ -174,7 +173,7 @@ Result<CombinedKeys> find_combined_keys(const Config& config, const std::vector<
     std::vector<std::string> silent = found.silent_replicas;
     const auto record = merge_records(service, answers, *reports, silent);
     if (!record && service == "kv") {
-      return Error{unknown + "all replicas of a group are down or run an earlier release" + advice};
+      return Error{unknown + "all replicas of a group are down" + advice};
     }
     if (!record) {
       found.unchecked_services.push_back(service);

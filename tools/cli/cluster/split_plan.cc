@@ -151,12 +151,6 @@ Status expect_splittable(const Config& config, const MemberList& members, const 
 Result<SplitPlan> plan_split(const Config& config, const ClusterReport& report,
                              const std::vector<NewServer>& given, const std::string& group) {
   const MemberList& members = report.members;
-  if (const int level = members.versions.level(); level < consensus::kGrowthLevel) {
-    return Error{"a split needs feature level " + std::to_string(consensus::kGrowthLevel) +
-                 ", and the cluster is at level " + std::to_string(level) +
-                 ". Run this release on all servers, and then: " + program_name() +
-                 " cluster upgrade"};
-  }
   SplitPlan plan;
   for (const NewServer& server : given) {
     if (Status added = add_to_plan(config, server, plan); !added) return added.error();

@@ -38,7 +38,8 @@ name = "server3"
 host = "10.0.0.3"
 )";
     config_ = load_config(path_).value();
-    report_.members.versions = consensus::Versions::at_level(consensus::kGrowthLevel);
+    report_.members.versions =
+        consensus::Versions::at_level(first_level_with(&consensus::Rules::can_grow));
     add_member("replica1", PartitionMask{0xff});
     add_member("replica2", PartitionMask{0xff});
     add_member("replica3", kUpperHalf);

@@ -1,5 +1,5 @@
 // `annulus cluster tags`, and the calls by which other commands read and change the tag rules of a
-// running cluster. They block, print nothing, and need feature level 5.
+// running cluster. They block, and print nothing.
 #pragma once
 
 #include <cstdint>

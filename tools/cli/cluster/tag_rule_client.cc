@@ -33,8 +33,6 @@ Error explain_tag_rule_status(statemachine::CommandStatus status) {
   using statemachine::CommandStatus;
   const std::string cluster = program_name() + " cluster ";
   switch (status) {
-    case CommandStatus::kMalformed:
-      return {"tag rules need feature level 5; run `" + cluster + "upgrade` first"};
     case CommandStatus::kRefused:
       return {
           "this command has changed nothing, because a split, a merge or another change of the "

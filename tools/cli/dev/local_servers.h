@@ -12,6 +12,7 @@
 
 #include "node/assembly/node.h"
 #include "statemachine/client.h"
+#include "statemachine/partition_map.h"
 #include "tools/cli/dev/process_cluster.h"
 #include "tools/cli/process/reserved_ports.h"
 

@@ -160,7 +160,7 @@ Status copy_inexact_keys(FencedWriter& writer, const RdbFile& snapshot, const Ke
   say("Copying " + keys_text(keys.size()) + " from the snapshot, such as the " +
       rdb::FileKey{.database = database, .name = name}.description() +
       ", because geo searches and SORT can store slightly different results on the two sides.");
-  SnapshotLoader loader(snapshot, writer.has_field_expiry());
+  SnapshotLoader loader(snapshot);
   const Status checked = loader.check();
   return checked ? loader.replace(writer, keys) : checked;
 }

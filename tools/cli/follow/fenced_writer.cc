@@ -77,9 +77,6 @@ Status FencedWriter::connect_to_next_proxy() {
   options.ready_wait = {};
   Result<RedisPort> port = RedisPort::connect(options);
   if (!port) return port.error();
-  const Result<bool> has_commands = port->has_field_expiry();
-  if (!has_commands) return has_commands.error();
-  has_field_expiry_ = *has_commands;
   port_.emplace(std::move(*port));
   ask_for_bookmark();
   const Status sent = port_->flush();

@@ -28,8 +28,6 @@ class FencedWriter {
   /// The bookmark as it was last read.
   const std::optional<Bookmark>& bookmark() const { return bookmark_; }
   bool is_owner() const { return bookmark_ && bookmark_->owner == owner_; }
-  /// What RedisPort::has_field_expiry() has said when the writer last connected.
-  bool has_field_expiry() const { return has_field_expiry_; }
   /// Opens another connection to the proxy that is in use.
   Result<RedisPort> open_port() const { return RedisPort::connect(proxies_[proxy_]); }
 
@@ -79,7 +77,6 @@ class FencedWriter {
   std::vector<std::string> texts_;  // of keys_, as they were last read
   std::optional<Bookmark> bookmark_;
   bool is_bookmark_foreign_ = false;
-  bool has_field_expiry_ = false;
 };
 
 }  // namespace annulus::tools

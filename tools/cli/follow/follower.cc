@@ -184,7 +184,7 @@ class Follower {
 
   Status load(const RdbFile& snapshot, const StreamPosition& start,
               const StreamReceiver& receiver) {
-    SnapshotLoader loader(snapshot, writer_.has_field_expiry());
+    SnapshotLoader loader(snapshot);
     Status usable = loader.check();
     if (usable && !has_begun_) usable = take_over();
     if (usable) usable = expect_right_snapshot(start);
@@ -195,7 +195,6 @@ class Follower {
   /// Returns success when a new snapshot is needed.
   Status apply(StreamReceiver& receiver) {
     StreamTranslator translator(writer_.bookmark()->position.offset, writer_.bookmark()->database);
-    if (writer_.has_field_expiry()) translator.expect_field_times();
     LagReport report;
     std::string named_primary;
     while (!receiver.needs_snapshot()) {

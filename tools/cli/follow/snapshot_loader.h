@@ -15,10 +15,7 @@ namespace annulus::tools {
 class SnapshotLoader {
  public:
   /// Keys whose time has passed are loaded too, because the stream may still prolong them.
-  SnapshotLoader(const RdbFile& snapshot, bool has_field_expiry)
-      : pieces_(snapshot, INT64_MIN, kExpiryHoldMs) {
-    if (!has_field_expiry) pieces_.refuse_field_times();
-  }
+  explicit SnapshotLoader(const RdbFile& snapshot) : pieces_(snapshot, INT64_MIN, kExpiryHoldMs) {}
 
   /// Reads the whole snapshot, and fails if Annulus cannot hold all of it.
   Status check();

@@ -130,7 +130,7 @@ void StreamTranslator::note_sentinel(std::string_view message) {
   sentinels_[fields[0] + ":" + fields[1]] = {fields[2], fields[5] + ":" + fields[6], offset_};
 }
 
-/// It becomes a SET for each key, which works at every feature level and with partitions. The
+/// It becomes a SET for each key, which works with partitions. The
 /// source sends it only if its condition held.
 Status StreamTranslator::add_msetex() {
   const std::size_t options = 2 + 2 * statemachine::kv::redis::counted_keys(words_, 1).size();
@@ -180,7 +180,6 @@ Status StreamTranslator::add_field_command() {
     return Error{"the source has executed " + rdb::quoted_name(words_[0]) + " on " +
                  rdb::quoted_name(words_[1]) + ", which Annulus refuses (" + parsed.error + ")"};
   }
-  has_field_times_ |= parsed.has_time();
   if (!is(0, "HSETEX")) {
     if (parsed.has_time()) return add_with_held_time(parsed.time_index, parsed.unit_ms);
     batch_.add(words_);
@@ -192,7 +191,7 @@ Status StreamTranslator::add_field_command() {
   RedisPort::Words words{"HSET", words_[1]};
   if (parsed.has_time()) {
     words = {"HSETEX", words_[1], parsed.is_absolute ? "PXAT" : "PX", time, "FIELDS", count};
-  } else if (has_field_times_ && parsed.has(FieldArguments::kKeepTtl)) {
+  } else if (parsed.has(FieldArguments::kKeepTtl)) {
     words = {"HSETEX", words_[1], "KEEPTTL", "FIELDS", count};
   }
   words.insert(words.end(), parsed.fields.begin(), parsed.fields.end());
@@ -213,7 +212,6 @@ Status StreamTranslator::add_restore() {
   PieceCutter cutter(statemachine::kv::KvType::kHash, {.field_delay_ms = kExpiryHoldMs}, add_piece);
   Status added = payload.read(cutter);
   if (added) added = cutter.finish();
-  has_field_times_ |= cutter.has_field_times();
   if (added && cutter.unsupported().empty()) return {};
   return Error{"the source has restored the hash " + rdb::quoted_name(words_[1]) + ", but " +
                (added ? cutter.unsupported() : added.error().message)};

@@ -36,9 +36,6 @@ class StreamTranslator {
   StreamTranslator(std::uint64_t offset, std::uint64_t database)
       : batch_(offset, database), offset_(offset) {}
 
-  /// Says that the cluster may hold expiring fields. Until then, or until the stream has one,
-  /// HSETEX becomes HSET, which a cluster below feature level 4 knows.
-  void expect_field_times() { has_field_times_ = true; }
   /// `bytes` may end anywhere.
   Status feed(std::string_view bytes);
   CommandBatch& batch() { return batch_; }
@@ -71,7 +68,6 @@ class StreamTranslator {
   std::uint64_t updates_ = 0;
   SentinelAnnouncements sentinels_;
   bool is_in_transaction_ = false;
-  bool has_field_times_ = false;
   bool has_open_results_ = false;
   std::string input_;
   proxy::RespParser parser_;

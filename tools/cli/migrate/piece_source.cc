@@ -90,9 +90,6 @@ Result<FileSummary> PieceSource::scan(const std::string& activity, const Target&
     std::string problem = reader.unsupported();
     if (problem.empty()) problem = cutter.unsupported();
     if (problem.empty()) problem = key_problem(*key);
-    if (problem.empty() && refuses_field_times_ && cutter.has_field_times()) {
-      problem = "its fields expire, which needs feature level 4; run 'annulus cluster upgrade'";
-    }
     if (!problem.empty()) {
       unsupported_.insert(position);
       summary.unsupported_keys.push_back(key->description() + ": " + problem);

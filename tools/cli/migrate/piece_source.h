@@ -38,8 +38,6 @@ class PieceSource {
   PieceSource(const RdbFile& file, std::int64_t now_ms, std::int64_t field_delay_ms = 0)
       : file_(file), rule_{now_ms, field_delay_ms} {}
 
-  /// Makes hashes with expiring fields unsupported, for a cluster below feature level 4.
-  void refuse_field_times() { refuses_field_times_ = true; }
   /// Reads the whole file. It must have succeeded before read() is called.
   Result<FileSummary> check(const OnProperty& on_property = {});
   /// Delivers the same keys in the same order each time, without the unsupported ones. An error of
@@ -53,7 +51,6 @@ class PieceSource {
 
   const RdbFile& file_;
   ExpiryRule rule_;
-  bool refuses_field_times_ = false;
   /// The positions of the unsupported keys among all keys. A reason may show only after some
   /// pieces.
   std::set<std::uint64_t> unsupported_;

@@ -45,12 +45,9 @@ Status expect_supported(const FileSummary& summary) {
 Status expect_memory(RedisPort& port, std::uint64_t bytes_min) {
   const Result<std::uint64_t> limit = port.info_number("memory", "maxmemory");
   const Result<std::uint64_t> used = limit ? port.info_number("memory", "used_memory") : limit;
-  const Result<std::uint64_t> partitions = used ? port.info_number("annulus", "partitions") : used;
-  if (!partitions) return partitions.error();
-  const Result<std::uint64_t> groups = port.info_number("annulus", "groups");
+  const Result<std::uint64_t> groups = used ? port.info_number("annulus", "groups") : used;
   if (!groups) return groups.error();
-  // An earlier release does not name its groups.
-  const std::uint64_t total = *limit * (*groups != 0 ? *groups : *partitions);
+  const std::uint64_t total = *limit * *groups;
   if (total == 0) return {};
   if (bytes_min > total) {
     return Error{"its keys need at least " + mebibytes_text(bytes_min) +
@@ -273,9 +270,6 @@ Status import_rdb(const ImportOptions& options) {
   if (!time) return time.error();
   PieceSource source(*file,
                      static_cast<std::int64_t>(time->number(0) * 1'000 + time->number(1) / 1'000));
-  const Result<bool> has_field_expiry = port->has_field_expiry();
-  if (!has_field_expiry) return has_field_expiry.error();
-  if (!*has_field_expiry) source.refuse_field_times();
   const Result<FileSummary> summary = source.check();
   Status usable = summary ? Status() : summary.error();
   if (usable && !options.skips_unsupported) usable = expect_supported(*summary);

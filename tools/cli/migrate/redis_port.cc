@@ -188,16 +188,6 @@ Status RedisPort::select(std::uint64_t database) {
   return reply ? Status() : reply.error();
 }
 
-Result<bool> RedisPort::has_field_expiry() {
-  const Result<FlatReply> reply = ask({"HTTL", "annulus:probe", "FIELDS", "1", "f"});
-  if (!reply) return reply.error();
-  const std::string& error = reply->error;
-  if (error.starts_with("ERR unknown command")) return false;
-  // A user who may not ask gets the answer with the first expiring field.
-  if (error.empty() || error.starts_with("NOPERM") || error.starts_with("WRONGTYPE")) return true;
-  return Error{address_ + ": " + error};
-}
-
 Result<std::vector<std::string>> RedisPort::libraries() {
   const Result<FlatReply> listed = call({"FUNCTION", "LIST", "WITHCODE"});
   if (!listed) return listed.error();

@@ -65,8 +65,6 @@ class RedisPort {
   Result<FlatReply> call(const Words& words);
 
   Status select(std::uint64_t database);
-  /// Whether the cluster is at a feature level at which the fields of a hash can expire.
-  Result<bool> has_field_expiry();
   /// The code of each function library.
   Result<std::vector<std::string>> libraries();
   /// The number of keys in each database.

@@ -49,12 +49,11 @@ void AcceptorPoll::tick(const BackupStanding& standing, Instance next, Nanos now
                                    std::min(standing.age_us, consensus::kBackupAgeEnd - 1),
                                    standing.gaps};
     const consensus::BackupAskTail tail{standing.backup, standing.failures};
-    consensus::Outgoing& out =
-        effects.send_now(acceptor.endpoint, consensus::MessageType::kBackupAsk,
-                         sizeof ask + (has_tails() ? sizeof tail : 0));
+    consensus::Outgoing& out = effects.send_now(
+        acceptor.endpoint, consensus::MessageType::kBackupAsk, sizeof ask + sizeof tail);
     out.is_datagram = true;
     std::memcpy(out.message(), &ask, sizeof ask);
-    if (has_tails()) std::memcpy(out.message() + sizeof ask, &tail, sizeof tail);
+    std::memcpy(out.message() + sizeof ask, &tail, sizeof tail);
   }
 }
 
@@ -64,8 +63,8 @@ void AcceptorPoll::on_answer(const consensus::Received& in, Nanos now) {
   const auto times = consensus::entries<consensus::DecisionTime>(m, m.count);
   unanswered_ = 0;
   const consensus::BackupAnswerTail* const tail = backup_tail(m, in.frame.message.size());
-  if (tail == nullptr && has_tails()) return;
-  if (tail != nullptr && tail->serves_another != 0) {
+  if (tail == nullptr) return;
+  if (tail->serves_another != 0) {
     // The other backup may have just been stopped in favor of this one.
     refused_since_ = std::min(refused_since_, now);
     is_refused_ = static_cast<Nanos>(m.asked_at.get()) - refused_since_ >

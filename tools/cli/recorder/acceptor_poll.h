@@ -71,8 +71,6 @@ class AcceptorPoll {
  private:
   static constexpr std::int64_t kRoundsForAll = 25;
 
-  bool has_tails() const { return members_.versions.level() >= consensus::kBackupTailLevel; }
-
   const consensus::Configuration& members_;
   std::vector<Answer> answers_;
   Nanos ask_at_ = 0;

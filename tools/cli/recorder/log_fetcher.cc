@@ -62,7 +62,7 @@ Status LogFetcher::step(const BackupStanding& standing) {
   }
   if (poll_.silence() < kAcceptorsSilentMax) return {};
   if (!refusal_.empty()) return Error{"the acceptor at " + refusal_};
-  return Error{"no acceptor answers; see `cluster status`. Those of release 0.5 must be upgraded"};
+  return Error{"no acceptor answers; see `cluster status`"};
 }
 
 std::size_t LogFetcher::receive() {

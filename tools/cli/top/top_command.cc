@@ -65,10 +65,6 @@ std::vector<std::string> top_screen(const TopRound& previous, const TopRound& cu
     if (report && read_status<ProcessReport>(*report)) reports.push_back(*report);
   }
   std::vector<std::string> screen = render_verdict(reports);
-  if (reports.size() != pids.size()) {
-    screen.emplace_back(
-        "A process gives no verdict, as in earlier releases; ask `cluster status`.");
-  }
   for (std::string& text : render_tables(previous.snapshots, current.snapshots)) {
     screen.push_back(std::move(text));
   }

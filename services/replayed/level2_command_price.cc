@@ -1,4 +1,4 @@
-#include "services/lua/level2_command_price.h"
+#include "services/replayed/level2_command_price.h"
 
 #include <algorithm>
 #include <array>

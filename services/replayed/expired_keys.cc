@@ -3,10 +3,10 @@
 #include <array>
 #include <string>
 
-#include "services/kv/table/kv_expiry.h"
 #include "services/redis/executor.h"
 #include "services/redis/families.h"
 #include "services/redis/notifications/key_events.h"
+#include "services/replayed/kv_expiry.h"
 
 namespace annulus::statemachine::kv::redis {
 namespace {

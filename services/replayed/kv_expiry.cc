@@ -1,4 +1,4 @@
-#include "services/kv/table/kv_expiry.h"
+#include "services/replayed/kv_expiry.h"
 
 #include <algorithm>
 #include <utility>

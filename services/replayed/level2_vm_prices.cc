@@ -1,4 +1,4 @@
-#include "services/lua/core/level2_vm_prices.h"
+#include "services/replayed/level2_vm_prices.h"
 
 #include <algorithm>
 #include <cstring>
