@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "consensus/coordinator/support_poll.h"
+#include "consensus/stages/level_raise.h"
 #include "consensus/test_level.h"
 #include "tests/support/coordinator_fixture.h"
 
@@ -114,6 +115,83 @@ TEST_F(UpgradeProposal, IsNotMadeUnaskedInAClusterThatHasOrderedAnything) {
   pass(kMillisecond);
   EXPECT_EQ(coordinator_->next_instance(), at(2));
   EXPECT_FALSE(acceptor_->accepted(at(1)).value->membership());
+}
+
+class LevelRaiseTest : public support::CoordinatorTest {
+ protected:
+  /// The cluster has ordered one value at the first level.
+  LevelRaiseTest() {
+    start(3, {.least_versions = Versions::at_level(kOldestServedLevel)});
+    elect();
+    submit(1, 1);
+    turn();
+    vote_for(1, 1);
+    turn();
+    raise_.emplace(configuration_, identity_, *coordinator_);
+  }
+  void poll_for(Nanos time) {
+    for (const Nanos end = now_ + time; now_ < end; now_ += kMillisecond) {
+      effects_.clear();
+      raise_->poll(true, now_, effects_);
+      const auto asked = sent(effects_, MessageType::kSupportAsk);
+      if (!asked.empty()) question_ = message_of<SupportAsk>(*asked[0]);
+      coordinator_->flush(now_, effects_);
+    }
+  }
+  void answer(NodeId sender, std::uint16_t level) {
+    const SupportAnswer answer{question_, to_wire(Versions::at_level(level))};
+    EXPECT_TRUE(raise_->on_frame(frames_.frame(sender, MessageType::kSupportAnswer, answer), now_,
+                                 effects_));
+  }
+  void acceptors_answer() {
+    poll_for(kMillisecond);
+    answer(acceptor_id(1), kNewestLevel);
+    answer(acceptor_id(2), kNewestLevel);
+  }
+  /// Returns 0 unless the second value is an upgrade.
+  std::uint16_t proposed_level() const {
+    if (coordinator_->next_instance() == at(2)) return 0;
+    EXPECT_EQ(coordinator_->next_instance(), at(3));
+    EXPECT_TRUE(acceptor_->accepted(at(2)).value->membership());
+    return versions_in(acceptor_->accepted(at(2)).bytes->bytes()).level();
+  }
+
+  PortIdentity identity_{.node = acceptor_id(0), .epoch = 5};
+  std::optional<LevelRaise> raise_;
+  SupportAsk question_{};
+};
+
+TEST_F(LevelRaiseTest, GoesAheadOfEveryClientAsSoonAsAllMembersHaveThisRelease) {
+  submit(2, 2);
+  acceptors_answer();
+  poll_for(50 * kMillisecond);
+  EXPECT_EQ(proposed_level(), 0);
+  for (const LearnerMember& each : configuration_.learners) answer(each.id, kNewestLevel);
+  poll_for(50 * kMillisecond);
+  EXPECT_EQ(proposed_level(), kOldestServedLevel);
+}
+
+TEST_F(LevelRaiseTest, WaitsOnlyAWhileForASilentMember) {
+  acceptors_answer();
+  poll_for(LevelRaise::kPatience - 50 * kMillisecond);
+  EXPECT_EQ(proposed_level(), 0);
+  poll_for(100 * kMillisecond);
+  EXPECT_EQ(proposed_level(), kOldestServedLevel);
+}
+
+TEST_F(LevelRaiseTest, TimeInWhichTheNodeStoodStillIsNoSilenceOfOthers) {
+  acceptors_answer();
+  now_ += 2 * LevelRaise::kPatience;
+  poll_for(50 * kMillisecond);
+  EXPECT_EQ(proposed_level(), 0);
+}
+
+TEST_F(LevelRaiseTest, IsNotMadeBesideAnOlderRelease) {
+  acceptors_answer();
+  answer(learner_id(0), kNewestLevel - 1);
+  poll_for(2 * LevelRaise::kPatience);
+  EXPECT_EQ(proposed_level(), 0);
+  EXPECT_TRUE(raise_->older_member().has_value());
 }
 
 class SupportPollTest : public testing::Test {

@@ -162,6 +162,7 @@ enum class Defect : std::uint8_t {
   kFenceNotStored,            // a checkpoint omits a change of the tag rules that is under way
   kMovedKeysNotStored,        // tails go on across a change of the tag rules
   kRequestNeverExpires,       // a request for a merge waits after its operator has left
+  kOldLevelServed,            // a coordinator orders commands before it has raised an old level
   kCount,
 };
 
@@ -317,6 +318,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "fence-not-stored",
     "moved-keys-not-stored",
     "request-never-expires",
+    "old-level-served",
 };
 
 #ifdef ANNULUS_SIMULATION

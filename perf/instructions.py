@@ -27,7 +27,8 @@ DRIVER_FOLDER = "perf/instruction_driver"
 DRIVER = f"{DRIVER_FOLDER}/instruction_driver"
 STEPPED_CORES = "perf/libstepped_cores.so"
 # Headers that the driver includes, and their paths in earlier releases.
-EARLIER_HEADERS = {"node/assembly/node.h": "node/node.h"}
+EARLIER_HEADERS = {"node/assembly/node.h": "node/node.h",
+                   "services/kv/kv_codec.h": "statemachine/kv/kv_codec.h"}
 SKIPPED = 77
 FUNCTIONS_SHOWN = 25
 # The limit for the busiest of eight servers assumes that at least so many GETs share a question.

@@ -190,27 +190,7 @@ TEST_F(ClusterClockTest, OldAnswersAndThoseOfStrangersAreIgnored) {
   EXPECT_NEAR(ahead(), 0, kRounding);
 }
 
-TEST_F(ClusterClockTest, BesideOldAcceptorsTheEarlierOfTheOwnAndAReplicasClockCounts) {
-  set_level(first_level_with(&Rules::has_provisional_time) - 1);
-  errors_ = {kDown, kDown, own_error_ = kHour};
-  clock_.learn_replica_time(true_ms(), 0);
-  start(kNoon - 60'000, {}, 1'100);
-  EXPECT_NEAR(ahead(), 0, kRounding);
-  EXPECT_FALSE(clock_.wanted_offset() || clock_.needs_ticks());
-}
-
-TEST_F(ClusterClockTest, StartsBesideAnOldAcceptorThoughANewOneHasStoppedSinceItAnswered) {
-  set_level(first_level_with(&Rules::has_provisional_time) - 1);
-  errors_ = {0, 0, kDown};
-  run(100);
-  errors_[1] = kDown;
-  run(2'000);
-  start(kNoon - 60'000, {}, 1'100);
-  EXPECT_NEAR(ahead(), 0, kRounding);
-}
-
 TEST_F(ClusterClockTest, ClientThatHasStartedByAMajorityNeverFollowsItsOwnClock) {
-  set_level(first_level_with(&Rules::has_provisional_time) - 1);
   start(kNoon);
   errors_ = {kDown, kDown, own_error_ = 8'000};
   run(3'000);
@@ -261,12 +241,11 @@ TEST_F(ClusterClockTest, WitnessKeepsItsSkewWhileClientsStartAndForgetsItLater) 
 }
 
 TEST_F(ClusterClockTest, TicksAreReportedOnlyWhereTheCoordinatorMayBeOfTheLastRelease) {
-  for (const std::uint16_t level :
-       {first_level_with(&Rules::has_provisional_time), kNewestLevel, kAwaitTicksLevel}) {
+  for (const std::uint16_t level : {kNewestLevel, kOldestServedLevel}) {
     set_level(level);
     clock_.poll().report_tick(now());
     run(300);
-    EXPECT_EQ(asks_[0].current_for_ms != 0, level == kAwaitTicksLevel);
+    EXPECT_EQ(asks_[0].current_for_ms != 0, level == kOldestServedLevel);
   }
 }
 

@@ -34,7 +34,6 @@ class TickGateTest : public CoordinatorTest, protected HostClock {
 
   void SetUp() override {
     start(3, {.ticks = {reader_, this}});
-    configuration_.versions = Versions::at_level(kAwaitTicksLevel);
     elect();
     learners_follow();
     const ClockAsk ask{.skew_ms = std::uint64_t{kSkewMs}, .has_skew = 1};

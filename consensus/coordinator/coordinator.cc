@@ -312,6 +312,7 @@ const SubmitStreams::Ready* Coordinator::next_admitted() {
 /// Below the least versions, a value only starts the founding of a new cluster, which goes ahead of
 /// it. Those of replicas are ordered, because a merge needs them, and it holds up the upgrade.
 bool Coordinator::takes_value_of(NodeId proposer) const {
+  if (DEFECT(kOldLevelServed)) return true;
   return next_ == kFirstInstance || configuration_.learner_index(proposer).has_value();
 }
 

@@ -15,7 +15,6 @@ class IndexReporterTest : public CoordinatorTest {
  protected:
   IndexReporterTest() {
     start(3);
-    configuration_.versions = Versions::at_level(kCoordinatorIndexLevel);
     reporter_.emplace(configuration_, *acceptor_, *coordinator_, feeds_);
   }
   /// Returns the answer, or null.
@@ -32,10 +31,10 @@ class IndexReporterTest : public CoordinatorTest {
     Outgoing* const out = ask();
     EXPECT_EQ(out == nullptr, report == IndexReport{});
     if (out == nullptr) return report;
-    const auto& m = message_of<LongIndexAnswer>(*out);
+    const auto& m = message_of<IndexAnswer>(*out);
     EXPECT_TRUE(out->is_datagram && out->to == endpoint_of(learner_id(0)));
-    EXPECT_TRUE(m.head.epoch == 3 && m.head.question == 4);
-    EXPECT_EQ(report, (IndexReport{acceptor_id(0), 1, at(m.head.accepted_below),
+    EXPECT_TRUE(m.epoch == 3 && m.question == 4);
+    EXPECT_EQ(report, (IndexReport{acceptor_id(0), 1, at(m.accepted_below),
                                    Ballot{m.promised.get()}, at(m.index)}));
     return report;
   }
@@ -68,8 +67,7 @@ TEST_F(IndexReporterTest, IndexIsTheEndOfTheDecidedPrefix) {
   vote_for(1, 1);
   vote_for(3, 3);
   EXPECT_EQ(reported(), (IndexReport{acceptor_id(0), 1, at(4), ballot(1), at(2)}));
-  EXPECT_EQ(from_wire(message_of<LongIndexAnswer>(*ask()).decided),
-            (Decided{ballot(1), at(1), at(2)}));
+  EXPECT_EQ(from_wire(message_of<IndexAnswer>(*ask()).decided), (Decided{ballot(1), at(1), at(2)}));
 }
 
 TEST_F(IndexReporterTest, IndexNeedsPhase1AndCoversWhatItRecovered) {
@@ -81,12 +79,6 @@ TEST_F(IndexReporterTest, IndexNeedsPhase1AndCoversWhatItRecovered) {
   EXPECT_EQ(reported().index, at(4));
   acceptor_->promise(ballot(9, 1), effects_);
   EXPECT_EQ(reported().index, kNoIndex);
-}
-
-TEST_F(IndexReporterTest, AnswerIsShortBelowItsFeatureLevel) {
-  configuration_.versions = Versions::at_level(kCoordinatorIndexLevel - 1);
-  elect();
-  EXPECT_EQ(ask()->message_bytes, sizeof(IndexAnswer));
 }
 
 TEST_F(IndexReporterTest, IsSilentBeforeItKnowsWhatWasDecidedUnderEarlierMembers) {

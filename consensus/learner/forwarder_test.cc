@@ -15,7 +15,6 @@ using namespace support;
 Configuration groups_of_three(std::uint32_t groups) {
   Configuration made = configuration(3, 3 * groups);
   made.dissemination = Dissemination::kFanout;
-  made.versions = Versions::at_level(first_level_with(&Rules::can_grow));
   for (std::uint32_t i = 0; i < made.learners.size(); ++i) {
     made.learners[i].partitions = PartitionMask{1U << i / 3};
     if (i < 3) made.learners[i].endpoint = {made.acceptors[i].endpoint.address, 4'001};
@@ -39,12 +38,11 @@ TEST(ForwardingTree, SparesTheCoordinatorsHostAndGivesNobodyMoreThanTwoChildren)
   EXPECT_EQ(parents_in(members, 1), (std::vector{-1, -1, -1, -1, 0, 0, 2, 2, 4, 4, 5, 5}));
 }
 
-TEST(ForwardingTree, NeedsFanoutSeveralGroupsAndTheLevel) {
-  std::vector<Configuration> cases(4, groups_of_three(2));
+TEST(ForwardingTree, NeedsFanoutAndSeveralGroups) {
+  std::vector<Configuration> cases(3, groups_of_three(2));
   cases[0].dissemination = Dissemination::kMulticast;
-  cases[1].versions = Versions::at_level(first_level_with(&Rules::can_grow) - 1);
-  for (LearnerMember& each : cases[2].learners) each.partitions = kAllPartitions;
-  cases[3].acceptors.resize(1);
+  for (LearnerMember& each : cases[1].learners) each.partitions = kAllPartitions;
+  cases[2].acceptors.resize(1);
   for (const Configuration& members : cases) EXPECT_EQ(parents_in(members), std::vector(6, -1));
 }
 

@@ -20,7 +20,6 @@ class HintsTest : public testing::Test {
   static Configuration one_replica() {
     Configuration configuration;
     configuration.learners.push_back({.id = kReplica, .endpoint = {0x0a000001, 4'000}});
-    configuration.versions = Versions::at_level(kHintLevel);
     return configuration;
   }
 
@@ -133,14 +132,6 @@ TEST_F(HintsTest, SilentListenerIsForgotten) {
   EXPECT_TRUE(board_.has_listeners());
   EXPECT_EQ(sender_.tick(now_ + kListenLease), kNever);
   EXPECT_FALSE(board_.has_listeners());
-}
-
-TEST_F(HintsTest, NothingIsSentBelowTheFeatureLevel) {
-  configuration_.versions = Versions::at_level(kHintLevel - 1);
-  listener_.listen(5);
-  EXPECT_EQ(poll_listener(), 0U);
-  configuration_.versions = Versions::at_level(kHintLevel);
-  EXPECT_EQ(poll_listener(), 1U);
 }
 
 TEST_F(HintsTest, ListenersAreBounded) {

@@ -38,16 +38,16 @@ class ReadIndexTest : public testing::Test {
   }
   void answer(std::uint32_t acceptor, std::uint64_t accepted_below, std::uint64_t question) {
     reads_.on_answer(frames_.frame(acceptor_id(acceptor), MessageType::kIndexAnswer,
-                                   IndexAnswer{kEpoch, question, accepted_below}));
+                                   IndexAnswer{kEpoch, question, accepted_below, raw(kNoBallot),
+                                               raw(kNoIndex), to_wire(Decided{})}));
   }
   void answer(std::uint32_t acceptor, std::uint64_t accepted_below) {
     answer(acceptor, accepted_below, question_);
   }
-  /// Answers in the long form, as an acceptor that has accepted up to kAccepted.
+  /// Answers as an acceptor that has accepted up to kAccepted.
   void report(std::uint32_t acceptor, Ballot promised, Instance index = kNoIndex) {
     const Decided decided{index == kNoIndex ? kNoBallot : promised};
-    const LongIndexAnswer m{
-        {kEpoch, question_, kAccepted}, raw(promised), raw(index), to_wire(decided)};
+    const IndexAnswer m{kEpoch, question_, kAccepted, raw(promised), raw(index), to_wire(decided)};
     reads_.on_answer(frames_.frame(acceptor_id(acceptor), MessageType::kIndexAnswer, m));
   }
   void set_local(std::uint32_t acceptor, Ballot promised, Instance index = kNoIndex) {
@@ -176,8 +176,9 @@ TEST_F(ReadIndexTest, AnswerToAQuestionThatWasNotAskedDoesNotCount) {
   asked();
   answer(0, 5);
   answer(1, 5, question_ + 1);
-  reads_.on_answer(frames_.frame(acceptor_id(1), MessageType::kIndexAnswer,
-                                 IndexAnswer{kEpoch + 1, question_, 5ull}));
+  reads_.on_answer(frames_.frame(
+      acceptor_id(1), MessageType::kIndexAnswer,
+      IndexAnswer{kEpoch + 1, question_, 5ULL, raw(kNoBallot), raw(kNoIndex), to_wire(Decided{})}));
   EXPECT_EQ(released(100), Sequences{});
 }
 

@@ -47,10 +47,9 @@ class CopyCheckTest : public testing::Test {
     Decided decided;
     if (index != kNoIndex)
       decided = {.ballot = Ballot{ballot}, .from = kFirstInstance, .below = index};
-    answer(
-        acceptor, MessageType::kIndexAnswer,
-        LongIndexAnswer{
-            {index_ask_.epoch, index_ask_.question, 20ULL}, ballot, raw(index), to_wire(decided)});
+    answer(acceptor, MessageType::kIndexAnswer,
+           IndexAnswer{index_ask_.epoch, index_ask_.question, 20ULL, ballot, raw(index),
+                       to_wire(decided)});
   }
   /// Acceptor 0 coordinates at ballot 7, and has accepted everything before instance 20.
   void elect() {

@@ -18,10 +18,9 @@ class GroupFeedTest : public support::RingTest {
 
   ~GroupFeedTest() override { ring_.reset(); }  // The feed must outlive the nodes.
 
-  void start_with_feed(std::uint32_t feeder, std::uint16_t level = kGroupFeedLevel,
-                       Dissemination dissemination = Dissemination::kFanout) {
+  void start_with_feed(std::uint32_t feeder, Dissemination dissemination = Dissemination::kFanout) {
     AcceptorNodeOptions options;
-    options.coordinator.founding_versions = Versions::at_level(level);
+    options.coordinator.founding_versions = Versions::at_level(kOldestServedLevel);
     start(dissemination, options, &feed_);
     options.feeds = {&feed_};
     options.coordinate = feeder == 0;
@@ -77,15 +76,8 @@ TEST_F(GroupFeedTest, TheCoordinatorFeedsTheReplicaOfItsOwnServer) {
   EXPECT_EQ(delivered_[0], up_to(submitted_));
 }
 
-TEST_F(GroupFeedTest, NothingIsFedBelowItsFeatureLevel) {
-  start_with_feed(1, kGroupFeedLevel - 1);
-  EXPECT_GE(order(50), 50U);
-  EXPECT_EQ(count(FeedCounter::kFrames), 0U);
-  EXPECT_EQ(delivered_[0], up_to(submitted_));
-}
-
 TEST_F(GroupFeedTest, NothingIsFedInARingOfHops) {
-  start_with_feed(1, kGroupFeedLevel, Dissemination::kRing);
+  start_with_feed(1, Dissemination::kRing);
   EXPECT_GE(order(50), 50U);
   EXPECT_EQ(count(FeedCounter::kFrames), 0U);
   EXPECT_EQ(delivered_[1], up_to(submitted_));
@@ -146,7 +138,7 @@ TEST_F(GroupFeedTest, AReplicaLeavesALaggingFeedWithoutMissingAValue) {
 }
 
 TEST_F(GroupFeedTest, ReadNeedsOnlyTheCoordinatorAndDoesNotWaitForAnUndecidedWrite) {
-  start_with_feed(2, kCoordinatorIndexLevel);
+  start_with_feed(2);
   stopped_[1] = stopped_[2] = true;
   submit(2, 100);
   run(5);
@@ -161,7 +153,7 @@ TEST_F(GroupFeedTest, ReadNeedsOnlyTheCoordinatorAndDoesNotWaitForAnUndecidedWri
 }
 
 TEST_F(GroupFeedTest, CoordinatorsAnswerBringsTheDecisionThatAReadWaitsFor) {
-  start_with_feed(1, kCoordinatorIndexLevel);
+  start_with_feed(1);
   submit(2, 100);
   run(1);
   stopped_[1] = true;  // It has voted, but will not pass on the decision.

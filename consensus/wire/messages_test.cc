@@ -96,7 +96,8 @@ class MessagesTest : public testing::Test {
     add(MessageType::kRead, Query{to_wire(content.value), to_wire(fragment)},
         content.bytes.part(0, fragment.bytes));
     add(MessageType::kIndexAsk, IndexAsk{9ull, 1ull});
-    add(MessageType::kIndexAnswer, IndexAnswer{9ull, 1ull, 7ull});
+    add(MessageType::kIndexAnswer,
+        IndexAnswer{9ull, 1ull, 7ull, raw(kNoBallot), raw(kNoIndex), to_wire(Decided{})});
     add(MessageType::kStaleRead, StaleRead{to_wire(content.value), to_wire(fragment), 7ull},
         content.bytes.part(0, fragment.bytes));
     add(MessageType::kStaleReply, StaleReply{reply.message, 7ull}, reply.payload);
@@ -274,9 +275,9 @@ TEST_F(MessagesTest, EveryOtherLengthOfEveryTypeIsRefused) {
   }
 }
 
-TEST_F(MessagesTest, LongIndexAnswerHasOnlyDecisionsOfItsBallotBelowItsIndex) {
+TEST_F(MessagesTest, IndexAnswerHasOnlyDecisionsOfItsBallotBelowItsIndex) {
   const auto is_valid = [](Ballot promised, Instance index, const Decided& decided) {
-    const LongIndexAnswer m{{9ull, 1ull, 7ull}, raw(promised), raw(index), to_wire(decided)};
+    const IndexAnswer m{9ull, 1ull, 7ull, raw(promised), raw(index), to_wire(decided)};
     return valid(static_cast<std::uint8_t>(MessageType::kIndexAnswer),
                  {reinterpret_cast<const char*>(&m), sizeof m}, {});
   };
@@ -288,7 +289,6 @@ TEST_F(MessagesTest, LongIndexAnswerHasOnlyDecisionsOfItsBallotBelowItsIndex) {
   EXPECT_FALSE(is_valid(ballot(1), kNoIndex, decided));
   EXPECT_FALSE(is_valid(ballot(1), at(0), {ballot(1), at(0), at(0)}));
   EXPECT_FALSE(is_valid(kNoBallot, at(5), {}));
-  EXPECT_FALSE(is_valid(kUnreportedBallot, at(5), {kUnreportedBallot}));
 }
 
 TEST_F(MessagesTest, UnknownAndRetiredTypesAreRefused) {

@@ -144,6 +144,8 @@ void VersionHandshake::on_greeting(const Received& in, Port& port, Nanos now) {
     greet(in.from, MessageType::kGreetingAnswer, forgotten, port, now);
   }
   if (asks) return;
+  // A node that has asked for statuses before its start may still get one, which is no settings.
+  if (settings_bytes_ != 0 && question.starts_with('{')) return;
   if (m.serves != 0) note_life(header);
   Heard heard;
   heard.from = in.from;

@@ -74,6 +74,17 @@ class VersionHandshakeTest : public testing::Test {
   Nanos now_ = kSecond;
 };
 
+TEST_F(VersionHandshakeTest, AStatusThatArrivesAfterTheStartIsNotTakenForSettings) {
+  start(0, "a = 1\n").publish("{\"name\":\"acceptor1\"}");
+  VersionHandshake& asker = start(1, "");
+  asker.ask(endpoint_of(id(0)), *nodes_[1].port, now_);
+  start(1, "a = 1\n");
+  run(5);
+  const std::vector<Heard> all = heard(1);
+  ASSERT_FALSE(all.empty());
+  for (const Heard& each : all) EXPECT_EQ(each.discord, Discord::kNone);
+}
+
 TEST_F(VersionHandshakeTest, OtherSettingsAreHeardOfByBoth) {
   start(0, "[limits] window = 256\n");
   start(1, "[limits] window = 512\n");

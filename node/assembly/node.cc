@@ -147,8 +147,6 @@ class AcceptorHost final : public Node {
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
     options.coordinator.founding_versions = options.identity.support.newest;
-    options.coordinator.least_versions =
-        consensus::Versions::at_level(consensus::kOldestServedLevel);
     options.coordinator.founding_random = unique();
     options.report = report_on_stderr(setup.node.name);
     if (!setup.bootstrap && log_ == nullptr) options.incarnation = options.identity.epoch;

@@ -33,6 +33,7 @@ consensus::AcceptorNodeOptions acceptor_options(const ClusterConfig& cluster,
   options.acceptor.undecided_bytes = undecided_bytes(cluster.limits);
   options.acceptor.fragment_bytes = consensus::fragment_bytes(frame_bytes);
   options.acceptor.fingerprint = fingerprint(cluster);
+  options.coordinator.least_versions = consensus::Versions::at_level(consensus::kOldestServedLevel);
   options.coordinator.window = cluster.limits.window;
   options.coordinator.learner_window = learner_window(cluster.limits);
   options.coordinator.fragment_bytes = options.acceptor.fragment_bytes;

@@ -1,6 +1,5 @@
 #include "proxy/jobs/job_list.h"
 
-#include "proxy/cluster/cluster_level.h"
 #include "proxy/debugging/client_pause.h"
 #include "proxy/eviction/evictor.h"
 #include "tests/support/job_fixture.h"
@@ -8,13 +7,34 @@
 namespace annulus::proxy {
 namespace {
 
+/// It reads the store's status once, when it is told to.
+class StatusReader final : public BackgroundJob {
+ public:
+  explicit StatusReader(SessionPool& sessions) : sessions_(sessions) {}
+  void poll(Nanos now) override {
+    if (!is_wanted) return;
+    const statemachine::kv::KvRequest request{.op = statemachine::kv::KvOp::kStatus};
+    std::vector<std::byte> body(body_bytes(request));
+    encode(request, body);
+    is_wanted = !sessions_.submit_own(0, statemachine::kReadOnly, body, tag_for(0), now);
+  }
+  void on_answer(const statemachine::Completion& /*completion*/, Nanos /*now*/) override {
+    ++answers;
+  }
+
+  bool is_wanted = false;
+  int answers = 0;
+
+ private:
+  SessionPool& sessions_;
+};
+
 class JobListTest : public JobTest {
  protected:
-  int times_reached_ = 0;
-  ClusterLevel level_{sessions_, [this] { ++times_reached_; }};
+  StatusReader reader_{sessions_};
   ClientPause pause_{state_, sessions_, connections_};
   Evictor evictor_{state_, sessions_, 8'192};
-  JobList<ClusterLevel, ClientPause, Evictor> jobs_{level_, pause_, evictor_};
+  JobList<StatusReader, ClientPause, Evictor> jobs_{reader_, pause_, evictor_};
 };
 
 TEST_F(JobListTest, IdleJobsSendNothingAndLetTheThreadSleep) {
@@ -29,11 +49,11 @@ TEST_F(JobListTest, AnAnswerReachesOnlyTheJobThatHasAsked) {
   shared_.store_limit_bytes = 64u << 20;
   state_.eviction =
       state_.eviction.changed_to(statemachine::kv::EvictionPolicy::kAllKeysLru, false);
-  EXPECT_FALSE(level_.is_known_below(now_));
+  reader_.is_wanted = true;
   ASSERT_TRUE(
-      run_until(jobs_, [&] { return level_.is_reached() && evictor_.admits(0, 100, now_); }));
+      run_until(jobs_, [&] { return reader_.answers != 0 && evictor_.admits(0, 100, now_); }));
   EXPECT_GE(answers_, 3u);
-  EXPECT_EQ(times_reached_, 1);
+  EXPECT_EQ(reader_.answers, 1);
 }
 
 TEST_F(JobListTest, PollsAJobOnlyInItsPhase) {

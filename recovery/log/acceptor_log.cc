@@ -307,7 +307,8 @@ bool AcceptorLog::start_group(Nanos now) {
   Group& group = groups_[index];
   group = {.block = next_block_, .first_number = first_waiting().number, .begun = now};
   const bool is_built =
-      build_extent(memory, group, group_parts_[index]) || build_blocks(memory, group);
+      (options_.writes_extents && build_extent(memory, group, group_parts_[index])) ||
+      build_blocks(memory, group);
   if (!is_built) return false;  // until the superblock covers more
   group_records_.record(group.records);
   reach_.note(group.block, group.blocks, accepted_below_);

@@ -34,6 +34,8 @@ struct AcceptorLogOptions {
   std::uint32_t keeps_max = 2'048;  // accepts given and not durable yet, a power of two
   std::uint32_t depth = 8;          // groups under way at once
   std::uint32_t undecided_max = consensus::kUndecidedMax;  // instances at once, of the cluster
+  /// Without it, all groups are written in blocks, which otherwise only rare values need.
+  bool writes_extents = true;
   /// Told what an operator should know: why it stopped, that it will soon be full.
   void (*tell)(const std::string& text) = tell_on_stderr;
   /// How many of the values that it has read others may hold at once: a transport that copies

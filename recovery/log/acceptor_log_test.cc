@@ -8,7 +8,7 @@ namespace {
 using support::LogTest;
 
 using LogFormatsTest = support::InBothFormats<LogTest>;
-INSTANTIATE_TEST_SUITE_P(Levels, LogFormatsTest, support::kLevelsOfBothFormats);
+INSTANTIATE_TEST_SUITE_P(Extents, LogFormatsTest, testing::Bool());
 
 TEST_P(LogFormatsTest, EpochIsDurableAndRisesWithEveryStart) {
   format(64);

@@ -110,7 +110,7 @@ class LogCrashTest : public LogTest {
 };
 
 using LogCrashFormatsTest = support::InBothFormats<LogCrashTest>;
-INSTANTIATE_TEST_SUITE_P(Levels, LogCrashFormatsTest, support::kLevelsOfBothFormats);
+INSTANTIATE_TEST_SUITE_P(Extents, LogCrashFormatsTest, testing::Bool());
 
 TEST_P(LogCrashFormatsTest, AnySubsetOfTheWritesUnderWayIsSurvived) {
   for (std::uint64_t seed = 1; seed <= 60; ++seed) {

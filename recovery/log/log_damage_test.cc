@@ -27,7 +27,7 @@ class LogDamageTest : public LogTest {
 };
 
 using LogDamageFormatsTest = support::InBothFormats<LogDamageTest>;
-INSTANTIATE_TEST_SUITE_P(Levels, LogDamageFormatsTest, support::kLevelsOfBothFormats);
+INSTANTIATE_TEST_SUITE_P(Extents, LogDamageFormatsTest, testing::Bool());
 
 TEST_P(LogDamageFormatsTest, ChosenInstancesOfADamagedBlockAreMissingAndNothingElse) {
   format(256);

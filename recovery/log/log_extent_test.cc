@@ -8,7 +8,7 @@ namespace {
 
 class LogExtentTest : public support::LogTest {
  protected:
-  LogExtentTest() { level_ = kExtentLevel; }
+  LogExtentTest() { writes_extents_ = true; }
 
   std::uint64_t gathered() { return log_->counters()[LogCounter::kGatheredBytes].get(); }
   const LogBlock& header_at(std::uint64_t position) {
@@ -130,28 +130,16 @@ TEST_F(LogExtentTest, AValueCannotPassForABlockOfTheLog) {
   }
 }
 
-TEST_F(LogExtentTest, ExtentsBeginOnlyWhenBothSuperblocksKeepEarlierReleasesOut) {
-  level_ = 2;
+TEST_F(LogExtentTest, ExtentsFollowBlocksOnceBothSuperblocksKeepEarlierReleasesOut) {
+  writes_extents_ = false;
   format(256);
   ASSERT_EQ(open(), "");
   accept(1, 50, 1, 10'000);
-  rest();
-  EXPECT_EQ(format_of_superblock(0), kBlockFormat);
-
-  disk_->hold = true;
-  consensus::Keep raised{.number = ++number_,
-                         .bytes = dataplane::copy_to_heap(configuration_at(kExtentLevel))};
-  log_->append({&raised, 1});
-  log_->submit(now_);
-  disk_->complete(0);
-  poll();
   accept(2, 50, 1, 10'000);
-  log_->submit(now_);
-  EXPECT_EQ(gathered(), 0U);
-
-  disk_->hold = false;
-  while (!disk_->writes().empty()) disk_->complete(0);
   rest();
+  EXPECT_EQ(gathered(), 0U);
+  writes_extents_ = true;
+  ASSERT_EQ(open(), "");
   EXPECT_EQ(format_of_superblock(0), kExtentFormat);
   EXPECT_EQ(format_of_superblock(1), kExtentFormat);
   accept(3, 50, 1, 10'000);

@@ -81,7 +81,7 @@ class LogRestTest : public LogTest {
 };
 
 using LogRestFormatsTest = support::InBothFormats<LogRestTest>;
-INSTANTIATE_TEST_SUITE_P(Levels, LogRestFormatsTest, support::kLevelsOfBothFormats);
+INSTANTIATE_TEST_SUITE_P(Extents, LogRestFormatsTest, testing::Bool());
 
 TEST_P(LogRestFormatsTest, StartReadsLittleAndEveryValueIsThere) {
   fill(3'000);
@@ -189,7 +189,7 @@ TEST_P(LogRestFormatsTest, DamageThatIsFoundLaterIsToldOf) {
     lost.insert(value.wanted.instance);
   }
   EXPECT_TRUE(std::ranges::equal(lost, whole->recovered.missing));
-  const std::string blocks = level_ < kExtentLevel ? "499 to 499" : "494 to 506";
+  const std::string blocks = !writes_extents_ ? "499 to 499" : "494 to 506";
   EXPECT_NE(told_.find("log blocks " + blocks + " are damaged (corrupt)"), std::string::npos)
       << told_;
   EXPECT_NE(told_.find(std::to_string(missing) + " decided instances"), std::string::npos);

@@ -841,7 +841,7 @@ TEST_F(EntityTest, AFullStoreHasHeadroomForTimersAndRemovals) {
 TEST_F(EntityTest, AFullStoreHasNoRoomForAnAtomicGroupThatWrites) {
   const auto has_room_for = [this](const std::string& body) {
     const AtomicCommand part{1, kv::bytes(body)};
-    return engine_->memory_limit()->has_room_for({&part, 1}, consensus::kNewestLevel);
+    return engine_->memory_limit()->has_room_for({&part, 1}, Rules{});
   };
   run("a: put 1");
   EXPECT_TRUE(has_room_for("a: put 2"));

@@ -44,7 +44,7 @@ class CarriedReadsTest : public testing::Test, public CompletionSink {
   }
   consensus::Configuration two_groups() const {
     consensus::Configuration members;
-    members.versions = consensus::Versions::at_level(kCarriedReadsLevel);
+    members.versions = consensus::Versions::at_level(consensus::kOldestServedLevel);
     members.acceptors.push_back({consensus::NodeId{1}, endpoints_[1]});
     for (std::uint32_t i = 2; i < 8; ++i) {
       members.learners.push_back({consensus::NodeId{i}, endpoints_[i], i < 5 ? kLower : kUpper});
@@ -214,20 +214,6 @@ TEST_F(CarriedReadsTest, TheEndOfAFetchKeepsThePartialAnswerOfAnotherRead) {
   for (int i = 0; i < 3; ++i) fetcher.poll(now_);
   ASSERT_TRUE(fetcher.empty());
   EXPECT_EQ(context_.merger->answered(first), kLower);
-}
-
-// The takers count as the only group from the start, but lack the keys of the givers for a while.
-TEST_F(CarriedReadsTest, BelowTheirLevelReadsHaveNoPositionUntilTheLastMergeHasEnded) {
-  local_.set_state(consensus::LocalReads::State::kCurrent);
-  context_.configuration.versions = consensus::Versions::at_level(kCarriedReadsLevel - 1);
-  adopt_members();
-  read();
-  EXPECT_TRUE(holds_back_write());
-  context_.configuration.merge = {.number = 1, .givers = kUpper, .takers = kLower};
-  adopt_members();
-  EXPECT_TRUE(holds_back_write());
-  finish_last_merge();
-  EXPECT_FALSE(holds_back_write());
 }
 
 TEST_F(CarriedReadsTest, TwoReplicasOfEachGroupAnswerAndAllDuringASplit) {

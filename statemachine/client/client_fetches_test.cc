@@ -10,7 +10,7 @@ constexpr std::size_t kLongValueBytes = 2U << 20U;
 
 class ClientFetchTest : public ClientTest {
  protected:
-  explicit ClientFetchTest(std::uint16_t level = first_level_with(&Rules::has_large_values))
+  explicit ClientFetchTest(std::uint16_t level = consensus::kOldestServedLevel)
       : ClientTest({.sessions_max = 64, .segment_bytes = 1U << 20U, .segments_max = 256}, level) {}
 
   std::string random_value(std::size_t size = kLongValueBytes) {

@@ -79,20 +79,18 @@ TEST_F(GroupViewTest, OnlyAQuestionAboutOneGroupMayBeAnsweredOutOfOrder) {
   EXPECT_TRUE(accepts_older_answer(PartitionMap::answered_by(2)));
 }
 
-TEST_F(GroupViewTest, ReadsAreCarriedFromTheirLevelOnUntilTheLastMergeHasEnded) {
-  const auto carries = [this](std::uint16_t level) {
-    context_.configuration.versions = consensus::Versions::at_level(level);
+TEST_F(GroupViewTest, ReadsAreCarriedUntilTheLastMergeHasEnded) {
+  const auto carries = [this] {
     context_.groups.on_configuration();
     return context_.groups.carries_reads();
   };
-  EXPECT_FALSE(carries(kCarriedReadsLevel - 1));
-  EXPECT_TRUE(carries(kCarriedReadsLevel));
+  EXPECT_TRUE(carries());
   context_.configuration.merge = {.number = 1, .givers = kUpper, .takers = kLower};
-  EXPECT_TRUE(carries(kCarriedReadsLevel));
+  EXPECT_TRUE(carries());
   EXPECT_FALSE(context_.groups.is_divided());
   context_.configuration.merge = {.number = 1};
   context_.configuration.learners = {{consensus::NodeId{1}, {2, 1}, first_partitions(4)}};
-  EXPECT_FALSE(carries(kCarriedReadsLevel));
+  EXPECT_FALSE(carries());
 }
 
 TEST_F(GroupViewTest, TheCarriedReadsOfAStreamFollowTheSizeOfItsReplies) {

@@ -183,21 +183,19 @@ TEST_F(SessionDirectoryTest, TheFirstSessionOfAnotherFoundingIsUnknown) {
   const OpenSession request = session_request(8, 16);
   std::uint64_t old_id = 0;
   std::uint64_t new_id = 0;
-  earlier.open(old_client, request, Instance{1}, old_id,
-               first_level_with(&Rules::has_unique_sessions));
-  sessions_.open(new_client, request, Instance{1}, new_id,
-                 first_level_with(&Rules::has_unique_sessions));
+  earlier.open(old_client, request, Instance{1}, old_id, Rules{});
+  sessions_.open(new_client, request, Instance{1}, new_id, Rules{});
   EXPECT_EQ(admit(old_id, 1), Admission::kNoSuchSession);
   EXPECT_EQ(admit(new_id, 1), Admission::kExecute);
 }
 
 TEST_F(SessionDirectoryTest, AnIdOfEveryLevelTellsItsOrdinal) {
   const SessionOpener opener{NodeId{1}, 5, 1};
-  EXPECT_EQ(make_session_id(3, 2, opener, first_level_with(&Rules::has_unique_sessions) - 1),
+  EXPECT_EQ(make_session_id(3, 2, opener, {consensus::kOldestServedLevel}),
             3U << kSessionSlotBits | 2U);
   for (const std::uint16_t level :
        {consensus::kOldestLevel, first_level_with(&Rules::has_unique_sessions)}) {
-    const std::uint64_t id = make_session_id(1'000'000, 7, opener, level);
+    const std::uint64_t id = make_session_id(1'000'000, 7, opener, {level});
     EXPECT_EQ(session_ordinal(id, opener), 1'000'000U);
     EXPECT_EQ(session_slot(id), 7U);
   }

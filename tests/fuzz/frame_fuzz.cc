@@ -75,9 +75,8 @@ void read_as_a_role_would(const Frame& frame) {
                                 message<Greeting>(frame).settings_bytes);
     case MessageType::kIndexAnswer:
       CHECK(message<IndexAnswer>(frame).accepted_below != 0);
-      if (const LongIndexAnswer* const m = long_index_answer(frame)) {
-        CHECK(m->decided.from != 0 && m->decided.below <= m->index);
-      }
+      CHECK(message<IndexAnswer>(frame).decided.from != 0 &&
+            message<IndexAnswer>(frame).decided.below <= message<IndexAnswer>(frame).index);
       return;
     case MessageType::kBeacon:
       CHECK(!proxy::is_valid_beacon(frame) || frame.message.size() <= sizeof(proxy::Introduction));

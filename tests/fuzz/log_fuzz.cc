@@ -18,25 +18,23 @@ namespace {
 constexpr LogIdentity kIdentity{77, consensus::NodeId{3}, 5};
 constexpr std::uint64_t kBlocks = 40;
 
-std::vector<std::byte> configuration_at(std::uint16_t level) {
+std::vector<std::byte> configuration() {
   consensus::Configuration members;
   members.acceptors = {{kIdentity.node, {dataplane::kLoopback, 4'000}}};
   members.learners = {{consensus::NodeId{4}, {dataplane::kLoopback, 4'001}}};
   members.epoch = 2;
-  members.versions = consensus::Versions::at_level(level);
+  members.versions = consensus::Versions::at_level(consensus::kNewestLevel);
   std::vector<std::byte> bytes(consensus::kConfigurationBytesMax);
   bytes.resize(encode(members, bytes));
   return bytes;
 }
 
-/// A log with small and large records, some of them accepted twice. The feature level decides its
-/// format.
-std::vector<std::byte> make_log(std::uint16_t level) {
+/// A log with small and large records, some of them accepted twice.
+std::vector<std::byte> make_log(bool writes_extents) {
   auto platter = std::make_shared<Platter>(kLogBlocksAt + kBlocks);
   auto disk = std::make_unique<MemoryDisk>(platter);
-  CHECK(AcceptorLog::format(*disk, kIdentity, 0, consensus::kFirstInstance, configuration_at(level))
-            .ok());
-  auto log = AcceptorLog::open(std::move(disk), kIdentity, {});
+  CHECK(AcceptorLog::format(*disk, kIdentity, 0, consensus::kFirstInstance, configuration()).ok());
+  auto log = AcceptorLog::open(std::move(disk), kIdentity, {.writes_extents = writes_extents});
   CHECK(log.ok());
   dataplane::BufferPool pool(64, 65'536);
   for (std::uint64_t i = 1; i <= 30; ++i) {
@@ -66,7 +64,7 @@ struct Edit {
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
-  static const std::vector<std::byte> originals[] = {make_log(1), make_log(kExtentLevel)};
+  static const std::vector<std::byte> originals[] = {make_log(false), make_log(true)};
   auto platter = std::make_shared<Platter>(kLogBlocksAt + kBlocks);
   platter->bytes = originals[size % 2];
   for (; size >= sizeof(Edit); data += sizeof(Edit), size -= sizeof(Edit)) {

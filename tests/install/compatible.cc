@@ -34,7 +34,6 @@
 #include "statemachine/owned_harness.h"
 #include "statemachine/owned_service.h"
 #include "statemachine/partition_map.h"
-#include "statemachine/partitioned_client.h"
 #include "statemachine/segment.h"
 #include "statemachine/service.h"
 #include "statemachine/service_harness.h"
@@ -42,10 +41,6 @@
 #include "statemachine/state_machine.h"
 #include "statemachine/state_stream.h"
 #include "tools/cluster.h"
-#include "tools/config.h"
-#include "tools/gate.h"
-#include "tools/remote_cluster.h"
-#include "tools/services.h"
 
 namespace annulus::compatible {
 
@@ -318,22 +313,9 @@ void polled_client(Client& client, dataplane::Registry& registry) {
   use(sm::Reads::kOrdered, sm::Reads::kIndex, sm::kCompressFrom);
 }
 
-void partitioned_client(sm::PartitionedClient& client, Nanos now) {
-  const sm::SessionHandle session = *client.open_session(64);
-  const std::uint32_t place = client.map()->place(1, Bytes{});
-  std::span<std::byte> body;
-  client.touch_memory();
-  use(client.map()->partitions(), sm::PartitionMap::kSeveral, sm::PartitionMap::kNowhere,
-      client.session_state(session), client.session_ready(session),
-      client.submit(place, session, 1, 0, 8, 7, now, body), client.poll(now, 64).deadline,
-      client.outstanding(), client.acceptors(), client.lanes());
-  client.close_session(session, now);
-}
-
 void own_clients(Cluster& cluster, CompletionSink& sink, dataplane::Clock& clock) {
   const Cluster::ClientPlace place = cluster.next_client();
   use(Client(place.options, cluster.ring(), place.transport, sink),
-      sm::PartitionedClient(place.options, cluster.ring(), place.transport, sink),
       BlockingClient(place.options, cluster.ring(), place.transport, clock));
 }
 
@@ -348,8 +330,7 @@ void embedded_cluster(CompletionSink& sink, dataplane::Stage& stage) {
   const auto adjust = [](sm::ClientOptions& client) { client.deadline = kSecond; };
   blocking_client(cluster->make_blocking_client());
   polled_client(cluster->make_client(sink), cluster->registry());
-  partitioned_client(cluster->make_partitioned_client(sink), 0);
-  use(cluster->make_client(sink, adjust), cluster->make_partitioned_client(sink, adjust));
+  use(cluster->make_client(sink, adjust));
   const dataplane::Endpoint listen = *dataplane::parse_endpoint("127.0.0.1:6379");
   use(cluster->add_proxy(listen), cluster->add_proxy(listen, "password"));
   cluster->add_stage("own", stage);

@@ -184,6 +184,7 @@ constexpr Found kRecorded[] = {
     {Defect::kLeaseIgnoresPause, 2},
     {Defect::kLateGrantRevivesLease, 2},
     {Defect::kRequestNeverExpires, 29},
+    {Defect::kOldLevelServed, 1},
 };
 
 /// Some defects cause an outage only while a fault lasts, which takes the liveness mode.
@@ -294,6 +295,8 @@ bool may_show_in_recovery(Defect defect, const ClusterPlan& plan) {
     case Defect::kErasureNotJournaled:
     case Defect::kPageNotProtected:
       return plan.checkpoints && plan.has_redis;
+    case Defect::kOldLevelServed:
+      return plan.founding_level < consensus::kOldestServedLevel;
     case Defect::kUpgradeUnasked:
       return plan.has_next_release() && !plan.is_founded_upgraded;
     case Defect::kTailAtLatestLevel:

@@ -37,9 +37,7 @@ class SlowLoadTest : public testing::Test {
 
   /// Leaves a checkpoint of all classes, and after it an append to each, which only the logs have.
   void start(std::uint64_t waiting_bytes, recovery::DiskBudget* budget = nullptr) {
-    TestbedOptions options{.clients = 2,
-                           .log_blocks = kLogBlocks,
-                           .level = first_level_with(&consensus::Rules::cuts_while_loading)};
+    TestbedOptions options{.clients = 2, .log_blocks = kLogBlocks};
     options.recovery.mode = mode_;
     options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 1U << 20U;
     options.recovery.store.tell = [](const std::string& text) { ADD_FAILURE() << text; };

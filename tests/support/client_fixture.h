@@ -100,7 +100,7 @@ class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
   explicit ClientTest(const SessionOptions& sessions = {.sessions_max = 1'024,
                                                         .segment_bytes = 1u << 20,
                                                         .segments_max = 64},
-                      std::uint16_t level = 1) {
+                      std::uint16_t level = consensus::kOldestServedLevel) {
     configuration_.group = kGroup;
     std::vector<Endpoint> endpoints;
     for (std::uint32_t i = 0; i < 6; ++i) endpoints.push_back(endpoint_of(i));

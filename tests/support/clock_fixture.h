@@ -22,7 +22,7 @@ class ClockFixture : public testing::Test, protected HostClock {
   static constexpr double kRounding = 3;
   static constexpr std::optional<std::int64_t> kDown = std::nullopt;
 
-  ClockFixture() { set_level(first_level_with(&consensus::Rules::has_provisional_time)); }
+  ClockFixture() { set_level(consensus::kOldestServedLevel); }
 
   std::int64_t calendar_us() const override { return (true_ms() + own_error_) * 1'000; }
   std::int64_t steady_us() const override { return (5'000 + elapsed_ + steady_gain_) * 1'000; }

@@ -71,7 +71,7 @@ class EngineOracle {
   void open_sessions() {
     std::vector<Step> steps;
     for (std::uint64_t i = 0; i < kSessions; ++i) {
-      sessions_[i].id = make_session_id(i + 1, i, {.epoch = kEpoch, .sequence = i + 1}, level());
+      sessions_[i].id = make_session_id(i + 1, i, {.epoch = kEpoch, .sequence = i + 1}, {level()});
       const Bytes body = open_body(i == 0 ? 2'048 : 64, 8, i + 1 < kSessions);
       steps.push_back(
           {{0, i + 1, body, kSystemService},
@@ -286,7 +286,7 @@ class EngineOracle {
     const auto& head = *reinterpret_cast<const AtomicHead*>(command.body.data());
     for (const std::uint8_t service : {kKv, kBtree}) {
       if (all_or_nothing(head) &&
-          !services_[service]->memory_limit()->has_room_for(parts, level())) {
+          !services_[service]->memory_limit()->has_room_for(parts, {level()})) {
         return {CommandStatus::kNoSpace, ""};
       }
     }

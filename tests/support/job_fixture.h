@@ -61,7 +61,7 @@ class JobTest : public testing::Test, private statemachine::CompletionSink {
   static consensus::AcceptorNodeOptions acceptor_options() {
     consensus::AcceptorNodeOptions options;
     options.coordinator.founding_versions =
-        consensus::Versions::at_level(first_level_with(&consensus::Rules::evicts_keys));
+        consensus::Versions::at_level(consensus::kOldestServedLevel);
     return options;
   }
   statemachine::ClientOptions client_options() const {

@@ -24,23 +24,10 @@ class LogTest : public testing::Test {
   static constexpr std::uint32_t kValueMax = 65'536;
   static constexpr std::uint32_t kFrameHeadBytes = 168;  // in front of a received value
 
-  /// The encoded configuration of a cluster at a feature level.
-  static std::vector<std::byte> configuration_at(std::uint16_t level) {
-    consensus::Configuration members;
-    members.epoch = 2;
-    members.acceptors = {{kIdentity.node, {dataplane::kLoopback, 4'000}}};
-    members.learners = {{NodeId{4}, {dataplane::kLoopback, 4'001}}};
-    members.versions = consensus::Versions::at_level(level);
-    std::vector<std::byte> bytes(consensus::kConfigurationBytesMax);
-    bytes.resize(encode(members, bytes));
-    return bytes;
-  }
   void format(std::uint64_t blocks) {
     platter_ = std::make_shared<Platter>(kLogBlocksAt + blocks);
     MemoryDisk disk(platter_);
-    const auto configuration = level_ == 1 ? std::vector<std::byte>() : configuration_at(level_);
-    ASSERT_TRUE(
-        AcceptorLog::format(disk, kIdentity, 0, consensus::kFirstInstance, configuration).ok());
+    ASSERT_TRUE(AcceptorLog::format(disk, kIdentity, 0, consensus::kFirstInstance, {}).ok());
   }
   /// Opens what is on the platter; the error, if that fails.
   std::string open(std::uint32_t depth = 4) {
@@ -51,6 +38,7 @@ class LogTest : public testing::Test {
                                     {.value_bytes_max = value_bytes_max_,
                                      .keeps_max = 2'048,
                                      .depth = depth,
+                                     .writes_extents = writes_extents_,
                                      .do_cores_yield = do_cores_yield_});
     if (!opened) return opened.error().message;
     log_ = std::move(opened).value();
@@ -135,7 +123,7 @@ class LogTest : public testing::Test {
   std::unique_ptr<AcceptorLog> log_;
   std::uint32_t value_bytes_max_ = kValueMax;
   dataplane::BufferPool pool_{4'096, kValueMax + kBlockBytes};
-  std::uint16_t level_ = 1;  // of the log that format() makes
+  bool writes_extents_ = false;
   bool (*do_cores_yield_)() = nullptr;
   std::uint64_t number_ = 0;
   Nanos now_ = kSecond;
@@ -143,10 +131,9 @@ class LogTest : public testing::Test {
 
 /// Runs the tests of `Fixture` on a log of blocks, and on one of extents.
 template <typename Fixture>
-class InBothFormats : public Fixture, public testing::WithParamInterface<std::uint16_t> {
+class InBothFormats : public Fixture, public testing::WithParamInterface<bool> {
  protected:
-  InBothFormats() { this->level_ = GetParam(); }
+  InBothFormats() { this->writes_extents_ = GetParam(); }
 };
-inline const auto kLevelsOfBothFormats = testing::Values(std::uint16_t{1}, kExtentLevel);
 
 }  // namespace annulus::support

@@ -49,7 +49,7 @@ class OverdraftTest : public testing::Test {
     const AtomicCommand write{1, bytes(body)};
     service.set_limit(service.used_bytes());
     service.begin_overdraft();
-    const bool has_room = service.has_room_for({&write, 1}, consensus::kNewestLevel);
+    const bool has_room = service.has_room_for({&write, 1}, Rules{});
     std::vector<std::byte> repayment;
     EXPECT_FALSE(service.make_repayment({&write, 1}, repayment));
     service.set_limit(kReservedBytes);

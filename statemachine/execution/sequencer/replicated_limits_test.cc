@@ -250,8 +250,8 @@ TEST(BtreeLimit, CountsGroupsAndOnlyShrinksOverALoweredLimit) {
     return entries[0].status;
   };
   const Bytes large = insert(1'000);
-  EXPECT_TRUE(service.has_room_for(std::vector<AtomicCommand>(9, {2, large}), 1));
-  EXPECT_FALSE(service.has_room_for(std::vector<AtomicCommand>(10, {2, large}), 1));
+  EXPECT_TRUE(service.has_room_for(std::vector<AtomicCommand>(9, {2, large}), Rules{}));
+  EXPECT_FALSE(service.has_room_for(std::vector<AtomicCommand>(10, {2, large}), Rules{}));
   EXPECT_EQ(execute(insert(900)), CommandStatus::kOk);
   const std::uint64_t used = service.used_bytes();
   service.set_limit(100);

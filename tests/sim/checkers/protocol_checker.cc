@@ -162,16 +162,8 @@ void ProtocolChecker::on_transmit(Nanos now, std::uint32_t sender, const Endpoin
       [[fallthrough]];
     case MessageType::kDecision:
       return on_decided(message<consensus::Decision>(head).decided);
-    case MessageType::kLeaseAsk:
-    case MessageType::kSuccessorAsk:
-      if (const consensus::Configuration* members = membership_.members_of(header.config_epoch);
-          members == nullptr || members->versions.level() < consensus::kLeaseLevel) {
-        failure_.set("upgrade: a lease or a handover is asked for below its feature level");
-      }
-      return;
     case MessageType::kIndexAnswer:
-      if (header.message_bytes != sizeof(consensus::LongIndexAnswer)) return;
-      return check_index(header.config_epoch, message<consensus::LongIndexAnswer>(head));
+      return check_index(header.config_epoch, message<consensus::IndexAnswer>(head));
     default:
       return;
   }
@@ -393,6 +385,12 @@ void ProtocolChecker::on_phase2a(Nanos now, std::uint32_t sender, const FrameHea
     failure_.set("integrity: " + text(instance) + " proposes " + text(value.id) +
                  ", which no client submitted");
   }
+  if (const consensus::Configuration* const members = membership_.members_of(header.config_epoch);
+      members != nullptr && !members->versions.rules().is_served() &&
+      instance != consensus::kFirstInstance && !value.noop() && !value.membership() &&
+      !members->learner_index(value.id.proposer)) {
+    failure_.set("upgrade: a client's value is proposed at a feature level that is not served");
+  }
   if (verified_below_.emplace(ballot, consensus::kFirstInstance).second) {
     ++ballots_;
     trace_.note(now, "acceptor " + std::to_string(sender) + " proposes, " + text(ballot) +
@@ -528,11 +526,7 @@ void ProtocolChecker::on_decided(const consensus::WireDecided& wire) {
 }
 
 /// T25: A coordinator's index covers what it and the earlier coordinators have announced.
-void ProtocolChecker::check_index(std::uint32_t epoch, const consensus::LongIndexAnswer& answer) {
-  const consensus::Configuration* const members = membership_.members_of(epoch);
-  if (members == nullptr || members->versions.level() < consensus::kCoordinatorIndexLevel) {
-    return failure_.set("upgrade: a long index answer is sent before its feature level is active");
-  }
+void ProtocolChecker::check_index(std::uint32_t epoch, const consensus::IndexAnswer& answer) {
   on_decided(answer.decided);
   const Ballot promised{answer.promised.get()};
   const Instance index{answer.index.get()};

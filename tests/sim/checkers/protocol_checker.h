@@ -118,7 +118,7 @@ class ProtocolChecker final : public NetworkObserver {
                         consensus::Ballot ballot, const consensus::Phase2BEntry& entry);
   void on_vote(std::uint32_t acceptor, consensus::Ballot ballot,
                const consensus::Phase2BEntry& entry);
-  void check_index(std::uint32_t epoch, const consensus::LongIndexAnswer& answer);
+  void check_index(std::uint32_t epoch, const consensus::IndexAnswer& answer);
   void on_decided(const consensus::WireDecided& decided);
 
   bool speaks_as_member(std::uint32_t acceptor, const dataplane::FrameHeader& header);

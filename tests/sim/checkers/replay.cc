@@ -175,7 +175,8 @@ std::vector<Replay::Command> Replay::commands_of(const DeliveryChecker::Chosen& 
 void Replay::run_value(std::uint64_t instance, const DeliveryChecker::Chosen& value) {
   if (value.value.membership()) {
     const consensus::Versions versions = consensus::versions_in(as_bytes(value.bytes));
-    if (!rules_.has_redis_commands() && versions.rules().has_redis_commands())
+    if (!consensus::Rules{feature_level_}.has_redis_commands() &&
+        versions.rules().has_redis_commands())
       redis_from_ = instance;
     feature_level_ = std::max(feature_level_, versions.level());
   }

@@ -60,6 +60,7 @@ std::string ClusterPlan::describe() const {
          (crowded ? ", a crowded state" : "") +
          (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (merges_at != 0 ? ", then merged" : "") +
+         (is_founded_upgraded ? "" : ", founded at level " + std::to_string(founding_level)) +
          (is_founded_upgraded  ? ", founded at the test level"
           : has_next_release() ? ", two releases"
                                : "") +
@@ -266,8 +267,13 @@ void draw_network(Rng rng, ClusterPlan& plan) {
   plan.encrypt = plan.secret && rng.coin();
 }
 
-/// One seed in five has the next release.
+/// One seed in eight begins at an old level, and one in five has the next release.
 void draw_releases(Rng rng, ClusterPlan& plan) {
+  Rng levels(Rng(rng).next() ^ 0x1e7e1U);
+  plan.founding_level = static_cast<std::uint16_t>(
+      levels.chance(125'000)
+          ? levels.between(consensus::kOldestLevel, consensus::kOldestServedLevel - 1)
+          : levels.between(consensus::kOldestServedLevel, consensus::kNewestLevel));
   if (!rng.chance(200'000)) return;
   plan.upgrades_at = rng.between(1, 120) * kMillisecond;
   plan.is_founded_upgraded = rng.chance(200'000);

@@ -110,6 +110,8 @@ struct ClusterPlan {
   bool changes_tag_rules = false;  // It needs slices; see tag_operator.h.
   /// Not 0: nodes run two releases, and from this time on an operator wants the level raised.
   Nanos upgrades_at = 0;
+  /// A cluster below the oldest served level stands for one that starts with old data.
+  std::uint16_t founding_level = consensus::kOldestServedLevel;
   bool is_founded_upgraded = false;  // All nodes have the next release from the start.
   bool has_next_release() const { return upgrades_at != 0; }
   /// Replicas are cut off together with a deposed coordinator, while clients read by index.

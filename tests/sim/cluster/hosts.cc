@@ -132,12 +132,9 @@ void Hosts::start_acceptor(std::uint32_t acceptor, consensus::AcceptorNodeOption
   // An acceptor that waits to be admitted would hear of an upgrade that it was not asked about.
   const bool is_member = options.incarnation == 0 && !plan_.changes;
   options.identity.support = upgrade_.choose_release(acceptor, is_member);
-  // With two releases, Redis commands and feeds begin after the upgrade.
-  const bool needs_level =
-      plan_.has_redis || plan_.has_servers || plan_.strands_replicas || plan_.has_slices;
-  if (plan_.is_founded_upgraded || (needs_level && !plan_.has_next_release())) {
-    options.coordinator.founding_versions = options.identity.support.newest;
-  }
+  options.coordinator.founding_versions = plan_.is_founded_upgraded
+                                              ? options.identity.support.newest
+                                              : consensus::Versions::at_level(plan_.founding_level);
   options.coordinator.founding_random = Rng(options.identity.epoch + acceptor).next() | 1U;
   if (machine.feed != nullptr) options.feeds = {machine.feed.get()};
   machine.node = std::make_unique<consensus::AcceptorNode>(options, machines_.bootstrap(),

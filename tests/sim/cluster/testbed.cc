@@ -190,10 +190,8 @@ void Testbed::adjust_acceptor(consensus::AcceptorNodeOptions& options) const {
   // A new key of the configuration must not change the frames of recorded seeds.
   options.acceptor.fingerprint = options.coordinator.fingerprint = 0;
   options.coordinator.founding_random = options_.starts_empty ? Rng(starts_).next() | 1U : 0;
-  consensus::Versions& versions = options.coordinator.founding_versions = {};
-  if (options_.starts_empty) versions = consensus::Versions::at_level(founding_level_);
-  if (options_.has_feeds) versions = consensus::Versions::at_level(consensus::kGroupFeedLevel);
-  if (options_.level != 0) versions = consensus::Versions::at_level(options_.level);
+  options.coordinator.founding_versions = consensus::Versions::at_level(
+      options_.starts_empty ? founding_level_ : consensus::kOldestServedLevel);
 }
 
 void Testbed::adjust_replica(std::uint32_t host, tools::ReplicaNodeOptions& options) {

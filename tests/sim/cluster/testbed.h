@@ -38,9 +38,8 @@ struct TestbedOptions {
   std::uint32_t log_blocks = 0;          // of each acceptor's log; 0: no node has a disk
   Nanos audit_period = statemachine::kAuditPeriod;
   std::uint64_t seed = 1;
-  bool has_btree = false;   // beside the key-value store
-  bool has_feeds = false;   // from acceptors 1 and 2 to the first two replicas
-  std::uint16_t level = 0;  // The cluster is created at this feature level, unless it is 0.
+  bool has_btree = false;  // beside the key-value store
+  bool has_feeds = false;  // from acceptors 1 and 2 to the first two replicas
   /// Its `mode`, `store` and `transfer` replace those of production.
   recovery::RecoveryOptions recovery = {.store = {.tell = [](const std::string&) {}}};
   TestbedIdentity identity = {};

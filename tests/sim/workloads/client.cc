@@ -71,8 +71,6 @@ void SimClient::retire(Session& session, Nanos now) {
   open_sessions();
 }
 
-/// Below level 5, replicas rely on clients not to send a dependent transaction across a
-/// border.
 bool SimClient::may_submit(const Draw& draw) const {
   const statemachine::ClientOptions& client = options_.client;
   if (client.map == nullptr) return true;
@@ -82,9 +80,7 @@ bool SimClient::may_submit(const Draw& draw) const {
   if (is_watch && !options_.watches) return false;
   const std::uint32_t place = client.map->place(draw.service, as_bytes(draw.body));
   if (client.partitions != consensus::kAllPartitions) return raw(client.partitions) == 1U << place;
-  const bool is_refused_whole =
-      draw.service != statemachine::kSystemService || client_.rules().can_grow();
-  return (is_refused_whole && !draw.read_only && options_.crosses_borders) ||
+  return (!draw.read_only && options_.crosses_borders) ||
          place != statemachine::PartitionMap::kNowhere;
 }
 

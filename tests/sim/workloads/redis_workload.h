@@ -14,8 +14,6 @@
 
 namespace annulus::sim {
 
-using first_level_with(&consensus::Rules::has_redis_commands);
-
 Draw encode_redis(const statemachine::kv::redis::BodyHead& head, const Words& words);
 /// Appends a command to the arguments of kCommandsScript.
 void add_to_script(Words& arguments, const Words& command);
