@@ -13,6 +13,7 @@ constexpr std::uint16_t kOldestLevel = 1;
 constexpr std::uint16_t kOldestServedLevel = 6;
 constexpr std::uint16_t kNewestLevel = 7;
 
+/// This is one class because it tells the whole history in one place.
 struct Rules {
   std::uint16_t level = kNewestLevel;
 

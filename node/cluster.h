@@ -36,6 +36,7 @@
 #include "node/services.h"
 #include "statemachine/blocking_client.h"
 #include "statemachine/client.h"
+#include "statemachine/partition_map.h"
 #include "statemachine/state_hash.h"
 
 namespace annulus::tools {

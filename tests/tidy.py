@@ -27,7 +27,9 @@ LAYERS = {
     "node": ["dataplane", "consensus", "statemachine", "recovery", "services", "proxy", "node"],
 }
 # The store and the entities on it may include nothing of Redis or Lua.
-BELOW_REDIS = ("services/kv/", "services/entity/")
+BELOW_REDIS = ("services/kv/", "services/entity/", "services/replayed/kv_")
+# It keeps the frozen parts of several folders, so it is no layer, and counts for no cycle.
+REPLAYED = "services/replayed/"
 # The cycles of includes that remain in the product, as the option --cycles prints them. Each
 # names a folder and its subfolders in the cycle; "." is the folder's own files. They only shrink.
 CYCLES = """
@@ -198,13 +200,14 @@ def main():
     texts = {str(path.relative_to(ROOT)): path.read_text() for path in files}
     product = {name: text for name, text in texts.items()
                if not name.startswith(("tests/", "docs/")) and name not in FORWARDING}
+    layered = {name: text for name, text in product.items() if not name.startswith(REPLAYED)}
     if sys.argv[1:] == ["--cycles"]:
-        for cycle in sorted(folder_cycles(product)):
+        for cycle in sorted(folder_cycles(layered)):
             print(textwrap.fill(cycle, LINE_MAX, subsequent_indent="  "))
         return 0
     found = [line for path in files for line in complaints(path)]
     found += structure_complaints(texts)
-    found += cycle_complaints(product, set(CYCLES.strip().replace("\n  ", " ").splitlines()))
+    found += cycle_complaints(layered, set(CYCLES.strip().replace("\n  ", " ").splitlines()))
     found += public_header_complaints()
     found += unformatted([path for path in files if path.suffix != ".py"])
     print("\n".join(found))
