@@ -269,6 +269,7 @@ test_programs += {'services': {
       'kv/collections/table_trees_threads_test.cc',
       'kv_service/kv_owners_test.cc',
     ),
+    'recorded_levels': files('redis/recorded_levels_test.cc'),
     'redis_keys': files(
       'rdb/reader_test.cc',
       'redis/extended_precision_test.cc',
