@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A cluster that an earlier release has made is upgraded, split and merged, and nobody edits its
+"""A cluster that the last release has made is upgraded, split and merged, and nobody edits its
 file. BullMQ, Celery, Sidekiq and a checked load on other keys run throughout, with the settings of
 docs/redis/failover.md. job_failures.py describes the files of the workloads.
 
@@ -18,13 +18,12 @@ from contextlib import ExitStack, contextmanager
 import redis.sentinel
 
 from applications import HERE, PASSWORD, install_node_packages, node_command, settings, skip
-from compat.releases import released_program
+from compat.releases import LAST_RELEASE, released_program
 from harness.grouped_servers import GroupedServers, hosts
 from harness.nodes import perform
 from harness.waiting import eventually
 from libraries import PACKAGES, PYTHON, Program, require_python_package
 
-RELEASE = "1d09a289"  # It is the last one that cannot split a cluster.
 SPLIT = ["split", *hosts(4, 5, 6)]
 CELERY = [PYTHON, "-m", "celery", "--app", "celery_workload"]
 SIDEKIQ_QUEUES = ["critical", "default", "low"]
@@ -202,7 +201,6 @@ def upgrade(cluster, queues):
         cluster.start_servers(number)
         cluster.command("wait")
         queues.make_progress(f"with the new release on server{number}")
-    assert "cluster upgrade" in cluster.command(*SPLIT, code=1)
     cluster.command("upgrade")
 
 
@@ -219,7 +217,7 @@ def applications_do_not_notice(cluster):
     """No job or write is lost, and the split causes no error."""
     megabytes = int(sys.argv[2])
     install_node_packages(cluster.directory, PACKAGES)
-    current, cluster.annulus = cluster.annulus, released_program(RELEASE)
+    current, cluster.annulus = cluster.annulus, released_program(LAST_RELEASE)
     cluster.init(*hosts(1, 2, 3), "--log-mb", 128 + megabytes)
     (cluster.directory / "redis-password").write_text(PASSWORD)
     cluster.start_servers(1, 2, 3)
@@ -227,7 +225,7 @@ def applications_do_not_notice(cluster):
     cluster.annulus = current
     with KeyLoad(cluster, megabytes) as load, ExitStack() as stack:
         queues = Queues(cluster, stack)
-        queues.make_progress(f"with {RELEASE}")
+        queues.make_progress(f"with {LAST_RELEASE}")
         with watching("the upgrade", queues, load):
             upgrade(cluster, queues)
         refusal = cluster.command(*SPLIT, code=1)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The examples of every release build and work against this build's installed library. They are
-kept unchanged in released/, with the page of the manual that gave their commands.
+"""The examples of every release from 0.7 on build and work against this build's installed library.
+They are kept unchanged in released/, with the pages of the manual that gave their commands.
 
 usage: examples.py BUILD_DIRECTORY
 """
@@ -13,7 +13,7 @@ from harness import ROOT
 from harness.dev import Dev
 from harness.installed import Installed, follow
 from harness.process import workspace
-from releases import FIRST_RELEASE, RELEASES
+from releases import RELEASED, WITH_EXAMPLES
 
 
 def order_book_works(installed, tree):
@@ -33,15 +33,10 @@ def native_client_works(installed):
 
 def examples_work(installed, commit):
     tree = Path(installed.place, commit)
-    shutil.unpack_archive(ROOT / f"tests/compat/released/examples_{commit}.tar.xz", tree)
+    shutil.unpack_archive(RELEASED / f"examples_{commit}.tar.xz", tree)
     installed.start_with_examples(tree)
-    if commit == FIRST_RELEASE:
-        installed.run("c++ -std=c++20 -o counter counter.cc $(pkg-config --cflags --libs annulus); "
-                      "./counter")
-    else:
-        follow(sorted(tree.rglob("*.md")), installed)
-    if Path(installed.home, "kv_client.cc").exists():
-        native_client_works(installed)
+    follow(sorted(tree.rglob("*.md")), installed)
+    native_client_works(installed)
     for example in Path(installed.home).glob("*.cc"):
         assert example.with_suffix("").exists(), f"nothing has built {example.name} of {commit}"
     order_book_works(installed, tree)
@@ -50,7 +45,7 @@ def examples_work(installed, commit):
 def main():
     with workspace() as place:
         installed = Installed(sys.argv[1], ROOT, place)
-        for commit in RELEASES:
+        for commit in WITH_EXAMPLES:
             print(f"== the examples of {commit}", flush=True)
             examples_work(installed, commit)
 

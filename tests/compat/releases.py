@@ -9,15 +9,19 @@ After a release, append it to RELEASES, and store its examples with their pages 
     git archive COMMIT docs/embedding services/examples tools/example \\
         ':!*/deploying.md' ':!*/flights.cc' ':!*/new_field.cc' |
         xz >tests/compat/released/examples_COMMIT.tar.xz
+
+Then add its samples, and record their state hashes with its build; see samples.py.
 """
 
 import fcntl
 import os
+import re
 import shutil
 import subprocess
 import sys
 
 from harness import ROOT
+from harness.process import run
 from harness.servers import SKIPPED
 
 # The commits, oldest first. Each has the scripts of the samples' folder that check its samples.
@@ -31,7 +35,28 @@ RELEASES = {
     "b63ff49f": ["samples.py", "samples_types.py", "samples_users.py", "samples_fields.py"],
 }
 FIRST_RELEASE, *_, LAST_RELEASE = RELEASES
+# Data below this feature level is replayed, but not served.
+SERVED_LEVEL_MIN = 6
+LAST_TO_SERVE_OLDER_LEVELS = "b63ff49f"  # release 0.7
+# The data of the releases before that one must open, but their programs need not compile.
+WITH_EXAMPLES = list(RELEASES)[list(RELEASES).index(LAST_TO_SERVE_OLDER_LEVELS):]
 KEPT = ROOT / "build-releases"
+RELEASED = ROOT / "tests/compat/released"
+SAMPLES = ROOT.parent / "shared/compat"
+
+
+def require_samples(folder=SAMPLES):
+    """Returns the folder, or skips the test."""
+    if not folder.exists():
+        print(f"there are no samples, because {folder} does not exist")
+        sys.exit(SKIPPED)
+    return folder
+
+
+def levels_of(program):
+    """Returns the feature levels at which the program serves."""
+    first, last = re.search(r"feature levels (\d+) to (\d+)", run(program, "--version")).groups()
+    return range(int(first), int(last) + 1)
 
 
 def require_commit(commit):

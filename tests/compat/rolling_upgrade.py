@@ -16,11 +16,11 @@ from checked_load import CheckedLoad
 from harness.dev import Dev
 from harness.nodes import Nodes
 from harness.ports import free_port
-from harness.process import run, workspace
+from harness.process import workspace
 from harness.redis_clients import RedisClients, expect, require_clients
 from harness.telemetry import COMPARISON_SECONDS, counter, snapshots, states_agree
 from harness.waiting import eventually
-from releases import LAST_RELEASE, released_program
+from releases import LAST_RELEASE, levels_of, released_program
 
 SERVERS = (1, 2, 3)
 REPLICAS = [f"replica{number}" for number in SERVERS]
@@ -29,10 +29,6 @@ LOG_MB = 16
 LATE_SERVER = 1
 # This one is killed, so that the other release starts on the files of a crash.
 KILLED_SERVER = 2
-
-
-def newest_level(program):
-    return int(re.search(r"feature levels \d+ to (\d+)", run(program, "--version"))[1])
 
 
 class ReferenceCluster(Nodes):
@@ -173,7 +169,7 @@ def main():
                 for number in SERVERS:
                     print(f"{step} of server{number}, at write {len(load.positions)}", flush=True)
                     switch_server(cluster, load, number, program)
-                expect(cluster.level(), newest_level(old))
+                expect(cluster.level(), levels_of(old)[-1])
             for program in (old, new):
                 wait_for_checkpoints(cluster, load)
                 switch_all_at_once(cluster, load, program)
@@ -181,7 +177,7 @@ def main():
             wait_for_checkpoints(cluster, load)
         expect_all_writes(cluster, load)
         cluster.restart_all()
-        expect(cluster.level(), newest_level(new))
+        expect(cluster.level(), levels_of(new)[-1])
         expect_all_writes(cluster, load)
         planted_faults_are_found(load, cluster.ports[0])
         print(f"all {len(load.positions)} acknowledged writes were stored exactly once; "
