@@ -1,9 +1,12 @@
-test('compat_samples', python, args: [files('samples.py'), annulus], suite: 'compat',
-     timeout: 1800, env: python_env)
+directory_hashes = executable('directory_hashes', 'directory_hashes.cc', dependencies: annulus_dep)
+test('compat_samples', python, args: [files('samples.py'), annulus, directory_hashes],
+     suite: 'compat', timeout: 1800, env: python_env)
 test('compat_examples', python, args: [files('examples.py'), meson.project_build_root()],
      depends: [annulus, annulus_bench, annulus_sim, libannulus], suite: 'compat',
      timeout: 900, env: python_env)
 # The first run of these also compiles a release.
+test('compat_older_peer', python, args: [files('older_peer.py'), annulus], suite: 'compat',
+     timeout: 3600, env: python_env)
 test('compat_older_volumes', python, args: [files('older_volumes.py'), annulus], suite: 'compat',
      timeout: 3600, env: python_env)
 test('compat_rolling_upgrade', python,

@@ -1,9 +1,15 @@
 #!/usr/bin/env python3
-"""Every sample of a release's stored data opens whole, takes a write, and survives a crash.
+"""Every sample of a release's stored data is replayed to its recorded state hashes. It opens whole,
+also if its first start is killed, and it takes a write and survives a crash.
 
-usage: samples.py ANNULUS [FOLDER]
+usage: samples.py [--record] [--folder FOLDER] [--only TEXT] ANNULUS DIRECTORY_HASHES
 
-The folder, by default ../shared/compat beside the checkout, is only read. It holds:
+DIRECTORY_HASHES is the program of directory_hashes.cc, from the same build as ANNULUS. With
+--record, which is for the build of a release, only the hashes are compared, and missing ones are
+added to released/state_hashes.json.
+
+One sample is in released/; see raised_sample.py. The folder of the others, by default
+../shared/compat beside the checkout, is only read. It holds:
 
   dev-disk-COMMIT[-pN].tar.xz  a directory of `annulus dev --durability disk`, with N partitions
   backup-COMMIT.tar.xz         a directory of `annulus backup`
@@ -12,22 +18,24 @@ The folder, by default ../shared/compat beside the checkout, is only read. It ho
   the scripts in RELEASES      they wrote the data, and `SCRIPT check PORT` compares it
 """
 
+import argparse
 import re
 import sys
-from functools import partial
+import time
 from pathlib import Path
 
 from cluster.storage import released_log
-from harness import ROOT
-from harness.config import ACCEPTORS, REPLICAS, WITH_PROXY, Config, Literal
+from harness.config import REPLICAS
 from harness.dev import Dev
-from harness.nodes import Nodes, wait_for_files
-from harness.process import run, workspace
-from harness.redis_clients import RedisClients, expect, require_clients
-from harness.servers import SKIPPED
+from harness.process import READY_SECONDS, run, workspace
+from harness.redis_clients import expect, require_clients
 from harness.telemetry import counter, expect_equal_replicas, snapshots, states_agree
+from harness.volumes import file_digests
 from harness.waiting import eventually
-from releases import FIRST_RELEASE, RELEASES
+from raised_sample import RAISED_SAMPLE, expect_script_results
+from releases import FIRST_RELEASE, RELEASES, SAMPLES, SERVED_LEVEL_MIN, require_samples
+from sample_clusters import DevCluster, RestoredCluster, SplitCluster
+from state_hashes import expect_recorded
 
 # The scripts do not check this setting, because only some samples of a release have it.
 WITH_EXPIRY_EVENTS = {"dev-disk-c91cf31-p1.tar.xz", "backup-c91cf31.tar.xz"}
@@ -35,89 +43,156 @@ WITH_HASH_TAGS = {"backup-1d09a289.tar.xz"}  # `annulus dev` reads the setting f
 GROWTH_SCRIPT = "samples_growth.py"
 
 
-def expect_contents(sample, commit, clients, is_restart):
-    """Also writes a key after the first start, which must be there after the restart."""
-    expect(clients.cli("DEL", "written later"), str(int(is_restart)))
-    if commit == FIRST_RELEASE:
-        released_log.whole(clients)
-    else:
-        assert RELEASES[commit], f"RELEASES names no script that checks {sample.name}"
-    for script in RELEASES[commit]:
-        run(sys.executable, "-B", sample.parent / script, "check", clients.port)
-    if sample.name in WITH_EXPIRY_EVENTS:
-        expect(clients.cli("CONFIG", "GET", "notify-keyspace-events").split()[1:], ["xE"])
-    expect(clients.cli("SET", "written later", "1"), "OK")
+def start_serving(cluster):
+    """No command is answered before the cluster has raised its level."""
+    cluster.boot()
+    eventually("the cluster serves", cluster.serves, READY_SECONDS)
+    assert (level := cluster.level()) >= SERVED_LEVEL_MIN, f"it serves at level {level}"
+    eventually("the cluster is ready", cluster.is_ready, READY_SECONDS)
 
 
-def directory_opens(sample, commit, partitions, annulus, directory):
-    run("tar", "-xf", sample, "-C", directory)
-    nodes = [path.name for path in directory.iterdir()]
-    sizes = [] if commit == FIRST_RELEASE else ["--log-mb", 16, "--memory-mb", 64]
-    for is_restart in (False, True):
-        dev = Dev(annulus, "--durability", "disk", "--partitions", partitions, *sizes,
-                  "--runtime", directory, directory=directory).wait_until_ready()
-        expect_contents(sample, commit, dev.clients, is_restart)
-        expect_equal_replicas(annulus, directory)
-        dev.kill_all()
-        wait_for_files(directory, nodes)
+def kill_first_starts(cluster):
+    """Each start is killed one step later than the one before: when a log has been opened, when a
+    coordinator has been elected, and when a log has stored the raise of the level. A start that
+    lacks its step is killed when it is ready."""
+    for observe in (cluster.superblocks, cluster.promises, cluster.epochs):
+        before, deadline = observe(), time.monotonic() + READY_SECONDS
+        cluster.boot()
+        while observe() == before and not cluster.is_ready():
+            assert time.monotonic() < deadline, "the cluster does not start"
+            time.sleep(0.001)
+        cluster.crash()
 
 
-def backup_opens(sample, commit, annulus, directory):
-    backup = directory / "backup"
-    backup.mkdir()
-    run("tar", "-xf", sample, "-C", backup)
-    cluster = Nodes(annulus, directory)
-    new_id = re.search(r"id = (0x\w+)", cluster.run("backup", "verify", backup))[1]
-    config = Config(directory, WITH_PROXY, id=Literal(new_id), durability="disk", log_mb=16,
-                    hash_tags=sample.name in WITH_HASH_TAGS or None)
-    cluster.file.write_text(config.text())
-    for name in (*ACCEPTORS, *REPLICAS):
-        cluster.run("restore", "--config", cluster.file, "--name", name, "--from", backup)
-    for is_restart in (False, True):
-        cluster.restart(*WITH_PROXY)
-        cluster.wait_until_ready(*WITH_PROXY)
+class Sample:
+    """A subclass makes the cluster that opens its kind of sample."""
+
+    def __init__(self, path, folder, commit, partitions):
+        self.path, self.folder, self.commit, self.partitions = path, folder, commit, partitions
+
+    def expect_contents(self, clients):
+        if self.commit == FIRST_RELEASE:
+            released_log.whole(clients)
+        else:
+            assert RELEASES[self.commit], f"RELEASES names no script that checks {self.path.name}"
+        for script in RELEASES[self.commit]:
+            run(sys.executable, "-B", self.folder / script, "check", clients.port)
+        if self.path.name in WITH_EXPIRY_EVENTS:
+            expect(clients.cli("CONFIG", "GET", "notify-keyspace-events").split()[1:], ["xE"])
+        if self.path == RAISED_SAMPLE:
+            expect_script_results(clients)
+
+    def opens(self, cluster):
+        """A key that is written after the first start must be there after the crash."""
+        for is_restart in (False, True):
+            start_serving(cluster)
+            expect(cluster.clients().cli("DEL", "written later"), str(int(is_restart)))
+            self.expect_contents(cluster.clients())
+            expect(cluster.clients().cli("SET", "written later", "1"), "OK")
+            self.expect_equal_replicas(cluster)
+            cluster.crash()
+
+    def opens_after_kills(self, cluster):
+        kill_first_starts(cluster)
+        start_serving(cluster)
+        self.expect_contents(cluster.clients())
+        cluster.crash()
+
+
+class DirectorySample(Sample):
+    def cluster(self, *arguments):
+        return DevCluster(*arguments, self.commit, self.partitions)
+
+    def expect_equal_replicas(self, cluster):
+        expect_equal_replicas(cluster.annulus, cluster.directory)
+
+
+class BackupSample(Sample):
+    def cluster(self, *arguments):
+        return RestoredCluster(*arguments, self.path.name in WITH_HASH_TAGS)
+
+    def expect_equal_replicas(self, cluster):
         cluster.wait_until_healthy()
-        expect_contents(sample, commit, RedisClients(config.redis_ports["proxy1"]), is_restart)
-        eventually("the replicas agree", lambda: states_agree(annulus, directory, REPLICAS))
-        found = snapshots(annulus, directory, *REPLICAS)
+        eventually("the replicas agree",
+                   lambda: states_agree(cluster.annulus, cluster.directory, REPLICAS))
+        found = snapshots(cluster.annulus, cluster.directory, *REPLICAS)
         for name in REPLICAS:  # Each has read its own files, and not fetched the other's state.
             expect(counter(found[name], "state_receiver", "installed", required=True), 0)
 
+    def opens(self, cluster):
+        super().opens(cluster)
+        with Dev(cluster.annulus, "--backup", cluster.backup) as dev:
+            self.expect_contents(dev.wait_until_ready().clients)
 
-def split_cluster_opens(sample, annulus, directory):
-    run("tar", "-xf", sample, "-C", directory)
-    run(sys.executable, "-B", sample.parent / GROWTH_SCRIPT, "check", annulus, directory,
-        timeout=600)
+
+class SplitSample(Sample):
+    def cluster(self, *arguments):
+        return SplitCluster(*arguments)
+
+    def opens(self, cluster):
+        """The script also runs `backup find`, `backup extract` and `dev --backup`."""
+        cluster.run("backup", "verify", cluster.backup)
+        run(sys.executable, "-B", self.folder / GROWTH_SCRIPT, "check", cluster.annulus,
+            cluster.directory, timeout=600)
+
+    def opens_after_kills(self, cluster):
+        kill_first_starts(cluster)
+        start_serving(cluster)
+        cluster.crash()
+        self.opens(cluster)
 
 
-def check_for(sample):
-    """Returns the function that checks this sample, given the program and an empty directory."""
-    commits = "|".join(RELEASES)
-    if match := re.fullmatch(rf"dev-disk-({commits})(?:-p(\d+))?\.tar\.xz", sample.name):
-        return partial(directory_opens, sample, match[1], match[2] or 1)
-    if match := re.fullmatch(rf"backup-({commits})\.tar\.xz", sample.name):
-        return partial(backup_opens, sample, match[1])
-    if re.fullmatch(rf"split-({commits})\.tar\.xz", sample.name):
-        return partial(split_cluster_opens, sample)
-    sys.exit(f"{sample} is of an unknown kind or release; add it to samples.py or releases.py in "
-             "tests/compat")
+def sample_at(path, folder):
+    kinds = {"dev-disk": DirectorySample, "backup": BackupSample, "split": SplitSample}
+    match = re.fullmatch(
+        rf"({'|'.join(kinds)})-({'|'.join(RELEASES)})(?:-p(\d+)|-raised)?\.tar\.xz", path.name)
+    if not match:
+        sys.exit(f"{path} is of an unknown kind or release; add it to samples.py or releases.py in "
+                 "tests/compat")
+    return kinds[match[1]](path, folder, match[2], int(match[3] or 1))
+
+
+def check(sample, arguments):
+    """Each part works on a copy of its own."""
+    def has_recorded_hashes(cluster):
+        hashes = cluster.hashes(arguments.directory_hashes)
+        expect_recorded(sample.path.name, hashes, arguments.record)
+
+    parts = [has_recorded_hashes]
+    if not arguments.record:
+        parts += [sample.opens, sample.opens_after_kills]
+    with workspace() as unpacked:
+        run("tar", "-xf", sample.path, "-C", unpacked)
+        for part in parts:
+            with workspace() as directory:
+                cluster = sample.cluster(arguments.annulus, directory, unpacked)
+                part(cluster)
+                cluster.crash()
+                if cluster.backup:  # Nothing that reads a backup may change it.
+                    original = unpacked / cluster.backup_in_sample
+                    expect(file_digests(cluster.backup), file_digests(original))
 
 
 def main():
-    folder = Path(sys.argv[2]) if len(sys.argv) > 2 else ROOT.parent / "shared/compat"
-    if not folder.exists():
-        print(f"there are no samples, because {folder} does not exist")
-        sys.exit(SKIPPED)
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--record", action="store_true")
+    parser.add_argument("--folder", type=Path, default=SAMPLES)
+    parser.add_argument("--only", default="", help="the samples with this in their names")
+    parser.add_argument("annulus")
+    parser.add_argument("directory_hashes")
+    arguments = parser.parse_args()
+    folder = require_samples(arguments.folder.resolve())
     require_clients()
     not_samples = {"README.md", "__pycache__", GROWTH_SCRIPT}.union(*RELEASES.values())
-    checks = {path.name: check_for(path) for path in sorted(folder.iterdir())
-              if path.name not in not_samples}
-    assert checks, f"{folder} has no samples"
-    for name, check in checks.items():
-        print(f"opening {name}", flush=True)
-        with workspace() as directory:
-            check(sys.argv[1], directory)
-    print(f"{len(checks)} samples are whole")
+    paths = [path for path in sorted(folder.iterdir()) if path.name not in not_samples]
+    assert paths, f"{folder} has no samples"
+    samples = [sample_at(path, folder) for path in (*paths, RAISED_SAMPLE)
+               if arguments.only in path.name]
+    assert samples, f"no sample has '{arguments.only}' in its name"
+    for sample in samples:
+        print(f"opening {sample.path.name}", flush=True)
+        check(sample, arguments)
+    print(f"{len(samples)} samples are whole")
 
 
 if __name__ == "__main__":

@@ -8,8 +8,8 @@ from pathlib import Path
 BLOCK = 4_096
 HEADS = (0, 8 * BLOCK)
 # As in recovery/store/store_format.h.
-Extent = namedtuple("Extent", "offset cut bytes unit kind")
-EXTENT = "<Q8xQ12xIIB3x"
+Extent = namedtuple("Extent", "offset cut after bytes unit kind")
+EXTENT = "<Q8xQQ4xIIB3x"
 UNIT_RECORD = "<I4xQ40x"  # the unit, and the cut of its image
 UNITS, MANIFEST, IMAGE, PIECE = 3, 4, 5, 6
 

@@ -12,6 +12,12 @@ OTHER_FOUNDING = "belongs to another founding"
 INSTANCE_IN_HEAD = 40  # as in recovery/store/store_format.h
 
 
+def file_digests(directory):
+    """Returns a digest of each file below the directory, by its path from there."""
+    return {path.relative_to(directory): hashlib.sha256(path.read_bytes()).hexdigest()
+            for path in directory.rglob("*") if path.is_file()}
+
+
 class VolumeServers(FullServers):
     """Server N has its directories on the volume that is mounted at diskN."""
 
@@ -55,10 +61,9 @@ class VolumeServers(FullServers):
         (self.directory / "founded").unlink(missing_ok=True)
 
     def contents(self, number):
-        return {path: hashlib.sha256(path.read_bytes()).hexdigest()
-                for path in self.disk(number).rglob("*") if path.is_file()}
+        return file_digests(self.disk(number))
 
-    def create(self, program=None):
+    def create(self):
         """Afterwards, every volume holds a log and a checkpoint."""
         def has_checkpoint(server):
             path = self.disk(server) / f"replica{server}/replica.state"
@@ -69,7 +74,7 @@ class VolumeServers(FullServers):
                 self.write(1, "SET", "page", "x" * 50_000)
             return all(map(has_checkpoint, (1, 2, 3)))
 
-        self.boot(1, 2, 3, program=program)
+        self.boot(1, 2, 3)
         self.write(1, "SET", "order", "paid")
         self.wait_until_healthy()
         eventually("all replicas have a checkpoint", fill_logs)
