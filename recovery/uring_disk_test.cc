@@ -61,6 +61,8 @@ TEST_F(UringDiskTest, LogOutlivesItsProcessOnARealFile) {
                              .chosen_below = Instance{1},
                              .value = {{}, 0, consensus::kAllPartitions, 10'000},
                              .bytes = pool.allocate()};
+        keep.bytes.truncate(keep.value.bytes);
+        keep.value.content_hash = dataplane::hash_bytes(keep.bytes.bytes());
         (*log)->append({&keep, 1});
       }
       dataplane::TscClock clock;

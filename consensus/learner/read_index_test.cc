@@ -207,15 +207,6 @@ TEST_F(ReadIndexTest, CoordinatorsIndexCountsOnceAQuorumHasNoHigherBallot) {
   EXPECT_EQ(released(5), Sequences{1});
 }
 
-TEST_F(ReadIndexTest, AnswerWithoutABallotConfirmsNoCoordinator) {
-  read(1);
-  asked();
-  report(0, ballot(1), at(5));
-  answer(1, 5);
-  EXPECT_EQ(released(kAccepted - 1), Sequences{});
-  EXPECT_EQ(released(kAccepted), Sequences{1});
-}
-
 TEST_F(ReadIndexTest, ReadAsksAgainUntilItsIndexIsDecided) {
   read(1);
   asked();

@@ -66,10 +66,6 @@ TEST_F(ProxyStartTest, KeysExpireBeforeAnyStatusIsKnown) {
   expect_expiry_without(statemachine::kv::KvOp::kStatus);
 }
 
-TEST_F(ProxyStartTest, LearnsTheTimeFromReplicasOfEarlierReleases) {
-  expect_expiry_without(statemachine::kv::KvOp::kReadClock);
-}
-
 TEST_F(ProxyTest, AnIdleProxyTellsNobodyTheTime) {
   start();
   Socket socket(proxy_->port());

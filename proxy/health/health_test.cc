@@ -7,12 +7,6 @@ namespace {
 
 class HealthTest : public ProxyTest {
  protected:
-  HealthTest() {
-    consensus::AcceptorNodeOptions options{.coordinate = true};
-    options.coordinator.founding_versions = consensus::Versions::at_level(consensus::kNewestLevel);
-    ring_.acceptors[0] = ring_.make_acceptor(0, options);
-  }
-
   /// The other proxy never sends a beacon.
   void add_sentinel() {
     options_.sentinel = {.others = {{.member = {consensus::NodeId{99}, {0x0a000063, 4'002}}}}};

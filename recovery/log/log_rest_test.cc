@@ -21,9 +21,10 @@ class LogRestTest : public LogTest {
     log_.reset();
     auto disk = std::make_unique<MemoryDisk>(platter_);
     disk_ = disk.get();
-    auto opened = AcceptorLog::open(
-        std::move(disk), kIdentity,
-        {.undecided_max = kUndecided, .tell = [](const std::string& text) { told_ += text; }});
+    auto opened = AcceptorLog::open(std::move(disk), kIdentity,
+                                    {.undecided_max = kUndecided,
+                                     .writes_extents = writes_extents_,
+                                     .tell = [](const std::string& text) { told_ += text; }});
     if (!opened) return opened.error().message;
     log_ = std::move(opened).value();
     number_ = 0;

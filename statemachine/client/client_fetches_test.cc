@@ -10,8 +10,8 @@ constexpr std::size_t kLongValueBytes = 2U << 20U;
 
 class ClientFetchTest : public ClientTest {
  protected:
-  explicit ClientFetchTest(std::uint16_t level = consensus::kOldestServedLevel)
-      : ClientTest({.sessions_max = 64, .segment_bytes = 1U << 20U, .segments_max = 256}, level) {}
+  ClientFetchTest()
+      : ClientTest({.sessions_max = 64, .segment_bytes = 1U << 20U, .segments_max = 256}) {}
 
   std::string random_value(std::size_t size = kLongValueBytes) {
     std::string value(size, '\0');
@@ -168,28 +168,6 @@ TEST_P(ReplicatedFetchTest, ReadWithoutAPlaceInTheOrderIsFetchedToo) {
   EXPECT_EQ(count(ClientCounter::kReadsByIndex), 1u);
   EXPECT_EQ(end_of(put("k", "v")).status, CommandStatus::kOk);
   EXPECT_EQ(end_of(read("k")).reply, "v");
-}
-
-class LevelOneLimitsTest : public ClientFetchTest {
- protected:
-  LevelOneLimitsTest() : ClientFetchTest(1) {}
-};
-INSTANTIATE_TEST_SUITE_P(Replicated, LevelOneLimitsTest, testing::Values(false));
-
-TEST_P(LevelOneLimitsTest, ValuesRepliesAndBodiesKeepTheirLimits) {
-  start();
-  const std::string value = random_value(kv::kValueBytesMaxAtLevel1);
-  EXPECT_EQ(end_of(put("k", value + "x")).status, CommandStatus::kTooLarge);
-  EXPECT_EQ(end_of(put("k", value)).status, CommandStatus::kOk);
-  EXPECT_EQ(
-      end_of(submit({.op = kv::KvOp::kAppend, .key = bytes("k"), .value = bytes("x")})).status,
-      CommandStatus::kTooLarge);
-  EXPECT_EQ(end_of(read_many("k", 2)).status, CommandStatus::kTooLarge);
-  std::vector<kv::Bytes> pairs;
-  for (int i = 0; i < 16; ++i) pairs.insert(pairs.end(), {bytes(value).first(8), bytes(value)});
-  EXPECT_EQ(end_of(submit({.op = kv::KvOp::kPutMany, .items = pairs})).status,
-            CommandStatus::kTooLarge);
-  EXPECT_EQ(offered_by(0) + offered_by(1), 0u);
 }
 
 }  // namespace

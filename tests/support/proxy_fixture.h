@@ -198,7 +198,11 @@ class ProxyTest : public testing::Test {
   bool alive_ = true;
   /// meson.build runs the tests a second time with several threads, which are polled in turn.
   std::uint32_t threads_ = std::getenv("ANNULUS_TEST_PROXY_THREADS") != nullptr ? kThreadsMax : 1;
-  LocalRing ring_{{}, consensus::Dissemination::kMulticast, {}, kThreadsMax};
+  LocalRing ring_{{},
+                  consensus::Dissemination::kMulticast,
+                  {.coordinator = {.founding_versions =
+                                       consensus::Versions::at_level(consensus::kNewestLevel)}},
+                  kThreadsMax};
   std::vector<std::unique_ptr<Replica>> replicas_;
   ProxyOptions options_;
   std::unique_ptr<Proxy> proxy_;

@@ -7,17 +7,12 @@ namespace annulus::proxy {
 
 class WaitingTest : public ProxyTest {
  protected:
-  WaitingTest() {
-    consensus::AcceptorNodeOptions options{.coordinate = true};
-    options.coordinator.founding_versions = consensus::Versions::at_level(consensus::kNewestLevel);
-    ring_.acceptors[0] = ring_.make_acceptor(0, options);
-  }
   void SetUp() override {
     start();
     admin_ = &connect();
     ASSERT_EQ(call(*admin_, "LLEN none"), ":0\r\n");
     if (threads_ == 1) return;
-    // Each further thread must have learned the cluster's level too, before a test stops it.
+    // Each further thread must have read the settings too, before a test stops it.
     while (sockets_.size() < threads_) ASSERT_EQ(call(connect(), "LLEN none"), ":0\r\n");
     sockets_.resize(1);
     pass(5 * kMillisecond);
