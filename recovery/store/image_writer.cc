@@ -96,7 +96,7 @@ void ImageWriter::on_cut(const statemachine::Cut& cut, std::uint64_t number,
       drop(*last);
       copied_.erase(last);
     }
-    units_[unit].state = State::kBegun;
+    set_state(units_[unit], State::kBegun);
     copying_.push_back({unit, number, cut.through});
   }
   const auto earned = static_cast<std::int64_t>(tail_bytes * kImagePercentOfTails / 100);
@@ -109,13 +109,19 @@ void ImageWriter::discard(const statemachine::Cut& cut) {
   schedule_at_ = 0;
   for (const std::uint32_t unit : cut.images) {
     end_copy(unit);
-    units_[unit].state = State::kIdle;
+    set_state(units_[unit], State::kIdle);
   }
+}
+
+void ImageWriter::set_state(Unit& unit, State state) {
+  wanted_ -= unit.state == State::kWanted ? 1 : 0;
+  wanted_ += state == State::kWanted ? 1 : 0;
+  unit.state = state;
 }
 
 void ImageWriter::want(std::uint32_t number) {
   Unit& unit = units_[number];
-  unit.state = State::kWanted;
+  set_state(unit, State::kWanted);
   unit.expected_bytes = std::max(unit.weight, bytes_of(catalog_.units[number].image));
   bytes_under_way_ += unit.expected_bytes;
   unit.uses_credit = unit.gap_at == 0 && unit.rewrite_at == 0;
@@ -255,15 +261,15 @@ void ImageWriter::end_copy(std::uint32_t unit) {
 
 void ImageWriter::drop(const Image& image) {
   for (const Extent& extent : image.extents) space_.release(extent.offset);
-  units_[image.unit].state = State::kIdle;
+  set_state(units_[image.unit], State::kIdle);
   schedule_at_ = 0;
 }
 
 bool ImageWriter::awaits_cut() const {
   if (gaps_ == 0) return false;
-  return awaits_closing_cut_ || std::ranges::any_of(units_, [](const Unit& unit) {
-           return unit.gap_at != 0 && unit.state == State::kWanted;
-         });
+  if (awaits_closing_cut_ || wanted_ == 0) return awaits_closing_cut_;
+  return std::ranges::any_of(
+      units_, [](const Unit& unit) { return unit.gap_at != 0 && unit.state == State::kWanted; });
 }
 
 bool ImageWriter::is_usable(const Image& image, std::uint64_t cut) const {
@@ -290,7 +296,7 @@ std::vector<ImageWriter::Image> ImageWriter::take(std::uint64_t cut) {
     gaps_ -= std::exchange(unit.gap_at, 0) != 0 ? 1 : 0;
     if (image.cut >= unit.rewrite_at) rewrites_ -= std::exchange(unit.rewrite_at, 0) != 0 ? 1 : 0;
     if (unit.rewrite_at != 0) schedule_at_ = 0;
-    unit.state = State::kIdle;
+    set_state(unit, State::kIdle);
   }
   counters_.file[StoreCounter::kImagesWritten].add(taken.size());
   if (cut == closing_cut_) end_closing();

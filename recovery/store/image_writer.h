@@ -91,6 +91,7 @@ class ImageWriter {
     Nanos retry_at = 0;
   };
 
+  void set_state(Unit& unit, State state);
   void drop_obsolete();
   void schedule(Nanos now);
   void want(std::uint32_t unit);
@@ -107,6 +108,7 @@ class ImageWriter {
   StoreCounters& counters_;
   std::vector<Unit> units_;
   std::uint32_t gaps_ = 0;
+  std::uint32_t wanted_ = 0;  // units in that state, so that no turn has to search for one
   std::uint32_t rewrites_ = 0;
   bool defers_rewrites_ = false;
   bool awaits_closing_cut_ = false;
