@@ -1,5 +1,6 @@
 // The messages by which a continuous backup finds out what it can pull from the acceptors. A
-// question ends in a tail, and so does the answer to such a question.
+// question ends in a tail, and so does the answer to such a question. A backup of release 0.7
+// leaves it out until it has heard of the members.
 #pragma once
 
 #include <array>

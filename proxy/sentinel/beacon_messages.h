@@ -1,6 +1,4 @@
-// The three forms of MessageType::kBeacon, which differ in size. Proxies are not members, so the
-// feature level does not tell which forms one knows. A proxy therefore sends all of them, and drops
-// those that it does not know.
+// The forms of MessageType::kBeacon, which differ in size.
 #pragma once
 
 #include <algorithm>
@@ -11,19 +9,15 @@
 
 namespace annulus::proxy {
 
-struct Beacon {
-  std::uint8_t is_ready;
-};
-
 /// With this form, the Sentinel ports agree on a master.
-struct LongBeacon {
+struct Beacon {
   u64le epoch;   // It rises with each change of the master.
   u32le master;  // the id of a proxy
   std::uint8_t is_ready;
   std::uint8_t is_full;       // The sender can take no further client.
   std::uint8_t hears_master;  // The master itself has told the sender that it is ready.
 };
-static_assert(sizeof(LongBeacon) == 15);
+static_assert(sizeof(Beacon) == 15);
 
 /// Makes the sender known to Sentinels whose file lacks it. AnnouncedProxy explains the fields.
 struct Introduction {
@@ -47,11 +41,11 @@ static_assert(sizeof(Introduction) == 264);
 inline bool is_valid_beacon(const dataplane::Frame& frame) {
   const std::size_t bytes = frame.message.size();
   if (bytes == sizeof(Introduction)) return consensus::message<Introduction>(frame).is_valid();
-  if (bytes == sizeof(LongBeacon)) {
-    const auto& m = consensus::message<LongBeacon>(frame);
+  if (bytes == sizeof(Beacon)) {
+    const auto& m = consensus::message<Beacon>(frame);
     return (m.is_ready | m.is_full | m.hears_master) <= 1;
   }
-  return bytes == sizeof(Beacon) && consensus::message<Beacon>(frame).is_ready <= 1;
+  return bytes == 1;  // Release 0.7 repeats `is_ready` in this form, which nobody needs.
 }
 
 }  // namespace annulus::proxy

@@ -47,21 +47,19 @@ Nanos PeerBeacons::poll(Nanos now, consensus::Effects& effects) {
     ++round_;
     told_ = 0;
     for (Peer& peer : peers_) {
-      if (round_ >= peer.long_silent_round) peer.state = {.is_ready = peer.state.is_ready};
+      if (round_ >= peer.silent_round) peer.state = {.is_ready = peer.state.is_ready};
     }
   }
   for (; has_unsent(); ++told_) {
-    if (effects.room() < 3) return now;
-    const LongBeacon beacon{own_.epoch, raw(own_.master), own_.is_ready, own_.is_full,
-                            own_.hears_master};
+    if (effects.room() < 2) return now;
+    const Beacon beacon{own_.epoch, raw(own_.master), own_.is_ready, own_.is_full,
+                        own_.hears_master};
     const dataplane::Endpoint& to = peers_[told_].member.endpoint;
     const bool is_silent = round_ >= peers_[told_].silent_round;
     if ((is_silent || round_ % kIntroductionRounds == 0) && introduction_.is_valid()) {
       effects.send_now(to, consensus::MessageType::kBeacon, introduction_).is_datagram = true;
     }
     effects.send_now(to, consensus::MessageType::kBeacon, beacon).is_datagram = true;
-    effects.send_now(to, consensus::MessageType::kBeacon, Beacon{beacon.is_ready}).is_datagram =
-        true;
   }
   return round_at_;
 }
@@ -72,9 +70,8 @@ bool PeerBeacons::on_frame(const consensus::Received& in) {
   const std::size_t bytes = in.frame.message.size();
   if (bytes == sizeof(Beacon)) {
     on_beacon(in.sender(), consensus::message<Beacon>(in.frame));
-  } else if (bytes == sizeof(LongBeacon)) {
-    on_long_beacon(in.sender(), consensus::message<LongBeacon>(in.frame));
-  } else if (in.sender() != consensus::kNoNode && introduced_count_ < introduced_.size()) {
+  } else if (bytes == sizeof(Introduction) && in.sender() != consensus::kNoNode &&
+             introduced_count_ < introduced_.size()) {
     introduced_[introduced_count_++] = {{in.sender(), in.from},
                                         consensus::message<Introduction>(in.frame)};
     ++received_;
@@ -83,30 +80,17 @@ bool PeerBeacons::on_frame(const consensus::Received& in) {
 }
 
 void PeerBeacons::on_beacon(consensus::NodeId from, const Beacon& beacon) {
-  if (Peer* const peer = note_heard(from)) peer->state.is_ready = beacon.is_ready != 0;
-}
-
-void PeerBeacons::on_long_beacon(consensus::NodeId from, const LongBeacon& beacon) {
-  Peer* const peer = note_heard(from);
-  if (peer == nullptr) return;
-  peer->long_silent_round = peer->silent_round;
+  const auto peer =
+      std::ranges::find(peers_, from, [](const Peer& each) { return each.member.id; });
+  if (peer == peers_.end()) return;
+  if (round_ >= peer->silent_round) told_ = 0;  // It is back, and needs to learn the master.
+  peer->silent_round = round_ + kSilentRoundsMax + 1;
+  ++received_;
   peer->state = {.epoch = beacon.epoch,
                  .master = consensus::NodeId{beacon.master.get()},
                  .is_ready = beacon.is_ready != 0,
                  .is_full = beacon.is_full != 0,
                  .hears_master = beacon.hears_master != 0};
-}
-
-/// Returns null if the sender is not a peer.
-PeerBeacons::Peer* PeerBeacons::note_heard(consensus::NodeId from) {
-  for (Peer& peer : peers_) {
-    if (peer.member.id != from) continue;
-    if (round_ >= peer.silent_round) told_ = 0;  // It is back, and needs to learn the master.
-    peer.silent_round = round_ + kSilentRoundsMax + 1;
-    ++received_;
-    return &peer;
-  }
-  return nullptr;
 }
 
 }  // namespace annulus::proxy

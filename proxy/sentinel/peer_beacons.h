@@ -12,12 +12,12 @@
 
 namespace annulus::proxy {
 
-/// What a proxy says about itself. LongBeacon explains the fields.
+/// What a proxy says about itself. Beacon explains the fields.
 struct PeerState {
   bool operator==(const PeerState&) const = default;
 
   std::uint64_t epoch = 0;
-  consensus::NodeId master = consensus::kNoNode;  // Only a long beacon names one.
+  consensus::NodeId master = consensus::kNoNode;
   bool is_ready = false;
   bool is_full = false;
   bool hears_master = false;
@@ -58,18 +58,13 @@ class PeerBeacons final : public consensus::ClientRole {
   }
   bool on_frame(const consensus::Received& in) override;
   void on_beacon(consensus::NodeId from, const Beacon& beacon);
-  void on_long_beacon(consensus::NodeId from, const LongBeacon& beacon);
 
  private:
   struct Peer {
     consensus::Member member;
     PeerState state{};
-    // The last beacon of any form, and the last long one, expire when these rounds begin.
-    std::uint64_t silent_round = 0;
-    std::uint64_t long_silent_round = 0;
+    std::uint64_t silent_round = 0;  // Its last beacon expires when this round begins.
   };
-
-  Peer* note_heard(consensus::NodeId from);
 
   std::vector<Peer> peers_;
   PeerState own_;

@@ -68,7 +68,6 @@ class ProxyDirectoryTest : public testing::Test {
   void deliver(std::uint32_t from, consensus::Outgoing& out) {
     const std::uint32_t to = out.to.address;
     if (!peers_.contains(to) || cuts_.contains({from, to})) return;
-    if (out.message_bytes != sizeof(Beacon) && (from == older_ || to == older_)) return;
     const dataplane::FrameHeader header{.sender = from};
     peers_[to]->beacons.on_frame(
         {.from = {from, 4'002},
@@ -92,7 +91,6 @@ class ProxyDirectoryTest : public testing::Test {
 
   std::map<std::uint32_t, std::unique_ptr<Peer>> peers_;
   std::set<std::pair<std::uint32_t, std::uint32_t>> cuts_;  // from, to
-  std::uint32_t older_ = 0;                                 // This proxy knows only short beacons.
   consensus::Effects effects_;
   Nanos now_ = 0;
 };
@@ -212,14 +210,6 @@ TEST_F(ProxyDirectoryTest, AFullProxyIsNamedOnlyIfAllAreFull) {
   EXPECT_EQ(named_after(7), "11");
 }
 
-TEST_F(ProxyDirectoryTest, AProxyWithShortBeaconsCanBeTheMaster) {
-  older_ = 1;
-  start_all();
-  EXPECT_EQ(named(), "111");
-  peers_[1]->own.health = Health::kStopping;
-  EXPECT_EQ(named_after(1), "222");
-}
-
 TEST_F(ProxyDirectoryTest, ANewProxyIsLearnedAndCanBecomeTheMaster) {
   start_all();
   start(4);
@@ -255,8 +245,8 @@ TEST(PeerBeacons, ABeaconOfAnotherSizeOrWithAWrongFlagIsMalformed) {
     return PeerBeacons().is_malformed({.frame = {.message = std::as_bytes(std::span(&beacon, 1))},
                                        .type = consensus::MessageType::kBeacon});
   };
-  EXPECT_FALSE(is_malformed(Beacon{1}) || is_malformed(LongBeacon{.is_full = 1}));
-  EXPECT_TRUE(is_malformed(Beacon{2}) && is_malformed(LongBeacon{.is_full = 2}));
+  EXPECT_FALSE(is_malformed(std::uint8_t{1}) || is_malformed(Beacon{.is_full = 1}));
+  EXPECT_TRUE(is_malformed(Beacon{.is_full = 2}));
   EXPECT_TRUE(is_malformed(Introduction{}) && is_malformed(std::uint16_t{0}));
 }
 

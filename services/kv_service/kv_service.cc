@@ -350,13 +350,6 @@ Status KvService::on_class_installed(std::uint32_t key_class, std::span<const Se
   return adopt_class(table(), key_class, segments, weight);
 }
 
-Status KvService::on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) {
-  std::int64_t weight = total_weight();
-  Status status = adopt_class(table(), key_class, segments, weight);
-  set_weight(weight);
-  return status;
-}
-
 bool KvService::moves_on(const Command& command) const {
   if (command.body.size() < sizeof(KvHead)) return false;
   const auto& head = *reinterpret_cast<const KvHead*>(command.body.data());

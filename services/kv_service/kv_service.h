@@ -100,9 +100,7 @@ class KvService final : public KvStore, public OnDemandState {
 
   OnDemandState* on_demand() override { return this; }
   bool by_class() const override { return false; }
-  bool needed_first(SegmentId segment) const override {
-    return table().segments().get(segment).kind == KvSegmentKind::kClock;
-  }
+  bool needed_first(SegmentId /*segment*/) const override { return false; }
   std::uint64_t weight() const override { return used_bytes(); }
   std::uint64_t refusals() const override { return KvStore::refusals(); }
   Status on_class_installed(std::uint32_t key_class, std::span<const SegmentId> segments) override;
@@ -112,8 +110,8 @@ class KvService final : public KvStore, public OnDemandState {
                      Replies& replies) override;
   bool moves_on(const Command& command) const override;
   void tidy(const KeyClasses& classes, bool again) override;
-  Status on_class_fetched(std::uint32_t key_class, std::span<const SegmentId> segments) override;
-  void forget(const KeyClasses& classes) override { remove_classes(classes); }
+  Status on_class_fetched(std::uint32_t, std::span<const SegmentId>) override { return {}; }
+  void forget(const KeyClasses& /*classes*/) override {}
 
  private:
   void execute_observed(std::span<const Command> commands, Replies& replies);

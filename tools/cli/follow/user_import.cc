@@ -147,10 +147,7 @@ Status store_users(const UserList& users, RedisPort& port) {
   if (!port.is_settled()) {
     return Error{error + ". The cluster has either all of the users or none; see ACL LIST."};
   }
-  // This program has accepted the same rules.
-  const bool is_older = error.find("SETUSER modifier") != std::string::npos;
-  return Error{error + (is_older ? "; upgrade the proxy to this release" : "") +
-               ". No user was changed."};
+  return Error{error + ". No user was changed."};
 }
 
 }  // namespace

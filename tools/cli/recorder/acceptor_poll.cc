@@ -12,17 +12,15 @@ using consensus::Instance;
 
 namespace {
 
-/// The last time at which the acceptor had not accepted the instance. Without a tail, the time at
-/// which it learned of the decision has to do.
+/// The last time at which the acceptor had not accepted the instance.
 std::optional<Nanos> unaccepted_at(const AcceptorPoll::Answer& answer, Instance instance) {
   Nanos at = answer.asked_at;
-  std::uint32_t earlier_ms = answer.tail ? answer.tail->pending_ms.get() : 0;
+  std::uint32_t earlier_ms = answer.tail.pending_ms;
   if (instance < answer.chosen_below) {
     std::size_t mark = 0;
     while (mark + 1 < answer.times.size() && answer.times[mark].below <= raw(instance)) ++mark;
-    if (!answer.tail && instance < answer.first_mark_below) return std::nullopt;
     at -= static_cast<Nanos>(answer.times[mark].age_us.get()) * kMicrosecond;
-    if (answer.tail) earlier_ms = answer.tail->accepted_ms[mark];
+    earlier_ms = answer.tail.accepted_ms[mark];
   }
   if (earlier_ms == consensus::BackupAnswerTail::kUnknown) return std::nullopt;
   return at - earlier_ms * kMillisecond;
@@ -71,10 +69,6 @@ void AcceptorPoll::on_answer(const consensus::Received& in, Nanos now) {
                   consensus::BackupWitness::kTakeoverAfter + kSecond;
     return;
   }
-  const Answer* const before = answer_of(in.from);
-  const bool is_first = before == nullptr || before->epoch != in.frame.header->sender_epoch;
-  const Instance first_mark_below =
-      is_first ? Instance{times.front().below.get()} : before->first_mark_below;
   std::erase_if(answers_, [&in](const Answer& each) { return each.from == in.from; });
   answers_.push_back({.from = in.from,
                       .node = in.sender(),
@@ -84,8 +78,7 @@ void AcceptorPoll::on_answer(const consensus::Received& in, Nanos now) {
                       .kept_from = Instance{m.kept_from.get()},
                       .chosen_below = Instance{m.chosen_below.get()},
                       .times = {times.begin(), times.end()},
-                      .tail = tail != nullptr ? std::optional(*tail) : std::nullopt,
-                      .first_mark_below = first_mark_below});
+                      .tail = *tail});
 }
 
 const AcceptorPoll::Answer* AcceptorPoll::answer_of(const dataplane::Endpoint& acceptor) const {

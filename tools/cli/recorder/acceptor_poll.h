@@ -34,10 +34,7 @@ class AcceptorPoll {
     consensus::Instance kept_from{};
     consensus::Instance chosen_below{};
     std::vector<consensus::DecisionTime> times;
-    std::optional<consensus::BackupAnswerTail> tail;
-    /// The first mark that an acceptor tells may stand for all that it did not witness. Only a tail
-    /// says whether it does.
-    consensus::Instance first_mark_below{};
+    consensus::BackupAnswerTail tail{};
   };
 
   /// `members` outlives it.
