@@ -231,9 +231,8 @@ class Client final : public dataplane::Stage {
                        std::span<std::byte>& body, Nanos deadline = 0, std::uint32_t stream = 0);
 
   /// Works like submit(), for a command whose place_of() is known. In a divided cluster, a read
-  /// needs that to do without the order. A wrong place costs time, and changes no result. The
-  /// outcome is kBusy while is_down(), because the command would hold up those for other groups.
-  /// Only proxies have a `grant`. The pending commands of an ordered stream must have the same one.
+  /// needs that to do without the order. A wrong place costs time, and changes no result. Only
+  /// proxies have a `grant`. The pending commands of an ordered stream must have the same one.
   SubmitOutcome submit_at(std::uint32_t place, SessionHandle session, std::uint8_t service,
                           std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                           Nanos now, std::span<std::byte>& body, Nanos deadline = 0,
@@ -249,7 +248,8 @@ class Client final : public dataplane::Stage {
   consensus::PartitionMask group_starts() const;
   /// Whether replicas have answered that really begin at this one of the group_starts().
   bool has_heard_group_at(std::uint32_t partition) const;
-  /// Whether a group that this place needs has been silent for nearly ClientOptions::deadline.
+  /// Whether a group that this place needs has been silent for nearly ClientOptions::deadline. A
+  /// further command for it would hold up those for other groups.
   bool is_down(std::uint32_t place) const;
 
   /// Whether a write in this ordered stream has to wait for the completion of earlier reads.

@@ -13,6 +13,7 @@ constexpr Nanos kPauseAfterRefusal = 100 * kMillisecond;
 }  // namespace
 
 statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Nanos now) {
+  if (client_.is_down(command.place)) return statemachine::SubmitOutcome::kBusy;
   using statemachine::SessionState;
   using statemachine::SubmitOutcome;
   std::vector<statemachine::SessionHandle>& sessions = by_place_[command.place];

@@ -32,6 +32,7 @@ void SessionPool::refill(Group& group, Nanos now) {
 
 bool SessionPool::submit_own(std::uint32_t place, std::uint8_t service, std::uint8_t flags,
                              std::span<const std::byte> body, std::uint64_t tag, Nanos now) {
+  if (client_.is_down(place)) return false;
   const ProxyOptions& options = state_.options;
   for (const statemachine::SessionHandle session : ordinary_.handles) {
     std::span<std::byte> to;

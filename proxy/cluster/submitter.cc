@@ -122,6 +122,7 @@ inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, s
   SessionPool::Group& group = sessions_.group(connection.wants_long);
   const bool has_session = connection.pending != 0;
   for (std::size_t left = has_session ? 1 : group.handles.size(); left > 0; --left) {
+    if (client_.is_down(place) && flags != statemachine::kStaleRead) break;
     if (!has_session) connection.session = group.current();
     const SubmitOutcome outcome =
         client_.submit_at(place, connection.session, service, flags, bytes, slot, now, body,

@@ -25,12 +25,12 @@ bool CallRepeater::repeat(Connection& connection, std::uint64_t tag, Nanos now) 
   if (connection.pending != 1 || connection.index >= calls_.size()) return false;
   CHECK(connection.slots_last == tag);
   const KeptCall& call = calls_[connection.index];
-  if (now >= call.repeat_until) return false;
+  const std::uint32_t place = client_.place_of(call.service, call.body);
+  if (now >= call.repeat_until || client_.is_down(place)) return false;
   std::span<std::byte> body;
-  const auto outcome =
-      client_.submit_at(client_.place_of(call.service, call.body), connection.session, call.service,
-                        0, static_cast<std::uint32_t>(call.body.size()), tag, now, body, deadline_,
-                        connection.index, connection.grant);
+  const auto outcome = client_.submit_at(place, connection.session, call.service, 0,
+                                         static_cast<std::uint32_t>(call.body.size()), tag, now,
+                                         body, deadline_, connection.index, connection.grant);
   if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
   copy_range(call.body, body.begin());
   connection.settling = true;

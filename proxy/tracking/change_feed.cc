@@ -111,6 +111,7 @@ void ChangeFeed::send(Nanos now) {
 
 /// Only a read of an ordered stream shares no instance with writes, which a cursor could not split.
 bool ChangeFeed::submit(const kv::KvRequest& request, std::size_t index, Nanos now) {
+  if (client_.is_down(partitions_[index].place)) return false;
   const ProxyOptions& options = thread_.options;
   const bool reads = kv::read_only(request.op);
   for (const statemachine::SessionHandle session : sessions_.group(false).handles) {

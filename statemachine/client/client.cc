@@ -128,25 +128,6 @@ class Client::Impl {
     }
   }
 
-  [[gnu::always_inline]] SubmitOutcome submit(std::uint32_t place, SessionHandle handle,
-                                              std::uint8_t service, std::uint8_t flags,
-                                              std::uint32_t body_bytes, std::uint64_t tag,
-                                              Nanos now, std::span<std::byte>& body, Nanos deadline,
-                                              std::uint32_t stream, std::uint16_t grant) {
-    if (sessions.state(handle) != SessionState::kReady || fork_guard.is_in_child()) {
-      return SubmitOutcome::kSessionNotReady;
-    }
-    if (body_bytes > kBodyBytesMax) return SubmitOutcome::kTooLarge;
-    const Nanos due = now + (deadline != 0 ? deadline : context.options.deadline);
-    Submission submission{{tag, 0, now, due, raw(handle), context.stream_for(raw(handle), stream)},
-                          service,
-                          flags,
-                          body_bytes};
-    submission.command.place = static_cast<std::uint8_t>(place);
-    submission.command.grant = grant;
-    return sequencer.submit(submission, now, body);
-  }
-
   /// Returns when to call it again.
   Nanos poll_watches(Nanos now) {
     context.reserve_effects(now);
@@ -187,6 +168,7 @@ class Client::Impl {
   consensus::ConfigurationNews news{};
   ForkGuard fork_guard{};
   std::string refusal{};
+  std::string level_refusal{};
   Nanos wake_by = kNever;   // as poll() returned last
   bool was_paused = false;  // A poll() came long after that, and deadlines are yet to be checked.
 };
@@ -200,17 +182,28 @@ Client::~Client() = default;
 SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::uint8_t flags,
                              std::uint32_t body_bytes, std::uint64_t tag, Nanos now,
                              std::span<std::byte>& body, Nanos deadline, std::uint32_t stream) {
-  return impl_->submit(PartitionMap::kSeveral, handle, service, flags, body_bytes, tag, now, body,
-                       deadline, stream, 0);
+  return submit_at(PartitionMap::kSeveral, handle, service, flags, body_bytes, tag, now, body,
+                   deadline, stream);
 }
 
 SubmitOutcome Client::submit_at(std::uint32_t place, SessionHandle handle, std::uint8_t service,
                                 std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                                 Nanos now, std::span<std::byte>& body, Nanos deadline,
                                 std::uint32_t stream, std::uint16_t grant) {
-  if (is_down(place) && flags != kStaleRead) return SubmitOutcome::kBusy;
-  return impl_->submit(place, handle, service, flags, body_bytes, tag, now, body, deadline, stream,
-                       grant);
+  Impl& self = *impl_;
+  if (self.sessions.state(handle) != SessionState::kReady || self.fork_guard.is_in_child()) {
+    return SubmitOutcome::kSessionNotReady;
+  }
+  if (body_bytes > kBodyBytesMax) return SubmitOutcome::kTooLarge;
+  const Nanos due = now + (deadline != 0 ? deadline : self.context.options.deadline);
+  Submission submission{
+      {tag, 0, now, due, raw(handle), self.context.stream_for(raw(handle), stream)},
+      service,
+      flags,
+      body_bytes};
+  submission.command.place = static_cast<std::uint8_t>(place);
+  submission.command.grant = grant;
+  return self.sequencer.submit(submission, now, body);
 }
 
 bool Client::holds_back_write(SessionHandle session, std::uint32_t stream) const {
@@ -301,7 +294,8 @@ const std::string& Client::refusal() {
   if (impl_->fork_guard.is_in_child()) return impl_->refusal = kInheritedClient;
   if (const consensus::Configuration& members = impl_->context.configuration;
       members.epoch > 1 && !members.versions.rules().is_served()) {
-    return impl_->refusal = "the cluster " + consensus::old_level_advice(members.versions);
+    // It is kept apart from the other reasons, because it ends with the raise.
+    return impl_->level_refusal = "the cluster " + consensus::old_level_advice(members.versions);
   }
   for (consensus::Heard heard; impl_->context.handshake.next(heard);) {
     if (heard.discord == consensus::Discord::kNone) continue;

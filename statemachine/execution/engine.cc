@@ -162,12 +162,13 @@ void Engine::imported(consensus::Instance instance, std::unique_ptr<Importer> im
 dataplane::PollResult Engine::poll_import(Nanos now, std::uint32_t budget) {
   std::uint32_t work = 0;
   for (; importer_ != nullptr && work < budget; ++work) {
-    const consensus::Delivery* const next = rings_.deliveries.front();
+    consensus::Delivery* const next = rings_.deliveries.front();
     if (next == nullptr) return {work, kNever};
     CHECK(next->kind != DeliveryKind::kCut);
     if (next->kind == DeliveryKind::kLoadRoot) {
-      importer_.reset();  // Another replica's state replaces this one.
-      break;
+      // The import lasts until the state is replaced, so that nobody hashes an incomplete one.
+      if (!take(*next, now)) break;
+      importer_.reset();
     }
     const bool is_ordered =
         next->kind == DeliveryKind::kDecided || next->kind == DeliveryKind::kDirect;
@@ -176,6 +177,7 @@ dataplane::PollResult Engine::poll_import(Nanos now, std::uint32_t budget) {
       break;
     }
     if (is_ordered && sequencer_.concerns_replica(next->value)) {
+      if (!upgrades_.may_take(*next)) break;
       const consensus::Instance activity = sequencer_.activity_of(*next);
       if (!importer_->replay(*next, {system_, context_.make_router(), activity, counters_})) break;
       sequencer_.jump_to(next->instance);
