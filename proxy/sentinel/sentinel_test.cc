@@ -27,7 +27,7 @@ class SentinelTest : public ProxyTest {
   }
   /// Does what a beacon of the other proxy does.
   void hear_other(std::uint64_t epoch, std::uint32_t master) {
-    proxy_->threads().front()->peer_beacons().on_long_beacon(
+    proxy_->threads().front()->peer_beacons().on_beacon(
         NodeId{2}, {.epoch = epoch, .master = master, .is_ready = 1});
     turn();
   }
