@@ -75,6 +75,7 @@ test_programs += {'recovery': {
     'recovery': files(
       'directory_test.cc',
       'disk_budget_test.cc',
+      'import/class_importer_test.cc',
       'import/old_sessions_test.cc',
       'log/acceptor_log_test.cc',
       'log/log_crash_test.cc',
