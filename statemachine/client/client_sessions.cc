@@ -12,6 +12,8 @@ namespace {
 constexpr std::uint32_t kSessionsPerTurn = 1'024;
 /// The wait after a keep-alive found no batch. It is short, because many more may be due.
 constexpr Nanos kKeepAliveAgain = kMillisecond;
+/// A session asks again after this time while the client knows of no level that is served.
+constexpr Nanos kReopenInterval = 20 * kMillisecond;
 constexpr Nanos kGroupProbeInterval = 200 * kMillisecond;
 
 }  // namespace
@@ -172,8 +174,13 @@ void ClientSessions::on_request_ended(const PendingCommand& request, CommandStat
   }
   session.requested = false;
   if (request.kind == PendingCommand::Kind::kClose) return release_if_done(request.session);
-  // The request is repeated with the next configuration, or in the next round of keep-alives.
-  if (status == CommandStatus::kOk && !is_served()) return;
+  if (status == CommandStatus::kOk && !is_served()) {
+    // An acceptor tells the members only to a client that sends something. The request is therefore
+    // repeated in an early round of keep-alives, unless the next configuration comes first.
+    keep_alive_next_ = request.session;
+    keep_alive_at_ = std::min(keep_alive_at_, request.submitted + kReopenInterval);
+    return;
+  }
   if (status == CommandStatus::kOk && reply.size() == sizeof(session.id)) {
     std::memcpy(&session.id, reply.data(), sizeof session.id);
     session.opened_id = session.id;

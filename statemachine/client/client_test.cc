@@ -1,4 +1,6 @@
 // The client's rules, in both modes.
+#include "statemachine/blocking_client.h"
+#include "statemachine/partition_map.h"
 #include "tests/support/client_fixture.h"
 
 namespace annulus::statemachine {
@@ -19,6 +21,12 @@ TEST_P(ClientTest, WritesAndReadsInTheOrderSubmitted) {
   EXPECT_EQ(end_of(w2).status, CommandStatus::kOk);
   EXPECT_EQ(end_of(r2).reply, "two");
   expect_replicas_equal();
+}
+
+TEST_P(ClientTest, TheFirstSessionOfANewClusterIsReadySoon) {
+  const Nanos before = now_;
+  start();
+  EXPECT_LT(now_ - before, 50 * kMillisecond);
 }
 
 TEST_P(ClientTest, LoneCommandIsSentAtOnce) {
@@ -317,6 +325,88 @@ TEST_P(ClientTest, AnswersThatAStandstillOfEverybodyHeldUpAreWaitedFor) {
   const Nanos before = now_;
   EXPECT_EQ(end_of(lost).status, CommandStatus::kOutcomeUnknown);
   EXPECT_LT(now_ - before, 2 * kSecond);
+}
+
+class UnservedLevelTest : public ClientTest {
+ protected:
+  UnservedLevelTest()
+      : ClientTest({.sessions_max = 64, .segment_bytes = 1U << 20U, .segments_max = 64},
+                   consensus::kOldestServedLevel - 1) {}
+
+  /// The replicas open the session, as those of an earlier release would.
+  void begin_opening() {
+    client_ = std::make_unique<Client>(options_, configuration_, *lossy_, *this);
+    session_ = *client_->open_session(1);
+    ASSERT_TRUE(run_until([&] { return replicas_[0]->sessions().count() == 1; }, kSecond));
+    ASSERT_FALSE(becomes_ready());
+  }
+  void raise_level() {
+    ASSERT_TRUE(acceptors_[0]->ask_change(
+        {.operation = 1,
+         .verb = consensus::ChangeVerb::kUpgrade,
+         .kind = consensus::JoinKind::kAcceptor,
+         .versions = consensus::Versions::at_level(consensus::kOldestServedLevel)}));
+    ASSERT_TRUE(run_until([&] { return acceptors_[0]->epoch() == 3; }, kSecond));
+    for (int i = 0; i < 200; ++i) turn();  // The other nodes follow.
+  }
+  bool becomes_ready(Nanos longest = 25 * kMillisecond) {
+    return run_until([&] { return client_->session_ready(session_); }, longest);
+  }
+};
+INSTANTIATE_TEST_SUITE_P(Replicated, UnservedLevelTest, testing::Values(false));
+
+TEST_P(UnservedLevelTest, ASessionKeepsOpeningAndTheClientSaysWhyUntilTheRaise) {
+  begin_opening();
+  EXPECT_EQ(client_->session_state(session_), SessionState::kOpening);
+  EXPECT_TRUE(client_->refusal().starts_with("the cluster is at feature level 5"));
+  raise_level();
+  ASSERT_TRUE(becomes_ready());
+  EXPECT_EQ(client_->refusal(), "");
+  EXPECT_EQ(end_of(put("k", "v")).status, CommandStatus::kOk);
+  EXPECT_EQ(replicas_[0]->sessions().count(), 1U);
+}
+
+TEST_P(UnservedLevelTest, ASessionOpensAsSoonAsTheClientHearsOfTheRaise) {
+  begin_opening();
+  raise_level();
+  ASSERT_TRUE(client_->open_session(1).ok());  // The coordinator answers with the members.
+  EXPECT_TRUE(becomes_ready(kMillisecond));
+}
+
+/// The cluster takes a turn whenever a BlockingClient reads the time.
+class SilentGroupTest : public ClientTest, public dataplane::Clock {
+ protected:
+  Nanos now() override {
+    turn(false);
+    return now_;
+  }
+};
+INSTANTIATE_TEST_SUITE_P(Replicated, SilentGroupTest, testing::Values(false));
+
+TEST_P(SilentGroupTest, ABlockingCallIsSentAllTheSame) {
+  start();
+  // Only the client takes the replicas for two groups, which is enough once they are silent.
+  consensus::Configuration divided =
+      consensus::decode(acceptors_[0]->board().read(), configuration_);
+  divided.learners[0].partitions = consensus::PartitionMask{0b01};
+  divided.learners[1].partitions = consensus::PartitionMask{0b10};
+  options_.map = std::make_shared<PartitionMap>(2, std::vector<std::unique_ptr<Service>>(),
+                                                std::vector<PartitionStarts>());
+  options_.deadline = 20 * kMillisecond;
+  BlockingClient client(options_, divided, *lossy_, *this);
+  const Bytes write = kv_body(kv::KvOp::kPut, "k", "v");
+  EXPECT_TRUE(client.call(kKv, 0, write).ok());
+  for (auto& replica : replicas_) replica->stopped = true;
+  for (int i = 0; i < 2; ++i) {
+    const auto reply = client.call(kKv, 0, write);
+    EXPECT_TRUE(reply.ok() && reply->status == CommandStatus::kOutcomeUnknown) << i;
+    EXPECT_TRUE(client.client().is_down(0));
+  }
+  // The nodes hold the client's values by reference.
+  lossy_->clear();
+  switch_->clear();
+  acceptors_.clear();
+  replicas_.clear();
 }
 
 }  // namespace
