@@ -7,6 +7,7 @@
 #include "consensus/stages/level_raise.h"
 #include "consensus/test_level.h"
 #include "tests/support/coordinator_fixture.h"
+#include "tests/support/ring_fixture.h"
 
 namespace annulus::consensus {
 namespace {
@@ -192,6 +193,102 @@ TEST_F(LevelRaiseTest, IsNotMadeBesideAnOlderRelease) {
   poll_for(2 * LevelRaise::kPatience);
   EXPECT_EQ(proposed_level(), 0);
   EXPECT_TRUE(raise_->older_member().has_value());
+}
+
+TEST_F(LevelRaiseTest, AnswersFromBeforeAnInterruptionDoNotCount) {
+  acceptors_answer();
+  for (const LearnerMember& each : configuration_.learners) answer(each.id, kNewestLevel);
+  raise_->poll(false, now_, effects_);
+  poll_for(50 * kMillisecond);
+  EXPECT_EQ(proposed_level(), 0);
+}
+
+TEST_F(LevelRaiseTest, AnOlderReleaseThatKnowsLaterMembersIsNoReasonToStop) {
+  acceptors_answer();
+  const SupportAnswer older{question_, to_wire(Versions::at_level(kNewestLevel - 1))};
+  Received in = frames_.frame(learner_id(0), MessageType::kSupportAnswer, older);
+  dataplane::FrameHeader header = *in.frame.header;
+  header.config_epoch = configuration_.epoch + 1;
+  in.frame.header = &header;
+  raise_->on_frame(in, now_, effects_);
+  EXPECT_FALSE(raise_->older_member().has_value());
+}
+
+TEST_F(LevelRaiseTest, LeavesTheAnswersToAnOperatorsUpgradeAlone) {
+  const SupportAnswer other{{identity_.epoch, 1}, to_wire(Versions::at_level(kNewestLevel))};
+  EXPECT_FALSE(raise_->on_frame(frames_.frame(learner_id(0), MessageType::kSupportAnswer, other),
+                                now_, effects_));
+}
+
+TEST_F(LevelRaiseTest, AReplicasValueIsOrderedBeforeIt) {
+  Content of_replica = frames_.content(1);
+  of_replica.value.id.proposer = learner_id(0);
+  submit(of_replica);
+  turn();
+  ASSERT_EQ(coordinator_->next_instance(), at(3));
+  EXPECT_EQ(acceptor_->accepted(at(2)).value->id.proposer, learner_id(0));
+}
+
+class OldLevelRingTest : public RingTest {
+ protected:
+  /// The first value of a client founds the cluster, and is ordered.
+  void found(std::uint16_t level, std::uint16_t least_level) {
+    AcceptorNodeOptions options;
+    options.coordinator.founding_versions = Versions::at_level(level);
+    options.coordinator.least_versions = Versions::at_level(least_level);
+    start(Dissemination::kFanout, options);
+    run(200);
+    submit(1, 100);
+    ASSERT_TRUE(is_delivered(1));
+  }
+  bool is_delivered(std::uint64_t sequence) {
+    const auto is_there = [&] { return std::ranges::count(delivered_[0], sequence) != 0; };
+    for (int i = 0; i < 100 && !is_there(); ++i) run(10, 100 * kMicrosecond);
+    return is_there();
+  }
+  std::uint16_t level() const { return versions_in(ring_->acceptors[0]->board().read()).level(); }
+
+  /// Sends a batch of reads to the first learner, and returns whether the workers get it.
+  template <typename Message>
+  bool is_read_executed(MessageType type, Message read) {
+    Slice bytes = pool_.allocate();
+    bytes.truncate(8);
+    std::memset(bytes.mutable_data(), 0, 8);
+    read.value = to_wire(
+        Value{{kNoNode, 9, ++read_last_}, dataplane::hash_bytes(bytes.bytes()), kAllPartitions, 8});
+    read.fragment = to_wire(cut(8, ring_->fragment, 0));
+    Effects effects;
+    effects.send_now(LocalRing::endpoint(LocalRing::kAcceptors), type, read).payload = bytes;
+    port_->send(now_, effects);
+    return is_delivered(read_last_);
+  }
+
+  std::uint64_t read_last_ = 1'000;
+};
+
+TEST_F(OldLevelRingTest, ANewClusterIsFoundedAtItsOwnLevelByAClientsValue) {
+  found(kNewestLevel, kOldestServedLevel);
+  EXPECT_EQ(level(), kNewestLevel);
+}
+
+TEST_F(OldLevelRingTest, DataOfTheInitialMembersIsRaisedAndAWaitingValueFollows) {
+  found(kOldestLevel, kOldestServedLevel);
+  ASSERT_EQ(level(), kOldestLevel);
+  submit(2, 100);
+  EXPECT_TRUE(is_delivered(2));
+  EXPECT_EQ(level(), kOldestServedLevel);
+}
+
+TEST_F(OldLevelRingTest, AReplicaExecutesNoReadUntilTheLevelIsServed) {
+  found(kOldestServedLevel - 1, kOldestLevel);
+  const StaleRead stale{{}, {}, raw(kFirstInstance)};
+  EXPECT_FALSE(is_read_executed(MessageType::kRead, Query{}));
+  EXPECT_FALSE(is_read_executed(MessageType::kStaleRead, stale));
+  ASSERT_TRUE(ring_->acceptors[0]->ask_change(upgrade_to(Versions::at_level(kOldestServedLevel))));
+  run(500, kMillisecond);
+  ASSERT_EQ(level(), kOldestServedLevel);
+  EXPECT_TRUE(is_read_executed(MessageType::kRead, Query{}));
+  EXPECT_TRUE(is_read_executed(MessageType::kStaleRead, stale));
 }
 
 class SupportPollTest : public testing::Test {

@@ -120,6 +120,27 @@ TEST_P(LongCommandTest, WithoutOneOfItsPiecesItIsRefused) {
   EXPECT_EQ(execute(2, body, kSystemService).status, CommandStatus::kMalformed);
 }
 
+TEST_P(LongCommandTest, BodiesAndRepliesKeepTheLimitsOfLevel1UntilTheUpgrade) {
+  for (std::uint64_t sequence = 1; sequence <= 6; ++sequence) {
+    decide({{session_, sequence, kv_body(kv::KvOp::kAppend, "k", std::string(100'000, 'x'))}});
+  }
+  const TestCommand long_read{session_, 1, kv_items(kv::KvOp::kReadMany, {"k", "k"}), kKv,
+                              kReadOnly};
+  Bytes piece =
+      system_body(PieceHead{raw(SystemCommand::kPiece), {}, kBodyBytesMaxAtLevel1 + 1, kPiece, 0});
+  piece.resize(piece.size() + kPiece);
+  const TestCommand of_long_body{session_, 7, piece, kSystemService};
+  EXPECT_EQ(status_of(long_read), CommandStatus::kTooLarge);
+  EXPECT_EQ(status_of(of_long_body), CommandStatus::kMalformed);
+
+  ++instance_;
+  for (Replica* replica : {&first_, &second_}) {
+    replica->push_upgrade(consensus::Versions::at_level(2), instance_);
+  }
+  EXPECT_NE(status_of(long_read), CommandStatus::kTooLarge);
+  EXPECT_NE(status_of(of_long_body), CommandStatus::kMalformed);
+}
+
 TEST_P(LongCommandTest, PiecesThatDoNotFitTogetherAreRefused) {
   const Bytes body = group(100, 1'000);
   const Bytes other = group(90, 1'000);
