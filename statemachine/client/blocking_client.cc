@@ -79,14 +79,9 @@ Result<BlockingClient::Reply> BlockingClient::call(std::uint8_t service, std::ui
     if (Status status = ready_session(until); !status.ok()) return status.error();
     const Nanos now = clock_.now();
     std::span<std::byte> place;
-    const std::uint32_t group = client_.place_of(service, body);
-    const auto bytes = static_cast<std::uint32_t>(body.size());
-    const Nanos left = std::max<Nanos>(until - now, 1);
-    // submit_at() takes nothing for a group that is down, but this command holds up no other.
-    const SubmitOutcome outcome =
-        client_.is_down(group) && flags != kStaleRead
-            ? client_.submit(session_, service, flags, bytes, 0, now, place, left)
-            : client_.submit_at(group, session_, service, flags, bytes, 0, now, place, left);
+    const SubmitOutcome outcome = client_.submit_at(
+        client_.place_of(service, body), session_, service, flags,
+        static_cast<std::uint32_t>(body.size()), 0, now, place, std::max<Nanos>(until - now, 1));
     if (outcome == SubmitOutcome::kTooLarge) return Reply{CommandStatus::kTooLarge, {}};
     if (outcome == SubmitOutcome::kAccepted) {
       if (!body.empty()) std::memcpy(place.data(), body.data(), body.size());
