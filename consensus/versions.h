@@ -6,8 +6,7 @@
 //   active. It accepts every form that it knows at any time, because others may hear of an upgrade
 //   sooner than it does.
 // - Execution goes by Replies::rules(), which are those of the level at the command's instance.
-// That
-//   holds for the correction of a wrong result, too. rules.h has the rules of every level.
+//   That holds for the correction of a wrong result, too. rules.h has the rules of every level.
 // - A node that meets a level which it does not know stops. So that it can, the encoding of a
 //   configuration and the start of a root stay as they are, and later levels only append to them.
 #pragma once

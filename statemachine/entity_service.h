@@ -176,7 +176,7 @@ class EntityService::Context {
   }
   /// Deletes the entity's maps, timers and events, and resets keep_events(). The entity and its
   /// maps can be used again at once. No id or number of an event repeats, and a cursor into the
-  /// deleted events gets an error. It takes linear time, and needs feature level 6.
+  /// deleted events gets an error. It takes linear time.
   void erase_entity();
   /// Returns 1, 2, 3 and so on, separately for each entity. It counts as a change.
   std::uint64_t next_id();

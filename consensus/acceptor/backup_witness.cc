@@ -60,7 +60,7 @@ bool BackupWitness::admit(const Received& in, Nanos now) {
   const auto& ask = message<BackupAsk>(in.frame);
   const BackupAskTail* const sent = backup_tail(ask, in.frame.message.size());
   const BackupAskTail tail = sent != nullptr ? *sent : BackupAskTail{};
-  // A backup of release 0.7 begins without a tail, but its epoch stays the same.
+  // A backup of release 0.7 sends no tail until it has heard of level 6, but keeps its epoch.
   const bool is_same = tail.backup == backup_ || in.frame.header->sender_epoch == backup_epoch_;
   if (!marks_.empty() && !is_same && now - asked_at_ < kTakeoverAfter) return false;
   backup_ = tail.backup;

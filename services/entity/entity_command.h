@@ -15,7 +15,7 @@
 
 namespace annulus::statemachine::entity {
 
-/// Below that level, a command starts no further timer once its timers have added this much.
+/// Below level 6, a command starts no further timer once its timers have added this much.
 constexpr std::uint32_t kTimerGrowthBytes = 3 * 1'024;
 /// What a write to one entity may add beyond twice its size: the timers before its last one, that
 /// last timer, the call itself, and the entity's place in the index of timers.

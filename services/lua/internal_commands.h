@@ -1,4 +1,4 @@
-// The commands about scripts that only proxies send. They need feature level 4 or more.
+// The commands about scripts that only proxies send.
 #pragma once
 
 #include <cstdint>

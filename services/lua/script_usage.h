@@ -1,5 +1,5 @@
-// How proxies ask what the stored scripts take, for INFO. Release 0.3 does not know the command, so
-// it must only be sent as a read, whose answer is no part of the replicated state.
+// How proxies ask what the stored scripts take, for INFO. It is sent only as a read, whose answer
+// is no part of the replicated state.
 #pragma once
 
 #include <string_view>

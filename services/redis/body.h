@@ -82,7 +82,7 @@ class ParsedBody {
   Arguments arguments() const { return arguments_; }
   bool has_events() const { return (head().flags & kNotifies) != 0; }
   bool has_outputs() const { return (head().flags & kHasOutputs) != 0; }
-  /// Whether it writes its events to the hub itself, as proxies ask for at feature level 3.
+  /// Whether it writes its events to the hub itself, as the logs of feature level 3 ask for.
   bool notifies() const { return has_events() && !has_outputs(); }
   bool needs_settings_level() const {
     return head().flags > (kResp3 | kMayBlock | kHasWaited) ||

@@ -79,7 +79,7 @@ class Executor {
 
   // These are for Call.
   Keyspace& keys() { return keys_; }
-  /// The level at the instance of the command that is being executed.
+  /// The rules at the instance of the command that is being executed.
   Rules rules() const { return keys_.rules(); }
   /// The classes of this replica. Only commands without has_one_key() may ask.
   const KeyClasses& held() const { return held_; }

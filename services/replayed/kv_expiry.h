@@ -1,4 +1,4 @@
-// Removes expired entries as the feature levels below level 4 do. kv_sweep.h replaces it.
+// Removes expired entries as the feature levels below 4 do. kv_sweep.h replaces it.
 //
 // A state has to be the same on all replicas, whatever their segments look like, and whichever key
 // classes they have loaded. So the content of each class alone decides what is removed: all expired

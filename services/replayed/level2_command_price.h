@@ -1,6 +1,5 @@
 // How feature level 2 prices a command that a script calls. This misses much work, and serves only
-// to give the scripts of that level their results. It must not change, and goes when that level
-// does.
+// to give the scripts of that level their results. It must not change.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,6 @@
 // How feature level 2 prices the work of the Lua machine: it samples instructions from a hook, and
 // watches allocations for long strings with equal hashes. This misses much work, and serves only to
-// give the scripts of that level their results. It must not change, and goes when that level does.
+// give the scripts of that level their results. It must not change.
 #pragma once
 
 #include <array>

@@ -130,8 +130,8 @@ void StreamTranslator::note_sentinel(std::string_view message) {
   sentinels_[fields[0] + ":" + fields[1]] = {fields[2], fields[5] + ":" + fields[6], offset_};
 }
 
-/// It becomes a SET for each key, which works with partitions. The
-/// source sends it only if its condition held.
+/// It becomes a SET for each key, which works with partitions. The source sends it only if its
+/// condition held.
 Status StreamTranslator::add_msetex() {
   const std::size_t options = 2 + 2 * statemachine::kv::redis::counted_keys(words_, 1).size();
   if (options == 2 || options > words_.size()) {
