@@ -74,12 +74,12 @@ TEST_F(ProxyTest, AnIdleProxyTellsNobodyTheTime) {
   EXPECT_EQ(told, 1u);
   for (int i = 0; i < 100; ++i) turn(100 * kMillisecond);
   EXPECT_EQ(count(ProxyCounter::kTimesTold), told);
-  // Once a key expires, it does so before every command that comes late enough.
+  // Once a key expires, it does so before every write that comes late enough.
   expect_answer(socket, encode({"SET", "k", "v", "EX", "1000"}), "+OK\r\n");
   for (int i = 1; i < 5; ++i) {
     turn(10 * kMillisecond);
-    expect_answer(socket, encode({"GET", "k"}), "$1\r\nv\r\n");
-    expect_answer(socket, encode({"GET", "k"}), "$1\r\nv\r\n");
+    expect_answer(socket, encode({"SET", "other", "v"}), "+OK\r\n");
+    expect_answer(socket, encode({"SET", "other", "v"}), "+OK\r\n");
     EXPECT_EQ(count(ProxyCounter::kTimesTold), told + 1 + static_cast<std::uint64_t>(i));
   }
 }

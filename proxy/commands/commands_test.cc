@@ -177,7 +177,7 @@ TEST(Request, EncodesTheCommandsOfBothServices) {
 TEST(Request, RefusesWhatTheServicesCannotTake) {
   Preparer p;
   const std::string longest_key(1'024, 'k');
-  const std::string longest_value(1'048'576, 'v');
+  const std::string longest_value(16'777'216, 'v');
   EXPECT_EQ(p.prepare({"SET", longest_key, longest_value}), "");
   EXPECT_EQ(p.prepare({"SET", longest_key + "k", "v"}),
             "ERR key is too long: 1025 bytes, at most 1024");
@@ -185,9 +185,9 @@ TEST(Request, RefusesWhatTheServicesCannotTake) {
   EXPECT_EQ(p.prepare({"MSET", "a", "1", longest_key.substr(7), "2"}),
             "ERR key is too long: 1017 bytes, at most 1016 outside database 0");
   EXPECT_EQ(p.prepare({"APPEND", "k", longest_value + "v"}),
-            "ERR value is too large: 1048577 bytes, at most 1048576; keep it in several keys");
-  EXPECT_EQ(p.prepare({"SETRANGE", "k", "1048576", "v"}),
-            "ERR value is too large: 1048577 bytes, at most 1048576; keep it in several keys");
+            "ERR value is too large: 16777217 bytes, at most 16777216; keep it in several keys");
+  EXPECT_EQ(p.prepare({"SETRANGE", "k", "16777216", "v"}),
+            "ERR value is too large: 16777217 bytes, at most 16777216; keep it in several keys");
   EXPECT_EQ(p.prepare({"BT.INSERT", "1", std::string(1'025, 'v')}),
             "ERR value is too large: 1025 bytes, at most 1024; keep it in several keys");
   EXPECT_EQ(p.prepare({"BT.INSERT", "-1", "v"}), "ERR value is not an integer or out of range");
@@ -199,8 +199,8 @@ TEST(Request, RefusesWhatTheServicesCannotTake) {
 
 TEST(Request, TellsWhatIsMissingHereFromWhatRedisRefusesToo) {
   Preparer p;
-  const std::vector<std::vector<std::string>> missing = {{"SET", "k", std::string(1'048'577, 'v')},
-                                                         {"SETRANGE", "k", "1048576", "v"},
+  const std::vector<std::vector<std::string>> missing = {{"SET", "k", std::string(16'777'217, 'v')},
+                                                         {"SETRANGE", "k", "16777216", "v"},
                                                          {"INCR", std::string(1'025, 'k')},
                                                          {"MGET", "a", std::string(1'025, 'k')},
                                                          {"DEL", std::string(1'025, 'k')}};

@@ -38,7 +38,7 @@ class PeerProbesTest : public testing::Test {
 
 TEST_F(PeerProbesTest, APeerIsLostOnlyAfterItWasReached) {
   PeerProbes probes(options_, beacons_);
-  beacons_.on_beacon(kPeer, {1});
+  beacons_.on_beacon(kPeer, {.is_ready = 1});
   EXPECT_EQ(outcome(probes), ProbeCounts{});
   open_port();
   EXPECT_EQ(outcome(probes), ProbeCounts{.reached = 1});
@@ -50,9 +50,9 @@ TEST_F(PeerProbesTest, OnlyAReadyPeerWithAProbeAddressIsProbed) {
   open_port();
   PeerProbes probes(options_, beacons_);
   EXPECT_EQ(outcome(probes), ProbeCounts{});
-  beacons_.on_beacon(kPeer, {0});
+  beacons_.on_beacon(kPeer, {});
   EXPECT_EQ(outcome(probes), ProbeCounts{});
-  beacons_.on_beacon(kPeer, {1});
+  beacons_.on_beacon(kPeer, {.is_ready = 1});
   EXPECT_EQ(outcome(probes), ProbeCounts{.reached = 1});
   options_.others[0].host = "127.0.0.1";
   options_.others[0].probe_address = 0;

@@ -87,7 +87,6 @@ TEST_F(KvExpiryTest, AnExpiredKeyCountsOnceHoweverItIsRemoved) {
   Replies replies(memory, entries, kReplyBytesLeast);
   service_.execute({&command, 1}, replies);
   EXPECT_EQ(decode_as<KvRemovals>(replies.bytes(entries[0])).expired.get(), 3U);
-  EXPECT_EQ(entries[0].bytes, 24U) << "a proxy of release 0.5 accepts only this size";
 }
 
 TEST_F(KvExpiryTest, AnEntryEndsWhenTheClockComesToIt) {

@@ -92,9 +92,19 @@ bool ClientSessions::is_served() const {
 }
 
 void ClientSessions::on_configuration() {
-  for (std::uint32_t i = 0; i < sessions_.size(); ++i) {
-    if (sessions_[i].state == SessionState::kOpening) enqueue(i);
+  for (std::uint32_t i = 0; is_served() && i < sessions_.size(); ++i) {
+    const ClientSession& session = sessions_[i];
+    if (session.state == SessionState::kOpening && session.opened_id != 0 && !session.requested) {
+      finish_opening(i);
+    }
   }
+}
+
+void ClientSessions::finish_opening(std::uint32_t index) {
+  ClientSession& session = sessions_[index];
+  session.id = session.opened_id;
+  session.state = session.closing ? SessionState::kClosed : SessionState::kReady;
+  if (session.closing) enqueue(index);
 }
 
 PendingCommand ClientSessions::request(std::uint32_t index, PendingCommand::Kind kind,
@@ -104,6 +114,13 @@ PendingCommand ClientSessions::request(std::uint32_t index, PendingCommand::Kind
 }
 
 void ClientSessions::send_requests(BatchSender& sender, Nanos now) {
+  if (wants_members_) [[unlikely]] {
+    wants_members_ = false;
+    context_.reserve_effects(now);
+    for (const consensus::Member& acceptor : context_.configuration.acceptors) {
+      context_.effects.pull_configuration(acceptor.endpoint);
+    }
+  }
   for (; queued_ != 0 && send_request(queue_[queue_first_], sender, now); --queued_) {
     sessions_[queue_[queue_first_]].queued = false;
     queue_first_ = (queue_first_ + 1) % queue_.size();
@@ -174,18 +191,14 @@ void ClientSessions::on_request_ended(const PendingCommand& request, CommandStat
   }
   session.requested = false;
   if (request.kind == PendingCommand::Kind::kClose) return release_if_done(request.session);
-  if (status == CommandStatus::kOk && !is_served()) {
-    // An acceptor tells the members only to a client that sends something. The request is therefore
-    // repeated in an early round of keep-alives, unless the next configuration comes first.
+  if (status == CommandStatus::kOk && reply.size() == sizeof(session.id)) {
+    std::memcpy(&session.opened_id, reply.data(), sizeof session.opened_id);
+    if (is_served()) return finish_opening(request.session);
+    // The question for the members may get lost, and the request is then repeated in an early round
+    // of keep-alives.
+    wants_members_ = true;
     keep_alive_next_ = request.session;
     keep_alive_at_ = std::min(keep_alive_at_, request.submitted + kReopenInterval);
-    return;
-  }
-  if (status == CommandStatus::kOk && reply.size() == sizeof(session.id)) {
-    std::memcpy(&session.id, reply.data(), sizeof session.id);
-    session.opened_id = session.id;
-    session.state = session.closing ? SessionState::kClosed : SessionState::kReady;
-    if (session.closing) enqueue(request.session);
   } else if (status == CommandStatus::kOutcomeUnknown) {
     enqueue(request.session);  // The retry has the same number, so it opens no second session.
   } else {

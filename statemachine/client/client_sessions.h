@@ -48,6 +48,7 @@ class ClientSessions {
  private:
   /// No session is ready before the client knows that the cluster understands all of its commands.
   bool is_served() const;
+  void finish_opening(std::uint32_t index);
   PendingCommand request(std::uint32_t index, PendingCommand::Kind kind, Nanos now) const;
   bool send_request(std::uint32_t index, BatchSender& sender, Nanos now);
 
@@ -61,6 +62,7 @@ class ClientSessions {
   std::vector<std::uint32_t> queue_;  // a ring that holds each session at most once
   std::size_t queue_first_ = 0;
   std::size_t queued_ = 0;
+  bool wants_members_ = false;  // A session waits to hear that the cluster is served.
   Nanos probe_at_ = 0;
   Nanos keep_alive_at_ = 0;
   std::uint32_t keep_alive_next_ = 0;  // the session to check next

@@ -3,6 +3,7 @@
 // `annulus node` would not do, because no configuration file can name the id of every such cluster.
 #include <chrono>
 #include <cinttypes>
+#include <array>
 #include <cstdio>
 #include <cstdlib>
 #include <thread>
@@ -35,7 +36,8 @@ std::uint32_t number_in(const char* text) {
 void order_a_count(annulus::statemachine::BlockingClient& client) {
   namespace kv = annulus::statemachine::kv;
   const kv::KvRequest request{.op = kv::KvOp::kCount};
-  std::vector<std::byte> body(kv::body_bytes(request));
+  std::array<std::byte, 64> room{};
+  const std::span<std::byte> body = std::span(room).first(kv::body_bytes(request));
   kv::encode(request, body);
   (void)client.call(1, 0, body);
 }

@@ -74,7 +74,7 @@ TEST(StreamTranslator, RewritesFormsThatTheClusterWouldRefuse) {
        {"XTRIM", "k", "MINID", "=", "5-0"}},
       {{"XADD", "LIMIT", "NOMKSTREAM", "LIMIT", "9", "MAXLEN", "=", "5", "1-1", "LIMIT", "3"},
        {"XADD", "LIMIT", "NOMKSTREAM", "MAXLEN", "=", "5", "1-1", "LIMIT", "3"}},
-      {{"HSETEX", "k", "KEEPTTL", "FIELDS", "1", "PX", "1.5"}, {"HSET", "k", "PX", "1.5"}},
+      {{"HSETEX", "k", "FIELDS", "1", "PX", "1.5"}, {"HSET", "k", "PX", "1.5"}},
       {{"LSET", "k", "9223372036854775807", "v"}, {"LSET", "k", "-1", "v"}},
       {{"SET", "k", "v", "IFNE", "EX"}, {"SET", "k", "v"}}};
   for (const auto& [sent, wanted] : cases) EXPECT_EQ(translated(wire({sent})), wire({wanted}));
