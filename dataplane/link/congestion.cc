@@ -72,6 +72,8 @@ void CongestionWindow::shrink(double factor, std::uint32_t bytes_min) {
 
 bool CongestionWindow::on_delay(Nanos queueing, const RoundTrip& round_trip, Nanos now) {
   lowest_in_round_ = std::min(lowest_in_round_, queueing);
+  // A queue that builds up prolongs the round, so its end would show too late that growth is over.
+  if (round_trip.smoothed() - round_trip.lowest() > delay_target(round_trip)) grew_quickly_ = false;
   if (now - round_began_ < round_trip.smoothed()) return false;
   round_began_ = now;
   const Nanos delay = std::exchange(lowest_in_round_, kNever);

@@ -39,6 +39,14 @@ TEST_F(CongestionWindowTest, GrowsToTheReceiversRoomOnlyWhileItLimitsTheSender) 
   EXPECT_EQ(window_.bytes(false), kRoom);
 }
 
+TEST_F(CongestionWindowTest, QueueThatBuildsUpEndsItsQuickGrowthWithinTheRound) {
+  rounds(1, 0);
+  ASSERT_TRUE(window_.will_open());
+  round_trip_.add(kMillisecond, ++now_);
+  EXPECT_FALSE(window_.on_delay(kMillisecond, round_trip_, now_));
+  EXPECT_FALSE(window_.will_open());
+}
+
 TEST_F(CongestionWindowTest, StandingQueueShrinksItButOneLateAcknowledgementDoesNot) {
   rounds(3, 0);
   const std::uint32_t before = window_.bytes(false);
