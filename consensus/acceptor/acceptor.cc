@@ -12,6 +12,9 @@ namespace {
 
 /// A coordinator repeats a refused proposal many times, and is answered only this often.
 constexpr Nanos kRefuseAgain = 10 * kMillisecond;
+/// A change of members holds up the clients' values. They get the coordinator's port for this long,
+/// before a new member's backlog competes with them.
+constexpr Nanos kQuietAfterJoin = 10 * kMillisecond;
 constexpr std::uint32_t kNearlyFull = 95;  // percent of a log
 
 }  // namespace
@@ -41,6 +44,7 @@ void Acceptor::begin(Nanos now) {
   CHECK(promised_ == kNoBallot && window_.seen_below() == kFirstInstance);
   window_.begin_at(configuration_.base);
   overdue_.raise(configuration_.from);
+  fetches_from_ = now + kQuietAfterJoin;
   schedule(now);
 }
 
@@ -627,6 +631,7 @@ void Acceptor::on_trimmed(const Trimmed& trimmed, Nanos now) {
 void Acceptor::tick(Nanos now, Effects& effects) {
   if (now < deadline_) return;
   deadline_ = kNever;
+  if (now < fetches_from_ && !settled()) return schedule(fetches_from_);
   asked_ = 0;
   schedule(log_repair_.tick(self_, promised_, now, effects));
   const Instance known = std::max(window_.seen_below(), known_decided());

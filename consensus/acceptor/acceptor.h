@@ -230,6 +230,7 @@ class Acceptor {
   std::uint32_t fragments_usual_ = 1;  // of a value
   std::uint32_t asked_ = 0;            // fragments on their way, as of this tick
   Overdue overdue_;
+  Nanos fetches_from_ = 0;       // when a newly admitted acceptor begins to fetch its backlog
   Nanos answered_at_ = 0;        // when another acceptor last sent a value that was asked for
   QuantileEstimate ring_delay_;  // detects a dead or slow ring member, for which a spare votes
 
