@@ -301,12 +301,8 @@ TEST_P(ClientTest, WhatNobodyAnswersIsOrderedAgainLessAndLessOften) {
   for (auto& replica : replicas_) replica->stopped = true;
   const auto tag = increment("n");
   ASSERT_FALSE(all_ended(2 * kSecond));
-  if (GetParam()) {
-    // This mode is at the newest level, where a silent replica is taken to be busy.
-    EXPECT_EQ(count(consensus::ProposerCounter::kQueries), 3u);
-  } else {
-    EXPECT_GT(count(ClientCounter::kReordered), 2u);
-  }
+  // A silent replica is taken to be busy, so each is asked only a few times.
+  EXPECT_EQ(count(consensus::ProposerCounter::kQueries), 3u);
   EXPECT_LT(count(ClientCounter::kReordered), 12u);
   for (auto& replica : replicas_) replica->stopped = false;
   EXPECT_EQ(end_of(tag).status, CommandStatus::kOk);

@@ -73,7 +73,8 @@ def mistakes_are_refused(annulus, words, directory, empty):
         refused(f"127.0.0.1:{port + 2}: another program listens there", *three, "--port", port)
     config = directory / "cluster.toml"
     lines = config.read_text().splitlines(keepends=True)
-    config.write_text("".join(line for line in lines if not line.startswith("secret_file")))
+    config.write_text("".join(line for line in lines
+                              if not line.startswith(("secret_file", "encrypt"))))
     refused("without a secret; leave --secret out", "--dir", directory, "--secret")
 
 
