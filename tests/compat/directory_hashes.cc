@@ -1,9 +1,9 @@
 // Opens a directory of `annulus dev --durability disk`, and prints a hash of each service of each
 // replica. Unlike that command it runs no proxy, whose ticks of the clock would change the state.
 // `annulus node` would not do, because no configuration file can name the id of every such cluster.
+#include <array>
 #include <chrono>
 #include <cinttypes>
-#include <array>
 #include <cstdio>
 #include <cstdlib>
 #include <thread>
