@@ -72,6 +72,7 @@ public_headers += {'dataplane': files(
   'frame.h',
   'hash.h',
   'local/local_transport.h',
+  'published_index.h',
   'result.h',
   'spsc_ring.h',
   'stage.h',

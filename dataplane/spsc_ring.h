@@ -8,12 +8,14 @@
 #include <type_traits>
 #include <utility>
 
+#include "dataplane/published_index.h"
 #include "dataplane/result.h"
 
 namespace annulus::dataplane {
 
 /// Single producer, single consumer. Each side caches the other's index, so that an uncontended
-/// push or pop touches no line of the other core.
+/// push or pop touches no line of the other core. A side that only looks stores nothing into a line
+/// that the other one polls.
 template <typename T>
 class SpscRing {
  public:
@@ -26,33 +28,30 @@ class SpscRing {
   /// Producer only. False, with `item` untouched, when full.
   bool push(T&& item) {
     if (full()) return false;
-    const std::uint64_t tail = tail_.load(std::memory_order_relaxed);
-    items_[tail & (capacity_ - 1)] = std::move(item);
-    tail_.store(tail + 1, std::memory_order_release);  // pairs with front's and readable's acquire
+    items_[pushed_ & (capacity_ - 1)] = std::move(item);
+    tail_.publish(++pushed_);
     return true;
   }
 
   /// Producer only: whether a push would be refused now. Looks at the consumer's line only when
   /// all the room seen so far is used up.
   bool full() {
-    const std::uint64_t tail = tail_.load(std::memory_order_relaxed);
-    if (tail - head_seen_ < capacity_) return false;
+    if (pushed_ - head_seen_ < capacity_) return false;
     head_seen_ = head_.load(std::memory_order_acquire);  // pairs with pop's and drop's release
-    return tail - head_seen_ == capacity_;
+    return pushed_ - head_seen_ == capacity_;
   }
 
   /// Producer only: how many pushes would succeed now.
   std::uint32_t room() {
     head_seen_ = head_.load(std::memory_order_acquire);  // pairs with pop's release
-    return capacity_ -
-           static_cast<std::uint32_t>(tail_.load(std::memory_order_relaxed) - head_seen_);
+    return capacity_ - static_cast<std::uint32_t>(pushed_ - head_seen_);
   }
 
   /// Consumer only: the oldest item, or null when empty. Stays valid until pop().
   T* front() {
     const std::uint64_t head = head_.load(std::memory_order_relaxed);
     if (head == tail_seen_) {
-      tail_seen_ = tail_.load(std::memory_order_acquire);  // pairs with push's release
+      tail_seen_ = tail_.load();
       if (head == tail_seen_) return nullptr;
     }
     return &items_[head & (capacity_ - 1)];
@@ -75,7 +74,7 @@ class SpscRing {
 
   /// Consumer only: how many items may be read with peek() now.
   std::uint32_t readable() {
-    tail_seen_ = tail_.load(std::memory_order_acquire);  // pairs with push's release
+    tail_seen_ = tail_.load();
     return static_cast<std::uint32_t>(tail_seen_ - head_.load(std::memory_order_relaxed));
   }
   /// Consumer only: the i-th oldest item, i < readable().
@@ -91,7 +90,7 @@ class SpscRing {
   /// Any thread; a moment's figure for counters.
   std::uint32_t size() const {
     const std::uint64_t head = head_.load(std::memory_order_relaxed);
-    const std::uint64_t tail = tail_.load(std::memory_order_relaxed);
+    const std::uint64_t tail = tail_.load();
     return tail < head ? 0 : static_cast<std::uint32_t>(tail - head);
   }
   std::uint32_t capacity() const { return capacity_; }
@@ -99,10 +98,12 @@ class SpscRing {
  private:
   const std::uint32_t capacity_;
   const std::unique_ptr<T[]> items_;
-  alignas(64) std::atomic<std::uint64_t> tail_{0};  // written by the producer
-  std::uint64_t head_seen_ = 0;                     // producer's copy of head_
-  alignas(64) std::atomic<std::uint64_t> head_{0};  // written by the consumer
-  std::uint64_t tail_seen_ = 0;                     // consumer's copy of tail_
+  PublishedIndex tail_;
+  alignas(64) std::atomic<std::uint64_t> head_{0};  // The consumer writes it.
+  // Only the producer uses these two.
+  alignas(64) std::uint64_t pushed_ = 0;
+  std::uint64_t head_seen_ = 0;
+  alignas(64) std::uint64_t tail_seen_ = 0;  // Only the consumer uses it.
 };
 
 }  // namespace annulus::dataplane

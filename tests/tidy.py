@@ -69,8 +69,8 @@ OFFERED = {
 # or members. Every other header belongs to the engine. Adding one here commits us to keeping it.
 SUPPORTING = {
     "consensus": "client_counters ring rules types versions",
-    "dataplane": "buffer clock counters frame local/local_transport result spsc_ring stage "
-                 "transport wire_int",
+    "dataplane": "buffer clock counters frame local/local_transport published_index result "
+                 "spsc_ring stage transport wire_int",
     "node": "cluster config entity_harness gate remote_cluster services simulation",
     "services": "btree/btree_codec entity/event_subscriber kv/kv_codec",
     "statemachine": "batch blocking_client class_storage client copy_check owned_service "

@@ -2,11 +2,11 @@
 // pace. The sequencer retires a descriptor when all of them have finished it.
 #pragma once
 
-#include <atomic>
 #include <bit>
 #include <cstdint>
 #include <vector>
 
+#include "dataplane/published_index.h"
 #include "statemachine/execution/descriptor.h"
 
 namespace annulus::statemachine {
@@ -19,8 +19,8 @@ class DescriptorRing {
 
   std::uint32_t capacity() const { return mask_ + 1; }
   Descriptor& at(std::uint64_t position) { return descriptors_[position & mask_]; }
-  /// Any worker: all positions below this may be read. Pairs with publish().
-  std::uint64_t published() const { return published_.load(std::memory_order_acquire); }
+  /// Any worker: all positions below this may be read.
+  std::uint64_t published() const { return published_.load(); }
 
   // The rest is for the sequencer.
   std::uint64_t end() const { return end_; }
@@ -33,14 +33,14 @@ class DescriptorRing {
     next().position = end_;
     next().outputs_end = outputs_end_;
     if (next().growth.has_outputs) outputs_end_ = end_ + 1;
-    published_.store(++end_, std::memory_order_release);
+    published_.publish(++end_);
   }
   void retire_oldest() { at(retired_++).clear(); }
 
  private:
   std::vector<Descriptor> descriptors_;
   const std::uint32_t mask_;
-  alignas(64) std::atomic<std::uint64_t> published_{0};
+  dataplane::PublishedIndex published_;
   alignas(64) std::uint64_t end_ = 0;
   std::uint64_t retired_ = 0;
   std::uint64_t outputs_end_ = 0;

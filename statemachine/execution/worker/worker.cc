@@ -94,7 +94,7 @@ dataplane::PollResult Worker::poll(Nanos now) {
     std::uint64_t finished = position_;
     if (!collector_.empty()) finished = std::min(finished, collector_.oldest_position());
     if (!speculation_.empty()) finished = std::min(finished, speculation_.oldest_position());
-    finished_.store(finished, std::memory_order_release);
+    finished_.publish(finished);
   }
   check_invariants();
   const bool awaits_guess = !speculation_.empty() && state_at(speculation_.oldest_position()) !=

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <span>
 
+#include "dataplane/published_index.h"
 #include "dataplane/stage.h"
 #include "statemachine/execution/speculation/speculation.h"
 #include "statemachine/execution/worker/executor.h"
@@ -33,8 +34,8 @@ class Worker {
   dataplane::PollResult poll(Nanos now);
 
   /// Any thread: it has finished all descriptors below this position, and what it did for them is
-  /// visible. Pairs with poll().
-  std::uint64_t finished() const { return finished_.load(std::memory_order_acquire); }
+  /// visible.
+  std::uint64_t finished() const { return finished_.load(); }
 
  private:
   enum class Step : std::uint8_t {
@@ -99,7 +100,7 @@ class Worker {
   std::uint32_t tasks_in_turn_ = 0;
   CopyBudget copies_;  // of this turn
 
-  alignas(64) std::atomic<std::uint64_t> finished_{0};
+  dataplane::PublishedIndex finished_;
 };
 
 }  // namespace annulus::statemachine
