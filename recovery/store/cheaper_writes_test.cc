@@ -62,6 +62,21 @@ TEST_P(CheaperWritesTest, OverwrittenKeyGetsAnImageAtTheSameCutAtWhichAnotherGet
   expect_same_state_after_restart();
 }
 
+TEST_P(CheaperWritesTest, ConfirmedAnswersDoNotPileUpFromCutToCut) {
+  const auto write_and_cut = [this] {
+    for (int first = 0; first < 5'000; first += 25) {
+      std::vector<TestCommand> commands;
+      for (int i = first; i < first + 25; ++i) commands.push_back(put(std::to_string(i), "v"));
+      decide(commands);
+    }
+    write_root();
+    return replica_->engine().state().engine.answers.bytes();
+  };
+  write_and_cut();
+  const std::uint64_t bytes = write_and_cut();
+  for (int cut = 0; cut < 8; ++cut) EXPECT_LE(write_and_cut(), 2 * bytes);
+}
+
 TEST_P(CheaperWritesTest, ClassBuildsNoTailAfterItsImageWasSmallerAndResumesWhenItIsQuiet) {
   overwrite("hot", 100);
   write_root();

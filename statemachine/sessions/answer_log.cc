@@ -48,8 +48,8 @@ AnswerSnapshot AnswerLog::snapshot() {
   return {memory_, {memory_.get(), used_}};
 }
 
-void AnswerLog::trim(const SessionFloors& floors) {
-  if (is_held()) return;
+void AnswerLog::trim(const SessionFloors& floors, std::uint32_t ignored_holds) {
+  if (is_held(ignored_holds)) return;
   const std::byte* const from = memory_.get();
   std::shared_ptr<std::byte[]> shared;
   if (std::exchange(is_shared_, false)) {
@@ -60,7 +60,7 @@ void AnswerLog::trim(const SessionFloors& floors) {
   for (std::size_t offset = 0; offset < end;) {
     const auto& answer = *reinterpret_cast<const CachedAnswer*>(from + offset);
     const std::size_t size = answer.size();
-    if (floors.is_needed(answer.session, answer.sequence) || is_held()) {
+    if (floors.is_needed(answer.session, answer.sequence) || is_held(ignored_holds)) {
       if (kept != offset || from != memory_.get())
         std::memmove(memory_.get() + kept, &answer, size);
       kept += size;

@@ -71,12 +71,15 @@ class alignas(64) AnswerLog {
   /// the log's owner, whose image of a cut needs all answers that the state had at that cut.
   void hold() { holds_.fetch_add(1, std::memory_order_relaxed); }
   void release() { holds_.fetch_sub(1, std::memory_order_relaxed); }
-  bool is_held() const { return holds_.load(std::memory_order_relaxed) != 0; }
+  bool is_held(std::uint32_t ignored_holds = 0) const {
+    return holds_.load(std::memory_order_relaxed) > ignored_holds;
+  }
   /// Copies nothing.
   AnswerSnapshot snapshot();
 
-  /// Removes the answers that no client can ask for.
-  void trim(const SessionFloors& floors);
+  /// Removes the answers that no client can ask for. The caller knows that `ignored_holds` are of
+  /// cuts that need no image of the log.
+  void trim(const SessionFloors& floors, std::uint32_t ignored_holds = 0);
   /// `capacity` is at least used().
   void resize(std::size_t capacity);
   void clear();

@@ -25,8 +25,8 @@ class alignas(64) RecentAnswers {
   /// `reply` has `answer.bytes` bytes, at most kReplyBytesMax. The caller has to own the class
   /// until the next settle().
   void add(ClassId id, const CachedAnswer& answer, const std::byte* reply) {
-    if (end_ - first_ == kCapacity) [[unlikely]] {
-      settle_oldest(kSettledTogether);
+    if (end_ % kSettledTogether == 0) [[unlikely]] {
+      make_room();
     }
     Entry& entry = entries_[end_++ % kCapacity];
     entry.session = answer.session;
@@ -64,6 +64,7 @@ class alignas(64) RecentAnswers {
   };
   static_assert(sizeof(Entry) == 32);
 
+  void make_room();
   void settle_oldest(std::uint32_t count);
 
   AnswerCache& cache_;

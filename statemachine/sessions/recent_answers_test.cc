@@ -51,6 +51,19 @@ TEST_F(RecentAnswersTest, UnconfirmedAnswersSurviveManyLapsOfTheRing) {
   }
 }
 
+TEST_F(RecentAnswersTest, ACutFindsFewOfTheAnswersThatWereConfirmedBeforeIt) {
+  for (std::uint64_t first = 1; first < kCapacity; first += 100) {
+    floors_.raise(kSession, first);
+    add(first, first + 99);
+  }
+  cache_.log_of(kSystemClass).hold();
+  recent_.settle();
+  std::uint64_t kept = 0;
+  cache_.log_of(kSystemClass).for_each([&](const CachedAnswer&) { ++kept; });
+  EXPECT_GE(kept, 100U);
+  EXPECT_LE(kept, 700U);
+}
+
 TEST_F(RecentAnswersTest, EachAnswerSettlesOnceAndInItsOwnClass) {
   add(1, 1);
   add(2, 2, kSequencerClass);

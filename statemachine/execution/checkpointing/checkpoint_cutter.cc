@@ -77,8 +77,11 @@ void seal_unit(ExecutionContext& context, Cut& cut, std::uint32_t unit) {
   }
   piece.has_owed_image = cut.closes_gaps && accept_owed_image(context.storage, unit);
   if (piece.has_owed_image || std::ranges::binary_search(cut.images, unit)) {
-    begin_class_image(context, unit, piece);
+    return begin_class_image(context, unit, piece);
   }
+  // Short answers reach a log mostly at a cut, when it is held. So it would otherwise only grow.
+  AnswerLog& answers = context.state.answers.log_of(units.name(unit));
+  if (answers.used() != 0) answers.trim(context.state.sessions.floors(), cut.closes_gaps ? 1 : 0);
 }
 
 CheckpointCutter::CheckpointCutter(ExecutionContext& context, Sequencer& sequencer, bool has_owners,
