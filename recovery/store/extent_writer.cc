@@ -6,8 +6,14 @@
 #include <system_error>
 #include <utility>
 
+#include "recovery/store/store_options.h"
+#include "statemachine/storage/block_recycler.h"
+
 namespace annulus::recovery {
 namespace {
+
+/// Three replicas of one process may have so many writes under way.
+constexpr std::uint32_t kRecycledPacksMax = 64;
 
 std::string describe_write_failure(const Io& io) {
   const std::string place = "a write at byte " + std::to_string(io.offset);
@@ -20,7 +26,11 @@ std::string describe_write_failure(const Io& io) {
 }  // namespace
 
 std::span<std::byte> Pack::room() {
-  if (io_ == nullptr) io_ = std::make_shared<Io>(0, capacity_);
+  if (io_ == nullptr) {
+    static auto& blocks =
+        statemachine::BlockRecycler::create(StoreOptions{}.pack_bytes, kRecycledPacksMax);
+    io_ = std::make_shared<Io>(blocks.take(capacity_), capacity_);
+  }
   return io_->data().subspan(std::min<std::size_t>(used_ + sizeof(Extent::hash), capacity_));
 }
 

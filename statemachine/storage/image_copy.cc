@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/storage/block_recycler.h"
 #include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {
@@ -14,6 +15,9 @@ namespace {
 /// Answers are turned into records in portions of about this size.
 constexpr std::size_t kAnswerBytesPerPortion = 32U << 10U;
 constexpr std::uint32_t kForcedCopiesPerTurn = 2;
+/// A segment of the key-value store with its head, and as many as the store has under way.
+constexpr std::size_t kCopyBlockBytes = (256U << 10U) + sizeof(RecordHead);
+constexpr std::uint32_t kCopyBlocksMax = 512;
 
 thread_local std::uint32_t forced_copies_of_thread = 0;
 
@@ -30,7 +34,7 @@ void ImageCopy::begin(std::vector<std::byte> records, SegmentStore* store,
   const std::scoped_lock lock(mutex_);
   is_cancelled_ = false;
   is_owed_.store(false, std::memory_order_relaxed);
-  if (!records.empty()) copied_.push_back(std::move(records));
+  if (!records.empty()) keep_records(std::move(records));
   store_ = store;
   protected_ = std::move(segments);
   std::ranges::sort(protected_, std::greater());
@@ -44,12 +48,18 @@ void ImageCopy::add_answers(ClassId id, AnswerSnapshot answers) {
   answers_ = std::move(answers);
   const u64le bytes = answers_.answers.size();
   if (bytes <= kAnswerBytesPerPortion) return;
-  append_record(copied_.emplace_back(), RecordKind::kAnswerBytes, id,
-                std::as_bytes(std::span{&bytes, 1}));
+  std::vector<std::byte> records;
+  append_record(records, RecordKind::kAnswerBytes, id, std::as_bytes(std::span{&bytes, 1}));
+  keep_records(std::move(records));
+}
+
+void ImageCopy::keep_records(std::vector<std::byte> records) {
+  const auto kept = std::make_shared<const std::vector<std::byte>>(std::move(records));
+  copied_.push_back({kept, *kept});
 }
 
 void ImageCopy::keep_some_answers() {
-  std::vector<std::byte>& records = copied_.emplace_back();
+  std::vector<std::byte> records;
   std::span<const std::byte>& rest = answers_.answers;
   while (!rest.empty() && records.size() < kAnswerBytesPerPortion) {
     const auto& answer = *reinterpret_cast<const CachedAnswer*>(rest.data());
@@ -57,6 +67,7 @@ void ImageCopy::keep_some_answers() {
                   rest.first(sizeof answer + answer.bytes));
     rest = rest.subspan(answer.size());
   }
+  keep_records(std::move(records));
 }
 
 void ImageCopy::release(SegmentId id) {
@@ -66,10 +77,24 @@ void ImageCopy::release(SegmentId id) {
 }
 
 std::size_t ImageCopy::keep(SegmentId id) {
-  std::vector<std::byte>& record = copied_.emplace_back();
-  append_record(record, RecordKind::kSegment, class_id(store_->service(), 0), store_->bytes(id));
+  static BlockRecycler& blocks = BlockRecycler::create(kCopyBlockBytes, kCopyBlocksMax);
+  const std::size_t bytes = head_of(id).size();
+  const std::shared_ptr<std::byte> memory = blocks.take(bytes);
+  move_segment(id, memory.get());
+  copied_.push_back({memory, {memory.get(), bytes}});
+  return bytes;
+}
+
+RecordHead ImageCopy::head_of(SegmentId id) const {
+  return image_record(RecordKind::kSegment, class_id(store_->service(), 0),
+                      store_->bytes(id).size());
+}
+
+/// Writes the segment's record to `place`, and lets workers change the segment again.
+void ImageCopy::move_segment(SegmentId id, std::byte* place) {
+  const std::span<const std::byte> segment = store_->bytes(id);
+  std::memcpy(begin_record(place, head_of(id)), segment.data(), segment.size());
   release(id);
-  return record.size();
 }
 
 void ImageCopy::copy_now(SegmentId id) {
@@ -91,26 +116,19 @@ std::size_t ImageCopy::read(std::span<std::byte> into, bool keep_whole) {
   if (copied_.empty()) {
     if (protected_.empty()) return 0;
     const SegmentId id = protected_.back();
-    const std::span<const std::byte> segment = store_->bytes(id);
-    const RecordHead head =
-        image_record(RecordKind::kSegment, class_id(store_->service(), 0), segment.size());
-    if (head.size() <= into.size()) {
-      std::memcpy(begin_record(into.data(), head), segment.data(), segment.size());
-      release(id);
-      return head.size();
+    if (const std::size_t bytes = head_of(id).size(); bytes <= into.size()) {
+      move_segment(id, into.data());
+      return bytes;
     }
     if (keep_whole) return 0;
     keep(id);
   }
-  const std::span<const std::byte> rest = std::span{copied_.front()}.subspan(read_of_first_);
+  std::span<const std::byte>& rest = copied_.front().unread;
   if (keep_whole && rest.size() > into.size()) return 0;
   const std::size_t count = std::min(rest.size(), into.size());
   std::memcpy(into.data(), rest.data(), count);
-  read_of_first_ += count;
-  if (count == rest.size()) {
-    copied_.pop_front();
-    read_of_first_ = 0;
-  }
+  rest = rest.subspan(count);
+  if (rest.empty()) copied_.pop_front();
   return count;
 }
 
@@ -126,7 +144,6 @@ void ImageCopy::cancel() {
   while (!protected_.empty()) release(protected_.back());
   copied_.clear();
   answers_ = {};
-  read_of_first_ = 0;
   is_cancelled_ = true;
 }
 

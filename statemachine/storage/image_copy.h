@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <list>
+#include <memory>
 #include <mutex>
 #include <span>
 #include <vector>
@@ -14,6 +15,7 @@
 #include "statemachine/batch/batch_index.h"
 #include "statemachine/segment.h"
 #include "statemachine/sessions/answer_log.h"
+#include "statemachine/storage/records.h"
 
 namespace annulus::statemachine {
 
@@ -63,11 +65,19 @@ class ImageCopy final : public SegmentCopier {
  private:
   enum class Phase : std::uint8_t { kIdle, kWanted, kBegun };
 
+  struct Records {
+    std::shared_ptr<const void> memory;
+    std::span<const std::byte> unread;  // in `memory`
+  };
+
   /// Nothing is published through the phase: the mutex guards all that belongs to the image.
   bool advance(Phase from, Phase to) {
     return phase_.compare_exchange_strong(from, to, std::memory_order_relaxed);
   }
   std::size_t keep(SegmentId id);
+  RecordHead head_of(SegmentId id) const;
+  void move_segment(SegmentId id, std::byte* place);
+  void keep_records(std::vector<std::byte> records);
   void keep_some_answers();
   void release(SegmentId id);
 
@@ -77,8 +87,7 @@ class ImageCopy final : public SegmentCopier {
   std::mutex mutex_;
   SegmentStore* store_ = nullptr;
   std::vector<SegmentId> protected_;  // descending
-  std::list<std::vector<std::byte>> copied_;
-  std::size_t read_of_first_ = 0;  // bytes of copied_.front()
+  std::list<Records> copied_;
   ClassId answered_in_{};
   AnswerSnapshot answers_;  // that are not in copied_ yet
   bool is_cancelled_ = false;

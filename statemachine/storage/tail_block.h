@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "dataplane/result.h"
+#include "statemachine/storage/block_recycler.h"
 
 namespace annulus::statemachine {
 
@@ -19,7 +20,7 @@ class TailBlock {
   /// The store puts its checksum in front of the records.
   static constexpr std::size_t kPrefixBytes = 8;
   /// A block that is not small consists of whole, aligned pages of this size.
-  static constexpr std::size_t kPageBytes = 4'096;
+  static constexpr std::size_t kPageBytes = BlockRecycler::kPageBytes;
 
   bool empty() const { return used_ == 0; }
   std::size_t room() const { return capacity_ - used_; }
@@ -43,7 +44,12 @@ class TailBlock {
     const std::size_t wanted = stays_small ? 2 * needed : std::max(needed, kLargeBytes);
     const std::size_t bytes = (wanted + alignment - 1) / alignment * alignment;
     TailBlock next;
-    next.memory_.reset(static_cast<std::byte*>(std::aligned_alloc(alignment, bytes)), std::free);
+    if (stays_small) {
+      next.memory_.reset(static_cast<std::byte*>(std::malloc(bytes)), std::free);
+    } else {
+      static BlockRecycler& large_blocks = BlockRecycler::create(kLargeBytes, kRecycledBlocksMax);
+      next.memory_ = large_blocks.take(bytes);
+    }
     CHECK(next.memory_ != nullptr);
     next.capacity_ = bytes - kPrefixBytes;
     return next;
@@ -60,6 +66,8 @@ class TailBlock {
  private:
   static constexpr std::size_t kSmallBytesMax = 32U << 10U;
   static constexpr std::size_t kLargeBytes = 256U << 10U;
+  /// One for each of 256 key classes, in the open cut and two earlier ones, of three replicas.
+  static constexpr std::uint32_t kRecycledBlocksMax = 256 * 3 * 3;
 
   std::shared_ptr<std::byte> memory_;
   std::size_t used_ = 0;
