@@ -19,6 +19,10 @@ constexpr Nanos kPausesAtRest = 4;
 constexpr std::uint32_t kClassesPerStepMax = 16;
 /// In instructions, for services that can stop within a key class.
 constexpr std::int64_t kStepBudget = 800'000;
+/// While commands come, a step is divided into so many. Each stops all workers.
+constexpr std::uint32_t kBusyStepParts = 8;
+/// Ticks of the clock and keep-alives make fewer instances than this between two steps.
+constexpr std::uint64_t kBusyInstancesMin = 16;
 
 }  // namespace
 
@@ -35,11 +39,11 @@ void StateAuditor::on_turn(Nanos now) {
   // Consecutive samples do the same work, so a single long one means that the thread was stalled.
   // Verification steps differ, and a long one must be paid for.
   if (&job == &sample_) duration = std::min(std::exchange(sample_duration_, duration), duration);
-  job.pause = std::clamp(kPauseFactor * duration, period_, kPauseMax);
+  const Nanos least = &job == &sample_ ? period_ : period_ / step_parts_;
+  job.pause = std::clamp(kPauseFactor * duration, least, kPauseMax);
   job.due_at = now + job.pause * (&job == &sample_ ? kPausesAtRest : 1);
   if (&job == &sample_) return;
-  const std::uint32_t classes =
-      job.pause == period_ ? classes_per_step_ * 2 : classes_per_step_ / 2;
+  const std::uint32_t classes = job.pause == least ? classes_per_step_ * 2 : classes_per_step_ / 2;
   classes_per_step_ = std::clamp(classes, 1U, kClassesPerStepMax);
 }
 
@@ -65,7 +69,9 @@ void StateAuditor::step(Instance executed, Instance through, Nanos now) {
   } else {
     verify_.begun_at = now;
     measured_ = &verify_;
-    budget_ = kStepBudget;
+    const bool is_busy = executed >= std::exchange(verified_at_, executed) + kBusyInstancesMin;
+    step_parts_ = is_busy ? kBusyStepParts : 1;
+    budget_ = kStepBudget / step_parts_;
     maintained_.clear();
     for (std::uint32_t i = 0; i < classes_per_step_ && budget_ > 0 && verify_next(); ++i) {
     }

@@ -33,7 +33,8 @@ class StateAuditor {
   static constexpr Nanos kPauseFactor = 200;
   static constexpr Nanos kPauseMax = 300 * kSecond;
 
-  /// `period` is the least time between two steps of each job. The other arguments outlive it.
+  /// `period` is the least time between two steps of each job, but a busy replica verifies in more
+  /// and shorter steps. The other arguments outlive it.
   StateAuditor(Nanos period, EngineState& engine, const std::vector<Service*>& services,
                consensus::StateExchange& exchange);
 
@@ -87,7 +88,9 @@ class StateAuditor {
   std::uint32_t service_ = 0;
   std::uint32_t key_class_ = 0;
   std::uint32_t classes_per_step_ = 1;  // grows while steps are short
-  std::int64_t budget_ = 0;             // of the current step
+  std::uint32_t step_parts_ = 1;
+  consensus::Instance verified_at_{};  // by the last step
+  std::int64_t budget_ = 0;            // of the current step
   dataplane::Counters<AuditCounter> counters_;
 };
 

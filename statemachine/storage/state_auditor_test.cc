@@ -29,6 +29,19 @@ class StateAuditorTest : public testing::Test {
     return waited;
   }
 
+  /// Returns the number of verification steps in a second in which so many instances are executed.
+  std::uint32_t steps_in_a_second(std::uint64_t instances) {
+    std::uint32_t steps = 0;
+    const std::uint64_t samples_before = samples();
+    for (const Nanos begin = now_; (now_ = std::max(now_, auditor_.deadline())) < begin + kSecond;
+         ++steps) {
+      const consensus::Instance executed{instances * now_ / kSecond};
+      auditor_.step(executed, executed, now_);
+      auditor_.on_turn(now_);
+    }
+    return steps - static_cast<std::uint32_t>(samples() - samples_before);
+  }
+
  private:
   std::uint64_t samples() { return auditor_.counters()[AuditCounter::kSamples].get(); }
 
@@ -48,6 +61,11 @@ TEST_F(StateAuditorTest, AStallDuringOneSampleDoesNotDelayTheNext) {
 TEST_F(StateAuditorTest, AStallDuringTheFirstSampleDoesNotDelayTheNext) {
   take_sample(2 * kSecond);
   EXPECT_LT(take_sample(kMicrosecond), kSecond);
+}
+
+TEST_F(StateAuditorTest, ABusyReplicaVerifiesInMoreStepsThanOneAtRest) {
+  EXPECT_NEAR(steps_in_a_second(20), 10, 1);
+  EXPECT_NEAR(steps_in_a_second(100'000), 80, 8);
 }
 
 TEST_F(StateAuditorTest, SamplesThatAreAlwaysSlowAreTakenRarely) {
