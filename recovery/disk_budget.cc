@@ -10,7 +10,9 @@ void DiskBudget::FlushWatch::on_flush(Nanos duration, Nanos now) {
   constexpr Nanos kFlushesToFollow = 256;
   if (budget_ == nullptr) return;
   usual_ = duration <= usual_ ? duration : usual_ + (duration - usual_) / kFlushesToFollow;
-  if (duration > 4 * usual_ + kMillisecond) {
+  // The margin is for the host's scheduler. On a fast disk, a millisecond would be the whole tail.
+  const Nanos margin = std::clamp(4 * usual_, 250 * kMicrosecond, kMillisecond);
+  if (duration > 4 * usual_ + margin) {
     budget_->slow_flush_at_.store(now, std::memory_order_relaxed);
   }
 }

@@ -35,6 +35,15 @@ TEST_F(DiskBudgetTest, FallsToItsFloorWhileFlushesAreSlowAndRisesAfterwards) {
   EXPECT_GE(rate_beside(200 * kMicrosecond, 100), DiskBudget::kBytesPerMsMax * 99 / 100);
 }
 
+TEST_F(DiskBudgetTest, AFastDiskIsYieldedBeforeItsFlushesTakeAMillisecond) {
+  EXPECT_GE(rate_beside(30 * kMicrosecond, 100), DiskBudget::kBytesPerMsMax);
+  for (int i = 0; i < 10; ++i) {
+    rate_beside(600 * kMicrosecond, 19);
+    rate_beside(30 * kMicrosecond, 1);
+  }
+  EXPECT_LT(rate_beside(600 * kMicrosecond, 19), 2 * DiskBudget::kBytesPerMsMin);
+}
+
 TEST_F(DiskBudgetTest, ADiskThatIsAlwaysSlowDoesNotLowerIt) {
   EXPECT_GE(rate_beside(50 * kMillisecond, 500), DiskBudget::kBytesPerMsMax * 99 / 100);
 }
