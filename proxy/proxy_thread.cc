@@ -12,6 +12,8 @@ constexpr Nanos kMaintenanceInterval = 10 * kMillisecond;
 /// The thread sleeps at most this long if its transport has no descriptor that could wake it.
 constexpr Nanos kBlindSleepMax = 100 * kMicrosecond;
 constexpr std::uint32_t kServedPerTurnMax = 256;
+/// Each send is a system call of some microseconds, and new commands wait for the end of the turn.
+constexpr std::uint32_t kFlushedPerTurnMax = 64;
 /// A turn serves no further connection after this many commands, which fill a few batches. Their
 /// values are then still in the cache for the next stages on this core, and the first clients get
 /// their replies while the next are served.
@@ -113,9 +115,10 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   jobs_.poll<TurnPhase::kAfterAnswers>(now);
   if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
   connections_.close_idle(now);
-  served += connections_.dirty().size();
+  const std::uint32_t flushed = std::min(connections_.dirty().size(), kFlushedPerTurnMax);
+  served += flushed;
   // A connection that becomes dirty in this loop, or has more to send, waits for the next turn.
-  for (std::uint32_t count = connections_.dirty().size(); count > 0; --count) {
+  for (std::uint32_t count = flushed; count > 0; --count) {
     Connection& connection = connections_.dirty().pop();
     if (connection.open()) flush(connection, now);
   }
