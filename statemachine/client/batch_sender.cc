@@ -70,8 +70,16 @@ bool BatchSender::flush(Nanos now) {
   return builder_.batch() == nullptr;
 }
 
+/// A batch costs the coordinator much more than a command. If many clients sent small batches at a
+/// fixed pace, those would queue there until all windows are full. So a batch waits the longer, the
+/// more are in flight, and a slower cluster gets fewer and larger ones.
+Nanos BatchSender::filled_at() const {
+  const std::uint32_t further = std::max(proposer_.outstanding(), 1U) - 1;
+  return builder_.due_at() + further * context_.options.batch_wait;
+}
+
 void BatchSender::propose_if_due(Nanos now) {
-  if (proposer_.outstanding() == 0 || now >= builder_.due_at()) flush(now);
+  if (proposer_.outstanding() == 0 || now >= filled_at()) flush(now);
 }
 
 std::uint16_t BatchSender::choose_replier(const PendingBatch& batch, consensus::PartitionMask group,

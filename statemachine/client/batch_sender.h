@@ -70,7 +70,7 @@ class BatchSender {
   void propose(Nanos now);
   /// When propose_if_due() has to be called, even if nothing arrives.
   Nanos due_at() const {
-    return builder_.batch() != nullptr && may_propose() ? builder_.due_at() : kNever;
+    return builder_.batch() != nullptr && may_propose() ? filled_at() : kNever;
   }
 
   /// Begins an empty batch that can be proposed at once. Returns false if that has to wait.
@@ -95,6 +95,7 @@ class BatchSender {
   bool may_propose() const {
     return proposer_.can_propose() && !reads_.is_awaited() && proposer_.link_has_room();
   }
+  Nanos filled_at() const;
   bool begin_next(consensus::PartitionMask partitions, Nanos now);
   bool begin(std::size_t in_flight_max, Nanos now);
   std::uint16_t choose_replier(const PendingBatch& batch, consensus::PartitionMask group,

@@ -69,6 +69,18 @@ TEST_P(ClientTest, ClusterThatDoesNotAnswerPushesBack) {
   EXPECT_EQ(accepted, 8);
 }
 
+TEST_P(ClientTest, BatchesGrowWithTheNumberInFlight) {
+  start();
+  lossy_->set({.loss = 1});
+  const std::uint64_t before = count(ClientCounter::kBatches);
+  for (int i = 0; i < 60; ++i) {
+    put("k", "v");
+    turn();
+  }
+  // Waits of 20, 40, 60 us and so on fill the 600 us. At a fixed pace there would be 20 batches.
+  EXPECT_NEAR(count(ClientCounter::kBatches) - before, 8, 1);
+}
+
 TEST_P(ClientTest, CommandThatNeverFitsIsRefused) {
   start();
   std::span<std::byte> body;
@@ -302,7 +314,7 @@ TEST_P(ClientTest, WhatNobodyAnswersIsOrderedAgainLessAndLessOften) {
   const auto tag = increment("n");
   ASSERT_FALSE(all_ended(2 * kSecond));
   // A silent replica is taken to be busy, so each is asked only a few times.
-  EXPECT_EQ(count(consensus::ProposerCounter::kQueries), 3u);
+  EXPECT_EQ(count(consensus::ProposerCounter::kQueries), GetParam() ? 3u : 7u);
   EXPECT_LT(count(ClientCounter::kReordered), 12u);
   for (auto& replica : replicas_) replica->stopped = false;
   EXPECT_EQ(end_of(tag).status, CommandStatus::kOk);
