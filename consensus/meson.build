@@ -127,6 +127,7 @@ test_programs += {'consensus': {
       'proposer/proposer_replies_test.cc',
       'proposer/proposer_test.cc',
       'proposer/reader_test.cc',
+      'proposer/replica_rotation_test.cc',
       'ring_test.cc',
       'stages/node_test.cc',
       'verification/copy_check_test.cc',

@@ -228,12 +228,18 @@ struct ProcessConfig {
   bool clocks_never_stop = false;
   /// Servers may run without a secret, and proxies without a password, on any address.
   bool trusted_network = false;
+  /// Whether every replica answers short writes and every acceptor votes at once, so that the first
+  /// answer wins: "on", "off", or "auto", which is on where each stage has a CPU of its own.
+  std::string race = "auto";
+  /// A server sets this when it starts. No file sets it.
+  bool has_cpu_for_each_stage = false;
 
+  bool races() const { return race == "on" || (race == "auto" && has_cpu_for_each_stage); }
   /// Whether the replicas of a server read by its acceptor's lease.
   bool uses_lease() const { return reads == "lease" && clocks_never_stop; }
 };
 
-/// The values of ProcessConfig::recovery and ProcessConfig::speculate_writes.
+/// The values of ProcessConfig::recovery, and those of speculate_writes, which `race` has too.
 const std::vector<std::string>& recovery_mode_names();
 const std::vector<std::string>& speculate_writes_names();
 

@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "consensus/clock/host_clock.h"
 #include "dataplane/hosts/host_id.h"
 #include "proxy/access/acl_log.h"
 #include "proxy/administration/settings.h"
@@ -77,6 +78,8 @@ struct ProxyOptions {
   bool overrides_default_user = false;  // The password holds even then, with all rights.
   TlsFiles tls;                         // If any file is named, both ports accept only TLS.
   std::optional<SentinelOptions> sentinel;
+  /// It carries the cluster's time between two readings, and outlives the proxy.
+  const consensus::HostClock* clock = &consensus::system_host_clock();
 };
 
 struct SharedState {

@@ -15,6 +15,10 @@ constexpr Nanos kRefuseAgain = 10 * kMillisecond;
 /// A change of members holds up the clients' values. They get the coordinator's port for this long,
 /// before a new member's backlog competes with them.
 constexpr Nanos kQuietAfterJoin = 10 * kMillisecond;
+/// So few values hold nobody up, and the cluster lacks the new member's vote until it has them.
+constexpr std::uint64_t kQuickBacklogMax = 64;
+/// A longer ring exists to spare the coordinator the votes of many acceptors.
+constexpr std::uint32_t kRacedRouteMax = 2;
 constexpr std::uint32_t kNearlyFull = 95;  // percent of a log
 
 }  // namespace
@@ -44,7 +48,8 @@ void Acceptor::begin(Nanos now) {
   CHECK(promised_ == kNoBallot && window_.seen_below() == kFirstInstance);
   window_.begin_at(configuration_.base);
   overdue_.raise(configuration_.from);
-  fetches_from_ = now + kQuietAfterJoin;
+  if (configuration_.from > configuration_.base + kQuickBacklogMax)
+    fetches_from_ = now + kQuietAfterJoin;
   schedule(now);
 }
 
@@ -281,6 +286,10 @@ void Acceptor::vote_accepted(Slot& slot, Effects& effects) {
   } else if (slot.votes_match() && successor) {
     counters_[AcceptorCounter::kParkedReleased].add();
     vote(slot, slot.votes | just(self_), *successor, effects);
+  } else if (!route.contains(self_) && options_.races && route.size() <= kRacedRouteMax) {
+    slot.voted_at = slot.accepted_at;
+    counters_[AcceptorCounter::kRacingVotes].add();
+    vote(slot, just(self_), route.coordinator(), effects);
   } else if (!route.contains(self_)) {
     // The coordinator knows that a relayed proposal came round only if every acceptor votes.
     if (configuration_.dissemination == Dissemination::kRing) {
@@ -401,7 +410,7 @@ void Acceptor::on_decided(const Decided& decided, Nanos now) {
     if (!holds_decided_value) continue;
     slot.chosen = true;
     if (slot.voted_at == 0) ring_delay_.record(now - slot.accepted_at);
-    if (slot.voted_at != 0) ring_delay_.record_late();
+    if (slot.voted_at > slot.accepted_at) ring_delay_.record_late();
   }
   advance_chosen();
 }
@@ -776,9 +785,10 @@ bool Acceptor::contradicted_by(const Received& in) const {
 }  // namespace annulus::consensus
 
 COUNTER_NAMES(consensus::AcceptorCounter, "phase2a_accepted", "phase2a_duplicate", "votes_started",
-              "votes_forwarded", "votes_parked", "parked_released", "spare_votes", "vote_resent",
-              "values_pulled", "fragments_pulled", "pulled_values_sent", "decisions_sent",
-              "trimmed_answers", "shed", "drop_stale_ballot", "drop_behind_log", "drop_beyond_log",
-              "drop_no_memory", "drop_bad_content", "drop_mismatch", "drop_unknown_peer",
-              "drop_fingerprint", "promises", "votes_after_write", "values_from_log",
-              "values_mended", "drop_log_busy", "drop_log_full", "index_answers", "index_withheld");
+              "votes_forwarded", "votes_parked", "parked_released", "spare_votes", "racing_votes",
+              "vote_resent", "values_pulled", "fragments_pulled", "pulled_values_sent",
+              "decisions_sent", "trimmed_answers", "shed", "drop_stale_ballot", "drop_behind_log",
+              "drop_beyond_log", "drop_no_memory", "drop_bad_content", "drop_mismatch",
+              "drop_unknown_peer", "drop_fingerprint", "promises", "votes_after_write",
+              "values_from_log", "values_mended", "drop_log_busy", "drop_log_full", "index_answers",
+              "index_withheld");

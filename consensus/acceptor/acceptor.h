@@ -7,7 +7,8 @@
 //   parked, and an overdue value (latency.h) is pulled from the ring predecessor.
 // - The first member of a route starts the vote, each adds itself, and the last one counts. A spare
 //   accepts everything, and votes to the coordinator when an instance stays undecided for the
-//   ring's measured p99. Every acceptor answers a repeated proposal directly.
+//   ring's measured p99, or at once if it races. Every acceptor answers a repeated proposal
+//   directly.
 // - `chosen` is set only for the value that was proposed at the ballot a decision names (T6).
 // - Nothing past a chosen configuration counts as chosen until the node has adopted it, durably if
 //   it has a log. Votes are cast only where the present configuration governs (membership.h).

@@ -289,6 +289,23 @@ TEST_F(AcceptorTest, SpareVotesOnceWhenTheRingIsLate) {
   EXPECT_TRUE(votes_sent(0).empty());
 }
 
+TEST_F(AcceptorTest, RacingSpareOfThreeVotesAtOnceAndOnlyOnce) {
+  races_ = true;
+  start(3, 2);
+  propose(at(1), frames_.content(1));
+  EXPECT_EQ(votes_sent(0), (std::map<std::uint64_t, std::uint32_t>{{1, 0b100}}));
+  effects_.clear();
+  pass(4 * acceptor_->ring_p99());
+  EXPECT_TRUE(votes_sent(0).empty());
+}
+
+TEST_F(AcceptorTest, RacingSpareOfFiveLeavesTheVotesToTheRing) {
+  races_ = true;
+  start(5, 3);
+  propose(at(1), frames_.content(1));
+  EXPECT_TRUE(votes_sent(0).empty());
+}
+
 TEST_F(AcceptorTest, RepeatedProposalIsAnsweredToTheCoordinatorByEveryone) {
   // First of the ring, middle, spare: whoever the ring would have passed may be dead.
   for (std::uint32_t self = 1; self < 5; ++self) {

@@ -20,6 +20,7 @@ struct AcceptorOptions {
   Nanos ring_late_floor = 100 * kMicrosecond;
   Nanos ring_late_ceiling = 500 * kMillisecond;
   bool durable = false;  // Promises and accepts are logged before they are announced.
+  bool races = false;  // Outside a ring of two, it votes at once instead of when the ring is late.
 };
 
 enum class AcceptorCounter : std::uint8_t {
@@ -30,6 +31,7 @@ enum class AcceptorCounter : std::uint8_t {
   kVotesParked,  // Phase2B before its value
   kParkedReleased,
   kSpareVotes,        // the ring was late and was bypassed
+  kRacingVotes,       // cast at once, from outside the ring
   kVoteResent,        // pulled or repeated
   kValuesPulled,      // values this acceptor asked for
   kFragmentsPulled,   // single fragments it asked for

@@ -484,6 +484,7 @@ void Coordinator::on_phase2b(const Received& in, Nanos now) {
       if (configuration_.dissemination == Dissemination::kRing) {
         relays_.on_votes(instance, AcceptorSet{entry.acceptors.get()});
       }
+      note_lost_race(instance, AcceptorSet{entry.acceptors.get()}, now);
       if (instance < decided_below_ || instance >= next_) {
         counters_[CoordinatorCounter::kDropStaleVote].add();
         continue;
@@ -529,6 +530,17 @@ void Coordinator::add_votes(Instance instance, AcceptorSet votes, Nanos now) {
   if (instance == decided_below_) advance_decided(now);
 }
 
+/// A vote that takes at most twice as long as the decision did is no silence. A slower member is
+/// still routed around, because a spare that does not race waits before it votes.
+void Coordinator::note_lost_race(Instance instance, AcceptorSet votes, Nanos now) {
+  if (instance < from_ || instance >= next_ || next_ - instance > slots_.size()) return;
+  const Slot& place = slot(instance);
+  if (!place.decided || now - place.proposed > 2 * place.slowest_vote) return;
+  for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
+    if (contains(votes, i)) silent_[i] = {};
+  }
+}
+
 /// Updates the delays, and notes which members of the ring did not vote.
 void Coordinator::note_decided(const Slot& place, Nanos now) {
   in_vain_since_ = 0;
@@ -541,9 +553,11 @@ void Coordinator::note_decided(const Slot& place, Nanos now) {
   bool broken = false;
   for (std::uint32_t i = 0; i < configuration_.acceptors.size(); ++i) {
     const bool voted = contains(place.votes, i);
-    silent_[i] = voted ? 0 : silent_[i] + 1;
+    Silence& silence = silent_[i];
+    if (voted) silence = {};
+    if (!voted && silence.instances++ == 0) silence.ends_race_at = now + place.slowest_vote;
     bypassed |= voted && !route_.contains(i);
-    broken |= route_.contains(i) && silent_[i] >= kSilentMax;
+    broken |= route_.contains(i) && silence.instances >= kSilentMax && now >= silence.ends_race_at;
   }
   if (bypassed) counters_[CoordinatorCounter::kDecidedBySpare].add();
   if (broken) reroute();
@@ -561,7 +575,7 @@ void Coordinator::reroute() {
     for (std::uint32_t i = 1; i < count; ++i) {
       const std::uint32_t acceptor = (self_ + i) % count;
       if (contains(taken, acceptor)) continue;
-      if (best == self_ || silent_[acceptor] < silent_[best]) best = acceptor;
+      if (best == self_ || silent_[acceptor].instances < silent_[best].instances) best = acceptor;
     }
     taken = taken | just(best);
     wire.acceptor[place] = static_cast<std::uint8_t>(best);

@@ -199,6 +199,12 @@ class Coordinator {
     bool decided = false;
     Nanos slowest_vote = 0;  // the delay of the last of `votes`
   };
+  /// What was decided in a row without the vote of one acceptor.
+  struct Silence {
+    std::uint32_t instances = 0;
+    Nanos ends_race_at =
+        0;  // Until then, its vote for the first of them may only have lost a race.
+  };
   using Recovered = PromiseTracker::Recovered;
 
   Slot& slot(Instance instance) { return slots_[raw(instance) & (slots_.size() - 1)]; }
@@ -221,6 +227,7 @@ class Coordinator {
                      Effects& effects);
   bool ring_whole(Nanos now) const;
   void add_votes(Instance instance, AcceptorSet votes, Nanos now);
+  void note_lost_race(Instance instance, AcceptorSet votes, Nanos now);
   void note_decided(const Slot& slot, Nanos now);
   void reroute();
   void advance_decided(Nanos now);
@@ -255,7 +262,7 @@ class Coordinator {
   Ballot ballot_{};
   Ballot highest_seen_{};
   Route route_;
-  std::array<std::uint32_t, kAcceptorsMax> silent_{};  // decided in a row without its vote
+  std::array<Silence, kAcceptorsMax> silent_{};
   AcceptorSet present_{};
   Nanos quorum_time_ = 0;
   Nanos flush_time_ = 0;  // of its own log

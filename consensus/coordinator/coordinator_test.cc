@@ -314,6 +314,27 @@ TEST_F(CoordinatorTest, RouteLeadsAroundASilentMember) {
   EXPECT_EQ(route.coordinator(), 0u);
 }
 
+TEST_F(CoordinatorTest, RouteStaysWhileItsMemberOnlyLosesRacesAndMovesIfThatIsSlow) {
+  start(3);
+  elect();
+  std::uint64_t next = 1;
+  const auto lose_races_by = [&](Nanos margin) {
+    const std::uint64_t first = next;
+    for (; next < first + 20; ++next) submit(next, next);
+    turn();
+    now_ += 50 * kMicrosecond;
+    vote_for(first, next - 1, 2);
+    now_ += margin;
+    vote_for(first, next - 1, 1);
+    turn();
+    keep();
+  };
+  for (int i = 0; i < 3; ++i) lose_races_by(10 * kMicrosecond);
+  EXPECT_EQ(count(CoordinatorCounter::kRerouted), 0U);
+  for (int i = 0; i < 2; ++i) lose_races_by(200 * kMicrosecond);
+  EXPECT_EQ(count(CoordinatorCounter::kRerouted), 1U);
+}
+
 TEST_F(CoordinatorTest, RouteStaysWhenSparesAreSilentOrAVoteIsLost) {
   start(5);
   elect();

@@ -28,6 +28,10 @@ enum class DeliveryKind : std::uint8_t {
   kLoadRoot,  // replace the state by one as of `instance`
 };
 
+/// A replica with more values than this in one of its queues would not answer first, so it saves
+/// the work and does not race.
+constexpr std::uint32_t kRaceBacklogMax = 32;
+
 /// Network stage to worker. In order, without gaps among what concerns the replica.
 struct Delivery {
   DeliveryKind kind = DeliveryKind::kDecided;
@@ -37,6 +41,7 @@ struct Delivery {
   Nanos received = 0;                   // when its first frame arrived
   OrderHash order_hash = kNoOrderHash;  // of all values through this one, if the learner knows it
   bool is_replayed = false;             // It was ordered before the replica started.
+  bool may_race = false;                // The replica races, and does not lag at this value.
 };
 
 /// Worker to network stage: one frame to send to a client.

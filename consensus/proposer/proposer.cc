@@ -261,6 +261,7 @@ void Proposer::on_reply(std::uint64_t sequence, const ReplyPart& part, Nanos now
                      (!slot.done || now - slot.sent_at < kStandstill);
   if (part.replica == slot.replier && !std::exchange(slot.measured, true) && usual) {
     timer_.record(slot.sent_at, now);
+    repliers_.record_delay(part.replica, slot.sent_at, now);
   }
   if (part.more_follows) slot.awaited = part.replica;
   const bool awaited = part.replica == slot.awaited;

@@ -188,7 +188,10 @@ Nanos Reader::late_at(const Batch& batch, Nanos now) const {
 void Reader::on_answered(std::uint64_t sequence, Nanos now) {
   CHECK(holds(sequence));
   counters_[ReaderCounter::kAnswered].add();
-  if (!at(sequence).repeated) timer_.record(at(sequence).sent_at, now);
+  if (const Batch& batch = at(sequence); !batch.repeated) {
+    timer_.record(batch.sent_at, now);
+    if (batch.replica != kNobody) answerers_.on_answer(batch.replica, batch.sent_at, now);
+  }
   drop(sequence);
 }
 

@@ -1,6 +1,6 @@
 // The order in which a client asks replicas. Those on the client's own server take turns, because
-// their replies do not cross the network. The others take turns while none of those is usable.
-// Pure.
+// their replies do not cross the network. The others take turns while none of those is usable. Far
+// ones come last, and get only a rare turn that measures their distance again. Pure.
 #pragma once
 
 #include <algorithm>
@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "consensus/proposer/replica_distances.h"
 #include "consensus/ring.h"
 #include "dataplane/transport.h"
 
@@ -19,6 +20,9 @@ namespace annulus::consensus {
 
 class ReplicaRotation {
  public:
+  /// In one of so many rounds, far replicas have their turn too. That stays below the p99.9.
+  static constexpr std::uint32_t kRoundsPerFarTurn = 1'024;
+
   /// The client's server is the one with the address of `transport`. If that is null, no replica is
   /// preferred.
   explicit ReplicaRotation(const dataplane::Transport* transport)
@@ -37,6 +41,10 @@ class ReplicaRotation {
   }
 
   std::span<const std::uint16_t> replicas() const { return replicas_; }
+  /// The replica that a request of `sent_at` has named has answered it.
+  void on_answer(std::uint16_t replica, Nanos sent_at, Nanos now) {
+    distances_.record(replica, sent_at, now);
+  }
 
   /// The next replica for which `is_usable(replica)` holds, if there is one. Each group of
   /// replicas, which `partitions` name, takes turns by itself.
@@ -45,7 +53,19 @@ class ReplicaRotation {
                                     PartitionMask partitions = kAllPartitions) {
     Turn& turn = turns_[std::countr_zero(raw(partitions)) % turns_.size()];
     const auto local = next_of(replicas().first(local_count_), turn.local, is_usable);
-    return local ? local : next_of(replicas().subspan(local_count_), turn.remote, is_usable);
+    if (local) return local;
+    const std::span<const std::uint16_t> remote = replicas().subspan(local_count_);
+    Nanos least = kNever;
+    for (const std::uint16_t one : remote) {
+      const Nanos distance = distances_.of(one);
+      if (distance != 0 && distance < least && is_usable(one)) least = distance;
+    }
+    const Nanos limit = least == kNever ? kNever : ReplicaDistances::near_limit(least);
+    const auto is_chosen = [&](std::uint16_t one) {
+      return is_usable(one) &&
+             (distances_.of(one) <= limit || ++passed_over_[one] % kRoundsPerFarTurn == 0);
+    };
+    return next_of(remote, turn.remote, is_chosen);
   }
 
  private:
@@ -68,6 +88,8 @@ class ReplicaRotation {
   std::vector<std::uint16_t> replicas_;  // The local ones come first.
   std::size_t local_count_ = 0;
   std::array<Turn, kPartitionsMax> turns_{};
+  ReplicaDistances distances_;
+  std::array<std::uint32_t, kLearnersMax> passed_over_{};
 };
 
 }  // namespace annulus::consensus

@@ -49,6 +49,10 @@ class Repliers {
   bool avoid(std::uint16_t replica, Nanos timeout, Nanos now);
   /// The replica has answered. `in_time` says that no other replica's answer came first.
   void on_reply(std::uint16_t replica, std::uint64_t sequence, bool in_time, Nanos now);
+  /// See ReplicaRotation::on_answer().
+  void record_delay(std::uint16_t replica, Nanos sent_at, Nanos now) {
+    rotation_.on_answer(replica, sent_at, now);
+  }
 
  private:
   struct Replica {

@@ -315,6 +315,7 @@ std::uint32_t LearnerNode::deliver() {
   for (Delivery delivery; recovery_ ? recovery_->has_room() : rings_.deliveries.room() > 0;
        ++delivered) {
     if (!next_learned(delivery)) return delivered;
+    delivery.may_race = may_race(delivery);
     recovery_ ? recovery_->take(std::move(delivery))
               : CHECK(rings_.deliveries.push(std::move(delivery)));
   }
@@ -328,8 +329,19 @@ void LearnerNode::tell_ahead() {
   const std::uint32_t backlog_max = std::min(kProposedAhead, rings_.deliveries.capacity() / 2);
   for (Delivery delivery;
        rings_.deliveries.size() < backlog_max && learner_.next_proposed(delivery);) {
+    delivery.may_race = may_race(delivery);
     rings_.deliveries.push(std::move(delivery));
   }
+}
+
+/// Unless the state is divided, a reply does not say which partitions it is for.
+bool LearnerNode::may_race(const Delivery& delivery) const {
+  if (!options_.races) return false;
+  if (!options_.divided && !contains(options_.learner.partitions, delivery.value.mask))
+    return false;
+  return !is_behind_ && !delivery.is_replayed && may_answer() &&
+         learner_.decided_below() <= delivery.instance + kRaceBacklogMax &&
+         rings_.deliveries.size() <= kRaceBacklogMax;
 }
 
 /// The next value for the worker. It skips changes of members, because a replica that got here with

@@ -53,6 +53,8 @@ struct LearnerNodeOptions {
   std::string divergence_advice = {};
   /// The replica was disputed() when it last ran.
   bool was_disputed = false;
+  /// The replica also answers short writes of batches that name another replier.
+  bool races = false;
 };
 
 /// This is one class because one turn connects all roles of a replica to one port and its rings.
@@ -123,6 +125,7 @@ class LearnerNode final : public dataplane::Stage {
   void send_proposals(Nanos now);
   std::uint32_t deliver();
   void tell_ahead();
+  bool may_race(const Delivery& delivery) const;
   ReplicaRecovery::Standing standing() const {
     return recovery_ != nullptr ? recovery_->standing() : ReplicaRecovery::Standing{};
   }

@@ -55,6 +55,33 @@ TEST_F(RingTest, ALearnerWithABacklogOfRepliesStillReceives) {
   EXPECT_EQ(delivered_[0], up_to(1));
 }
 
+TEST_F(RingTest, ALearnerRacesOnlyForValuesThatItDoesNotLagBehind) {
+  learner_options_.races = true;
+  start(Dissemination::kMulticast);
+  run(5);
+  stopped_[LocalRing::kAcceptors + 1] = true;
+  for (std::uint64_t s = 1; s <= 100; ++s) {
+    submit(s, 100);
+    run(1);
+  }
+  stopped_ = {};
+  run(100);
+  EXPECT_EQ(delivered_[1], up_to(100));
+  EXPECT_EQ(raced_[0], 100U);
+  EXPECT_LE(raced_[1], 2 * kRaceBacklogMax);
+}
+
+TEST_F(RingTest, ALearnerThatLacksAPartitionOfAValueDoesNotRaceForIt) {
+  learner_options_.races = true;
+  learner_options_.learner.partitions = PartitionMask{1};
+  start(Dissemination::kMulticast);
+  run(5);
+  submit(1, 100);
+  run(100);
+  EXPECT_EQ(delivered_[0], up_to(1));
+  EXPECT_EQ(raced_[0], 0U);
+}
+
 TEST_F(RingTest, SpareVotesWhenTheRingIsLate) {
   start(Dissemination::kMulticast);
   run(5);

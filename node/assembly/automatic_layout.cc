@@ -6,6 +6,7 @@
 #include "consensus/coordinator/submit_streams.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/hosts/host_id.h"
+#include "node/assembly/node.h"
 #include "node/assembly/transports.h"
 
 namespace annulus::tools {
@@ -17,6 +18,9 @@ constexpr double kWorkerCost = 26;
 constexpr double kAcceptorCost = 20;
 constexpr double kTransportCost = 7;
 constexpr double kLearnerCost = 7;  // with its storage stage
+/// A learner that writes checkpoints itself has long turns, so their stage gets a core sooner than
+/// its cost alone would earn it.
+constexpr double kStorageBonus = 5;
 /// This one is chosen, not measured. It gives a server of 16 cores a sender for each of two peers,
 /// and one of 32 cores enough for the long replies of its workers.
 constexpr double kSendingCost = 23;
@@ -99,10 +103,7 @@ bool shares_machine(const ClusterConfig& cluster, const Server& server,
   return host.processes != 1 || (is_loopback && server.nodes.size() != cluster.nodes.size());
 }
 
-}  // namespace
-
-ProcessConfig with_automatic_layout(const Config& config, const Server& server,
-                                    const dataplane::Host& host) {
+ProcessConfig with_stages(const Config& config, const Server& server, const dataplane::Host& host) {
   ProcessConfig process = config.process;
   const std::uint32_t threads_max = process.automatic_proxy_threads
                                         ? proxy_threads_max(config.cluster, server)
@@ -122,7 +123,7 @@ ProcessConfig with_automatic_layout(const Config& config, const Server& server,
       {kProxyCost, count_nodes(server, NodeKind::kProxy), threads_max, process.proxy_threads},
       {kWorkerCost, replicas, kAutomaticWorkersMax},
       {kAcceptorCost + kTransportCost, count_nodes(server, NodeKind::kAcceptor), 2},
-      {kLearnerCost, replicas, stores ? 2U : 1U},
+      {kLearnerCost + kStorageBonus, replicas, stores ? 2U : 1U},
       {.cost = kSendingCost,
        .nodes = has_port && has_member ? 1U : 0U,
        .threads_max = kSendingThreadsMax,
@@ -144,6 +145,18 @@ ProcessConfig with_automatic_layout(const Config& config, const Server& server,
     process.cores.emplace(replica->name + ".transport", "auto");
     --process.automatic_senders;
   }
+  return process;
+}
+
+}  // namespace
+
+ProcessConfig with_automatic_layout(const Config& config, const Server& server,
+                                    const dataplane::Host& host) {
+  ProcessConfig process = with_stages(config, server, host);
+  if (shares_machine(config.cluster, server, host)) return process;
+  // A plan that fails is reported by whoever starts the cores.
+  const auto cores = Cores::plan_nodes(server.nodes, process, host);
+  process.has_cpu_for_each_stage = cores && cores.value()->has_cpu_for_each_stage();
   return process;
 }
 

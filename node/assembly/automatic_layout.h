@@ -11,7 +11,8 @@ namespace annulus::tools {
 
 /// Returns the process settings of `config`, with the host's best CPUs divided among the stages
 /// by their costs. That needs a server that has its machine to itself, and no [cores] table. The
-/// number of proxy threads, and so the ports, change only with proxy_threads = "auto".
+/// number of proxy threads, and so the ports, change only with proxy_threads = "auto". It also
+/// notes whether each stage then has a CPU of its own.
 ProcessConfig with_automatic_layout(const Config& config, const Server& server,
                                     const dataplane::Host& host);
 

@@ -81,7 +81,7 @@ TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
   for (const Row& row :
        {Row{kDpdk, 1, 1, 1, 0, false, false}, Row{kDpdk, 4, 1, 1, 0, false, false},
         Row{kDpdk, 6, 2, 1, 0, false, false}, Row{kDpdk, 8, 2, 2, 0, true, false},
-        Row{kDpdk, 16, 5, 4, 2, true, false}, Row{kDpdk, 32, 11, 7, 5, true, true},
+        Row{kDpdk, 16, 5, 3, 2, true, true}, Row{kDpdk, 32, 11, 7, 5, true, true},
         Row{kDpdk, 64, 12, 32, 6, true, true}, Row{kUdp, 1, 1, 1, 0, false, false},
         Row{kUdp, 4, 1, 1, 0, false, false}, Row{kUdp, 6, 2, 1, 0, false, false},
         Row{kUdp, 8, 2, 2, 0, true, false}, Row{kUdp, 16, 6, 4, 0, true, true},
@@ -95,6 +95,23 @@ TEST_F(AutomaticLayoutTest, CoresAreDividedByTheCostsOfTheStages) {
     EXPECT_EQ(has("acceptor1.transport"), row.transport) << plan_;
     EXPECT_EQ(has("replica1.transport"), row.senders > 4) << plan_;
     EXPECT_EQ(has("replica1.storage"), row.storage) << plan_;
+  }
+}
+
+TEST_F(AutomaticLayoutTest, AServerRacesWhereEachStageHasACpuUnlessItsFileDecides) {
+  const auto races_on = [this](std::uint32_t cores) {
+    lay_out(cores);
+    return process_.races();
+  };
+  EXPECT_FALSE(races_on(1));
+  EXPECT_TRUE(races_on(8));
+  config_.process.cores = {{"learner", "1"}, {"worker", "1"}};
+  EXPECT_FALSE(races_on(8));
+  for (const std::string race : {"on", "off"}) {
+    const Config read = with_proxy_threads_of("1\nrace = '" + race + "'").value();
+    config_ = parse_config(to_toml(read), "c.toml").value();
+    EXPECT_EQ(races_on(1), race == "on");
+    EXPECT_EQ(races_on(8), race == "on");
   }
 }
 

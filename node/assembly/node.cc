@@ -52,6 +52,9 @@ constexpr std::uint32_t kProposalRing = 4;  // a worker has one value of its own
 
 /// A cut of 16 MiB then takes about a second, in writes that a log hardly waits for.
 constexpr std::uint64_t kCheckpointBytesPerMsLeast = 16'000;
+/// Racing replicas cut their checkpoints a third of a cut apart, so that two of three disks are
+/// free.
+constexpr std::uint32_t kCutLeadPercent = 33;
 
 /// Names a start of a replica: a later one is higher, as long as its clock goes on.
 std::uint64_t start_epoch() {
@@ -143,6 +146,7 @@ class AcceptorHost final : public Node {
     options.clock = machine.clock;
     options.addresses = addresses;
     options.feeds = setup.feeds;
+    options.acceptor.races = setup.process.races();
     options.identity.epoch = log_ != nullptr ? log_->epoch() : unique();
     options.identity.handshake = setup.handshake;
     options.identity.support = support_of(setup);
@@ -206,6 +210,7 @@ LearnerNodeOptions options_for_learner(const NodeSetup& setup, const Services& s
   if (!setup.feeds.empty()) options.feed = setup.feeds.front();
   if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
   options.founding = setup.founding;
+  options.races = setup.process.races();
   std::vector<std::string> names;
   for (const auto& service : services) {
     if (service != nullptr) names.emplace_back(service->name());
@@ -256,6 +261,9 @@ ReplicaNodeOptions options_for_replica(const NodeSetup& setup, const NodeMachine
   recovery::RecoveryOptions& storage = options.recovery;
   storage.store.paced_bytes_per_ms_least = kCheckpointBytesPerMsLeast;
   if (!setup.node.directory.empty()) storage.store.budget = &recovery::DiskBudget::of_process();
+  if (setup.process.races()) {
+    storage.store.cut_lead_percent = kCutLeadPercent * (options.engine.replies.replica % 3);
+  }
   storage.mode = setup.process.recovery;
   storage.has_storage_stage = has_stage(setup.process, setup.node.name, "storage");
   storage.transfer.chunk_bytes = consensus::fragment_bytes(setup.transport.frame_bytes_max());
@@ -483,9 +491,11 @@ std::vector<proxy::ThreadClient> thread_clients(const NodeSetup& setup) {
   return clients;
 }
 
-Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup) {
-  const auto options = proxy_options(setup.cluster, setup.node);
+Result<std::unique_ptr<Node>> make_proxy(const NodeSetup& setup,
+                                         const consensus::HostClock& clock) {
+  auto options = proxy_options(setup.cluster, setup.node);
   if (!options) return options.error();
+  options.value().clock = &clock;
   std::vector<proxy::ThreadClient> clients = thread_clients(setup);
   auto made = proxy::Proxy::create(*options, clients, setup.ring);
   if (!made) return made.error();
@@ -542,7 +552,7 @@ Result<std::unique_ptr<Node>> make_node(const NodeSetup& setup, const ServiceFac
                                         NodeMachine machine) {
   CHECK(machine.disk == nullptr ||
         (setup.cluster.durability == Durability::kDisk && setup.node.directory.empty()));
-  if (setup.node.kind == NodeKind::kProxy) return make_proxy(setup);
+  if (setup.node.kind == NodeKind::kProxy) return make_proxy(setup, *machine.clock);
   if (Status fit = check_versioned_services(setup.cluster.services); !fit) return fit.error();
   const auto recorded = RecordedSettings::check(setup);
   if (!recorded) return recorded.error();

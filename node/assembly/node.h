@@ -72,8 +72,7 @@ struct NodeSetup {
 struct ReplicaNodeOptions;
 
 /// What an acceptor or a replica takes from its machine besides the network. The defaults stand for
-/// the real machine. A proxy uses none of this, because it stores nothing and has the cluster's
-/// time.
+/// the real machine. A proxy uses only the clock, because it stores nothing.
 struct NodeMachine {
   const consensus::HostClock* clock = &consensus::system_host_clock();  // It outlives the node.
   /// Holds the log or the checkpoints of a node without a directory. A bootstrap formats the log.
@@ -180,6 +179,7 @@ class Cores {
 
   /// The plan, a line a core.
   const std::string& text() const { return text_; }
+  bool has_cpu_for_each_stage() const;
   void add_counters(dataplane::Registry& registry);
   /// Adds again what the registry has lost with the counters of a node: where its stages run.
   void restore_counters(dataplane::Registry& registry, const std::string& node);

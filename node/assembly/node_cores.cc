@@ -117,6 +117,7 @@ class Cores::Core {
         loop_({}, {.idle = planned.idle, .has_all_stages = has_all_stages}, clock) {}
 
   std::string name() const { return "cpu" + std::to_string(cpu_); }
+  bool has_one_stage() const { return slots_.size() == 1; }
 
   void add_counters(dataplane::Registry& registry) const {
     registry.add(name(), "core", loop_.counters());
@@ -284,6 +285,10 @@ Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& 
   auto cores = place(placements, stages, process, host);
   if (cores && process.idle == "doze") cores.value()->activity_directory_ = process.runtime;
   return cores;
+}
+
+bool Cores::has_cpu_for_each_stage() const {
+  return std::ranges::all_of(cores_, &Core::has_one_stage);
 }
 
 void Cores::add_counters(dataplane::Registry& registry) {

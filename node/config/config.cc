@@ -210,6 +210,7 @@ class Writer {
          << "\nreads = \"" << process.reads << "\"\n";
     if (process.clocks_never_stop) out_ << "clocks_never_stop = true\n";
     if (process.trusted_network) out_ << "trusted_network = true\n";
+    if (process.race != "auto") out_ << "race = " << std::quoted(process.race) << "\n";
     if (process.automatic_proxy_threads) {
       out_ << "proxy_threads = \"auto\"\n";
     } else if (process.proxy_threads != 1) {

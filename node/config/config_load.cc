@@ -485,6 +485,9 @@ class Loader {
     std::size_t writes = 0;
     reader.choice("speculate_writes", speculate_writes_names(), writes);
     out.speculate_writes = speculate_writes_names()[writes];
+    std::size_t race = 0;
+    reader.choice("race", speculate_writes_names(), race);
+    out.race = speculate_writes_names()[race];
     reader.number("batch_commands", 1, statemachine::kCommandsPerBatchMax, out.batch_commands);
     proxy_threads(reader);
     reader.boolean("verify_state", out.verify_state);

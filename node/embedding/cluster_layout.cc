@@ -49,6 +49,9 @@ Status check_cluster_options(const ClusterOptions& options) {
     return Error{"speculate_writes is '" + process.speculate_writes +
                  "'; it must be one of: auto on off"};
   }
+  if (std::ranges::count(speculate_writes_names(), process.race) == 0) {
+    return Error{"race is '" + process.race + "'; it must be one of: auto on off"};
+  }
   if (process.batch_commands == 0 || process.batch_commands > statemachine::kCommandsPerBatchMax) {
     return Error{"batch_commands is " + std::to_string(process.batch_commands) +
                  "; it must be from 1 to " + std::to_string(statemachine::kCommandsPerBatchMax)};

@@ -79,7 +79,7 @@ class ClockSync final : public BackgroundJob {
   statemachine::Client& client_;
   SessionPool& sessions_;
   StatusSink& sink_;
-  consensus::ClusterClock time_;
+  consensus::ClusterClock time_{*state_.options.clock};
   statemachine::kv::ClockKeeper keeper_{time_, std::as_bytes(std::span{kProbeKey})};
   Ticks ticks_;
   std::uint32_t ticks_in_flight_ = 0;

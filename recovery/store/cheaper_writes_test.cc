@@ -216,8 +216,10 @@ class CutSizeTest : public testing::Test {
 
   ~CutSizeTest() override { replica_.poll(); }
   /// The stored state has the given size.
-  void start(std::uint64_t live_bytes) {
-    const StoreOptions options{.replay_bytes = kReplayBytes, .cut_bytes_least = kCutBytesLeast};
+  void start(std::uint64_t live_bytes, std::uint32_t lead_percent = 0) {
+    const StoreOptions options{.replay_bytes = kReplayBytes,
+                               .cut_bytes_least = kCutBytesLeast,
+                               .cut_lead_percent = lead_percent};
     auto disk = std::make_unique<support::MemoryDisk>(std::make_shared<support::Platter>(2'048));
     OpenedFile file = open_state_file(std::move(disk), {}, options, replica_.engine()).value();
     file.catalog.units[1].record.weight = live_bytes;
@@ -287,6 +289,14 @@ TEST_F(CutSizeTest, OrderThatComesToRestIsCutUnlessThereIsLittleToReplay) {
 
 TEST_F(CutSizeTest, LargeStateDoesNotWait) {
   start(kReplayBytes);
+  EXPECT_FALSE(is_cut_due_after(kCutBytesLeast - 1'000));
+  EXPECT_TRUE(is_cut_due_after(1'000));
+}
+
+TEST_F(CutSizeTest, OnlyTheFirstOfSeveralFullCutsComesEarlyByItsLead) {
+  start(kReplayBytes, 30);
+  EXPECT_FALSE(is_cut_due_after(kCutBytesLeast * 7 / 10 - 1'000));
+  EXPECT_TRUE(is_cut_due_after(1'000));
   EXPECT_FALSE(is_cut_due_after(kCutBytesLeast - 1'000));
   EXPECT_TRUE(is_cut_due_after(1'000));
 }

@@ -125,7 +125,8 @@ std::uint64_t Checkpointer::cut_bytes() const {
 
 /// A whole service always writes its tail, because its image takes a pause and may fail.
 bool Checkpointer::is_cut_full() const {
-  return bytes_since_cut() >= cut_bytes() ||
+  const std::uint64_t lead = is_staggered_ ? 0 : cut_bytes() * options_.cut_lead_percent / 100;
+  return bytes_since_cut() + lead >= cut_bytes() ||
          (has_disk() && link_.needs_cut.load(std::memory_order_relaxed)) ||
          link_.whole_service_bytes.load(std::memory_order_relaxed) - whole_service_bytes_at_cut_ >=
              tail_cut_bytes();
@@ -177,6 +178,7 @@ bool Checkpointer::cut_if_due(Instance position) {
   has_due_cut_ = !setting_.deliveries.push({consensus::DeliveryKind::kCut, position});
   if (has_due_cut_) return true;
   awaits_exact_cut_ = false;
+  is_staggered_ = records && is_cut_full();
   cuts_delivered_.push_back(order_bytes_);
   order_bytes_at_cut_ = order_bytes_;
   recorded_bytes_at_cut_ = link_.recorded_bytes.load(std::memory_order_relaxed);

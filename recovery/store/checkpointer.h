@@ -123,6 +123,7 @@ class Checkpointer {
   bool engine_records_ = false;
   bool has_due_cut_ = false;  // for which the ring had no room
   bool awaits_exact_cut_ = false;
+  bool is_staggered_ = false;  // The last cut was a full one; see StoreOptions::cut_lead_percent.
   bool is_log_short_ = false;  // An acceptor has said so since begin_state().
   bool cuts_while_loading_ = false;
   Nanos retry_cut_at_ = 0;  // after the engine has declined one

@@ -136,6 +136,7 @@ struct alignas(64) Descriptor {
   std::uint64_t position = 0;  // in the ring; it only grows
   Recipient recipient;
   bool replying = false;  // Otherwise reads are skipped, and answers are only cached.
+  bool is_raced = false;  // It is not `replying`, but sends short answers all the same.
   /// The first worker executes all of it, with the services' own checks of the memory limit.
   bool exclusive = false;
   bool is_uncharged = false;  // No memory is set aside for it, so it is exclusive.
@@ -216,7 +217,7 @@ struct alignas(64) Descriptor {
     wait_cause = {};
     own_entries.clear();
     long_bodies.clear();
-    ends_value = ends_query = is_uncharged = has_partial_writes = false;
+    ends_value = ends_query = is_raced = is_uncharged = has_partial_writes = false;
     seals = nullptr;
   }
 };

@@ -28,6 +28,7 @@ enum class WorkerCounter : std::uint8_t {
   // The sequencer counts the others.
   kValues,    // executed
   kCommands,  // in those values
+  kRaced,     // batches whose short answers were sent although another replica was named
   kRouted,    // commands whose class the sequencer had to find, because no index declared it
   kMeetings,  // commands for which several workers wait for each other
   kDivided,   // commands of which several workers each execute a part

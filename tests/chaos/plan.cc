@@ -28,6 +28,7 @@ Settings draw_settings(std::uint64_t seed, std::uint32_t partitions) {
   // The ticks of an entity service never let the cluster be idle, so half of the seeds have none.
   settings.entities = (seed & 4U) != 0;
   settings.users = random.below(2) == 0;
+  settings.races = random.below(2) == 0;
   return settings;
 }
 
@@ -38,6 +39,7 @@ void add_everything(std::uint64_t seed, double transactions, Settings& settings)
   constexpr double kBytesPerTransaction = 40;
   settings.workers = std::max(settings.workers, 2U);
   settings.notifications = settings.always_speculates = settings.entities = settings.users = true;
+  settings.races = true;
   settings.reads = "lease";
   settings.eviction_policy = kPolicies[bench::Random(~seed).below(std::size(kPolicies))];
   settings.memory_mb = 16 + static_cast<std::uint32_t>(transactions * kBytesPerTransaction / 1e6);
@@ -52,6 +54,7 @@ std::string describe(const Settings& settings) {
   if (settings.hash_tags) text += ", hash tags";
   if (settings.entities) text += ", entities";
   if (settings.users) text += ", users";
+  if (settings.races) text += ", racing";
   if (settings.backup) text += ", backup";
   if (settings.memory_mb != 0) {
     text += ", " + settings.eviction_policy + " at " + std::to_string(settings.memory_mb) + " MiB";

@@ -23,6 +23,7 @@ struct Settings {
   std::uint32_t replay_mb = 0;
   bool hash_tags = false;
   bool entities = false;
+  bool races = false;
   bool users = false;        // They keep losing their rights.
   bool backup = false;       // Every run that can have a continuous backup has one.
   std::uint32_t groups = 1;  // as in RunOptions

@@ -97,6 +97,9 @@ void Servers::apply(Settings& settings, std::uint32_t groups) {
   }
   config_.process.reads = settings.reads;
   config_.process.clocks_never_stop = settings.reads == "lease" && knows_clock_key();
+  // Another release may not know the key.
+  if (!options_.program.empty()) settings.races = false;
+  if (settings.races) config_.process.race = "on";
   if (settings.always_speculates) config_.process.speculate_writes = "on";
   for (tools::ServiceConfig& service : config_.cluster.services) {
     if (service.name != "kv" || settings.memory_mb == 0) continue;

@@ -20,6 +20,7 @@ class AcceptorTest : public testing::Test {
     options.undecided_bytes = retain_bytes_ / 2;
     options.fragment_bytes = Frames::kFragment;
     options.fingerprint = 5;
+    options.races = races_;
     acceptor_ = std::make_unique<Acceptor>(configuration_, self, options, pool_);
     route_ = Route(configuration_, 0);
   }
@@ -67,6 +68,7 @@ class AcceptorTest : public testing::Test {
   std::uint64_t count(AcceptorCounter which) { return acceptor_->counters()[which].get(); }
 
   std::uint64_t retain_bytes_ = 128u << 20;
+  bool races_ = false;
   dataplane::BufferPool pool_{2'048, kValueBytesMax};
   Frames frames_;
   Configuration configuration_;

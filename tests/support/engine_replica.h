@@ -127,7 +127,8 @@ class Replica {
                            .instance = Instance{instance},
                            .value = value,
                            .bytes = std::move(slice),
-                           .is_replayed = is_replayed}));
+                           .is_replayed = is_replayed,
+                           .may_race = races}));
   }
   /// Pushes the change of membership that activates these versions.
   void push_upgrade(const consensus::Versions& versions, std::uint64_t instance) {
@@ -240,6 +241,7 @@ class Replica {
   std::set<std::size_t> stalled;           // workers that poll() leaves out
 
   consensus::PartitionMask pushed_mask = consensus::kAllPartitions;
+  bool races = false;  // for the values that are pushed from now on
 
   std::uint32_t confirmed_queries = 0;
   AnswerMap answers;

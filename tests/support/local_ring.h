@@ -54,12 +54,13 @@ class LocalRing {
                                                      log);
   }
   /// The first learner gets `feed`.
-  void add_learners(std::uint32_t reply_frames = 64, consensus::GroupFeed* feed = nullptr) {
+  void add_learners(std::uint32_t reply_frames = 64, consensus::GroupFeed* feed = nullptr,
+                    const consensus::LearnerNodeOptions& of_all = {}) {
     for (std::uint32_t i = 0; i < kLearners; ++i) {
       deliveries.push_back(std::make_unique<dataplane::SpscRing<consensus::Delivery>>(1'024));
       replies.push_back(std::make_unique<consensus::ReplyRings>(reply_frames));
       proposals.push_back(std::make_unique<dataplane::SpscRing<consensus::Proposal>>(2));
-      consensus::LearnerNodeOptions options;
+      consensus::LearnerNodeOptions options = of_all;
       options.identity = identity(kAcceptors + i);
       if (i == 0) options.feed = feed;
       learners.push_back(std::make_unique<consensus::LearnerNode>(

@@ -24,11 +24,12 @@ class RingTest : public testing::Test {
              GroupFeed* feed = nullptr) {
     ring_ = std::make_unique<LocalRing>(dataplane::LocalOptions{.mtu = 9'000, .link_depth = 4'096},
                                         dissemination, acceptor);
-    ring_->add_learners(64, feed);
+    ring_->add_learners(64, feed, learner_options_);
     port_ = std::make_unique<Port>(ring_->fabric.transport(LocalRing::kProposer),
                                    LocalRing::identity(LocalRing::kProposer, 9),
                                    ring_->configuration, 65'536);
     delivered_ = {};
+    raced_ = {};
   }
   ~RingTest() override {
     if (ring_) ring_->fabric.clear();  // of what the port sent, before it goes
@@ -65,7 +66,9 @@ class RingTest : public testing::Test {
         Delivery delivery;
         while (ring_->deliveries[i2]->pop(delivery)) {
           EXPECT_EQ(dataplane::hash_bytes(delivery.bytes.bytes()), delivery.value.content_hash);
-          if (!delivery.value.membership()) delivered_[i2].push_back(delivery.value.id.sequence);
+          if (delivery.value.membership()) continue;
+          delivered_[i2].push_back(delivery.value.id.sequence);
+          raced_[i2] += delivery.may_race ? 1 : 0;
         }
       }
       Port::release(port_->receive(now_));
@@ -77,6 +80,8 @@ class RingTest : public testing::Test {
   std::array<bool, LocalRing::kProposer> stopped_{};  // By node.
   std::unique_ptr<Port> port_;
   std::array<std::vector<std::uint64_t>, 2> delivered_;
+  std::array<std::uint32_t, 2> raced_{};  // of those values
+  LearnerNodeOptions learner_options_;
   Nanos now_ = kSecond;
 };
 

@@ -370,7 +370,20 @@ Descriptor& Sequencer::describe_indexed(const BatchIndex& index) {
       index.footer.services, ordinary_growth(index.commands_end, index.entries.size()),
       (index.footer.services & kOutputsBit) != 0, static_cast<std::uint32_t>(index.entries.size())};
   placer_.complete_index(descriptor, index, value_.delivery.value.mask);
+  descriptor.is_raced = value_.delivery.may_race && can_race(descriptor);
+  counters_[WorkerCounter::kRaced].add(descriptor.is_raced ? 1 : 0);
   return descriptor;
+}
+
+/// A batch with reads has to wait for its replier anyway. Outputs raise their hints after the
+/// replies, and a client must notice if the replier has died without sending those.
+bool Sequencer::can_race(const Descriptor& descriptor) const {
+  if (descriptor.replying || value_.header->replier == kNoReplica || is_loading()) return false;
+  const DescriptorRing& ring = context_.ring;
+  std::size_t writes = 0;
+  for (const SessionRun& run : descriptor.runs) writes += run.count;
+  return writes == descriptor.entries.size() && !descriptor.growth.has_outputs &&
+         ring.end() - ring.retired() <= proposed_.published() + consensus::kRaceBacklogMax;
 }
 
 void Sequencer::publish(Descriptor& descriptor, bool is_last) {

@@ -85,6 +85,7 @@ class Sequencer {
   void publish_empty();
   Descriptor& begin_descriptor();
   Descriptor& describe_indexed(const BatchIndex& index);
+  bool can_race(const Descriptor& descriptor) const;
   void publish(Descriptor& descriptor, bool is_last);
   bool replies_to(const consensus::Delivery& delivery);
 

@@ -10,6 +10,9 @@ namespace {
 
 /// Shorter replies are copied, so that they can share a frame with others.
 constexpr std::size_t kInPlaceBytesLeast = 4'096;
+/// A replica that races sends answers of at most this size, so that the links of a client do not
+/// carry three times the bytes. It fits a number, a status or the id of a stream's entry.
+constexpr std::size_t kRacedReplyBytesMax = 128;
 
 }  // namespace
 
@@ -30,7 +33,7 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   caller_.tails().select(descriptor);
   caller_.outputs().select(descriptor);
   caller_.set_instance(descriptor.recipient.instance);
-  caller_.hints().begin(replying_, descriptor.position);
+  caller_.hints().begin(replying_, descriptor.position, descriptor.is_raced);
 }
 
 ReplyWriter& Executor::writer() {
@@ -39,6 +42,13 @@ ReplyWriter& Executor::writer() {
     writer_.begin(descriptor_->recipient, descriptor_->position);
   }
   return writer_;
+}
+
+/// The answer to a command that wakes other clients must follow the replier's hints. A client that
+/// lacks it also notices if the replier has died, and its query then has all of them woken.
+inline bool Executor::sends(std::size_t bytes, std::size_t answers) {
+  if (!descriptor_->is_raced) return replying_;
+  return bytes <= answers * kRacedReplyBytesMax && !caller_.hints().has_withheld();
 }
 
 void Executor::send_prepared_answers() {
@@ -264,7 +274,7 @@ void Executor::answer_queued(const Replies& replies) {
     ++command;
     ++place;
   }
-  if (!replying_) return;
+  if (!sends(stream.size(), replies.count())) return;
   const dataplane::Slice in_place =
       stream.size() >= kInPlaceBytesLeast ? caller_.take_replies() : dataplane::Slice();
   if (in_place) return writer().add_in_place(in_place);
@@ -291,18 +301,22 @@ void Executor::answer_one_by_one(const Replies& replies) {
 void Executor::answer(std::uint32_t index, const CommandHeader& header, ClassId home,
                       Outcome outcome) {
   if (!is_read(header)) cache(home, {&header, {}}, false, outcome);
-  if (replying_) writer().add(index, outcome.status, outcome.bytes);
+  if (sends(outcome.bytes.size())) writer().add(index, outcome.status, outcome.bytes);
 }
 
 void Executor::answer(const SharedCommand& command, Outcome outcome) {
   const CommandHeader& header = *command.header;
   if (!is_read(header)) cache(command.home, {&header, {}}, false, outcome, command.is_tick);
-  if (replying_) writer().add(command.index, outcome.status, outcome.bytes);
+  // This worker does not know which hints the parts of other workers have raised.
+  const bool knows_hints = descriptor_->exclusive || command.concerns_only(command.collector);
+  if (replying_ || (knows_hints && sends(outcome.bytes.size()))) {
+    writer().add(command.index, outcome.status, outcome.bytes);
+  }
 }
 
 void Executor::commit(std::uint32_t index, const Command& command, ClassId home, Outcome outcome) {
   if (!is_read(*command.header)) cache(home, command, true, outcome);
-  if (replying_) writer().add(index, outcome.status, outcome.bytes);
+  if (sends(outcome.bytes.size())) writer().add(index, outcome.status, outcome.bytes);
 }
 
 }  // namespace annulus::statemachine

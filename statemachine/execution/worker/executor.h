@@ -94,6 +94,8 @@ class alignas(64) Executor {
   void cache(ClassId home, const Command& write, bool is_unrecorded, const Outcome& outcome,
              bool is_of_tick = false);
   ReplyWriter& writer();
+  /// Whether this replica sends so many answers, which have `bytes` together.
+  bool sends(std::size_t bytes, std::size_t answers = 1);
 
   struct Place {
     ClassId key_class{};

@@ -37,6 +37,20 @@ TEST(HintWriterTest, OnlyWantedTopicsArePassedOnAndHeldOnesWait) {
   EXPECT_EQ(take_raised(board), Topics{5});
 }
 
+TEST(HintWriterTest, ARacerPassesOnNoHintAndKnowsWhetherItHasWithheldOne) {
+  consensus::HintBoard board(1);
+  HintWriter writer(board, 0);
+  want_topic(board, 5);
+  writer.begin(false, 0, true);
+  writer.sink()->raise(6);
+  EXPECT_FALSE(writer.has_withheld());
+  writer.sink()->raise(5);
+  EXPECT_TRUE(writer.has_withheld());
+  EXPECT_EQ(take_raised(board), Topics{});
+  writer.begin(false, 1, true);
+  EXPECT_FALSE(writer.has_withheld());
+}
+
 class EngineHintsTest : public EachSetupFixture {};
 INSTANTIATE_TEST_SUITE_P(Setups, EngineHintsTest, testing::ValuesIn(kEngineSetups));
 

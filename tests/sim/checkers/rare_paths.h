@@ -27,6 +27,8 @@ constexpr RarePath kRarePaths[] = {
     {"vote sent again", "acceptor.vote_resent"},
     {"proposal repeated", "coordinator.proposals_repeated"},
     {"vote by a spare: the ring was late", "acceptor.spare_votes"},
+    {"vote by a spare that races", "acceptor.racing_votes"},
+    {"batch answered by a replica that races", "worker.raced"},
     {"decided with a spare's vote: ring bypassed", "coordinator.decided_by_spare"},
     {"decision told by a later proposal", "coordinator.decisions_piggybacked"},
     {"stale ballot refused", "acceptor.drop_stale_ballot"},

@@ -57,6 +57,9 @@ std::string ClusterPlan::describe() const {
          std::to_string(value_bytes_max) + " B, window " + std::to_string(window) + "/" +
          std::to_string(learner_window) + ", background loss " + std::to_string(base.loss_ppm) +
          " ppm" + (has_servers ? ", servers" : "") + (has_leases ? " with leases" : "") +
+         (racers == 0            ? ""
+          : racers == UINT32_MAX ? ", all race"
+                                 : ", some race") +
          (crowded ? ", a crowded state" : "") +
          (limits_differ ? ", local limits that differ" : "") + (divided() ? ", divided" : "") +
          (moves_at != 0 ? " by a move" : "") + (merges_at != 0 ? ", then merged" : "") +
@@ -300,6 +303,11 @@ void draw_redis_sizes(Rng rng, ClusterPlan& plan) {
   plan.has_long_replies = !is_slow;
 }
 
+std::uint32_t draw_racers(Rng rng) {
+  if (rng.coin()) return 0;
+  return rng.coin() ? UINT32_MAX : static_cast<std::uint32_t>(rng.next());
+}
+
 }  // namespace
 
 ClusterPlan draw_plan(Rng& rng) {
@@ -308,10 +316,9 @@ ClusterPlan draw_plan(Rng& rng) {
   plan.has_redis = draw_has_redis(rng);
   plan.strands_replicas = draw_strands_replicas(rng);
   plan.acceptors = rng.chance(700'000) ? 3 : 5;
+  plan.learners = {consensus::kAllPartitions, consensus::kAllPartitions};
   if (rng.chance(plan.has_redis ? 200'000 : 600'000)) {
     plan.learners = {PartitionMask{1}, PartitionMask{2}, PartitionMask{3}, PartitionMask{3}};
-  } else {
-    plan.learners = {consensus::kAllPartitions, consensus::kAllPartitions};
   }
   plan.dissemination =
       pick(rng, {consensus::Dissemination::kMulticast, consensus::Dissemination::kMulticast,
@@ -367,11 +374,12 @@ ClusterPlan draw_plan(Rng& rng) {
   draw_network(Rng(Rng(rng).next() ^ 0x11c5), plan);
   draw_releases(Rng(Rng(rng).next() ^ 0x4e1ea5e), plan);
   draw_slices(Rng(Rng(rng).next() ^ 0x511ceU), plan);
-  plan.limits_differ = plan.crowded && !plan.partitioned() && !plan.divided() &&
-                       Rng(Rng(rng).next() ^ 0x114fb).coin();
+  const bool is_whole = !plan.partitioned() && !plan.divided();
+  plan.limits_differ = plan.crowded && is_whole && Rng(Rng(rng).next() ^ 0x114fb).coin();
   draw_redis_sizes(Rng(Rng(rng).next() ^ 0x4ed15), plan);
   if (plan.strands_replicas) plan.reads = statemachine::Reads::kIndex;
   plan.has_leases = plan.has_servers && Rng(Rng(rng).next() ^ 0x1ea5e).chance(700'000);
+  plan.racers = draw_racers(Rng(Rng(rng).next() ^ 0x4ace));
   return plan;
 }
 

@@ -56,6 +56,8 @@ struct ClusterPlan {
   /// Acceptor i feeds replica i, and every other client has the address of a replica. They still
   /// fail and lose the network one by one, which is harder than a real server makes it.
   bool has_servers = false;
+  /// A bit for each index of an acceptor and of a replica that races. Servers decide that alone.
+  std::uint32_t racers = 0;
   bool has_leases = false;  // The replicas of servers use their acceptors' leases.
   Links links = Links::kNone;
   bool secret = false;  // and with it an intruder; only with links
@@ -136,6 +138,7 @@ struct ClusterPlan {
     return has_long_replies ? kLongReplyBytesMax : reply_bytes_max;
   }
   /// Whether the acceptor and the replica with this index share a feed.
+  bool races(std::uint32_t index) const { return (racers >> index & 1U) != 0; }
   bool has_feed(std::size_t index) const {
     return has_servers && index < acceptors && index < learners.size();
   }

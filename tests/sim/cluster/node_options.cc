@@ -87,6 +87,7 @@ consensus::AcceptorNodeOptions acceptor_options(const ClusterPlan& plan, std::ui
   options.coordinator.submit = {32, 32};
   options.coordinator.replica_gone = 4 * kMillisecond;  // runs are short
   options.coordinate = acceptor == 0;
+  options.acceptor.races = plan.races(acceptor);
   options.report = false_alarm("acceptor " + std::to_string(acceptor), failure);
   return options;
 }
@@ -97,6 +98,7 @@ consensus::LearnerNodeOptions learner_options(const ClusterPlan& plan, std::uint
       config_of(plan), {.id = learner_id(learner), .partitions = plan.learners[learner]});
   options.identity.epoch = epoch;
   options.learner.window = plan.learner_window;
+  options.races = plan.races(learner);
   options.report = false_alarm("replica " + std::to_string(learner), failure);
   return options;
 }
@@ -109,6 +111,7 @@ recovery::RecoveryOptions recovery_options(const ClusterPlan& plan, std::uint32_
   options.mode = engine.recovery;
   options.store.cut_bytes_least = engine.cut_bytes;
   options.store.replay_bytes = engine.replay_cuts * engine.cut_bytes;
+  options.store.cut_lead_percent = plan.races(learner) ? 33 * (learner % 3) : 0;
   options.store.pack_bytes = 64U << 10U;
   options.store.paced_bytes_per_ms_least = learner % 2 == 0 ? 0 : 64'000;
   options.store.retry_after = 5 * kMillisecond;
