@@ -37,16 +37,16 @@ std::string emulated_server_text(const EmulationOptions& options, std::uint32_t 
   return text;
 }
 
-/// A lease would lapse, because it is measured in real time. So reads go by index.
 std::string emulated_config_text(const EmulationOptions& options) {
-  std::string text = R"(
-    [[services]]
-    name = "kv"
-    [[services]]
-    name = "btree"
-  )" + btree_borders_text(options.groups);
+  const LoadOptions sizes{.value_bytes = options.load.value_bytes, .keys = options.keys};
+  const std::string memory =
+      "memory_mb = " +
+      std::to_string(std::max(service_memory_mb(sizes), tools::ServiceConfig{}.memory_mb));
+  std::string text = "[[services]]\nname = \"kv\"\n" + memory + "\n";
+  text += "[[services]]\nname = \"btree\"\n" + memory + "\n" + btree_borders_text(options.groups);
   text += "[process]\nproxy_threads = \"auto\"\n";
   if (options.orders_reads) text += "reads = \"ordered\"\n";
+  if (!options.races) text += "race = \"off\"\n";
   if (!options.speculates) text += "speculation = false\n";
   text += R"(
     [cluster]
@@ -87,12 +87,13 @@ EmulatedCluster::EmulatedCluster(const EmulationOptions& options)
   CHECK(!options.has_disks);
   real_cores_ = std::make_unique<PinnedCores>();
   runner_ = real_cores_.get();
+  clock_ = &consensus::system_host_clock();
 }
 
 Status EmulatedCluster::start(const std::string& directory) {
   if (Status read = read_config(directory); !read) return read;
   for (const tools::Server& server : tools::servers_of(config_.cluster)) {
-    servers_.emplace_back(config_, server, options_);
+    servers_.emplace_back(config_, server, options_, *clock_);
   }
   const std::uint32_t memory_mib = dpdk_memory_mib();
   for (std::uint32_t i = 0; i < options_.servers(); ++i) {
@@ -116,7 +117,9 @@ EmulatedServer::Drives EmulatedCluster::add_drives(const std::string& server) {
   using enum EmulationOptions::StateDisk;
   if (!options_.has_disks) return {};
   const EmulatedDrive drive{emulated_cores_, SerialChannel(options_.disk_mb_per_second * 1e6),
-                            static_cast<Nanos>(options_.disk_latency_us * kMicrosecond)};
+                            static_cast<Nanos>(options_.disk_latency_us * kMicrosecond),
+                            static_cast<Nanos>(options_.disk_tail_us * kMicrosecond),
+                            Random(drives_.size() + 1)};
   EmulatedDrive* const log = &drives_.emplace_back(server + "'s disk", drive).second;
   if (options_.state_disk != kOwn) return {log, options_.state_disk == kShared ? log : nullptr};
   return {log, &drives_.emplace_back(server + "'s state disk", drive).second};
@@ -184,10 +187,11 @@ std::unique_ptr<CheckedLoad> EmulatedCluster::make_native_load(
     std::uint32_t number, std::unique_ptr<dataplane::Transport> transport) {
   if (options_.load.kind == EmulatedLoad::Kind::kExchange) {
     // Only the first client has a loading phase.
-    return std::make_unique<ExchangeLoad>(number == 0 ? options_.keys : 0, number + 1, config_,
-                                          std::move(transport));
+    return std::make_unique<ExchangeLoad>(number == 0 ? options_.keys : 0, number + 1,
+                                          options_.rate_of_client(), config_, std::move(transport));
   }
   auto load = std::make_unique<NativeLoad>(options_, number + 1, config_, std::move(transport));
+  load->generator()->set_store_time(clock_->calendar_us() / 1'000, runner_->now());
   load->add_counters(registry_, emulated_client_name(number));
   return load;
 }
@@ -229,33 +233,27 @@ Status EmulatedCluster::start_native_clients() {
 /// native clients, and the second core runs the other servers.
 void EmulatedCluster::place(const std::string& machine_name, std::uint32_t machine,
                             const std::vector<dataplane::Stage*>& stages) {
-  std::string name = machine_name + "'s";
-  for (const dataplane::Stage* const stage : stages) {
-    stages_.push_back({machine_name, stage});
-    name.append(stage == stages.front() ? " " : "+").append(stage->name());
+  const bool has_own_core = options_.placement == Placement::kOwnCores;
+  const bool is_on_first = machine == 0 || machine >= options_.servers();
+  const std::size_t index = has_own_core ? cores_.size() : is_on_first ? 0 : 1;
+  if (has_own_core) cores_.push_back({machine_name + "'s"});
+  Core& core = cores_[index];
+  for (dataplane::Stage* const stage : stages) {
+    stages_.push_back({machine_name, stage, static_cast<std::uint32_t>(index), core.stages.size()});
+    core.stages.push_back(stage);
+    if (has_own_core) core.name.append(stage == stages.front() ? " " : "+").append(stage->name());
   }
-  if (options_.placement == Placement::kOwnCores) {
-    cores_.push_back({name, stages, machine});
-    return runner_->add_core(machine, stages);
-  }
-  Core& shared = cores_[machine == 0 || machine >= options_.servers() ? 0 : 1];
-  shared.stages.insert(shared.stages.end(), stages.begin(), stages.end());
+  if (has_own_core) runner_->add_core(machine, stages);
 }
 
-void EmulatedCluster::time_replies_exactly() {
-  if (options_.placement != Placement::kOwnCores) return;
-  const auto runs = [this](std::uint32_t core, std::string_view role) {
-    return std::ranges::any_of(cores_[core].stages, [role](const dataplane::Stage* stage) {
-      return dataplane::role_of(stage->name()) == role;
-    });
-  };
-  for (std::uint32_t learner = 0; learner < cores_.size(); ++learner) {
-    for (std::uint32_t worker = 0; runs(learner, "learner") && worker < cores_.size(); ++worker) {
-      if (cores_[worker].machine == cores_[learner].machine && runs(worker, "worker")) {
-        emulated_cores_.let_follow(learner, worker);
-      }
-    }
+std::vector<TurnFigures> EmulatedCluster::take_turn_figures() {
+  std::vector<TurnFigures> figures;
+  if (real_cores_ != nullptr) return figures;
+  figures.reserve(stages_.size());
+  for (const PlacedStage& each : stages_) {
+    figures.push_back(emulated_cores_.take_turn_figures(each.core, each.place));
   }
+  return figures;
 }
 
 std::vector<Resource> EmulatedCluster::resources() const {

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "dataplane/background/memory_releaser.h"
 #include "dataplane/background/page_toucher.h"
+#include "node/simulation/world/host_clock.h"
 #include "perf/bench/emulation/checked_load.h"
 #include "perf/bench/emulation/emulated_server.h"
 #include "perf/bench/emulation/limit_finder.h"
@@ -21,6 +21,8 @@ class EmulatedCluster {
   struct PlacedStage {
     std::string machine;
     const dataplane::Stage* stage = nullptr;
+    std::uint32_t core = 0;
+    std::size_t place = 0;  // among the stages of its core
   };
 
   explicit EmulatedCluster(const EmulationOptions& options);
@@ -38,9 +40,8 @@ class EmulatedCluster {
   Status restart_replica(dataplane::Registry& registry) {
     return servers_.back().restart_replica(emulated_cores_, registry);
   }
-  /// From now on, a learner sends a reply only when its worker's turn has ended. It suits a load
-  /// with one batch at a time; see EmulatedCores::let_follow().
-  void time_replies_exactly();
+  /// Returns the figures of stages() since the last call. Real cores have none.
+  std::vector<TurnFigures> take_turn_figures();
   /// Runs the cluster, which has no load, until the replicas have answered with their hashes.
   Status expect_equal_replicas();
 
@@ -48,7 +49,6 @@ class EmulatedCluster {
   struct Core {
     std::string name;
     std::vector<dataplane::Stage*> stages;
-    std::uint32_t machine = 0;
   };
 
   Status expect_equal_group(std::size_t first_server);
@@ -69,6 +69,8 @@ class EmulatedCluster {
   dataplane::Registry registry_;
   ThreadTimer timer_;
   EmulatedCores emulated_cores_{timer_};
+  const sim::SimHostClock emulated_clock_{[this] { return emulated_cores_.now(); }};
+  const consensus::HostClock* clock_ = &emulated_clock_;  // of all machines
   EmulatedNetwork network_;
   std::vector<std::string> linked_machines_;                  // by link
   std::deque<std::pair<std::string, EmulatedDrive>> drives_;  // with their names
@@ -78,12 +80,7 @@ class EmulatedCluster {
   std::vector<PlacedStage> stages_;
   std::unique_ptr<CoreRunner> real_cores_;
   CoreRunner* runner_ = &emulated_cores_;
-  // Like a server, the emulation has real threads for these.
-  dataplane::PageToucher page_toucher_;
-  dataplane::MemoryReleaser memory_releaser_;
+  dataplane::PageToucher page_toucher_;  // It is a real thread, as in a server.
 };
-
-/// The time of the stage's turns that have done work.
-Nanos useful_time(const dataplane::Stage& stage);
 
 }  // namespace annulus::bench

@@ -1,20 +1,29 @@
 // Runs any number of cores on one thread. Each has a clock, which a turn advances by the CPU time
 // that it really took, and the earliest core runs next. What a turn gives to a device takes effect
-// when the turn ends. An idle core jumps to its next event: a deadline, a device that it polls, or
-// the end of a working turn on its machine.
-//
-// The rings between stages are production's, and have no times. So a core that has a turn for
-// another reason sees their entries up to one turn of the producer early.
+// when the turn ends, and what it puts into a ring when it has got that far. An idle core jumps to
+// its next event: a deadline, a device that it polls, or work of another core on its machine.
 #pragma once
 
 #include <cstdint>
 #include <queue>
+#include <utility>
 #include <vector>
 
 #include "perf/bench/emulation/core_runner.h"
+#include "perf/bench/emulation/delayed_indices.h"
 #include "perf/bench/emulation/turn_timer.h"
 
 namespace annulus::bench {
+
+/// The turns of one stage.
+struct TurnFigures {
+  /// A turn of this length alone takes the latency of a batch well beyond the median.
+  static constexpr Nanos kLong = 50 * kMicrosecond;
+
+  Nanos longest = 0;
+  std::uint64_t long_turns = 0;
+  std::uint64_t page_faults = 0;
+};
 
 class EmulatedCores final : public CoreRunner {
  public:
@@ -40,11 +49,10 @@ class EmulatedCores final : public CoreRunner {
   void add_core(std::uint32_t machine, std::vector<dataplane::Stage*> stages) override;
   /// The core of `old` polls `fresh` instead from now on.
   void replace_stage(const dataplane::Stage* old, dataplane::Stage* fresh);
-  /// A turn runs whole at its beginning, so other cores see its output in their rings too early.
-  /// After this call, the work of one core begins only when that of the other has ended. That is
-  /// right for a lone command, and would take away their overlap under load.
-  void let_follow(std::uint32_t consumer, std::uint32_t producer) {
-    cores_[consumer].producers.push_back(producer);
+  /// Returns the figures of the stage since the last call. It is counted by its core and its place
+  /// among the stages of that.
+  TurnFigures take_turn_figures(std::uint32_t core, std::size_t stage) {
+    return std::exchange(cores_[core].turns[stage], {});
   }
   void run_for(Nanos duration) override;
   Nanos now() override { return now_; }
@@ -63,11 +71,13 @@ class EmulatedCores final : public CoreRunner {
     has_input_ |= has_input;
   }
 
-  // Devices call these two within an event.
+  // Devices call these within an event.
   void schedule(Nanos at, Device& device, std::uint32_t kind, void* item) {
     events_.push({at, ++events_scheduled_, &device, kind, item});
   }
   void wake(const Pollers& pollers);
+  /// The event has touched memory that a real device has for itself.
+  void discard_page_faults() { timer_.take_page_faults(); }
 
  private:
   struct Core {
@@ -79,26 +89,31 @@ class EmulatedCores final : public CoreRunner {
     Nanos pause = 0;
     Nanos worked_at = 0;
     Nanos busy = 0;
-    Nanos work_ends_at = 0;
-    std::vector<std::uint32_t> producers = {};
+    std::vector<TurnFigures> turns = {};  // by stage
   };
   struct Event {
     Nanos at = 0;
     std::uint64_t number = 0;  // Events of the same time keep their order.
-    Device* device = nullptr;
+    Device* device = nullptr;  // If it is null, `item` is a PublishedIndex that gets `value`.
     std::uint32_t kind = 0;
     void* item = nullptr;
+    std::uint64_t value = 0;
 
     bool operator>(const Event& other) const {
       return at != other.at ? at > other.at : number > other.number;
     }
   };
 
+  static bool is_long_idle(const Core& core);
   void find_earliest();
   void run_turn(std::uint32_t index);
+  void count_turn(TurnFigures& figures, std::uint64_t cycles);
+  void schedule_publications(const Core& core);
+  Nanos duration_of(std::uint64_t cycles) const;
   void wake_after_work(std::uint32_t machine, Nanos at);
 
   TurnTimer& timer_;
+  DelayedIndices indices_{timer_};
   const double cycles_per_nano_ = dataplane::TscClock::cycles_per_nano();
   std::vector<Core> cores_;
   std::vector<Nanos> due_;                            // the next turn of each core

@@ -10,6 +10,7 @@
 #include <functional>
 #include <utility>
 
+#include "dataplane/spsc_ring.h"
 #include "perf/bench/emulation/emulated_disk.h"
 
 namespace annulus::bench {
@@ -40,6 +41,8 @@ class EmulatedCoresTest : public testing::Test, private TurnTimer {
   }
 
   EmulatedCores cores_{*this};
+  Nanos reached_ = 0;  // A turn sets it to say how far it has got.
+  std::uint64_t page_faults_ = 0;
 
  private:
   struct ScriptedStage final : dataplane::Stage {
@@ -60,6 +63,8 @@ class EmulatedCoresTest : public testing::Test, private TurnTimer {
 
   void start() override {}
   std::uint64_t stop() override { return std::llround(whole_cycles(turn_takes_)); }
+  std::uint64_t elapsed() override { return std::llround(whole_cycles(reached_)); }
+  std::uint64_t take_page_faults() override { return std::exchange(page_faults_, 0); }
 
   const Nanos start_ = cores_.now();
   Nanos turn_takes_ = 0;
@@ -140,20 +145,47 @@ TEST_F(EmulatedCoresTest, ACoreWakesAtTheEarliestDeadlineOfItsStages) {
   EXPECT_EQ(std::ranges::count(turns, kDeadline), 1);
 }
 
-TEST_F(EmulatedCoresTest, AFollowerWorksOnlyAfterItsProducer) {
-  add_one_turn(0, 10 * kMicrosecond, [](Nanos) { return 100 * kMicrosecond; });
-  Nanos next_turn = 0;
-  const auto follower = [&, has_worked = false](Nanos now) mutable -> Nanos {
-    if (now < 20 * kMicrosecond) return 0;
-    if (!std::exchange(has_worked, true)) return 5 * kMicrosecond;
-    if (next_turn == 0) next_turn = now;
-    return 0;
+TEST_F(EmulatedCoresTest, AnEntryOfARingAppearsWhenItsTurnHasGotThatFar) {
+  dataplane::SpscRing<int> to_busy(4);
+  dataplane::SpscRing<int> to_idle(4);
+  add_one_turn(0, 10 * kMicrosecond, [&](Nanos) {
+    for (const int entry : {0, 1}) {
+      reached_ = (entry == 0 ? 20 : 70) * kMicrosecond;
+      to_busy.push(int{entry});
+      to_idle.push(int{entry});
+    }
+    return 100 * kMicrosecond;
+  });
+  std::array<std::array<Nanos, 2>, 2> seen_at{};
+  const auto consumer = [](dataplane::SpscRing<int>& ring, std::array<Nanos, 2>& seen, Nanos work) {
+    return [&ring, &seen, work](Nanos now) {
+      for (int entry = 0; ring.pop(entry);) seen.at(entry) = now;
+      return work;
+    };
   };
-  add_core(0, follower, 20 * kMicrosecond);
-  cores_.let_follow(1, 0);
+  add_core(0, consumer(to_busy, seen_at[0], kMicrosecond));
+  add_core(0, consumer(to_idle, seen_at[1], 0));
   cores_.run_for(kMillisecond);
-  EXPECT_NEAR(next_turn, 115 * kMicrosecond, kRoundingNanos);
-  EXPECT_NEAR(cores_.busy_time(1), 5 * kMicrosecond, kRoundingNanos);
+  for (const auto& [first, second] : seen_at) {
+    EXPECT_NEAR(first, 30'500, 500 + kRoundingNanos);
+    EXPECT_NEAR(second, 80'500, 500 + kRoundingNanos);
+  }
+}
+
+TEST_F(EmulatedCoresTest, LongTurnsAndPageFaultsCountForTheirStage) {
+  const auto slow = [this](Nanos now) {
+    page_faults_ += now == 0 ? 3 : 0;
+    return now == 0 ? 80 * kMicrosecond : 0;
+  };
+  cores_.add_core(0, {new_stage([](Nanos) { return 5 * kMicrosecond; }), new_stage(slow)});
+  cores_.run_for(kMillisecond);
+  const TurnFigures quick = cores_.take_turn_figures(0, 0);
+  EXPECT_EQ(quick.long_turns + quick.page_faults, 0U);
+  const TurnFigures figures = cores_.take_turn_figures(0, 1);
+  EXPECT_NEAR(figures.longest, 80 * kMicrosecond, kRoundingNanos);
+  EXPECT_EQ(figures.long_turns, 1U);
+  EXPECT_EQ(figures.page_faults, 3U);
+  EXPECT_EQ(cores_.take_turn_figures(0, 1).longest, 0);
 }
 
 TEST_F(EmulatedCoresTest, AnInputWakesEveryCoreThatPollsForIt) {

@@ -42,9 +42,11 @@ void EmulatedDisk::on_event(std::uint32_t kind, void* item) {
   EmulatedCores& cores = drive_.cores;
   if (kind == kSubmitted) {
     const Nanos moved_at = drive_.channel.transfer(cores.now(), transfer->bytes);
-    return cores.schedule(moved_at + drive_.latency, *this, kCompleted, transfer);
+    const Nanos tail = drive_.random.below(1'000) == 0 ? drive_.tail : 0;
+    return cores.schedule(moved_at + drive_.latency + tail, *this, kCompleted, transfer);
   }
   move_bytes(*transfer);
+  cores.discard_page_faults();
   completed_.push_back({transfer->token, transfer->bytes});
   unused_.push_back(transfer);
   cores.wake(pollers_);

@@ -10,6 +10,7 @@
 #include "dataplane/mapping.h"
 #include "perf/bench/emulation/emulated_cores.h"
 #include "perf/bench/emulation/serial_channel.h"
+#include "perf/bench/load/key_chooser.h"
 #include "recovery/disk.h"
 
 namespace annulus::bench {
@@ -18,6 +19,9 @@ struct EmulatedDrive {
   EmulatedCores& cores;
   SerialChannel channel;
   Nanos latency = 0;  // until a write is durable, or a read has its data
+  /// One transfer in a thousand takes this much longer, as when a drive collects its garbage.
+  Nanos tail = 0;
+  Random random{1};
 };
 
 class EmulatedDisk final : public recovery::Disk, private EmulatedCores::Device {

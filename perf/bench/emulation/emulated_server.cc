@@ -23,8 +23,11 @@ dataplane::Host host_with_cores(std::uint32_t cores) {
 }  // namespace
 
 EmulatedServer::EmulatedServer(const tools::Config& config, tools::Server server,
-                               const EmulationOptions& options)
-    : config_(config), server_(std::move(server)), host_(host_with_cores(options.cores)) {
+                               const EmulationOptions& options, const consensus::HostClock& clock)
+    : config_(config),
+      server_(std::move(server)),
+      host_(host_with_cores(options.cores)),
+      clock_(clock) {
   config_.process = tools::with_automatic_layout(config, server_, host_);
   if (options.workers != 0) config_.process.automatic_workers = options.workers;
   with_threads_ = tools::with_proxy_threads(config_, server_);
@@ -92,7 +95,7 @@ Status EmulatedServer::start_node(std::size_t index, dataplane::Registry& regist
   for (std::size_t i = server_.nodes.size(); is_proxy && i < with_threads_.nodes.size(); ++i) {
     thread_transports.push_back(transports_[i].get());
   }
-  tools::NodeMachine machine;
+  tools::NodeMachine machine{.clock = &clock_};
   if (node.kind == tools::NodeKind::kAcceptor && drives_.log != nullptr) {
     machine.disk = std::make_unique<EmulatedDisk>(
         *drives_.log, std::make_shared<dataplane::Mapping>(std::size_t{node.log_mb} << 20U));

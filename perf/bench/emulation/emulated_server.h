@@ -15,8 +15,8 @@ namespace annulus::bench {
 
 class EmulatedServer {
  public:
-  EmulatedServer(const tools::Config& config, tools::Server server,
-                 const EmulationOptions& options);
+  EmulatedServer(const tools::Config& config, tools::Server server, const EmulationOptions& options,
+                 const consensus::HostClock& clock);
 
   /// These two are known before it starts.
   dataplane::DpdkConfig port() const;
@@ -47,6 +47,7 @@ class EmulatedServer {
   tools::Config config_;  // with this server's layout
   const tools::Server server_;
   const dataplane::Host host_;
+  const consensus::HostClock& clock_;
   tools::Server with_threads_;
   const consensus::Configuration members_ = tools::ring_configuration(config_.cluster);
   const consensus::Configuration client_members_ = tools::client_configuration(config_.cluster);

@@ -5,7 +5,9 @@
 #include <cstdio>
 #include <cstring>
 #include <map>
+#include <span>
 
+#include "dataplane/background/memory_releaser.h"
 #include "perf/bench/emulation/emulated_cluster.h"
 #include "perf/bench/harness/counter_values.h"
 #include "perf/bench/harness/forked.h"
@@ -19,6 +21,7 @@ struct Totals {
   explicit Totals(EmulatedCluster& cluster)
       : time(cluster.runner().now()),
         packets_dropped(cluster.packets_dropped()),
+        background_page_faults(page_faults_of_other_threads()),
         counters(cluster.registry()) {
     for (const auto& load : cluster.loads()) {
       commands += load->counters()[LoadCounter::kCommands].get();
@@ -29,6 +32,7 @@ struct Totals {
 
   Nanos time;
   std::uint64_t packets_dropped;
+  std::uint64_t background_page_faults;
   CounterValues counters;
   std::uint64_t commands = 0;
   dataplane::Histogram::Snapshot latency;
@@ -74,12 +78,17 @@ void run_round(EmulatedCluster& cluster, const EmulationOptions& options, LimitF
     const Nanos begun_at = runner.now();
     runner.run_for(std::min(left, slice));
     limits.add_slice(runner.now() - begun_at, cluster.resources());
+    // A server's thread does this once a second, and a real second is much less than an emulated
+    // one.
+    if (begun_at / kSecond != runner.now() / kSecond) dataplane::ReleasableBlocks::release_all();
   }
 }
 
-void note_limit(const LimitFinder& limits, bool is_lone, EmulatedFigures& figures) {
-  const std::string limit = limits.limit();
-  figures.limit = figure_name(!limit.empty() ? limit : is_lone ? "the round trip" : "a window");
+void note_limit(const LimitFinder& limits, const EmulationOptions& options,
+                EmulatedFigures& figures) {
+  std::string limit = limits.limit();
+  if (limit.empty()) limit = options.load.outstanding == 1 ? "the round trip" : "a window";
+  figures.limit = figure_name(limit);
   figures.core_share = limits.busiest_share(Resource::Kind::kCore);
   figures.link_share = limits.busiest_share(Resource::Kind::kLink);
   figures.disk_share = limits.busiest_share(Resource::Kind::kDisk);
@@ -89,7 +98,8 @@ void find_role_costs(const EmulatedCluster& cluster, const Totals& before, const
                      EmulatedFigures& figures) {
   std::map<std::string, std::map<std::string, EmulatedFigures::Role>> roles;  // then by machine
   for (std::size_t i = 0; i < cluster.stages().size(); ++i) {
-    const auto& [machine, stage] = cluster.stages()[i];
+    const std::string& machine = cluster.stages()[i].machine;
+    const dataplane::Stage* const stage = cluster.stages()[i].stage;
     const std::string name = dataplane::role_of(stage->name());
     EmulatedFigures::Role& role = roles[name][name == "client" ? "" : machine];
     const auto time = static_cast<double>(after.stage_times[i] - before.stage_times[i]);
@@ -102,6 +112,23 @@ void find_role_costs(const EmulatedCluster& cluster, const Totals& before, const
   for (std::size_t next = 0; const auto& [name, machines] : roles) {
     const auto cost = [](const auto& entry) { return entry.second.ns_per_command; };
     figures.roles.at(next++) = std::ranges::max_element(machines, {}, cost)->second;
+  }
+}
+
+/// `turns` are in the order of the cluster's stages.
+void add_turns(const EmulatedCluster& cluster, std::span<const TurnFigures> turns,
+               const Totals& before, const Totals& after, EmulatedFigures& figures) {
+  const double seconds = static_cast<double>(after.time - before.time) / kSecond;
+  figures.page_faults_per_second =
+      static_cast<double>(after.background_page_faults - before.background_page_faults) / seconds;
+  for (std::size_t i = 0; i < turns.size(); ++i) {
+    const std::string name = dataplane::role_of(cluster.stages()[i].stage->name());
+    auto& role = *std::ranges::find(figures.roles, figure_name(name), &EmulatedFigures::Role::name);
+    const double faults = static_cast<double>(turns[i].page_faults) / seconds;
+    role.longest_turn = std::max(role.longest_turn, turns[i].longest);
+    role.long_turns_per_second += static_cast<double>(turns[i].long_turns) / seconds;
+    role.page_faults_per_second += faults;
+    if (name != "client") figures.page_faults_per_second += faults;
   }
 }
 
@@ -138,7 +165,6 @@ Status time_batches(EmulatedCluster& cluster, const EmulationOptions& options,
                     const TimedBatches& batches, EmulatedFigures& figures) {
   Load* const load = cluster.loads().front()->generator();
   CHECK(load != nullptr);
-  cluster.time_replies_exactly();
   for (std::size_t i = 0; i < batches.size(); ++i) {
     SpeculationWindows windows;
     load->set_windows(&windows);
@@ -161,9 +187,14 @@ Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
   const std::size_t loaders = options.load.uses_redis_port() ? cluster.loads().size() : 1;
   for (std::size_t i = 0; i < loaders; ++i) cluster.loads()[i]->set_phase(Load::Phase::kLoading);
   if (Status loaded = settle(cluster); !loaded) return loaded;
-  if (options.load.outstanding == 1) cluster.time_replies_exactly();
   for (const auto& load : cluster.loads()) load->set_phase(Load::Phase::kRunning);
   cluster.runner().run_for(static_cast<Nanos>(options.warmup_seconds * kSecond));
+  const bool restarts_under_load = options.restarts_replica && options.rate != 0;
+  dataplane::Registry of_restarted;
+  if (restarts_under_load) {
+    if (Status restarted = cluster.restart_replica(of_restarted); !restarted) return restarted;
+  }
+  cluster.take_turn_figures();
   const Totals first(cluster);
   Totals last = first;
   LimitFinder limits(cluster.resources());
@@ -172,7 +203,9 @@ Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
     const Totals before = std::exchange(last, Totals(cluster));
     figures.per_second.at(round) = 1e9 * static_cast<double>(last.commands - before.commands) /
                                    static_cast<double>(last.time - before.time);
+    figures.p999_us.at(round) = latency_figures(last.latency.since(before.latency)).p999_us;
   }
+  const std::vector<TurnFigures> turns = cluster.take_turn_figures();
   for (const auto& load : cluster.loads()) load->set_phase(Load::Phase::kIdle);
   if (Status rested = settle(cluster); !rested) return rested;
   if (options.timed_batches) {
@@ -184,10 +217,12 @@ Status measure_point(EmulatedCluster& cluster, const EmulationOptions& options,
   if (last.commands == first.commands) return Error{"no command was answered; raise --seconds"};
   figures.latency = latency_figures(last.latency.since(first.latency));
   figures.packets_dropped = last.packets_dropped - first.packets_dropped;
-  note_limit(limits, options.load.outstanding == 1, figures);
+  note_limit(limits, options, figures);
   find_role_costs(cluster, first, last, figures);
+  add_turns(cluster, turns, first, last, figures);
   if (options.prints_counters) print_counter_growth(first, last);
-  return options.restarts_replica ? measure_restart(cluster, figures) : Status();
+  return options.restarts_replica && !restarts_under_load ? measure_restart(cluster, figures)
+                                                          : Status();
 }
 
 }  // namespace

@@ -86,25 +86,32 @@ struct EmulationOptions {
   std::uint32_t workers = 0;            // of each replica; 0 leaves that to the automatic layout
   std::uint32_t clients = 0;  // Each has a core of its own. 0 leaves the number to the load.
   std::uint32_t keys = 100'000;
+  /// The clients together offer so many commands a second, and latency counts from the time at
+  /// which a command was due. With 0, each keeps its commands outstanding.
+  double rate = 0;
+  std::uint32_t ttl_seconds = 0;  // of the keys that are written; 0 means forever
   std::uint32_t mtu = 1'500;
   double gigabits_per_second = 100;
   double round_trip_us = 20;
   bool has_disks = true;
   StateDisk state_disk = StateDisk::kShared;
   double disk_latency_us = 30;
+  double disk_tail_us = 0;  // see EmulatedDrive::tail
   double disk_mb_per_second = 4'000;
   double warmup_seconds = 0.1;
   double round_seconds = 0.1;
   std::uint32_t rounds = 3;
   bool orders_reads = false;
   bool speculates = true;
+  bool races = true;  // where the automatic layout gives each stage a core
   /// If it is set, the first client alone then sends one batch at a time, for `timed_seconds` with
   /// each of these sizes.
   std::optional<TimedBatches> timed_batches;
   double timed_seconds = 1;
   bool prints_counters = false;
-  bool restarts_replica = false;  // after the last round
+  bool restarts_replica = false;  // after the last round, or before the first one with a `rate`
 
+  double rate_of_client() const { return rate / clients_used(); }
   std::uint32_t servers() const { return groups * replicas; }
   std::uint32_t clients_used() const {
     return load.outstanding == 1 ? 1 : clients != 0 ? clients : load.clients;
@@ -120,10 +127,17 @@ struct EmulatedFigures {
     std::uint32_t threads = 0;
     double ns_per_command = 0;  // the sum of all threads
     double busiest_share = 0;   // of the time, for one thread
+    // These are of all machines together; see TurnFigures.
+    Nanos longest_turn = 0;
+    double long_turns_per_second = 0;
+    double page_faults_per_second = 0;
   };
 
   std::array<double, EmulationOptions::kRoundsMax> per_second{};  // by round
+  std::array<double, EmulationOptions::kRoundsMax> p999_us{};     // by round
   LatencyFigures latency;
+  /// Of the servers' stages and of the threads that touch memory for them.
+  double page_faults_per_second = 0;
   Name limit{};
   // These are the shares of the time for which the busiest core, link and disk have worked.
   double core_share = 0;

@@ -3,6 +3,8 @@
 #include <cstdio>
 #include <sstream>
 
+#include "perf/bench/result_text.h"
+
 namespace annulus::bench {
 namespace {
 
@@ -18,6 +20,10 @@ Spread rate_of(const EmulationOptions& options, const EmulatedFigures& figures) 
   return spread_of({figures.per_second.begin(), figures.per_second.begin() + options.rounds});
 }
 
+Spread p999_of(const EmulationOptions& options, const EmulatedFigures& figures) {
+  return spread_of({figures.p999_us.begin(), figures.p999_us.begin() + options.rounds});
+}
+
 Result emulated_result(const EmulationOptions& options, const EmulatedFigures& figures) {
   const bool is_real = options.placement == EmulationOptions::Placement::kTwoRealCores;
   const bool has_own_cores = options.placement == EmulationOptions::Placement::kOwnCores;
@@ -31,6 +37,10 @@ Result emulated_result(const EmulationOptions& options, const EmulatedFigures& f
                            {"clients", std::to_string(options.clients_used())},
                            {"keys", std::to_string(options.keys)},
                            {"value_bytes", std::to_string(options.load.value_bytes)},
+                           {"rate", options.rate != 0 ? grouped_text(options.rate) : "closed loop"},
+                           {"ttl_seconds", std::to_string(options.ttl_seconds)},
+                           {"race", options.races ? "auto" : "off"},
+                           {"disk_tail_us", shortest_text(options.disk_tail_us)},
                            {"mtu", std::to_string(options.mtu)},
                            {"gigabits_per_second", shortest_text(options.gigabits_per_second)},
                            {"round_trip_us", shortest_text(options.round_trip_us)},
@@ -42,11 +52,13 @@ Result emulated_result(const EmulationOptions& options, const EmulatedFigures& f
                 .hashes_compared = true,
                 .state_hashes_equal = true};
   note(result, "per_second", rate_of(options, figures));
+  note(result, "p999_us_of_a_round", p999_of(options, figures));
+  result.extra["page_faults_per_second"] = figures.page_faults_per_second;
   result.extra["busiest_core_share"] = figures.core_share;
   result.extra["busiest_link_share"] = figures.link_share;
   result.extra["busiest_disk_share"] = figures.disk_share;
   result.extra["packets_dropped"] = static_cast<double>(figures.packets_dropped);
-  if (options.restarts_replica) {
+  if (figures.loaded_bytes != 0) {
     result.extra["loaded_bytes"] = static_cast<double>(figures.loaded_bytes);
     result.extra["load_ms"] = static_cast<double>(figures.load_time) / kMillisecond;
   }
@@ -57,7 +69,7 @@ Result emulated_result(const EmulationOptions& options, const EmulatedFigures& f
 }
 
 void print_conditions(const EmulationOptions& options) {
-  std::printf("EMULATED: servers with a secret and fanout, %g Gbit/s, MTU %u, round trip %g us, ",
+  std::printf("EMULATED: servers with encryption and fanout, %g Gbit/s, MTU %u, round trip %g us, ",
               options.gigabits_per_second, options.mtu, options.round_trip_us);
   if (!options.has_disks) {
     std::printf("in memory.\n");

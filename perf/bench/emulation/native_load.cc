@@ -28,6 +28,8 @@ LoadOptions emulated_load_options(const EmulationOptions& emulation, std::uint64
     options.service = ServiceKind::kBtree;
     options.mix = {.update = 50, .remove = 50};
   }
+  options.rate = emulation.rate_of_client();
+  options.ttl_ms = std::int64_t{emulation.ttl_seconds} * 1'000;
   options.knows_instances = emulation.timed_batches.has_value();
   return options;
 }

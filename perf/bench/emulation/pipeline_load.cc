@@ -1,28 +1,43 @@
 #include "perf/bench/emulation/pipeline_load.h"
 
 #include <algorithm>
+#include <cmath>
 #include <cstdio>
 
 namespace annulus::bench {
 namespace {
 
+/// The connections of all clients stay below the usual limit of 1,024 open files.
+constexpr std::uint32_t kConnectionsMax = 24;
+
+/// A pipeline is far smaller than a socket's buffer, so sending it does not block. It has one
+/// latency, and an open loop needs many of those.
+std::uint32_t pipeline_commands(const EmulationOptions& options) {
+  return options.rate == 0 ? 64 : 8;
+}
+
 CheckedCommands emulated_commands(const EmulationOptions& options, std::uint32_t number) {
-  // A pipeline is far smaller than a socket's buffer, so sending it does not block.
-  constexpr std::uint32_t kPipelineCommands = 64;
+  const std::uint32_t pipeline = pipeline_commands(options);
   const EmulatedLoad& load = options.load;
   const ClientWorkload workload{
-      .connections = (load.outstanding + kPipelineCommands - 1) / kPipelineCommands,
-      .pipeline = kPipelineCommands,
+      .connections = std::min((load.outstanding + pipeline - 1) / pipeline, kConnectionsMax),
+      .pipeline = pipeline,
       .read_percent = load.kind == EmulatedLoad::Kind::kRedisGets ? 100U : 0U,
       .value_bytes = load.value_bytes};
   const std::uint32_t keys = std::max(options.keys / options.clients_used(), workload.connections);
-  return {workload, keys, "", {.prefix = "", .first_number = number * keys}};
+  return {workload,
+          keys,
+          "",
+          {.prefix = "", .first_number = number * keys, .ttl_seconds = options.ttl_seconds}};
 }
 
 }  // namespace
 
 PipelineLoad::PipelineLoad(const EmulationOptions& options, std::uint32_t number)
-    : load_(emulated_commands(options, number),
+    : rate_(options.rate_of_client()),
+      start_delay_(
+          rate_ == 0 ? 0 : std::llround(1e9 * number * pipeline_commands(options) / options.rate)),
+      load_(emulated_commands(options, number),
             {.clock = [this] { return static_cast<double>(now_) / kSecond; }}) {}
 
 dataplane::PollResult PipelineLoad::poll(Nanos now, std::uint32_t /*budget*/) {
@@ -31,9 +46,11 @@ dataplane::PollResult PipelineLoad::poll(Nanos now, std::uint32_t /*budget*/) {
   const Load::Phase phase = phase_.load();
   if (phase != begun_) load_.stop_sending();
   if (phase != begun_ && load_.is_done()) {
+    if (phase == Load::Phase::kRunning && starts_at_ == 0) starts_at_ = now + start_delay_;
+    if (phase == Load::Phase::kRunning && now < starts_at_) return {0, starts_at_};
     begun_ = phase;
     if (phase == Load::Phase::kLoading) load_.begin_writing_all();
-    if (phase == Load::Phase::kRunning) load_.begin({});
+    if (phase == Load::Phase::kRunning) load_.begin({.rate = rate_});
   }
   const auto work = load_.poll(0);
   if (!work) {
@@ -46,7 +63,8 @@ dataplane::PollResult PipelineLoad::poll(Nanos now, std::uint32_t /*budget*/) {
     latency_.record(static_cast<std::uint64_t>(answers.took * kSecond));
   }
   settled_.store(load_.is_done() ? begun_ : Load::Phase::kNone);
-  return {*work, kNever};
+  const std::optional<double> due = load_.seconds_until_due();
+  return {*work, due ? now + std::llround(*due * kSecond) + 1 : kNever};
 }
 
 }  // namespace annulus::bench

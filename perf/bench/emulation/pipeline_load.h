@@ -27,6 +27,10 @@ class PipelineLoad final : public CheckedLoad, private dataplane::Stage {
   dataplane::PollResult poll(Nanos now, std::uint32_t budget) override;
   const char* name() const override { return "client"; }
 
+  const double rate_;
+  /// Clients with the same rate would otherwise all send their pipelines at the same moments.
+  const Nanos start_delay_;
+  Nanos starts_at_ = 0;  // the running phase, or 0 before that is set
   Nanos now_ = 0;
   RedisLoad load_;
   Load::Phase begun_ = Load::Phase::kIdle;  // the phase that `load_` is in

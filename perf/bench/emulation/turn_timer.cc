@@ -1,7 +1,10 @@
 #include "perf/bench/emulation/turn_timer.h"
 
+#include <sys/resource.h>
+
 #include <algorithm>
 #include <ctime>
+#include <utility>
 
 namespace annulus::bench {
 namespace {
@@ -11,7 +14,23 @@ constexpr Nanos kCheckedTurnMin = 50 * kMicrosecond;
 /// An absence is noticed within this time, so that it is not taken off a much later turn.
 constexpr Nanos kCompareEvery = 200 * kMicrosecond;
 
+std::uint64_t page_faults_of(int who) {
+  rusage usage{};
+  getrusage(who, &usage);
+  return static_cast<std::uint64_t>(usage.ru_minflt + usage.ru_majflt);
+}
+
 }  // namespace
+
+std::uint64_t page_faults_of_other_threads() {
+  const std::uint64_t own = page_faults_of(RUSAGE_THREAD);
+  return page_faults_of(RUSAGE_SELF) - own;
+}
+
+std::uint64_t ThreadTimer::take_page_faults() {
+  const std::uint64_t before = std::exchange(page_faults_, page_faults_of(RUSAGE_THREAD));
+  return page_faults_ - before;
+}
 
 void ThreadTimer::start() {
   started_ = dataplane::cycles_now();

@@ -57,7 +57,8 @@ std::uint32_t mtu_of(const WorkloadOptions& options) {
 const char* embedded_only_option(const WorkloadOptions& options) {
   const WorkloadOptions defaults;
   if (options.acceptors != defaults.acceptors) return "--acceptors";
-  if (options.replicas != defaults.replicas) return "--replicas";
+  if (options.replicas != defaults.replicas && options.replicas != tools::kDevServers)
+    return "--replicas";
   if (options.partitions != defaults.partitions) return "--partitions";
   if (options.workers != defaults.workers) return "--workers";
   if (options.cores != defaults.cores) return "--cores";
@@ -81,12 +82,6 @@ Histogram::Snapshot stalls(const Registry& registry) {
     if (named.name == "stall_ns") merged.merge(named.histogram->snapshot());
   }
   return merged;
-}
-
-/// Segments for the records of one replica, with room for split segments half full.
-std::uint32_t service_memory_mb(const LoadOptions& load) {
-  const std::uint64_t record = 32 + load.key_bytes + load.value_bytes;
-  return static_cast<std::uint32_t>(256 + (3 * record * load.keys >> 20));
 }
 
 std::vector<std::uint32_t> cpus_used(const WorkloadOptions& options) {
@@ -142,6 +137,17 @@ tools::ClusterOptions cluster_options(const WorkloadOptions& options) {
 
 }  // namespace
 
+WorkloadOptions on_cluster_of_init(WorkloadOptions options) {
+  if (options.transport == "local") options.transport = "udp";
+  if (options.transport == "udp" && options.mtu == 0) options.mtu = 1'280;
+  options.replicas = tools::kDevServers;
+  options.durability = tools::Durability::kDisk;
+  options.dissemination = consensus::Dissemination::kFanout;
+  options.secret = options.encrypt = true;
+  options.reads = tools::ProcessConfig{}.reads;
+  return options;
+}
+
 std::map<std::string, std::string> describe(const WorkloadOptions& options, const Mix& mix) {
   std::string shares;
   const auto share = [&](const char* name, std::uint32_t percent) {
@@ -166,6 +172,9 @@ std::map<std::string, std::string> describe(const WorkloadOptions& options, cons
       {"dissemination", tools::to_string(options.dissemination)},
       {"durability", tools::to_string(options.durability)},
       {"transport", options.transport},
+      {"secret", !options.secret   ? "none"
+                 : options.encrypt ? "with encryption"
+                                   : "without encryption"},
       {"mtu", std::to_string(mtu_of(options))},
       {"compress", options.compress ? "true" : "false"},
       {"speculation", options.speculation ? "true" : "false"},
@@ -270,18 +279,20 @@ Status Rig::start_servers() {
   // Starting blocks Ctrl-C, which has to end the measurement afterwards as it ends any other.
   sigset_t blocked_before;
   pthread_sigmask(SIG_SETMASK, nullptr, &blocked_before);
-  auto started =
-      tools::LocalServers::start({.directory = scratch_->path(),
-                                  .disk = options_.durability == tools::Durability::kDisk,
-                                  .memif = options_.transport == "memif",
-                                  .log_mb = options_.log_mb,
-                                  .memory_mb = service_memory_mb(options_.load),
-                                  .mtu = mtu_of(options_),
-                                  .speculation = options_.speculation,
-                                  .speculate_writes = options_.speculate_writes,
-                                  .secret = options_.secret,
-                                  .encrypt = options_.encrypt},
-                                 tools::StopSignals());
+  auto started = tools::LocalServers::start(
+      {.directory = scratch_->path(),
+       .disk = options_.durability == tools::Durability::kDisk,
+       .memif = options_.transport == "memif",
+       .log_mb = options_.log_mb,
+       .memory_mb = service_memory_mb(options_.load),
+       .mtu = mtu_of(options_),
+       .speculation = options_.speculation,
+       .speculate_writes = options_.speculate_writes,
+       .secret = options_.secret,
+       .encrypt = options_.encrypt,
+       .replicas = options_.replicas,
+       .fanout = options_.dissemination == consensus::Dissemination::kFanout},
+      tools::StopSignals());
   if (!started) return started.error();
   pthread_sigmask(SIG_SETMASK, &blocked_before, nullptr);
   servers_ = std::move(started).value();

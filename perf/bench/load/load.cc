@@ -64,6 +64,11 @@ void adjust_for_load(const LoadOptions& load, statemachine::ClientOptions& clien
   client.reorders_reads = true;
 }
 
+std::uint32_t service_memory_mb(const LoadOptions& load) {
+  const std::uint64_t record = 32 + load.key_bytes + load.value_bytes;
+  return static_cast<std::uint32_t>(256 + (3 * record * load.keys >> 20));
+}
+
 Load::Load(const LoadOptions& options)
     : options_(options),
       chooser_(options.keys, options.seed, 4 * options.clients * options.window),

@@ -68,6 +68,9 @@ struct LoadOptions {
 /// Gives a client the sessions and streams that the load needs.
 void adjust_for_load(const LoadOptions& load, statemachine::ClientOptions& client);
 
+/// The memory for the records of one replica, with room for split segments that are half full.
+std::uint32_t service_memory_mb(const LoadOptions& load);
+
 /// The B-tree's key of a record, a bijection of the low 32 bits: distinct, and spread over the key
 /// space in random insert order; and the record of a key.
 std::uint64_t btree_key(std::uint64_t record);

@@ -75,6 +75,11 @@ class RedisLoad {
   /// Sends what is due, and waits for replies for at most that long. Returns how many sends and
   /// receives it made.
   annulus::Result<std::uint32_t> poll(double wait_seconds);
+  /// The seconds until an open loop sends its next pipeline, unless that waits for a reply.
+  std::optional<double> seconds_until_due() const {
+    const bool is_paced = is_sending_ && traffic_.rate != 0 && !ready_.empty();
+    return is_paced ? std::optional(next_due() - now()) : std::nullopt;
+  }
   /// Returns the pipelines that were answered since the last call, and forgets them.
   std::vector<Noticed::Answers> take_answers() { return std::exchange(noticed_.answers, {}); }
 

@@ -1,5 +1,6 @@
 #include "tools/cli/demo/traffic.h"
 
+#include <algorithm>
 #include <cstring>
 
 #include "services/btree/btree_codec.h"
@@ -43,7 +44,7 @@ bool Traffic::sessions_ready() {
 std::uint32_t Traffic::submit(Nanos now, std::uint32_t budget) {
   std::uint32_t submitted = 0;
   std::uint32_t refused = 0;
-  while (submitted < budget && refused < kSessions) {
+  while (submitted < budget && refused < kSessions && workload_.due_at() <= now) {
     const Workload::Next next = workload_.next();
     const std::uint32_t place = client_->has_places() ? workload_.place(*client_) : 0;
     if (client_->has_places() && client_->is_down(place)) break;
@@ -75,7 +76,7 @@ dataplane::PollResult Traffic::poll(Nanos now, std::uint32_t budget) {
   dataplane::PollResult result = client_->poll(now, budget);
   result.work += submitted;
   if (wanted) {
-    result.deadline = now + 100 * kMicrosecond;
+    result.deadline = std::min(result.deadline, now + 100 * kMicrosecond);
   } else if (client_->outstanding() == 0) {
     idle_.store(true, std::memory_order_release);
   }

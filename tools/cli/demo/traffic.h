@@ -23,6 +23,8 @@ class Workload {
     std::uint32_t body_bytes = 0;
     std::uint64_t tag = 0;
   };
+  /// The next command is not submitted before this time.
+  virtual Nanos due_at() const { return 0; }
   /// The next command. The same again until encode() was called for it.
   virtual Next next() = 0;
   /// Where that one belongs. All partitions, if it is not known, for none of them is wrong there.

@@ -135,6 +135,10 @@ Config make_config(const ProcessClusterOptions& options, const std::string& dire
   const auto group = static_cast<std::uint32_t>(cluster.id & 0xffff);
   cluster.group = {0xefc00000u | group, ports.back()};  // 239.192.0.0/14 is for organisations
   if (options.memif) cluster.group.port = kMemifGroupPort;
+  if (options.fanout) {
+    cluster.dissemination = consensus::Dissemination::kFanout;
+    cluster.group = {};
+  }
   for (const std::string& name : service_names()) cluster.services.push_back({name});
   const auto add = [&](NodeKind kind) {
     NodeConfig node;

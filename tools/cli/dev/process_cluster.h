@@ -57,6 +57,7 @@ struct ProcessClusterOptions {
   bool status_page = false;
   /// Servers in memory begin with the backup in this directory, and their clock is held.
   std::string backup = {};
+  bool fanout = false;  // A new cluster uses it instead of multicast.
 };
 
 /// The addresses of a native client that is none of the nodes, on the hub's next port.
