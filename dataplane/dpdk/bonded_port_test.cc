@@ -14,7 +14,10 @@ class BondedPortTest : public testing::Test {
  protected:
   void SetUp() override {
     start_test_eal();
-    std::array<std::string, 2> devices = {"net_bonding_a,mode=4", "net_bonding_z,mode=4"};
+    // The pools of an earlier test remain, under its bonds' names, while its rings hold frames.
+    static int tests = 0;
+    const std::string name = "net_bonding" + std::to_string(tests++);
+    std::array<std::string, 2> devices = {name + "a,mode=4", name + "z,mode=4"};
     for (auto& link : links) {
       const auto [near, far] = joined_ports();
       link = {port_with_address(near), port_with_address(far)};
@@ -77,6 +80,28 @@ TEST_F(BondedPortTest, SurvivesTheLossOfEitherLink) {
     EXPECT_TRUE(frames_pass_over(links[1 - lost])) << lost;
     set_link(links[lost], true);
   }
+}
+
+TEST_F(BondedPortTest, LogsAndCountsAMemberThatLosesItsLink) {
+  Registry registry;
+  bonds[0]->register_counters(registry, "server");
+  const auto groups = registry.groups();
+  const auto device = std::ranges::find(groups, "device", &Registry::Group::stage);
+  const auto name = std::ranges::find(device->names, std::string_view("members_down"));
+  const Counter& members_down = device->values[name - device->names.begin()];
+  testing::internal::CaptureStderr();
+  for (const bool is_up : {false, true}) {
+    set_link(links[1], is_up);
+    for (const Nanos until = clock.now() + 30 * kSecond;
+         members_down.get() != (is_up ? 0 : 1) && clock.now() < until;) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(5));
+    }
+    EXPECT_EQ(members_down.get(), is_up ? 0U : 1U);
+  }
+  char member[RTE_ETH_NAME_MAX_LEN];
+  EXPECT_EQ(rte_eth_dev_get_name_by_port(links[1][0], member), 0);
+  const std::string log = testing::internal::GetCapturedStderr();
+  EXPECT_NE(log.find(std::string("its member ") + member + " is down"), std::string::npos) << log;
 }
 
 }  // namespace

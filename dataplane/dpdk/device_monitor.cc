@@ -1,7 +1,10 @@
 #include "dataplane/dpdk/device_monitor.h"
 
+#include <net/if.h>
 #include <rte_timer.h>
 
+#include <algorithm>
+#include <cerrno>
 #include <cstdio>
 #include <future>
 
@@ -9,6 +12,7 @@
 #include "dataplane/dpdk/eal.h"
 #include "dataplane/dpdk/host_checks.h"
 #include "dataplane/threads.h"
+#include "dataplane/udp/udp_socket.h"
 
 namespace annulus::dataplane {
 namespace {
@@ -26,7 +30,18 @@ std::uint64_t growth(std::uint64_t before, std::uint64_t after) {
   return after >= before ? after - before : after;
 }
 
+/// A port stays bound to a deleted interface, even if another one takes its name.
+bool interface_is_deleted(unsigned index) {
+  char name[IF_NAMESIZE];
+  return if_indextoname(index, name) == nullptr && errno == ENXIO;
+}
+
 }  // namespace
+
+DeviceMonitor::DeviceMonitor(EthernetDevice& device)
+    : device_(device),
+      interface_(kernel_interface_of(device.name())),
+      interface_index_(interface_.empty() ? 0 : if_nametoindex(interface_.c_str())) {}
 
 DeviceMonitor::~DeviceMonitor() {
   if (!thread_.joinable()) return;
@@ -70,6 +85,10 @@ void DeviceMonitor::run() {
 
 void DeviceMonitor::check_device(Time now) {
   if (!follow_recovery(now)) return;
+  if (interface_index_ != 0 && interface_is_deleted(interface_index_)) {
+    return give_up("its interface " + interface_ +
+                   " has been deleted; create it again, and restart this process");
+  }
   if (device_.take_reset_request() && !reset_pending_)
     begin_reset(now, "the driver requested a reset");
   if (reset_pending_ && now >= reset_at_) try_reset(now);
@@ -105,12 +124,17 @@ bool DeviceMonitor::follow_recovery(Time now) {
     return true;
   }
   if (recovery == Recovery::kFailed || now - *recovering_since_ > kRecoveryTakesMax) {
-    counters_[DeviceCounter::kFailed].set(1);
-    note("error: ",
-         "the driver could not recover the card; restart this process, and if that does not help, "
-         "the machine");
+    give_up(
+        "the driver could not recover the card; restart this process, and if that does not help, "
+        "the machine");
   }
   return false;
+}
+
+void DeviceMonitor::give_up(const std::string& text) {
+  take_out_of_service();
+  counters_[DeviceCounter::kFailed].set(1);
+  note("error: ", text);
 }
 
 void DeviceMonitor::begin_reset(Time now, const std::string& reason) {
@@ -137,13 +161,18 @@ void DeviceMonitor::try_reset(Time now) {
 
 void DeviceMonitor::watch_link(Time now) {
   const EthernetDevice::Link link = device_.link();
-  const bool up = link.is_up;
+  watch_members(link.members);
+  // The drivers above a kernel's interface always report a link.
+  const bool up = link.is_up && (interface_.empty() || interface_has_link(interface_));
   counters_[DeviceCounter::kLinkMbps].set(link.mbps);
   if (up != link_up()) {
     link_up_.store(up, std::memory_order_relaxed);
     counters_[up ? DeviceCounter::kLinkRecoveries : DeviceCounter::kLinkLosses].add();
     if (up) {
       note("", "the link is up");
+    } else if (!interface_.empty()) {
+      note("warning: ", "the link is down; check 'ip link show " + interface_ +
+                            "', the cable and the switch port");
     } else {
       note("warning: ", "the link is down; check the cable and the switch port, or the hub");
     }
@@ -152,6 +181,23 @@ void DeviceMonitor::watch_link(Time now) {
   if (now < reconnect_at_) return;
   device_.connect(false);
   reconnect_at_ = now + kReconnectEvery;
+}
+
+/// A bond has a link while any member has one, so nothing else shows that it has lost its reserve.
+void DeviceMonitor::watch_members(const std::vector<bool>& links) {
+  member_links_.resize(links.size(), true);
+  for (std::size_t i = 0; i < links.size(); ++i) {
+    if (links[i] == member_links_[i]) continue;
+    const std::string link = "the link of its member " + bond_members(device_.name())[i];
+    if (links[i]) {
+      note("", link + " is up");
+    } else {
+      note("warning: ", link + " is down; check the cable and the switch port");
+    }
+  }
+  member_links_ = links;
+  counters_[DeviceCounter::kMembersDown].set(
+      static_cast<std::uint64_t>(std::count(links.begin(), links.end(), false)));
 }
 
 void DeviceMonitor::note(const char* level, const std::string& text) {
@@ -181,4 +227,5 @@ void DeviceMonitor::read_statistics(Time now) {
 }  // namespace annulus::dataplane
 
 COUNTER_NAMES(dataplane::DeviceCounter, "link_losses", "link_recoveries", "resets",
-              "reset_failures", "hangs", "out_of_service", "failed", "rx_errors", "link_mbps");
+              "reset_failures", "hangs", "out_of_service", "failed", "rx_errors", "link_mbps",
+              "members_down");

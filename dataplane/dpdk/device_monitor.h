@@ -10,6 +10,7 @@
 #include <mutex>
 #include <string>
 #include <thread>
+#include <vector>
 
 #include "dataplane/counters.h"
 #include "dataplane/dpdk/ethernet_device.h"
@@ -23,15 +24,16 @@ enum class DeviceCounter : std::uint8_t {
   kResetFailures,   // Each is followed by another attempt.
   kHangs,           // The port stopped working, and its driver reported nothing.
   kOutOfService,    // 1 during a reset or a recovery, and once the port has failed.
-  kFailed,          // 1 once the driver has given the port up. Only a new process can use it.
+  kFailed,          // 1 once the port is lost for good. Only a new process can use it.
   kRxErrors,        // Frames that the device has refused, as damaged or too long.
   kLinkMbps,        // It is 0 while the link is down, or its speed is unknown.
+  kMembersDown,     // The members of a bond that have no link.
   kCount,
 };
 
 class DeviceMonitor {
  public:
-  explicit DeviceMonitor(EthernetDevice& device) : device_(device) {}
+  explicit DeviceMonitor(EthernetDevice& device);
   DeviceMonitor(const DeviceMonitor&) = delete;
   DeviceMonitor& operator=(const DeviceMonitor&) = delete;
   ~DeviceMonitor();
@@ -57,13 +59,17 @@ class DeviceMonitor {
   bool follow_recovery(Time now);
   void begin_reset(Time now, const std::string& reason);
   void try_reset(Time now);
+  void give_up(const std::string& text);
   void watch_link(Time now);
+  void watch_members(const std::vector<bool>& links);
   void note(const char* level, const std::string& text);
   void read_statistics(Time now);
   void take_out_of_service();
 
   Counters<DeviceCounter> counters_;
   EthernetDevice& device_;
+  const std::string interface_;  // of the kernel, below AF_PACKET or AF_XDP
+  const unsigned interface_index_;
   std::atomic<bool> link_up_{true};  // A hint for senders; publishes no data.
   Counter rx_drops_;
   Counter tx_errors_;
@@ -71,6 +77,7 @@ class DeviceMonitor {
   // Used by the monitor's thread only.
   EthernetDevice::Drops drops_read_;
   HangDetector hangs_;
+  std::vector<bool> member_links_;
   std::uint64_t refused_read_ = 0;
   std::uint64_t rx_errors_read_ = 0;
   Time read_statistics_at_;

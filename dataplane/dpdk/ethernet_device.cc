@@ -251,6 +251,7 @@ Status EthernetDevice::attach_members() {
                    " and " + info.driver_name + "; bond ports of one kind"};
     }
     driver_ = info.driver_name;
+    member_ports_.push_back(ports.front());
   }
   const rte_eth_conf defaults{};
   const int result = rte_eth_dev_configure(id_, 1, 1, &defaults);
@@ -500,10 +501,17 @@ Status EthernetDevice::reset() {
 }
 
 EthernetDevice::Link EthernetDevice::link() const {
-  rte_eth_link link;
-  if (rte_eth_link_get_nowait(id_, &link) != 0 || link.link_status != RTE_ETH_LINK_UP) return {};
-  const bool has_speed = !is_software(driver_) && link.link_speed != RTE_ETH_SPEED_NUM_UNKNOWN;
-  return {true, has_speed ? link.link_speed : 0};
+  rte_eth_link read{};
+  const auto is_up = [&read](std::uint16_t port) {
+    return rte_eth_link_get_nowait(port, &read) == 0 && read.link_status == RTE_ETH_LINK_UP;
+  };
+  Link link;
+  for (const std::uint16_t member : member_ports_) link.members.push_back(is_up(member));
+  link.is_up = is_up(id_);
+  if (link.is_up && !is_software(driver_) && read.link_speed != RTE_ETH_SPEED_NUM_UNKNOWN) {
+    link.mbps = read.link_speed;
+  }
+  return link;
 }
 
 Status EthernetDevice::admit_multicast(const MacAddress& group) {

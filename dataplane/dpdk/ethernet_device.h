@@ -120,6 +120,7 @@ class EthernetDevice {
   struct Link {
     bool is_up = false;
     std::uint32_t mbps = 0;  // It is 0 if the speed is unknown.
+    std::vector<bool> members = {};  // Whether each of bond_members() has a link.
   };
   Link link() const;
   /// Does what a memif client does not do by itself. Without a link it tries once to find its peer,
@@ -207,6 +208,7 @@ class EthernetDevice {
   const DeviceConfig config_;
   const bool is_bond_;
   std::string driver_;  // A bond has that of its members.
+  std::vector<std::uint16_t> member_ports_;
   rte_mempool* rx_pool_ = nullptr;
   std::vector<MacAddress> groups_;
   std::array<QueueUse, BurstGuard::kFirstTransmitQueue> rx_use_;

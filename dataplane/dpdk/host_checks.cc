@@ -141,6 +141,10 @@ std::string device_argument(const std::string& device, const std::string& key) {
   return device.substr(begin, device.find(',', begin) - begin);
 }
 
+std::string kernel_interface_of(const std::string& device) {
+  return device.starts_with("net_af_") ? device_argument(device, "iface") : "";
+}
+
 bool shares_memory(const std::string& device) {
   const std::string given = device_argument(device, "zero-copy");
   return !given.empty() && given != "no";

@@ -25,6 +25,9 @@ std::string device_name(const std::string& device);
 /// The value of one argument of a device string; empty when it has none.
 std::string device_argument(const std::string& device, const std::string& key);
 
+/// The kernel's interface below an AF_PACKET or AF_XDP device. It is empty for any other device.
+std::string kernel_interface_of(const std::string& device);
+
 /// Whether a memif device is told to share the frames themselves (zero-copy), not copies of them.
 bool shares_memory(const std::string& device);
 
