@@ -77,11 +77,6 @@ void DpdkSender::send_packet(std::span<const std::byte> packet) {
 }
 
 void DpdkSender::enqueue(rte_mbuf* mbuf, TransmitQueue::Amount amount) {
-  if (const std::uint16_t vlan = port_.device().vlan(); vlan != 0) {
-    add_vlan_tag(rte_pktmbuf_mtod(mbuf, std::byte*), vlan);
-    rte_pktmbuf_prepend(mbuf, sizeof(VlanTag));
-    mbuf->l2_len = sizeof(EthernetHeader) + sizeof(VlanTag);
-  }
   if (queue_.full()) drain();
   if (!queue_.push(mbuf, amount)) counters_[TransportCounter::kTxDropFull].add();
 }

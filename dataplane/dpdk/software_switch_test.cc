@@ -142,7 +142,7 @@ TEST_F(HubTest, ItsCountersIncludeTheBypass) {
   };
   const auto before = counts();
   ASSERT_TRUE(arrives_without_hub());
-  constexpr std::uint64_t kBytes = sizeof(UdpHeaders) + sizeof "hello";
+  constexpr std::uint64_t kBytes = 60;  // The short frame is padded.
   EXPECT_EQ(counts(), (std::array{before[0] + 1, before[1] + 1, before[2] + 1, before[3] + kBytes,
                                   before[4] + kBytes}));
 }

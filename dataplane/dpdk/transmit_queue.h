@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <bit>
 #include <cstdint>
+#include <cstring>
 #include <vector>
 
 #include "dataplane/dpdk/ethernet_device.h"
@@ -32,12 +33,14 @@ class TransmitQueue {
   bool empty() const { return size_ == 0; }
   bool full() const { return size_ == capacity_; }
 
-  /// Takes the mbuf over. Frees it and returns false if the queue is full.
+  /// Takes an untagged frame over, and gives it the port's VLAN tag and Ethernet's least length.
+  /// Frees it and returns false if the queue is full.
   bool push(rte_mbuf* mbuf, Amount amount) {
     if (full()) {
       rte_pktmbuf_free(mbuf);
       return false;
     }
+    complete(mbuf);
     const std::uint32_t slot = (first_ + size_++) & (capacity_ - 1);
     mbufs_[slot] = mbuf;
     amounts_[slot] = amount;
@@ -73,6 +76,21 @@ class TransmitQueue {
  private:
   /// Bounds how long a shared device queue is claimed, and suits drivers with small rings.
   static constexpr std::uint32_t kOfferedMax = 32;
+  /// Not every card pads a shorter frame, and neither does the vector path of Broadcom's driver.
+  static constexpr std::uint32_t kFrameBytesMin = RTE_ETHER_MIN_LEN - RTE_ETHER_CRC_LEN;
+
+  void complete(rte_mbuf* mbuf) const {
+    if (mbuf->pkt_len < kFrameBytesMin) {
+      const auto missing = static_cast<std::uint16_t>(kFrameBytesMin - mbuf->pkt_len);
+      std::memset(rte_pktmbuf_mtod_offset(mbuf, std::byte*, mbuf->pkt_len), 0, missing);
+      mbuf->pkt_len = mbuf->data_len = kFrameBytesMin;
+    }
+    if (const std::uint16_t vlan = device_.vlan(); vlan != 0) {
+      add_vlan_tag(rte_pktmbuf_mtod(mbuf, std::byte*), vlan);
+      rte_pktmbuf_prepend(mbuf, sizeof(VlanTag));
+      mbuf->l2_len = sizeof(EthernetHeader) + sizeof(VlanTag);
+    }
+  }
 
   EthernetDevice& device_;
   const std::uint16_t queue_;
