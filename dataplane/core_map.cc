@@ -1,14 +1,7 @@
 #include "dataplane/core_map.h"
 
-#include <pthread.h>
-#include <sched.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <charconv>
-#include <cstring>
-#include <fstream>
-#include <string_view>
 #include <tuple>
 
 #include "dataplane/cpu_quota.h"
@@ -16,63 +9,12 @@
 namespace annulus::dataplane {
 namespace {
 
-/// As large as Linux can be built for.
-constexpr std::uint32_t kCpusMax = 8'192;
-
-bool contains(const std::vector<std::uint32_t>& list, std::uint32_t cpu) {
-  return std::find(list.begin(), list.end(), cpu) != list.end();
-}
-
-/// Takes a number and the blanks around it off the front.
-bool take_number(std::string_view& text, std::uint32_t& number) {
-  const auto skip_blanks = [&] {
-    text.remove_prefix(std::min(text.find_first_not_of(' '), text.size()));
-  };
-  skip_blanks();
-  const auto [end, failure] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (failure != std::errc{}) return false;
-  text.remove_prefix(static_cast<std::size_t>(end - text.data()));
-  skip_blanks();
-  return true;
-}
-
-/// The CPU list in a file of sysfs; empty when there is none.
-std::vector<std::uint32_t> read_cpu_list(const std::string& path) {
-  std::ifstream file(path);
-  std::string text;
-  std::getline(file, text);
-  Result<std::vector<std::uint32_t>> list = parse_cpu_list(text);
-  return list ? std::move(*list) : std::vector<std::uint32_t>{};
-}
-
-/// A set of kCpusMax CPUs for the affinity calls.
-struct CpuSet {
-  static constexpr std::size_t kBytes = kCpusMax / 8;
-  alignas(cpu_set_t) std::byte bits[kBytes] = {};
-  cpu_set_t* get() { return reinterpret_cast<cpu_set_t*>(bits); }
-};
-
-CpuSet affinity() {
-  CpuSet set;
-  CHECK(sched_getaffinity(0, CpuSet::kBytes, set.get()) == 0);
-  return set;
-}
-
-std::vector<std::uint32_t> affinity_cpus() {
-  CpuSet set = affinity();
-  std::vector<std::uint32_t> cpus;
-  for (std::uint32_t cpu = 0; cpu < kCpusMax; ++cpu) {
-    if (CPU_ISSET_S(cpu, CpuSet::kBytes, set.get())) cpus.push_back(cpu);
-  }
-  return cpus;
-}
-
 /// 0 for the first hardware thread of a physical core, 1 for its sibling, and so on. Only the
 /// `allowed` ones count, because a container's cpuset may have just the second thread of a core.
 std::uint32_t sibling_rank(std::uint32_t cpu, const std::vector<std::uint32_t>& allowed) {
   std::vector<std::uint32_t> siblings = read_cpu_list(
       "/sys/devices/system/cpu/cpu" + std::to_string(cpu) + "/topology/thread_siblings_list");
-  std::erase_if(siblings, [&](std::uint32_t sibling) { return !contains(allowed, sibling); });
+  std::erase_if(siblings, [&](std::uint32_t sibling) { return !has_cpu(allowed, sibling); });
   const auto at = std::find(siblings.begin(), siblings.end(), cpu);
   return at == siblings.end() ? 0 : static_cast<std::uint32_t>(at - siblings.begin());
 }
@@ -99,11 +41,11 @@ const std::vector<std::uint32_t>* explicit_cpus(const CoreMap& map, const Placem
 }
 
 Status check_cpu(const std::string& role, std::uint32_t cpu, const Host& host) {
-  if (!contains(host.online, cpu)) {
+  if (!has_cpu(host.online, cpu)) {
     return Error{"[cores] " + role + ": there is no CPU " + std::to_string(cpu) +
                  "; this machine has " + to_cpu_list(host.online)};
   }
-  if (!contains(host.cpus, cpu)) {
+  if (!has_cpu(host.cpus, cpu)) {
     return Error{
         "[cores] " + role + ": this process may not run on CPU " + std::to_string(cpu) +
         ", only on " + to_cpu_list(host.cpus) +
@@ -112,13 +54,16 @@ Status check_cpu(const std::string& role, std::uint32_t cpu, const Host& host) {
   return {};
 }
 
+CpuList cpus_without(CpuList cpus, const CpuList& unwanted) {
+  std::erase_if(cpus, [&](std::uint32_t cpu) { return has_cpu(unwanted, cpu); });
+  return cpus;
+}
+
 /// The CPUs over which stages without an entry are spread.
 std::vector<std::uint32_t> automatic_cpus(const Host& host,
                                           const std::vector<std::uint32_t>& named) {
-  std::vector<std::uint32_t> left;
-  for (const std::uint32_t cpu : host.cpus) {
-    if (!contains(named, cpu)) left.push_back(cpu);
-  }
+  CpuList left = cpus_without(host.near, named);
+  if (left.empty()) left = cpus_without(host.cpus, named);
   if (left.empty()) left = host.cpus;
   if (host.quota > 0 && host.quota < static_cast<double>(left.size())) {
     left.resize(std::max<std::size_t>(1, static_cast<std::size_t>(host.quota)));
@@ -134,67 +79,68 @@ std::vector<std::uint32_t> automatic_cpus(const Host& host,
   return left;
 }
 
+CpuList choose_spare_cpus(const CorePlan& plan, const Host& host) {
+  // Where CPUs are too few for the stages or are shared with other nodes, a core that may move
+  // keeps none to itself, and the kernel knows best which one is free.
+  const auto has_one_stage = [](const CorePlan::Core& core) { return core.placements.size() == 1; };
+  const bool has_room = host.processes == 1 && std::ranges::all_of(plan.cores, has_one_stage);
+  CpuList polled;
+  for (const CorePlan::Core& core : plan.cores) {
+    if (has_room || core.allowed.size() == 1) polled.push_back(core.cpu);
+  }
+  // The kernel does not spread threads over isolated CPUs, so those are the second choice.
+  const CpuList unpolled = cpus_without(host.cpus, polled);
+  for (const CpuList& choice :
+       {cpus_without(unpolled, host.isolated), unpolled, cpus_without(host.cpus, host.isolated)}) {
+    if (!choice.empty()) return choice;
+  }
+  return host.cpus;
+}
+
+std::optional<std::uint32_t> choose_memory_node(const CorePlan& plan, const Host& host) {
+  CpuList reached;
+  for (const CorePlan::Core& core : plan.cores) {
+    reached.insert(reached.end(), core.allowed.begin(), core.allowed.end());
+  }
+  return home_numa_node(host.numa_nodes, reached, host.near);
+}
+
 }  // namespace
 
 std::string role_of(const std::string& stage) {
   return stage.substr(0, stage.find_last_not_of("0123456789") + 1);
 }
 
-Result<std::vector<std::uint32_t>> parse_cpu_list(const std::string& text) {
-  const Error error{"'" + text +
-                    "' is not a list of CPUs; write numbers and ranges, such as 2-5,9"};
-  std::vector<std::uint32_t> cpus;
-  std::string_view rest = text;
-  do {
-    if (!cpus.empty()) rest.remove_prefix(1);  // the comma
-    std::uint32_t first = 0;
-    if (!take_number(rest, first)) return error;
-    std::uint32_t last = first;
-    if (rest.starts_with('-')) {
-      rest.remove_prefix(1);
-      if (!take_number(rest, last)) return error;
-    }
-    if (last < first || last >= kCpusMax) return error;
-    for (std::uint32_t cpu = first; cpu <= last; ++cpu) cpus.push_back(cpu);
-  } while (rest.starts_with(','));
-  if (!rest.empty()) return error;
-  std::sort(cpus.begin(), cpus.end());
-  cpus.erase(std::unique(cpus.begin(), cpus.end()), cpus.end());
-  return cpus;
-}
-
-std::string to_cpu_list(std::vector<std::uint32_t> cpus) {
-  std::sort(cpus.begin(), cpus.end());
-  std::string text;
-  for (std::size_t i = 0; i < cpus.size();) {
-    std::size_t last = i;
-    while (last + 1 < cpus.size() && cpus[last + 1] == cpus[last] + 1) ++last;
-    if (!text.empty()) text += ',';
-    text += std::to_string(cpus[i]);
-    if (last != i) text += '-' + std::to_string(cpus[last]);
-    i = last + 1;
-  }
-  return text;
+std::optional<std::uint32_t> home_numa_node(const NumaNodes& nodes, const CpuList& of_stages,
+                                            const CpuList& of_device) {
+  if (nodes.size() < 2) return std::nullopt;
+  const std::optional<std::uint32_t> node = numa_node_with(nodes, of_stages);
+  return node ? node : numa_node_with(nodes, of_device);
 }
 
 Host this_host(const std::string& device) {
   Host host;
-  host.cpus = affinity_cpus();
+  host.cpus = cpus_of_this_thread();
   host.online = read_cpu_list("/sys/devices/system/cpu/online");
   if (host.online.empty()) host.online = host.cpus;  // no sysfs here
   host.isolated = read_cpu_list("/sys/devices/system/cpu/isolated");
   host.quota = cpu_quota();
+  host.numa_nodes = read_numa_nodes("/sys");
   std::vector<std::uint32_t> near =
       device.empty() ? host.cpus : read_cpu_list(device + "/local_cpulist");
-  std::erase_if(near, [&](std::uint32_t cpu) { return !contains(host.cpus, cpu); });
-  std::vector<std::tuple<std::uint32_t, bool, bool, std::uint32_t>> order;
+  std::erase_if(near, [&](std::uint32_t cpu) { return !has_cpu(host.cpus, cpu); });
+  std::vector<std::tuple<std::uint32_t, bool, bool, bool, std::uint32_t>> order;
   for (const std::uint32_t cpu : host.cpus) {
     const std::uint32_t rank = sibling_rank(cpu, host.cpus);
-    order.emplace_back(rank, !contains(near, cpu), cpu == host.online.front(), cpu);
-    if (rank == 0 && (near.empty() || contains(near, cpu))) ++host.best_cpus;
+    order.emplace_back(rank, !has_cpu(near, cpu), !has_cpu(host.isolated, cpu),
+                       cpu == host.online.front(), cpu);
+    if (rank == 0 && (near.empty() || has_cpu(near, cpu))) ++host.best_cpus;
   }
   std::sort(order.begin(), order.end());
-  for (std::size_t i = 0; i < order.size(); ++i) host.cpus[i] = std::get<3>(order[i]);
+  for (std::size_t i = 0; i < order.size(); ++i) host.cpus[i] = std::get<4>(order[i]);
+  for (const std::uint32_t cpu : host.cpus) {
+    if (!device.empty() && has_cpu(near, cpu)) host.near.push_back(cpu);
+  }
   return host;
 }
 
@@ -215,7 +161,7 @@ Result<CorePlan> plan_cores(const CoreMap& map, std::span<const Placement> place
     const std::string& stage = placements[i].stage;
     cpu_of[i] = (*cpus)[(used[{role, stage}]++ + ordinal(stage)) % cpus->size()];
     if (Status status = check_cpu(role, cpu_of[i], host); !status) return status.error();
-    if (!contains(named, cpu_of[i])) named.push_back(cpu_of[i]);
+    if (!has_cpu(named, cpu_of[i])) named.push_back(cpu_of[i]);
   }
 
   // Heaviest first onto the least loaded CPU.
@@ -246,12 +192,15 @@ Result<CorePlan> plan_cores(const CoreMap& map, std::span<const Placement> place
   CorePlan plan;
   for (auto& [cpu, core] : cores) {
     // A CPU that was not named may be wanted by anybody; yielding there costs 1 % while it is not.
-    const bool isolated = contains(host.isolated, cpu);
-    core.stays = isolated || contains(named, cpu);
+    const bool isolated = has_cpu(host.isolated, cpu);
+    core.stays = isolated || has_cpu(named, cpu);
+    core.allowed = core.stays ? CpuList{cpu} : has_cpu(host.near, cpu) ? host.near : host.cpus;
     const bool alone = !scarce && (isolated || (spare && core.stays));
     core.idle = map.idle.value_or(alone ? IdlePolicy::kSpin : wanted);
     plan.cores.push_back(std::move(core));
   }
+  plan.spare_cpus = choose_spare_cpus(plan, host);
+  plan.memory_node = choose_memory_node(plan, host);
   return plan;
 }
 
@@ -269,25 +218,6 @@ std::string to_string(const CorePlan& plan, std::span<const Placement> placement
     text += '\n';
   }
   return text;
-}
-
-Status pin_this_thread(std::uint32_t cpu) {
-  CpuSet set;
-  if (cpu < kCpusMax) CPU_SET_S(cpu, CpuSet::kBytes, set.get());
-  const int failure = pthread_setaffinity_np(pthread_self(), CpuSet::kBytes, set.get());
-  if (failure != 0) {
-    return Error{"cannot bind a thread to CPU " + std::to_string(cpu) + ": " +
-                 std::strerror(failure) + "; this process may run on " +
-                 to_cpu_list(affinity_cpus())};
-  }
-  return {};
-}
-
-Status place_this_thread(std::uint32_t cpu) {
-  CpuSet allowed = affinity();
-  Status there = pin_this_thread(cpu);
-  if (there) CHECK(sched_setaffinity(0, CpuSet::kBytes, allowed.get()) == 0);
-  return there;
 }
 
 }  // namespace annulus::dataplane

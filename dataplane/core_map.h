@@ -10,14 +10,10 @@
 #include <vector>
 
 #include "dataplane/core_loop.h"
+#include "dataplane/cpus.h"
 #include "dataplane/result.h"
 
 namespace annulus::dataplane {
-
-/// "2-5,9" -> 2 3 4 5 9: ascending, each once.
-Result<std::vector<std::uint32_t>> parse_cpu_list(const std::string& text);
-/// 2 3 4 5 9 -> "2-5,9"; takes any order.
-std::string to_cpu_list(std::vector<std::uint32_t> cpus);
 
 /// The machine as a process finds it, and how many processes of a cluster share it.
 struct Host {
@@ -29,11 +25,19 @@ struct Host {
   bool wakes = false;           // all that nodes wait for wakes them; the same for all of them
   double quota = 0;             // CPUs' worth of time that this process is granted; 0: no limit
   std::uint32_t best_cpus = 0;  // how many of `cpus` are near the device, and share no core
+  CpuList near = {};            // those of `cpus` on the device's NUMA node, in the same order
+  NumaNodes numa_nodes = {};
 };
 /// Reads affinity mask, topology and the control groups' quota. The best CPUs are those on the NUMA
 /// node of `device`, which is a directory in sysfs, apart from the lowest CPU, which serves most
-/// interrupts. CPUs that share a physical core with an earlier one come last.
+/// interrupts. Isolated ones come first, and those that share a physical core with an earlier one
+/// come last.
 Host this_host(const std::string& device = "");
+
+/// The NUMA node on which a process should have its memory: the one that its stages cannot leave,
+/// or else that of its device. A machine with a single node has none.
+std::optional<std::uint32_t> home_numa_node(const NumaNodes& nodes, const CpuList& of_stages,
+                                            const CpuList& of_device);
 
 /// "worker2" -> "worker".
 std::string role_of(const std::string& stage);
@@ -60,28 +64,27 @@ struct CorePlan {
     std::uint32_t cpu = 0;
     IdlePolicy idle = IdlePolicy::kYield;
     std::vector<std::uint32_t> placements;  // indices into what was planned, in polling order
-    bool stays = false;  // its thread never leaves the CPU; otherwise it only starts there
+    bool stays = false;    // its thread never leaves the CPU; otherwise it only starts there
+    CpuList allowed = {};  // where its thread may run
   };
   std::vector<Core> cores;  // ascending by CPU; none is empty
+  CpuList spare_cpus = {};  // for all other threads; no stage polls there, if the machine has room
+  std::optional<std::uint32_t> memory_node = {};  // see home_numa_node()
 };
 
 /// Explicit entries first, the rest spread by weight over this process's share of the machine,
 /// which leaves one CPU of several to everything else, and on no more CPUs than the quota pays for.
+/// They keep to the device's NUMA node while that has a CPU that no entry names.
 /// A core stays on its CPU if the map names that or it is isolated; others the kernel may move to
-/// where there is room. A core spins if its CPU is isolated, or if the map names it and CPUs are
-/// left over for everything else on this host. It sleeps if polling would use up the quota; or if
-/// processes of the cluster must share CPUs, the one core has all stages of its process and what
-/// arrives wakes it. Otherwise it yields. Fails when an entry names a CPU that does not exist or
-/// may not be used.
+/// where there is room on that node. A core spins if its CPU is isolated, or if the map names it
+/// and CPUs are left over for everything else on this host. It sleeps if polling would use up the
+/// quota; or if processes of the cluster must share CPUs, the one core has all stages of its
+/// process and what arrives wakes it. Otherwise it yields. Fails when an entry names a CPU that
+/// does not exist or may not be used.
 Result<CorePlan> plan_cores(const CoreMap& map, std::span<const Placement> placements,
                             const Host& host);
 
 /// One line a core: "cpu 2  spin   replica1.worker replica2.worker".
 std::string to_string(const CorePlan& plan, std::span<const Placement> placements);
-
-/// Binds the calling thread.
-Status pin_this_thread(std::uint32_t cpu);
-/// Puts the calling thread there; the kernel may move it again, to any CPU it was allowed before.
-Status place_this_thread(std::uint32_t cpu);
 
 }  // namespace annulus::dataplane

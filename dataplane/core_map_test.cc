@@ -1,12 +1,11 @@
-// CPU lists and core plans on machines of several shapes, and the errors they give.
+// Core plans on machines of several shapes, and the errors they give.
 #include "dataplane/core_map.h"
 
 #include <gtest/gtest.h>
-#include <sched.h>
+#include <unistd.h>
 
 #include <filesystem>
 #include <fstream>
-#include <thread>
 
 namespace annulus::dataplane {
 namespace {
@@ -21,27 +20,6 @@ Host host(std::uint32_t cpus) {
 }
 
 const Placement kReplica[] = {{"replica1", "network"}, {"replica1", "worker"}};
-
-TEST(CpuList, ParsesNumbersAndRanges) {
-  EXPECT_EQ(parse_cpu_list("3").value(), (Cpus{3}));
-  EXPECT_EQ(parse_cpu_list("2-5,9").value(), (Cpus{2, 3, 4, 5, 9}));
-  EXPECT_EQ(parse_cpu_list(" 9 , 2 - 3 ,3").value(), (Cpus{2, 3, 9}));
-}
-
-TEST(CpuList, RefusesAnythingElse) {
-  for (const char* text : {"", " ", ",", "1,", ",1", "1-", "-1", "5-2", "1--2", "a", "1 2", "1.5",
-                           "0-99999", "99999999999"}) {
-    const Result<Cpus> list = parse_cpu_list(text);
-    ASSERT_FALSE(list) << text;
-    EXPECT_NE(list.error().message.find("2-5,9"), std::string::npos);
-  }
-}
-
-TEST(CpuList, PrintsRanges) {
-  EXPECT_EQ(to_cpu_list({9, 2, 4, 3}), "2-4,9");
-  EXPECT_EQ(to_cpu_list({0, 2}), "0,2");
-  EXPECT_EQ(to_cpu_list({}), "");
-}
 
 TEST(CorePlan, FollowsTheMapAndSpinsWhenCpusAreLeftOver) {
   const Placement placements[] = {{"replica1", "network"},
@@ -218,6 +196,69 @@ TEST(CorePlan, ProcessesWithRoomDoNotOverlap) {
   EXPECT_EQ(to_cpu_list(used), "0-1,4-5");
 }
 
+/// Its device is on the second socket.
+Host two_sockets() {
+  Host both = host(8);
+  both.cpus = {4, 5, 6, 7, 1, 2, 3, 0};
+  both.near = {4, 5, 6, 7};
+  both.numa_nodes = {{0, {0, 1, 2, 3}}, {1, both.near}};
+  return both;
+}
+
+TEST(CorePlan, AutomaticStagesShareTheCpusOfTheDevicesNodeAndMoveOnlyAmongThem) {
+  const std::vector<Placement> placements(6, {"replica1", "worker"});
+  const CorePlan plan = plan_cores({}, placements, two_sockets()).value();
+  ASSERT_EQ(plan.cores.size(), 3u);
+  for (const CorePlan::Core& core : plan.cores) {
+    EXPECT_GE(core.cpu, 4u);
+    EXPECT_EQ(to_cpu_list(core.allowed), "4-7");
+  }
+}
+
+TEST(CorePlan, OtherThreadsGetTheCpusWhereNoStagePollsAndThatAreNotIsolated) {
+  Host machine = two_sockets();
+  const auto spare = [&](const CoreMap& map) {
+    return to_cpu_list(plan_cores(map, kReplica, machine).value().spare_cpus);
+  };
+  EXPECT_EQ(spare({}), "0-3,6-7");
+  EXPECT_EQ(spare({.roles = {{"network", {7}}, {"worker", {7}}}}), "0-6");
+  machine.isolated = {4, 5, 6};
+  EXPECT_EQ(spare({}), "0-3,7");
+  machine.cpus = machine.near = machine.isolated;
+  EXPECT_EQ(spare({}), "6");
+}
+
+TEST(CorePlan, OtherThreadsShareCpusWithStagesOnACrowdedMachine) {
+  Host machine = host(2);
+  const auto spare = [&](const CoreMap& map) {
+    return to_cpu_list(plan_cores(map, kReplica, machine).value().spare_cpus);
+  };
+  const CoreMap both{.roles = {{"network", {0}}, {"worker", {1}}}};
+  EXPECT_EQ(spare({}), "0-1");
+  EXPECT_EQ(spare(both), "0-1");
+  machine.isolated = {1};
+  EXPECT_EQ(spare(both), "0");
+  machine = host(8);
+  machine.processes = 2;
+  EXPECT_EQ(spare({}), "0-7");
+}
+
+TEST(CorePlan, MemoryComesFromTheNodeOfTheStagesOrElseFromThatOfTheDevice) {
+  Host machine = two_sockets();
+  const auto node = [&](const CoreMap& map) {
+    return plan_cores(map, kReplica, machine).value().memory_node;
+  };
+  const CoreMap far{.roles = {{"network", {1}}, {"worker", {2}}}};
+  EXPECT_EQ(node({}), 1u);
+  EXPECT_EQ(node(far), 0u);
+  EXPECT_EQ(node({.roles = {{"network", {1}}}}), 1u);
+  machine.near.clear();
+  EXPECT_EQ(node({}), std::nullopt);
+  EXPECT_EQ(node(far), 0u);
+  machine.numa_nodes = {{0, machine.online}};
+  EXPECT_EQ(node(far), std::nullopt);
+}
+
 TEST(CorePlan, ErrorsNameRoleCpuAndWhatThereIs) {
   const Result<CorePlan> absent = plan_cores({.roles = {{"worker", {7}}}}, kReplica, host(2));
   ASSERT_FALSE(absent);
@@ -240,29 +281,6 @@ TEST(Host, OfThisMachineHoldsTogether) {
   }
 }
 
-TEST(Host, PinsAThreadOrSaysWhyNot) {
-  std::thread([] {
-    const std::uint32_t cpu = this_host().cpus.front();
-    ASSERT_TRUE(pin_this_thread(cpu));
-    EXPECT_EQ(sched_getcpu(), static_cast<int>(cpu));
-    for (const std::uint32_t absent : {4'000u, 1'000'000u}) {
-      const Status status = pin_this_thread(absent);
-      ASSERT_FALSE(status);
-      EXPECT_NE(status.error().message.find(std::to_string(absent)), std::string::npos);
-    }
-  }).join();
-}
-
-TEST(Host, PlacesAThreadAndLeavesItFreeToMove) {
-  std::thread([] {
-    const std::vector<std::uint32_t> before = this_host().cpus;
-    ASSERT_TRUE(place_this_thread(before.back()));
-    EXPECT_EQ(this_host().cpus, before);
-    EXPECT_FALSE(place_this_thread(1'000'000));
-    EXPECT_EQ(this_host().cpus, before);
-  }).join();
-}
-
 TEST(ThisHost, PrefersTheCpusNearItsDevice) {
   const Host anywhere = this_host();
   const std::uint32_t lowest = anywhere.online.front();
@@ -274,6 +292,8 @@ TEST(ThisHost, PrefersTheCpusNearItsDevice) {
   EXPECT_EQ(this_host(device).cpus, anywhere.cpus);
   std::ofstream(device + "/local_cpulist") << lowest << "\n";
   EXPECT_EQ(this_host(device).cpus.front(), lowest);
+  EXPECT_EQ(this_host(device).near, Cpus{lowest});
+  EXPECT_TRUE(anywhere.near.empty());
   std::filesystem::remove_all(device);
 }
 

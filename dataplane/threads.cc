@@ -8,6 +8,8 @@
 #include <cstring>
 #include <system_error>
 
+#include "dataplane/cpus.h"
+
 namespace annulus::dataplane {
 
 Error thread_refused(const std::string& purpose, int error) {
@@ -43,7 +45,12 @@ Status start_background_thread(std::thread& thread, const std::string& name,
   sigset_t before;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &before);
-  Status started = start_thread(thread, name, purpose, std::move(body));
+  // The new thread inherits the caller's mask, which may be the CPU of a polling core.
+  Status started =
+      start_thread(thread, name, purpose, [cpus = spare_cpus(), run = std::move(body)] {
+        (void)confine_this_thread(cpus);
+        run();
+      });
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
   return started;
 }

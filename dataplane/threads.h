@@ -29,7 +29,7 @@ void name_this_thread(const std::string& name);
 Status start_thread(std::thread& thread, const std::string& name, const std::string& purpose,
                     std::function<void()> body);
 
-/// Starts a thread that blocks all signals, so that it takes none that the program waits for.
+/// Starts a thread on the caller's spare_cpus(). It takes no signal that the program waits for.
 Status start_background_thread(std::thread& thread, const std::string& name,
                                const std::string& purpose, std::function<void()> body);
 

@@ -16,10 +16,13 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+#include <fstream>
 #include <functional>
+#include <thread>
 #include <utility>
 #include <vector>
 
+#include "dataplane/cpus.h"
 #include "recovery/log/acceptor_log.h"
 
 namespace annulus::recovery {
@@ -125,6 +128,32 @@ TEST_F(UringDiskTest, NoTransferOutlivesItsDisk) {
   disk->submit();
   disk.reset();
   EXPECT_EQ(memory.get()[kFileBytes - 1], std::byte{0});
+}
+
+TEST_F(UringDiskTest, TheKernelsWorkersRunOnTheSpareCpusOfTheThreadThatSubmits) {
+  const dataplane::CpuList all = dataplane::cpus_of_this_thread();
+  const Aligned block = aligned(kBlockBytes);
+  const auto disk = UringDisk::create(path_, 1u << 20).value();
+  ASSERT_TRUE(disk->attach({}).ok());
+  std::vector<cpu_set_t> masks;
+  std::thread([&] {
+    ASSERT_TRUE(dataplane::pin_this_thread(all.back()));
+    dataplane::set_spare_cpus({all.front()});
+    disk->start({.data = block.get(), .bytes = kBlockBytes});
+    disk->submit();
+    std::array<TransferDone, Disk::kTransfersMax> done;
+    while (disk->done(done) == 0) usleep(100);
+    for (const auto& task : std::filesystem::directory_iterator("/proc/self/task")) {
+      std::string name;
+      std::ifstream(task.path() / "comm") >> name;
+      if (name != "iou-wrk-" + std::to_string(gettid())) continue;
+      sched_getaffinity(std::stoi(task.path().filename()), sizeof masks[0], &masks.emplace_back());
+    }
+  }).join();
+  if (masks.empty()) GTEST_SKIP() << "This needs io_uring.";
+  for (const cpu_set_t& mask : masks) {
+    EXPECT_TRUE(CPU_COUNT(&mask) == 1 && CPU_ISSET(all.front(), &mask));
+  }
 }
 
 TEST_F(UringDiskTest, SecondProcessIsRefused) {

@@ -1,6 +1,7 @@
 #include "recovery/uring_queue.h"
 
 #include <liburing.h>
+#include <sched.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -9,7 +10,9 @@
 #include <chrono>
 #include <cstdio>
 #include <cstring>
+#include <utility>
 
+#include "dataplane/cpus.h"
 #include "dataplane/threads.h"
 
 namespace annulus::recovery {
@@ -89,6 +92,7 @@ class UringQueue final : public IoQueue {
 
   void submit() override {
     if (io_uring_sq_ready(&ring_) == 0) return;
+    if (!std::exchange(has_placed_workers_, true)) place_workers();
     // The next call submits the entries for which the kernel has no memory now.
     const int submitted = io_uring_submit(&ring_);
     CHECK(submitted >= 0 || submitted == -EAGAIN || submitted == -EBUSY || submitted == -EINTR);
@@ -114,6 +118,18 @@ class UringQueue final : public IoQueue {
 
  private:
   using Clock = std::chrono::steady_clock;
+
+  /// The kernel's workers belong to the submitting thread, whichever ring it uses. They would begin
+  /// on its CPU, and never leave an isolated one.
+  void place_workers() {
+    // The mask applies only to later workers, and can be set only by a thread that has submitted.
+    // This submits nothing, because the kernel learns of the new entries in io_uring_submit().
+    (void)syscall(SYS_io_uring_enter, ring_.ring_fd, 1, 0, 0, nullptr, 0);
+    cpu_set_t spare{};
+    for (const std::uint32_t cpu : dataplane::spare_cpus()) CPU_SET(cpu, &spare);
+    // Linux before 5.14 refuses this. The workers then only cost time, which `doctor` reports.
+    (void)io_uring_register_iowq_aff(&ring_, sizeof spare, &spare);
+  }
 
   /// A kernel that cannot start a worker thread usually cancels the requests that need one. Some
   /// keep them for ever instead, as Linux 6.18 does, and only a cancellation gets them back.
@@ -151,6 +167,8 @@ class UringQueue final : public IoQueue {
     // file's times, which waits for the journal, and so for the disk.
     entry->flags |= IOSQE_ASYNC;
   }
+
+  static inline thread_local bool has_placed_workers_ = false;
 
   io_uring ring_{};
   bool has_ring_ = false;

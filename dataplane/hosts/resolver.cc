@@ -2,7 +2,6 @@
 
 #include <netdb.h>
 #include <netinet/in.h>
-#include <sched.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -124,10 +123,6 @@ class Resolver {
   }
 
   [[noreturn]] void run(NamedHost& host) {
-    // A polling core starts this thread when it learns a name, and must not share its CPU with it.
-    if (cpu_set_t cpus; sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0) {
-      sched_setaffinity(0, sizeof cpus, &cpus);
-    }
     bool has_failed = false;
     std::uint32_t ignored = 0;
     for (std::uint32_t reported = 0;; std::this_thread::sleep_for(std::chrono::seconds(1))) {

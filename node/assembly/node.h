@@ -216,6 +216,13 @@ class Cores {
   std::optional<std::string> activity_directory_;
 };
 
+/// Moves the threads of a process that is about to run these nodes to the CPUs that their stages
+/// leave free, and makes it prefer the memory of their NUMA node. Later threads inherit both, and
+/// this_host() sees only those CPUs afterwards. A failure costs only speed. It does nothing if the
+/// stages cannot be placed, which Cores::plan_nodes() reports.
+Status settle_process(const std::vector<NodeConfig>& nodes, const ProcessConfig& process,
+                      const dataplane::Host& host);
+
 /// The plan of a process that runs only `node` on `host`.
 Result<std::string> core_plan_text(const ProcessConfig& process, const NodeConfig& node,
                                    const dataplane::Host& host);

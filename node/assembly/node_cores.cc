@@ -72,6 +72,20 @@ std::vector<std::string> transport_stage_names(const ProcessConfig& process, con
   return names;
 }
 
+std::vector<dataplane::Placement> placements_of(const std::vector<NodeConfig>& nodes,
+                                                const ProcessConfig& process) {
+  std::vector<dataplane::Placement> placements;
+  for (const NodeConfig& node : nodes) {
+    for (const std::string& stage : transport_stage_names(process, node, &node == nodes.data())) {
+      placements.push_back({node.name, stage, weight(stage)});
+    }
+    for (const std::string& stage : stage_names(process, node)) {
+      placements.push_back({node.name, stage, weight(stage)});
+    }
+  }
+  return placements;
+}
+
 /// Returns null if that fails, and the cores then keep polling.
 std::shared_ptr<dataplane::SharedActivity> share_activity(const std::string& directory) {
   if (directory.empty()) return std::make_shared<dataplane::SharedActivity>();
@@ -109,10 +123,11 @@ class Cores::Core {
     bool outlives_node = false;
   };
 
-  Core(const dataplane::CorePlan::Core& planned, std::vector<Slot> slots, bool has_all_stages,
-       dataplane::Clock& clock)
+  Core(const dataplane::CorePlan::Core& planned, dataplane::CpuList spare_cpus,
+       std::vector<Slot> slots, bool has_all_stages, dataplane::Clock& clock)
       : cpu_(planned.cpu),
-        pinned_(planned.stays),
+        allowed_cpus_(planned.allowed),
+        spare_cpus_(std::move(spare_cpus)),
         slots_(std::move(slots)),
         loop_({}, {.idle = planned.idle, .has_all_stages = has_all_stages}, clock) {}
 
@@ -194,9 +209,9 @@ class Cores::Core {
 
   void run() {
     // Without its own CPU a core still works, only slower: say so and go on.
-    const Status placed =
-        pinned_ ? dataplane::pin_this_thread(cpu_) : dataplane::place_this_thread(cpu_);
+    const Status placed = dataplane::place_this_thread(cpu_, allowed_cpus_);
     if (!placed) std::fprintf(stderr, "warning: %s\n", placed.error().message.c_str());
+    dataplane::set_spare_cpus(spare_cpus_);
     std::unique_lock lock(mutex_);
     while (!ending_) {
       loop_.set_stages(attached());
@@ -213,7 +228,8 @@ class Cores::Core {
   }
 
   const std::uint32_t cpu_;
-  const bool pinned_;
+  const dataplane::CpuList allowed_cpus_;
+  const dataplane::CpuList spare_cpus_;
   std::mutex mutex_;  // guards the slots' stages and the two flags
   std::condition_variable changed_;
   std::vector<Slot> slots_;
@@ -246,8 +262,8 @@ Result<std::unique_ptr<Cores>> Cores::place(const std::vector<dataplane::Placeme
           stages[i] != nullptr && (role == "transport" || role == "receiver" || role == "sender");
       slots.push_back({placements[i], stages[i], is_transport_stage});
     }
-    cores->cores_.push_back(
-        std::make_unique<Core>(planned, std::move(slots), is_whole_server, cores->clock_));
+    cores->cores_.push_back(std::make_unique<Core>(planned, plan->spare_cpus, std::move(slots),
+                                                   is_whole_server, cores->clock_));
   }
   return cores;
 }
@@ -267,20 +283,13 @@ Result<std::unique_ptr<Cores>> Cores::plan_nodes(const std::vector<NodeConfig>& 
                                                  const ProcessConfig& process,
                                                  const dataplane::Host& host,
                                                  const std::vector<Entry>& transport_stages) {
-  std::vector<dataplane::Placement> placements;
+  const std::vector<dataplane::Placement> placements = placements_of(nodes, process);
   std::vector<Stage*> stages;
-  for (const NodeConfig& node : nodes) {
-    for (const std::string& stage : transport_stage_names(process, node, &node == nodes.data())) {
-      const auto found = std::ranges::find_if(transport_stages, [&](const Entry& each) {
-        return each.node == node.name && each.stage->name() == stage;
-      });
-      placements.push_back({node.name, stage, weight(stage)});
-      stages.push_back(found == transport_stages.end() ? nullptr : found->stage);
-    }
-    for (const std::string& stage : stage_names(process, node)) {
-      placements.push_back({node.name, stage, weight(stage)});
-      stages.push_back(nullptr);
-    }
+  for (const dataplane::Placement& placement : placements) {
+    const auto found = std::ranges::find_if(transport_stages, [&](const Entry& each) {
+      return each.node == placement.node && each.stage->name() == placement.stage;
+    });
+    stages.push_back(found == transport_stages.end() ? nullptr : found->stage);
   }
   auto cores = place(placements, stages, process, host);
   if (cores && process.idle == "doze") cores.value()->activity_directory_ = process.runtime;
@@ -337,6 +346,16 @@ std::vector<std::vector<Stage*>> Cores::stages_by_core() const {
   std::vector<std::vector<Stage*>> all;
   for (const auto& core : cores_) all.push_back(core->attached());
   return all;
+}
+
+Status settle_process(const std::vector<NodeConfig>& nodes, const ProcessConfig& process,
+                      const dataplane::Host& host) {
+  const auto plan = plan_stages(process, placements_of(nodes, process), host);
+  if (!plan) return {};
+  const Status confined = dataplane::confine_process(plan->spare_cpus);
+  const Status preferred =
+      plan->memory_node ? dataplane::prefer_numa_node(*plan->memory_node) : Status();
+  return confined ? preferred : confined;
 }
 
 Result<std::string> core_plan_text(const ProcessConfig& process, const NodeConfig& node,

@@ -33,14 +33,15 @@ static_assert(std::max(sizeof(consensus::Greeting) + consensus::kSettingsBytesMa
 
 bool is_memif(const NodeConfig& node) { return node.device.rfind("net_memif", 0) == 0; }
 
-/// Is empty unless the node's port has a PCI device. A bond counts as its first member.
+}  // namespace
+
 std::string sysfs_directory_of(const NodeConfig& node) {
+  const std::string interface = dataplane::kernel_interface_of(node.device);
+  if (!interface.empty()) return "/sys/class/net/" + interface + "/device";
   const std::vector<std::string> devices = dataplane::pci_devices_of(node.device);
   if (devices.empty()) return "";
   return "/sys/bus/pci/devices/" + dataplane::device_name(dataplane::canonical_device(devices[0]));
 }
-
-}  // namespace
 
 std::uint32_t frames_held(const ClusterConfig& cluster, const NodeConfig& node) {
   const Limits& limits = cluster.limits;

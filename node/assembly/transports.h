@@ -67,6 +67,8 @@ DpdkOptions effective_dpdk_options(const NodeConfig& node);
 dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessConfig& process,
                                   const std::vector<NodeConfig>& nodes, std::uint32_t tools);
 
+/// The directory of the card below the node's DPDK port, or "". A bond counts as its first member.
+std::string sysfs_directory_of(const NodeConfig& node);
 /// This machine as the server's process finds it: shared with the processes that have its IPv4
 /// address, or, on memif devices, with all that have such a device.
 dataplane::Host host_of(const ClusterConfig& cluster, const Server& server);

@@ -75,7 +75,7 @@ class ServerProcess {
     if (relay_ != nullptr) (void)dataplane::serve_registry_on_telemetry(*kEmpty);
   }
 
-  Status open();
+  Status open(const dataplane::Host& host);
   /// Returns the exit status.
   int run();
 
@@ -138,7 +138,7 @@ Status ServerProcess::open_network() {
   return dataplane::serve_registry_on_telemetry(registry_);
 }
 
-Status ServerProcess::open() {
+Status ServerProcess::open(const dataplane::Host& host) {
   Result<RequestGuard> guard = RequestGuard::open(config_.cluster);
   if (!guard) return guard.error();
   guard_ = std::move(guard).value();
@@ -146,8 +146,7 @@ Status ServerProcess::open() {
   const ProcessConfig& process = config_.process;
   std::vector<Cores::Entry> running;
   for (const auto& [node, stage] : transport_stages_.opened) running.push_back({node, stage.get()});
-  auto cores =
-      Cores::plan_nodes(server_.nodes, process, host_of(config_.cluster, server_), running);
+  auto cores = Cores::plan_nodes(server_.nodes, process, host, running);
   if (!cores) return Error{config_.path + ": " + cores.error().message};
   cores_ = std::move(cores).value();
   cores_->add_counters(registry_);
@@ -314,7 +313,13 @@ void ServerProcess::stop() {
 
 int run_server(const Config& config, const Server& server, StartFlags flags) {
   ignore_hangup();
+  const dataplane::Host host = host_of(config.cluster, server);
+  Config laid_out = config;
+  laid_out.process = with_automatic_layout(config, server, host);
+  // A thread takes its memory policy from the one that starts it, so this precedes the first.
+  const Status settled = settle_process(server.nodes, laid_out.process, host);
   start_process_log();
+  if (!settled) std::fprintf(stderr, "warning: %s\n", settled.error().message.c_str());
   const std::vector<std::string> faults = exposure_faults(config, server.nodes);
   for (const std::string& fault : faults) print_error(fault);
   if (!faults.empty()) return 1;
@@ -336,10 +341,8 @@ int run_server(const Config& config, const Server& server, StartFlags flags) {
     }
     flags.restored = folder_backup_instance(config);
   }
-  Config laid_out = config;
-  laid_out.process = with_automatic_layout(config, server, host_of(config.cluster, server));
   ServerProcess process(laid_out, server, std::move(flags));
-  if (const Status opened = process.open(); !opened) return exit_status(opened.error());
+  if (const Status opened = process.open(host); !opened) return exit_status(opened.error());
   return process.run();
 }
 
