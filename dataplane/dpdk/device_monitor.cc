@@ -57,7 +57,7 @@ Status DeviceMonitor::start() {
   std::promise<Status> started;
   std::future<Status> outcome = started.get_future();
   const auto body = [this, promise = std::make_shared<std::promise<Status>>(std::move(started))] {
-    register_dpdk_thread();
+    register_control_thread();
     const Status status = device_.start();
     promise->set_value(status);
     if (status) run();

@@ -1,14 +1,12 @@
 #include "dataplane/dpdk/eal.h"
 
 #include <fcntl.h>
-#include <pthread.h>
 #include <rte_alarm.h>
 #include <rte_eal.h>
 #include <rte_errno.h>
 #include <rte_lcore.h>
 #include <rte_log.h>
 #include <rte_version.h>
-#include <sched.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -87,15 +85,18 @@ class MutedStdout {
   int kept_;
 };
 
-/// The CPU that the EAL's main lcore is bound to: one that we may use.
-int first_allowed_cpu() {
-  cpu_set_t allowed;
-  CPU_ZERO(&allowed);
-  if (sched_getaffinity(0, sizeof allowed, &allowed) != 0) return 0;
-  for (int cpu = 0; cpu < CPU_SETSIZE; ++cpu) {
-    if (CPU_ISSET(cpu, &allowed)) return cpu;
+std::uint32_t eal_main_cpu = 0;  // Set once, before the EAL starts.
+
+/// The caller's CPUs, followed by all others that its cpuset allows.
+CpuList reachable_cpus() {
+  const CpuList own = cpus_of_this_thread();
+  CpuList cpus = own;
+  (void)confine_this_thread(read_cpu_list("/sys/devices/system/cpu/online"));
+  for (const std::uint32_t cpu : cpus_of_this_thread()) {
+    if (!has_cpu(own, cpu)) cpus.push_back(cpu);
   }
-  return 0;
+  (void)confine_this_thread(own);
+  return cpus;
 }
 
 std::mutex& control_mutex() {
@@ -115,25 +116,36 @@ std::int64_t number_in_file(const std::string& path, std::int64_t otherwise) {
   return in >> number ? number : otherwise;
 }
 
-/// Reserves the memory on the NUMA node of the first port if that node has enough free hugepages.
-/// With -m, DPDK would take it from the node of the first CPU.
-std::vector<std::string> memory_arguments(const EalConfig& config, std::uint32_t memory_mib,
-                                          const std::string& sys) {
-  if (std::any_of(config.arguments.begin(), config.arguments.end(), sets_memory)) return {};
-  const std::string amount = std::to_string(memory_mib);
-  if (!config.hugepages || config.pci_devices.empty()) return {"-m", amount};
-  const std::string address = device_name(canonical_device(config.pci_devices.front()));
-  const std::int64_t node = number_in_file(sys + "/bus/pci/devices/" + address + "/numa_node", -1);
-  if (node < 0 || node >= RTE_MAX_NUMA_NODES) return {"-m", amount};
+std::int64_t free_hugepages_mib(std::uint32_t node, const std::string& sys) {
   const std::string sizes = sys + "/devices/system/node/node" + std::to_string(node) + "/hugepages";
   std::int64_t free_mib = 0;
   for (const std::int64_t page_mib : {2, 32, 512, 1'024}) {
     const std::string pool = sizes + "/hugepages-" + std::to_string(page_mib * 1'024) + "kB";
     free_mib += page_mib * number_in_file(pool + "/free_hugepages", 0);
   }
-  if (free_mib < memory_mib) return {"-m", amount};
+  return free_mib;
+}
+
+/// The NUMA node of the first port, if it has enough free hugepages.
+std::optional<std::uint32_t> port_node_with_room(const EalConfig& config, std::uint32_t memory_mib,
+                                                 const std::string& sys) {
+  if (!config.hugepages || config.pci_devices.empty()) return std::nullopt;
+  const std::string address = device_name(canonical_device(config.pci_devices.front()));
+  const std::int64_t read = number_in_file(sys + "/bus/pci/devices/" + address + "/numa_node", -1);
+  if (read < 0 || read >= RTE_MAX_NUMA_NODES) return std::nullopt;
+  const auto node = static_cast<std::uint32_t>(read);
+  return free_hugepages_mib(node, sys) < memory_mib ? std::nullopt : std::optional(node);
+}
+
+/// With -m, DPDK would take the memory from the node of the first CPU.
+std::vector<std::string> memory_arguments(const EalConfig& config, std::uint32_t memory_mib,
+                                          const std::string& sys) {
+  if (std::any_of(config.arguments.begin(), config.arguments.end(), sets_memory)) return {};
+  const std::string amount = std::to_string(memory_mib);
+  const std::optional<std::uint32_t> node = port_node_with_room(config, memory_mib, sys);
+  if (!node) return {"-m", amount};
   std::string option = "--socket-mem=";
-  for (std::int64_t earlier = 0; earlier < node; ++earlier) option += "0,";
+  for (std::uint32_t earlier = 0; earlier < *node; ++earlier) option += "0,";
   return {option + amount};
 }
 
@@ -186,10 +198,31 @@ Error explain(const EalConfig& config, const std::vector<std::string>& arguments
 
 }  // namespace
 
+Result<std::uint32_t> choose_main_cpu(const EalConfig& config, std::uint32_t memory_mib,
+                                      const CpuList& cpus, const std::string& sys) {
+  const NumaNodes nodes = read_numa_nodes(sys);
+  if (!config.hugepages || nodes.size() < 2) return cpus.front();
+  const std::optional<std::uint32_t> of_port = port_node_with_room(config, memory_mib, sys);
+  std::uint32_t best = 0;
+  std::int64_t best_mib = 0;
+  for (const std::uint32_t cpu : cpus) {
+    const std::optional<std::uint32_t> node = numa_node_with(nodes, {cpu});
+    if (!node) continue;
+    if (node == of_port) return cpu;
+    if (const std::int64_t mib = free_hugepages_mib(*node, sys); mib > best_mib) {
+      best = cpu;
+      best_mib = mib;
+    }
+  }
+  if (best_mib != 0) return best;
+  return Error{"hugepages: this process may run only on CPU " + to_cpu_list(cpus) +
+               ", whose NUMA node has none free; reserve some there, or add CPUs of the port's "
+               "node to its cpuset"};
+}
+
 std::vector<std::string> eal_arguments(const EalConfig& config, std::uint32_t memory_mib,
-                                       const std::string& sys) {
-  std::vector<std::string> arguments = {"annulus",
-                                        "--lcores=0@" + std::to_string(first_allowed_cpu())};
+                                       std::uint32_t main_cpu, const std::string& sys) {
+  std::vector<std::string> arguments = {"annulus", "--lcores=0@" + std::to_string(main_cpu)};
   const auto sets_prefix = [](const std::string& given) {
     return given.starts_with("--file-prefix");
   };
@@ -274,13 +307,16 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
   if (config.hugepages) {
     if (Status status = check_hugepages("/sys", memory_mib); !status) return status;
   }
+  const Result<std::uint32_t> cpu = choose_main_cpu(config, memory_mib, reachable_cpus(), "/sys");
+  if (!cpu) return cpu.error();
+  eal_main_cpu = *cpu;
   // rte_eal_init() reorders the pointers and keeps the strings.
   static std::vector<std::string> arguments;
-  arguments = eal_arguments(config, memory_mib, "/sys");
+  arguments = eal_arguments(config, memory_mib, eal_main_cpu, "/sys");
   std::vector<char*> argv;
   for (std::string& argument : arguments) argv.push_back(argument.data());
-  cpu_set_t affinity;
-  const bool restore = pthread_getaffinity_np(pthread_self(), sizeof affinity, &affinity) == 0;
+  // DPDK gives its threads these CPUs without the main one, or that one if no other is left.
+  const CpuList affinity = cpus_of_this_thread();
   const EalLog said;
   const int result = [&] {
     // Only the user's own arguments can be wrong. Without any, the program's stdout is left alone.
@@ -289,7 +325,7 @@ Status start_eal(const EalConfig& config, std::uint32_t memory_mib) {
     return rte_eal_init(static_cast<int>(argv.size()), argv.data());
   }();
   // The EAL binds its main thread to a CPU; which CPU a thread runs on is the core map's to say.
-  if (restore) pthread_setaffinity_np(pthread_self(), sizeof affinity, &affinity);
+  (void)confine_this_thread(affinity);
   if (result < 0) {
     failed = true;
     return explain(config, arguments, said);
@@ -319,6 +355,14 @@ void register_dpdk_thread() {
   };
   thread_local const Registration registration;
   (void)registration;
+}
+
+void register_control_thread() {
+  // DPDK notes the NUMA node of a thread once, from the mask that it has when it registers.
+  const CpuList affinity = cpus_of_this_thread();
+  (void)pin_this_thread(eal_main_cpu);
+  register_dpdk_thread();
+  (void)confine_this_thread(affinity);
 }
 
 }  // namespace annulus::dataplane

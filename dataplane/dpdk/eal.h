@@ -5,18 +5,30 @@
 #include <mutex>
 #include <string>
 
+#include "dataplane/cpus.h"
 #include "dataplane/dpdk/dpdk.h"
 #include "dataplane/result.h"
 
 namespace annulus::dataplane {
 
 /// Starts the EAL with `memory_mib` for everything, or does nothing if it runs already. Keeps the
-/// caller's CPU affinity. The EAL runs until the process exits.
+/// caller's CPU affinity, within which DPDK's own threads stay. The EAL runs until the process
+/// exits.
 Status start_eal(const EalConfig& config, std::uint32_t memory_mib);
+
+/// Chooses the CPU of DPDK's main thread, on whose NUMA node DPDK allocates its shared data and
+/// bonds. That is the node of the first port if it has enough hugepages, and otherwise the one that
+/// has the most. It is the first such CPU of `cpus`. `sys` is /sys.
+Result<std::uint32_t> choose_main_cpu(const EalConfig& config, std::uint32_t memory_mib,
+                                      const CpuList& cpus, const std::string& sys);
 
 /// The arguments that start_eal() gives to DPDK. `sys` is /sys.
 std::vector<std::string> eal_arguments(const EalConfig& config, std::uint32_t memory_mib,
-                                       const std::string& sys);
+                                       std::uint32_t main_cpu, const std::string& sys);
+
+/// Like register_dpdk_thread(), but what drivers allocate on the calling thread then lies on the
+/// NUMA node of DPDK's main thread, wherever the caller runs.
+void register_control_thread();
 
 /// Serializes calls to DPDK's control plane, which is not thread-safe, and keeps the EAL from being
 /// shut down meanwhile. Never taken on a polling core, except at start-up.
