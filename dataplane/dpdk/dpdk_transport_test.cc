@@ -122,6 +122,22 @@ TEST_F(DpdkTransportTest, ThePoolHasFramesForTheQueuesOfFurtherSenders) {
   EXPECT_EQ(planned, counts.rx + counts.tx);
 }
 
+TEST(FrameCounts, CoverEveryQueueOfEveryMemberOfABond) {
+  DpdkConfig config = test_config("net_null0", kA);
+  const FrameCounts one_queue = frame_counts(config, 4);
+  config.rx_queues = 4;
+  const FrameCounts port = frame_counts(config, 4);
+  const std::uint32_t further = 3 * further_queue_frames(config.rx_queue_frames, 4);
+  EXPECT_EQ(port.rx, one_queue.rx + further);
+  config.device = "net_bonding0,mode=2,member=net_null0,member=net_null1";
+  const FrameCounts bond = frame_counts(config, 4);
+  EXPECT_EQ(bond.rx, port.rx + config.rx_queue_frames + further);
+  EXPECT_EQ(bond.tx, port.tx + 4 * config.tx_queue_frames);
+  std::uint64_t planned = 0;
+  for (const MemoryPlan::Term& term : plan_dpdk_memory(config, 4).terms) planned += term.count;
+  EXPECT_EQ(planned, bond.rx + bond.tx);
+}
+
 TEST_F(DpdkTransportTest, HeadAndPayloadOfEveryLengthArriveWhole) {
   for (const std::uint32_t mtu : {1500u, 9000u}) {
     open(mtu);

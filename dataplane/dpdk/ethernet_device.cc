@@ -20,6 +20,7 @@
 #include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/driver_quirks.h"
 #include "dataplane/dpdk/eal.h"
+#include "dataplane/dpdk/frame_memory.h"
 #include "dataplane/dpdk/host_checks.h"
 #include "dataplane/dpdk/port_steering.h"
 
@@ -381,13 +382,9 @@ Status EthernetDevice::set_up_single_rx_queue() {
   return set_up_queues();
 }
 
-/// The further queues take their frames from what the memory plan has for the roles' inboxes.
 std::uint16_t EthernetDevice::rx_descriptors(std::uint16_t queue) const {
   if (queue == 0) return rx_descriptors_;
-  constexpr std::uint32_t kLeast = 128;
-  const std::uint32_t share = std::bit_floor(rx_descriptors_ / (rx_queues_ - 1U));
-  return static_cast<std::uint16_t>(
-      std::min<std::uint32_t>(std::max(share, kLeast), rx_descriptors_));
+  return static_cast<std::uint16_t>(further_queue_frames(rx_descriptors_, rx_queues_));
 }
 
 /// Several drivers take the table only once they run. Without it the roles still get their frames,

@@ -4,6 +4,7 @@
 #include <bit>
 #include <cstdlib>
 
+#include "dataplane/dpdk/bond.h"
 #include "dataplane/dpdk/ethernet_device.h"
 #include "dataplane/dpdk/host_checks.h"
 #include "dataplane/dpdk/mbuf_pool.h"
@@ -39,7 +40,31 @@ FrameCounts device_rings(const DpdkConfig& config) {
   return {.rx = memif_ring_frames(config), .tx = memif_ring_frames(config)};
 }
 
+/// Each member of a bond has all queues of its own. A card keeps its receive queues full, and frees
+/// a sent frame only when it needs the descriptor again, so idle queues hold their frames too.
+FrameCounts device_queues(const DpdkConfig& config, std::uint32_t roles) {
+  const auto cards = std::max(static_cast<std::uint32_t>(bond_members(config.device).size()), 1U);
+  const std::uint32_t queues = rx_queues_wanted(config, roles);
+  // A device that grants fewer queues makes them longer, but together no longer than the first.
+  const std::uint32_t further =
+      queues == 1 ? 0
+                  : std::max(config.rx_queue_frames,
+                             (queues - 1) * further_queue_frames(config.rx_queue_frames, queues));
+  return {.rx = cards * (config.rx_queue_frames + further),
+          .tx = cards * (roles + config.further_senders) * config.tx_queue_frames};
+}
+
 }  // namespace
+
+std::uint32_t rx_queues_wanted(const DpdkConfig& config, std::uint32_t roles) {
+  return config.has_receiver_stage ? 1 : std::clamp(config.rx_queues, 1U, roles);
+}
+
+std::uint32_t further_queue_frames(std::uint32_t first_queue_frames, std::uint32_t queues) {
+  constexpr std::uint32_t kLeast = 128;
+  const std::uint32_t share = std::bit_floor(first_queue_frames / (queues - 1));
+  return std::min(std::max(share, kLeast), first_queue_frames);
+}
 
 std::string device_to_open(const DpdkConfig& config) {
   std::string device = complete_device(config.device, config.endpoint.address, config.mtu);
@@ -90,11 +115,11 @@ std::uint32_t inbox_frames(const DpdkConfig& config, std::uint32_t roles) {
 
 FrameCounts frame_counts(const DpdkConfig& config, std::uint32_t roles) {
   const FrameCounts rings = device_rings(config);
+  const FrameCounts queues = device_queues(config, roles);
   const std::uint32_t senders = roles + config.further_senders;
-  return {.rx = rings.rx + config.rx_queue_frames + config.rx_frames_held + kBurstFrames +
+  return {.rx = rings.rx + queues.rx + config.rx_frames_held + kBurstFrames +
                 roles * inbox_frames(config, roles) + cached(config, roles).rx,
-          .tx = rings.tx + senders * (config.tx_queue_frames + kBacklogFrames + 1) +
-                cached(config, roles).tx};
+          .tx = rings.tx + queues.tx + senders * (kBacklogFrames + 1) + cached(config, roles).tx};
 }
 
 std::uint32_t frame_data_bytes(const std::string& device, std::uint32_t mtu) {
@@ -125,14 +150,15 @@ MemoryPlan plan_dpdk_memory(const DpdkConfig& config, std::uint32_t roles) {
   const std::uint64_t each_role = roles;
   const std::uint64_t each_sender = roles + config.further_senders;
   const FrameCounts rings = device_rings(config);
+  const FrameCounts queues = device_queues(config, roles);
   return {
-      {{"frames in the receive queue", config.rx_queue_frames, frame},
+      {{"frames in the receive queues", queues.rx, frame},
        {"frames in rings of the device's own", rings.rx + rings.tx, frame},
        {"received frames that the node holds", config.rx_frames_held, frame},
        {"the burst in hand, received", kBurstFrames, frame},
        {"received frames that wait for their role", each_role * inbox_frames(config, roles), frame},
        {"free frames in the threads' caches, received", caches.rx, frame},
-       {"frames in the transmit queues", each_sender * config.tx_queue_frames, frame},
+       {"frames in the transmit queues", queues.tx, frame},
        {"frames that wait for a transmit queue", each_sender * (kBacklogFrames + 1), frame},
        {"free frames in the threads' caches, sent", caches.tx, frame}}};
 }

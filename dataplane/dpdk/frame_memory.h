@@ -28,6 +28,12 @@ std::string device_to_open(const DpdkConfig& config);
 /// the receive queue as DPDK reports it; virtual devices ignore that and have rings of their own.
 std::uint32_t port_queue_frames(const DpdkConfig& config, std::uint32_t descriptors);
 
+/// The receive queues that the port asks its device for.
+std::uint32_t rx_queues_wanted(const DpdkConfig& config, std::uint32_t roles);
+
+/// The size of each receive queue but the first, of `queues` in all.
+std::uint32_t further_queue_frames(std::uint32_t first_queue_frames, std::uint32_t queues);
+
 /// One role's share of a receive queue of `queue_frames` that all roles have in common.
 std::uint32_t queue_share(const DpdkConfig& config, std::uint32_t queue_frames, std::uint32_t roles,
                           std::uint32_t role);
