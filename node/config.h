@@ -233,6 +233,8 @@ struct ProcessConfig {
   std::string race = "auto";
   /// A server sets this when it starts. No file sets it.
   bool has_cpu_for_each_stage = false;
+  /// The receive queues of a DPDK port for which the file names no `rx_queues`. No file sets this.
+  std::uint32_t automatic_rx_queues = 1;
 
   bool races() const { return race == "on" || (race == "auto" && has_cpu_for_each_stage); }
   /// Whether the replicas of a server read by its acceptor's lease.

@@ -74,6 +74,8 @@ struct DpdkConfig {
   std::uint32_t further_thread_roles = 0;
   /// How often Transport::make_sender() will be called, for all roles together.
   std::uint32_t further_senders = 0;
+  /// The port warns if its device grants fewer than `rx_queues`.
+  bool expects_rx_queues = true;
 };
 
 /// How many roles may share one port.

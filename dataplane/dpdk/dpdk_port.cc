@@ -79,9 +79,10 @@ Result<std::unique_ptr<EthernetDevice>> probe_device(const DpdkConfig& config,
        .tx_queue_frames = config.tx_queue_frames,
        .tx_queues_wanted = std::min(roles + config.further_senders, kDpdkTransmitQueuesMax),
        .link_wait_ms = config.link_wait_ms,
-       .rx_queues_wanted = config.has_receiver_stage ? 1 : std::min(config.rx_queues, roles),
+       .rx_queues_wanted = rx_queues_wanted(config, roles),
        .udp_ports = udp_ports,
-       .vlan = config.vlan});
+       .vlan = config.vlan,
+       .expects_rx_queues = config.expects_rx_queues});
 }
 
 /// Adds the amount to set, if the pools failed because the configured memory is too small.

@@ -120,6 +120,39 @@ TEST_F(SharedPortTest, FewerReceiveQueuesThanAskedForAreLogged) {
   EXPECT_NE(log.find("grants 1 of 3 receive queues"), std::string::npos) << log;
 }
 
+TEST_F(SharedPortTest, FewerReceiveQueuesThanALayoutWouldLikeAreNotLogged) {
+  start_test_eal();
+  DpdkConfig config = test_config(joined_ports(1).first, {});
+  config.rx_queues = 3;
+  config.expects_rx_queues = false;
+  testing::internal::CaptureStderr();
+  EXPECT_TRUE(open_dpdk_transports(config, kRoles, &receiver));
+  EXPECT_EQ(testing::internal::GetCapturedStderr().find("receive queues"), std::string::npos);
+}
+
+TEST_F(SharedPortTest, ShortFramesArePaddedWithZerosAndTaggedWhicheverStageSendsThem) {
+  start_test_eal();
+  const auto [first, second] = joined_ports();
+  DpdkConfig config = test_config(first, {});
+  config.has_receiver_stage = true;
+  config.vlan = 7;
+  roles = open_dpdk_transports(config, kRoles, &receiver).value();
+  remote = open_dpdk_transport(test_config(second, kRemote)).value();
+  ASSERT_EQ(rte_eth_dev_get_port_by_name(second.c_str(), &port_id), 0);
+  receiver->poll(0, 1);  // The net stack announces the port's address.
+  send(*roles[0], kAll, 1);
+  std::array<rte_mbuf*, 32> burst;
+  const auto frames = std::span(burst).first(rte_eth_rx_burst(port_id, 0, burst.data(), 32));
+  EXPECT_GE(frames.size(), 2U);
+  for (rte_mbuf* const frame : frames) {
+    EXPECT_EQ(frame->data_len, 60 + sizeof(VlanTag));
+    EXPECT_EQ(rte_pktmbuf_mtod(frame, const EthernetHeader*)->type, kEtherTypeVlan);
+    const std::span padding(rte_pktmbuf_mtod_offset(frame, const std::uint8_t*, 50), 14);
+    EXPECT_EQ(std::ranges::count(padding, 0), 14);
+    rte_pktmbuf_free(frame);
+  }
+}
+
 TEST_F(SharedPortTest, FramesReachTheRoleOfTheirUdpPortInOrderWhoeverPolls) {
   open();
   for (std::uint32_t i = 0; i < 40; ++i) send(*remote, kRoles[1], i);

@@ -427,7 +427,9 @@ Status EthernetDevice::start() {
     const int result = was_running ? 0 : try_start();
     if (result == 0 && !was_running) {
       if (Status status = restore_filters(); !status) return status;
-      warn_of_fewer_queues(config_, "receive", rx_queues_, config_.rx_queues_wanted);
+      if (config_.expects_rx_queues) {
+        warn_of_fewer_queues(config_, "receive", rx_queues_, config_.rx_queues_wanted);
+      }
     }
     // Some drivers program the steering only now, and may refuse it.
     if (result != 0 && rx_queues_ > 1 && set_up_single_rx_queue()) continue;

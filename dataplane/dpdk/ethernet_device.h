@@ -36,6 +36,7 @@ struct DeviceConfig {
   std::uint32_t rx_queues_wanted = 1;
   std::vector<std::uint16_t> udp_ports = {};
   std::uint16_t vlan = 0;  // The device lets its frames in. The caller adds and checks the tags.
+  bool expects_rx_queues = true;  // It warns if it gets fewer than it wants.
 };
 
 class EthernetDevice {

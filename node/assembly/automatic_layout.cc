@@ -145,6 +145,11 @@ ProcessConfig with_stages(const Config& config, const Server& server, const data
     process.cores.emplace(replica->name + ".transport", "auto");
     --process.automatic_senders;
   }
+  // Stages on different cores would pass the claim of a common receive queue around in every turn.
+  const std::uint32_t pollers = acceptor.nodes + learner.nodes + proxy.nodes * proxy.threads;
+  if (has_port && pollers + worker.nodes <= cores_for_stages(host)) {
+    process.automatic_rx_queues = pollers;
+  }
   return process;
 }
 

@@ -5,6 +5,7 @@
 #include <numeric>
 
 #include "node/assembly/node.h"
+#include "node/assembly/transports.h"
 
 namespace annulus::tools {
 namespace {
@@ -122,6 +123,22 @@ TEST_F(AutomaticLayoutTest, AFileWithoutAutoKeepsItsProxyThreads) {
     EXPECT_EQ(lay_out(32), 28U);
     EXPECT_EQ(process_.proxy_threads, threads);
   }
+}
+
+TEST_F(AutomaticLayoutTest, StagesWithCoresOfTheirOwnGetReceiveQueuesUnlessTheFileNamesANumber) {
+  const auto port = [this] {
+    return port_config(config_.cluster, process_, config_.cluster.nodes, 0);
+  };
+  config_.process.automatic_proxy_threads = true;
+  config_.cluster.transport = TransportKind::kDpdk;
+  lay_out(4);
+  EXPECT_EQ(port().rx_queues, 1U);
+  lay_out(16);
+  EXPECT_EQ(port().rx_queues, 2 + process_.proxy_threads);
+  EXPECT_FALSE(port().expects_rx_queues);
+  config_.cluster.nodes.front().dpdk.rx_queues = 2;
+  EXPECT_EQ(port().rx_queues, 2U);
+  EXPECT_TRUE(port().expects_rx_queues);
 }
 
 TEST_F(AutomaticLayoutTest, AQuotaCountsAsTheNumberOfCores) {

@@ -229,7 +229,8 @@ dataplane::DpdkConfig port_config(const ClusterConfig& cluster, const ProcessCon
       ++config.further_thread_roles;
     }
   }
-  config.rx_queues = options.rx_queues.value_or(1);
+  config.rx_queues = options.rx_queues.value_or(process.automatic_rx_queues);
+  config.expects_rx_queues = options.rx_queues.has_value();
   config.vlan = static_cast<std::uint16_t>(options.vlan.value_or(0));
   config.has_receiver_stage = has_stage(process, first.name, "receiver");
   config.further_senders = config.member_roles * sender_stages_of(process, first);
