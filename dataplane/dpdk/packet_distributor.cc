@@ -44,7 +44,9 @@ std::uint32_t PacketDistributor::receive(Nanos now, const Poller& poller,
     }
     is_empty = received.size() < burst.size();
   }
-  if (backlog_ != 0) backlogs_.record(backlog_);
+  if (backlog_ == 0)
+    return count;  // An idle poll stores nothing that the next poller has to fetch.
+  backlogs_.record(backlog_);
   if (is_empty) backlog_ = 0;
   return count;
 }

@@ -39,8 +39,12 @@ class PacketDistributor {
   std::uint32_t receive(Nanos now, const Poller& poller, std::span<RxFrame> frames);
 
   /// The stages whose own queue this is call this whenever they poll it.
-  void note_poll(Nanos now) { polled_at_.store(now, std::memory_order_relaxed); }
-  /// Any thread: when that was, and how many frames the queue has given.
+  void note_poll(Nanos now) {
+    // A store in every turn would take the cache line from the other pollers each time.
+    constexpr Nanos kPrecision = 20 * kMicrosecond;
+    if (now - polled_at() >= kPrecision) polled_at_.store(now, std::memory_order_relaxed);
+  }
+  /// Any thread: about when that was, and how many frames the queue has given.
   Nanos polled_at() const { return polled_at_.load(std::memory_order_relaxed); }
   std::uint64_t frames_read() const { return device_.frames_received(queue_); }
 
@@ -59,22 +63,26 @@ class PacketDistributor {
   rte_mbuf* in_one_piece(const Poller& poller, rte_mbuf* mbuf);
   DeviceVerified verified(const rte_mbuf& mbuf) const;
 
-  Counters<PacketFault> faults_;
-  Counters<PortCounter> counters_;
-  /// Each poll that finds frames records how many were read since the queue was last empty.
-  Histogram backlogs_;
-  std::uint64_t backlog_ = 0;
+  // Every poller reads these, and nobody writes them.
   EthernetDevice& device_;
   const std::uint16_t queue_;
   const DeviceMonitor& monitor_;
   rte_mempool* const rx_pool_;
   SharedNetStack& stack_;
   const RoleInboxes& inboxes_;
-  PacketFilter filter_;
+  PacketFilter filter_;  // Only admit() writes it.
+
+  // The holder of the claim writes these.
+  alignas(64) Counters<PacketFault> faults_;
+  Counters<PortCounter> counters_;
+  /// Each poll that finds frames records how many were read since the queue was last empty.
+  Histogram backlogs_;
+  std::uint64_t backlog_ = 0;
   Nanos timers_at_ = INT64_MIN;
   EthernetDevice::Drops drops_counted_;
   std::uint64_t recoveries_announced_ = 0;
-  std::atomic<Nanos> polled_at_{0};  // It publishes no data.
+
+  alignas(64) std::atomic<Nanos> polled_at_{0};  // It publishes no data.
 };
 
 }  // namespace annulus::dataplane
