@@ -7,6 +7,8 @@
 #include <openssl/evp.h>
 #endif
 
+#include <algorithm>
+
 #include "dataplane/auth/cipher.h"
 #include "dataplane/auth/octets.h"
 
@@ -15,6 +17,10 @@ namespace annulus::dataplane::auth {
 #if defined(__x86_64__)
 
 namespace {
+
+/// The parts of a packet up to this size are copied together. For a jumbo frame, the copy would
+/// cost more than the calls that it saves.
+constexpr std::size_t kJoinedBytesMax = 2'048;
 
 /// The library's functions for this CPU, or null. They keep no state, so all threads share them.
 IMB_MGR* gcm_functions() {
@@ -53,8 +59,14 @@ void PacketKey::set(const Digest& key) {
 }
 
 Tag PacketKey::authenticate(const Nonce& nonce, ByteSpan first, ByteSpan second) const {
-  // One call is a fifth faster than the four below, and gives the same tag.
+  // One call is a fifth faster than the four below, and gives the same tag. Each call also stores
+  // into a global of the library, whose cache line all threads then compete for.
   if (second.empty()) return encrypt(nonce, first, {}, nullptr);
+  if (first.size() + second.size() <= kJoinedBytesMax) {
+    std::array<std::byte, kJoinedBytesMax> joined;
+    std::ranges::copy(second, std::ranges::copy(first, joined.begin()).out);
+    return encrypt(nonce, ByteSpan(joined).first(first.size() + second.size()), {}, nullptr);
+  }
   IMB_MGR* const gcm = gcm_functions();
   const gcm_key_data* const key = key_data(tables_);
   gcm_context_data context;
