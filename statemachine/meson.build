@@ -174,6 +174,7 @@ test_programs += {'statemachine': {
     'parallel': files('execution/parallelizers/parallelizer_test.cc'),
     'statemachine': files(
       'batch/batch_indexer_test.cc',
+      'batch/block_arena_test.cc',
       'client/client_refusal_test.cc',
       'execution/ownership_test.cc',
       'execution/worker/reply_writer_test.cc',
