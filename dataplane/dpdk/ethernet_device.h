@@ -120,7 +120,7 @@ class EthernetDevice {
 
   struct Link {
     bool is_up = false;
-    std::uint32_t mbps = 0;  // It is 0 if the speed is unknown.
+    std::uint32_t mbps = 0;          // It is 0 if the speed is unknown.
     std::vector<bool> members = {};  // Whether each of bond_members() has a link.
   };
   Link link() const;

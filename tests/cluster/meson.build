@@ -103,6 +103,7 @@ foreach name, command : {
   'dpdk_client': [files('network/dpdk_client.py'), fragile],
   'laptop_dpdk': [files('network/laptop_dpdk.py'), annulus],
   'local_reads': [files('clients/local_reads.py'), annulus],
+  'pinned_server': [files('processes/pinned_server.py'), annulus],
   'reference_memif': [files('processes/reference_cluster.py'), annulus, 'memif'],
   'salvage_memif': [files('storage/salvage.py'), annulus, '--processes', '--transport', 'memif',
                     '--secret'],

@@ -1,6 +1,7 @@
 #include "tools/cli/doctor/nodes.h"
 
 #include <linux/magic.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 
@@ -15,10 +16,12 @@
 #include "node/assembly/proxy_threads.h"
 #include "node/assembly/server.h"
 #include "node/assembly/transports.h"
+#include "node/server/telemetry/telemetry.h"
 #include "tools/cli/config/config_here.h"
 #include "tools/cli/doctor/mtu.h"
 #include "tools/cli/doctor/multicast.h"
 #include "tools/cli/doctor/pci_port.h"
+#include "tools/cli/doctor/placement.h"
 
 namespace annulus::doctor {
 namespace {
@@ -150,6 +153,27 @@ std::optional<Finding> check_mtu(const Machine& machine, const tools::Config& co
   return advise_on_mtu(config, server, trial_seconds);
 }
 
+/// The process behind the telemetry socket of one of the server's nodes. The kernel gives its
+/// number in this process's namespace, or 0 if it has none there.
+std::optional<RunningServer> find_running(const tools::Config& config, const Server& server) {
+  for (const NodeConfig& node : server.nodes) {
+    const auto connection =
+        tools::request_telemetry(tools::telemetry_path(config.process.runtime, node.name),
+                                 "/status", std::chrono::seconds(2));
+    ucred peer{};
+    socklen_t bytes = sizeof peer;
+    if (!connection || getsockopt(connection->get(), SOL_SOCKET, SO_PEERCRED, &peer, &bytes) != 0) {
+      continue;
+    }
+    RunningServer running{server.name, peer.pid};
+    if (const std::string card = tools::sysfs_directory_of(node); !card.empty()) {
+      running.port_cpus = dataplane::read_cpu_list(card + "/local_cpulist");
+    }
+    return running;
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
@@ -178,6 +202,9 @@ std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& co
       findings.push_back(*advice);
     for (const NodeConfig& node : server.nodes) {
       if (!node.directory.empty()) findings.push_back(check_disk(node, server));
+    }
+    if (const std::optional<RunningServer> running = find_running(config, server)) {
+      std::ranges::copy(check_placement(machine, *running), std::back_inserter(findings));
     }
   }
   return findings;

@@ -15,8 +15,9 @@ struct TrialSeconds {
   std::uint32_t mtu = 0;
 };
 
-/// Checks address, port, multicast and disks. `name` is what `annulus node --name` takes; if it is
-/// empty, everything that may run on this machine is checked.
+/// Checks address, port, multicast and disks, and the threads and memory of a server that runs.
+/// `name` is what `annulus node --name` takes; if it is empty, everything that may run on this
+/// machine is checked.
 std::vector<Finding> check_nodes(const Machine& machine, const tools::Config& config,
                                  const std::string& name, const TrialSeconds& trials = {});
 

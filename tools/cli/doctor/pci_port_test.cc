@@ -103,8 +103,9 @@ TEST_F(PciPortTest, EachMemberOfABondIsChecked) {
   ASSERT_EQ(devices.size(), 2U);
   EXPECT_EQ(devices[0].health, Health::kGood);
   expect_bad(devices[1], "0000:02:00.0': this machine has no such PCI device", "dpdk-devbind.py");
-  EXPECT_EQ(hugepage_needs(machine_, bonded, "server1"),
-            hugepage_needs(machine_, config(), "server1"));
+  const HugepageNeeds needs = hugepage_needs(machine_, bonded, "server1");
+  ASSERT_EQ(needs.size(), 1U) << "all are on the node of the first member";
+  EXPECT_GT(needs.at(1), hugepage_needs(machine_, config(), "server1").at(1));
 }
 
 TEST_F(PciPortTest, AHalfBoundIommuGroupIsBad) {
