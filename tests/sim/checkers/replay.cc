@@ -291,15 +291,31 @@ std::uint64_t Replay::operation_of(std::uint64_t log, const Command& command) co
   } else if (!command.read_only()) {
     const auto found =
         sent.by_write_id.find(statemachine::write_id_of(command.session, command.sequence));
-    id = found != sent.by_write_id.end() ? found->second : 0;
+    id = found != sent.by_write_id.end() ? found->second : write_of_crashed(log, command);
   }
   return id != 0 && operations_[id - 1].body == command.body ? id : 0;
 }
 
+/// A client that has crashed has not learned the ids of its last writes. They got their sequences
+/// in the order in which they were submitted.
+std::uint64_t Replay::write_of_crashed(std::uint64_t log, const Command& command) const {
+  std::map<std::uint64_t, std::uint64_t>& named = writes_of_crashed_[{log, command.session}];
+  if (named.contains(command.sequence)) return named[command.sequence];
+  for (const std::uint64_t id : history_.sessions[log].writes) {
+    if (history_.operations[id - 1].has_completed || operations_[id - 1].body != command.body)
+      continue;
+    const auto is_it = [id](const auto& each) { return each.second == id; };
+    if (std::ranges::none_of(named, is_it)) return named[command.sequence] = id;
+  }
+  return 0;
+}
+
 /// Such a read is judged like those that no ordered batch carries.
 bool Replay::is_unlisted_read(std::uint64_t log, const Command& command) const {
-  return history_.sessions[log].has_write_ids && operation_of(log, command) == 0 &&
-         changes_nothing(command.service, as_bytes(command.body));
+  if (!history_.sessions[log].has_write_ids || operation_of(log, command) != 0) return false;
+  return std::ranges::any_of(history_.operations, [&](const Recorded& each) {
+    return each.log == log && each.read_only && each.operation.body == command.body;
+  });
 }
 
 /// The write that names a session's writer may be lost, and only one that does not be ordered: then

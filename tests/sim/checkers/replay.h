@@ -80,6 +80,7 @@ class Replay {
   void run_command(std::uint32_t client, std::uint64_t instance, const Command& command,
                    Nanos delivered);
   std::uint64_t operation_of(std::uint64_t log, const Command& command) const;
+  std::uint64_t write_of_crashed(std::uint64_t log, const Command& command) const;
   bool is_unlisted_read(std::uint64_t log, const Command& command) const;
   void match_unnamed_sessions(const std::vector<DeliveryChecker::Chosen>& order);
   void give_up_unnamed_sessions();
@@ -109,6 +110,9 @@ class Replay {
   std::uint64_t too_early_ = 0;
   std::uint64_t after_close_ = 0;
   std::uint64_t unjudged_ = 0;
+  /// By log and session, and then by sequence. It only remembers what write_of_crashed() has said.
+  mutable std::map<std::pair<std::uint64_t, std::uint64_t>, std::map<std::uint64_t, std::uint64_t>>
+      writes_of_crashed_;
   std::uint64_t of_several_ = 0;
   std::uint64_t refused_by_partitions_ = 0;
 };

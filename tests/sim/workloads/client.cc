@@ -199,6 +199,7 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
     CHECK(recorded.client == options_.index && recorded.operation.returned == kNever);
     --outstanding_;
     ++history_.completed;
+    recorded.has_completed = true;
     trace_.mix(TraceEvent::kCompletion, static_cast<std::uint64_t>(now), completion.tag,
                static_cast<std::uint64_t>(completion.status));
     const bool is_lost = completion.status == statemachine::kPositionLost;
