@@ -116,6 +116,8 @@ struct Rules {
   constexpr bool names_founding_in_manifest() const { return level >= 7; }
   /// Every coordinator finds the ticks in the values itself, so clients need not report them.
   constexpr bool coordinator_sees_ticks() const { return level >= 7; }
+  /// Ticks remove expired keys in the order of their times, by sweep_earliest().
+  constexpr bool sweeps_earliest_first() const { return level >= 7; }
 
   bool operator==(const Rules&) const = default;
 };

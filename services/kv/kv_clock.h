@@ -26,6 +26,9 @@ struct alignas(64) KvClassClock {
   std::int64_t offset = 0;          // `now` minus calendar time; see KvOp::kSetOffset
   EvictionRule eviction{};      // It is set like `offset`, but stored apart from the KvStoredClock.
   bool is_provisional = false;  // It is set with `offset`; see consensus::ClockOffset.
+  /// From level 7 on, how much the class had to sweep after the last tick, less the growth that
+  /// sweep_earliest() has yet to answer. It alone differs between classes, and is stored apart.
+  std::uint32_t sweep_baseline = 0;
   bool operator==(const KvClassClock&) const = default;
 };
 
@@ -73,25 +76,30 @@ struct alignas(64) KvSharedCounts {
   std::array<u32le, kSize> counts{};
 };
 
-/// The head of the clock segment. The shared counts of all classes follow while they are valid.
+/// The head of the clock segment. The shared counts of all classes follow while they are valid, and
+/// then the `sweep_baseline` of each class, unless those are all 0.
 struct alignas(64) KvClock {
   SegmentHeader common;
   KvSegmentKind kind;
   u32le eviction;  // the bits of an EvictionRule
   KvStoredClock stored;
+  u32le has_sweep_baselines;
 
   KvSharedCounts* shared_counts() { return reinterpret_cast<KvSharedCounts*>(this + 1); }
+  u32le* sweep_baselines() { return reinterpret_cast<u32le*>(shared_counts() + counted_classes()); }
+  std::uint32_t counted_classes() const { return stored.watched_until == 0 ? 0 : kKeyClasses; }
   std::uint32_t bytes() const {
-    return static_cast<std::uint32_t>(sizeof(KvClock)) +
-           (stored.watched_until == 0 ? 0 : sizeof(KvSharedCounts) * kKeyClasses);
+    return static_cast<std::uint32_t>(sizeof(KvClock) + sizeof(KvSharedCounts) * counted_classes() +
+                                      (has_sweep_baselines == 0 ? 0 : sizeof(u32le) * kKeyClasses));
   }
   /// Whether foreign bytes are a valid clock segment.
   bool sound() const {
     return common.used_bytes == bytes() && common.key_class == kClockClass &&
-           EvictionRule{eviction}.is_valid() && stored.sound();
+           has_sweep_baselines <= 1 && EvictionRule{eviction}.is_valid() && stored.sound();
   }
 };
 static_assert(sizeof(KvClock) == 128 &&
-              sizeof(KvClock) + sizeof(KvSharedCounts) * kKeyClasses <= kSegmentBytes);
+              sizeof(KvClock) + (sizeof(KvSharedCounts) + sizeof(u32le)) * kKeyClasses <=
+                  kSegmentBytes);
 
 }  // namespace annulus::statemachine::kv

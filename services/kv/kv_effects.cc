@@ -7,6 +7,7 @@
 
 #include "services/kv/eviction/victims.h"
 #include "services/kv/kv_journal.h"
+#include "services/kv/table/earliest_sweep.h"
 #include "services/kv/table/kv_sweep.h"
 #include "services/replayed/kv_expiry.h"
 
@@ -26,7 +27,8 @@ enum class EffectKind : std::uint8_t {
   kWatch = 8,                  // the key
   kSetCounts = 9,              // u32 shared count, u32 exact count, the key
   kTickWithoutSweep = 10,      // the time, as a number
-  kTickAndSweep = 11,          // from level 4 on: the time, as a number above a byte of KvFlags
+  kTickAndSweep = 11,          // at levels 4 to 6: the time, as a number above a byte of KvFlags
+  kTickAndSweepEarliest = 12,  // from level 7 on: what kTickAndSweep has
   kSetEviction = 16,           // the bits of the rule, as a number
   kEvict = 17,                 // Victims
   kSetProvisionalOffset = 18,  // the offset, as a number
@@ -86,7 +88,9 @@ void EffectWriter::record(const KvCommand& command, CommandStatus status, Rules 
         return add_to_all(EffectKind::kTickWithoutSweep, command.first);
       }
       if (rules.has_outputs()) {
-        return add_to_all(EffectKind::kTickAndSweep, command.first << 8U | command.flags);
+        return add_to_all(rules.sweeps_earliest_first() ? EffectKind::kTickAndSweepEarliest
+                                                        : EffectKind::kTickAndSweep,
+                          command.first << 8U | command.flags);
       }
       return add_to_all(
           (command.flags & kWatch) != 0 ? EffectKind::kTickAndWatch : EffectKind::kTick,
@@ -204,6 +208,7 @@ bool EffectApplier::apply(Bytes effect) {
     case EffectKind::kTickAndWatch:
     case EffectKind::kTickWithoutSweep:
     case EffectKind::kTickAndSweep:
+    case EffectKind::kTickAndSweepEarliest:
     case EffectKind::kSetOffset:
     case EffectKind::kSetProvisionalOffset:
     case EffectKind::kSetEviction:
@@ -259,10 +264,11 @@ bool EffectApplier::set_clock(EffectKind kind, Bytes digits) {
     table_.clocks().set_eviction(rule, class_);
     return true;
   }
-  if (kind == EffectKind::kTickAndSweep) {
+  if (kind == EffectKind::kTickAndSweep || kind == EffectKind::kTickAndSweepEarliest) {
     if ((wire & 0xffU & ~std::uint64_t{kWatch | kSearch}) != 0) return false;
     table_.advance(wire >> 8U, class_, (wire & kWatch) != 0);
-    sweep_backlog(table_, owner_, class_, {.searches = (wire & kSearch) != 0});
+    const auto sweep = kind == EffectKind::kTickAndSweep ? sweep_backlog : sweep_earliest;
+    sweep(table_, owner_, class_, {.searches = (wire & kSearch) != 0});
     return true;
   }
   const auto number = static_cast<std::int64_t>(wire.get());
@@ -304,7 +310,7 @@ void write_effects(const KvTable& table, const KvCommand& command, CommandStatus
 bool only_moves_clock(Bytes effect) {
   EffectKind kind{};
   if (!take_front(effect, kind)) return false;
-  if (kind == EffectKind::kTickAndSweep) {
+  if (kind == EffectKind::kTickAndSweep || kind == EffectKind::kTickAndSweepEarliest) {
     return effect.empty() || (effect[0] & std::byte{kWatch}) == std::byte{};
   }
   return kind == EffectKind::kTick || kind == EffectKind::kTickWithoutSweep ||

@@ -40,7 +40,8 @@ std::uint64_t KvStore::refusals() const {
 }
 
 /// The extra bytes are a KvStoredClock, then the KvSharedCounts if they are valid, and then the
-/// EvictionRule if there is one. A class whose clock was never set has none.
+/// EvictionRule and the `sweep_baseline`, up to the last of these two that is not 0. A class whose
+/// clock was never set has none.
 ClassSummary KvStore::summarize(std::uint32_t key_class, std::vector<std::byte>* extra) const {
   ClassSummary summary{
       static_cast<std::uint64_t>(table_.directory().total_weight({key_class, key_class})),
@@ -54,7 +55,10 @@ ClassSummary KvStore::summarize(std::uint32_t key_class, std::vector<std::byte>*
   };
   append(object_bytes(KvStoredClock::of(clock)));
   if (clock.watched_until != 0) append(object_bytes(table_.clocks().shared_counts(key_class)));
-  if (const u32le rule = clock.eviction.bits; rule != 0) append(object_bytes(rule));
+  const u32le rule = clock.eviction.bits;
+  const u32le sweep_baseline = clock.sweep_baseline;
+  if (rule != 0 || sweep_baseline != 0) append(object_bytes(rule));
+  if (sweep_baseline != 0) append(object_bytes(sweep_baseline));
   return summary;
 }
 
@@ -64,14 +68,18 @@ Status KvStore::load_class(std::uint32_t owner, std::uint32_t key_class,
   KvStoredClock clock{};
   KvSharedCounts counts;
   u32le rule = 0;
+  u32le sweep_baseline = 0;
   if (!extra.empty() &&
       (!take_front(extra, clock) || !clock.sound() ||
        (clock.watched_until != 0 && !take_front(extra, counts)) ||
-       (take_front(extra, rule) && !EvictionRule{rule}.is_valid()) || !extra.empty())) {
+       (take_front(extra, rule) && !EvictionRule{rule}.is_valid()) ||
+       (take_front(extra, sweep_baseline) && sweep_baseline == 0) || !extra.empty())) {
     return Error{"the clock of key-value class " + std::to_string(key_class) + " is damaged"};
   }
   table_.index().directory().outdate_scripts();
-  return replace_class(table_, *owners_[owner], key_class, segments, clock.get({rule}), counts);
+  KvClassClock loaded = clock.get({rule});
+  loaded.sweep_baseline = sweep_baseline;
+  return replace_class(table_, *owners_[owner], key_class, segments, loaded, counts);
 }
 
 void KvStore::record_native(std::uint32_t owner, const KvCommand& command, CommandStatus status,

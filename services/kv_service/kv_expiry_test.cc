@@ -272,6 +272,7 @@ TEST_F(KvExpiryTest, WhatHasEndedIsSweptOut) {
 
 /// Installs the segments of one service in another, in some other order.
 void copy_state(KvService& from, KvService& to) {
+  ASSERT_TRUE(from.before_segments_copied().ok());
   to.segments().clear();
   SegmentStore& store = from.segments();
   for (std::uint32_t i = store.id_end(); i-- > 0;) {

@@ -5,6 +5,7 @@
 
 #include "consensus/clock/cluster_clock.h"
 #include "services/kv/collections/collection.h"
+#include "services/kv/table/earliest_sweep.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/table/kv_sweep.h"
 #include "services/kv/undo/undo_log.h"
@@ -95,7 +96,8 @@ bool sweep_at_tick(const Operation& op) {
                                    is_removed);
     };
   }
-  return sweep_backlog(op.table, op.owner, op.context.classes, options) && options.searches;
+  const auto sweep = op.replies.rules().sweeps_earliest_first() ? sweep_earliest : sweep_backlog;
+  return sweep(op.table, op.owner, op.context.classes, options) && options.searches;
 }
 
 }  // namespace

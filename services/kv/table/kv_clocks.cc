@@ -54,12 +54,18 @@ void KvClocks::store(const KeyClasses& changed) {
   }
   segment_->eviction = main().eviction.bits;
   segment_->stored = KvStoredClock::of(main());
+  segment_->has_sweep_baselines = 0;
   segment_->common.used_bytes = segment_->bytes();
 }
 
 void KvClocks::complete_segment() {
   store({main_class_, main_class_});
   if (main().watched_until != 0) std::ranges::copy(counts_, segment_->shared_counts());
+  const auto has_baseline = [](const KvClassClock& clock) { return clock.sweep_baseline != 0; };
+  if (segment_ == nullptr || std::ranges::none_of(clocks_, has_baseline)) return;
+  segment_->has_sweep_baselines = 1;
+  segment_->common.used_bytes = segment_->bytes();
+  std::ranges::transform(clocks_, segment_->sweep_baselines(), &KvClassClock::sweep_baseline);
 }
 
 void KvClocks::adopt(std::optional<SegmentId> id) {
@@ -76,6 +82,9 @@ void KvClocks::adopt(std::optional<SegmentId> id) {
   clocks_.fill(installed.stored.get({installed.eviction}));
   if (installed.stored.watched_until != 0) {
     std::copy_n(installed.shared_counts(), kKeyClasses, counts_.begin());
+  }
+  for (std::uint32_t c = 0; c < kKeyClasses && installed.has_sweep_baselines != 0; ++c) {
+    clocks_[c].sweep_baseline = installed.sweep_baselines()[c];
   }
   segments_.destroy(*id);
   complete_segment();

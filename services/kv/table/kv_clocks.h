@@ -49,6 +49,9 @@ class KvClocks {
     if (clock.watched_until == 0) restart_shared_counts(key_class);
     clock.watched_until = clock.now + kWatchedMs;
   }
+  void set_sweep_baseline(std::uint32_t key_class, std::uint32_t baseline) {
+    clocks_[key_class].sweep_baseline = baseline;
+  }
   /// Sets how far the clocks of `classes` are ahead of calendar time.
   void set_offset(std::int64_t offset, bool is_provisional, const KeyClasses& classes);
   /// A class keeps its own rule if that is newer.
@@ -66,7 +69,7 @@ class KvClocks {
 
   /// Copies the main clock into the clock segment if its class is one of `changed`.
   void store(const KeyClasses& changed);
-  /// Also copies the shared counts into the clock segment, while nobody else uses the table.
+  /// Also copies what differs between classes into that segment, while nobody else uses the table.
   void complete_segment();
   /// Sets all clocks and shared counts from the clock segment of an installed state, if it has one.
   void adopt(std::optional<SegmentId> id);

@@ -70,6 +70,7 @@ void flush_entries(KvTable& table, KvTable::Owner& owner, std::uint32_t key_clas
       directory.take_off_spaces(key_class, kept, table.watches().computed_hash(key_class));
   owner.weight -= weight;
   owner.discarded += weight;
+  table.expiries().clear(key_class, kept);
   std::int64_t newly_marked = 0;
   for (const Place place : directory.places(key_class)) {
     KvSegment& segment = table.index().at(place);

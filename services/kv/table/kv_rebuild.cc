@@ -34,12 +34,16 @@ Status adopt_entries(KvTable& table, std::uint32_t key_class, std::vector<Segmen
     directory.add_flushed_weight(key_class, sum.flushed_weight);
     weight += sum.weight;
     if (sum.pieces > 0) of_long_values.push_back(id);
-    if (sum.trees == 0 && !sum.has_other_spaces && !sum.has_field_times) continue;
-    segments.get(id).for_each([&](const KvEntry& entry, std::uint16_t) {
+    if (sum.trees == 0 && sum.expiring == 0 && !sum.has_other_spaces && !sum.has_field_times) {
+      continue;
+    }
+    segments.get(id).for_each([&](const KvEntry& entry, std::uint16_t tag) {
       if (entry.tree() != nullptr) trees.push_back({*entry.tree(), entry.type() == KvType::kList});
       if (segments.get(id).is_flushed(entry)) return;
       directory.count_in_space(key_class, entry, 1);
       if (entry.has_field_times()) directory.count_timed_hash(key_class, entry.key_span(), 1);
+      const Deadline deadline = Deadline::of(key_class, entry, tag);
+      table.expiries().move(deadline.locator, kNoExpiry, deadline.time);
     });
   }
   if (!of_entries.empty()) table.use_exchange().note_missing_records();

@@ -88,7 +88,6 @@ class ClassSweeper {
   void sweep_positions(std::uint32_t first, std::uint32_t last);
   void collect(KvSegment& segment, std::uint32_t first, std::uint32_t last);
   void remove_found();
-  void report_removal(const KvEntry& entry) const;
   bool sweep_fields();
 
   KvTable& table_;
@@ -173,20 +172,12 @@ void ClassSweeper::remove_found() {
       hashes_.emplace_back(as_text(key));
       continue;
     }
-    report_removal(next->entry());
+    options_.report_removal(class_, next->entry());
     if (owner_.undo != nullptr) owner_.undo->before_remove(table_.place_hash(key), next->entry());
     table_.remove_slot(owner_, *next->segment, next->slot);
   }
   for (; next != found_.end(); ++next) next->segment->note_expiry(next->entry().first_expiry());
   found_.clear();
-}
-
-void ClassSweeper::report_removal(const KvEntry& entry) const {
-  if (entry.ends_with_fields()) {
-    if (options_.on_fields_expired) options_.on_fields_expired(class_, entry.key_span(), true);
-  } else if (options_.on_expired) {
-    options_.on_expired(class_, entry.key_span());
-  }
 }
 
 /// Returns true if one of the hashes has expired fields left.
@@ -206,6 +197,14 @@ bool ClassSweeper::sweep_fields() {
 }
 
 }  // namespace
+
+void SweepOptions::report_removal(std::uint32_t key_class, const KvEntry& entry) const {
+  if (entry.ends_with_fields()) {
+    if (on_fields_expired) on_fields_expired(key_class, entry.key_span(), true);
+  } else if (on_expired) {
+    on_expired(key_class, entry.key_span());
+  }
+}
 
 bool sweep_backlog(KvTable& table, KvTable::Owner& owner, const KeyClasses& classes,
                    const SweepOptions& options) {

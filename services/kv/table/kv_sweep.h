@@ -1,8 +1,8 @@
-// Removes expired entries at a tick of the clock, from level 4 on. All replicas must remove
+// Removes expired entries at a tick of the clock, at the levels 4 to 6. All replicas must remove
 // the same ones, whatever their segments look like, so only the content of each class decides. The
 // sweep starts at a position that changes with each tick, and takes the expired entries in their
 // order. It goes on while they lie close together, up to a fixed share of the class.
-// It finds the hashes with expired fields in the same way, and removes some of those fields.
+// It finds hashes with expired fields in the same way. earliest_sweep.h replaces it at level 7.
 #pragma once
 
 #include <cstdint>
@@ -19,6 +19,9 @@ struct SweepOptions {
   std::function<void(std::uint32_t key_class, Bytes key)> on_expired{};
   /// It is called instead for a hash that loses fields. With `is_removed`, they are its last.
   std::function<void(std::uint32_t key_class, Bytes key, bool is_removed)> on_fields_expired{};
+
+  /// Calls the one of these two that fits an entry which is about to be removed.
+  void report_removal(std::uint32_t key_class, const KvEntry& entry) const;
 };
 
 /// Returns false if the sweep has searched, and has left no expired entry or field.

@@ -77,6 +77,14 @@ void count_expiring(KvDirectory& directory, std::uint32_t key_class, std::int64_
   directory.expiring_weight(key_class) += sign * weight;
 }
 
+/// The key's entry `present`, which may be null, is being replaced by one whose first_expiry() is
+/// `time`. It is out of line so that the writes of lasting keys stay short.
+[[gnu::noinline]] void move_deadline(ExpiryIndex& expiries, std::uint64_t hash, Bytes key,
+                                     const KvEntry* present, Expiry time) {
+  expiries.move(Deadline::locator_of(class_of(hash), position_of(hash), tag_of(hash), key),
+                present == nullptr ? kNoExpiry : present->first_expiry(), time);
+}
+
 /// Takes an entry that is being removed or replaced.
 void count_if_expired(KvTable& table, const KvTable::Owner& owner, const KvEntry& entry,
                       std::uint32_t key_class) {
@@ -224,7 +232,10 @@ bool KvTable::write_entry(Owner& owner, Probe probe, Bytes key, Bytes value, Ext
                           present->tail_bytes == value.size() && present->pieces() == pieces_kept &&
                           (extension | present->extension()) <= kExpiryMax;
   if (!keeps_size) return resize_entry(owner, probe, slot, key, value, extension, pieces_kept);
-  if (extension != 0) count_if_expired(*this, owner, *present, class_of(probe.hash));
+  if (extension != 0) {
+    count_if_expired(*this, owner, *present, class_of(probe.hash));
+    move_deadline(expiries_, probe.hash, key, present, extension);
+  }
   const ClassSums sums(index_.directory(), audit_, class_of(probe.hash));
   segments_.before_write(probe.segment);
   watches_.note_change(probe.hash);
@@ -259,6 +270,9 @@ bool KvTable::resize_entry(Owner& owner, Probe probe, KvSegment::Slot slot, Byte
   if ((extension & kHasFieldTimes) != 0) [[unlikely]] {
     expiry = earlier_expiry(expiry, field_times_in(value.data()).first);
     sums.directory.count_timed_hash(class_index, key, 1);
+  }
+  if (expiry != kNoExpiry || (present != nullptr && present->extended())) {
+    move_deadline(expiries_, probe.hash, key, present, expiry);
   }
   log_change(owner, class_index, key);
   if (!slot && directory().has_flushed(class_index)) free_flushed_key(*this, probe, key);
@@ -344,6 +358,10 @@ void KvTable::remove_slot(Owner& owner, KvSegment& segment, const KvSegment::Slo
   if (entry.has_field_times()) [[unlikely]] {
     forget_timed_hash(*this, owner, entry, class_index);
   }
+  if (entry.extended()) {
+    const Deadline deadline = Deadline::of(class_index, entry, slot.bucket->tag[slot.index]);
+    expiries_.move(deadline.locator, deadline.time, kNoExpiry);
+  }
   count_if_expired(*this, owner, entry, class_index);
   if (entry.tree() != nullptr && !keeps_tree)
     discard_tree(trees_, owner, class_index, *entry.tree());
@@ -421,6 +439,7 @@ std::int64_t KvTable::remove(const KeyClasses& classes) {
       segments_.destroy(id);
     }
     weight += forget_class(c);
+    clocks_.set_sweep_baseline(c, 0);
     change_log_.stop(c);
   }
   return weight;
@@ -431,6 +450,7 @@ std::int64_t KvTable::forget_class(std::uint32_t key_class) {
   index_.directory().clear(key_class);
   audit_.on_emptied(index_.directory().state(key_class));
   trees_[key_class].clear();
+  expiries_.clear(key_class);
   watches_.forget(key_class);
   return weight;
 }

@@ -1,7 +1,8 @@
 // All entries of the key-value service. Calls are by key hash, and the callers decide what a
 // command does. The table writes and removes entries, and keeps its parts in step: KvIndex finds
-// entries, KvClocks says which have expired, and KvWatches counts their changes. kv_audit.h,
-// kv_sweep.h, kv_garbage.h, kv_scan.h and kv_rebuild.h work on a whole table.
+// entries, KvClocks says which have expired, ExpiryIndex which will be next, and KvWatches counts
+// their changes. The sweeps, kv_audit.h, kv_garbage.h, kv_scan.h and kv_rebuild.h work on a whole
+// table.
 //
 // An entry holds only the end of a long value (kv_pieces.h), or the head of a large collection. An
 // expired entry is absent for commands, but counts and weighs until it is overwritten or swept.
@@ -18,6 +19,7 @@
 #include "services/kv/eviction/use_exchange.h"
 #include "services/kv/kv_pieces.h"
 #include "services/kv/kv_tag.h"
+#include "services/kv/table/expiry_index.h"
 #include "services/kv/table/kv_audit.h"
 #include "services/kv/table/kv_clocks.h"
 #include "services/kv/table/kv_index.h"
@@ -152,6 +154,7 @@ class KvTable {
   const TableTrees& trees() const { return trees_; }
   KvClocks& clocks() { return clocks_; }
   const KvClocks& clocks() const { return clocks_; }
+  ExpiryIndex& expiries() { return expiries_; }
   ChangeLog& change_log() { return change_log_; }
   KvWatches& watches() { return watches_; }
   const KvWatches& watches() const { return watches_; }
@@ -183,6 +186,7 @@ class KvTable {
   ChangeLog change_log_;
   RemovalCounts removals_;
   UseExchange use_exchange_{index_};
+  ExpiryIndex expiries_{segments_};
 };
 
 }  // namespace annulus::statemachine::kv

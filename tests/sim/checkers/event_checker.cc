@@ -29,6 +29,14 @@ kv::KvCommand native_command(const Operation& operation) {
   return command;
 }
 
+/// From level 7 on, the sweep of a class may stop after so many keys, or after the fields of a
+/// hash.
+constexpr std::uint32_t kSweptKeysLeast = 4;
+
+std::uint32_t class_of_event_key(const std::string& key) {
+  return static_cast<std::uint32_t>(dataplane::hash_bytes(as_bytes(key)) >> 56U);
+}
+
 /// It compares the key class and the position in it.
 bool is_among(const std::string& key, Bytes victims) {
   const std::uint64_t hash = dataplane::hash_bytes(as_bytes(key));
@@ -50,6 +58,7 @@ std::vector<Placed> EventChecker::run() {
   std::size_t at = 0;
   for (const auto& [instance, end] : log_.ends()) {
     end_ = end;
+    swept_.clear();
     for (; at < order.size() && replay_.placed_at()[at] == instance && !failure_.failed(); ++at) {
       const Operation& operation = replay_.operations()[order[at].operation - 1];
       if (!changes_nothing(operation.service, as_bytes(operation.body))) {
@@ -83,7 +92,7 @@ void EventChecker::check_write(const Operation& write, Placed& place) {
   if (!expected_.empty()) take_overdraft(write, place);
 }
 
-/// The key classes are so small that a tick which sweeps finds all that has expired.
+/// A tick which sweeps finds all that has expired, except in a class where it has done a full step.
 void EventChecker::check_tick(const Operation& tick) {
   for (const Event& event : expected_) {
     KeyState& key = keys_[event.key];
@@ -97,6 +106,7 @@ void EventChecker::check_tick(const Operation& tick) {
   if ((native_command(tick).flags & kv::kNoSweep) != 0) return;
   for (const auto& [name, key] : keys_) {
     if (!key.owes_expired && !key.owes_hexpired) continue;
+    if (swept_[class_of_event_key(name)] >= kSweptKeysLeast) continue;
     failure_.set("events: none reports the expiry of " + name + " or its fields, up to " +
                  describe(tick));
   }
@@ -136,6 +146,7 @@ bool EventChecker::take_expiry() {
   } else {
     return false;
   }
+  swept_[class_of_event_key(event.key)] += event.name == "hexpired" ? kSweptKeysLeast : 1;
   if (event.name != "hexpired") key.owes_expired = false;
   key.owes_hexpired = false;
   key.last_event = event.name;

@@ -53,6 +53,8 @@ class EventChecker {
   Events expected_;  // of the current write
   statemachine::kv::EvictionRule rule_;
   std::map<std::string, KeyState> keys_;
+  /// What the events of the current instance show of the sweep of each key class, in removals.
+  std::map<std::uint32_t, std::uint32_t> swept_;
   std::size_t next_ = 0;
   std::size_t end_ = 0;  // of the messages of the current instance
 };
