@@ -21,6 +21,9 @@ using statemachine::kv::KvOp;
 constexpr Nanos kTellInterval = 10 * kMillisecond;
 /// This applies while no key is known to expire, so that applications without expiry pay less.
 constexpr Nanos kUnusedInterval = 100 * kMillisecond;
+/// A tick removes about as many keys as have got an expiry time since the last one. After so many,
+/// the next tick is due as soon as the clock has moved, which keeps its work short.
+constexpr std::uint64_t kExpiriesPerTick = 512;
 /// The status says whether any key expires. It is asked for sooner while none is known to.
 constexpr Nanos kAskInterval = kSecond;
 
@@ -37,9 +40,16 @@ ClockSync::ClockSync(ThreadState& state, statemachine::Client& client, SessionPo
   }
 }
 
+Nanos ClockSync::tick_interval(Nanos now) const {
+  // The sweep of lower levels takes long however little has expired.
+  if (ticks_.expiries_since >= kExpiriesPerTick && state_.rules.sweeps_earliest_first()) {
+    return kMillisecond;
+  }
+  return is_in_use(now) ? kTellInterval : kUnusedInterval;
+}
+
 void ClockSync::tell_time(const statemachine::SessionHandle* session, Nanos now) {
-  if (now - ticks_.sent_at >= (is_in_use(now) ? kTellInterval : kUnusedInterval))
-    send_time(session, now);
+  if (now - ticks_.sent_at >= tick_interval(now)) send_time(session, now);
 }
 
 bool ClockSync::precedes_read(std::uint32_t place, bool counts_keys, Nanos now) {

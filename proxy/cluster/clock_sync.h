@@ -32,7 +32,10 @@ class ClockSync final : public BackgroundJob {
   /// Commands of the store wait until this is true.
   bool is_settled() const { return keeper_.is_settled() || state_.options.services.kv == 0; }
   /// A command of this thread gives a key an expiry time.
-  void note_expiry(Nanos now) { expiry_set_at_ = now; }
+  void note_expiry(Nanos now) {
+    expiry_set_at_ = now;
+    ++ticks_.expiries_since;
+  }
   /// Tells the time if that is due. It goes in the session of the write that it is for, which must
   /// not overtake it. If `session` is null, any session will do.
   void tell_time(const statemachine::SessionHandle* session, Nanos now);
@@ -64,11 +67,13 @@ class ClockSync final : public BackgroundJob {
   struct Ticks {
     Nanos sent_at = kLongAgo;
     std::uint64_t sent_ms = 0;
-    std::uint64_t wanted_ms = 0;  // by a read, since the last poll()
+    std::uint64_t wanted_ms = 0;       // by a read, since the last poll()
+    std::uint64_t expiries_since = 0;  // commands that gave a key an expiry time
   };
 
   bool is_in_use(Nanos now) const { return may_have_expiry_ || now - expiry_set_at_ < kSecond; }
 
+  Nanos tick_interval(Nanos now) const;
   void send_wanted_ticks(Nanos now);
   void send_time(const statemachine::SessionHandle* session, Nanos now);
   void encode_tick(const statemachine::kv::KvRequest& request, std::span<std::byte> body) const;

@@ -84,6 +84,29 @@ TEST_F(ProxyTest, AnIdleProxyTellsNobodyTheTime) {
   }
 }
 
+TEST_F(ProxyTest, ManyKeysWithATtlBringTheNextTickForward) {
+  start();
+  Socket socket(proxy_->port());
+  const auto set_keys = [&](int count) {
+    std::string commands;
+    std::string answers;
+    for (int i = 0; i < count; ++i) {
+      commands += encode({"SET", "k", "v", "EX", "1000"});
+      answers += "+OK\r\n";
+    }
+    expect_answer(socket, commands, answers);
+  };
+  set_keys(1);
+  turn(10 * kMillisecond);
+  set_keys(1);
+  const std::uint64_t told = count(ProxyCounter::kTimesTold);
+  turn(kMillisecond);
+  set_keys(500);
+  EXPECT_EQ(count(ProxyCounter::kTimesTold), told);
+  set_keys(20);
+  EXPECT_EQ(count(ProxyCounter::kTimesTold), told + 1);
+}
+
 /// Whichever session takes the command: others may still wait for what was sent to them.
 TEST_F(ProxyTest, KeyIsGoneForWhoAsksAfterItsTimeThoughASessionTakesNothing) {
   options_.sessions = 2;
