@@ -129,7 +129,7 @@ enum KvFlag : std::uint8_t {
   kNoSweep = 2,  // kTime, from feature level 3 on and without kWatch: it removes no expired key
   kSearch = 4,  // kTime, from feature level 4 on: it looks for expired keys in the whole store, and
                 // adds kMoreExpired to its answer if it may have left some. With kNoSweep, it
-                // instead frees more of the memory of deleted keys than other ticks do
+                // only makes replicas of release 0.7 free more of the memory of deleted keys
 
   kProvisional = 1,  // kSetOffset, from feature level 5 on: see consensus::ClockOffset
 

@@ -76,12 +76,6 @@ bool asks_for_removals(const KvCommand& command) { return (command.flags & kRemo
 
 /// Returns true if a tick with kSearch may have left expired keys.
 bool sweep_at_tick(const Operation& op) {
-  if (op.has(kNoSweep) && op.has(kSearch)) {
-    // These free about 4 MB, in a few milliseconds at most.
-    constexpr int kFreeingSteps = 8;
-    for (int i = 0; i < kFreeingSteps; ++i) collect_garbage(op.table, op.owner, op.context.classes);
-    return false;
-  }
   if (op.has(kNoSweep) || !op.replies.rules().has_outputs()) {
     (op.has(kNoSweep) ? collect_garbage : sweep_expired)(op.table, op.owner, op.context.classes);
     return false;

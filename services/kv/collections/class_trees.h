@@ -16,8 +16,9 @@ namespace annulus::statemachine::kv {
 
 /// How much garbage may still be freed. Freeing stops when either member is used up.
 struct FreeingBudget {
-  /// One step frees this many pages, which fill two segments.
-  static constexpr std::int64_t kPagesPerStep = 128;
+  /// One step frees this many pages, which fill half a segment. All replicas take it at the same
+  /// command, so it has to be short.
+  static constexpr std::int64_t kPagesPerStep = 32;
 
   static FreeingBudget one_step() { return {.pages = kPagesPerStep}; }
   bool is_spent() const { return pages <= 0 || weight <= 0; }

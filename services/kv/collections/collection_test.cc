@@ -276,7 +276,7 @@ TEST(Collection, ALargeKeyIsFreedInStepsAfterItIsDeleted) {
   EXPECT_GT(segments.count(), before - 4);
   OneKeyTable copy;
   EXPECT_TRUE(copy.load(keys).ok()) << "a checkpoint may hold pages that are not freed yet";
-  for (int tick = 0; tick < 100; ++tick) {
+  for (int tick = 0; tick < 400; ++tick) {
     before = segments.count();
     sweep_expired(keys.table, keys.owner, {});
     EXPECT_GE(segments.count() + 10, before);
@@ -395,7 +395,7 @@ TEST_P(TreeAuditTest, MayMeetItsTreeAgainUnderAnotherKey) {
 TEST_P(TreeAuditTest, OutlastsTheRemovalOfItsTree) {
   ASSERT_FALSE(step());
   keys_.remove();
-  for (int tick = 0; tick < 100; ++tick) sweep_expired(keys_.table, keys_.owner, {});
+  for (int tick = 0; tick < 400; ++tick) sweep_expired(keys_.table, keys_.owner, {});
   EXPECT_TRUE(passes());
 }
 

@@ -7,8 +7,8 @@
 //  - A command that adds weight frees twice as much garbage, in the classes that it may touch.
 //  - The engine takes the garbage off the room that lets workers run in parallel. When that room is
 //    used up, one worker executes alone, and so it may touch every class.
-//  - Each advance of the clock frees one step on each worker. Proxies send ticks that free several
-//    steps for as long as garbage is left (proxy/cluster/garbage_collector.h).
+//  - Each advance of the clock frees one step on each worker. Proxies send more ticks for as long
+//    as garbage is left (proxy/cluster/garbage_collector.h).
 //  - A class that is being loaded frees its garbage between the parts of its tail.
 #pragma once
 

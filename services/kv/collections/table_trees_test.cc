@@ -13,8 +13,8 @@ namespace annulus::statemachine {
 namespace {
 
 constexpr std::uint64_t kLimitBytes = 32U << 20U;
-/// Freeing one step gives back two segments, and may complete the emptying of a few more.
-constexpr std::uint32_t kSegmentsPerStepMax = 5;
+/// Freeing one step gives back half a segment, and may complete the emptying of a few more.
+constexpr std::uint32_t kSegmentsPerStepMax = 3;
 
 class GarbageTest : public EachSetupFixture {
  protected:
@@ -137,7 +137,7 @@ TEST_P(GarbageTest, TheClockFreesOneStepForEachWorkerHoweverManyClassesHaveGarba
   for (std::uint32_t i = 0; i < 16; ++i) fill_list(key_number(i), kLimitBytes / 20);
   for (std::uint32_t i = 0; i < 16; ++i) remove(key_number(i));
   ASSERT_GT(first_.kv().unfreed_bytes(), kLimitBytes / 2);
-  for (int tick = 1; tick < 60; ++tick) run(kv_body(kv::KvOp::kTime, "", "", tick));
+  for (int tick = 1; tick < 240; ++tick) run(kv_body(kv::KvOp::kTime, "", "", tick));
   EXPECT_LE(most_freed_, kSegmentsPerStepMax * GetParam().workers);
   EXPECT_EQ(first_.kv().unfreed_bytes(), 0U);
 }

@@ -67,7 +67,7 @@ TEST_P(GarbageOnThreadsTest, WorkersFreeDeletedListsAtTheSameTime) {
   }
   wait_for_commands();
   EXPECT_GT(first_.kv().unfreed_bytes(), 0U);
-  for (int tick = 1; tick < 20; ++tick) submit(kv_body(kv::KvOp::kTime, "", "", tick));
+  for (int tick = 1; tick < 80; ++tick) submit(kv_body(kv::KvOp::kTime, "", "", tick));
   wait_for_commands();
   stop_threads();
 

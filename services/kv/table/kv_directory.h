@@ -68,6 +68,14 @@ class KvDirectory {
     std::uint64_t ranges = 0;
   };
 
+  /// Where the freeing of a class's flushed entries goes on.
+  struct FlushCursor {
+    std::uint32_t index = 0;  // of a segment in the class
+    /// The buckets of `segment` that come before `bucket` have no flushed entries.
+    SegmentId segment{};
+    std::uint32_t bucket = 0;
+  };
+
   /// For `segments_max` in all, even if they are of one class. Address space is reserved for that;
   /// memory is touched as the classes grow.
   explicit KvDirectory(std::uint32_t segments_max);
@@ -125,8 +133,7 @@ class KvDirectory {
   /// FlushMarks. The sum is exact for the caller's classes, and may be stale for others.
   std::int64_t flushed_weight() const { return flushed_weight_.load(std::memory_order_relaxed); }
   bool has_flushed(std::uint32_t key_class) const { return has_flushed_[key_class]; }
-  /// The index of the segment at which the freeing of flushed entries goes on.
-  std::uint32_t& flush_cursor(std::uint32_t key_class) { return weights_[key_class].flush_cursor; }
+  FlushCursor& flush_cursor(std::uint32_t key_class) { return weights_[key_class].flush_cursor; }
   void add_flushed_weight(std::uint32_t key_class, std::int64_t weight);
 
   /// Counts entries, including expired ones that were not swept yet.
@@ -184,7 +191,7 @@ class KvDirectory {
     std::int64_t bytes = 0;
     std::int64_t expiring_bytes = 0;
     std::int64_t flushed_bytes = 0;
-    std::uint32_t flush_cursor = 0;
+    FlushCursor flush_cursor;
     std::uint32_t timed_hashes = 0;
     LoadPlan load_plan;
     std::array<std::uint32_t, kKeySpaces> timed_hashes_by_space{};

@@ -6,8 +6,9 @@
 namespace annulus::statemachine::kv {
 namespace {
 
-/// Freeing this much takes about half a million instructions for the smallest entries.
-constexpr std::int64_t kFlushedWeightPerStep = kSegmentBytes;
+/// A step ends when it has seen about so many entries, or has freed so much.
+constexpr std::uint32_t kFlushedEntriesPerStep = 512;
+constexpr std::int64_t kFlushedWeightPerStep = 2 * kSegmentBytes;
 /// Looking at a segment counts as this much, however little of it was flushed. So writes of a
 /// quarter of the segments' size pay for a whole pass, which bounds the garbage that they can add.
 constexpr std::int64_t kWeightOfWalk = kSegmentBytes / 2;
@@ -30,16 +31,41 @@ void free_entry(KvTable& table, KvSegment& segment, const KvSegment::Slot& slot,
   segment.remove(slot, slot.bucket->tag[slot.index], entry_size(entry));
 }
 
+/// Returns false if the step has freed enough before the end of the bucket.
+bool free_bucket(KvTable& table, KvSegment& segment, std::uint32_t index, Freed& freed) {
+  KvBucket& bucket = segment.buckets()[index];
+  for (std::uint32_t i = 0; i < KvBucket::kSlots; ++i) {
+    if (bucket.tag[i] == 0 || !segment.is_flushed(*segment.entry(bucket.offset[i]))) continue;
+    if (freed.weight - freed.tree_weight >= kFlushedWeightPerStep) return false;
+    free_entry(table, segment, {&bucket, i}, freed);
+  }
+  return true;
+}
+
+/// Starts to load the entries of a step that begins at bucket `first`, and returns where it ends.
+std::uint32_t prefetch_step(const KvSegment& segment, std::uint32_t first) {
+  std::uint32_t end = first;
+  for (std::uint32_t seen = 0; end < segment.bucket_count && seen < kFlushedEntriesPerStep; ++end) {
+    const KvBucket& bucket = segment.buckets()[end];
+    for (std::uint32_t i = 0; i < KvBucket::kSlots; ++i) {
+      if (bucket.tag[i] == 0) continue;
+      dataplane::prefetch_to_write(segment.entry(bucket.offset[i]));
+      ++seen;
+    }
+  }
+  return end;
+}
+
 /// Returns true if the pass over the class has ended before the budget did.
 bool continue_pass(KvTable& table, KvTable::Owner& owner, std::uint32_t key_class,
                    std::int64_t& budget) {
   KvIndex& index = table.index();
-  std::uint32_t& at = index.directory().flush_cursor(key_class);
+  std::uint32_t& at = index.directory().flush_cursor(key_class).index;
   while (at < table.directory().places(key_class).size()) {
     if (budget <= 0) return false;
     KvSegment& segment = index.at(table.directory().places(key_class)[at]);
     if (segment.has_flush_marks()) {
-      budget -= std::max(free_flushed_entries(table, segment), kWeightOfWalk);
+      budget -= free_flushed_entries(table, segment);
       if (segment.has_flush_marks()) continue;
       index.merge_with_next(owner, key_class, at);
       if (at > 0 && index.merge_with_next(owner, key_class, at - 1)) continue;
@@ -71,6 +97,7 @@ void flush_entries(KvTable& table, KvTable::Owner& owner, std::uint32_t key_clas
   owner.weight -= weight;
   owner.discarded += weight;
   table.expiries().clear(key_class, kept);
+  directory.flush_cursor(key_class).bucket = 0;
   std::int64_t newly_marked = 0;
   for (const Place place : directory.places(key_class)) {
     KvSegment& segment = table.index().at(place);
@@ -90,7 +117,7 @@ void collect_garbage(KvTable& table, KvTable::Owner& owner, const KeyClasses& cl
   if (table.directory().flushed_weight() == 0) return;
   ClassSet set;
   for (std::uint32_t c = classes.first; c < kKeyClasses && c <= classes.last; ++c) set.set(c);
-  std::int64_t budget = kFlushedWeightPerStep;
+  std::int64_t budget = 1;  // The first step uses it up.
   free_flushed(table, owner, set, budget);
 }
 
@@ -106,7 +133,7 @@ std::int64_t reclaim_garbage(KvTable& table, KvTable::Owner& owner, const ClassS
   const std::int64_t paid =
       table.trees().garbage_weight() == 0 ? 0 : table.trees().reclaim(classes, weight);
   if (paid >= weight || table.directory().flushed_weight() == 0) return paid;
-  // A segment is far more than most writes have to free, so the following ones get the surplus.
+  // A step is far more than most writes have to free, so the following ones get the surplus.
   std::int64_t budget = 2 * (weight - paid) - owner.freed_ahead;
   free_flushed(table, owner, classes, budget);
   owner.freed_ahead = std::max<std::int64_t>(-budget, 0);
@@ -124,17 +151,19 @@ std::int64_t reclaim_garbage(KvTable& table, KvTable::Owner& owner, const ClassS
 
 [[gnu::noinline]] std::int64_t free_flushed_entries(KvTable& table, KvSegment& segment) {
   table.segments().before_write(&segment);
+  KvDirectory& directory = table.index().directory();
+  KvDirectory::FlushCursor& cursor = directory.flush_cursor(segment.common.key_class);
+  const SegmentId id = table.segments().id_at(&segment);
+  if (std::exchange(cursor.segment, id) != id) cursor.bucket = 0;
+  const std::uint32_t first = cursor.bucket;
+  const std::uint32_t end = prefetch_step(segment, first);
   Freed freed;
-  bool is_complete = true;
-  segment.for_each_slot([&](const KvSegment::Slot& slot, const KvEntry& entry) {
-    if (!segment.is_flushed(entry)) return;
-    is_complete = freed.weight - freed.tree_weight < 2 * kFlushedWeightPerStep;
-    if (is_complete) free_entry(table, segment, slot, freed);
-  });
+  while (cursor.bucket < end && free_bucket(table, segment, cursor.bucket, freed)) ++cursor.bucket;
+  const bool is_complete = cursor.bucket == segment.bucket_count;
   if (is_complete) segment.flush_marks() = {};
-  table.index().directory().add_flushed_weight(segment.common.key_class,
-                                               -freed.weight - (is_complete ? 1 : 0));
-  return freed.weight - freed.tree_weight;
+  directory.add_flushed_weight(segment.common.key_class, -freed.weight - (is_complete ? 1 : 0));
+  return std::max(freed.weight - freed.tree_weight,
+                  kWeightOfWalk * (cursor.bucket - first) / segment.bucket_count);
 }
 
 }  // namespace annulus::statemachine::kv

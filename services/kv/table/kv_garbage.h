@@ -32,8 +32,8 @@ void free_all_flushed(KvTable& table, KvTable::Owner& owner, const ClassSet& cla
 // These two move no other entry, and leave the freeing of trees for later.
 /// Frees the flushed entry of a key that is absent, if there is one.
 void free_flushed_key(KvTable& table, KvTable::Probe probe, Bytes key);
-/// Frees the flushed entries of a segment, and removes its marks. With long values it takes several
-/// calls. Returns the weight that it has freed, without that of trees.
+/// Frees some flushed entries of a segment, and removes its marks after the last. Returns what the
+/// step counts as: the weight that it has freed without that of trees, or a price for its search.
 std::int64_t free_flushed_entries(KvTable& table, KvSegment& segment);
 
 }  // namespace annulus::statemachine::kv

@@ -106,6 +106,27 @@ TEST_F(LazyFlush, TicksGiveAllMemoryBack) {
   run(1, {"KEYS", "*"});
 }
 
+TEST_F(LazyFlush, ATickFreesOnlyAPartOfASegmentWithManyEntries) {
+  lazy_.use_hash_tags();
+  eager_.use_hash_tags();
+  Words mset = {"MSET"};
+  for (int i = 0; i < 3'000; ++i) mset.insert(mset.end(), {"{tag}" + std::to_string(i), "v"});
+  run(1, {"SET", "{tag}", "kept"});
+  // The second flush comes while the entries of the first are being freed.
+  for (const int ticks : {2, 20}) {
+    run(0, mset);
+    run(0, {"FLUSHDB"});
+    for (int i = 0; i < ticks; ++i) {
+      const std::uint64_t before = lazy().unfreed_bytes();
+      advance_clock();
+      EXPECT_LT(before - lazy().unfreed_bytes(), 600U * entry_weight(9, 1));
+    }
+  }
+  EXPECT_EQ(lazy().unfreed_bytes(), 0U);
+  reload();
+  run(0, {"DBSIZE"});
+}
+
 TEST_F(LazyFlush, WritesFreeMoreThanTheyAddWhileNoTimePasses) {
   add_kept_keys();
   std::uint32_t first_peak = 0;
