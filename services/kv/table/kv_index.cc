@@ -17,40 +17,49 @@ constexpr std::uint64_t kLoadedGranules = kSegmentGranules * 85 / 100;
 /// It bounds the new memory that one split touches.
 constexpr std::uint32_t kPartsMax = 16;
 
-/// Hashed keys fill equal segments at the same time, and the memory would double whenever they all
-/// split. So each class first splits at its own share, between a third and a half. The parts then
-/// have all sizes within one doubling, and later splits keep them apart.
-std::uint64_t granules_to_left(const KvSegment& segment) {
-  const std::uint64_t live = segment.heap.live;
-  const bool is_whole_class = segment.first_position == 0 && segment.last_position == UINT32_MAX;
-  return is_whole_class ? live / 3 + live / 6 * segment.common.key_class / kKeyClasses : live / 2;
-}
+/// A position, and what the entries below it take.
+struct SegmentCut {
+  std::uint32_t position = 0;
+  std::uint32_t granules = 0;
+  std::uint32_t entries = 0;
+};
 
-/// The position below which the entries have about `left` granules. Where they crowd into
-/// one 256th of the range, looks closer at that one, down to a single position.
-std::uint32_t split_position(const KvSegment& segment, std::uint64_t left) {
+/// Finds the position below which the entries have about `left` granules. Where they crowd into
+/// one 256th of the range, looks closer at that one, down to a single position. The segment has
+/// more than one position, and both sides get at least one.
+SegmentCut find_cut(const KvSegment& segment, std::uint64_t left) {
+  struct Bin {
+    std::uint32_t granules = 0;
+    std::uint32_t entries = 0;
+  };
   std::uint64_t first = segment.first_position;
   std::uint64_t last = segment.last_position;
-  std::uint64_t before = 0;  // granules below `first`
+  SegmentCut cut;
   for (;;) {
-    const std::uint64_t width = (last - first) / 256 + 1;
-    std::array<std::uint32_t, 256> weight{};
+    const auto width = static_cast<std::uint32_t>((last - first) / 256 + 1);
+    std::array<Bin, 256> bins{};
     segment.for_each([&](const KvEntry& entry, std::uint16_t) {
       if (entry.position < first || entry.position > last) return;
-      weight[(entry.position - first) / width] += entry_size(entry).granules;
+      Bin& bin = bins[static_cast<std::uint32_t>(entry.position - first) / width];
+      bin.granules += entry_size(entry).granules;
+      ++bin.entries;
     });
-    std::uint32_t bin = 0;
-    while (bin < 255 && before + weight[bin] < left) before += weight[bin++];
-    const std::uint64_t bin_first = first + bin * width;
-    if (width == 1 || weight[bin] < segment.heap.live / 4) {
-      // Before or after the bin, whichever is nearer to that share.
-      const bool after = before + weight[bin] - left < left - std::min(before, left);
-      const std::uint64_t cut = after ? bin_first + width : bin_first;
-      const std::uint64_t low = std::uint64_t{segment.first_position} + 1;
-      return static_cast<std::uint32_t>(std::clamp<std::uint64_t>(cut, low, segment.last_position));
+    const Bin* bin = bins.data();
+    const auto pass_bin = [&] {
+      cut.granules += bin->granules;
+      cut.entries += bin++->entries;
+      first += width;
+    };
+    while (first + width <= last && cut.granules + bin->granules < left) pass_bin();
+    last = std::min(last, first + width - 1);
+    if (width != 1 && bin->granules >= segment.heap.live / 4) continue;
+    // The cut is before or after the bin, whichever is nearer to that share.
+    const bool is_after_nearer = 2 * std::uint64_t{cut.granules} + bin->granules < 2 * left;
+    if (first == segment.first_position || (is_after_nearer && last < segment.last_position)) {
+      pass_bin();
     }
-    first = bin_first;
-    last = std::min(last, bin_first + width - 1);
+    cut.position = static_cast<std::uint32_t>(std::min(first, last + 1));
+    return cut;
   }
 }
 
@@ -110,9 +119,11 @@ SlabOffset KvIndex::allocate(Edits& edits, Probe& probe, KvSegment::Slot& slot, 
         return offset;
       }
       if (segment.has_flush_marks()) return 0;
+      // The entries are visited in no order, which would wait for the memory at each.
+      dataplane::prefetch_range({segment.base(), segment.common.used_bytes});
       const bool is_full = segment.load() + size.granules > kSegmentGranules / 4 * 3;
-      is_full ? split(key_class, probe.index) : compact(key_class, probe.index, size);
-      ++(is_full ? edits.changes.split : edits.changes.compacted);
+      if (!is_full) compact(key_class, probe.index, size);
+      ++(is_full && split(key_class, probe.index) ? edits.changes.split : edits.changes.compacted);
       edits.allocations_since_split = 0;
     }
     ++edits.version;
@@ -165,26 +176,40 @@ void KvIndex::rebuild(std::uint32_t key_class, std::uint32_t index, std::uint32_
   }
 }
 
-void KvIndex::split(std::uint32_t key_class, std::uint32_t index) {
-  if (split_as_planned(key_class, index)) return;
-  const std::span<const Place> all = places(key_class);
-  const KvSegment& segment = at(all[index]);
-  const auto load_at = [&](std::uint32_t i) { return i < all.size() ? at(all[i]).load() : 0; };
-  const std::uint32_t pair = load_at(index - 1) > load_at(index + 1) ? index - 1 : index;
-  if (split_pair(key_class, pair)) {
-    merge(key_class, pair + 2);
-    if (pair > 0) merge(key_class, pair - 1);
-    return;
-  }
-  if (segment.first_position < segment.last_position) {
-    const std::array parts{part_of(segment, segment.first_position),
-                           part_of(segment, split_position(segment, granules_to_left(segment)))};
-    rebuild(key_class, index, 1, parts);
-  } else {
+/// Returns false if a neighbour has taken some entries, so that no segment was added.
+bool KvIndex::split(std::uint32_t key_class, std::uint32_t index) {
+  if (split_as_planned(key_class, index)) return true;
+  const KvSegment& segment = at(places(key_class)[index]);
+  bool has_added = true;
+  if (segment.first_position == segment.last_position) {
     split_into_siblings(key_class, index);
+  } else if (share_with_neighbour(key_class, index)) {
+    has_added = false;
+  } else {
+    const SegmentCut cut = find_cut(segment, granules_to_left(key_class, index));
+    const std::array parts{part_of(segment, segment.first_position),
+                           part_of(segment, cut.position)};
+    rebuild(key_class, index, 1, parts);
   }
-  merge(key_class, index + 1);
+  merge(key_class, has_added ? index + 1 : index);
   if (index > 0) merge(key_class, index - 1);
+  return has_added;
+}
+
+/// A segment keeps a third of what it has together with its fuller neighbour, which will later add
+/// to the other part. If they are too unequal for that, it splits into halves.
+std::uint64_t KvIndex::granules_to_left(std::uint32_t key_class, std::uint32_t index) const {
+  const std::span<const Place> all = places(key_class);
+  const std::uint64_t live = at(all[index]).heap.live;
+  // Hashed keys fill equal segments at the same time, and the memory would double whenever they all
+  // split. So each class first splits at its own share, between a third and a half. The parts then
+  // have all sizes within one doubling, and later splits keep them apart.
+  if (all.size() == 1) return live / 3 + live / 6 * key_class / kKeyClasses;
+  const auto live_at = [&](std::uint32_t i) { return i < all.size() ? at(all[i]).heap.live : 0; };
+  const std::uint64_t fuller = std::max(live_at(index - 1), live_at(index + 1));
+  const std::uint64_t third = (live + fuller) / 3;
+  if (std::min(live, fuller) <= third + third / 16) return live / 2;
+  return fuller == live_at(index + 1) ? third : live - third;
 }
 
 /// A load divides the positions of a class into equal ranges. How many it needs shows when the
@@ -219,36 +244,52 @@ void KvIndex::end_load(Edits& edits, std::uint32_t key_class) {
   }
 }
 
-/// Makes three segments of the one at `index` and the next. Returns false if they are too unequal
-/// for each to give up a part, or if their keys crowd so that the middle one would be too full.
-bool KvIndex::split_pair(std::uint32_t key_class, std::uint32_t index) {
+/// Returns false if neither neighbour can take a good part of the segment's entries.
+bool KvIndex::share_with_neighbour(std::uint32_t key_class, std::uint32_t index) {
   const std::span<const Place> all = places(key_class);
-  if (index + 1 >= all.size()) return false;
-  const KvSegment& left = at(all[index]);
-  const KvSegment& right = at(all[index + 1]);
-  const std::uint32_t third = (left.heap.live + right.heap.live) / 3;
-  for (const KvSegment* const each : {&left, &right}) {
-    if (each->heap.live <= third + third / 16 || each->first_position == each->last_position ||
-        each->has_flush_marks()) {
-      return false;
-    }
+  const auto load_at = [&](std::uint32_t i) {
+    return i < all.size() ? at(all[i]).load() : kSegmentGranules;
+  };
+  const std::uint32_t emptier = load_at(index - 1) < load_at(index + 1) ? index - 1 : index + 1;
+  return load_at(emptier) <= kSegmentGranules / 2 && share(key_class, index, emptier);
+}
+
+/// Moves the border between two segments so that they are equally full. The entries of `neighbour`
+/// stay where they are. Returns false if it has no room for the others.
+bool KvIndex::share(std::uint32_t key_class, std::uint32_t index, std::uint32_t neighbour) {
+  const SegmentId old = id_of(places(key_class)[index]);
+  const SegmentId taker_id = id_of(places(key_class)[neighbour]);
+  KvSegment& giver = at(old);
+  KvSegment& taker = at(taker_id);
+  if (taker.first_position == taker.last_position || taker.has_flush_marks() ||
+      taker.heap.live >= giver.heap.live) {
+    return false;
   }
-  const std::uint32_t first = split_position(left, third);
-  const std::uint32_t end = split_position(right, right.heap.live - third);
-  std::uint32_t granules = 0;
-  std::uint32_t entries = 0;
-  for (const KvSegment* const each : {&left, &right}) {
-    each->for_each([&](const KvEntry& entry, std::uint16_t) {
-      const bool is_in_middle = entry.position >= first && entry.position < end;
-      granules += is_in_middle ? entry_size(entry).granules : 0;
-      entries += is_in_middle ? 1 : 0;
-    });
+  const bool is_left = neighbour < index;
+  const std::uint32_t wanted = (giver.heap.live - taker.heap.live) / 2;
+  const SegmentCut cut = find_cut(giver, is_left ? wanted : giver.heap.live - wanted);
+  const std::uint32_t granules = is_left ? cut.granules : giver.heap.live - cut.granules;
+  const std::uint32_t entries = is_left ? cut.entries : giver.entry_count - cut.entries;
+  // Keys that crowd at one position would otherwise go back and forth for ever.
+  if (entries == 0 || granules >= giver.heap.live - taker.heap.live) return false;
+  if (granules > taker.heap.end - taker.heap.top || !taker.has_slots(entries) ||
+      taker.load() + KvSegment::load_of(granules, entries) > kSegmentGranules / 4 * 3) {
+    return false;
   }
-  if (KvSegment::load_of(granules, entries) > kSegmentGranules / 4 * 3) return false;
-  const std::array parts{part_of(left, left.first_position),
-                         Part{first, average_bytes(granules, entries), kBucketsMax},
-                         part_of(right, end)};
-  rebuild(key_class, index, 2, parts);
+  const Part part = part_of(giver, is_left ? cut.position : giver.first_position);
+  const SegmentId kept =
+      create(key_class, part.first_position, is_left ? giver.last_position : cut.position - 1,
+             part.average_entry_bytes, part.bucket_count_max);
+  segments_.before_write(&taker);
+  is_left ? taker.last_position = cut.position - 1 : taker.first_position = cut.position;
+  const std::array sides{&at(is_left ? taker_id : kept), &at(is_left ? kept : taker_id)};
+  giver.for_each([&](const KvEntry& entry, std::uint16_t tag) {
+    sides[entry.position >= cut.position ? 1 : 0]->adopt(entry, tag);
+  });
+  for (KvSegment* const side : sides) uses_.copy(giver, *side);
+  directory_.set(key_class, index, place_of(kept, at(kept)));
+  directory_.set(key_class, neighbour, place_of(taker_id, taker));
+  segments_.destroy(old);
   return true;
 }
 

@@ -3,11 +3,12 @@
 //
 // Each class holds its keys in segments, sorted by the range of hash positions they hold. A full
 // segment is compacted or split, and one with many entries splits a little earlier when no other
-// has split for a while. A split makes three segments of two, so that a growing store is three
-// quarters full. Neighbours that together fill less than half of one merge. So segments are at
-// least a quarter full on average, and a limit on what all entries may weigh (which depends on the
-// content alone, and is the same on every replica) bounds the segments. Flushed entries count as
-// weight for that until they are freed; see kv_garbage.h.
+// has split for a while. Two segments become three, so that a growing store is three quarters full:
+// one splits off a third, and the other adds its own third to that when it is full itself. So each
+// step copies only one segment. Neighbours that together fill less than half of one merge. Segments
+// are thus at least a quarter full on average, and a limit on what all entries may weigh (which
+// depends on the content alone, and is the same on every replica) bounds the segments. Flushed
+// entries count as weight for that until they are freed; see kv_garbage.h.
 #pragma once
 
 #include <bit>
@@ -141,10 +142,12 @@ class KvIndex {
   SegmentId create(std::uint32_t key_class, std::uint32_t first, std::uint32_t last,
                    std::uint32_t average_entry_bytes, std::uint32_t bucket_count_max);
   void compact(std::uint32_t key_class, std::uint32_t index, SlabSize wanted);
-  void split(std::uint32_t key_class, std::uint32_t index);
+  bool split(std::uint32_t key_class, std::uint32_t index);
   static Part part_of(const KvSegment& segment, std::uint32_t first_position);
   bool split_as_planned(std::uint32_t key_class, std::uint32_t index);
-  bool split_pair(std::uint32_t key_class, std::uint32_t index);
+  std::uint64_t granules_to_left(std::uint32_t key_class, std::uint32_t index) const;
+  bool share_with_neighbour(std::uint32_t key_class, std::uint32_t index);
+  bool share(std::uint32_t key_class, std::uint32_t index, std::uint32_t neighbour);
   void split_into_siblings(std::uint32_t key_class, std::uint32_t index);
   void rebuild(std::uint32_t key_class, std::uint32_t index, std::uint32_t count,
                std::span<const Part> parts);

@@ -110,6 +110,24 @@ TEST_F(OneClassTest, ALoadGivesBackTheSegmentsThatLongValuesDidNotNeed) {
   expect_all_keys();
 }
 
+TEST_F(OneClassTest, NoWriteCopiesMoreThanOneSegment) {
+  std::vector<Place> before;
+  while (segments() < 60) {
+    const std::span<const Place> all = table_.directory().places(key_class_);
+    before.assign(all.begin(), all.end());
+    grow_to(table_.index().directory().weight(key_class_) + 1);
+    for (const Place place : table_.directory().places(key_class_)) {
+      std::erase_if(before, [place](Place old) { return id_of(old) == id_of(place); });
+    }
+    ASSERT_LE(before.size(), 1U);
+  }
+  EXPECT_GT(owner_.changes.compacted, 10U) << "neighbours have taken entries";
+  for (const Place place : table_.directory().places(key_class_)) {
+    EXPECT_TRUE(table_.index().at(place).sound(table_.placement()));
+  }
+  expect_all_keys();
+}
+
 /// The test chooses the position of each key in class 0.
 class ChosenPositionsTest : public testing::Test {
  protected:

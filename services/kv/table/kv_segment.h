@@ -137,7 +137,8 @@ struct alignas(64) KvSegment {
   SlabOffset allocate_beside_flushed(Bytes key, SlabSize size);
 
   /// Whether one more entry, or one of another size, finds room as things are.
-  bool index_full() const { return entry_count >= bucket_count * 12; }
+  bool index_full() const { return !has_slots(1); }
+  bool has_slots(std::uint32_t entries) const { return entry_count + entries <= bucket_count * 12; }
 
   /// Hangs a block into the index. index_full() is false.
   void insert(SlabOffset offset, std::uint32_t position, std::uint16_t tag);
