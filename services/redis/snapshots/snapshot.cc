@@ -1,8 +1,5 @@
 #include "services/redis/snapshots/snapshot.h"
 
-#include <sched.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <memory>
 #include <utility>
@@ -71,10 +68,6 @@ Status Snapshot::start() {
 }
 
 void Snapshot::run() {
-  // The worker that has started this thread may be bound to its CPU.
-  if (cpu_set_t cpus; sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0) {
-    sched_setaffinity(0, sizeof cpus, &cpus);
-  }
   const Status written = write_all();
   classes_ = decltype(classes_)();
   libraries_ = decltype(libraries_)();
