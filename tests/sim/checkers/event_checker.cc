@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string_view>
 
+#include "consensus/rules.h"
 #include "dataplane/hash.h"
 #include "services/native/decode.h"
 #include "tests/sim/cluster/cluster_plan.h"
@@ -76,7 +77,7 @@ std::vector<Placed> EventChecker::run() {
 void EventChecker::check_write(const Operation& write, Placed& place) {
   expected_.clear();
   model_.apply(write.service, as_bytes(write.body), write.outcome.reply);
-  if (has_op(write, kv::KvOp::kTime)) return check_tick(write);
+  if (has_op(write, kv::KvOp::kTime)) return check_tick(write, place);
   if (has_op(write, kv::KvOp::kEvict)) return take_victims(write, place);
   if (has_op(write, kv::KvOp::kSetEviction)) {
     const kv::EvictionRule rule{static_cast<std::uint32_t>(native_command(write).first)};
@@ -93,7 +94,7 @@ void EventChecker::check_write(const Operation& write, Placed& place) {
 }
 
 /// A tick which sweeps finds all that has expired, except in a class where it has done a full step.
-void EventChecker::check_tick(const Operation& tick) {
+void EventChecker::check_tick(const Operation& tick, const Placed& place) {
   for (const Event& event : expected_) {
     KeyState& key = keys_[event.key];
     key.exists = event.name != "expired";
@@ -104,9 +105,10 @@ void EventChecker::check_tick(const Operation& tick) {
   while (take_expiry()) {
   }
   if ((native_command(tick).flags & kv::kNoSweep) != 0) return;
+  const bool may_stop = consensus::Rules{place.feature_level}.sweeps_earliest_first();
   for (const auto& [name, key] : keys_) {
     if (!key.owes_expired && !key.owes_hexpired) continue;
-    if (swept_[class_of_event_key(name)] >= kSweptKeysLeast) continue;
+    if (may_stop && swept_[class_of_event_key(name)] >= kSweptKeysLeast) continue;
     failure_.set("events: none reports the expiry of " + name + " or its fields, up to " +
                  describe(tick));
   }

@@ -34,7 +34,7 @@ class EventChecker {
   };
 
   void check_write(const Operation& write, Placed& place);
-  void check_tick(const Operation& tick);
+  void check_tick(const Operation& tick, const Placed& place);
   void expect(const Event& event, const Operation& write);
   bool take_expiry();
   void take_overdraft(const Operation& write, Placed& place);
