@@ -149,6 +149,7 @@ test_programs += {'statemachine': {
     ),
     'engine': files(
       'batch/packed_batch_test.cc',
+      'execution/checkpointing/checkpoint_cutter_test.cc',
       'execution/checkpointing/state_restorer_test.cc',
       'execution/engine_test.cc',
       'execution/query_test.cc',

@@ -173,5 +173,20 @@ TEST_F(ProposerTest, RepliersTakeTurnsAndALateOneIsAvoidedUntilItAnswers) {
   EXPECT_NE(proposer().next_replier(later), proposer().next_replier(later));
 }
 
+TEST_F(ProposerTest, AFarReplicaLosesItsTurnsAsTheReplier) {
+  constexpr std::uint16_t kFar = 1;
+  start();
+  ack(0, 1, 100'000, 0);
+  Nanos now = 0;
+  for (std::uint64_t sequence = 1; sequence <= 40; ++sequence) {
+    const std::uint16_t replier = proposer().next_replier(now);
+    propose(now, 64, replier);
+    now += replier == kFar ? 5 * kMillisecond : 100 * kMicrosecond;
+    replied(sequence, now, replier);
+    effects_.clear();
+  }
+  for (int i = 0; i < 4; ++i) EXPECT_NE(proposer().next_replier(now), kFar);
+}
+
 }  // namespace
 }  // namespace annulus::consensus

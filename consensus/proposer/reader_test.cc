@@ -58,6 +58,19 @@ TEST_F(ReaderTest, ReplicasHaveTheirTurn) {
   for (std::uint32_t i = 0; i < 3; ++i) EXPECT_EQ(std::count(to.begin(), to.end(), i), 2);
 }
 
+TEST_F(ReaderTest, AFarReplicaLosesItsTurns) {
+  constexpr std::uint32_t kFar = 2;
+  for (int i = 0; i < 60; ++i) {
+    const std::uint64_t sequence = send();
+    const auto replica = static_cast<std::uint16_t>(sent().at(0));
+    now_ += replica == kFar ? 5 * kMillisecond : 100 * kMicrosecond;
+    answer(sequence, replica);
+  }
+  for (int i = 0; i < 6; ++i) send();
+  const To to = sent();
+  EXPECT_EQ(std::count(to.begin(), to.end(), kFar), 0);
+}
+
 TEST_F(ReaderTest, AReplicaThatIsBehindIsAvoidedUnlessAllAre) {
   reader_.on_reply_from_behind(0, now_);
   for (int i = 0; i < 4; ++i) send();

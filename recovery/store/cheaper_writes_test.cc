@@ -301,6 +301,16 @@ TEST_F(CutSizeTest, OnlyTheFirstOfSeveralFullCutsComesEarlyByItsLead) {
   EXPECT_TRUE(is_cut_due_after(1'000));
 }
 
+/// All replicas make such a cut together.
+TEST_F(CutSizeTest, TheCutAfterOneThatALogHasAskedForComesEarlyByItsLead) {
+  start(kReplayBytes, 30);
+  EXPECT_FALSE(is_cut_due_after(1'000));
+  checkpointer_->on_hold({2, 20});
+  EXPECT_TRUE(is_cut_due_after(0));
+  EXPECT_FALSE(is_cut_due_after(kCutBytesLeast * 7 / 10 - 1'000));
+  EXPECT_TRUE(is_cut_due_after(1'000));
+}
+
 TEST_F(CutSizeTest, WholeServiceDoesNotWait) {
   start(0);
   replica_.storage().whole_service_bytes = kCutBytesLeast;

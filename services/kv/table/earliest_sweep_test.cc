@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "services/kv/kv_bodies.h"
+#include "services/kv/kv_effects.h"
 #include "services/kv/table/kv_rebuild.h"
 #include "services/kv/undo/undo_log.h"
 #include "services/redis/redis_harness.h"
@@ -194,6 +195,58 @@ TEST(EarliestSweepTest, KeysWithTheSameHashGoInTheOrderOfTheirNames) {
     store.tick(5);
     ASSERT_FALSE(store.removed.empty());
     for (const std::string& key : store.removed) ASSERT_EQ(key, std::to_string(next++));
+  }
+}
+
+TEST(EarliestSweepTest, AFlushedKeyIsNotTakenForALiveOneWithTheSameHashAndTime) {
+  SweptTable store;
+  const auto put = [&](std::uint64_t key_class, std::uint8_t space, std::string_view name) {
+    const StoredKey key(space, name);
+    ASSERT_TRUE(store.table.store(store.owner, store.table.locate(key_class << 56U), key.bytes(),
+                                  as_bytes(name), space == 0 ? 5 : kNoExpiry));
+  };
+  // The tick spends its step of freeing on the first class.
+  for (const std::uint64_t key_class : {0, 1}) {
+    put(key_class, 0, "flushed");
+    put(key_class, 1, "kept");
+  }
+  store.table.clear(store.owner, {}, mask_of_space(1));
+  put(1, 0, "live");
+  store.tick(5);
+  ASSERT_TRUE(store.table.directory().has_flushed(1));
+  EXPECT_EQ(store.removed, std::vector<std::string>{"live"});
+}
+
+/// Holds the one effect that a tick has on a class.
+struct EffectOfTick final : EffectSink {
+  std::span<std::byte> add(std::uint32_t /*key_class*/, std::uint32_t count) override {
+    bytes.resize(count);
+    return bytes;
+  }
+
+  std::vector<std::byte> bytes;
+};
+
+TEST(EarliestSweepTest, AStoredTickIsReplayedWithTheSweepOfItsOwnLevel) {
+  const std::uint16_t first_level = first_level_with(&Rules::sweeps_earliest_first);
+  for (const std::uint16_t level : {static_cast<std::uint16_t>(first_level - 1), first_level}) {
+    SweptTable original;
+    SweptTable replayed;
+    for (int i = 0; i < 400; ++i) {
+      for (SweptTable* each : {&original, &replayed}) each->put("{tag}" + std::to_string(i), 5);
+    }
+    const std::uint32_t swept = class_of(original.locate("{tag}").hash);
+    original.table.advance(5);
+    const auto sweep = level == first_level ? sweep_earliest : sweep_backlog;
+    sweep(original.table, original.owner, {}, {});
+    EffectOfTick effect;
+    write_effects(original.table, {.op = KvOp::kTime, .first = 5}, CommandStatus::kOk, Rules{level},
+                  {swept, swept}, effect);
+    ASSERT_TRUE(replay_effect(replayed.table, replayed.owner, swept, effect.bytes));
+    EXPECT_LT(replayed.owner.keys, 400) << level;
+    EXPECT_TRUE(replayed.table.directory().state(swept).hash ==
+                original.table.directory().state(swept).hash)
+        << level;
   }
 }
 

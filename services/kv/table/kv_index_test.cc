@@ -9,6 +9,7 @@
 
 #include "services/kv/kv_key_space.h"
 #include "services/kv/table/kv_table.h"
+#include "statemachine/storage/image_copy.h"
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -168,6 +169,25 @@ TEST_F(ChosenPositionsTest, ASplitDoesNotBringBackTheFlushedKeysOfANeighbour) {
   for (std::uint32_t i = 1; i < kKeys; ++i) put(spread(i) / 8, kKeys + i);
   ASSERT_GT(table_.directory().places(0).size(), 2U);
   for (std::uint32_t i = 0; i < kKeys; ++i) ASSERT_FALSE(has(spread(i), i)) << i;
+}
+
+TEST_F(ChosenPositionsTest, ANeighbourIsCopiedForItsImageBeforeItTakesEntries) {
+  const auto spread = [](std::uint32_t number) { return number * 0x9e3779b9U; };
+  std::uint32_t keys = 0;
+  for (; keys < kKeysPerSegment / 4 * 5; ++keys) put(spread(keys), keys);
+  ASSERT_EQ(table_.directory().places(0).size(), 2U);
+  const SegmentId neighbour = id_of(table_.directory().places(0)[0]);
+  KvSegmentStore& store = table_.segments();
+  const std::uint32_t entries = store.get(neighbour).entry_count;
+  ImageCopy image;
+  image.begin({}, &store, {neighbour});
+  for (; keys < 2 * kKeysPerSegment && store.get(neighbour).entry_count == entries; ++keys) {
+    EXPECT_TRUE(store.is_protected(neighbour));
+    put(spread(keys) | kMiddle, keys);
+  }
+  EXPECT_GT(store.get(neighbour).entry_count, entries);
+  EXPECT_FALSE(store.is_protected(neighbour));
+  image.cancel();
 }
 
 }  // namespace

@@ -112,6 +112,14 @@ TEST_F(OutputsTest, TheyHaveTheOrderOfTheBatchAndNoWorkersMeet) {
   EXPECT_EQ(first_.count(WorkerCounter::kRouted), 2U) << "only the subscription and the DEL";
 }
 
+/// Only the replier hints the subscribers, so the client has to notice if that has died.
+TEST_F(OutputsTest, AWriteWithEventsIsNotRaced) {
+  constexpr std::uint16_t kOther = 1;
+  first_.races = true;
+  EXPECT_FALSE(first_.has_answer(decide({set(a_)}, kOther)));
+  EXPECT_TRUE(first_.has_answer(decide({write(kv_body(kv::KvOp::kPut, a_, "v"))}, kOther)));
+}
+
 TEST_F(OutputsTest, OnlyTheHubWaitsForASlowWorker) {
   first_.stalled = {7};
   decide({set(a_)});

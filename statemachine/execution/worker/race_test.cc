@@ -60,5 +60,42 @@ TEST_P(RaceTest, AWriteThatWakesOtherClientsIsLeftToTheReplier) {
   EXPECT_FALSE(first_.replies.hints().next_raised(topic));
 }
 
+class RaceOfWorkersTest : public EngineFixture {
+ protected:
+  static constexpr std::uint16_t kOther = 1;
+
+  RaceOfWorkersTest() : EngineFixture({.workers = 3, .speculate = Speculate::kEverything}, true) {
+    first_.races = true;
+  }
+  /// Returns whether the racer answers a write that it has executed before the decision.
+  bool answers_speculated(const TestCommand& write) {
+    first_.push(batch({write}, sequence_ + 1, kOther), value_id(sequence_ + 1), instance_ + 1,
+                DeliveryKind::kProposed);
+    first_.poll();
+    EXPECT_FALSE(first_.has_answer(sequence_ + 1));
+    return first_.has_answer(decide({write}, kOther));
+  }
+};
+
+TEST_F(RaceOfWorkersTest, ASpeculatedWriteIsRacedOnlyIfItsAnswerIsShort) {
+  EXPECT_TRUE(answers_speculated(put(1, "k", std::string(200, 'v'))));
+  EXPECT_FALSE(answers_speculated({session_, 2, kv_body(kv::KvOp::kReadAndRemove, "k")}));
+}
+
+TEST_F(RaceOfWorkersTest, AReplicaDoesNotRaceWhileOneOfItsWorkersLags) {
+  const std::string key = key_in_class(0);
+  std::uint64_t writes = 0;
+  const auto is_raced = [&] {
+    return first_.has_answer(decide({put(++writes, key, "v")}, kOther));
+  };
+  first_.stalled = {2};
+  EXPECT_TRUE(is_raced());
+  while (writes <= consensus::kRaceBacklogMax) is_raced();
+  EXPECT_FALSE(is_raced());
+  first_.stalled.clear();
+  first_.poll();
+  EXPECT_TRUE(is_raced());
+}
+
 }  // namespace
 }  // namespace annulus::statemachine
