@@ -1,6 +1,21 @@
 project('annulus', 'cpp', version: '0.7.0', license: 'Apache-2.0', meson_version: '>=1.0',
-        default_options: ['cpp_std=c++20', 'buildtype=release', 'warning_level=2',
-                          'b_ndebug=if-release'])
+        default_options: ['buildtype=release', 'warning_level=2', 'b_ndebug=if-release'])
+
+compiler = meson.get_compiler('cpp')
+is_gcc = compiler.get_id() == 'gcc'
+if not compiler.version().version_compare(is_gcc ? '>=16' : '>=22')
+  error('Annulus needs GCC 16, but this is @0@ @1@. Set CXX to it, and use a new build directory.'
+        .format(compiler.get_id(), compiler.version()))
+endif
+# The meson of Debian 12 does not know this value of cpp_std.
+add_project_arguments('-std=c++23', language: 'cpp')
+if not is_gcc and not meson.is_cross_build()
+  # Clang would take the standard library of the system's GCC, which may be older.
+  libgcc = run_command(find_program('g++', version: '>=16'), '-print-libgcc-file-name', check: true)
+  gcc_directory = '--gcc-install-dir=' + import('fs').parent(libgcc.stdout().strip())
+  add_project_arguments(gcc_directory, language: 'cpp')
+  add_project_link_arguments(gcc_directory, language: 'cpp')
+endif
 
 cpu = host_machine.cpu_family()
 default_targets = {'x86_64': 'x86-64-v3', 'aarch64': 'armv8-a+crc'}
@@ -15,11 +30,7 @@ if cpu == 'aarch64'
   # can fuse a multiplication with an addition, which rounds differently.
   add_project_arguments('-fsigned-char', '-ffp-contract=off', language: 'cpp')
 endif
-# GCC 12 warns of overlapping copies in `"text" + std::string` where there are none.
-compiler = meson.get_compiler('cpp')
-quiet = compiler.get_supported_arguments('-Wno-restrict')
-add_project_arguments(march + quiet + ['-Wshadow', '-Wno-missing-field-initializers'], language: 'cpp')
-is_gcc = compiler.get_id() == 'gcc'
+add_project_arguments(march + ['-Wshadow', '-Wno-missing-field-initializers'], language: 'cpp')
 if is_gcc
   # GCC's default heap is too small for our units, so it would collect its garbage too often.
   add_project_arguments('--param=ggc-min-heapsize=500000', language: 'cpp')
@@ -33,7 +44,7 @@ sanitized = get_option('b_sanitize') != 'none'
 sim_args = ['-DANNULUS_SIMULATION', '-UNDEBUG']
 if sanitized
   add_project_arguments(sim_args, language: 'cpp')
-  # GCC 12 takes members of std::regex for uninitialised when they are instrumented.
+  # GCC takes members of std::regex for uninitialised when they are instrumented.
   add_project_arguments(compiler.get_supported_arguments('-Wno-maybe-uninitialized'),
                         language: 'cpp')
 endif

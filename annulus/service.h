@@ -4,7 +4,7 @@
 #pragma once
 
 #if __cplusplus < 202002L  // unlike #error, this ends the compilation: one error, not hundreds
-#include "Annulus needs C++20: compile with -std=c++20, by GCC 12, clang 14 or a later one"
+#include "Annulus needs C++20 or later: compile with GCC 16 and -std=c++23"
 #endif
 
 #pragma push_macro("CHECK")

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <new>
 
-#include "dataplane/copy_range.h"
 #include "dataplane/mapping.h"
 #include "dataplane/pages.h"
 
@@ -50,7 +49,7 @@ Slice copy_to_heap(std::span<const std::byte> bytes) {
     delete[] released->data;
     delete released;
   };
-  copy_range(bytes, buffer->data);
+  std::ranges::copy(bytes, buffer->data);
   return Slice::adopt(buffer, 0, buffer->capacity);
 }
 

@@ -42,7 +42,7 @@ constinit thread_local LastSecret last_secret{};
 
 [[gnu::noinline, gnu::flatten]] std::uint64_t hash_medium(std::span<const std::byte> bytes,
                                                           std::uint64_t seed) {
-  if (bytes.size() <= kShortBytes || bytes.size() > kMediumBytes) __builtin_unreachable();
+  if (bytes.size() <= kShortBytes || bytes.size() > kMediumBytes) std::unreachable();
   return XXH3_64bits_withSeed(bytes.data(), bytes.size(), seed);
 }
 

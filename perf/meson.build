@@ -69,6 +69,8 @@ google_benchmark = dependency('benchmark', required: get_option('tests'))
 # The stores are compared with Abseil's containers.
 absl = [dependency('absl_flat_hash_map', required: get_option('tests')),
         dependency('absl_btree', required: get_option('tests'))]
+# Debian's Abseil includes <ciso646>, at which the standard library warns.
+absl_args = is_gcc ? '-Wno-cpp' : '-Wno-#warnings'
 foreach name, parts : {
   'btree': [files('micro/btree_bench.cc'), [services],
             ['--benchmark_filter=keys:100000(/|$)']],
@@ -81,7 +83,8 @@ foreach name, parts : {
 }
   if google_benchmark.found() and absl[0].found() and absl[1].found()
     micro = executable(name + '_bench', parts[0], link_with: parts[1],
-                       dependencies: [google_benchmark, threads, absl], kwargs: here)
+                       dependencies: [google_benchmark, threads, absl], cpp_args: absl_args,
+                       kwargs: here)
     test(name + '_bench', micro, args: ['--benchmark_min_time=0.001'] + parts.get(2, []),
          suite: 'perf')
   endif

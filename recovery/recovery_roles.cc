@@ -25,9 +25,10 @@ constexpr Nanos kImagesForPeerTakeMax = 20 * kSecond;
 constexpr std::uint32_t kImageRepeatsMax = 3;
 
 const RecoveryMode& mode_named(const std::string& name) {
-  const auto* const found = std::ranges::find(kRecoveryModes, name, &RecoveryMode::name);
-  CHECK(found != std::end(kRecoveryModes));
-  return *found;
+  for (const RecoveryMode& mode : kRecoveryModes) {
+    if (mode.name == name) return mode;
+  }
+  check_failed("the recovery mode exists", __FILE__, __LINE__);
 }
 
 RecoveryOptions completed(RecoveryOptions options, bool has_disk) {

@@ -1,13 +1,13 @@
 #include "recovery/thread_queue.h"
 
 #include <fcntl.h>
-#include <semaphore.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
 #include <array>
 #include <cerrno>
 #include <mutex>
+#include <semaphore>
 #include <thread>
 #include <vector>
 
@@ -26,16 +26,12 @@ std::int64_t result_or_errno(std::int64_t result) { return result < 0 ? -errno :
 /// CPU. The threads share the other ends under a mutex.
 class ThreadQueue final : public IoQueue {
  public:
-  explicit ThreadQueue(int file) : file_(file) {
-    unsubmitted_.reserve(kCompletionsMax);
-    CHECK(sem_init(&wakeups_, 0, 0) == 0);
-  }
+  explicit ThreadQueue(int file) : file_(file) { unsubmitted_.reserve(kCompletionsMax); }
   ~ThreadQueue() override {
-    for (std::size_t i = 0; i < threads_.size(); ++i) wake_one_thread();
+    wakeups_.release(kIoThreads);
     for (std::thread& thread : threads_) {
       if (thread.joinable()) thread.join();
     }
-    sem_destroy(&wakeups_);
   }
 
   Status start_threads(const std::string& path) {
@@ -54,7 +50,7 @@ class ThreadQueue final : public IoQueue {
   void submit() override {
     for (const IoOperation& operation : unsubmitted_) {
       CHECK(operations_.push(IoOperation(operation)));
-      wake_one_thread();
+      wakeups_.release();
     }
     unsubmitted_.clear();
   }
@@ -67,11 +63,9 @@ class ThreadQueue final : public IoQueue {
   void pop() override { completions_.pop(); }
 
  private:
-  void wake_one_thread() { CHECK(sem_post(&wakeups_) == 0); }
-
   /// Each operation comes with one wake-up, so only those of the destructor find the ring empty.
   bool await_operation(IoOperation& operation) {
-    while (sem_wait(&wakeups_) != 0) CHECK(errno == EINTR);
+    wakeups_.acquire();
     const std::lock_guard lock(threads_mutex_);
     return operations_.pop(operation);
   }
@@ -107,7 +101,7 @@ class ThreadQueue final : public IoQueue {
   std::vector<IoOperation> unsubmitted_;  // the owner's
   dataplane::SpscRing<IoOperation> operations_{kCompletionsMax};
   dataplane::SpscRing<IoCompletion> completions_{kCompletionsMax};
-  sem_t wakeups_{};  // GCC 12's std::counting_semaphore can lose wake-ups.
+  std::counting_semaphore<> wakeups_{0};
   std::mutex threads_mutex_;
   std::array<std::thread, kIoThreads> threads_;
 };

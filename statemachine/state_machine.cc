@@ -8,7 +8,6 @@
 #include <utility>
 #include <vector>
 
-#include "dataplane/copy_range.h"
 #include "dataplane/hash.h"
 #include "dataplane/quoting.h"
 
@@ -148,7 +147,7 @@ class MachineService final : public Service {
         replies.done(CommandStatus::kTooLarge);
         continue;
       }
-      copy_range(std::as_bytes(std::span(reply.bytes)), room.begin());
+      std::ranges::copy(std::as_bytes(std::span(reply.bytes)), room.begin());
       replies.done(reply.status, bytes);
     }
   }

@@ -50,7 +50,7 @@ ROOT = Path(__file__).resolve().parent.parent
 SANITIZED = ["-Dwerror=false", "-Dbuildtype=plain", "-Doptimization=1",
              "-Db_lundef=false", "-Ddpdk=disabled"]
 ASAN_OPTIONS = ["-Db_sanitize=address,undefined", *SANITIZED]
-ASAN_ENVIRONMENT = {"CXX": "clang++", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}
+ASAN_ENVIRONMENT = {"CXX": "clang++-22", "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}
 JOBS = f"-j{len(os.sched_getaffinity(0))}"
 CONFIGURE = 'source tools/setup; setup_configure "$@"; ninja -C "$1" build.ninja'
 SYSROOT = "build-arm/sysroot"

@@ -1,6 +1,7 @@
 #include "dataplane/dpdk/packet.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstdio>
 #include <cstring>
 
@@ -30,7 +31,7 @@ std::uint16_t header_sum(const Ipv4Header& ip) {
   std::uint64_t sum = 0;
   for (const std::uint32_t word : std::bit_cast<std::array<std::uint32_t, 5>>(ip)) sum += word;
   for (int fold = 0; fold < 3; ++fold) sum = (sum & 0xffff) + (sum >> 16);
-  return __builtin_bswap16(static_cast<std::uint16_t>(sum));
+  return std::byteswap(static_cast<std::uint16_t>(sum));
 }
 
 bool header_intact(std::span<const std::byte> header) {
@@ -189,14 +190,14 @@ void InternetChecksum::add(std::span<const std::byte> bytes) {
   sum = (sum & 0xffff) + (sum >> 16);
   sum = (sum & 0xffff) + (sum >> 16);
   // Bytes at odd offsets count in the other half of the word.
-  sum_ += odd_ ? __builtin_bswap16(static_cast<std::uint16_t>(sum)) : sum;
+  sum_ += odd_ ? std::byteswap(static_cast<std::uint16_t>(sum)) : sum;
   odd_ ^= (bytes.size() & 1) != 0;
 }
 
 std::uint16_t InternetChecksum::sum() const {
   std::uint64_t sum = sum_;
   while (sum > 0xffff) sum = (sum & 0xffff) + (sum >> 16);
-  return __builtin_bswap16(static_cast<std::uint16_t>(sum));
+  return std::byteswap(static_cast<std::uint16_t>(sum));
 }
 
 PacketFault parse_packet(std::span<const std::byte> bytes, const PacketFilter& filter,

@@ -23,17 +23,13 @@ template <std::unsigned_integral T>
 class NetInt {
  public:
   NetInt() = default;
-  constexpr NetInt(T value) : bytes_(std::bit_cast<Bytes>(swapped(value))) {}  // NOLINT: implicit
-  constexpr operator T() const { return swapped(std::bit_cast<T>(bytes_)); }   // NOLINT: implicit
+  constexpr NetInt(T value) : bytes_(std::bit_cast<Bytes>(std::byteswap(value))) {}
+  constexpr operator T() const { return std::byteswap(std::bit_cast<T>(bytes_)); }
 
  private:
   struct Bytes {
     std::byte b[sizeof(T)];
   };
-  static constexpr T swapped(T value) {
-    return sizeof(T) == 2 ? static_cast<T>(__builtin_bswap16(static_cast<std::uint16_t>(value)))
-                          : static_cast<T>(__builtin_bswap32(static_cast<std::uint32_t>(value)));
-  }
   Bytes bytes_{};
 };
 using u16be = NetInt<std::uint16_t>;

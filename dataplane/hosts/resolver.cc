@@ -84,7 +84,9 @@ class Resolver {
     if (!start(id)) return Error{"the name of host " + host_text(id) + " is not known here"};
     std::unique_lock lock(mutex_);
     wait_for(id, std::chrono::seconds(10), lock);
-    if (const std::uint32_t address = HostTable::instance().find(id)->address) return address;
+    const NamedHost* const host = HostTable::instance().find(id);
+    CHECK(host != nullptr);
+    if (const std::uint32_t address = host->address) return address;
     return unresolved(id, addresses_of(id).error());
   }
 

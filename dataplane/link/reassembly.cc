@@ -28,8 +28,7 @@ Reassembly::Outcome Reassembly::add(const ParsedPacket& packet, std::span<const 
     const std::uint32_t ahead = segment.offset + std::min(2 * bytes, 4'096U);
     if (ahead < segment.frame_bytes) prefetch_packet(partial->frame.bytes().subspan(ahead));
     std::byte* const place = partial->frame.mutable_data() + segment.offset;
-    // The ranges::copy of GCC 12 would be a loop here, and not memmove().
-    std::copy(payload.begin(), payload.end(), std::copy(head.begin(), head.end(), place));
+    std::ranges::copy(payload, std::ranges::copy(head, place).out);
   }
   partial->bytes_missing -= std::min(bytes, partial->bytes_missing);
   if (partial->bytes_missing != 0) return Outcome::kTaken;

@@ -1,8 +1,8 @@
 #include "dataplane/offload/send_lane.h"
 
+#include <algorithm>
 #include <utility>
 
-#include "dataplane/copy_range.h"
 #include "dataplane/prefetch.h"
 
 namespace annulus::dataplane {
@@ -35,7 +35,7 @@ bool SendLane::add(TxFrame& packet) {
     }
     CHECK(packet.head.size() <= head_room_.size());
   }
-  copy_range(packet.head, head_room_.begin());
+  std::ranges::copy(packet.head, head_room_.begin());
   TxFrame& copy = open_->packets[open_->count++];
   copy.to = packet.to;
   copy.head = head_room_.first(packet.head.size());

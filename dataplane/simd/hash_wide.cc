@@ -5,9 +5,6 @@
 // What the rest of the program shares must not be compiled for the wide target: it would be linked
 // into places that run anywhere. So nothing but the hash itself, whose functions are all static, is
 // between the pragmas.
-#if !defined(__clang__)
-#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"  // GCC 12: false, of its own intrinsics
-#endif
 #include <immintrin.h>
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "consensus/wire/messages.h"
-#include "dataplane/copy_range.h"
 #include "dataplane/frame.h"
 
 namespace annulus::tools {
@@ -97,7 +96,7 @@ void SharedEndpoint::Inbox::divert(dataplane::Transport& wire, Nanos now,
     const auto bytes = static_cast<std::uint32_t>(frame->head.size()) + payload.size();
     dataplane::Slice copy = copies_.allocate();
     if (bytes > copy.size()) continue;
-    copy_range(payload.bytes(), copy_range(frame->head, copy.mutable_data()));
+    std::ranges::copy(payload.bytes(), std::ranges::copy(frame->head, copy.mutable_data()).out);
     add({own, copy.part(0, bytes), {}, true});
   }
 }

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/copy_range.h"
-
 namespace annulus::proxy {
 namespace {
 
@@ -33,7 +31,7 @@ statemachine::SubmitOutcome DedicatedSessions::submit(const Command& command, Na
         client_.submit_at(command.place, *session, service, command.flags,
                           static_cast<std::uint32_t>(command.body.size()), command.tag, now, body,
                           kNoDeadline, command.stream, command.grant);
-    if (outcome == SubmitOutcome::kAccepted) copy_range(command.body, body.begin());
+    if (outcome == SubmitOutcome::kAccepted) std::ranges::copy(command.body, body.begin());
     if (outcome != SubmitOutcome::kWindowFull && outcome != SubmitOutcome::kSessionNotReady) {
       return outcome;
     }

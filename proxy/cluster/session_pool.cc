@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/copy_range.h"
-
 namespace annulus::proxy {
 
 void SessionPool::maintain(Nanos now) {
@@ -40,7 +38,7 @@ bool SessionPool::submit_own(std::uint32_t place, std::uint8_t service, std::uin
         place, session, service, flags, static_cast<std::uint32_t>(body.size()), tag, now, to,
         options.deadline, options.stream(flags == 0 ? OwnStream::kWrites : OwnStream::kReads));
     if (outcome != statemachine::SubmitOutcome::kAccepted) continue;
-    copy_range(body, to.begin());
+    std::ranges::copy(body, to.begin());
     return true;
   }
   return false;

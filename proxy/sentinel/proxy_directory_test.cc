@@ -31,7 +31,7 @@ class ProxyDirectoryTest : public testing::Test {
   void start(std::uint32_t id, bool spreads = false) {
     SentinelOptions options{.master_name = "m", .spreads_clients = spreads};
     for (std::uint32_t each = 1; each <= std::max(id, 3U); ++each) {
-      (each == id ? options.self : options.others.emplace_back()) = {
+      (each == id ? options.self : options.others.emplace_back()) = AnnouncedProxy{
           {consensus::NodeId{each}, {each, 4'002}}, std::to_string(each), 80, 81, 0, 4'000};
     }
     peers_[id].reset(new Peer{options});

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/copy_range.h"
-
 namespace annulus::proxy {
 
 void CallRepeater::keep(const Connection& connection, const Request& request, Nanos now) {
@@ -32,7 +30,7 @@ bool CallRepeater::repeat(Connection& connection, std::uint64_t tag, Nanos now) 
                                          static_cast<std::uint32_t>(call.body.size()), tag, now,
                                          body, deadline_, connection.index, connection.grant);
   if (outcome != statemachine::SubmitOutcome::kAccepted) return false;
-  copy_range(call.body, body.begin());
+  std::ranges::copy(call.body, body.begin());
   connection.settling = true;
   return true;
 }

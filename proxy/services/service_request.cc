@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "dataplane/copy_range.h"
 #include "proxy/resp/resp_parser.h"
 #include "services/entity/cursor_text.h"
 #include "services/redis/errors.h"
@@ -84,10 +83,10 @@ std::uint32_t ServiceRequest::body_bytes() const {
 }
 
 void ServiceRequest::encode(std::span<std::byte> body) const {
-  char* at = copy_range(body_, reinterpret_cast<char*>(body.data()));
+  char* at = std::ranges::copy(body_, reinterpret_cast<char*>(body.data())).out;
   for (std::size_t i = 0; i < words_.size(); ++i) {
     if (i != 0) *at++ = ' ';
-    at = copy_range(words_[i], at);
+    at = std::ranges::copy(words_[i], at).out;
   }
 }
 

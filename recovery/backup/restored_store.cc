@@ -4,7 +4,6 @@
 #include <chrono>
 #include <thread>
 
-#include "dataplane/copy_range.h"
 #include "recovery/store/state_file.h"
 #include "statemachine/storage/engine_state.h"
 
@@ -25,7 +24,7 @@ class BlockingWriter {
       const std::uint64_t needed = blocks_of(sizeof extent.hash + bytes.size()) * kBlockBytes;
       pack_ = Pack(std::max(kPackBytes, static_cast<std::uint32_t>(needed)));
     }
-    copy_range(bytes, pack_.room().begin());
+    std::ranges::copy(bytes, pack_.room().begin());
     pack_.add(extent, bytes.size());
     return wait_for_writes(kRestoreWritesMax);
   }

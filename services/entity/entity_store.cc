@@ -5,7 +5,6 @@
 #include <cstring>
 
 #include "consensus/clock/majority_time.h"
-#include "dataplane/copy_range.h"
 #include "services/kv/kv_key_space.h"
 #include "statemachine/batch/timer_flags.h"
 
@@ -39,7 +38,8 @@ void EntityStore::make_key(Key& key, const EntityName& entity, Part part,
   std::byte* end = &key.memory[sizeof(ClassTag)];
   *end++ = static_cast<std::byte>(part);
   *end++ = static_cast<std::byte>(entity.text.size());
-  end = copy_range(kv::as_bytes(map_name), copy_range(kv::as_bytes(entity.text), end));
+  end = std::ranges::copy(kv::as_bytes(entity.text), end).out;
+  end = std::ranges::copy(kv::as_bytes(map_name), end).out;
   key.size = static_cast<std::size_t>(end - key.memory.data());
   // The class is known, so the tag need not be found and hashed.
   key.hash = std::uint64_t{entity.key_class} << 56U | kv::KvTable::hash_of(key.bytes()) << 8U >> 8U;

@@ -2,6 +2,7 @@
 
 #include <bit>
 #include <cstring>
+#include <utility>
 
 #if defined(__SSE2__)
 #include <emmintrin.h>
@@ -52,7 +53,7 @@ bool has_brace_in_ends(Bytes key) {
 /// The key is longer than `kHalf` bytes, and at most twice as long.
 template <std::size_t kHalf>
 [[gnu::noinline, gnu::flatten]] std::uint64_t hash_two_halves(Bytes key) {
-  if (key.size() <= kHalf || key.size() > 2 * kHalf) __builtin_unreachable();
+  if (key.size() <= kHalf || key.size() > 2 * kHalf) std::unreachable();
   KeyBlock matches{};
   for (std::size_t at = 0; at < kHalf; at += sizeof(KeyBlock)) {
     matches |= (load_key_bytes<KeyBlock>(&key[at]) == '{') |

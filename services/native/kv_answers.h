@@ -5,7 +5,6 @@
 #include <cstdint>
 #include <span>
 
-#include "dataplane/copy_range.h"
 #include "services/kv/kv_codec.h"
 #include "services/kv/kv_pieces.h"
 #include "statemachine/service.h"
@@ -15,7 +14,7 @@ namespace annulus::statemachine::kv {
 /// Answers with `bytes`.
 inline void answer(Replies& replies, CommandStatus status, Bytes bytes) {
   const std::span<std::byte> room = replies.reserve(static_cast<std::uint32_t>(bytes.size()));
-  copy_range(bytes, room.begin());
+  std::ranges::copy(bytes, room.begin());
   replies.done(status, static_cast<std::uint32_t>(bytes.size()));
 }
 

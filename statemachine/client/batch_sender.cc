@@ -4,8 +4,6 @@
 #include <algorithm>
 #include <bit>
 
-#include "dataplane/copy_range.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -253,7 +251,7 @@ void BatchSender::resubmit(PendingBatch& batch, bool is_in_flight, Nanos now) {
     if (context_.merger != nullptr) {
       context_.merger->move({batch.sequence, i}, {retry.sequence, index});
     }
-    copy_range(command.body, builder_.append(header, pending).data());
+    std::ranges::copy(command.body, builder_.append(header, pending).data());
     // The first execution of a write may be in either batch, so both have the reads next to it.
     for (const PositionedRead& read : neighbours) {
       if (!queues_.awaits(read.read)) continue;

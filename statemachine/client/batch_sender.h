@@ -3,6 +3,7 @@
 // that are not ordered.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <cstring>
 #include <memory>
@@ -10,7 +11,6 @@
 #include <vector>
 
 #include "consensus/proposer/proposer.h"
-#include "dataplane/copy_range.h"
 #include "statemachine/client/client_session.h"
 #include "statemachine/client/positioned_batches.h"
 #include "statemachine/client/read_batches.h"
@@ -57,7 +57,7 @@ class BatchSender {
     if (!make_room(command_bytes(header.bytes), now)) return false;
     std::byte* const body = builder_.append(header, command).data();
     std::memcpy(body, &head, sizeof head);
-    copy_range(rest, body + sizeof head);
+    std::ranges::copy(rest, body + sizeof head);
     return true;
   }
   /// Sends the batches of reads that are due, and returns when to be called again.

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/copy_range.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -176,7 +174,7 @@ void CommandSequencer::release(std::uint32_t session, Nanos now) {
     }
     std::span<std::byte> body;
     if (start(submission, now, body) != SubmitOutcome::kAccepted) return false;
-    copy_range(held.body(), body.data());
+    std::ranges::copy(held.body(), body.data());
     on_released(session);
     return true;
   });

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "consensus/membership/partitions.h"
-#include "dataplane/copy_range.h"
 #include "dataplane/defect.h"
 #include "statemachine/batch/router.h"
 #include "statemachine/batch/stream_reads.h"
@@ -159,7 +158,7 @@ inline void PositionedBatches::append(PendingBatch& copy, const CommandHeader& h
   DCHECK(used_ <= memory_.size());
   std::memset(&memory_[used_ - 8], 0, 8);
   std::memcpy(place, &header, sizeof header);
-  copy_range(body, place + sizeof header);
+  std::ranges::copy(body, place + sizeof header);
 }
 
 void PositionedBatches::append_read(PendingBatch& copy, const PositionedRead& place,

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "dataplane/copy_range.h"
-
 namespace annulus::statemachine {
 namespace {
 
@@ -152,7 +150,7 @@ Nanos ReadDispatcher::send_unsent(ReadQueues::Stream& stream, std::uint64_t time
                                .acked_distance = kNoWriteAwaited,
                                .service = read.service,
                                .flags = kReadOnly};
-    copy_range(read.body(), builder->append(header, read.command).data());
+    std::ranges::copy(read.body(), builder->append(header, read.command).data());
   }
   return kNever;
 }

@@ -53,7 +53,8 @@ void NativeClient::submit(Transaction transaction) {
   if (!session_) return;
   transaction.client = kNativeClient;
   transaction.connection = connection_;
-  const Transaction& recorded = record(std::move(transaction), history_);
+  record(std::move(transaction), history_);
+  const Transaction& recorded = history_.back();
   const Access& access = recorded.accesses[0];
   const std::string key = access.key.name();
   const std::string value = access.is_write ? value_of(access.key, recorded.id) : "";

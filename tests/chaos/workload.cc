@@ -73,9 +73,12 @@ Transaction Workload::draw_keys(Form form, unsigned types, std::uint64_t keys_ma
 
 Transaction Workload::draw_tree(bool writes) {
   // A range also covers the next keys, so that it shows if it is executed too late.
-  Transaction drawn = writes
-                          ? Transaction{.accesses = {{{KeyType::kTree, tree_key_next_++}, true}}}
-                          : tree_range(tree_key_next_ - std::min(tree_key_next_, kRangeKeys / 2));
+  Transaction drawn;
+  if (writes) {
+    drawn.accesses.push_back({{KeyType::kTree, tree_key_next_++}, true});
+  } else {
+    drawn = tree_range(tree_key_next_ - std::min(tree_key_next_, kRangeKeys / 2));
+  }
   drawn.is_in_order = true;
   return drawn;
 }

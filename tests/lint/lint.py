@@ -34,6 +34,7 @@ CHECKS = ["bugprone-assert-side-effect", "bugprone-dangling-handle", "bugprone-i
 ALONE = "misc-unused-using-decls"
 NOT_CODE = r"""//.*|(?s:/\*.*?\*/)|(?s:R"(\w*)\(.*?\)\1")|'\\?"'|"(?:\\.|[^"\\\n])*"|#include.*"""
 GCC_OPTIMIZATION = r" (--param=|-fno-(?!rtti|exceptions))\S+"  # Clang refuses some of these.
+PROGRAMS = {"clang-tidy": "clang-tidy-22"}  # Where the package and the program name a release.
 CLANG_TIDY = ["--quiet", "--extra-arg=-Wno-unknown-warning-option",
               "--config={CheckOptions: [{key: bugprone-assert-side-effect.AssertMacros, "
               "value: 'assert,DCHECK'}]}"]
@@ -167,6 +168,8 @@ def clang_tidy(names, build, unused_using):
         with_headers(name, included)
     roots += [name for name in names if name.endswith(".h") and name not in included]
     shown = "|".join(re.escape(name) for name in names)
+    # Clang would take the standard library of the system's GCC, which may be older.
+    gcc = Path(run(["g++", "-print-libgcc-file-name"]).stdout.strip()).parent
 
     def check(look):
         path, files, checks = look
@@ -181,8 +184,8 @@ def clang_tidy(names, build, unused_using):
             return []
         # A file without a compile command borrows that of any unit, which may lack exceptions.
         borrowed = [] if f'"{path}"' in listed else ["--extra-arg=-fexceptions"]
-        told = run(["clang-tidy", "-p", str(commands), *CLANG_TIDY, *borrowed,
-                    f"--header-filter=/({shown})$",
+        told = run([PROGRAMS["clang-tidy"], "-p", str(commands), *CLANG_TIDY, *borrowed,
+                    f"--extra-arg=--gcc-install-dir={gcc}", f"--header-filter=/({shown})$",
                     "--checks=-*," + ",".join(checks), str(path)])
         places = re.findall(r"^(/.+?)(:\d+:\d+: (?:warning|error): .*)$", told.stdout, re.M)
         found = [os.path.relpath(path, ROOT) + what for path, what in places]
@@ -216,8 +219,9 @@ def main():
     for tool, present in files().items():
         if unused_using and tool != "clang-tidy":
             continue
-        if shutil.which(tool) is None:
-            complaints.append(f"{tool} is missing: apt-get install {tool}")
+        program = PROGRAMS.get(tool, tool)
+        if shutil.which(program) is None:
+            complaints.append(f"{program} is missing: apt-get install {program}")
             continue
         excused = older(tool, present, complaints)
         names = [name for name in present if name not in excused]

@@ -7,7 +7,6 @@
 #include <string_view>
 #include <utility>
 
-#include "dataplane/copy_range.h"
 #include "dataplane/quoting.h"
 #include "services/entity/entity_counters.h"
 
@@ -33,7 +32,7 @@ void answer_failure(const statemachine::Command& command, statemachine::Replies&
                     std::string_view text) {
   if (!is_sent_as_read(command, replies.group())) text = {};
   const std::span<std::byte> room = replies.reserve(static_cast<std::uint32_t>(text.size()));
-  copy_range(std::as_bytes(std::span(text)).first(room.size()), room.begin());
+  std::ranges::copy(std::as_bytes(std::span(text)).first(room.size()), room.begin());
   replies.done(
       replies.rules().reports_failed_commands() ? CommandStatus::kFailed : CommandStatus::kRefused,
       static_cast<std::uint32_t>(room.size()));

@@ -1,6 +1,8 @@
 // The key under which a hash, a set or a sorted set keeps an element.
 #pragma once
 
+#include <bit>
+
 #include "dataplane/hash.h"
 #include "services/kv/collections/item_key.h"
 #include "services/kv/kv_key_space.h"
@@ -14,7 +16,7 @@ inline std::uint32_t element_hash(std::string_view element) {
 }
 /// Writes a hash with its high byte first, and returns its end.
 inline char* write_element_hash(char* to, std::uint32_t hash) {
-  const u32le swapped = __builtin_bswap32(hash);
+  const u32le swapped = std::byteswap(hash);
   std::memcpy(to, &swapped, kElementHashBytes);
   return to + kElementHashBytes;
 }

@@ -1,6 +1,7 @@
 #include "services/kv/collections/field_timers.h"
 
 #include <algorithm>
+#include <bit>
 
 namespace annulus::statemachine::kv {
 namespace {
@@ -25,7 +26,7 @@ std::uint64_t partition_near(std::uint64_t guess, std::uint64_t count, const IsB
 /// Both kinds of records begin with the time, high byte first. The field's key follows, or in the
 /// order of the times only its hash.
 std::string timer_record(Expiry expiry, std::string_view rest) {
-  const u64le swapped = __builtin_bswap64(expiry);
+  const u64le swapped = std::byteswap(expiry);
   std::string record(as_text(object_bytes(swapped)));
   record += rest;
   return record;

@@ -8,6 +8,7 @@
 #pragma once
 
 #include <array>
+#include <bit>
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
@@ -77,7 +78,7 @@ struct Position {
 inline std::uint64_t leading_word(const char* eight_bytes) {
   u64le word;
   std::memcpy(&word, eight_bytes, sizeof(word));
-  return __builtin_bswap64(word.get());
+  return std::byteswap(word.get());
 }
 inline std::uint64_t leading_word_of(std::string_view key) {
   if (key.size() >= sizeof(u64le)) return leading_word(key.data());

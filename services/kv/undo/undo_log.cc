@@ -4,7 +4,6 @@
 #include <cstring>
 #include <utility>
 
-#include "dataplane/copy_range.h"
 #include "dataplane/defect.h"
 #include "services/kv/collections/collection.h"
 #include "services/kv/collections/tree_move.h"
@@ -117,7 +116,7 @@ std::span<std::byte> UndoLog::add(Trailer trailer, Bytes key, std::size_t payloa
   const std::size_t begin = records_->size();
   records_->resize(begin + key.size() + payload_bytes + sizeof(trailer));
   const std::span<std::byte> record = std::span{*records_}.subspan(begin);
-  copy_range(key, record.begin());
+  std::ranges::copy(key, record.begin());
   std::memcpy(record.last(sizeof(trailer)).data(), &trailer, sizeof(trailer));
   return record.subspan(key.size(), payload_bytes);
 }
@@ -184,27 +183,29 @@ void UndoLog::before_commit(std::uint64_t hash, Bytes key, KvType type,
   const Trailer trailer{.kind = Kind::kItems,
                         .counts = table_.watches().counts(hash),
                         .extension = extension_of(type, expiry.value_or(kNoExpiry))};
-  copy_range(as_bytes(splices.bytes_), add(trailer, key, splices.bytes_.size()).begin());
+  std::ranges::copy(as_bytes(splices.bytes_), add(trailer, key, splices.bytes_.size()).begin());
 }
 
 /// The counts of the source are in a record of their own, which is applied after the move back.
 void UndoLog::before_tree_move(Bytes from, Bytes to) {
   const auto counts = [this](Bytes key) { return table_.watches().counts(table_.place_hash(key)); };
   add({.kind = Kind::kTreeMove, .counts = counts(from)}, from, 0);
-  copy_range(from, add({.kind = Kind::kTreeMove, .counts = counts(to)}, to, from.size()).begin());
+  std::ranges::copy(from,
+                    add({.kind = Kind::kTreeMove, .counts = counts(to)}, to, from.size()).begin());
 }
 
 void UndoLog::before_counts_restart(std::uint32_t key_class) {
   const KvClocks& clocks = table_.clocks();
   const SavedClock saved{clocks[key_class], clocks.shared_counts(key_class), key_class};
-  copy_range(object_bytes(saved), add({.kind = Kind::kClock}, {}, sizeof(saved)).begin());
+  std::ranges::copy(object_bytes(saved), add({.kind = Kind::kClock}, {}, sizeof(saved)).begin());
 }
 
 [[gnu::noinline]] void UndoLog::retain(std::uint32_t key_class, const TreeHead& tree) {
   // Freeing it will cost this, after the script that is charged for it has ended.
   count_work(std::min<std::uint64_t>(tree.weight.get(), 2 * kSegmentBytes));
   const RetainedTree retained{key_class, tree};
-  copy_range(object_bytes(retained), add({.kind = Kind::kTree}, {}, sizeof(retained)).begin());
+  std::ranges::copy(object_bytes(retained),
+                    add({.kind = Kind::kTree}, {}, sizeof(retained)).begin());
   retained_weight_ += tree_weight(&tree);
 }
 
@@ -273,7 +274,7 @@ void UndoLog::restore_entry(const Record& record, std::uint64_t hash) {
     const KvValue present = table_.value_of(table_.find_even_expired(probe, record.key));
     joined.resize(front + value.size() + record.same_back);
     present.copy(record.same_front - front, std::span{joined}.first(front));
-    copy_range(value, std::span{joined}.subspan(front).begin());
+    std::ranges::copy(value, std::span{joined}.subspan(front).begin());
     present.copy(present.size() - record.same_back, std::span{joined}.last(record.same_back));
     value = joined;
   }

@@ -33,9 +33,7 @@ int bit_tobit(lua_State* state) { return return_bits(state, check_bits(state, 1)
 
 int bit_bnot(lua_State* state) { return return_bits(state, ~check_bits(state, 1)); }
 
-int bit_bswap(lua_State* state) {
-  return return_bits(state, __builtin_bswap32(check_bits(state, 1)));
-}
+int bit_bswap(lua_State* state) { return return_bits(state, std::byteswap(check_bits(state, 1))); }
 
 int bit_lshift(lua_State* state) {
   const std::uint32_t bits = check_bits(state, 1);

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <initializer_list>
 #include <string_view>
+#include <utility>
 
 #include "services/lua/core/api.h"
 #include "services/lua/machine.h"
@@ -32,7 +33,7 @@ inline void charge_bytes(std::uint64_t bytes) { charge(4 + bytes / 16); }
 template <typename... Values>
 [[noreturn]] void fail(lua_State* state, const char* format, Values... values) {
   luaL_error(state, format, values...);
-  __builtin_unreachable();
+  std::unreachable();
 }
 
 /// Raises an error in the top-level code of a library, whose result must follow from its text.

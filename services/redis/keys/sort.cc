@@ -40,7 +40,7 @@ class SortPattern {
   bool look_up(Call& call, std::string_view element, std::optional<std::string>& value) const {
     Keyspace& keys = call.keys();
     value.reset();
-    if (is_element_) value = element;
+    if (is_element_) value.emplace(element);
     if (!prefix_ || prefix_->size() + element.size() + suffix_.size() > kKeyBytesMax) return true;
     const std::string name = std::string(*prefix_).append(element).append(suffix_);
     const Key key(name);

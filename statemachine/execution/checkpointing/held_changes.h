@@ -7,7 +7,6 @@
 #include <span>
 #include <vector>
 
-#include "dataplane/copy_range.h"
 #include "statemachine/class_storage.h"
 
 namespace annulus::statemachine {
@@ -39,7 +38,7 @@ class HeldChanges final : public EffectSink {
     return true;
   }
   bool add_write(std::uint32_t key_class, std::span<const std::byte> body) override {
-    copy_range(body, append(Kind::kWrite, key_class, body.size()).begin());
+    std::ranges::copy(body, append(Kind::kWrite, key_class, body.size()).begin());
     return true;
   }
 
