@@ -11,6 +11,8 @@ namespace {
 /// more, up to this time. Its replica may only be far behind. With retries at a fixed pace it would
 /// stay behind, and would answer only batches that were given up.
 constexpr Nanos kReorderWaitMax = kSecond;
+/// More batches in flight than this mean a stall, after which longer waits would only add to it.
+constexpr std::uint32_t kBatchWaitsMax = 8;
 
 }  // namespace
 
@@ -69,11 +71,11 @@ bool BatchSender::flush(Nanos now) {
 }
 
 /// A batch costs the coordinator much more than a command. If many clients sent small batches at a
-/// fixed pace, those would queue there until all windows are full. So a batch waits the longer, the
-/// more are in flight, and a slower cluster gets fewer and larger ones.
+/// fixed pace, those would queue there until all windows are full. So batches are the further
+/// apart, the more are in flight, and a slower cluster gets fewer and larger ones.
 Nanos BatchSender::filled_at() const {
-  const std::uint32_t further = std::max(proposer_.outstanding(), 1U) - 1;
-  return builder_.due_at() + further * context_.options.batch_wait;
+  const Nanos gap = std::min(proposer_.outstanding(), kBatchWaitsMax) * context_.options.batch_wait;
+  return std::max(builder_.due_at(), proposed_at_ + gap);
 }
 
 void BatchSender::propose_if_due(Nanos now) {
@@ -190,6 +192,7 @@ void BatchSender::propose(Nanos now) {
   } else if (!batch.positioned.empty()) {
     positioned_.hand_over(batch, unpacked(batch));
   }
+  proposed_at_ = now;
   context_.count(ClientCounter::kBatches);
   context_.count(ClientCounter::kBatchBytes, value.bytes);
   proposer_.propose(value, std::move(bytes), replier, now, context_.effects);

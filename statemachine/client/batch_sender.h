@@ -117,6 +117,7 @@ class BatchSender {
   PositionedBatches positioned_;
   std::unique_ptr<BatchPacker> packer_;  // Both are null if nothing is compressed.
   std::unique_ptr<BatchUnpacker> unpacker_;
+  Nanos proposed_at_ = 0;  // of the latest batch
 };
 
 }  // namespace annulus::statemachine

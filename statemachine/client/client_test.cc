@@ -79,6 +79,12 @@ TEST_P(ClientTest, BatchesGrowWithTheNumberInFlight) {
   }
   // Waits of 20, 40, 60 us and so on fill the 600 us. At a fixed pace there would be 20 batches.
   EXPECT_NEAR(count(ClientCounter::kBatches) - before, 8, 1);
+  for (int i = 0; i < 340; ++i) {
+    put("k", "v");
+    turn();
+  }
+  // The wait stops growing at 160 us. Otherwise there would be 20 batches.
+  EXPECT_NEAR(count(ClientCounter::kBatches) - before, 28, 1);
 }
 
 TEST_P(ClientTest, CommandThatNeverFitsIsRefused) {
