@@ -43,7 +43,7 @@ endif
 sanitized = get_option('b_sanitize') != 'none'
 sim_args = ['-DANNULUS_SIMULATION', '-UNDEBUG']
 if sanitized
-  add_project_arguments(sim_args, language: 'cpp')
+  add_project_arguments(sim_args, '-D_GLIBCXX_ASSERTIONS', language: 'cpp')
   # GCC takes members of std::regex for uninitialised when they are instrumented.
   add_project_arguments(compiler.get_supported_arguments('-Wno-maybe-uninitialized'),
                         language: 'cpp')

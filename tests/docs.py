@@ -72,6 +72,7 @@ ELSEWHERE = {
         "by tests/cluster/faults/edited_services.py",
     ("docs/operating/performance.md", "Repeating the run"): "by tests/performance_page.py",
     ("docs/internals/building.md", "Rebuilding after an edit"): "not run: it is one more build",
+    ("docs/internals/emulation.md", "The tail at a given rate"): "by emulation.py, at low rates",
     ("docs/internals/testing.md", "Testing"): "runs this test",
     ("docs/internals/testing.md", "Simulator"): "by the tests sim_*",
     ("docs/internals/testing.md", "Everything at once"): "by the test sim_everything",

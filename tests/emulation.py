@@ -76,6 +76,13 @@ def a_lone_command_takes_two_round_trips_and_a_write():
     assert 7_000 <= 1e6 / result["commands_per_second"] < 8_500, result
 
 
+def an_open_loop_keeps_its_rates_and_waits_for_the_disks():
+    results = emulate("--cores 16 --rates 10000,20000 --warmup 0.02 --disk-latency-us 1000")
+    for rate, result in zip((10_000, 20_000), results, strict=True):
+        assert 0.85 < result["commands_per_second"] / rate < 1.15, result
+        assert 1_000 < result["latency_us"]["p50"] < 3_000, result
+
+
 def real_threads_run_the_same_cluster():
     results = emulate("--compare-with-real --pairs 1 --load updates-288")
     assert [each["label"] for each in results] == ["updates-288, real", "updates-288, emulated"]
@@ -87,6 +94,7 @@ if __name__ == "__main__":
                   too_few_clients_leave_a_window_as_the_limit, a_second_disk_takes_the_checkpoints,
                   a_restarted_replica_loads_at_the_rate_of_its_disk,
                   a_lone_command_takes_two_round_trips_and_a_write,
+                  an_open_loop_keeps_its_rates_and_waits_for_the_disks,
                   real_threads_run_the_same_cluster):
         check()
         print(check.__name__, flush=True)

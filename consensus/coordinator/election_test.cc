@@ -30,7 +30,7 @@ class ElectionTest : public ::testing::Test {
     const Nanos end = now_ + time;
     for (int polls = 0; now_ < end; ++polls) {
       ASSERT_LT(polls, 100'000) << "wants to be polled all the time";
-      now_ = std::clamp(election_->deadline(), now_ + kMicrosecond, end);
+      now_ = std::min(std::max(election_->deadline(), now_ + kMicrosecond), end);
       turn();
     }
   }

@@ -55,7 +55,7 @@ class LearnerTest : public testing::Test {
     const Nanos end = now_ + time;
     for (int polls = 0; now_ < end; ++polls) {
       ASSERT_LT(polls, 100'000) << "wants to be polled all the time";
-      now_ = std::clamp(learner_->deadline(), now_ + kMicrosecond, end);
+      now_ = std::min(std::max(learner_->deadline(), now_ + kMicrosecond), end);
       learner_->tick(now_, effects_);
       if (effects_.room() < Effects::kPerStepMax) effects_.clear();
     }

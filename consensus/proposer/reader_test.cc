@@ -33,7 +33,7 @@ class ReaderTest : public testing::Test {
   }
   void pass(Nanos time) {
     for (const Nanos end = now_ + time; now_ < end;) {
-      now_ = std::clamp(reader_.poll(now_, effects_), now_ + 1, end);
+      now_ = std::min(std::max(reader_.poll(now_, effects_), now_ + 1), end);
     }
     reader_.poll(now_, effects_);
   }

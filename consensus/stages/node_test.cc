@@ -59,14 +59,17 @@ TEST_F(RingTest, ALearnerRacesOnlyForValuesThatItDoesNotLagBehind) {
   learner_options_.races = true;
   start(Dissemination::kMulticast);
   run(5);
+  submit(1, 100);  // Until it sees a decision, a learner takes values for replayed ones.
+  run(100);
+  raced_ = {};
   stopped_[LocalRing::kAcceptors + 1] = true;
-  for (std::uint64_t s = 1; s <= 100; ++s) {
+  for (std::uint64_t s = 2; s <= 101; ++s) {
     submit(s, 100);
     run(1);
   }
   stopped_ = {};
   run(100);
-  EXPECT_EQ(delivered_[1], up_to(100));
+  EXPECT_EQ(delivered_[1], up_to(101));
   EXPECT_EQ(raced_[0], 100U);
   EXPECT_LE(raced_[1], 2 * kRaceBacklogMax);
 }
@@ -76,9 +79,11 @@ TEST_F(RingTest, ALearnerThatLacksAPartitionOfAValueDoesNotRaceForIt) {
   learner_options_.learner.partitions = PartitionMask{1};
   start(Dissemination::kMulticast);
   run(5);
-  submit(1, 100);
-  run(100);
-  EXPECT_EQ(delivered_[0], up_to(1));
+  for (std::uint64_t s = 1; s <= 3; ++s) {
+    submit(s, 100);
+    run(100);
+  }
+  EXPECT_EQ(delivered_[0], up_to(3));
   EXPECT_EQ(raced_[0], 0U);
 }
 

@@ -98,7 +98,7 @@ class CoordinatorTest : public testing::Test {
     const Nanos end = now_ + time;
     for (int polls = 0; now_ < end; ++polls) {
       ASSERT_LT(polls, 100'000) << "wants to be polled all the time";
-      now_ = std::clamp(coordinator_->deadline(), now_ + kMicrosecond, end);
+      now_ = std::min(std::max(coordinator_->deadline(), now_ + kMicrosecond), end);
       turn();
       if (effects_.room() < 2 * Effects::kPerStepMax) keep();
     }
