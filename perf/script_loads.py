@@ -21,7 +21,8 @@ KEYS_PER_CONNECTION = 160
 # The window outlasts a run in Valgrind.
 LIMITER = (b"local n = redis.call('INCR', KEYS[1]) "
            b"if n == 1 then redis.call('PEXPIRE', KEYS[1], 3600000) end return n")
-PACKAGES_BEFORE = "2026-06-01"  # This fixes the versions of BullMQ's dependencies.
+NODE_MAJOR_MIN = 26
+PACKAGES_BEFORE = "2027-01-08"  # This fixes the versions of BullMQ's dependencies.
 
 
 @dataclass
@@ -64,6 +65,9 @@ def output_of(*command: object) -> str:
 def install_bullmq(packages: Path) -> bool:
     """Installs the version that the tests of applications use, unless the directory has one.
     Returns False if npm cannot reach its registry."""
+    version = output_of("node", "--version").strip()
+    if int(version.removeprefix("v").split(".")[0]) < NODE_MAJOR_MIN:
+        raise MeasurementError(f"node is {version}: install Node.js {NODE_MAJOR_MIN}")
     if (packages / "node_modules/bullmq").exists():
         return True
     if subprocess.run(["npm", "ping", "--fetch-timeout=10000", "--fetch-retries=1"],
@@ -73,7 +77,7 @@ def install_bullmq(packages: Path) -> bool:
     packages.mkdir(parents=True, exist_ok=True)
     output_of("npm", "install", "--prefix", packages, "--ignore-scripts", "--prefer-offline",
               "--no-audit", "--no-fund", "--no-update-notifier", f"--before={PACKAGES_BEFORE}",
-              f"bullmq@{tested['dependencies']['bullmq']}")
+              *(f"{name}@{tested['dependencies'][name]}" for name in ("bullmq", "ioredis")))
     return True
 
 

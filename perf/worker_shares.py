@@ -130,10 +130,12 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse_arguments()
-    for tool in ["valgrind", "npm"] if "bullmq" in arguments.case else ["valgrind"]:
-        if shutil.which(tool) is None:
-            print(f"{tool} is missing: apt-get install {tool}")
-            return SKIPPED
+    if shutil.which("valgrind") is None:
+        print("valgrind is missing: apt-get install valgrind")
+        return SKIPPED
+    if "bullmq" in arguments.case and shutil.which("npm") is None:
+        print("npm is missing: install Node.js 26")
+        return SKIPPED
     try:
         if "bullmq" in arguments.case and not install_bullmq(arguments.packages):
             print("npm cannot reach its registry, from which this script installs BullMQ")

@@ -29,7 +29,7 @@ PASSWORD = 'ä b@c:d/e?f#g&h=i%20+"'
 USER = "Zoë van der Meer; \"Q\""
 PACKAGES = HERE / "packages.json"
 # What packages.json does not name is as old as what it names.
-PACKAGES_BEFORE = "2026-06-01"
+PACKAGES_BEFORE = "2027-01-08"
 
 
 def skip(reason):
@@ -97,15 +97,17 @@ def django(directory, port, served):
 def install_node_packages(directory, packages):
     for tool in ("node", "npm"):
         if shutil.which(tool) is None:
-            skip(f"{tool} is missing: apt-get install nodejs npm")
+            skip(f"{tool} is missing: install Node.js 26")
     quiet = ["--no-audit", "--no-fund", "--no-update-notifier", "--fetch-retries=1"]
     if subprocess.run(["npm", "ping", "--fetch-timeout=10000", *quiet], cwd=directory,
                       capture_output=True).returncode != 0:
         skip("npm cannot reach its registry, from which this test installs packages")
     shutil.copy(packages, f"{directory}/package.json")
-    installed = subprocess.run(["npm", "install", "--ignore-scripts", "--prefer-offline",
-                                f"--before={PACKAGES_BEFORE}", *quiet], cwd=directory, text=True,
-                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    installed = subprocess.run(
+        ["npm", "install", "--engine-strict", "--ignore-scripts", "--prefer-offline",
+         f"--before={PACKAGES_BEFORE}", *quiet],
+        cwd=directory, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    assert "EBADENGINE" not in installed.stdout, f"install Node.js 26:\n{installed.stdout}"
     assert installed.returncode == 0, installed.stdout
 
 

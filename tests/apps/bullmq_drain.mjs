@@ -13,7 +13,7 @@ const COPY_FIRST_JOB = `for id = ARGV[2], ARGV[3] do
 end`
 
 const queue = new Queue('backlog', {connection})
-const client = await queue.client
+const client = await queue.getBackend().client
 
 // A script may take longer than the proxy waits for it. It finishes all the same.
 async function despiteDeadline(command) {
