@@ -5,6 +5,7 @@ program, however that ends; isolate() comes first. Needs root.
 
 import ctypes
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -16,6 +17,7 @@ SKIPPED = 77
 MEMORY = Path("/media")  # as this program sees it: nobody else does
 CLONE_NEWNET = 0x40000000
 INSIDE = "ANNULUS_CONTROL_GROUP"
+COMPILER_RUNTIME = "/etc/ld.so.conf.d/00-gcc.conf"
 TOOLS = ("ip", "mmdebstrap", "nsenter", "setpriv", "unshare")
 ENVIRONMENT = ["env", "-i", "HOME=/root", "PATH=/usr/sbin:/usr/bin:/sbin:/bin",
                "TERM=linux", "DEBIAN_FRONTEND=noninteractive"]
@@ -121,6 +123,20 @@ def mirror(release, scratch=MEMORY):
     return told[0]
 
 
+def ask_compiler(option):
+    return subprocess.run(["g++", option], check=True, stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT, text=True).stdout.strip()
+
+
+def compiler_prefix():
+    """The directory into which this machine's GCC is installed. Skips the test if that is /usr."""
+    # The compiler's own files are in PREFIX/lib/gcc/TARGET/VERSION.
+    prefix = Path(ask_compiler("-print-libgcc-file-name")).resolve().parents[4]
+    if prefix == Path("/usr"):
+        skip("g++ is part of this system, so it cannot be copied to a fresh machine")
+    return prefix
+
+
 def leave_network(*addresses):
     """Moves this program into a network of its own: a loopback interface with these addresses."""
     assert ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) == 0, "no network of its own"
@@ -148,6 +164,25 @@ class FreshMachine:
              "--aptopt=APT::Install-Recommends \"false\"", self.release, self.root, self.mirror],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         assert made.returncode == 0, made.stdout
+
+    def install_compiler(self, prefix):
+        """Copies this machine's GCC from compiler_prefix(), because Debian's is too old. From now
+        on, all programs of the fresh machine load its C++ runtime."""
+        shutil.copytree(prefix, f"{self.root}{prefix}", symlinks=True, dirs_exist_ok=True)
+        # The g++ on the PATH may be a script that calls the real one.
+        driver = re.search("^COLLECT_GCC=(.*)$", ask_compiler("-v"), re.M)[1]
+        driver = Path(shutil.which(driver)).resolve()
+        for name in ("c++", "g++"):
+            script = self.root / "usr/bin" / name
+            script.unlink(missing_ok=True)
+            script.write_text(f'#!/bin/sh\nexec "{driver}" --sysroot=/ "$@"\n')
+            script.chmod(0o755)
+        runtime = Path(ask_compiler("-print-file-name=libstdc++.so.6")).resolve().parent
+        self.run(f"echo '{runtime}' >{COMPILER_RUNTIME}; ldconfig")
+
+    def forget_compiler_runtime(self):
+        """Programs load Debian's C++ runtime again, as on a server without GCC 16."""
+        self.run(f"rm {COMPILER_RUNTIME}; ldconfig")
 
     def enter(self):
         if self.system is None:

@@ -2,8 +2,8 @@
 """The Debian packages, made from this build, on a machine that has nothing else: they are installed
 and used by the commands that the documentation has, as they are typed there. A cluster from the
 example configuration runs as services, with a web application behind it; then those of
-docs/operating/running.md; then a service of one's own on three machines. tests/qemu/ types those
-that need a port for DPDK.
+docs/operating/running.md; then a service of one's own on three machines. Only for that does the
+machine get GCC 16. tests/qemu/ types the commands that need a port for DPDK.
 
 usage: debian.py BUILD_DIRECTORY SOURCE_DIRECTORY
 """
@@ -17,7 +17,7 @@ import tomllib
 from pathlib import Path
 
 from apps import applications
-from harness.fresh_machine import MEMORY, FreshMachine, isolate
+from harness.fresh_machine import MEMORY, FreshMachine, compiler_prefix, isolate
 from harness.page import LocalPage, Page
 
 SERVES = ("ready\n", ": waits ", ", and waits for ")
@@ -97,6 +97,25 @@ def check_manual(machine, source):
         assert installed.read_bytes() == page.read_bytes(), page
 
 
+def check_runtime(machine):
+    """The programs find the package's C++ runtime, also as copies and under libfaketime."""
+    machine.run("""for program in annulus annulus-bench annulus-sim; do
+          cp /usr/bin/$program /tmp/copy
+          /tmp/copy --help
+          faketime -f +1d $program --help
+        done""")
+
+
+def deploy_own_program(machine, source):
+    """A program that is linked as the manual says runs on a server that has only the package."""
+    compile_it, init = Page(source, "docs/embedding/deploying.md").commands("Creating the cluster")
+    machine.run(f"""cp -r /usr/share/doc/libannulus-dev/examples/exchange .
+        cd exchange
+        {compile_it}""", timeout=600)
+    machine.forget_compiler_runtime()
+    machine.run(f"cd exchange; {init.replace('db', '10.0.0.')}")
+
+
 def serve_from_long_form(machine, source):
     """Each node is a service, without disks, and the password comes from the environment."""
     shutil.copy(Path(source, "tests/harness/one_machine.toml"), machine.home)
@@ -136,6 +155,7 @@ def serve_from_init(machine, readme, running):
 def main():
     build, source = sys.argv[1:3]
     isolate()
+    compiler = compiler_prefix()
     machine = FreshMachine()
     packages = MEMORY / "packages"
     with subprocess.Popen([f"{source}/tools/package", build, packages],
@@ -147,13 +167,15 @@ def main():
     for command in Page(source, "docs/operating/install.md").commands("Debian packages"):
         if command != "tools/package":
             machine.run(command)
-    machine.run("apt-get install python3-django-redis redis-tools librte-net-memif23")
+    machine.run("apt-get install binutils faketime python3-django-redis redis-tools "
+                "librte-net-memif23")
 
     running = Page(source, "docs/operating/running.md")
     requirements = Page(source, "docs/operating/requirements.md")
     several = Path(source, "docs/examples/servers-udp.toml").read_text()
     machine.boot(*sorted(set(re.findall(r'address = "(.*):', several))))
     check_manual(machine, source)
+    check_runtime(machine)
     serve_from_init(machine, Page(source, "README.md"), running)
     serve_from_long_form(machine, source)
     told = machine.run("systemd-analyze verify --man=no annulus@acceptor1.service "
@@ -181,6 +203,7 @@ def main():
     follow(machine, Page(source, "README.md").commands("Start")[2:])
     machine.stop()
 
+    machine.install_compiler(compiler)
     page = Page(source, "docs/embedding/state-machines.md")
     own = re.sub(r'\[\[proxies\]\][^[]*|, "proxy\d"', "", several)
     own = own.replace("/var/lib/annulus", "/var/lib/seats")
@@ -191,6 +214,8 @@ def main():
     follow(machine, page.commands("On several machines")[2:], own)
     told = machine.run('./seats ask cluster.toml "12 Ada"')
     assert told == "ok: Ada\n", told
+    machine.stop()
+    deploy_own_program(machine, source)
     return 0
 
 

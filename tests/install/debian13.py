@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Annulus builds without warnings on Debian 13, with its newer DPDK and GCC, and runs there: a
-cluster of processes on memif devices serves redis-cli, and a program links by annulus.pc. The
-packages of tools/test can be installed there too.
+"""Annulus builds without warnings on Debian 13, with its newer libraries and this machine's GCC,
+and runs there: a cluster of processes on memif devices serves redis-cli, and a program links by
+annulus.pc. The packages of tools/test can be installed there too.
 
 usage: debian13.py SOURCE_DIRECTORY
 """
@@ -10,7 +10,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness.fresh_machine import FreshMachine, isolate
+from harness.fresh_machine import FreshMachine, compiler_prefix, isolate
 
 BUILD_SECONDS = 3000
 
@@ -24,6 +24,7 @@ def is_not_source(directory, names):
 
 def main():
     isolate()
+    compiler = compiler_prefix()
     machine = FreshMachine("trixie")
     machine.install()
     shutil.copytree(sys.argv[1], machine.home / "annulus", ignore=is_not_source)
@@ -32,15 +33,16 @@ def main():
                 '"${setup_test_packages[@]}" "${setup_arm_packages[@]}"\n'
                 'apt-get install "${setup_build_packages[@]}" redis-tools', timeout=900)
     machine.run("annulus/tools/lua-source lua")  # This fills the cache while there is a network.
+    machine.install_compiler(compiler)
     machine.boot()
     versions = machine.run("g++ -dumpversion; pkg-config --modversion libdpdk").split()
     print("GCC {}, DPDK {}".format(*versions), flush=True)
-    assert versions[0] == "14" and versions[1].startswith("24.11"), versions
+    assert int(versions[0].split(".")[0]) >= 16 and versions[1].startswith("24.11"), versions
 
     machine.run("CXX=g++ meson setup build annulus -Doptimization=0 -Dwerror=true -Ddpdk=enabled "
                 "-Dtests=disabled")
     machine.run("ninja -C build -k 0 -j $(nproc) --quiet annulus libannulus.a", BUILD_SECONDS)
-    machine.run("g++ -std=c++20 -I annulus annulus/tools/example/seats.cc -o seats -L build "
+    machine.run("g++ -std=c++23 -I annulus annulus/tools/example/seats.cc -o seats -L build "
                 "$(pkg-config --libs build/meson-private/annulus.pc)\n./seats --help", 900)
 
     machine.start("build/annulus dev --processes --transport memif --dir /tmp/cluster --port 6379",
