@@ -2,7 +2,8 @@
 """Installs the build into an empty directory, and does there what docs/embedding says:
 every command of its pages, in order. Also, that their code is that of the examples, that the
 public headers mix with all others and with macros of one's own, and that CMake finds them; and that
-compatible.cc compiles and links.
+compatible.cc compiles and links. The pages compile as C++23, and the other checks as C++20, which
+the headers must remain.
 
 usage: install.py BUILD_DIRECTORY SOURCE_DIRECTORY
 """
@@ -17,8 +18,10 @@ from pathlib import Path
 from harness.dev import Dev
 from harness.installed import Installed, follow
 
-LISTS = """cmake_minimum_required(VERSION 3.18)
+LISTS = """cmake_minimum_required(VERSION 4.4)
 project(headers CXX)
+set(CMAKE_CXX_STANDARD 20)
+set(CMAKE_CXX_EXTENSIONS OFF)
 find_package(annulus REQUIRED)
 add_executable(headers headers.cc)
 target_link_libraries(headers annulus::annulus)
