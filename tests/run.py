@@ -54,7 +54,7 @@ ASAN_ENVIRONMENT = {"CXX": "clang++-22", "UBSAN_OPTIONS": "halt_on_error=1:print
 JOBS = f"-j{len(os.sched_getaffinity(0))}"
 CONFIGURE = 'source tools/setup; setup_configure "$@"; ninja -C "$1" build.ninja'
 SYSROOT = "build-arm/sysroot"
-CROSS_TOOLS = ("aarch64-linux-gnu-g++", "qemu-aarch64")
+CROSS_TOOLS = ("clang++-22", "aarch64-linux-gnu-ld", "qemu-aarch64")
 # The tests of the cross build compare its programs with these of the release build.
 NATIVE_PROGRAMS = ("annulus", "annulus-sim")
 SHOWN = 25  # of the longest, in the table of times
@@ -275,6 +275,8 @@ def why_impossible(build):
         return ""
     if platform.machine() != "x86_64":
         return "it is compared with x86-64, which this machine is not"
+    if shutil.which("micromamba") is None:
+        return "micromamba is missing; it downloads the C++ library of GCC 16 for aarch64"
     missing = [tool for tool in CROSS_TOOLS if shutil.which(tool) is None]
     return f"{', '.join(missing)} missing; 'tools/test full' installs them" if missing else ""
 
