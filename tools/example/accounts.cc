@@ -1,7 +1,7 @@
 // A replicated service of one's own on several machines: accounts, between which money moves. One
 // program is its nodes, its client, and all else that a cluster needs.
 //
-//   c++ -std=c++20 -o accounts accounts.cc $(pkg-config --cflags --libs annulus)
+//   c++ -std=c++23 -o accounts accounts.cc $(pkg-config --cflags --libs annulus)
 //   ./accounts dev --dir /tmp/accounts
 //   ./accounts transfer /tmp/accounts/cluster.toml 1 2 30
 #include <annulus/client.h>

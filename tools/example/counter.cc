@@ -1,6 +1,6 @@
 // A replicated service of one's own, in a cluster inside this process: named counters.
 //
-//   c++ -std=c++20 -o counter counter.cc $(pkg-config --cflags --libs annulus)
+//   c++ -std=c++23 -o counter counter.cc $(pkg-config --cflags --libs annulus)
 #include <annulus/cluster.h>
 
 #include <cstdio>

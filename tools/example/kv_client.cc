@@ -1,7 +1,7 @@
 // A native client of the key-value store, as docs/embedding/client.md describes it. It writes and
 // reads one key with the blocking client, then increments another key with the pipelined client.
 //
-//   c++ -std=c++20 -o kv_client kv_client.cc $(pkg-config --cflags --libs annulus)
+//   c++ -std=c++23 -o kv_client kv_client.cc $(pkg-config --cflags --libs annulus)
 //   ./kv_client cluster.toml
 #include <annulus/client.h>
 

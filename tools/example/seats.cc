@@ -1,7 +1,7 @@
 // A replicated service of one's own on several machines: seats, each of which goes to whoever asks
 // for it first. One program is its nodes, its client, and all else that a cluster needs.
 //
-//   c++ -std=c++20 -o seats seats.cc $(pkg-config --cflags --libs annulus)
+//   c++ -std=c++23 -o seats seats.cc $(pkg-config --cflags --libs annulus)
 //   ./seats dev --dir /tmp/seats
 //   ./seats ask /tmp/seats/cluster.toml "12 Ada"
 //   ./seats check
