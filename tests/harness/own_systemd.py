@@ -21,6 +21,10 @@ for each in bin sbin lib lib64; do ln -s usr/$each $each; done
 install "$0" top/bin/annulus
 install "$1/share-secrets" "$1/postinst" top/libexec/annulus
 mount -t overlay -o ro,lowerdir=top:/usr none usr
+# The C++ runtime of GCC 16 may lie outside /usr.
+for each in $(ldd "$0" | awk '$2 == "=>" { print $3 }'); do
+  [[ -e .$each ]] || install -D "$each" ".$each"
+done
 mount --bind ../var var
 cp -L /etc/ld.so.cache /etc/os-release etc
 cp "$1"/*.service etc/units
