@@ -95,10 +95,11 @@ annulus::Result<Rates> jobs_on_redis(const JobsOptions& options) {
 }
 
 Status run_jobs(const JobsOptions& options, Report& report) {
-  if (Status found = require_program("node", "nodejs"); !found) return found;
+  if (!require_program("node", "nodejs")) return Error{"node is missing; install Node.js 26"};
   std::error_code ignored;  // A directory that cannot be read counts as missing.
   if (!std::filesystem::exists(options.packages + "/node_modules/bullmq", ignored)) {
-    return Error{"BullMQ is missing in " + options.packages + "; run 'npm install bullmq' there"};
+    return Error{"BullMQ is missing in " + options.packages +
+                 "; run 'npm install bullmq ioredis' there"};
   }
   const auto redis = RedisServers::name_and_version(options.server);
   if (!redis) return redis.error();
@@ -124,7 +125,7 @@ Experiment jobs_experiment() {
   const auto options = std::make_shared<JobsOptions>();
   const auto add_options = [options](CLI::App& app) {
     app.add_option("--packages", options->packages,
-                   "A directory in which 'npm install bullmq' was run")
+                   "A directory in which 'npm install bullmq ioredis' was run")
         ->required()
         ->check(CLI::ExistingDirectory);
     add_rounds_option(app, options->rounds, "Number of rounds; each starts both systems anew");
