@@ -43,10 +43,10 @@ TEST(RemoteCluster, TheTextOfAnExceptionIsEscaped) {
   const auto make = [](const ServiceSetup&) -> std::unique_ptr<statemachine::Service> {
     throw std::runtime_error("one\n\x1b[2Jtwo");
   };
-  const std::vector<ServiceMaker> offered = offered_services();
+  std::vector<ServiceMaker> offered = offered_services();
   ASSERT_TRUE(offer_services({{"throwing", make}}));
   const auto reply = (*cluster)->call("throwing", "x");
-  ASSERT_TRUE(offer_services(offered));
+  ASSERT_TRUE(offer_services(std::move(offered)));
   ASSERT_FALSE(reply);
   EXPECT_NE(reply.error().message.find(R"(one\x0a\x1b[2Jtwo)"), std::string::npos)
       << reply.error().message;

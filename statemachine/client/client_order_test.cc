@@ -122,7 +122,8 @@ TEST_P(ClientOrderTest, ReadsBetweenWritesShareTheirBatch) {
 TEST_P(ClientOrderTest, AWriteThatClaimsToReadIsRefusedBehindAnotherWrite) {
   start();
   put("k", "1");
-  const kv::KvRequest remove{.op = kv::KvOp::kRemove, .key = bytes("k")};
+  const std::string key = "k";
+  const kv::KvRequest remove{.op = kv::KvOp::kRemove, .key = bytes(key)};
   std::span<std::byte> body;
   ASSERT_EQ(client_->submit(session_, kKv, kReadOnly, kv::body_bytes(remove), ++tag_, now_, body),
             SubmitOutcome::kAccepted);

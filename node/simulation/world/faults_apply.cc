@@ -91,8 +91,16 @@ void apply_faults(SimNetwork& network, std::span<const LinkQuality> base,
           }
         }
         break;
-      default:
+      case FaultKind::kLoss:
+      case FaultKind::kDuplicate:
+      case FaultKind::kReorder:
+      case FaultKind::kSlowLink:
+      case FaultKind::kBitFlips:
+      case FaultKind::kLinkFull:
         worsen(network.link(fault.a, fault.b), fault);
+        break;
+      default:  // The other kinds concern no link, and their `a` is no end.
+        break;
     }
   }
 }

@@ -24,7 +24,8 @@ std::vector<Extent> listed_in(SimDisk& disk, const Extent& list) {
   const auto bytes = io.content(list);
   if (!bytes) return {};
   const auto* const first = reinterpret_cast<const Extent*>(bytes->data());
-  return {first, first + bytes->size() / sizeof(Extent)};
+  const std::span listed(first, bytes->size() / sizeof(Extent));
+  return {listed.begin(), listed.end()};
 }
 
 const char* kind_of(const Extent& extent) {
