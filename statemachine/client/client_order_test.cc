@@ -122,8 +122,7 @@ TEST_P(ClientOrderTest, ReadsBetweenWritesShareTheirBatch) {
 TEST_P(ClientOrderTest, AWriteThatClaimsToReadIsRefusedBehindAnotherWrite) {
   start();
   put("k", "1");
-  const std::string key = "k";
-  const kv::KvRequest remove{.op = kv::KvOp::kRemove, .key = bytes(key)};
+  const kv::KvRequest remove{.op = kv::KvOp::kRemove, .key = bytes("k")};
   std::span<std::byte> body;
   ASSERT_EQ(client_->submit(session_, kKv, kReadOnly, kv::body_bytes(remove), ++tag_, now_, body),
             SubmitOutcome::kAccepted);

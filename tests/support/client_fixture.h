@@ -187,7 +187,7 @@ class ClientTest : public testing::TestWithParam<bool>, public CompletionSink {
         run_until([&] { return try_submit(request, tag, deadline) == SubmitOutcome::kAccepted; }));
     return tag;
   }
-  static kv::Bytes bytes(const std::string& text) { return std::as_bytes(std::span{text}); }
+  static kv::Bytes bytes(std::string_view text) { return std::as_bytes(std::span{text}); }
   std::uint64_t put(const std::string& key, const std::string& value) {
     return submit({.op = kv::KvOp::kPut, .key = bytes(key), .value = bytes(value)});
   }
