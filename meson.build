@@ -35,6 +35,9 @@ if is_gcc
   # GCC's default heap is too small for our units, so it would collect its garbage too often.
   add_project_arguments('--param=ggc-min-heapsize=500000', language: 'cpp')
 endif
+# A replica tells builds apart by this note, which only some compilers ask the linker for.
+build_id = '-Wl,--build-id'
+add_project_link_arguments(build_id, language: 'cpp')
 if get_option('fuzz')
   # Coverage of the libraries guides the fuzzer, not only that of its own file.
   add_project_arguments('-fsanitize=fuzzer-no-link', language: 'cpp')
@@ -130,7 +133,7 @@ libannulus = static_library('annulus', install: alone, link_whole: optimized_uni
   simulated_world, service_simulation, storage_checks])
 link_order = '-Wl,--undefined=annulus_optimized_units'  # See node/link_order.cc.
 annulus_dep = declare_dependency(include_directories: here['include_directories'],
-                                 link_with: libannulus, link_args: link_order,
+                                 link_with: libannulus, link_args: [link_order, build_id],
                                  dependencies: [jemalloc, threads])
 meson.override_dependency('annulus', annulus_dep)
 if not alone
@@ -151,7 +154,8 @@ import('pkgconfig').generate(
   requires: ['libcrypto', 'liblz4', 'liblzf', 'libmicrohttpd', 'libssl', 'liburing', 'libzstd',
              'mpfr', 'ncurses', 'tomlplusplus'],
   variables: {'allocator': jemalloc.found() ? '-ljemalloc' : '-lc'},
-  libraries: ['-L${libdir}', link_order, '-lannulus', '-Wl,--as-needed', '${allocator}'] +
+  libraries: ['-L${libdir}', link_order, build_id, '-lannulus', '-Wl,--as-needed',
+              '${allocator}'] +
              (has_ipsec_mb ? ['-lIPSec_MB'] : []) + (dpdk.found() ? dpdk_libraries : []) + ['-pthread'],
   extra_cflags: '-pthread')
 install_data('tools/annulus-config.cmake', install_dir: get_option('libdir') / 'cmake/annulus')
