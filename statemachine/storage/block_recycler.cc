@@ -2,9 +2,10 @@
 
 #include <sys/mman.h>
 
+#include <algorithm>
 #include <cstdlib>
 
-#include "dataplane/mapping.h"
+#include "dataplane/background/touch_ahead.h"
 #include "dataplane/result.h"
 
 namespace annulus::statemachine {
@@ -22,11 +23,10 @@ BlockRecycler& BlockRecycler::create(std::size_t block_bytes, std::uint32_t coun
 }
 
 BlockRecycler::BlockRecycler(std::size_t block_bytes, std::uint32_t count)
-    : block_bytes_(block_bytes),
-      count_(count),
-      memory_(dataplane::map_memory(block_bytes * count)) {
-  // Most blocks are used only in part, and clearing a huge page would be a long turn.
-  madvise(memory_, block_bytes * count, MADV_NOHUGEPAGE);
+    : block_bytes_(block_bytes), count_(count) {
+  // A light load uses a few blocks, and those only in part. Under a heavy one, small pages would
+  // keep faulting, because each block is filled a little further from time to time.
+  madvise(memory_.data(), std::min(memory_.size(), dataplane::kTouchedAheadBytes), MADV_NOHUGEPAGE);
   free_.reserve(count);
 }
 
@@ -41,15 +41,20 @@ std::shared_ptr<std::byte> BlockRecycler::take(std::size_t bytes) {
 
 std::byte* BlockRecycler::take_block() {
   const std::scoped_lock lock(mutex_);
-  if (free_.empty()) return fresh_ == count_ ? nullptr : memory_ + fresh_++ * block_bytes_;
+  if (free_.empty()) {
+    if (fresh_ == count_) return nullptr;
+    const std::size_t from = fresh_++ * block_bytes_;
+    dataplane::touch_ahead({memory_.data(), memory_.size()}, from, from + block_bytes_);
+    return memory_.data() + from;
+  }
   const std::uint32_t block = free_.back();
   free_.pop_back();
   releasable_.mark_used(block);
-  return memory_ + block * block_bytes_;
+  return memory_.data() + block * block_bytes_;
 }
 
 void BlockRecycler::give_back(const std::byte* block) {
-  const auto number = static_cast<std::uint32_t>((block - memory_) / block_bytes_);
+  const auto number = static_cast<std::uint32_t>((block - memory_.data()) / block_bytes_);
   releasable_.mark_free(number);
   const std::scoped_lock lock(mutex_);
   free_.push_back(number);

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "dataplane/background/memory_releaser.h"
+#include "dataplane/mapping.h"
 
 namespace annulus::statemachine {
 
@@ -33,8 +34,8 @@ class BlockRecycler {
 
   const std::size_t block_bytes_;
   const std::uint32_t count_;
-  std::byte* const memory_;
-  dataplane::ReleasableBlocks releasable_{memory_, block_bytes_, count_};
+  dataplane::Mapping memory_{block_bytes_ * count_};
+  dataplane::ReleasableBlocks releasable_{memory_.data(), block_bytes_, count_};
   std::mutex mutex_;                 // It guards the rest.
   std::vector<std::uint32_t> free_;  // blocks that have been used
   std::uint32_t fresh_ = 0;          // the first block that never was

@@ -38,12 +38,12 @@ class alignas(64) TailPiece {
     return last_.append(count);
   }
   void clear() {
-    last_.clear(!earlier_.empty());
+    last_.clear();
     earlier_.clear();
     summary.reset();
     weight_max.reset();
     bytes = review_at = 0;
-    is_incomplete = has_owed_image = is_unloaded = false;
+    is_long = is_incomplete = has_owed_image = is_unloaded = false;
   }
 
   /// As of the cut. The owner of a key class sets it if the class has changed or is copied.
@@ -54,6 +54,8 @@ class alignas(64) TailPiece {
   std::uint64_t bytes = 0;
   /// When `bytes` passes this, the owner checks whether an image would be smaller.
   std::uint64_t review_at = 0;
+  /// The unit's recent pieces have outgrown the small blocks, so this one begins with a large one.
+  bool is_long = false;
   /// The unit has changed in a way that the records do not tell, so it needs a new image.
   bool is_incomplete = false;
   /// The cut closes gaps, and the unit's owner has begun an image for that.
@@ -64,7 +66,7 @@ class alignas(64) TailPiece {
 
  private:
   [[gnu::noinline]] void grow(std::size_t count) {
-    TailBlock next = last_.successor(count);
+    TailBlock next = last_.successor(count, is_long);
     if (last_.is_small()) {
       const std::span<const std::byte> records = last_.records();
       std::copy(records.begin(), records.end(), next.append(records.size()));
@@ -81,6 +83,9 @@ class alignas(64) TailPiece {
 /// What a key class was like at its last cut. Whoever may touch the class owns it.
 struct LastSeal {
   std::uint64_t weight = 0;
+  /// The size of its last piece, or half of what this was before if that is more. So a single short
+  /// cut does not hide that the class is busy.
+  std::uint64_t recent_piece_bytes = 0;
   bool was_image_smaller = false;  // than the piece of its tail
   bool lacks_summary = false;      // The store has only a bound on its weight.
 };

@@ -8,7 +8,7 @@
 #include <string>
 
 #include "dataplane/background/memory_releaser.h"
-#include "dataplane/background/page_toucher.h"
+#include "dataplane/background/touch_ahead.h"
 #include "dataplane/mapping.h"
 #include "dataplane/pages.h"
 #include "statemachine/batch.h"
@@ -18,18 +18,6 @@ namespace annulus::statemachine {
 namespace {
 
 constexpr std::size_t kHugePageBytes = dataplane::PageToucher::kBytes;
-/// How far ahead of the segments in use the memory is touched. A smaller store gets no such help,
-/// so that it stays small.
-constexpr std::size_t kTouchedAheadBytes = 8 * kHugePageBytes;
-
-/// Asks for one huge page for each that begins in [from, to) of `memory`.
-void touch_ahead(std::span<std::byte> memory, std::size_t from, std::size_t to) {
-  from = std::max(from + kHugePageBytes - 1, kTouchedAheadBytes) / kHugePageBytes * kHugePageBytes;
-  for (; from < to && from + kTouchedAheadBytes + kHugePageBytes <= memory.size();
-       from += kHugePageBytes) {
-    dataplane::PageToucher::request(&memory[from + kTouchedAheadBytes]);
-  }
-}
 
 /// It lies at the start of a store's mapping, which keeps it out of the public header.
 dataplane::ReleasableBlocks& releasable_in(std::byte* mapping) {
@@ -94,7 +82,7 @@ std::optional<SegmentId> SegmentStore::take() {
     } while (!next_.compare_exchange_weak(next, next + 1, std::memory_order_relaxed));
     id = next;
     const std::size_t from = std::size_t{next} * stride_;
-    touch_ahead({base_, std::size_t{live_.size()} * stride_}, from, from + stride_);
+    dataplane::touch_ahead({base_, std::size_t{live_.size()} * stride_}, from, from + stride_);
   }
   live_[*id] = 1;
   count_.fetch_add(1, std::memory_order_relaxed);

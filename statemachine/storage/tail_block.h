@@ -21,6 +21,7 @@ class TailBlock {
   static constexpr std::size_t kPrefixBytes = 8;
   /// A block that is not small consists of whole, aligned pages of this size.
   static constexpr std::size_t kPageBytes = BlockRecycler::kPageBytes;
+  static constexpr std::size_t kSmallBytesMax = 32U << 10U;
 
   bool empty() const { return used_ == 0; }
   std::size_t room() const { return capacity_ - used_; }
@@ -36,10 +37,11 @@ class TailBlock {
   std::byte* append(std::size_t count) {
     return memory_.get() + kPrefixBytes + std::exchange(used_, used_ + count);
   }
-  /// Returns the block that follows this one, which lacks room for `count` more bytes.
-  TailBlock successor(std::size_t count) const {
+  /// Returns the block that follows this one, which lacks room for `count` more bytes. A tail that
+  /// `is_long` skips the small blocks.
+  TailBlock successor(std::size_t count, bool is_long) const {
     const std::size_t needed = kPrefixBytes + count + (is_small() ? used_ : 0);
-    const bool stays_small = !starts_large_ && is_small() && 2 * needed < kSmallBytesMax;
+    const bool stays_small = !is_long && is_small() && 2 * needed < kSmallBytesMax;
     const std::size_t alignment = stays_small ? alignof(std::max_align_t) : kPageBytes;
     const std::size_t wanted = stays_small ? 2 * needed : std::max(needed, kLargeBytes);
     const std::size_t bytes = (wanted + alignment - 1) / alignment * alignment;
@@ -55,8 +57,7 @@ class TailBlock {
     return next;
   }
   /// A small block keeps its memory for the next cut. The disk may still be reading a large one.
-  void clear(bool had_predecessors) {
-    starts_large_ = had_predecessors || used_ >= kSmallBytesMax;
+  void clear() {
     used_ = 0;
     if (is_small()) return;
     memory_.reset();
@@ -64,15 +65,14 @@ class TailBlock {
   }
 
  private:
-  static constexpr std::size_t kSmallBytesMax = 32U << 10U;
-  static constexpr std::size_t kLargeBytes = 256U << 10U;
-  /// One for each of 256 key classes, in the open cut and two earlier ones, of three replicas.
-  static constexpr std::uint32_t kRecycledBlocksMax = 256 * 3 * 3;
+  /// This is twice the share of a key class in the usual cut of a large state.
+  static constexpr std::size_t kLargeBytes = 128U << 10U;
+  /// Two for each of 256 key classes, in the open cut and two earlier ones, of three replicas.
+  static constexpr std::uint32_t kRecycledBlocksMax = 2 * 256 * 3 * 3;
 
   std::shared_ptr<std::byte> memory_;
   std::size_t used_ = 0;
-  std::size_t capacity_ = 0;   // without the prefix
-  bool starts_large_ = false;  // The last cut needed a large block, so the next begins with one.
+  std::size_t capacity_ = 0;  // without the prefix
 };
 
 }  // namespace annulus::statemachine

@@ -61,6 +61,8 @@ void review_open_tail(ExecutionContext& context, TailPiece& piece, std::uint32_t
     piece.review_at = kNoFurtherReview;
     return;
   }
+  piece.is_long =
+      context.storage.last_seals[unit].recent_piece_bytes >= TailBlock::kSmallBytesMax / 2;
   if (!piece.is_incomplete) compare_with_image(context, piece, unit);
   if (piece.is_incomplete) trim_answers(context, piece, unit);
 }
@@ -70,6 +72,7 @@ void review_sealed_tail(ExecutionContext& context, Cut& cut, std::uint32_t unit)
   TailPiece& piece = cut.pieces[unit];
   LastSeal& last = link.last_seals[unit];
   if (piece.summary) last.weight = piece.summary->weight;
+  last.recent_piece_bytes = std::max(piece.bytes, last.recent_piece_bytes / 2);
   last.was_image_smaller =
       piece.bytes > last.weight + kImageMarginBytes && piece.bytes > image_bytes_of(context, unit);
   // Unless the cut closes gaps, the image would delay the root until another cut.
