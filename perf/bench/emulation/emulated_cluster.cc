@@ -60,8 +60,8 @@ std::string emulated_config_text(const EmulationOptions& options) {
   if (options.groups > 1) text += "partitions = " + std::to_string(options.groups) + "\n";
   if (options.has_disks) {
     const bool is_trimmed = options.state_disk != EmulationOptions::StateDisk::kNone;
-    text += "durability = \"disk\"\n[server_defaults]\n";
-    text += is_trimmed ? "log_mb = 256\n" : "log_mb = 4096\n";
+    text += "durability = \"disk\"\n";
+    if (!is_trimmed) text += "[server_defaults]\nlog_mb = 4096\n";
   }
   if (options.load.kind == EmulatedLoad::Kind::kExchange) {
     text.append("[[services]]\nmemory_mb = 2048\nname = \"").append(ExchangeLoad::kService) +=
