@@ -1,7 +1,10 @@
 // A replica cuts only when that is of use, and writes a tail or an image, whichever is smaller.
 #include <gtest/gtest.h>
 
+#include <bit>
+#include <numeric>
 #include <random>
+#include <set>
 
 #include "recovery/store/checkpointer.h"
 #include "tests/support/frames.h"
@@ -204,9 +207,21 @@ TEST_P(CheaperWritesTest, ClassesGetImagesInTheOrderInWhichTheyLieInTheFile) {
     write_all();
     write_root();
   }
-  std::ranges::sort(keys, {}, [&](const std::string& key) { return unit_of_key(key); });
+  std::ranges::sort(keys, {},
+                    [&](const std::string& key) { return place_in_turn(unit_of_key(key)); });
   EXPECT_FALSE(is_rewritten(keys.back()));
   EXPECT_TRUE(std::ranges::is_partitioned(keys, is_rewritten));
+}
+
+TEST(ImagesInTurn, AnyEightInARowAreOfEveryThirdOfTheKeyClasses) {
+  std::vector<std::uint32_t> units(256);
+  std::iota(units.begin(), units.end(), 1);
+  std::ranges::sort(units, {}, place_in_turn);
+  for (std::size_t first = 0; first + 8 <= units.size(); ++first) {
+    std::set<std::uint32_t> thirds;
+    for (const std::uint32_t unit : std::span(units).subspan(first, 8)) thirds.insert(unit / 86);
+    EXPECT_EQ(thirds.size(), 3U) << first;
+  }
 }
 
 class CutSizeTest : public testing::Test {
@@ -216,10 +231,10 @@ class CutSizeTest : public testing::Test {
 
   ~CutSizeTest() override { replica_.poll(); }
   /// The stored state has the given size.
-  void start(std::uint64_t live_bytes, std::uint32_t lead_percent = 0) {
+  void start(std::uint64_t live_bytes, std::optional<std::uint32_t> phase_percent = {}) {
     const StoreOptions options{.replay_bytes = kReplayBytes,
                                .cut_bytes_least = kCutBytesLeast,
-                               .cut_lead_percent = lead_percent};
+                               .cut_phase_percent = phase_percent};
     auto disk = std::make_unique<support::MemoryDisk>(std::make_shared<support::Platter>(2'048));
     OpenedFile file = open_state_file(std::move(disk), {}, options, replica_.engine()).value();
     file.catalog.units[1].record.weight = live_bytes;
@@ -293,22 +308,30 @@ TEST_F(CutSizeTest, LargeStateDoesNotWait) {
   EXPECT_TRUE(is_cut_due_after(1'000));
 }
 
-TEST_F(CutSizeTest, OnlyTheFirstOfSeveralFullCutsComesEarlyByItsLead) {
-  start(kReplayBytes, 30);
-  EXPECT_FALSE(is_cut_due_after(kCutBytesLeast * 7 / 10 - 1'000));
+TEST_F(CutSizeTest, CutsWithAPhaseComeAtShiftedPlacesOfTheOrder) {
+  constexpr std::uint32_t kDistance = std::bit_floor(kCutBytesLeast);
+  start(kReplayBytes, 25);
+  EXPECT_FALSE(is_cut_due_after(kDistance * 3 / 4 - 1'000));
   EXPECT_TRUE(is_cut_due_after(1'000));
-  EXPECT_FALSE(is_cut_due_after(kCutBytesLeast - 1'000));
-  EXPECT_TRUE(is_cut_due_after(1'000));
+  EXPECT_FALSE(is_cut_due_after(kDistance - 2'000));
+  EXPECT_TRUE(is_cut_due_after(2'000));
 }
 
-/// All replicas make such a cut together.
-TEST_F(CutSizeTest, TheCutAfterOneThatALogHasAskedForComesEarlyByItsLead) {
-  start(kReplayBytes, 30);
-  EXPECT_FALSE(is_cut_due_after(1'000));
+/// The acceptors ask one replica after the other, which would bring their cuts together by chance.
+TEST_F(CutSizeTest, ACutThatALogHasAskedForDoesNotMoveThePlaceOfTheNext) {
+  constexpr std::uint32_t kDistance = std::bit_floor(kCutBytesLeast);
+  start(kReplayBytes, 25);
+  EXPECT_FALSE(is_cut_due_after(kDistance / 2));
   checkpointer_->on_hold({2, 20});
   EXPECT_TRUE(is_cut_due_after(0));
-  EXPECT_FALSE(is_cut_due_after(kCutBytesLeast * 7 / 10 - 1'000));
-  EXPECT_TRUE(is_cut_due_after(1'000));
+  EXPECT_FALSE(is_cut_due_after(kDistance / 4 - 2'000));
+  EXPECT_TRUE(is_cut_due_after(2'000));
+}
+
+TEST_F(CutSizeTest, TailsThatGrowFasterThanTheOrderDoNotWaitForThePlaceOfTheCut) {
+  start(kReplayBytes, 0);
+  replica_.storage().recorded_bytes = std::uint64_t{2} * kCutBytesLeast;
+  EXPECT_TRUE(is_cut_due_after(0));
 }
 
 TEST_F(CutSizeTest, WholeServiceDoesNotWait) {
@@ -358,7 +381,7 @@ TEST(WritePace, KeepsAheadOfTheOrder) {
   pace.on_cut(1'000, kSecond);
   pace.on_cut(100'001'000, 2 * kSecond);
   pace.on_cut(100'001'000, 3 * kSecond);
-  pace.on_written(400'000, 3 * kSecond);
+  pace.on_written(250'000, 3 * kSecond);
   EXPECT_EQ(pace.next_write_at(), 3 * kSecond + kMillisecond);
 }
 

@@ -1,6 +1,7 @@
 #include "recovery/store/checkpointer.h"
 
 #include <algorithm>
+#include <bit>
 #include <utility>
 
 #include "recovery/store/state_file.h"
@@ -123,11 +124,19 @@ std::uint64_t Checkpointer::cut_bytes() const {
   return std::max(tail_cut_bytes(), is_state_small ? options_.replay_bytes : 0);
 }
 
+/// The distance of the fixed places is a power of two, so that replicas whose states differ a
+/// little in size agree on it. Their tails may be longer than the order, but not without a limit.
+bool Checkpointer::has_cut_bytes() const {
+  if (!options_.cut_phase_percent) return bytes_since_cut() >= cut_bytes();
+  const std::uint64_t distance = std::bit_floor(cut_bytes());
+  const std::uint64_t shift = distance * *options_.cut_phase_percent / 100;
+  const std::uint64_t left_at_cut = distance - ((order_bytes_at_cut_ + shift) & (distance - 1));
+  return order_bytes_ - order_bytes_at_cut_ >= left_at_cut || bytes_since_cut() >= 2 * distance;
+}
+
 /// A whole service always writes its tail, because its image takes a pause and may fail.
 bool Checkpointer::is_cut_full() const {
-  const std::uint64_t lead = is_staggered_ ? 0 : cut_bytes() * options_.cut_lead_percent / 100;
-  return bytes_since_cut() + lead >= cut_bytes() ||
-         (has_disk() && link_.needs_cut.load(std::memory_order_relaxed)) ||
+  return has_cut_bytes() || (has_disk() && link_.needs_cut.load(std::memory_order_relaxed)) ||
          link_.whole_service_bytes.load(std::memory_order_relaxed) - whole_service_bytes_at_cut_ >=
              tail_cut_bytes();
 }
@@ -178,7 +187,6 @@ bool Checkpointer::cut_if_due(Instance position) {
   has_due_cut_ = !setting_.deliveries.push({consensus::DeliveryKind::kCut, position});
   if (has_due_cut_) return true;
   awaits_exact_cut_ = false;
-  is_staggered_ = records && is_cut_full();
   cuts_delivered_.push_back(order_bytes_);
   order_bytes_at_cut_ = order_bytes_;
   recorded_bytes_at_cut_ = link_.recorded_bytes.load(std::memory_order_relaxed);

@@ -94,6 +94,7 @@ class Checkpointer {
   std::uint64_t bytes_since_cut() const;
   std::uint64_t tail_cut_bytes() const;
   std::uint64_t cut_bytes() const;
+  bool has_cut_bytes() const;
   bool is_cut_full() const;
   bool is_cut_wanted() const;
   bool is_order_busy() const;
@@ -123,7 +124,6 @@ class Checkpointer {
   bool engine_records_ = false;
   bool has_due_cut_ = false;  // for which the ring had no room
   bool awaits_exact_cut_ = false;
-  bool is_staggered_ = false;  // The last cut was a full one; see StoreOptions::cut_lead_percent.
   bool is_log_short_ = false;  // An acceptor has said so since begin_state().
   bool cuts_while_loading_ = false;
   Nanos retry_cut_at_ = 0;  // after the engine has declined one

@@ -44,7 +44,7 @@ ImageWriter::ImageWriter(statemachine::StorageLink& link, const Catalog& catalog
       options_(options),
       counters_(counters),
       units_(link.units.count()),
-      next_in_turn_(unit_with_oldest_piece(catalog)) {}
+      next_in_turn_(place_in_turn(unit_with_oldest_piece(catalog))) {}
 
 void ImageWriter::mark_gap(std::uint32_t unit, std::uint64_t cut) {
   gaps_ += units_[unit].gap_at == 0 ? 1 : 0;
@@ -177,7 +177,7 @@ void ImageWriter::schedule(Nanos now) {
     } else if (unit.gap_at != 0 || is_asked_for(unit)) {
       candidates.emplace_back(unit.gap_at != 0 ? kGapRank : kAskedForRank, number);
     } else {
-      const std::uint64_t turn = (units_.size() + number - next_in_turn_) % units_.size();
+      const std::uint32_t turn = place_in_turn(number) - next_in_turn_;  // It wraps around.
       candidates.emplace_back(kAskedForRank + 1 + turn, number);
     }
   }
@@ -191,7 +191,7 @@ void ImageWriter::schedule(Nanos now) {
     if (rank == kGapRank && !has_room) return;
     if (!is_due || !has_room) break;
     want(number);
-    if (rank > kAskedForRank) next_in_turn_ = number + 1;
+    if (rank > kAskedForRank) next_in_turn_ = place_in_turn(number) + 1;
   }
   awaits_closing_cut_ = is_any_owed;
   if (is_any_owed) link_.closes_gaps.store(true, std::memory_order_relaxed);

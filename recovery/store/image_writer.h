@@ -19,6 +19,10 @@ namespace annulus::recovery {
 /// Images are rewritten while the space in use exceeds this percentage of the live bytes.
 constexpr std::uint64_t kStoredPercentMax = 250;
 
+/// Units get new images in the order of this. Neighbouring key classes have one owner, which has to
+/// copy what it changes before the store has. So the golden ratio spreads the images of a cut out.
+constexpr std::uint32_t place_in_turn(std::uint32_t unit) { return unit * 0x9e3779b9U; }
+
 class ImageWriter {
  public:
   struct Image {
@@ -121,7 +125,7 @@ class ImageWriter {
   std::int64_t credit_ = 0;
   /// Neighbouring units share their writes, and the space of a write is free only when all of them
   /// have new images. So the turns follow the units' numbers.
-  std::uint32_t next_in_turn_;
+  std::uint32_t next_in_turn_;  // by place_in_turn()
   Nanos schedule_at_ = 0;
 };
 

@@ -149,9 +149,9 @@ void Store::recycle(std::unique_ptr<Cut> cut) {
   link_.spare_cuts.push(std::move(cut));
 }
 
-/// The pace does not hold if a root is awaited, or if the next cut has come before the last root.
+/// The pace does not hold if a root is awaited, or if the store is a whole cut behind.
 Nanos Store::next_write_at() const {
-  const bool is_urgent = demanded_ || root_stop_ || cuts_.size() + written_.size() > 1;
+  const bool is_urgent = demanded_ || root_stop_ || cuts_.size() > 1 || written_.size() > 1;
   return is_urgent ? 0 : pace_.next_write_at();
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -19,9 +20,10 @@ struct StoreOptions {
   std::uint64_t cut_bytes_least = 16U << 20U;
   /// Whether cuts are also made only to speed up a restart.
   bool cuts_early = true;
-  /// All replicas start together, and are asked for a root together. The cut after such a one comes
-  /// earlier by this share of its size, so that replicas with different shares take turns.
-  std::uint32_t cut_lead_percent = 0;
+  /// If it is set, cuts are due at fixed places in the order, which are one cut apart and are
+  /// shifted by this share of that. Replicas with different shares then take turns, whatever other
+  /// cuts they have made.
+  std::optional<std::uint32_t> cut_phase_percent = {};
   /// The size of a write, in whole blocks: two segments of the key-value store with their heads.
   std::uint32_t pack_bytes = 516U << 10U;
   /// Units get new images while a root has so many more extents than its size explains.

@@ -12,8 +12,9 @@ namespace annulus::recovery {
 
 class WritePace {
  public:
-  /// The store writes about 1.5 times what is ordered, so it is done long before the next cut.
-  static constexpr std::uint64_t kRateFactor = 4;
+  /// The store writes about 1.5 times what is ordered, so it is done before the next cut. At a
+  /// higher rate it would fill the queue of a disk that the log alone keeps a quarter busy.
+  static constexpr std::uint64_t kRatePercent = 250;
 
   /// With a minimum rate of 0, writes never wait.
   explicit WritePace(std::uint64_t bytes_per_ms_least) : bytes_per_ms_least_(bytes_per_ms_least) {}
@@ -24,7 +25,8 @@ class WritePace {
     const std::uint64_t added = order_bytes - std::min(order_bytes, order_bytes_);
     const Nanos interval = std::max(now - std::exchange(cut_at_, now), kMillisecond);
     order_bytes_ = order_bytes;
-    bytes_per_ms_ = kRateFactor * added / static_cast<std::uint64_t>(interval / kMillisecond);
+    bytes_per_ms_ =
+        added * kRatePercent / 100 / static_cast<std::uint64_t>(interval / kMillisecond);
   }
   void on_written(std::uint64_t bytes, Nanos now) {
     if (bytes == 0 || bytes_per_ms_least_ == 0) return;
