@@ -79,7 +79,7 @@ struct SpeculationRounds {
   std::vector<SpeculationRun> without;
 };
 
-/// How the first windows of all cycles compare with the second ones.
+/// How a figure of all cycles compares with their second windows.
 struct WindowComparison {
   double first_us = 0;
   double second_us = 0;
@@ -88,7 +88,8 @@ struct WindowComparison {
   std::size_t cycles = 0;
 };
 
-WindowComparison compare_windows(const std::vector<SpeculationRun>& rounds, std::size_t batch) {
+WindowComparison compare_windows(const std::vector<SpeculationRun>& rounds, std::size_t batch,
+                                 Nanos TrialCycles::Cycle::*figure = &TrialCycles::Cycle::first) {
   std::vector<TrialCycles::Cycle> cycles;
   for (const SpeculationRun& run : rounds) {
     std::ranges::copy(run.cycles[batch].all(), std::back_inserter(cycles));
@@ -96,10 +97,11 @@ WindowComparison compare_windows(const std::vector<SpeculationRun>& rounds, std:
   if (cycles.empty()) return {};
   std::vector<double> gains;
   gains.reserve(cycles.size());
-  for (const auto& [first, second] : cycles) {
-    gains.push_back(100 * (1 - static_cast<double>(first) / static_cast<double>(second)));
+  for (const TrialCycles::Cycle& cycle : cycles) {
+    gains.push_back(100 *
+                    (1 - static_cast<double>(cycle.*figure) / static_cast<double>(cycle.second)));
   }
-  return {spread_of(cycles, &TrialCycles::Cycle::first).median / kMicrosecond,
+  return {spread_of(cycles, figure).median / kMicrosecond,
           spread_of(cycles, &TrialCycles::Cycle::second).median / kMicrosecond,
           spread_of(gains).median, median_interval(gains), cycles.size()};
 }
@@ -129,6 +131,8 @@ Status report_batch(const SpeculationOptions& options, const SpeculationRounds& 
   result.extra["cycles_compared"] = static_cast<double>(measured.cycles);
   std::printf("%6u %9.0f %9.0f", commands, measured.second_us, measured.first_us);
   note_gain(result, "response_time_cut_percent", measured);
+  note_gain(result, "default_cut_percent",
+            compare_windows(rounds.with, batch, &TrialCycles::Cycle::whole));
   note_gain(result, "control_percent", control);
   std::printf(" %7zu\n", measured.cycles);
   const Panel panel{rounds.described.label, "commands in a batch", "response time, us", {}};
@@ -188,8 +192,8 @@ Status compare_speculation(const SpeculationOptions& options, const std::string&
     if (!done) return Error{rounds.described.label + ": " + done.error().message};
     (workload.speculation ? rounds.with : rounds.without).push_back(*done);
   }
-  std::printf("\n%s\n%6s %9s %9s %23s %23s %7s\n", rounds.described.label.c_str(), "batch",
-              "without", "with", "time saved, %", "control, %", "cycles");
+  std::printf("\n%s\n%6s %9s %9s %23s %23s %23s %7s\n", rounds.described.label.c_str(), "batch",
+              "without", "with", "time saved, %", "by default, %", "control, %", "cycles");
   for (std::size_t i = 0; i < commands.batches.size(); ++i) {
     Status kept = report_batch(options, rounds, i, commands.batches[i], report);
     if (!kept) return kept;
@@ -203,6 +207,8 @@ Status run_speculation_parts(const SpeculationOptions& options, Report& report) 
       "without, with  the usual response time of a batch in us, by whether it was speculated\n"
       "time saved     the median of all cycles, with its 95 %% confidence interval if there are "
       "%zu\n"
+      "by default     the time saved in whole cycles, of which the replicas' trial decides the "
+      "most\n"
       "control        the same windows in runs that speculate in neither\n"
       "verified       every reply, and the replicas' states at the end of each run\n"
       "By default, replicas speculate writes only if the logs are on disk.\n",

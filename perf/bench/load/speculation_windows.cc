@@ -29,11 +29,12 @@ void SpeculationWindows::record(consensus::Instance instance, Nanos response_tim
 }
 
 TrialCycles SpeculationWindows::cycles() const {
-  std::map<std::uint64_t, std::array<std::vector<Nanos>, 2>> times;  // by cycle and window
+  constexpr std::size_t kWindows =
+      SpeculationTrial::kCycleInstances / SpeculationTrial::kWindowInstances;
+  std::map<std::uint64_t, std::array<std::vector<Nanos>, kWindows>> times;  // by cycle and window
   for (const auto& [instance, response_time] : batches_) {
     const std::uint64_t window =
         instance % SpeculationTrial::kCycleInstances / SpeculationTrial::kWindowInstances;
-    if (window >= 2) continue;
     times[instance / SpeculationTrial::kCycleInstances][window].push_back(response_time);
   }
   TrialCycles found;
@@ -42,7 +43,12 @@ TrialCycles SpeculationWindows::cycles() const {
     if (2 * fewest < SpeculationTrial::kWindowInstances || found.count == found.cycles.size()) {
       continue;
     }
-    found.cycles[found.count++] = {trimmed_mean(windows[0]), trimmed_mean(windows[1])};
+    std::vector<Nanos> means;
+    for (const std::vector<Nanos>& window : windows) {
+      if (!window.empty()) means.push_back(trimmed_mean(window));
+    }
+    found.cycles[found.count++] = {means[0], means[1],
+                                   std::reduce(means.begin(), means.end()) / std::ssize(means)};
   }
   return found;
 }

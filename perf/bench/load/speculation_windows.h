@@ -20,6 +20,8 @@ struct TrialCycles {
   struct Cycle {
     Nanos first = 0;
     Nanos second = 0;
+    /// The mean of those of all windows. The later ones follow the trial, so users see this.
+    Nanos whole = 0;
   };
 
   std::span<const Cycle> all() const { return std::span(cycles).first(count); }

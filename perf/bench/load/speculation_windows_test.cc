@@ -18,6 +18,7 @@ TEST(SpeculationWindows, ABatchTakesAsLongAsItsLastCommand) {
   ASSERT_EQ(found.count, 1U);
   EXPECT_EQ(found.cycles[0].first, 80);
   EXPECT_EQ(found.cycles[0].second, 100);
+  EXPECT_EQ(found.cycles[0].whole, (80 + 100 + 6 * 5'000) / 8);
 }
 
 TEST(SpeculationWindows, OneMoreBatchOfTheSlowerReplicaChangesLittle) {
