@@ -47,5 +47,30 @@ TEST_F(CheckpointCutterTest, AnEarlierCutKeepsTheAnswersThatTheImageOfALaterOneN
   EXPECT_EQ(count_answers(image), 1);
 }
 
+TEST_F(CheckpointCutterTest, TheTailOfABusyClassSkipsTheSmallBlocksAlsoAfterAShortCut) {
+  StorageLink& storage = first_.storage();
+  const std::uint32_t unit = storage.units.unit_of(class_id(kKv, 0));
+  std::uint64_t sequence = 0;
+  const auto ends_in_small_block = [&](int writes) {
+    for (int i = 0; i < writes; ++i) {
+      decide({put(++sequence, key_in_class(0), std::string(1'000, 'v'))});
+    }
+    cut();
+    const std::unique_ptr<Cut> sealed = std::move(*storage.sealed_cuts.front());
+    storage.sealed_cuts.pop();
+    EXPECT_EQ(sealed->pieces[unit].empty(), writes == 0);
+    bool is_small = false;
+    sealed->pieces[unit].for_each_block([&](const TailBlock& each) { is_small = each.is_small(); });
+    return is_small;
+  };
+  storage.records = true;
+  ends_in_small_block(0);
+  EXPECT_TRUE(ends_in_small_block(2));
+  EXPECT_FALSE(ends_in_small_block(40));
+  EXPECT_FALSE(ends_in_small_block(2));
+  EXPECT_FALSE(ends_in_small_block(2));
+  EXPECT_TRUE(ends_in_small_block(2));
+}
+
 }  // namespace
 }  // namespace annulus::statemachine
