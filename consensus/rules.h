@@ -105,6 +105,8 @@ struct Rules {
   constexpr bool enforces_settings() const { return level >= 7; }
   /// The id of a session depends on the random epoch of its client.
   constexpr bool has_unique_sessions() const { return level >= 7; }
+  /// Replicas tell clients what costly commands have cost, and answer whether they are busy.
+  constexpr bool reports_costs() const { return level >= 7; }
   /// A repair can step the time of an entity service back.
   constexpr bool repairs_clock() const { return level >= 7; }
   /// A write never gets kTryAgain because of timers.
@@ -118,6 +120,13 @@ struct Rules {
   constexpr bool coordinator_sees_ticks() const { return level >= 7; }
   /// Ticks remove expired keys in the order of their times, by sweep_earliest().
   constexpr bool sweeps_earliest_first() const { return level >= 7; }
+  /// A pattern has a greatest length and is matched in linear time, and a command is refused if it
+  /// would read the same keys too often.
+  constexpr bool bounds_commands() const { return level >= 7; }
+  /// The parts of an atomic group share one budget.
+  constexpr bool bounds_atomic_groups() const { return level >= 7; }
+  /// A replica that loads may answer a read with kTryAgain, which older proxies take for an error.
+  constexpr bool turns_away_reads() const { return level >= 7; }
 
   bool operator==(const Rules&) const = default;
 };

@@ -53,6 +53,7 @@ void Registry::remove(const std::string& node) {
   const std::lock_guard lock(mutex_);
   std::erase_if(groups_, [&](const Group& group) { return group.node == node; });
   std::erase_if(gauges_, [&](const Gauge& gauge) { return gauge.node == node; });
+  std::erase_if(families_, [&](const Family& family) { return family.node == node; });
   std::erase_if(histograms_, [&](const NamedHistogram& named) { return named.node == node; });
 }
 
@@ -63,7 +64,13 @@ std::vector<Registry::Group> Registry::groups() const {
 
 std::vector<Registry::Gauge> Registry::gauges() const {
   const std::lock_guard lock(mutex_);
-  return gauges_;
+  std::vector<Gauge> all = gauges_;
+  for (const Family& family : families_) {
+    for (const auto& [name, value] : family.read()) {
+      all.push_back({family.node, family.stage, name, [value] { return value; }});
+    }
+  }
+  return all;
 }
 
 std::vector<Registry::NamedHistogram> Registry::histograms() const {

@@ -115,6 +115,14 @@ class Registry {
     std::string name;                     // "deliveries_waiting"
     std::function<std::uint64_t()> read;  // called by any thread
   };
+  /// Gauges whose names come and go, such as the causes of something.
+  struct Family {
+    using Values = std::vector<std::pair<std::string, std::uint64_t>>;
+
+    std::string node;
+    std::string stage;
+    std::function<Values()> read;  // called by any thread, under the registry's lock
+  };
   struct NamedHistogram {
     std::string node;
     std::string name;  // "ordered_ns"
@@ -136,6 +144,10 @@ class Registry {
     const std::lock_guard lock(mutex_);
     gauges_.push_back(std::move(gauge));
   }
+  void add_family(Family family) {
+    const std::lock_guard lock(mutex_);
+    families_.push_back(std::move(family));
+  }
   /// Forgets everything of a node that is about to be destroyed.
   void remove(const std::string& node);
 
@@ -148,6 +160,7 @@ class Registry {
   mutable std::mutex mutex_;
   std::vector<Group> groups_;
   std::vector<Gauge> gauges_;
+  std::vector<Family> families_;
   std::vector<NamedHistogram> histograms_;
 };
 

@@ -133,6 +133,7 @@ enum class Defect : std::uint8_t {
   kLostReadRepeated,        // a read that lost its position is sent again after a later write
   kSessionReadsReordered,   // a client with the default options keeps no order of its reads
   kReadPassesTimeout,       // a read does not wait for the fence of a write that has timed out
+  kSentCommandRefused,      // a write that has timed out on its way is said not to have been sent
   kReadSeesSpeculation,     // a read is served from a class that an undecided write has changed
   kFallbackMixesRoots,      // a recovery uses a class of another root without its missing commands
   kEscapeNotRolledBack,     // what followed a command that left its guessed classes stays executed
@@ -289,6 +290,7 @@ constexpr std::array<const char*, static_cast<std::size_t>(Defect::kCount)> kDef
     "lost-read-repeated",
     "session-reads-reordered",
     "read-passes-timeout",
+    "sent-command-refused",
     "read-sees-speculation",
     "fallback-mixes-roots",
     "escape-not-rolled-back",

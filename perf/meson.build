@@ -40,6 +40,9 @@ test('eviction_comparison', python, suite: 'perf', timeout: 450,
             '--sets', '50000', '--rounds', '1', '--transport', dpdk.found() ? 'memif' : 'udp'])
 test('script_speedup', python, suite: 'perf', timeout: 450,
      args: [files('script_speedup.py'), annulus, '--rounds', '1', '--scale', '0.05'])
+overload_service = executable('overload_service', 'overload_service.cc', dependencies: annulus_dep)
+test('overload_goodput', python, suite: 'perf', timeout: 450,
+     args: [files('overload.py'), overload_service, '--seconds', '1', '--factors', '2'])
 if dpdk.found()
   test('group_pipeline', python, suite: 'perf', timeout: 450,
        args: [files('group_pipeline.py'), annulus, '--groups', '2', '--pipelines', '4'])

@@ -42,6 +42,7 @@ enum class ProxyCounter : std::uint8_t {
   kPausedPublishers,    // a command had to wait until messages were delivered
   kNotAcceptedInTime,   // commands refused because the cluster did not take them in time
   kRefusedUnready,      // commands refused at once because the proxy cannot get them ordered
+  kRefusedOverload,     // commands refused because the turn of a costly one did not come in time
   kRefusedAtBorder,     // commands that need the keys of several groups of replicas at once
   kPopsUndone,          // blocking commands that popped elements after their client had left
   kPopsLost,            // such commands whose elements could not be put back
@@ -103,6 +104,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "paused_publishers",
                "not_accepted_in_time",
                "refused_unready",
+               "refused_overload",
                "refused_at_border",
                "pops_undone",
                "pops_lost",

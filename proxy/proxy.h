@@ -46,6 +46,7 @@ class Proxy {
   const dataplane::Counters<ProxyCounter>& counters() const {
     return threads_.size() == 1 ? states_.front().counters : shared_.totals;
   }
+  const statemachine::CauseTable& overload_causes() const { return shared_.overload_causes; }
   /// Returns null without TLS.
   const TlsReloader* tls_reloader() const { return listener_->tls_reloader(); }
   bool has_unusable_password_file() const { return listener_->has_unusable_password_file(); }

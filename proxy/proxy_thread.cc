@@ -103,8 +103,11 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
   const ConnectionTable::Events events = connections_.poll_events(now);
   if (listener_ != nullptr) listener_->poll(events.can_accept, now);
   jobs_.poll<TurnPhase::kBeforeCommands>(now);
-  retry_waiting(waiting_, now);
-  retry_waiting(waiting_long_, now);
+  retry_in_order(WaitsFor::kCluster, now);
+  retry_in_order(WaitsFor::kLongSession, now);
+  retry_full_kinds(now);
+  retry_in_order(WaitsFor::kTurn, now);
+  has_answers_ = false;
   std::uint32_t served = serve_publishers(now);
   served += serve_ready(now);
   jobs_.poll<TurnPhase::kAfterCommands>(now);
@@ -156,28 +159,65 @@ Nanos ProxyThread::next_deadline(Nanos now, Nanos client_deadline) const {
       {client_deadline, maintained_at_ + kSecond, jobs_.deadline(now), memory_.deadline()});
   if (listener_ != nullptr) deadline = std::min(deadline, listener_->deadline());
   if (sentinel_ != nullptr) deadline = std::min(deadline, sentinel_->deadline(now));
-  for (const WaitQueue* waiting : {&waiting_, &waiting_long_}) {
-    if (waiting->empty()) continue;
-    deadline = std::min(deadline, waiting->front().waiting_since + state_.options.deadline);
+  for (const WaitQueue& waiting : waiting_) {
+    if (waiting.empty()) continue;
+    if (has_answers_) return now;
+    deadline = std::min(deadline, waiting.front().waiting_since + state_.options.deadline);
   }
   return transport_descriptor_ < 0 ? std::min(deadline, now + kBlindSleepMax) : deadline;
 }
 
-/// Serves the connections in the order in which they began to wait, until one must wait again.
-void ProxyThread::retry_waiting(WaitQueue& waiting, Nanos now) {
+void ProxyThread::enqueue(Connection& connection) {
+  queue_for(connection.waits_for).push(connection);
+  if (connection.waits_for == WaitsFor::kTurn) submitter_.overload_gate().set_queued(true);
+}
+
+/// Returns whether the connection has to wait again. A command's deadline starts when it is next.
+bool ProxyThread::retry(Connection& connection, Nanos now) {
+  if (!connection.takes_commands()) return false;
+  if (now - connection.waiting_since >= state_.options.deadline) connection.refuse_next = true;
   const dataplane::Counter& sent = state_.counters[ProxyCounter::kCommandsReplicated];
+  const std::uint64_t sent_before = sent.get();
+  const bool waits = serve(connection, now) == Progress::kWaiting;
+  if (waits && sent.get() != sent_before) connection.waiting_since = now;
+  return waits;
+}
+
+/// Serves the connections in the order in which they began to wait, until one must wait again. One
+/// that has used up its turn for costly commands goes to the end.
+void ProxyThread::retry_in_order(WaitsFor reason, Nanos now) {
+  WaitQueue& waiting = queue_for(reason);
+  OverloadGate& gate = submitter_.overload_gate();
+  const bool has_turns = reason == WaitsFor::kTurn;
   while (!waiting.empty()) {
     Connection& connection = waiting.front();
-    bool waits = false;
-    if (connection.takes_commands()) {
-      if (now - connection.waiting_since >= state_.options.deadline) connection.refuse_next = true;
-      const std::uint64_t sent_before = sent.get();
-      waits = serve(connection, now) == Progress::kWaiting;
-      if (waits && sent.get() != sent_before) connection.waiting_since = now;
-    }
-    if (waits && &wait_queue_of(connection) == &waiting) return;
+    if (has_turns) gate.give_turn(&connection);
+    const bool waits = retry(connection, now);
+    if (waits && connection.waits_for == reason && !(has_turns && gate.is_turn_over())) return;
     waiting.pop();
-    if (waits) wait_queue_of(connection).push(connection);
+    if (has_turns) {
+      gate.give_turn(nullptr);
+      gate.set_queued(!waiting.empty());
+    }
+    if (waits) enqueue(connection);
+  }
+}
+
+/// Kinds do not wait for each other, so each connection is looked at, and the rest keep their
+/// order.
+void ProxyThread::retry_full_kinds(Nanos now) {
+  WaitQueue& waiting = queue_for(WaitsFor::kKind);
+  const auto is_overdue = [&](const Connection& connection) {
+    return now - connection.waiting_since >= state_.options.deadline;
+  };
+  if (waiting.empty() || (!has_answers_ && !is_overdue(waiting.front()))) return;
+  for (std::uint32_t left = waiting.size(); left != 0; --left) {
+    Connection& connection = waiting.pop();
+    // Its place may have gone to a new connection.
+    const bool stays = connection.takes_commands() && connection.waits_for == WaitsFor::kKind &&
+                       !is_overdue(connection) &&
+                       submitter_.overload_gate().is_kind_full(connection, now);
+    if (stays || retry(connection, now)) enqueue(connection);
   }
 }
 
@@ -206,7 +246,7 @@ void ProxyThread::serve_or_queue(Connection& connection, Nanos now) {
   if (serve(connection, now) != Progress::kWaiting) return;
   state_.counters[ProxyCounter::kBackPressure].add();
   connection.waiting_since = now;
-  wait_queue_of(connection).push(connection);
+  enqueue(connection);
 }
 
 Progress ProxyThread::serve(Connection& connection, Nanos now) {
@@ -219,6 +259,7 @@ Progress ProxyThread::serve(Connection& connection, Nanos now) {
   }
   if (progress == Progress::kStarved && connection.readable) progress = receive(connection, now);
   const bool is_starved = progress == Progress::kStarved;
+  if (is_starved && !connection.readable) connection.refuses_input = false;
   if (is_starved && connection.ended) {
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
   } else if (progress == Progress::kYielded || (is_starved && connection.readable)) {
@@ -336,6 +377,7 @@ void ProxyThread::destroy(Connection& connection) {
 }
 
 void ProxyThread::on_completions(std::span<const Completion> completions, Nanos now) {
+  has_answers_ = true;
   for (const Completion& completion : completions) {
     if (BackgroundJob::is_job_tag(completion.tag)) {
       if (completion.status == statemachine::kGrantRevoked) settings_.request_reading();

@@ -58,10 +58,11 @@ class ProxyThread final : public dataplane::Stage,
   void maintain(Nanos now);
   void follow_store_limit();
   Nanos next_deadline(Nanos now, Nanos client_deadline) const;
-  WaitQueue& wait_queue_of(const Connection& connection) {
-    return connection.wants_long ? waiting_long_ : waiting_;
-  }
-  void retry_waiting(WaitQueue& waiting, Nanos now);
+  WaitQueue& queue_for(WaitsFor reason) { return waiting_[static_cast<std::size_t>(reason)]; }
+  void enqueue(Connection& connection);
+  bool retry(Connection& connection, Nanos now);
+  void retry_in_order(WaitsFor reason, Nanos now);
+  void retry_full_kinds(Nanos now);
   std::uint32_t serve_publishers(Nanos now);
   std::uint32_t serve_ready(Nanos now);
   void serve_or_queue(Connection& connection, Nanos now);
@@ -139,10 +140,10 @@ class ProxyThread final : public dataplane::Stage,
             tracking_,
             health_};
 
-  // These connections have stopped at a command that the cluster did not take. Long commands have
-  // their own queue, so that the others need not wait for them.
-  WaitQueue waiting_{state_.options.connections_max()};
-  WaitQueue waiting_long_{state_.options.connections_max()};
+  /// These connections have stopped at a command that the cluster did not take, by WaitsFor.
+  std::vector<WaitQueue> waiting_ = std::vector(static_cast<std::size_t>(WaitsFor::kTurn) + 1,
+                                                WaitQueue(state_.options.connections_max()));
+  bool has_answers_ = false;  // The client has completed commands since the queues were tried.
   std::uint64_t upkeep_turns_ = 0;
   Nanos maintained_at_ = 0;
   Nanos memory_trimmed_at_ = 0;

@@ -24,6 +24,7 @@
 #include "proxy/settings/settings_readings.h"
 #include "proxy/shared_budget.h"
 #include "proxy/tls/tls_context.h"
+#include "statemachine/execution/cause_table.h"
 
 namespace annulus::proxy {
 
@@ -155,6 +156,7 @@ struct SharedState {
   SettingsReadings settings_readings{};
   AclLog acl_log{};
   StoreHistory store_history{};
+  statemachine::CauseTable overload_causes{};  // the costly commands that had to wait for a turn
 
   /// The first thread copies the sums of all threads' counters here.
   dataplane::Counters<ProxyCounter> totals{};

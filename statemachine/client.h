@@ -105,6 +105,10 @@ struct ClientOptions {
   // later commands, go back in time, or overtake a write that has timed out. Within them, it waits
   // only for the timeouts of its own stream.
   bool reorders_reads = false;
+  // Costly commands wait in the client while the replicas have a backlog, and end with kNotSent if
+  // their turn does not come in time. Clusters set it for their clients. With `reorders_reads`,
+  // submit() answers kBusy instead. With `ordered_streams`, the caller asks Client::admittance().
+  bool admits_by_cost = false;
 };
 /// Smaller batches fit a frame anyway.
 constexpr std::uint32_t kCompressFrom = 1'024;
@@ -171,6 +175,24 @@ enum class SubmitOutcome : std::uint8_t {
   kTooLarge,         // never fits: over kBodyBytesMax; or over a value, and not for all partitions
 };
 
+/// A client estimates costs by the *kind* of a command, which is a number from 1 to below this.
+constexpr std::uint16_t kCommandKindsMax = 4'096;
+/// This is added to the kind of commands whose time hardly depends on the state. Any number of them
+/// may be under way until one turns out to be costly.
+constexpr std::uint16_t kConstantTime = kCommandKindsMax;
+
+/// Whether a command may be sent now; see ClientOptions::admits_by_cost.
+struct Admittance {
+  enum class Verdict : std::uint8_t {
+    kFree,        // It is cheap, and need not take turns with others.
+    kFits,        // It is costly, and may go if no other costly command has waited longer.
+    kKindFull,    // It waits until a command of its kind has ended.
+    kWindowFull,  // It waits until a costly command has ended, or until poll() is due.
+  };
+  Verdict verdict = Verdict::kFree;
+  Nanos cost = 0;  // an estimate, which includes the time for a long reply
+};
+
 enum class ClientCounter : std::uint8_t {
   kCommands,          // submitted
   kCompletions,       // answered
@@ -199,6 +221,7 @@ enum class ClientCounter : std::uint8_t {
   kReadsRepeated,        // sent again to keep their stream's order, or after a tick
   kPositionsLost,        // reads that ended with kPositionLost
   kReadsCarried,         // positioned reads that went through the log, in a divided cluster
+  kRefusedOverload,      // commands that ended with kNotSent, because their turn did not come
   kCount,
 };
 
@@ -232,11 +255,15 @@ class Client final : public dataplane::Stage {
 
   /// Works like submit(), for a command whose place_of() is known. In a divided cluster, a read
   /// needs that to do without the order. A wrong place costs time, and changes no result. Only
-  /// proxies have a `grant`. The pending commands of an ordered stream must have the same one.
+  /// proxies have a `grant`. The pending commands of an ordered stream must have the same one. Only
+  /// a client with ordered streams names a `kind`, and its commands without one never wait.
   SubmitOutcome submit_at(std::uint32_t place, SessionHandle session, std::uint8_t service,
                           std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                           Nanos now, std::span<std::byte>& body, Nanos deadline = 0,
-                          std::uint32_t stream = 0, std::uint16_t grant = 0);
+                          std::uint32_t stream = 0, std::uint16_t grant = 0,
+                          std::uint16_t kind = 0);
+  /// A client with ordered streams asks this before it submits a command with that `kind`.
+  Admittance admittance(std::uint16_t kind, std::uint32_t stream, Nanos now);
   /// Returns the first partition of the group of replicas that executes the command, or
   /// PartitionMap::kSeveral or kNowhere. It is always 0 unless has_places().
   std::uint32_t place_of(std::uint8_t service, std::span<const std::byte> body) const;

@@ -7,6 +7,7 @@ statemachine_sources = files(
   'batch/partition_layout.cc',
   'batch/router.cc',
   'batch/tagged_service.cc',
+  'client/admission_control.cc',
   'client/batch_sender.cc',
   'client/batch_timeouts.cc',
   'client/blocking_client.cc',
@@ -27,7 +28,9 @@ statemachine_sources = files(
   'client/reply_collector.cc',
   'client/reply_merger.cc',
   'client/tag_rule_changer.cc',
+  'client/work_window.cc',
   'client/write_fences.cc',
+  'execution/cause_table.cc',
   'execution/checkpointing/checkpoint_cutter.cc',
   'execution/checkpointing/load_budget.cc',
   'execution/checkpointing/partial_execution.cc',
@@ -134,8 +137,10 @@ test_programs += {'statemachine': {
   'tests': {
     'clients': files(
       'batch/batch_test.cc',
+      'client/admission_control_test.cc',
       'client/blocking_client_test.cc',
       'client/carried_reads_test.cc',
+      'client/client_admission_test.cc',
       'client/client_fetches_test.cc',
       'client/client_long_test.cc',
       'client/client_order_test.cc',

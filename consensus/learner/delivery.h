@@ -1,7 +1,9 @@
 // What passes between a replica's network stage and its execution stage, over rings.
 #pragma once
 
+#include <algorithm>
 #include <array>
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <vector>
@@ -70,7 +72,7 @@ class ReplyRings {
   /// `local` may be null, and outlives the rings.
   explicit ReplyRings(std::uint32_t capacity, std::uint32_t workers = 1,
                       LocalReplies* local = nullptr)
-      : hints_(workers), local_(local) {
+      : hints_(workers), local_(local), at_work_(workers) {
     for (std::uint32_t i = 0; i < workers; ++i) {
       rings_.push_back(std::make_unique<dataplane::SpscRing<ReplyFrame>>(capacity));
     }
@@ -79,6 +81,19 @@ class ReplyRings {
   dataplane::SpscRing<ReplyFrame>& ring(std::uint32_t worker) { return *rings_.at(worker); }
   HintBoard& hints() { return hints_; }
   LocalReplies* local() const { return local_; }
+
+  /// Says when the batch arrived that the worker is executing, or with kNever that it is idle.
+  void set_at_work(std::uint32_t worker, Nanos received) {
+    at_work_[worker].received.store(received, std::memory_order_relaxed);
+  }
+  /// Returns the age of the oldest such batch, or 0.
+  Nanos backlog(Nanos now) const {
+    Nanos oldest = now;
+    for (const AtWork& each : at_work_) {
+      oldest = std::min(oldest, each.received.load(std::memory_order_relaxed));
+    }
+    return now - oldest;
+  }
 
   /// Consumer only: the next frame to send, or null. It stays valid until pop().
   ReplyFrame* front() {
@@ -112,10 +127,15 @@ class ReplyRings {
   }
 
  private:
+  struct alignas(64) AtWork {
+    std::atomic<Nanos> received{kNever};  // It is advice, and publishes nothing.
+  };
+
   void advance() { current_ = current_ + 1 == rings_.size() ? 0 : current_ + 1; }
 
   HintBoard hints_;
   LocalReplies* const local_;
+  std::vector<AtWork> at_work_;  // by worker
   std::vector<std::unique_ptr<dataplane::SpscRing<ReplyFrame>>> rings_;
   std::size_t current_ = 0;
 };

@@ -91,7 +91,7 @@ std::uint16_t Proposer::next_trusted_replier(Nanos now, PartitionMask group) {
 }
 
 void Proposer::propose(const Value& value, Slice bytes, std::uint16_t replier, Nanos now,
-                       Effects& effects) {
+                       Effects& effects, Nanos expected) {
   CHECK(can_propose() && value.id.sequence == next_ && value.bytes == bytes.size());
   if (outstanding() == 0) {
     waiting_since_ = now;
@@ -100,7 +100,11 @@ void Proposer::propose(const Value& value, Slice bytes, std::uint16_t replier, N
     next_due_ = now + timer_.timeout();
   }
   Outstanding& slot = at(next_++);
-  slot = {.value = value, .bytes = std::move(bytes), .replier = replier, .done = false};
+  slot = {.value = value,
+          .bytes = std::move(bytes),
+          .replier = replier,
+          .expected = expected,
+          .done = false};
   counters_[ProposerCounter::kProposed].add();
   send_submit(slot, now, effects);
 }
@@ -361,6 +365,11 @@ Nanos Proposer::query_if_late(Outstanding& value, Nanos now, Effects& effects) {
   if (now < due) return due;
   if (waits_for_busy_replicas(value, now)) return value.busy_until;
   if (effects.room() < Effects::kPerStepMax) return now;
+  if (value.expected != 0 && value.queries == 0) {
+    const Nanos until =
+        options_.busy->wait_until(value.awaited, value.asked_at, value.expected, now, effects);
+    if (now < until) return until;
+  }
   if (++value.queries == 1 && !options_.client_server) {
     if (repliers_.suspect(value.replier, timer_.timeout(), now)) {
       counters_[ProposerCounter::kSuspected].add();

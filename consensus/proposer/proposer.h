@@ -10,6 +10,7 @@
 
 #include "consensus/client_counters.h"
 #include "consensus/effects.h"
+#include "consensus/proposer/busy_replicas.h"
 #include "consensus/proposer/repliers.h"
 #include "consensus/proposer/reply_timer.h"
 #include "consensus/ring.h"
@@ -28,6 +29,8 @@ struct ProposerOptions {
   Nanos retransmit_after = 20 * kMillisecond;  // the slow retry, and the first timeout
   bool client_server = false;                  // values go to the first learner, which replies
   bool divided = false;  // no learner holds all `partitions`: each answers for those it holds
+  /// It says how long costly reads are waited for, and outlives the proposer. It may be null.
+  BusyReplicas* busy = nullptr;
 };
 
 /// This is one class because sending, probing and querying all act on the same window of values.
@@ -56,8 +59,9 @@ class Proposer {
   bool suspects(std::uint16_t replier) const { return repliers_.suspects(replier); }
 
   /// Sends a value: `value.id` is (node, epoch, next_sequence()). Needs can_propose() and room for
-  /// Effects::kPerStepMax frames.
-  void propose(const Value& value, Slice bytes, std::uint16_t replier, Nanos now, Effects& effects);
+  /// Effects::kPerStepMax frames. `expected` is for its reads, as in BusyReplicas::wait_until().
+  void propose(const Value& value, Slice bytes, std::uint16_t replier, Nanos now, Effects& effects,
+               Nanos expected = 0);
 
   /// Says which partitions have yet to answer an outstanding value. Only their replicas are
   /// queried. `repliers` has a bit for each replica that the value names.
@@ -104,6 +108,10 @@ class Proposer {
   std::uint32_t answerers(std::uint64_t sequence) const {
     return repliers_.count(at(sequence).missing);
   }
+  /// Whether the value is outstanding, and only the replicas that executed it were asked to answer.
+  bool is_unqueried(std::uint64_t sequence) const {
+    return outstanding(sequence) && at(sequence).queries == 0;
+  }
   /// How many queries for the replies of an outstanding value have timed out.
   std::uint32_t queries_unanswered(std::uint64_t sequence) const {
     return at(sequence).queries - std::min<std::uint32_t>(at(sequence).queries, 1);
@@ -137,6 +145,7 @@ class Proposer {
     std::uint32_t busy = 0;      // A bit for each replica that has yet to deal with a query.
     std::uint32_t busy_timeouts = 0;
     Nanos busy_until = 0;
+    Nanos expected = 0;
     bool done = true;  // Answered or abandoned.
     bool repeated = false;
     bool measured = false;  // Its replier has answered.

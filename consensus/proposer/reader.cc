@@ -90,12 +90,13 @@ std::uint64_t Reader::begin(PartitionMask group) {
 }
 
 void Reader::send(const Value& value, Slice bytes, std::uint16_t replica, Nanos now,
-                  Effects& effects, Instance stale_from) {
+                  Effects& effects, Instance stale_from, Nanos expected) {
   CHECK(holds(value.id.sequence) && value.bytes == bytes.size());
   Batch& batch = at(value.id.sequence);
   batch.value = value;
   batch.bytes = std::move(bytes);
   batch.stale_from = stale_from;
+  batch.expected = expected;
   counters_[ReaderCounter::kBatches].add();
   // A steady pipeline would otherwise never return to the replica of its own process.
   const bool wanted =
@@ -212,8 +213,12 @@ Nanos Reader::poll(Nanos now, Effects& effects) {
     if (batch.due == kNever) continue;
     if (stood) batch.due = std::max(batch.due, now + timer_.timeout());
     if (batch.due <= now) batch.due = late_at(batch, now);
+    if (batch.due <= now && effects.room() < Effects::kPerStepMax) return next_due_ = now;
+    if (batch.due <= now && batch.expected != 0) {
+      batch.due =
+          options_.busy->wait_until(batch.replica, batch.sent_at, batch.expected, now, effects);
+    }
     if (batch.due <= now) {
-      if (effects.room() < Effects::kPerStepMax) return next_due_ = now;
       on_late(batch, now);
       const bool stale = batch.stale_from != Instance{};
       const std::uint16_t other = batch.repeated || stale ? kNobody : choose(batch.group, now);

@@ -13,6 +13,7 @@
 
 #include "consensus/effects.h"
 #include "consensus/learner/local_reads.h"
+#include "consensus/proposer/busy_replicas.h"
 #include "consensus/proposer/replica_rotation.h"
 #include "consensus/proposer/reply_timer.h"
 #include "consensus/ring.h"
@@ -28,6 +29,8 @@ struct ReaderOptions {
   /// before a batch is given up, get ten times as long, so that a busy host does not have reads
   /// ordered.
   Nanos patience = 0;
+  /// It says how long costly reads are waited for, and outlives the reader. It may be null.
+  BusyReplicas* busy = nullptr;
 };
 
 enum class ReaderCounter : std::uint8_t {
@@ -69,8 +72,9 @@ class Reader {
   std::uint64_t begin(PartitionMask group = {});
   /// Sends it: to `replica` unless that is kNobody, or was late. Needs room for kPerStepMax frames.
   /// `stale_from`: the answer may be stale, as of that instance or later; 0: it may not.
+  /// `expected` is as in BusyReplicas::wait_until().
   void send(const Value& value, Slice bytes, std::uint16_t replica, Nanos now, Effects& effects,
-            Instance stale_from = {});
+            Instance stale_from = {}, Nanos expected = 0);
   /// Sends one that was given up, and may be stale, once more: to a replica that is avoided only if
   /// `persistent`. False: to nobody, or it was sent twice before. Needs the same room.
   bool send_again(std::uint64_t sequence, Instance stale_from, bool persistent, Nanos now,
@@ -116,6 +120,7 @@ class Reader {
     Nanos sent_at = 0;
     Nanos due = kNever;
     Nanos first_sent_at = 0;
+    Nanos expected = 0;
     std::uint32_t sends = 0;
     std::uint16_t replica = kNobody;
     bool repeated = false;

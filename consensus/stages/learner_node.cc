@@ -4,6 +4,7 @@
 
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/learner/local_replies.h"
+#include "consensus/wire/busy_messages.h"
 
 namespace annulus::consensus {
 namespace {
@@ -222,6 +223,7 @@ void LearnerNode::handle(const Received& in, Nanos now) {
   }
   if (in.type == MessageType::kLearnerStatus) return forwarder_.on_request(in, now);
   if (in.type == MessageType::kReplyPull) return on_reply_pull(in, now);
+  if (in.type == MessageType::kBusyAsk) return on_busy_ask(in, now);
   if (options_.client_server) {
     if (in.type == MessageType::kSubmit) direct_.on_submit(in, now);
     if (in.type == MessageType::kSubmitProbe) direct_.on_probe(in, now);
@@ -518,6 +520,16 @@ void LearnerNode::on_reply_pull(const Received& in, Nanos now) {
   if (effects_.room() < Effects::kPerStepMax) port_.send(now, effects_);
   offered_.on_pull(in.from, message<ReplyPull>(in.frame), now, effects_);
   port_.send(now, effects_);
+}
+
+/// A replica that cannot answer, or is far behind, is not worth waiting for.
+void LearnerNode::on_busy_ask(const Received& in, Nanos now) {
+  const Nanos backlog = may_answer() && !is_behind_ ? rings_.replies.backlog(now) : 0;
+  const auto backlog_us =
+      static_cast<std::uint32_t>(std::min(backlog, 60 * kSecond) / kMicrosecond);
+  if (effects_.room() == 0) port_.send(now, effects_);
+  effects_.send_now(in.from, MessageType::kBusyAnswer,
+                    BusyAnswer{message<BusyAsk>(in.frame).epoch, backlog_us});
 }
 
 /// It leaves as much room in the effects as the handler of a message needs.

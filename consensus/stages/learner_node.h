@@ -114,6 +114,7 @@ class LearnerNode final : public dataplane::Stage {
   void add_reads(const LocalReads::Batch& batch, Nanos now);
   dataplane::PollResult take_local_reads(Nanos now);
   void on_reply_pull(const Received& in, Nanos now);
+  void on_busy_ask(const Received& in, Nanos now);
   void take_notice(ReplyFrame& notice, Nanos now);
   Nanos serve_reads(Nanos now);
   /// Below that feature level, a read would be executed under outdated rules.

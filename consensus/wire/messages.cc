@@ -5,6 +5,7 @@
 #include "consensus/coordinator/support_poll.h"
 #include "consensus/membership/membership.h"
 #include "consensus/wire/backup_messages.h"
+#include "consensus/wire/busy_messages.h"
 #include "consensus/wire/check_messages.h"
 #include "consensus/wire/clock_messages.h"
 #include "consensus/wire/founding_messages.h"
@@ -239,7 +240,12 @@ bool valid_founding_answer(const Frame& frame) {
   return m.is_founded == 0 && m.sender < kAcceptorsMax && m.founders.tokens[m.sender] != 0;
 }
 
-/// The messages that have no part in ordering: reads, checks, state transfer and long replies.
+bool valid_state_chunk(const Frame& frame) {
+  if (frame.message.size() != sizeof(StateChunk)) return false;
+  const auto& m = message<StateChunk>(frame);
+  return m.bytes <= kStateChunkBytesMax && m.bytes == frame.payload.size();
+}
+
 bool valid_history_answer(const Frame& frame) {
   if (!bare<HistoryAnswer>(frame) && !valid_founding_answer(frame)) return false;
   const auto& m = message<HistoryAnswer>(frame);
@@ -248,6 +254,7 @@ bool valid_history_answer(const Frame& frame) {
          m.reserved == decltype(m.reserved){};
 }
 
+/// The messages that have no part in ordering: reads, checks, state transfer and long replies.
 bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
   switch (static_cast<MessageType>(frame.header->type)) {
     case MessageType::kStaleRead:
@@ -270,6 +277,10 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
       return bare<SupportAnswer>(frame);
     case MessageType::kSurvivor:
       return bare<Survivor>(frame);
+    case MessageType::kBusyAsk:
+      return bare<BusyAsk>(frame);
+    case MessageType::kBusyAnswer:
+      return bare<BusyAnswer>(frame);
     case MessageType::kStateHash:
       return bare<StateHash>(frame) &&
              message<StateHash>(frame).from <= message<StateHash>(frame).through;
@@ -284,11 +295,8 @@ bool valid_other_message(const Frame& frame, std::uint32_t value_bytes_max) {
     case MessageType::kHold:
       return bare<Hold>(frame) && message<Hold>(frame).below != 0 &&
              message<Hold>(frame).full <= 100;
-    case MessageType::kStateChunk: {
-      if (frame.message.size() != sizeof(StateChunk)) return false;
-      const auto& m = message<StateChunk>(frame);
-      return m.bytes <= kStateChunkBytesMax && m.bytes == frame.payload.size();
-    }
+    case MessageType::kStateChunk:
+      return valid_state_chunk(frame);
     case MessageType::kListen:
       return bare<Listen>(frame);
     case MessageType::kHints:

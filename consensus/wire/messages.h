@@ -105,11 +105,13 @@ enum class MessageType : std::uint8_t {
   kBackupAsk = 53,        // continuous backup -> acceptors: what is decided? (backup_messages.h)
   kBackupAnswer = 54,     // and back
   kSurvivor = 55,         // tool -> replicas: this one's state counts (check_messages.h)
+  kBusyAsk = 56,          // client -> replica: how long is your backlog? (busy_messages.h)
+  kBusyAnswer = 57,       // and back
   // No member of the cluster takes the types from here on up to 198.
   kBeacon = 128,             // client -> clients: bytes that only a ClientRole understands
   kTestLevelDecision = 199,  // a Decision while kTestLevel is active (test_level.h)
 };
-constexpr std::uint8_t kMessageTypeLast = 55;
+constexpr std::uint8_t kMessageTypeLast = 57;
 
 constexpr std::uint32_t kAcceptorsMax = 15;
 constexpr std::uint32_t kRingMax = 8;  // f+1 of 2f+1

@@ -17,6 +17,7 @@
 #include <memory>
 #include <random>
 
+#include "consensus/wire/busy_messages.h"
 #include "consensus/wire/check_messages.h"
 #include "tests/support/frames.h"
 #include "tests/support/message_names.h"
@@ -133,6 +134,8 @@ class MessagesTest : public testing::Test {
                      BackupAnswer{7ull, 8ull, 1ull, 9ull, 1},
                      std::vector{DecisionTime{9ull, 5ull}}));
     add(MessageType::kSurvivor, Survivor{101U});
+    add(MessageType::kBusyAsk, BusyAsk{8ULL});
+    add(MessageType::kBusyAnswer, BusyAnswer{8ULL, 20'000U});
   }
   static StateManifest manifest() {
     return {3ull, 7ull, 5'000ull, {}, 1'000u, static_cast<std::uint8_t>(StateOffer::kHere), {}};

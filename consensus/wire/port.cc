@@ -59,6 +59,8 @@ dataplane::Priority priority_of(MessageType type) {
     case MessageType::kSurvivor:
     case MessageType::kSupportAsk:
     case MessageType::kSupportAnswer:
+    case MessageType::kBusyAsk:
+    case MessageType::kBusyAnswer:
     case MessageType::kListen:
     case MessageType::kClockAsk:
     case MessageType::kClockAnswer:

@@ -237,6 +237,7 @@ EngineOptions options_for_engine(const NodeSetup& setup, const Services& service
   options.speculate = what_to_speculate(setup);
   options.speculates_by_trial = setup.process.speculate_writes != "on";
   if (setup.process.verify_state) options.audit_period = statemachine::kAuditPeriod;
+  options.stopwatch = std::make_shared<dataplane::TscClock>();
   options.support = support_of(setup);
   options.is_unreplicated = setup.cluster.mode == Mode::kClientServer;
   if (!setup.local_reads.empty()) options.local_reads = setup.local_reads.front();
@@ -403,6 +404,7 @@ class ReplicaHost final : public Node {
         entity_service_ids(services_), setup.ring.learner_index(setup.node.id).value_or(0)};
     if (options.services.empty()) return;
     statemachine::ClientOptions client = client_options(setup.cluster, consensus::kNoNode);
+    client.admits_by_cost = false;  // Timers must run on time under any load.
     if (client.map == nullptr) client.map = make_partition_map(setup.cluster, factory);
     endpoint_ = std::make_unique<SharedEndpoint>(setup.transport);
     timer_driver_ = std::make_unique<statemachine::entity::TimerDriver>(
@@ -459,6 +461,7 @@ class ProxyHost final : public Node {
   void add_counters(dataplane::Registry& registry) override {
     proxy_->set_registry(registry);
     registry.add(name(), "proxy", proxy_->counters());
+    proxy_->overload_causes().add_overload_gauges(registry, name());
     registry.add({name(), "proxy", "ready",
                   [this] { return std::uint64_t{proxy_->health() == proxy::Health::kReady}; }});
     registry.add({name(), "proxy", "password_reload_failing",
@@ -528,6 +531,7 @@ statemachine::ClientOptions client_options(const ClusterConfig& cluster, consens
   if (compress) options.compress_from = statemachine::kCompressFrom;
   if (reads == "index" || reads == "lease") options.reads = statemachine::Reads::kIndex;
   options.routing = make_routing(cluster);
+  options.admits_by_cost = true;
   if (partition_count(cluster) > 1 && !cluster.services.empty()) {
     options.map = make_partition_map(cluster, service_factory(cluster.services));
   }

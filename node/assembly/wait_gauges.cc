@@ -6,16 +6,6 @@
 #include "statemachine/execution/wait_gauge_names.h"
 
 namespace annulus::tools {
-namespace {
-
-/// Clients choose the names of functions, which must not break a terminal, JSON or a line of INFO.
-std::string printable_cause(std::string text) {
-  std::ranges::replace_if(
-      text, [](char c) { return c < ' ' || c > '~' || c == ',' || c == '=' || c == ':'; }, '_');
-  return text;
-}
-
-}  // namespace
 
 WaitGauges::WaitGauges(const std::string& replica, dataplane::Registry& registry)
     : registry_(registry), total_{replica + ".wait"} {
@@ -37,7 +27,7 @@ WaitGauges::Value WaitGauges::add(const std::string& label, const char* stage,
 }
 
 void WaitGauges::update(const statemachine::WorkerCounters& counters,
-                        std::span<const statemachine::WaitCause> causes) {
+                        std::span<const statemachine::Cause> causes) {
   const std::uint64_t nanos = counters[statemachine::WorkerCounter::kAllWaitedNanos].get();
   total_.count->set(counters[statemachine::WorkerCounter::kAllWaited].get());
   total_.nanos->set(nanos);
@@ -49,8 +39,8 @@ void WaitGauges::update(const statemachine::WorkerCounters& counters,
     nanos_before_second_ = nanos;
   }
   std::map<std::string, Shown> gone = std::exchange(causes_, {});
-  for (const statemachine::WaitCause& cause : causes) {
-    const std::string text = printable_cause(cause.text);
+  for (const statemachine::Cause& cause : causes) {
+    const std::string text = statemachine::printable_cause(cause.text);
     causes_.insert(gone.extract(text));
     Shown& shown = causes_[text];
     if (shown.label.empty()) {

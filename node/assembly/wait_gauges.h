@@ -23,7 +23,7 @@ class WaitGauges {
 
   /// A cause that is no longer listed loses its gauges.
   void update(const statemachine::WorkerCounters& counters,
-              std::span<const statemachine::WaitCause> causes);
+              std::span<const statemachine::Cause> causes);
 
  private:
   using Value = std::shared_ptr<dataplane::Counter>;

@@ -18,6 +18,9 @@ namespace annulus::proxy {
 
 class CommandStatistics {
  public:
+  static constexpr std::size_t kRowBits = 11;
+  static constexpr std::size_t kRows = std::size_t{1} << kRowBits;
+
   struct Row {
     const CommandInfo* command = nullptr;
     std::uint64_t calls = 0;
@@ -62,16 +65,6 @@ class CommandStatistics {
   /// The mean of the last one to two seconds.
   std::uint64_t commands_per_second(Nanos now) const;
 
- private:
-  struct Sample {
-    Nanos at = kNever;
-    std::uint64_t commands = 0;
-  };
-
-  static constexpr std::size_t kRowBits = 11;
-  static constexpr std::size_t kRows = std::size_t{1} << kRowBits;
-
-  static void add_histogram(Row& row);
   /// Returns the place of the command's row, or the free place where it belongs.
   std::size_t index_of(const CommandInfo& command) const {
     const auto address = reinterpret_cast<std::uintptr_t>(&command);
@@ -81,6 +74,14 @@ class CommandStatistics {
     }
     return index;
   }
+
+ private:
+  struct Sample {
+    Nanos at = kNever;
+    std::uint64_t commands = 0;
+  };
+
+  static void add_histogram(Row& row);
 
   const dataplane::Counters<ProxyCounter>& counters_;
   std::vector<Row> rows_;  // a hash table of all commands, by their address

@@ -1,6 +1,7 @@
 #include "proxy/cluster/submitter.h"
 
 #include <string>
+#include <utility>
 
 #include "proxy/cluster/border_error.h"
 #include "proxy/commands/command_errors.h"
@@ -49,7 +50,11 @@ template <typename Command>
 [[gnu::always_inline]] inline Submitter::Outcome Submitter::submit(Connection& connection,
                                                                    const Command& command,
                                                                    std::uint8_t flags,
-                                                                   ReplyShape shape, Nanos now) {
+                                                                   ReplyShape shape,
+                                                                   std::uint16_t kind, Nanos now) {
+  if (connection.refuses_input) [[unlikely]] {
+    return Outcome::kOverloaded;
+  }
   if (state_.refuses_commands && flags != statemachine::kStaleRead) [[unlikely]] {
     return Outcome::kUnready;
   }
@@ -74,7 +79,7 @@ template <typename Command>
   }
   const bool in_pieces = is_long(command.body_bytes());
   const bool several = place == statemachine::PartitionMap::kSeveral;
-  connection.wants_long = in_pieces;
+  connection.waits_for = in_pieces ? WaitsFor::kLongSession : WaitsFor::kCluster;
   // A long command uses another session than the pending ones.
   if (connection.pending != 0 && in_pieces) {
     connection.settling = true;
@@ -93,9 +98,10 @@ template <typename Command>
     if (verdict == PartitionBudget::Verdict::kRefuse) return Outcome::kNoSpace;
     if (verdict == PartitionBudget::Verdict::kWait) return wait_or_time_out(connection, in_pieces);
   }
+  if (!gate_.admits(connection, kind, now)) return wait_for_admission(connection);
   std::span<std::byte> body;
   const Outcome outcome =
-      submit_to_session(connection, place, service, flags, command.body_bytes(), now, body);
+      submit_to_session(connection, place, service, flags, command.body_bytes(), kind, now, body);
   if (outcome != Outcome::kSent) return outcome;
   if (needs_room) evictor_.charge(connection, place, command.body_bytes());
   if (load.bytes != 0) publishers_.on_submitted(replies_.free_slot(), place, load);
@@ -113,20 +119,20 @@ template <typename Command>
 
 inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, std::uint32_t place,
                                                        std::uint8_t service, std::uint8_t flags,
-                                                       std::uint32_t bytes, Nanos now,
-                                                       std::span<std::byte>& body) {
+                                                       std::uint32_t bytes, std::uint16_t kind,
+                                                       Nanos now, std::span<std::byte>& body) {
   using statemachine::SubmitOutcome;
   // The slot is taken only after submit(), which completes no command and so cannot free another.
   const std::uint32_t slot = replies_.free_slot();
   if (slot == kNone) return Outcome::kWait;
-  SessionPool::Group& group = sessions_.group(connection.wants_long);
+  SessionPool::Group& group = sessions_.group(is_long(bytes));
   const bool has_session = connection.pending != 0;
   for (std::size_t left = has_session ? 1 : group.handles.size(); left > 0; --left) {
     if (client_.is_down(place) && flags != statemachine::kStaleRead) break;
     if (!has_session) connection.session = group.current();
     const SubmitOutcome outcome =
         client_.submit_at(place, connection.session, service, flags, bytes, slot, now, body,
-                          state_.options.deadline, connection.index, connection.grant);
+                          state_.options.deadline, connection.index, connection.grant, kind);
     if (outcome == SubmitOutcome::kAccepted) return Outcome::kSent;
     if (outcome == SubmitOutcome::kTooLarge) return Outcome::kTooLarge;
     if (outcome == SubmitOutcome::kBusy) break;
@@ -137,13 +143,13 @@ inline Submitter::Outcome Submitter::submit_to_session(Connection& connection, s
     // Other connections then begin in a session that has room.
     if (!group.handles.empty() && group.current() == connection.session) group.advance();
   }
-  return wait_or_time_out(connection, connection.wants_long);
+  return wait_or_time_out(connection, is_long(bytes));
 }
 
 /// Only one connection waits for its whole deadline. The others then fail at once, until the
 /// cluster answers something.
 Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_long) {
-  connection.wants_long = is_long;
+  connection.waits_for = is_long ? WaitsFor::kLongSession : WaitsFor::kCluster;
   if (!connection.refuse_next && !sessions_.is_cluster_silent()) return Outcome::kWait;
   connection.refuse_next = false;
   if (!is_long) sessions_.set_cluster_silent(true);
@@ -151,14 +157,22 @@ Submitter::Outcome Submitter::wait_or_time_out(Connection& connection, bool is_l
   return Outcome::kTimedOut;
 }
 
+/// Commands that stay under way say nothing about their cost if the cluster answers none at all.
+[[gnu::cold]] Submitter::Outcome Submitter::wait_for_admission(Connection& connection) {
+  if (sessions_.is_cluster_silent()) return wait_or_time_out(connection, false);
+  if (!std::exchange(connection.refuse_next, false)) return Outcome::kWait;
+  connection.refuses_input = true;
+  return Outcome::kOverloaded;
+}
+
 bool Submitter::submit_request(Connection& connection, Nanos now) {
   // A replica that lags behind a cursor would take it for one from before a restore.
   const bool stale = connection.stale_reads && request().shape() != ReplyShape::kEvents &&
                      !connection.has_moved && connection.tracker == nullptr &&
                      request().flags() == statemachine::kReadOnly;
-  const Outcome outcome =
-      submit(connection, request(), stale ? statemachine::kStaleRead : request().flags(),
-             request().shape(), now);
+  const Outcome outcome = submit(
+      connection, request(), stale ? statemachine::kStaleRead : request().flags(),
+      request().shape(), gate_.kind_of(connection, request().translation().arguments()), now);
   if (outcome == Outcome::kSent) {
     memory_.note_value(request().long_value_bytes());
   } else if (outcome != Outcome::kWait) {
@@ -169,7 +183,8 @@ bool Submitter::submit_request(Connection& connection, Nanos now) {
 
 Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transaction& transaction,
                                                  ReplyShape shape, Nanos now) {
-  const Outcome outcome = submit(connection, transaction, transaction.flags(), shape, now);
+  const Outcome outcome = submit(connection, transaction, transaction.flags(), shape,
+                                 gate_.kind_of(connection, {}), now);
   if (outcome == Outcome::kSent) replies_.last_slot(connection).bytes = transaction.take_notes();
   return outcome;
 }
@@ -180,7 +195,7 @@ Submitter::Outcome Submitter::submit_transaction(Connection& connection, Transac
   }
   builder_.prepare_removals();
   const Outcome outcome =
-      submit(connection, request(), statemachine::kReadOnly, ReplyShape::kRemovals, now);
+      submit(connection, request(), statemachine::kReadOnly, ReplyShape::kRemovals, 0, now);
   if (outcome != Outcome::kSent) return outcome != Outcome::kWait;
   state_.statistics.discount_replicated_command();
   // Tracking holds back the answers behind this one, so it must see this one too.
@@ -208,6 +223,12 @@ void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t bo
     const std::string_view why = explain(state_.health.load(std::memory_order_relaxed));
     return replies_.answer_error(connection, "LOADING not executed: the proxy " + std::string(why));
   }
+  if (outcome == Outcome::kOverloaded) {
+    state_.counters[ProxyCounter::kRefusedOverload].add();
+    return replies_.answer_error(connection,
+                                 "LOADING not executed: too many costly commands are waiting; try "
+                                 "again later, and see `annulus top` for who sends them");
+  }
   if (outcome == Outcome::kNoSpace) {
     return replies_.answer_error(connection, error_text(statemachine::CommandStatus::kNoSpace));
   }
@@ -222,8 +243,8 @@ void Submitter::refuse(Connection& connection, Outcome outcome, std::uint32_t bo
 Gate Submitter::prepare_to_park(Connection& connection) {
   connection.settling = connection.pending != 0;
   if (connection.settling) return Gate::kWait;
-  if (state_.refuses_commands) {
-    refuse(connection, Outcome::kUnready, 0);
+  if (state_.refuses_commands || connection.refuses_input) {
+    refuse(connection, connection.refuses_input ? Outcome::kOverloaded : Outcome::kUnready, 0);
     return Gate::kRefused;
   }
   if (clock_.is_settled()) {

@@ -1,5 +1,5 @@
 // Sends the commands of one thread's connections to the cluster, and decides when they must wait:
-// for the clock, earlier commands, memory or a session. A connection's pending
+// for the clock, earlier commands, their turn, memory or a session. A connection's pending
 // commands all use one session, which keeps their order.
 #pragma once
 
@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "proxy/cluster/clock_sync.h"
+#include "proxy/cluster/overload_gate.h"
 #include "proxy/cluster/partition_budget.h"
 #include "proxy/commands/request_builder.h"
 #include "proxy/connection/reply_memory.h"
@@ -35,6 +36,7 @@ class Submitter {
     kNoSpace,
     kTooLarge,
     kTimedOut,
+    kOverloaded,
     kUnready
   };
 
@@ -72,6 +74,7 @@ class Submitter {
 
   PartitionBudget& partition_budget() { return budget_; }
   const PartitionBudget& partition_budget() const { return budget_; }
+  OverloadGate& overload_gate() { return gate_; }
   Evictor& evictor() { return evictor_; }
   CallRepeater& repeater() { return repeater_; }
   void trim_memory() {
@@ -83,11 +86,12 @@ class Submitter {
   std::uint32_t place_of(const Command& command);
   template <typename Command>
   Outcome submit(Connection& connection, const Command& command, std::uint8_t flags,
-                 ReplyShape shape, Nanos now);
+                 ReplyShape shape, std::uint16_t kind, Nanos now);
   Outcome submit_to_session(Connection& connection, std::uint32_t place, std::uint8_t service,
-                            std::uint8_t flags, std::uint32_t bytes, Nanos now,
+                            std::uint8_t flags, std::uint32_t bytes, std::uint16_t kind, Nanos now,
                             std::span<std::byte>& body);
   Outcome wait_or_time_out(Connection& connection, bool is_long);
+  Outcome wait_for_admission(Connection& connection);
 
   ThreadState& state_;
   statemachine::Client& client_;
@@ -98,6 +102,7 @@ class Submitter {
   PublishThrottle& publishers_;
   SettingsSync& settings_;
   const std::uint32_t whole_bytes_max_;
+  OverloadGate gate_{state_, client_};
   PartitionBudget budget_{state_.options.services.kv, state_.shared.threads.size()};
   Evictor evictor_{state_, sessions_, whole_bytes_max_};
   RequestBuilder builder_{state_.options.services, clock_.time(), state_.options.own_services};

@@ -56,7 +56,7 @@ Progress Dispatcher::run(Connection& connection, std::string_view& input, Nanos 
     if (!memory_.admits_command(connection)) return Progress::kPaused;
     // Whatever the command turns out to be, it needs a place in the order of replies.
     if (connection.pending > 0 && replies_.free_slot() == kNone) {
-      connection.wants_long = false;
+      connection.waits_for = WaitsFor::kCluster;
       return Progress::kWaiting;
     }
     std::size_t used = 0;

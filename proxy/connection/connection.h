@@ -36,6 +36,14 @@ struct QueueFlags {
   bool paused = false;
 };
 
+/// Why a connection has stopped at a command. Each reason has a queue.
+enum class WaitsFor : std::uint8_t {
+  kCluster,
+  kLongSession,  // The command is sent in pieces.
+  kKind,         // So many commands of its kind are under way that it would be a burst.
+  kTurn,         // The command is costly.
+};
+
 struct Connection {
   bool open() const { return descriptor >= 0; }
   bool takes_commands() const { return open() && !closing; }
@@ -90,7 +98,7 @@ struct Connection {
   bool closing = false;          // It takes no more commands, and closes once its replies are sent.
   bool aborted = false;          // It closes at the end of the turn, whatever is left.
   bool refuse_next = false;      // The cluster did not take the waiting command in time.
-  bool wants_long = false;       // The waiting command is sent in pieces.
+  bool refuses_input = false;    // A command was refused, and so are those that came with it.
   bool settling = false;         // It takes no command until the pending ones are answered.
   bool has_unsettled_write = false;  // It has timed out, and may still take effect.
   bool keep_unread = false;          // CLIENT NO-EVICT: it is not closed to free reply memory.
@@ -116,6 +124,8 @@ struct Connection {
   std::uint8_t queued_database = 0;  // after the SELECTs that the open transaction has queued
   ProxyCounter close_reason = ProxyCounter::kCloseByClient;
   QueueFlags queued;
+  WaitsFor waits_for = WaitsFor::kCluster;
+  std::uint16_t waiting_kind = 0;  // of the command, while it waits for that
 
   // CLIENT REPLY suppresses all replies, that to this command, or that to the next.
   bool reply_off = false;

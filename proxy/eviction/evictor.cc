@@ -67,7 +67,8 @@ std::span<Evictor::Partition> Evictor::partitions_of(std::uint32_t place) {
 std::int64_t Evictor::long_bytes_in_flight() {
   std::erase_if(long_writes_, [](const LongWrite& write) {
     const Connection& sender = *write.connection;
-    return sender.id != write.connection_id || sender.pending == 0 || !sender.wants_long;
+    return sender.id != write.connection_id || sender.pending == 0 ||
+           sender.waits_for != WaitsFor::kLongSession;
   });
   std::int64_t sum = 0;
   for (const LongWrite& write : long_writes_) sum += write.bytes;

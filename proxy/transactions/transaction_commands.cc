@@ -14,7 +14,8 @@ using Outcome = Submitter::Outcome;
 
 bool was_not_taken(Outcome outcome) {
   return outcome == Outcome::kTooLarge || outcome == Outcome::kTimedOut ||
-         outcome == Outcome::kUnready || outcome == Outcome::kGroupDown;
+         outcome == Outcome::kUnready || outcome == Outcome::kGroupDown ||
+         outcome == Outcome::kOverloaded;
 }
 
 std::string too_large() {

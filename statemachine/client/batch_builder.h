@@ -50,6 +50,8 @@ struct PendingCommand {
   std::uint8_t place = PartitionMap::kSeveral;  // as its sender has given it
   std::uint16_t needed_partitions = 0;          // It is 0 until BatchSender::locate() has run.
   std::uint16_t grant = 0;
+  bool is_reported = false;  // A replica has said what it has cost.
+  CommandCost cost{};        // as the AdmissionControl was charged
 
   consensus::PartitionMask needs() const { return consensus::PartitionMask{needed_partitions}; }
   /// Whether the first group that answers speaks for all. They all have the same sessions.
@@ -93,6 +95,8 @@ struct PendingBatch {
   std::uint16_t tag_rules_version = 0;  // by which its commands were located
   /// The cluster has other rules, and no group has executed any of its writes under these.
   bool is_outdated = false;
+  /// Whether a repetition would have a replica do much work again.
+  bool has_costly_reads = false;
 
   std::uint32_t count() const { return static_cast<std::uint32_t>(commands.size()); }
 };
@@ -172,9 +176,14 @@ class BatchBuilder {
     commands.emplace_back(command).offset = used_;
     used_ += command_bytes(bytes);
     ++batch_->unanswered;
+    batch_->has_costly_reads |= command.cost.nanos != 0 && command.sequence == 0;
     batch_->deadline = std::min(batch_->deadline, command.deadline);
     context_.next_deadline = std::min(context_.next_deadline, command.deadline);
     return {body, bytes};
+  }
+  /// The `expected` of a sealed batch, for BusyReplicas::wait_until().
+  Nanos expected_delay(const PendingBatch& batch) const {
+    return batch.has_costly_reads ? context_.admission.expected_delay() : 0;
   }
   /// Stops filling the batch without sending it.
   void discard() { batch_ = nullptr; }

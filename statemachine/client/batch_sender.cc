@@ -32,7 +32,8 @@ BatchSender::BatchSender(ClientContext& context, std::span<ClientSession> sessio
                  .frame_bytes_max = context.transport.frame_bytes_max(),
                  .retransmit_after = context.options.retransmit_after,
                  .client_server = context.options.client_server,
-                 .divided = context.merger != nullptr},
+                 .divided = context.merger != nullptr,
+                 .busy = &context.busy_replicas},
                 context.configuration, &context.transport),
       reads_(context),
       positioned_(context, queues) {
@@ -195,7 +196,8 @@ void BatchSender::propose(Nanos now) {
   proposed_at_ = now;
   context_.count(ClientCounter::kBatches);
   context_.count(ClientCounter::kBatchBytes, value.bytes);
-  proposer_.propose(value, std::move(bytes), replier, now, context_.effects);
+  proposer_.propose(value, std::move(bytes), replier, now, context_.effects,
+                    builder_.expected_delay(batch));
   if (context_.groups.is_divided()) await_groups(batch, now);
   // The proposer asks the link about a value by the time at which the link was given it.
   context_.send_effects(now);

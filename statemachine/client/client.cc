@@ -31,6 +31,13 @@ ClientOptions with_epoch(ClientOptions options) {
   return options;
 }
 
+/// The client does not see the body of a command before it has admitted it. Stale reads are apart,
+/// because they are answered while all other commands wait for a majority.
+std::uint16_t kind_of(std::uint8_t service, std::uint8_t flags) {
+  const std::uint32_t access = flags == 0 ? 0 : flags == kStaleRead ? 1 : 2;
+  return static_cast<std::uint16_t>(1 + 3 * service + access);
+}
+
 /// Returns null unless a command may be answered by several groups of replicas.
 std::unique_ptr<ReplyMerger> make_merger(const ClientOptions& options) {
   return GroupView::is_needed_for(options) ? std::make_unique<ReplyMerger>(*options.map) : nullptr;
@@ -97,6 +104,9 @@ class Client::Impl {
       const auto& value = consensus::message<consensus::QueryDone>(in.frame).value;
       if (value.epoch != context.options.epoch) return;
       sender.proposer().on_query_done(value.sequence, from, now);
+    } else if (in.type == MessageType::kBusyAnswer) {
+      context.busy_replicas.on_answer(from, consensus::message<consensus::BusyAnswer>(in.frame),
+                                      now);
     } else if (in.type == MessageType::kConfiguration) {
       consensus::Configuration other = consensus::decode(in.frame.message, context.configuration);
       if (other.epoch <= context.configuration.epoch) return;
@@ -189,7 +199,7 @@ SubmitOutcome Client::submit(SessionHandle handle, std::uint8_t service, std::ui
 SubmitOutcome Client::submit_at(std::uint32_t place, SessionHandle handle, std::uint8_t service,
                                 std::uint8_t flags, std::uint32_t body_bytes, std::uint64_t tag,
                                 Nanos now, std::span<std::byte>& body, Nanos deadline,
-                                std::uint32_t stream, std::uint16_t grant) {
+                                std::uint32_t stream, std::uint16_t grant, std::uint16_t kind) {
   Impl& self = *impl_;
   if (self.sessions.state(handle) != SessionState::kReady || self.fork_guard.is_in_child()) {
     return SubmitOutcome::kSessionNotReady;
@@ -203,7 +213,16 @@ SubmitOutcome Client::submit_at(std::uint32_t place, SessionHandle handle, std::
       body_bytes};
   submission.command.place = static_cast<std::uint8_t>(place);
   submission.command.grant = grant;
+  if (const ClientOptions& options = self.context.options; options.admits_by_cost) {
+    submission.command.cost.kind = options.ordered_streams != 0 ? kind : kind_of(service, flags);
+  }
   return self.sequencer.submit(submission, now, body);
+}
+
+Admittance Client::admittance(std::uint16_t kind, std::uint32_t stream, Nanos now) {
+  ClientContext& context = impl_->context;
+  if (!context.options.admits_by_cost) return {};
+  return context.admission.judge(context.admission.estimate(kind, stream), now);
 }
 
 bool Client::holds_back_write(SessionHandle session, std::uint32_t stream) const {
@@ -273,7 +292,8 @@ dataplane::PollResult Client::poll(Nanos now, std::uint32_t budget) {
   }
   if (!self.fetcher.empty()) due = std::min(due, self.fetcher.poll(now));
   self.fences.poll(self.sender, now);
-  due = std::min(due, self.sequencer.poll(now));
+  context.admission.poll(now);
+  due = std::min({due, self.sequencer.poll(now), context.admission.deadline(now)});
   if (!self.long_commands.empty()) due = std::min(due, self.long_commands.poll(now));
   due = std::min(due, self.dispatcher.poll(now));
   due = std::min(due, self.sender.poll_reads(drained, now));
@@ -376,4 +396,4 @@ COUNTER_NAMES(statemachine::ClientCounter, "commands", "completions", "outcome_u
               "reply_drop_unwanted", "message_drop_unwanted", "long_commands", "pieces",
               "bytes_saved", "reads_by_index", "reads_reordered", "stale_reads", "replies_fetched",
               "fetches_retried", "reads_positioned", "reads_repeated", "positions_lost",
-              "reads_carried");
+              "reads_carried", "refused_overload");

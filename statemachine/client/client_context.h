@@ -7,11 +7,13 @@
 #include <optional>
 
 #include "consensus/effects.h"
+#include "consensus/proposer/busy_replicas.h"
 #include "consensus/wire/port.h"
 #include "consensus/wire/version_handshake.h"
 #include "statemachine/batch/batch_indexer.h"
 #include "statemachine/batch/tagged_service.h"
 #include "statemachine/client.h"
+#include "statemachine/client/admission_control.h"
 #include "statemachine/client/group_view.h"
 #include "statemachine/client/reply_merger.h"
 
@@ -34,6 +36,8 @@ struct ClientContext {
                        options.value_bytes_max};
   consensus::Effects effects{};
   GroupView groups{options, configuration};
+  AdmissionControl admission{options.admits_by_cost};
+  consensus::BusyReplicas busy_replicas{configuration, options.epoch};
   BatchIndexer indexer{options.routing, options.map.get()};
   /// The cluster has these rules, but the client still needs its own for some answers.
   std::optional<TagRuleSet> next_tag_rules{};

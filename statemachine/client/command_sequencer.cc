@@ -22,6 +22,29 @@ bool asks_for_stale(const Submission& submission) {
   return queues_.stream(submission.command.stream).first != ReadQueues::kNoRead;
 }
 
+inline Admittance::Verdict CommandSequencer::judge(const Submission& submission, Nanos now) {
+  AdmissionControl& admission = context_.admission;
+  const PendingCommand& command = submission.command;
+  return admission.judge(admission.estimate(command.cost.kind, command.stream), now).verdict;
+}
+
+/// A session whose command has to take its turn joins the queue.
+[[gnu::always_inline]] inline bool CommandSequencer::is_admitted(const Submission& submission,
+                                                                 Nanos now) {
+  using enum Admittance::Verdict;
+  if (context_.options.ordered_streams != 0) return true;  // Its user has asked already.
+  const Admittance::Verdict verdict = judge(submission, now);
+  if (verdict == kFree) [[likely]] {
+    return true;
+  }
+  if (verdict == kKindFull || context_.options.reorders_reads) return verdict == kFits;
+  const std::uint32_t session = submission.command.session;
+  const bool has_turn = std::exchange(turn_, {}) == session || turns_.empty();
+  if (verdict == kFits && has_turn) return true;
+  if (!std::exchange(sessions_[session].awaits_turn, true)) turns_.push_back(session);
+  return false;
+}
+
 /// Other groups do not execute a read that asks one group about itself.
 inline consensus::PartitionMask CommandSequencer::partitions_for(
     const Submission& submission) const {
@@ -36,9 +59,10 @@ inline consensus::PartitionMask CommandSequencer::partitions_for(
                                                                     std::span<std::byte>& body) {
   PendingCommand command = submission.command;
   const std::uint32_t stream = command.stream;
+  command.cost = context_.admission.estimate(command.cost.kind, stream);
   const std::uint8_t flags = submission.flags;
   const bool keeps_order = queues_.is_ordered(stream);
-  if (keeps_order && is_short_read(submission)) return queue_read(submission, body);
+  if (keeps_order && is_short_read(submission)) return queue_read(submission, command, body);
   ClientSession& session = sessions_[command.session];
   ReadBatches& reads = sender_.reads();
   const bool has_pieces = is_long(submission);
@@ -79,6 +103,7 @@ inline consensus::PartitionMask CommandSequencer::partitions_for(
     if (is_ordered && !keeps_order) reads.await_reads_of(stream);
     body = (is_ordered ? sender_.builder() : reads.builder()).append(header, command);
   }
+  context_.admission.charge(command.cost);
   if (keeps_order) dispatcher_.on_write(command, has_pieces);
   return SubmitOutcome::kAccepted;
 }
@@ -87,9 +112,10 @@ SubmitOutcome CommandSequencer::submit(const Submission& submission, Nanos now,
                                        std::span<std::byte>& body) {
   const ClientSession& session = sessions_[submission.command.session];
   if (session.held != 0) release(submission.command.session, now);
-  const SubmitOutcome outcome = session.held != 0 || must_wait(submission)
-                                    ? hold(submission, body)
-                                    : start(submission, now, body);
+  const SubmitOutcome outcome =
+      session.held != 0 || must_wait(submission) || !is_admitted(submission, now)
+          ? hold(submission, body)
+          : start(submission, now, body);
   if (outcome == SubmitOutcome::kAccepted) {
     completions_.on_submitted();
   } else {
@@ -100,6 +126,7 @@ SubmitOutcome CommandSequencer::submit(const Submission& submission, Nanos now,
 }
 
 inline SubmitOutcome CommandSequencer::queue_read(const Submission& read,
+                                                  const PendingCommand& command,
                                                   std::span<std::byte>& body) {
   const bool is_in_session = queues_.is_in_session(read.command.stream);
   ClientSession& session = sessions_[read.command.session];
@@ -108,7 +135,8 @@ inline SubmitOutcome CommandSequencer::queue_read(const Submission& read,
   }
   if (queues_.is_full()) return SubmitOutcome::kBusy;
   if (is_in_session) ++session.outstanding;
-  body = queues_.add(read.command, read.service, read.flags, read.bytes);
+  context_.admission.charge(command.cost);
+  body = queues_.add(command, read.service, read.flags, read.bytes);
   dispatcher_.on_read(read.command.stream);
   return SubmitOutcome::kAccepted;
 }
@@ -141,6 +169,7 @@ bool CommandSequencer::has_window_for(const Submission& submission) {
 }
 
 SubmitOutcome CommandSequencer::hold(const Submission& submission, std::span<std::byte>& body) {
+  if (context_.options.reorders_reads) return SubmitOutcome::kBusy;
   if (!queues_.is_in_session(submission.command.stream) || !has_window_for(submission)) {
     return SubmitOutcome::kWindowFull;
   }
@@ -151,12 +180,42 @@ SubmitOutcome CommandSequencer::hold(const Submission& submission, std::span<std
   return SubmitOutcome::kAccepted;
 }
 
+void CommandSequencer::give_turns(Nanos now) {
+  for (std::size_t left = turns_.size(); left != 0; --left) {
+    const std::uint32_t index = turns_.front();
+    ClientSession& session = sessions_[index];
+    const bool is_waiting = session.held != 0 && session.state != SessionState::kExpired;
+    if (is_waiting &&
+        judge(held_.first_of(index).submission, now) == Admittance::Verdict::kWindowFull) {
+      return;
+    }
+    turns_.pop_front();
+    session.awaits_turn = false;
+    turn_ = index;
+    if (is_waiting && session.id != 0) release(index, now);
+    turn_.reset();
+  }
+}
+
+/// Whether a command that was sent now might meet its deadline on the way. Its outcome would then
+/// be unknown, and the replicas would execute it for nobody.
+bool CommandSequencer::is_too_late(const PendingCommand& command, Nanos now) const {
+  const Nanos timeout = command.deadline - command.submitted;
+  const Nanos needed = timeout / 16 + 2 * context_.admission.expected_delay();
+  return now >= command.deadline - std::min(needed, timeout / 2);
+}
+
 Nanos CommandSequencer::release_all(Nanos now) {
+  give_turns(now);
   held_.for_each_session([&](std::uint32_t index) {
     const ClientSession& session = sessions_[index];
-    if (session.state != SessionState::kExpired && session.id != 0) return release(index, now);
+    const bool is_open = session.state != SessionState::kExpired && session.id != 0;
+    if (is_open && release(index, now)) return;
+    // A session's later commands may count on its earlier ones, so they are refused together.
+    context_.count(ClientCounter::kRefusedOverload, is_open ? session.held : 0);
     held_.take_first(index, [&](const HeldCommands::Held& held) {
-      end_held(held.submission.command, CommandStatus::kNoSuchSession, now);
+      end_held(held.submission.command,
+               is_open ? CommandStatus::kNotSent : CommandStatus::kNoSuchSession, now);
       return true;
     });
   });
@@ -164,11 +223,18 @@ Nanos CommandSequencer::release_all(Nanos now) {
   return held_.empty() ? kNever : std::min(next_deadline_, now + kReleaseAgain);
 }
 
-void CommandSequencer::release(std::uint32_t session, Nanos now) {
+/// Returns false if the first command that stays will not be admitted in time.
+bool CommandSequencer::release(std::uint32_t session, Nanos now) {
+  bool is_refused = false;
   held_.take_first(session, [&](const HeldCommands::Held& held) {
     Submission submission = held.submission;
-    if (must_wait(submission)) {
-      if (!is_short_read(submission)) return false;
+    const bool is_sequenced = must_wait(submission);
+    if (is_sequenced && !is_short_read(submission)) return false;
+    if (!is_admitted(submission, now)) {
+      is_refused = is_too_late(submission.command, now);
+      return false;
+    }
+    if (is_sequenced) {
       submission.command.is_sequenced_read = only_reads(held);
       if (submission.command.is_sequenced_read) submission.flags = 0;
     }
@@ -178,6 +244,7 @@ void CommandSequencer::release(std::uint32_t session, Nanos now) {
     on_released(session);
     return true;
   });
+  return !is_refused;
 }
 
 void CommandSequencer::expire(Nanos extension, Nanos now) {

@@ -1,10 +1,13 @@
 // Takes the commands that a client's user submits, and sends each one on its way at a moment that
 // keeps its session's order. A write waits until the reads before it have completed, because a read
 // that is asked again sees the state of that later time. A read behind a write that is in flight
-// gets a sequence and is executed once, as a write is. See docs/internals/reads.md.
+// gets a sequence and is executed once, as a write is (docs/internals/reads.md). Sessions take
+// turns with the costly commands that the AdmissionControl lets through.
 #pragma once
 
 #include <cstdint>
+#include <deque>
+#include <optional>
 #include <span>
 
 #include "statemachine/client/held_commands.h"
@@ -42,15 +45,20 @@ class CommandSequencer {
     return (submission.flags & kReadOnly) != 0 && !is_long(submission);
   }
   bool must_wait(const Submission& submission);
+  Admittance::Verdict judge(const Submission& submission, Nanos now);
+  bool is_admitted(const Submission& submission, Nanos now);
+  void give_turns(Nanos now);
+  bool is_too_late(const PendingCommand& command, Nanos now) const;
   bool follows_write(const Submission& read);
   bool only_reads(const HeldCommands::Held& read);
   bool has_window_for(const Submission& submission);
   SubmitOutcome hold(const Submission& submission, std::span<std::byte>& body);
   Nanos release_all(Nanos now);
-  void release(std::uint32_t session, Nanos now);
+  bool release(std::uint32_t session, Nanos now);
   void end_held(const PendingCommand& command, CommandStatus status, Nanos now);
   void on_released(std::uint32_t session);
-  SubmitOutcome queue_read(const Submission& read, std::span<std::byte>& body);
+  SubmitOutcome queue_read(const Submission& read, const PendingCommand& command,
+                           std::span<std::byte>& body);
   SubmitOutcome start(const Submission& submission, Nanos now, std::span<std::byte>& body);
   consensus::PartitionMask partitions_for(const Submission& submission) const;
 
@@ -62,7 +70,10 @@ class CommandSequencer {
   ReadDispatcher& dispatcher_;
   LongCommandSender& long_commands_;
   HeldCommands held_;
-  Nanos next_deadline_ = kNever;  // No held command has an earlier one.
+  /// The sessions whose first held command is costly, in the order in which they began to wait.
+  std::deque<std::uint32_t> turns_;
+  std::optional<std::uint32_t> turn_;  // the session that may send one such command now
+  Nanos next_deadline_ = kNever;       // No held command has an earlier one.
 };
 
 }  // namespace annulus::statemachine

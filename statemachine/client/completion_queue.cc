@@ -25,6 +25,9 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   const bool is_ordered = !consensus::Reader::reads(batch.sequence);
   const bool stale = batch.stale && batch.from != consensus::kLatest;
   const auto stale_as_of = stale ? batch.as_of : consensus::Instance{};
+  if (context_.admission.is_of_interest(command.cost, reply.size())) [[unlikely]] {
+    learn_cost(batch, command, status, reply.size());
+  }
   if (command.read) {
     if (!is_positioned_batch(batch.sequence)) sender_.reads().on_ended(command.stream, is_ordered);
     if (status != CommandStatus::kOutcomeUnknown)
@@ -58,6 +61,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   } else {
     session.on_answered(command.sequence);
   }
+  context_.admission.release(command.cost);
   sender_.reads().on_ended(command.stream, is_ordered);
   if (status == CommandStatus::kOutcomeUnknown) {
     context_.count(ClientCounter::kOutcomeUnknown);
@@ -67,9 +71,20 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
     latency_.record(static_cast<std::uint64_t>(now - command.submitted));
   }
   if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream, needs_fence);
+  if (DEFECT(kSentCommandRefused) && needs_fence) status = CommandStatus::kNotSent;
   push({command.tag, SessionHandle{command.session}, status, reply, now - command.submitted,
         stale_as_of, consensus::Instance{batch.position / 2},
         is_write ? write_id_of(session.opened_id, command.sequence) : 0});
+}
+
+/// An answer that a replica has taken from its cache comes without a report, whatever it once cost.
+void CompletionQueue::learn_cost(const PendingBatch& batch, const PendingCommand& command,
+                                 CommandStatus status, std::size_t reply_bytes) {
+  if (status >= CommandStatus::kOutcomeUnknown) return;
+  const bool is_fresh = command.sequence == 0 ||
+                        (!batch.reordered && sender_.proposer().is_unqueried(batch.sequence));
+  context_.admission.on_answer({command.cost, command.stream}, is_fresh && !command.is_reported,
+                               reply_bytes);
 }
 
 void CompletionQueue::finish_read(ReadTicket read, const ReadQueues::Answer& answer, Nanos now) {
@@ -103,6 +118,7 @@ inline void CompletionQueue::count_reads_from(std::size_t first) {
 
 void CompletionQueue::fail_unsent(const PendingCommand& command, CommandStatus status, Nanos now) {
   sessions_[command.session].give_up(command.sequence);
+  context_.admission.release(command.cost);
   sender_.reads().on_ended(command.stream, true);
   if (reads_.is_ordered(command.stream)) reads_.on_write_ended(command.stream, false);
   fail_held(command, status, now);

@@ -37,6 +37,8 @@ class CompletionQueue {
   void hand_over(Nanos now);
 
  private:
+  void learn_cost(const PendingBatch& batch, const PendingCommand& command, CommandStatus status,
+                  std::size_t reply_bytes);
   void push(const Completion& completion);
   void count_reads_from(std::size_t first);
 

@@ -1,6 +1,6 @@
 // The commands that a client has accepted but may not send yet, in one queue for each session. A
-// command is held if it could overtake an earlier read, and so is all that follows it in its
-// session. CommandSequencer decides that, and takes the commands out again.
+// command is held if it could overtake an earlier read or is not admitted yet, and so is all that
+// follows it in its session. CommandSequencer decides that, and takes the commands out again.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +33,8 @@ class HeldCommands {
 
   bool empty() const { return listed_.empty(); }
   bool is_full() const { return memory_bytes_ > kMemoryBytesMax; }
-  /// The session must have a held command.
+  // For these two, the session must have a held command.
+  const Held& first_of(std::uint32_t session) const { return slots_[queues_[session].first]; }
   const Held& last_of(std::uint32_t session) const { return slots_[queues_[session].last]; }
   /// Appends a command to its session's queue, and returns where the caller writes its body.
   std::span<std::byte> add(const Submission& submission);

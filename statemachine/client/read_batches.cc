@@ -28,7 +28,8 @@ ReadBatches::ReadBatches(ClientContext& context)
       reader_({.partitions = context.required_partitions(),
                .frame_bytes_max = context.transport.frame_bytes_max(),
                .answer_within = context.options.retransmit_after,
-               .patience = context.options.retransmit_after},
+               .patience = context.options.retransmit_after,
+               .busy = &context.busy_replicas},
               context.configuration, &context.transport),
       batches_(is_enabled() ? Reader::kWindow : 0),
       streams_(context.stream_count()) {
@@ -114,7 +115,8 @@ void ReadBatches::send(Destination& destination, Nanos now) {
   const consensus::Value value = destination.builder.seal(mask, kAnyReplica, nullptr);
   context_.count(ClientCounter::kReadsByIndex, batch.stale ? 0 : batch.count());
   if (batch.stale) batch.from = seen_by(batch);
-  reader_.send(value, batch.bytes, destination.replica, now, context_.effects, batch.from);
+  reader_.send(value, batch.bytes, destination.replica, now, context_.effects, batch.from,
+               destination.builder.expected_delay(batch));
 }
 
 /// The newest instance that any stream with a read in the batch has seen.

@@ -176,6 +176,7 @@ inline void ReadQueues::settle_first(Stream& stream, Answer answer, Nanos now,
   completions.push_back({command.tag, SessionHandle{command.session}, answer.status, answer.reply,
                          now - command.submitted, answer.stale_as_of, as_of});
 
+  context_.admission.release(command.cost);
   if (is_in_session(command.stream)) sessions_[command.session].on_read_answered();
   end_attempt(stream, read, State::kFree);
   memory_bytes_ -= sizeof(Read) + read.bytes;

@@ -4,6 +4,7 @@
 
 #include "consensus/membership/partitions.h"
 #include "dataplane/defect.h"
+#include "statemachine/batch/cost_report.h"
 #include "statemachine/batch/stream_mask.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/batch/tagged_service.h"
@@ -28,6 +29,13 @@ bool is_offer(const consensus::Reply& message, std::span<const std::byte> stream
   const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
   return message.fragment.count == 1 && entry.bytes == sizeof(consensus::ReplyOffer) &&
          static_cast<CommandStatus>(entry.status) == CommandStatus::kReplyDropped;
+}
+
+bool is_cost_report(const consensus::Reply& message, std::span<const std::byte> stream) {
+  if (message.fragment.count != 1 || stream.size() < sizeof(ReplyEntry)) return false;
+  const auto& entry = *reinterpret_cast<const ReplyEntry*>(stream.data());
+  return entry.command == kCostReportEntry && entry.bytes >= sizeof(CostReport) &&
+         entry.bytes <= stream.size() - sizeof entry;
 }
 
 }  // namespace
@@ -91,6 +99,7 @@ void ReplyCollector::on_reply(const consensus::Received& in, Nanos now) {
   if (awaited.batch == nullptr && awaited.positioned == nullptr) {
     return context_.count(ClientCounter::kReplyDropUnknown);
   }
+  if (is_cost_report(message, payload.bytes())) return on_cost_report(in, awaited, now);
   if (message.fragment.count == 1) return take_stream(awaited, message, payload.bytes(), now);
   dataplane::Slice stream;
   const ReplyAssembly::Outcome outcome = assembly_.add(message, payload, stream);
@@ -134,6 +143,29 @@ void ReplyCollector::on_progress(PendingBatch& batch, Nanos now) {
   if (batch.unanswered == 0) return sender_.end(batch, now);
   if (batch.is_located && !consensus::Reader::reads(batch.sequence))
     sender_.await_groups(batch, now);
+}
+
+/// Several replicas may report the same commands, and the first report counts. The backlog of one
+/// that is far behind says nothing about the load.
+void ReplyCollector::on_cost_report(const consensus::Received& in, const Awaited& awaited,
+                                    Nanos now) {
+  const auto& entry = *reinterpret_cast<const ReplyEntry*>(in.frame.payload.data());
+  const auto& report = *reinterpret_cast<const CostReport*>(&entry + 1);
+  const std::size_t count = (entry.bytes - sizeof report) / sizeof(u16le);
+  reported_.clear();
+  for (const u16le index : consensus::entries<u16le>(report, count)) {
+    if (index >= awaited.count()) return context_.count(ClientCounter::kReplyDropMalformed);
+    ReplyEntry named{.command = index};
+    PendingBatch* const batch = awaited.resolve(named);
+    if (batch == nullptr) continue;
+    PendingCommand& command = batch->commands[named.command];
+    const bool is_known = command.done || std::exchange(command.is_reported, true);
+    reported_.push_back({command.cost, command.stream});
+    if (is_known) reported_.back().cost.kind = 0;
+  }
+  const bool is_behind = consensus::message<consensus::Reply>(in.frame).is_behind();
+  context_.admission.on_report(reported_, report.spent_us * kMicrosecond,
+                               is_behind ? 0 : report.backlog_us * kMicrosecond, now);
 }
 
 void ReplyCollector::on_offer(const consensus::Received& in, const Awaited& awaited, Nanos now) {

@@ -46,6 +46,7 @@ class ReplyCollector {
   enum class Share : std::uint8_t { kNone, kPart, kWhole };
 
   Awaited note_frame(const consensus::Received& in, Nanos now);
+  void on_cost_report(const consensus::Received& in, const Awaited& awaited, Nanos now);
   void on_offer(const consensus::Received& in, const Awaited& awaited, Nanos now);
   void take_stream(const Awaited& awaited, const consensus::Reply& message,
                    std::span<const std::byte> stream, Nanos now);
@@ -63,6 +64,7 @@ class ReplyCollector {
   CompletionQueue& completions_;
   LongCommandSender& long_commands_;
   LongReplyFetcher& fetcher_;
+  std::vector<AdmissionControl::Reported> reported_;  // the commands of the last cost report
   ReplyAssembly assembly_{16};
   /// The repliers that were waited for in vain, and have sent nothing since.
   std::bitset<consensus::kLearnersMax> gone_;

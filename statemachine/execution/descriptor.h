@@ -55,6 +55,7 @@ struct Part {
   CommandStatus status{};
   std::uint32_t worker = 0;
   std::string bytes;
+  Nanos cost = 0;
 };
 
 /// See OwnedService::guess_route().
@@ -141,6 +142,9 @@ struct alignas(64) Descriptor {
   bool exclusive = false;
   bool is_uncharged = false;  // No memory is set aside for it, so it is exclusive.
   std::uint32_t ownership_version = 0;
+  Nanos received = 0;  // when the first frame of its value arrived
+  /// When the sequencer got the decision or the reads. Workers read it only once it is decided.
+  Nanos decided_at = 0;
   Cut* cut = nullptr;    // records its writes; null if none does
   Cut* seals = nullptr;  // If it is not null, this cut ends here, and there are no commands.
 
@@ -171,7 +175,6 @@ struct alignas(64) Descriptor {
   bool ends_value = false;     // It is the last descriptor of a value of the order.
   std::uint32_t commands = 0;  // of that value
   bool ends_query = false;     // It is the last descriptor of a query.
-  Nanos received = 0;
 
   /// The batch up to the end of this descriptor's commands.
   std::span<const std::byte> command_bytes() const {
@@ -182,6 +185,8 @@ struct alignas(64) Descriptor {
   void take_content(Descriptor& other) {
     recipient = other.recipient;
     replying = other.replying;
+    received = other.received;
+    decided_at = other.decided_at;
     cut = other.cut;
     batch = std::move(other.batch);
     first_command = other.first_command;

@@ -37,7 +37,7 @@ EngineOptions with_usable_workers(EngineOptions options) {
 class Engine::OtherWorker final : public dataplane::Stage {
  public:
   OtherWorker(Engine& engine, std::uint32_t number)
-      : parallelizer_(*engine.parallelizer_),
+      : engine_(engine),
         storage_(engine.context_.storage),
         builder_(engine.context_, engine.executors_[number]->caller(), number,
                  engine.restorer_.progress()),
@@ -47,14 +47,14 @@ class Engine::OtherWorker final : public dataplane::Stage {
   dataplane::PollResult poll(Nanos now, std::uint32_t /*budget*/) override {
     if (storage_.phase.load(std::memory_order_acquire) == StorageLink::Phase::kLoading) {
       const std::uint32_t steps = builder_.poll();
-      return after_loading_turn(steps + parallelizer_.poll(number_, now).work, now);
+      return after_loading_turn(steps + engine_.poll_worker(number_, now).work, now);
     }
-    return parallelizer_.poll(number_, now);
+    return engine_.poll_worker(number_, now);
   }
   const char* name() const override { return name_.c_str(); }
 
  private:
-  Parallelizer& parallelizer_;
+  Engine& engine_;
   const StorageLink& storage_;
   UnitBuilder builder_;
   const std::uint32_t number_;
@@ -195,6 +195,15 @@ void Engine::finish_import() {
   storage().phase.store(StorageLink::Phase::kRunning, std::memory_order_release);
 }
 
+/// The worker's core calls it.
+dataplane::PollResult Engine::poll_worker(std::uint32_t number, Nanos now) {
+  Executor& executor = *executors_[number];
+  executor.caller().meter().begin_turn(now);
+  const dataplane::PollResult turn = parallelizer_->poll(number, now);
+  if (turn.work == 0) executor.on_idle();
+  return turn;
+}
+
 dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   if (importer_ != nullptr) [[unlikely]] {
     return poll_import(now, budget);
@@ -214,7 +223,7 @@ dataplane::PollResult Engine::poll(Nanos now, std::uint32_t budget) {
   // Under load, several workers are idle together only in such a pause.
   if (!may_execute && context_.ring.empty()) limits_.publish();
   work += may_execute ? take_deliveries(now, budget) : 0;
-  const dataplane::PollResult first_worker = parallelizer_->poll(0, now);
+  const dataplane::PollResult first_worker = poll_worker(0, now);
   work += escapes_.poll() ? 1 : 0;
   if (const std::uint32_t retired = publisher_.retire(now); retired != 0) {
     work += retired;
@@ -318,6 +327,7 @@ void Engine::add_counters(dataplane::Registry& registry, const std::string& node
   registry.add(node, "worker", counters_);
   if (StateAuditor* auditor = checks_.auditor()) registry.add(node, "audit", auditor->counters());
   limits_.add_counters(registry, node);
+  context_.overload_causes.add_overload_gauges(registry, node);
   registry.add(node, "received_to_executed_ns", publisher_.executed_ns());
 }
 

@@ -89,6 +89,7 @@ class Engine final : public dataplane::Stage {
   class OtherWorker;
 
   std::vector<std::unique_ptr<Executor>> make_executors();
+  dataplane::PollResult poll_worker(std::uint32_t number, Nanos now);
   std::uint32_t take_deliveries(Nanos now, std::uint32_t budget);
   bool take(consensus::Delivery& delivery, Nanos now);
   dataplane::PollResult poll_import(Nanos now, std::uint32_t budget);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -48,6 +49,9 @@ struct EngineOptions {
   bool is_unreplicated = false;
   /// From the clients of its process, or null. It outlives the engine.
   consensus::LocalReads* local_reads = nullptr;
+  /// All workers time the calls of services with it, and report costly commands to their clients.
+  /// If it is null, they do neither.
+  std::shared_ptr<dataplane::Clock> stopwatch = {};
   ReplyWriterOptions replies = {};
   LimitOptions limits = {};
   /// The replica proposes to expire a session that has had no activity for so long.

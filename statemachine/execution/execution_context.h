@@ -89,6 +89,8 @@ struct ExecutionContext {
   ReadBypass bypass{services, options.workers};
   GuessBoard guesses{options.workers};
   StorageLink storage;
+  /// The costly commands that have met a backlog. All workers add to it.
+  CauseTable overload_causes;
   /// For the sequencer: the cut that records the next descriptor, or null if none does.
   Cut* open_cut = nullptr;
   // The core of the sequencer and the first worker writes these.

@@ -59,6 +59,7 @@ foreach name, command : {
   'metrics_port': [files('monitoring/metrics_port.py'), annulus],
   'monitoring': [files('monitoring/monitoring.py'), annulus],
   'named_settings': [files('configuration/named_settings.py'), annulus],
+  'overload': [files('monitoring/overload.py'), annulus],
   'password_files': [files('configuration/password_files.py'), annulus],
   'private_files': [files('operations/private_files.py'), annulus],
   'process_log': [files('monitoring/process_log.py'), annulus, dpdk.found() ? 'hub' : []],

@@ -178,6 +178,7 @@ constexpr Found kRecorded[] = {
     {Defect::kLostReadRepeated, 5},
     {Defect::kSessionReadsReordered, 1},
     {Defect::kReadPassesTimeout, 19},
+    {Defect::kSentCommandRefused, 1},
     {Defect::kReadSeesSpeculation, 24},
     {Defect::kLeaseCountedFromGrant, 5},
     {Defect::kRestartForgetsLease, 2},

@@ -20,6 +20,7 @@
 #include "statemachine/client.h"
 #include "statemachine/execution/engine.h"
 #include "tests/lossy_transport.h"
+#include "tests/support/slow_stopwatch.h"
 #include "tests/support/test_batches.h"
 
 namespace annulus::statemachine {
@@ -56,6 +57,7 @@ class PolledReplica {
     options.node = id;
     options.epoch = 1;
     options.sessions = sessions;
+    options.stopwatch = stopwatch;
     options.local_reads = &local_reads;
     options.is_unreplicated = client_server;
     options.replies.replica = index;
@@ -75,6 +77,8 @@ class PolledReplica {
   Engine& engine() { return *engine_; }
   const SessionDirectory& sessions() { return engine_->state().engine.sessions; }
   bool stopped = false;
+  const std::shared_ptr<support::SlowStopwatch> stopwatch =
+      std::make_shared<support::SlowStopwatch>();
   consensus::LocalReads local_reads;
 
  private:

@@ -64,7 +64,9 @@ inline const char* to_string(MessageType type) {
                                            "successor_answer",
                                            "backup_ask",
                                            "backup_answer",
-                                           "survivor"};
+                                           "survivor",
+                                           "busy_ask",
+                                           "busy_answer"};
   static_assert(std::size(kNames) == kMessageTypeLast + 1);
   const auto index = static_cast<std::size_t>(type);
   return index <= kMessageTypeLast ? kNames[index] : "unknown";

@@ -19,6 +19,7 @@
 #include "services/kv_service/kv_service.h"
 #include "statemachine/execution/engine.h"
 #include "tests/support/local_ring.h"
+#include "tests/support/slow_stopwatch.h"
 
 namespace annulus::proxy {
 
@@ -51,6 +52,7 @@ class Replica {
     statemachine::EngineOptions options;
     options.node = network.identity.node;
     options.epoch = 1;
+    options.stopwatch = stopwatch;
     options.local_reads = &local_reads;
     options.sessions = {.sessions_max = 1'024, .segment_bytes = 1u << 20, .segments_max = 64};
     options.replies.replica = static_cast<std::uint16_t>(index);
@@ -65,6 +67,8 @@ class Replica {
   }
 
   consensus::LocalReads local_reads;
+  const std::shared_ptr<support::SlowStopwatch> stopwatch =
+      std::make_shared<support::SlowStopwatch>();
 
  private:
   statemachine::kv::KvService kv_;
@@ -143,10 +147,10 @@ class ProxyTest : public testing::Test {
   void start() {
     std::vector<ThreadClient> clients;
     for (std::uint32_t i = 0; i < threads_; ++i) {
-      const statemachine::ClientOptions options{
-          .cluster = LocalRing::kCluster,
-          .reads = statemachine::Reads::kIndex,
-          .local_replicas = {&replicas_.front()->local_reads}};
+      const statemachine::ClientOptions options{.cluster = LocalRing::kCluster,
+                                                .reads = statemachine::Reads::kIndex,
+                                                .local_replicas = {&replicas_.front()->local_reads},
+                                                .admits_by_cost = true};
       clients.push_back({options, &ring_.fabric.transport(LocalRing::kProposer + i)});
     }
     auto proxy = Proxy::create(options_, clients, ring_.configuration);

@@ -160,6 +160,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.job }} holds other commands than an acceptor"
+      - alert: AnnulusOverloaded
+        expr: >
+          topk by (job, node) (1, rate(annulus_overload_cause_seconds_total[2m]))
+            and on (job, node) (rate(annulus_overload_seconds_total[2m]) > 0.2
+                                or rate(annulus_overload_refusals_total[2m]) > 0)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Costly commands queue at {{ $labels.node }} of {{ $labels.job }}, mostly {{ $labels.cause }}"
       - alert: AnnulusStoreNearlyFull
         expr: >
           (annulus_kv_used_bytes / annulus_kv_limit_bytes > 0.9 unless annulus_kv_can_evict == 1)

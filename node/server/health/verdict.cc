@@ -25,6 +25,7 @@ constexpr double kStoreFull = 0.98;
 constexpr double kStoreNearlyFull = 0.9;
 constexpr double kThrottledShare = 0.25;
 constexpr double kAllWaitingShare = 0.3;
+constexpr double kOverloadShare = 0.2;  // of one worker's time
 constexpr double kDiskBusyShare = 0.8;
 /// Under load a log always has a write in flight. That limits nothing if writes are this short.
 constexpr double kQuickWriteNanos = 2e6;
@@ -211,6 +212,27 @@ bool find_waiting_workers(const Period& period, Findings& findings) {
   return findings.size() != known;
 }
 
+/// A replica sees only the proxy of a Redis client, so the finding of that proxy says more.
+bool find_overload(const Period& period, Findings& findings) {
+  const std::size_t known = findings.size();
+  for (const auto& [node, nanos] : period.now.by_node(statemachine::kOverloadStage, "nanos")) {
+    const double refused = period.rate({node, "proxy", "refused_overload"});
+    const double share = period.rate({node, statemachine::kOverloadStage, "nanos"}) / 1e9;
+    if (share < kOverloadShare && refused == 0) continue;
+    std::pair<double, std::string> worst;
+    for (const auto& [key, value] : period.now.values) {
+      if (key.node != node || key.stage != statemachine::kOverloadCauseStage) continue;
+      worst = std::max(worst, {period.rate(key), key.name});
+    }
+    std::string text = "Costly commands queue at " + node;
+    if (worst.first > 0) text += ", mostly " + worst.second;
+    if (refused > 0) text += ", and it refuses " + count_text(refused) + " a second";
+    findings.push_back({refused > 0 ? Level::kProblem : Level::kLimit, "overload", text + ".",
+                        "Send fewer or cheaper ones; see \"Overload\" in the manual."});
+  }
+  return findings.size() != known;
+}
+
 /// Busy CPUs delay disks and links too, so this is asked only if no stage is the limit.
 std::optional<Finding> find_busy_device(const ClusterView& view, const Period& period) {
   for (const auto& [key, whole] : period.now.histograms) {
@@ -240,7 +262,8 @@ void find_limits(const ClusterView& view, const Period& period, Findings& findin
   bool is_explained = find_slow_disks(period, findings);
   is_explained |= find_damaged_packets(view, period, findings);
   is_explained |= find_packet_loss(view, period, findings);
-  if (find_waiting_workers(period, findings)) return;
+  const bool is_overloaded = find_overload(period, findings);
+  if (find_waiting_workers(period, findings) || is_overloaded) return;
   std::optional<Finding> stage = describe_bottleneck(stage_loads(period));
   if (stage && stage->level == Level::kLimit) return findings.push_back(*stage);
   if (is_explained) return;

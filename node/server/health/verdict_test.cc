@@ -137,6 +137,19 @@ TEST_F(VerdictTest, NamesTheCommandForWhichAllWorkersWaitNow) {
   EXPECT_EQ(worst().text, "All workers of replica1 wait 50 % of the time, mostly for KEYS.");
 }
 
+TEST_F(VerdictTest, NamesWhoOverloadsANodeNow) {
+  set("proxy1", statemachine::kOverloadCauseStage, "KEYS from 10.0.0.8", 90 * kSecond);
+  set("proxy1", statemachine::kOverloadStage, "nanos", 90 * kSecond);
+  before_.values = now_.values;
+  EXPECT_EQ(causes(), "none");
+  set("proxy1", statemachine::kOverloadCauseStage, "EVAL from 10.0.0.9", kSecond);
+  set("proxy1", statemachine::kOverloadStage, "nanos", 91 * kSecond);
+  EXPECT_EQ(worst().text, "Costly commands queue at proxy1, mostly EVAL from 10.0.0.9.");
+  EXPECT_EQ(worst().level, Finding::Level::kLimit);
+  set("proxy1", "proxy", "refused_overload", 30);
+  EXPECT_EQ(worst().level, Finding::Level::kProblem);
+}
+
 TEST_F(VerdictTest, APortThatRefusesPacketsIsAProblem) {
   set("acceptor1", "device", "rx_errors", 2);
   EXPECT_EQ(causes(), "none");

@@ -121,6 +121,10 @@ constexpr Metric kMetrics[] = {
      "Optimistic commands that needed other keys, and ran again while all workers waited."},
     {"proxy", "ready", "", "proxy_ready", "gauge", 1,
      "1 while the proxy can get commands ordered and is not stopping."},
+    {statemachine::kOverloadStage, "nanos", "", "overload_seconds_total", "counter", 1e-9,
+     "Time that replicas spend on costly commands which had to queue at this node."},
+    {"proxy", "refused_overload", "", "overload_refusals_total", "counter", 1,
+     "Commands that were not executed, because their turn did not come before their deadline."},
     {"proxy", "pops_lost", "", "pops_lost_total", "counter", 1,
      "Blocking pops for clients that had left, whose elements could not be put back."},
     {"client", "outcome_unknown", "", "outcome_unknown_total", "counter", 1,
@@ -212,6 +216,7 @@ class Page {
     if (stage == statemachine::kWaitCountStage || stage == statemachine::kWaitNanosStage) {
       return add_wait_cause(node, figure, stage == statemachine::kWaitNanosStage, value);
     }
+    if (stage == statemachine::kOverloadCauseStage) return add_overload_cause(node, figure, value);
     if (stage.starts_with(kServiceCountStage)) {
       return sample(
           "service_count_total", "counter",
@@ -325,6 +330,12 @@ class Page {
              "Times that all workers waited, for the worst scripts and commands.", "", label,
              std::to_string(value));
     }
+  }
+  void add_overload_cause(const std::string& node, const std::string& cause, std::uint64_t nanos) {
+    sample("overload_cause_seconds_total", "counter",
+           "The part of annulus_overload_seconds_total of the worst commands and their clients.",
+           "", "node=" + label_value(node) + ",cause=" + label_value(cause),
+           number(static_cast<double>(nanos) / 1e9));
   }
   void add_latency(const std::string& label, const Histogram::Snapshot& snapshot, double sum) {
     const auto part = [&](const char* suffix, const std::string& more, const std::string& value) {

@@ -101,6 +101,7 @@ void Sequencer::publish_cut(Cut& cut) {
   Descriptor& descriptor = context_.ring.next();
   descriptor.recipient = {.instance = cut.through};
   descriptor.seals = &cut;
+  descriptor.received = taken_at_;
   publisher_.publish();
 }
 
@@ -113,6 +114,7 @@ void Sequencer::begin_loading(WaitingCommands* commands) {
 
 void Sequencer::take(Delivery&& delivery, bool is_backlogged, Nanos now) {
   DCHECK(is_between_values());
+  taken_at_ = now;
   if (delivery.kind == DeliveryKind::kDecided || delivery.kind == DeliveryKind::kDirect) {
     // The learner hears only later that some partitions have stopped concerning the replica.
     if (concerns_replica(delivery.value)) take_ordered(std::move(delivery), is_backlogged);
@@ -202,6 +204,7 @@ bool Sequencer::confirm(const Delivery& delivery) {
   sessions_.end_batch();
   proposed_.on_decided(delivery.instance, !has_writes(descriptor.runs));
   descriptor.ends_value = true;
+  descriptor.decided_at = taken_at_;
   descriptor.state.store(Descriptor::State::kDecided, std::memory_order_release);
   return true;
 }
@@ -355,6 +358,7 @@ Descriptor& Sequencer::begin_descriptor() {
   descriptor.replying = value_.replying;
   descriptor.batch = delivery.bytes;
   descriptor.received = delivery.received;
+  descriptor.decided_at = taken_at_;
   return descriptor;
 }
 

@@ -101,6 +101,7 @@ class Sequencer {
   ProposedValues proposed_;
   RecentValues recent_;
   OpenValue value_;
+  Nanos taken_at_ = 0;           // of the last delivery
   bool is_classifying_ = false;  // value_ has commands left for classifier_
   consensus::Instance sequenced_{};
 };

@@ -64,7 +64,7 @@ TEST_F(GuessedScriptTest, WhatFollowsAnEscapeIsHeldBackAndExecutedAgain) {
 TEST_F(GuessedScriptTest, AScriptThatKeepsEscapingIsRarelyTriedAndIsNamed) {
   for (int i = 0; i < 200; ++i) decide({script(low_, high_)});
   EXPECT_LT(first_.count(WorkerCounter::kEscaped), 10U);
-  const std::vector<WaitCause> causes = first_.engine().wait_causes().snapshot();
+  const std::vector<Cause> causes = first_.engine().wait_causes().snapshot();
   ASSERT_EQ(causes.size(), 1U);
   EXPECT_TRUE(causes[0].text.ends_with(kv::redis::lua::sha1(kIncrementScript).text()));
   EXPECT_EQ(causes[0].commands, 201U);

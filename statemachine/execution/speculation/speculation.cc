@@ -45,7 +45,7 @@ bool Speculation::execute(const Descriptor& descriptor, const Task& task) {
   const bool is_undecided =
       descriptor.state.load(std::memory_order_relaxed) != Descriptor::State::kDecided;
   executor_.counters()[WorkerCounter::kEarly].add(is_undecided ? 1 : 0);
-  batch.commands.push_back({task, begin, outcome->status, is_undecided});
+  batch.commands.push_back({task, begin, outcome->status, is_undecided, caller.meter().take()});
   batch.answer_bytes.insert(batch.answer_bytes.end(), outcome->bytes.data(),
                             outcome->bytes.data() + outcome->bytes.size());
   held_bytes_ += batch.held_bytes() - bytes_before;
@@ -119,13 +119,19 @@ void Speculation::commit(Descriptor& descriptor, const Batch& batch, const HeldC
   for (std::size_t i = held.begin.hints; i < end.hints; ++i) {
     executor_.caller().hints().raise(batch.hints[i]);
   }
+  SharedCommand* const shared = task.shared;
+  executor_.caller().meter().add(held.cost);
+  if (shared == nullptr) {
+    executor_.report_cost(task.index, {task.header->service, task.command().body});
+  } else if (shared->concerns_only(worker_)) {
+    executor_.report_cost(shared->index, {shared->service, shared->command.body});
+  }
   if (is_stored_whole(task)) {
     return executor_.commit(task.index, task.command(), task.key_class, outcome);
   }
   for (std::size_t i = held.begin.changes; i < end.changes; ++i) {
     executor_.caller().tails().add_held(batch.changes, i);
   }
-  SharedCommand* const shared = task.shared;
   if (shared == nullptr) {
     executor_.answer(task.index, *task.header, task.key_class, outcome);
   } else if (shared->concerns_only(worker_)) {

@@ -75,6 +75,7 @@ class Speculation {
     Mark begin;
     CommandStatus status{};
     bool was_undecided = false;
+    Nanos cost = 0;
   };
   struct Batch {
     std::uint64_t position = 0;

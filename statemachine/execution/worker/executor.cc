@@ -1,6 +1,8 @@
 #include "statemachine/execution/worker/executor.h"
 
+#include <algorithm>
 #include <cstring>
+#include <string>
 #include <utility>
 
 #include "dataplane/defect.h"
@@ -13,12 +15,16 @@ constexpr std::size_t kInPlaceBytesLeast = 4'096;
 /// A replica that races sends answers of at most this size, so that the links of a client do not
 /// carry three times the bytes. It fits a number, a status or the id of a stream's entry.
 constexpr std::size_t kRacedReplyBytesMax = 128;
+/// A report takes a frame, which is not worth it for a shorter call unless there is a backlog.
+constexpr Nanos kReportedCallLeast = 100 * kMicrosecond;
 
 }  // namespace
 
 Executor::Executor(ExecutionContext& context, std::uint32_t worker, consensus::ReplyRings& replies,
                    WorkerCounters& counters)
     : context_(context),
+      worker_(worker),
+      rings_(replies),
       counters_(counters),
       recent_(context.recent_answers[worker]),
       caller_(context, worker, replies.hints(), counters),
@@ -29,6 +35,8 @@ void Executor::select(const Descriptor& descriptor, ServiceCaller::Mode mode) {
   descriptor_ = &descriptor;
   replying_ = descriptor.replying;
   is_owner_ = false;
+  rings_.set_at_work(worker_, descriptor.received);
+  caller_.meter().take();
   caller_.set_mode(mode);
   caller_.tails().select(descriptor);
   caller_.outputs().select(descriptor);
@@ -121,6 +129,7 @@ void Executor::execute_whole(const Task& task, std::uint8_t service, const Comma
   const bool may_overdraw = (descriptor_->is_uncharged || has_escaped) && overdrafts_.are_allowed();
   if (may_overdraw) overdrafts_.begin();
   const Outcome outcome = caller_.execute(service, command, is_read(header));
+  report_cost(task.index_in_batch(), {service, command.body});
   task.shared != nullptr ? answer(*task.shared, outcome)
                          : answer(task.index, header, home, outcome);
   if (may_overdraw) overdrafts_.repay({service, command.body});
@@ -257,6 +266,10 @@ std::uint32_t Executor::drop_invalid(std::uint32_t count) {
 
 /// The service has left room before each reply, so writing the entries there makes a stream.
 void Executor::answer_queued(const Replies& replies) {
+  if (const Nanos spent = caller_.meter().take(); spent >= replies.count() * kCostlyCommand)
+      [[unlikely]] {
+    send_cost_report(spent, {places_.data(), replies.count()}, {service_, commands_[0].body});
+  }
   if (replies.has_used_long_room()) [[unlikely]] {
     return answer_one_by_one(replies);
   }
@@ -279,6 +292,39 @@ void Executor::answer_queued(const Replies& replies) {
       stream.size() >= kInPlaceBytesLeast ? caller_.take_replies() : dataplane::Slice();
   if (in_place) return writer().add_in_place(in_place);
   writer().add_entries(stream);
+}
+
+/// A load delays commands too, but fewer of them would not make it shorter.
+[[gnu::cold]] void Executor::send_cost_report(Nanos spent, std::span<const Place> places,
+                                              const AtomicCommand& example) {
+  const bool is_loading =
+      context_.storage.phase.load(std::memory_order_relaxed) == StorageLink::Phase::kLoading;
+  const Nanos waited = caller_.meter().now() - descriptor_->decided_at - spent / std::ssize(places);
+  const Nanos backlog = is_loading ? 0 : std::max<Nanos>(waited, 0);
+  if (backlog >= kOverloadBacklog) {
+    const std::string client = dataplane::to_string(descriptor_->recipient.to);
+    context_.overload_causes.add(
+        {printable_cause(describe_command(caller_.router(), context_.services, example)) +
+             " from " + client.substr(0, client.rfind(':')),
+         places.size(), static_cast<std::uint64_t>(spent)});
+  } else if (spent < kReportedCallLeast) {
+    return;
+  }
+  if (!replying_ && !descriptor_->is_raced) return;
+  if (!context_.state.versions.active().rules().reports_costs()) return;
+  const auto in_us = [](Nanos time) {
+    return static_cast<std::uint32_t>(std::min(time, 60 * kSecond) / kMicrosecond);
+  };
+  struct {
+    CostReport head;
+    std::array<u16le, kQueuedMax> indices;
+  } report{{in_us(spent), in_us(backlog)}, {}};
+  std::ranges::transform(places, report.indices.begin(), &Place::index);
+  writer().end_stream();
+  writer().add(kCostReportEntry, CommandStatus::kOk,
+               std::as_bytes(std::span{&report, 1})
+                   .first(sizeof report.head + places.size() * sizeof(u16le)));
+  writer().end_stream();
 }
 
 void Executor::answer_one_by_one(const Replies& replies) {

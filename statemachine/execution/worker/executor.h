@@ -9,6 +9,7 @@
 #include <span>
 #include <vector>
 
+#include "statemachine/batch/cost_report.h"
 #include "statemachine/execution/descriptor_reader.h"
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/worker/overdrafts.h"
@@ -22,6 +23,8 @@ class alignas(64) Executor {
   Executor(ExecutionContext& context, std::uint32_t worker, consensus::ReplyRings& replies,
            WorkerCounters& counters);
 
+  /// The worker has had nothing to do in its turn.
+  void on_idle() { rings_.set_at_work(worker_, kNever); }
   /// Sends the replies that are complete. A new batch may be begun only when this returns true.
   bool is_ready() { return writer_.flush(); }
   /// Sends all replies so far. Nothing may be queued. Returns is_ready().
@@ -71,6 +74,14 @@ class alignas(64) Executor {
                                                       : class_id(service_of(declared), 0);
   }
   ServiceCaller& caller() { return caller_; }
+  /// Tells the client what the meter has counted for a command, if that is much. Call it before the
+  /// command is answered.
+  void report_cost(std::uint32_t index, const AtomicCommand& command) {
+    const Nanos spent = caller_.meter().take();
+    if (spent < kCostlyCommand) return;
+    const Place place{.index = static_cast<std::uint16_t>(index)};
+    send_cost_report(spent, {&place, 1}, command);
+  }
   /// Caches the outcome of a write in `home`, and replies.
   void answer(std::uint32_t index, const CommandHeader& header, ClassId home, Outcome outcome);
   void answer(const SharedCommand& command, Outcome outcome);
@@ -111,8 +122,11 @@ class alignas(64) Executor {
     return service_of(declared) == service && context_.services[service]->owned() == nullptr;
   }
   bool matches_index(const Command& command, const Place& place, const Route& route) const;
+  void send_cost_report(Nanos spent, std::span<const Place> places, const AtomicCommand& example);
 
   ExecutionContext& context_;
+  const std::uint32_t worker_;
+  consensus::ReplyRings& rings_;
   WorkerCounters& counters_;
   RecentAnswers& recent_;
   ServiceCaller caller_;

@@ -24,6 +24,7 @@ void PartCollector::add_part(Descriptor& descriptor, SharedCommand& command, std
   part.classes = classes;
   part.status = outcome.status;
   part.worker = worker_;
+  part.cost = executor_.caller().meter().take();
   if (!outcome.bytes.empty()) {
     part.bytes.assign(reinterpret_cast<const char*>(outcome.bytes.data()), outcome.bytes.size());
   }
@@ -57,6 +58,7 @@ bool PartCollector::execute_part(Descriptor& descriptor, SharedCommand& command,
       service.ends_answer(command.command, {classes, outcome.status, outcome.bytes})) {
     last_needed_part.store(number, std::memory_order_relaxed);
     if (number == 0 && command.collector == worker_) {
+      executor_.report_cost(command.index, {command.service, command.command.body});
       executor_.answer(command, std::exchange(outcome, {}));
       command.is_answered = true;
     }
@@ -97,7 +99,10 @@ Outcome PartCollector::merge(const SharedCommand& command, std::span<const Part>
 void PartCollector::answer(Descriptor& descriptor, const SharedCommand& command) {
   const std::span parts = std::span{descriptor.parts}.subspan(command.first_part, command.parts);
   if (!command.is_answered) {
-    executor_.answer(command, merge(command, parts));
+    const Outcome outcome = merge(command, parts);
+    for (const Part& part : parts) executor_.caller().meter().add(part.cost);
+    executor_.report_cost(command.index, {command.service, command.command.body});
+    executor_.answer(command, outcome);
   }
   for (Part& part : parts) {
     if (part.bytes.size() <= kUncountedPartBytes) continue;

@@ -19,8 +19,9 @@ namespace {
 static_assert(kReplyStreamBytesMax == kReplyBytesMax + sizeof(ReplyEntry));
 static_assert(consensus::kOfferBytesMax == kLongReplyBytesMax);
 
-/// Each reply of a batch may be a stream, and one of the batch before may still have been open.
-constexpr std::uint32_t kStreamsPendingMax = 2 * kCommandsPerBatchMax;
+/// Each reply of a batch may be a stream behind a cost report, and one of the batch before may
+/// still have been open.
+constexpr std::uint32_t kStreamsPendingMax = 4 * kCommandsPerBatchMax;
 
 /// A stream of several frames is hashed twice, and its client has to copy it. So a reply of this
 /// size begins a new stream rather than a second frame.

@@ -131,13 +131,13 @@ const Replies& ServiceCaller::execute(std::uint8_t service, std::span<const Comm
   begin_replies(service);
   long_replies_.expect(commands);
   Service& callee = *context_.executing[service];
-  trace_.begin_call(callee, commands);
+  begin_call(callee, commands);
   if (OwnedService* const owned = is_alone(service) ? nullptr : callee.owned()) {
     owned->execute_owned(worker_, commands, replies_);
   } else {
     callee.execute(commands, replies_);
   }
-  trace_.end_call();
+  end_call();
   CHECK(replies_.count() == commands.size());
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add(commands.size());
@@ -192,10 +192,10 @@ bool ServiceCaller::execute_guessed(std::uint8_t service, const Command& command
   begin_replies(service);
   long_replies_.expect({&command, 1});
   Service& callee = *context_.executing[service];
-  trace_.begin_call(callee, {&command, 1});
+  begin_call(callee, {&command, 1});
   const bool has_stayed =
       callee.owned()->execute_guessed(worker_, command, guessed_classes_, replies_);
-  trace_.end_call();
+  end_call();
   CHECK(!has_stayed || replies_.count() == 1);
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add();
@@ -206,9 +206,9 @@ Outcome ServiceCaller::execute_part(std::uint8_t service, const Command& command
                                     const KeyClasses& classes, bool records) {
   begin_replies(service);
   Service& callee = *context_.executing[service];
-  trace_.begin_call(callee, {&command, 1});
+  begin_call(callee, {&command, 1});
   callee.owned()->execute_part(worker_, command, classes, replies_);
-  trace_.end_call();
+  end_call();
   counters_[WorkerCounter::kRuns].add();
   counters_[WorkerCounter::kExecuted].add();
   if (records && tails_.is_recording()) {
@@ -222,9 +222,9 @@ Outcome ServiceCaller::merge(std::uint8_t service, const Command& command,
   if (std::ranges::count(parts, kClockBehind, &PartAnswer::status) != 0) return {kClockBehind, {}};
   begin_replies(service);
   Service& callee = *context_.executing[service];
-  trace_.begin_call(callee, {&command, 1});
+  begin_call(callee, {&command, 1});
   callee.owned()->merge(command, parts, replies_);
-  trace_.end_call();
+  end_call();
   return only_reply();
 }
 

@@ -11,6 +11,7 @@
 #include "statemachine/execution/execution_context.h"
 #include "statemachine/execution/outputs/output_writer.h"
 #include "statemachine/execution/worker/call_trace.h"
+#include "statemachine/execution/worker/cost_meter.h"
 #include "statemachine/execution/worker/hint_writer.h"
 #include "statemachine/execution/worker/inverses.h"
 #include "statemachine/execution/worker/long_reply_keeper.h"
@@ -58,6 +59,7 @@ class ServiceCaller {
   HintWriter& hints() { return hints_; }
   OutputWriter& outputs() { return outputs_; }
   CallTrace& trace() { return trace_; }
+  CostMeter& meter() { return meter_; }
   Router& router() { return router_; }
   const Router& router() const { return router_; }
 
@@ -91,6 +93,14 @@ class ServiceCaller {
 
  private:
   void begin_replies(std::uint8_t service);
+  void begin_call(const Service& callee, std::span<const Command> commands) {
+    trace_.begin_call(callee, commands);
+    meter_.begin_call();
+  }
+  void end_call() {
+    meter_.end_call();
+    trace_.end_call();
+  }
   void release_long_replies();
   void release_long_group();
   const consensus::Versions& versions() const {
@@ -126,6 +136,7 @@ class ServiceCaller {
   std::array<Replies::Entry, kCommandsMax> entries_{};
   Replies replies_;
   CallTrace trace_{replies_};
+  CostMeter meter_{context_.options.stopwatch.get()};
   LongReplyKeeper long_replies_;
   dataplane::Mapping group_reply_;
   bool has_long_group_ = false;  // has touched more of group_reply_ than is kept

@@ -69,6 +69,11 @@ tests:
       - {series: 'annulus_cpu_periods_total{job="annulus-ill"}', values: 0+600x9}
       - {series: 'annulus_cpu_throttled_periods_total{job="annulus-ill"}', values: 0+400x9}
       - {series: 'annulus_elections_won_total{job="annulus-ill"}', values: 0+1x9}
+      - {series: 'annulus_overload_seconds_total{job="annulus-ill",node="proxy1"}', values: 0+50x9}
+      - {series: 'annulus_overload_cause_seconds_total{job="annulus-ill",node="proxy1",cause="KEYS from 10.0.0.9"}', values: 0+45x9}
+      - {series: 'annulus_overload_cause_seconds_total{job="annulus-ill",node="proxy1",cause="EVAL from 10.0.0.8"}', values: 900+5x9}
+      - {series: 'annulus_overload_seconds_total{job="annulus-good",node="proxy1"}', values: 900+1x9}
+      - {series: 'annulus_overload_cause_seconds_total{job="annulus-good",node="proxy1",cause="KEYS from 10.0.0.9"}', values: 900+1x9}
 
       - {series: 'up{job="database",instance="d"}', values: 0x9}
     promql_expr_test:
@@ -100,7 +105,13 @@ tests:
           - {labels: '{job="annulus-ill",alertname="AnnulusStageSaturated"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusCpuThrottled"}', value: 1}
           - {labels: '{job="annulus-ill",alertname="AnnulusFrequentElections"}', value: 1}
+          - {labels: '{job="annulus-ill",alertname="AnnulusOverloaded"}', value: 1}
     alert_rule_test:
+      - alertname: AnnulusOverloaded
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: annulus-ill, node: proxy1, cause: KEYS from 10.0.0.9, severity: warning}
+            exp_annotations: {summary: "Costly commands queue at proxy1 of annulus-ill, mostly KEYS from 10.0.0.9"}
       - alertname: AnnulusSlowCommand
         eval_time: 8m
         exp_alerts:

@@ -106,7 +106,8 @@ def names_exist(pages):
         # entity_timers.py, slow_command.py, three_servers.py and worker_waits.py see these.
         elsewhere = {"annulus_slow_command_seconds", "annulus_port_out_of_service",
                      "annulus_port_hangs_total", "annulus_wait_cause_seconds_total",
-                     "annulus_service_used_bytes", "annulus_service_limit_bytes"}
+                     "annulus_service_used_bytes", "annulus_service_limit_bytes",
+                     "annulus_overload_cause_seconds_total"}
         assert named and named - tls - elsewhere <= served, named - tls - elsewhere - served
 
 

@@ -29,6 +29,7 @@ constexpr RarePath kRarePaths[] = {
     {"vote by a spare: the ring was late", "acceptor.spare_votes"},
     {"vote by a spare that races", "acceptor.racing_votes"},
     {"batch answered by a replica that races", "worker.raced"},
+    {"command refused for lack of a turn", "client.refused_overload"},
     {"decided with a spare's vote: ring bypassed", "coordinator.decided_by_spare"},
     {"decision told by a later proposal", "coordinator.decisions_piggybacked"},
     {"stale ballot refused", "acceptor.drop_stale_ballot"},

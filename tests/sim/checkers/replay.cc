@@ -409,6 +409,10 @@ void Replay::run_command(std::uint32_t client, std::uint64_t instance, const Com
     if (writes_keep_alive_) session.last_activity = instance;
     go_on(session, command.sequence + 1, instance, delivered);
   } else {
+    if (history_.operations[id - 1].was_refused) {
+      failure_.set("admission: executed at instance " + std::to_string(instance) +
+                   ", though its client has refused it: " + describe(operations_[id - 1]));
+    }
     if (operations_[id - 1].outcome.status == CommandStatus::kNoSuchSession) {
       failure_.set("T9: executed at instance " + std::to_string(instance) +
                    ", though its client was told that the session was gone: " +

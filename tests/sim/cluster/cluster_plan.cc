@@ -308,6 +308,13 @@ std::uint32_t draw_racers(Rng rng) {
   return rng.coin() ? UINT32_MAX : static_cast<std::uint32_t>(rng.next());
 }
 
+void draw_clients(Rng streams, ClusterPlan& plan) {
+  plan.has_ordered_streams = streams.chance(300'000);
+  if (plan.has_ordered_streams && streams.chance(850'000)) plan.reads = statemachine::Reads::kIndex;
+  plan.has_default_clients = streams.chance(400'000);
+  plan.has_costs = streams.chance(400'000);
+}
+
 }  // namespace
 
 ClusterPlan draw_plan(Rng& rng) {
@@ -357,10 +364,7 @@ ClusterPlan draw_plan(Rng& rng) {
   if (!plan.durable && Rng(Rng(rng).next() ^ 0x4ead).chance(400'000)) {
     plan.reads = statemachine::Reads::kIndex;
   }
-  Rng streams(Rng(rng).next() ^ 0x57e4a);
-  plan.has_ordered_streams = streams.chance(300'000);
-  if (plan.has_ordered_streams && streams.chance(850'000)) plan.reads = statemachine::Reads::kIndex;
-  plan.has_default_clients = streams.chance(400'000);
+  draw_clients(Rng(Rng(rng).next() ^ 0x57e4a), plan);
   if (Rng(Rng(rng).next() ^ 0x57c4a).chance(250'000)) plan.stale_ppm = 300'000;
   if (Rng(Rng(rng).next() ^ 0xa0d17).chance(333'333)) plan.audit_period = 2 * kMillisecond;
   const bool trimmed = !plan.durable || plan.checkpoints;

@@ -123,6 +123,8 @@ struct ClusterPlan {
   /// The clients name no streams, as programs do by default. If neither this nor the field above is
   /// set, they have ClientOptions::reorders_reads, as the background jobs of a proxy do.
   bool has_default_clients = false;
+  /// Replicas report some commands as costly, and clients admit commands by their cost.
+  bool has_costs = false;
   bool has_redis = false;         // Most commands are Redis's; see redis_workload.h.
   bool has_long_replies = false;  // Clients fetch them. Only with `has_redis`.
   /// All features are in use at once; see everything_workload.h. Every replica has all keys.

@@ -64,6 +64,21 @@ void set_workload(const ClusterPlan& plan, SimClientOptions& options) {
   if (plan.has_everything) options.evicting_limit_bytes = plan.limits.kv;
 }
 
+/// Most calls of a service seem to be cheap, some costly, and a few slow enough to be a backlog.
+class RandomStopwatch final : public dataplane::Clock {
+ public:
+  explicit RandomStopwatch(std::uint64_t seed) : rng_(seed) {}
+  Nanos now() override {
+    if (rng_.chance(900'000)) return now_ += 100;
+    return now_ +=
+           rng_.chance(950'000) ? rng_.between(20, 3'000) * kMicrosecond : 50 * kMillisecond;
+  }
+
+ private:
+  Rng rng_;
+  Nanos now_ = 0;
+};
+
 /// The part of a plan that a configuration can express. Production derives the options from it.
 tools::ClusterConfig config_of(const ClusterPlan& plan) {
   return {
@@ -135,6 +150,7 @@ statemachine::EngineOptions engine_options(const ClusterPlan& plan, std::uint32_
       tools::engine_options(config_of(plan), {.id = learner_id(learner)}, engine.workers);
   options.epoch = epoch;
   options.split_delay = 0;
+  if (plan.has_costs) options.stopwatch = std::make_shared<RandomStopwatch>(epoch + learner);
   options.starts = plan.starts;
   options.sessions = plan.sessions;
   options.sessions.partial = options.partitions > 1;
@@ -181,6 +197,7 @@ SimClientOptions client_options(const ClusterPlan& plan, std::uint32_t index, co
   options.client.streams = 64;
   if (plan.has_ordered_streams) options.client.ordered_streams = options.client.streams;
   options.client.reorders_reads = plan.has_ordered_streams || !plan.has_default_clients;
+  options.client.admits_by_cost = plan.has_costs;
   options.client.session_window_max = 32;
   options.client.buffer_bytes = 16u << 20;
   options.client.retransmit_after = pick(rng, {2, 20}) * kMillisecond;

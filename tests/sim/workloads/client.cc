@@ -200,6 +200,7 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
     --outstanding_;
     ++history_.completed;
     recorded.has_completed = true;
+    recorded.was_refused = completion.status == CommandStatus::kNotSent;
     trace_.mix(TraceEvent::kCompletion, static_cast<std::uint64_t>(now), completion.tag,
                static_cast<std::uint64_t>(completion.status));
     const bool is_lost = completion.status == statemachine::kPositionLost;

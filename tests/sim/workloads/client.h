@@ -38,6 +38,7 @@ struct Recorded {
   std::uint64_t log = 0;  // its session's, in History::sessions
   std::uint32_t stream = 0;
   std::uint64_t stale_as_of = 0;  // as in statemachine::Completion
+  bool was_refused = false;       // Its client has said that it was not sent.
   bool has_completed = false;     // with any status; it has not if its client has crashed
 };
 

@@ -1,0 +1,196 @@
+// How many commands a client lets through, alone and in a model of many clients before one worker.
+#include "statemachine/client/admission_control.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <deque>
+#include <vector>
+
+namespace annulus::statemachine {
+namespace {
+
+using AdmissionVerdict = Admittance::Verdict;
+constexpr std::uint16_t kSomeKind = 7;
+constexpr std::uint16_t kOtherKind = 8;
+
+class AdmissionControlTest : public testing::Test {
+ protected:
+  AdmissionVerdict verdict(std::uint16_t kind = kSomeKind, std::uint32_t stream = 0) {
+    return admission_.judge(admission_.estimate(kind, stream), now_).verdict;
+  }
+  /// Sends commands for as long as they are admitted, and returns how many.
+  std::size_t fill(std::uint16_t kind = kSomeKind, std::uint32_t stream = 0,
+                   std::size_t most = 10'000) {
+    std::size_t count = 0;
+    for (; count < most && verdict(kind, stream) <= AdmissionVerdict::kFits; ++count) {
+      sent_.push_back({admission_.estimate(kind, stream), stream});
+      admission_.charge(sent_.back().cost);
+    }
+    return count;
+  }
+  /// A command without a `cost` is not reported.
+  void answer_all(Nanos cost = 0, std::size_t reply_bytes = 0, Nanos backlog = 0) {
+    for (const AdmissionControl::Reported& each : std::exchange(sent_, {})) {
+      if (cost != 0) admission_.on_report({&each, 1}, cost, backlog, now_);
+      if (admission_.is_of_interest(each.cost, reply_bytes)) {
+        admission_.on_answer(each, cost == 0, reply_bytes);
+      }
+      admission_.release(each.cost);
+    }
+  }
+
+  AdmissionControl admission_{true};
+  std::vector<AdmissionControl::Reported> sent_;
+  Nanos now_ = kSecond;
+};
+
+TEST_F(AdmissionControlTest, TheFirstCommandOfAKindGoesAloneAndHoldsUpNoOtherKind) {
+  EXPECT_EQ(fill(), 1U);
+  EXPECT_EQ(verdict(), AdmissionVerdict::kKindFull);
+  EXPECT_EQ(fill(kOtherKind), 1U);
+  EXPECT_EQ(fill(9 + kConstantTime), 10'000U);
+  EXPECT_EQ(fill(0), 10'000U);
+}
+
+TEST_F(AdmissionControlTest, TheLimitOfACheapKindGrowsWithItsUseAndShrinksWithoutIt) {
+  fill();
+  answer_all();
+  EXPECT_EQ(fill(), AdmissionControl::kKnownLimit);
+  for (int round = 0; round < 15; ++round) {
+    answer_all();
+    fill();
+  }
+  EXPECT_EQ(sent_.size(), 10'000U);
+  answer_all();
+  admission_.poll(now_ += 20 * kSecond);
+  EXPECT_EQ(fill(), AdmissionControl::kKnownLimit);
+}
+
+TEST_F(AdmissionControlTest, CostlyCommandsFillTheWindowAndCheapOnesPassThem) {
+  fill(kOtherKind);
+  answer_all();
+  fill();
+  answer_all(kMillisecond);
+  EXPECT_EQ(fill(), 4U);
+  EXPECT_EQ(verdict(), AdmissionVerdict::kWindowFull);
+  EXPECT_EQ(verdict(kOtherKind), AdmissionVerdict::kFree);
+}
+
+TEST_F(AdmissionControlTest, AStreamStaysCostlyWhileOthersUseItsKindCheaply) {
+  fill(kSomeKind, 1);
+  answer_all(kMillisecond);
+  for (int i = 0; i < 10; ++i) {
+    fill(kSomeKind, 2, 1);
+    answer_all();
+  }
+  EXPECT_EQ(verdict(kSomeKind, 2), AdmissionVerdict::kFree);
+  EXPECT_EQ(fill(kSomeKind, 1), 4U);
+}
+
+TEST_F(AdmissionControlTest, ACheapCommandInACostlyCallIsNotBlamedForIt) {
+  fill(kOtherKind);
+  answer_all();
+  fill();
+  answer_all(kMillisecond);
+  fill(kSomeKind, 1, 1);
+  fill(kOtherKind, 2, 1);
+  admission_.on_report(sent_, kMillisecond, 0, now_);
+  EXPECT_EQ(verdict(kOtherKind, 2), AdmissionVerdict::kFree);
+}
+
+TEST_F(AdmissionControlTest, LongRepliesAreBoundedByTheirBytesAlsoInConstantTime) {
+  constexpr std::uint16_t kKind = kSomeKind + kConstantTime;
+  fill(kKind, 0, 1);
+  answer_all(0, 1U << 20U);
+  EXPECT_EQ(fill(kKind), AdmissionControl::kReplyKibMax >> 10U);
+  answer_all(0, 60U << 20U);
+  EXPECT_EQ(fill(kKind), 1U);
+}
+
+TEST_F(AdmissionControlTest, AKindThatIsCostlyOnlyAtTimesLosesItsLimitInABacklog) {
+  fill();
+  answer_all();
+  fill();
+  admission_.on_report({sent_.data(), 1}, 5 * kMillisecond, kSecond, now_);
+  admission_.on_report({&sent_[1], 1}, 5 * kMillisecond, kSecond, now_);
+  for (const AdmissionControl::Reported& each : std::exchange(sent_, {})) {
+    admission_.release(each.cost);
+  }
+  for (int i = 0; i < 10; ++i) admission_.on_answer({{.kind = kSomeKind}}, true, 0);
+  EXPECT_EQ(fill(), AdmissionControl::kKnownLimit / 4);
+}
+
+struct OverloadModel {
+  std::size_t clients = 0;
+  Nanos cost = 0;
+};
+
+/// Clients that always have a further command send to one worker, over a round trip of 1 ms.
+class OverloadModelTest : public testing::TestWithParam<OverloadModel> {
+ protected:
+  static constexpr Nanos kStep = kMillisecond;
+
+  struct Job {
+    std::size_t client = 0;
+    AdmissionControl::Reported command;
+    Nanos backlog = 0;
+    Nanos answered_at = 0;
+  };
+
+  void run_for(Nanos duration) {
+    const Nanos cost = GetParam().cost;
+    for (const Nanos end = now_ + duration; now_ < end; now_ += kStep) {
+      for (; !jobs_.empty() && jobs_.front().answered_at <= now_; jobs_.pop_front()) {
+        const Job& job = jobs_.front();
+        AdmissionControl& client = clients_[job.client];
+        client.on_report({&job.command, 1}, cost, job.backlog, now_);
+        client.on_answer(job.command, false, 0);
+        client.release(job.command.cost);
+        ++answers_[job.client];
+        longest_backlog_ = std::max(longest_backlog_, job.backlog);
+      }
+      for (std::size_t i = 0; i < clients_.size(); ++i) send_all_of(i, cost);
+    }
+  }
+  void send_all_of(std::size_t number, Nanos cost) {
+    AdmissionControl& client = clients_[number];
+    for (CommandCost next = client.estimate(kSomeKind, 0);
+         client.judge(next, now_).verdict <= AdmissionVerdict::kFits;) {
+      client.charge(next);
+      const Nanos backlog = std::max<Nanos>(free_at_ - now_, 0);
+      free_at_ = now_ + backlog + cost;
+      jobs_.push_back({number, {next}, backlog, free_at_ + kStep});
+    }
+  }
+
+  std::vector<AdmissionControl> clients_{GetParam().clients, AdmissionControl(true)};
+  std::vector<std::uint64_t> answers_ = std::vector<std::uint64_t>(GetParam().clients);
+  std::deque<Job> jobs_;
+  Nanos now_ = kSecond;
+  Nanos free_at_ = 0;
+  Nanos longest_backlog_ = 0;
+};
+
+TEST_P(OverloadModelTest, TheWorkerStaysBusyWithAShortBacklogAndClientsShareIt) {
+  const Nanos round = GetParam().cost * std::ssize(clients_);
+  const Nanos period = std::max(5 * round, 3 * kSecond);
+  run_for(period);
+  std::ranges::fill(answers_, 0);
+  longest_backlog_ = 0;
+  run_for(period);
+  const auto answers = static_cast<Nanos>(std::ranges::fold_left(answers_, 0UL, std::plus()));
+  EXPECT_GT(answers * GetParam().cost, period * 9 / 10);
+  EXPECT_LT(longest_backlog_, 3 * WorkWindow::target_for(GetParam().cost) + round / 3);
+  EXPECT_GT(static_cast<Nanos>(std::ranges::min(answers_)) * std::ssize(clients_), answers / 3);
+}
+
+INSTANTIATE_TEST_SUITE_P(
+    Loads, OverloadModelTest,
+    testing::Values(OverloadModel{1, 50 * kMicrosecond}, OverloadModel{1, 4 * kMillisecond},
+                    OverloadModel{1, 300 * kMillisecond}, OverloadModel{6, 4 * kMillisecond},
+                    OverloadModel{200, 100 * kMicrosecond}, OverloadModel{200, kMillisecond},
+                    OverloadModel{200, 5 * kMillisecond}, OverloadModel{50, 50 * kMillisecond}));
+
+}  // namespace
+}  // namespace annulus::statemachine
