@@ -112,6 +112,8 @@ class Proposer {
   bool is_unqueried(std::uint64_t sequence) const {
     return outstanding(sequence) && at(sequence).queries == 0;
   }
+  /// When an outstanding value last went to a coordinator.
+  Nanos sent_at(std::uint64_t sequence) const { return at(sequence).sent_at; }
   /// How many queries for the replies of an outstanding value have timed out.
   std::uint32_t queries_unanswered(std::uint64_t sequence) const {
     return at(sequence).queries - std::min<std::uint32_t>(at(sequence).queries, 1);

@@ -104,6 +104,16 @@ void AdmissionControl::on_answer(const Reported& command, bool was_cheap, std::s
   }
 }
 
+/// In a backlog, the replica that is ahead often answers a query before the replier reports. Such
+/// an answer must not make a kind seem cheap, and its delay is the only sign of the backlog.
+void AdmissionControl::on_cached_answer(const Reported& command, std::size_t reply_bytes,
+                                        Nanos waited, Nanos now) {
+  if (!at(command.cost.kind).is_known && is_limited(command.cost.kind)) return;
+  on_answer(command, false, reply_bytes);
+  const Nanos cost = command.cost.nanos;
+  if (cost != 0) window_.on_report(cost, std::max<Nanos>(waited - cost, 0), now);
+}
+
 /// A limit that is not used shrinks again, because the kind's next burst may be a costly one.
 void AdmissionControl::age(Nanos now) {
   const Nanos seconds = 1 + std::min<Nanos>((now - ages_at_) / kSecond, kWatchedSeconds);

@@ -75,6 +75,8 @@ class AdmissionControl {
   }
   /// `was_cheap` says that the replica which has executed the command has not reported it.
   void on_answer(const Reported& command, bool was_cheap, std::size_t reply_bytes);
+  /// The answer has come after `waited`, perhaps from the cache of a replica that was asked for it.
+  void on_cached_answer(const Reported& command, std::size_t reply_bytes, Nanos waited, Nanos now);
   /// Forgets what has not been confirmed for some time. Call it in every turn.
   void poll(Nanos now) {
     if (now >= ages_at_) age(now);

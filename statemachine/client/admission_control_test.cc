@@ -121,6 +121,36 @@ TEST_F(AdmissionControlTest, AKindThatIsCostlyOnlyAtTimesLosesItsLimitInABacklog
   EXPECT_EQ(fill(), AdmissionControl::kKnownLimit / 4);
 }
 
+TEST_F(AdmissionControlTest, AnAnswerFromACacheDoesNotMakeAKindCheap) {
+  fill();
+  admission_.on_cached_answer(sent_[0], 0, kSecond, now_);
+  admission_.release(std::exchange(sent_, {})[0].cost);
+  EXPECT_EQ(fill(), 1U);
+}
+
+TEST_F(AdmissionControlTest, TheDelayOfAnAnswerFromACacheCountsAsBacklog) {
+  fill();
+  answer_all(kMillisecond);
+  fill(kSomeKind, 0, 1);
+  admission_.on_cached_answer(sent_[0], 0, kSecond, now_ += kSecond);
+  admission_.release(std::exchange(sent_, {})[0].cost);
+  EXPECT_EQ(verdict(), AdmissionVerdict::kWindowFull);
+}
+
+TEST_F(AdmissionControlTest, ABurstThatWasThoughtCheapEndsInOneShortPause) {
+  fill();
+  answer_all();
+  fill();
+  const Nanos begun = now_;
+  for (const AdmissionControl::Reported& each : std::exchange(sent_, {})) {
+    admission_.on_report({&each, 1}, 10 * kMillisecond, now_ - begun, now_ + 10 * kMillisecond);
+    admission_.release(each.cost);
+    now_ += 10 * kMillisecond;
+  }
+  now_ += 500 * kMillisecond;
+  EXPECT_NE(fill(), 0U);
+}
+
 struct OverloadModel {
   std::size_t clients = 0;
   Nanos cost = 0;

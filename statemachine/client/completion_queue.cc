@@ -26,7 +26,7 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
   const bool stale = batch.stale && batch.from != consensus::kLatest;
   const auto stale_as_of = stale ? batch.as_of : consensus::Instance{};
   if (context_.admission.is_of_interest(command.cost, reply.size())) [[unlikely]] {
-    learn_cost(batch, command, status, reply.size());
+    learn_cost(batch, command, status, reply.size(), now);
   }
   if (command.read) {
     if (!is_positioned_batch(batch.sequence)) sender_.reads().on_ended(command.stream, is_ordered);
@@ -79,12 +79,16 @@ void CompletionQueue::finish(PendingBatch& batch, std::uint32_t index, CommandSt
 
 /// An answer that a replica has taken from its cache comes without a report, whatever it once cost.
 void CompletionQueue::learn_cost(const PendingBatch& batch, const PendingCommand& command,
-                                 CommandStatus status, std::size_t reply_bytes) {
+                                 CommandStatus status, std::size_t reply_bytes, Nanos now) {
   if (status >= CommandStatus::kOutcomeUnknown) return;
-  const bool is_fresh = command.sequence == 0 ||
-                        (!batch.reordered && sender_.proposer().is_unqueried(batch.sequence));
-  context_.admission.on_answer({command.cost, command.stream}, is_fresh && !command.is_reported,
-                               reply_bytes);
+  const consensus::Proposer& proposer = sender_.proposer();
+  if (command.is_reported || command.sequence == 0 ||
+      (!batch.reordered && proposer.is_unqueried(batch.sequence))) {
+    context_.admission.on_answer({command.cost, command.stream}, !command.is_reported, reply_bytes);
+  } else if (proposer.outstanding(batch.sequence)) {
+    context_.admission.on_cached_answer({command.cost, command.stream}, reply_bytes,
+                                        now - proposer.sent_at(batch.sequence), now);
+  }
 }
 
 void CompletionQueue::finish_read(ReadTicket read, const ReadQueues::Answer& answer, Nanos now) {

@@ -38,7 +38,7 @@ class CompletionQueue {
 
  private:
   void learn_cost(const PendingBatch& batch, const PendingCommand& command, CommandStatus status,
-                  std::size_t reply_bytes);
+                  std::size_t reply_bytes, Nanos now);
   void push(const Completion& completion);
   void count_reads_from(std::size_t first);
 

@@ -14,6 +14,8 @@ constexpr Nanos kWorkWindowStep = 250 * kMicrosecond;
 constexpr Nanos kPauseLeak = 16;
 /// The pauses of cheaper commands are shorter in proportion, so clients share time and not turns.
 constexpr Nanos kFullPauseCost = 10 * kMillisecond;
+/// A pause at most doubles from this one on, so a single stall is soon forgotten.
+constexpr Nanos kFirstPauseMax = 500 * kMillisecond;
 constexpr Nanos kWorkPauseMax = 20 * kSecond;
 
 }  // namespace
@@ -47,10 +49,13 @@ void WorkWindow::adjust_window(Nanos cost, Nanos now) {
 
 /// The time for which a command has waited too long at its replica is waited in the client instead.
 void WorkWindow::adjust_pause(Nanos cost, Nanos backlog, Nanos now) {
+  if (now - backlog < paused_at_) return;  // The command was sent before the last pause.
   const Nanos target = target_for(cost);
-  const Nanos step = (backlog - target) * std::min(cost, kFullPauseCost) / kFullPauseCost;
+  const Nanos excess = (backlog - target) * std::min(cost, kFullPauseCost) / kFullPauseCost;
+  const Nanos step = std::min(excess, std::max(pause_, kFirstPauseMax));
   const Nanos leak = pause_ / (backlog < target / 4 ? 2 : kPauseLeak);
   pause_ = std::clamp<Nanos>(pause_ - leak + step, 0, kWorkPauseMax);
+  paused_at_ = now;
   resumes_at_ = now + pause_;
   if (pause_ != 0) return;
   window_ = cost;

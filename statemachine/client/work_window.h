@@ -44,6 +44,7 @@ class WorkWindow {
   Nanos in_flight_ = 0;
   Nanos backlog_ = 0;  // as it was reported last
   Nanos pause_ = 0;
+  Nanos paused_at_ = 0;
   Nanos resumes_at_ = 0;
   // The window changes once in a round, which lasts until the last change can show.
   Nanos round_ends_at_ = 0;
