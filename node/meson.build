@@ -60,6 +60,7 @@ remote = static_library('remote', files(
   'config/sentinel_keys.cc',
   'config/server_tables.cc',
   'config/short_servers.cc',
+  'config/toml_limits.cc',
   'config/toml_reader.cc',
   'embedding/remote_cluster.cc',
 ), link_with: [embed, dataplane_dpdk], dependencies: dependency('tomlplusplus'), kwargs: cold)
@@ -121,6 +122,7 @@ test_programs += {'node': {
       'config/exposure_test.cc',
       'config/secret_file_test.cc',
       'config/short_servers_test.cc',
+      'config/toml_limits_test.cc',
       'embedding/remote_cluster_test.cc',
     ),
     'sessions': files('embedding/sessions_test.cc'),

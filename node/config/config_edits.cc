@@ -19,6 +19,7 @@
 #include "node/config.h"
 #include "node/config/config_warnings.h"
 #include "node/config/short_servers.h"
+#include "node/config/toml_limits.h"
 
 namespace annulus::tools {
 namespace {
@@ -85,6 +86,7 @@ std::string contents_of_file(const std::string& path) {
 }
 
 Result<toml::table> parse_tables(const std::string& text) {
+  if (Status within = check_toml_limits(text, "the configuration"); !within) return within.error();
   try {
     return toml::parse(text);
   } catch (const toml::parse_error& error) {

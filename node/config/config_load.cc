@@ -25,6 +25,7 @@
 #include "node/config/sentinel_keys.h"
 #include "node/config/server_tables.h"
 #include "node/config/short_servers.h"
+#include "node/config/toml_limits.h"
 #include "node/config/toml_reader.h"
 #include "node/services.h"
 #include "services/kv/eviction/eviction_rule.h"
@@ -570,6 +571,7 @@ class Loader {
 }  // namespace
 
 Result<Config> parse_config(const std::string& text, const std::string& path, ServiceNames names) {
+  if (Status within = check_toml_limits(text, path); !within) return within.error();
   Config config;
   config.path = path;
   try {
@@ -594,13 +596,12 @@ Result<Config> load_config(const std::string& path, ServiceNames names) {
     return Error{path + ": cannot be read by this user; run this as root, or as the file's owner"};
   }
   std::ifstream file(path);
-  std::stringstream text;
-  text << file.rdbuf();
-  if (!file) {
+  const std::string text = read_config_text(file);
+  if (!file.is_open() || file.bad()) {
     return Error{path + ": cannot be read; give --config a file that exists (" + program_name() +
                  " init HOST HOST HOST writes one)"};
   }
-  return parse_config(text.str(), path, names);
+  return parse_config(text, path, names);
 }
 
 }  // namespace annulus::tools

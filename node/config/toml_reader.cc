@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cctype>
+#include <set>
 
 #include "dataplane/hosts/host_id.h"
 #include "node/config.h"
@@ -57,8 +58,9 @@ void Mistakes::note_line(std::uint32_t line, const std::string& what) {
 std::string Mistakes::text() const {
   std::vector<std::pair<std::uint32_t, std::string>> sorted;
   // A wrong default is found once for each server.
+  std::set<std::pair<std::uint32_t, std::string>> seen;
   for (const auto& each : found_) {
-    if (std::ranges::count(sorted, each) == 0) sorted.push_back(each);
+    if (seen.insert(each).second) sorted.push_back(each);
   }
   std::stable_sort(sorted.begin(), sorted.end(),
                    [](const auto& a, const auto& b) { return a.first < b.first; });
