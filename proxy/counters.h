@@ -18,6 +18,7 @@ enum class ProxyCounter : std::uint8_t {
   kCloseHttp,              // a request of HTTP, which a web page may have sent
   kCloseOutputFull,        // more unread replies than a connection may hold
   kCloseOutputStalled,     // did not read its replies, and others needed the memory
+  kCloseInputStalled,      // has stopped in the middle of a long command or transaction
   kCloseNoMemory,          // the pool of reply memory ran empty
   kCloseShutdown,          // the proxy ended
   kCloseKilled,            // by CLIENT KILL, or by a change of its user
@@ -80,6 +81,7 @@ struct annulus::dataplane::CounterNames<annulus::proxy::ProxyCounter> {
                "close_http",
                "close_output_full",
                "close_output_stalled",
+               "close_input_stalled",
                "close_no_memory",
                "close_shutdown",
                "close_killed",

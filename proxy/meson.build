@@ -127,6 +127,7 @@ test_programs += {'proxy': {
       'settings/grants_test.cc',
       'settings/settings_sync_test.cc',
     ),
+    'proxy_limits': files('limits_test.cc'),
     'proxy_threads': files('threads_test.cc'),
     'proxy_waiting': files('blocking_and_pubsub_test.cc'),
     'tls': files('tls/tls_test.cc'),

@@ -1,4 +1,5 @@
 #include "proxy/proxy_thread.h"
+#include "proxy/access/logins.h"
 
 #include <algorithm>
 
@@ -117,7 +118,7 @@ dataplane::PollResult ProxyThread::turn(Nanos now, std::uint32_t budget) {
       client_.has_places() ? static_cast<std::uint32_t>(client_.group_starts()) : 1;
   jobs_.poll<TurnPhase::kAfterAnswers>(now);
   if (sentinel_ != nullptr) sentinel_->poll(health_.is_confirmed(), now);
-  connections_.close_idle(now);
+  connections_.close_inactive(memory_.is_short(), now);
   const std::uint32_t flushed = std::min(connections_.dirty().size(), kFlushedPerTurnMax);
   served += flushed;
   // A connection that becomes dirty in this loop, or has more to send, waits for the next turn.
@@ -250,6 +251,7 @@ void ProxyThread::serve_or_queue(Connection& connection, Nanos now) {
 }
 
 Progress ProxyThread::serve(Connection& connection, Nanos now) {
+  if (connection.write_blocked && is_anonymous(state_, connection)) return Progress::kPaused;
   Progress progress = Progress::kStarved;
   std::string_view stored = connection.input.stored();
   if (!stored.empty() && stored.size() >= connection.parser.needed()) {
@@ -275,7 +277,15 @@ Progress ProxyThread::receive(Connection& connection, Nanos now) {
     return Progress::kYielded;
   }
   const std::size_t stored = connection.input.stored().size();
-  const std::span<char> buffer = connection.input.prepare_read(read_buffer_);
+  std::span<char> buffer = connection.input.prepare_read(read_buffer_);
+  if (is_anonymous(state_, connection)) [[unlikely]] {
+    if (stored >= kAnonymousInputBytesMax) {
+      replies_.answer_error(connection, kLongAnonymousCommand);
+      connections_.close_after_replies(connection, ProxyCounter::kCloseProtocolError);
+      return Progress::kClosing;
+    }
+    buffer = buffer.first(kAnonymousInputBytesMax);
+  }
   const std::optional<std::size_t> added = connection.read(buffer.subspan(stored));
   if (!added) {
     connections_.abort(connection, connection.close_reason);
@@ -286,6 +296,7 @@ Progress ProxyThread::receive(Connection& connection, Nanos now) {
     connections_.close_after_replies(connection, ProxyCounter::kCloseByClient);
   }
   state_.counters[ProxyCounter::kBytesIn].add(*added);
+  connection.bytes_since_progress += *added;
   connection.active_at = now;
   connection.has_checked_border = false;
   std::string_view input(buffer.data(), stored + *added);

@@ -33,6 +33,7 @@ services_sources = files(
   'kv/eviction/use_records.cc',
   'kv/eviction/victims.cc',
   'kv/kv_effects.cc',
+  'kv/kv_glob.cc',
   'kv/kv_journal.cc',
   'kv/kv_pieces.cc',
   'kv/kv_store.cc',
@@ -97,6 +98,7 @@ services_sources = files(
   'redis/keys/key_transfer.cc',
   'redis/keys/keys.cc',
   'redis/keys/objects.cc',
+  'redis/keys/repeated_keys.cc',
   'redis/keys/sort.cc',
   'redis/keys/tag_placement.cc',
   'redis/keyspace.cc',
@@ -249,6 +251,10 @@ test_programs += {'services': {
       'redis/sets/sets_test.cc',
       'redis/sorted_sets/sorted_sets_test.cc',
       'redis/streams/streams_test.cc',
+    ),
+    'command_limits': files(
+      'kv/kv_glob_test.cc',
+      'redis/keys/repeated_keys_test.cc',
     ),
     'entities': files(
       'entity/entity_engine_test.cc',

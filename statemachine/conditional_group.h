@@ -21,7 +21,8 @@ inline void make_conditions_local(AtomicHead& head) { head.zero[2] = 1; }
 ///
 /// From level 3 on, such a group that writes is also answered kTooLarge, and leaves no
 /// change, if one of its parts is or if their replies do not fit into one. That needs an inverse
-/// for each earlier write, from a service that is stored by class.
+/// for each earlier write, from a service that is stored by class. From level 7 on, the same
+/// holds if it exceeds its budget (batch/over_budget.h).
 inline bool all_or_nothing(const AtomicHead& head) { return head.zero[1] == 1; }
 inline void make_all_or_nothing(AtomicHead& head) { head.zero[1] = 1; }
 

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 #include <array>
+#include <cstring>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -11,6 +13,7 @@
 #include "proxy/access/user_rules.h"
 #include "proxy/commands/command_errors.h"
 #include "services/redis/errors.h"
+#include "services/redis/settings/settings_protocol.h"
 
 namespace annulus::proxy {
 namespace {
@@ -19,15 +22,33 @@ constexpr std::int64_t kPasswordBitsMax = 4'096;
 
 using Words = std::vector<std::string>;
 
-/// `words` are the name and the rules.
-SettingsSync::Outcome set_user(ClusterSettings& settings, std::span<const std::string> words) {
-  const std::string& name = words.front();
+struct UserRules {
+  std::string name;
+  std::vector<std::string_view> rules = {};
+};
+
+/// The limits leave room for a command that sets all users that can be stored.
+std::string check_size(const Words& words) {
+  constexpr std::size_t kBytesMax = 2 * redis::kSettingsBytesMax;
+  constexpr std::size_t kRulesMax = 200'000;
+  std::size_t bytes = 0;
+  std::size_t rules = 0;
+  for (const std::string& word : words) {
+    bytes += word.size();
+    rules += 1 + static_cast<std::size_t>(std::ranges::count(word, ' '));
+  }
+  if (bytes <= kBytesMax && rules <= kRulesMax) return {};
+  return "ERR ACL SETUSER is too large: it takes at most " + std::to_string(kRulesMax) +
+         " rules of " + std::to_string(kBytesMax) + " bytes together; give the users fewer rules";
+}
+
+SettingsSync::Outcome set_user(ClusterSettings& settings, const UserRules& change) {
+  const auto& [name, rules] = change;
   if (has_space_or_null(name)) {
     return {.error = "ERR Usernames can't contain spaces or null characters"};
   }
   const std::shared_ptr<const User> old = settings.find_stored_user(name);
   User user = old != nullptr ? *old : User{.name = name, .id = dataplane::random_epoch()};
-  const std::vector<std::string_view> rules(words.begin() + 1, words.end());
   if (std::string error = apply_rules(user, rules); !error.empty()) return {.error = error};
   settings.users[name] = std::make_shared<const User>(std::move(user));
   return {};
@@ -35,13 +56,25 @@ SettingsSync::Outcome set_user(ClusterSettings& settings, std::span<const std::s
 
 /// As in an ACL file, the word "user" and a name begin the rules of another user.
 SettingsSync::Outcome set_users(ClusterSettings& settings, const Words& words) {
+  if (std::string error = check_size(words); !error.empty()) return {.error = error};
+  // The rules of a name that is repeated are joined, because each change copies the user.
+  std::vector<UserRules> changes;
+  std::map<std::string_view, std::size_t> places;
   for (auto name = words.begin();;) {
     auto next = std::find(name + 1, words.end(), "user");
     if (next == words.end() - 1) ++next;  // Without a name, the word is a wrong rule.
-    SettingsSync::Outcome outcome = set_user(settings, {name, next});
-    if (!outcome.error.empty() || next == words.end()) return outcome;
+    const auto [place, is_new] = places.try_emplace(*name, changes.size());
+    if (is_new) changes.push_back({*name});
+    std::vector<std::string_view>& rules = changes[place->second].rules;
+    rules.insert(rules.end(), name + 1, next);
+    if (next == words.end()) break;
     name = next + 1;
   }
+  for (const UserRules& change : changes) {
+    SettingsSync::Outcome outcome = set_user(settings, change);
+    if (!outcome.error.empty()) return outcome;
+  }
+  return {};
 }
 
 SettingsSync::Outcome delete_users(ClusterSettings& settings, const Words& names) {
@@ -152,6 +185,8 @@ void dry_run(const User* user, redis::Arguments options, RespWriter& writer) {
       return writer.bulk(begin + "access the " + object + " key");
     case Reason::kChannel:
       return writer.bulk(begin + "access the " + object + " channel");
+    case Reason::kTooCostly:
+      return writer.bulk(acl::error_of(*refusal, false).substr(std::strlen("ERR ")));
     default:
       return writer.bulk(begin + "read all keys, as a pattern of SORT may");
   }

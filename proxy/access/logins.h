@@ -13,6 +13,19 @@ namespace annulus::proxy {
 constexpr std::string_view kWrongPassword =
     "WRONGPASS invalid username-password pair or user is disabled.";
 
+/// A connection that is_anonymous() may have this much input that is not executed yet.
+constexpr std::size_t kAnonymousInputBytesMax = 8'192;
+constexpr std::string_view kLongAnonymousCommand =
+    "NOAUTH a command may have at most 8192 bytes before the login and on the Sentinel port; send "
+    "AUTH first";
+
+/// Returns whether the connection has to log in before it can use any data, or can never use any.
+inline bool is_anonymous(const ThreadState& state, const Connection& connection) {
+  return connection.is_sentinel ||
+         (connection.user == nullptr &&
+          !state.shared.cluster_settings->find_user(kDefaultUser)->is_open());
+}
+
 struct Credentials {
   std::string_view user;
   std::string_view password;

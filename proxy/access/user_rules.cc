@@ -1,9 +1,12 @@
 #include "proxy/access/user_rules.h"
 
 #include <algorithm>
+#include <unordered_map>
+#include <unordered_set>
 #include <utility>
 
 #include "proxy/commands/command_errors.h"
+#include "services/kv/kv_glob.h"
 
 namespace annulus::proxy {
 namespace {
@@ -13,6 +16,34 @@ using acl::Selector;
 // The functions that apply one rule return one of these reasons, or nothing.
 constexpr std::string_view kBadRule = "Syntax error";
 constexpr std::string_view kUnknownName = "Unknown command or category name in ACL";
+constexpr std::string_view kLongPattern = "A pattern may have at most 4096 bytes";
+static_assert(statemachine::kv::kPatternBytesMax == 4'096);
+
+/// Each rule of these kinds is compared with the earlier ones.
+constexpr std::size_t kListedRulesMax = 1'000;
+
+/// A selector that rules are being applied to. Its patterns have an index, because there may be
+/// tens of thousands.
+struct SelectorDraft {
+  explicit SelectorDraft(Selector& its_selector)
+      : selector(its_selector), channels(selector.channels.begin(), selector.channels.end()) {
+    for (std::size_t i = 0; i < selector.keys.size(); ++i) keys[selector.keys[i].pattern] = i;
+  }
+
+  // Clearing a hash table would keep its buckets, and visit them all again the next time.
+  void clear_keys() {
+    selector.keys.clear();
+    keys = decltype(keys)();
+  }
+  void clear_channels() {
+    selector.channels.clear();
+    channels = decltype(channels)();
+  }
+
+  Selector& selector;
+  std::unordered_map<std::string, std::size_t> keys;  // to their places in the selector
+  std::unordered_set<std::string> channels;
+};
 
 /// Rules that were written for Redis may name these commands and categories, which Annulus lacks.
 constexpr std::string_view kAbsentCommands =
@@ -66,8 +97,12 @@ std::string_view add_command_rule(Selector& selector, bool allows, const std::st
     return error;
   }
   std::erase_if(selector.commands, [&name](const Selector::CommandRule& earlier) {
-    return earlier.name == name || earlier.name.starts_with(name + "|");
+    return earlier.name.starts_with(name) &&
+           (earlier.name.size() == name.size() || earlier.name[name.size()] == '|');
   });
+  if (selector.commands.size() >= kListedRulesMax) {
+    return "A selector may have at most 1000 rules for commands; use categories";
+  }
   // A rule that names a service grants more than +@all does.
   const bool names_service = name.starts_with("service.") && name.find('|') != std::string::npos;
   if (names_service || !selector.commands.empty() || allows != selector.allows_other_commands) {
@@ -77,13 +112,15 @@ std::string_view add_command_rule(Selector& selector, bool allows, const std::st
 }
 
 /// `rule` is "~pattern", or has rights first: "%R~pattern".
-std::string_view add_key_rule(Selector& selector, std::string_view rule) {
+std::string_view add_key_rule(SelectorDraft& draft, std::string_view rule) {
+  std::vector<Selector::KeyPattern>& keys = draft.selector.keys;
   constexpr redis::KeyRights kBoth = redis::kReadRight | redis::kWriteRight;
   const std::size_t tilde = rule.find('~');
   const std::string letters = lower_case(rule.substr(0, tilde));
   const std::string pattern(rule.substr(tilde + 1));
   const bool is_all = tilde == 0 && pattern == "*";
-  if (!is_all && selector.covers_all_keys(kBoth)) {
+  const auto star = draft.keys.find("*");
+  if (!is_all && star != draft.keys.end() && keys[star->second].rights == kBoth) {
     return "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not "
            "have any effect. Try 'resetkeys' to start with an empty list of patterns";
   }
@@ -95,54 +132,57 @@ std::string_view add_key_rule(Selector& selector, std::string_view rule) {
   for (const char letter : letters) {
     rights |= letter == 'r' ? redis::kReadRight : letter == 'w' ? redis::kWriteRight : 0;
   }
-  if (is_all) selector.keys.clear();
-  const auto same = std::ranges::find(selector.keys, pattern, &Selector::KeyPattern::pattern);
-  (same != selector.keys.end() ? *same : selector.keys.emplace_back(Selector::KeyPattern{pattern}))
-      .rights |= rights;
+  if (pattern.size() > statemachine::kv::kPatternBytesMax) return kLongPattern;
+  if (is_all) draft.clear_keys();
+  const auto [place, is_new] = draft.keys.try_emplace(pattern, keys.size());
+  if (is_new) keys.push_back({pattern});
+  keys[place->second].rights |= rights;
   return {};
 }
 
-std::string_view add_channel_rule(Selector& selector, std::string_view pattern) {
-  if (pattern == "*") selector.channels.clear();
-  if (selector.covers_all_channels()) {
+std::string_view add_channel_rule(SelectorDraft& draft, std::string_view pattern) {
+  if (pattern == "*") draft.clear_channels();
+  if (draft.channels.contains("*")) {
     return "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does "
            "not have any effect. Try 'resetchannels' to start with an empty list of channels";
   }
-  if (std::ranges::find(selector.channels, pattern) == selector.channels.end()) {
-    selector.channels.emplace_back(pattern);
-  }
+  if (pattern.size() > statemachine::kv::kPatternBytesMax) return kLongPattern;
+  if (draft.channels.emplace(pattern).second) draft.selector.channels.emplace_back(pattern);
   return {};
 }
 
-std::string_view apply_to_selector(Selector& selector, std::string_view rule) {
+std::string_view apply_to_selector(SelectorDraft& draft, std::string_view rule) {
   if (has_space_or_null(rule)) return kBadRule;
   const std::string lower = lower_case(rule);
   if (lower == "allcommands" || lower == "nocommands") {
-    return add_command_rule(selector, lower == "allcommands", "@all");
+    return add_command_rule(draft.selector, lower == "allcommands", "@all");
   }
   // Valkey 9.1 can limit a user to some databases. Ignoring that would widen the user's rights.
   if (lower == "alldbs") return {};
   if (lower == "resetdbs" || lower.starts_with("db=")) {
     return "Annulus cannot limit a user to some databases";
   }
-  if (lower == "allkeys") return add_key_rule(selector, "~*");
-  if (lower == "allchannels") return add_channel_rule(selector, "*");
+  if (lower == "allkeys") return add_key_rule(draft, "~*");
+  if (lower == "allchannels") return add_channel_rule(draft, "*");
   if (rule[0] == '+' || rule[0] == '-') {
-    return add_command_rule(selector, rule[0] == '+', lower.substr(1));
+    return add_command_rule(draft.selector, rule[0] == '+', lower.substr(1));
   }
-  if (rule[0] == '~' || rule[0] == '%') return add_key_rule(selector, rule);
-  if (rule[0] == '&') return add_channel_rule(selector, rule.substr(1));
-  if (lower == "resetkeys") selector.keys.clear();
-  if (lower == "resetchannels") selector.channels.clear();
+  if (rule[0] == '~' || rule[0] == '%') return add_key_rule(draft, rule);
+  if (rule[0] == '&') return add_channel_rule(draft, rule.substr(1));
+  if (lower == "resetkeys") draft.clear_keys();
+  if (lower == "resetchannels") draft.clear_channels();
   return lower == "resetkeys" || lower == "resetchannels" ? "" : kBadRule;
 }
 
 /// `rules` are what stands between the parentheses.
 std::string_view add_selector(User& user, std::string_view rules) {
-  Selector& selector = user.permissions.selectors.emplace_back();
+  if (user.permissions.selectors.size() > kListedRulesMax) {
+    return "A user may have at most 1000 selectors";
+  }
+  SelectorDraft draft(user.permissions.selectors.emplace_back());
   while (!rules.empty()) {
     const std::string_view rule = acl::take_field(rules, ' ');
-    const std::string_view error = rule.empty() ? "" : apply_to_selector(selector, rule);
+    const std::string_view error = rule.empty() ? "" : apply_to_selector(draft, rule);
     if (!error.empty()) return error;
   }
   return {};
@@ -164,10 +204,11 @@ std::string_view apply_password_rule(User& user, std::string_view rule) {
   }
   if (std::ranges::find(hashes, hash) == hashes.end()) hashes.push_back(hash);
   user.needs_no_password = false;
-  return {};
+  return hashes.size() > kListedRulesMax ? "A user may have at most 1000 passwords" : "";
 }
 
-std::string_view apply_rule(User& user, std::string_view rule) {
+/// `root` stands for the user's first selector, whose address changes when others are added.
+std::string_view apply_rule(User& user, SelectorDraft& root, std::string_view rule) {
   const std::string lower = lower_case(rule);
   if (lower == "on" || lower == "off") {
     user.is_enabled = lower == "on";
@@ -175,7 +216,10 @@ std::string_view apply_rule(User& user, std::string_view rule) {
     user.needs_no_password = lower == "nopass";
     user.password_hashes.clear();
   } else if (lower == "reset") {
-    user = {.name = user.name, .id = user.id};
+    user = {.name = std::move(user.name), .id = user.id};
+    root.selector = {};
+    root.clear_keys();
+    root.clear_channels();
   } else if (lower == "clearselectors") {
     user.permissions.selectors.resize(1);
   } else if (rule.empty() || lower == "sanitize-payload" || lower == "skip-sanitize-payload") {
@@ -185,7 +229,7 @@ std::string_view apply_rule(User& user, std::string_view rule) {
   } else if (rule.starts_with('(')) {
     return add_selector(user, rule.substr(1, rule.size() - 2));
   } else {
-    return apply_to_selector(user.permissions.selectors.front(), rule);
+    return apply_to_selector(root, rule);
   }
   return {};
 }
@@ -204,6 +248,8 @@ std::string describe_selector(const Selector& selector) {
 }  // namespace
 
 std::string apply_rules(User& user, redis::Arguments rules) {
+  Selector first_selector = user.permissions.selectors.front();
+  SelectorDraft root(first_selector);
   for (std::size_t i = 0; i < rules.size(); ++i) {
     const std::string_view first = rules[i];
     std::string rule(first);
@@ -214,10 +260,11 @@ std::string apply_rules(User& user, redis::Arguments rules) {
       }
       rule.append(" ").append(rules[i]);
     }
-    if (const std::string_view error = apply_rule(user, rule); !error.empty()) {
+    if (const std::string_view error = apply_rule(user, root, rule); !error.empty()) {
       return "ERR Error in ACL SETUSER modifier " + in_quotes(rule) + ": " + std::string(error);
     }
   }
+  user.permissions.selectors.front() = std::move(first_selector);
   user.set_permissions(user.permissions);
   return {};
 }

@@ -1,11 +1,11 @@
 #include "proxy/administration/config.h"
 
-#include <fnmatch.h>
-
 #include <algorithm>
 #include <vector>
 
+#include "proxy/commands/command_errors.h"
 #include "proxy/connection/reply_memory.h"
+#include "services/kv/kv_glob.h"
 
 namespace annulus::proxy {
 namespace {
@@ -43,22 +43,42 @@ std::vector<Settings::Parameter> fixed_parameters(const SharedState& shared,
   };
 }
 
+/// Returns the error for the patterns of a CONFIG GET, or nothing.
+std::string check_config_patterns(redis::Arguments patterns) {
+  constexpr std::size_t kPatternsMax = 1'000;
+  if (patterns.size() > kPatternsMax) {
+    return "ERR too many parameters: CONFIG GET takes at most " + std::to_string(kPatternsMax) +
+           "; use a pattern such as *";
+  }
+  for (const std::string_view pattern : patterns) {
+    if (pattern.size() > statemachine::kv::kPatternBytesMax) {
+      return statemachine::kv::long_pattern_error(pattern);
+    }
+  }
+  return {};
+}
+
 }  // namespace
 
-bool asks_for(redis::Arguments arguments, const char* parameter) {
-  return std::ranges::any_of(arguments.subspan(2), [parameter](std::string_view pattern) {
-    return fnmatch(std::string(pattern).c_str(), parameter, FNM_CASEFOLD) == 0;
-  });
+bool asks_for(redis::Arguments arguments, std::string_view parameter) {
+  const redis::Arguments patterns = arguments.subspan(2);
+  return check_config_patterns(patterns).empty() &&
+         std::ranges::any_of(patterns, [parameter](std::string_view pattern) {
+           return statemachine::kv::matches_glob(lower_case(pattern), parameter);
+         });
 }
 
 void config_get(const SharedState& shared, redis::Arguments arguments, const StoreFacts& store,
                 RespWriter& writer) {
+  if (const std::string error = check_config_patterns(arguments.subspan(2)); !error.empty()) {
+    return writer.error(error);
+  }
   std::vector<Settings::Parameter> parameters = fixed_parameters(shared, store);
   shared.settings.list(parameters);
   std::vector<const Settings::Parameter*> matches;
   for (const auto& parameter : parameters) {
     if (parameter.first == "maxmemory" && !store.status) continue;
-    if (asks_for(arguments, parameter.first.data())) matches.push_back(&parameter);
+    if (asks_for(arguments, parameter.first)) matches.push_back(&parameter);
   }
   writer.map(matches.size());
   for (const auto* match : matches) {

@@ -7,7 +7,7 @@
 namespace annulus::proxy {
 
 /// Returns whether one of the patterns of a CONFIG GET matches `parameter`.
-bool asks_for(redis::Arguments arguments, const char* parameter);
+bool asks_for(redis::Arguments arguments, std::string_view parameter);
 void config_get(const SharedState& shared, redis::Arguments arguments, const StoreFacts& store,
                 RespWriter& writer);
 Settings::Change plan_config_set(const SharedState& shared, redis::Arguments arguments);

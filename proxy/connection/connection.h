@@ -137,6 +137,8 @@ struct Connection {
   ByteChain out;
   std::uint64_t bytes_sent = 0;  // as the socket counts them, so after encryption
   Nanos waiting_since = 0;
+  std::uint64_t bytes_since_progress = 0;  // received; see ConnectionTable::close_stalled()
+  Nanos progress_at = kNever;
 
   // These describe the pending commands, each of which has a slot in the ReplyQueue.
   std::uint32_t slots_first = kNone;

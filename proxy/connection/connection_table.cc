@@ -19,6 +19,12 @@ constexpr std::uint32_t kListenerEvent = kNone;
 constexpr std::uint32_t kWakeEvent = kNone - 1;
 constexpr std::uint32_t kMailboxEvent = kNone - 2;
 
+/// A connection that holds more than this for an unfinished request has stalled unless it sends as
+/// much again in time. A few bytes now and then do not count.
+constexpr std::uint64_t kProgressBytes = 65'536;
+constexpr Nanos kStallMax = 60 * kSecond;
+constexpr Nanos kStallWhileShort = 5 * kSecond;
+
 }  // namespace
 
 Error system_error(const std::string& what, const std::string& fix) {
@@ -197,9 +203,40 @@ void ConnectionTable::abort(Connection& connection, ProxyCounter reason) {
   dirty_.push(connection);
 }
 
+void ConnectionTable::close_inactive(bool is_short_of_reply_memory, Nanos now) {
+  if (now < close_inactive_at_) return;
+  close_inactive_at_ = now + kSecond;
+  close_idle(now);
+  close_stalled(is_short_of_reply_memory, now);
+}
+
+/// A queued transaction lies in the memory for replies. Nothing of the request has been executed.
+void ConnectionTable::close_stalled(bool is_short_of_reply_memory, Nanos now) {
+  const bool is_short_of_input_memory =
+      state_.shared.long_input_budget.left() < state_.options.long_input_bytes / 2;
+  for (Connection& connection : connections_) {
+    if (!connection.takes_commands()) continue;
+    const std::size_t stored = connection.input.stored().size();
+    const bool holds_input = stored > kProgressBytes && stored < connection.parser.needed();
+    const bool holds_transaction = is_short_of_reply_memory && connection.pending == 0 &&
+                                   connection.transaction.held_bytes() > kProgressBytes &&
+                                   (stored == 0 || stored < connection.parser.needed());
+    if ((!holds_input && !holds_transaction) || connection.progress_at == kNever ||
+        connection.bytes_since_progress >= kProgressBytes) {
+      connection.bytes_since_progress = 0;
+      connection.progress_at = now;
+      continue;
+    }
+    // If there is unread input, it is the proxy that does not go on.
+    if (connection.readable && !connection.write_blocked) continue;
+    const bool is_needed = holds_transaction || is_short_of_input_memory;
+    if (now - connection.progress_at >= (is_needed ? kStallWhileShort : kStallMax)) {
+      abort(connection, ProxyCounter::kCloseInputStalled);
+    }
+  }
+}
+
 void ConnectionTable::close_idle(Nanos now) {
-  if (now < close_idle_at_) return;
-  close_idle_at_ = now + kSecond;
   const Nanos timeout = state_.shared.settings.idle_timeout_seconds() * kSecond;
   if (timeout == 0) return;
   for (Connection& connection : connections_) {

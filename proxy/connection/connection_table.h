@@ -84,10 +84,13 @@ class ConnectionTable {
   void close_after_replies(Connection& connection, ProxyCounter reason);
   /// Closes the connection at the end of the turn, without sending what is left.
   void abort(Connection& connection, ProxyCounter reason);
-  /// Applies the setting `timeout`, once a second. Call it after poll_events().
-  void close_idle(Nanos now);
+  /// Once a second, this applies the setting `timeout`, and closes the connections that hold much
+  /// memory for an unfinished request and do not go on. Call it after poll_events().
+  void close_inactive(bool is_short_of_reply_memory, Nanos now);
 
  private:
+  void close_idle(Nanos now);
+  void close_stalled(bool is_short_of_reply_memory, Nanos now);
   void post(Arrival arrival);
   void admit(Arrival arrival, Nanos now);
   void vacate(Connection& connection);
@@ -101,7 +104,7 @@ class ConnectionTable {
   std::span<char> input_blocks_;
   CloseObserver* observer_ = nullptr;
   std::size_t chosen_next_ = 0;  // the thread at which least_loaded() begins
-  Nanos close_idle_at_ = 0;
+  Nanos close_inactive_at_ = 0;
 
   // Other threads use these.
   alignas(64) std::mutex mailbox_mutex_;

@@ -1,16 +1,16 @@
 // COMMAND, its subcommands, and HELP: the command table as Redis reports its own.
-#include <fnmatch.h>
-
 #include <algorithm>
 #include <array>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "proxy/commands/command_errors.h"
 #include "proxy/commands/local_commands.h"
 #include "proxy/introspection/command_syntax.h"
 #include "proxy/introspection/key_specs.h"
 #include "proxy/introspection/syntax_tree.h"
+#include "services/kv/kv_glob.h"
 
 namespace annulus::proxy {
 namespace {
@@ -169,7 +169,11 @@ void write_list(redis::Arguments options, RespWriter& writer) {
   if (!options.empty() && !by_module && !by_category && !by_pattern) {
     return writer.error("ERR syntax error");
   }
-  const std::string pattern(options.empty() ? std::string_view("*") : options[2]);
+  if (by_pattern && options[2].size() > statemachine::kv::kPatternBytesMax) {
+    return writer.error(statemachine::kv::long_pattern_error(options[2]));
+  }
+  const std::string pattern = options.empty() ? "*" : lower_case(options[2]);
+  statemachine::kv::Glob glob(pattern);
   std::vector<std::string_view> names;
   for (const CommandInfo* row : all_commands()) {
     const CommandInfo& command = *row;
@@ -177,8 +181,7 @@ void write_list(redis::Arguments options, RespWriter& writer) {
     const bool listed =
         by_category ? std::any_of(categories.begin(), categories.end(),
                                   [&](auto each) { return equals_ignoring_case(each, pattern); })
-                    : !by_module && fnmatch(pattern.c_str(), std::string(command.name).c_str(),
-                                            FNM_CASEFOLD) == 0;
+                    : !by_module && glob.matches(command.name);
     if (listed) names.push_back(command.name);
   }
   writer.array(names.size());
@@ -203,6 +206,11 @@ void command_help(std::string_view container, RespWriter& writer) {
 void command_introspection(const CommandInfo& command, redis::Arguments arguments,
                            RespWriter& writer) {
   const auto named = arguments.subspan(std::min<std::size_t>(arguments.size(), 2));
+  constexpr std::size_t kNamesMax = 1'000;
+  if (named.size() > kNamesMax && command.id != CommandId::kCommandGetKeys) {
+    return writer.error("ERR too many names: COMMAND describes at most " +
+                        std::to_string(kNamesMax) + " at a time; name none to get all commands");
+  }
   switch (command.id) {
     case CommandId::kCommandCount:
       return writer.integer(static_cast<std::int64_t>(count_commands()));

@@ -32,14 +32,26 @@ void skip_revoked_grants(const GrantSet& revoked, std::uint64_t& given) {
   }
 }
 
+/// One user's rules are compared so often at most. Beyond that they count as narrowed.
+constexpr std::int64_t kRuleComparisonsMax = 2'000'000;
+
+/// Each search begins where the last one has ended, so it is quick if the order has not changed.
+/// Returns false if `comparisons_left` is used up.
 template <typename Items, typename Equal = std::equal_to<>>
-bool includes_all(const Items& all, const Items& some, Equal equal = {}) {
+bool includes_all(const Items& all, const Items& some, std::int64_t& comparisons_left,
+                  Equal equal = {}) {
+  std::size_t at = 0;
   return std::ranges::all_of(some, [&](const auto& wanted) {
-    return std::ranges::any_of(all, [&](const auto& each) { return equal(each, wanted); });
+    for (std::size_t left = all.size(); left != 0 && --comparisons_left >= 0; --left) {
+      if (equal(all[at], wanted)) return true;
+      at = (at + 1) % all.size();
+    }
+    return false;
   });
 }
 
-bool keeps_rights(const acl::Selector& before, const acl::Selector& after) {
+bool keeps_rights(const acl::Selector& before, const acl::Selector& after,
+                  std::int64_t& comparisons_left) {
   using Rule = acl::Selector::CommandRule;
   using Pattern = acl::Selector::KeyPattern;
   const auto is_same = [](const Rule& one, const Rule& other) {
@@ -50,28 +62,33 @@ bool keeps_rights(const acl::Selector& before, const acl::Selector& after) {
   };
   // The last rule that names a command decides, so the order of the old rules matters.
   const auto [old_rest, new_rest] = std::ranges::mismatch(before.commands, after.commands, is_same);
+  comparisons_left -= std::ssize(after.commands);
   return (after.allows_other_commands || !before.allows_other_commands) &&
          std::none_of(old_rest, before.commands.end(), std::mem_fn(&Rule::allows)) &&
          std::all_of(new_rest, after.commands.end(), std::mem_fn(&Rule::allows)) &&
-         includes_all(after.keys, before.keys, covers) &&
-         (after.covers_all_channels() || includes_all(after.channels, before.channels));
+         includes_all(after.keys, before.keys, comparisons_left, covers) &&
+         includes_all(after.channels, before.channels, comparisons_left,
+                      [](const auto& now, const auto& old) { return now == old || now == "*"; });
 }
 
 /// It may return false although the rules allow the same, which only revokes a grant needlessly.
 bool keeps_rights(const User& before, const User& after) {
-  const auto covers = [](const acl::Selector& now, const acl::Selector& old) {
-    return keeps_rights(old, now);
+  std::int64_t comparisons_left = kRuleComparisonsMax;
+  const auto covers = [&](const acl::Selector& now, const acl::Selector& old) {
+    return keeps_rights(old, now, comparisons_left);
   };
   return after.is_unrestricted || after.encoded_permissions == before.encoded_permissions ||
-         includes_all(after.permissions.selectors, before.permissions.selectors, covers);
+         includes_all(after.permissions.selectors, before.permissions.selectors, comparisons_left,
+                      covers);
 }
 
 }  // namespace
 
 bool narrows_login(const User& before, const User& after) {
   if (!before.is_enabled || after.is_open()) return false;
+  std::int64_t comparisons_left = kRuleComparisonsMax;
   return !after.is_enabled || before.needs_no_password ||
-         !includes_all(after.password_hashes, before.password_hashes);
+         !includes_all(after.password_hashes, before.password_hashes, comparisons_left);
 }
 
 bool renew_grants(const ClusterSettings& before, ClusterSettings& after) {

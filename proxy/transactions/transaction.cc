@@ -9,6 +9,7 @@
 #include "proxy/debugging/hit_counts.h"
 #include "proxy/resp/reply.h"
 #include "statemachine/batch/enforced_settings.h"
+#include "statemachine/batch/over_budget.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
 
@@ -33,6 +34,11 @@ struct Note {
 
 /// No command has this name. In a local note, the text of an error follows it.
 constexpr std::string_view kErrorName = "-";
+
+constexpr std::string_view kTransactionBudgetText =
+    "its scripts share the budget of one script, and its other commands may do the work of "
+    "100000000 instructions and overwrite 64 MiB; send several transactions, or a pipeline without "
+    "one (redis-py: pipeline(transaction=False)), or raise the scripts' budget with SCRIPT BUDGET";
 
 std::string_view view_of(const void* from, std::size_t bytes) {
   return {static_cast<const char*>(from), bytes};
@@ -238,6 +244,10 @@ void render_transaction(std::span<const char> flat, CommandStatus status,
   const auto abort = [&writer](std::string_view error) {
     writer.error("EXECABORT Transaction discarded because of: " + std::string(error));
   };
+  if (statemachine::is_over_budget(status, reply)) {
+    return abort("ERR it has exceeded its budget, so nothing was changed: " +
+                 std::string(kTransactionBudgetText));
+  }
   if (status == CommandStatus::kNoSpace || status == CommandStatus::kTooLarge ||
       status == statemachine::kGrantRevoked) {
     return abort(error_text(status));
@@ -275,7 +285,11 @@ void render_replies(std::span<const char> flat, std::span<const std::byte> reply
       if (note.count != 0 || is_looked_up_value(shape)) {
         local.on_reply(note.count, shape, one, answer);
       }
-      render_reply(shape, one, answer, writer);
+      statemachine::is_over_budget(one, answer)
+          ? writer.error(
+                "ERR not executed: the earlier commands of the transaction, which stay "
+                "in effect, have used up its budget")
+          : render_reply(shape, one, answer, writer);
     } else {
       writer.error(error_text(CommandStatus::kReplyDropped));
     }

@@ -20,6 +20,9 @@ class Transaction {
  public:
   enum class Failure : std::uint8_t { kNone, kEarlierError, kTooLarge, kPermissionsChanged };
 
+  /// The proxy answers all of its own commands in one turn, and INFO or COMMAND take milliseconds.
+  static constexpr std::uint32_t kSlowLocalsMax = 256;
+
   bool open() const { return open_; }
   /// A command could not be queued: EXEC will refuse.
   bool failed() const { return failure_ != Failure::kNone; }
@@ -40,6 +43,8 @@ class Transaction {
            std::uint32_t body_bytes_max = statemachine::kBodyBytesMax);
   /// A command that the proxy answers itself, when the transaction is executed.
   bool add_local(ChunkPool& pool, std::span<const std::string_view> arguments);
+  /// Counts such a command that is not kFast. Returns false if there are too many.
+  bool count_slow_local() { return ++slow_locals_ <= kSlowLocalsMax; }
   /// A command whose arguments are wrong, which is answered with `error` then.
   bool add_error(ChunkPool& pool, std::string_view error);
 
@@ -51,6 +56,7 @@ class Transaction {
 
   /// The atomic command's body.
   std::uint32_t body_bytes() const;
+  std::uint64_t held_bytes() const { return entries_.bytes() + notes_.bytes(); }
   std::uint32_t reply_bytes_likely() const { return reply_bytes_likely_; }
   PublishLoad publish_load() const { return publish_load_; }
   void encode(std::span<std::byte> body) const;
@@ -72,6 +78,7 @@ class Transaction {
   std::uint32_t replicated_ = 0;
   std::uint32_t reply_bytes_least_ = 0;  // of the cluster's answer
   std::uint32_t locals_ = 0;
+  std::uint32_t slow_locals_ = 0;
   std::uint32_t reply_bytes_likely_ = 0;
   PublishLoad publish_load_;
   ByteChain entries_;

@@ -24,8 +24,10 @@ std::string too_large() {
          std::to_string(statemachine::kBodyBytesMax) +
          " bytes together; of its answers, each number counts 16 bytes and any other 8, and they "
          "have at most " +
-         std::to_string(statemachine::kReplyBytesMax) +
-         " bytes; it must be smaller while the proxy is short of memory; send several "
+         std::to_string(statemachine::kReplyBytesMax) + " bytes; at most " +
+         std::to_string(Transaction::kSlowLocalsMax) +
+         " of its commands may be about the server, such as INFO; it must be smaller while the "
+         "proxy is short of memory; send several "
          "transactions, or a pipeline without one (redis-py: pipeline(transaction=False))";
 }
 
@@ -177,6 +179,7 @@ bool TransactionCommands::queue(Connection& connection, const CommandInfo& comma
 /// Adds a command that the proxy answers itself, after the requests for what it reports.
 bool TransactionCommands::add_local(Transaction& transaction, const CommandInfo& command,
                                     redis::Arguments arguments) {
+  if (!command.has(redis::kFast) && !transaction.count_slow_local()) return false;
   if (reports_keys(command, arguments)) {
     builder_.prepare_key_count();
     if (!add_request(transaction)) return false;

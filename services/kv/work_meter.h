@@ -10,9 +10,9 @@
 
 namespace annulus::statemachine::kv {
 
-/// A script sets this to its budget, and ends when it is negative. Between scripts it has no
-/// meaning. With the default TLS model, every use in position-independent code would count as a
-/// call, and make the compiler save registers around it.
+/// A script sets this to its budget, and ends when it is negative. Between scripts only
+/// its changes have a meaning. With the default TLS model, every use in position-independent code
+/// would count as a call, and make the compiler save registers around it.
 [[gnu::tls_model("initial-exec")]] inline thread_local constinit std::int64_t work_left = 0;
 
 inline void count_work(std::uint64_t work) { work_left -= static_cast<std::int64_t>(work); }

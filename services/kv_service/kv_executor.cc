@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "services/kv/table/kv_sweep.h"
+#include "services/kv/work_meter.h"
 #include "services/native/operation_table.h"
 #include "services/redis/notifications/key_events.h"
 #include "services/redis/routing.h"
@@ -141,8 +142,48 @@ inline void KvExecutor::load_ahead(const Staged& staged, Bytes body) {
   context_.uses.end_command();
 }
 
-void KvExecutor::execute(std::span<const Command> commands, Replies& replies,
-                         std::int64_t weight_max) {
+/// Takes the part that has just been executed. Only what scripts can call, and the internal forms
+/// of RESTORE, count the same work on all replicas. The other commands have a fixed price, apart
+/// from a script, which reports its share itself.
+std::uint64_t KvExecutor::work_of_part(const Replies& replies) const {
+  constexpr std::uint64_t kUnmeteredWork = 5'000'000;
+  const auto metered = static_cast<std::uint64_t>(-work_left);
+  const Staged& staged = staged_[0];
+  if (staged.redis == nullptr) {
+    if (staged.status != CommandStatus::kOk) return 0;
+    const KvOp op = staged.command.op;
+    const bool is_metered =
+        staged.single_key || has_items(op) || op == KvOp::kScan || op == KvOp::kCount;
+    return is_metered ? metered : kUnmeteredWork;
+  }
+  if (!staged.redis->valid()) return 0;
+  const redis::CommandInfo& command = staged.redis->command();
+  if (command.group == "scripting" && command.find_keys != nullptr) return 0;
+  if (!command.has(redis::kNotInScripts) || command.keys.first != 0) return metered;
+  const Replies::Entry& reply = replies.entries().back();
+  const bool is_too_large = reply.status == CommandStatus::kTooLarge;
+  return kUnmeteredWork + 4 * std::uint64_t{is_too_large ? replies.reply_bytes_max() : reply.bytes};
+}
+
+void KvExecutor::execute_and_measure(std::span<const Command> part, Replies& replies,
+                                     std::int64_t weight_max) {
+  DCHECK(part.size() == 1);
+  const std::vector<std::byte>* const inverse = undo_.records();
+  const auto occupied = [&] {
+    return inverse == nullptr ? 0 : std::ssize(*inverse) + undo_.retained_weight();
+  };
+  const std::int64_t occupied_before = occupied();
+  const std::int64_t weight_before = owner_.weight;
+  work_left = 0;
+  execute_all(part, replies, weight_max);
+  part_cost->work = work_of_part(replies);
+  const std::int64_t freed = std::max<std::int64_t>(weight_before - owner_.weight, 0);
+  part_cost->overwritten_bytes =
+      static_cast<std::uint64_t>(std::max<std::int64_t>(occupied() - occupied_before - freed, 0));
+}
+
+void KvExecutor::execute_all(std::span<const Command> commands, Replies& replies,
+                             std::int64_t weight_max) {
   owner_.rules = replies.rules();
   const bool whole = context_.held.has({0, kKeyClasses - 1});
   // A script's commands come here with replies of their own.

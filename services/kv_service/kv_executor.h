@@ -11,6 +11,7 @@
 #include "services/kv/undo/undo_log.h"
 #include "services/native/operation.h"
 #include "services/redis/executor.h"
+#include "statemachine/execution/worker/group_budget.h"
 #include "statemachine/owned_service.h"
 
 namespace annulus::statemachine::kv {
@@ -26,7 +27,10 @@ class alignas(64) KvExecutor {
 
   /// In order. What would let weight() grow beyond `weight_max`, or beyond its headroom for
   /// commands that may use it, is answered kNoSpace.
-  void execute(std::span<const Command> commands, Replies& replies, std::int64_t weight_max);
+  void execute(std::span<const Command> commands, Replies& replies, std::int64_t weight_max) {
+    part_cost == nullptr ? execute_all(commands, replies, weight_max)
+                         : execute_and_measure(commands, replies, weight_max);
+  }
 
   /// See OwnedService::execute_guessed().
   bool execute_guessed(const Command& command, std::span<const KeyClasses> classes,
@@ -76,6 +80,10 @@ class alignas(64) KvExecutor {
     const std::byte* likely_entry = nullptr;  // It may be stale, and serves only to prefetch.
   };
 
+  void execute_all(std::span<const Command> commands, Replies& replies, std::int64_t weight_max);
+  void execute_and_measure(std::span<const Command> part, Replies& replies,
+                           std::int64_t weight_max);
+  std::uint64_t work_of_part(const Replies& replies) const;
   void stage(Bytes body, bool holds_all_classes, Staged& staged);
   void stage_redis(Bytes body, Staged& staged);
   void execute_staged(Staged& staged, const CommandHeader* header, Replies& replies,

@@ -1,6 +1,10 @@
 #include "services/kv_service/kv_load_support.h"
 
+#include <algorithm>
+
 #include "services/kv/kv_effects.h"
+#include "services/kv/kv_removals.h"
+#include "services/lua/script_usage.h"
 #include "services/native/operation_table.h"
 #include "services/redis/partial_state.h"
 #include "services/redis/routing.h"
@@ -18,6 +22,22 @@ void KvLoadSupport::list_first_classes(std::vector<std::uint32_t>& classes) cons
 
 bool KvLoadSupport::can_run_on_partial_state(Bytes body) const {
   return redis::is_redis_body(body) && redis::can_run_on_partial_state(redis::ParsedBody(body));
+}
+
+/// A status alone is no report, because CONFIG GET and the proxies themselves need the limit in it.
+bool KvLoadSupport::is_report(std::span<const AtomicCommand> parts, bool is_group) const {
+  return std::ranges::all_of(parts, [&](const AtomicCommand& part) {
+    if (redis::is_redis_body(part.body)) {
+      const redis::ParsedBody parsed(part.body);
+      return parsed.valid() && parsed.command().name == redis::lua::kScriptUsageCommand;
+    }
+    KvCommand command;
+    if (decode(part.body, command) != CommandStatus::kOk) return false;
+    if (command.op == KvOp::kStatus) {
+      return parts.size() > 1 || (command.flags & kRemovalsFlag) != 0;
+    }
+    return is_group && command.op == KvOp::kCount && scope_of(command).database == KvScope::kEvery;
+  });
 }
 
 /// One with kWatch makes every later write count as a change.

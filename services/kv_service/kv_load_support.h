@@ -27,6 +27,7 @@ class KvLoadSupport final : public LoadSupport {
   void limit_to(std::uint32_t owner, PartialState* state) override {
     executors_[owner]->limit_to(state);
   }
+  bool is_report(std::span<const AtomicCommand> parts, bool is_group) const override;
   bool is_tick(Bytes body) const override;
   bool is_effect_of_tick(Bytes effect) const override;
   bool ignores_clock(Bytes body) const override;

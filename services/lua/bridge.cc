@@ -73,7 +73,7 @@ bool Bridge::fits_arity(const CommandInfo& command) const {
 
 std::optional<acl::Refusal> Bridge::check_user(const CommandInfo& command) const {
   if (!user_) return std::nullopt;
-  if (fits_arity(command)) return user_->check(command, arguments_);
+  if (fits_arity(command)) return user_->check(command, arguments_, script_.executor().rules());
   return acl::Refusal{acl::Refusal::Reason::kCommand, command.name};
 }
 

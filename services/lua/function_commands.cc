@@ -54,7 +54,7 @@ void function_load(Call& call) {
   }
   const bool may_replace = call.size() > 3;
   const lua::Library* const library =
-      call.executor().interpreter().compile_library(call.arguments().back(), call.reply());
+      call.executor().interpreter().load_library(call.arguments().back(), call.reply());
   if (library == nullptr) return;
   lua::FunctionStore store(call.keys());
   if (!store.is_usable()) return call.error(lua::FunctionStore::kUnusableError);
@@ -128,6 +128,7 @@ void function_list(Call& call) {
       with_code = true;
     } else if (!pattern && call.is(i, "libraryname")) {
       if (++i == call.size()) return call.error("ERR library name argument was not given");
+      if (!call.accepts_pattern(i)) return;
       pattern = lua::in_lower_case(call[i]);
     } else {
       return call.error("ERR Unknown argument " +
@@ -138,10 +139,11 @@ void function_list(Call& call) {
   Output& reply = call.reply();
   const std::size_t mark = reply.mark();
   const std::uint64_t libraries = store.count_libraries();
+  Glob glob(pattern ? std::string_view(*pattern) : "*", call.keys().rules());
   std::uint64_t listed = 0;
   for (std::uint64_t rank = 0; rank < libraries && !reply.overflowed(); ++rank) {
     const std::string name = store.name_at(rank);
-    if (pattern && !matches_glob(*pattern, lua::in_lower_case(name))) continue;
+    if (!glob.matches(lua::in_lower_case(name))) continue;
     write_library(store, name, with_code, reply);
     ++listed;
   }

@@ -73,8 +73,7 @@ class RestoredLibraries {
                     std::to_string(Budgets{}.instructions) +
                     " instructions; load them one at a time with FUNCTION LOAD");
     }
-    const Library* const library =
-        call_.executor().interpreter().compile_library(code, call_.reply());
+    const Library* const library = call_.executor().interpreter().load_library(code, call_.reply());
     if (library == nullptr) return false;
     if (libraries_.contains(library->name)) {
       return refuse("ERR Library '" + library->name + "' already exists");

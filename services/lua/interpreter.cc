@@ -9,6 +9,7 @@
 #include "services/lua/libraries/library.h"
 #include "services/lua/sandbox.h"
 #include "services/redis/routing.h"
+#include "statemachine/execution/worker/group_budget.h"
 
 namespace annulus::statemachine::kv::redis::lua {
 namespace {
@@ -19,6 +20,9 @@ enum StackSlot : int { kGlobalsSlot = 1, kHandlerSlot, kScriptSlot };
 /// When the compiled scripts and libraries of an owner exceed this, it drops them all.
 constexpr std::size_t kCompiledBytesMax = 32U << 20U;
 constexpr std::size_t kImageBytesPerInstruction = 8;
+/// In an atomic group, each call pays for what its image has beyond this size.
+constexpr std::size_t kFreeImageBytes = 512U << 10U;
+constexpr std::size_t kCalledImageBytesPerInstruction = 16;
 
 /// Turns an error into a table of its text, and of the source and the line where it was raised.
 int describe_error(lua_State* state) {
@@ -124,6 +128,25 @@ std::string budget_error(Ending ending, const Invocation& invocation, std::strin
          "raise the budget with SCRIPT BUDGET";
 }
 
+/// Takes the last run of a machine with Pricing::kMetered. One that a budget has ended counts as
+/// more than the budget.
+std::uint64_t instructions_used(Ending ending, const Budgets& budgets) {
+  if (ending == Ending::kOutOfInstructions || ending == Ending::kOutOfMemory) {
+    return budgets.instructions + 1;
+  }
+  const auto left = static_cast<std::uint64_t>(std::max<std::int64_t>(work_left, 0));
+  return budgets.instructions - std::min(left / kInstructionWork, budgets.instructions);
+}
+
+/// Charges the atomic group that is being executed, if there is one.
+void charge_atomic_group(std::uint64_t instructions, const Budgets& budgets) {
+  if (part_cost == nullptr) return;
+  static_assert(kLargestBudgets.instructions <= UINT64_MAX / PartCost::kWholeBudget);
+  part_cost->script_share += instructions > budgets.instructions || budgets.instructions == 0
+                                 ? PartCost::kWholeBudget + 1
+                                 : instructions * PartCost::kWholeBudget / budgets.instructions;
+}
+
 std::string length_error(std::string_view subject, std::string_view text) {
   return "ERR " + std::string(subject) + " is too long: " + std::to_string(text.size()) +
          " bytes, at most " + std::to_string(kScriptBytesMax);
@@ -202,6 +225,13 @@ const Library* Interpreter::compile_library(std::string_view text, Output& reply
   return &(libraries_[hash] = std::move(library));
 }
 
+const Library* Interpreter::load_library(std::string_view text, Output& reply) {
+  compile_instructions_ = 0;
+  const Library* const library = compile_library(text, reply);
+  charge_atomic_group(library != nullptr ? library->instructions : compile_instructions_, {});
+  return library;
+}
+
 void Interpreter::make_room(std::size_t bytes) {
   if (compiled_bytes_ > kCompiledBytesMax) {
     scripts_.clear();
@@ -214,9 +244,8 @@ void Interpreter::make_room(std::size_t bytes) {
 template <typename Work>
 Ending Interpreter::run_counted(const Budgets& budgets, const Work& work) {
   const Ending ending = machine_.run(budgets, work);
-  if (ending == Ending::kFinished && machine_.pricing() == Pricing::kMetered) {
-    const auto left = static_cast<std::uint64_t>(std::max<std::int64_t>(work_left, 0));
-    compile_instructions_ += budgets.instructions - left / kInstructionWork;
+  if (machine_.pricing() == Pricing::kMetered) {
+    compile_instructions_ += instructions_used(ending, budgets);
   }
   return ending;
 }
@@ -312,6 +341,12 @@ void Interpreter::run_image(const Image& image, std::string_view name, const Inv
   });
   machine_.set_bridge(nullptr);
   machine_.trim();
+  if (part_cost != nullptr) [[unlikely]] {
+    charge_atomic_group(instructions_used(ending, invocation.budgets), invocation.budgets);
+    // Calls that alternate between large scripts copy or even compile an image each time.
+    const std::size_t bytes = std::max(image.memory.size(), kFreeImageBytes) - kFreeImageBytes;
+    charge_atomic_group(bytes / kCalledImageBytesPerInstruction, {});
+  }
   if (ending == Ending::kFinished && !reply.overflowed()) return;
   const bool is_undone = bridge.roll_back();
   // The reply stays too large, and its status tells the client that nothing has changed.

@@ -50,6 +50,8 @@ class Interpreter {
   // The result is valid until one of these is called again. If it is null, an error was written.
   const Script* compile(std::string_view text, Output& reply);
   const Library* compile_library(std::string_view text, Output& reply);
+  /// Does what compile_library() does, for a command whose atomic group pays for that.
+  const Library* load_library(std::string_view text, Output& reply);
   /// Returns what compile() would, without reading a long text, or null if that has to be called.
   const Script* find_compiled(std::uint64_t text_hash, const Digest& digest) const {
     const auto found = scripts_.find(text_hash);

@@ -74,15 +74,15 @@ class KeysWriter {
 struct ScanFilter {
   SpaceMask spaces;
   std::uint8_t type;
-  std::string_view pattern;
+  Glob pattern;
   bool has_pattern;  // The empty pattern matches only the empty key.
 
-  std::optional<std::string_view> name_if_wanted(const KvEntry& entry) const {
+  std::optional<std::string_view> name_if_wanted(const KvEntry& entry) {
     std::string_view name = as_text(entry.key_span());
     if ((spaces & mask_of_space(space_of(name))) == 0) return std::nullopt;
     if (type != KvScope::kEvery && entry.type() != KvType{type}) return std::nullopt;
     if (spaces != kAllSpaces) name = name_of(name);
-    if (has_pattern && !matches_glob(pattern, name)) return std::nullopt;
+    if (has_pattern && !pattern.matches(name)) return std::nullopt;
     return name;
   }
   bool wants_all_of(SpaceMask used) const {
@@ -92,12 +92,17 @@ struct ScanFilter {
 
 ScanFilter scan_filter_of(const Operation& op, SpaceMask spaces) {
   const std::string_view pattern = as_text(op.command.value);
-  return {spaces, scope_of(op.command).type, pattern, !pattern.empty() || op.has(kStrictPattern)};
+  return {spaces, scope_of(op.command).type, Glob(pattern, op.replies.rules()),
+          !pattern.empty() || op.has(kStrictPattern)};
 }
 
 /// Answers if it returns false.
 bool accepts_scope(const Operation& op) {
   const Rules rules = op.replies.rules();
+  if (op.command.value.size() > kPatternBytesMax && rules.bounds_commands()) {
+    op.done(CommandStatus::kTooLarge);
+    return false;
+  }
   if ((op.command.expected.empty() || rules.has_databases()) &&
       (!op.has(kStrictPattern) || rules.compares_values())) {
     return true;
@@ -179,7 +184,7 @@ void scan(const Operation& op) {
   const bool all = op.command.last == kAllKeys;
   const std::uint64_t wanted =
       op.command.last < 1 ? 1 : static_cast<std::uint64_t>(op.command.last);
-  const ScanFilter filter = scan_filter_of(op, spaces);
+  ScanFilter filter = scan_filter_of(op, spaces);
   KeysWriter keys(op.replies.reserve(op.replies.reply_bytes_max()), from->version);
   bool around = op.has(kAround);
   // A random key must be found among any number of keys of other databases.

@@ -3,6 +3,7 @@
 #include <cmath>
 #include <string>
 
+#include "services/kv/kv_glob.h"
 #include "services/redis/executor.h"
 #include "services/redis/extended_precision.h"
 #include "services/redis/notifications/key_events.h"
@@ -48,6 +49,12 @@ bool Call::timeout(std::size_t index, std::uint64_t& milliseconds) {
   }
   milliseconds = static_cast<std::uint64_t>(rounded);
   return true;
+}
+
+bool Call::accepts_pattern(std::size_t index) {
+  if (arguments_[index].size() <= kPatternBytesMax || !keys_.rules().bounds_commands()) return true;
+  limit_error(long_pattern_error(arguments_[index]));
+  return false;
 }
 
 Collection* Call::open(std::size_t index, KvType type) {

@@ -61,6 +61,8 @@ class Call {
   bool real(std::size_t index, double& value, std::string_view error = kNotFloat);
   /// Reads the timeout of a blocking command, which is given in seconds.
   bool timeout(std::size_t index, std::uint64_t& milliseconds);
+  /// Checks the length of the glob pattern in an argument.
+  bool accepts_pattern(std::size_t index);
   /// Opens the key in an argument; see Keyspace::open().
   Collection* open(std::size_t index, KvType type);
   /// A command with kUnboundedGrowth calls this before it changes anything, with the sum of

@@ -82,6 +82,8 @@ enum Trait : std::uint32_t {
   kInScriptsSinceLevel4 = 1U << 26U,
   /// Below that level, it takes only the least number of arguments that its arity allows.
   kOptionsSinceLevel4 = 1U << 27U,
+  /// It reads a key in full each time that the key is named (keys/repeated_keys.h).
+  kCombinesKeys = 1U << 28U,
   /// It is not translated, and can give keys or the fields of a hash expiry times.
   kSetsExpiry = 1U << 30U,
 };

@@ -4,7 +4,6 @@
 #include <set>
 
 #include "services/kv/collections/fields.h"
-#include "services/kv/kv_glob.h"
 
 namespace annulus::statemachine::kv::redis {
 
@@ -46,13 +45,12 @@ bool ElementScan::parse_options(Call& call) {
       return false;
     }
     ++i;
-    if (!is_count) pattern = call[i];
+    if (is_count) continue;
+    if (!call.accepts_pattern(i)) return false;
+    pattern.reset();
+    if (call[i] != "*") pattern.emplace(call[i], call.keys().rules());
   }
   return true;
-}
-
-bool ElementScan::matches(std::string_view element) const {
-  return !pattern || pattern == "*" || matches_glob(*pattern, element);
 }
 
 void scan_elements(Call& call, KvType type, std::string_view prefix,

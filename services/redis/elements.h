@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "services/kv/collections/element_key.h"
+#include "services/kv/kv_glob.h"
 #include "services/redis/call.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -21,14 +22,14 @@ std::uint32_t element_hash_in(std::string_view key, std::size_t prefix_bytes);
 struct ElementScan {
   std::uint64_t cursor = 0;
   std::int64_t count = 10;
-  std::optional<std::string_view> pattern;
-  bool with_values = true;  // or scores
+  std::optional<Glob> pattern;  // It is absent if every element matches.
+  bool with_values = true;      // or scores
 
   // Each of these replies with an error if it returns false.
   bool parse_cursor(Call& call);
   bool parse_options(Call& call);
 
-  bool matches(std::string_view element) const;
+  bool matches(std::string_view element) { return !pattern || pattern->matches(element); }
 };
 
 /// Executes HSCAN and its like on the key in argument 1. The elements are the items whose keys

@@ -7,6 +7,7 @@
 #include "services/kv/eviction/overdraft.h"
 #include "services/kv/table/kv_garbage.h"
 #include "services/kv/work_meter.h"
+#include "services/redis/keys/repeated_keys.h"
 #include "services/redis/notifications/key_events.h"
 #include "services/redis/partial_state.h"
 #include "services/redis/routing.h"
@@ -139,6 +140,7 @@ bool Executor::accepts_keys(Call& call) {
 }
 
 void Executor::run(Call& call, std::uint32_t growth) {
+  if (call.command().has(kCombinesKeys) && !accepts_repeated_keys(call)) return;
   if (growth != 0 && growth != kUnboundedGrowth && !call.reserve(growth)) return;
   outer_->has_events() ? call_and_notify(call) : call_function(call);
   if (uses_.is_recording()) uses_.note_redis(call, outer_->command());

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "services/kv/kv_glob.h"
 #include "services/redis/errors.h"
 #include "services/redis/numbers.h"
 
@@ -104,6 +105,10 @@ std::string_view Translation::finish_items(KvOp op, NativeShape its_shape, Argum
 std::string_view Translation::finish_scope(KvOp op, NativeShape its_shape, KvScope scope) {
   request.op = op;
   shape = its_shape;
+  if (request.value.size() > kPatternBytesMax && rules_.bounds_commands()) {
+    is_beyond_limits_ = true;
+    return error(long_pattern_error(as_text(request.value)));
+  }
   if (is_too_long(request.value.size())) return value_error(request.value.size());
   if (scope == KvScope{}) return {};
   scope_ = scope;

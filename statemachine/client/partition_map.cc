@@ -128,8 +128,7 @@ PartitionMap::Answer PartitionMap::merge_group(std::span<const std::byte> body,
       return {part.status, part.bytes};
   }
   for (const Part& part : parts) {
-    if (is_border_refusal(part.status, part.bytes.size())) return {part.status, part.bytes};
-    if (part.status != CommandStatus::kOk) return {part.status, {}};
+    if (part.status != CommandStatus::kOk) return {part.status, part.bytes};
   }
   // To the engine's other commands, all groups that have anything to say give the same answer.
   const bool group = !body.empty() && body[0] == static_cast<std::byte>(SystemCommand::kAtomic);

@@ -9,7 +9,9 @@
 
 #include "dataplane/defect.h"
 #include "recovery/disk_budget.h"
+#include "services/kv/kv_removals.h"
 #include "services/kv_service/kv_service.h"
+#include "services/lua/script_usage.h"
 #include "services/redis/body.h"
 #include "services/redis/notifications/events.h"
 #include "services/redis/pubsub/pubsub_protocol.h"
@@ -38,6 +40,7 @@ class SlowLoadTest : public testing::Test {
   /// Leaves a checkpoint of all classes, and after it an append to each, which only the logs have.
   void start(std::uint64_t waiting_bytes, recovery::DiskBudget* budget = nullptr) {
     TestbedOptions options{.clients = 2, .log_blocks = kLogBlocks};
+    options.level = level_;
     options.recovery.mode = mode_;
     options.recovery.store.cut_bytes_least = options.recovery.store.replay_bytes = 1U << 20U;
     options.recovery.store.tell = [](const std::string& text) { ADD_FAILURE() << text; };
@@ -141,6 +144,7 @@ class SlowLoadTest : public testing::Test {
   }
 
   std::string mode_ = recovery::RecoveryOptions{}.mode;
+  std::uint16_t level_ = TestbedOptions{}.level;
   recovery::DiskBudget budget_;
   std::optional<Testbed> bed_;
   std::array<ScriptedClient*, 2> clients_{};
@@ -192,6 +196,52 @@ TEST_F(SlowLoadTest, FindsACutThatLeavesOutTheWritesThatWait) {
     lost_appends += read(key_of_class(i)) == "stored" ? 1 : 0;
   }
   EXPECT_GT(lost_appends, kClasses / 2);
+}
+
+TEST_F(SlowLoadTest, AReadOfTheWholeStateHoldsUpNobody) {
+  const Draw keys = to_draw(KvRequest{.op = KvOp::kScan, .last = statemachine::kv::kAllKeys});
+  Draw script = redis_command({"eval_ro", "return #redis.call('keys', '*')", "0"});
+  script.read_only = true;
+  Draw transaction = empty_group();
+  append_part(transaction, script);
+  append_part(transaction, keys);
+  level_ = consensus::kNewestLevel;
+  start(128U << 20U);
+  for (const Draw& whole : {keys, script, transaction, to_draw(KvRequest{.op = KvOp::kCount})}) {
+    const std::string expected = execute({whole});
+    restart_all_slowly();
+    EXPECT_EQ(read(key_of_class(7)), "stored, logged");
+    send(kOther, {whole});
+    bed_->run_for(500 * kMillisecond);
+    execute({append(7, "")});
+    EXPECT_EQ(read(key_of_class(7)), "stored, logged");
+    EXPECT_FALSE(clients_[kOther]->is_idle());
+    EXPECT_GT(bed_->counter(Testbed::kFirstReplica, "loader", "classes_missing"), 10U);
+    expect_complete_state();
+    ASSERT_TRUE(bed_->run_until([&] { return clients_[kOther]->is_idle(); }, 60 * kSecond));
+    EXPECT_TRUE(clients_[kOther]->last_reply == expected);
+  }
+}
+
+TEST_F(SlowLoadTest, AReportIsAnsweredAtOnceWithoutItsFigures) {
+  static constexpr statemachine::kv::KvScope kEveryDatabase{statemachine::kv::KvScope::kEvery};
+  Draw usage = redis_command({redis::lua::kScriptUsageCommand});
+  usage.read_only = true;
+  Draw info = empty_group();
+  append_part(info, to_draw(KvRequest{.op = KvOp::kCount,
+                                      .expected = std::as_bytes(std::span{&kEveryDatabase, 1})}));
+  append_part(info, to_draw(KvRequest{.op = KvOp::kStatus}));
+  append_part(info, usage);
+  constexpr std::size_t kBytesWithoutFigures = 3 * sizeof(statemachine::ReplyEntry);
+  start(128U << 20U);
+  restart_all_slowly();
+  EXPECT_EQ(execute({info}).size(), kBytesWithoutFigures);
+  clients_[kWriter]->expected_status = CommandStatus::kRefused;
+  execute({to_draw(KvRequest{.op = KvOp::kStatus, .flags = statemachine::kv::kRemovalsFlag})});
+  clients_[kWriter]->expected_status = CommandStatus::kOk;
+  EXPECT_GT(bed_->counter(Testbed::kFirstReplica, "loader", "classes_missing"), kClasses / 2);
+  expect_complete_state();
+  EXPECT_GT(execute({info}).size(), kBytesWithoutFigures);
 }
 
 // A replica that stays silent counts as busy with the query for half a second, and then for longer.

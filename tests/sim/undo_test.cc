@@ -7,6 +7,7 @@
 
 #include "dataplane/defect.h"
 #include "services/lua/sha1.h"
+#include "statemachine/batch/over_budget.h"
 #include "statemachine/conditional_group.h"
 #include "tests/sim/workloads/redis_commands.h"
 #include "tests/support/redis_body.h"
@@ -153,6 +154,72 @@ TEST_P(UndoTest, ATransactionWhoseReplyIsTooLargeIsRefusedWhole) {
   }
   EXPECT_EQ(run_transaction(writes).status, CommandStatus::kOk);
   EXPECT_LT(content().used_bytes, before.used_bytes);
+  expect_checkpoint_to_load();
+}
+
+bool is_over_budget(const Answer& answer) {
+  return statemachine::is_over_budget(answer.status, std::as_bytes(std::span{answer.bytes}));
+}
+
+statemachine::GroupParts parts_of(const std::vector<Words>& commands, std::size_t times = 1) {
+  statemachine::GroupParts parts;
+  for (; times > 0; --times) {
+    for (const Words& words : commands) parts.push_back({statemachine::kKv, body_of_words(words)});
+  }
+  return parts;
+}
+
+TEST_P(UndoTest, TheScriptsOfATransactionShareOneBudget) {
+  run({"script", "budget", "instructions", "100000"});
+  run({"function", "load",
+       "#!lua name=l\nredis.register_function('f', function() for i = 1, 30000 do end end)"});
+  ASSERT_TRUE(replica_->write_root(instance_));
+  const std::string loop = "for i = 1, 30000 do end";
+  for (const Words& script :
+       std::vector<Words>{{"eval", loop, "0"}, {"eval_ro", loop, "0"}, {"fcall", "f", "0"}}) {
+    const Content before = content();
+    EXPECT_TRUE(is_over_budget(run_transaction(parts_of({{"incr", "n"}, script}, 500))));
+    EXPECT_TRUE(is_over_budget(run_transaction(parts_of({{"incr", "n"}, script}, 4))));
+    EXPECT_TRUE(content() == before);
+    ASSERT_NO_FATAL_FAILURE(expect_checkpoint_to_load());
+    EXPECT_EQ(run_transaction(parts_of({{"incr", "n"}, script}, 2)).status, CommandStatus::kOk);
+  }
+  EXPECT_EQ(run({"get", "n"}), "$1\r\n6\r\n");
+}
+
+TEST_P(UndoTest, AnyBudgetThatEndsAScriptOrALibraryEndsItsTransaction) {
+  for (const Words& words :
+       std::vector<Words>{{"eval", "return ('x'):rep(2^29)", "0"},
+                          {"function", "load", "#!lua name=l\nlocal x = ('x'):rep(2^29)"}}) {
+    EXPECT_TRUE(is_over_budget(run_transaction(parts_of({{"incr", "n"}, words}))));
+    EXPECT_EQ(run({"exists", "n"}), ":0\r\n");
+  }
+}
+
+TEST_P(UndoTest, ATransactionOfCostlyCommandsIsUndone) {
+  for (const char* key : {"a", "b"})
+    run({"eval", "redis.call('set', KEYS[1], KEYS[1]:rep(2^23))", "1", key});
+  const Content before = content();
+  for (const std::vector<Words>& commands : std::vector<std::vector<Words>>{
+           {{"copy", "a", "c", "replace"}},
+           {{"copy", "a", "c", "replace"}, {"copy", "b", "c", "replace"}},
+           {{"incr", "n"}, {"bitcount", "a"}}}) {
+    EXPECT_TRUE(is_over_budget(run_transaction(parts_of(commands, 500)))) << commands[0][1];
+    EXPECT_TRUE(content() == before);
+  }
+  EXPECT_TRUE(is_over_budget(run_transaction(parts_of({{"script", "kill"}}, 2'010))));
+  ASSERT_NO_FATAL_FAILURE(expect_checkpoint_to_load());
+  EXPECT_EQ(run_transaction(parts_of({{"copy", "a", "c", "replace"}}, 20)).status,
+            CommandStatus::kOk);
+}
+
+TEST_P(UndoTest, ATransactionThatCannotBeUndoneEndsWithItsBudget) {
+  run({"script", "budget", "instructions", "10000"});
+  statemachine::GroupParts parts = parts_of({{"incr", "n"}, {"eval", "while true do end", "0"}}, 9);
+  parts.insert(parts.begin(), {statemachine::kKv, statemachine::to_bytes(statemachine::kv::body_of(
+                                                      {.op = statemachine::kv::KvOp::kClear}))});
+  EXPECT_EQ(run_transaction(parts).status, CommandStatus::kOk);
+  EXPECT_EQ(run({"get", "n"}), "$1\r\n1\r\n");
   expect_checkpoint_to_load();
 }
 

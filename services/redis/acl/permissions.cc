@@ -5,6 +5,7 @@
 
 #include "services/kv/kv_glob.h"
 #include "services/kv/kv_key_space.h"
+#include "services/kv/work_meter.h"
 #include "services/redis/command_id.h"
 #include "services/redis/command_table.h"
 
@@ -68,17 +69,44 @@ bool allows_snapshot(const Selector& selector) {
          allows_command(selector, *find_subcommand(*find_command("function"), "list"), {});
 }
 
-bool allows_key(const Selector& selector, std::string_view name, KeyRights rights) {
+/// Bounds the work of one check, which is the product of the names and the patterns.
+class CheckBudget {
+ public:
+  explicit CheckBudget(Rules rules) : rules_(rules) {}
+
+  bool is_used_up() const {
+    return rules_.bounds_commands() && work_before_ - work_left > kWorkMax;
+  }
+  /// Counts a look at so many patterns or arguments.
+  void count(std::uint64_t items) const { count_work(rules_.bounds_commands() ? 40 * items : 0); }
+  /// Nothing matches once the budget is used up.
+  bool matches(std::string_view pattern, std::string_view name) const {
+    return !is_used_up() && matches_glob(pattern, name, rules_);
+  }
+
+ private:
+  static constexpr std::int64_t kWorkMax = 4'000'000'000;
+
+  Rules rules_;
+  std::int64_t work_before_ = work_left;
+};
+
+bool allows_key(const Selector& selector, std::string_view name, KeyRights rights,
+                const CheckBudget& budget) {
   return std::ranges::any_of(selector.keys, [&](const Selector::KeyPattern& key) {
-    return (key.rights & rights) == rights && matches_glob(key.pattern, name);
+    budget.count(1);
+    return (key.rights & rights) == rights && budget.matches(key.pattern, name);
   });
 }
 
 /// A pattern of PSUBSCRIBE must be one of the selector's own, as in Redis.
-bool allows_channel(const Selector& selector, std::string_view name, bool is_pattern) {
-  return std::ranges::any_of(selector.channels, [&](const std::string& pattern) {
-    return is_pattern && pattern != "*" ? pattern == name : matches_glob(pattern, name);
-  });
+bool allows_channel(const Selector& selector, std::string_view name, bool is_pattern,
+                    const CheckBudget& budget) {
+  return !budget.is_used_up() &&
+         std::ranges::any_of(selector.channels, [&](const std::string& pattern) {
+           budget.count(1);
+           return is_pattern && pattern != "*" ? pattern == name : budget.matches(pattern, name);
+         });
 }
 
 Arguments channels_of(const CommandInfo& command, Arguments arguments) {
@@ -95,7 +123,7 @@ Refusal sort_refusal(Arguments arguments) {
 }
 
 std::optional<RankedRefusal> check_selector(const Selector& selector, const CommandInfo& command,
-                                            Arguments arguments) {
+                                            Arguments arguments, const CheckBudget& budget) {
   if (!allows_command(selector, command, arguments) ||
       (is_snapshot_command(command) && !allows_snapshot(selector)) ||
       (command.id == CommandId::kService && !allows_service(selector, command, arguments))) {
@@ -105,14 +133,14 @@ std::optional<RankedRefusal> check_selector(const Selector& selector, const Comm
   std::size_t allowed = 0;
   for_each_key(command, arguments, [&](const Key& key) {
     if (refused || key.space == kInternalSpace) return;
-    if (!allows_key(selector, key.name, rights_for(command, arguments, allowed == 0))) {
+    if (!allows_key(selector, key.name, rights_for(command, arguments, allowed == 0), budget)) {
       refused = {{Reason::kKey, key.name}, allowed};
     }
     ++allowed;
   });
   if (refused) return refused;
   for (const std::string_view channel : channels_of(command, arguments)) {
-    if (!allows_channel(selector, channel, command.name == "psubscribe")) {
+    if (!allows_channel(selector, channel, command.name == "psubscribe", budget)) {
       return RankedRefusal{{Reason::kChannel, channel}, allowed};
     }
     ++allowed;
@@ -218,19 +246,25 @@ std::string Permissions::encode() const {
   return text;
 }
 
-std::optional<Refusal> Permissions::check(const CommandInfo& command, Arguments arguments) const {
+std::optional<Refusal> Permissions::check(const CommandInfo& command, Arguments arguments,
+                                          Rules rules) const {
+  const CheckBudget budget(rules);
   RankedRefusal highest{{Reason::kCommand, command.name}};
   for (const Selector& selector : selectors) {
-    const std::optional<RankedRefusal> refused = check_selector(selector, command, arguments);
+    const std::optional<RankedRefusal> refused =
+        check_selector(selector, command, arguments, budget);
     if (!refused) return std::nullopt;
+    budget.count(arguments.size());
+    if (budget.is_used_up()) return Refusal{Reason::kTooCostly, command.name};
     if (refused->rank() > highest.rank()) highest = *refused;
   }
   return highest.refusal;
 }
 
 bool Permissions::may_receive(std::string_view channel, bool is_pattern) const {
+  const CheckBudget budget(Rules{});
   return std::ranges::any_of(selectors, [&](const Selector& selector) {
-    return allows_channel(selector, channel, is_pattern);
+    return allows_channel(selector, channel, is_pattern, budget);
   });
 }
 

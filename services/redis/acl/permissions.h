@@ -47,7 +47,8 @@ struct Permissions {
   std::string encode() const;
 
   /// The number of arguments fits the command's arity. The result refers to them.
-  std::optional<Refusal> check(const CommandInfo& command, Arguments arguments) const;
+  std::optional<Refusal> check(const CommandInfo& command, Arguments arguments,
+                               Rules rules = {}) const;
   bool may_receive(std::string_view channel, bool is_pattern) const;
   bool is_unrestricted() const;
 

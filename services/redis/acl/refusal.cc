@@ -23,6 +23,9 @@ std::string error_of(const Refusal& refusal, bool is_in_script) {
     case Refusal::Reason::kChannel:
       return begin + (is_in_script ? "publish to the channel mentioned in the command"
                                    : "access one of the channels used as arguments");
+    case Refusal::Reason::kTooCostly:
+      return "ERR the command has too many or too long keys or channels to compare them with all "
+             "patterns of this user; name fewer at a time, or give the user fewer patterns";
     default:
       return std::string(refusal.reason == Refusal::Reason::kSortBy ? "ERR BY" : "ERR GET") +
              " option of SORT denied due to insufficient ACL permissions.";

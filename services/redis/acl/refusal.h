@@ -11,7 +11,7 @@ namespace annulus::statemachine::kv::redis::acl {
 
 struct Refusal {
   /// If several selectors refuse a command, the highest reason is reported. The numbers are sent.
-  enum class Reason : std::uint8_t { kCommand, kKey, kChannel, kSortBy, kSortGet };
+  enum class Reason : std::uint8_t { kCommand, kKey, kChannel, kSortBy, kSortGet, kTooCostly };
 
   Reason reason{};
   std::string_view object;  // the name of the command, the key or the channel

@@ -74,10 +74,11 @@ std::uint32_t hyperloglog_growth(Arguments /*arguments*/) {
 constexpr auto kHyperLogLogCommands = std::to_array<CommandInfo>({
     {"pfadd", -2, kWrites | kDenyOom | kFast, kFirstKey, pfadd, "2.8.9", "hyperloglog",
      "Add elements to a HyperLogLog, and tell whether it has changed", hyperloglog_growth},
-    {"pfcount", -2, kReads, kOnlyKeys, pfcount, "2.8.9", "hyperloglog",
+    {"pfcount", -2, kReads | kCombinesKeys, kOnlyKeys, pfcount, "2.8.9", "hyperloglog",
      "Estimate how many different elements were added to some HyperLogLogs"},
-    {"pfmerge", -2, kWrites | kDenyOom | kRevealsContent | kStoresInFirstKey, kOnlyKeys, pfmerge,
-     "2.8.9", "hyperloglog", "Merge HyperLogLogs into the first one", hyperloglog_growth},
+    {"pfmerge", -2, kWrites | kDenyOom | kRevealsContent | kStoresInFirstKey | kCombinesKeys,
+     kOnlyKeys, pfmerge, "2.8.9", "hyperloglog", "Merge HyperLogLogs into the first one",
+     hyperloglog_growth},
 });
 // clang-format on
 

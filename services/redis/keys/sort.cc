@@ -4,6 +4,7 @@
 #include <array>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -13,6 +14,7 @@
 #include "services/redis/elements.h"
 #include "services/redis/executor.h"
 #include "services/redis/families.h"
+#include "services/redis/keys/repeated_keys.h"
 #include "services/redis/sorted_sets/sorted_set.h"
 
 namespace annulus::statemachine::kv::redis {
@@ -135,6 +137,7 @@ class Sorter {
     if (!options_.error.empty()) return call_.error(options_.error);
     if (!read_source() || (!options_.keeps_order && !sort_rows())) return;
     if (options_.gets.empty()) options_.gets.emplace_back("#");
+    if (!accepts_gets()) return;
     options_.destination ? store_rows() : write_rows();
   }
 
@@ -210,13 +213,43 @@ class Sorter {
       if (!options_.by) return true;
       const auto [at, is_new] = texts_.try_emplace(row.element);
       row.text = &at->second;
-      return !is_new || look_up(*options_.by, row, at->second);
+      return (!is_new || look_up(*options_.by, row, at->second)) && accepts_weight(row, at->second);
     }
     std::optional<std::string> value;
-    if (options_.by && !look_up(*options_.by, row, value)) return false;
+    if (options_.by && (!look_up(*options_.by, row, value) || !accepts_weight(row, value))) {
+      return false;
+    }
     if (options_.by && !value) return true;
     if (parse_sort_score(value ? *value : row.element, row.score)) return true;
     call_.error("ERR One or more scores can't be converted into double");
+    return false;
+  }
+
+  /// A list can repeat an element whose weight is long, which is then read or compared each time.
+  bool accepts_weight(const Row& row, const std::optional<std::string>& weight) {
+    constexpr std::size_t kShortWeightBytesMax = 1'024;
+    if (!weight || weight->size() <= kShortWeightBytesMax ||
+        !call_.keys().rules().bounds_commands() || with_long_weight_.insert(row.element).second) {
+      return true;
+    }
+    repeated_bytes_ += weight->size();
+    if (repeated_bytes_ <= kRepeatedBytesMax) return true;
+    call_.limit_error("ERR repeated elements make SORT read more than " +
+                      std::to_string(kRepeatedBytesMax) +
+                      " bytes of BY values again; sort by shorter values");
+    return false;
+  }
+
+  bool accepts_gets() {
+    constexpr std::uint64_t kFreeGets = 32;
+    constexpr std::uint64_t kValuesMax = 1'000'000;
+    if (options_.gets.size() <= kFreeGets || options_.gets.size() * rows_.size() <= kValuesMax ||
+        !call_.keys().rules().bounds_commands()) {
+      return true;
+    }
+    call_.limit_error("ERR SORT with more than " + std::to_string(kFreeGets) +
+                      " GET patterns may give at most " + std::to_string(kValuesMax) +
+                      " values; use fewer patterns, or LIMIT");
     return false;
   }
 
@@ -282,6 +315,8 @@ class Sorter {
   std::uint64_t skipped_ = 0;  // by LIMIT
   std::uint64_t wanted_ = 0;
   std::vector<Row> rows_;
+  std::set<std::string> with_long_weight_;  // elements
+  std::uint64_t repeated_bytes_ = 0;
   /// By element, so that one which a list repeats does not multiply a long value.
   std::map<std::string, std::optional<std::string>> texts_;
 };

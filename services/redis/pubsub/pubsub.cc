@@ -98,13 +98,15 @@ void list_channels(Call& call) {
     return call.error("ERR unknown subcommand or wrong number of arguments for '" +
                       std::string(call[1]) + "'. Try PUBSUB HELP.");
   }
+  if (call.size() == 3 && !call.accepts_pattern(2)) return;
+  Glob pattern(call.arguments().back(), call.keys().rules());
   const std::optional<PubsubHub> hub = open_nearest_hub(call);
   if (!hub) return;
   Output& reply = call.reply();
   const std::size_t mark = reply.mark();
   std::uint64_t count = 0;
   hub->for_each_name(kKind, [&](std::string_view name) {
-    if (reply.overflowed() || (call.size() == 3 && !matches_glob(call[2], name))) return;
+    if (reply.overflowed() || (call.size() == 3 && !pattern.matches(name))) return;
     reply.bulk(name);
     ++count;
   });

@@ -149,7 +149,7 @@ PubsubHub::Receivers PubsubHub::receivers_of(ChannelKind kind, std::string_view 
   for_each_subscription(name_prefix(kind, channel), count);
   if (kind == ChannelKind::kChannel) {
     for_each_subscription(kind_prefix(ChannelKind::kPattern), [&](const Subscription& pattern) {
-      if (matches_glob(pattern.name, channel)) count(pattern);
+      if (matches_glob(pattern.name, channel, rules_)) count(pattern);
     });
   }
   return receivers;

@@ -228,22 +228,25 @@ void target_and_operand_keys(Arguments arguments, std::vector<Key>& keys) {
   add_counted_keys(arguments, 2, keys);
 }
 
+constexpr std::uint32_t kReadsOperands = kReads | kCombinesKeys;
+constexpr std::uint32_t kStoresResult = kWrites | kDenyOom | kStoresInFirstKey | kCombinesKeys;
+
 // clang-format off
 constexpr auto kSortedSetAlgebraCommands = std::to_array<CommandInfo>({
-    {"zunion", -3, kReads, kNoKeys, kZunion, "6.2.0", "sorted-set",
+    {"zunion", -3, kReadsOperands, kNoKeys, kZunion, "6.2.0", "sorted-set",
      "List the members that are in any of several sorted sets", nullptr, operand_keys},
-    {"zunionstore", -4, kWrites | kDenyOom | kStoresInFirstKey, kFirstKey, kZunionstore, "2.0.0",
+    {"zunionstore", -4, kStoresResult, kFirstKey, kZunionstore, "2.0.0",
      "sorted-set", "Store the union of sorted sets", unbounded_growth, target_and_operand_keys},
-    {"zinter", -3, kReads, kNoKeys, kZinter, "6.2.0", "sorted-set",
+    {"zinter", -3, kReadsOperands, kNoKeys, kZinter, "6.2.0", "sorted-set",
      "List the members that are in all of several sorted sets", nullptr, operand_keys},
-    {"zinterstore", -4, kWrites | kDenyOom | kStoresInFirstKey, kFirstKey, kZinterstore, "2.0.0",
+    {"zinterstore", -4, kStoresResult, kFirstKey, kZinterstore, "2.0.0",
      "sorted-set", "Store the intersection of sorted sets", unbounded_growth,
      target_and_operand_keys},
-    {"zintercard", -3, kReads, kNoKeys, kZintercard, "7.0.0", "sorted-set",
+    {"zintercard", -3, kReadsOperands, kNoKeys, kZintercard, "7.0.0", "sorted-set",
      "Count the members that are in all of several sorted sets", nullptr, operand_keys},
-    {"zdiff", -3, kReads, kNoKeys, kZdiff, "6.2.0", "sorted-set",
+    {"zdiff", -3, kReadsOperands, kNoKeys, kZdiff, "6.2.0", "sorted-set",
      "List the members that are only in the first of several sorted sets", nullptr, operand_keys},
-    {"zdiffstore", -4, kWrites | kDenyOom | kStoresInFirstKey, kFirstKey, kZdiffstore, "6.2.0",
+    {"zdiffstore", -4, kStoresResult, kFirstKey, kZdiffstore, "6.2.0",
      "sorted-set", "Store the difference of sorted sets", unbounded_growth,
      target_and_operand_keys},
 });

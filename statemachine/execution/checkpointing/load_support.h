@@ -44,6 +44,11 @@ class LoadSupport {
   /// One that does not stop has the result that it would have on the whole state.
   virtual void limit_to(std::uint32_t owner, PartialState* state) = 0;
 
+  /// Whether a read only gathers figures for a report such as INFO, whose sender would rather do
+  /// without them than wait for the load. `parts` are those of a group, or the read alone. It is
+  /// pure.
+  virtual bool is_report(std::span<const AtomicCommand> parts, bool is_group) const = 0;
+
   // These are for the dependency log. A tick moves the clock of every class, and removes what has
   // expired. The first three are pure.
   virtual bool is_tick(std::span<const std::byte> body) const = 0;

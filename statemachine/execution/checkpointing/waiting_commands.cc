@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/stream_reads.h"
 #include "statemachine/execution/outputs/output_receiver.h"
 #include "statemachine/execution/worker/costly_calls.h"
 
@@ -135,13 +136,15 @@ void WaitingCommands::take_open_batch() {
   if (batch.waiting == 0) end_batch(batch);
 }
 
-/// Returns false if the open batch has to wait for units, or for the whole load.
+/// Returns false if the open batch has to wait for units, or for the whole load. Each time that the
+/// command meets a missing unit, it is undone and waits for that one.
 bool WaitingCommands::take_partial(OpenBatch& open) {
   const SharedCommand& command = *open.task.shared;
   const std::uint8_t service = command.partial_service;
   const auto is_free = [this](std::uint32_t unit) { return units_[unit].is_free(); };
   executor_.flush();
   find_units(command);
+  if (needs_whole_load(command) && (answer_report(command) || turn_away(command))) return true;
   open.awaited = touched_;
   open.awaited.push_back(table_.unit_of(command.home));
   std::erase_if(open.awaited, is_free);
@@ -158,6 +161,7 @@ bool WaitingCommands::take_partial(OpenBatch& open) {
     for (const std::uint32_t key_class : partial_.state().awaited) {
       open.awaited.push_back(table_.unit_of(class_id(service, key_class)));
     }
+    if (open.awaited.empty() && units_missing_ != 0 && turn_away(command)) return true;
   }
   for (const std::uint32_t unit : open.awaited) {
     request(unit);
@@ -249,6 +253,46 @@ bool WaitingCommands::find_units(const SharedCommand& command) {
   return owned != nullptr && touched_.size() > 1 && owned->divides(command.command);
 }
 
+/// Takes the command of the last find_units().
+bool WaitingCommands::needs_whole_load(const SharedCommand& command) const {
+  const KeyClasses held = context_.ownership.held(service_of(command.first));
+  return touched_.size() > std::max(held.last - held.first, 1U) &&
+         !std::ranges::all_of(touched_, [this](auto unit) { return units_[unit].is_loaded; });
+}
+
+/// Answers a report without its figures. Returns false if the command is none.
+bool WaitingCommands::answer_report(const SharedCommand& command) {
+  if (!is_read(*command.header)) return false;
+  const AtomicCommand whole{command.service, command.command.body};
+  const auto parts =
+      executor_.caller().router().parts_of(whole).value_or(std::span<const AtomicCommand>());
+  const bool is_group = command.service == kSystemService;
+  const LoadSupport* const support = load_support_of(table_, service_of(command.first));
+  if (support == nullptr || service_of(command.first) != service_of(command.last) ||
+      !support->is_report(parts, is_group)) {
+    return false;
+  }
+  // A client would repeat the read after kTryAgain, and takes a refused group for a failed
+  // condition.
+  const ReplyEntry refusal{0, static_cast<std::uint8_t>(CommandStatus::kRefused), 0, 0};
+  const std::vector<ReplyEntry> entries(is_group ? parts.size() : 0, refusal);
+  executor_.answer(command, {is_group ? CommandStatus::kOk : CommandStatus::kRefused,
+                             std::as_bytes(std::span{entries})});
+  return true;
+}
+
+/// Has the client send a read again later. Returns false for a command that must keep its place in
+/// the order, which is a write, or a read that is pipelined between writes.
+bool WaitingCommands::turn_away(const SharedCommand& command) {
+  const CommandHeader& header = *command.header;
+  if (!is_read(header) || header.acked_distance >= kAtOrBeforePosition ||
+      !context_.state.versions.active().rules().turns_away_reads()) {
+    return false;
+  }
+  executor_.answer(command, {CommandStatus::kTryAgain, {}});
+  return true;
+}
+
 void WaitingCommands::take_shared(Batch& batch, const Task& task, bool is_awaited) {
   const bool is_divided = find_units(*task.shared);
   // A write's answer is cached in its home, which may be a class that the replica does not hold.
@@ -260,6 +304,10 @@ void WaitingCommands::take_shared(Batch& batch, const Task& task, bool is_awaite
     return executor_.add(task);
   }
   executor_.flush();
+  if (needs_whole_load(*task.shared) &&
+      (answer_report(*task.shared) || (!is_divided && turn_away(*task.shared)))) {
+    return;
+  }
   const std::size_t parts = touched_.size();
   if (has_other_home) touched_.push_back(home);
   const Waiter waiter{&batch, task, std::make_shared<Joint>()};

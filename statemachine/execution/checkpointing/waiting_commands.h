@@ -1,9 +1,8 @@
 // Executes the order while units are still being loaded. A command runs at once if its units are
 // loaded and nothing waits for them. Otherwise it waits in one FIFO for each of them, and asks the
 // loader for those units. The other workers only load meanwhile. The sequencer's core owns it.
-//
-// A script shows only by running which units it needs. So nothing that follows it is taken until it
-// has run, and each time that it meets a missing unit it is undone and waits for that one.
+// A script shows only by running which units it needs, so nothing that follows it is taken until it
+// has run. A read that would hold up all units until the load ends is answered kTryAgain instead.
 #pragma once
 
 #include <cstdint>
@@ -107,6 +106,9 @@ class WaitingCommands {
   void take_single(Batch& batch, const Task& task, bool is_awaited);
   void take_shared(Batch& batch, const Task& task, bool is_awaited);
   void take_deliveries(Batch& batch);
+  bool answer_report(const SharedCommand& command);
+  bool needs_whole_load(const SharedCommand& command) const;
+  bool turn_away(const SharedCommand& command);
   bool find_units(const SharedCommand& command);
   void request(std::uint32_t unit, bool repeats = false);
   bool pass_delivery(std::uint32_t unit, Batch& batch);

@@ -7,11 +7,13 @@
 #include <utility>
 
 #include "dataplane/defect.h"
+#include "statemachine/batch/over_budget.h"
 #include "statemachine/batch/stream_reads.h"
 #include "statemachine/border_refusal.h"
 #include "statemachine/conditional_group.h"
 #include "statemachine/execution/combination_observer.h"
 #include "statemachine/execution/memory_limit.h"
+#include "statemachine/execution/worker/group_budget.h"
 
 namespace annulus::statemachine {
 namespace {
@@ -20,6 +22,7 @@ namespace {
 constexpr std::size_t kReplyBytesWorthRenewing = 1U << 20U;
 /// A group whose inverses grow beyond this can no longer be taken back.
 constexpr std::size_t kGroupInverseBytesMax = 256U << 20U;
+constexpr Outcome kOverBudget{CommandStatus::kTooLarge, kOverBudgetMark};
 
 /// Every group that a dependent transaction touches refuses it, unless one holds all of its keys.
 bool crosses_border(const ExecutionContext& context, const AtomicHead& head,
@@ -240,7 +243,7 @@ dataplane::Slice ServiceCaller::take_replies() {
 
 /// One replica may execute a group tentatively and another one after its decision, so both take
 /// this path. Only a tentative group, which has `held`, can end without an outcome. It does so
-/// where a decided group would be refused as a whole or would lose a reply.
+/// where a decided group would be refused as a whole, exceed its budget or lose a reply.
 std::optional<Outcome> ServiceCaller::execute_group(const Command& group, bool read_only,
                                                     const Attempt* held) {
   trace_.begin_group();
@@ -291,27 +294,31 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
   const bool ends_at_border =
       is_indivisible && rules.rolls_back_at_borders() && may_meet_border(context_, router_, parts);
   bool is_undoable = needs_whole_reply || (held == nullptr && ends_at_border);
-  for (std::span<const AtomicCommand> rest = parts; !rest.empty(); is_condition = false) {
+  GroupBudget budget(rules.bounds_atomic_groups());
+  std::span<const AtomicCommand> rest = parts;
+  const auto undo = [&] {
+    take_back(parts.first(parts.size() - rest.size()));
+    if (outputs != nullptr) outputs->rewind(before);
+  };
+  for (; !rest.empty() && !budget.is_exceeded(); is_condition = false) {
     const std::uint8_t service = rest[0].service;
     const bool tracks_writes = held != nullptr || records || is_undoable;
     const bool writes = tracks_writes && !read_only && !router_.only_reads(rest[0]);
     if (is_undoable && writes && !keep_inverse(rest[0])) {
+      if (budget.has_overwritten_too_much()) {
+        undo();
+        return kOverBudget;
+      }
       is_undoable = false;
       group_inverses_.release();
     }
-    const std::size_t most =
-        is_condition || tracks_writes ? 1 : std::min<std::size_t>(kCommandsMax, rest.size());
+    const bool is_single = is_condition || tracks_writes || budget.is_enforced();
+    const std::size_t most = is_single ? 1 : std::min<std::size_t>(kCommandsMax, rest.size());
     std::size_t count = 0;
     for (; count < most && rest[count].service == service; ++count) {
       group_commands_[count] = {reader, rest[count].body};
     }
-    if (held == nullptr) {
-      execute(service, {group_commands_.data(), count});
-      if (records && writes) {
-        tails_.add_changes(service, group_commands_[0], entries_[0].status, nullptr);
-      }
-    } else if (held->inverses.bytes() > kGroupInverseBytesMax ||
-               !attempt_one(service, group_commands_[0], writes, *held)) {
+    if (!budget.measure([&] { return execute_next_parts(service, count, writes, held); })) {
       return std::nullopt;
     }
     if (reader != nullptr &&
@@ -329,12 +336,62 @@ std::optional<Outcome> ServiceCaller::execute_parts(std::span<const AtomicComman
         ends_at_border && is_border_refusal(entries_[0].status, entries_[0].bytes);
     if ((!is_complete || is_at_border) && held != nullptr) return std::nullopt;
     if (is_undoable && (is_at_border || (!is_complete && needs_whole_reply))) {
-      take_back(parts.first(parts.size() - rest.size()));
-      if (outputs != nullptr) outputs->rewind(before);
+      undo();
       return is_at_border ? only_reply() : Outcome{CommandStatus::kTooLarge, {}};
     }
   }
+  if (budget.is_exceeded()) [[unlikely]] {
+    if (held != nullptr) return std::nullopt;
+    if (is_undoable) undo();
+    if (is_undoable || read_only) return kOverBudget;
+    skip_parts(rest, used);
+  }
   return Outcome{CommandStatus::kOk, {group_reply_.data(), used}};
+}
+
+/// Executes the first `count` of `group_commands_`, of which there is only one if it `writes` or is
+/// tentative. Returns false if a tentative one cannot be executed.
+inline bool ServiceCaller::execute_next_parts(std::uint8_t service, std::size_t count, bool writes,
+                                              const Attempt* held) {
+  if (held != nullptr) {
+    return held->inverses.bytes() <= kGroupInverseBytesMax &&
+           attempt_one(service, group_commands_[0], writes, *held);
+  }
+  execute(service, {group_commands_.data(), count});
+  if (writes && tails_.is_recording()) {
+    tails_.add_changes(service, group_commands_[0], entries_[0].status, nullptr);
+  }
+  return true;
+}
+
+/// Answers the rest of a group that has exceeded its budget and cannot be taken back. The parts of
+/// other groups of replicas are left to those, which may well execute them.
+void ServiceCaller::skip_parts(std::span<const AtomicCommand> parts, std::uint32_t& used) {
+  for (std::size_t i = 0; i < parts.size(); ++i) {
+    const OwnedService* const owned = context_.executing[parts[i].service]->owned();
+    const KeyClasses held = context_.ownership.held(parts[i].service);
+    const KeyClasses needed = owned != nullptr ? owned->needs({nullptr, parts[i].body}) : held;
+    const bool is_of_others = needed.last < held.first || needed.first > held.last;
+    const std::size_t room =
+        replies_.reply_bytes_max() - used - (parts.size() - i) * sizeof(ReplyEntry);
+    const bool has_mark = !is_of_others && room >= padded(kOverBudgetMark.size());
+    append_entry(is_of_others ? Outcome{CommandStatus::kOtherPartition, {}}
+                 : has_mark   ? kOverBudget
+                              : Outcome{CommandStatus::kTooLarge, {}},
+                 used);
+  }
+  has_long_group_ |= used > dataplane::Mapping::kGrain;
+}
+
+inline void ServiceCaller::append_entry(const Outcome& outcome, std::uint32_t& used) {
+  const ReplyEntry entry{0, static_cast<std::uint8_t>(outcome.status), 0,
+                         static_cast<std::uint32_t>(outcome.bytes.size())};
+  std::byte* const place = group_reply_.data() + used;
+  std::memcpy(place, &entry, sizeof entry);
+  used += std::uint32_t{sizeof entry} + padded(entry.bytes);
+  if (entry.bytes == 0) return;
+  std::memset(group_reply_.data() + used - 8, 0, 8);
+  std::memcpy(place + sizeof entry, outcome.bytes.data(), outcome.bytes.size());
 }
 
 /// The tail of a service that is not stored by class could not forget the write.
@@ -373,13 +430,7 @@ bool ServiceCaller::append_to_group(std::size_t parts_left, std::uint32_t& used,
     drops_long |= is_long && !fits;
     const CommandStatus status = fits ? part.status : CommandStatus::kReplyDropped;
     is_complete &= fits && status != CommandStatus::kTooLarge;
-    const ReplyEntry entry{0, static_cast<std::uint8_t>(status), 0, fits ? part.bytes : 0};
-    std::byte* const place = group_reply_.data() + used;
-    std::memcpy(place, &entry, sizeof entry);
-    used += std::uint32_t{sizeof entry} + padded(entry.bytes);
-    if (entry.bytes == 0) continue;
-    std::memset(group_reply_.data() + used - 8, 0, 8);
-    std::memcpy(place + sizeof entry, replies_.bytes(part).data(), part.bytes);
+    append_entry({status, fits ? replies_.bytes(part) : std::span<const std::byte>()}, used);
   }
   return is_complete;
 }

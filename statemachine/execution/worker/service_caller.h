@@ -113,8 +113,12 @@ class ServiceCaller {
   bool has_room_for(std::span<const AtomicCommand> group) const;
   std::optional<Outcome> execute_parts(std::span<const AtomicCommand> parts, const AtomicHead& head,
                                        bool read_only, const Attempt* held);
+  bool execute_next_parts(std::uint8_t service, std::size_t count, bool writes,
+                          const Attempt* held);
   bool keep_inverse(const AtomicCommand& part);
   void take_back(std::span<const AtomicCommand> parts);
+  void skip_parts(std::span<const AtomicCommand> parts, std::uint32_t& used);
+  void append_entry(const Outcome& outcome, std::uint32_t& used);
   bool append_to_group(std::size_t parts_left, std::uint32_t& used, bool& drops_long);
   bool is_alone(std::uint8_t service) const {
     return mode_ == Mode::kExclusive ||

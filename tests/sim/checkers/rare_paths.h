@@ -163,6 +163,7 @@ constexpr RarePath kRarePaths[] = {
     {"stream entry acknowledged", "redis.entries_acknowledged"},
     {"script with undeclared keys", "redis.scripts"},
     {"script within its declared keys", "redis.declared_scripts"},
+    {"transaction undone beyond its budget", "redis.transactions_over_budget"},
     {"stored script run by its digest", "redis.stored_scripts"},
     {"long reply fetched", "client.replies_fetched"},
 };

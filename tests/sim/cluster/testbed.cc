@@ -190,8 +190,8 @@ void Testbed::adjust_acceptor(consensus::AcceptorNodeOptions& options) const {
   // A new key of the configuration must not change the frames of recorded seeds.
   options.acceptor.fingerprint = options.coordinator.fingerprint = 0;
   options.coordinator.founding_random = options_.starts_empty ? Rng(starts_).next() | 1U : 0;
-  options.coordinator.founding_versions = consensus::Versions::at_level(
-      options_.starts_empty ? founding_level_ : consensus::kOldestServedLevel);
+  options.coordinator.founding_versions =
+      consensus::Versions::at_level(options_.starts_empty ? founding_level_ : options_.level);
 }
 
 void Testbed::adjust_replica(std::uint32_t host, tools::ReplicaNodeOptions& options) {

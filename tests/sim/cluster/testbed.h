@@ -49,6 +49,7 @@ struct TestbedOptions {
   bool starts_empty = false;
   /// The clocks of the acceptors' machines, by host. They outlive the testbed.
   std::vector<const consensus::HostClock*> clocks = {};
+  std::uint16_t level = consensus::kOldestServedLevel;  // unless it `starts_empty`
 };
 
 /// This is one class because it owns every host, and its methods only start, stop or show one.

@@ -209,7 +209,10 @@ void SimClient::on_completions(std::span<const Completion> completions, Nanos no
         log.has_write_ids && completion.write_id != 0) {
       log.by_write_id[completion.write_id] = completion.tag;
     }
-    switch (is_lost ? CommandStatus::kOutcomeUnknown : completion.status) {
+    // A replica that loads turns some reads away, and a client that reorders reads repeats none.
+    const bool is_turned_away = completion.status == CommandStatus::kTryAgain &&
+                                recorded.read_only && options_.client.reorders_reads;
+    switch (is_lost || is_turned_away ? CommandStatus::kOutcomeUnknown : completion.status) {
       case CommandStatus::kOutcomeUnknown:
       case CommandStatus::kNotSent:
         ++history_.unknown;

@@ -6,6 +6,8 @@
 #include "services/redis/command_table.h"
 #include "services/redis/notifications/events.h"
 #include "services/redis/pubsub/pubsub_protocol.h"
+#include "statemachine/batch/over_budget.h"
+#include "statemachine/conditional_group.h"
 
 namespace annulus::sim {
 namespace {
@@ -122,13 +124,25 @@ Draw RedisWorkload::draw_native(const std::string& writer) {
 
 Draw RedisWorkload::draw_transaction(const std::string& writer) {
   Draw group = empty_group();
-  for (std::uint64_t left = 1 + rng_.below(4); left > 0; --left) {
+  const std::uint64_t count = 1 + rng_.below(4);
+  const bool exceeds_budget = options_.is_unjudged && rng_.chance(200'000);
+  for (std::uint64_t left = count; left > 0; --left) {
     commands_.set_scope({.writer = writer, .is_nested = true});
     const std::uint64_t choice = rng_.below(100);
     append_part(group, choice < 10   ? draw_script(writer)
                        : choice < 20 ? draw_native(writer)
                        : choice < 25 ? encode(commands_.draw_blocking())
                                      : encode(draw_command()));
+    // This ends a script at once, where a loop would take the time of a whole budget.
+    if (exceeds_budget && left == count / 2 + 1) {
+      append_part(group, encode({"eval_keys_ro", "return ('x'):rep(2^29)", "1",
+                                 commands_.key_of_any_type()}));
+    }
+  }
+  // With the mark it is undone, and otherwise it ends early.
+  if (exceeds_budget && rng_.chance(700'000)) {
+    statemachine::make_all_or_nothing(
+        *reinterpret_cast<statemachine::AtomicHead*>(group.body.data()));
   }
   return group;
 }
@@ -197,6 +211,9 @@ Draw RedisWorkload::draw_for_long_list(const std::string& writer) {
 }
 
 void RedisWorkload::on_reply(const Operation& operation, Counts& counts) {
+  if (statemachine::is_over_budget(operation.outcome.status, as_bytes(operation.outcome.reply))) {
+    ++counts["redis.transactions_over_budget"];
+  }
   if (operation.service != kKvService || !RedisRequest::is_one(as_bytes(operation.body))) return;
   const RedisRequest request(as_bytes(operation.body));
   const std::string& name = request.words[0];
